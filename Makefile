@@ -56,6 +56,7 @@ sim: ## seeded simulation; SEED=n replays one schedule bit for bit
 	$(GO) build -o $(BIN)/simulate ./witness/sim/simulate
 	$(BIN)/simulate $(if $(SEED),-seed $(SEED) -schedules 1 -trace,-schedules 20000 -steps 500 -workers 2)
 	$(if $(SEED),,$(BIN)/simulate -slips -schedules 5000 -workers 2)
+	$(if $(SEED),,$(BIN)/simulate -sites -schedules 5000 -workers 2)
 
 fuzz: ## every fuzzer for FUZZTIME
 	@set -e; for t in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs -n1 dirname | sort -u); do \

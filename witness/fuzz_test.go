@@ -168,7 +168,7 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 			t.Errorf("%#v came back as %#v: %v", cmd, back, err)
 		}
 	}
-	if len(seen) != 25 {
-		t.Errorf("the samples have %d kinds of command, there are 25", len(seen))
+	if len(seen) != 27 {
+		t.Errorf("the samples have %d kinds of command, there are 27", len(seen))
 	}
 }

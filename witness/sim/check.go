@@ -73,11 +73,14 @@ func (w *world) checkExpiry(prev *witness.State, e *logEntry, cmd cluster.LeaseE
 	}
 	for i, id := range cmd.IDs {
 		lease, ok := prev.KV.Lease(id)
-		if !ok || lease.Dead || i < len(cmd.Epochs) && cmd.Epochs[i] != lease.Epoch {
+		if !ok || i < len(cmd.Epochs) && cmd.Epochs[i] != lease.Epoch {
+			continue
+		}
+		if lease.Dead && !prev.AwaitsExpiry(id) {
 			continue
 		}
 		key := lifeOfLease{id, lease.Epoch}
-		w.expired[key] = true
+		w.expired[key] = w.expired[key] || !lease.Dead
 		if at, ok := w.acked[key]; ok && w.now < at+time.Duration(lease.TTL)*time.Second {
 			w.violation("lease %d ends %s early", id, at+time.Duration(lease.TTL)*time.Second-w.now)
 		}
@@ -101,6 +104,10 @@ func (w *world) checkRenewal(n *node, key lifeOfLease, proven bool, start time.D
 // checkCluster compares a release and a grant with what is really the case.
 func (w *world) checkCluster(c *database, old, next *cluster.Cluster) {
 	if old == nil || next == nil || old == next || !c.guarded {
+		return
+	}
+	if c.sites != nil { // The commits are checked instead, because a former primary may keep running.
+		w.countEvidence(old, next)
 		return
 	}
 	if old.Release != next.Release && next.Release != nil {
@@ -197,6 +204,9 @@ func (w *world) settled() bool {
 		}
 		for _, m := range c.members {
 			if m.name == st.Holder && !m.writing {
+				return false
+			}
+			if c.sites != nil && m.name != st.Holder && m.writing {
 				return false
 			}
 		}

@@ -11,7 +11,11 @@ import (
 
 // scheduleFault lets something go wrong every few seconds.
 func (w *world) scheduleFault() {
-	w.after(w.between(time.Second, 9*time.Second), nil, func() {
+	longest := 9 * time.Second
+	if w.opt.Sites {
+		longest = 45 * time.Second // The cluster has to regain its evidence between some of the faults.
+	}
+	w.after(w.between(time.Second, longest), nil, func() {
 		if w.calm {
 			return
 		}
@@ -21,6 +25,9 @@ func (w *world) scheduleFault() {
 		}
 		if w.opt.Slips {
 			list = slipFaults
+		}
+		if w.opt.Sites {
+			list = siteFaults
 		}
 		list[w.rng.IntN(len(list))](w)
 		w.topology()
@@ -344,7 +351,9 @@ func (w *world) lookAfterHosts() {
 		pending[a.Host] = true
 	}
 	for _, h := range w.hosts {
-		if !h.on && !pending[h.name] && w.guardOn(h) == nil {
+		// With synchronous replication, only the old primary may have the data to take over.
+		awaitsPowerOff := pending[h.name] || w.guardOn(h) != nil && !w.opt.Sites
+		if !h.on && !awaitsPowerOff {
 			h.powerOn("button")
 		}
 	}

@@ -99,6 +99,10 @@ func (n *node) execute(a *cluster.Action) {
 			n.w.after(50*time.Millisecond, &n.actor, func() { n.execute(a) })
 			return
 		}
+		if n.defers(a, h) {
+			n.finish(cluster.Finished{Action: a.ID, Executor: n.name, Outcome: cluster.Refused, Grade: host.GradeUnknown, Deferred: true})
+			return
+		}
 		n.w.told[a.Request] = a.ID
 		n.w.trace("%s executes %s of %s, BMC %s", n.name, a.Kind, a.Host, h.bmc)
 		heard := n.heard(h)

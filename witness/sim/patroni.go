@@ -15,6 +15,7 @@ import (
 // hangs.
 type member struct {
 	actor
+	replication
 	w        *world
 	name     string
 	host     *machine
@@ -47,6 +48,8 @@ func (m *member) start() {
 		return
 	}
 	m.down = false
+	m.failsafeList = nil
+	m.failsafeUntil = 0
 	m.lease, m.seen, m.stale, m.saidRole = 0, nil, true, false
 	m.endpoint = m.w.rng.IntN(len(m.w.nodes))
 	m.w.after(m.w.between(0, loopWait), &m.actor, m.loop)
@@ -54,6 +57,7 @@ func (m *member) start() {
 
 func (m *member) stop() {
 	m.kill()
+	m.source = nil
 	m.demote("its host is off")
 }
 
@@ -71,7 +75,12 @@ func (m *member) setWriting(on bool, why string) {
 	if m.w.opt.Trace != nil {
 		m.w.trace("%s writes: %v (%s)", m.name, on, why)
 	}
-	m.w.checkWriters(m.cluster())
+	switch {
+	case m.cluster().sites == nil:
+		m.w.checkWriters(m.cluster())
+	case on:
+		m.w.checkPromotion(m)
+	}
 }
 
 // loop is one round of Patroni's HA loop.
@@ -130,6 +139,9 @@ func (m *member) report(sent time.Duration) {
 	if t := followTags[m.follow].tags; t != "" {
 		value = fmt.Sprintf(`{"role":%q,"state":"running","version":"4.0.7","xlog_location":%d,"tags":{%s}}`, role, m.pos, t)
 	}
+	if m.cluster().sites != nil {
+		value = string(m.memberKey())
+	}
 	writing := m.writing
 	m.txn(kv.PutTxn(kv.PutRequest{Key: []byte(m.cluster().prefix + "members/" + m.name), Value: []byte(value), Lease: m.lease}), func(r witness.Result, ok bool) {
 		if !ok || r.Err != nil {
@@ -151,15 +163,20 @@ func (m *member) evaluate(sent time.Duration) {
 	key := m.cluster().prefix + "leader"
 	leader := st.KV.Get(key)
 	switch {
+	case leader == nil && m.cluster().sites != nil:
+		m.raceForKey(st)
 	case leader == nil:
 		m.demote("the leader key is gone")
 		m.race(st)
 	case string(leader.Value) != m.name:
 		m.demote("somebody else leads")
+		m.followLeader(string(leader.Value))
 	case leader.Lease != m.lease: // 3.0.2: no compare
 		m.txn(kv.PutTxn(kv.PutRequest{Key: []byte(key), Value: []byte(m.name), Lease: m.lease}), func(r witness.Result, ok bool) {
 			switch {
 			case !ok:
+				m.dcsDown()
+			case r.Err != nil && m.cluster().sites != nil: // Patroni repeats a refused put until it times out.
 				m.dcsDown()
 			case r.Err != nil:
 				m.demote("its leader key was refused")
@@ -185,6 +202,10 @@ func (m *member) look() *witness.State {
 }
 
 func (m *member) lead(sent time.Duration) {
+	if m.cluster().sites != nil {
+		m.leadSite()
+		return
+	}
 	m.updated, m.armed = sent, true
 	m.watchdog()
 	if m.writing {
@@ -260,7 +281,11 @@ func (m *member) giveUp(rev int64) {
 }
 
 // dcsDown is what Patroni does when no witness answered within retry_timeout.
-func (m *member) dcsDown() { m.demote("no witness answers") }
+func (m *member) dcsDown() {
+	if !m.staysByFailsafe() {
+		m.demote("no witness answers")
+	}
+}
 
 // watchdog resets a host whose Patroni has lost the witnesses, where the
 // policy of the cluster relies on that.

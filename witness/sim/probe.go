@@ -10,6 +10,7 @@ import (
 // prober watches the hosts from one witness.
 type prober struct {
 	reach, session [maxPlaces]sign // by place of the host
+	probesLife     int             // the life of the witness, plus one, in which probeFailovers was started
 	excusing       [maxPlaces]bool
 }
 
@@ -25,6 +26,10 @@ func (n *node) probeLater() {
 }
 
 func (n *node) probe() {
+	if n.w.opt.Sites && n.probesLife != n.life+1 {
+		n.probesLife = n.life + 1
+		n.probeFailovers()
+	}
 	var items []host.Observation
 	for _, h := range n.w.hosts {
 		items = n.excuse(items, h)

@@ -20,6 +20,8 @@ type Options struct {
 	Corosync bool
 	// Slips declares one fence device wrongly, and breaks things only after all was well for a while.
 	Slips bool
+	// Sites simulates site failures of one cluster, with replication and clients that really write.
+	Sites bool
 	// Neighbour adds a cluster whose owner wants harm, beside those of Patroni.
 	Neighbour bool
 	Break     Break // rules that this run breaks on purpose
@@ -56,6 +58,12 @@ type Break struct {
 	NoRoom       bool // the feature level is that before rooms and budgets
 	NoOwners     bool // anybody may end any lease
 	HideRefusals bool // witnesses do not say whom they turn away
+
+	NoWatchdog      bool // a member reports a watchdog that never fires
+	HideRestarts    bool // a standby keeps its lease when its Patroni restarts
+	IgnoreSyncKey   bool // a primary stops waiting for a standby without changing /sync
+	DetachBlindly   bool // a standby is reported as detached while it still streams
+	FalseAssumption bool // Patroni hangs in a cluster that fails over on lease expiry alone
 }
 
 // Report tells how a run ended.
@@ -73,6 +81,10 @@ type Report struct {
 	Reboots   int // that went on after their off was proven
 	Marks     int // entries that recorded how long leases have left
 
+	// With Options.Sites: acknowledged commits, and promotions by the evidence that they rested on.
+	// ByQuorum is the part of BySync that had to wait for standbys to detach.
+	Commits, BySync, ByQuorum, ByWatchdog, Assumed int
+
 	LateGiveUps int // see checkReleased
 	Violations  []string
 
@@ -83,6 +95,9 @@ type Report struct {
 func Run(seed uint64, opt Options) Report {
 	if opt.Corosync {
 		opt.Steps = cmp.Or(opt.Steps, 8000) // heartbeats are events, too
+	}
+	if opt.Sites {
+		opt.Steps = cmp.Or(opt.Steps, 3000) // a watchdog needs time to be confirmed and to fire
 	}
 	opt.Steps = cmp.Or(opt.Steps, 1000)
 	w := newWorld(seed, opt)

@@ -20,6 +20,7 @@ type database struct {
 	fast     string
 	unproven string
 	guarded  bool
+	sites    *siteSetup // nil without Options.Sites
 	members  []*member
 	late     *member // writes although it gave its key up: see checkReleased
 }
@@ -45,9 +46,12 @@ func newWorld(seed uint64, opt Options) *world {
 		n.startLoop()
 		w.nodes = append(w.nodes, n)
 	}
-	if opt.Corosync {
+	switch {
+	case opt.Corosync:
 		w.bootstrap(w.declareCorosync())
-	} else {
+	case opt.Sites:
+		w.bootstrap(w.declareSites())
+	default:
 		w.bootstrap(w.declare())
 	}
 	for _, h := range w.hosts {
@@ -85,7 +89,11 @@ func (w *world) declare() witness.Config {
 			name: fmt.Sprintf("c%d", i+1), fast: pick(w, cluster.FastOff, cluster.FastObserve, cluster.FastOn, cluster.FastOn),
 			unproven: pick(w, cluster.UnprovenHold, cluster.UnprovenHold, cluster.UnprovenLeaseExpiry), guarded: !w.chance(12),
 		}
-		spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, Fast: c.fast, OnUnproven: c.unproven, ReleaseAfter: entry.Duration(releaseAfter), FenceLimit: 1000}
+		spec := cluster.ClusterSpec{Name: c.name, Kind: patroni.Name, Fast: c.fast, FenceLimit: 1000}
+		if c.unproven == cluster.UnprovenLeaseExpiry && c.guarded && !w.opt.Break.NoGuard {
+			spec.OnUnproven = c.unproven
+			spec.ReleaseAfter = entry.Duration(releaseAfter)
+		}
 		spec.Approval = pick(w, "", "", cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)
 		if c.unproven == cluster.UnprovenHold && c.guarded {
 			spec.Unlock = pick(w, nil, nil, []host.Grade{host.GradeObserved, host.GradeFeeds}, []host.Grade{host.GradeFeeds, host.GradeObserved, host.GradePerson})
@@ -131,7 +139,11 @@ func (w *world) bootstrap(cfg witness.Config) {
 	}
 	first := []entry.Command{entry.Bootstrap{ClusterID: 1, Level: level}, witness.Configure{Config: cfg, By: "anna"}}
 	for _, c := range w.clusters { // by which the leader knows when a renewal is late
-		first = append(first, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(c.prefix + "config"), Value: fmt.Appendf(nil, `{"loop_wait":%d}`, loopWait/time.Second)})})
+		settings := fmt.Appendf(nil, `{"loop_wait":%d}`, loopWait/time.Second)
+		if c.sites != nil {
+			settings = c.sites.config()
+		}
+		first = append(first, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(c.prefix + "config"), Value: settings})})
 	}
 	for _, cmd := range first {
 		e := &logEntry{cmd: cmd}

@@ -22,6 +22,7 @@ var (
 	workers   = flag.Int("workers", 2, "schedules at one time")
 	corosync  = flag.Bool("corosync", false, "the quorum device of a corosync cluster instead of Patroni clusters")
 	slips     = flag.Bool("slips", false, "one fence device is declared wrongly in each schedule")
+	sites     = flag.Bool("sites", false, "site failures of a cluster with synchronous replication, a watchdog or failsafe_mode")
 	digests   = flag.Bool("digests", false, "print seed, digest and state hash of each schedule, to compare two builds (sort them)")
 	trace     = flag.Bool("trace", false, "print one line for each event (with -schedules 1)")
 )
@@ -37,7 +38,8 @@ func main() {
 	sum := campaign()
 	fmt.Printf("%s in %s\n", sum, time.Since(begin).Round(time.Millisecond))
 	if len(sum.Failed) > 0 {
-		fmt.Printf("replay: go run ./witness/sim/simulate -seed %d -steps %d -corosync=%t -slips=%t -trace\n", sum.Failed[0], *steps, *corosync, *slips)
+		fmt.Printf("replay: go run ./witness/sim/simulate -seed %d -steps %d -corosync=%t -slips=%t -sites=%t -trace\n",
+			sum.Failed[0], *steps, *corosync, *slips, *sites)
 		os.Exit(1)
 	}
 }
@@ -46,7 +48,7 @@ func main() {
 func run(seed uint64, trace io.Writer) sim.Report {
 	last := witness.New()
 	r := sim.Run(seed, sim.Options{
-		Steps: *steps, Corosync: *corosync, Slips: *slips, Verify: seed%4 == 0, Trace: trace,
+		Steps: *steps, Corosync: *corosync, Slips: *slips, Sites: *sites, Verify: seed%4 == 0, Trace: trace,
 		Applied: func(_, next *witness.State) { last = next },
 	})
 	if *digests {

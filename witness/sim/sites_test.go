@@ -1,0 +1,42 @@
+package sim
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+// TestSiteFailures cuts sites off and loses them, with clients that write at every site. No two
+// primaries may acknowledge commits, and no commit that a synchronous primary acknowledged may be lost.
+func TestSiteFailures(t *testing.T) {
+	n := *schedules / 3
+	campaign(t, n, 8, Options{Steps: *steps, Sites: true}, func(sum Summary) bool {
+		return min(sum.BySync, sum.ByWatchdog) >= n/20 && min(sum.ByQuorum, sum.Assumed) > 0
+	})
+}
+
+// TestSiteFailuresNoticeFalseEvidence removes the fact that each kind of evidence rests on. The
+// simulator must then find two primaries or a lost commit.
+func TestSiteFailuresNoticeFalseEvidence(t *testing.T) {
+	for name, c := range map[string]struct {
+		broken Break
+		first  uint64 // the seed that showed it last time, which is tried first
+	}{
+		"the watchdog does not fire":                 {Break{NoWatchdog: true}, 14},
+		"a restart of a standby is not visible":      {Break{HideRestarts: true}, 567},
+		"the primary drops a standby named in /sync": {Break{IgnoreSyncKey: true}, 19},
+		"a standby that streams counts as detached":  {Break{DetachBlindly: true}, 19},
+		"Patroni hangs despite the assumption":       {Break{FalseAssumption: true}, 31},
+	} {
+		t.Run(name, func(t *testing.T) {
+			harmful := func(v string) bool { return strings.Contains(v, "split-brain") || strings.Contains(v, "data loss") }
+			for seed := c.first; seed < c.first+3000; seed++ {
+				if r := Run(seed, Options{Sites: true, Break: c.broken}); slices.ContainsFunc(r.Violations, harmful) {
+					t.Logf("seed %d: %s", seed, r.Violations[0])
+					return
+				}
+			}
+			t.Error("not noticed in 3000 schedules")
+		})
+	}
+}
