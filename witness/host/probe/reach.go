@@ -72,7 +72,7 @@ func runsAgent(s *witness.State, host string) bool {
 	return usesAgent(s.Cluster(s.Placed[host].Cluster))
 }
 
-func isFast(_ *witness.State, c *cluster.Cluster) bool { return r.Node.State().FastFailover(c.Spec) }
+func isFast(s *witness.State, c *cluster.Cluster) bool { return s.FastFailover(c.Spec) }
 
 // visitor returns a visit that probes the hosts of one cluster until each has answered or is down.
 func (r *Reporter) visitor() visit {
