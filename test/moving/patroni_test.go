@@ -4,10 +4,16 @@ package moving
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"quorate/test/lab"
+	"quorate/test/must"
 )
 
 // patroniConf is the configuration of a member as somebody writes it who follows
@@ -21,12 +27,9 @@ etcd:
   hosts: 10.0.9.1:2379
 bootstrap:
   dcs:
-    ttl: 30
-    loop_wait: 10
-    retry_timeout: 10
-    failsafe_mode: true
-    postgresql:
-      use_pg_rewind: true
+    ttl: 20
+    loop_wait: 5
+    retry_timeout: 5
   initdb:
   - encoding: UTF8
   - data-checksums
@@ -49,57 +52,133 @@ postgresql:
     shared_buffers: 32MB
 `
 
-// databases prepares the hosts of a Patroni cluster that has never run, and their BMCs.
-func (s *setup) databases() {
+// database is a host of the Patroni cluster.
+type database struct {
+	bmc      *lab.BMC
+	watchdog *lab.Watchdog // nil if the host has none
+	powerOns int           // those that the test has answered with a boot
+}
+
+// databases prepares the hosts of a Patroni cluster that has never run, and their BMCs. Only db1
+// has a watchdog.
+func (s *setup) databases() map[string]*database {
 	s.t.Helper()
 	s.reach("db1", "db2")
+	out := map[string]*database{}
 	for i, name := range []string{"db1", "db2"} {
 		h := s.hosts[name]
 		s.exec(name, "mkdir -p /etc/patroni && useradd --system --home-dir /var/lib/postgresql --create-home postgres && chown postgres /etc/patroni")
 		text := strings.NewReplacer("IP", h.IP(), "BIN", lab.PostgreSQL(s.t), "NAME", fmt.Sprintf("pg%d", i+1)).Replace(patroniConf)
+		db := &database{}
+		if name == "db1" {
+			db.watchdog = h.Watchdog(s.t)
+			must.NoError(s.t, os.Link(db.watchdog.Device, filepath.Join(h.Root(), "var/lib/watchdog")))
+			text += "watchdog:\n  driver: testing\n  device: /var/lib/watchdog\n"
+		}
 		lab.Write(s.t, h.Root(), "etc/patroni/config.yml", text)
-		s.lab.AddRouted(s.t, "bmc"+name, fmt.Sprintf("10.0.%d.121", i+1)).ServeBMC(s.t, h, "-user", "fence", "-password", "secret-"+name)
+		bmcHost := s.lab.AddRouted(s.t, "bmc"+name, fmt.Sprintf("10.0.%d.121", i+1))
+		db.bmc = bmcHost.ServeBMC(s.t, h, "-user", "fence", "-password", "secret-"+name)
+		out[name] = db
+	}
+	return out
+}
+
+// bootDuring runs a command on w1, and boots each database host that its BMC powers on meanwhile.
+func (s *setup) bootDuring(line string, databases map[string]*database) string {
+	s.t.Helper()
+	var out string
+	done := make(chan error, 1)
+	go func() {
+		var err error
+		out, err = s.try("w1", line+" 2>&1")
+		done <- err
+	}()
+	for {
+		select {
+		case err := <-done:
+			s.t.Logf("w1# %s\n%s", line, out)
+			must.NoError(s.t, err)
+			return out
+		case <-time.After(100 * time.Millisecond):
+		}
+		for name, db := range databases {
+			powerOns := slices.DeleteFunc(db.bmc.Events(), func(e lab.PowerEvent) bool { return e.Event != "on" })
+			if len(powerOns) > db.powerOns {
+				db.powerOns = len(powerOns)
+				s.boot(name)
+			}
+		}
 	}
 }
 
-// TestPatroniInEightCommands begins with nothing but machines on which Patroni is
-// installed and configured. The commands of docs/install.md and docs/patroni.md, typed
-// word by word, end with a cluster whose lost primary is powered off and replaced.
+// TestPatroniInEightCommands starts with machines on which Patroni is only installed and configured.
+// It types the commands of docs/install.md and docs/patroni.md word by word. Eight commands lead to a
+// cluster that uses the witnesses. After the fencing test, a lost primary is powered off and replaced.
 func TestPatroniInEightCommands(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11", "db1": "10.0.1.21", "db2": "10.0.2.21"})
-	s.databases()
+	databases := s.databases()
 	s.witnesses()
-	for _, line := range lab.PageCommands(t, "patroni.md", "## There in five commands") {
+	var lines []string
+	for _, step := range []string{"### 1. Copy Patroni's configuration", "### 2. Adopt the cluster", "### 3. Run the script on each host"} {
+		lines = append(lines, lab.PageCommands(t, "patroni.md", step)...)
+	}
+	var said string
+	for _, line := range lines {
 		if strings.Contains(line, " adopt ") {
-			said := s.refuses("w1", "cd /root && printf 'secret-db1\nwrong\n' | "+line, "the BMC of pg2 cannot power it off")
-			if strings.Contains(said, "BMC of pg1 cannot") {
-				t.Errorf("a wrong password of one BMC: %s", said)
+			refusal := s.refuses("w1", "cd /root && printf 'secret-db1\nwrong\n' | "+line, "the BMC of pg2 cannot power it off")
+			if strings.Contains(refusal, "BMC of pg1 cannot") {
+				t.Errorf("a wrong password of one BMC: %s", refusal)
 			}
 			s.answers = "secret-db1\nsecret-db2\n"
 		}
-		s.types("w1", line)
+		said += s.types("w1", line)
 	}
 	if len(s.typed) > 8 {
 		t.Errorf("it took %d commands:\n%s", len(s.typed), strings.Join(s.typed, "\n"))
 	}
-	s.shows("w2", "witnessctl cluster list", `demo *\| pg1 *\| 1 *\| protected `)
+	for _, want := range []string{"The watchdog is verified and required", "pg2: the watchdog will not be used as evidence"} {
+		if !strings.Contains(said, want) {
+			t.Errorf("the scripts did not report %q", want)
+		}
+	}
+	const patronictl = "patronictl -c /etc/patroni/config.yml "
+	s.shows("db1", patronictl+"show-config", "failsafe_mode: true", "use_pg_rewind: true", "synchronous_mode: true")
+	s.shows("db1", patronictl+"list", `Sync Standby`)
+	s.shows("w2", "witnessctl fence status", `pg1 \| north`, `pg2 \| south`)
+	if !databases["db1"].watchdog.IsArmed() {
+		t.Error("the primary has not armed its watchdog")
+	}
 	if text := s.exec("db1", "cat /etc/patroni/config.yml"); strings.Contains(text, "etcd:") || !strings.Contains(text, "unix_socket_directories") {
 		t.Errorf("Patroni's configuration is\n%s", text)
 	}
 
-	// A Patroni that runs is pointed at them only in pause, and PostgreSQL runs on.
+	// The tag in the member key is the watchdog section, also after an edit and a reload.
+	s.shows("db2", patronictl+"list -f json", `"quorate_watchdog": \{[^}]*"mode": "required", "safety_margin": 5\}`)
+	s.exec("db1", "sed -i 's/safety_margin: 5/safety_margin: 6/' /etc/patroni/config.yml && systemctl reload patroni")
+	s.shows("db2", patronictl+"list -f json", `"quorate_watchdog": \{[^}]*"safety_margin": 6\}`)
+
+	// The script restarts a running Patroni only while it is paused, and PostgreSQL keeps running.
 	again := "ssh root@10.0.1.21 python3 - < demo.py"
 	s.refuses("w1", "cd /root && "+again, "pause the cluster first")
-	s.exec("db1", "patronictl -c /etc/patroni/config.yml pause --wait")
-	if out := s.exec("w1", "cd /root && "+again); !strings.Contains(out, "PostgreSQL ran on") {
+	s.exec("db1", patronictl+"pause --wait")
+	if out := s.exec("w1", "cd /root && "+again); !strings.Contains(out, "PostgreSQL kept running") {
 		t.Errorf("in pause: %s", out)
 	}
-	s.exec("db1", "patronictl -c /etc/patroni/config.yml resume --wait")
+	s.exec("db1", patronictl+"resume --wait")
 
-	s.shows("w2", "witnessctl cluster list", `demo *\| pg1 *\| 1 *\| protected `)
-	s.lab.Isolate(t, s.hosts["db1"])
-	s.shows("w2", "witnessctl cluster list", `demo *\| pg2 *\| 2 `)
-	if _, err := s.try("db1", "true"); err == nil {
-		t.Error("pg2 leads, and the host of pg1 has its power")
+	out := s.bootDuring(lab.PageCommands(t, "patroni.md", "### 4. Test fencing")[0], databases)
+	if !regexp.MustCompile(`(?s)Power-cycling pg2.*Switching demo over.*Power-cycling pg1.*Switching demo over to pg1`).MatchString(out) {
+		t.Error("the fencing test did not take the standby first, or did not switch back")
 	}
+	s.shows("w2", "witnessctl cluster test-fencing demo", `pg2 \| bmc-pg2 \| already tested`, `pg1 \| bmc-pg1 \| already tested`)
+	s.shows("w2", "witnessctl cluster list", `demo *\| pg1 *\| 3 *\| protected `)
+	s.shows("db1", patronictl+"list", `Sync Standby`)
+	if resets := databases["db1"].watchdog.Resets(); len(resets) > 0 {
+		t.Errorf("the watchdog reset db1 at %v", resets)
+	}
+
+	cut := time.Now()
+	s.lab.Isolate(t, s.hosts["db1"])
+	s.shows("w2", "witnessctl cluster list", `demo *\| pg2 *\| 4 `)
+	databases["db1"].bmc.WaitOff(t, setupBound, cut)
 }

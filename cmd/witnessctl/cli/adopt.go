@@ -33,6 +33,8 @@ type adoptOptions struct {
 	namespace string
 	dry       bool
 
+	siteFailover, fencing string // of Patroni
+
 	corosync, algorithm string
 }
 
@@ -40,6 +42,8 @@ func (a *app) adopt(c *cobra.Command) action {
 	o := &adoptOptions{}
 	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil, "HOST=https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS; what is missing is asked for")
 	c.Flags().StringToStringVar(&o.sites, "site", nil, "HOST=SITE; a terminal prompts for missing sites")
+	c.Flags().StringVar(&o.siteFailover, "site-failover", "", "Patroni: sync, watchdog, lease-expiry or manual; see above")
+	c.Flags().StringVar(&o.fencing, "fencing", "", "Patroni: required (default), or self for hosts without a BMC")
 	c.Flags().StringVar(&o.namespace, "namespace", "", "Patroni's namespace, which its REST API does not tell (default service)")
 	c.Flags().BoolVar(&o.dry, "dry-run", false, "print the declaration, with --corosync the new corosync.conf too; change nothing")
 	c.Flags().StringVar(&o.corosync, "corosync", "", "corosync.conf of a node; - reads standard input")
@@ -64,8 +68,10 @@ func (a *app) takeIn(ctx context.Context, found *adopt.Cluster, bmcs map[string]
 	if err := a.askSites(ctx, found); err != nil {
 		return nil, err
 	}
-	if err := a.askBMCs(ctx, found, bmcs, optional); err != nil {
-		return nil, err
+	if found.Config.Clusters[0].Fencing != cluster.FencingSelf {
+		if err := a.askBMCs(ctx, found, bmcs, optional); err != nil {
+			return nil, err
+		}
 	}
 	addresses, err := a.witnessAddresses(ctx)
 	if err != nil {
@@ -162,13 +168,17 @@ func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[strin
 	}
 	for i := range found.Config.Hosts {
 		h := &found.Config.Hosts[i]
+		if len(h.Fence) > 0 {
+			continue
+		}
 		address := given[h.Name]
 		if address == "" {
 			var err error
 			if address, err = a.line(fmt.Sprintf("BMC of %s (%s), such as https://USER@10.0.1.121, or ipmi://%s: ", h.Name, strings.Join(h.Addresses, ", "), map[bool]string{true: "; nothing for none"}[optional]), false); optional && address == "" {
 				continue
 			} else if err != nil || address == "" {
-				return fmt.Errorf("who shall power %s off? Say --bmc %[1]s=https://USER@ADDRESS; other fence devices stand in a file (docs/fencing.md)", h.Name)
+				return fmt.Errorf("%s has no fence device. Use --bmc %[1]s=https://USER@ADDRESS, or --fencing self if the "+
+					"hosts have no BMC. For other devices, see docs/fencing.md", h.Name)
 			}
 		}
 		u, err := url.Parse(address)
@@ -188,7 +198,7 @@ func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[strin
 			if err != nil {
 				return fmt.Errorf("the BMC of %s does not answer from here: %w", h.Name, err)
 			}
-			fmt.Fprintf(a.err, "%s: its certificate is taken for the right one, SHA-256 %s\n", u.Host, pin)
+			fmt.Fprintf(a.err, "%s: pinned its certificate, SHA-256 %s\n", u.Host, pin)
 			d.Driver, d.Settings = "redfish", map[string]string{"url": "https://" + u.Host, "username": u.User.Username(), "password": password, "cert_sha256": pin}
 		}
 		found.Config.Devices = append(found.Config.Devices, d)

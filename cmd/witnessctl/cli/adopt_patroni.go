@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -15,6 +16,7 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/adopt"
 	"quorate/witness/escape"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 	"quorate/witness/member/pki"
@@ -22,15 +24,20 @@ import (
 
 // adoptedPatroni is what `cluster adopt` has done.
 type adoptedPatroni struct {
-	Cluster string   `json:"cluster"`
-	Members []string `json:"members"`
-	Script  string   `json:"script"` // file that every host runs once
-	Notes   []string `json:"notes,omitempty"`
+	Cluster      string             `json:"cluster"`
+	Members      []string           `json:"members"`
+	Fencing      string             `json:"fencing"`
+	SiteFailover adopt.SiteFailover `json:"site_failover"`
+	Script       string             `json:"script"` // file that every host runs once
+	Notes        []string           `json:"notes,omitempty"`
 }
 
-// adoptPatroni declares a Patroni cluster with its BMCs, tests those, and writes the
-// script by which its hosts use the witnesses.
+// adoptPatroni configures a Patroni cluster with its sites and BMCs, and writes the script that
+// makes its hosts use the witnesses.
 func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
+	if err := o.checkPatroniFlags(); err != nil {
+		return err
+	}
 	found, err := o.read(ctx)
 	if err != nil {
 		return err
@@ -38,18 +45,87 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 	if err := applySites(found, o.sites); err != nil {
 		return err
 	}
+	spec := &found.Config.Clusters[0]
+	spec.Fencing = o.fencing
 	if o.dry {
-		return a.print(found, func(w io.Writer) { writeAdopted(w, found) })
+		return a.previewPatroni(found, o)
 	}
+	if err := pki.CheckName("scope", "patroni-"+spec.Name); err != nil {
+		return err
+	}
+	addresses, err := a.configurePatroni(ctx, found, o)
+	if err != nil {
+		return err
+	}
+	out := adoptedPatroni{
+		Cluster:      spec.Name,
+		Members:      each(spec.Members, func(m cluster.MemberSpec) string { return m.Name }),
+		Fencing:      cmp.Or(spec.Fencing, cluster.FencingRequired),
+		SiteFailover: found.SiteFailover,
+		Script:       spec.Name + ".py",
+		Notes:        found.Notes,
+	}
+	if err := a.writePatroniScript(ctx, found, addresses, out.Script); err != nil {
+		return err
+	}
+	return a.print(out, func(w io.Writer) { out.write(w, found.Config.Hosts) })
+}
+
+func (a *app) previewPatroni(found *adopt.Cluster, o *adoptOptions) error {
+	found.Choose(adopt.SiteFailover(o.siteFailover))
+	if found.SiteFailover == "" {
+		found.Notes = append(found.Notes, "no synchronous_mode and no watchdog were found: choose with --site-failover")
+	}
+	return a.print(found, func(w io.Writer) { writeAdopted(w, found) })
+}
+
+// configurePatroni asks for what is missing and configures the cluster. It returns the addresses
+// of the witnesses.
+func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *adoptOptions) ([]string, error) {
+	current, err := a.config(ctx)
+	if err != nil {
+		return nil, err
+	}
+	spec := &found.Config.Clusters[0]
+	configured := current.Config.Cluster(spec.Name)
+	if configured != nil && spec.Fencing == "" {
+		spec.Fencing = configured.Fencing
+	}
+	if err := a.decideSiteFailover(o, found, configured); err != nil {
+		return nil, err
+	}
+	if spec.Fencing == cluster.FencingSelf && found.SiteFailover == adopt.FailoverManual {
+		return nil, errors.New("without a BMC and with manual site failover, no failover would be automatic. " +
+			"Choose another --site-failover")
+	}
+	if spec.Fencing == cluster.FencingSelf && len(o.bmcs) > 0 {
+		return nil, fmt.Errorf("%s has `fencing: self`: add --fencing required to use BMCs", spec.Name)
+	}
+	// A host keeps the fence devices that it already has: a replaced device must be tested again.
+	for _, h := range current.Config.Hosts {
+		if adopted := found.Host(h.Name); adopted != nil && o.bmcs[h.Name] == "" {
+			adopted.Fence = h.Fence
+		}
+	}
+	addresses, err := a.takeIn(ctx, found, o.bmcs, false)
+	if err != nil {
+		return nil, err
+	}
+	hosts := found.Config.Hosts
+	if hosts[0].Site != "" && !slices.ContainsFunc(hosts, func(h host.Host) bool { return h.Site != hosts[0].Site }) {
+		found.Notes = append(found.Notes, fmt.Sprintf("%s cannot survive the loss of %s, because all its hosts are there",
+			spec.Name, hosts[0].Site))
+	}
+	if configured == nil {
+		return addresses, nil
+	}
+	return addresses, a.updatePolicy(ctx, found)
+}
+
+// writePatroniScript issues the certificate of the cluster and writes the script that contains it.
+func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addresses []string, file string) error {
 	name := found.Config.Clusters[0].Name
 	principal := "patroni-" + name
-	if err := pki.CheckName("scope", principal); err != nil {
-		return err
-	}
-	store := &adopt.Store{}
-	if store.Addresses, err = a.takeIn(ctx, found, o.bmcs, false); err != nil {
-		return err
-	}
 	if err := a.openKeys(ctx, principal, name); err != nil {
 		return err
 	}
@@ -61,26 +137,33 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 	if err != nil {
 		return err
 	}
-	store.Authority, store.Certificate, store.Key = answer.CA, answer.Cert, string(secret)
+	store := &adopt.Store{Addresses: addresses, Authority: answer.CA, Certificate: answer.Cert, Key: string(secret)}
 	script, err := found.PatroniScript(store)
 	if err != nil {
 		return err
 	}
-	out := adoptedPatroni{Cluster: name, Script: name + ".py", Notes: found.Notes}
-	out.Members = each(found.Config.Clusters[0].Members, func(m cluster.MemberSpec) string { return m.Name })
-	if err := pki.Replace(out.Script, script, 0o600); err != nil {
-		return err
+	return pki.Replace(file, script, 0o600)
+}
+
+func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
+	fmt.Fprintf(w, "%s is configured on the witnesses. Its hosts do not use them until you run the script.\n", o.Cluster)
+	fmt.Fprintf(w, "Site failover will be %s.\n\n", siteFailoverOutcomes[o.SiteFailover])
+	fmt.Fprintln(w, "1. If Patroni is running, pause it: patronictl pause --wait")
+	fmt.Fprintln(w, "2. Run the script on each host, the primary first:")
+	for _, h := range hosts {
+		fmt.Fprintf(w, "     ssh root@%s python3 - < %s\n", h.Addresses[0], o.Script)
 	}
-	return a.print(out, func(w io.Writer) {
-		fmt.Fprintf(w, "%s is declared, and every BMC is ready. Run %s as root on the host of each member (%s), one after the other, the primary first:\n\n  ssh root@HOST python3 - < %[2]s\n\n",
-			name, out.Script, strings.Join(out.Members, ", "))
-		fmt.Fprintf(w, "It takes the old store out of Patroni's configuration, and puts this in its place:\n\n%s\n", store.Section("FOLDER"))
-		fmt.Fprintf(w, "If Patroni runs already, pause it before (`patronictl pause --wait`) and resume it afterwards: PostgreSQL runs on.\n")
-		fmt.Fprintf(w, "The script has the key that opens the keys of %s: delete it then.\n", name)
-		for _, note := range out.Notes {
-			fmt.Fprintf(w, "Note: %s.\n", note)
-		}
-	})
+	fmt.Fprintln(w, "   It points Patroni at the witnesses and restarts Patroni. It also turns on")
+	fmt.Fprintln(w, "   failsafe_mode and use_pg_rewind, unless you have turned them off.")
+	fmt.Fprintln(w, "3. If you paused Patroni, resume it: patronictl resume --wait")
+	fmt.Fprintf(w, "4. Delete %s, which contains the private key of the cluster.\n", o.Script)
+	if o.Fencing != cluster.FencingSelf {
+		fmt.Fprintln(w, "5. Test the BMCs in a maintenance window. The cluster is not protected until then:")
+		fmt.Fprintf(w, "     witnessctl cluster test-fencing %s\n", o.Cluster)
+	}
+	for _, note := range o.Notes {
+		fmt.Fprintf(w, "Note: %s.\n", note)
+	}
 }
 
 // read finds out what the cluster says of itself.

@@ -20,7 +20,7 @@ func TestAskBMCs(t *testing.T) {
 	}{
 		{"ipmi://fence@10.0.1.121", "secret\n", ""},
 		{"", "ipmi://fence@10.0.1.121\nsecret\n", ""},
-		{"", "", "who shall power pg1 off?"},
+		{"", "", "pg1 has no fence device"},
 		{"ipmi://fence@10.0.1.121", "", "nobody answers"},
 		{"ipmi://10.0.1.121", "secret\n", "say https://USER@ADDRESS"},
 		{"ipmi://fence:secret@10.0.1.121", "", "leave the password out"},

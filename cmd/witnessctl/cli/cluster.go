@@ -74,18 +74,32 @@ when its time is over, or with --clear.
 			},
 			{
 				use: "adopt FILE...|URL", changes: recorded, flags: a.adopt, short: "Declare a cluster that runs already, from its own configuration",
-				long: `adopt reads what a Patroni cluster says of itself: one configuration file of each
-member, a folder of them, or the REST API of any member. It asks for the BMC of each
-host and its password, declares the cluster, has the witnesses test the BMCs, and
-writes a script: each host runs it once, and its Patroni uses the witnesses. Without
-a terminal the passwords are the lines of standard input, in the order of the hosts.
+				long: `adopt reads the configuration of a Patroni cluster: one file for each member, a
+directory of such files, or the REST API of any member. It asks for the site and the
+BMC of each host, configures the cluster with fast failover, and checks that the
+witnesses can log in to the BMCs. Without a terminal, it reads the BMC passwords
+from standard input, one line for each host.
+
+It then writes a script to run on each host. The script points Patroni at the
+witnesses, and verifies and arms the hardware watchdog if there is one.
+
+A BMC is lost with its site, so a site failover needs other evidence that the old
+primary cannot commit. If the cluster has neither synchronous_mode nor a watchdog,
+adopt asks you to choose. Without a terminal, --site-failover is then required:
+
+` + siteFailoverChoices + `
 
 With --corosync it reads corosync.conf instead. A BMC may be left out there, where
 Pacemaker has fence agents of its own. It signs the certificate of the cluster, and
 the script makes the witnesses its quorum device: each node runs it once. What
-excludes one, such as two_node, is taken out.`,
-				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc pg2=https://fence@10.0.2.121\n  witnessctl cluster adopt --corosync /etc/corosync/corosync.conf",
+excludes one, such as two_node, is taken out.
+
+` + exitHelp,
+				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc pg2=https://fence@10.0.2.121\n" +
+					"  witnessctl cluster adopt pg1.yml pg2.yml --site pg1=north,pg2=south --site-failover sync --fencing self\n" +
+					"  witnessctl cluster adopt --corosync /etc/corosync/corosync.conf",
 			},
+			a.testFencingCommand(),
 			{
 				use: "remove CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: recorded, flags: a.removeCluster, short: "Take a cluster away, with the hosts and devices that only it has",
 				long: `remove takes a cluster out of the configuration, together with the hosts that nothing

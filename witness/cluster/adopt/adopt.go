@@ -22,6 +22,13 @@ type Cluster struct {
 	Notes []string `json:"notes,omitempty"`
 	// APIs are the URLs of Patroni's REST API, by member.
 	APIs map[string]string `json:"apis,omitempty"`
+	// SiteFailover is the evidence that a Patroni cluster is set up for, until Choose replaces it.
+	// It is empty if an operator has to choose.
+	SiteFailover SiteFailover `json:"site_failover,omitempty"`
+
+	// isChosen is set if an operator chose SiteFailover. Only then may the script turn on
+	// synchronous_mode: a bootstrap section may be older than the settings of the running cluster.
+	isChosen bool
 }
 
 // Host returns the host with the given name, or nil.

@@ -35,12 +35,17 @@ type patroniFile struct {
 	PostgreSQL struct {
 		ConnectAddress string `yaml:"connect_address"`
 	} `yaml:"postgresql"`
+	Bootstrap struct {
+		DCS yaml.Node `yaml:"dcs"`
+	} `yaml:"bootstrap"`
+	Watchdog watchdogSection `yaml:"watchdog"`
 }
 
 // node is one member of a Patroni cluster, however it was found.
 type node struct {
 	name, host, api string
 	port            uint16
+	watchdog        watchdogSection
 }
 
 // PatroniFiles reads the configuration files of the members of one cluster, one
@@ -49,6 +54,7 @@ func PatroniFiles(files []Source) (*Cluster, error) {
 	var nodes []node
 	var faults []error
 	scope, namespace := "", ""
+	config := defaultDynamicConfig()
 	for _, f := range files {
 		var p patroniFile
 		if err := yaml.Unmarshal(f.Data, &p); err != nil {
@@ -73,7 +79,8 @@ func PatroniFiles(files []Source) (*Cluster, error) {
 			api = "https://" + p.RestAPI.ConnectAddress
 		}
 		scope, namespace = p.Scope, strings.Trim(p.Namespace, "/")
-		nodes = append(nodes, node{p.Name, host, api, port})
+		nodes = append(nodes, node{p.Name, host, api, port, p.Watchdog})
+		_ = p.Bootstrap.DCS.Decode(&config) // A value of an unexpected type keeps its default.
 	}
 	if len(files) == 0 {
 		faults = append(faults, errors.New("there is no configuration of a Patroni member"))
@@ -81,7 +88,7 @@ func PatroniFiles(files []Source) (*Cluster, error) {
 	if err := errors.Join(faults...); err != nil {
 		return nil, err
 	}
-	return patroniReader(scope, namespace, nodes)
+	return patroniReader(scope, namespace, nodes, &config)
 }
 
 // PatroniAnswers reads what the REST API of any member answers: GET /cluster,
@@ -98,6 +105,9 @@ func PatroniAnswers(cluster, patroniStatus, config []byte, namespace string) (*C
 			Host   string      `json:"host"`
 			Port   json.Number `json:"port"`
 			APIURL string      `json:"api_url"`
+			Tags   struct {
+				Watchdog watchdogSection `json:"quorate_watchdog"`
+			} `json:"tags"`
 		} `json:"members"`
 	}
 	if err := errors.Join(json.Unmarshal(patroniStatus, &status), json.Unmarshal(cluster, &list)); err != nil || status.Patroni.Scope == "" {
@@ -113,17 +123,15 @@ func PatroniAnswers(cluster, patroniStatus, config []byte, namespace string) (*C
 		if u, err := url.Parse(api); err == nil {
 			api = u.Scheme + "://" + u.Host
 		}
-		nodes = append(nodes, node{m.Name, m.Host, api, standard(port)})
+		nodes = append(nodes, node{m.Name, m.Host, api, standard(port), m.Tags.Watchdog})
 	}
-	out, err := patroniReader(status.Patroni.Scope, strings.Trim(namespace, "/"), nodes)
-	if err == nil {
-		out.Notes = append(out.Notes, advice(config)...)
-	}
-	return out, err
+	settings := defaultDynamicConfig()
+	_ = yaml.Unmarshal(config, &settings) // JSON is YAML. A value of an unexpected type keeps its default.
+	return patroniReader(status.Patroni.Scope, strings.Trim(namespace, "/"), nodes, &settings)
 }
 
 // patroniReader declares a cluster with its hosts.
-func patroniReader(scope, namespace string, nodes []node) (*Cluster, error) {
+func patroniReader(scope, namespace string, nodes []node, config *dynamicConfig) (*Cluster, error) {
 	if len(nodes) == 0 {
 		return nil, fmt.Errorf("the cluster %s has no members", scope)
 	}
@@ -131,8 +139,8 @@ func patroniReader(scope, namespace string, nodes []node) (*Cluster, error) {
 		namespace = "" // Patroni's default, and ours
 	}
 	slices.SortFunc(nodes, func(a, b node) int { return strings.Compare(a.name, b.name) })
-	out := &Cluster{APIs: map[string]string{}}
-	spec := cluster.ClusterSpec{Name: scope, Kind: patroni.Name, Namespace: namespace, Scope: scope, Fast: cluster.FastObserve}
+	out := &Cluster{APIs: map[string]string{}, Notes: config.advice(), SiteFailover: availableFailover(config, nodes)}
+	spec := cluster.ClusterSpec{Name: scope, Kind: patroni.Name, Namespace: namespace, Scope: scope, Fast: cluster.FastOn}
 	for _, n := range nodes {
 		name := n.name
 		if net.ParseIP(n.host) == nil {
@@ -144,28 +152,6 @@ func patroniReader(scope, namespace string, nodes []node) (*Cluster, error) {
 	}
 	out.Config.Clusters = []cluster.ClusterSpec{spec}
 	return out, nil
-}
-
-// advice looks at the timings, which stay where they are: in Patroni's own
-// dynamic configuration.
-func advice(config []byte) []string {
-	c := struct {
-		TTL   int  `json:"ttl"`
-		Loop  int  `json:"loop_wait"`
-		Retry int  `json:"retry_timeout"`
-		Safe  bool `json:"failsafe_mode"`
-	}{TTL: 30, Loop: 10, Retry: 10}
-	if json.Unmarshal(config, &c) != nil {
-		return nil
-	}
-	var out []string
-	if c.Loop+2*c.Retry > c.TTL {
-		out = append(out, fmt.Sprintf("loop_wait %d + 2 × retry_timeout %d is more than ttl %d: a slow answer can cost the primary its key; `patronictl edit-config -s ttl=%d`", c.Loop, c.Retry, c.TTL, c.Loop+2*c.Retry))
-	}
-	if !c.Safe {
-		out = append(out, "failsafe_mode is off: the primary stops when it loses all witnesses; `patronictl edit-config -s failsafe_mode=true` keeps it")
-	}
-	return out
 }
 
 // address splits host:port.

@@ -10,6 +10,9 @@ import (
 //go:embed patroni-node.py
 var patroniScript string
 
+//go:embed patroni-watchdog.py
+var watchdogScript string
+
 // Store is the witnesses as the store of one Patroni cluster.
 type Store struct {
 	Addresses []string // of the witnesses
@@ -32,12 +35,16 @@ func (s *Store) Section(folder string) string {
 // is in Python, since Patroni is.
 func (c *Cluster) PatroniScript(s *Store) ([]byte, error) {
 	raw, err := json.Marshal(map[string]any{
-		"scope": c.Config.Clusters[0].Scope, "members": c.APIs, "section": s.Section("@FOLDER@"),
-		"files": map[string]string{"ca.pem": s.Authority, "patroni.pem": s.Certificate, "patroni.key": s.Key},
+		"scope":         c.Config.Clusters[0].Scope,
+		"members":       c.APIs,
+		"section":       s.Section("@FOLDER@"),
+		"files":         map[string]string{"ca.pem": s.Authority, "patroni.pem": s.Certificate, "patroni.key": s.Key},
+		"site_failover": c.SiteFailover,
+		"enable_sync":   c.isChosen && c.SiteFailover == FailoverSync,
 	})
 	if err != nil {
 		return nil, err
 	}
 	quoted, err := json.Marshal(string(raw)) // a JSON string is one of Python, too
-	return []byte(strings.Replace(patroniScript, "@HANDOUT@", string(quoted), 1)), err
+	return []byte(strings.NewReplacer("@HANDOUT@", string(quoted), "@WATCHDOG@", watchdogScript).Replace(patroniScript)), err
 }

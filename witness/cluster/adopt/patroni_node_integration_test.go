@@ -5,53 +5,157 @@ package adopt
 import (
 	"os"
 	"os/exec"
+	"os/user"
 	"path/filepath"
 	"strings"
+	"syscall"
 	"testing"
+
+	"go.yaml.in/yaml/v3"
 
 	"quorate/test/must"
 )
 
-// TestPatroniScriptFollowsNoLink: root writes into a folder that belongs to the user of
-// the database, who must not choose by a link what is overwritten and given to them.
-func TestPatroniScriptFollowsNoLink(t *testing.T) {
-	_, rest, _ := strings.Cut(patroniScript, "def write(")
-	body, _, found := strings.Cut(rest, "\n\n\n")
-	dir := t.TempDir()
-	victim, link := filepath.Join(dir, "victim"), filepath.Join(dir, "ca.pem.new")
-	if err := os.WriteFile(victim, []byte("mine"), 0o600); err != nil || !found {
-		t.Fatal(err, found)
+const memberConfig = `# This comment must survive.
+scope: demo
+name: pg1
+etcd:
+  hosts: 10.0.9.1:2379
+restapi: {connect_address: "127.0.0.1:1"}
+postgresql: {connect_address: "127.0.0.1:5432"}
+`
+
+// scriptHost is a directory with a member's configuration and the script for it.
+type scriptHost struct {
+	t   *testing.T
+	dir string
+}
+
+func newScriptHost(t *testing.T, choice SiteFailover, extra string) *scriptHost {
+	h := &scriptHost{t: t, dir: t.TempDir()}
+	found := must.Get(PatroniFiles([]Source{{"pg1.yml", []byte(memberConfig)}}))(t)
+	found.Choose(choice)
+	must.Write(t, h.path("demo.py"), string(must.Get(found.PatroniScript(&Store{Addresses: []string{"10.0.1.11"}}))(t)))
+	must.Write(t, h.path("config.yml"), memberConfig+strings.ReplaceAll(extra, "PIPE", h.path("pipe")))
+	must.NoError(t, syscall.Mkfifo(h.path("pipe"), 0o600))
+	return h
+}
+
+func (h *scriptHost) path(name string) string { return filepath.Join(h.dir, name) }
+
+func (h *scriptHost) python(args ...string) (string, error) {
+	c := exec.CommandContext(h.t.Context(), "python3", args...)
+	c.Dir = h.dir
+	out, err := c.CombinedOutput()
+	return strings.TrimSpace(string(out)), err
+}
+
+func (h *scriptHost) run() (string, error) {
+	return h.python("demo.py", "--no-restart", "--user", must.Get(user.Current())(h.t).Username, "config.yml")
+}
+
+func (h *scriptHost) readPipe() {
+	pipe := must.Get(os.OpenFile(h.path("pipe"), os.O_RDWR, 0))(h.t)
+	h.t.Cleanup(func() { _ = pipe.Close() })
+}
+
+func TestPatroniScriptKeepsAndPublishesTheWatchdog(t *testing.T) {
+	h := newScriptHost(t, FailoverWatchdog, "tags:\n  nosync: true\nwatchdog: {driver: testing, device: PIPE, safety_margin: -1}\n")
+	h.readPipe()
+	var texts [2]string
+	for i := range texts {
+		if out, err := h.run(); err != nil || !strings.Contains(out, "timeout 15 s") {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		texts[i] = string(must.Read(t, h.path("config.yml")))
 	}
-	must.NoError(t, os.Symlink(victim, link))
-	code := "import os, shutil, sys\nowner, group = os.getuid(), None\ndef write(" + body + "\nwrite(sys.argv[1], 'new', 0o600)\n"
-	if out, err := exec.CommandContext(t.Context(), "python3", "-c", code, filepath.Join(dir, "ca.pem")).CombinedOutput(); err != nil {
-		t.Fatalf("%v\n%s", err, out)
+	must.Equal(t, texts[1], texts[0], "the file after a second run")
+	var config struct {
+		Watchdog map[string]any
+		Tags     struct {
+			NoSync   bool           `yaml:"nosync"`
+			Watchdog map[string]any `yaml:"quorate_watchdog"`
+		}
 	}
-	if got, _ := os.ReadFile(victim); string(got) != "mine" {
-		t.Errorf("the file behind the link is %q now", got)
-	}
-	if got, _ := os.ReadFile(filepath.Join(dir, "ca.pem")); string(got) != "new" {
-		t.Errorf("the file has %q", got)
+	must.NoError(t, yaml.Unmarshal([]byte(strings.Replace(texts[0], "safety_margin: -1", "safety_margin: 7", 1)), &config))
+	must.Equal(t, config.Watchdog["mode"], any("required"), "mode")
+	must.Equal(t, config.Watchdog["driver"], any("testing"), "driver")
+	must.Equal(t, config.Tags.Watchdog["safety_margin"], any(7), "the tag after an edit of the section")
+	if !config.Tags.NoSync || !strings.HasPrefix(texts[0], "# This comment") || strings.Contains(texts[0], "etcd:") {
+		t.Errorf("the file is\n%s", texts[0])
 	}
 }
 
-// TestPatroniScriptSeesTheEnvironment: variables go before Patroni's file, so a store that
-// they name would stay in use.
-func TestPatroniScriptSeesTheEnvironment(t *testing.T) {
-	_, rest, _ := strings.Cut(patroniScript, "def overriding(")
-	body, _, found := strings.Cut(rest, "\n\n\n")
-	file := filepath.Join(t.TempDir(), "patroni.env")
-	if err := os.WriteFile(file, []byte("PATRONI_NAME=pg1\n# PATRONI_RAFT_SELF_ADDR=x\nexport PATRONI_ETCD3_HOSTS='10.0.0.1:2379'\n"), 0o600); err != nil || !found {
-		t.Fatal(err, found)
+// With an unusable watchdog, `mode: required` would keep Patroni from becoming primary, and the tag
+// would be false evidence.
+func TestPatroniScriptDoesNotRequireAnUnusableWatchdog(t *testing.T) {
+	const pipe = "watchdog: {driver: testing, device: PIPE}\n"
+	for want, extra := range map[string]string{
+		"does not exist":        "watchdog: {device: /nowhere}\ntags: {quorate_watchdog: {mode: stale}}\n",
+		"no process reads":      pipe,
+		"is not a watchdog":     "watchdog: {device: PIPE}\n",
+		"can be stopped":        "watchdog: {device: /dev/null}\n",
+		"safety_margin is 2":    "watchdog: {driver: testing, device: PIPE, safety_margin: 2}\n",
+		"feeds it only every 9": pipe + "bootstrap: {dcs: {ttl: 12, loop_wait: 9}}\n",
+	} {
+		t.Run(want, func(t *testing.T) {
+			h := newScriptHost(t, FailoverWatchdog, extra)
+			before := string(must.Read(t, h.path("config.yml")))
+			if out, err := h.run(); err == nil || !strings.Contains(out, want) {
+				t.Errorf("the watchdog is the only evidence: %v\n%s", err, out)
+			}
+			must.Equal(t, string(must.Read(t, h.path("config.yml"))), before, "the file after a refusal")
+
+			h = newScriptHost(t, FailoverSync, extra)
+			if out, err := h.run(); err != nil || !strings.Contains(out, want) || !strings.Contains(out, "-s synchronous_mode=true") {
+				t.Errorf("with synchronous replication: %v\n%s", err, out)
+			}
+			text := string(must.Read(t, h.path("config.yml")))
+			if strings.Contains(text, "required") || strings.Contains(text, "quorate_watchdog") || !strings.Contains(text, "etcd3:") {
+				t.Errorf("the file is\n%s", text)
+			}
+		})
 	}
+}
+
+func TestPatroniScriptRespectsWhatIsTurnedOff(t *testing.T) {
+	h := newScriptHost(t, FailoverLeaseExpiry, "watchdog: {mode: off, driver: testing, device: PIPE}\nbootstrap: {dcs: {failsafe_mode: false}}\n")
+	h.readPipe()
+	out, err := h.run()
+	must.NoError(t, err)
+	if !strings.Contains(out, "failsafe_mode is turned off") || !strings.HasSuffix(out, "--quiet -s postgresql.use_pg_rewind=true") {
+		t.Error(out)
+	}
+	if text := string(must.Read(t, h.path("config.yml"))); strings.Contains(text, "required") {
+		t.Errorf("the file is\n%s", text)
+	}
+}
+
+// Root writes into a directory of the database user, who must not be able to choose with a symbolic
+// link which file is overwritten.
+func TestPatroniScriptFollowsNoLink(t *testing.T) {
+	h := newScriptHost(t, FailoverSync, "")
+	must.Write(t, h.path("victim"), "mine")
+	must.NoError(t, os.Symlink(h.path("victim"), h.path("ca.pem.new")))
+	if out, err := h.python("-c", "import demo, os; demo.write('ca.pem', 'new', 0o600, os.getuid())"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	must.Equal(t, string(must.Read(t, h.path("victim"))), "mine", "the file behind the link")
+	must.Equal(t, string(must.Read(t, h.path("ca.pem"))), "new", "the written file")
+}
+
+// Environment variables override Patroni's file, so a store that they name would stay in use.
+func TestPatroniScriptSeesTheEnvironment(t *testing.T) {
+	h := newScriptHost(t, FailoverSync, "")
+	file := h.path("patroni.env")
+	must.Write(t, file, "PATRONI_NAME=pg1\n# PATRONI_RAFT_SELF_ADDR=x\nexport PATRONI_ETCD3_HOSTS='10.0.0.1:2379'\n")
 	for _, c := range []struct{ environment, files, want string }{
 		{"", "", "[]"},
 		{"LANG=C PATRONI_SCOPE=demo", "/nowhere/patroni.env (ignore_errors=yes)", "[]"},
 		{"LANG=C PATRONI_CONSUL_HOST=c1", file + " (ignore_errors=no)", "['PATRONI_CONSUL_HOST in the unit', 'PATRONI_ETCD3_HOSTS in " + file + "']"},
 	} {
-		code := "import os, re, sys\ndef overriding(" + body + "\nprint(overriding(*sys.argv[1:]))\n"
-		out, err := exec.CommandContext(t.Context(), "python3", "-c", code, c.environment, c.files).CombinedOutput()
-		if got := strings.TrimSpace(string(out)); err != nil || got != c.want {
+		got, err := h.python("-c", "import demo, sys; print(demo.overriding(*sys.argv[1:]))", c.environment, c.files)
+		if err != nil || got != c.want {
 			t.Errorf("%q, %q: %s, want %s (%v)", c.environment, c.files, got, c.want, err)
 		}
 	}

@@ -27,7 +27,7 @@ clusters:
     kind: patroni
     namespace: db
     scope: demo
-    fast: observe
+    fast: "on"
     members:
       - name: pg1
         host: pg1

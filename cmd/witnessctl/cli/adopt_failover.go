@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/adopt"
+)
+
+const siteFailoverChoices = `  sync          Turn on Patroni's synchronous_mode (recommended). The failover is
+                the fastest and loses no acknowledged commit. Every commit waits
+                for one round trip to the standby.
+  watchdog      Use a hardware watchdog on every host, which resets a primary that
+                is cut off. The failover takes about Patroni's ttl, and commits
+                that the standby has not received are lost.
+  lease-expiry  Assume that the primary has stepped down when its lease expires,
+                as etcd does. If Patroni hangs during a network partition, there
+                are two primaries (split-brain).
+  manual        Stay down until an operator confirms that the primary is off.`
+
+const noEvidence = `%s would stay down after a site failure, because it has no synchronous_mode and no watchdog.
+A BMC is lost with its site, so the witnesses need other evidence that the old primary cannot commit.
+
+` + siteFailoverChoices + "\n"
+
+// siteFailoverOutcomes says what each choice leads to once the script has run on every host.
+var siteFailoverOutcomes = map[adopt.SiteFailover]string{
+	adopt.FailoverSync:        "automatic, based on synchronous replication",
+	adopt.FailoverWatchdog:    "automatic, based on the watchdog, which the script verifies on each host",
+	adopt.FailoverLeaseExpiry: "automatic, on the ASSUMPTION that a primary steps down when its lease expires",
+	adopt.FailoverManual:      "manual, with `witnessctl fence confirm-off HOST`",
+}
+
+// checkPatroniFlags rejects flags that cannot work, before anything is read or asked.
+func (o *adoptOptions) checkPatroniFlags() error {
+	choice := adopt.SiteFailover(o.siteFailover)
+	switch {
+	case choice != "" && !slices.Contains(adopt.SiteFailovers, choice):
+		return fmt.Errorf("--site-failover %q: choose sync, watchdog, lease-expiry or manual", choice)
+	case !slices.Contains([]string{"", cluster.FencingRequired, cluster.FencingSelf}, o.fencing):
+		return fmt.Errorf("--fencing %q: choose required, or self for hosts without a BMC", o.fencing)
+	case o.fencing == cluster.FencingSelf && len(o.bmcs) > 0:
+		return errors.New("--fencing self is for hosts without a BMC: remove --bmc or --fencing")
+	}
+	return nil
+}
+
+// decideSiteFailover sets found.SiteFailover. The flag comes first, then the choice of an earlier
+// run, then the evidence that the cluster already has. Otherwise an operator has to choose: neither
+// an assumption nor a manual failover may become a silent default. configured is nil for a new cluster.
+func (a *app) decideSiteFailover(o *adoptOptions, found *adopt.Cluster, configured *cluster.ClusterSpec) error {
+	choice := adopt.SiteFailover(o.siteFailover)
+	if choice == "" && configured != nil {
+		choice = adopt.ConfiguredFailover(configured)
+	}
+	if choice == "" && found.SiteFailover == "" {
+		name := found.Config.Clusters[0].Name
+		if !isTerminal(a.stdin) {
+			return fmt.Errorf(noEvidence+"\nNothing was changed. Choose with --site-failover", name)
+		}
+		var err error
+		if choice, err = a.promptSiteFailover(name); err != nil {
+			return err
+		}
+	}
+	found.Choose(choice)
+	return nil
+}
+
+// promptSiteFailover explains the choices and asks until one is typed. There is no default.
+func (a *app) promptSiteFailover(name string) (adopt.SiteFailover, error) {
+	a.say(noEvidence, name)
+	for {
+		answer, err := a.line("Site failover (sync, watchdog, lease-expiry, manual): ", false)
+		if err != nil {
+			return "", err
+		}
+		if choice := adopt.SiteFailover(strings.TrimSpace(answer)); slices.Contains(adopt.SiteFailovers, choice) {
+			return choice, nil
+		}
+	}
+}
+
+// updatePolicy applies the choices of this run to a cluster that was configured before. All other
+// settings of that cluster are kept.
+func (a *app) updatePolicy(ctx context.Context, found *adopt.Cluster) error {
+	current, err := a.config(ctx)
+	if err != nil {
+		return err
+	}
+	adopted := &found.Config.Clusters[0]
+	spec := current.Config.Cluster(adopted.Name)
+	if spec == nil {
+		return fmt.Errorf("%s was removed in the meantime: run this command again", adopted.Name)
+	}
+	found.SiteFailover.Apply(spec)
+	if adopted.Fencing != "" {
+		spec.Fencing = adopted.Fencing
+	}
+	if spec.Fast == cluster.FastOff || spec.Fast == cluster.FastObserve {
+		found.Notes = append(found.Notes, fmt.Sprintf("a failover waits for the lease to expire, because %s keeps "+
+			"its setting `fast: %s`. Change it with `witnessctl apply`", spec.Name, spec.Fast))
+	}
+	change := &witness.Config{Clusters: []cluster.ClusterSpec{*spec}}
+	_, err = a.patch(ctx, change, current.Version, query("by", a.by, "file", "adopted"))
+	return err
+}

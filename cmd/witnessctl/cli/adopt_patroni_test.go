@@ -1,0 +1,116 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"quorate/test/must"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/adopt"
+)
+
+const (
+	adoptShop = "cluster adopt s1.yml s2.yml --site s1=east,s2=west "
+	shopBMCs  = ` --bmc s1=ipmi://fence@10.0.1.121,s2=ipmi://fence@10.0.2.121 < one\ntwo\n`
+)
+
+// writeShop writes the files of a Patroni cluster of two members, each with an extra part.
+func writeShop(t *testing.T, extra1, extra2 string) {
+	const member = "scope: shop\nname: s%[1]d\npostgresql: {connect_address: '10.4.%[1]d.21:5432'}\n%[2]s\n"
+	must.Write(t, "s1.yml", fmt.Sprintf(member, 1, extra1))
+	must.Write(t, "s2.yml", fmt.Sprintf(member, 2, extra2))
+}
+
+func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
+	const (
+		sync     = "bootstrap: {dcs: {synchronous_mode: 'on'}}"
+		watchdog = "watchdog: {mode: required}"
+	)
+	for name, c := range map[string]struct {
+		extra1, extra2, flags string
+		want                  adopt.SiteFailover // "" if adopt must refuse
+		enablesSync           bool
+	}{
+		"nothing":              {},
+		"one watchdog":         {extra1: watchdog},
+		"watchdog turned off":  {extra1: watchdog, extra2: "watchdog: {mode: off}"},
+		"synchronous mode off": {extra1: "bootstrap: {dcs: {synchronous_mode: off}}"},
+		"two watchdogs":        {extra1: watchdog, extra2: watchdog, want: adopt.FailoverWatchdog},
+		"synchronous mode":     {extra1: sync, extra2: sync, want: adopt.FailoverSync},
+		"sync is chosen":       {flags: "--site-failover sync", want: adopt.FailoverSync, enablesSync: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newAdoptWalker(t)
+			writeShop(t, c.extra1, c.extra2)
+			before := w.mem.State().Index
+			out := w.command(adoptShop + "-o json " + c.flags + shopBMCs)
+			if c.want == "" {
+				explains := strings.Contains(out, "split-brain") && strings.Contains(out, "--site-failover\n[exit 1]")
+				if _, err := os.Stat("shop.py"); !explains || err == nil || w.mem.State().Index != before {
+					t.Fatalf("adopt must explain the choice and change nothing:\n%s", out)
+				}
+				return
+			}
+			if !strings.Contains(out, fmt.Sprintf(`"site_failover": %q`, c.want)) {
+				t.Fatal(out)
+			}
+			spec := w.mem.State().Config.Cluster("shop")
+			must.Equal(t, spec.Fast, cluster.FastOn, "fast")
+			must.Equal(t, spec.OnUnproven, "", "on_unproven")
+			script := string(must.Read(t, "shop.py"))
+			must.Equal(t, strings.Contains(script, `\"enable_sync\":true`), c.enablesSync, "the script enables synchronous_mode")
+		})
+	}
+}
+
+// A second run changes the choice only if it is asked to, and needs no BMC password.
+func TestAdoptPatroniChangesTheChoice(t *testing.T) {
+	w := newAdoptWalker(t)
+	writeShop(t, "", "")
+	for _, step := range []struct {
+		flags, says string
+		want        adopt.SiteFailover
+	}{
+		{"--site-failover manual" + shopBMCs, "will be manual", adopt.FailoverManual},
+		{"--site-failover lease-expiry", "ASSUMPTION", adopt.FailoverLeaseExpiry},
+		{"", "ASSUMPTION", adopt.FailoverLeaseExpiry},
+		{"--site-failover watchdog", "cluster test-fencing shop", ""},
+	} {
+		out := w.command(adoptShop + step.flags)
+		spec := w.mem.State().Config.Cluster("shop")
+		if !strings.Contains(out, step.says) || adopt.ConfiguredFailover(spec) != step.want {
+			t.Fatalf("%s: the policy is %+v:\n%s", step.flags, spec, out)
+		}
+	}
+}
+
+func TestAdoptPatroniWithoutBMCs(t *testing.T) {
+	w := newAdoptWalker(t)
+	writeShop(t, "", "")
+	for flags, want := range map[string]string{
+		"--site-failover sync":                           "--fencing self if the hosts have no BMC",
+		"--site-failover manual --fencing self":          "no failover would be automatic",
+		"--site-failover sync --fencing self" + shopBMCs: "remove --bmc or --fencing",
+		"--site-failover always":                         "choose sync, watchdog",
+	} {
+		if out := w.command(adoptShop + flags); !strings.Contains(out, want) || !strings.Contains(out, "[exit 1]") {
+			t.Errorf("%s: %s", flags, out)
+		}
+	}
+	out := w.command(adoptShop + "--site-failover sync --fencing self")
+	spec := w.mem.State().Config.Cluster("shop")
+	if spec == nil || spec.Fencing != cluster.FencingSelf || strings.Contains(out, "test-fencing") {
+		t.Errorf("the policy is %+v:\n%s", spec, out)
+	}
+}
+
+func TestPromptSiteFailoverHasNoDefault(t *testing.T) {
+	var prompts strings.Builder
+	a := &app{stdin: strings.NewReader("\nyes\nwatchdog\n\n"), err: &prompts}
+	must.Equal(t, must.Get(a.promptSiteFailover("shop"))(t), adopt.FailoverWatchdog, "the choice")
+	if choice, err := a.promptSiteFailover("shop"); err == nil {
+		t.Errorf("an empty answer chose %q", choice)
+	}
+}

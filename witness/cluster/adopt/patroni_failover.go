@@ -1,0 +1,133 @@
+package adopt
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/host"
+)
+
+// SiteFailover says what allows a failover when the primary cannot be fenced, as after the loss of
+// its site.
+type SiteFailover string
+
+// The choices for a site failover.
+const (
+	FailoverSync        SiteFailover = "sync"         // synchronous replication
+	FailoverWatchdog    SiteFailover = "watchdog"     // a verified hardware watchdog on every host
+	FailoverLeaseExpiry SiteFailover = "lease-expiry" // the assumption that the primary has stepped down
+	FailoverManual      SiteFailover = "manual"       // an operator confirms that the primary is off
+)
+
+// SiteFailovers lists all choices, the safest automatic one first.
+var SiteFailovers = []SiteFailover{FailoverSync, FailoverWatchdog, FailoverLeaseExpiry, FailoverManual}
+
+// powerOffGrades is the evidence that a cluster with manual site failover accepts.
+var powerOffGrades = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradePerson}
+
+// Apply sets the policy of a cluster, and takes back the policy of any earlier choice.
+func (f SiteFailover) Apply(spec *cluster.ClusterSpec) {
+	spec.OnUnproven = ""
+	if slices.Equal(spec.Unlock, powerOffGrades) {
+		spec.Unlock = nil
+	}
+	switch f {
+	case FailoverLeaseExpiry:
+		spec.OnUnproven = cluster.UnprovenLeaseExpiry
+	case FailoverManual:
+		spec.Unlock = slices.Clone(powerOffGrades)
+	case FailoverSync, FailoverWatchdog:
+	}
+}
+
+// Choose records an operator's choice. An empty choice keeps the evidence that was found.
+func (c *Cluster) Choose(choice SiteFailover) {
+	if choice == "" {
+		return
+	}
+	c.SiteFailover = choice
+	c.isChosen = true
+	choice.Apply(&c.Config.Clusters[0])
+}
+
+// ConfiguredFailover returns the choice that the policy of a cluster records. It returns "" for
+// the default policy, under which Patroni's own settings decide.
+func ConfiguredFailover(spec *cluster.ClusterSpec) SiteFailover {
+	switch {
+	case spec.OnUnproven == cluster.UnprovenLeaseExpiry:
+		return FailoverLeaseExpiry
+	case slices.Equal(spec.Unlock, powerOffGrades):
+		return FailoverManual
+	}
+	return ""
+}
+
+// dynamicConfig is the part of Patroni's dynamic configuration that matters for a failover.
+type dynamicConfig struct {
+	TTL          int `yaml:"ttl"`
+	LoopWait     int `yaml:"loop_wait"`
+	RetryTimeout int `yaml:"retry_timeout"`
+	// Patroni accepts booleans, numbers and strings for its switches. Nil means not set.
+	SynchronousMode any `yaml:"synchronous_mode"`
+	FailsafeMode    any `yaml:"failsafe_mode"`
+	PostgreSQL      struct {
+		UsePgRewind any `yaml:"use_pg_rewind"`
+	} `yaml:"postgresql"`
+}
+
+// isOn interprets a switch as Patroni does.
+func isOn(value any) bool {
+	return slices.Contains([]string{"on", "true", "yes", "1", "quorum"}, strings.ToLower(fmt.Sprint(value)))
+}
+
+// isTurnedOff reports whether an operator has set a switch to off, rather than left it unset.
+func isTurnedOff(value any) bool { return value != nil && !isOn(value) }
+
+// watchdogSection is a member's watchdog configuration, or the tag that publishes it.
+type watchdogSection map[string]any
+
+// isEnabled reports whether the section exists and lets Patroni use a watchdog.
+func (w watchdogSection) isEnabled() bool {
+	if w["mode"] == nil {
+		return len(w) > 0
+	}
+	mode := strings.ToLower(fmt.Sprint(w["mode"]))
+	return slices.Contains([]string{"auto", "automatic", "require", "required"}, mode)
+}
+
+// availableFailover returns the safe evidence that a cluster is already set up for, or "". The
+// script verifies it on each host.
+func availableFailover(config *dynamicConfig, nodes []node) SiteFailover {
+	switch {
+	case isOn(config.SynchronousMode):
+		return FailoverSync
+	case !slices.ContainsFunc(nodes, func(n node) bool { return !n.watchdog.isEnabled() }):
+		return FailoverWatchdog
+	}
+	return ""
+}
+
+// advice returns notes on the settings that the script leaves unchanged.
+func (c *dynamicConfig) advice() []string {
+	var notes []string
+	if least := c.LoopWait + 2*c.RetryTimeout; least > c.TTL {
+		notes = append(notes, fmt.Sprintf("a slow response can cost the primary its lease, because loop_wait + "+
+			"2 × retry_timeout exceeds ttl. Run `patronictl edit-config -s ttl=%d`", least))
+	}
+	if isTurnedOff(c.FailsafeMode) {
+		notes = append(notes, "failsafe_mode is off, so the primary stops if it loses all witnesses. "+
+			"Run `patronictl edit-config -s failsafe_mode=true`")
+	}
+	if isTurnedOff(c.PostgreSQL.UsePgRewind) {
+		notes = append(notes, "use_pg_rewind is off, so a former primary may be unable to rejoin. "+
+			"Run `patronictl edit-config -s postgresql.use_pg_rewind=true`")
+	}
+	return notes
+}
+
+// defaultDynamicConfig returns Patroni's defaults.
+func defaultDynamicConfig() dynamicConfig {
+	return dynamicConfig{TTL: 30, LoopWait: 10, RetryTimeout: 10}
+}
