@@ -35,7 +35,8 @@ clusters: [{name: shop, kind: lease, fencing: self, guard: software, members: [{
 			strings.Replace(lab.PageBlock(t, page, "## The option file", "ini"), "server_id = 1", fmt.Sprint("server_id = ", i+1), 1)+small)
 		lab.Write(t, h.Root(), "etc/quorate/replica.password", "SECRET\n")
 		lab.Write(t, h.Root(), "etc/quorate/agent.yaml", "witnesses: ["+tr.URLs()+"]\nreset: none\n"+
-			strings.Replace(lab.PageBlock(t, page, "## The agent", "yaml"), "member: a", "member: "+h.Name(), 1))
+			strings.NewReplacer("member: a", "member: "+h.Name(), "watchdog: /dev/watchdog0\n", ""). // a container has none
+															Replace(lab.PageBlock(t, page, "## The agent", "yaml")))
 		sh(h, `systemctl restart mariadb; mariadb -e "$0"; systemd-run --unit witness-agent /opt/witness-agent run`, lab.PageBlock(t, page, "## The account", "sql"))
 	}
 	whole := func() (holder, other *lab.Host) {

@@ -24,8 +24,9 @@ func TestUnit(t *testing.T) {
 	for name, from := range map[string]string{"ca.pem": id.CA, "a.pem": id.Cert, "a.key": id.Key} {
 		lab.Write(t, etc, name, lab.Read(t, from))
 	}
-	// The container may not change its addresses.
-	page := strings.NewReplacer("billing-ha", "locker.sh, /run", "ip address replace", "echo >/run/address", "ip address flush", "true >/run/address").
+	// The container may not change its addresses, and has no watchdog.
+	page := strings.NewReplacer("watchdog: /dev/watchdog0\n", "",
+		"billing-ha", "locker.sh, /run", "ip address replace", "echo >/run/address", "ip address flush", "true >/run/address").
 		Replace(lab.PageBlock(t, "agent.md", "## A service", "yaml"))
 	lab.Write(t, etc, "agent.yaml", page)
 	lab.Write(t, h.Root(), "etc/systemd/system/witness-agent.service",
