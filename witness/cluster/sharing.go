@@ -53,6 +53,9 @@ func (s *Registry) firstOn(host string, is func(c *Cluster, member string) bool)
 	return nil
 }
 
+// ClusterCount returns the number of declared clusters.
+func (s *Registry) ClusterCount() int { return s.clusters.Len() }
+
 // Group returns the clusters that belong together with one, itself among them.
 func (s *Registry) Group(c *Cluster) []*Cluster {
 	all := []*Cluster{c}

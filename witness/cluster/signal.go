@@ -39,6 +39,20 @@ func (tx Tx) ObserveMember(from string, item host.Observation) {
 		tx.Event(entry.Event{Kind: "signal", Cluster: ref.Cluster, Host: item.Host, Epoch: c.Epoch, Text: host.SignalText(from, item)})
 	}
 	tx.Put(c, edge)
+	if !edge || item.Kind == host.SignalDeaf {
+		return
+	}
+	// The other leases on a shared host can fail over fast too.
+	for _, other := range tx.State.shared[item.Host] {
+		if tx.State.Cluster(other.Cluster).Holder != other.Member {
+			continue
+		}
+		c := tx.CopyOf(other.Cluster)
+		if !item.Down {
+			c.DryRunEntry = 0
+		}
+		tx.Put(c, true)
+	}
 }
 
 // suspected says whether the state shows two kinds of signal against a holder:

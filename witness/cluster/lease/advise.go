@@ -78,6 +78,9 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 	default:
 		out.Do, out.Why = Follow, fmt.Sprintf("%s holds %s with epoch %d", c.Holder, c.Name, c.Epoch)
 	}
+	if !out.Holds {
+		pause = min(pause, standbyPause(s, c))
+	}
 	if changing { // a change that lasts is asked about less and less
 		pause = min(pause, max(hurry, (now-since)/20))
 	}
@@ -85,19 +88,41 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 	return out
 }
 
+const (
+	// minStandbyPause is shorter than the detection of a failure, so that a standby is already
+	// calling often when the lease is released.
+	minStandbyPause = time.Second
+	// pausePerCluster bounds these extra calls at about 100 a second, however many clusters there are.
+	pausePerCluster = 10 * time.Millisecond
+)
+
+// standbyPause returns the longest pause between two calls of a standby while all is well.
+func standbyPause(s *cluster.Registry, c *cluster.Cluster) time.Duration {
+	if !watchesHosts(s, c.Spec) || !s.Proven(c.HolderHost) {
+		return TTL(c.Spec)
+	}
+	return max(minStandbyPause, time.Duration(s.ClusterCount())*pausePerCluster)
+}
+
 // changing says whether the holder of a lease may be another one soon, and since when nothing has happened about that.
 func changing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) (entry.Time, bool) {
 	to, asked := wished(s, c)
 	rest, late := s.RemainingTTL(c.HolderLease)
+	unreachable := unreachableSignal(s, c)
 	switch {
 	case c.Holder == "":
 		return max(now-vacantFor(s, c, now), asked), true
 	case c.PendingFence != nil:
 		return c.PendingFence.Since, true
+	case late && unreachable != nil:
+		return max(now-10*rest, unreachable.Since), true
 	case late: // the nearer its end, the more often
 		return now - 10*rest, true
 	case to != "":
 		return asked + TTL(c.Spec)/3, true
+	}
+	if unreachable != nil {
+		return max(unreachable.Since, c.HolderSince), true
 	}
 	return c.HolderSince, s.Leads(c) == ""
 }

@@ -12,15 +12,22 @@ import (
 	"quorate/witness/words"
 )
 
-// Dirty is never so: only a dead lease is a reason to act.
-func (Kind) Dirty(*cluster.Registry, *cluster.Cluster) bool { return false }
-
-// Resting is so unless the lease is dead, and while only a power-off that is under way can end that.
-func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
-	return c.PendingFence == nil || v.State.PoweringOff(c.HolderHost) != nil && !v.State.HasEvidence(c)
+// Dirty reports whether a witness cannot reach the primary's host, which may lead to a fast failover.
+func (Kind) Dirty(s *cluster.Registry, c *cluster.Cluster) bool {
+	return unreachableSignal(s, c) != nil
 }
 
-// Judge acts only on a dead lease. Of a vacant one it says what each member would be told.
+// Resting reports whether the leader can skip a cluster: its primary is reachable and has a live
+// lease, or only a power-off that is in progress can change anything.
+func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
+	if c.PendingFence == nil {
+		return len(v.State.SilentTo(v.Now, c.HolderHost, c.HolderSince)) <= len(v.Voters)/2
+	}
+	return v.State.PoweringOff(c.HolderHost) != nil && !v.State.HasEvidence(c)
+}
+
+// Judge acts on an expired lease, and on a primary that is surely gone. For a vacant lease it
+// reports what each member would be told.
 func (k Kind) Judge(j *cluster.Judge) {
 	s, c := j.View.State, j.Cluster
 	switch {
@@ -32,6 +39,7 @@ func (k Kind) Judge(j *cluster.Judge) {
 		_, f := ruleCandidate(s, c)
 		j.Verdict.Findings = append(j.Verdict.Findings, f)
 		j.Settle("lease.alive", "%s holds %s with a live lease: nothing to do", c.Holder, c.Name)
+		judgeFast(j)
 	default:
 		for _, m := range c.Spec.Members {
 			inputs := fmt.Sprintf("member=%s position=%s", m.Name, Of(c).Copy(m.Name).Report.Position)

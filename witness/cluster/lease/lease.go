@@ -42,10 +42,14 @@ func TTL(spec *cluster.ClusterSpec) time.Duration { return cmp.Or(time.Duration(
 // Validate checks the times, the policy of fencing, and that a group can be held in one place.
 func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	cluster.Meaningless(v, p, c, map[string]string{
-		"namespace": c.Namespace, "scope": c.Scope, "fast": c.Fast, "qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS,
+		"namespace": c.Namespace, "scope": c.Scope, "qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS,
 	})
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
 	cluster.ValidateTimedEvidence(v, p, c)
+	v.OneOf(p+".fast", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
+	if !k.Fences(c) && c.Fast != "" {
+		v.Add(p+".fast", "%q has fencing: %s, so no host is powered off; remove fast", c.Name, c.Fencing)
+	}
 	v.OneOf(p+".guard", c.Guard, "", string(Watchdog), string(Software))
 	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
 	if d := TTL(c); d < minTTL || d > maxTTL || d%time.Second != 0 {

@@ -74,7 +74,7 @@ type Answer struct {
 	TTL   int64   `json:"ttl" doc:"seconds for which the session lives; 0 if it has ended"`
 	Do    Advice  `json:"do" enum:"serve,release,follow,acquire,wait" doc:"serve: be the primary. release: stop that, then release. follow: be a replica of the holder. acquire: nobody holds it, so ask. wait: change nothing"`
 	Why   string  `json:"why"`
-	Again float64 `json:"again" doc:"seconds from the sending of this call to that of the next: a third of ttl, and less while the holder may change"`
+	Again float64 `json:"again" doc:"seconds from the sending of this call to that of the next: at most a third of ttl; less for a standby, and while the holder may change"`
 
 	Holder    string   `json:"holder,omitempty"`
 	Addresses []string `json:"addresses,omitempty" doc:"of the holder's host"`

@@ -14,7 +14,9 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
+	"quorate/witness"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
 	"quorate/witness/host"
 )
@@ -151,6 +153,23 @@ var declarations = map[string]func(*testing.T, *memlog.Node){
 		l.Patroni(t, cluster.FastOn)
 		for name, ip := range map[string]string{"pg1": primaryIP, "pg2": standbyIP} {
 			l.Must(t, memlog.Put("members/"+name, `{"state":"running","api_url":"http://`+ip+`:8008/patroni"}`, 0))
+		}
+	},
+	"lease": func(t *testing.T, l *memlog.Node) {
+		l.Must(t, witness.Configure{Config: witness.Config{
+			Devices: []host.Device{{Name: "bmc", Driver: "fake"}},
+			Hosts: []host.Host{
+				{Name: "h1", Addresses: []string{primaryIP}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}},
+				{Name: "h2", Addresses: []string{standbyIP}, Fence: []host.FenceStep{{Level: 1, Device: "bmc"}}},
+			},
+			Clusters: []cluster.ClusterSpec{{
+				Name:    "demo",
+				Kind:    lease.Name,
+				Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}},
+			}},
+		}})
+		for i, member := range []string{"a", "b"} {
+			l.Must(t, lease.Said{Lease: "demo", Member: member, Session: int64(i + 1), Acquire: true, Report: lease.Report{Ready: true}})
 		}
 	},
 }

@@ -1,0 +1,179 @@
+package lease_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+func (w *world) reportDown(name, kind string, witnesses ...string) {
+	for _, from := range witnesses {
+		w.Must(host.Observe{Witness: from, Items: []host.Observation{{Host: name, Kind: kind, Down: true}}})
+	}
+}
+
+// fallSilent reports both kinds of signal against a host.
+func (w *world) fallSilent(name string) {
+	w.reportDown(name, host.SignalReach, "w1", "w2", "w3")
+	w.reportDown(name, host.SignalSession, "w1")
+}
+
+func (w *world) testDevice(name string) {
+	w.Must(host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalPower, Host: name, Device: "bmc", Follows: true}}})
+}
+
+// explains requires that no power-off is planned, for a reason that contains why.
+func (w *world) explains(name, why string) {
+	w.T.Helper()
+	w.decide("")
+	verdict := witness.Judge(w.View(), name)
+	if len(w.State().PendingActions()) > 0 || !strings.Contains(verdict.Sentence, why) {
+		w.T.Fatalf("want no power-off because %q, got %+v", why, verdict)
+	}
+}
+
+func TestFastFailover(t *testing.T) {
+	for name, signals := range map[string]func(*world){
+		"lost sessions": func(w *world) { w.fallSilent("a") },
+		"a late renewal": func(w *world) {
+			w.reportDown("a", host.SignalReach, "w1", "w2")
+			w.Must(host.Observe{Witness: "w1", Items: []host.Observation{{Cluster: "db", Kind: host.SignalRenewal, Down: true}}})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := database(t, "ab", "")
+			w.testDevice("a")
+			signals(w)
+			w.decide("")
+			if late := w.said("db/a", writing(11, "", 1)); late.Refusal(w.State().Cluster("db")) == nil {
+				t.Fatal("the primary can renew while it is being powered off")
+			}
+			w.asks("db/b", at(10, 1, 0), "is dead")
+			w.decide(cluster.Confirmed)
+			w.asks("db/b", at(10, 0, 1), "holds")
+		})
+	}
+}
+
+func TestFastFailoverIsWithheld(t *testing.T) {
+	silent := func(w *world) {
+		w.testDevice("a")
+		w.fallSilent("a")
+	}
+	with := func(more func(*world)) func(*world) {
+		return func(w *world) {
+			silent(w)
+			more(w)
+		}
+	}
+	for name, c := range map[string]struct {
+		edit   func(*cluster.ClusterSpec)
+		events func(*world)
+		why    string
+	}{
+		"one kind of signal": {why: "nothing to do", events: func(w *world) {
+			w.testDevice("a")
+			w.reportDown("a", host.SignalReach, "w1", "w2", "w3")
+		}},
+		"one witness still connects": {why: "nothing to do", events: func(w *world) {
+			w.testDevice("a")
+			w.reportDown("a", host.SignalReach, "w1", "w2")
+			w.reportDown("a", host.SignalSession, "w1")
+		}},
+		"an untested device": {why: "fence reboot a", events: func(w *world) { w.fallSilent("a") }},
+		"fast off":           {why: "nothing to do", events: silent, edit: func(c *cluster.ClusterSpec) { c.Fast = cluster.FastOff }},
+		"fast observe":       {why: "with fast: on", events: silent, edit: func(c *cluster.ClusterSpec) { c.Fast = cluster.FastObserve }},
+		"a grace period":     {why: "grace period", events: silent, edit: func(c *cluster.ClusterSpec) { c.Grace = entry.Duration(time.Second) }},
+		"no candidate":       {why: "no member of db could", events: with(func(w *world) { w.silent("db/b") })},
+		"the host was turned away": {why: "proves nothing", events: with(func(w *world) {
+			w.reportDown("a", host.SignalTurnedAway, "w2")
+		})},
+		"the standby is unreachable too": {why: "network of the witnesses", events: with(func(w *world) {
+			w.reportDown("b", host.SignalReach, "w2")
+		})},
+		"the standby was never reachable": {why: "network of the witnesses", events: func(w *world) {
+			w.reportDown("b", host.SignalReach, "w2")
+			w.wait(time.Minute)
+			silent(w)
+		}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := database(t, "ab", "", func(spec *cluster.ClusterSpec) {
+				if c.edit != nil {
+					c.edit(spec)
+				}
+			})
+			c.events(w)
+			w.explains("db", c.why)
+		})
+	}
+}
+
+func TestFastFailoverOnSharedHost(t *testing.T) {
+	t.Run("one power-off releases all", func(t *testing.T) {
+		w := shards(t)
+		w.testDevice("a")
+		w.renews("one/b", lease.Report{}, lease.Follow)
+		w.fallSilent("a")
+		w.explains("two", "a also holds one")
+		w.renews("one/b", ready, lease.Follow)
+		w.decide(cluster.Confirmed)
+		w.asks("one/b", ready, "holds")
+		w.asks("two/b", ready, "holds")
+		if offs := w.State().Host("a").Offs; len(offs) != 1 {
+			t.Errorf("power-offs: %v", offs)
+		}
+	})
+	t.Run("the first lease is held elsewhere", func(t *testing.T) {
+		w := shards(t)
+		w.Must(w.release("one/a", ready))
+		w.asks("one/b", ready, "holds")
+		w.testDevice("a")
+		w.fallSilent("a")
+		w.decide(cluster.Confirmed)
+		w.asks("two/b", ready, "holds")
+	})
+	t.Run("one lease opts out", func(t *testing.T) {
+		w := shards(t, func(c *cluster.ClusterSpec) {
+			if c.Name == "two" {
+				c.Fast = cluster.FastOff
+			}
+		})
+		w.testDevice("a")
+		w.fallSilent("a")
+		w.explains("one", "two, which does not use fast failover")
+	})
+	t.Run("the group cannot move", func(t *testing.T) {
+		w := shards(t, func(c *cluster.ClusterSpec) { c.Group = "shop" })
+		w.testDevice("a")
+		w.renews("two/b", lease.Report{}, lease.Follow)
+		w.fallSilent("a")
+		w.explains("one", "of the same group")
+	})
+}
+
+func TestStandbyCallsSoonerForFastFailover(t *testing.T) {
+	w := database(t, "ab", "")
+	again := func(who string) time.Duration {
+		return time.Duration(w.answer(w.said(who, lease.Report{})).Again * float64(time.Second)).Round(time.Millisecond)
+	}
+	expect := func(when string, want time.Duration) {
+		t.Helper()
+		if standby, primary := again("db/b"), again("db/a"); standby != want || primary != 3333*time.Millisecond {
+			t.Errorf("%s: the standby calls after %s, want %s; the primary after %s", when, standby, want, primary)
+		}
+	}
+	expect("with an untested device", 3333*time.Millisecond)
+	w.testDevice("a")
+	expect("with a tested device", time.Second)
+	w.reportDown("a", host.SignalReach, "w1")
+	expect("after the first sign", 100*time.Millisecond)
+	w.wait(time.Minute)
+	expect("long after the first sign", time.Second)
+}
