@@ -203,7 +203,10 @@ func (t *trial) endOf(act *cluster.Action) sign {
 	if possible && off.Grade == host.GradeObserved && !off.Tested {
 		after = max(after, t.DetectionTime(act.Host)+lingerTime)
 	}
-	return sign{after, func() { t.apply(end) }}
+	return sign{after, func() {
+		t.apply(end)
+		t.reportStandbys() // After a fast failover, no lease has expired yet.
+	}}
 }
 
 // loseHolder has the signs of a dead host. It fails halfway between two renewals.
@@ -231,8 +234,12 @@ func (t *trial) fallSilent() {
 			t.observe(w, host.Observation{Host: name, Kind: host.SignalReach})
 		}
 		for _, sig := range t.State.Host(name).Signals {
-			if sig.Kind == host.SignalSession && slices.Contains(t.Alive, sig.Witness) {
-				t.observe(sig.Witness, host.Observation{Host: name, Kind: host.SignalSession})
+			switch lost := (host.Observation{Host: name, Kind: host.SignalSession}); {
+			case sig.Kind != host.SignalSession:
+			case slices.Contains(t.Alive, sig.Witness):
+				t.observe(sig.Witness, lost)
+			case !sig.Down && len(t.Alive) > 0: // The leader reports for a witness that is lost too.
+				t.observe(t.Alive[0], lost)
 			}
 		}
 	}
@@ -250,6 +257,11 @@ func (t *trial) expire() {
 		}
 	}
 	t.apply(cluster.LeaseExpire{IDs: ids, Term: t.State.Term})
+	t.reportStandbys()
+}
+
+// reportStandbys lets the standbys of a lease and of its group react to the end of the epoch.
+func (t *trial) reportStandbys() {
 	if t.was.Spec.Kind == lease.Name {
 		for _, c := range t.before.State.Group(t.was) {
 			t.reportAnew(c)

@@ -109,6 +109,8 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 					c.edit(spec)
 				}
 			})
+			w.SetVoters("w1", "w2", "w3")
+			w.SetAlive("w1", "w2", "w3")
 			c.events(w)
 			w.explains("db", c.why)
 		})
