@@ -284,9 +284,9 @@ func TestKeysAreNotForEtcd(t *testing.T) {
 func TestFaultsOfADeclaration(t *testing.T) {
 	memlog.Faults(t, config(
 		spec("one", "ab", func(c *cluster.ClusterSpec) {
-			c.TTL, c.Fast, c.Prefer, c.Guard, c.Group = entry.Duration(time.Second), "on", "site-c", "software", "g"
+			c.TTL, c.Fast, c.Prefer, c.Guard, c.Group = entry.Duration(time.Second), "quick", "site-c", "software", "g"
 		}),
 		spec("two", "bc", func(c *cluster.ClusterSpec) { c.FenceLimit, c.Group = 1, "g" }),
 		spec("pg", "c", func(c *cluster.ClusterSpec) { c.Kind, c.MaxLag = "patroni", 1 }),
-	), "whole seconds", "fast means nothing", "no member", "same hosts", "one policy only", "max_lag means nothing", "would hit the other")
+	), "whole seconds", "quick", "no member", "same hosts", "one policy only", "max_lag means nothing", "would hit the other")
 }
