@@ -85,23 +85,34 @@ func (a *app) takeIn(ctx context.Context, found *adopt.Cluster, bmcs map[string]
 
 // witnessAddresses are the IP addresses of all witnesses.
 func (a *app) witnessAddresses(ctx context.Context) ([]string, error) {
+	addresses, _, err := a.locateWitnesses(ctx)
+	return addresses, err
+}
+
+// locateWitnesses returns the IP addresses of the witnesses, and the site of each one that has a site.
+func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites map[string]string, err error) {
 	var body httpapi.MembersBody
 	if err := a.get(ctx, "/v1/members", nil, &body); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	var out []string
+	sites = map[string]string{}
 	for _, m := range body.Members {
 		u, err := url.Parse(m.API)
 		if err != nil || u.Hostname() == "" {
-			return nil, fmt.Errorf("the address of witness %s is not known: is it down? Try again when it runs", m.Name)
+			return nil, nil, fmt.Errorf("the address of witness %s is not known: is it down? Try again when it runs", m.Name)
 		}
 		found, err := net.DefaultResolver.LookupHost(ctx, u.Hostname())
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
-		out = append(out, found...)
+		addresses = append(addresses, found...)
+		for _, address := range found {
+			if m.Site != "" {
+				sites[address] = m.Site
+			}
+		}
 	}
-	return out, nil
+	return addresses, sites, nil
 }
 
 // declare adds what was found to the configuration, and takes nothing away. Hosts that

@@ -137,7 +137,17 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 	if err != nil {
 		return err
 	}
-	store := &adopt.Store{Addresses: addresses, Authority: answer.CA, Certificate: answer.Cert, Key: string(secret)}
+	_, sites, err := a.locateWitnesses(ctx)
+	if err != nil {
+		return err
+	}
+	store := &adopt.Store{
+		Addresses:   addresses,
+		Sites:       sites,
+		Authority:   answer.CA,
+		Certificate: answer.Cert,
+		Key:         string(secret),
+	}
 	script, err := found.PatroniScript(store)
 	if err != nil {
 		return err

@@ -77,8 +77,8 @@ func TestSentences(t *testing.T) {
 
 		"about 9 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off as soon as it is missed.": demo(t, fast, proven),
 
-		"because a lease of 30 s has to run out: the fence device of h1 is not proven.":                          demo(t, fast),
-		"about 28 s (by its settings) and lose about 2.0 kB of WAL, because a lease":                             demo(t, unfenced),
+		"because a lease of 30 s has to run out: the fence device of h1 is not proven.":              demo(t, fast),
+		"about 28 s (by its settings) and lose about 2.0 kB of WAL, because a lease":                 demo(t, unfenced),
 		"min (by its settings) and lose about 2.0 kB of WAL, because pg1 is assumed to have stopped": demo(t, watchdog, broken),
 
 		"pg2 or pg3 would take over in about 30 s (by its settings) and might lose the last writes": demo(t, nil, replica(3, 5000, "")),
