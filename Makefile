@@ -70,7 +70,7 @@ nightly: ## ten minutes for every fuzzer, a million hostile entries, a million p
 	$(GO) test ./witness/raft -args -long
 	$(MAKE) race sim
 
-demo: ## three witnesses, a database cluster and BMCs on loopback; kills the primary
+demo: ## a site failure on loopback: three witnesses, a simulated database and BMCs
 	@GO=$(GO) cmd/witnessd/demo/build.sh $(BIN)
 	$(BIN)/witnessd demo
 

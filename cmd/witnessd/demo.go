@@ -20,12 +20,12 @@ func demoCommand() *cobra.Command {
 	var wait time.Duration
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Three witnesses, a small database cluster and BMCs on loopback",
-		Long: `demo starts three witnesses, three simulated database hosts and their BMCs on
-loopback addresses, cuts the power of the primary's host, and prints what the
-witnesses did and when. It exits with 0 only if the outcome is right.
+		Short: "Show a site failure with three witnesses and a simulated database on loopback",
+		Long: `demo starts three witnesses, a simulated primary with a synchronous standby, and
+their BMCs on loopback addresses. It then cuts off the primary's site and prints the
+timeline of the failover. It exits with 0 only if no acknowledged commit was lost.
 
-It prints the address of their page. If you open that, it stays running afterwards.`,
+It also prints the address of the web UI. If you open that, the demo keeps running.`,
 		Example: "  witnessd demo\n  witnessd demo --stay",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -21,8 +21,7 @@ import (
 // demoHosts is held by the demo that runs: its hosts have fixed addresses and ports.
 var demoHosts sync.Mutex
 
-// TestDemo plays the whole demo: three real witnesses, Redfish BMCs, a killed
-// primary. It fails unless the loser was proven off before the grant.
+// TestDemo runs the whole demo, which checks the evidence and the acknowledged commits itself.
 func TestDemo(t *testing.T) {
 	t.Parallel()
 	demoHosts.Lock()
@@ -117,7 +116,7 @@ func TestTroublesOfTheDemo(t *testing.T) {
 	until("$ witnessctl fence test ")
 	do("thaw")
 	do("cut")
-	do("mend")
+	do("restore")
 	heal()
 	cancel()
 	if err := <-ended; err != nil {

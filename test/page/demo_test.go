@@ -19,16 +19,16 @@ func TestDemo(t *testing.T) {
 	demo := laptop.Spawn(t, lab.Command{Env: []string{"TMPDIR=" + t.TempDir()}, Argv: []string{lab.Build(t, "cmd/witnessd"), "demo", "--wait", "5m"}})
 	printed := func(context.Context) (string, error) { return demo.Output(), nil }
 	b.tolerate(`^a request to http://127\.77\.0\.12:`) // where that leads
-	b.open(regexp.MustCompile(`http://\S+`).FindString(lab.WaitText(t, lab.Bound, printed, "open the page")))
+	b.open(regexp.MustCompile(`http://\S+`).FindString(lab.WaitText(t, lab.Bound, printed, "Open the web UI")))
 	b.record()
-	lab.WaitText(t, lab.Bound, printed, "Right: ", "Ctrl-C")
-	b.wait("witnessctl fence on db")
+	lab.WaitText(t, lab.Bound, printed, "No split-brain: ", "Ctrl-C")
+	b.wait("site1")
 	must.Contain(t, b.recorded(), "Under way", "failover of demo")
 
 	b.use("link", "Timeline")
 	b.wait("failover of demo")
 	b.use("link", "UTC") // the newest
-	b.wait("Failover of demo", "proven-off", "Clients could not write for")
+	b.wait("Failover of demo", "sync-replication", "Clients could not write for")
 	b.picture("timeline", tall)
 	b.use("DisclosureTriangle", "decided")
 	b.wait("holder=pg")

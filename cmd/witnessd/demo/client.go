@@ -3,98 +3,92 @@ package demo
 import (
 	"context"
 	"fmt"
-	"io"
-	"net"
 	"net/http"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/miekg/dns"
 )
 
-// client writes a row every 20 ms on whatever host DNS names as primary, as an
-// application without a cache would.
-type client struct {
-	name    string   // of the primary
+const (
+	writeInterval = 20 * time.Millisecond
+	writeTimeout  = 500 * time.Millisecond
+)
+
+// clients writes rows and remembers which commits were acknowledged.
+type clients struct {
+	name    string   // of the primary in DNS
 	servers []string // DNS servers of the witnesses
-	members []*member
+	nextRow atomic.Int64
 
-	mu      sync.Mutex
-	last    time.Time // last accepted row
-	by      string    // who accepted it
-	rows    int
-	outages []outage
-	double  string // two members that accepted writes at once
+	mu    sync.Mutex
+	acked []ack
 }
 
-type outage struct {
-	from, to time.Time
-	old, new string
+// ack is an acknowledged commit.
+type ack struct {
+	row      int64
+	member   string
+	sent, at time.Time
 }
 
-// silence is how long nothing is accepted before it counts as an outage.
-const silence = 300 * time.Millisecond
-
-func (c *client) run(ctx context.Context) error {
-	ticker := time.NewTicker(20 * time.Millisecond)
-	defer ticker.Stop()
-	web := &http.Client{Timeout: 500 * time.Millisecond}
+// runRemote writes to the host that DNS returns, as an application without a DNS cache would.
+func (c *clients) runRemote(ctx context.Context) {
+	web := &http.Client{Timeout: writeTimeout, Transport: &http.Transport{}}
 	defer web.CloseIdleConnections()
-	for i := 0; ; i++ {
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
+	for server := 0; ctx.Err() == nil; sleep(ctx, writeInterval) {
+		addr, err := lookup(ctx, c.servers[server%len(c.servers)], c.name)
+		if err != nil {
+			server++
 		}
-		addr, err := lookup(ctx, c.servers[i%len(c.servers)], c.name)
-		if err != nil || addr == "" {
+		if addr == "" {
 			continue
 		}
-		if by, err := writeRow(ctx, web, addr); err == nil {
-			c.accepted(by)
+		commit := ack{row: c.nextRow.Add(1), sent: time.Now()}
+		if callDatabase(ctx, web, addr, "/commit", commit.row, &commit.member) == nil {
+			c.record(commit)
 		}
 	}
 }
 
-func (c *client) accepted(by string) {
-	now := time.Now()
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	for _, m := range c.members {
-		if m.name != by && m.primary.Load() {
-			c.double = by + " and " + m.name
+// runLocal writes to one member without a network, as an application on the same host would. It
+// returns the number of commits that it has tried.
+func (c *clients) runLocal(ctx context.Context, m *member) (tried int) {
+	for ; ctx.Err() == nil; sleep(ctx, writeInterval) {
+		commit := ack{row: c.nextRow.Add(1), member: m.name, sent: time.Now()}
+		attempt, cancel := context.WithTimeout(ctx, writeTimeout)
+		if m.storage.commit(attempt, commit.row) == nil {
+			c.record(commit)
 		}
+		cancel()
+		tried++
 	}
-	if !c.last.IsZero() && now.Sub(c.last) > silence {
-		c.outages = append(c.outages, outage{from: c.last, to: now, old: c.by, new: by})
-	}
-	c.last, c.by = now, by
-	c.rows++
+	return tried
 }
 
-// seen returns who accepted the last row, how many there are, and the outages.
-func (c *client) seen() (by string, rows int, outages []outage, double string) {
+func (c *clients) record(commit ack) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.by, c.rows, append([]outage(nil), c.outages...), c.double
+	commit.at = time.Now()
+	c.acked = append(c.acked, commit)
 }
 
-func writeRow(ctx context.Context, web *http.Client, addr string) (by string, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, "http://"+net.JoinHostPort(addr, dbPort)+"/row", nil)
-	if err != nil {
-		return "", err
+// acks returns the acknowledged commits in the order of their acknowledgement.
+func (c *clients) acks() []ack {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.Clone(c.acked)
+}
+
+// checkWritesTo returns nil if the given member has acknowledged the latest commit.
+func (c *clients) checkWritesTo(member string) error {
+	if acks := c.acks(); len(acks) == 0 || acks[len(acks)-1].member != member {
+		return fmt.Errorf("%s has not acknowledged the latest commit", member)
 	}
-	res, err := web.Do(req)
-	if err != nil {
-		return "", err
-	}
-	defer func() { _ = res.Body.Close() }()
-	body, err := io.ReadAll(io.LimitReader(res.Body, 100))
-	if err != nil || res.StatusCode != http.StatusOK {
-		return "", fmt.Errorf("%s: %s", res.Status, body)
-	}
-	return string(body), nil
+	return nil
 }
 
 // lookup asks one DNS server for the address of a name; "" when it has none.

@@ -16,8 +16,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"quorate/witness/cluster"
-	"quorate/witness/cluster/report"
-	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -32,12 +30,11 @@ type Options struct {
 
 // demo is one run of it.
 type demo struct {
-	opts  Options
-	nodes []Node
-	hosts []*machine
-	api   *api
-	began time.Time
-	cli   *client
+	opts    Options
+	nodes   []Node
+	hosts   []*machine
+	api     *api
+	clients *clients
 
 	witnesses []*running
 	troubling sync.Mutex
@@ -47,6 +44,9 @@ type demo struct {
 
 // Run shows the demo. It returns nil only if the outcome is right.
 func Run(ctx context.Context, opts Options) error {
+	if err := usePlainTCP(); err != nil {
+		return err
+	}
 	dir, err := os.MkdirTemp("", "quorate-demo-")
 	if err != nil {
 		return err
@@ -54,7 +54,7 @@ func Run(ctx context.Context, opts Options) error {
 	defer func() { _ = os.RemoveAll(dir) }()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	d := &demo{opts: opts, began: time.Now()}
+	d := &demo{opts: opts}
 	if d.nodes, err = planNodes(ctx, dir); err != nil {
 		return err
 	}
@@ -64,21 +64,29 @@ func Run(ctx context.Context, opts Options) error {
 	for _, h := range d.hosts {
 		h.cut()
 	}
-	return errors.Join(err, g.Wait())
+	err = errors.Join(err, g.Wait())
+	for _, w := range d.witnesses {
+		if w.cutOff != nil {
+			err = errors.Join(err, w.cutOff.remove())
+		}
+	}
+	return err
 }
 
-func (d *demo) say(format string, args ...any) {
-	fmt.Fprintf(d.opts.Out, "%6.2fs  %s\n", time.Since(d.began).Seconds(), fmt.Sprintf(format, args...))
-}
+// usePlainTCP turns off Multipath TCP, which Go uses for listeners by default. Its sockets lack the
+// option with which a [blackhole] silences them.
+func usePlainTCP() error { return os.Setenv("GODEBUG", os.Getenv("GODEBUG")+",multipathtcp=0") }
 
-// scene sets everything up and plays.
+func (d *demo) say(format string, args ...any) { fmt.Fprintf(d.opts.Out, format+"\n", args...) }
+
+// scene sets everything up and runs the site failure.
 func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
 	d.api = &api{}
-	var etcd, dnsServers []string
-	for _, n := range d.nodes {
-		d.api.servers = append(d.api.servers, n.HTTP)
-		etcd = append(etcd, "http://"+n.Etcd)
-		dnsServers = append(dnsServers, n.DNS)
+	d.clients = &clients{name: "primary.demo." + demoZone}
+	for i, n := range d.nodes {
+		// The witness at the site that fails comes last, so that requests do not wait for it.
+		d.api.servers = append(d.api.servers, d.nodes[(i+1)%len(d.nodes)].HTTP)
+		d.clients.servers = append(d.clients.servers, n.DNS)
 		w := &running{Node: n}
 		d.witnesses = append(d.witnesses, w)
 		d.wake(ctx, g, w)
@@ -89,35 +97,28 @@ func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
 	if err := d.serve(ctx, g); err != nil {
 		return err
 	}
-	d.say("three witnesses agree on a leader; their page: %s/", d.url)
-	if err := d.boot(ctx, g, etcd); err != nil {
+	d.say("Three witnesses are running at site1, site2 and site3. Web UI: %s/", d.url)
+	if err := d.boot(ctx, g); err != nil {
 		return err
 	}
-	d.cli = &client{name: "primary.demo." + demoZone, servers: dnsServers}
-	for _, h := range d.hosts {
-		d.cli.members = append(d.cli.members, h.member)
-	}
-	g.Go(func() error { return d.cli.run(ctx) })
-	if err := d.until(ctx, 30*time.Second, "a client writes through DNS", func(context.Context) error { return d.writing("") }); err != nil {
+	if err := d.testFencing(ctx); err != nil {
 		return err
 	}
+	d.say("The primary pg1 is at site1 and its synchronous standby pg2 is at site2. Both BMCs are tested.")
 	if d.opts.Stay {
 		return d.stay(ctx)
 	}
 	if d.opts.Wait > 0 {
-		d.say("open the page to watch the failover; without you it begins in %s", d.opts.Wait)
-		_ = d.until(ctx, d.opts.Wait, "somebody looks", d.watched) // nobody has to
+		d.say("Open the web UI to watch the failover. Otherwise it starts in %s.", d.opts.Wait)
+		_ = d.until(ctx, d.opts.Wait, "the web UI is opened", d.watched) // Opening it is optional.
 	}
-	if err := d.proveSpare(ctx); err != nil {
-		return err
-	}
-	if err := d.killPrimary(ctx); err != nil {
+	if err := d.failSite(ctx); err != nil {
 		return err
 	}
 	if d.opts.Wait > 0 && d.opened.Load() {
 		return d.stay(ctx)
 	}
-	fmt.Fprintln(d.opts.Out, "`make run` keeps all this running, with the page, and lets you break things yourself.")
+	d.say("\nUse `make run` to keep the demo running and cause failures yourself.")
 	return nil
 }
 
@@ -129,51 +130,105 @@ func (d *demo) watched(context.Context) error {
 	return nil
 }
 
-// boot declares the cluster and switches its hosts on.
-func (d *demo) boot(ctx context.Context, g *errgroup.Group, etcd []string) error {
-	rows := &atomic.Int64{}
-	for i := 1; i <= 3; i++ {
-		m := &member{name: fmt.Sprintf("pg%d", i), addr: fmt.Sprintf("127.77.0.2%d", i), endpoints: etcd, rows: rows}
-		h, err := newHost(ctx, fmt.Sprintf("db%d", i), m)
+// boot configures the cluster, powers its hosts on and starts the client. pg1 becomes primary.
+func (d *demo) boot(ctx context.Context, g *errgroup.Group) error {
+	for i := range 2 {
+		m := &member{name: fmt.Sprintf("pg%d", i+1), addr: fmt.Sprintf("127.77.0.2%d", i+1), wakeUp: make(chan struct{}, 1)}
+		for j := range d.nodes { // The witness at its own site comes first.
+			m.endpoints = append(m.endpoints, "http://"+d.nodes[(i+j)%len(d.nodes)].Etcd)
+		}
+		h, err := newHost(ctx, fmt.Sprintf("db%d", i+1), fmt.Sprintf("127.77.0.3%d", i+1), m)
 		if err != nil {
 			return err
 		}
 		d.hosts = append(d.hosts, h)
 		g.Go(func() error { return h.bmc.Run(ctx) })
 	}
+	first, second := d.hosts[0], d.hosts[1]
+	first.member.peer = second.member
+	second.member.peer = first.member
 	err := d.until(ctx, 15*time.Second, "the configuration is applied", func(ctx context.Context) error {
 		return d.api.do(ctx, "PUT", "/v1/config?by=demo", config(d.hosts, d.nodes), nil)
 	})
 	if err != nil {
 		return err
 	}
-	for _, h := range d.hosts {
-		h.boot()
-	}
-	return d.until(ctx, 30*time.Second, "one primary and two replicas report", d.whole)
-}
-
-// whole says whether every member is there.
-func (d *demo) whole(ctx context.Context) error {
-	c, err := d.cluster(ctx)
+	g.Go(func() error {
+		d.clients.runRemote(ctx)
+		return nil
+	})
+	first.boot()
+	err = d.until(ctx, 30*time.Second, "a client writes to pg1", func(context.Context) error {
+		return errors.Join(first.fault(), d.clients.checkWritesTo(first.member.name))
+	})
 	if err != nil {
 		return err
 	}
-	for _, h := range d.hosts {
-		if err := h.fault(); err != nil {
+	second.boot()
+	return d.awaitPair(ctx, first)
+}
+
+// awaitPair waits until the client writes to the member on a host, and the witnesses know that the
+// other member is its synchronous standby.
+func (d *demo) awaitPair(ctx context.Context, primary *machine) error {
+	name := primary.member.name
+	return d.until(ctx, 30*time.Second, name+" has a synchronous standby", func(ctx context.Context) error {
+		c, err := d.cluster(ctx)
+		if err != nil {
+			return err
+		}
+		isNotReady := func(m httpapi.MemberView) bool { return !m.Ready || m.Fenced }
+		if c.Holder != name || slices.ContainsFunc(c.Members, isNotReady) {
+			err = fmt.Errorf("the primary is %q, and the members are %+v", c.Holder, c.Members)
+		}
+		return errors.Join(err, d.hosts[0].fault(), d.hosts[1].fault(), d.clients.checkWritesTo(name))
+	})
+}
+
+// testFencing takes the steps of `witnessctl cluster test-fencing`. Each host is power-cycled while
+// it is the standby, and then takes over. At the end pg1 is the primary again.
+func (d *demo) testFencing(ctx context.Context) error {
+	for _, pair := range [][2]*machine{{d.hosts[0], d.hosts[1]}, {d.hosts[1], d.hosts[0]}} {
+		primary, standby := pair[0], pair[1]
+		reboot := httpapi.FenceOrder{Op: "reboot", Host: standby.name, By: "demo", Reason: "fencing test"}
+		if err := d.request(ctx, "/v1/fences", reboot); err != nil {
+			return err
+		}
+		if err := d.awaitPair(ctx, primary); err != nil {
+			return err
+		}
+		move := httpapi.SwitchoverOrder{To: standby.member.name, By: "demo", Reason: "fencing test"}
+		// The standby may be out of /sync for a moment after its reboot.
+		err := d.until(ctx, 30*time.Second, "the switchover is done", func(ctx context.Context) error {
+			return d.request(ctx, "/v1/clusters/demo/switchover", move)
+		})
+		if err != nil {
+			return err
+		}
+		if err := d.awaitPair(ctx, standby); err != nil {
 			return err
 		}
 	}
-	ready := 0
-	for _, m := range c.Members {
-		if m.Ready {
-			ready++
-		}
-	}
-	if c.Holder == "" || ready != len(d.hosts) {
-		return fmt.Errorf("holder %q, %d members ready", c.Holder, ready)
-	}
 	return nil
+}
+
+// request sends a request to the witnesses and waits for its result.
+func (d *demo) request(ctx context.Context, path string, order any) error {
+	var body httpapi.RequestBody
+	if err := d.api.do(ctx, "POST", path, order, &body); err != nil {
+		return err
+	}
+	err := d.until(ctx, 30*time.Second, "the request ends", func(ctx context.Context) error {
+		err := d.api.do(ctx, "GET", fmt.Sprintf("/v1/requests/%d?consistent=true", body.Request.ID), nil, &body)
+		if err == nil && body.Request.Open() {
+			return fmt.Errorf("it is %s", body.Request.Status)
+		}
+		return err
+	})
+	if err == nil && body.Request.Status != cluster.StatusDone {
+		return errors.New(body.Request.Msg)
+	}
+	return err
 }
 
 func (d *demo) ready(ctx context.Context) error {
@@ -191,31 +246,6 @@ func (d *demo) cluster(ctx context.Context) (*httpapi.ClusterView, error) {
 	return &doc.Cluster, d.api.do(ctx, "GET", "/v1/clusters/demo?consistent=true", nil, &doc)
 }
 
-// failover returns the newest failover that is over, once its outage is known.
-func (d *demo) failover(ctx context.Context) (*cluster.Run, error) {
-	var doc struct {
-		Runs []*cluster.Run `json:"runs"`
-	}
-	if err := d.api.do(ctx, "GET", "/v1/clusters/demo/history", nil, &doc); err != nil {
-		return nil, err
-	}
-	for _, run := range slices.Backward(doc.Runs) {
-		if _, _, measured := run.Outage(); measured && run.Kind == cluster.RunFailover {
-			return run, nil
-		}
-	}
-	return nil, errors.New("the history has no failover whose outage is known")
-}
-
-// writing says whether rows are accepted by somebody other than not.
-func (d *demo) writing(not string) error {
-	by, rows, _, _ := d.cli.seen()
-	if rows == 0 || by == not {
-		return fmt.Errorf("%d rows, the last one on %q", rows, by)
-	}
-	return nil
-}
-
 // until waits for a condition.
 func (d *demo) until(ctx context.Context, limit time.Duration, what string, ok func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
@@ -227,149 +257,26 @@ func (d *demo) until(ctx context.Context, limit time.Duration, what string, ok f
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("waited %s in vain until %s: %w", limit, what, err)
+			return fmt.Errorf("timed out after %s while waiting until %s: %w", limit, what, err)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
 }
 
-// killPrimary is the play: the power of the primary's host fails.
-func (d *demo) killPrimary(ctx context.Context) error {
-	before, err := d.cluster(ctx)
-	if err != nil {
-		return err
-	}
-	victim := d.hostOf(before.Holder)
-	if victim == nil {
-		return fmt.Errorf("holder %q is no member of the demo", before.Holder)
-	}
-	d.say("%s on %s holds demo with epoch %d; a client writes every 20 ms to primary.demo.%s", before.Holder, victim.name, before.Epoch, demoZone)
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(3 * time.Second):
-	}
-	if d.opened.Load() { // or no eye could follow
-		victim.bmc.SetDelay(2 * time.Second)
-		d.say("since you are looking, the BMC of %s takes 2 s to switch", victim.name)
-	}
-	d.say("everything on %s dies; its lease has up to %d s left; its BMC still says On", victim.name, ttl)
-	cut := time.Now()
-	victim.cut()
-	if err := d.until(ctx, 60*time.Second, "another member accepts writes", func(context.Context) error { return d.writing(before.Holder) }); err != nil {
-		return err
-	}
-	d.say("the client writes again")
-	return d.verdict(ctx, before, victim, cut)
-}
-
-// hostOf returns the host of a member, or nil.
-func (d *demo) hostOf(member string) *machine {
-	if i := slices.IndexFunc(d.hosts, func(h *machine) bool { return h.member.name == member }); i >= 0 {
-		return d.hosts[i]
-	}
-	return nil
-}
-
-// verdict prints the timeline and says whether the outcome is right.
-func (d *demo) verdict(ctx context.Context, before *httpapi.ClusterView, victim *machine, cut time.Time) error {
-	after, err := d.cluster(ctx)
-	if err != nil {
-		return err
-	}
-	var run *cluster.Run
-	err = d.until(ctx, 15*time.Second, "the history says how long the outage was", func(ctx context.Context) error {
-		run, err = d.failover(ctx)
-		return err
-	})
-	if err != nil {
-		return err
-	}
-	fmt.Fprintln(d.opts.Out)
-	if err := report.Timeline(d.opts.Out, run, "demo"); err != nil {
-		return err
-	}
-	fmt.Fprintln(d.opts.Out)
-	addr := ""
-	if h := d.hostOf(after.Holder); h != nil {
-		addr = h.member.addr
-	}
-	var faults []error
-	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
-	for _, n := range d.nodes {
-		// A follower learns of an entry with the next heartbeat, so ask until it has.
-		err := d.until(ctx, 10*time.Second, "DNS on "+n.Name+" names the holder", func(ctx context.Context) error {
-			got, err := lookup(ctx, n.DNS, d.cli.name)
-			if err == nil && got != addr {
-				err = fmt.Errorf("it says %q, the holder %s is %s", got, after.Holder, addr)
-			}
-			return err
-		})
-		if err != nil {
-			faults = append(faults, err)
-			continue
-		}
-		fmt.Fprintf(d.opts.Out, "DNS on %s: %s is %s\n", n.Name, d.cli.name, addr)
-	}
-	_, rows, outages, double := d.cli.seen()
-	for _, o := range outages {
-		if o.to.Before(cut) {
-			continue // of the switchover
-		}
-		fmt.Fprintf(d.opts.Out, "write outage: %s, from %s to %s (%d rows in all)\n", o.to.Sub(o.from).Round(10*time.Millisecond), o.old, o.new, rows)
-	}
-	switch {
-	case after.Epoch != before.Epoch+1:
-		fault("the epoch went from %d to %d", before.Epoch, after.Epoch)
-	case after.Holder == before.Holder:
-		fault("%s still holds the cluster", after.Holder)
-	}
-	if after.Release == nil || after.Release.Grade != host.GradeObserved {
-		fault("epoch %d did not end with an observed power-off: %+v", before.Epoch, after.Release)
-	}
-	if state := victim.bmc.Power("1"); state != "Off" {
-		fault("the BMC of %s reads %s", victim.name, state)
-	}
-	if !inOrder(run, "last-write", "suspected", "decided", "proven-off", "released", "granted", "writable") {
-		fault("the phases are out of order: %+v", run.Phases)
-	}
-	if double != "" {
-		fault("two members accepted writes at once: %s", double)
-	}
-	if err := errors.Join(faults...); err != nil {
-		return fmt.Errorf("the outcome is WRONG: %w", err)
-	}
-	fmt.Fprintf(d.opts.Out, "\nRight: %s was proven off before %s was granted epoch %d, and no two members ever accepted writes at once.\n",
-		victim.name, after.Holder, after.Epoch)
-	return nil
-}
-
-// inOrder says whether the phases of a run contain names in this order.
-func inOrder(run *cluster.Run, names ...string) bool {
-	i := 0
-	for _, p := range run.Phases {
-		if i < len(names) && p.Name == names[i] {
-			i++
-		}
-	}
-	return i == len(names)
-}
-
-// stay leaves everything running and says what to try.
+// stay leaves everything running and lists commands to try.
 func (d *demo) stay(ctx context.Context) error {
-	d.say("running; stop it with Ctrl-C. In another terminal:")
-	server := "http://" + d.nodes[0].HTTP
-	host, port, _ := net.SplitHostPort(d.nodes[0].DNS)
+	d.say("\nThe demo keeps running until you press Ctrl-C. In another terminal:")
+	server := "http://" + d.nodes[1].HTTP
+	host, port, _ := net.SplitHostPort(d.nodes[1].DNS)
 	fmt.Fprintf(d.opts.Out, `
   export QUORATE_SERVER=%s
   bin/witnessctl status
-  bin/witnessctl cluster list
-  bin/witnessctl cluster explain demo
-  bin/witnessctl switchover demo --by me --reason "trying it"
-  bin/witnessctl fence reboot db2 --by me --reason "prove its BMC" # until then a failover from there waits for the lease; status says what is left
-  bin/witnessctl fence off db2 --by me --reason "trying it"      # refused while db2 has the primary: take another host then
-  bin/witnessctl fence on db2 --by me --reason "back again"
-  bin/witnessctl drill run there-and-back --by me --reason "trying it"
+  bin/witnessctl cluster show demo
+  bin/witnessctl cluster history demo --run last
+  bin/witnessctl switchover demo --reason "trying it"
+  bin/witnessctl fence off db2 --reason "trying it"    # refused while db2 is the primary
+  bin/witnessctl fence on db2 --reason "back again"
+  bin/witnessctl drill run there-and-back --reason "trying it"
   bin/witnessctl events
   bin/witnessctl dns show %s
   dig @%s -p %s primary.demo.%s

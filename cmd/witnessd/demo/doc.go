@@ -1,8 +1,7 @@
-// Package demo shows a whole failover on one machine: a small simulated
-// database cluster that speaks to real witnesses over the etcd API, hosts on
-// loopback addresses of their own, and BMCs that serve real Redfish.
+// Package demo shows a site failure on one machine, without root. Three real witnesses, two
+// database hosts and two Redfish BMCs each have their own loopback address.
 //
-// Only the database is simulated. Its members behave as Patroni's do: a lease
-// each, a member key, a leader key that is created only when absent, and a
-// race as soon as a watch shows that the leader key is gone.
+// The database is simulated, and follows Patroni with synchronous_mode. Each member keeps its own
+// rows and replicates them over the network. The primary acknowledges a commit only when the standby
+// named in the /sync key has it, and only a member named in that key tries to become primary.
 package demo

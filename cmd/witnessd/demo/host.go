@@ -11,10 +11,11 @@ import (
 // machine is one simulated machine: a member on it, and a BMC that can really
 // switch it off and on.
 type machine struct {
-	name   string
-	member *member
-	bmc    *simulated.BMC
-	parent context.Context
+	name    string
+	member  *member
+	bmc     *simulated.BMC
+	bmcAddr string
+	parent  context.Context
 
 	mu   sync.Mutex
 	stop context.CancelFunc // nil while it is off
@@ -22,9 +23,10 @@ type machine struct {
 	err  error
 }
 
-func newHost(ctx context.Context, name string, m *member) (*machine, error) {
-	h := &machine{name: name, member: m, parent: ctx}
+func newHost(ctx context.Context, name, bmcAddr string, m *member) (*machine, error) {
+	h := &machine{name: name, bmcAddr: bmcAddr, member: m, parent: ctx}
 	bmc, err := simulated.New(simulated.Config{
+		Listen:  bmcAddr + ":0",
 		Systems: []simulated.System{{HostName: name}},
 		OnOff:   func(context.Context, string) error { h.cut(); return nil },
 		OnOn:    func(context.Context, string) error { h.boot(); return nil },

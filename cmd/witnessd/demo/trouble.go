@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net"
 	"net/http"
+	"net/netip"
 	"strings"
 	"time"
 
@@ -19,6 +20,8 @@ type running struct {
 	Node
 	stop context.CancelFunc // nil while it is lost
 	done chan struct{}
+
+	cutOff *blackhole // set while its site has no network
 }
 
 // wake starts a witness, unless it runs.
@@ -90,47 +93,76 @@ func (d *demo) trouble(ctx context.Context, g *errgroup.Group, what, name string
 		}
 		name = "db" + strings.TrimPrefix(c.Holder, "pg")
 	}
-	for i, h := range d.hosts {
-		w := d.witnesses[i]
+	for _, h := range d.hosts {
 		switch {
-		case what == "kill" && name == h.name:
+		case name != h.name:
+		case what == "kill":
 			h.cut()
-			return h.name + " is dead; its BMC still says On", nil
-		case what == "freeze" && name == h.name:
-			return "the BMC of " + h.name + " accepts connections and says nothing", h.bmc.SetFault(simulated.StallConnect)
-		case what == "thaw" && name == h.name:
-			return "the BMC of " + h.name + " answers again", h.bmc.SetFault()
-		case what == "lose" && name == w.Name:
-			w.lose()
-			return w.Name + " is gone", nil
-		case what == "return" && name == w.Name:
-			d.wake(ctx, g, w)
-			return w.Name + " is back", nil
-		case what == "cut" && name == w.Site:
-			w.lose()
-			h.cut()
-			return fmt.Sprintf("nobody reaches %s any more: %s, %s and its BMC are silent", w.Site, w.Name, h.name), h.bmc.SetFault(simulated.StallConnect)
-		case what == "mend" && name == w.Site:
-			d.wake(ctx, g, w)
-			err := h.bmc.SetFault()
-			if h.bmc.Power("1") == "On" {
-				h.boot()
-			}
-			return w.Site + " is there again", err
+			return h.name + " has crashed. Its BMC still reports On.", nil
+		case what == "freeze":
+			return "The BMC of " + h.name + " accepts connections but does not respond.", h.bmc.SetFault(simulated.StallConnect)
+		case what == "thaw":
+			return "The BMC of " + h.name + " responds again.", h.bmc.SetFault()
 		}
 	}
-	return "", fmt.Errorf("%s %s: there is no such trouble here", what, name)
+	for i, w := range d.witnesses {
+		switch {
+		case w.cutOff != nil:
+			if what == "restore" && name == w.Site {
+				return w.Site + " is reachable again.", d.restoreSite(ctx, g, i)
+			}
+		case what == "cut" && name == w.Site:
+			return w.Site + " is cut off from the network.", d.cutSite(i)
+		case what == "lose" && name == w.Name:
+			w.lose()
+			return w.Name + " is stopped.", nil
+		case what == "return" && name == w.Name:
+			d.wake(ctx, g, w)
+			return w.Name + " is running again.", nil
+		}
+	}
+	return "", fmt.Errorf("%s %s is not possible now", what, name)
 }
 
-// troubleHelp are the commands that break things, each with what undoes it.
-const troubleHelp = `Break something, and do what status says (witnessctl watch shows it live):
+// cutSite silently drops all traffic of a site: its witness, and its host and BMC if it has them.
+// The host keeps running. The witness is stopped, because its outgoing connections have no address
+// of their own that could be filtered.
+func (d *demo) cutSite(i int) (err error) {
+	w := d.witnesses[i]
+	addresses := []netip.Addr{netip.MustParseAddrPort(w.HTTP).Addr()}
+	if i < len(d.hosts) {
+		h := d.hosts[i]
+		h.member.isCutOff.Store(true)
+		addresses = append(addresses, netip.MustParseAddr(h.member.addr), netip.MustParseAddr(h.bmcAddr))
+	}
+	w.cutOff, err = newBlackhole(addresses)
+	if w.stop != nil {
+		w.stop()
+	}
+	return err
+}
 
-  curl -X POST %[1]s/kill/primary   # the primary dies; undo: what status says
-  curl -X POST %[1]s/cut/site1      # cut a site; undo:
-  curl -X POST %[1]s/mend/site1
-  curl -X POST %[1]s/freeze/db2     # freeze a BMC: status tells within a minute; undo:
+func (d *demo) restoreSite(ctx context.Context, g *errgroup.Group, i int) error {
+	w := d.witnesses[i]
+	err := w.cutOff.remove()
+	w.cutOff = nil
+	w.lose() // Its ports are free only when it has stopped completely.
+	d.wake(ctx, g, w)
+	if i < len(d.hosts) {
+		d.hosts[i].member.isCutOff.Store(false)
+	}
+	return err
+}
+
+// troubleHelp lists the commands that cause failures, each with the command that ends the failure.
+const troubleHelp = `Cause a failure, and follow it with witnessctl status or witnessctl watch:
+
+  curl -X POST %[1]s/kill/primary    # crash the primary's host
+  curl -X POST %[1]s/cut/site1       # cut a site off; undo with:
+  curl -X POST %[1]s/restore/site1
+  curl -X POST %[1]s/freeze/db2      # freeze a BMC; undo with:
   curl -X POST %[1]s/thaw/db2
-  curl -X POST %[1]s/lose/w3        # lose a witness; undo:
+  curl -X POST %[1]s/lose/w3         # stop a witness; undo with:
   curl -X POST %[1]s/return/w3
 
 `
