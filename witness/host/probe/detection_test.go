@@ -285,3 +285,26 @@ func TestBadWANForAnHour(t *testing.T) {
 		}
 	})
 }
+
+func TestFencedRebootIsNoGap(t *testing.T) {
+	overWAN(t, func(t *testing.T, w *wan) {
+		reboot := func(whileOff func()) time.Duration {
+			w.kill(standbyIP)
+			whileOff()
+			time.Sleep(4 * time.Second)
+			w.change(func() { delete(w.deadSince, standbyIP) })
+			time.Sleep(time.Minute)
+			return w.reporters[1].DetectionTime("h2")
+		}
+		afterFencing := reboot(func() {
+			request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "h2", By: "anna", Reason: "a test"}
+			w.log.Must(t, cluster.RequestCmd{Request: request})
+			w.log.Must(t, cluster.PlanCmd{Plan: *witness.Decide(w.log.View())})
+			action := w.log.State().PendingActions()[0].ID
+			w.log.Must(t, cluster.Finished{Action: action, Executor: "w2", Outcome: cluster.Confirmed, Grade: host.GradeObserved})
+		})
+		if unexplained := reboot(func() {}); afterFencing > detectionBudget || unexplained < 2*detectionBudget {
+			t.Errorf("detection takes %s after a fenced reboot, and %s after an unexplained silence", afterFencing, unexplained)
+		}
+	})
+}

@@ -51,6 +51,7 @@ type reach struct {
 	fails  int       // failed rounds; a silence for the whole timeout counts as Timing.Fall of them
 	since  time.Time // when the first of these rounds began
 	silent bool      // the latest of these rounds got no answer, not even a refusal
+	proof  uint64    // HostState.ProofIdx at the latest answer
 	link   link
 }
 
@@ -184,6 +185,11 @@ func (r *Reporter) probe(ctx context.Context, p *reach) finding {
 	case res.target != "":
 		if wasDown && p.silent {
 			res.gap = now.Sub(p.since)
+		}
+		// The silence of a host that was fenced meanwhile says nothing about the link.
+		if proof := r.Node.State().Host(p.host).ProofIdx; proof != p.proof {
+			p.proof = proof
+			res.gap = 0
 		}
 		p.link.record(now, res.roundTrip, res.gap)
 		p.good = res.target
