@@ -73,8 +73,8 @@ func (s *Registry) Obsolete(a *Action) string {
 	}
 	if a.Request == 0 {
 		if c := s.Cluster(a.Cluster); c != nil {
-			if a.Rule == RuleFormerPrimary && c.FormerPrimaryOn(a.Host) == nil {
-				return "the former primary has stopped accepting writes"
+			if c.Leased() && s.firstOn(a.Host, func(o *Cluster, _ string) bool { return o.awaitsPowerOff(a.Host) }) == nil {
+				return "the primary on " + a.Host + " has stopped accepting writes"
 			}
 			return c.kind.Obsolete(c, a.Host)
 		}

@@ -52,8 +52,9 @@ type Cluster struct {
 	Watchdog *Watchdog `json:"watchdog,omitempty"`
 	// FailsafeAt is when a standby last reported, in this epoch, that it had accepted a failsafe call.
 	FailsafeAt entry.Time `json:"failsafe_at,omitempty"`
-	// SyncOffRevision is the key space revision at which synchronous_mode was last switched off.
-	SyncOffRevision int64 `json:"sync_off_revision,omitempty"`
+	// StaleSyncRevision is the last key space revision at which Patroni's /sync key may have named
+	// a standby that the primary does not wait for. Only a later version of the key is evidence.
+	StaleSyncRevision int64 `json:"stale_sync_revision,omitempty"`
 }
 
 // Member is what a Patroni member says of itself in its key.

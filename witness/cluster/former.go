@@ -64,6 +64,8 @@ type SuccessionKind interface {
 	SuccessorEvidence(s *Registry, c *Cluster, former *FormerPrimary, member string) (host.Grade, *entry.Error)
 	// GuardKey refuses a change to a key that the evidence depends on. A nil value is a deletion.
 	GuardKey(c *Cluster, key string, value []byte) *entry.Error
+	// PrimaryLeaseChanged is called after a client has put the leader key with another lease.
+	PrimaryLeaseChanged(tx Tx, cluster string)
 }
 
 // FormerPrimaryOn returns the former primary on a host, or nil.
@@ -74,6 +76,12 @@ func (c *Cluster) FormerPrimaryOn(host string) *FormerPrimary {
 		}
 	}
 	return nil
+}
+
+// awaitsPowerOff reports whether a current or former primary on a host may still accept writes
+// without a lease.
+func (c *Cluster) awaitsPowerOff(host string) bool {
+	return c.fences(host) || c.FormerPrimaryOn(host) != nil
 }
 
 // AwaitsSuccessor returns the former primary whose Succession restricts the next grant, or nil.
@@ -135,13 +143,17 @@ func (s *Registry) maySucceed(c *Cluster, member *MemberSpec) *entry.Error {
 	if !ok {
 		return nil
 	}
+	// The command may already have reached the device. An operator's request for a spare is
+	// withdrawn by a grant instead, until it has begun.
+	if a := s.PoweringOff(member.Host); a != nil && s.Level >= entry.EvidenceLevel {
+		if a.Request == 0 || c.FormerPrimaryOn(member.Host) != nil {
+			return entry.Refusedf("grant.fenced", "%s runs on %s, which is being powered off", member.Name, member.Host)
+		}
+	}
 	if former := c.FormerPrimaryOn(member.Host); former != nil {
 		// A former primary lacks everything that a successor has committed.
 		if former.Epoch != c.Epoch {
-			return entry.Refusedf("grant.former-primary", "%s was replaced as primary of %s and has not rejoined as a standby", member.Name, c.Name)
-		}
-		if s.PoweringOff(member.Host) != nil {
-			return entry.Refusedf("grant.fenced", "%s runs on %s, which is being powered off", member.Name, member.Host)
+			return entry.Refusedf("grant.former-primary", "%s was replaced as primary of %s and has not stepped down", member.Name, c.Name)
 		}
 		return nil
 	}

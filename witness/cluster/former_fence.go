@@ -39,7 +39,10 @@ func formerBackoff(attempts int) entry.Time { return 4 * FenceBackoff(attempts) 
 
 // RetryCondition returns the PlanItem.DeferIf for the next power-off of a blocked primary.
 func (s *Registry) RetryCondition(pending *PendingFence) string {
-	if s.Level >= entry.EvidenceLevel && pending.Attempts > 0 && pending.ReturnedAt == 0 {
+	// After SettleRule the primary has already had its time.
+	blockedByRule := pending.Held != "" && pending.Held != SettleRule
+	wasBlocked := pending.Attempts > 0 || blockedByRule
+	if s.Level >= entry.EvidenceLevel && wasBlocked && pending.ReturnedAt == 0 {
 		return DeferIfHostAnswers
 	}
 	return ""
@@ -118,18 +121,20 @@ func (v View) fenceFormerPrimary(c *Cluster, f *FormerPrimary) (*PlanItem, strin
 	case f.MayWrite(v.Now):
 		return item, subject + " may still accept writes and has not stepped down, so it is powered off"
 	case c.MemberNamed(f.Member) != nil:
-		return nil, subject + " reports to the witnesses again and has not rejoined as a standby yet"
-	case f.Attempts == 0:
-		return item, subject + " is not confirmed off, so it is powered off"
+		return nil, subject + " reports to the witnesses again and has not stepped down yet"
 	case f.Watchdog:
 		return nil, subject + " is reset by its watchdog; it is powered off only if it is found to accept writes"
+	case f.Attempts == 0:
+		item.DeferIf = DeferIfHostAnswers
+		return item, subject + " is not confirmed off, so it is powered off unless it answers"
 	case f.ReturnedAt == 0:
 		item.DeferIf = DeferIfDeviceAnswers
 		return item, subject + " is not confirmed off; checking whether its fence device is reachable again"
 	case v.Now < f.ReturnedAt+BootGrace:
 		return nil, fmt.Sprintf("%s has %s to boot and rejoin, because its fence device is reachable again", subject, BootGrace)
 	}
-	return item, subject + " is still unreachable although its fence device answers, so it is powered off"
+	item.DeferIf = DeferIfHostAnswers
+	return item, subject + " has not rejoined although its fence device is reachable, so it is powered off unless it answers"
 }
 
 // formerFenceObstacle describes what prevents a power-off of a former primary now, or returns "".

@@ -82,7 +82,13 @@ func (tx Tx) keyChanged(name, rest string, ev *kv.Event, how Release) {
 	case len(ev.KV.Value) == 0:
 		tx.leaderGone(name, Release{Grade: host.GradeUnguarded, Reason: "the leader key was emptied"})
 	default:
+		before := tx.State.Cluster(name)
 		tx.leaderPut(name, words.Text(ev.KV.Value), ev.KV.Lease)
+		kind, ok := before.kind.(SuccessionKind)
+		adopting := before.Version == tx.Entry.Index && before.Holder == ""
+		if ok && !adopting && before.HolderLease != ev.KV.Lease {
+			kind.PrimaryLeaseChanged(tx, name)
+		}
 	}
 }
 

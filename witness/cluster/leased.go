@@ -80,7 +80,7 @@ func (Leased) CheckFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entr
 // SpeaksEtcd is so.
 func (Leased) SpeaksEtcd() bool { return true }
 
-// Obsolete is never so: the holder cannot return while it is being powered off.
+// Obsolete returns "": Registry.Obsolete has the only reason that applies to a lease.
 func (Leased) Obsolete(*Cluster, string) string { return "" }
 
 // MayOff spares a holder whose lease is alive.

@@ -45,6 +45,11 @@ func (tx Tx) Writable(c *Cluster) {
 	tx.writable(c, WritesSeen{Epoch: c.Epoch, Member: c.Holder, After: now, Before: now})
 }
 
+// PutKey writes a key below the prefix of a cluster in the witnesses' own name.
+func (tx Tx) PutKey(c *Cluster, key string, value []byte) {
+	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + key), Value: value}), Release{})
+}
+
 // write changes keys in the witnesses' own name.
 func (tx Tx) write(req kv.TxnRequest, how Release) {
 	next, _, evs, err := tx.State.KV.Txn(req)

@@ -200,9 +200,16 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 	l.Log.Info("action starts", "action", a.ID, "kind", a.Kind, "host", a.Host, "cluster", a.Cluster)
 	l.wg.Go(func() { l.stopWhenOver(actx, a.ID, cancel) })
 	var begin func() error
-	if s.Action(a.ID).Revocable {
+	revocable := s.Action(a.ID).Revocable
+	if revocable || a.Request == 0 {
 		begin = sync.OnceValue(func() error {
-			if err = l.begin(actx, a); err != nil {
+			if revocable {
+				err = l.begin(actx, a)
+			} else if execute, _ := l.core.Admit(l.Node.State(), a); !execute {
+				// A device can take seconds to answer, and the host may have stepped down since.
+				err = errors.New("the action is no longer needed")
+			}
+			if err != nil {
 				cancel()
 			}
 			return err

@@ -109,7 +109,10 @@ func (m *member) isHealthiest(keys *eligibility.Cluster) bool {
 			return false
 		}
 		if other.name != keys.Sync.Leader {
-			if len(other.wal) > len(m.wal) {
+			// Positions of different timelines do not compare in this model, so a former primary that
+			// cannot race does not hold the others back.
+			mayRace := len(keys.Failsafe) == 0 || keys.Failsafe[other.name]
+			if mayRace && len(other.wal) > len(m.wal) {
 				return false
 			}
 			votes++

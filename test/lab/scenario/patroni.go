@@ -59,6 +59,9 @@ func inMember(sc *Scenario, in input) {
 	if mode := in.get("watchdog", ""); mode != "" {
 		more = fmt.Sprintf(`,"tags":{"quorate_watchdog":{"mode":%q,"safety_margin":%s}}`, mode, in.get("margin", "5"))
 	}
+	if version := in.get("version", ""); version != "" {
+		more += fmt.Sprintf(`,"version":%q`, version)
+	}
 	if in.get("pause", "") != "" {
 		more += `,"pause":true`
 	}

@@ -154,7 +154,7 @@ func report(tx cluster.Tx, m *Said) {
 	own.Report, own.At = now, tx.State.Now
 	// The release ended the member's old session, so this report is from after it.
 	if !now.Primary && now.Ready {
-		tx.FormerPrimaryStopped(c, c.Spec.Member(m.Member).Host, "has rejoined as a standby")
+		tx.FormerPrimaryStopped(c, c.Spec.Member(m.Member).Host, "has stepped down")
 	}
 	follows := !holds && now.Follows != 0 && now.Follows == r.Data.Epoch
 	if follows && own.Line < now.Follows {

@@ -96,15 +96,18 @@ func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *c
 		}
 		refusals = append(refusals, err)
 	}
-	if frozen.WatchdogAt != 0 {
-		err := checkWatchdogSuccessor(s, c, former, member)
+	for _, timed := range []struct {
+		grade   host.Grade
+		readyAt entry.Time
+	}{{host.GradeSelf, frozen.WatchdogAt}, {host.GradeAssumed, frozen.AssumedAt}} {
+		if timed.readyAt == 0 {
+			continue
+		}
+		err := checkTimedSuccessor(s, c, former, member, timed.readyAt)
 		if err == nil {
-			return host.GradeSelf, nil
+			return timed.grade, nil
 		}
 		refusals = append(refusals, err)
-	}
-	if frozen.AssumedAt != 0 && s.Now >= frozen.AssumedAt {
-		return host.GradeAssumed, nil
 	}
 	if len(refusals) > 0 {
 		return "", refusals[0]
@@ -126,13 +129,13 @@ func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
 	if changesWatchdog(old.Settings, next.Settings) {
 		resetWatchdog(c)
 	}
-	wasSynchronous := old.Settings.Sync || old.Settings.Quorum
-	isSynchronous := next.Settings.Sync || next.Settings.Quorum
-	if wasSynchronous && !isSynchronous {
-		c.SyncOffRevision = tx.State.KV.Revision()
+	if checkSyncSettings(next.Settings) != nil {
+		return
 	}
-	if checkSyncSettings(next.Settings) == nil {
-		c.ExpectEvidence(host.GradeSync)
+	c.ExpectEvidence(host.GradeSync)
+	// A primary that is cut off has not seen this change, and still commits without waiting.
+	if ev.Prev != nil && checkSyncSettings(old.Settings) != nil {
+		c.StaleSyncRevision = tx.State.KV.Revision()
 	}
 }
 
@@ -159,6 +162,6 @@ func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []
 	}
 	// The release revoked the member's old lease, so this key cannot be a delayed write from before it.
 	if m.Role == "replica" && m.Lease != 0 {
-		tx.FormerPrimaryStopped(c, m.Host, "has rejoined as a standby")
+		tx.FormerPrimaryStopped(c, m.Host, "has stepped down")
 	}
 }

@@ -36,6 +36,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 		}
 		followSettings(tx, c, ev)
 		tx.Put(c, true)
+		clearStaleSync(tx, name)
 	case rest == "failsafe" && tx.State.Cluster(name).Watchdog != nil:
 		// A primary that missed the answer to this write keeps using its old list.
 		c := tx.CopyOf(name)

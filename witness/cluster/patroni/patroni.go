@@ -42,6 +42,7 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 	c.Unheld = tx.State.Level >= entry.ChainLevel
 	k.Leased.Adopt(tx, c)
+	k.PrimaryLeaseChanged(tx, c.Name) // Restarts from before the cluster was configured are not known.
 }
 
 // Restore gives a primary that the state does not know the time to step down: see maySettle.

@@ -1,6 +1,7 @@
 package patroni
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -63,10 +64,8 @@ func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
 		e.Why = c.Holder + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
 		e.Why = "the quorum in the /sync key does not guarantee that a standby has every commit"
-	// Patroni 3.0 stops waiting for its standbys even if it fails to delete /sync.
-	case key.ModRevision <= c.SyncOffRevision:
-		e.Why = "the /sync key has not been rewritten since synchronous_mode was last off"
-		e.Fix = []health.Remedy{{Text: "restart Patroni on the synchronous standby, so that the primary rewrites /sync"}}
+	case key.ModRevision <= c.StaleSyncRevision:
+		e.Why = c.Holder + " has not rewritten the /sync key since it restarted or the settings changed"
 	case !canPromoteAny(s, c, keys.Sync.Standbys):
 		e.Why = "no synchronous standby can be promoted at the moment"
 	default:
@@ -155,4 +154,55 @@ func (Kind) GuardKey(c *cluster.Cluster, key string, value []byte) *entry.Error 
 		}
 	}
 	return nil
+}
+
+// PrimaryLeaseChanged distrusts the /sync key after a restart of Patroni on the primary.
+//
+// If Patroni 3.0 starts while PostgreSQL is running, it removes synchronous_standby_names from
+// postgresql.conf, leaves /sync unchanged, and never repairs the difference (seen with 3.0.2; see
+// findings/patroni-restart-ends-sync-replication.sh). Patroni 4.0 reads the setting from the running
+// server. A restart always brings a new lease.
+func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
+	c := tx.State.Cluster(name)
+	if tx.State.Level < entry.EvidenceLevel || !c.Guarded() || !namesStandbys(tx.State, c) {
+		return
+	}
+	primary := c.MemberNamed(c.Holder)
+	keepsSetting := primary != nil && eligibility.ParseVersion(primary.Version)[0] >= 4
+	// A member that has stepped down rewrites /sync itself before it is promoted again.
+	steppedDown := primary != nil && primary.Lease == c.HolderLease && !claimsPrimary(primary)
+	if !keepsSetting {
+		c = tx.CopyOf(name)
+		c.StaleSyncRevision = tx.State.KV.Revision()
+		tx.Put(c, true)
+	}
+	if !steppedDown {
+		clearStaleSync(tx, name)
+	}
+}
+
+// namesStandbys reports whether the /sync key belongs to the current primary and names a standby.
+func namesStandbys(s *cluster.Registry, c *cluster.Cluster) bool {
+	stored := readKeys(s, c, "sync").Sync
+	return stored.Leader == c.Holder && len(stored.Standbys) > 0
+}
+
+// clearStaleSync removes the standbys from a stale /sync key. Patroni then sets
+// synchronous_standby_names and rewrites the key in its next loop. The key of a lost primary is left
+// alone, because no standby could be promoted without it.
+func clearStaleSync(tx cluster.Tx, name string) {
+	c := tx.State.Cluster(name)
+	key := tx.State.KV.Get(c.Spec.Prefix() + "sync")
+	if key == nil || key.ModRevision > c.StaleSyncRevision {
+		return
+	}
+	if c.Lost() || !c.Guarded() || !namesStandbys(tx.State, c) {
+		return
+	}
+	value, _ := json.Marshal(map[string]any{"leader": c.Holder, "sync_standby": nil}) // These values always encode.
+	tx.PutKey(c, "sync", value)
+	tx.Event(entry.Event{
+		Kind: "sync-reset", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+		Text: fmt.Sprintf("%s may not be waiting for the standbys in /sync; the key is emptied so that Patroni sets up synchronous replication again", c.Holder),
+	})
 }

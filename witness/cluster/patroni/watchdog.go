@@ -135,16 +135,17 @@ func failsafeEnd(c *cluster.Cluster, ttl time.Duration) entry.Time {
 	return c.FailsafeAt + cluster.ProbeRefresh + ttl
 }
 
-// checkWatchdogSuccessor refuses a successor while the former primary's watchdog may not have fired.
+// checkTimedSuccessor refuses a successor before readyAt, and while failsafe_mode may have kept the
+// former primary running beyond that time.
 //
 // In failsafe_mode the former primary feeds its watchdog only while every member in /failsafe
 // accepts its calls. A standby that has accepted a call does not ask for the leader key for one
 // TTL, which is longer than the watchdog's timeout. The request itself therefore completes the
 // evidence, provided that the standby is in /failsafe and cannot have forgotten a call by restarting.
-func checkWatchdogSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string) *entry.Error {
-	const rule = "grant.watchdog"
-	if s.Now < former.Succession.WatchdogAt {
-		return entry.Refusedf(rule, "the watchdog of %s may not have fired yet", former.Member)
+func checkTimedSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string, readyAt entry.Time) *entry.Error {
+	const rule = "grant.too-early"
+	if s.Now < readyAt {
+		return entry.Refusedf(rule, "%s may not have stopped yet", former.Member)
 	}
 	if !c.Settings.Failsafe {
 		return nil

@@ -20,7 +20,8 @@ type deferral struct {
 }
 
 // deferralFor returns the deferral of an action, or nil if the action has no DeferIf condition.
-func (f *Fencer) deferralFor(ctx context.Context, a *cluster.Action) *deferral {
+// If the power-off is not deferred, begin decides; it may be nil.
+func (f *Fencer) deferralFor(ctx context.Context, a *cluster.Action, begin func() error) *deferral {
 	if a.DeferIf == "" {
 		return nil
 	}
@@ -31,6 +32,8 @@ func (f *Fencer) deferralFor(ctx context.Context, a *cluster.Action) *deferral {
 			d.reason = "no command was sent: the fence device is reachable again, and " + a.Host + " gets time to rejoin"
 		case f.Life != nil && f.Life.Since(ctx, a.Host, time.Now(), lookAtLeisure) != "":
 			d.reason = "no command was sent: " + a.Host + " is reachable and gets time to step down or reclaim its lease"
+		case begin != nil:
+			return begin()
 		default:
 			return nil
 		}

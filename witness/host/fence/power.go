@@ -56,7 +56,7 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 	}
 	h := f.host(s.Config, spec)
 	h.Begin = begin
-	deferral := f.deferralFor(ctx, a)
+	deferral := f.deferralFor(ctx, a, begin)
 	if deferral != nil {
 		h.Begin = deferral.check
 	}

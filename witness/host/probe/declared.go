@@ -49,6 +49,7 @@ func services(s *witness.State, spec *host.Host) (out []service, named bool) {
 		}
 		if named = len(ports) > 0; !named {
 			ports["8008"] = toHTTP
+			ports["22"] = toSSH // An operator may be working on a host whose Patroni is stopped.
 		}
 		ports[strconv.Itoa(int(cmp.Or(c.Spec.Member(member).Port, 5432)))] = gssRequest
 	}

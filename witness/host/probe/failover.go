@@ -244,6 +244,10 @@ func (f *Failover) queryPatroni(ctx context.Context, s *witness.State, spec *clu
 // mayWrite reports whether the database of a former primary accepts connections and is not known to
 // be a standby. A database whose Patroni or agent hangs keeps accepting writes.
 func (f *Failover) mayWrite(ctx context.Context, s *witness.State, c *cluster.Cluster, spec *cluster.MemberSpec, watch *memberWatch) bool {
+	// The protocol of a lease's service is not known, so only its agent can tell that it is read-only.
+	if m := c.MemberNamed(spec.Name); m != nil && !c.SpeaksEtcd() {
+		return m.Role == "primary"
+	}
 	port := portOf(watch.connURL)
 	switch {
 	case port != "":
