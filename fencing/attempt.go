@@ -24,6 +24,8 @@ type attempt struct {
 	log   *DeviceEvidence
 	begin func() error // Host.Begin; nil once it has agreed
 
+	history History // valid as long as every reading is Off
+
 	proves   Grade     // of the reading that completed the proof
 	last     Reading   // the latest one
 	wasOn    bool      // one of them said On: what is off now has gone off since
@@ -56,6 +58,7 @@ func (a *attempt) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	a.adoptHistory(r)
 	if p, ok := a.dev.(Patient); ok { // it may have shown that it needs less
 		a.t.Linger = min(a.t.Linger, cmp.Or(p.Patience().Linger, a.t.Linger))
 	}
@@ -132,6 +135,7 @@ func (a *attempt) firstContact(ctx context.Context) (Reading, error) {
 			return r, nil
 		}
 		a.log.step("first contact", err)
+		a.discardHistory()
 		if errors.Is(err, ErrPermanent) || try == contactTries || ctx.Err() != nil {
 			return r, withCause(ctx, err)
 		}
@@ -224,6 +228,9 @@ func (a *attempt) send(ctx context.Context) error {
 		return err
 	}
 	a.took(err)
+	if err == nil {
+		a.trySkipLinger(ctx)
+	}
 	now := a.ordered
 	a.contact = now
 	a.sent = a.sent || !errors.Is(err, ErrAlready) // it may have gone through: allow a full silence from here

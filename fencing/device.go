@@ -46,6 +46,9 @@ type Reading struct {
 	// Parts are what was read of each outlet, for a device that switches several at once; empty for one that is a whole.
 	// The device is off only if every part is: a State that says more than its parts is not believed.
 	Parts []Part `json:"parts,omitempty"`
+	// BootTime is when the device itself last started, by its own clock. It is zero if unknown.
+	// A driver that knows it sets it in Check, and in an Off reading that follows no On reading.
+	BootTime time.Time `json:"boot_time,omitzero"`
 }
 
 // Part is one outlet among those of a device.
@@ -187,6 +190,8 @@ type Host struct {
 	// Begin is called by each device after its first answer and before its first command, which is not given if it
 	// returns an error. Nil agrees.
 	Begin func() error
+	// Histories has one entry for each device, in the order of Levels. It may be nil.
+	Histories []History
 }
 
 // Limits on a host: they bound the work and the size of the evidence.

@@ -71,6 +71,9 @@ type DeviceEvidence struct {
 	Error           string         `json:"error,omitempty"`   // why this device proved nothing
 	Stopped         bool           `json:"stopped,omitempty"` // because another device of its level had failed
 
+	// SkippedLinger is set if the host was already off and Timing.Linger was not needed. See History.
+	SkippedLinger bool `json:"skipped_linger,omitempty"`
+
 	since time.Time // as Evidence.Since
 }
 
@@ -105,6 +108,9 @@ func (e *DeviceEvidence) reading(r Reading) {
 	e.parts(r)
 	r.Device, r.Identity, r.Proves, r.Parts = "", "", "", nil
 	r.Raw = clip(r.Raw, maxRaw)
+	if len(e.Readings) > 0 {
+		r.BootTime = time.Time{} // The evidence keeps it once.
+	}
 	e.Readings, e.DroppedReadings = keep(e.Readings, r, maxReadings, e.DroppedReadings)
 }
 

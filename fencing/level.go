@@ -46,6 +46,9 @@ func (op *operation) level(ctx context.Context, n int, devices Level, want Power
 			limit = t.AttemptOn
 		}
 		runs[i] = &run{attempt: attempt{dev: dev, t: t, want: want, limit: limit, log: log, begin: op.begin}}
+		if want == PowerOff && len(op.histories) > 0 {
+			runs[i].history, op.histories = op.histories[0], op.histories[1:]
+		}
 		if end := runs[i].end().Add(t.Linger); end.After(until) {
 			until = end
 		}

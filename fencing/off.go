@@ -15,8 +15,8 @@ const offReadings = 2
 var errLevelFailed = errors.New("stopped: another device of this level failed, so the level cannot prove anything")
 
 // Off powers the host off and proves it. The order goes out whatever the devices say first: a host that is found off is
-// confirmed only if it stays so for Timing.Linger after the order. Off may be called again, by this process or another
-// one, as often as one likes. It closes the devices that it used.
+// confirmed only if it stays so for Timing.Linger after the order, unless its [History] shortens that.
+// Off may be called again, by this process or another one, as often as one likes. It closes the devices that it used.
 func Off(ctx context.Context, host Host, t Timing) Result {
 	op := newOperation(host, t)
 	ctx, cancel := op.deadline(ctx)
@@ -52,6 +52,8 @@ type operation struct {
 	evidence Evidence
 	closing  sync.WaitGroup
 
+	histories []History // of the devices that were not tried yet
+
 	unreachable   bool // a device did not answer, or stopped answering
 	misconfigured bool // a device failed with ErrPermanent
 }
@@ -60,6 +62,7 @@ func newOperation(host Host, t Timing) *operation {
 	return &operation{
 		t:        t.withDefaults(),
 		begin:    host.Begin,
+		histories: host.Histories,
 		evidence: Evidence{Host: clip(host.Name, maxText), Started: time.Now(), Devices: []DeviceEvidence{}},
 	}
 }
@@ -142,13 +145,18 @@ func (op *operation) proven(runs []*run) (Grade, bool) {
 // howOften says what was read of a proven level.
 func howOften(runs []*run) string {
 	var linger time.Duration
+	watched := false
 	for _, r := range runs {
-		if r.effect == lasting {
+		if r.effect == lasting && !r.log.SkippedLinger {
 			linger = max(linger, r.t.Linger)
+			watched = watched || !r.history.OffSince.IsZero()
 		}
 	}
 	if linger == 0 {
 		return fmt.Sprintf("%d times in a row", offReadings)
+	}
+	if watched {
+		return fmt.Sprintf("for %v, before and after the command", linger)
 	}
 	return fmt.Sprintf("for %v after the order", linger)
 }

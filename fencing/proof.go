@@ -28,6 +28,7 @@ func (a *attempt) count(r Reading) {
 		}
 		return
 	}
+	a.discardHistory()
 	wasSo := a.row > 0
 	a.row = 0
 	isOn := r.State != PowerTransition && r.State != PowerUnknown
@@ -81,14 +82,21 @@ func (a *attempt) took(err error) {
 // remains is how much longer, from a moment on, the state has to be read before it is proven.
 func (a *attempt) remains(at time.Time) time.Duration {
 	d := a.t.Confirm - at.Sub(a.since)
-	if a.effect == lasting {
-		from := a.counts
-		if a.since.After(from) {
-			from = a.since
-		}
-		d = max(d, a.t.Linger-at.Sub(from))
+	if a.effect != lasting {
+		return d
 	}
-	return d
+	d = max(d, a.t.Confirm-at.Sub(a.counts)) // At least one reading follows the command.
+	if a.log.SkippedLinger {
+		return d
+	}
+	from := a.counts
+	if a.since.After(from) {
+		from = a.since
+	}
+	if !a.history.OffSince.IsZero() {
+		from = a.history.OffSince
+	}
+	return max(d, a.t.Linger-at.Sub(from))
 }
 
 // proven says whether the row of readings proves the state.

@@ -58,6 +58,9 @@ func (c *Config) needs() int {
 	need := c.needsOwn()
 	for i := range c.Clusters {
 		need = max(need, AllKinds.Of(&c.Clusters[i]).Level())
+		if c.Clusters[i].PowerOn != "" {
+			need = max(need, 2)
+		}
 	}
 	return need
 }

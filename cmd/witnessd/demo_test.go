@@ -96,7 +96,12 @@ func TestTroublesOfTheDemo(t *testing.T) {
 	do("return")
 	until("3 of 3 witnesses are alive")
 	do("kill")
-	until("$ witnessctl fence on ")
+	for !strings.Contains(ctl("events"), "is powered on automatically") {
+		if ctx.Err() != nil {
+			t.Fatalf("the fenced host is never powered on:\n%s", ctl("status"))
+		}
+		time.Sleep(200 * time.Millisecond)
+	}
 	heal := func() {
 		t.Helper()
 		for ctx.Err() == nil {

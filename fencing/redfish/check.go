@@ -24,6 +24,9 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.Fault(fmt.Errorf("the BMC answers, but not with a system that can be read (%s)", reading.Raw))
 		return ready, nil
 	}
+	if reading.State == fencing.PowerOn {
+		ready.Reading.BootTime, _ = d.readBootTime(d.last.manager)
+	}
 	if d.config.HostName == "" {
 		ready.HostName = d.last.hostName
 	}

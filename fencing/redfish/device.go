@@ -36,6 +36,7 @@ type seen struct {
 	known     bool      // it has shown that it is the configured machine
 	ran       bool      // it was not off, and the BMC has answered ever since
 	restarted time.Time // the BMC, at the latest; zero: not asked yet
+	bootTime  time.Time // LastResetTime of the BMC, read together with restarted; zero if unknown
 }
 
 var _ fencing.Device = (*Device)(nil)
@@ -70,6 +71,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	r, err := d.get(d.uri)
 	if err != nil {
 		d.ran, d.restarted = false, time.Time{} // it may be restarting
+		d.bootTime = time.Time{}
 		return fencing.Reading{State: fencing.PowerUnknown}, err
 	}
 	return d.judge(r)
@@ -115,6 +117,7 @@ func (d *Device) judge(r reply) (fencing.Reading, error) {
 	if why := d.doubt(sys); why != "" {
 		reading.State, reading.Raw = fencing.PowerTransition, why
 	}
+	reading.BootTime = d.bootTime
 	d.ran = d.ran || powerState(sys.power) == fencing.PowerOn
 	return reading, nil
 }

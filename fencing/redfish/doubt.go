@@ -13,6 +13,10 @@ import (
 // the restart, of which the first one to two minutes pass before anything answers.
 const settles = 3 * time.Minute
 
+// firstPlausibleYear excludes the default date of a clock that was not set at boot. Such a
+// LastResetTime can be the same after every restart. Redfish itself dates from 2015.
+const firstPlausibleYear = 2015
+
 // doubt says what speaks against an "Off" that nobody has brought about since we look; empty if nothing does. A BMC that
 // restarts says Off until it has looked at its machine, and some tell that they have.
 func (d *Device) doubt(sys system) string {
@@ -23,7 +27,9 @@ func (d *Device) doubt(sys system) string {
 		return sys.power + ", but Starting"
 	}
 	if d.restarted.IsZero() {
-		d.restarted = time.Now().Add(-d.uptime(sys.manager))
+		var uptime time.Duration
+		d.bootTime, uptime = d.readBootTime(sys.manager)
+		d.restarted = time.Now().Add(-uptime)
 	}
 	if since := time.Since(d.restarted); since < settles {
 		return fmt.Sprintf("%s, but the BMC restarted %v ago", sys.power, since.Round(time.Second))
@@ -31,27 +37,31 @@ func (d *Device) doubt(sys system) string {
 	return ""
 }
 
-// uptime is how long a BMC has been running by its own clock; settles if it does not tell.
-func (d *Device) uptime(manager string) time.Duration {
+// readBootTime returns when the BMC last started and how long it has run, both by its own clock.
+// If the BMC does not report that, the results are the zero time and settles.
+func (d *Device) readBootTime(manager string) (bootTime time.Time, uptime time.Duration) {
 	path, err := localPath(d.origin, manager)
 	if err != nil {
-		return settles
+		return time.Time{}, settles
 	}
 	r, err := d.get(path)
 	if err != nil || r.status != http.StatusOK {
-		return settles
+		return time.Time{}, settles
 	}
 	o, err := parseObject(r.body)
 	if err != nil {
-		return settles
+		return time.Time{}, settles
 	}
 	began, err := time.Parse(time.RFC3339, o.text("LastResetTime"))
 	if err != nil {
-		return settles
+		return time.Time{}, settles
 	}
 	now, err := time.Parse(time.RFC3339, cmp.Or(o.text("DateTime"), r.date))
 	if err != nil || now.Before(began) {
-		return settles
+		return time.Time{}, settles
 	}
-	return now.Sub(began)
+	if began.Year() < firstPlausibleYear {
+		return time.Time{}, now.Sub(began)
+	}
+	return began, now.Sub(began)
 }

@@ -73,6 +73,7 @@ type BMC struct {
 	config   Config
 	cert     tls.Certificate
 	listener net.Listener
+	bootTime time.Time // its LastResetTime
 
 	mu       sync.Mutex
 	changed  chan struct{} // closed and replaced whenever faults change
@@ -106,6 +107,7 @@ func New(c Config) (*BMC, error) {
 	}
 	b := &BMC{
 		config: c, delay: c.Delay,
+		bootTime: time.Now().Add(-24 * time.Hour),
 		changed: make(chan struct{}), faults: map[Fault]bool{}, sessions: map[string]string{},
 	}
 	if err := errors.Join(b.addSystems(), b.addPDUs()); err != nil {

@@ -55,6 +55,12 @@ const (
 	RedirectPort      Fault = "redirect-port"        // 308 to another port
 	NoAccounts        Fault = "no-accounts"          // 200 with an empty list where its accounts should be
 	SessionStale      Fault = "session-stale"        // as session-lost, but answers 429 to the old token for ever
+
+	// NoResetTime omits LastResetTime from the manager, as many real BMCs do.
+	NoResetTime Fault = "no-reset-time"
+	// RestartedWithOldClock reports Off while the machine runs, with a new LastResetTime that is
+	// hours old: the BMC restarted with a saved clock, and synchronized its clock afterwards.
+	RestartedWithOldClock Fault = "restarted-with-old-clock"
 )
 
 // Faults are all that exist, those of systems in the order of the list above.
@@ -64,6 +70,7 @@ func Faults() []Fault {
 		BadRequestWhenOff, RefuseIfMatch, RequireIfMatch, WantIfMatch412, ServerError, ErrorButActs, Lie, StuckPoweringOff, StatePaused,
 		StateNull, EmptyBody, EmptyBodyAlways, NoForceOff, NoValues, ReportsOff, FlickersOff, SessionsFull, NoSessions, ConflictOnOn,
 		SessionLost, AcceptTask, TaskFails, Unavailable, SlowAnswers, JustRestarted, SaysStarting, RedirectSlash, RedirectPort, NoAccounts, SessionStale,
+		NoResetTime, RestartedWithOldClock,
 	}, pduFaults()...)
 }
 

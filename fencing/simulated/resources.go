@@ -77,14 +77,21 @@ func (b *BMC) fixed() map[string]object {
 // serveManager answers with the BMC itself, which has been running for a day.
 func (b *BMC) serveManager(w http.ResponseWriter, _ *http.Request) {
 	now := time.Now()
-	began := now.Add(-24 * time.Hour)
+	began := b.bootTime
 	if b.has(JustRestarted) {
 		began = now.Add(-5 * time.Second)
 	}
-	write(w, http.StatusOK, resource("/Managers/BMC", "#Manager.v1_19_0.Manager", "BMC", object{
+	if b.has(RestartedWithOldClock) {
+		began = began.Add(time.Hour)
+	}
+	manager := resource("/Managers/BMC", "#Manager.v1_19_0.Manager", "BMC", object{
 		"ManagerType": "BMC", "Status": object{"State": "Enabled", "Health": "OK"},
 		"DateTime": now.Format(time.RFC3339), "LastResetTime": began.Format(time.RFC3339),
-	}))
+	})
+	if b.has(NoResetTime) {
+		delete(manager, "LastResetTime")
+	}
+	write(w, http.StatusOK, manager)
 }
 
 // serveChassis answers with the chassis of one system, or of all of them.
@@ -221,6 +228,8 @@ func (b *BMC) powerState(m *machine) any {
 	case b.faults[StateNull]:
 		return nil
 	case b.faults[ReportsOff], b.faults[JustRestarted], b.faults[SaysStarting], b.faults[FlickersOff] && m.reads%2 == 0:
+		return Off
+	case b.faults[RestartedWithOldClock]:
 		return Off
 	default:
 		return m.reported

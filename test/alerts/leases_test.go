@@ -42,7 +42,7 @@ func newLeases(t *testing.T) *leases {
 		hosts += fmt.Sprintf("- {name: %s, site: site%d, addresses: [%s], fence: [{level: 1, device: bmc-%[1]s}]}\n", m.name, m.site, m.host.IP())
 		devices += m.bmc.Device("bmc-"+m.name) + "\n"
 		if m.site == 2 {
-			clusters += fmt.Sprintf("- {name: %s, kind: lease, ttl: 4s, fence_window: 1s, members: [{name: h%d, host: h%[2]d}, {name: %s, host: %[3]s}]}\n", lease, i, m.name)
+			clusters += fmt.Sprintf("- {name: %s, kind: lease, ttl: 4s, fence_window: 1s, power_on: manual, members: [{name: h%d, host: h%[2]d}, {name: %s, host: %[3]s}]}\n", lease, i, m.name)
 		}
 	}
 	r.Apply(t, "sites: [{name: site1}, {name: site2}, {name: site3}]\nhosts:\n"+hosts+"devices:\n"+devices+"clusters:\n"+clusters)

@@ -60,7 +60,7 @@ func Prepare(t testing.TB, o Options) *Pair {
 hosts:
 %sdevices:
 %sclusters:
-- {name: %s, kind: lease, ttl: %s, fence_window: 1s, members: [{name: a, host: h1, port: %d}, {name: b, host: h2, port: %[5]d}], %s}
+- {name: %s, kind: lease, ttl: %s, fence_window: 1s, power_on: manual, members: [{name: a, host: h1, port: %d}, {name: b, host: h2, port: %[5]d}], %s}
 `, hosts, devices, Lease, o.TTL, o.Port, o.Lease))
 	p.Client = NewClient(t, o.Service, o.Every, p.Members)
 	return p

@@ -88,6 +88,7 @@ func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, 
 	add("  fencing: required")
 	add("  fast: %q", p.Fast)
 	add("  on_unproven: hold")
+	add("  power_on: manual") // These tests inspect the fenced host and bring it back themselves.
 	add("  %s", p.Cluster)
 	add("  members:")
 	for _, m := range c.Members {

@@ -171,7 +171,8 @@ var watched = []Kind{
 	{
 		ID: Failover, Topic: "cluster", Severity: Warning, Weight: Notable, For: 5 * time.Second, Title: "a cluster fails over", Next: "another member takes over",
 		Means: "Its holder is lost, and the witnesses replace it, or have just done so.",
-		Ends:  "when another member holds it and the lost one is back", Do: "Nothing while it goes on. Then find out why the holder was lost (`witnessctl cluster history CLUSTER`), and bring it back: `witnessctl fence on HOST`.",
+		Ends:  "when another member holds it and the lost one is back", Do: "Nothing while it goes on. Then find out why the holder was lost (`witnessctl cluster history CLUSTER`). " +
+			"A fenced host is usually powered on automatically. If `witnessctl cluster explain CLUSTER` says that it is not, run `witnessctl fence on HOST`.",
 	},
 	{
 		ID: Unprotected, Topic: "cluster", Severity: Warning, For: 5 * time.Second, Louder: true, Title: "a cluster is unprotected", Next: "the next failure needs a person",

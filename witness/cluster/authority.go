@@ -69,7 +69,7 @@ func (s *Registry) Obsolete(a *Action) string {
 		return why
 	}
 	if a.Kind != ActionFenceOff {
-		return ""
+		return s.whyPowerOnObsolete(a)
 	}
 	if a.Request == 0 {
 		if c := s.Cluster(a.Cluster); c != nil {

@@ -88,13 +88,17 @@ func checkRequest(s *Registry, p *Plan) *entry.Error {
 	return nil
 }
 
-// checkItem refuses one action whose cause the state does not show. Only a power-off and a release happen unasked.
+// checkItem refuses one action whose cause the state does not show. A switchover always needs a request.
 func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 	switch item.Kind {
 	case ActionFenceOff:
 		return checkFence(s, c, p, item)
 	case ActionFenceOn:
-		if p.Request == 0 || !asked(s, p, item) {
+		if p.Request == 0 {
+			if err := checkAutoPowerOn(s, item); err != nil {
+				return err
+			}
+		} else if !asked(s, p, item) {
 			return entry.Unsafe("a host is powered on only when somebody asks")
 		}
 		if item.Condemn {

@@ -92,12 +92,23 @@ func (v View) DecideSome(most int) (plans []*Plan) {
 			return []*Plan{plan}
 		}
 	}
+	for name := range v.State.AwaitingPowerOn() {
+		if len(plans) > 0 {
+			break
+		}
+		if plan := v.planPowerOn(name); possible(plan) {
+			return []*Plan{plan}
+		}
+	}
 	return plans
 }
 
 // Busy says whether Decide can come to a plan by the passing of time alone.
 // If not, the leader looks less often.
 func (s *Registry) Busy() bool {
+	if s.AnyAwaitsPowerOn() {
+		return true
+	}
 	return s.dirty.Len() > 0 || s.pendingActions.Len() > 0 || s.openRequests.Len() > 0
 }
 
@@ -111,6 +122,7 @@ func (v View) Judge(cluster string) Verdict {
 	j := &Judge{View: v, Cluster: c, Verdict: Verdict{Subject: cluster}}
 	c.kind.Judge(j)
 	j.judgeFormerPrimaries()
+	j.explainPowerOns()
 	return j.Verdict
 }
 

@@ -140,6 +140,9 @@ func (w *Guide) Off(spec *MemberSpec) bool {
 			return true // somebody is at it
 		}
 	}
+	if w.advisePowerOn(spec.Host) {
+		return true
+	}
 	if ok, _ := w.State.RuleDevice(spec.Host); ok {
 		w.Add(fmt.Sprintf("when it is known why %s failed, power it on:", spec.Host), "", "witnessctl fence on "+spec.Host+" --reason 'back in service'")
 	} else {

@@ -181,6 +181,7 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 	c.HolderHost = ""
 	if spec := c.Spec.Member(member); spec != nil {
 		c.HolderHost = spec.Host
+		tx.clearKeepOff(spec.Host)
 	}
 	c.PendingFence, c.Overdue, c.DryRunEntry, c.Settle, c.Unheld = nil, nil, 0, 0, false
 	text := fmt.Sprintf("%s holds %s with epoch %d", member, c.Name, c.Epoch)

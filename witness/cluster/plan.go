@@ -257,6 +257,7 @@ func (tx Tx) closeAction(old *Action, f Finished) {
 	case act.Kind == ActionFenceOff && act.Outcome == Confirmed:
 		tx.TookTime(act.Host, act.Ended-act.Planned)
 		tx.provenOff(act.Host, Release{Grade: act.Grade, Reason: act.Reason, By: act.By})
+		tx.schedulePowerOn(act)
 	case act.Kind == ActionFenceOff:
 		tx.uncountOff(act)
 		tx.unproven(act)
@@ -266,6 +267,9 @@ func (tx Tx) closeAction(old *Action, f Finished) {
 		}
 	case act.Outcome == Confirmed:
 		tx.PoweredOn(act.Host)
+	}
+	if act.Kind == ActionFenceOn {
+		tx.recordPowerOn(act)
 	}
 }
 

@@ -135,6 +135,7 @@ func (tx Tx) request(c RequestCmd) {
 	tx.State.requests = tx.State.requests.Set(r.ID, &r)
 	tx.State.openRequests = tx.State.openRequests.Set(r.ID, struct{}{})
 	tx.pruneRequests()
+	tx.recordPowerRequest(&r)
 	tx.Event(entry.Event{
 		Kind: "requested-" + r.Kind, Cluster: r.Cluster, Host: r.Host, Request: r.ID,
 		Text: fmt.Sprintf("%s asks for %s of %s: %s", r.By, r.Kind, r.Host+r.Cluster, r.Reason),

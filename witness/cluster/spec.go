@@ -67,6 +67,9 @@ type ClusterSpec struct {
 	MaxLag  uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"` // that a successor may have, in the unit of positions; 0 = any
 	Service string         `json:"service,omitempty" yaml:"service,omitempty"` // in the names of its SRV records
 
+	// PowerOn is PowerOnAuto (the default) or PowerOnManual; from feature level 2 on.
+	PowerOn string `json:"power_on,omitempty" yaml:"power_on,omitempty"`
+
 	DependsOn []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"` // clusters that it needs: plans move those first
 }
 

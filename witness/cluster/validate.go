@@ -38,6 +38,7 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 			v.Add(p+".kind", "cluster %q has kind %q; known kinds: %s", c.Name, c.Kind, strings.Join(kinds.Names(), ", "))
 		}
 		kind.Validate(v, p, c)
+		validatePowerOn(v, p, c, kind)
 	}
 	validateSharing(v, list, kinds)
 }

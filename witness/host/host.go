@@ -82,6 +82,8 @@ type HostState struct {
 	Took  []entry.Time `json:"took,omitempty"`  // how long the latest proven power-offs took
 
 	Trust []DeviceTrust `json:"trust,omitempty"` // by device; from feature level 2 on
+
+	PowerOn AutoPowerOn `json:"power_on,omitzero"`
 }
 
 // Grade says how a holder is known to be gone.
@@ -119,6 +121,8 @@ type Inventory struct {
 	declared []Host
 	hostSpec map[string]*Host  // replaced, never changed
 	HostAddr map[string]string // address → host; replaced, never changed
+
+	awaitingPowerOn kv.Map[string, struct{}] // index of hosts; not part of a snapshot
 }
 
 // Config finds what is declared, or returns nil.
@@ -150,20 +154,30 @@ func (s *Inventory) Declare(hosts []Host) {
 
 // Load takes the hosts of a snapshot.
 func (s *Inventory) Load(hosts []*HostState) error {
-	return entry.Fill(&s.hosts, "host", hosts, func(h *HostState) string { return h.Name })
+	if err := entry.Fill(&s.hosts, "host", hosts, func(h *HostState) string { return h.Name }); err != nil {
+		return err
+	}
+	for _, h := range hosts {
+		s.indexPowerOn(h)
+	}
+	return nil
 }
 
 // HostStates returns the hosts of which anything is known, by name.
 func (s *Inventory) HostStates() kv.Map[string, *HostState] { return s.hosts }
 
 // SetHost publishes a changed copy of a host.
-func (tx Tx) SetHost(h *HostState) { tx.State.hosts = tx.State.hosts.Set(h.Name, h) }
+func (tx Tx) SetHost(h *HostState) {
+	tx.State.hosts = tx.State.hosts.Set(h.Name, h)
+	tx.State.indexPowerOn(h)
+}
 
 // Configure forgets what a new configuration makes void.
 func (tx Tx) Configure(before Config) {
 	for name := range tx.State.hosts.All() {
 		if tx.State.hostSpec[name] == nil {
 			tx.State.hosts = tx.State.hosts.Delete(name)
+			tx.State.indexPowerOn(&HostState{Name: name})
 		}
 	}
 	tx.dropPaths(before)
@@ -175,6 +189,7 @@ func (tx Tx) Restore() {
 	for _, h := range tx.State.hosts.All() {
 		next := *h
 		next.Signals, next.Paths, next.Trust = nil, nil, nil
+		next.PowerOn = AutoPowerOn{} // An operator may have requested a power-off after the backup.
 		tx.SetHost(&next)
 	}
 }

@@ -42,6 +42,7 @@ var meanings = map[string]string{
 	"clusters.approval_time":   "how long an order waits for a second person",
 	"clusters.fence_limit":     "how often a host is powered off before a person has to look",
 	"clusters.fence_window":    "how often a host is powered off before a person has to look",
+	"clusters.power_on":        "whether a fenced host is powered on automatically after a failover",
 	"clusters.unlock":          "which proofs that the old holder is off let another one follow",
 	"clusters.wait_for_all":    "must be what corosync.conf says, or the vote goes to the wrong side after a start",
 	"clusters.strict_lms":      "which partition gets the vote follows stock corosync-qnetd",

@@ -34,6 +34,8 @@ type Report struct {
 
 	Guard  Guard `json:"guard,omitempty" enum:"watchdog,software" doc:"what ends the service if the caller hangs: a hardware watchdog, or a process, a kernel timer or softdog"`
 	Within int64 `json:"within,omitempty" minimum:"0" maximum:"3600" doc:"seconds after the end of the lease by which the guard has surely done so"`
+
+	StartsReadOnly bool `json:"starts_read_only,omitempty" doc:"after a boot the service accepts no writes until it acquires the lease. Required for automatic power-on"`
 }
 
 const maxHistory = 128

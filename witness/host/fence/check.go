@@ -58,6 +58,7 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 	steps := stepsOf(spec)
 	for i := range res.Devices {
 		out.Devices[i] = judged(s.Config, steps[i], &res.Devices[i])
+		f.readings.recordCheck(keyOf(s.Config, name, steps[i].Device), res.Devices[i].Reading)
 		out.Devices[i].Took = time.Since(began)
 		if passive[i] {
 			out.Devices[i].Passive, out.Devices[i].Ready = true, false

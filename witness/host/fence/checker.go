@@ -61,6 +61,7 @@ func (c *Checker) defaults() {
 func (c *Checker) Run(ctx context.Context) error {
 	c.defaults()
 	defer c.wg.Wait()
+	c.wg.Go(func() { (&suspects{node: c.Node, fencer: c.Fencer}).run(ctx) })
 	ticker := time.NewTicker(min(time.Second, c.Timing.Again))
 	defer ticker.Stop()
 	for {

@@ -33,6 +33,7 @@ type bmc struct {
 	hangs     bool
 	checks    int
 	turned    time.Time
+	booted    time.Time // of the BMC; zero if it does not report that
 	orders    []string
 }
 
@@ -60,6 +61,7 @@ func (b *bmc) Name() string { return "bmc" }
 func (b *bmc) Read(ctx context.Context) (fencing.Reading, error) {
 	b.mu.Lock()
 	state, hangs, fault, permanent := b.state, b.hangs, b.fault, b.permanent
+	booted := b.booted
 	b.mu.Unlock()
 	switch {
 	case hangs:
@@ -70,7 +72,7 @@ func (b *bmc) Read(ctx context.Context) (fencing.Reading, error) {
 	case fault != "":
 		return fencing.Reading{}, errors.New(fault)
 	}
-	return fencing.Reading{State: state, Raw: string(state), At: time.Now(), Proves: fencing.GradeObservedOff}, nil
+	return fencing.Reading{State: state, Raw: string(state), At: time.Now(), Proves: fencing.GradeObservedOff, BootTime: booted}, nil
 }
 
 func (b *bmc) command(ctx context.Context, to fencing.PowerState) error {

@@ -32,6 +32,8 @@ type Fencer struct {
 	Life Life
 	// Short says what this witness has lacked since a moment to look for them, or ""; nil = nothing.
 	Short func(since time.Time) string
+
+	readings readings
 }
 
 // reach limits the addresses at which devices are reached.
@@ -64,6 +66,7 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 	var res fencing.Result
 	switch a.Kind {
 	case cluster.ActionFenceOff:
+		h.Histories = f.histories(ctx, s, spec)
 		res = fencing.Off(ctx, h, f.Timing)
 	case cluster.ActionFenceOn:
 		res = fencing.On(ctx, h, f.Timing)
@@ -158,7 +161,7 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	}
 	proved, on := provedBy(spec, res)
 	look := lookAtLeisure
-	if len(on) == len(proved) {
+	if len(on) == len(proved) || skippedLinger(res) {
 		look = lookAfterProof
 	}
 	ctx = context.WithoutCancel(ctx) // the proof stands even if the time for the whole action has run out meanwhile

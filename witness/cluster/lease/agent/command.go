@@ -109,9 +109,9 @@ func (c *command) running() *guard.Kept {
 
 func (c *command) Status(context.Context) (driver.Status, error) {
 	if c.running() != nil || c.kept.Load() != nil && !c.demoted.Load() { // its end is no failure: the agent leaves
-		return driver.Status{Role: driver.Primary}, nil
+		return driver.Status{Role: driver.Primary, StartsReadOnly: true}, nil
 	}
-	return driver.Status{Role: driver.Replica}, nil
+	return driver.Status{Role: driver.Replica, StartsReadOnly: true}, nil
 }
 
 func (c *command) Start(context.Context) error                           { return nil }

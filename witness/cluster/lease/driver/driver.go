@@ -53,6 +53,10 @@ type Status struct {
 	Source   string         // of a replica: the address, without port, to which it is connected now as a true copy
 	Idle     bool           // somebody else chooses where it runs, and not here now: a holder gives up, and a replica is ready but does not ask
 	Sync     Sync           // of the primary of a [Synchronous] driver
+
+	// StartsReadOnly is true if the driver knows that the service accepts no writes after a boot.
+	// The witnesses power a fenced host on automatically only in that case.
+	StartsReadOnly bool
 }
 
 // Role is what a service does.

@@ -58,6 +58,7 @@ func differ(a, b lease.Report) bool {
 
 func (c *Core) report(now time.Duration) lease.Report {
 	r := lease.Report{Position: c.status.Position, After: c.after, Lost: cut(c.lost), Seq: c.told.Seq, Guard: c.Guard, Within: c.Within}
+	r.StartsReadOnly = c.status.StartsReadOnly
 	r.Why = cut(c.unready(now))
 	r.Ready = r.Why == ""
 	if t := c.term; t != nil {

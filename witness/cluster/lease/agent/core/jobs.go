@@ -178,7 +178,9 @@ func (c *Core) saw(now time.Duration, j *Job, r Result) {
 	}
 	switch {
 	case r.Err != nil:
-		c.status, c.trouble = driver.Status{}, "its service does not answer: "+r.Err.Error()
+		// A service that hangs still starts the same way, and its host is likely to be fenced next.
+		c.status = driver.Status{StartsReadOnly: c.status.StartsReadOnly}
+		c.trouble = "its service does not answer: " + r.Err.Error()
 	case c.status.Role == driver.Stopped:
 		if c.followed = 0; was != driver.Stopped {
 			c.trouble = ""

@@ -155,6 +155,7 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 		writers = append(writers, a["GRANTEE"])
 	}
 	out := st.judge(n, s.Synchronous)
+	out.StartsReadOnly = fileErr == nil && len(unsafeAtStart(file)) == 0
 	faults := s.unsafe(st.vars, file, writers)
 	if err := cmp.Or(noteErr, fileErr); err != nil { // no reason to end a primary that has no successor
 		faults = []string{err.Error()}

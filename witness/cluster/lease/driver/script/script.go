@@ -74,6 +74,7 @@ func (s script) Follow(ctx context.Context, _ driver.Holder) (string, error) {
 func (s script) Status(ctx context.Context) (driver.Status, error) {
 	out, err := s.run(ctx, "monitor")
 	status := driver.Status{Role: driver.Replica, Source: value(out, "source"), Unfit: value(out, "unfit"), Sync: driver.Sync(value(out, "sync"))}
+	status.StartsReadOnly = value(out, "starts") == "read-only"
 	switch hook.Code(err) {
 	case 0:
 	case promoted:

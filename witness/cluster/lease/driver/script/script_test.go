@@ -43,6 +43,12 @@ func TestStatus(t *testing.T) {
 	}
 }
 
+func TestOnlyTheScriptKnowsHowItsServiceStarts(t *testing.T) {
+	for cases, want := range map[string]bool{"monitor) exit 8": false, "monitor) echo starts=read-only; exit 8": true} {
+		must.Equal(t, must.Get(open(t, cases).Status(t.Context()))(t).StartsReadOnly, want, cases)
+	}
+}
+
 func TestFollow(t *testing.T) {
 	h := driver.Holder{Lease: "l", Member: "b", Epoch: 7, Address: "10.0.0.2", Port: 99}
 	d := open(t, `follow) echo "lost=$QUORATE_LEASE $QUORATE_MEMBER $QUORATE_EPOCH $QUORATE_HOLDER $QUORATE_HOLDER_ADDRESS:$QUORATE_HOLDER_PORT"; exit 1`)

@@ -55,6 +55,10 @@ func (s *server) Start(ctx context.Context) error {
 			s.refused.Store(true)
 			return true, errors.Join(wrong, s.Stop(ctx))
 		}
+		if err == nil {
+			run := st.info["run_id"]
+			s.replicaRun.Store(&run)
+		}
 		return err == nil, nil
 	})
 }

@@ -37,6 +37,10 @@ type server struct {
 	owed    atomic.Pointer[point]  // what a replica must have before the primary is in sync
 	saving  atomic.Pointer[string] // the file for which a save was begun
 	refused atomic.Bool            // it has started as a primary
+
+	// replicaRun is the run_id of a server that Start launched and that came up as a replica.
+	// The command line of a server that somebody else started is unknown.
+	replicaRun atomic.Pointer[string]
 }
 
 type synchronous struct{ *server }
@@ -75,6 +79,9 @@ func (s *server) Status(ctx context.Context) (driver.Status, error) {
 	}
 	out := driver.Status{Role: driver.Replica, Position: st.position(), Unfit: st.unfit(s.Synchronous), Source: st.source()}
 	run := st.info["run_id"]
+	if started := s.replicaRun.Load(); started != nil {
+		out.StartsReadOnly = *started == run
+	}
 	if !st.primary() {
 		s.run.Store(&run)
 		return out, nil

@@ -1,0 +1,97 @@
+package fencing
+
+import (
+	"context"
+	"errors"
+	"time"
+)
+
+const (
+	// MaxReadingGap is the longest time between two Off readings that still count as consecutive.
+	// It is far shorter than a restart of a BMC or a boot of a host.
+	MaxReadingGap = 5 * time.Second
+
+	// bootTimeTolerance covers BMCs that compute their boot time from their clock and their uptime.
+	bootTimeTolerance = 2 * time.Second
+)
+
+// History is what the caller observed of one device before a power-off. It shortens the wait
+// (Timing.Linger) for a host that is already off. The zero value shortens nothing.
+//
+// The wait guards against two things. A BMC that has just restarted may report Off while its host
+// runs. And a host may be in the off phase of a power cycle that continues despite the command.
+type History struct {
+	// OffSince and OffUntil bound a series of consecutive Off readings, as [Watch] reports them.
+	// If the operation continues the series, Linger counts from OffSince instead of the command.
+	OffSince time.Time
+	OffUntil time.Time
+
+	// BootTime is the Reading.BootTime of a recent On reading. Linger is skipped if the device
+	// reports the same boot time now, reports Off before and after a command that it accepts, and
+	// HostSilent returns true. Set BootTime only if the device is known to control this host, and
+	// if it is harmless when the host boots again.
+	BootTime time.Time
+
+	// HostSilent reports whether the host has shown no sign of life since the operation started.
+	// It may block briefly.
+	HostSilent func(context.Context) bool
+}
+
+// adoptHistory keeps the parts of the history that the first reading supports.
+func (a *attempt) adoptHistory(first Reading) {
+	if first.State != PowerOff || time.Since(a.history.OffUntil) > MaxReadingGap {
+		a.history.OffSince = time.Time{}
+	}
+}
+
+// discardHistory follows every reading that is not Off, and every reading that failed.
+func (a *attempt) discardHistory() {
+	a.history = History{}
+	a.log.SkippedLinger = false
+}
+
+// trySkipLinger follows a command that the device accepted. A refusal (ErrAlready) is not enough:
+// only an accepted command cuts the power of a host about which the BMC is wrong.
+func (a *attempt) trySkipLinger(ctx context.Context) {
+	h := a.history
+	if a.effect != lasting || h.BootTime.IsZero() || h.HostSilent == nil {
+		return
+	}
+	sameBoot := a.last.BootTime.Sub(h.BootTime).Abs() <= bootTimeTolerance
+	if a.last.State == PowerOff && sameBoot && h.HostSilent(ctx) {
+		a.log.SkippedLinger = true
+		a.log.step("no wait: the device is tested and has not restarted, and the host is silent", nil)
+	}
+}
+
+// Watch reads a device once every Timing.PollSlow and sends no command. After each reading it
+// reports the current series of consecutive Off readings, or zero times if there is none. Watch
+// closes the device and returns when ctx ends or the device fails with ErrPermanent.
+func Watch(ctx context.Context, dev Device, t Timing, report func(offSince, offUntil time.Time)) {
+	t = timingFor(dev, t.withDefaults())
+	op := &operation{t: t}
+	defer op.closing.Wait()
+	defer op.close(ctx, dev)
+	var since, until time.Time
+	for {
+		asked := time.Now()
+		call, cancel := context.WithTimeout(ctx, t.Call)
+		r, err := dev.Read(call)
+		cancel()
+		if ctx.Err() != nil {
+			return // An interrupted reading says nothing about the device.
+		}
+		switch {
+		case err != nil || r.sober().State != PowerOff:
+			since, until = time.Time{}, time.Time{}
+		case time.Since(until) > MaxReadingGap:
+			since, until = time.Now(), asked
+		default:
+			until = asked
+		}
+		report(since, until)
+		if errors.Is(err, ErrPermanent) || sleep(ctx, t.PollSlow) != nil {
+			return
+		}
+	}
+}

@@ -1,0 +1,17 @@
+package lease
+
+import (
+	"fmt"
+
+	"quorate/witness/cluster"
+)
+
+var _ cluster.Booter = Kind{}
+
+// CheckStartsReadOnly uses the last report of the member, which outlives its session.
+func (Kind) CheckStartsReadOnly(c *cluster.Cluster, member string) error {
+	if !Of(c).Copy(member).Report.StartsReadOnly {
+		return fmt.Errorf("member %s has not reported that the service of %s starts read-only", member, c.Name)
+	}
+	return nil
+}

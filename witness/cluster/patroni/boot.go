@@ -1,0 +1,18 @@
+package patroni
+
+import (
+	"fmt"
+
+	"quorate/witness/cluster"
+)
+
+var _ cluster.Booter = Kind{}
+
+// CheckStartsReadOnly returns nil unless the cluster is paused. Patroni starts PostgreSQL as a
+// standby when it lacks the leader key, but in maintenance mode it does not demote a primary.
+func (Kind) CheckStartsReadOnly(c *cluster.Cluster, _ string) error {
+	if c.Settings.Pause {
+		return fmt.Errorf("%s is paused, and Patroni would not demote a second primary", c.Name)
+	}
+	return nil
+}

@@ -1,0 +1,345 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// This file restores redundancy after a failover: a host that the witnesses fenced on their own
+// decision is powered on again once its successor is primary.
+//
+// Invariant: an automatic power-on never starts a second primary, and never undoes a power-off that
+// an operator requested or confirmed.
+
+// The values of ClusterSpec.PowerOn.
+const (
+	PowerOnAuto   = "auto" // the default
+	PowerOnManual = "manual"
+)
+
+// RulePowerOn is the rule of the plan that powers a host on automatically.
+const RulePowerOn = "power-on.auto"
+
+// The rules that delay or prevent an automatic power-on.
+const (
+	rulePowerOnPolicy    = "power-on.policy"
+	rulePowerOnOperator  = "power-on.operator"
+	rulePowerOnReadOnly  = "power-on.read-only"
+	rulePowerOnAttempts  = "power-on.attempts"
+	rulePowerOnSuccessor = "power-on.successor"
+	rulePowerOnRate      = "power-on.rate"
+	rulePowerOnBackoff   = "power-on.backoff"
+)
+
+const (
+	// minOffTime lets the power supplies discharge. Some BMCs refuse a power-on before that.
+	minOffTime = 5 * time.Second
+
+	firstPowerOnBackoff = 10 * time.Second
+	maxPowerOnBackoff   = 5 * time.Minute
+
+	// maxPowerOnAttempts ends the retries after about half an hour. A host that does not start
+	// by then needs a repair, and must not start while a technician works on it.
+	maxPowerOnAttempts = 10
+)
+
+// Booter is a [Kind] that knows how its members behave after a boot.
+type Booter interface {
+	// CheckStartsReadOnly returns nil if the member accepts no writes after a boot until the
+	// witnesses make it primary. Otherwise the error says why it might. It runs inside Apply.
+	CheckStartsReadOnly(c *Cluster, member string) error
+}
+
+// CheckStartsReadOnly returns nil if no service on the host can start writable after a boot.
+func (s *Registry) CheckStartsReadOnly(name string) error {
+	if _, placed := s.Placed[name]; !placed {
+		return errors.New(name + " belongs to no cluster, so it is not known what starts on it")
+	}
+	for c, member := range s.On(name) {
+		booter, ok := c.kind.(Booter)
+		if !ok {
+			return fmt.Errorf("it is not known how a member of %s starts", c.Name)
+		}
+		if err := booter.CheckStartsReadOnly(c, member); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// validatePowerOn checks the setting power_on.
+func validatePowerOn(v *host.Validator, path string, c *ClusterSpec, kind Kind) {
+	v.OneOf(path+".power_on", c.PowerOn, "", PowerOnAuto, PowerOnManual)
+	if _, keyed := kind.(Keyed); !keyed && c.PowerOn == PowerOnAuto {
+		v.Add(path+".power_on", "hosts of %q cannot be powered on automatically, because the witnesses cannot see "+
+			"whether its resources run. Remove power_on, and use stonith-action=reboot in Pacemaker", c.Name)
+	}
+}
+
+// powerOnBlocker is the reason why a fenced host is not powered on now.
+type powerOnBlocker struct {
+	rule string
+	why  string
+
+	// temporary is true if the power-on will follow without an operator.
+	temporary bool
+}
+
+// checkPowerOnPolicy returns a blocker unless every cluster on the host allows the power-on.
+func (s *Registry) checkPowerOnPolicy(name string) *powerOnBlocker {
+	for c := range s.On(name) {
+		if c.Spec.PowerOn == PowerOnManual {
+			return &powerOnBlocker{rule: rulePowerOnPolicy, why: c.Name + " has power_on: manual"}
+		}
+		// A Pacemaker node that boots during a partition may fence the survivor, depending on
+		// corosync settings (two_node, wait_for_all) that the witnesses cannot see.
+		if !c.Leased() {
+			return &powerOnBlocker{rule: rulePowerOnPolicy, why: "Pacemaker decides when a node of " + c.Name + " returns"}
+		}
+	}
+	return nil
+}
+
+// checkPowerOnSafe returns a blocker unless the host may be powered on, at some time, in this state.
+func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
+	h := s.Host(name)
+	if blocker := s.checkPowerOnPolicy(name); blocker != nil {
+		return blocker
+	}
+	if h.PowerOn.KeepOff {
+		return &powerOnBlocker{rule: rulePowerOnOperator, why: "an operator requested or confirmed the power-off"}
+	}
+	if h.PowerOn.Attempts >= maxPowerOnAttempts {
+		why := fmt.Sprintf("%d attempts failed: %s", h.PowerOn.Attempts, h.PowerOn.LastError)
+		return &powerOnBlocker{rule: rulePowerOnAttempts, why: why}
+	}
+	if err := s.CheckStartsReadOnly(name); err != nil {
+		return &powerOnBlocker{rule: rulePowerOnReadOnly, why: err.Error()}
+	}
+	if !h.AwaitsPowerOn() {
+		return &powerOnBlocker{rule: rulePowerOnPolicy, why: "no power-on was scheduled when it was fenced"}
+	}
+	for c := range s.On(name) {
+		if !hasPromotedPrimary(c, name) {
+			return &powerOnBlocker{rule: rulePowerOnSuccessor, why: c.Name + " has no new primary yet", temporary: true}
+		}
+	}
+	return nil
+}
+
+// hasPromotedPrimary reports whether a member on another host has the lease and has completed its
+// promotion. It does not require a commit: a strictly synchronous primary needs the fenced host.
+func hasPromotedPrimary(c *Cluster, fenced string) bool {
+	if c.Lost() || c.HolderHost == fenced || c.Current() != nil {
+		return false
+	}
+	m := c.MemberNamed(c.Holder)
+	return m != nil && m.Healthy() && slices.Contains([]string{"primary", "master", "standby_leader"}, m.Role)
+}
+
+// checkPowerOnDue returns a blocker unless the host should be powered on at the given time.
+func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker {
+	if blocker := s.checkPowerOnSafe(name); blocker != nil {
+		return blocker
+	}
+	state := s.Host(name).PowerOn
+	window := rateWindow
+	if spec := s.Cluster(s.Placed[name].Cluster).Spec; spec.FenceWindow > 0 {
+		window = min(entry.Time(spec.FenceWindow), entry.Forever)
+	}
+	blocker := &powerOnBlocker{rule: rulePowerOnBackoff, temporary: true}
+	switch {
+	case state.Last != 0 && now-state.Last < window:
+		blocker.rule = rulePowerOnRate
+		blocker.why = fmt.Sprintf("the limit is one automatic power-on in %s (fence_window)", window)
+	case now >= state.NotBefore:
+		return nil
+	case state.Attempts == 0:
+		blocker.why = fmt.Sprintf("a fenced host stays off for at least %s", minOffTime)
+	default:
+		blocker.why = fmt.Sprintf("attempt %d of %d failed: %s", state.Attempts, maxPowerOnAttempts, state.LastError)
+	}
+	return blocker
+}
+
+func (b *powerOnBlocker) finding(name string) health.Finding {
+	if b.temporary {
+		text := fmt.Sprintf("%s will be powered on automatically, but %s", name, b.why)
+		return health.Finding{Rule: b.rule, Verdict: health.Wait, Text: text}
+	}
+	text := fmt.Sprintf("%s is not powered on automatically, because %s", name, b.why)
+	return health.Finding{Rule: b.rule, Verdict: health.No, Text: text}
+}
+
+// explainPowerOn returns why a fenced host is, or is not, powered on automatically.
+func (s *Registry) explainPowerOn(name string, now entry.Time) health.Finding {
+	if blocker := s.checkPowerOnDue(name, now); blocker != nil {
+		return blocker.finding(name)
+	}
+	text := name + " is powered on automatically, because its successor is primary and it will start read-only"
+	return health.Finding{Rule: RulePowerOn, Verdict: health.Yes, Text: text}
+}
+
+// explainPowerOns adds a finding for each fenced host of the cluster.
+func (j *Judge) explainPowerOns() {
+	s := j.View.State
+	for _, m := range j.Cluster.Spec.Members {
+		if s.Level >= 2 && s.Host(m.Host).Fenced {
+			// The plan shares the findings, so they are clipped before the append.
+			j.Verdict.Findings = append(slices.Clip(j.Verdict.Findings), s.explainPowerOn(m.Host, j.View.Now))
+		}
+	}
+}
+
+// planPowerOn returns the plan that powers the host on, or nil if that is not due.
+func (v View) planPowerOn(name string) *Plan {
+	s := v.State
+	if v.Now < s.Host(name).PowerOn.NotBefore || s.checkPowerOnDue(name, v.Now) != nil {
+		return nil
+	}
+	c := s.Cluster(s.Placed[name].Cluster)
+	finding := s.explainPowerOn(name, v.Now)
+	return &Plan{
+		Cluster: c.Name,
+		Parent:  c.Version,
+		Epoch:   c.Epoch,
+		Rule:    RulePowerOn,
+		Why:     finding.Text,
+		Rules:   []health.Finding{finding},
+		Actions: []PlanItem{{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(v.Hosts(), name, "")}},
+		Format:  planFormat,
+	}
+}
+
+// checkAutoPowerOn is the part of Check for a power-on that has no request.
+func checkAutoPowerOn(s *Registry, item *PlanItem) *entry.Error {
+	if s.Level < 2 || !s.Host(item.Host).Fenced {
+		return entry.Unsafe("a host is powered on only when somebody asks")
+	}
+	if blocker := s.checkPowerOnDue(item.Host, s.Now); blocker != nil {
+		return entry.Unsafe("%s", blocker.finding(item.Host).Text)
+	}
+	return nil
+}
+
+// whyPowerOnObsolete returns why a planned automatic power-on must not start any more, or "".
+func (s *Registry) whyPowerOnObsolete(a *Action) string {
+	if a.Request != 0 || len(s.waitingFor(a.ID)) > 0 {
+		return ""
+	}
+	if blocker := s.checkPowerOnSafe(a.Host); blocker != nil {
+		return blocker.why
+	}
+	return ""
+}
+
+// advisePowerOn adds the advice for a fenced host. It returns false if an operator has to act.
+func (w *Guide) advisePowerOn(name string) bool {
+	if w.State.Level < 2 {
+		return false
+	}
+	blocker := w.State.checkPowerOnDue(name, w.State.Now)
+	switch {
+	case blocker == nil, blocker.rule == rulePowerOnBackoff && w.State.Host(name).PowerOn.Attempts == 0:
+		w.Add(name+" will be powered on automatically", "", "")
+	case blocker.rule == rulePowerOnSuccessor && w.Cluster.Lost():
+		return false // Without a successor, the fenced host may be the only member that can be primary.
+	case blocker.temporary, blocker.rule == rulePowerOnReadOnly, blocker.rule == rulePowerOnAttempts:
+		w.Add(blocker.finding(name).Text, "", "")
+		return blocker.temporary
+	default:
+		return false
+	}
+	return true
+}
+
+// editPowerOn changes the power-on state of a host. Below feature level 2 it does nothing.
+func (tx Tx) editPowerOn(name string, edit func(*host.AutoPowerOn)) {
+	if tx.State.Level < 2 {
+		return
+	}
+	old := tx.State.Host(name)
+	h := *old
+	edit(&h.PowerOn)
+	if h.PowerOn != old.PowerOn {
+		tx.SetHost(&h)
+	}
+}
+
+// schedulePowerOn follows a confirmed power-off. The successor may have been promoted already.
+func (tx Tx) schedulePowerOn(act *Action) {
+	s := tx.State
+	automatic := act.Request == 0 && !s.Host(act.Host).PowerOn.KeepOff
+	allowed := automatic && s.checkPowerOnPolicy(act.Host) == nil && s.mayStartReadOnlyLater(act.Host)
+	tx.editPowerOn(act.Host, func(state *host.AutoPowerOn) {
+		*state = host.AutoPowerOn{Last: state.Last, KeepOff: state.KeepOff}
+		if allowed {
+			state.Proof = tx.Entry.Index
+			state.NotBefore = s.Now + minOffTime
+		}
+	})
+}
+
+// mayStartReadOnlyLater reports whether a power-on is worth scheduling. Patroni's pause can end
+// while the host is off. The report of an agent cannot change while its host is off.
+func (s *Registry) mayStartReadOnlyLater(name string) bool {
+	c := s.Cluster(s.Placed[name].Cluster)
+	return c != nil && (c.Settings.Pause || s.CheckStartsReadOnly(name) == nil)
+}
+
+// recordPowerOn follows the end of a power-on action.
+func (tx Tx) recordPowerOn(act *Action) {
+	if act.Request != 0 {
+		return
+	}
+	tx.editPowerOn(act.Host, func(state *host.AutoPowerOn) {
+		if act.Outcome == Confirmed {
+			*state = host.AutoPowerOn{Last: max(tx.State.Now, 1), KeepOff: state.KeepOff}
+			return
+		}
+		state.LastError = words.Clip(act.Reason)
+		state.NotBefore = tx.State.Now + min(firstPowerOnBackoff<<min(state.Attempts, maxPowerOnAttempts), maxPowerOnBackoff)
+		state.Attempts++
+		if state.Attempts >= maxPowerOnAttempts {
+			state.Proof = 0
+		}
+	})
+}
+
+// recordPowerRequest lets the latest request about the power of a host decide whether it stays off.
+func (tx Tx) recordPowerRequest(r *Request) {
+	switch r.Kind {
+	case RequestFenceOff, RequestConfirmOff:
+		hasHadPrimary := func(c *Cluster, _ string) bool { return c.Leased() && c.Epoch > 0 }
+		if tx.State.firstOn(r.Host, hasHadPrimary) == nil || tx.State.protectsPrimaryFrom(r) {
+			return
+		}
+		tx.editPowerOn(r.Host, func(state *host.AutoPowerOn) {
+			state.KeepOff = true
+			state.Proof = 0
+		})
+	case RequestFenceOn:
+		tx.clearKeepOff(r.Host)
+	}
+}
+
+// protectsPrimaryFrom reports whether the request is aimed at a healthy primary and lacks the
+// override for that. Such a request is refused, and must not affect a failover months later.
+func (s *Registry) protectsPrimaryFrom(r *Request) bool {
+	healthyPrimary := func(c *Cluster, member string) bool { return c.Holder == member && !c.Lost() && c.Overdue == nil }
+	if r.Overrides("fence.holder") || len(s.SilentTo(s.Now, r.Host, 0)) > 0 {
+		return false
+	}
+	return s.firstOn(r.Host, healthyPrimary) != nil
+}
+
+func (tx Tx) clearKeepOff(name string) {
+	tx.editPowerOn(name, func(state *host.AutoPowerOn) { state.KeepOff = false })
+}

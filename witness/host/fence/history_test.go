@@ -1,0 +1,141 @@
+package fence
+
+import (
+	"testing"
+	"time"
+
+	"quorate/fencing"
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// All times in this file are virtual.
+const linger = 20 * time.Second
+
+// powerLoss is a primary, h1, that is about to lose power. Its BMC stays reachable.
+type powerLoss struct {
+	node   *memlog.Node
+	bmc    *bmc
+	body   *body
+	fencer *Fencer
+}
+
+func newPowerLoss(t *testing.T, node *memlog.Node) *powerLoss {
+	node.Must(t, entry.LevelCmd{Level: 2})
+	p := &powerLoss{node: node, bmc: &bmc{state: fencing.PowerOn, booted: time.Now().Add(-time.Hour)}}
+	p.body = &body{alive: func() (on bool) {
+		p.bmc.set(func(b *bmc) { on = b.state == fencing.PowerOn })
+		return on
+	}}
+	p.fencer = fencer(p.bmc)
+	p.fencer.Life = p.body
+	return p
+}
+
+func (p *powerLoss) losePower() { p.bmc.set(func(b *bmc) { b.state = fencing.PowerOff }) }
+
+func (p *powerLoss) fence(t *testing.T) (cluster.Finished, time.Duration) {
+	began := time.Now()
+	got := powerOff(t, p.fencer, p.node.State())
+	took := time.Since(began)
+	time.Sleep(lookAtLeisure) // The fake look for signs of life ignores its context.
+	return got, took
+}
+
+func TestHostThatIsAlreadyOff(t *testing.T) {
+	const allHold = "every condition holds"
+	for name, spoil := range map[string]func(*testing.T, *powerLoss){
+		allHold: func(*testing.T, *powerLoss) {},
+		"the device is not tested": func(t *testing.T, p *powerLoss) {
+			item := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc"}
+			wrong := item
+			wrong.Down, wrong.Detail = true, "it reported Off"
+			p.node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{wrong, item}})
+		},
+		"the On reading is old": func(*testing.T, *powerLoss) { time.Sleep(recentOn + time.Second) },
+		"the witness has restarted": func(_ *testing.T, p *powerLoss) {
+			p.fencer = fencer(p.bmc)
+			p.fencer.Life = p.body
+		},
+		"the BMC has restarted": func(_ *testing.T, p *powerLoss) { p.bmc.booted = time.Now().Add(-10 * time.Minute) },
+		"the BMC reports no boot time": func(t *testing.T, p *powerLoss) {
+			p.bmc.booted = time.Time{}
+			must.Get(p.fencer.Check(t.Context(), p.node.State(), "h1"))(t)
+		},
+		"a witness hears the host": func(_ *testing.T, p *powerLoss) {
+			until := time.Now().Add(time.Millisecond)
+			p.body.set(func() bool { return time.Now().Before(until) })
+		},
+		"the host could start writable": func(t *testing.T, p *powerLoss) {
+			p.node.Must(t, memlog.Put("config", `{"pause":true}`, 0))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			memlog.InBubble(t, func(t *testing.T, node *memlog.Node) {
+				p := newPowerLoss(t, node)
+				tested := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc", Follows: true}
+				node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{tested}})
+				must.Get(p.fencer.Check(t.Context(), node.State(), "h1"))(t)
+				spoil(t, p)
+				p.losePower()
+				got, took := p.fence(t)
+				must.Equal(t, got.Outcome, cluster.Confirmed, got.Reason)
+				must.Equal(t, p.bmc.done(), "off")
+				if name == allHold && took >= lookAtLeisure/2 || name != allHold && took < linger {
+					t.Errorf("confirmed after %s: %s", took, got.Reason)
+				}
+			})
+		})
+	}
+}
+
+// An untested device gets no command before the lease ends, but its readings count from the first
+// suspicion.
+func TestWaitRunsInParallelWithTheLease(t *testing.T) {
+	const lease = 15 * time.Second
+	pulse := func(edit func(*bmc)) func(*powerLoss) {
+		return func(p *powerLoss) {
+			p.bmc.set(edit)
+			time.Sleep(2 * time.Second)
+			p.bmc.set(func(b *bmc) { b.state, b.fault = fencing.PowerOff, "" })
+		}
+	}
+	for name, c := range map[string]struct {
+		witness string
+		midway  func(*powerLoss)
+		counted time.Duration // of the lease
+	}{
+		"off all the time":                {"w1", pulse(func(*bmc) {}), lease},
+		"on in between":                   {"w1", pulse(func(b *bmc) { b.state = fencing.PowerOn }), 3 * time.Second},
+		"the BMC is silent in between":    {"w1", pulse(func(b *bmc) { b.fault = "connection refused" }), 3 * time.Second},
+		"a witness that will not execute": {"w2", pulse(func(*bmc) {}), 0},
+	} {
+		t.Run(name, func(t *testing.T) {
+			memlog.InBubble(t, func(t *testing.T, node *memlog.Node) {
+				p := newPowerLoss(t, node)
+				ready := host.Observation{Host: "h1", Kind: host.SignalFence, Device: "bmc"}
+				node.Must(t, host.Observe{Witness: "w1", Items: []host.Observation{ready}})
+				check(t, node.Witness(c.witness), p.fencer)
+				time.Sleep(time.Minute)
+				p.losePower()
+				for _, w := range []string{"w1", "w2"} {
+					down := host.Observation{Host: "h1", Kind: host.SignalReach, Down: true}
+					node.Must(t, host.Observe{Witness: w, Items: []host.Observation{down}})
+				}
+				time.Sleep(lease - 5*time.Second)
+				c.midway(p)
+				time.Sleep(3 * time.Second)
+				must.Equal(t, p.bmc.done(), "", "commands before the end of the lease")
+				got, took := p.fence(t)
+				must.Equal(t, got.Outcome, cluster.Confirmed, got.Reason)
+				must.Equal(t, p.bmc.done(), "off")
+				if want := linger - c.counted + lookAtLeisure; took < want || took > want+time.Second {
+					t.Errorf("confirmed after %s, want %s: %s", took, want, got.Reason)
+				}
+			})
+		})
+	}
+}
