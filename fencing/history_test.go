@@ -21,8 +21,8 @@ func TestEarlierOffReadings(t *testing.T) {
 		state     func(time.Duration) fencing.PowerState
 		shortened bool
 	}{
-		"continued":      {time.Second, always(fencing.PowerOff), true},
-		"after a gap":    {fencing.MaxReadingGap + time.Second, always(fencing.PowerOff), false},
+		"continued":   {time.Second, always(fencing.PowerOff), true},
+		"after a gap": {fencing.MaxReadingGap + time.Second, always(fencing.PowerOff), false},
 		"interrupted": {time.Second, poweringOn, false},
 	} {
 		t.Run(name, func(t *testing.T) {

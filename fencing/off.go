@@ -60,10 +60,10 @@ type operation struct {
 
 func newOperation(host Host, t Timing) *operation {
 	return &operation{
-		t:        t.withDefaults(),
-		begin:    host.Begin,
+		t:         t.withDefaults(),
+		begin:     host.Begin,
 		histories: host.Histories,
-		evidence: Evidence{Host: clip(host.Name, maxText), Started: time.Now(), Devices: []DeviceEvidence{}},
+		evidence:  Evidence{Host: clip(host.Name, maxText), Started: time.Now(), Devices: []DeviceEvidence{}},
 	}
 }
 

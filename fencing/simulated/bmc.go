@@ -108,7 +108,7 @@ func New(c Config) (*BMC, error) {
 	b := &BMC{
 		config: c, delay: c.Delay,
 		bootTime: time.Now().Add(-24 * time.Hour),
-		changed: make(chan struct{}), faults: map[Fault]bool{}, sessions: map[string]string{},
+		changed:  make(chan struct{}), faults: map[Fault]bool{}, sessions: map[string]string{},
 	}
 	if err := errors.Join(b.addSystems(), b.addPDUs()); err != nil {
 		return nil, err

@@ -38,6 +38,10 @@ type WritesSeen struct {
 	Began   bool       `json:"began,omitempty"` // it began to take writes; otherwise it ended
 	After   entry.Time `json:"after"`           // the last answer before the change
 	Before  entry.Time `json:"before"`          // the first one after it, or the first that did not come
+
+	// Isolated is set if the witness had no contact with a quorum when it last saw writes. It was
+	// probably cut off together with the primary, and saw writes that outside clients could not make.
+	Isolated bool `json:"isolated,omitempty"`
 }
 
 func (WritesSeen) CommandName() string { return "writes-seen" }
@@ -155,7 +159,15 @@ func (tx Tx) lastWrite(c *Cluster, epoch uint64) {
 		return
 	}
 	r := c.Runs[i]
-	after, before := lastOf(quiet)
+	after, before := lastOf(r.credibleEnds(quiet))
+	if released := r.Phase("released"); released != nil {
+		// A former primary may keep running after a failover without a power-off. Its standbys leave
+		// it from the release on, and its later commits do not reach the new primary.
+		after = min(after, released.At)
+		if granted := r.Phase("granted"); granted != nil {
+			before = min(before, granted.At)
+		}
+	}
 	if p := r.Phase(PhaseWritable); p != nil && before > p.At {
 		return // another end, after writes had begun again
 	}
@@ -177,6 +189,25 @@ func (tx Tx) lastWrite(c *Cluster, epoch uint64) {
 		return
 	}
 	tx.mark(c, i, Phase{Name: PhaseLastWrite, Text: fmt.Sprintf("%s took writes until here", r.From)}, after, before)
+}
+
+// credibleEnds drops the reports about the end of writes that two other witnesses contradict.
+func (r *Run) credibleEnds(reports []WritesSeen) []WritesSeen {
+	inQuorum := slices.DeleteFunc(slices.Clone(reports), func(w WritesSeen) bool { return w.Isolated })
+	if len(inQuorum) > 1 {
+		reports = inQuorum
+	}
+	dead := r.Phase("lease-dead")
+	if dead == nil {
+		return reports
+	}
+	// A primary that was unreachable when its lease ended does not get its clients back by
+	// becoming reachable again, because DNS no longer points to it.
+	early := slices.DeleteFunc(slices.Clone(reports), func(w WritesSeen) bool { return w.After > dead.At })
+	if len(early) > 1 {
+		return early
+	}
+	return reports
 }
 
 // writable marks the moment from which the new primary takes writes.

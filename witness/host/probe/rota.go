@@ -27,6 +27,8 @@ type rota struct {
 	covers func(*witness.State, *cluster.Cluster) bool
 	// visitor returns what visits one cluster, and says whether it is troubled. Its visits do not overlap.
 	visitor func() visit
+	// align may move the time of a routine visit by up to Timing.Interval. It may be nil.
+	align func(due time.Time) time.Time
 
 	seen     *witness.State
 	stops    map[string]*stop
@@ -157,7 +159,11 @@ func (r *rota) plan(st *stop, troubled bool) {
 	if st.busy = false; r.stops[st.name] != st {
 		return
 	}
-	r.due.By(st.name, st.began.Add(r.calm(len(r.stops))))
+	due := st.began.Add(r.calm(len(r.stops)))
+	if r.align != nil {
+		due = r.align(due)
+	}
+	r.due.By(st.name, due)
 	if r.count(st, troubled); troubled {
 		r.due.By(st.name, st.began.Add(r.round(r.troubled-1, r.hurry)))
 	}

@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"net/url"
+	"slices"
 	"sync"
 	"time"
 
@@ -62,27 +63,44 @@ func (w *Writes) Run(ctx context.Context) error {
 		thrift:  2,
 		covers:  func(_ *witness.State, c *cluster.Cluster) bool { return c.SpeaksEtcd() },
 		visitor: func() visit { return (&writer{w: w}).visit },
+		align:   w.alignToSlot,
 	}).run(ctx)
 	return nil
+}
+
+// alignToSlot moves a routine visit back to the last time slot of this witness. The witnesses take
+// turns within one interval, so three of them locate the last write three times as precisely.
+func (w *Writes) alignToSlot(due time.Time) time.Time {
+	voters := slices.Sorted(slices.Values(w.Node.View().Voters))
+	turn := slices.Index(voters, w.Node.Name())
+	if turn < 0 {
+		return due
+	}
+	interval := w.Timing.Interval
+	offset := interval * time.Duration(turn) / time.Duration(len(voters))
+	// The margin keeps a visit that began just before its slot from being repeated in that slot.
+	margin := interval / 10
+	return due.Add(margin - (w.Node.ElapsedAt(due)+margin+interval-offset)%interval)
 }
 
 // errMute is a Patroni that does not answer, as opposed to one that says no.
 var errMute = errors.New("no answer from Patroni")
 
-// ask returns nil if Patroni says that its PostgreSQL takes writes. The position in
+// ask returns the standbys of a PostgreSQL that Patroni reports as primary, or an error.
+// The position in
 // the WAL comes from a query that Patroni makes for each answer; the state is
 // "restarting" before PostgreSQL stops, too.
-func (w *Writes) ask(ctx context.Context, apiURL string) error {
+func (w *Writes) ask(ctx context.Context, apiURL string) ([]standby, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, apiURL, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	// The same document as at /patroni, where Patroni sleeps for a second after a query that failed, and tries again.
 	req.URL.Path = "/primary"
 	req.Header.Set("User-Agent", "quorate-check")
 	res, err := w.client.Do(req)
 	if err != nil {
-		return fmt.Errorf("%w: %w", errMute, err)
+		return nil, fmt.Errorf("%w: %w", errMute, err)
 	}
 	defer res.Body.Close()
 	var doc struct {
@@ -91,14 +109,15 @@ func (w *Writes) ask(ctx context.Context, apiURL string) error {
 		Xlog  struct {
 			Location *int64 `json:"location"`
 		} `json:"xlog"`
+		Replication []standby `json:"replication"`
 	}
 	if err := json.NewDecoder(io.LimitReader(res.Body, maxAnswer)).Decode(&doc); err != nil {
-		return err
+		return nil, err
 	}
 	if doc.Xlog.Location == nil || doc.Role != "master" && doc.Role != "primary" {
-		return fmt.Errorf("%s, %s", doc.Role, doc.State)
+		return nil, fmt.Errorf("%s, %s", doc.Role, doc.State)
 	}
-	return nil
+	return doc.Replication, nil
 }
 
 // gssRequest asks PostgreSQL whether it encrypts by GSSAPI. It answers with one
@@ -143,6 +162,9 @@ type tenure struct {
 	tries   int       // without an answer, before the first one
 	refused int       // how many there were since
 	told    bool      // the log knows that it takes no writes any more
+
+	standbys []standby // as Patroni last reported them
+	isolated bool      // this witness had no contact with a quorum at the time of yes
 }
 
 // writer watches one cluster.
@@ -155,8 +177,37 @@ type writer struct {
 
 func (r *writer) visit(ctx context.Context, c *cluster.Cluster) bool {
 	r.cluster = c.Name
-	r.look(ctx, c)
-	return r.changing(r.w.Node.State().Cluster(r.cluster))
+	for c != nil && ctx.Err() == nil {
+		lookCtx, cancel := r.untilNewEpoch(ctx, c)
+		r.look(lookCtx, c)
+		cancel()
+		epoch := c.Epoch
+		if c = r.w.Node.State().Cluster(r.cluster); c != nil && c.Epoch == epoch {
+			break
+		}
+	}
+	return r.changing(c)
+}
+
+// untilNewEpoch returns a context that ends when another member is promoted. A request to a silent
+// former primary takes two timeouts, and would delay the first request to its successor.
+func (r *writer) untilNewEpoch(ctx context.Context, c *cluster.Cluster) (context.Context, context.CancelFunc) {
+	ctx, cancel := context.WithCancel(ctx)
+	go func() {
+		defer cancel()
+		for {
+			changed := r.w.Node.Changed()
+			if now := r.w.Node.State().Cluster(c.Name); now == nil || now.Epoch != c.Epoch {
+				return
+			}
+			select {
+			case <-ctx.Done():
+				return
+			case <-changed:
+			}
+		}
+	}()
+	return ctx, cancel
 }
 
 // changing says whether the holder changes or is about to.
@@ -191,11 +242,7 @@ func (r *writer) look(ctx context.Context, c *cluster.Cluster) {
 	if t.url == "" {
 		return
 	}
-	sent := time.Now()
-	err := r.w.ask(ctx, t.url)
-	if errors.Is(err, errMute) && !t.yes.IsZero() && t.conn != "" && r.w.alive(ctx, t.conn) == nil {
-		err = nil
-	}
+	sent, err := r.checkWritable(ctx)
 	if ctx.Err() != nil {
 		return
 	}
@@ -213,6 +260,37 @@ func (r *writer) look(ctx context.Context, c *cluster.Cluster) {
 		}
 	}
 	t.yes, t.ended, t.refused, t.told = sent, time.Time{}, 0, false
+	t.isolated = r.w.Node.View().Lost > 0
+}
+
+// errNoLease is a primary that answers again after an outage, but has lost its lease meanwhile.
+var errNoLease = errors.New("the primary has no lease")
+
+// checkWritable returns nil if the member accepts commits, and when the deciding request was sent.
+func (r *writer) checkWritable(ctx context.Context) (sent time.Time, err error) {
+	t := &r.seen
+	sent = time.Now()
+	standbys, err := r.w.ask(ctx, t.url)
+	// A running PostgreSQL shows only that writes continue. After an outage it may be a standby.
+	writing := !t.yes.IsZero() && !t.told
+	switch {
+	case err == nil:
+		t.standbys = standbys
+	case errors.Is(err, errMute) && writing && t.conn != "":
+		asked := time.Now()
+		if r.w.alive(ctx, t.conn) != nil {
+			return sent, err
+		}
+		sent = asked
+	default:
+		return sent, err
+	}
+	s := r.w.Node.State()
+	c := s.Cluster(r.cluster)
+	if c == nil || t.told && s.Leads(c) != t.member {
+		return sent, errNoLease
+	}
+	return sent, checkSyncStandbys(s, c, t.standbys)
 }
 
 func (r *writer) refused(sent time.Time, err error) {
@@ -232,7 +310,11 @@ func (r *writer) refused(sent time.Time, err error) {
 	}
 	if t.refused >= writesFall && !t.told {
 		t.told = true
-		r.tell(false, r.at(t.yes), t.ended)
+		after := r.at(t.yes)
+		if lost := (*standbyLostError)(nil); errors.As(err, &lost) {
+			after = min(after, lost.since) // Commits have waited since before the loss was detected.
+		}
+		r.tell(false, after, t.ended)
 	}
 }
 
@@ -261,6 +343,7 @@ func (r *writer) tell(began bool, after entry.Time, before time.Time) {
 	case r.w.news <- cluster.WritesSeen{
 		Witness: r.w.Node.Name(), Cluster: r.cluster, Epoch: r.seen.epoch, Member: r.seen.member,
 		Began: began, After: after, Before: max(r.at(before), after),
+		Isolated: !began && r.seen.isolated,
 	}:
 	default:
 	}

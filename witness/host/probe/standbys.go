@@ -1,0 +1,94 @@
+package probe
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// standby is a row of pg_stat_replication in the answer of a primary's Patroni.
+type standby struct {
+	Name      string `json:"application_name"`
+	SyncState string `json:"sync_state"`
+}
+
+// standbyLostError is a primary whose commits wait for a synchronous standby that is unreachable.
+type standbyLostError struct {
+	since entry.Time // as State.Elapsed counts
+}
+
+func (*standbyLostError) Error() string { return "a synchronous standby is unreachable" }
+
+var errNoSyncStandby = errors.New("synchronous_mode_strict is on, and no synchronous standby is connected")
+
+// checkSyncStandbys returns an error if the commits of a running primary wait for a standby.
+// PostgreSQL lists a silent standby until wal_sender_timeout, so the witnesses' own probes decide.
+func checkSyncStandbys(s *witness.State, c *cluster.Cluster, standbys []standby) error {
+	var quorumLost *standbyLostError
+	connected := false
+	for _, sb := range standbys {
+		if sb.SyncState != "sync" && sb.SyncState != "quorum" {
+			continue
+		}
+		since, lost := unreachableSince(s, c, sb.Name)
+		switch {
+		case !lost:
+			connected = true
+		case sb.SyncState == "sync":
+			return &standbyLostError{since: since}
+		case quorumLost == nil || since > quorumLost.since:
+			quorumLost = &standbyLostError{since: since}
+		}
+	}
+	switch {
+	case connected:
+		return nil
+	case quorumLost != nil:
+		return quorumLost
+	case isStrictlySynchronous(s, c):
+		return errNoSyncStandby
+	}
+	return nil
+}
+
+// unreachableSince reports whether at least two witnesses have lost contact with the host of a
+// member under the current primary, and when the first of them did.
+func unreachableSince(s *witness.State, c *cluster.Cluster, member string) (since entry.Time, lost bool) {
+	spec := c.Spec.Member(member)
+	if spec == nil {
+		return 0, false
+	}
+	var times []entry.Time
+	for _, sig := range s.Host(spec.Host).Signals {
+		if sig.Kind == host.SignalReach && sig.Counts(s.Term, s.Now, c.HolderSince) {
+			times = append(times, sig.Seen)
+		}
+	}
+	if len(times) < 2 {
+		return 0, false
+	}
+	return slices.Min(times), true
+}
+
+// isStrictlySynchronous reports whether Patroni blocks commits while it has no synchronous standby.
+func isStrictlySynchronous(s *witness.State, c *cluster.Cluster) bool {
+	var settings struct {
+		Mode   any `json:"synchronous_mode"`
+		Strict any `json:"synchronous_mode_strict"`
+	}
+	key := s.KV.Get(c.Spec.Prefix() + "config")
+	if key == nil || json.Unmarshal(key.Value, &settings) != nil {
+		return false
+	}
+	isOn := func(value any) bool {
+		return slices.Contains([]string{"true", "on", "yes", "1", "quorum"}, strings.ToLower(fmt.Sprint(value)))
+	}
+	return isOn(settings.Mode) && isOn(settings.Strict)
+}

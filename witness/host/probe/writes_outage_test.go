@@ -1,0 +1,226 @@
+package probe
+
+import (
+	"bufio"
+	"context"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+const primaryStatus = `{"state":"running","role":"primary","xlog":{"location":7},"replication":[%s]}`
+
+// outageRig is three witnesses that watch the cluster demo in virtual time. pg1 is its primary.
+type outageRig struct {
+	t    *testing.T
+	node *memlog.Node
+
+	mu          sync.Mutex
+	drops       func(witness, addr string) bool // packets to addr are lost silently
+	replication string
+	isolated    string // the witness that has no contact with a quorum
+}
+
+// rigWitness is a witness that knows when it is isolated.
+type rigWitness struct {
+	*memlog.Node
+	rig *outageRig
+}
+
+func (w rigWitness) View() witness.View {
+	v := w.Node.View()
+	w.rig.change(func() {
+		if w.rig.isolated == w.Name() {
+			v.Lost = time.Second
+		}
+	})
+	return v
+}
+
+func withOutageRig(t *testing.T, test func(*outageRig)) {
+	synctest.Test(t, func(t *testing.T) {
+		r := &outageRig{t: t, node: memlog.New("w1", "w2", "w3"), drops: dropsNothing}
+		r.node.Must(t, entry.LevelCmd{Level: 2})
+		r.node.Patroni(t, cluster.FastOff)
+		for i := 1; i <= 3; i++ {
+			key := fmt.Sprintf(`{"role":"replica","state":"running","api_url":"http://10.0.0.%d:8008/patroni",`+
+				`"conn_url":"postgres://10.0.0.%[1]d:5432/postgres"}`, i)
+			r.node.Must(t, memlog.Put(fmt.Sprint("members/pg", i), key, int64(i)))
+		}
+		for _, name := range []string{"w1", "w2", "w3"} {
+			node := rigWitness{Node: r.node.Witness(name), rig: r}
+			must.Run(t, (&Writes{Node: node, Dial: r.dialer(name), Log: slog.New(slog.DiscardHandler)}).Run)
+		}
+		time.Sleep(time.Minute)
+		test(r)
+	})
+}
+
+func dropsNothing(_, _ string) bool    { return false }
+func dropsPrimary(_, addr string) bool { return strings.HasPrefix(addr, "10.0.0.1:") }
+
+func (r *outageRig) change(edit func()) entry.Time {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	edit()
+	return r.node.View().Now
+}
+
+func (r *outageRig) drop(drops func(witness, addr string) bool) entry.Time {
+	return r.change(func() { r.drops = drops })
+}
+
+func (r *outageRig) dialer(name string) func(context.Context, string, string) (net.Conn, error) {
+	return func(ctx context.Context, _, addr string) (net.Conn, error) {
+		r.mu.Lock()
+		dropped, text := r.drops(name, addr), fmt.Sprintf(primaryStatus, r.replication)
+		r.mu.Unlock()
+		if dropped {
+			ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+			defer cancel()
+			<-ctx.Done()
+			return nil, ctx.Err()
+		}
+		client, server := net.Pipe()
+		go func() {
+			defer server.Close()
+			if strings.HasSuffix(addr, ":5432") {
+				_, _ = server.Read(make([]byte, 8))
+				_, _ = server.Write([]byte("N"))
+			} else if _, err := http.ReadRequest(bufio.NewReader(server)); err == nil {
+				_, _ = fmt.Fprintf(server, "HTTP/1.0 200 OK\r\nContent-Length: %d\r\n\r\n%s", len(text), text)
+			}
+		}()
+		return client, nil
+	}
+}
+
+// failOver confirms the power-off of h1, whose lease has ended, and promotes pg2.
+func (r *outageRig) failOver() entry.Time {
+	r.node.Must(r.t, cluster.PlanCmd{Plan: *witness.Decide(r.node.View())})
+	off := r.node.State().PendingActions()[0]
+	r.node.Must(r.t, cluster.Finished{Action: off.ID, Outcome: cluster.Confirmed, Grade: host.GradeObserved})
+	time.Sleep(2100 * time.Millisecond)
+	r.node.Must(r.t, memlog.Put("leader", "pg2", 2))
+	return r.node.View().Now
+}
+
+// wantOutage compares the last run with the true outage. The history never shows a shorter one.
+func (r *outageRig) wantOutage(from, to entry.Time, tolerance time.Duration) {
+	r.t.Helper()
+	time.Sleep(10 * time.Second)
+	runs := r.node.Demo().Runs
+	if len(runs) == 0 {
+		r.t.Fatal("the history has no outage")
+	}
+	run := runs[len(runs)-1]
+	if got, _, known := run.Outage(); !known || got < to-from || got > to-from+tolerance {
+		r.t.Errorf("the history reports %s (known: %t), want %s: %+v", got, known, to-from, run.Phases)
+	}
+}
+
+// threeTurns is the resolution of three witnesses that take turns, and one hurried request.
+const threeTurns = 500*time.Millisecond/3 + writesBusy
+
+func TestOutageOfASilentHost(t *testing.T) {
+	for delay := 10 * time.Millisecond; delay < 2*time.Second; delay += 230 * time.Millisecond {
+		withOutageRig(t, func(r *outageRig) {
+			time.Sleep(delay)
+			from := r.drop(dropsPrimary)
+			time.Sleep(6*time.Second + delay)
+			r.node.Expire(t, 1)
+			r.wantOutage(from, r.failOver(), threeTurns)
+		})
+	}
+}
+
+// The WAN returns after 100 s, and the old primary answers until it is powered off.
+func TestOutageContinuesWhenAPrimaryWithoutLeaseAnswersAgain(t *testing.T) {
+	for name, healed := range map[string]func(witness, addr string) bool{
+		"Patroni answers":         dropsNothing,
+		"only PostgreSQL answers": func(_, addr string) bool { return addr == "10.0.0.1:8008" },
+	} {
+		for _, localWitness := range []string{"", "w3"} {
+			t.Run(name+" "+localWitness, func(t *testing.T) {
+				withOutageRig(t, func(r *outageRig) {
+					from := r.drop(func(witness, addr string) bool { return witness != localWitness && dropsPrimary(witness, addr) })
+					time.Sleep(20 * time.Second)
+					r.node.Expire(t, 1)
+					time.Sleep(80 * time.Second)
+					r.drop(healed)
+					time.Sleep(5 * time.Second)
+					r.drop(dropsPrimary)
+					r.wantOutage(from, r.failOver(), 2*threeTurns)
+				})
+			})
+		}
+	}
+}
+
+// The witness at the primary's site sees writes until Patroni steps down, and reports that later.
+func TestWitnessBehindTheCutDoesNotShortenTheOutage(t *testing.T) {
+	withOutageRig(t, func(r *outageRig) {
+		local := r.node.Witness("w3")
+		local.CutOff(true)
+		r.change(func() { r.isolated = "w3" })
+		from := r.drop(func(witness, addr string) bool { return witness != "w3" && dropsPrimary(witness, addr) })
+		time.Sleep(11 * time.Second)
+		r.drop(dropsPrimary)
+		time.Sleep(9 * time.Second)
+		r.node.Expire(t, 1)
+		to := r.failOver()
+		local.CutOff(false)
+		r.wantOutage(from, to, 2*threeTurns)
+	})
+}
+
+func TestOldPrimaryThatKeepsRunning(t *testing.T) {
+	withOutageRig(t, func(r *outageRig) {
+		r.node.Expire(t, 1)
+		released := r.node.View().Now
+		r.wantOutage(released, r.failOver(), threeTurns)
+	})
+}
+
+func TestCommitsWaitForALostSynchronousStandby(t *testing.T) {
+	withOutageRig(t, func(r *outageRig) {
+		r.change(func() { r.replication = `{"application_name":"pg2","sync_state":"sync"}` })
+		time.Sleep(time.Second)
+		from := r.node.View().Now
+		time.Sleep(2 * time.Second)
+		for _, name := range []string{"w1", "w2"} {
+			down := host.Observation{Host: "h2", Kind: host.SignalReach, Down: true, Seen: from}
+			r.node.Must(t, host.Observe{Witness: name, Items: []host.Observation{down}})
+		}
+		time.Sleep(12 * time.Second)
+		to := r.change(func() { r.replication = `{"application_name":"pg2","sync_state":"async"}` })
+		r.wantOutage(from, to, threeTurns)
+	})
+}
+
+func TestStrictlySynchronousSuccessorWaitsForAStandby(t *testing.T) {
+	withOutageRig(t, func(r *outageRig) {
+		from := r.drop(dropsPrimary)
+		r.node.Must(t, memlog.Put("config", `{"synchronous_mode":true,"synchronous_mode_strict":true}`, 0))
+		r.node.Must(t, memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
+		time.Sleep(20 * time.Second)
+		r.node.Expire(t, 1)
+		r.failOver()
+		time.Sleep(time.Minute)
+		to := r.change(func() { r.replication = `{"application_name":"pg3","sync_state":"sync"}` })
+		r.wantOutage(from, to, threeTurns)
+	})
+}
