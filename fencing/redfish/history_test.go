@@ -35,7 +35,8 @@ func TestWaitIsSkippedOnlyWithTheSameBootTime(t *testing.T) {
 				time.Sleep(5 * time.Minute)
 				must.NoError(t, bmc.SetPower("1", simulated.Off))
 				must.NoError(t, bmc.SetFault(c.after...))
-				h.Histories = []fencing.History{{BootTime: on.BootTime, HostSilent: func(context.Context) bool { return true }}}
+				silent := func(context.Context) bool { return true }
+				h.Histories = []fencing.History{{BootTime: on.BootTime, HostSilent: silent}}
 				began := time.Now()
 				r := fencing.Off(t.Context(), h, fencing.Timing{})
 				skipped := r.Outcome == fencing.Confirmed && time.Since(began) < 20*time.Second
