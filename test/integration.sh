@@ -18,7 +18,7 @@ prepare() { [ "$1" = here ] || flock "$QUORATE_PROGRAMS/$1.lock" test/root.sh "$
 if [ "${1:-}" = --part ]; then # peers, package, pattern
 	peers=$2 package=$3 log=$(mktemp -p "$QUORATE_PROGRAMS") result=ok
 	prepare "$peers"
-	set -- "$go" test -vet=off -tags integration -count=1 -timeout 60m -run "^($4)\$" "$package"
+	set -- "$go" test -vet=off -tags integration -count=1 -timeout "${PART_TIMEOUT:-60m}" -run "^($4)\$" "$package"
 	[ "$peers" = here ] || set -- test/root.sh "$peers" -- "$@"
 	began=$(date +%s)
 	"$@" >"$log" 2>&1 || result=FAIL
@@ -58,6 +58,11 @@ pairs) found=$(packages test/pairs witness/cluster/lease) && export QUORATE_PAIR
 recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_RECOVERY=${QUORATE_RECOVERY:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 alerts) found=$(packages test/alerts witness/alert) && export QUORATE_ALERTS=${QUORATE_ALERTS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 page) found=./test/page && export QUORATE_PAGE=${QUORATE_PAGE:-full} GOFLAGS="${GOFLAGS:-} -v" ;;
+disasters)
+	found=$(packages test/disasters)
+	export QUORATE_DISASTERS="${QUORATE_DISASTERS:-full}" QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}"
+	export GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME="${AT_A_TIME:-1}" PART_TIMEOUT="${PART_TIMEOUT:-4h}"
+	;;
 peers) found=$versioned ;;
 others) found=$others ;;
 *) found=$(packages "test/$suite") ;;
@@ -101,6 +106,8 @@ else
 		parts "${PEERS:-here}" '.*' "$found"
 		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != pairs ] || parts trixie '.*' ./test/pairs/valkey # Debian 12 has Redis only
 		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != recovery ] || for peers in trixie sid; do parts $peers '.*' ./test/recovery/traps; done
+		# Patroni 4 runs everything but the hour on a bad WAN.
+		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != disasters ] || parts sid 'Test(Bench|WANCuts|Failsafe|Returning|Quorum).*' ./test/disasters
 	)
 fi
 if [ -z "$list" ]; then

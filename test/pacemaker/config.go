@@ -1,6 +1,7 @@
 package pacemaker
 
 import (
+	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -32,6 +33,8 @@ type Settings struct {
 	// Timeout is quorum.device.timeout, from which corosync derives all the
 	// times of the device. Zero leaves the default of 10 s.
 	Timeout time.Duration
+	// Token is corosync's token timeout. Zero means 1 s.
+	Token time.Duration
 	// Heuristics makes a node's vote depend on the file healthFile.
 	Heuristics bool
 	// Check is a command that is the heuristic instead, with the times that docs/pacemaker.md has.
@@ -51,7 +54,8 @@ func (s Settings) corosync(nodes []*Node) string {
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	add("totem {\n  version: 2\n  cluster_name: %s\n  transport: knet", clusterName)
 	// Without the coefficient the token is the same for any number of nodes.
-	add("  crypto_cipher: none\n  crypto_hash: none\n  token: 1000\n  token_coefficient: 0\n}")
+	add("  crypto_cipher: none\n  crypto_hash: none\n  token: %d\n  token_coefficient: 0\n}",
+		cmp.Or(s.Token, time.Second).Milliseconds())
 	add("nodelist {")
 	for _, n := range nodes {
 		add("  node {\n    ring0_addr: %s\n    name: %s\n    nodeid: %d\n  }", n.Host.IP(), n.Name, n.ID)

@@ -45,6 +45,10 @@ type Settings struct {
 	Loop int
 	// After is how many hosts other clusters of the laboratory have: names and addresses go on from there.
 	After int
+	// Synchronous is Patroni's synchronous_mode: "true", "quorum", or "" for asynchronous replication.
+	Synchronous string
+	// Watchdog gives each host an emulated watchdog, which Patroni requires.
+	Watchdog bool
 }
 
 // Cluster is three hosts with Patroni and PostgreSQL.
@@ -57,8 +61,9 @@ type Cluster struct {
 
 // Member is one database host.
 type Member struct {
-	Name string
-	Host *lab.Host
+	Name     string
+	Host     *lab.Host
+	Watchdog *lab.Watchdog // nil unless the settings ask for one
 
 	dir      string
 	config   string
@@ -72,6 +77,15 @@ func (m *Member) SocketDir() string { return filepath.Join(m.dir, "sock") }
 
 // Signal goes to its Patroni alone.
 func (m *Member) Signal(s syscall.Signal) { m.patroni.Signal(s) }
+
+// ConfigFile is the path of the member's patroni.yml.
+func (m *Member) ConfigFile() string { return m.config }
+
+// Renewals counts the loops in which the member has renewed the leader key.
+func (m *Member) Renewals() int { return strings.Count(m.patroni.Output(), "the leader with the lock") }
+
+// Connect opens a superuser's session over the socket, which no network failure affects.
+func (m *Member) Connect(ctx context.Context) (*pgx.Conn, error) { return pgx.Connect(ctx, m.dsn()) }
 
 // dsn connects to the member's PostgreSQL by its socket.
 func (m *Member) dsn() string {
@@ -87,6 +101,9 @@ func NewCluster(t testing.TB, l *lab.Lab, client *lab.Host, s Settings) *Cluster
 		host := l.Add(t, fmt.Sprint("db", i), 20+i)
 		m := &Member{Name: fmt.Sprint("pg", i), Host: host, dir: filepath.Join(l.DataDir(), host.Name()), programs: lab.PostgreSQL(t), tags: plainTags}
 		host.Run(t, "install", "-d", "-o", postgresUser, "-g", postgresUser, m.dir, m.SocketDir())
+		if s.Watchdog {
+			m.Watchdog = host.Watchdog(t)
+		}
 		m.configure(t, s)
 		c.Members = append(c.Members, m)
 	}

@@ -35,6 +35,7 @@ bootstrap:
     retry_timeout: RETRY
     maximum_lag_on_failover: 1048576
     failsafe_mode: FAILSAFE
+    synchronous_mode: SYNCHRONOUS
     postgresql:
       use_pg_rewind: true
       use_slots: true
@@ -63,7 +64,7 @@ postgresql:
   - no-sync
   pg_hba:
   - local all all trust
-  - host all all 10.77.0.0/24 trust
+  - host all all 10.0.0.0/8 trust
   - host replication replicator 10.77.0.0/24 trust
   authentication:
     superuser: {username: postgres, password: pgpass}
@@ -74,13 +75,17 @@ postgresql:
     shared_buffers: 32MB
     fsync: "off"
 tags: TAGS
-watchdog:
-  mode: "off"
+watchdog: WATCHDOG
 `
 
 // yaml is the member's configuration file.
 func (m *Member) yaml(s Settings) string {
+	watchdog := `{mode: "off"}`
+	if m.Watchdog != nil {
+		watchdog = "{mode: required, driver: testing, device: " + m.Watchdog.Device + "}"
+	}
 	return strings.NewReplacer(
+		"WATCHDOG", watchdog, "SYNCHRONOUS", cmp.Or(s.Synchronous, "false"),
 		"SCOPE", cmp.Or(s.Scope, scope), "NAMESPACE", namespace, "NAME", m.Name,
 		"IP", m.Host.IP(), "BIN", m.programs, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", list(s.Endpoints), "FAILSAFE", strconv.FormatBool(s.Failsafe),
 		"TTL", strconv.Itoa(ttlSeconds), "LOOP", strconv.Itoa(cmp.Or(s.Loop, loopSeconds)), "RETRY", strconv.Itoa(retrySeconds),

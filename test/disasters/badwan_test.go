@@ -1,0 +1,165 @@
+//go:build integration
+
+package disasters
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"testing"
+	"time"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/pacemaker"
+	"quorate/witness/httpapi"
+)
+
+const (
+	leaseName    = "cache"
+	corosyncName = "labcluster" // as in package pacemaker
+)
+
+// TestBadWAN runs a cluster of each kind on one set of witnesses, with the defaults and with tested
+// fence devices. The link changes from good to bad without warning. Nothing may fail over.
+func TestBadWAN(t *testing.T) {
+	requireFull(t)
+	duration := must.Get(time.ParseDuration(cmp.Or(os.Getenv("QUORATE_DISASTERS_BAD_WAN"), "1h")))(t)
+	witnesses := lab.Open(t).Init(t, lab.Setup{Config: "qnetd: {tls: off}\n"})
+	d := deployOnWitnesses(t, witnesses, withSync)
+	d.addRedis(t)
+	nodes := d.addPacemaker(t)
+	d.testFenceDevices(t, clusterName)
+	d.testFenceDevices(t, leaseName)
+	primary, clients := d.prepareFailure(t)
+	service := nodes[0].WaitService(t, "n")
+	before := d.readViews(t)
+
+	start := time.Now()
+	d.wan.SetLink(lab.BadLink)
+	for time.Since(start) < duration && !t.Failed() {
+		lab.Sleep(t, min(time.Minute, duration-time.Since(start)))
+		d.requireNoPowerOff(t, start)
+	}
+	d.wan.SetLink(lab.GoodLink)
+	t.Logf("The link was bad for %s.", time.Since(start).Round(time.Second))
+
+	for name, after := range d.readViews(t) {
+		must.Equal(t, after.Holder, before[name].Holder, "as the primary of", name)
+		must.Equal(t, after.Epoch, before[name].Epoch, "as the epoch of", name)
+		must.Equal(t, after.PendingFence, nil, "as the pending fence of", name)
+	}
+	must.Equal(t, nodes[0].WaitService(t, "n"), service)
+	for _, n := range nodes {
+		must.Equal(t, n.Unquorate(t, start), 0, "as the time without quorum on", n.Name)
+	}
+	must.Equal(t, len(primary.Watchdog.Resets()), 0, "resets by the watchdog")
+	clients.waitCommitOn(t, primary)
+	clients.stopAndVerify(t)
+}
+
+func (d *deployment) readViews(t *testing.T) map[string]httpapi.ClusterView {
+	t.Helper()
+	views := map[string]httpapi.ClusterView{}
+	for _, name := range []string{clusterName, leaseName, corosyncName} {
+		views[name] = lab.Await(t, lab.Bound, name, func(ctx context.Context) (httpapi.ClusterView, error) {
+			return d.queryView(ctx, name)
+		})
+	}
+	return views
+}
+
+// declareServer configures a host that addServer has added, and its BMC, at the witnesses.
+func (d *deployment) declareServer(t *testing.T, h *lab.Host) {
+	t.Helper()
+	d.store.Apply(t, fmt.Sprintf(`devices:
+%s
+hosts:
+- {name: %[2]s, site: %s, addresses: [%s], fence: [{level: 1, device: bmc-%[2]s}]}
+`, d.bmcs[h].Device("bmc-"+h.Name()), h.Name(), d.siteOf[h], h.IP()))
+}
+
+const redisConfig = `bind %[1]s
+bind-source-addr %[1]s
+protected-mode no
+dir %[2]s
+unixsocket %[2]s/socket
+pidfile %[2]s/pid
+logfile %[2]s/log
+daemonize yes
+save ""
+`
+
+const agentConfig = `witnesses: [%s]
+ca: %s
+cert: %s
+key: %s
+state_dir: %[5]s/agent
+reset: none
+leases:
+- name: %s
+  member: %s
+  redis:
+    socket: %[5]s/socket
+    start: [redis-server, %[5]s/redis.conf, --replicaof, 127.0.0.1, "0"]
+`
+
+// addRedis adds a Redis primary and its replica, under a lease with the default settings.
+func (d *deployment) addRedis(t *testing.T) {
+	t.Helper()
+	agent, admin := lab.Build(t, "cmd/witness-agent"), d.store.Admin
+	var starts []func()
+	for i, site := range sites[:2] {
+		h := d.lab.Add(t, fmt.Sprint("redis", i+1), 41+i)
+		dir := filepath.Join(d.lab.DataDir(), h.Name())
+		lab.Write(t, dir, "redis.conf", fmt.Sprintf(redisConfig, h.IP(), dir))
+		config := lab.Write(t, dir, "agent.yaml",
+			fmt.Sprintf(agentConfig, d.store.URLs(), admin.CA, admin.Cert, admin.Key, dir, leaseName, h.Name()))
+		start := func() { h.Spawn(t, lab.Command{Argv: []string{agent, "run", "--config", config}}) }
+		d.addServer(t, site, h, start)
+		d.declareServer(t, h)
+		starts = append(starts, start)
+	}
+	d.store.Apply(t, fmt.Sprintf(`clusters:
+- name: %s
+  kind: lease
+  members: [{name: redis1, host: redis1, port: 6379}, {name: redis2, host: redis2, port: 6379}]
+`, leaseName))
+	for _, start := range starts {
+		start()
+	}
+}
+
+// addPacemaker adds two Pacemaker nodes that use the witnesses as quorum device and for fencing.
+func (d *deployment) addPacemaker(t *testing.T) []*pacemaker.Node {
+	t.Helper()
+	agents := filepath.Join(d.lab.DataDir(), "agents")
+	d.store.Client.Run(t, "install", "-D", "-t", agents, lab.Build(t, "cmd/fence_witness"))
+	c := pacemaker.NewCluster(t, d.lab, pacemaker.Settings{
+		Nodes:     2,
+		After:     len(d.cluster.Members),
+		Addresses: lab.Map(d.store.Hosts(), (*lab.Host).IP),
+		Agents:    agents,
+		Token:     3 * time.Second, // corosync's default
+	})
+	members := ""
+	for i, n := range c.Nodes {
+		d.addServer(t, sites[i], n.Host, func() {})
+		d.declareServer(t, n.Host)
+		members += fmt.Sprintf("  - {name: %s, host: %[1]s, node: %d}\n", n.Name, n.ID)
+	}
+	d.store.Apply(t, "clusters:\n- name: "+corosyncName+"\n  kind: corosync\n  members:\n"+members)
+	c.Start(t, c.Nodes...)
+	c.StartPacemaker(t, d.store.URLs())
+	admin := d.store.Admin
+	for name, path := range map[string]string{"ca_file": admin.CA, "cert_file": admin.Cert, "key_file": admin.Key} {
+		c.Nodes[0].Host.Run(t, "crm_resource", "-r", "witness", "--set-parameter", name, "--parameter-value", path)
+	}
+	c.Nodes[0].Host.Run(t, "crm_resource", "--cleanup")
+	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+		return c.Nodes[0].Host.Try(ctx, "crm_resource", "-r", "witness", "--locate")
+	}, "is running on")
+	return c.Nodes
+}

@@ -1,0 +1,250 @@
+//go:build integration
+
+package disasters
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"quorate/test/lab"
+	"quorate/test/lab/etcdclient"
+	"quorate/test/must"
+	"quorate/test/patroni"
+	"quorate/test/probe"
+)
+
+const (
+	clusterName = "demo"
+	loopWait    = 5 * time.Second // as in package patroni
+	ttl         = 20 * time.Second
+	bootTime    = 5 * time.Second
+	// pollEvery is for checks that open sessions and are not part of a measurement.
+	pollEvery = 500 * time.Millisecond
+	// recoveryBound includes a boot, crash recovery and pg_rewind over the WAN.
+	recoveryBound = 2 * lab.Bound
+)
+
+// sites has one node of the store each. Member i of a cluster is at site i.
+var sites = []string{"north", "south", "west"}
+
+// configuration is what distinguishes the Patroni clusters of this suite.
+type configuration struct {
+	synchronous string // Patroni's synchronous_mode; "" means asynchronous
+	watchdog    bool
+	members     int // default 2
+}
+
+var (
+	// withSync is what `cluster adopt` makes of synchronous replication on hosts with a watchdog.
+	withSync     = configuration{synchronous: "true", watchdog: true}
+	withWatchdog = configuration{watchdog: true}
+	// withSyncOnly leaves a hung primary running, because no watchdog resets its host.
+	withSyncOnly = configuration{synchronous: "true"}
+)
+
+// deployment is a Patroni cluster and its store at three sites. The store's client host is outside
+// of all sites.
+type deployment struct {
+	configuration
+	lab     *lab.Lab
+	wan     *lab.WAN
+	store   *lab.Trio
+	isEtcd  bool
+	cluster *patroni.Cluster
+	bmcs    map[*lab.Host]*lab.BMC
+	siteOf  map[*lab.Host]string
+	apps    []*lab.Host // an application host at the site of each member
+}
+
+// deployWithQuorate follows the guide, but does not test the fence devices yet.
+func deployWithQuorate(t *testing.T, c configuration) *deployment {
+	t.Helper()
+	return deployOnWitnesses(t, lab.Open(t).Init(t, lab.Setup{}), c)
+}
+
+func deployOnWitnesses(t *testing.T, witnesses *lab.Trio, c configuration) *deployment {
+	t.Helper()
+	d := newDeployment(t, witnesses, c)
+	t.Cleanup(func() { d.saveEvents(t) })
+	d.adopt(t)
+	d.start(t)
+	return d
+}
+
+// deployWithEtcd has the same Patroni settings and the same watchdog.
+func deployWithEtcd(t *testing.T, c configuration) *deployment {
+	t.Helper()
+	d := newDeployment(t, lab.Open(t, "etcd").Etcd(t, "e", 60), c)
+	d.isEtcd = true
+	d.start(t)
+	return d
+}
+
+func newDeployment(t *testing.T, store *lab.Trio, c configuration) *deployment {
+	t.Helper()
+	d := &deployment{
+		configuration: c,
+		lab:           store.Lab,
+		wan:           store.Lab.WAN(t, lab.GoodLink),
+		store:         store,
+		bmcs:          map[*lab.Host]*lab.BMC{},
+		siteOf:        map[*lab.Host]string{},
+	}
+	addRoute(t, store.Client)
+	for i, n := range store.Nodes {
+		d.place(t, sites[i], n.Host)
+		n.Host.OnBoot(t, bootTime, func() error { store.Start(t, n); return nil })
+	}
+	d.cluster = patroni.NewCluster(t, d.lab, store.Client, patroni.Settings{
+		Endpoints:   store.Addrs(lab.EtcdPort),
+		Failsafe:    true,
+		Size:        cmp.Or(c.members, 2),
+		Synchronous: c.synchronous,
+		Watchdog:    c.watchdog,
+	})
+	for i, m := range d.cluster.Members {
+		d.addServer(t, sites[i], m.Host, func() { d.cluster.Start(t, m) })
+		d.apps = append(d.apps, d.lab.Add(t, fmt.Sprint("app", i+1), 51+i))
+		d.place(t, sites[i], d.apps[i])
+	}
+	return d
+}
+
+// addServer places a host at a site and gives it a BMC. The host calls start whenever it has booted.
+func (d *deployment) addServer(t *testing.T, site string, h *lab.Host, start func()) {
+	t.Helper()
+	bmc := d.lab.BMC(t, len(d.bmcs)+1, h)
+	d.bmcs[h] = bmc
+	d.place(t, site, h, bmc.Host)
+	h.OnBoot(t, bootTime, func() error { start(); return nil })
+	bmc.ControlPower(t)
+}
+
+func (d *deployment) place(t *testing.T, site string, hosts ...*lab.Host) {
+	t.Helper()
+	d.wan.Place(t, site, hosts...)
+	for _, h := range hosts {
+		d.siteOf[h] = site
+		addRoute(t, h)
+	}
+}
+
+// addRoute connects the subnets of `witnessctl init` in the guide with the subnet of the lab.
+func addRoute(t *testing.T, h *lab.Host) {
+	t.Helper()
+	must.Get(lab.Local(t).Try(t.Context(), "ip", "-n", h.Namespace(), "route", "add", "10.0.0.0/8", "dev", "eth0"))(t)
+}
+
+func (d *deployment) start(t *testing.T) {
+	t.Helper()
+	d.cluster.Start(t, d.cluster.Members[0])
+	lab.Await(t, lab.Bound, "the first primary", d.cluster.Leader)
+	d.cluster.Start(t, d.cluster.Members[1:]...)
+	d.waitRedundant(t)
+	d.cluster.Exec(t, probe.Schema)
+}
+
+// waitRedundant waits until all standbys stream from the primary, and returns the primary.
+func (d *deployment) waitRedundant(t *testing.T) (primary *patroni.Member) {
+	t.Helper()
+	const what = "a primary with all its standbys"
+	must.NoError(t, lab.UntilEvery(t.Context(), recoveryBound, pollEvery, what, func(ctx context.Context) (err error) {
+		primary, err = d.checkRedundant(ctx)
+		return err
+	}))
+	return primary
+}
+
+func (d *deployment) checkRedundant(ctx context.Context) (primary *patroni.Member, failed error) {
+	for _, m := range d.cluster.Members {
+		states, err := queryStandbys(ctx, m)
+		failed = errors.Join(failed, err)
+		if len(states) != len(d.cluster.Members)-1 {
+			continue
+		}
+		if d.synchronous != "" && slices.Contains(states, "async") {
+			return nil, fmt.Errorf("the standbys of %s are %v", m.Name, states)
+		}
+		primary = m
+	}
+	if primary == nil || failed != nil {
+		return nil, errors.Join(errors.New("not all standbys are streaming"), failed)
+	}
+	if d.isEtcd {
+		return primary, nil
+	}
+	return primary, d.checkMembersReady(ctx, clusterName)
+}
+
+// queryStandbys returns the sync_state of each standby that streams from the member.
+func queryStandbys(ctx context.Context, m *patroni.Member) ([]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, loopWait)
+	defer cancel()
+	conn, err := m.Connect(ctx)
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close(ctx)
+	rows, err := conn.Query(ctx, `SELECT sync_state FROM pg_stat_replication
+		WHERE state = 'streaming' AND pg_wal_lsn_diff(pg_current_wal_lsn(), replay_lsn) < 65536`)
+	if err != nil {
+		return nil, err
+	}
+	return pgx.CollectRows(rows, pgx.RowTo[string])
+}
+
+// waitRenewal returns right after the primary has renewed its lease.
+func waitRenewal(t *testing.T, primary *patroni.Member) {
+	t.Helper()
+	before := primary.Renewals()
+	lab.WaitFor(t, lab.Bound, "a renewal by "+primary.Name, func() bool { return primary.Renewals() > before })
+}
+
+// moveStoreLeader makes the store's node at a site the leader. Both stores have etcd's call for it.
+func (d *deployment) moveStoreLeader(t *testing.T, site string) {
+	t.Helper()
+	clients := lab.Map(d.store.Nodes, func(n *lab.Node) *clientv3.Client {
+		return etcdclient.NewTLS(t, n.Host, d.store.Admin.TLS(), n.Addr(lab.EtcdPort))
+	})
+	lab.Wait(t, lab.Bound, "the store's leader to move to "+site, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, loopWait)
+		defer cancel()
+		var ids, leaders []uint64
+		for _, c := range clients {
+			status, err := c.Status(ctx, c.Endpoints()[0])
+			if err != nil {
+				return err
+			}
+			ids = append(ids, status.Header.MemberId)
+			leaders = append(leaders, status.Leader)
+		}
+		wanted, leader := ids[slices.Index(sites, site)], slices.Index(ids, leaders[0])
+		if leader < 0 || len(slices.Compact(leaders)) != 1 {
+			return errors.New("the nodes do not agree on a leader")
+		}
+		if ids[leader] == wanted {
+			return nil
+		}
+		_, err := clients[leader].MoveLeader(ctx, wanted)
+		return cmp.Or(err, errors.New("the leader has just moved"))
+	})
+	for _, c := range clients {
+		_ = c.Close() // only requests were sent
+	}
+}
+
+// findVersion returns the first line that a program prints for --version.
+func findVersion(t *testing.T, program string) string {
+	t.Helper()
+	line, _, _ := strings.Cut(lab.Local(t).Run(t, program, "--version"), "\n")
+	return line
+}
