@@ -21,9 +21,9 @@ class Unusable(Exception):
     """The watchdog cannot serve as evidence. The message has the cause and the next step."""
 
 
-# module is the kernel module to load at boot, or "". state is the path of the sysfs attribute that
+# modules are the kernel modules to load at boot. state is the path of the sysfs attribute that
 # tells whether the watchdog runs, or "". numbers are the device numbers that lead to the watchdog.
-Device = collections.namedtuple("Device", "path identity module state numbers")
+Device = collections.namedtuple("Device", "path identity modules state numbers")
 Watchdog = collections.namedtuple("Watchdog", "section device timeout")
 
 
@@ -55,7 +55,19 @@ def describe_ipmi_watchdog(path):
     require_stoppable(path, read_attribute(parameters, "nowayout"))
     if read_attribute(parameters, "action") not in ("reset", "power_cycle", "power_off"):
         raise Unusable("%s does not reset the host. Load ipmi_watchdog with action=reset" % path)
-    return Device(path, "IPMI", "ipmi_watchdog", "", {LEGACY_DEVICE})
+    return Device(path, "IPMI", ["ipmi_watchdog"], "", {LEGACY_DEVICE})
+
+
+def driver_modules(directory):
+    """Returns the module of a watchdog. Some drivers, such as i6300esb, do not link to theirs in
+    sysfs. The result is then all hardware watchdog drivers that are loaded."""
+    link = os.path.join(directory, "device/driver/module")
+    if os.path.exists(link):
+        return [os.path.basename(os.path.realpath(link))]
+    files = glob.glob("/lib/modules/%s/kernel/drivers/watchdog/*.ko*" % os.uname()[2])
+    names = sorted(os.path.basename(f).split(".")[0].replace("-", "_") for f in files)
+    drivers = [name for name in names if name not in ("softdog", "watchdog")]  # "watchdog" is the kernel's core.
+    return [name for name in drivers if os.path.isdir(os.path.join(SYS, "module", name))]
 
 
 def describe_device(path, number):
@@ -74,9 +86,7 @@ def describe_device(path, number):
     numbers = {number}
     if os.path.realpath(directory) == os.path.realpath(first):
         numbers |= {LEGACY_DEVICE, os.makedev(*map(int, read_attribute(first, "dev").split(":")))}
-    link = os.path.join(directory, "device/driver/module")
-    module = os.path.basename(os.path.realpath(link)) if os.path.exists(link) else ""
-    return Device(path, identity, module, os.path.join(directory, "state"), numbers)
+    return Device(path, identity, driver_modules(directory), os.path.join(directory, "state"), numbers)
 
 
 def device_number(path):
@@ -176,11 +186,13 @@ def probe_device(device, timeout, loop_wait):
             keep_feeding(device)
     if options & WDIOF_ALARMONLY:
         raise Unusable("%s only raises an alarm and does not reset the host. Use another watchdog" % device.path)
-    if not options & WDIOF_MAGICCLOSE:
+    # The IPMI driver implements magic close without announcing it.
+    if not options & WDIOF_MAGICCLOSE and device.identity != "IPMI":
         raise Unusable("%s stops when Patroni crashes (no magic close). Use another watchdog" % device.path)
-    if not loop_wait <= actual <= timeout:
-        raise Unusable("%s uses a timeout of %d s, and Patroni needs %d to %d s. Change ttl or safety_margin"
-                       % (device.path, actual, loop_wait, timeout))
+    # Patroni refuses a longer timeout. A much shorter one would reset the host during a slow loop.
+    if not max(timeout - 1, loop_wait + 1) <= actual <= timeout:
+        raise Unusable("%s uses a timeout of %d s, and Patroni needs %d s. Set the timeout of its driver in "
+                       "/etc/modprobe.d, or change safety_margin" % (device.path, actual, timeout))
 
 
 def can_write(user, path):
@@ -205,7 +217,7 @@ def verify_pipe(path, user):
         raise Unusable("no process reads the pipe %s, so Patroni would hang when it opens it" % path)
     os.write(fd, b"V")
     os.close(fd)
-    return Device(path, "Patroni's test driver, not for production", "", "", set())
+    return Device(path, "Patroni's test driver, not for production", [], "", set())
 
 
 def watchdog_timeout(section, settings):
@@ -255,9 +267,9 @@ def verify_watchdog(member, settings, needed):
 def grant_device(member, device):
     """Makes systemd load the driver and give the device to Patroni's user at every start."""
     lines = ["# Written by `witnessctl cluster adopt`. Patroni cannot become primary without its watchdog.", "[Service]"]
-    if device.module:
+    for module in device.modules:
         # Unlike modules-load.d, modprobe also loads a driver that the distribution has blacklisted.
-        lines.append("ExecStartPre=-+%s %s" % (shutil.which("modprobe") or "/sbin/modprobe", device.module))
+        lines.append("ExecStartPre=-+%s %s" % (shutil.which("modprobe") or "/sbin/modprobe", module))
     lines.append("ExecStartPre=-+%s %s %s" % (shutil.which("chown"), member.user, device.path))
     directory = "/etc/systemd/system/%s.service.d" % member.unit
     os.makedirs(directory, exist_ok=True)
