@@ -182,7 +182,7 @@ func (tx *applier) CausedBy(ev entry.Event) string {
 			return ""
 		}
 	case cluster.Txn, cluster.LeaseRevoke, cluster.LeaseExpire, corosync.QnetdCmd, corosync.QnetdExpire, corosync.QnetdAlert, cluster.WritesSeen, zone.ExternalPlan, zone.ExternalDone,
-		lease.Said, lease.Positions, cluster.MemberProbe:
+		lease.Said, lease.Positions, cluster.MemberProbe, corosync.SBDReport:
 	default:
 		return ""
 	}

@@ -121,6 +121,8 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 			return entry.Unsafe("a switchover needs a request, a living holder and no other change under way")
 		}
 		return nil
+	case ActionSelfFenced:
+		return checkSelfFenced(s, c, p, item)
 	case RequestConfirmOff:
 		if s.Level < entry.ConfirmLevel || p.Request == 0 || !asked(s, p, item) || s.HostSpec(item.Host) == nil {
 			return entry.Unsafe("nobody has confirmed that %s is off", item.Host)

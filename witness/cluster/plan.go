@@ -81,6 +81,9 @@ func (tx Tx) planItem(p *Plan, i int) {
 	case ActionSwitchover:
 		tx.Refill(p.Cluster)
 		tx.planSwitchover(p, item)
+	case ActionSelfFenced:
+		c := tx.State.Cluster(p.Cluster)
+		c.kind.(SelfFencer).RecordSelfFenced(tx, c, item.Member, p)
 	case RequestConfirmOff:
 		tx.confirmOff(tx.State.Request(p.Request))
 		tx.Err = nil // a refusal is the answer to the request; the plan was taken

@@ -58,6 +58,7 @@ const (
 	CauseUnwell      = "unwell"
 	CauseUnstable    = "unstable"
 	CauseFencing     = "fencing"
+	CauseSelfFencing = "self-fencing"
 	CauseElecting    = "electing"
 	CauseMoving      = "moving"
 	CauseNeverHeld   = "never-held"
@@ -95,6 +96,7 @@ var HealthCauses = []HealthCause{
 	{CauseUnwell, Suspect, "the holder says itself that its database does not run", "look at its log if it lasts"},
 	{CauseUnstable, Suspect, "the nodes of a corosync cluster do not agree yet who is with whom", ""},
 	{CauseFencing, Failover, "the holder's lease is dead, and its host is being powered off", ""},
+	{CauseSelfFencing, Failover, "a corosync node has lost quorum, and Pacemaker waits until it is powered off or SBD has reset it", ""},
 	{CauseElecting, Failover, "the old holder is released, and another member takes over", ""},
 	{CauseMoving, Failover, "the vote of a corosync cluster goes to another partition", ""},
 	{CauseNeverHeld, Down, "no member has asked for the cluster yet", "start Patroni with the witnesses as its `etcd3: hosts:`"},

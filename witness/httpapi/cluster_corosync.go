@@ -6,9 +6,11 @@ import (
 	"slices"
 
 	"quorate/witness"
+	"quorate/witness/access"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/entry"
 )
 
 // QnetdInfo is what a witness knows of its own qnetd port.
@@ -133,4 +135,41 @@ func mapped(addr string) string {
 		return addr
 	}
 	return "::ffff:" + addr
+}
+
+type sbdInput struct {
+	Host string `path:"host" maxLength:"63"`
+	Body corosync.SBDStatus
+}
+
+// target names the host as the requester too, so that a principal tied to one node reports only for it.
+func (in *sbdInput) target(*witness.State) access.Target {
+	return access.Target{Host: in.Host, Requester: in.Host}
+}
+
+// SBDBody is how the witnesses assess a node after its report.
+type SBDBody struct {
+	Meta
+	SelfFencing corosync.SelfFencing `json:"self_fencing"`
+}
+
+func (a *API) reportSBD(ctx context.Context, in *sbdInput) (SBDBody, error) {
+	report := corosync.SBDReport{Host: in.Host, Status: in.Body}
+	// An outdated state could hide that the report is news.
+	limited, cancel := context.WithTimeout(ctx, proposeTime)
+	defer cancel()
+	if err := a.b.Barrier(limited); err != nil {
+		return SBDBody{}, err
+	}
+	if v := a.b.View(); report.IsNews(&v.State.Registry, v.Now) {
+		if _, err := a.propose(ctx, report); err != nil {
+			return SBDBody{}, err
+		}
+	}
+	v := a.b.View()
+	c, n := corosync.NodeOn(&v.State.Registry, in.Host)
+	if n == nil {
+		return SBDBody{}, errorf(entry.CodeNotFound, "%q is not a corosync node that uses the quorum device", in.Host)
+	}
+	return SBDBody{SelfFencing: corosync.NodeSelfFencing(&v.State.Registry, c, n.ID, v.Now)}, nil
 }

@@ -254,12 +254,12 @@ operations:
 words:
   - {go: witness/cluster ^Status, of: [Request.status, RequestView.status], are: [pending, approval, running, done, refused, failed]}
   - {go: witness/cluster ^Request, of: [Request.kind, RequestView.kind], are: [fence-off, fence-on, confirm-off, switchover, reboot]}
-  - {go: witness/cluster ^Action, of: [Action.kind, PlanItem.kind], are: [fence-off, fence-on, release, switchover]}
+  - {go: witness/cluster ^Action, of: [Action.kind, PlanItem.kind], are: [fence-off, fence-on, release, switchover, self-fenced]}
   - {go: witness/cluster ^Outcome$, of: [Action.outcome], are: [pending, confirmed, refused, unknown]}
   - {go: witness/cluster ^Run(Failover|Switchover|Handover), of: [Run.kind, Record.kind], are: [failover, switchover, handover]}
   - {go: witness/cluster ^Run(Running|Completed|Held|Failed), of: [Run.state, Record.state], are: [running, completed, held, failed]}
   - go: witness/host ^Grade$
-    of: [Action.grade, HostView.grade, Release.grade]
+    of: [Action.grade, HostView.grade, HostView.evidence, Release.grade]
     are: [unknown, clean, observed-off, feeds-off, self-fenced, confirmed-by-person, unguarded, restored, withdrawn]
   - {go: fencing ^Grade$, of: [Evidence.grade, DeviceEvidence.grade, Reading.proves], are: [observed-off, feeds-off, self-fenced, confirmed-by-person, unknown]}
   - {go: fencing ^PowerState$, of: [Reading.state, Part.state, FenceTest.state, DeviceTest.state], are: ["on", "off", transition, unknown]}
@@ -280,7 +280,7 @@ words:
     of: [Health.cause]
     open: true
     are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, unchecked, fence-limit, no-vote, keeps-vote, switchover,
-      cut-off, silent, unwell, unstable, fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum]
+      cut-off, silent, unwell, unstable, fencing, self-fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum]
   - go: witness/health ^Impaired
     of: [Impairment.cause]
     open: true

@@ -7,6 +7,7 @@ import (
 	"quorate/witness"
 	"quorate/witness/access"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/host"
 )
 
@@ -30,6 +31,9 @@ type HostView struct {
 	TakesOff  float64            `json:"takes_off,omitempty" doc:"seconds that a power-off of it usually takes until it is proven"`
 	Warnings  []string           `json:"warnings" doc:"what one failure would take from it, as far as declared, and what the witness that answers found when it last looked"`
 	Pending   *cluster.Action    `json:"pending,omitempty" doc:"the action under way"`
+
+	Evidence    host.Grade            `json:"evidence,omitempty" doc:"why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have rejoined its cluster since"`
+	SelfFencing *corosync.SelfFencing `json:"self_fencing,omitempty" doc:"the state of SBD; only for nodes of corosync clusters"`
 }
 
 // DeviceView is a fence device of a host, without its settings.
@@ -120,7 +124,7 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 	for _, act := range s.PendingActions() {
 		pending[act.Host] = act
 	}
-	risks := s.Config.Risks()
+	risks, now := s.Config.Risks(), a.view(s).Now
 	driver := map[string]string{}
 	for _, d := range s.Config.Devices {
 		driver[d.Name] = d.Driver
@@ -139,6 +143,10 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
 		if st.Fenced {
 			hv.Grade, hv.FencedFor = st.Grade, seconds(s.Now-st.FencedAt)
+		}
+		hv.Evidence = corosync.FenceEvidence(&s.Registry, spec.Name, now)
+		if c, n := corosync.NodeOn(&s.Registry, spec.Name); n != nil {
+			hv.SelfFencing = new(corosync.NodeSelfFencing(&s.Registry, c, n.ID, now))
 		}
 		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.Fencers(spec.Name)), list(st.Paths)
 		hv.Trust = list(st.Trust)

@@ -118,6 +118,7 @@ func (a *API) operations() map[string][]operation {
 			{id: "fence-history", route: "GET /v1/fences/history", may: access.MayRead, part: true, serve: reads(a.fenceHistory), summary: "Power actions of the past: who asked, why, by which rule, with what proof"},
 			{id: "fence-test", route: "POST /v1/hosts/{host}/fence-test", may: access.MayTest, serve: answers(a.fenceTest), absent: lacks(o.FenceTest == nil, entry.CodeInvalid, "this witness has no fence drivers"), summary: "Ask the fence devices of a host, from this witness, whether they could power it off now; changes nothing"},
 			{id: "fence", route: "POST /v1/fences", may: access.MayFence, urgent: true, order: true, serve: raw(a.fence), summary: "Power a host off or on, with proof"},
+			{id: "report-sbd", route: "POST /v1/hosts/{host}/sbd", may: access.MayFence, routine: true, serve: answers(a.reportSBD), summary: "Report whether SBD is armed on a corosync node"},
 			{id: "confirm-off", route: "POST /v1/hosts/{host}/confirm-off", may: access.MayConfirm, urgent: true, order: true, serve: raw(a.confirmOff), summary: "A named person confirms that a host is off"},
 		},
 		"requests": {

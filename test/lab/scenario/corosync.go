@@ -187,3 +187,21 @@ func inQconnect(sc *Scenario, in input) {
 		}
 	}
 }
+
+// inSBD is a report of fence_witness: `sbd h-n1 [watchdog=35] [sync=30] [problem=TEXT]`.
+func inSBD(sc *Scenario, in input) {
+	sc.apply(corosync.SBDReport{Host: in.at(0), Status: corosync.SBDStatus{
+		Problem:      in.get("problem", ""),
+		WatchdogMS:   uint32(in.num(sc, "watchdog", 35)) * 1000,
+		SyncMS:       uint32(in.num(sc, "sync", 30)) * 1000,
+		MembershipMS: 4000,
+	}})
+}
+
+// inFenced shows whether Pacemaker may treat a host as fenced: `fenced h-n1`.
+func inFenced(sc *Scenario, in input) {
+	s, now := &sc.State().Registry, sc.View().Now
+	c, _ := corosync.NodeOn(s, in.at(0))
+	sc.say("evidence: %s", cmp.Or(corosync.FenceEvidence(s, in.at(0), now), "none"))
+	sc.say("SBD: %s", corosync.NodeSelfFencing(s, c, c.Spec.MemberOn(in.at(0)).Node, now).Why)
+}

@@ -88,6 +88,8 @@ var inputs = map[string]func(*Scenario, input){
 	"qexpire":  inQexpire,
 	"qalert":   inQalert,
 	"votes":    inVotes,
+	"sbd":      inSBD,
+	"fenced":   inFenced,
 	"restore":  func(sc *Scenario, _ input) { sc.Restart() },
 	"reborn":   inRestore,
 }

@@ -216,6 +216,11 @@ func markLosers(tx cluster.Tx, c *cluster.Cluster, from, to []uint32) string {
 	var lost []uint32
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
+		if slices.Contains(to, n.ID) && !slices.Contains(from, n.ID) {
+			// The node may have restarted, so nothing that was known about its SBD counts any longer.
+			n.SBD = nil
+			n.SelfFencedIndex = 0
+		}
 		switch {
 		case slices.Contains(to, n.ID): // it has the vote again, so no reason is left to power it off
 			n.Lost, n.Attempts, n.RetryAt = 0, 0, 0

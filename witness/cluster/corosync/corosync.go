@@ -52,7 +52,12 @@ func (Kind) Level() int { return 0 }
 
 // Commands are what clients said, and what the leader concludes from their silence.
 func (Kind) Commands() []entry.Row[cluster.Tx] {
-	return []entry.Row[cluster.Tx]{entry.On(0, applyMessages), entry.On(0, qnetdExpire), entry.On(0, qnetdAlert)}
+	return []entry.Row[cluster.Tx]{
+		entry.On(0, applyMessages),
+		entry.On(0, qnetdExpire),
+		entry.On(0, qnetdAlert),
+		entry.On(sbdLevel, applySBDReport),
+	}
 }
 
 // Guarded is never so: there is no key to keep. What protects is that losers are told first.
@@ -92,8 +97,14 @@ func (Kind) Load(c *cluster.Cluster, own []byte) bool {
 	return json.Unmarshal(own, c.Own) == nil
 }
 
-// Dirty is so while there is somebody to power off unasked.
+// Dirty reports whether a node awaits self-fencing or a proactive power-off.
 func (Kind) Dirty(_ *cluster.Registry, c *cluster.Cluster) bool {
+	q := Of(c)
+	for i := range q.Nodes {
+		if q.awaitsSelfFencing(&q.Nodes[i]) {
+			return true
+		}
+	}
 	return fencingPolicy(c.Spec) == cluster.FencingProactive && len(nodesToFence(c)) > 0
 }
 

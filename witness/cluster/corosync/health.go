@@ -24,11 +24,14 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	}
 	why := NotVoting(v.State, c)
 	fit, unfit := q.fit()
+	lost, awaitsFencing := lostNodesHealth(v, c)
 	switch {
 	case len(c.Spec.Members) > 0 && silent == len(c.Spec.Members): // the one case in which it surely runs nowhere
 		return health.Of(c.Name, health.CauseNoSuccessor, "", "no witness can connect to any node of %s, and none has its vote", c.Name)
 	case c.Moving():
 		return movingHealth(v, c)
+	case awaitsFencing:
+		return lost
 	case len(q.Connected()) == 0 || c.Holder == "":
 		return health.Of(c.Name, health.CauseNoVote, "", "the quorum device gives %s no vote: %s", c.Name, why)
 	case q.Phase == PhaseWaiting:
@@ -123,6 +126,9 @@ func livesOn(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) boo
 	if n := q.Node(m.Node); n == nil || n.Session != nil || s.Host(m.Host).Fenced || len(s.SilentTo(s.Now, m.Host, 0)) > 0 {
 		return false
 	}
+	if n := q.Node(m.Node); n.Unreachable || n.isSelfFenced() {
+		return false
+	}
 	with := 0 // nodes that have the vote, and say who is with them
 	for _, n := range q.Connected() {
 		if !slices.Contains(q.Partition, n.ID) || len(n.Session.Members) == 0 {
@@ -149,12 +155,13 @@ func NotVoting(s *cluster.Registry, c *cluster.Cluster) string {
 }
 
 // WayOut has the way back of the nodes that are away.
-func (Kind) WayOut(_ cluster.View, w *cluster.Guide) {
+func (Kind) WayOut(v cluster.View, w *cluster.Guide) {
 	twoNode := "" // a node whose device may be shut out
 	for i := range w.Cluster.Spec.Members {
 		spec := &w.Cluster.Spec.Members[i]
 		n := Of(w.Cluster).Node(spec.Node)
 		switch {
+		case adviseOnLostNode(v, w, spec):
 		case w.Off(spec) || n != nil && n.Session != nil:
 		case n != nil && Of(w.Cluster).stuck(n):
 			w.Miss(spec, "keeps the vote without the witnesses")

@@ -23,7 +23,7 @@ func nodesToFence(c *cluster.Cluster) []*QuorumNode {
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
 		lost := n.Lost > 0 && len(q.Partition) > 0 && !slices.Contains(q.Partition, n.ID) && !slices.Contains(q.Selected, n.ID)
-		if lost || q.stuck(n) {
+		if lost && !n.isSelfFenced() || q.stuck(n) {
 			out = append(out, n)
 		}
 	}
@@ -51,7 +51,7 @@ func (q *Quorum) fit() (fit int, unfit []uint32) {
 	return fit, unfit
 }
 
-// Judge explains the vote, which Apply has decided, and plans nothing but the power-off of losers.
+// Judge explains the vote, which Apply has decided, and plans only the fencing of lost nodes.
 func (Kind) Judge(j *cluster.Judge) {
 	c, q := j.Cluster, Of(j.Cluster)
 	connections(j)
@@ -85,7 +85,10 @@ func (Kind) Judge(j *cluster.Judge) {
 		}
 		j.Settle("vote.selected", "%s", text)
 	}
-	judgeLosers(j)
+	judgeSelfFencing(j)
+	if j.Verdict.Plan == nil {
+		judgeLosers(j)
+	}
 }
 
 func heldText(c *cluster.Cluster) string {

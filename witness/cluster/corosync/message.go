@@ -248,6 +248,7 @@ func qnetdMembership(tx cluster.Tx, op *QnetdOp, c *cluster.Cluster, n *QuorumNo
 	// The stock lms decides before it stores the message.
 	before := q.Ballot()
 	s.Members, s.Ring = op.Nodes, op.Ring
+	n.noteRing(tx, op.Ring)
 	s.AtMembership, s.Heuristics = op.Heuristics, op.Heuristics
 	if strict(c) {
 		return castStrict(tx, c, n, before, op.Ring)

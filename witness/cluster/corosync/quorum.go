@@ -55,6 +55,12 @@ type QuorumNode struct {
 	// Past is the newest connection that the node had at each life of a witness. The
 	// start of an older one that gets here late, or twice, is void.
 	Past []QuorumPast `json:"past,omitempty"`
+
+	// The remaining fields are set from feature level 2 on.
+	LastRing        *RingRecord `json:"last_ring,omitempty"`
+	SBD             *SBDRecord  `json:"sbd,omitempty"`
+	SelfFencedIndex uint64      `json:"self_fenced,omitempty"` // entry that recorded its reset by SBD
+	Unreachable     bool        `json:"unreachable,omitempty"` // its last session ended in silence
 }
 
 // QuorumPast is the newest connection of a node at one life of a witness.

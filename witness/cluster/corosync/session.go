@@ -122,6 +122,10 @@ func endSession(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, cause string) 
 	sticky := ackWithoutExpiry(c.Spec, q.Algorithm) && cause != gonePower
 	n.Session = nil
 	n.Left = cause == GoneClosed // who leaves has lost nothing, and is not powered off for it
+	if n.Left {
+		n.SBD = nil
+	}
+	n.Unreachable = tx.State.Level >= sbdLevel && !slices.Contains([]string{GoneClosed, GoneBroken, gonePower}, cause)
 	g := &QuorumGone{Index: tx.Entry.Index, Cause: cause, Heartbeat: s.Heartbeat, NoExpiry: sticky}
 	switch {
 	case !n.MayCountACK: // it had no ACK, so there is nothing to wait for
@@ -180,6 +184,7 @@ func nodeLeft(tx cluster.Tx, c *cluster.Cluster, id uint32) {
 		return // it still talks to us itself
 	}
 	n.Left = true
+	n.SBD = nil
 	voidACK(tx, c, n)
 }
 
@@ -259,6 +264,7 @@ func (Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, _ cluste
 	}
 	voidACK(tx, c, n)
 	n.Lost, n.Attempts, n.RetryAt = 0, 0, 0 // also if the vote went to others by this very proof
+	n.SBD = nil
 	tx.Put(c, true)
 }
 

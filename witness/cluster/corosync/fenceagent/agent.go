@@ -55,7 +55,10 @@ func (a *agent) do(ctx context.Context) (int, error) {
 		}
 		return exitOK, nil
 	}
-	return exitOK, a.power(ctx, view, host)
+	if a.action == "on" {
+		return exitOK, a.power(ctx, view, host)
+	}
+	return exitOK, a.fence(ctx, view, host)
 }
 
 // view is the witnesses' knowledge of the hosts, from a quorum.
@@ -159,10 +162,13 @@ func state(h *httpapi.HostView) string {
 // shows it before it is needed.
 func (a *agent) monitor(ctx context.Context, v *view) error {
 	var faults []error
+	armed := a.reportSBD(ctx, v)
 	for i := range v.Hosts {
 		h := &v.Hosts[i]
 		// A host that is no member of any cluster is none of Pacemaker's business.
-		if len(h.Devices) == 0 && (a.cluster != "" || h.Member != "") {
+		isNode := a.cluster != "" || h.Member != ""
+		// SBD replaces a device. Each node checks its own, because the others may not have reported yet.
+		if len(h.Devices) == 0 && isNode && !armed {
 			faults = append(faults, fmt.Errorf("the witnesses have no device to fence %s with: declare one (`witnessctl apply`)", h.Name))
 		}
 	}
@@ -174,6 +180,24 @@ func (a *agent) monitor(ctx context.Context, v *view) error {
 		}
 	}
 	return errors.Join(faults...)
+}
+
+// reportSBD tells the witnesses whether this node fences itself, and returns their assessment. A
+// failed report does not fail the monitor operation: fencing by a device still works, and the
+// previous report expires.
+func (a *agent) reportSBD(ctx context.Context, v *view) (armed bool) {
+	self, err := a.find(v, a.requester(v))
+	if err != nil || self.SelfFencing == nil {
+		return false
+	}
+	var body httpapi.SBDBody
+	path := "/v1/hosts/" + url.PathEscape(self.Name) + "/sbd"
+	if err := a.client.post(ctx, path, thisNode.inspectSBD(ctx), &body); err != nil {
+		fmt.Fprintln(a.errs, "fence_witness: the state of SBD was not reported:", err)
+		return false
+	}
+	fmt.Fprintln(a.out, body.SelfFencing.Why)
+	return body.SelfFencing.Armed
 }
 
 // epoch counts the changes of a cluster's holder.

@@ -35,13 +35,15 @@ type fixture struct {
 	offs   atomic.Int64
 }
 
-func newFixture(t *testing.T) *fixture {
+func newFixture(t *testing.T) *fixture { return newFixtureOf(t, "testdata/lab.yaml") }
+
+func newFixtureOf(t *testing.T, config string) *fixture {
 	t.Helper()
 	w := &fixture{t: t, mem: memapi.New(httpapi.NodeInfo{
 		Name: "w1", Role: "leader", Leader: "w1", Term: 3, Quorum: true,
 		Members: []httpapi.NodeMember{{Name: "w1", Alive: true, Voter: true}},
 	})}
-	w.mem.Declare(t, "testdata/lab.yaml")
+	w.mem.Declare(t, config)
 	w.server = httptest.NewServer(httpapi.New(httpapi.Options{Backend: w.mem}))
 	t.Cleanup(w.server.Close)
 	t.Cleanup(w.mem.Beside(w.work))
@@ -114,6 +116,7 @@ func TestActions(t *testing.T) {
 
 func TestMain(m *testing.M) {
 	settledTime, firstPause, lastPause = 0, time.Millisecond, time.Millisecond
+	evidencePoll = 10 * time.Millisecond
 	m.Run()
 }
 

@@ -42,7 +42,10 @@ func (a *agent) carryOut(ctx context.Context, v *view, h *httpapi.HostView) erro
 		return a.order(ctx, v, h, "on", key)
 	}
 	// A reboot is two orders and never a reset: only off can be proven.
-	if err := a.order(ctx, v, h, "off", key); err != nil {
+	// A power-off that is already confirmed is not repeated, because the device may be gone by now.
+	if h.Evidence.Proves() {
+		fmt.Fprintf(a.out, "%s: already powered off (%s)\n", h.Name, h.Evidence)
+	} else if err := a.order(ctx, v, h, "off", key); err != nil {
 		return err
 	}
 	if a.action == "reboot" {

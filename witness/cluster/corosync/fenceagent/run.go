@@ -3,6 +3,7 @@
 // device and decides nothing.
 //
 // Start at Run, then agent.do. order.go makes all attempts of one incident one order; retry.go says what is tried again.
+// evidence.go accepts a confirmation or self-fencing instead of a power-off, and sbd.go inspects the local node.
 package fenceagent
 
 import (
@@ -21,6 +22,9 @@ const (
 	exitFail = 1
 	exitOff  = 2 // of status: the node is off
 )
+
+// hostname is replaced in tests.
+var hostname = os.Hostname
 
 // Run does what the command line, or without one the input, asks for, and returns the exit code.
 func Run(ctx context.Context, version string, argv []string, in io.Reader, out, errs io.Writer) int {
@@ -79,7 +83,7 @@ func Run(ctx context.Context, version string, argv []string, in io.Reader, out, 
 	a := agent{options: o, client: c, out: out, errs: errs, now: time.Now, node: "a nameless machine", tried: map[string]int{}}
 	// The fencer does not say on which node it runs, and the witnesses ask on whose side
 	// that is.
-	if node, err := os.Hostname(); err == nil {
+	if node, err := hostname(); err == nil {
 		a.node = node
 	}
 	within, cancel := context.WithTimeout(ctx, o.budget())

@@ -1,0 +1,231 @@
+package corosync
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// ruleSelfFenced is the rule by which a lost node counts as fenced without a power-off.
+const ruleSelfFenced = "evidence.self-fenced"
+
+// recentConfirmation is how long an operator's confirmation counts for a host whose return the
+// witnesses would not notice. No machine boots, joins its cluster and fails again in that time.
+const recentConfirmation = 15 * time.Second
+
+// RingRecord says when a node first reported its present corosync membership.
+type RingRecord struct {
+	Ring  vote.Ring  `json:"ring"`
+	At    entry.Time `json:"at,omitempty"`
+	Index uint64     `json:"index"`
+}
+
+// noteRing keeps the record across sessions, so that a reconnection does not void any evidence.
+func (n *QuorumNode) noteRing(tx cluster.Tx, ring vote.Ring) {
+	if tx.State.Level >= sbdLevel && (n.LastRing == nil || n.LastRing.Ring != ring) {
+		n.LastRing = &RingRecord{Ring: ring, At: tx.State.Now, Index: tx.Entry.Index}
+	}
+}
+
+// ringWithout returns the present membership of the partition that has the vote. It reports false
+// unless that partition is connected, settled, and does not include the given node.
+//
+// Evidence about a node counts only if it is newer than this membership. After any change of
+// membership the node may have rejoined and started resources, even without its qdevice.
+func (q *Quorum) ringWithout(id uint32) (newest RingRecord, ok bool) {
+	if q.Phase != PhaseACK || slices.Contains(q.Partition, id) {
+		return newest, false
+	}
+	for _, n := range q.Connected() {
+		if !slices.Contains(q.Partition, n.ID) {
+			continue
+		}
+		if n.LastRing == nil || slices.Contains(n.Session.Members, id) {
+			return newest, false
+		}
+		if n.LastRing.Index > newest.Index {
+			newest = *n.LastRing
+		}
+	}
+	return newest, newest.Index > 0
+}
+
+// isQuorate reports whether a connected node of the partition with the vote says that it has quorum.
+func (q *Quorum) isQuorate() bool {
+	return slices.ContainsFunc(q.Connected(), func(n *QuorumNode) bool {
+		return n.Quorate && slices.Contains(q.Partition, n.ID)
+	})
+}
+
+// accepts reports whether the unlock policy of a corosync cluster accepts a grade of evidence.
+func accepts(spec *cluster.ClusterSpec, g host.Grade) bool {
+	return len(spec.Unlock) == 0 || slices.Contains(spec.Unlock, g)
+}
+
+// claimsQuorum reports whether a connected node says that it has quorum, and so may run resources.
+func (n *QuorumNode) claimsQuorum() bool { return n.Session != nil && n.Quorate }
+
+// isSelfFenced reports whether the node was reset by its watchdog and shows no sign of running
+// resources since.
+func (n *QuorumNode) isSelfFenced() bool { return n.SelfFencedIndex > 0 && !n.claimsQuorum() }
+
+// FenceEvidence returns the evidence by which Pacemaker may treat a host as fenced at the cluster
+// time now, or "" if there is none.
+func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Grade {
+	h := s.Host(hostName)
+	c, n := NodeOn(s, hostName)
+	if c != nil {
+		ring, absent := Of(c).ringWithout(c.Spec.MemberOn(hostName).Node)
+		switch {
+		case !absent:
+		case h.Fenced && h.ProofIdx > ring.Index && accepts(c.Spec, h.Grade):
+			return h.Grade
+		case n != nil && n.isSelfFenced() && n.SelfFencedIndex > ring.Index:
+			return host.GradeSelf
+		default:
+			return ""
+		}
+		if !accepts(c.Spec, host.GradePerson) {
+			return ""
+		}
+	}
+	if isRecentlyConfirmed(s, h, now) && !isRingMember(c, hostName) {
+		return host.GradePerson
+	}
+	return ""
+}
+
+// isRingMember reports whether a connected node counts the host among its corosync members.
+func isRingMember(c *cluster.Cluster, hostName string) bool {
+	return c != nil && slices.ContainsFunc(Of(c).Connected(), func(n *QuorumNode) bool {
+		return slices.Contains(n.Session.Members, c.Spec.MemberOn(hostName).Node)
+	})
+}
+
+func isRecentlyConfirmed(s *cluster.Registry, h *host.HostState, now entry.Time) bool {
+	if !h.Fenced || h.Grade != host.GradePerson || now-h.FencedAt >= recentConfirmation {
+		return false
+	}
+	for _, r := range s.Requests() {
+		confirmed := r.Kind == cluster.RequestConfirmOff && r.Status == cluster.StatusDone && r.Host == h.Name
+		// The cluster clock stands still while there is no Raft leader, so that time is added.
+		if confirmed && now-r.Ended+s.Leaderless-r.Leaderless < recentConfirmation {
+			return true
+		}
+	}
+	return false
+}
+
+// awaitsSelfFencing reports whether a node with armed SBD has dropped out and is not fenced yet.
+func (q *Quorum) awaitsSelfFencing(n *QuorumNode) bool {
+	_, absent := q.ringWithout(n.ID)
+	return absent && n.hasArmedSBD()
+}
+
+// selfFencedAt returns the cluster time by which the watchdog must have reset a node that awaits
+// self-fencing, or an error if that cannot be concluded.
+//
+// The invariant: the node has had no quorum for the whole wait. Another partition has had the vote
+// and quorum with an unchanged membership all that time, and two partitions are never both quorate.
+func selfFencedAt(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode) (entry.Time, error) {
+	q, name := Of(c), NodeName(c.Spec, n.ID)
+	ring, _ := q.ringWithout(n.ID)
+	if err := checkArmed(s, c, n.ID, ring.At); err != nil {
+		return 0, err
+	}
+	if !q.isQuorate() {
+		return 0, fmt.Errorf("%s has the vote but no quorum, so %s may still have quorum", c.Holder, name)
+	}
+	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
+	return max(ring.At, c.HolderSince, n.SBD.At) + n.SBD.Status.Wait(), nil
+}
+
+// checkReset returns an error if a node shows that its watchdog has not reset it.
+func checkReset(c *cluster.Cluster, n *QuorumNode) error {
+	if n.Session == nil {
+		return nil
+	}
+	// A reset ends the session, and the node cannot boot faster than its watchdog expires.
+	survived := n.Session.Since < c.HolderSince+milliseconds(n.SBD.Status.WatchdogMS)/2
+	if survived || n.Quorate {
+		return fmt.Errorf("SBD has not reset %s: its qdevice is still connected", NodeName(c.Spec, n.ID))
+	}
+	return nil
+}
+
+// selfFencingLeft returns how long the witnesses still wait for a node that awaits self-fencing.
+// The wait is over if the result is not positive.
+func selfFencingLeft(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode, now entry.Time) (time.Duration, error) {
+	at, err := selfFencedAt(s, c, n)
+	if err == nil && now >= at {
+		err = checkReset(c, n)
+	}
+	return at - now, err
+}
+
+// judgeSelfFencing proposes to record the first node whose watchdog must have reset it.
+func judgeSelfFencing(j *cluster.Judge) {
+	c, q := j.Cluster, Of(j.Cluster)
+	for _, m := range c.Spec.Members {
+		n := q.Node(m.Node)
+		if n == nil || !q.awaitsSelfFencing(n) {
+			continue
+		}
+		left, err := selfFencingLeft(j.View.State, c, n, j.View.Now)
+		switch {
+		case err != nil:
+			j.Find(ruleSelfFenced, health.No, "", err.Error())
+		case left > 0:
+			j.Find(ruleSelfFenced, health.Wait, "left="+left.Round(100*time.Millisecond).String(),
+				m.Name+" has lost quorum, and SBD is armed there")
+		default:
+			why := fmt.Sprintf("%s has had no quorum for %s, so SBD has reset it; no power-off was confirmed",
+				m.Name, words.Span(n.SBD.Status.Wait()))
+			j.Find(ruleSelfFenced, health.Yes, "", why)
+			j.Propose(ruleSelfFenced, why, cluster.PlanItem{Kind: cluster.ActionSelfFenced, Host: m.Host, Member: m.Name})
+			return
+		}
+	}
+}
+
+// CheckSelfFenced repeats the decision of the Raft leader on the state of this witness.
+func (Kind) CheckSelfFenced(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
+	n := Of(c).Node(c.Spec.Member(member).Node)
+	if n == nil || !Of(c).awaitsSelfFencing(n) {
+		return entry.Unsafe("%s has not dropped out of %s with SBD armed", member, c.Name)
+	}
+	left, err := selfFencingLeft(s, c, n, s.Now)
+	switch {
+	case err != nil:
+		return entry.Unsafe("%s", err)
+	case left > 0:
+		return entry.Unsafe("the watchdog of %s may need another %s", member, left)
+	}
+	return nil
+}
+
+// RecordSelfFenced lets fence_witness report success for the node, and ends proactive power-offs.
+func (Kind) RecordSelfFenced(tx cluster.Tx, c *cluster.Cluster, member string, p *cluster.Plan) {
+	c = copyOf(tx, c.Name)
+	spec := c.Spec.Member(member)
+	n := Of(c).Node(spec.Node)
+	n.SelfFencedIndex = tx.Entry.Index
+	n.SBD = nil
+	tx.Event(entry.Event{
+		Kind:    "self-fenced",
+		Level:   entry.LevelWarn,
+		Cluster: c.Name,
+		Host:    spec.Host,
+		Epoch:   c.Epoch,
+		Rule:    p.Rule,
+		Text:    p.Why,
+	})
+	tx.Put(c, true)
+}

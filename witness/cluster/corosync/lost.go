@@ -1,0 +1,101 @@
+package corosync
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// fencingProgress says whether somebody waits for a node to be fenced, and whether an attempt has
+// failed. It looks at the requests of Pacemaker since the node dropped out, and at proactive fencing.
+func fencingProgress(s *cluster.Registry, c *cluster.Cluster, m *cluster.MemberSpec) (awaited, failed bool) {
+	ring, absent := Of(c).ringWithout(m.Node)
+	if !absent {
+		return false, false
+	}
+	for id, r := range s.Requests() {
+		byPacemaker := r.Kind == cluster.RequestFenceOff && r.Requester != "" && r.Host == m.Host
+		if !byPacemaker || id < ring.Index {
+			continue
+		}
+		awaited = r.Status != cluster.StatusDone
+		failed = awaited && (failed || !r.Open())
+	}
+	n := Of(c).Node(m.Node)
+	if fencingPolicy(c.Spec) == cluster.FencingProactive && slices.Contains(nodesToFence(c), n) {
+		return true, failed || n.Attempts > 0
+	}
+	return awaited, failed
+}
+
+// unfencedHealth assesses a node that has dropped out and is not fenced yet. Pacemaker does not
+// recover the resources of such a node. It reports false if nobody waits for this node.
+func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (health.Health, bool) {
+	if FenceEvidence(v.State, m.Host, v.Now) != "" {
+		return health.Health{}, false
+	}
+	awaited, failed := fencingProgress(v.State, c, m)
+	noSBD := NodeSelfFencing(v.State, c, m.Node, v.Now).Why
+	if n := Of(c).Node(m.Node); n != nil && Of(c).awaitsSelfFencing(n) {
+		left, err := selfFencingLeft(v.State, c, n, v.Now)
+		if err == nil {
+			return health.Of(c.Name, health.CauseSelfFencing, "",
+				"%s has lost quorum. Pacemaker recovers its resources after a confirmed power-off, or in %s, when SBD has reset it",
+				m.Name, words.Span(max(left, 0))), true
+		}
+		noSBD = err.Error()
+	}
+	switch {
+	case failed:
+		return health.Of(c.Name, health.CauseUnproven, "",
+			"failover of %s is blocked: %s could not be powered off, and %s", c.Name, m.Name, noSBD), true
+	case awaited:
+		return health.Of(c.Name, health.CauseFencing, "",
+			"%s has lost the vote and is being powered off. Pacemaker recovers its resources after that", m.Name), true
+	}
+	return health.Health{}, false
+}
+
+// lostNodesHealth returns the worst result of unfencedHealth for all nodes.
+func lostNodesHealth(v cluster.View, c *cluster.Cluster) (worst health.Health, found bool) {
+	for i := range c.Spec.Members {
+		h, ok := unfencedHealth(v, c, &c.Spec.Members[i])
+		if ok && h.Word.Rank() > worst.Word.Rank() {
+			worst, found = h, true
+		}
+	}
+	return worst, found
+}
+
+// adviseOnLostNode adds the steps for a node that is blocked, self-fenced or unreachable. It
+// reports false for any other node.
+func adviseOnLostNode(v cluster.View, w *cluster.Guide, m *cluster.MemberSpec) bool {
+	n := Of(w.Cluster).Node(m.Node)
+	h, unfenced := unfencedHealth(v, w.Cluster, m)
+	_, absent := Of(w.Cluster).ringWithout(m.Node)
+	switch {
+	case unfenced && h.Word == health.Down:
+		w.Miss(m, "is not fenced")
+		w.Add(fmt.Sprintf("%s may still run its resources behind a network partition. Make sure that it is off, "+
+			"for example by asking someone at its site, and then confirm it:", m.Host),
+			"", "witnessctl fence confirm-off "+m.Host+" --reason 'HOW YOU KNOW'")
+	case unfenced:
+		w.Miss(m, "is being fenced")
+	case n == nil || !absent || w.State.Host(m.Host).Fenced:
+		return false
+	case n.isSelfFenced():
+		w.Miss(m, "was reset by SBD")
+		w.Add("when "+m.Host+" is reachable again, start the cluster there, unless it starts at boot:",
+			m.Host, "systemctl start pacemaker")
+	case n.Session == nil && n.Unreachable:
+		w.Miss(m, "is unreachable")
+		w.Add("restore power and network for "+m.Host+", and start the cluster there, unless it starts at boot:",
+			m.Host, "systemctl start pacemaker")
+	default:
+		return false
+	}
+	return true
+}

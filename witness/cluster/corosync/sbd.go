@@ -1,0 +1,211 @@
+package corosync
+
+import (
+	"fmt"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/words"
+)
+
+// sbdLevel is the feature level from which on the witnesses track rings and SBD reports.
+const sbdLevel = 2
+
+const (
+	// ReportLifetime is how long an SBD report counts. It covers two missed monitor operations at
+	// the documented interval of 30 s, and the time until the other nodes notice a failure.
+	ReportLifetime = 2 * time.Minute
+	// reportRefresh is the age from which on an unchanged report is written to the Raft log again.
+	reportRefresh = 20 * time.Second
+	// sbdMargin covers the 4 s for which sbd keeps feeding the watchdog after the last healthy
+	// message from Pacemaker, and the difference between the clocks.
+	sbdMargin = 6 * time.Second
+	// maxSBDTimeout bounds each reported timeout.
+	maxSBDTimeout = time.Hour
+)
+
+// SBDStatus is what fence_witness finds out about diskless SBD on the node where it runs.
+type SBDStatus struct {
+	Problem      string `json:"problem,omitempty" maxLength:"300" doc:"why the node would not fence itself when it loses quorum; absent if it would"`
+	WatchdogMS   uint32 `json:"watchdog_ms,omitempty" doc:"timeout of the watchdog that sbd has open, as the kernel reports it"`
+	SyncMS       uint32 `json:"sync_ms,omitempty" doc:"quorum.device.sync_timeout of corosync"`
+	MembershipMS uint32 `json:"membership_ms,omitempty" doc:"totem.token plus totem.consensus of corosync"`
+}
+
+func milliseconds(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
+
+// Wait returns how long a node can keep running after it was cut off from the quorate partition.
+// Corosync needs token plus consensus to notice that. It then waits for the quorum device for up
+// to sync_timeout, and reports its old quorum meanwhile. Only then does sbd stop feeding the watchdog.
+func (s SBDStatus) Wait() time.Duration {
+	return milliseconds(s.MembershipMS) + milliseconds(s.SyncMS) + sbdMargin + milliseconds(s.WatchdogMS)
+}
+
+// checkTimeouts returns an error if the timeouts do not fit together. heartbeat is that of the
+// node's qdevice in milliseconds, or 0 if it is not known.
+func (s SBDStatus) checkTimeouts(heartbeat uint32) error {
+	watchdog, sync := milliseconds(s.WatchdogMS), milliseconds(s.SyncMS)
+	longest := max(watchdog, sync, milliseconds(s.MembershipMS))
+	switch {
+	case min(s.WatchdogMS, s.SyncMS, s.MembershipMS) == 0 || longest > maxSBDTimeout:
+		return fmt.Errorf("a timeout is missing or longer than %s", maxSBDTimeout)
+	case watchdog < sync+5*time.Second:
+		return fmt.Errorf("SBD_WATCHDOG_TIMEOUT (%s) must be at least 5s longer than quorum.device.sync_timeout (%s), "+
+			"or SBD may reset the surviving node", watchdog, sync)
+	case sync < PeerLimit(heartbeat):
+		return fmt.Errorf("quorum.device.sync_timeout (%s) must be at least the %s that the vote needs to move, "+
+			"or the surviving node loses quorum", sync, PeerLimit(heartbeat).Round(100*time.Millisecond))
+	}
+	return nil
+}
+
+// SBDRecord is the latest SBD report of a node. It is immutable. It is dropped when the node
+// leaves or rejoins the cluster, because sbd only starts and stops together with corosync.
+type SBDRecord struct {
+	Status     SBDStatus  `json:"status"`
+	At         entry.Time `json:"at,omitempty"`
+	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless at that time
+}
+
+// ageAt includes all time without a Raft leader, during which the cluster clock stands still.
+func (r *SBDRecord) ageAt(s *cluster.Registry, at entry.Time) time.Duration {
+	return at - r.At + s.Leaderless - r.Leaderless
+}
+
+// SBDReport is the command that records what fence_witness found on a host.
+type SBDReport struct {
+	Host   string    `json:"host"`
+	Status SBDStatus `json:"status"`
+}
+
+// CommandName returns the name of the command in the Raft log.
+func (SBDReport) CommandName() string { return "sbd-report" }
+
+// NodeOn returns the corosync cluster of a host and the state of its node. The cluster is nil if
+// the host is in no corosync cluster. The node is nil if its qdevice has never connected.
+func NodeOn(s *cluster.Registry, hostName string) (*cluster.Cluster, *QuorumNode) {
+	name, member, _ := s.MemberOn(hostName)
+	c := s.Cluster(name)
+	if c == nil || Of(c) == nil {
+		return nil, nil
+	}
+	return c, Of(c).Node(c.Spec.Member(member).Node)
+}
+
+// judged returns the reported status, with a problem added if the timeouts do not fit together.
+func (r SBDReport) judged(n *QuorumNode) SBDStatus {
+	status := r.Status
+	status.Problem = words.Text([]byte(status.Problem[:min(len(status.Problem), 300)]))
+	var heartbeat uint32
+	if n.Session != nil {
+		heartbeat = n.Session.Heartbeat
+	}
+	if err := status.checkTimeouts(heartbeat); err != nil && status.Problem == "" {
+		status.Problem = err.Error()
+	}
+	return status
+}
+
+// IsNews reports whether the report is worth an entry in the Raft log at the cluster time now. A
+// report of a problem never expires, so it is not repeated.
+func (r SBDReport) IsNews(s *cluster.Registry, now entry.Time) bool {
+	_, n := NodeOn(s, r.Host)
+	if n == nil || s.Level < sbdLevel {
+		return false
+	}
+	if n.SBD == nil || n.SBD.Status != r.judged(n) {
+		return true
+	}
+	return n.SBD.Status.Problem == "" && n.SBD.ageAt(s, now) >= reportRefresh
+}
+
+func applySBDReport(tx cluster.Tx, cmd SBDReport) {
+	c, n := NodeOn(tx.State, cmd.Host)
+	if n == nil {
+		tx.Err = entry.Errorf(entry.CodeNotFound, "%q is not a corosync node that uses the quorum device", cmd.Host)
+		return
+	}
+	c = copyOf(tx, c.Name)
+	n = Of(c).Node(n.ID)
+	status, name := cmd.judged(n), NodeName(c.Spec, n.ID)
+	wasArmed := n.hasArmedSBD()
+	n.SBD = &SBDRecord{Status: status, At: tx.State.Now, Leaderless: tx.State.Leaderless}
+	n.SelfFencedIndex = 0 // Pacemaker runs resources on a node that reports
+	event := entry.Event{Cluster: c.Name, Host: cmd.Host, Epoch: c.Epoch}
+	switch armed := n.hasArmedSBD(); {
+	case armed && !wasArmed:
+		event.Kind = "sbd-armed"
+		event.Text = fmt.Sprintf("SBD is armed on %s with a watchdog timeout of %s", name, milliseconds(status.WatchdogMS))
+		tx.Event(event)
+	case wasArmed && !armed:
+		event.Kind = "sbd-disarmed"
+		event.Level = entry.LevelWarn
+		event.Text = fmt.Sprintf("%s no longer fences itself: %s", name, status.Problem)
+		tx.Event(event)
+	}
+	tx.Put(c, false)
+}
+
+func (n *QuorumNode) hasArmedSBD() bool { return n.SBD != nil && n.SBD.Status.Problem == "" }
+
+// checkArmed returns an error unless the node was known to fence itself at the given cluster time.
+func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Time) error {
+	n, name := Of(c).Node(id), NodeName(c.Spec, id)
+	switch {
+	case !accepts(c.Spec, host.GradeSelf):
+		return fmt.Errorf("the unlock policy of %s does not accept %s", c.Name, host.GradeSelf)
+	case n != nil && n.isSelfFenced():
+		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
+	case n == nil || n.SBD == nil:
+		return fmt.Errorf("fence_witness has not reported the state of SBD on %s", name)
+	case n.SBD.Status.Problem != "":
+		return fmt.Errorf("%s does not fence itself: %s", name, n.SBD.Status.Problem)
+	case n.SBD.ageAt(s, at) > ReportLifetime:
+		return fmt.Errorf("the last SBD report of %s is older than %s: fence_witness is not monitored there, "+
+			"or Pacemaker is in maintenance mode", name, words.Span(ReportLifetime))
+	case ackWithoutExpiry(c.Spec, Of(c).Algorithm):
+		return fmt.Errorf("%s would keep the vote without the witnesses (%s), so SBD would not reset it", name, Of(c).Algorithm)
+	}
+	return nil
+}
+
+// SelfFencing says whether a lost node is known to fence itself, and how long the witnesses wait.
+type SelfFencing struct {
+	Armed   bool    `json:"armed" doc:"whether the node is known to reset itself when it loses quorum"`
+	Seconds float64 `json:"seconds,omitempty" doc:"how long the witnesses wait for that after the vote has moved"`
+	Why     string  `json:"why" doc:"the reason in one sentence"`
+}
+
+// NodeSelfFencing assesses one node at the cluster time now. A node that is already outside the
+// partition with the vote is assessed for the moment at which it dropped out.
+func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now entry.Time) SelfFencing {
+	if ring, absent := Of(c).ringWithout(id); absent {
+		now = ring.At
+	}
+	if err := checkArmed(s, c, id, now); err != nil {
+		return SelfFencing{Why: err.Error()}
+	}
+	wait := Of(c).Node(id).SBD.Status.Wait()
+	return SelfFencing{
+		Armed:   true,
+		Seconds: wait.Seconds(),
+		Why:     fmt.Sprintf("SBD resets %s within %s after it has lost the vote", NodeName(c.Spec, id), words.Span(wait)),
+	}
+}
+
+// ClusterSelfFencing returns the worst assessment of all nodes at the cluster time now.
+func ClusterSelfFencing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) SelfFencing {
+	var slowest SelfFencing
+	for _, m := range c.Spec.Members {
+		node := NodeSelfFencing(s, c, m.Node, now)
+		if !node.Armed {
+			return node
+		}
+		if node.Seconds > slowest.Seconds {
+			slowest = node
+		}
+	}
+	return slowest
+}
