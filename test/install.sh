@@ -10,7 +10,7 @@ packages="
 	postgresql patroni python3-psycopg2 python3-etcd
 	etcd-server etcd-client
 	bind9-dnsutils bind9 nsd knot knot-dnsutils ldnsutils unbound pdns-server pdns-backend-lmdb
-	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils libnss3-tools libxml2-utils openssl
+	corosync corosync-qdevice corosync-qnetd pacemaker pacemaker-cli-utils sbd libnss3-tools libxml2-utils openssl
 	redis-server redis-sentinel libfaketime tcc
 	mariadb-server mariadb-client mariadb-backup
 	haproxy pgbouncer pgbackrest barman keepalived nscd iputils-arping resource-agents

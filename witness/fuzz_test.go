@@ -168,7 +168,7 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 			t.Errorf("%#v came back as %#v: %v", cmd, back, err)
 		}
 	}
-	if len(seen) != 27 {
-		t.Errorf("the samples have %d kinds of command, there are 27", len(seen))
+	if len(seen) != 28 {
+		t.Errorf("the samples have %d kinds of command, there are 28", len(seen))
 	}
 }

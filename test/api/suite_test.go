@@ -78,6 +78,7 @@ var outOfReach = []string{
 	"get-alert", "acknowledge-alert", "test-receiver", // no receiver is declared, so there is no alert
 	"sign-in", "to-provider", "from-provider", // it knows no token to send, and there is no identity provider: see test/page
 	"get-run", // no holder is ever replaced here
+	"report-sbd", // no corosync node is connected here: see test/disasters/pacemaker
 }
 
 // Requests that are made from the description, valid and broken ones, of every role and of nobody: no 5xx but for a lost majority, no

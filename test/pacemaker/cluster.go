@@ -32,6 +32,7 @@ type Node struct {
 	ID   int
 	Host *lab.Host
 	BMC  *lab.BMC // may be nil
+	Site string   // empty means site1
 
 	dir     string // its /etc/corosync and state, kept through a power loss
 	logs    string // its /var/log, which outlives the laboratory

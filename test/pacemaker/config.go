@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"time"
+
+	"quorate/witness/cluster/adopt"
 )
 
 // clusterName is the name of the laboratory's cluster: with TLS it is also the
@@ -41,6 +43,8 @@ type Settings struct {
 	Check string
 	// Agents is a folder of fence agents laid over the nodes' /usr/sbin, or "".
 	Agents string
+	// Adopted selects corosync's default token and the timeouts that `cluster adopt` sets.
+	Adopted bool
 }
 
 // deviceName is the host name of the quorum device on the nodes.
@@ -50,6 +54,10 @@ const deviceName = "witness"
 const healthFile = "/run/healthy"
 
 func (s Settings) corosync(nodes []*Node) string {
+	if s.Adopted {
+		s.Token = 3 * time.Second
+		s.Timeout = adopt.DeviceTimeout
+	}
 	var b strings.Builder
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	add("totem {\n  version: 2\n  cluster_name: %s\n  transport: knet", clusterName)
@@ -72,6 +80,9 @@ func (s Settings) corosync(nodes []*Node) string {
 	}
 	if s.Timeout > 0 {
 		add("    timeout: %d", s.Timeout.Milliseconds())
+	}
+	if s.Adopted {
+		add("    sync_timeout: %d", adopt.SyncTimeout.Milliseconds())
 	}
 	if s.Heuristics {
 		add("    heuristics {\n      mode: on\n      interval: 2000\n      timeout: 1000\n      sync_timeout: 3000")

@@ -1,6 +1,7 @@
 package pacemaker
 
 import (
+	"cmp"
 	"fmt"
 	"testing"
 
@@ -17,7 +18,7 @@ func (c *Cluster) Declare(t testing.TB, w *lab.Trio, policy string) {
 			fence = fmt.Sprintf(", fence: [{level: 1, device: bmc-%s}]", n.Name)
 			devices += n.BMC.Device("bmc-"+n.Name) + "\n"
 		}
-		hosts += fmt.Sprintf("- {name: %s, site: site1, addresses: [%s]%s}\n", n.Name, n.Host.IP(), fence)
+		hosts += fmt.Sprintf("- {name: %s, site: %s, addresses: [%s]%s}\n", n.Name, cmp.Or(n.Site, "site1"), n.Host.IP(), fence)
 		members += fmt.Sprintf("  - {name: %s, host: %[1]s, node: %d}\n", n.Name, n.ID)
 	}
 	if devices != "" {

@@ -29,6 +29,7 @@ var httpInputs = map[string]string{
 	"join":          `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`,
 	"set-principal": `{"kind":"person","roles":[],"base":99}`, "review-access": `{"principals":["nosuch"],"reason":"test"}`,
 	"acquire": leaseCall, "renew": leaseCall, "release": leaseCall, "renew-all": `{"calls":[{"lease":"crm",` + leaseCall[1:] + `]}`,
+	"report-sbd":  `{}`,
 	"add-note":    `{"kind":"observation","text":"test"}`,
 	"sign-in":     `{"token":"x"}`,
 	"break-glass": `{"code":"x","by":"anna","reason":"test"}`,

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"net/url"
 	"os"
 	"strings"
 
@@ -66,6 +67,9 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 	if device.Addresses, err = a.takeIn(ctx, &found.Cluster, o.bmcs, true); err != nil {
 		return err
 	}
+	if device.Sites, err = a.witnessSites(ctx); err != nil {
+		return err
+	}
 	if err := a.certify(ctx, found.Name, &device); err != nil {
 		return err
 	}
@@ -88,12 +92,37 @@ func (o *adoptedCorosync) next(w io.Writer) {
 		fmt.Fprintf(w, "  ssh root@%s sh < %s\n", n, o.Script)
 	}
 	fmt.Fprintf(w, "\nIt has the key by which the cluster votes: delete it then. `witnessctl qnetd status` shows the votes.\n")
+	fmt.Fprint(w, "The script sets up SBD on each node that has a watchdog. With SBD and fence_witness, the failover after a\n"+
+		"site failure is automatic (docs/pacemaker.md). `witnessctl status` shows when both are in place.\n")
 	for _, note := range o.Notes {
 		fmt.Fprintf(w, "Note: %s.\n", note)
 	}
 	if len(o.Unfenced) > 0 {
 		fmt.Fprintf(w, "No BMC was said for %s, so the witnesses cannot power them off: again with --bmc, or a file (docs/fencing.md).\n", strings.Join(o.Unfenced, ", "))
 	}
+}
+
+// witnessSites returns the site of each witness by its IP addresses.
+func (a *app) witnessSites(ctx context.Context) (map[string]string, error) {
+	var body httpapi.MembersBody
+	if err := a.get(ctx, "/v1/members", nil, &body); err != nil {
+		return nil, err
+	}
+	sites := map[string]string{}
+	for _, m := range body.Members {
+		api, err := url.Parse(m.API)
+		if err != nil {
+			return nil, err
+		}
+		addresses, err := net.DefaultResolver.LookupHost(ctx, api.Hostname())
+		if err != nil {
+			return nil, err
+		}
+		for _, address := range addresses {
+			sites[address] = m.Site
+		}
+	}
+	return sites, nil
 }
 
 // certify has the witnesses sign a certificate for a new key of the cluster.

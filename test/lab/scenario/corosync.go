@@ -204,4 +204,7 @@ func inFenced(sc *Scenario, in input) {
 	c, _ := corosync.NodeOn(s, in.at(0))
 	sc.say("evidence: %s", cmp.Or(corosync.FenceEvidence(s, in.at(0), now), "none"))
 	sc.say("SBD: %s", corosync.NodeSelfFencing(s, c, c.Spec.MemberOn(in.at(0)).Node, now).Why)
+	for _, e := range s.Evidence(c) {
+		sc.say("%s for the next failure: holds %t, lost %t", e.Grade, e.Holds, e.Lost)
+	}
 }

@@ -9,6 +9,8 @@ db=/etc/corosync/qdevice/net/nssdb
 fail() { echo "$(uname -n): $*; nothing is changed" >&2; exit 1; }
 value() { corosync-cmapctl -g "$1" 2>/dev/null | sed 's/.* = //'; }
 
+@SBD@
+check_sbd
 command -v corosync-qdevice-net-certutil >/dev/null || fail "install the package corosync-qdevice first"
 node=$(value runtime.votequorum.this_node_id)
 [ -n "$node" ] || fail "corosync does not run here"
@@ -52,6 +54,7 @@ cat "$work/hosts" >/etc/hosts
 
 cat "$work/corosync.conf" >$conf
 corosync-cfgtool -R >/dev/null
+set_up_sbd
 
 # A device beside a node with the old file (two_node: 1) could give both sides of a
 # split a quorum. So it starts when corosync says that all nodes have the new one.

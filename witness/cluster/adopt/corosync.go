@@ -167,6 +167,7 @@ func (c *Corosync) WithDevice(host, algorithm string) (text string, version int)
 		}
 	}
 	device := "  device {\n    model: net\n"
+	device += fmt.Sprintf("    timeout: %d\n    sync_timeout: %d\n", DeviceTimeout.Milliseconds(), SyncTimeout.Milliseconds())
 	if algorithm != "lms" { // which counts the nodes itself
 		device += "    votes: 1\n"
 	}

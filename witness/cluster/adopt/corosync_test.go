@@ -86,6 +86,8 @@ clusters:
   wait_for_all: 1
   device {
     model: net
+    timeout: 5000
+    sync_timeout: 15000
     votes: 1
     net {
       host: witness
@@ -112,6 +114,17 @@ clusters:
 	if out, err := check.CombinedOutput(); err != nil {
 		t.Errorf("the script is none: %v\n%s", err, out)
 	}
+}
+
+func TestNodesAvoidTheWitnessAtAnotherNodesSite(t *testing.T) {
+	c := must.Get(ReadCorosync(Source{"corosync.conf", []byte(twoNodes)}, lookup))(t)
+	c.SetSite(c.Config.Hosts[0].Name, "south")
+	c.SetSite(c.Config.Hosts[1].Name, "north")
+	script := c.NodeScript(Device{
+		Addresses: []string{"w1", "w2", "w3"},
+		Sites:     map[string]string{"w1": "north", "w2": "south", "w3": "west"},
+	})
+	must.Contain(t, string(script), "1) witnesses='w2 w3 w1'", "2) witnesses='w1 w3 w2'")
 }
 
 func TestCorosyncFaults(t *testing.T) {

@@ -64,11 +64,6 @@ func (q *Quorum) isQuorate() bool {
 	})
 }
 
-// accepts reports whether the unlock policy of a corosync cluster accepts a grade of evidence.
-func accepts(spec *cluster.ClusterSpec, g host.Grade) bool {
-	return len(spec.Unlock) == 0 || slices.Contains(spec.Unlock, g)
-}
-
 // claimsQuorum reports whether a connected node says that it has quorum, and so may run resources.
 func (n *QuorumNode) claimsQuorum() bool { return n.Session != nil && n.Quorate }
 
@@ -85,14 +80,14 @@ func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Gr
 		ring, absent := Of(c).ringWithout(c.Spec.MemberOn(hostName).Node)
 		switch {
 		case !absent:
-		case h.Fenced && h.ProofIdx > ring.Index && accepts(c.Spec, h.Grade):
+		case h.Fenced && h.ProofIdx > ring.Index && c.Spec.Unlocks(h.Grade):
 			return h.Grade
 		case n != nil && n.isSelfFenced() && n.SelfFencedIndex > ring.Index:
 			return host.GradeSelf
 		default:
 			return ""
 		}
-		if !accepts(c.Spec, host.GradePerson) {
+		if !c.Spec.Unlocks(host.GradePerson) {
 			return ""
 		}
 	}
@@ -218,6 +213,7 @@ func (Kind) RecordSelfFenced(tx cluster.Tx, c *cluster.Cluster, member string, p
 	n := Of(c).Node(spec.Node)
 	n.SelfFencedIndex = tx.Entry.Index
 	n.SBD = nil
+	n.Quorate = false // what the node last reported is from before its reset
 	tx.Event(entry.Event{
 		Kind:    "self-fenced",
 		Level:   entry.LevelWarn,

@@ -2,10 +2,12 @@ package corosync
 
 import (
 	"fmt"
+	"slices"
 	"time"
 
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
+	"quorate/witness/health"
 	"quorate/witness/host"
 	"quorate/witness/words"
 )
@@ -145,6 +147,9 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 		event.Text = fmt.Sprintf("%s no longer fences itself: %s", name, status.Problem)
 		tx.Event(event)
 	}
+	if (Kind{}).Evidence(tx.State, c)[0].Holds {
+		c.ExpectEvidence(host.GradeSelf)
+	}
 	tx.Put(c, false)
 }
 
@@ -154,7 +159,7 @@ func (n *QuorumNode) hasArmedSBD() bool { return n.SBD != nil && n.SBD.Status.Pr
 func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Time) error {
 	n, name := Of(c).Node(id), NodeName(c.Spec, id)
 	switch {
-	case !accepts(c.Spec, host.GradeSelf):
+	case !c.Spec.Unlocks(host.GradeSelf):
 		return fmt.Errorf("the unlock policy of %s does not accept %s", c.Name, host.GradeSelf)
 	case n != nil && n.isSelfFenced():
 		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
@@ -195,17 +200,35 @@ func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now ent
 	}
 }
 
-// ClusterSelfFencing returns the worst assessment of all nodes at the cluster time now.
-func ClusterSelfFencing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) SelfFencing {
-	var slowest SelfFencing
-	for _, m := range c.Spec.Members {
-		node := NodeSelfFencing(s, c, m.Node, now)
-		if !node.Armed {
-			return node
-		}
-		if node.Seconds > slowest.Seconds {
-			slowest = node
-		}
+// Evidence says whether every node of the partition with the vote is known to fence itself.
+// [NodeSelfFencing] says how long that takes.
+func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence {
+	q := Of(c)
+	e := cluster.Evidence{Grade: host.GradeSelf, Holds: len(q.Partition) > 0, Why: "SBD is armed on " + c.Holder}
+	if !e.Holds {
+		e.Why = "no partition has the vote"
 	}
-	return slowest
+	for _, id := range q.Partition {
+		err := checkArmed(s, c, id, s.Now)
+		if err == nil {
+			continue
+		}
+		// A node that has just rejoined has no report yet, which is not worth an alert.
+		hasReport := q.Node(id) != nil && q.Node(id).SBD != nil
+		if e.Holds || hasReport {
+			e.Why = err.Error()
+		}
+		e.Holds = false
+		e.Lost = e.Lost || hasReport && c.Expects(host.GradeSelf)
+		e.Fix = []health.Remedy{{Text: "run diskless SBD and fence_witness on every node, as described in docs/pacemaker.md"}}
+	}
+	return []cluster.Evidence{e}
+}
+
+// ReportExpired reports whether an SBD report has expired between the last entry of the Raft log
+// and the cluster time now. The state shows that only after another entry has advanced its clock.
+func ReportExpired(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	return slices.ContainsFunc(Of(c).Nodes, func(n QuorumNode) bool {
+		return n.hasArmedSBD() && n.SBD.ageAt(s, s.Now) <= ReportLifetime && n.SBD.ageAt(s, now) > ReportLifetime
+	})
 }

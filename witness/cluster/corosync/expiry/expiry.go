@@ -35,6 +35,9 @@ type Watch struct {
 	since  map[corosync.QnetdRef]time.Time // when a session, or the end of one, was seen first
 	silent map[string]time.Time            // cluster → since when its device gives no full vote
 	looked time.Time                       // for a missing vote
+
+	index     uint64    // of the last entry of the Raft log that Alert has seen
+	indexSeen time.Time // when it saw that entry first
 }
 
 // owner is one run of a witness's process.
@@ -170,7 +173,22 @@ func (w *Watch) Alert(s *witness.State, now time.Time) entry.Command {
 	}
 	w.silent = silent
 	if len(items) == 0 {
-		return nil
+		return w.expireReports(s, now)
 	}
 	return corosync.QnetdAlert{Items: items[:min(len(items), maxItems)]}
+}
+
+// expireReports returns an entry that advances the cluster clock when an SBD report has expired, or
+// nil. Without it, idle witnesses would keep showing a cluster as protected by SBD.
+func (w *Watch) expireReports(s *witness.State, now time.Time) entry.Command {
+	if s.Index != w.index {
+		w.index = s.Index
+		w.indexSeen = now
+	}
+	for _, c := range corosync.Clusters(&s.Registry) {
+		if corosync.ReportExpired(&s.Registry, c, s.Now+now.Sub(w.indexSeen)) {
+			return entry.Touch{}
+		}
+	}
+	return nil
 }

@@ -1,0 +1,103 @@
+package pacemaker
+
+import (
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/witness/cluster/adopt"
+)
+
+// Both sbd and Pacemaker can reset the machine, and all lab hosts share the kernel of the machine
+// that runs the tests. isolateMachine hides every way to do that except reboot(2) in the node's own
+// mount namespace. It also provides the files by which Linux describes a watchdog.
+const isolateMachine = `
+for file in /proc/sysrq-trigger /proc/sys/kernel/sysrq; do
+	[ ! -e $file ] || mount --bind /dev/null $file
+done
+mkdir /run/dev /run/default
+mount -t tmpfs -o mode=755 tmpfs /run/dev
+cp -a /dev/null /dev/zero /dev/random /dev/urandom /run/dev
+ln -s /proc/self/fd /run/dev/fd
+mkdir /run/dev/shm
+mount --bind /dev/shm /run/dev/shm
+touch /run/dev/watchdog
+mount --bind %s /run/dev/watchdog
+mount --rbind /run/dev /dev
+cp /etc/default/sbd /run/default
+mount --bind /run/default /etc/default
+mount -t tmpfs tmpfs /etc/systemd/system
+mount -t tmpfs tmpfs /sys/class
+mkdir -p /sys/class/watchdog/watchdog0
+echo emulated >/sys/class/watchdog/watchdog0/identity
+echo inactive >/sys/class/watchdog/watchdog0/state
+`
+
+// contained runs a script without CAP_SYS_BOOT, which reboot(2) requires. The script does not start
+// unless that capability is gone, the node has its own PID namespace, and isolateMachine has run.
+func contained(t testing.TB, name, script string) lab.Command {
+	t.Helper()
+	checks := fmt.Sprintf(`set -e
+[ "$(readlink /proc/self/ns/pid)" != %q ]
+[ $((0x$(sed -n 's/^CapBnd:\s*//p' /proc/self/status) >> 22 & 1)) = 0 ]
+[ $((0x$(sed -n 's/^CapPrm:\s*//p' /proc/self/status) >> 22 & 1)) = 0 ]
+[ ! -f /proc/sysrq-trigger ]
+[ -p /dev/watchdog ]
+set -a
+. /etc/default/sbd
+`, must.Get(os.Readlink("/proc/self/ns/pid"))(t))
+	return lab.Command{
+		Name: name,
+		Argv: []string{"setpriv", "--bounding-set", "-sys_boot", "--inh-caps", "-sys_boot", "sh", "-c", checks + script},
+	}
+}
+
+// runSBD sets the timeout of the emulated watchdog, which has no ioctl, and starts the real sbd.
+// sbd gets no real-time priority, and does not flush the file systems of the whole machine.
+const runSBD = `
+echo "Ctimeout=$SBD_WATCHDOG_TIMEOUT" >/dev/watchdog
+echo "$SBD_WATCHDOG_TIMEOUT" >/sys/class/watchdog/watchdog0/timeout
+echo active >/sys/class/watchdog/watchdog0/state
+SBD_MOVE_TO_ROOT_CGROUP=no
+exec sbd -T -R -r noflush,reboot -p /run/sbd.pid watch
+`
+
+// SetUpSBD runs the SBD part of the script of `cluster adopt` on the node, and returns its output.
+func (n *Node) SetUpSBD(t testing.TB) string {
+	t.Helper()
+	return n.Run(t, "fail() { echo \"$*\"; exit 1; }\n"+adopt.SBDFunctions()+"check_sbd\nset_up_sbd")
+}
+
+// AddWatchdog gives a booted node an emulated watchdog that kills all its processes.
+func (n *Node) AddWatchdog(t testing.TB) *lab.Watchdog {
+	t.Helper()
+	watchdog := n.Host.Watchdog(t)
+	n.Run(t, fmt.Sprintf(isolateMachine, watchdog.Device))
+	return watchdog
+}
+
+// StartFromGuide starts Pacemaker on nodes that have a watchdog, with sbd if withSBD is set. It
+// configures fence_witness from docs/pacemaker.md, without TLS.
+func (c *Cluster) StartFromGuide(t testing.TB, urls string, withSBD bool) {
+	t.Helper()
+	for _, n := range c.Nodes {
+		if withSBD {
+			n.Host.Spawn(t, contained(t, "sbd", runSBD))
+			n.waitSays(t, "cat /run/sbd.pid")
+		}
+		script := fmt.Sprintf("SBD_SYNC_RESOURCE_STARTUP=%t exec pacemakerd -f", withSBD)
+		n.Host.Spawn(t, contained(t, "pacemaker", script))
+	}
+	first := c.Nodes[0]
+	online := strings.Join(lab.Map(c.Nodes, func(n *Node) string { return n.Name }), " ")
+	first.waitSays(t, "crm_mon -1", "partition with quorum", "Online: [ "+online+" ]")
+	resource := lab.PageBlock(t, "pacemaker.md", "## Fencing", "xml")
+	resource = regexp.MustCompile(`.*_file".*\n`).ReplaceAllString(resource, "")
+	resource = regexp.MustCompile(`https://[^"]*`).ReplaceAllString(resource, urls)
+	lab.Write(t, first.dir, "witness.xml", strings.ReplaceAll(resource, "hacluster", clusterName))
+	first.Run(t, "cd "+first.dir+"\n"+lab.PageBlock(t, "pacemaker.md", "## Fencing", "sh"))
+}

@@ -1,0 +1,35 @@
+package expiry
+
+import (
+	"testing"
+	"time"
+
+	"quorate/test/lab/scenario"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/host"
+)
+
+func TestIdleWitnessesNoticeAnExpiredSBDReport(t *testing.T) {
+	sc := scenario.Play(t, "level 2\ncorosync lab=n1,n2\nqconnect lab 1,2 1.9\nsbd h-n1\nsbd h-n2")
+	var w Watch
+	now := time.Now()
+	alertAfter := func(d time.Duration) bool {
+		now = now.Add(d)
+		sc.Advance(d)
+		cmd := w.Alert(sc.State(), now)
+		if cmd != nil {
+			sc.Must(cmd)
+		}
+		return cmd != nil
+	}
+	if alertAfter(0) || alertAfter(corosync.ReportLifetime/2) {
+		t.Error("an entry was proposed while the reports were fresh")
+	}
+	alertAfter(corosync.ReportLifetime)
+	if e, holds := sc.State().EvidenceOf(sc.State().Cluster("lab"), host.GradeSelf); holds || !e.Lost {
+		t.Errorf("after the reports have expired: %+v", e)
+	}
+	if alertAfter(time.Minute) || alertAfter(time.Hour) {
+		t.Error("the expiry was proposed again")
+	}
+}
