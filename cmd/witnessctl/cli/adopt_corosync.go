@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"io"
 	"net"
-	"net/url"
 	"os"
 	"strings"
 
@@ -67,7 +66,7 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 	if device.Addresses, err = a.takeIn(ctx, &found.Cluster, o.bmcs, true); err != nil {
 		return err
 	}
-	if device.Sites, err = a.witnessSites(ctx); err != nil {
+	if _, device.Sites, err = a.locateWitnesses(ctx); err != nil {
 		return err
 	}
 	if err := a.certify(ctx, found.Name, &device); err != nil {
@@ -100,29 +99,6 @@ func (o *adoptedCorosync) next(w io.Writer) {
 	if len(o.Unfenced) > 0 {
 		fmt.Fprintf(w, "No BMC was said for %s, so the witnesses cannot power them off: again with --bmc, or a file (docs/fencing.md).\n", strings.Join(o.Unfenced, ", "))
 	}
-}
-
-// witnessSites returns the site of each witness by its IP addresses.
-func (a *app) witnessSites(ctx context.Context) (map[string]string, error) {
-	var body httpapi.MembersBody
-	if err := a.get(ctx, "/v1/members", nil, &body); err != nil {
-		return nil, err
-	}
-	sites := map[string]string{}
-	for _, m := range body.Members {
-		api, err := url.Parse(m.API)
-		if err != nil {
-			return nil, err
-		}
-		addresses, err := net.DefaultResolver.LookupHost(ctx, api.Hostname())
-		if err != nil {
-			return nil, err
-		}
-		for _, address := range addresses {
-			sites[address] = m.Site
-		}
-	}
-	return sites, nil
 }
 
 // certify has the witnesses sign a certificate for a new key of the cluster.

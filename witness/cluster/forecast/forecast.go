@@ -133,7 +133,9 @@ func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 			f.Successor = t.successors[0]
 		}
 		who := strings.Join(t.successors, " or ") + " would take over"
-		if !t.was.Leased() {
+		if t.endedBySBD() {
+			who = strings.Join(t.successors, " and ") + " would take over"
+		} else if !t.was.Leased() {
 			who = strings.Join(t.successors, " and ") + " would have the vote"
 		} else if len(t.successors) > 3 {
 			who = fmt.Sprintf("one of %d members would take over", len(t.successors))
@@ -176,6 +178,9 @@ func (t *trial) hindrance() string {
 
 // way says what the successor waits for.
 func (t *trial) way() string {
+	if t.endedBySBD() {
+		return "Pacemaker has to wait until SBD has reset " + t.member
+	}
 	lease := fmt.Sprintf("a lease of %.0f s", t.ttl.Seconds())
 	unchecked := words.Either(len(t.before.State.PathWitnesses(t.host)) == 0, ", by a device that no witness has checked", "")
 	switch {

@@ -331,7 +331,7 @@ func (t *trial) takers() (out []string) {
 		for _, id := range corosync.Of(c).Partition {
 			out = append(out, corosync.NodeName(c.Spec, id))
 		}
-		if slices.ContainsFunc(out, t.loses) {
+		if slices.ContainsFunc(out, t.loses) || t.awaitsSBD() {
 			return nil
 		}
 		return out
