@@ -59,7 +59,7 @@ func TestTrees(t *testing.T) {
 		"D: the virtual machine":            {tree: "virtual-machine", pin: redfish.Config{System: path + "VM1"}, goes: "VM1", checked: "is a virtual machine"},
 		"F: blanks":                         {tree: "padded-serial", pin: redfish.Config{Serial: "PAD-1"}, goes: "1"},
 		"F: blanks in the settings, too":    {tree: "padded-serial", pin: redfish.Config{Serial: " PAD-1 "}, goes: "1"},
-		"G: no PowerState":                  {tree: "no-power-state", pin: redfish.Config{Serial: "IPC-1"}, goes: "IPC", says: "not proven", checked: "has no PowerState", unready: true},
+		"G: no PowerState":                  {tree: "no-power-state", pin: redfish.Config{Serial: "IPC-1"}, goes: "IPC", says: "not confirmed", checked: "has no PowerState", unready: true},
 		"H: a GPU board is no choice":       {tree: "gpu-board", goes: "Node", checked: `serial "NODE-1"`},
 		"H: nor while it is silent":         {tree: "gpu-board", off: "Node", goes: "Node", checked: "not pinned"},
 		"H: a network card put in":          {tree: "card-beside-server", goes: "1", checked: "not pinned"},

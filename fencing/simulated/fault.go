@@ -58,8 +58,8 @@ const (
 
 	// NoResetTime omits LastResetTime from the manager, as many real BMCs do.
 	NoResetTime Fault = "no-reset-time"
-	// RestartedWithOldClock reports Off while the machine runs, with a new LastResetTime that is
-	// hours old: the BMC restarted with a saved clock, and synchronized its clock afterwards.
+	// RestartedWithOldClock reports a new LastResetTime that is hours old: the BMC restarted
+	// with a saved clock, and synchronized its clock afterwards.
 	RestartedWithOldClock Fault = "restarted-with-old-clock"
 )
 

@@ -229,8 +229,6 @@ func (b *BMC) powerState(m *machine) any {
 		return nil
 	case b.faults[ReportsOff], b.faults[JustRestarted], b.faults[SaysStarting], b.faults[FlickersOff] && m.reads%2 == 0:
 		return Off
-	case b.faults[RestartedWithOldClock]:
-		return Off
 	default:
 		return m.reported
 	}
