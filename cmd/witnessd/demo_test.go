@@ -90,7 +90,7 @@ func TestTroublesOfTheDemo(t *testing.T) {
 			t.Fatalf("%s: %d %s", orders[what], status, raw)
 		}
 	}
-	until("protected: ")
+	until("partial: ") // The BMCs of the demo are untested.
 	do("lose")
 	until("w3$ systemctl restart witnessd")
 	do("return")
@@ -106,7 +106,8 @@ func TestTroublesOfTheDemo(t *testing.T) {
 		t.Helper()
 		for ctx.Err() == nil {
 			text := ctl("status")
-			if strings.Contains(text, "all clusters (1) are protected") {
+			// The word depends on whether the current primary has been fenced, and so tested, before.
+			if strings.HasPrefix(text, "protected: ") || strings.HasPrefix(text, "partial: ") {
 				return
 			}
 			if _, command, ok := strings.Cut(text, "$ witnessctl fence on "); ok {

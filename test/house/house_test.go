@@ -65,7 +65,7 @@ var uses = map[string][]string{
 	"witness/drift":           {"image/update", "hw"},
 	"witness/httpapi":         {"witness/page", "witness/alert/condition", "witness/manifest", "witness/member/enrol", "witness/cluster/forecast", "witness/cluster/report", "witness/recovery/report", "witness/topology", "witness/drift", "hw", "fencing"},
 	"witness/doctor":          {"witness/drift", "witness/httpapi", "hw"},
-	"witness/metrics":         {"witness/backup", "witness/cluster/report", "witness/drift", "hw"},
+	"witness/metrics":         {"witness/backup", "witness/cluster/forecast", "witness/cluster/report", "witness/drift", "hw"},
 	"witness/audit/trail":     {"hw"},
 	"witness/access/rejected": {"witness/drift"},
 	"witness/member/machine":  {"image/settings", "image/update", "hw"},

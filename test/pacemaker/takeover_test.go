@@ -46,7 +46,7 @@ cibadmin -o resources -C -X '<clone id="db"><meta_attributes id="m"><nvpair id="
 			t.Errorf("%s: %s", how[0], out)
 		}
 		n1.run(t, check+" --ignore svc,pg && "+how[1])
-		says("\nprotected")
+		says("\npartial")
 	}
 	n1.run(t, standby+"on && crm_resource --wait")
 	cut, winner, _ := c.cutRing(t)

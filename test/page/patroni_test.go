@@ -133,7 +133,7 @@ func (o *office) become(token string) {
 }
 
 func (o *office) drill() {
-	o.w.WaitSays(o.t, lab.Bound, "all clusters (1) are protected", "status")
+	o.w.WaitSays(o.t, lab.Bound, "partial: demo: ", "status")
 	o.wait("never tested")
 	o.use("link", "Drills")
 	o.order("Run drill there-and-back", "The monthly practice")
@@ -155,7 +155,7 @@ func (o *office) drill() {
 
 // plan gives all orders about a plan in one way. seen is called when its first gate waits for bob.
 func (o *office) plan(give func(button, reason string), seen func()) {
-	o.w.WaitSays(o.t, lab.Bound, "all clusters (1) are protected", "status")
+	o.w.WaitSays(o.t, lab.Bound, "partial: demo: ", "status")
 	o.use("link", "Drills")
 	give("Run plan patch-day", "Kernel update")
 	o.use("link", "Now")
@@ -185,7 +185,7 @@ func (o *office) plan(give func(button, reason string), seen func()) {
 
 // others gives the orders that are left.
 func (o *office) others() {
-	o.w.WaitSays(o.t, lab.Bound, "all clusters (1) are protected", "status")
+	o.w.WaitSays(o.t, lab.Bound, "partial: demo: ", "status")
 	o.use("link", "Drills")
 	o.order("Run plan patch-day", "Another try")
 	o.order("Deny", "Not today")
@@ -213,7 +213,7 @@ func (o *office) others() {
 	o.wait("Way back of", " → "+first.Name)
 	o.find("link", "Signed report")
 	must.Equal(o.t, lab.Await(o.t, lab.Bound, "a leader", o.db.Leader).Name, first.Name)
-	o.w.WaitSays(o.t, lab.Bound, "all clusters (1) are protected", "status")
+	o.w.WaitSays(o.t, lab.Bound, "partial: demo: ", "status")
 }
 
 // calm looks at all screens while nothing is wrong.
@@ -239,7 +239,7 @@ func (o *office) calm() {
 func (o *office) failover() {
 	t := o.t
 	old := lab.Await(t, lab.Bound, "a leader", o.db.Leader)
-	o.visit("/", "protected")
+	o.visit("/", "partial")
 	o.w.Lab.Isolate(t, o.bmcs[old.Name].Host)
 	old.Host.KillAll(t)
 	for _, s := range [][]string{

@@ -30,6 +30,9 @@ const (
 	ClusterDown       = "cluster-down"
 	Failover          = "failover"
 	Unprotected       = "unprotected"
+	Partial           = "partial"
+	EvidenceLost      = "evidence-lost"
+	SyncAtOneSite     = "sync-at-one-site"
 	Degraded          = "degraded"
 	Suspect           = "suspect"
 	Switchover        = "switchover"
@@ -178,6 +181,40 @@ var watched = []Kind{
 		ID: Unprotected, Topic: "cluster", Severity: Warning, For: 5 * time.Second, Louder: true, Title: "a cluster is unprotected", Next: "the next failure needs a person",
 		Means: "It runs, but would not fail over: no member could take over, it is in maintenance mode, or its holder could not be proven off.",
 		Ends:  "when the next failure would be survived", Do: "`witnessctl status` has the cause and the steps; docs/health.md lists all causes.",
+	},
+	{
+		ID:       Partial,
+		Severity: Info,
+		Title:    "a cluster is only partly protected",
+		Next:     "some failures need an operator, or rest on something unverified",
+		Means: "The cluster survives the failure of a host. A failure of its BMC or its site needs an operator or cannot be assessed, " +
+			"or the failover rests on an assumption or an untested fence device.",
+		Ends: "when all three scenarios are automatic on verified evidence",
+		Do:   "`witnessctl cluster show CLUSTER` lists each scenario and the steps that improve it.",
+	},
+	{
+		ID:       EvidenceLost,
+		Severity: Warning,
+		For:      30 * time.Second,
+		Title:    "a cluster has lost a kind of failover evidence",
+		Next:     "a site failure may need an operator",
+		Means: "The cluster was set up for synchronous replication or a watchdog, and a setting has changed since. " +
+			"Quorate can no longer use that evidence to fail over without a confirmed power-off.",
+		Ends: "when the setting is restored, or the cluster's `unlock` list leaves that evidence out",
+		Do: "`witnessctl status` names the setting. Restore it. If the change was intended, list only the remaining kinds of evidence " +
+			"in `unlock`, and check the scenarios with `witnessctl cluster show CLUSTER`.",
+	},
+	{
+		ID:       SyncAtOneSite,
+		Severity: Warning,
+		For:      time.Minute,
+		Title:    "all synchronous standbys are at the primary's site",
+		Next:     "a site failure needs an operator and can lose acknowledged commits",
+		Means: "No other site is certain to have the latest commits. " +
+			"The severity is `info` if the cluster has no member at another site.",
+		Ends: "when a standby at another site is synchronous",
+		Do: "With Patroni, raise `synchronous_node_count` above the number of standbys at the primary's site, or tag those standbys `nosync`. " +
+			"Otherwise, run the standby at another site.",
 	},
 	{
 		ID: Degraded, Topic: "cluster", Severity: Warning, For: 5 * time.Second, Title: "a cluster lacks a member", Next: "it survives fewer failures",

@@ -65,6 +65,17 @@ func (v View) WitnessSite(name string) string {
 	return cmp.Or(v.State.Config.WitnessSite(name), v.Sites[name])
 }
 
+// String names the failure as the subject of a sentence.
+func (f *Failure) String() string {
+	switch f.Scenario {
+	case ScenarioHostAndBMC:
+		return "a failure of " + f.Host + " and its BMC"
+	case ScenarioSite:
+		return "a failure of site " + f.Site
+	}
+	return "a failure of " + f.Host
+}
+
 // LosesHost reports whether a host of the cluster is lost.
 func (f *Failure) LosesHost(name string) bool { return slices.Contains(f.Hosts, name) }
 
@@ -114,6 +125,11 @@ func (f *Failure) MajorityLoss(p host.Presence) string {
 	return fmt.Sprintf("only %d of %d witnesses would be left, which is not a majority", len(f.Survivors(p)), len(p.Voters))
 }
 
+// usesFenceDevices reports whether the policy lets the witnesses power a host off.
+func (c *ClusterSpec) usesFenceDevices() bool {
+	return !slices.Contains([]string{FencingNone, FencingSelf, FencingOff}, c.Fencing)
+}
+
 // PowerOff describes the fencing level that would power a lost host off.
 type PowerOff struct {
 	Grade       host.Grade
@@ -125,7 +141,7 @@ type PowerOff struct {
 // whose evidence the cluster accepts. A device that no witness has checked yet is taken to work.
 func (v View) PowerOff(c *Cluster, f *Failure, name string) (off PowerOff, possible bool) {
 	s, spec := v.State, v.State.HostSpec(name)
-	if spec == nil {
+	if spec == nil || !c.Spec.usesFenceDevices() {
 		return off, false
 	}
 	survivors := f.Survivors(v.Presence)

@@ -23,6 +23,9 @@ func (v View) Health(cluster string) health.Health {
 	if v.Lost > 0 {
 		return health.Of(cluster, health.CauseCutOff, "ask another witness", "%s knows nothing newer than %s; then it was %s: %s", v.Self(), words.Span(v.Lost), h.Word, h.Why)
 	}
+	if h.Outlook == (health.Outlook{}) {
+		h.Outlook = v.defaultOutlook(c, &h)
+	}
 	if site := v.lostSite(c); site != "" {
 		h.Why = fmt.Sprintf("site %s is unreachable; %s", site, h.Why)
 	}

@@ -136,10 +136,19 @@ func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []h
 	if c == nil || s.Level < entry.PowerLevel {
 		return nil, "", nil
 	}
-	holds := func(m *MemberSpec) bool { return c.kind.Standing(s, c, m.Name).Holds }
 	if cost = c.kind.ProofCost(c); cost == "" {
 		return nil, "", nil
 	}
+	if hosts, do = s.untestedDevices(c); len(hosts) == 0 {
+		return nil, "", nil
+	}
+	return hosts, cost, do
+}
+
+// untestedDevices returns the hosts of a cluster whose fence devices are untested, and the steps
+// that test the next one.
+func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []health.Remedy) {
+	holds := func(m *MemberSpec) bool { return c.kind.Standing(s, c, m.Name).Holds }
 	var next *MemberSpec // a replica first
 	for i := range c.Spec.Members {
 		m := &c.Spec.Members[i]
@@ -152,7 +161,7 @@ func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []h
 		}
 	}
 	if next == nil {
-		return nil, "", nil
+		return nil, nil
 	}
 	r := health.Remedy{Text: "in a quiet hour, one host after another; this cuts its power for a moment:", Run: proveBy(next.Host)}
 	switch {
@@ -167,5 +176,5 @@ func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []h
 	if ok, _ := ruleSpread(s, c, s.Now, next.Host); !ok {
 		r.Text = "not before ten minutes after the other hosts, or it is refused as too many at once. This cuts the power of " + next.Host + " for a moment:"
 	}
-	return hosts, cost, append(do, r)
+	return hosts, append(do, r)
 }

@@ -9,11 +9,12 @@ import (
 // sentence why, and what ends it. [View.Health] and [View.Witnesses] are the only
 // places that judge it; status, lists, metrics, DNS and exit codes repeat the word.
 type Health struct {
-	Word    Word     `json:"word" enum:"protected,unfenced,unprotected,switchover,suspect,failover,down" doc:"how protected it is now, in one word"`
+	Word    Word     `json:"word" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"how protected it is now, in one word"`
 	Cause   string   `json:"cause" doc:"stable id of the reason; witnessctl explain says more"`
 	Cluster string   `json:"cluster,omitempty" doc:"that it is about; absent for the witnesses"`
 	Why     string   `json:"why" doc:"the reason in one sentence"`
 	Do      []Remedy `json:"do,omitempty" doc:"what ends it, step by step; absent where nobody has to do anything"`
+	Outlook Outlook  `json:"scenarios,omitzero" doc:"of a running cluster: whether its failover would be automatic in each scenario"`
 }
 
 // Word is how protected something is.
@@ -21,7 +22,8 @@ type Word string
 
 // The words, the best first.
 const (
-	Protected   Word = "protected"   // it runs, and the next failure is survived without a person
+	Protected   Word = "protected"   // all three failure scenarios are automatic, on verified evidence
+	Partial     Word = "partial"     // it survives a host failure, but is not protected
 	Unfenced    Word = "unfenced"    // it runs and fails over by its lease alone, as declared
 	Unprotected Word = "unprotected" // it runs, and the next failure needs a person
 	Switchover  Word = "switchover"  // it moves to another member in good order
@@ -30,13 +32,26 @@ const (
 	Down        Word = "down"        // it is lost, and needs a person
 )
 
-var ranked = []Word{Protected, Unfenced, Unprotected, Switchover, Suspect, Failover, Down}
+var ranked = []Word{Protected, Partial, Unfenced, Unprotected, Switchover, Suspect, Failover, Down}
 
 // Rank orders the words: 0 is protected, the highest is down.
 func (w Word) Rank() int { return slices.Index(ranked, w) }
 
-// OK says whether nobody needs to look: all is as declared.
-func (w Word) OK() bool { return w == Protected || w == Unfenced }
+// OK reports whether the service runs and would survive a host failure without an operator.
+// Drills and plans go ahead in such a state, and nobody is paged for it.
+func (w Word) OK() bool { return w == Protected || w == Partial || w == Unfenced }
+
+// The causes of a partial health status.
+const (
+	CauseEvidenceLost     = "evidence-lost"
+	CauseWitnessMajority  = "witness-majority"
+	CauseManualFailover   = "manual-failover"
+	CauseAssumed          = "assumed"
+	CauseFenceUnavailable = "fence-unavailable"
+	CauseUnknownFencing   = "unknown-fencing"
+	CauseUntested         = "untested-device"
+	CauseUnknownSite      = "unknown-site"
+)
 
 // The causes of a word.
 const (
@@ -78,7 +93,15 @@ type HealthCause struct {
 
 // HealthCauses is the table of all causes, the best first; each has one word.
 var HealthCauses = []HealthCause{
-	{CauseReady, Protected, "the next failure is survived: whoever is lost is powered off, and another takes over", ""},
+	{CauseReady, Protected, "failover is automatic, on verified evidence, if the host, the host and its BMC, or the site fails; for the witnesses, one more may fail", ""},
+	{CauseEvidenceLost, Partial, "the cluster was set up for synchronous replication or a watchdog, and no longer is", "restore the setting, or leave that evidence out of `unlock`"},
+	{CauseWitnessMajority, Partial, "a failure of the primary's site would leave the witnesses without a majority", "bring a lost witness back, or move one to a third site"},
+	{CauseManualFailover, Partial, "an operator is needed if the BMC fails with its host, or if the site fails", "synchronous replication or a watchdog, and a standby at another site"},
+	{CauseAssumed, Partial, "failover without a confirmed power-off rests on lease expiry or a software guard alone", "synchronous replication or a hardware watchdog"},
+	{CauseFenceUnavailable, Partial, "other evidence keeps failover automatic, but the primary's host could not be powered off now", "`witnessctl fence test HOST`"},
+	{CauseUnknownFencing, Partial, "a corosync node has no fence device here, so the witnesses do not know whether Pacemaker can fence it", "configure a fence device or SBD"},
+	{CauseUntested, Partial, "a fence device was never seen to power its host off, so it may be connected to another machine", "`witnessctl fence reboot HOST` in a maintenance window"},
+	{CauseUnknownSite, Partial, "a host or a witness has no site, so the effect of a site failure is unknown", "set `site` for all hosts and witnesses"},
 	{CauseUnfenced, Unfenced, "`fencing: none` (corosync: `off`): nothing proves a lost holder off; its lease, or Pacemaker, decides alone", ""},
 	{CauseNoSpare, Unprotected, "one more lost witness stops all decisions", "bring the lost witness back, or `witnessctl member replace`"},
 	{CausePaused, Unprotected, "Patroni is in maintenance mode: it does not fail over", "`patronictl resume`"},

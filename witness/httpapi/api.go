@@ -24,6 +24,7 @@ import (
 	"quorate/witness"
 	"quorate/witness/alert"
 	"quorate/witness/alert/baseline"
+	"quorate/witness/cluster/forecast"
 	"quorate/witness/connlimit"
 	"quorate/witness/entry"
 	"quorate/witness/health"
@@ -153,16 +154,17 @@ const (
 // API is the handler for all paths. It starts nothing; close its connections
 // by ending the base context of the server.
 type API struct {
-	b        Backend
-	opts     Options
-	log      *slog.Logger
-	mux      *http.ServeMux
-	places   places
-	watchers atomic.Int64 // reads that wait for a change
-	told     told
-	kept     kept
-	surveys  surveys
-	playing  sync.Mutex // held for a forecast: many at once would keep the log and the leases from the processors
+	b         Backend
+	opts      Options
+	log       *slog.Logger
+	mux       *http.ServeMux
+	places    places
+	watchers  atomic.Int64 // reads that wait for a change
+	told      told
+	kept      kept
+	surveys   surveys
+	forecasts forecast.Cache
+	playing   sync.Mutex // held for a forecast: many at once would keep the log and the leases from the processors
 
 	positions positions
 	mapped    atomic.Pointer[topology.Survey] // of the latest configuration that a map was made of

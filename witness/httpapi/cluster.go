@@ -77,7 +77,7 @@ type clustersInput struct {
 	Cluster []string `query:"cluster" doc:"only those with these names"`
 	Kind    []string `query:"kind" doc:"only of these kinds, such as patroni or corosync"`
 	State   []string `query:"state" enum:"ok,guarded,held,vacant" doc:"only in such a state"`
-	Health  []string `query:"health" enum:"protected,unfenced,unprotected,switchover,suspect,failover,down" doc:"only with such a word of health"`
+	Health  []string `query:"health" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only with such a word of health"`
 	Page
 	ReadInput
 }

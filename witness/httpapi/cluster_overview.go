@@ -15,7 +15,6 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/forecast"
 	"quorate/witness/host"
-	"quorate/witness/recovery"
 	"quorate/witness/words"
 )
 
@@ -60,10 +59,7 @@ func (a *API) clusterOverview(ctx context.Context, s *witness.State, in *cluster
 	if c == nil {
 		return ClusterOverview{}, noCluster(s, in.Cluster)
 	}
-	var standbys []recovery.Standby
-	if ask := a.plans(s).Standbys; ask != nil {
-		standbys = ask(c.Name)
-	}
+	standbys := a.standbys(s, c.Name)
 	v := a.view(s)
 	out := ClusterOverview{Cluster: viewCluster(v, c), Lease: a.holderLease(s, c), Paths: paths(v, c, a.sees(ctx, s)), Names: a.names(c)}
 	a.playing.Lock()

@@ -122,7 +122,11 @@ func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 			out.Members[i].Position = lease.Of(c).Copy(out.Members[i].Name).Report.Position
 		}
 	}
-	out.Protection, out.Prepared = cmp.Or(protections[h.Cause], ProtectionNone), preparation(v, c)
+	out.Protection = cmp.Or(protections[h.Cause], ProtectionNone)
+	if h.Word == health.Partial { // This field has always described a host failure only.
+		out.Protection = ProtectionFull
+	}
+	out.Prepared = preparation(v, c)
 	return out
 }
 

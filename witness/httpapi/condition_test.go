@@ -20,7 +20,7 @@ func TestWhoSeesWhichCondition(t *testing.T) {
 	d.mem.Delete(t, "members/pg3")
 	d.apply(cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.Write("/service/nothing/leader", "x", 9))
 	d.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[1].Alive = false })
-	for who, kinds := range map[string]string{"viewer": "witness-lost degraded undeclared ", "bot": "witness-lost degraded ", "half": "witness-lost "} {
+	for who, kinds := range map[string]string{"viewer": "witness-lost degraded unproven partial undeclared ", "bot": "witness-lost degraded unproven partial ", "half": "witness-lost "} {
 		got := ""
 		for _, c := range want[httpapi.ConditionsBody](d, http.StatusOK, "GET", "/v1/conditions", "", "Who", who).Conditions {
 			got += c.Kind + " "

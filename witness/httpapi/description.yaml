@@ -280,7 +280,8 @@ words:
     of: [Health.cause]
     open: true
     are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, unchecked, fence-limit, no-vote, keeps-vote, switchover,
-      cut-off, silent, unwell, unstable, fencing, self-fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum]
+      cut-off, silent, unwell, unstable, fencing, self-fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum,
+      evidence-lost, witness-majority, manual-failover, assumed, fence-unavailable, unknown-fencing, untested-device, unknown-site]
   - go: witness/health ^Impaired
     of: [Impairment.cause]
     open: true

@@ -37,7 +37,7 @@ func TestLiveSendsEachAnswerAndThenItsChanges(t *testing.T) {
 	d := newDemo(t)
 	const one, filtered, zone, absent = "/v1/clusters/demo", "/v1/clusters?health=failover,down", "/v1/dns/db.example.org", "/v1/clusters/none"
 	next := d.live(nil, one, filtered, zone, absent)
-	for _, want := range [][2]string{{one, `"word":"protected"`}, {filtered, `"clusters":[]`}, {zone, `"$ORIGIN`}, {absent, `"code":"not-found"`}} {
+	for _, want := range [][2]string{{one, `"word":"partial"`}, {filtered, `"clusters":[]`}, {zone, `"$ORIGIN`}, {absent, `"code":"not-found"`}} {
 		body, _ := next(want[0])
 		must.Contain(t, body, want[1])
 	}

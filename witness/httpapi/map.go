@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"quorate/witness"
+	"quorate/witness/health"
 	"quorate/witness/topology"
 )
 
@@ -17,6 +18,7 @@ type mapInput struct {
 type MapBody struct {
 	Meta
 	topology.Map
+	Forecasts []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of the clusters that are drawn and running"`
 }
 
 func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (MapBody, error) {
@@ -33,5 +35,10 @@ func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (MapBo
 		a.mapped.Store(survey)
 	}
 	m, err := survey.Map(s, w)
-	return MapBody{Map: m}, err
+	v := a.view(s)
+	var healths []health.Health
+	for _, name := range m.Drawn {
+		healths = append(healths, v.Health(name))
+	}
+	return MapBody{Map: m, Forecasts: a.scenarios(ctx, v, healths, len(healths))}, err
 }

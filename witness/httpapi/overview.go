@@ -45,15 +45,16 @@ type Trip struct {
 
 // Service is a cluster on one line.
 type Service struct {
-	Name   string      `json:"name"`
-	Kind   string      `json:"kind"`
-	Tier   string      `json:"tier,omitempty"`
-	Holder string      `json:"holder,omitempty"`
-	Word   health.Word `json:"word" enum:"protected,unfenced,unprotected,switchover,suspect,failover,down" doc:"how protected it is now"`
-	Why    string      `json:"why" doc:"the reason in one sentence"`
-	RTO    float64     `json:"rto,omitempty" doc:"seconds that its tier allows a failover to take"`
-	RPO    float64     `json:"rpo,omitempty" doc:"seconds of writes that its tier allows a failover to lose"`
-	Drill  *LastDrill  `json:"drill,omitempty" doc:"the last that was held; one that has passed and measured nothing hides none that has measured"`
+	Name    string         `json:"name"`
+	Kind    string         `json:"kind"`
+	Tier    string         `json:"tier,omitempty"`
+	Holder  string         `json:"holder,omitempty"`
+	Word    health.Word    `json:"word" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"how protected it is now"`
+	Why     string         `json:"why" doc:"the reason in one sentence"`
+	Outlook health.Outlook `json:"scenarios,omitzero" doc:"while it runs: whether its failover would be automatic in each scenario"`
+	RTO     float64        `json:"rto,omitempty" doc:"seconds that its tier allows a failover to take"`
+	RPO     float64        `json:"rpo,omitempty" doc:"seconds of writes that its tier allows a failover to lose"`
+	Drill   *LastDrill     `json:"drill,omitempty" doc:"the last that was held; one that has passed and measured nothing hides none that has measured"`
 }
 
 // LastDrill is what a drill has measured. Of several clusters it has the worst.
@@ -68,7 +69,7 @@ type LastDrill struct {
 
 type overviewInput struct {
 	Q      string   `query:"q" maxLength:"63" doc:"only services that have this in their name, in upper or lower case"`
-	Word   []string `query:"word" enum:"protected,unfenced,unprotected,switchover,suspect,failover,down" doc:"only services with such a word of health"`
+	Word   []string `query:"word" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only services with such a word of health"`
 	Offset int      `query:"offset" minimum:"0" doc:"leave so many services out; their order changes with their health, so GET /v1/clusters is for reading all"`
 	Limit  int      `query:"limit" minimum:"1" maximum:"1000" doc:"most services in the answer; 50 without it"`
 	ReadInput
@@ -132,6 +133,7 @@ func service(s *witness.State, h health.Health, last *drill.Result, sees func(cl
 	c := s.Cluster(h.Cluster)
 	aim := s.Config.Objectives(c.Spec)
 	out := Service{Name: c.Name, Kind: c.Spec.Kind, Tier: c.Spec.Tier, Holder: c.Holder, Word: h.Word, Why: h.Why, RTO: seconds(aim.RTO), RPO: seconds(aim.RPO)}
+	out.Outlook = h.Outlook
 	if last == nil || !sees("", "") && !seesAll(sees, last.Clusters) {
 		return out
 	}

@@ -39,9 +39,9 @@ func TestOverviewHasTheWorstFirst(t *testing.T) {
 		}
 		return fmt.Sprint(out, o.Total, o.Words)
 	}
-	must.Equal(t, names("?limit=2"), "c000 c001 201 map[down:200 protected:1]")
-	must.Equal(t, names("?offset=199"), "c199 demo 201 map[down:200 protected:1]")
-	must.Equal(t, names("?q=C19&offset=8&word=down,suspect"), "c198 c199 10 map[down:200 protected:1]")
+	must.Equal(t, names("?limit=2"), "c000 c001 201 map[down:200 partial:1]")
+	must.Equal(t, names("?offset=199"), "c199 demo 201 map[down:200 partial:1]")
+	must.Equal(t, names("?q=C19&offset=8&word=down,suspect"), "c198 c199 10 map[down:200 partial:1]")
 	d.loseHolder()
 	o := d.overview("viewer", "?word=failover")
 	must.Equal(t, fmt.Sprint(o.Total, len(o.Attention), o.AttentionTotal > 200, o.Attention[0].Cluster, o.Running[0].Cluster), fmt.Sprint(1, 20, true, "demo", "demo"))

@@ -26,28 +26,29 @@ const (
 // StatusBody is the witness cluster at a glance.
 type StatusBody struct {
 	Meta
-	Health     health.Health     `json:"health" doc:"the headline: the worst of the witnesses and the clusters"`
-	Witnesses  health.Health     `json:"witnesses" doc:"how protected the witnesses themselves are"`
-	Words      map[string]int    `json:"words" doc:"how many clusters are how protected"`
-	Protection string            `json:"protection" enum:"protected,one more failure,unprotected" deprecated:"true" doc:"of the witnesses, for clients of version 0.1"`
-	Text       string            `json:"text" deprecated:"true" doc:"protection in one sentence, for clients of version 0.1"`
-	Site       string            `json:"site,omitempty"`
-	Version    string            `json:"version"`
-	Role       string            `json:"role" doc:"of the witness that answers"`
-	Leader     string            `json:"leader,omitempty"`
-	Term       uint64            `json:"term"`
-	ClusterID  string            `json:"cluster_id" doc:"identity of the witness cluster"`
-	Digest     string            `json:"digest" doc:"fingerprint of the state: equal on witnesses with the same index"`
-	Level      int               `json:"level" doc:"feature level in use: that of the oldest version that took part when it was last raised"`
-	Config     uint64            `json:"config_version"`
-	LastEvent  uint64            `json:"last_event" doc:"sequence number of the newest event"`
-	Head       string            `json:"head,omitempty" doc:"hash of that event, which covers all before it"`
-	Machine    string            `json:"machine,omitempty" doc:"under the witness that answers, in one line; GET /v1/hardware has it all"`
-	Members    []NodeMember      `json:"members"`
-	Clusters   map[string]int    `json:"clusters" deprecated:"true" doc:"how many clusters are in which state, for clients of version 0.1"`
-	Attention  []alert.Condition `json:"attention" doc:"what is not as it should be: of GET /v1/conditions the first hundred about clusters, hosts and names, and as many others"`
-	Room       []connlimit.Use   `json:"room,omitempty" doc:"how full the witness that answers is"`
-	Pending    []*cluster.Action `json:"pending" doc:"actions that wait for an executor"`
+	Health     health.Health      `json:"health" doc:"the headline: the worst of the witnesses and the clusters"`
+	Witnesses  health.Health      `json:"witnesses" doc:"how protected the witnesses themselves are"`
+	Words      map[string]int     `json:"words" doc:"how many clusters are how protected"`
+	Forecasts  []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of the ten least protected clusters that are running; GET /v1/clusters has the outcomes of all"`
+	Protection string             `json:"protection" enum:"protected,one more failure,unprotected" deprecated:"true" doc:"of the witnesses, for clients of version 0.1"`
+	Text       string             `json:"text" deprecated:"true" doc:"protection in one sentence, for clients of version 0.1"`
+	Site       string             `json:"site,omitempty"`
+	Version    string             `json:"version"`
+	Role       string             `json:"role" doc:"of the witness that answers"`
+	Leader     string             `json:"leader,omitempty"`
+	Term       uint64             `json:"term"`
+	ClusterID  string             `json:"cluster_id" doc:"identity of the witness cluster"`
+	Digest     string             `json:"digest" doc:"fingerprint of the state: equal on witnesses with the same index"`
+	Level      int                `json:"level" doc:"feature level in use: that of the oldest version that took part when it was last raised"`
+	Config     uint64             `json:"config_version"`
+	LastEvent  uint64             `json:"last_event" doc:"sequence number of the newest event"`
+	Head       string             `json:"head,omitempty" doc:"hash of that event, which covers all before it"`
+	Machine    string             `json:"machine,omitempty" doc:"under the witness that answers, in one line; GET /v1/hardware has it all"`
+	Members    []NodeMember       `json:"members"`
+	Clusters   map[string]int     `json:"clusters" deprecated:"true" doc:"how many clusters are in which state, for clients of version 0.1"`
+	Attention  []alert.Condition  `json:"attention" doc:"what is not as it should be: of GET /v1/conditions the first hundred about clusters, hosts and names, and as many others"`
+	Room       []connlimit.Use    `json:"room,omitempty" doc:"how full the witness that answers is"`
+	Pending    []*cluster.Action  `json:"pending" doc:"actions that wait for an executor"`
 
 	Former []member.FormerAddress `json:"former,omitempty" doc:"addresses that witnesses have left, and that none has now"`
 }
@@ -86,6 +87,8 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 		out.Words[string(h.Word)]++
 	}
 	out.Health = health.Headline(out.Witnesses, clusters)
+	clusters = highestFirst(clusters, func(h *health.Health) int { return h.Word.Rank() })
+	out.Forecasts = a.scenarios(ctx, v, clusters, maxForecasts)
 	out.Room = a.room(ctx, sees)
 	listed := map[bool]int{}
 	out.Attention = slices.DeleteFunc(a.conditions(ctx, v, judged, sees), func(c alert.Condition) bool {

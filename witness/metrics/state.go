@@ -8,15 +8,16 @@ import (
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
+	"quorate/witness/cluster/forecast"
 	"quorate/witness/cluster/report"
 	"quorate/witness/health"
 	"quorate/witness/host"
 )
 
 var stateMetrics = map[string]metric{
-	"health":                  gauge("How protected the witnesses are: 0 protected, 2 unprotected, 6 down.", "word", "cause"),
+	"health":                  gauge("How protected the witnesses are: 0 protected, 3 unprotected, 7 down.", "word", "cause"),
 	"witness_able":            gauge("1 if the witness can be relied on, as far as this one knows: it answers, and stores the log. The cause says what keeps it from that.", "witness", "cause"),
-	"cluster_health":          gauge("How protected the cluster is now: 0 protected, 1 unfenced, 2 unprotected, 3 switchover, 4 suspect, 5 failover, 6 down.", "cluster", "word", "cause"),
+	"cluster_health":          gauge("How protected the cluster is now: 0 protected, 1 partial, 2 unfenced, 3 unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "word", "cause"),
 	"cluster_room_used_ratio": gauge("How full the fullest part of the cluster's room for keys is, 0 to 1.", "cluster"),
 	"cluster_epoch":           gauge("Epoch of the cluster; rises by one with every grant.", "cluster"),
 	"cluster_held":            gauge("1 while the holder's lease is dead and its leader key is kept.", "cluster"),
@@ -42,14 +43,24 @@ var stateMetrics = map[string]metric{
 	"config_version":          gauge("Log index of the configuration."),
 	"dns_index":               gauge("Log index of the last change of a DNS answer."),
 	"cluster_time_seconds":    gauge("Cluster time: how long the witness cluster has been led."),
+
+	"cluster_failover_automatic": gauge("1 if the running cluster would fail over without an operator in the scenario (host, host-and-bmc, site). "+
+		"The outcome is automatic, untested or assumed for 1, and manual or unknown for 0.", "cluster", "scenario", "outcome"),
+	"cluster_failover_seconds": gauge("Expected time of an automatic failover in the scenario, and the evidence that it would use. "+
+		"With thousands of clusters, each scrape updates only some.", "cluster", "scenario", "evidence"),
+	"cluster_failover_loss": gauge("Expected data loss of that failover, in bytes of WAL or in the positions of a lease. "+
+		"It is a bound only if the replication is synchronous.", "cluster", "scenario", "replication"),
+	"cluster_evidence_lost":    gauge("1 if the cluster was set up for this kind of evidence and no longer is.", "cluster", "evidence"),
+	"cluster_sync_at_one_site": gauge("1 if all synchronous standbys are at the primary's site; absent otherwise.", "cluster"),
 }
 
 // State shows the agreed state.
 func State(view func() witness.View) prometheus.Collector {
-	return newTable("quorate_", stateMetrics, func(put sink) { putState(put, view()) })
+	var cache forecast.Cache
+	return newTable("quorate_", stateMetrics, func(put sink) { putState(put, view(), &cache) })
 }
 
-func putState(put sink, v witness.View) {
+func putState(put sink, v witness.View, cache *forecast.Cache) {
 	s := v.State
 	health := func(name string, h health.Health, labels ...string) {
 		put(name, float64(h.Word.Rank()), append(labels, string(h.Word), h.Cause)...)
@@ -63,8 +74,14 @@ func putState(put sink, v witness.View) {
 		put("qnetd_voting", flag(corosync.Voting(c) == ""), name)
 		put("qnetd_moving", flag(c.Moving()), name)
 	}
+	var forecasts []clusterForecast
 	for name, c := range s.Clusters() {
-		health("cluster_health", v.Health(name), name)
+		h := v.Health(name)
+		health("cluster_health", h, name)
+		putOutlook(put, v, c, &h)
+		if h.Outlook.Host.IsAutomatic() {
+			forecasts = append(forecasts, clusterForecast{cluster: c, health: h})
+		}
 		_, used := s.RoomUsed(c)
 		put("cluster_room_used_ratio", used, name)
 		put("cluster_epoch", float64(c.Epoch), name)
@@ -80,6 +97,7 @@ func putState(put sink, v witness.View) {
 			}
 		}
 	}
+	putForecasts(put, v, cache, forecasts)
 	for i := range s.Config.Hosts {
 		name := s.Config.Hosts[i].Name
 		h := s.Host(name)

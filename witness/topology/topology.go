@@ -23,6 +23,7 @@ type Map struct {
 	Total        int           `json:"single_points_total"`
 	Text         string        `json:"text" doc:"the drawing in words; it says what is left out"`
 	Sites        []string      `json:"sites" doc:"by which the map can be narrowed"`
+	Drawn        []string      `json:"-"` // the clusters in the drawing
 }
 
 // Wish says what a map is of, and for whom.
@@ -87,6 +88,9 @@ func (v *Survey) Map(s *witness.State, w Wish) (Map, error) {
 	grid := sc.grid(func(t thing) bool {
 		return sc.marks[t] || slices.ContainsFunc(own, func(p SinglePoint) bool { return t == thing{p.Kind, p.Name} })
 	})
+	for _, c := range sc.rows {
+		m.Drawn = append(m.Drawn, c.Name)
+	}
 	m.Text = sc.describe(grid, m.Total)
 	m.Drawing = grid.draw(m.Text)
 	return m, nil

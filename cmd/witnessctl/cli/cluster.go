@@ -14,7 +14,6 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/forecast"
 	"quorate/witness/cluster/lease"
-	"quorate/witness/doctor"
 	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/httpapi"
@@ -38,9 +37,10 @@ witnessctl cluster show says why, and what ends it.`,
 			},
 			{
 				use: "show CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/overview", writeCluster), short: "One cluster: members, policy, fence paths, names, and what would happen now",
-				long: `show has one cluster, and in its last lines what would happen if the holder failed
-now: the rules that decide are run on a copy of the state. With -o json,
-forecast.findings has them, and says where time and loss come from.`,
+				long: `show prints one cluster. Its last lines are the forecast for three scenarios: host failure,
+host and BMC failure, and site failure. Each says whether the failover is automatic, on which
+evidence, its expected time and data loss, and how to improve it. The forecast runs the real
+decision rules on a copy of the state. With -o json, forecast.scenarios has the same.`,
 				example: "  witnessctl cluster show demo\n  witnessctl cluster show demo -o json | jq .forecast",
 			},
 			{
@@ -119,11 +119,11 @@ func writeClusterList(w io.Writer, list *httpapi.ClusterList) {
 }
 
 func writeClusters(w io.Writer, clusters []httpapi.ClusterView) {
-	t := &table{head: []string{"Cluster", "Holder", "Epoch", "Health", "Members"}}
+	t := &table{head: []string{"Cluster", "Holder", "Epoch", "Health", "Members", "Host / BMC / site failure"}}
 	for i := range clusters {
 		c := &clusters[i]
 
-		t.add(c.Name, dash(c.Holder), fmt.Sprint(c.Epoch), string(c.Health.Word), strings.Join(each(c.Members, brief), ", "))
+		t.add(c.Name, dash(c.Holder), fmt.Sprint(c.Epoch), string(c.Health.Word), strings.Join(each(c.Members, brief), ", "), outlookLabel(c.Health.Outlook))
 	}
 	t.write(w)
 }
@@ -217,10 +217,7 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 		fmt.Fprintf(w, "under way   %s %d: witnessctl cluster history %s --run %d\n", c.Run.Kind, c.Run.ID, c.Name, c.Run.ID)
 	}
 	if f := &body.Forecast; f.Outcome != forecast.UnderWay && f.Outcome != forecast.Lost { // or it would repeat the first line
-		fmt.Fprintln(w, f.Sentence)
-		if c.Health.Word.OK() {
-			doctor.WriteSteps(w, f.Do)
-		}
+		writeClusterForecast(w, c.Name, f, c.Health.Do)
 	}
 }
 

@@ -28,9 +28,12 @@ const (
 
 // wordCodes are the exit codes of status --exit-code, beyond those of errors.
 var wordCodes = map[health.Word]int{
-	health.Protected: ExitOK, health.Unfenced: ExitOK,
+	health.Protected: ExitOK, health.Partial: ExitOK, health.Unfenced: ExitOK,
 	health.Unprotected: 10, health.Switchover: 11, health.Suspect: 12, health.Failover: 13, health.Down: 14,
 }
+
+// exitNotProtected is the exit code of status --strict for partial and unfenced.
+const exitNotProtected = 15
 
 const exitHelp = `Exit codes:
   0  done

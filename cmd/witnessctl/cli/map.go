@@ -46,6 +46,7 @@ func (a *app) showMap(c *cobra.Command) action {
 			if more := body.Total - len(body.SinglePoints); more > 0 {
 				fmt.Fprintf(w, "and %d more: narrow it by --cluster or --site\n", more)
 			}
+			writeScenarios(w, body.Forecasts)
 			readOnlyNote(w, &body.Meta)
 		})
 	}

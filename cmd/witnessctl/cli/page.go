@@ -109,7 +109,7 @@ var paints = []struct {
 	{regexp.MustCompile(`^(! .*|WRONG|READ-ONLY)`), red},
 	{regexp.MustCompile(`^(\?|…|warning)`), yellow},
 	{regexp.MustCompile(`(?:^|\| |^[!?] [^ ]+ )(down)(?::| +\|)`), red},
-	{regexp.MustCompile(`(?:^|\| )(unprotected|suspect|failover|switchover)(?::| +\|)`), yellow},
+	{regexp.MustCompile(`(?:^|\| )(partial|unprotected|suspect|failover|switchover)(?::| +\|)`), yellow},
 	{regexp.MustCompile(`(?:^|\| )(protected|unfenced)(?::| +\|)`), green},
 	{regexp.MustCompile(`^ +\d+  \S+ \S+  (ALERT)`), red},
 	{regexp.MustCompile(`^ +\d+  \S+ \S+  (WARN)`), yellow},

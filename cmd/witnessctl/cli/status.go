@@ -25,16 +25,19 @@ func (a *app) statusCommand() command {
 
 ` + wordsHelp + `
 
-then which witnesses there are, how the clusters do, and what needs a person.
+It then lists what needs an operator, the witnesses, and three failure scenarios for each of
+the ten least protected clusters: host failure, host and BMC failure, and site failure.
 
-With --exit-code the exit code says the word: 0 protected or unfenced, 10 unprotected,
-11 switchover, 12 suspect, 13 failover, 14 down. Without it, an answer is a success.`,
+With --exit-code, the exit code is 0 for protected, partial and unfenced, 10 for unprotected,
+11 for switchover, 12 for suspect, 13 for failover and 14 for down. --strict does the same,
+but exits with 15 for partial and unfenced. Without these flags, any answer is a success.`,
 		example: "  witnessctl status\n  witnessctl status -o json\n  witnessctl status --exit-code",
 	}
 }
 
 func (a *app) status(c *cobra.Command) action {
-	var byWord bool
+	var byWord, strict bool
+	c.Flags().BoolVar(&strict, "strict", false, "like --exit-code, but exit with 15 if a cluster is partial or unfenced")
 	c.Flags().BoolVar(&byWord, "exit-code", false, "let the exit code say the word")
 	return func(ctx context.Context, _ []string) error {
 		var s httpapi.StatusBody
@@ -42,10 +45,16 @@ func (a *app) status(c *cobra.Command) action {
 			return err
 		}
 		a.learn(s.Members)
-		if err := a.print(s, func(w io.Writer) { writeStatus(w, &s) }); err != nil || !byWord {
+		if err := a.print(s, func(w io.Writer) { writeStatus(w, &s) }); err != nil {
 			return err
 		}
-		return exitByWord(s.Health.Word)
+		switch word := s.Health.Word; {
+		case strict && word.OK() && word != health.Protected:
+			return &exitError{code: exitNotProtected}
+		case strict || byWord:
+			return exitByWord(word)
+		}
+		return nil
 	}
 }
 
@@ -63,7 +72,8 @@ func exitByWord(word health.Word) error {
 }
 
 // wordsHelp says what the words of a health mean.
-const wordsHelp = `  protected     it runs, and the next failure is survived without a person
+const wordsHelp = `  protected     failover is automatic, on verified evidence, if a host, its BMC or its site fails
+  partial       it survives a host failure; another scenario is manual, unknown or unverified
   unfenced      it runs and fails over by its lease alone, as declared (fencing: none)
   unprotected   it runs, and the next failure needs a person
   switchover    it moves to another member in good order
@@ -101,6 +111,11 @@ func writeStatus(w io.Writer, s *httpapi.StatusBody) {
 	}
 	if s.Machine != "" {
 		fmt.Fprintf(w, "machine of %s: %s\n", s.Node, s.Machine)
+	}
+	writeScenarios(w, s.Forecasts)
+	if running := s.Words[string(health.Protected)] + s.Words[string(health.Partial)] + s.Words[string(health.Unfenced)] +
+		s.Words[string(health.Unprotected)]; running > len(s.Forecasts) {
+		fmt.Fprintf(w, "and %d more: `witnessctl cluster list` shows the scenarios of all clusters\n", running-len(s.Forecasts))
 	}
 	fmt.Fprintf(w, "clusters: %s\n", wordCounts(s.Words))
 	fmt.Fprintf(w, "answered by %s: index %d, term %d, configuration %d, state %s\n", s.Node, s.Index, s.Term, s.Config, s.Digest)
@@ -141,6 +156,9 @@ func writeNeeds(w io.Writer, s *httpapi.StatusBody) {
 
 // headline says whether the headline has told of something already.
 func headline(h *health.Health, at *alert.Condition) bool {
+	if at.Kind == alert.Partial {
+		return at.Cluster == h.Cluster && h.Word == health.Partial
+	}
 	return at.Grave && at.Cluster == h.Cluster && at.Witness == "" && strings.HasPrefix(at.Text, string(h.Word)+": ")
 }
 

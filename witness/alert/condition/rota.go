@@ -2,6 +2,7 @@ package condition
 
 import (
 	"cmp"
+	"maps"
 	"slices"
 	"strings"
 
@@ -119,10 +120,13 @@ func (r *rota) follow(old witness.View) {
 		}
 		return true
 	})
-	if able := v.Able(); !slices.Equal(able, old.Able()) {
+	if able := v.Able(); !slices.Equal(able, old.Able()) || !maps.Equal(v.Sites, old.Sites) {
 		for name, c := range s.Clusters() {
+			j := r.byName[name]
 			if could := s.Fencers(c.HolderHost); len(could) > 0 && !slices.ContainsFunc(could, func(w string) bool { return slices.Contains(able, w) }) {
-				r.judge(r.byName[name])
+				r.judge(j)
+			} else if s.SiteOf(c.Spec.Members[0].Host) != "" && dependsOnWitnesses(&j.health) {
+				r.enqueue(j) // It may be every cluster, and the alert about the witness must not wait.
 			}
 		}
 	}
@@ -138,9 +142,19 @@ func (r *rota) judge(j *judged) {
 
 // watch keeps a cluster in the queue for as long as time alone may change how it is.
 func (r *rota) watch(j *judged) {
-	if lags(j.cluster) || slices.ContainsFunc(j.conditions, func(c alert.Condition) bool { return c.Kind != alert.Unproven && c.Kind != alert.NeverHeld }) {
+	if lags(j.cluster) || slices.ContainsFunc(j.conditions, changesWithTime) {
 		r.enqueue(j)
 	}
+}
+
+func changesWithTime(c alert.Condition) bool {
+	return !slices.Contains([]string{alert.Unproven, alert.NeverHeld, alert.Partial, alert.SyncAtOneSite}, c.Kind)
+}
+
+// dependsOnWitnesses reports whether the outcome of a site failure can change when a witness is
+// lost, returns, or reports its site.
+func dependsOnWitnesses(h *health.Health) bool {
+	return h.Outlook.Site.IsAutomatic() || h.Cause == health.CauseWitnessMajority || h.Cause == health.CauseUnknownSite
 }
 
 func (r *rota) enqueue(j *judged) {

@@ -182,8 +182,8 @@ func TestWithoutAQuorum(t *testing.T) {
 		must.Equal(t, kinds(time.Hour), "", "it has just been started")
 		time.Sleep(election)
 		must.Equal(t, kinds(time.Hour), "no-quorum ")
-		must.Equal(t, kinds(0), "degraded unproven ")
-		must.Equal(t, kinds(election-1), "degraded unproven ")
+		must.Equal(t, kinds(0), "degraded unproven partial ")
+		must.Equal(t, kinds(election-1), "degraded unproven partial ")
 		must.Equal(t, kinds(election), "no-quorum ")
 	})
 }

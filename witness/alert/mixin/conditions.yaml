@@ -4,7 +4,7 @@ groups:
   - name: quorate-conditions
     rules:
       - alert: QuorateNoQuorum
-        expr: min by (job) (quorate_health) == 6
+        expr: min by (job) (quorate_health) == 7
         for: 30s
         labels: {severity: critical}
         annotations:

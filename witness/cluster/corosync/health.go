@@ -6,11 +6,9 @@ import (
 	"strings"
 
 	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync/vote"
 	"quorate/witness/entry"
 	"quorate/witness/health"
 	"quorate/witness/host"
-	"quorate/witness/words"
 )
 
 // Health is what the quorum device knows of a cluster, which may run by its own votes while the device is silent.
@@ -49,7 +47,11 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
 		return health.Of(c.Name, health.CauseUnfenced, "", "%s has the vote of %s; fencing is off, so the witnesses power no node off", c.Holder, c.Name)
 	}
-	return health.Of(c.Name, health.CauseReady, "", "%s has the vote of %s, and keeps its quorum if one more node is lost%s", c.Holder, c.Name, words.Either(why == "", "", "; "+why))
+	h := v.NextFailure(c)
+	if why != "" {
+		h.Why += "; " + why
+	}
+	return h
 }
 
 // keepsVote says whether the loss of some node with the vote would take a person: no time ends its ACK, and the witnesses would not
@@ -67,20 +69,15 @@ func offUnasked(v cluster.View, c *cluster.Cluster, host string) bool {
 	return fencingPolicy(c.Spec) == cluster.FencingProactive && host != "" && (v.State.Level < entry.PowerLevel || v.State.Proven(host))
 }
 
-// sparesNode says whether the partition with the vote is quorate with one node
-// less. The device has one vote with ffsplit, and one less than the nodes with lms.
+// sparesNode reports whether the partition with the vote is quorate with one node less.
 func sparesNode(c *cluster.Cluster) bool {
-	q, n, left := Of(c), len(c.Spec.Members), -1
+	q, left := Of(c), -1
 	for _, node := range q.Connected() {
 		if slices.Contains(q.Partition, node.ID) {
 			left++
 		}
 	}
-	device := 1
-	if q.Algorithm != vote.FFSplit {
-		device = max(n-1, 1)
-	}
-	return left > 0 && left+device >= (n+device)/2+1
+	return isQuorate(c, left)
 }
 
 // movingHealth is for a vote that is being withdrawn from its holder.

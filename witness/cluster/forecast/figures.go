@@ -31,7 +31,7 @@ func (f *Forecast) time(t *trial) string {
 		slices.Sort(past)
 		took, from = past[len(past)/2], "as measured"
 		f.note("forecast.time", "took="+strings.Join(each, ","), "the median of its last failovers that went the same way%s",
-			words.Either(t.rule == ruleFast, "; a host that falls silent is missed later than one that resets its connections", ", each with the wait for the lease as it is set now"))
+			words.Either(t.endsAtOnce(), "; a host that falls silent is missed later than one that resets its connections", ", each with the wait for the lease as it is set now"))
 	case t.was.Leased():
 		promotion := promoteTime
 		if t.was.SpeaksEtcd() {
@@ -64,7 +64,7 @@ func (t *trial) past() (out []time.Duration) {
 		if !t.was.Leased() || len(out) == lastRuns || end == nil || run.Blackout || !t.like(run) {
 			continue
 		}
-		if outage, _, seen := run.Outage(); seen && t.rule == ruleFast {
+		if outage, _, seen := run.Outage(); seen && t.endsAtOnce() {
 			out = append(out, outage)
 		} else {
 			out = append(out, t.noticed()+end.At-dead.At)
@@ -79,8 +79,27 @@ func (t *trial) like(run *cluster.Run) bool {
 		return run.Kind == cluster.RunHandover && run.Reason == string(host.GradeUnguarded) && run.Phase(cluster.PhaseWritable) != nil
 	}
 	last := cmp.Or(run.Phase(cluster.PhaseEvidence), run.Phase("decided"))
-	smooth := t.rule == ruleWatchdog || run.Phase("held") == nil && run.Phase("unproven") == nil
-	return run.Kind == cluster.RunFailover && run.To != run.From && last != nil && last.Rule == t.rule && smooth
+	if run.Kind != cluster.RunFailover || run.To == run.From {
+		return false
+	}
+	if last == nil || last.Rule != t.rule {
+		return false
+	}
+	decided := run.Phase("decided")
+	if wasFast := decided != nil && decided.Rule == ruleFast; wasFast != t.fast {
+		return false
+	}
+	if !t.grade().Proves() {
+		return true // Failed power-offs do not delay other evidence.
+	}
+	off, _ := t.powerOff(t.host)
+	smooth := run.Phase("held") == nil && run.Phase("unproven") == nil
+	return smooth && off.Unreachable == 0
+}
+
+// endsAtOnce reports whether the failover of the trial waits for neither the lease nor a watchdog.
+func (t *trial) endsAtOnce() bool {
+	return t.fast && (t.grade().Proves() || t.grade() == host.GradeSync)
 }
 
 // about rounds a time to what can be known of it.
@@ -97,12 +116,16 @@ func about(d time.Duration) string {
 // loss sets what the best of the successors lacks, which is the one that wins, and words it to follow the time. A look at an
 // asynchronous standby is no bound for the next moment.
 func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
+	f.lossText = "unknown"
 	s, c := t.before.State, t.was
 	switch {
 	case !c.Leased() || c.Spec.Kind == lease.Name && lease.Of(c).Data.Epoch == 0:
 		return "" // no data that the witnesses know of
+	case len(t.successors) == 0:
+		return ""
 	case t.synchronous():
 		f.Loss = new(0.0)
+		f.lossText = "none"
 		f.note("forecast.loss", "", "only who has every write that waited for a standby can take over")
 		return " and lose no synchronous write"
 	}
@@ -131,7 +154,12 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 		amount = words.Either(c.SpeaksEtcd(), baseline.Show("bytes", float64(*f.Lag))+" of WAL", words.Count(uint64(*f.Lag), "position"))
 	}
 	f.note("forecast.loss", "", "replication is asynchronous, so this is no bound: it is what the best successor lacked by %s", by)
-	return words.Either(amount == "", " and might lose the last writes", " and lose about "+amount)
+	if amount == "" {
+		f.lossText = "possibly the last writes"
+		return " and might lose the last writes"
+	}
+	f.lossText = "about " + amount
+	return " and lose " + f.lossText
 }
 
 // synchronous says whether the rules let only those take over who have all that was acknowledged.
@@ -140,5 +168,8 @@ func (t *trial) synchronous() bool {
 		return lease.Of(t.was).Data.Mode == lease.Sync
 	}
 	s := t.before.State
+	if model, ok := t.was.Kind().(cluster.FailureModel); !ok || len(model.SynchronousStandbys(&s.Registry, t.was)) == 0 {
+		return false // With synchronous_commit: local, a standby in /sync may lack commits.
+	}
 	return slices.ContainsFunc(t.successors, s.Answers(t.was, "synchronous")) || slices.ContainsFunc(t.successors, s.Answers(t.was, "quorum"))
 }

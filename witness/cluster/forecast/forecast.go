@@ -35,6 +35,9 @@ type Forecast struct {
 	Do       []health.Remedy  `json:"do" doc:"what would make it better, now"`
 
 	Scenarios []Scenario `json:"scenarios" doc:"always three: host, host-and-bmc and site. The other fields of the forecast describe the first"`
+	Warnings  []string   `json:"warnings,omitempty" doc:"for example, that all synchronous standbys are at the primary's site"`
+
+	lossText string // the expected data loss in words
 }
 
 // The outcomes.
@@ -49,23 +52,31 @@ const (
 // Of returns the forecast for a declared cluster. standbys are what its database says of them, or nil.
 func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecast {
 	now := v.Health(c.Name)
-	var first Forecast
-	var scenarios []Scenario
-	for _, id := range cluster.Scenarios {
-		f, t := forScenario(v, c, &now, id, standbys)
-		if id == cluster.ScenarioHost {
-			first = f
+	first, t := forScenario(v, c, &now, cluster.ScenarioHost, standbys)
+	scenarios := []Scenario{first.summarize(cluster.ScenarioHost, t, standbys)}
+	for _, id := range cluster.Scenarios[1:] {
+		if hostOnly := scenarios[0]; hostOnly.Outcome == Manual { // A larger failure cannot end better.
+			hostOnly.ID = id
+			scenarios = append(scenarios, hostOnly)
+			continue
 		}
-		scenarios = append(scenarios, f.summarize(id, t))
+		f, t := forScenario(v, c, &now, id, standbys)
+		scenarios = append(scenarios, f.summarize(id, t, standbys))
 	}
 	first.Scenarios = scenarios
+	if warning := v.State.SyncPlacement(c); warning != "" {
+		first.Warnings = []string{warning}
+	}
 	return first
 }
 
 // forScenario returns the forecast for one scenario, and its trial if one was played.
 func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenario string, standbys []recovery.Standby) (Forecast, *trial) {
 	var t *trial
-	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []health.Finding{}, Do: append([]health.Remedy{}, now.Do...)}
+	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []health.Finding{}, Do: []health.Remedy{}}
+	if now.Word != health.Partial { // Those steps belong to one scenario, which lists them itself.
+		f.Do = append(f.Do, now.Do...)
+	}
 	switch {
 	case v.Lost > 0:
 		f.Sentence = fmt.Sprintf("%s cannot tell: it has no contact with a majority. If no witness has, nobody would take over.", v.Self())
@@ -105,14 +116,14 @@ func voters(c *cluster.Cluster) (out []uint32) {
 	return out
 }
 
-// worst lets each of the voters fail, and returns the first failure that is not survived, else the first.
+// worst lets each of the voters fail, and returns the failure with the worst outcome.
 func worst(v witness.View, c *cluster.Cluster, scenario string) (first *trial) {
 	for _, id := range voters(c) {
 		t := play(v, c, scenario, corosync.NodeName(c.Spec, id))
 		if t.outcome != Failover {
 			return t
 		}
-		if first == nil {
+		if first == nil || t.assess().Outcome.WorseThan(first.assess().Outcome) {
 			first = t
 		}
 	}
@@ -122,7 +133,7 @@ func worst(v witness.View, c *cluster.Cluster, scenario string) (first *trial) {
 // tell words a trial.
 func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 	f.Outcome, f.Fails = t.outcome, t.member
-	f.note("forecast.failure", "", "%s stops dead; its fence devices, the witnesses and the other members stay as they are", words.OrName(t.host, t.member))
+	f.note("forecast.failure", "", "%s loses its power; its fence devices, the witnesses and the other members stay as they are", words.OrName(t.host, t.member))
 	f.Findings = append(f.Findings, t.verdict.Findings...)
 	would := "it is not known what would follow"
 	switch t.outcome {
@@ -159,9 +170,15 @@ func (f *Forecast) note(rule, inputs, format string, args ...any) {
 // hindrance says why a trial ended without a successor.
 func (t *trial) hindrance() string {
 	i := slices.IndexFunc(t.verdict.Findings, func(f health.Finding) bool { return f.Rule == t.verdict.Decisive })
+	var noSuccessor error
+	if model, ok := t.was.Kind().(cluster.FailureModel); ok && len(t.failure.Hosts) > 1 {
+		noSuccessor = model.CheckSuccessor(t.before.Clusters(), t.was, &t.failure)
+	}
 	switch c := t.cluster(); {
 	case t.failure.LosesMajority(t.before.Presence):
 		return t.failure.MajorityLoss(t.before.Presence)
+	case noSuccessor != nil:
+		return noSuccessor.Error()
 	case c.Settings.Pause:
 		return "Patroni is in maintenance mode"
 	case t.verdict.Decisive == ruleGate:
@@ -171,7 +188,7 @@ func (t *trial) hindrance() string {
 	case !c.Lost():
 		return "its leader key has no lease that could end"
 	case i < 0 || t.verdict.Decisive == "fence.unproven":
-		return "no witness could prove " + t.host + " off"
+		return "no witness could fence " + t.host + " and no other evidence holds"
 	}
 	return t.verdict.Findings[i].Text
 }
@@ -188,12 +205,14 @@ func (t *trial) way() string {
 		return "the session of " + t.member + " has to time out first"
 	case t.rule == "":
 		return lease + " has to run out; nothing is powered off"
-	case t.rule == ruleWatchdog:
-		return lease + " and the time of a watchdog have to run out"
-	case t.rule == cluster.EvidenceRule(host.GradeAssumed):
-		return t.member + " is assumed to have stopped when " + lease + " has expired"
-	case t.rule == cluster.EvidenceRule(host.GradeSync):
+	case t.grade() == host.GradeSync && t.fast:
 		return t.member + " cannot commit without its synchronous standby"
+	case t.grade() == host.GradeSync:
+		return t.member + " cannot commit without its synchronous standby, but " + lease + " has to run out first"
+	case t.grade() == host.GradeSelf:
+		return lease + " and the time of a watchdog have to run out"
+	case t.grade() == host.GradeAssumed:
+		return t.member + " is assumed to have stopped when " + lease + " has expired"
 	case t.rule == ruleFast:
 		return t.host + " is powered off as soon as it is missed" + unchecked
 	case !t.was.Leased():
@@ -206,5 +225,5 @@ func (t *trial) way() string {
 
 // waitsForProof says whether fast fencing is declared, and only the lack of a proven device keeps it from acting.
 func (t *trial) waitsForProof() bool {
-	return t.before.State.FastFailover(t.was.Spec) && t.rule != ruleFast && !t.before.State.Proven(t.host)
+	return t.before.State.FastFailover(t.was.Spec) && !t.fast && !t.before.State.Proven(t.host)
 }

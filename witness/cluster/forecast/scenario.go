@@ -2,10 +2,13 @@ package forecast
 
 import (
 	"fmt"
+	"slices"
+	"time"
 
 	"quorate/witness/cluster"
 	"quorate/witness/health"
 	"quorate/witness/host"
+	"quorate/witness/recovery"
 )
 
 // Scenario is the forecast for one kind of failure.
@@ -22,6 +25,7 @@ type Scenario struct {
 	Measured   int             `json:"measured,omitempty" doc:"how many past failovers that time comes from; absent if it comes from the settings"`
 	Loss       *float64        `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
 	Lag        *int64          `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the unit of the positions of a lease"`
+	LossText   string          `json:"loss_text,omitempty" doc:"the expected data loss in words"`
 	Do         []health.Remedy `json:"do" doc:"how to improve this scenario"`
 }
 
@@ -33,7 +37,7 @@ const (
 
 // summarize turns the forecast for one scenario into its public form. t is nil if no trial was
 // played.
-func (f *Forecast) summarize(id string, t *trial) Scenario {
+func (f *Forecast) summarize(id string, t *trial, standbys []recovery.Standby) Scenario {
 	s := Scenario{ID: id, Outcome: Unknown, Sentence: f.Sentence, Candidates: []string{}, Do: f.Do}
 	if f.Outcome == Down || f.Outcome == Lost {
 		s.Outcome = Manual
@@ -49,23 +53,90 @@ func (f *Forecast) summarize(id string, t *trial) Scenario {
 		s.Do = fix
 		return s
 	}
-	if f.Outcome != Failover {
-		return s
+	assessment := t.assess()
+	if t.before.Health(t.was.Name).Word.OK() {
+		s.Do = t.improvements(&assessment, f.Do)
 	}
+	switch {
+	case f.Outcome == Down:
+		t.successors = t.survivors() // An operator would promote one of them.
+		f.loss(t, standbys)
+	case f.Outcome != Failover:
+		return s
+	case t.was.Leased():
+		s.setAutomatic(f, t, t.grade())
+	default:
+		s.fenceNodes(f, t, &assessment)
+	}
+	s.Loss = f.Loss
+	s.Lag = f.Lag
+	s.LossText = f.lossText
+	return s
+}
+
+func (s *Scenario) setAutomatic(f *Forecast, t *trial, evidence host.Grade) {
 	s.Outcome = Automatic
 	s.Candidates = f.Candidates
 	s.Seconds = f.Seconds
 	s.Measured = f.Measured
-	s.Loss = f.Loss
-	s.Lag = f.Lag
-	if release := t.cluster().Release; release != nil {
-		s.Evidence = release.Grade
-	}
-	s.Assumption = s.Evidence == host.GradeUnguarded
-	if off, _ := t.powerOff(t.host); s.Evidence.Proves() {
+	s.Evidence = evidence
+	s.Assumption = evidence == host.GradeUnguarded || evidence == host.GradeAssumed
+	if off, _ := t.powerOff(t.host); evidence.Proves() {
 		s.Untested = !off.Tested
 	}
-	return s
+}
+
+// fenceNodes completes the scenario of a corosync cluster. The trial ends when the vote has moved,
+// but Pacemaker recovers resources only after the lost nodes are fenced.
+func (s *Scenario) fenceNodes(f *Forecast, t *trial, a *cluster.Assessment) {
+	if !a.Outcome.IsAutomatic() {
+		s.Outcome = string(a.Outcome)
+		s.Sentence += " However, " + a.Why + "."
+		return
+	}
+	off, possible := t.powerOff(t.host)
+	if !possible {
+		s.setAutomatic(f, t, host.GradeSelf)
+		return
+	}
+	s.setAutomatic(f, t, off.Grade)
+	if !t.State.Host(t.host).Fenced {
+		fenced := t.endOf(&cluster.Action{Host: t.host, Planned: t.Now}).after
+		s.Seconds = fenced.Round(100 * time.Millisecond).Seconds()
+	}
+	s.Sentence += fmt.Sprintf(" Pacemaker can start to recover resources after about %.0f s, when %s is fenced.", s.Seconds, t.host)
+}
+
+// assess returns the assessment of the trial's failure, which has the reasons and the advice.
+func (t *trial) assess() cluster.Assessment {
+	return t.before.Clusters().Assess(t.was, &t.failure, t.before.State.Evidence(t.was))
+}
+
+// improvements returns the steps that would make a scenario automatic, verified, faster or free of
+// data loss.
+func (t *trial) improvements(a *cluster.Assessment, faster []health.Remedy) []health.Remedy {
+	sync, holds := t.before.State.EvidenceOf(t.was, host.GradeSync)
+	if holds {
+		sync.Fix = nil
+	}
+	steps := []health.Remedy{}
+	for _, step := range slices.Concat(a.Fix, faster, sync.Fix) {
+		if !slices.Contains(steps, step) {
+			steps = append(steps, step)
+		}
+	}
+	return steps
+}
+
+// survivors returns the members that are fit to take over and are not lost in the trial.
+func (t *trial) survivors() (names []string) {
+	for i := range t.was.Members {
+		m := &t.was.Members[i]
+		if !t.loses(m.Name) && t.before.State.Unfit(t.was, m) == "" {
+			names = append(names, m.Name)
+		}
+	}
+	return names
 }
 
 // subject names what fails in a trial.

@@ -34,9 +34,8 @@ const (
 
 // The rules by which the ways of a failover are told apart.
 const (
-	ruleFast     = "fast.agree"
-	ruleWatchdog = "evidence.self-fenced"
-	ruleGate     = "vote.gate"
+	ruleFast = "fast.agree"
+	ruleGate = "vote.gate"
 )
 
 // maxTurns is enough for an hour of release_after, with all attempts at a power-off meanwhile.
@@ -50,11 +49,13 @@ type trial struct {
 	failure      cluster.Failure
 	member, host string // that fail
 	ttl          time.Duration
+	racing       bool   // the primary has been released
 	signs        []sign // that are still to come, in the order of time
 
 	outcome    string
 	successors []string
 	rule       string          // of the last plan that did something; "" if none was needed
+	fast       bool            // the lease was revoked before it expired
 	verdict    cluster.Verdict // that led to it, or else the last one
 }
 
@@ -88,13 +89,18 @@ func play(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
 		if t.rule == "" {
 			t.verdict = ver
 		}
+		released := c.Leased() && t.cluster().Holder == ""
+		if released && !t.racing {
+			t.startRace()
+		}
 		if t.successors = t.takers(); len(t.successors) > 0 {
 			t.outcome = Failover
 			break
 		}
 		switch {
 		case ver.Plan != nil && t.apply(cluster.PlanCmd{Plan: *ver.Plan}):
-			if len(ver.Plan.Actions) > 0 {
+			t.fast = t.fast || ver.Plan.Rule == ruleFast
+			if len(ver.Plan.Actions) > 0 && !released {
 				t.rule, t.verdict = ver.Plan.Rule, ver
 			}
 		case slices.ContainsFunc(t.State.Group(c)[1:], t.decide): // they move together
@@ -226,6 +232,43 @@ func (t *trial) loseHolder() {
 		{t.ttl - half, t.expire},
 	}
 	slices.SortStableFunc(t.signs, func(a, b sign) int { return cmp.Compare(a.after, b.after) })
+}
+
+// startRace adds the signs that follow a release. With quorum commit, the witnesses wait until the
+// surviving standbys have stopped replicating, which they see after about two loops of Patroni.
+func (t *trial) startRace() {
+	t.racing = true
+	if t.was.SpeaksEtcd() { // A lost standby does not answer in the race, even while its key exists.
+		expire := cluster.LeaseExpire{Term: t.State.Term}
+		for _, m := range t.cluster().Members {
+			if m.Name != t.member && t.loses(m.Name) {
+				expire.IDs = append(expire.IDs, m.Lease)
+			}
+		}
+		t.apply(expire)
+	}
+	c := t.cluster()
+	if former := c.AwaitsSuccessor(); former == nil || former.Succession.Quorum == 0 {
+		return
+	}
+	loop := time.Duration(min(cmp.Or(c.Settings.LoopWait, 10), 3600)) * time.Second
+	t.signs = append(t.signs, sign{t.spent() + loop + raceTime, func() {
+		for _, m := range c.Members {
+			if !t.loses(m.Name) && m.Healthy() {
+				// Positions are reported at different moments, so each standby is taken to be up to date.
+				t.apply(cluster.MemberProbe{Witness: t.Self(), Cluster: c.Name, Epoch: c.Epoch, Member: m.Name, Finding: cluster.ProbeDetached, Position: 1})
+			}
+		}
+	}})
+	slices.SortStableFunc(t.signs, func(a, b sign) int { return cmp.Compare(a.after, b.after) })
+}
+
+// grade returns the evidence on which the primary was released in the trial, or "".
+func (t *trial) grade() host.Grade {
+	if c := t.cluster(); c.Leased() && c.Holder == "" && c.Release != nil {
+		return c.Release.Grade
+	}
+	return ""
 }
 
 func (t *trial) fallSilent() {

@@ -38,13 +38,10 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return of(health.CauseNoCandidate, "%s", nobody.Text)
 	case !c.Guarded():
 		return of(health.CauseUnfenced, "%s holds %s; fencing is none, so another member is granted as soon as its lease ends", c.Holder, c.Name)
-	case s.HasEvidence(c):
-		return of(health.CauseReady, "%s holds %s; if it is lost, %sits %s guard ends the service and another member takes over", c.Holder, c.Name,
-			words.Either(k.Fences(c.Spec), c.HolderHost+" is powered off or ", ""), r.Guard)
-	case !k.Fences(c.Spec):
+	case !k.Fences(c.Spec) && !s.HasEvidence(c):
 		return of(health.CauseNoDevice, "%s has no guard that %s trusts: only a person could say that it has stopped", c.Holder, c.Name)
 	}
-	return v.NextPowerOff(c)
+	return v.NextFailure(c)
 }
 
 func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {

@@ -137,7 +137,7 @@ func nextFailure(v cluster.View, c *cluster.Cluster) health.Health {
 	case !c.Guarded():
 		return health.Of(c.Name, health.CauseUnfenced, "", "%s holds %s; fencing is none, so its lease ends as in etcd and nothing is powered off", c.Holder, c.Name)
 	}
-	return v.NextPowerOff(c)
+	return v.NextFailure(c)
 }
 
 // whyUnfit says why nobody but the holder could take over.

@@ -22,7 +22,7 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 			check(t, c.Witness(name), fencer(b))
 		}
 		time.Sleep(10 * time.Minute)
-		if word := c.View().Health("demo"); word.Word != health.Protected {
+		if word := c.View().Health("demo"); word.Word != health.Partial {
 			t.Fatalf("%+v", word)
 		}
 		b.set(func(b *bmc) { b.fault, b.permanent = "401 the password was changed", true })
@@ -40,7 +40,7 @@ func TestARefusedLoginIsToldAtOnce(t *testing.T) {
 		}
 		b.set(func(b *bmc) { b.fault = "" })
 		time.Sleep(6 * time.Minute)
-		if h := c.View().Health("demo"); h.Word != health.Protected {
+		if h := c.View().Health("demo"); h.Word != health.Partial {
 			t.Errorf("after the password is right again: %+v", h)
 		}
 	})
@@ -55,7 +55,7 @@ func TestARefusedOrderOutweighsAGoodCheck(t *testing.T) {
 		checker, _ := check(t, c, fencer(b))
 		run(t, c, fencer(b))
 		time.Sleep(10 * time.Minute)
-		if h := c.View().Health("demo"); h.Word != health.Protected {
+		if h := c.View().Health("demo"); h.Word != health.Partial {
 			t.Fatalf("%+v", h)
 		}
 		c.Expire(t, 1)

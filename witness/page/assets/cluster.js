@@ -1,6 +1,6 @@
 // One cluster: how it is, what would happen now, and by what means; and the map of all that it stands on.
 import { h } from './lib/preact.js'
-import { amount, clusterLink, facts, html, joined, link, mark, moment, remedies, rules, Section, shell, span, Table, Title, toneOf } from './parts.js'
+import { amount, clusterLink, facts, html, joined, link, Mark, mark, moment, remedies, rules, Section, shell, span, Table, Title, toneOf } from './parts.js'
 import { startPlan } from './plan.js'
 import { runs } from './timeline.js'
 import { can, got, query, url, useLive } from './witness.js'
@@ -28,6 +28,11 @@ export function Cluster({ names: [name] }) {
         <div class="row">${startPlan(can('switchover', name) && c.holder && !c.run, 'Switch over', `Switch over ${name}`, url`/v1/plans/${name}/executions`, ['switchover', name], standbys)}</div>`}<//>
     </div>
     ${c && html`
+      <${Section} title="Failure scenarios" of=${overview} command=${shell('cluster', 'show', name)}>${() => html`
+        <${Table} rows=${forecast.scenarios} id=${s => s.id} columns=${scenarioColumns} />
+        ${forecast.warnings?.map(text => html`<p>${mark('warning')} ${text}</p>`)}
+        ${forecast.scenarios.filter(s => s.do.length || s.outcome != 'automatic').map(s => html`
+          <details key=${s.id}><summary>${failureName(s)}: cause and next steps</summary><p>${s.sentence}</p>${remedies(s.do)}</details>`)}`}<//>
       <div class="pair">
         <${Section} title="Members" of=${overview}>${() => html`<${Table} rows=${c.members} id=${m => m.name} columns=${{
           Member: m => html`${m.name} <small>${m.host && 'on ' + m.host}</small>`, Role: m => m.role,
@@ -49,6 +54,17 @@ export function Cluster({ names: [name] }) {
       </div>`}
     <${Section} title="Failovers and switchovers" of=${history} command=${shell('cluster', 'history', name)}>${({ runs: all }) =>
       runs(all.map(r => ({ ...r, cluster: name, wall: r.phases?.[0]?.wall, outcome: r.state })).reverse())}<//>`
+}
+
+const failureName = s => ({ host: 'Host', 'host-and-bmc': 'Host and BMC', site: `Site ${s.site ?? ''}`.trim() })[s.id]
+
+// An assumption or an untested device is always labelled, and never gets the mark of success.
+const scenarioColumns = {
+  Failure: failureName,
+  Failover: s => s.assumption || s.untested ? html`<${Mark} word="automatic" tone="warn" />` : mark(s.outcome),
+  Evidence: s => s.evidence && s.evidence + (s.assumption ? ' (an assumption)' : s.untested ? ' (untested device)' : ''),
+  Time: s => s.outcome == 'manual' ? 'until an operator acts' : s.seconds > 0 && `about ${span(Math.max(1, Math.round(s.seconds)))}`,
+  'Data loss': s => s.loss_text,
 }
 
 // charts has one line for each member, all on one scale. A missing point is a gap, not a zero.
@@ -77,6 +93,9 @@ export function Drawing({ params }) {
     <//>
     <${Section} title="Sites, hosts, power and networks" of=${map} command=${shell('map', cluster && ['--cluster', cluster], site && ['--site', site])}>${({ text, drawing }) =>
       html`<p class="phone"><small>The map goes on to the right.</small></p><div class="drawing" tabindex="0" role="group" aria-label=${text}>${draw(drawing)}</div>`}<//>
+    <${Section} title="Failure scenarios" of=${map}>${({ forecasts }) => html`
+      <${Table} rows=${forecasts.flatMap(f => f.scenarios.map(s => ({ ...s, cluster: f.cluster })))} empty="No cluster on this map is running."
+        columns=${{ Cluster: s => clusterLink(s.cluster), ...scenarioColumns }} />`}<//>
     <${Section} title="Single points of failure" of=${map}>${({ single_points, single_points_total: total }) => html`
       ${total > single_points.length && html`<p>The gravest ${single_points.length} of ${total}. The map of a site or a cluster has its own.</p>`}
       <${Table} rows=${single_points} empty="None, as far as sites, hosts and devices are declared." columns=${{

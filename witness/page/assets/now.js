@@ -60,6 +60,8 @@ function drilled({ drill, rto, rpo }) {
   return html`${drill.execution ? link('#/executions/' + drill.execution, verdict) : verdict} ${objectives(drill) || 'nothing measured'} <div><small>${ago(drill.wall)} ago</small></div>`
 }
 
+const outcome = scenario => service => service.scenarios && mark(service.scenarios[scenario])
+
 function services(now, filter, setFilter) {
   const { q, word, offset } = filter, last = offset + now.services.length
   const turn = (text, possible, by) => html`<button type="button" aria-disabled=${!possible} onClick=${() => possible && setFilter({ q, word, offset: offset + by })}>${text}</button>`
@@ -71,6 +73,7 @@ function services(now, filter, setFilter) {
     </form>
     <${Table} rows=${now.services} id=${s => s.name} empty=${q || word ? 'No service is like that.' : 'No cluster is declared yet: witnessctl cluster adopt takes in one that runs.'} columns=${{
       Service: s => html`${clusterLink(s.name)} <small>${s.tier}</small>`, Protection: s => link(url`#/clusters/${s.name}`, mark(s.word)),
+      'Host failure': outcome('host'), 'Host and BMC': outcome('host_and_bmc'), 'Site failure': outcome('site'),
       Why: s => s.why, Primary: s => s.holder, Objective: objectives, 'Last drill': drilled,
     }} />
     ${(now.total > perPage || offset > 0) && html`<div class="row">

@@ -10,15 +10,15 @@ tests:
       - {series: 'quorate_condition{job="quorate", instance="w1", kind="failover", severity="warning", cluster="shop", held="false"}', values: 1}
       - {series: 'quorate_condition{job="quorate", instance="w2", kind="no-quorum", severity="critical", held="false"}', values: 1}
       - {series: 'quorate_condition{job="quorate", instance="w1", kind="degraded", severity="warning", held="true"}', values: 1}
-      - {series: 'quorate_cluster_health{job="quorate", instance="w1", cluster="shop", word="unprotected"}', values: 2}
-      - {series: 'quorate_cluster_health{job="quorate", instance="w2", cluster="shop", word="suspect"}', values: 4}
+      - {series: 'quorate_cluster_health{job="quorate", instance="w1", cluster="shop", word="unprotected"}', values: 3}
+      - {series: 'quorate_cluster_health{job="quorate", instance="w2", cluster="shop", word="suspect"}', values: 5}
       - {series: 'quorate_check_success{job="quorate", instance="w1", check="sql"}', values: 1}
       - {series: 'quorate_check_success{job="quorate", instance="w2", check="sql"}', values: 0}
     promql_expr_test:
       - expr: kind:quorate_condition:leader
         exp_samples: [{labels: 'kind:quorate_condition:leader{job="quorate", kind="failover", severity="warning", cluster="shop"}', value: 1}]
       - expr: cluster:quorate_cluster_health:leader
-        exp_samples: [{labels: 'cluster:quorate_cluster_health:leader{job="quorate", cluster="shop"}', value: 2}]
+        exp_samples: [{labels: 'cluster:quorate_cluster_health:leader{job="quorate", cluster="shop"}', value: 3}]
       - expr: check:quorate_check_success:avg
         exp_samples: [{labels: 'check:quorate_check_success:avg{job="quorate", check="sql"}', value: 0.5}]
   - name: one witness goes, then the last
@@ -91,8 +91,8 @@ tests:
   - name: one witness is cut off, then all are
     interval: 1m
     input_series:
-      - {series: 'quorate_health{job="quorate", instance="w1"}', values: 2 2 6x5}
-      - {series: 'quorate_health{job="quorate", instance="w2"}', values: 6x7}
+      - {series: 'quorate_health{job="quorate", instance="w1"}', values: 3 3 7x5}
+      - {series: 'quorate_health{job="quorate", instance="w2"}', values: 7x7}
     alert_rule_test:
       - {eval_time: 2m, alertname: QuorateNoQuorum}
       - eval_time: 3m

@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/forecast"
+	"quorate/witness/doctor"
+	"quorate/witness/health"
+	"quorate/witness/httpapi"
+)
+
+// writeScenarios prints one table row for each failure scenario of each cluster.
+func writeScenarios(w io.Writer, clusters []httpapi.ClusterScenarios) {
+	if len(clusters) == 0 {
+		return
+	}
+	t := &table{head: []string{"Cluster", "Failure", "Failover", "Evidence", "Time", "Data loss"}}
+	for _, c := range clusters {
+		for i := range c.Scenarios {
+			s := &c.Scenarios[i]
+			t.add(c.Cluster, failureLabel(s), s.Outcome, evidenceLabel(s), timeLabel(s), dash(s.LossText))
+		}
+	}
+	t.write(w)
+}
+
+// outlookLabel puts the outcomes of the three scenarios into one table cell.
+func outlookLabel(o health.Outlook) string {
+	if o == (health.Outlook{}) {
+		return "-"
+	}
+	return fmt.Sprintf("%s / %s / %s", o.Host, o.HostAndBMC, o.Site)
+}
+
+func failureLabel(s *forecast.Scenario) string {
+	switch {
+	case s.ID == cluster.ScenarioHostAndBMC:
+		return "host and BMC"
+	case s.Site != "":
+		return "site " + s.Site
+	}
+	return s.ID
+}
+
+func evidenceLabel(s *forecast.Scenario) string {
+	switch {
+	case s.Assumption:
+		return string(s.Evidence) + " (an assumption)"
+	case s.Untested:
+		return string(s.Evidence) + " (untested device)"
+	}
+	return dash(string(s.Evidence))
+}
+
+func timeLabel(s *forecast.Scenario) string {
+	switch s.Outcome {
+	case forecast.Automatic:
+		return fmt.Sprintf("about %.0f s", max(s.Seconds, 1))
+	case forecast.Manual:
+		return "until an operator acts"
+	}
+	return "-"
+}
+
+// writeClusterForecast prints the scenarios of one cluster, each followed by the steps that would
+// improve it. A step is printed once, and not at all if it is among shown.
+func writeClusterForecast(w io.Writer, name string, f *forecast.Forecast, shown []health.Remedy) {
+	writeScenarios(w, []httpapi.ClusterScenarios{{Cluster: name, Scenarios: f.Scenarios}})
+	shown = slices.Clone(shown)
+	for i, s := range f.Scenarios {
+		if i == 0 || s.Sentence != f.Scenarios[i-1].Sentence {
+			fmt.Fprintln(w, s.Sentence)
+		}
+		steps := slices.DeleteFunc(slices.Clone(s.Do), func(step health.Remedy) bool { return slices.Contains(shown, step) })
+		doctor.WriteSteps(w, steps)
+		shown = append(shown, steps...)
+	}
+	for _, warning := range f.Warnings {
+		fmt.Fprintln(w, "warning:", warning)
+	}
+}

@@ -1,0 +1,41 @@
+package condition
+
+import (
+	"slices"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+)
+
+// ofProtection returns the conditions about the failure scenarios of a running cluster. known are
+// its other conditions.
+func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known []alert.Condition) (out []alert.Condition) {
+	if !h.Word.OK() && h.Word != health.Unprotected {
+		return nil
+	}
+	// Evidence can be lost only if the cluster was set up for some.
+	if len(c.Expected) > 0 {
+		for _, e := range s.Evidence(c) {
+			if e.Lost {
+				lost := alert.New(alert.EvidenceLost, c.Name+"/"+string(e.Grade), "the evidence %s no longer holds: %s", e.Grade, e.Why)
+				out = append(out, with(lost, e.Fix...))
+			}
+		}
+	}
+	if text := s.SyncPlacement(c); text != "" {
+		placement := alert.New(alert.SyncAtOneSite, c.Name, "%s", text)
+		elsewhere := func(m cluster.MemberSpec) bool { return s.SiteOf(m.Host) != s.SiteOf(c.HolderHost) }
+		if !slices.ContainsFunc(c.Spec.Members, elsewhere) {
+			placement.Severity = alert.Info
+		}
+		out = append(out, with(placement, health.Remedy{Text: "make a standby at another site synchronous:", Run: "witnessctl explain " + alert.SyncAtOneSite}))
+	}
+	untested := slices.ContainsFunc(known, func(o alert.Condition) bool { return o.Kind == alert.Unproven })
+	reported := h.Cause == health.CauseEvidenceLost || h.Cause == health.CauseUntested && untested
+	if h.Word == health.Partial && !reported {
+		out = append(out, with(alert.New(alert.Partial, c.Name, "%s", h.Why), h.Do...))
+	}
+	return out
+}

@@ -1,0 +1,196 @@
+package forecast_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/forecast"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// synchronous turns synchronous_mode on, with the given standbys.
+func synchronous(l *memlog.Log, standbys string) *memlog.Log {
+	l.Must(memlog.Put("config", `{"synchronous_mode":true}`, 0), memlog.Put("sync", `{"leader":"pg1","sync_standby":"`+standbys+`"}`, 0))
+	return l
+}
+
+// armed gives pg1 a confirmed watchdog.
+func armed(l *memlog.Log) *memlog.Log {
+	l.Must(memlog.Put("members/pg1", `{"role":"primary","state":"running","tags":{"quorate_watchdog":{"mode":"required"}}}`, 1))
+	l.Advance(time.Minute)
+	l.Must(cluster.ConfirmWatchdogs{Items: []cluster.WatchdogRef{{Cluster: "demo", Index: l.Demo().Watchdog.Index}}})
+	return l
+}
+
+func assume(c *cluster.ClusterSpec) { c.OnUnproven = cluster.UnprovenLeaseExpiry }
+
+func TestScenariosWithOtherEvidence(t *testing.T) {
+	spread := func(edit func(*cluster.ClusterSpec), cmds ...entry.Command) *memlog.Log {
+		return place(demo(t, edit, cmds...), "abc", "abc")
+	}
+	noDevices := func(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingSelf }
+	switchedOff := synchronous(armed(spread(nil, proven)), "pg2")
+	switchedOff.Must(memlog.Put("config", `{}`, 0))
+	for _, c := range []struct {
+		name   string
+		log    *memlog.Log
+		health string
+		want   string
+	}{
+		{"only a BMC", spread(nil, proven), "partial manual-failover", "host-and-bmc: manual, site: manual."},
+		{"a synchronous standby", synchronous(spread(nil, proven), "pg2"), "protected ready", "host-and-bmc: automatic sync-replication, site: automatic sync-replication."},
+		{"a watchdog", armed(spread(nil, proven)), "protected ready", "host: automatic observed-off, host-and-bmc: automatic self-fenced, site: automatic self-fenced."},
+		{"no fence devices", synchronous(spread(noDevices), "pg2"), "protected ready", "host: automatic sync-replication,"},
+		{"no fence devices and no evidence", spread(noDevices), "unprotected no-device", "host: manual, host-and-bmc: manual, site: manual."},
+		{"an untested device", synchronous(spread(nil), "pg2"), "partial untested-device", "host: automatic sync-replication,"},
+		{"a broken device", synchronous(spread(nil, proven, broken), "pg2"), "partial fence-unavailable", "host: automatic sync-replication,"},
+		{"an assumption", spread(assume, proven), "partial assumed", "site: automatic assumed assumption."},
+		{"no sites", synchronous(demo(t, nil, proven), "pg2"), "partial unknown-site", "site: unknown."},
+		{"two witnesses at the site", synchronous(place(demo(t, nil, proven), "abc", "aab"), "pg2"), "partial witness-majority", "site: manual."},
+		{"the synchronous standby is at the site", synchronous(place(demo(t, nil, proven), "aac", "abc"), "pg2"), "partial manual-failover", "no member outside that site"},
+		{"synchronous_mode was switched off", switchedOff, "partial evidence-lost", "site: automatic self-fenced."},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			h := c.log.View().Health("demo")
+			must.Equal(t, fmt.Sprint(h.Word, " ", h.Cause), c.health, h.Why)
+			must.Equal(t, len(h.Do) == 0, h.Word == health.Protected, "advice:", h.Do)
+			must.Contain(t, outcomes(c.log.View()), c.want)
+		})
+	}
+}
+
+func TestWarningAboutSynchronousStandbys(t *testing.T) {
+	warnings := func(standbys string) string {
+		l := synchronous(place(demo(t, nil, replica(3, 5000, "")), "aac", "abc"), standbys)
+		return strings.Join(forecast.Of(l.View(), l.Demo(), nil).Warnings, "\n")
+	}
+	must.Contain(t, warnings("pg2"), "site a", "all its synchronous standbys (pg2)")
+	must.Equal(t, warnings("pg3"), "")
+	must.Equal(t, warnings("pg2,pg3"), "")
+}
+
+// compareOutlook returns an error if the outlook in a health status contradicts the trials.
+func compareOutlook(h health.Health, f forecast.Forecast) error {
+	for i, outcome := range h.Outlook.Outcomes() {
+		s, want := f.Scenarios[i], string(outcome)
+		if outcome.IsAutomatic() {
+			want = forecast.Automatic
+		}
+		// Verified evidence may hold although an untested device is faster.
+		unlabelled := s.Assumption && outcome != health.OutcomeAssumed
+		overstated := h.Word == health.Protected && (s.Assumption || s.Untested)
+		if s.Outcome != want || unlabelled || overstated {
+			return fmt.Errorf("%s is %s in the health status (%s: %s), but the trial says %+v", s.ID, outcome, h.Word, h.Why, s)
+		}
+	}
+	return nil
+}
+
+func pick[T any](r *rand.Rand, choices ...T) T { return choices[r.IntN(len(choices))] }
+
+func randomPatroni(t *testing.T, r *rand.Rand) *memlog.Log {
+	l := demo(t, func(c *cluster.ClusterSpec) {
+		c.Fencing = pick(r, "", "", "", cluster.FencingSelf, cluster.FencingNone)
+		if c.Fencing != cluster.FencingNone {
+			c.Fast = pick(r, "", "", cluster.FastOff)
+			c.OnUnproven = pick(r, "", "", cluster.UnprovenLeaseExpiry)
+		}
+	}, pick(r, replica(3, 5000, ""), replica(3, 5000, ""), replica(3, 5000, `"nofailover":true`)))
+	switch r.IntN(4) {
+	case 0:
+		synchronous(l, pick(r, "pg2", "pg3", "pg2,pg3"))
+	case 1:
+		for _, n := range []int64{2, 3} {
+			l.Must(memlog.Put(fmt.Sprint("members/pg", n), `{"role":"replica","state":"running","xlog_location":5000,"version":"4.1.0"}`, n))
+		}
+		l.Must(memlog.Put("config", `{"synchronous_mode":"quorum"}`, 0), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2,pg3","quorum":1}`, 0))
+	}
+	if r.IntN(3) == 0 {
+		armed(l)
+	}
+	return l
+}
+
+func randomLease(t *testing.T, r *rand.Rand) *memlog.Log {
+	l := demo(t, nil)
+	cfg := l.Config()
+	spec := cluster.ClusterSpec{Name: "pair", Kind: lease.Name, Members: cfg.Clusters[0].Members}
+	spec.Guard = pick(r, "", "", string(lease.Software))
+	spec.Fencing = pick(r, "", "", cluster.FencingSelf)
+	cfg.Clusters = []cluster.ClusterSpec{spec}
+	l = memlog.Start(t)
+	l.SetVoters("w1", "w2", "w3")
+	l.SetAlive("w1", "w2", "w3")
+	l.Must(witness.Configure{Config: cfg}, says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc"}))
+	guard := pick(r, lease.Watchdog, lease.Software)
+	mode := pick(r, "", lease.Sync)
+	primary := lease.Report{Ready: true, Primary: true, Guard: guard, Within: 5}
+	l.Do(lease.Said{Lease: "pair", Member: "pg1", Session: 10, Acquire: true, Report: primary})
+	primary.Position = lease.Position{"history": 1}
+	l.Do(lease.Said{Lease: "pair", Member: "pg1", Session: 10, Report: primary})
+	standby := lease.Report{Ready: true, Follows: 1, Position: primary.Position, Guard: guard, Within: 5}
+	for i, m := range spec.Members[1:] {
+		l.Do(lease.Said{Lease: "pair", Member: m.Name, Session: int64(11 + i), Acquire: true, Report: standby})
+	}
+	primary.Mode = mode
+	primary.Seq = 1
+	l.Do(lease.Said{Lease: "pair", Member: "pg1", Session: 10, Report: primary})
+	l.Advance(time.Minute)
+	l.Must(says("w1", host.Observation{Kind: host.SignalSession}))
+	return l
+}
+
+// TestOutlookEqualsTrial compares the cheap assessment behind the health status with the trials,
+// which run the real decision rules.
+func TestOutlookEqualsTrial(t *testing.T) {
+	seen := map[string]int{}
+	for seed := range uint64(300) {
+		r := rand.New(rand.NewPCG(seed, 0))
+		l := pick(r, randomPatroni, randomPatroni, randomLease)(t, r)
+		place(l, pick(r, "abc", "abc", "aac", "aba", "aaa", "a-c", "---"), pick(r, "abc", "abc", "cba", "aab", "ab-", "bbc"))
+		if r.IntN(3) == 0 {
+			addPDU(l, pick(r, "", "c"))
+		}
+		l.Must(pick(r, nil, []entry.Command{proven}, []entry.Command{proven}, []entry.Command{proven, broken})...)
+		if r.IntN(8) == 0 {
+			l.SetAlive("w1", "w2")
+		}
+		v := l.View()
+		c := v.State.Cluster(v.State.Config.Clusters[0].Name)
+		h := v.Health(c.Name)
+		if h.Outlook == (health.Outlook{}) {
+			continue
+		}
+		if err := compareOutlook(h, forecast.Of(v, c, nil)); err != nil {
+			t.Errorf("seed %d: %v", seed, err)
+		}
+		allVerified := !slices.ContainsFunc(h.Outlook.Outcomes(), func(o health.Outcome) bool { return o != health.OutcomeAutomatic })
+		if h.Word == health.Protected && !allVerified {
+			t.Errorf("seed %d: protected with %v", seed, h.Outlook)
+		}
+		seen[c.Spec.Kind+" "+h.Cause]++
+	}
+	for _, kind := range []string{"patroni", "lease"} {
+		for _, cause := range []string{health.CauseReady, health.CauseManualFailover, health.CauseAssumed, health.CauseWitnessMajority} {
+			must.Equal(t, seen[kind+" "+cause] > 0, true, "no case of", kind, cause, seen)
+		}
+	}
+}
+
+func BenchmarkHealth(b *testing.B) {
+	v := synchronous(place(demo(b, nil, proven), "abc", "abc"), "pg2").View()
+	for b.Loop() {
+		v.Health("demo")
+	}
+}

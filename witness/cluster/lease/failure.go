@@ -1,0 +1,44 @@
+package lease
+
+import (
+	"errors"
+	"fmt"
+
+	"quorate/witness/cluster"
+)
+
+// CheckSuccessor returns an error if no member that survives a failure could acquire the lease.
+func (k Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Failure) error {
+	lost := func(member string) bool { return f.LosesHost(c.Spec.Member(member).Host) }
+	fit, _ := candidates(v.State, c)
+	survivors := 0
+	for _, member := range fit {
+		if !lost(member) {
+			survivors++
+		}
+	}
+	if survivors == 0 {
+		return errors.New("no member outside that site could be promoted")
+	}
+	for _, member := range k.SynchronousStandbys(v.State, c) {
+		if lost(member) {
+			return fmt.Errorf("%s is lost too, and may be the only standby that has an acknowledged write", member)
+		}
+	}
+	return nil
+}
+
+// SynchronousStandbys returns the members that may acknowledge a write. Any one of them is enough
+// for the primary.
+func (Kind) SynchronousStandbys(_ *cluster.Registry, c *cluster.Cluster) (names []string) {
+	r := Of(c)
+	if r.Data.Mode != Sync {
+		return nil
+	}
+	for _, m := range c.Spec.Members {
+		if m.Name != c.Holder && r.Copy(m.Name).Met >= r.Data.Epoch {
+			names = append(names, m.Name)
+		}
+	}
+	return names
+}

@@ -1,0 +1,323 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// This file assesses the failure scenarios without playing them, so that the health of 10,000
+// clusters stays cheap. TestOutlookEqualsTrial in package forecast compares it with the trial.
+
+// FailureModel is implemented by the kinds that know who is left when several members fail.
+type FailureModel interface {
+	// CheckSuccessor returns an error if no member that survives the failure could take over.
+	CheckSuccessor(v View, c *Cluster, f *Failure) error
+	// SynchronousStandbys returns the members that acknowledge the commits of the primary.
+	SynchronousStandbys(s *Registry, c *Cluster) []string
+}
+
+// Assessment says how a cluster would come through one failure.
+type Assessment struct {
+	Outcome health.Outcome
+	// Cause is the health cause that keeps the cluster from being protected, or "" if this failure
+	// is no obstacle to that.
+	Cause string
+	Why   string
+	Fix   []health.Remedy
+}
+
+// partialCauses orders the causes of a partial health status by which is reported first.
+var partialCauses = []string{
+	health.CauseEvidenceLost, health.CauseWitnessMajority, health.CauseManualFailover, health.CauseAssumed,
+	health.CauseFenceUnavailable, health.CauseUnknownFencing, health.CauseUntested, health.CauseUnknownSite,
+}
+
+// rank is lower for a more important cause, and highest if there is none.
+func (a *Assessment) rank() int {
+	if a.Cause == "" {
+		return len(partialCauses)
+	}
+	return slices.Index(partialCauses, a.Cause)
+}
+
+// NextFailure returns the health of a running cluster that uses fencing and has a successor.
+// The cluster is protected only if every scenario is automatic on verified evidence.
+func (v View) NextFailure(c *Cluster) health.Health {
+	evidence := v.State.Evidence(c)
+	if c.Leased() && !slices.ContainsFunc(evidence, func(e Evidence) bool { return e.Holds }) {
+		if !c.Spec.usesFenceDevices() {
+			h := health.Of(c.Name, health.CauseNoDevice, "", "a failure of %s needs an operator: %s uses no fence devices, and no other evidence holds", c.HolderHost, c.Name)
+			h.Do = EvidenceFixes(evidence)
+			return h
+		}
+		if h := v.NextPowerOff(c); h.Word != health.Protected {
+			return h
+		}
+	}
+	outlook, assessments := v.assessAll(c, evidence)
+	if first := &assessments[0]; first.Outcome == health.OutcomeManual {
+		h := health.Of(c.Name, health.CauseNoPath, "", "%s", first.Why)
+		h.Do = first.Fix
+		return h
+	}
+	for _, e := range evidence {
+		if e.Lost {
+			why := fmt.Sprintf("the evidence %s no longer holds: %s", e.Grade, e.Why)
+			assessments = append(assessments, Assessment{Cause: health.CauseEvidenceLost, Why: why, Fix: e.Fix})
+		}
+	}
+	worst := slices.MinFunc(assessments, func(a, b Assessment) int { return a.rank() - b.rank() })
+	role := c.Holder + " is primary"
+	if !c.Leased() {
+		role = fmt.Sprintf("%s has the vote of %s", c.Holder, c.Name)
+	}
+	h := health.Of(c.Name, health.CauseReady, "", "%s; failover is automatic if a host, its BMC or its site fails", role)
+	if worst.Cause != "" {
+		h = health.Of(c.Name, worst.Cause, "", "%s; %s", role, worst.Why)
+		h.Do = worst.Fix
+	}
+	h.Outlook = outlook
+	return h
+}
+
+// defaultOutlook returns the outlook for a health status that [View.NextFailure] did not produce.
+func (v View) defaultOutlook(c *Cluster, h *health.Health) (outlook health.Outlook) {
+	all := health.OutcomeManual
+	switch {
+	case h.Word == health.Unfenced:
+		outlook, _ = v.assessAll(c, nil)
+		return outlook
+	case h.Word != health.Unprotected:
+		return outlook
+	case h.Cause == health.CauseUnchecked, h.Cause == health.CauseNoVote:
+		all = health.OutcomeUnknown
+	}
+	return health.Outlook{Host: all, HostAndBMC: all, Site: all}
+}
+
+// assessAll returns the worst assessment of each scenario over the hosts that serve the cluster.
+func (v View) assessAll(c *Cluster, evidence []Evidence) (health.Outlook, []Assessment) {
+	out := make([]Assessment, len(Scenarios))
+	for _, name := range v.State.servingHosts(c) {
+		for i, scenario := range Scenarios {
+			f := v.Failure(c, scenario, name)
+			a := v.Assess(c, &f, evidence)
+			if out[i].Outcome == "" || a.Outcome.WorseThan(out[i].Outcome) || out[i].Cause == "" && a.Cause != "" {
+				out[i] = a
+			}
+		}
+	}
+	return health.Outlook{Host: out[0].Outcome, HostAndBMC: out[1].Outcome, Site: out[2].Outcome}, out
+}
+
+// servingHosts returns the host of the primary, or the hosts of all connected nodes with the vote.
+func (s *Registry) servingHosts(c *Cluster) []string {
+	if c.Leased() {
+		return []string{c.HolderHost}
+	}
+	var hosts []string
+	for i := range c.Spec.Members {
+		if at := c.kind.Standing(s, c, c.Spec.Members[i].Name); at.Holds && at.InTouch {
+			hosts = append(hosts, c.Spec.Members[i].Host)
+		}
+	}
+	return hosts
+}
+
+// Assess says how a running cluster that has a successor would come through one failure.
+// evidence is the result of [Registry.Evidence].
+func (v View) Assess(c *Cluster, f *Failure, evidence []Evidence) Assessment {
+	if f.Scenario == ScenarioSite && f.Site == "" {
+		return v.assessSites(f)
+	}
+	if f.LosesMajority(v.Presence) {
+		return Assessment{
+			Outcome: health.OutcomeManual,
+			Cause:   health.CauseWitnessMajority,
+			Why:     fmt.Sprintf("%s needs an operator, because %s", f, f.MajorityLoss(v.Presence)),
+			Fix:     []health.Remedy{{Text: "keep a majority of the witnesses running outside site " + f.Site + "; a small third site is enough"}},
+		}
+	}
+	if model, ok := c.kind.(FailureModel); ok && (len(f.Hosts) > 1 || !c.Leased()) {
+		if err := model.CheckSuccessor(v, c, f); err != nil {
+			return Assessment{
+				Outcome: health.OutcomeManual,
+				Cause:   health.CauseManualFailover,
+				Why:     fmt.Sprintf("%s needs an operator, because %v", f, err),
+				Fix:     f.placementFix(c),
+			}
+		}
+	}
+	a := v.assessEvidence(c, f, evidence)
+	if sites := v.assessSites(f); sites.Cause != "" && a.Outcome.IsAutomatic() {
+		return sites
+	}
+	return a
+}
+
+func (f *Failure) placementFix(c *Cluster) []health.Remedy {
+	switch {
+	case len(f.Hosts) == 1:
+		return []health.Remedy{{Text: "use the algorithm ffsplit, with which the vote of a lost node expires"}}
+	case c.Leased():
+		return []health.Remedy{{Text: "run a standby outside site " + f.Site + ", and keep the synchronous standbys outside that site"}}
+	}
+	return []health.Remedy{{Text: "run at least half of the nodes outside site " + f.Site}}
+}
+
+// assessSites returns the zero value if all sites that matter are configured.
+func (v View) assessSites(f *Failure) Assessment {
+	why, fix, missing := f.MissingSites(v.Presence)
+	if !missing {
+		return Assessment{}
+	}
+	return Assessment{
+		Outcome: health.OutcomeUnknown,
+		Cause:   health.CauseUnknownSite,
+		Why:     "the effect of a site failure is unknown, because " + why,
+		Fix:     fix,
+	}
+}
+
+// assessEvidence says what would show that the lost primary, or the lost nodes, cannot commit.
+func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assessment {
+	verified := false
+	assumed := c.Leased() && !c.Guarded()
+	for _, e := range evidence {
+		verified = verified || e.Holds && e.Grade != host.GradeAssumed
+		assumed = assumed || e.Holds && e.Grade == host.GradeAssumed
+	}
+	off, canPowerOff := v.fenceLostHosts(c, f)
+	hasDevice := v.State.hasSwitchingDevice(c, f.Host)
+	a := Assessment{Outcome: health.OutcomeAutomatic}
+	switch {
+	case verified:
+	case assumed:
+		// A tested device that answers at once is faster than the assumption.
+		if !canPowerOff || !off.Tested || off.Unreachable > 0 {
+			a.Outcome = health.OutcomeAssumed
+		}
+		a.Cause = health.CauseAssumed
+		a.Why = "failover without a confirmed power-off rests on an assumption; if that is wrong, there are two primaries"
+		a.Fix = EvidenceFixes(evidence)
+		return a
+	case !canPowerOff && !hasDevice && !c.Leased():
+		a.Outcome = health.OutcomeUnknown
+		a.Cause = health.CauseUnknownFencing
+		a.Why = fmt.Sprintf("the witnesses do not fence %s, and do not know whether Pacemaker can", f.Host)
+		a.Fix = append(EvidenceFixes(evidence), health.Remedy{Text: "configure a fence device for " + f.Host})
+		return a
+	case !canPowerOff:
+		a.Outcome = health.OutcomeManual
+		a.Cause = health.CauseManualFailover
+		a.Why = fmt.Sprintf("%s needs an operator, because no witness could fence %s and no other evidence holds", f, f.Host)
+		a.Fix = f.fencingFix(c, evidence)
+		return a
+	case !off.Tested:
+		a.Outcome = health.OutcomeUntested
+	}
+	switch {
+	case canPowerOff && !off.Tested:
+		a.Cause = health.CauseUntested
+		a.Why = fmt.Sprintf("a fence device of %s is untested, so it may be connected to another machine", f.Host)
+		_, a.Fix = v.State.untestedDevices(c)
+	case !canPowerOff && hasDevice && f.Scenario == ScenarioHost:
+		a.Cause = health.CauseFenceUnavailable
+		a.Why = fmt.Sprintf("failover is automatic, but no witness could power %s off at the moment", f.Host)
+		a.Fix = []health.Remedy{{Run: "witnessctl fence test " + f.Host}}
+	}
+	return a
+}
+
+// fenceLostHosts returns the weakest of the power-offs that a failover needs: that of the primary,
+// or those of all lost nodes of a corosync cluster.
+func (v View) fenceLostHosts(c *Cluster, f *Failure) (weakest PowerOff, possible bool) {
+	if c.Leased() {
+		off, possible := v.PowerOff(c, f, f.Host)
+		return off, possible && v.withinFenceLimits(c, f.Host)
+	}
+	for i, name := range f.Hosts {
+		off, possible := v.PowerOff(c, f, name)
+		if !possible {
+			return off, false
+		}
+		if i == 0 || !off.Tested {
+			weakest = off
+		}
+	}
+	return weakest, true
+}
+
+func (v View) withinFenceLimits(c *Cluster, name string) bool {
+	fewOff, _ := RuleBlast(v.State, c, name, true)
+	fewLately, _ := RuleRate(v.State, v.Now, name, false)
+	return fewOff && fewLately
+}
+
+// hasSwitchingDevice reports whether the witnesses are configured to power a host off.
+func (s *Registry) hasSwitchingDevice(c *Cluster, name string) bool {
+	spec := s.HostSpec(name)
+	if spec == nil || !c.Spec.usesFenceDevices() {
+		return false
+	}
+	return slices.ContainsFunc(spec.Fence, func(step host.FenceStep) bool { return !s.Config.Device(step.Device).Passive() })
+}
+
+// fencingFix lists what would make a failover automatic when the fence devices are lost.
+func (f *Failure) fencingFix(c *Cluster, evidence []Evidence) []health.Remedy {
+	fix := EvidenceFixes(evidence)
+	switch {
+	case len(evidence) > 0:
+	case c.Leased():
+		fix = []health.Remedy{{Text: "upgrade all witnesses, so that evidence other than a power-off can be used"}}
+	default:
+		fix = []health.Remedy{{Text: "set up SBD with a watchdog on every node, as described in docs/pacemaker.md"}}
+	}
+	switch f.Scenario {
+	case ScenarioHost:
+		return []health.Remedy{{Run: "witnessctl fence test " + f.Host}}
+	case ScenarioHostAndBMC:
+		return append(fix, health.Remedy{Text: "a PDU as a second fencing level also covers a failed BMC, but not a site failure"})
+	}
+	return fix
+}
+
+// EvidenceFixes returns the steps that would make a verified kind of evidence hold. It never
+// advises an assumption.
+func EvidenceFixes(evidence []Evidence) (fix []health.Remedy) {
+	for _, e := range evidence {
+		switch {
+		case e.Holds || e.Grade == host.GradeAssumed:
+		case len(e.Fix) == 0:
+			fix = append(fix, health.Remedy{Text: fmt.Sprintf("the evidence %s does not hold now: %s", e.Grade, e.Why)})
+		default:
+			fix = append(fix, e.Fix...)
+		}
+	}
+	return fix
+}
+
+// SyncPlacement warns if all synchronous standbys are at the site of the primary. A site failure
+// then takes every copy of the latest commits. It returns "" if there is nothing to warn about.
+func (s *Registry) SyncPlacement(c *Cluster) string {
+	site := s.SiteOf(c.HolderHost)
+	model, ok := c.kind.(FailureModel)
+	atSite := func(member string) bool { return member != c.Holder && s.SiteOf(hostOf(c.Spec, member)) == site }
+	if !ok || site == "" {
+		return ""
+	}
+	// This check comes first, because it spares most clusters the parsing of their keys.
+	if !slices.ContainsFunc(c.Spec.Members, func(m MemberSpec) bool { return atSite(m.Name) }) {
+		return ""
+	}
+	standbys := model.SynchronousStandbys(s, c)
+	if len(standbys) == 0 || slices.ContainsFunc(standbys, func(member string) bool { return !atSite(member) }) {
+		return ""
+	}
+	return fmt.Sprintf("a failure of site %s can lose acknowledged commits: the primary %s and all its synchronous standbys (%s) are there",
+		site, c.Holder, strings.Join(standbys, ", "))
+}

@@ -1,0 +1,37 @@
+package health
+
+import "slices"
+
+// Outcome says how a cluster would come through one failure scenario.
+type Outcome string
+
+// The outcomes, from best to worst.
+const (
+	OutcomeAutomatic Outcome = "automatic" // automatic, on verified evidence
+	OutcomeUntested  Outcome = "untested"  // automatic, through a fence device that was never tested
+	OutcomeAssumed   Outcome = "assumed"   // automatic, on an assumption
+	OutcomeUnknown   Outcome = "unknown"   // the witnesses cannot tell, usually because sites are not configured
+	OutcomeManual    Outcome = "manual"    // an operator has to act
+)
+
+// IsAutomatic reports whether the failover needs no operator, whatever it rests on.
+func (o Outcome) IsAutomatic() bool {
+	return o == OutcomeAutomatic || o == OutcomeUntested || o == OutcomeAssumed
+}
+
+// Outlook holds the outcome of each failure scenario. It is cheap enough to compute for every
+// cluster. Package forecast adds the expected time and data loss.
+type Outlook struct {
+	Host       Outcome `json:"host" enum:"automatic,untested,assumed,unknown,manual" doc:"if the primary's host fails. untested and assumed are automatic too, but rest on an untested fence device or on an assumption"`
+	HostAndBMC Outcome `json:"host_and_bmc" enum:"automatic,untested,assumed,unknown,manual" doc:"if its BMC fails with it"`
+	Site       Outcome `json:"site" enum:"automatic,untested,assumed,unknown,manual" doc:"if its site fails"`
+}
+
+// Outcomes returns the outcomes in the order host, host and BMC, site.
+func (o Outlook) Outcomes() []Outcome { return []Outcome{o.Host, o.HostAndBMC, o.Site} }
+
+// WorseThan reports whether o is a worse outcome than other.
+func (o Outcome) WorseThan(other Outcome) bool {
+	order := []Outcome{OutcomeAutomatic, OutcomeUntested, OutcomeAssumed, OutcomeUnknown, OutcomeManual}
+	return slices.Index(order, o) > slices.Index(order, other)
+}

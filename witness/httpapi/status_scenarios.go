@@ -1,0 +1,57 @@
+package httpapi
+
+import (
+	"context"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/cluster/forecast"
+	"quorate/witness/health"
+	"quorate/witness/recovery"
+)
+
+// ClusterScenarios is the forecast of one cluster for the three failure scenarios.
+type ClusterScenarios struct {
+	Cluster   string              `json:"cluster"`
+	Scenarios []forecast.Scenario `json:"scenarios"`
+}
+
+const (
+	// maxForecasts limits the clusters for which one status plays the scenarios.
+	maxForecasts = 10
+	// forecastMaxAge is how long a status or a map repeats a forecast while nothing else changes.
+	forecastMaxAge = 5 * time.Second
+)
+
+// scenarios returns the forecasts of the first clusters that are running, up to limit.
+func (a *API) scenarios(ctx context.Context, v witness.View, healths []health.Health, limit int) []ClusterScenarios {
+	out := []ClusterScenarios{}
+	for i := range healths {
+		h := &healths[i]
+		if len(out) == limit || ctx.Err() != nil {
+			break
+		}
+		if h.Outlook != (health.Outlook{}) {
+			out = append(out, ClusterScenarios{h.Cluster, a.cachedScenarios(v, h)})
+		}
+	}
+	return out
+}
+
+func (a *API) cachedScenarios(v witness.View, h *health.Health) []forecast.Scenario {
+	a.playing.Lock()
+	defer a.playing.Unlock()
+	c := v.State.Cluster(h.Cluster)
+	if scenarios, age, found := a.forecasts.Lookup(v, c, h); found && age < forecastMaxAge {
+		return scenarios
+	}
+	return a.forecasts.Refresh(v, c, h, a.standbys(v.State, c.Name))
+}
+
+// standbys returns what the database of a cluster reports about its standbys, or nil.
+func (a *API) standbys(s *witness.State, name string) []recovery.Standby {
+	if ask := a.plans(s).Standbys; ask != nil {
+		return ask(name)
+	}
+	return nil
+}

@@ -1,0 +1,82 @@
+package metrics
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/forecast"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+const (
+	// forecastBudget limits how long one scrape plays failure scenarios. Later scrapes continue with
+	// the clusters whose forecasts are oldest.
+	forecastBudget = 100 * time.Millisecond
+	// forecastMinAge is how old a forecast must be before it is played again.
+	forecastMinAge = 10 * time.Second
+)
+
+// clusterForecast is a cluster with at least one automatic scenario.
+type clusterForecast struct {
+	cluster   *cluster.Cluster
+	health    health.Health
+	scenarios []forecast.Scenario
+	age       entry.Time
+}
+
+// putOutlook reports what is cheap to know for every cluster.
+func putOutlook(put sink, v witness.View, c *cluster.Cluster, h *health.Health) {
+	for i, outcome := range h.Outlook.Outcomes() {
+		if outcome != "" {
+			put("cluster_failover_automatic", flag(outcome.IsAutomatic()), c.Name, cluster.Scenarios[i], string(outcome))
+		}
+	}
+	for _, e := range v.State.Evidence(c) {
+		if e.Grade != host.GradeAssumed {
+			put("cluster_evidence_lost", flag(e.Lost), c.Name, string(e.Grade))
+		}
+	}
+	if v.State.SyncPlacement(c) != "" {
+		put("cluster_sync_at_one_site", 1, c.Name)
+	}
+}
+
+// putForecasts reports the expected time and data loss of the automatic scenarios.
+func putForecasts(put sink, v witness.View, cache *forecast.Cache, all []clusterForecast) {
+	for i := range all {
+		f := &all[i]
+		var found bool
+		if f.scenarios, f.age, found = cache.Lookup(v, f.cluster, &f.health); !found {
+			f.age = entry.Forever
+		}
+	}
+	slices.SortStableFunc(all, func(a, b clusterForecast) int { return cmp.Compare(b.age, a.age) })
+	deadline := time.Now().Add(forecastBudget)
+	for i := range all {
+		f := &all[i]
+		if f.age >= forecastMinAge && (i == 0 || time.Now().Before(deadline)) {
+			f.scenarios = cache.Refresh(v, f.cluster, &f.health, nil)
+		}
+		for j := range f.scenarios {
+			putScenario(put, f.cluster.Name, &f.scenarios[j])
+		}
+	}
+}
+
+func putScenario(put sink, name string, s *forecast.Scenario) {
+	if s.Outcome != forecast.Automatic {
+		return
+	}
+	put("cluster_failover_seconds", s.Seconds, name, s.ID, string(s.Evidence))
+	switch {
+	case s.Loss != nil && *s.Loss == 0:
+		put("cluster_failover_loss", 0, name, s.ID, "synchronous")
+	case s.Lag != nil:
+		put("cluster_failover_loss", float64(*s.Lag), name, s.ID, "asynchronous")
+	}
+}
