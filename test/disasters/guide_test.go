@@ -4,6 +4,7 @@ package disasters
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"slices"
@@ -17,6 +18,7 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/forecast"
 	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 	"quorate/witness/manifest"
 )
@@ -112,6 +114,11 @@ func (d *deployment) waitForecast(t *testing.T, id, outcome string) forecast.Sce
 			return forecast.Scenario{}, fmt.Errorf("there is no such forecast: %v", err)
 		}
 		s := o.Forecast.Scenarios[i]
+		// Patroni writes /sync a moment after a standby has become synchronous. Until then, the
+		// forecast relies on the watchdog.
+		if d.synchronous != "" && id == cluster.ScenarioSite && s.Evidence != host.GradeSync {
+			return s, errors.New(s.Sentence)
+		}
 		return s, lab.Unless(s.Outcome == outcome, s.Sentence)
 	})
 }
