@@ -254,13 +254,13 @@ operations:
 words:
   - {go: witness/cluster ^Status, of: [Request.status, RequestView.status], are: [pending, approval, running, done, refused, failed]}
   - {go: witness/cluster ^Request, of: [Request.kind, RequestView.kind], are: [fence-off, fence-on, confirm-off, switchover, reboot]}
-  - {go: witness/cluster ^Action, of: [Action.kind, PlanItem.kind], are: [fence-off, fence-on, release, switchover, self-fenced]}
+  - {go: witness/cluster ^Action, of: [Action.kind, PlanItem.kind], are: [fence-off, fence-on, release, revoke, switchover, self-fenced]}
   - {go: witness/cluster ^Outcome$, of: [Action.outcome], are: [pending, confirmed, refused, unknown]}
   - {go: witness/cluster ^Run(Failover|Switchover|Handover), of: [Run.kind, Record.kind], are: [failover, switchover, handover]}
   - {go: witness/cluster ^Run(Running|Completed|Held|Failed), of: [Run.state, Record.state], are: [running, completed, held, failed]}
   - go: witness/host ^Grade$
     of: [Action.grade, HostView.grade, HostView.evidence, Release.grade]
-    are: [unknown, clean, observed-off, feeds-off, self-fenced, confirmed-by-person, unguarded, restored, withdrawn]
+    are: [unknown, clean, observed-off, feeds-off, sync-replication, self-fenced, assumed, confirmed-by-person, unguarded, restored, withdrawn]
   - {go: fencing ^Grade$, of: [Evidence.grade, DeviceEvidence.grade, Reading.proves], are: [observed-off, feeds-off, self-fenced, confirmed-by-person, unknown]}
   - {go: fencing ^PowerState$, of: [Reading.state, Part.state, FenceTest.state, DeviceTest.state], are: ["on", "off", transition, unknown]}
   - {go: witness/entry ^Level(Info|Warn|Alert), of: [Event.level], are: [info, warn, alert]}

@@ -32,6 +32,7 @@ func TestLostEvidenceRaisesAnAlert(t *testing.T) {
 	must.Equal(t, w.pass(time.Minute), alert.Raised+" "+alert.EvidenceLost)
 
 	w.put(0, "config", synchronousMode, 0)
+	w.put(0, "sync", `{"leader":"m1","sync_standby":"m2"}`, 0)
 	must.Equal(t, w.pass(time.Minute), alert.Resolved)
 }
 
