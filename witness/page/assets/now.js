@@ -15,7 +15,7 @@ export function Now() {
   const paused = now?.running.filter(r => r.paused) ?? [], waiting = paused.length + now?.gates.length
   const worst = pressing.length ? toneOf(pressing[0].severity) : waiting ? 'warn' : 'good'
   return html`
-    <${Title} text="Now" word=${now?.health.word}><span class="lead">${now?.health.why}</span><//>
+    <${Title} text="Now" word=${now?.health.word}><span class="lead">${now?.health.cluster && now.health.cluster + ': '}${now?.health.why}</span><//>
     <${Section} title="What needs a person" of=${overview} tone=${now && worst}>${() => html`
       ${pressing.length + waiting ? html`<ul class="list">
         ${now.gates.map(gate)}${paused.map(r => html`<li>${mark('paused')} ${link('#/executions/' + r.execution, 'Resume or abort it')}: ${r.text}</li>`)}${pressing.map(condition)}
@@ -60,7 +60,8 @@ function drilled({ drill, rto, rpo }) {
   return html`${drill.execution ? link('#/executions/' + drill.execution, verdict) : verdict} ${objectives(drill) || 'nothing measured'} <div><small>${ago(drill.wall)} ago</small></div>`
 }
 
-const outcome = scenario => service => service.scenarios && mark(service.scenarios[scenario])
+const outcomes = ({ scenarios: s }) => s && [['Host', s.host], ['Host and BMC', s.host_and_bmc], ['Site', s.site]]
+  .map(([failure, outcome]) => html`<div><small>${failure}: ${outcome}</small></div>`)
 
 function services(now, filter, setFilter) {
   const { q, word, offset } = filter, last = offset + now.services.length
@@ -72,8 +73,7 @@ function services(now, filter, setFilter) {
         <button key=${w} type="button" aria-pressed=${w == word} onClick=${() => setFilter({ q, word: w == word ? '' : w, offset: 0 })}><${Mark} word=${w}>${n} ${w}<//></button>`)}
     </form>
     <${Table} rows=${now.services} id=${s => s.name} empty=${q || word ? 'No service is like that.' : 'No cluster is declared yet: witnessctl cluster adopt takes in one that runs.'} columns=${{
-      Service: s => html`${clusterLink(s.name)} <small>${s.tier}</small>`, Protection: s => link(url`#/clusters/${s.name}`, mark(s.word)),
-      'Host failure': outcome('host'), 'Host and BMC': outcome('host_and_bmc'), 'Site failure': outcome('site'),
+      Service: s => html`${clusterLink(s.name)} <small>${s.tier}</small>`, Protection: s => html`${link(url`#/clusters/${s.name}`, mark(s.word))}${outcomes(s)}`,
       Why: s => s.why, Primary: s => s.holder, Objective: objectives, 'Last drill': drilled,
     }} />
     ${(now.total > perPage || offset > 0) && html`<div class="row">
