@@ -87,7 +87,7 @@ func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence 
 		e.Why = fmt.Sprintf("the watchdog of %s is not known to be armed: %v", c.Holder, err)
 		e.Lost = c.Expects(host.GradeSelf)
 		e.Fix = []health.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
-			eligibility.WatchdogTag + ": *watchdog` in patroni.yml on every member that has a watchdog, then reload Patroni"}}
+			eligibility.WatchdogTag + ": *watchdog` in patroni.yml on every member that has a watchdog, then restart Patroni"}}
 		return e
 	}
 	switch {
