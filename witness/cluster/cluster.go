@@ -55,6 +55,8 @@ type Cluster struct {
 	// StaleSyncRevision is the last key space revision at which Patroni's /sync key may have named
 	// a standby that the primary does not wait for. Only a later version of the key is evidence.
 	StaleSyncRevision int64 `json:"stale_sync_revision,omitempty"`
+	// QuorumCommit reports that Patroni's synchronous_mode is "quorum".
+	QuorumCommit bool `json:"quorum_commit,omitempty"`
 }
 
 // Member is what a Patroni member says of itself in its key.
@@ -77,6 +79,9 @@ type Member struct {
 	Paused bool `json:"paused,omitempty"`
 	// LeaseSince is when the member first reported with Lease. It is kept only in failsafe_mode.
 	LeaseSince entry.Time `json:"lease_since,omitempty"`
+	// APIAnswered reports that a witness has queried the REST API of this Patroni process. It is
+	// checked only with quorum commit, where a failover depends on it.
+	APIAnswered bool `json:"api_answered,omitempty"`
 }
 
 // Healthy says whether a member can serve reads or take over.

@@ -20,6 +20,9 @@ type Evidence struct {
 	// Lost reports that the cluster was set up for this evidence earlier and no longer is. A
 	// temporary gap, such as a synchronous standby that is restarting, does not count as lost.
 	Lost bool
+	// Unreached names the standbys that the witnesses would have to query during the failover, and
+	// that have not answered a witness yet. The failover may then never complete.
+	Unreached []string
 	// Why is one sentence that explains Holds.
 	Why string
 	// Fix lists the steps that would make the evidence hold.

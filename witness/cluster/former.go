@@ -199,6 +199,7 @@ const (
 	ProbeFailsafe = "failsafe" // A standby has recently accepted a failsafe call from the primary.
 	ProbeDetached = "detached" // A standby has stopped replicating from the former primary.
 	ProbeWritable = "writable" // A former primary answers and may accept writes.
+	ProbeAnswered = "answered" // The REST API of a member answers.
 )
 
 // ProbeRefresh is how often a witness repeats a finding that is still true.
@@ -207,7 +208,7 @@ const ProbeRefresh = 2 * time.Second
 // probeLifetime is how long a finding counts without being repeated.
 const probeLifetime = 3 * ProbeRefresh
 
-// MemberProbe is what a witness has learned by querying a member during or after a failover.
+// MemberProbe is what a witness has learned by querying a member.
 type MemberProbe struct {
 	Witness string `json:"from"`
 	Cluster string `json:"cluster"`
@@ -235,9 +236,25 @@ func (tx Tx) memberProbe(p MemberProbe) {
 		recordDetached(c, p)
 	case ProbeWritable:
 		tx.recordWritable(c, p)
+	case ProbeAnswered:
+		recordAnswered(c, p)
 	}
 	// Check repeats every rule that these findings affect, so pending plans stay valid.
 	tx.Put(c, false)
+}
+
+// NeedsAPICheck reports whether a witness should find out if the member's REST API answers.
+func (c *Cluster) NeedsAPICheck(m Member) bool {
+	return c.QuorumCommit && m.Host != "" && m.Name != c.Holder && !m.APIAnswered
+}
+
+func recordAnswered(c *Cluster, p MemberProbe) {
+	c.Members = slices.Clone(c.Members)
+	for i := range c.Members {
+		if c.Members[i].Name == p.Member {
+			c.Members[i].APIAnswered = true
+		}
+	}
 }
 
 func recordDetached(c *Cluster, p MemberProbe) {

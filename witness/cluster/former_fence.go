@@ -115,6 +115,7 @@ func (v View) fenceFormerPrimary(c *Cluster, f *FormerPrimary) (*PlanItem, strin
 		return nil, subject + " is not confirmed off: " + obstacle
 	}
 	item := &PlanItem{Kind: ActionFenceOff, Host: f.Host, Member: f.Member, Executor: ExecutorFor(v, f.Host, f.Attempts)}
+	bootGraceEnded := f.ReturnedAt != 0 && v.Now >= f.ReturnedAt+BootGrace
 	switch {
 	case f.MayWrite(v.Now) && v.Now < f.WritableSince+ReturnGrace(c.Settings):
 		return nil, fmt.Sprintf("%s may still accept writes and has %s to step down", subject, ReturnGrace(c.Settings))
@@ -124,13 +125,16 @@ func (v View) fenceFormerPrimary(c *Cluster, f *FormerPrimary) (*PlanItem, strin
 		return nil, subject + " reports to the witnesses again and has not stepped down yet"
 	case f.Watchdog:
 		return nil, subject + " is reset by its watchdog; it is powered off only if it is found to accept writes"
+	case f.Grade == host.GradeAssumed && (f.Attempts == 0 || bootGraceEnded):
+		// Nothing shows that it has stopped, and the witnesses may be unable to probe its database.
+		return item, subject + " is only assumed to have stopped, so it is powered off"
 	case f.Attempts == 0:
 		item.DeferIf = DeferIfHostAnswers
 		return item, subject + " is not confirmed off, so it is powered off unless it answers"
 	case f.ReturnedAt == 0:
 		item.DeferIf = DeferIfDeviceAnswers
 		return item, subject + " is not confirmed off; checking whether its fence device is reachable again"
-	case v.Now < f.ReturnedAt+BootGrace:
+	case !bootGraceEnded:
 		return nil, fmt.Sprintf("%s has %s to boot and rejoin, because its fence device is reachable again", subject, BootGrace)
 	}
 	item.DeferIf = DeferIfHostAnswers

@@ -33,7 +33,8 @@ type Assessment struct {
 // partialCauses orders the causes of a partial health status by which is reported first.
 var partialCauses = []string{
 	health.CauseEvidenceLost, health.CauseWitnessMajority, health.CauseManualFailover, health.CauseAssumed,
-	health.CauseFenceUnavailable, health.CauseUnknownFencing, health.CauseUntested, health.CauseUnknownSite,
+	health.CauseFenceUnavailable, health.CauseUnknownFencing, health.CauseUnreachedStandby,
+	health.CauseUntested, health.CauseUnknownSite,
 }
 
 // rank is lower for a more important cause, and highest if there is none.
@@ -187,8 +188,10 @@ func (v View) assessSites(f *Failure) Assessment {
 func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assessment {
 	verified := false
 	assumed := c.Leased() && !c.Guarded()
+	var unreached []string
 	for _, e := range evidence {
-		verified = verified || e.Holds && e.Grade != host.GradeAssumed
+		unreached = append(unreached, e.Unreached...)
+		verified = verified || e.Holds && e.Grade != host.GradeAssumed && len(e.Unreached) == 0
 		assumed = assumed || e.Holds && e.Grade == host.GradeAssumed
 	}
 	off, canPowerOff := v.fenceLostHosts(c, f)
@@ -204,6 +207,12 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assess
 		a.Cause = health.CauseAssumed
 		a.Why = "failover without a confirmed power-off rests on an assumption; if that is wrong, there are two primaries"
 		a.Fix = EvidenceFixes(evidence)
+		return a
+	case !canPowerOff && len(unreached) > 0:
+		a.Outcome = health.OutcomeUnknown
+		a.Cause = health.CauseUnreachedStandby
+		a.Why = "a failover with quorum commit needs Patroni's REST API, and no witness has reached that of " + strings.Join(unreached, ", ")
+		a.Fix = []health.Remedy{{Text: "let the witnesses send GET /patroni to every member without a client certificate, or set up a watchdog"}}
 		return a
 	case !canPowerOff && !hasDevice && !c.Leased():
 		a.Outcome = health.OutcomeUnknown

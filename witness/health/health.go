@@ -49,6 +49,7 @@ const (
 	CauseAssumed          = "assumed"
 	CauseFenceUnavailable = "fence-unavailable"
 	CauseUnknownFencing   = "unknown-fencing"
+	CauseUnreachedStandby = "unreached-standby"
 	CauseUntested         = "untested-device"
 	CauseUnknownSite      = "unknown-site"
 )
@@ -100,6 +101,7 @@ var HealthCauses = []HealthCause{
 	{CauseAssumed, Partial, "failover without a confirmed power-off rests on lease expiry or a software guard alone", "synchronous replication or a hardware watchdog"},
 	{CauseFenceUnavailable, Partial, "other evidence keeps failover automatic, but the primary's host could not be powered off now", "`witnessctl fence test HOST`"},
 	{CauseUnknownFencing, Partial, "a corosync node has no fence device here, so the witnesses do not know whether Pacemaker can fence it", "configure a fence device or SBD"},
+	{CauseUnreachedStandby, Partial, "a failover with quorum commit needs the REST API of the standbys, and no witness has reached it", "open Patroni's REST port to the witnesses"},
 	{CauseUntested, Partial, "a fence device was never seen to power its host off, so it may be connected to another machine", "`witnessctl fence reboot HOST` in a maintenance window"},
 	{CauseUnknownSite, Partial, "a host or a witness has no site, so the effect of a site failure is unknown", "set `site` for all hosts and witnesses"},
 	{CauseUnfenced, Unfenced, "`fencing: none` (corosync: `off`): nothing proves a lost holder off; its lease, or Pacemaker, decides alone", ""},

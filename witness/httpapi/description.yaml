@@ -281,7 +281,8 @@ words:
     open: true
     are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, unchecked, fence-limit, no-vote, keeps-vote, switchover,
       cut-off, silent, unwell, unstable, fencing, self-fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum,
-      evidence-lost, witness-majority, manual-failover, assumed, fence-unavailable, unknown-fencing, untested-device, unknown-site]
+      evidence-lost, witness-majority, manual-failover, assumed, fence-unavailable, unknown-fencing, unreached-standby,
+      untested-device, unknown-site]
   - go: witness/health ^Impaired
     of: [Impairment.cause]
     open: true

@@ -25,6 +25,15 @@ func synchronous(l *memlog.Log, standbys string) *memlog.Log {
 	return l
 }
 
+// quorumCommit lets either of two standbys acknowledge a commit. The named ones answer the witnesses.
+func quorumCommit(l *memlog.Log, answering ...string) *memlog.Log {
+	l.Must(memlog.Put("config", `{"synchronous_mode":"quorum"}`, 0), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2,pg3","quorum":1}`, 0))
+	for _, member := range answering {
+		l.Must(cluster.MemberProbe{Witness: "w1", Cluster: "demo", Epoch: l.Demo().Epoch, Member: member, Finding: cluster.ProbeAnswered})
+	}
+	return l
+}
+
 // armed gives pg1 a confirmed watchdog.
 func armed(l *memlog.Log) *memlog.Log {
 	l.Must(memlog.Put("members/pg1", `{"role":"primary","state":"running","tags":{"quorate_watchdog":{"mode":"required"}}}`, 1))
@@ -51,6 +60,8 @@ func TestScenariosWithOtherEvidence(t *testing.T) {
 		{"only a BMC", spread(nil, proven), "partial manual-failover", "host-and-bmc: manual, site: manual."},
 		{"a synchronous standby", synchronous(spread(nil, proven), "pg2"), "protected ready", "host-and-bmc: automatic sync-replication, site: automatic sync-replication."},
 		{"a watchdog", armed(spread(nil, proven)), "protected ready", "host: automatic observed-off, host-and-bmc: automatic self-fenced, site: automatic self-fenced."},
+		{"quorum commit", quorumCommit(spread(nil, proven, replica(3, 5000, "")), "pg2", "pg3"), "protected ready", "site: automatic sync-replication."},
+		{"quorum commit behind a firewall", quorumCommit(spread(nil, proven, replica(3, 5000, "")), "pg2"), "partial unreached-standby", "site: unknown."},
 		{"no fence devices", synchronous(spread(noDevices), "pg2"), "protected ready", "host: automatic sync-replication,"},
 		{"no fence devices and no evidence", spread(noDevices), "unprotected no-device", "host: manual, host-and-bmc: manual, site: manual."},
 		{"an untested device", synchronous(spread(nil), "pg2"), "partial untested-device", "host: automatic sync-replication,"},

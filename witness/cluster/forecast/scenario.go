@@ -58,6 +58,10 @@ func (f *Forecast) summarize(id string, t *trial, standbys []recovery.Standby) S
 		s.Do = t.improvements(&assessment, f.Do)
 	}
 	switch {
+	case assessment.Cause == health.CauseUnreachedStandby:
+		s.Outcome = Unknown
+		s.Sentence = "The outcome is unknown, because " + assessment.Why + "."
+		return s
 	case f.Outcome == Down:
 		t.successors = t.survivors() // An operator would promote one of them.
 		f.loss(t, standbys)

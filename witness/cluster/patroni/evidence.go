@@ -126,6 +126,7 @@ func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
 		old.Set("config", ev.Prev.Value)
 	}
 	next.Set("config", ev.KV.Value)
+	c.QuorumCommit = next.Settings.Quorum
 	if changesWatchdog(old.Settings, next.Settings) {
 		resetWatchdog(c)
 	}
@@ -157,6 +158,7 @@ func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []
 	}
 	if before := c.MemberNamed(m.Name); before != nil && before.Lease == m.Lease {
 		m.LeaseSince = before.LeaseSince
+		m.APIAnswered = before.APIAnswered && before.APIURL == m.APIURL
 	} else if c.Settings.Failsafe {
 		m.LeaseSince = tx.State.Now
 	}

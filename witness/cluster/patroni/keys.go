@@ -23,6 +23,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 	switch rest = words.Text([]byte(rest)); {
 	case strings.HasPrefix(rest, "members/"):
 		memberChanged(tx, name, rest[len("members/"):], ev)
+		clearStaleSync(tx, name)
 	// Empty while a new database is being made; afterwards it has the system identifier.
 	case rest == "initialize" && ev.Type == kv.Put && len(ev.KV.Value) == 0:
 		bootstraps(tx, name, true)

@@ -72,8 +72,22 @@ func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
 		e.Holds = true
 		e.Why = fmt.Sprintf("%s cannot acknowledge a commit without its synchronous standby (%s)",
 			c.Holder, strings.Join(keys.Sync.Standbys, ", "))
+		if keys.Sync.Quorum > 0 {
+			e.Unreached = unreachedStandbys(c, keys.Sync.Standbys)
+		}
 	}
 	return e
+}
+
+// unreachedStandbys returns the named standbys whose REST API has not answered a witness yet.
+func unreachedStandbys(c *cluster.Cluster, standbys []string) []string {
+	var unreached []string
+	for _, m := range c.Members {
+		if isNamed(standbys, m.Name) && !m.APIAnswered {
+			unreached = append(unreached, m.Name)
+		}
+	}
+	return unreached
 }
 
 func syncFix(c *cluster.Cluster, settings eligibility.Settings) []health.Remedy {
@@ -169,16 +183,12 @@ func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
 	}
 	primary := c.MemberNamed(c.Holder)
 	keepsSetting := primary != nil && eligibility.ParseVersion(primary.Version)[0] >= 4
-	// A member that has stepped down rewrites /sync itself before it is promoted again.
-	steppedDown := primary != nil && primary.Lease == c.HolderLease && !claimsPrimary(primary)
 	if !keepsSetting {
 		c = tx.CopyOf(name)
 		c.StaleSyncRevision = tx.State.KV.Revision()
 		tx.Put(c, true)
 	}
-	if !steppedDown {
-		clearStaleSync(tx, name)
-	}
+	clearStaleSync(tx, name)
 }
 
 // namesStandbys reports whether the /sync key belongs to the current primary and names a standby.
@@ -187,16 +197,29 @@ func namesStandbys(s *cluster.Registry, c *cluster.Cluster) bool {
 	return stored.Leader == c.Holder && len(stored.Standbys) > 0
 }
 
+// hasRunningPrimary reports whether the current Patroni process on the primary has said that
+// PostgreSQL runs. After a crash, Patroni takes the leader key before it tries to start PostgreSQL.
+func hasRunningPrimary(c *cluster.Cluster) bool {
+	primary := c.MemberNamed(c.Holder)
+	if primary == nil || c.Lost() || primary.Lease != c.HolderLease {
+		return false
+	}
+	return claimsPrimary(primary) && primary.Healthy()
+}
+
 // clearStaleSync removes the standbys from a stale /sync key. Patroni then sets
-// synchronous_standby_names and rewrites the key in its next loop. The key of a lost primary is left
-// alone, because no standby could be promoted without it.
+// synchronous_standby_names and rewrites the key in its next loop. The key is left alone unless the
+// primary runs, because no standby could be promoted without it.
 func clearStaleSync(tx cluster.Tx, name string) {
 	c := tx.State.Cluster(name)
+	if c.StaleSyncRevision == 0 {
+		return
+	}
 	key := tx.State.KV.Get(c.Spec.Prefix() + "sync")
 	if key == nil || key.ModRevision > c.StaleSyncRevision {
 		return
 	}
-	if c.Lost() || !c.Guarded() || !namesStandbys(tx.State, c) {
+	if !hasRunningPrimary(c) || !c.Guarded() || !namesStandbys(tx.State, c) {
 		return
 	}
 	value, _ := json.Marshal(map[string]any{"leader": c.Holder, "sync_standby": nil}) // These values always encode.

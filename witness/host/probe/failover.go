@@ -22,11 +22,13 @@ const (
 	failoverInterval = 500 * time.Millisecond // between two probes of one member
 	failoverTimeout  = 2 * time.Second
 	failoverParallel = 64 // probes at a time
+	apiCheckInterval = 10 * time.Second
 	patroniPort      = "8008"
 )
 
 // Failover queries members while a cluster fails over without a confirmed power-off, and reports
-// its findings as [cluster.MemberProbe]. It sends nothing while all clusters are healthy.
+// its findings as [cluster.MemberProbe]. With quorum commit, it also checks beforehand that it can
+// query each standby.
 // Set the fields before calling Run.
 type Failover struct {
 	Node witness.Node
@@ -44,8 +46,9 @@ type memberWatch struct {
 	connURL    string
 	tries      int
 	reportedAt time.Time
-	lastSeen   int64 // dcs_last_seen since the member saw that the leader key is gone
-	loads      int   // how often lastSeen has changed since then
+	checkedAt  time.Time // of the last check that the REST API answers
+	lastSeen   int64     // dcs_last_seen since the member saw that the leader key is gone
+	loads      int       // how often lastSeen has changed since then
 }
 
 // Run probes until ctx ends.
@@ -88,7 +91,7 @@ func (f *Failover) Run(ctx context.Context) error {
 	return nil
 }
 
-// followFailovers keeps a watch for each member of the clusters that are failing over.
+// followFailovers keeps a watch for each member of the clusters that need probes.
 func followFailovers(watches map[string]map[string]*memberWatch, old, s *witness.State) {
 	for name := range s.ChangedClusters(old) {
 		c := s.Cluster(name)
@@ -119,7 +122,9 @@ func (w *memberWatch) learn(m *cluster.Member) {
 	}
 }
 
-func needsProbes(c *cluster.Cluster) bool { return len(c.Unfenced) > 0 || mayRunInFailsafe(c) }
+func needsProbes(c *cluster.Cluster) bool {
+	return len(c.Unfenced) > 0 || mayRunInFailsafe(c) || slices.ContainsFunc(c.Members, c.NeedsAPICheck)
+}
 
 // mayRunInFailsafe reports whether a primary without a lease may be kept running by its standbys.
 func mayRunInFailsafe(c *cluster.Cluster) bool {
@@ -135,6 +140,11 @@ func awaitsDetach(c *cluster.Cluster, member string) bool {
 	}
 	_, detached := former.Succession.Detached[member]
 	return !detached
+}
+
+func (w *memberWatch) isAPICheckDue(c *cluster.Cluster, member string) bool {
+	m := c.MemberNamed(member)
+	return m != nil && c.NeedsAPICheck(*m) && time.Since(w.checkedAt) >= apiCheckInterval
 }
 
 func (f *Failover) probeMember(ctx context.Context, name, member string, watch *memberWatch) {
@@ -165,6 +175,11 @@ func (f *Failover) probeMember(ctx context.Context, name, member string, watch *
 		case awaitsDetach(c, member) && watch.hasDetached(status):
 			result.Finding = cluster.ProbeDetached
 			result.Position = max(status.Xlog.Received, status.Xlog.Replayed)
+		}
+	case watch.isAPICheckDue(c, member):
+		watch.checkedAt = time.Now()
+		if f.queryPatroni(ctx, s, spec, watch) != nil {
+			result.Finding = cluster.ProbeAnswered
 		}
 	}
 	// The repetition comes one interval early, so that it is never later than ProbeRefresh.
