@@ -90,7 +90,7 @@ func TestTroublesOfTheDemo(t *testing.T) {
 			t.Fatalf("%s: %d %s", orders[what], status, raw)
 		}
 	}
-	until("partial: ") // The BMCs of the demo are untested.
+	until("protected: ")
 	do("lose")
 	until("w3$ systemctl restart witnessd")
 	do("return")
@@ -106,8 +106,7 @@ func TestTroublesOfTheDemo(t *testing.T) {
 		t.Helper()
 		for ctx.Err() == nil {
 			text := ctl("status")
-			// The word depends on whether the current primary has been fenced, and so tested, before.
-			if strings.HasPrefix(text, "protected: ") || strings.HasPrefix(text, "partial: ") {
+			if strings.HasPrefix(text, "protected: ") {
 				return
 			}
 			if _, command, ok := strings.Cut(text, "$ witnessctl fence on "); ok {

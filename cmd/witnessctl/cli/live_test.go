@@ -66,7 +66,7 @@ func TestWatchPrintsEachChangeOnce(t *testing.T) {
 	tr := newTrio(t)
 	out := new(watcher)
 	stop := background(t, out, "watch", "--interval", "100ms", "--server", tr.urls["UP"])
-	out.until(t, "3 of 3 witnesses are alive")
+	out.until(t, "partial: demo: pg1 is primary")
 	tr.event("w2 dies")
 	out.until(t, "2 of 3 witnesses are alive")
 	tr.event("pg1 dies")
@@ -74,7 +74,7 @@ func TestWatchPrintsEachChangeOnce(t *testing.T) {
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
-	if n := strings.Count(out.String(), "3 of 3 witnesses are alive"); n != 1 {
+	if n := strings.Count(out.String(), "partial: demo: pg1 is primary"); n != 1 {
 		t.Errorf("the first picture is there %d times:\n%s", n, out.String())
 	}
 }
@@ -147,7 +147,7 @@ func TestWatchGoesOnAtAnotherWitness(t *testing.T) {
 	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
 	out := new(watcher)
 	stop := background(t, out, "watch", "--interval", "1h", "--server", first.URL+","+tr.urls["UP"])
-	out.until(t, "3 of 3 witnesses are alive")
+	out.until(t, "partial: demo: pg1 is primary")
 	_ = first.Listener.Close()
 	first.CloseClientConnections()
 	defer first.Close()

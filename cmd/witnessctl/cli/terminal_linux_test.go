@@ -33,7 +33,7 @@ func TestWatchOnAScreenEndsAtQ(t *testing.T) {
 	done := make(chan int, 1)
 	go func() { done <- Run(t.Context(), []string{"watch", "--server", tr.urls["UP"]}, tty, tty, tty) }()
 	screen.until(t, enterScreen)
-	screen.until(t, "witnesses are alive")
+	screen.until(t, "demo: pg1 is primary")
 	must.Get(io.WriteString(keys, "q"))(t)
 	if code := <-done; code != 0 {
 		t.Errorf("exit code %d", code)
