@@ -37,7 +37,7 @@ func TestUnreachableBMCHolds(t *testing.T) {
 	assertHolder(t, s.view(t), old.Name, held.Epoch)
 
 	explanation := s.witnesses.Ctl(t, "cluster", "explain", scope, "-o", "json")
-	for _, part := range []string{"held", old.Host.Name(), "not proven off", "witnessctl fence confirm-off " + old.Host.Name()} {
+	for _, part := range []string{"the leader key stays", old.Host.Name(), "not proven off", "witnessctl fence confirm-off " + old.Host.Name()} {
 		if !strings.Contains(explanation, part) {
 			t.Errorf("explain does not say %q:\n%s", part, explanation)
 		}

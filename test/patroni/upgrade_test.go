@@ -23,7 +23,7 @@ import (
 // is connected and a client writes keys. Nobody may notice. It runs alone: while one
 // witness is down, another that waits half a second for a processor costs the quorum.
 func TestRollingUpgrade(t *testing.T) {
-	s := witnessStack(t, variant{prepare: lab.Previous(t), quorum: true})
+	s := witnessStack(t, variant{prepare: lab.Previous(t), quorum: true, upgrade: true})
 	var devices []*qdevice.Device
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup

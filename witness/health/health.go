@@ -108,7 +108,7 @@ var HealthCauses = []HealthCause{
 	{CauseNoSpare, Unprotected, "one more lost witness stops all decisions", "bring the lost witness back, or `witnessctl member replace`"},
 	{CausePaused, Unprotected, "Patroni is in maintenance mode: it does not fail over", "`patronictl resume`"},
 	{CauseNoCandidate, Unprotected, "no member could take over", "start one, or power its host on: `witnessctl fence on HOST`"},
-	{CauseNoDevice, Unprotected, "the holder's host has no fence device: only a person could prove it off", "declare one"},
+	{CauseNoDevice, Unprotected, "the primary's host has no fence device, and no other evidence is available", "declare one"},
 	{CauseNoPath, Unprotected, "no living witness could power the holder's host off: its devices do not answer or refuse, or the last attempt failed", "`witnessctl fence test HOST` says what is wrong"},
 	{CauseWrongDevice, Unprotected, "a fence device says that the holder's host is off while it is alive: it switches something else, so nothing could prove the host off", "declare the right outlet, or the right BMC"},
 	{CauseUnchecked, Unprotected, "no witness has looked at the fence devices of the holder's host yet", "wait a moment, or `witnessctl fence test HOST`"},
@@ -126,7 +126,7 @@ var HealthCauses = []HealthCause{
 	{CauseMoving, Failover, "the vote of a corosync cluster goes to another partition", ""},
 	{CauseNeverHeld, Down, "no member has asked for the cluster yet", "start Patroni with the witnesses as its `etcd3: hosts:`"},
 	{CauseNoSuccessor, Down, "nobody holds the cluster, and nobody takes over", "start a member, or power its host on: `witnessctl fence on HOST`"},
-	{CauseUnproven, Down, "the old holder's host could not be proven off, so nobody else is granted", "mend its device, or see that it is off and `witnessctl fence confirm-off HOST`"},
+	{CauseUnproven, Down, "there is no evidence that the old primary cannot commit, so no standby is promoted", "mend its device, or see that it is off and `witnessctl fence confirm-off HOST`"},
 	{CauseHeld, Down, "a rule holds the failover", "`witnessctl cluster explain CLUSTER` names the rule"},
 	{CauseNoQuorum, Down, "the witnesses have no majority: nothing is decided", "bring the lost witnesses back"},
 }

@@ -82,6 +82,11 @@ func missingMembers(w *cluster.Guide) {
 			continue
 		}
 		switch m := w.Cluster.MemberNamed(spec.Name); {
+		case m == nil && w.Cluster.FormerPrimaryOn(spec.Host) != nil:
+			// A restart of Patroni 3.0 would release the commits that wait for the promoted standby.
+			w.Miss(spec, "does not report")
+			w.Add(fmt.Sprintf("%s is a former primary and may still run. If it does not rejoin when %s is reachable again, "+
+				"stop its PostgreSQL first and then restart Patroni", spec.Name, spec.Host), "", "")
 		case m == nil:
 			w.Miss(spec, "does not report")
 			w.Add(fmt.Sprintf("if %s does not come by itself, start it:", spec.Name), spec.Host, restartPatroni)
