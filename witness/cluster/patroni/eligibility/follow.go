@@ -38,6 +38,9 @@ func (c *Cluster) UnfitNow(m *Member) string {
 	switch {
 	case c.syncs(m) && c.Settings.Quorum && !c.Sync.has(m.Name, false): // Patroni goes by this for a switchover, if not for a failover
 		return "not a synchronous standby"
+	case c.Settings.Sync && !c.Settings.Standby && !m.Version.since(4, 0, 0) && !c.Sync.has(m.Name, false):
+		// Patroni 3.0.2 refuses the switchover even while the /sync key does not exist yet.
+		return "not a synchronous standby yet"
 	case m.Version != (Version{}) && m.Version.since(3, 0, 4) && m.Replication == "" && m.State == "running":
 		return fmt.Sprintf("it receives nothing from %s", c.Leader)
 	}

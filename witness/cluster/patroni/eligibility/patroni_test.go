@@ -39,6 +39,21 @@ func TestFollowers(t *testing.T) {
 	}
 }
 
+// Patroni 3.0.2 ignores a switchover to a standby that it has not made synchronous yet.
+func TestSwitchoverWaitsForSynchronousStandby(t *testing.T) {
+	var c Cluster
+	c.Set("config", []byte(`{"synchronous_mode":true}`))
+	c.Set("leader", []byte("pg1"))
+	c.Set("members/pg2", []byte(`{"role":"replica","state":"running","version":"3.0.2"}`))
+	if why := c.UnfitNow(c.Member("pg2")); why != "not a synchronous standby yet" {
+		t.Errorf("without a /sync key, the obstacle is %q", why)
+	}
+	c.Set("sync", []byte(`{"leader":"pg1","sync_standby":"pg2"}`))
+	if why := c.UnfitNow(c.Member("pg2")); why != "" {
+		t.Errorf("with pg2 in /sync, the obstacle is %q", why)
+	}
+}
+
 // TestAnswers compares what members answer to load balancers with the table.
 func TestAnswers(t *testing.T) {
 	for _, row := range table(t, "testdata/answers.txt", 9) {
