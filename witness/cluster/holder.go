@@ -98,7 +98,7 @@ func (tx Tx) provenOff(host string, how Release) {
 
 // release ends the epoch of a guarded holder: its leader key, its member key
 // and the leases of both go in this very entry.
-// If the member key stayed, replicas would ask the dead primary before they race, and wait for its time-out.
+// A member key that the kind has already detached from the member stays.
 func (tx Tx) release(name string, how Release) {
 	c := tx.State.Cluster(name)
 	tx.Refill(name)
@@ -117,7 +117,11 @@ func (tx Tx) release(name string, how Release) {
 		tx.commit(next, evs, how)
 	}
 	// Keys that hang on no lease, or on one that had to stay.
-	for _, rest := range []string{"leader", "members/" + c.Holder} {
+	keys := []string{"leader"}
+	if c.MemberNamed(c.Holder) != nil || !c.SpeaksEtcd() {
+		keys = append(keys, "members/"+c.Holder)
+	}
+	for _, rest := range keys {
 		key := []byte(prefix + rest)
 		if tx.State.KV.Get(string(key)) == nil {
 			continue

@@ -50,6 +50,11 @@ func (tx Tx) PutKey(c *Cluster, key string, value []byte) {
 	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + key), Value: value}), Release{})
 }
 
+// DeleteKey deletes a key below the prefix of a cluster in the witnesses' own name.
+func (tx Tx) DeleteKey(c *Cluster, key string) {
+	tx.write(kv.DeleteTxn(kv.DeleteRequest{Key: []byte(c.Spec.Prefix() + key)}), Release{})
+}
+
 // write changes keys in the witnesses' own name.
 func (tx Tx) write(req kv.TxnRequest, how Release) {
 	next, _, evs, err := tx.State.KV.Txn(req)

@@ -10,6 +10,7 @@ import (
 	"quorate/witness/alert/baseline"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
+	"quorate/witness/cluster/patroni"
 	"quorate/witness/host"
 	"quorate/witness/recovery"
 	"quorate/witness/words"
@@ -34,7 +35,7 @@ func (f *Forecast) time(t *trial) string {
 			words.Either(t.endsAtOnce(), "; a host that falls silent is missed later than one that resets its connections", ", each with the wait for the lease as it is set now"))
 	case t.was.Leased():
 		promotion := promoteTime
-		if t.was.SpeaksEtcd() {
+		if t.was.SpeaksEtcd() && !patroni.IsMarkedFenced(&t.State.Registry, t.was, t.member) {
 			promotion += raceTime
 		}
 		took += promotion

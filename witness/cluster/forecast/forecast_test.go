@@ -75,7 +75,7 @@ func TestSentences(t *testing.T) {
 	for want, l := range map[string]*memlog.Log{
 		"pg2 would take over in about 30 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off when a lease of 30 s has run out.": demo(t, slow),
 
-		"about 9 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off as soon as it is missed.": demo(t, fast, proven),
+		"about 7 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off as soon as it is missed.": demo(t, fast, proven),
 
 		"because a lease of 30 s has to run out: the fence device of h1 is not proven.":              demo(t, fast),
 		"about 28 s (by its settings) and lose about 2.0 kB of WAL, because a lease":                 demo(t, unfenced),
@@ -120,7 +120,7 @@ func TestTheTimeOfAFailoverThatWentTheSameWay(t *testing.T) {
 	l.Advance(time.Minute)
 	must.Contain(t, sentence(l), "pg1 would take over in about 40 s (as measured)", "not proven")
 	l.Must(says("w1", host.Observation{Host: "h2", Kind: host.SignalPower, Device: "bmc", Follows: true}))
-	must.Contain(t, sentence(l), "pg1 would take over in about 14 s (by its settings)", "by a device that no witness has checked")
+	must.Contain(t, sentence(l), "pg1 would take over in about 12 s (by its settings)", "by a device that no witness has checked")
 }
 
 // A node may have the vote by what the others say of it, while its own quorum device is away.

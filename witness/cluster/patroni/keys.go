@@ -97,7 +97,7 @@ func memberChanged(tx cluster.Tx, name, member string, ev *kv.Event) {
 			members = append(members, m)
 		}
 	}
-	if ev.Type == kv.Put {
+	if ev.Type == kv.Put && !isFencedMarker(ev.KV) {
 		m := parseMember(member, ev.KV)
 		if spec := c.Spec.Member(member); spec != nil {
 			m.Host = spec.Host

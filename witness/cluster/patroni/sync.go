@@ -176,7 +176,10 @@ func (Kind) GuardKey(c *cluster.Cluster, key string, value []byte) *entry.Error 
 // postgresql.conf, leaves /sync unchanged, and never repairs the difference (seen with 3.0.2; see
 // findings/patroni-restart-ends-sync-replication.sh). Patroni 4.0 reads the setting from the running
 // server. A restart always brings a new lease.
+//
+// It is also called for a new primary, which ends the need for the member keys of fenced primaries.
 func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
+	deleteFencedMarkers(tx, tx.State.Cluster(name))
 	c := tx.State.Cluster(name)
 	if tx.State.Level < entry.EvidenceLevel || !c.Guarded() || !namesStandbys(tx.State, c) {
 		return

@@ -1,0 +1,95 @@
+package patroni
+
+import (
+	"encoding/json"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/kv"
+)
+
+// The member key of a fenced primary.
+//
+// Before it takes the leader key, a standby queries the REST API of every member that it knows, and
+// waits 2 s for one that does not answer. Deleting the primary's member key does not help, because
+// Patroni also remembers the members of its previous loop and those in /failsafe. A current member key
+// replaces both, and a member with the tag nofailover is not queried (ha.py, is_healthiest_node, 3.0
+// to 4.1). So the witnesses leave such a key in place until the next primary is elected.
+//
+// That query also stops a standby from replacing a primary that is still running. It is therefore
+// skipped only after a power-off that a tested fence device has confirmed.
+
+// fencedTag marks a member key that the witnesses wrote.
+const fencedTag = "quorate_fenced"
+
+// maxMarkerSize, in bytes, keeps such a key far below the quota, which the witnesses' writes bypass.
+const maxMarkerSize = 2048
+
+// ProvenOff ends the epoch if the member was the primary, and lets the standbys skip their query to it.
+func (k Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, how cluster.Release) {
+	wasPrimary := c.Holder == member && c.Guarded()
+	isCertain := how.Grade.Proves() && hasOnlyTestedDevices(tx.State, c.HolderHost)
+	if wasPrimary && isCertain && tx.State.Level >= entry.EvidenceLevel {
+		// This must precede the deletion of the leader key, which wakes the standbys.
+		markFenced(tx, c, member)
+	}
+	k.Leased.ProvenOff(tx, tx.State.Cluster(c.Name), member, how)
+}
+
+// hasOnlyTestedDevices reports whether every fencing level of a host is tested. Any of them may have
+// confirmed a power-off.
+func hasOnlyTestedDevices(s *cluster.Registry, name string) bool {
+	spec := s.HostSpec(name)
+	if spec == nil || len(spec.Levels()) == 0 {
+		return false
+	}
+	return !slices.ContainsFunc(spec.Levels(), func(level int) bool { return !s.ProvenLevel(spec, level) })
+}
+
+// markFenced replaces a member key. The addresses stay, because templates for load balancers
+// expect them in every member key.
+func markFenced(tx cluster.Tx, c *cluster.Cluster, member string) {
+	m := c.MemberNamed(member)
+	if m == nil || m.Lease != c.HolderLease {
+		return
+	}
+	value, err := json.Marshal(map[string]any{
+		"api_url":  m.APIURL,
+		"conn_url": m.ConnURL,
+		"version":  m.Version,
+		"role":     "demoted",
+		"state":    "stopped",
+		"tags":     map[string]bool{"nofailover": true, fencedTag: true},
+	})
+	if err != nil || len(value) > maxMarkerSize {
+		return
+	}
+	tx.PutKey(c, "members/"+member, value)
+}
+
+// isFencedMarker reports whether markFenced wrote a member key. key may be nil.
+func isFencedMarker(key *kv.KeyValue) bool {
+	if key == nil || key.Lease != 0 {
+		return false
+	}
+	var doc struct {
+		Tags map[string]any `json:"tags"`
+	}
+	return json.Unmarshal(key.Value, &doc) == nil && doc.Tags[fencedTag] == true
+}
+
+// IsMarkedFenced reports whether standbys skip their query to a member, because it is fenced.
+func IsMarkedFenced(s *cluster.Registry, c *cluster.Cluster, member string) bool {
+	return isFencedMarker(s.KV.Get(c.Spec.Prefix() + "members/" + member))
+}
+
+// deleteFencedMarkers removes the keys that markFenced wrote. They have no lease that would end them.
+func deleteFencedMarkers(tx cluster.Tx, c *cluster.Cluster) {
+	prefix := c.Spec.Prefix()
+	for name, key := range tx.State.KV.Below(prefix + "members/") { // The member may no longer be configured.
+		if isFencedMarker(key) {
+			tx.DeleteKey(c, name[len(prefix):])
+		}
+	}
+}
