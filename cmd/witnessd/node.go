@@ -80,14 +80,15 @@ func generation(c supervise.Config, log *slog.Logger) func() string {
 
 // etcd returns the node as the etcd API sees it.
 func (b *backend) etcd() *etcdapi.Replica {
-	return &etcdapi.Replica{Node: b.Node, Voters: func() (out []etcdapi.Member) {
+	voters := func() (out []etcdapi.Member) {
 		for _, m := range b.Members() {
 			if m.Voter {
 				out = append(out, etcdapi.Member{ID: m.ID, Name: m.Name, PeerURLs: []string{b.cfg.scheme(portPeer) + m.PeerAddr}, ClientURLs: strings.Fields(m.Meta["etcd"])})
 			}
 		}
 		return out
-	}}
+	}
+	return &etcdapi.Replica{Node: b.Node, Voters: voters, Name: b.Name(), Site: b.cfg.Site, View: b.View}
 }
 
 func (b *backend) driftPeers() (out []drift.Peer) {

@@ -28,6 +28,7 @@ type api struct {
 
 	state      func() *witness.State // may be nil
 	lobby      *connlimit.Lobby
+	sessions   *sessions
 	index      watchIndex
 	reports    reports
 	usages     usages

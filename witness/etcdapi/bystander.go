@@ -27,8 +27,12 @@ func (e *Replica) StoreFor(prefix string, from netip.Addr) (*kv.Store, bool) {
 
 // next returns the state that the stream is to catch up with. No event is left out or changes its place by the wait.
 func (ws *watchStream) next() *kv.Store {
+	isPatroni := ws.json && len(ws.list) == 1 // Patroni uses JSON, and has one watch.
+	if isPatroni {
+		ws.redirectIfNeeded()
+	}
 	backend, knows := ws.backend.(bystanders)
-	if !knows || !ws.json || len(ws.list) != 1 { // Patroni speaks JSON, and has one watch
+	if !knows || !isPatroni {
 		return ws.backend.Store()
 	}
 	ctx := ws.out.Context()

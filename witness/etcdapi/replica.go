@@ -33,6 +33,12 @@ type Node interface {
 type Replica struct {
 	Node
 	Voters func() []Member
+
+	// Name and Site are those of this witness; Site may be empty. View returns the witnesses that are
+	// alive. Without View, no standby is moved to another witness.
+	Name string
+	Site string
+	View func() witness.View
 }
 
 func (e *Replica) Members() []Member { return e.Voters() }

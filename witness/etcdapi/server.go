@@ -78,7 +78,8 @@ func (s *Server) Run(ctx context.Context) error {
 	stopping := make(chan struct{})
 	a := &api{
 		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Lobby, behind: s.Behind,
-		backend: s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
+		sessions: &s.sessions,
+		backend:  s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
 		timeout: cmp.Or(s.Timeout, defaultTimeout), progress: cmp.Or(s.ProgressInterval, defaultProgress),
 	}
 	if a.replayed, a.denied = s.Replayed, s.Denied; a.denied == nil {

@@ -25,6 +25,9 @@ type sessions struct {
 	mu    sync.Mutex
 	hosts map[netip.Addr]SessionInfo
 	edges map[string]bool // see Server.SessionEdges; nil until somebody asks
+
+	conns     map[netip.Addr][]*countedConn
+	redirects map[netip.Addr]redirect // only of configured hosts
 }
 
 func (s *sessions) list() []SessionInfo {
@@ -106,15 +109,21 @@ type countingListener struct {
 // Accept returns the next connection.
 func (l *countingListener) Accept() (*countedConn, error) {
 	conn, err := l.Listener.Accept()
+	for err == nil && l.sessions.refuses(remoteHost(conn.RemoteAddr().String())) {
+		_ = conn.Close() // nothing was sent
+		conn, err = l.Listener.Accept()
+	}
 	if err != nil {
 		return nil, err
 	}
 	host, guest := remoteHost(conn.RemoteAddr().String()), l.lobby.Enter(conn.RemoteAddr(), func() { _ = conn.Close() })
 	l.sessions.add(host, 1, 0)
-	counted := &countedConn{Conn: conn, closed: sync.OnceFunc(func() {
+	counted := &countedConn{Conn: conn}
+	counted.closed = sync.OnceFunc(func() {
 		guest.Leave()
+		l.sessions.untrack(host, counted)
 		l.sessions.add(host, -1, 0)
-	})}
+	})
 	if tcp, ok := conn.(*net.TCPConn); ok {
 		// Best effort: without them the host is only noticed later.
 		_ = tcp.SetKeepAliveConfig(net.KeepAliveConfig{
@@ -123,6 +132,7 @@ func (l *countingListener) Accept() (*countedConn, error) {
 		_ = setSendTimeout(tcp, sendTimeout)
 		counted.ack = acknowledger(tcp)
 	}
+	l.sessions.track(host, counted)
 	return counted, nil
 }
 

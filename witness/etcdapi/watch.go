@@ -43,6 +43,8 @@ type (
 		stopped bool
 		from    netip.Addr // of the client
 		waited  bool       // as long as a bystander may, in the present switchover
+
+		recheck <-chan time.Time // see redirectIfNeeded
 	}
 )
 
@@ -83,6 +85,7 @@ func (w *watches) Watch(stream watchServerStream) error {
 		case <-progress.C:
 			err = ws.notifyQuiet()
 		case <-ws.wake:
+		case <-ws.recheck:
 		case <-leaderless:
 			err = rpctypes.ErrGRPCNoLeader
 		case <-w.stopping:
