@@ -23,7 +23,11 @@ type Config struct {
 
 // Check fills in the defaults, and returns all faults.
 func (c *Config) Check() error {
-	c.Reset, c.StopTimeout, c.WatchdogTimeout = cmp.Or(c.Reset, "sysrq"), cmp.Or(c.StopTimeout, 3*time.Second), cmp.Or(c.WatchdogTimeout, 5*time.Second)
+	c.Reset = cmp.Or(c.Reset, "sysrq")
+	c.StopTimeout = cmp.Or(c.StopTimeout, 3*time.Second)
+	// A site failover waits for twice this time. It is longer than the default StopTimeout, so that a
+	// service that stops in time does not cause a reset.
+	c.WatchdogTimeout = cmp.Or(c.WatchdogTimeout, 4*time.Second)
 	var faults []error
 	if c.Reset != "sysrq" && c.Reset != "none" {
 		faults = append(faults, fmt.Errorf("reset: %q is neither sysrq nor none", c.Reset))
