@@ -15,8 +15,11 @@ import (
 )
 
 const (
-	writeEvery   = 100 * time.Millisecond
-	postgresPort = "5432"
+	writeEvery = 100 * time.Millisecond
+	// lightWriteEvery applies to the clients that run alongside a measurement. Their load would
+	// otherwise delay the failover on a small machine.
+	lightWriteEvery = 500 * time.Millisecond
+	postgresPort    = "5432"
 )
 
 // clients write to a deployment from before a failure until it is redundant again.
@@ -30,12 +33,12 @@ type clients struct {
 }
 
 // startClients returns when the primary has acknowledged a commit of every client.
-func (d *deployment) startClients(t *testing.T) *clients {
+func (d *deployment) startClients(t *testing.T, interval time.Duration) *clients {
 	t.Helper()
-	c := &clients{d: d, local: &probe.Writers{Targets: d.cluster.Targets(), Interval: writeEvery}}
+	c := &clients{d: d, local: &probe.Writers{Targets: d.cluster.Targets(), Interval: interval}}
 	c.stops = append(c.stops, must.Run(t, c.local.Run))
 	for _, from := range append([]*lab.Host{d.store.Client}, d.apps...) {
-		client := newClient(from, d.cluster.IPs()...)
+		client := newClient(from, interval, d.cluster.IPs()...)
 		c.remote = append(c.remote, client)
 		c.stops = append(c.stops, must.Run(t, client.Run))
 	}
@@ -46,8 +49,8 @@ func (d *deployment) startClients(t *testing.T) *clients {
 	return c
 }
 
-func newClient(from *lab.Host, addresses ...string) *probe.Writes {
-	return &probe.Writes{Find: probe.Static(addresses), Dial: from.DialContext, Port: postgresPort, Interval: writeEvery}
+func newClient(from *lab.Host, interval time.Duration, addresses ...string) *probe.Writes {
+	return &probe.Writes{Find: probe.Static(addresses), Dial: from.DialContext, Port: postgresPort, Interval: interval}
 }
 
 // waitSuccessor returns the first commit that another member acknowledges to a client outside of all
@@ -58,7 +61,7 @@ func (d *deployment) waitSuccessor(t *testing.T, old *patroni.Member) (first pro
 	var candidates []*probe.Writes
 	for _, m := range d.cluster.Members {
 		if m != old {
-			client := newClient(d.store.Client, m.Host.IP())
+			client := newClient(d.store.Client, writeEvery, m.Host.IP())
 			candidates = append(candidates, client)
 			defer must.Run(t, client.Run)()
 		}

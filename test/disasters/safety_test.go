@@ -51,7 +51,7 @@ func TestWANCutsWithHungPatroni(t *testing.T) {
 func (d *deployment) prepareFailure(t *testing.T) (*patroni.Member, *clients) {
 	t.Helper()
 	primary := d.waitRedundant(t)
-	clients := d.startClients(t)
+	clients := d.startClients(t, writeEvery)
 	d.waitForecast(t, cluster.ScenarioSite, forecast.Automatic)
 	return primary, clients
 }
@@ -150,7 +150,7 @@ func TestReturningPrimaryKeepsItsPower(t *testing.T) {
 			d := deployWithQuorate(t, c.config)
 			d.testFenceDevices(t, clusterName)
 			old := d.waitRedundant(t)
-			clients := d.startClients(t)
+			clients := d.startClients(t, writeEvery)
 			d.waitForecast(t, cluster.ScenarioSite, c.forecast)
 
 			cutAt := time.Now()

@@ -203,7 +203,7 @@ func (s *series) failPrimary(t *testing.T) {
 		leaderSite = d.siteOf[old.Host]
 	}
 	d.moveStoreLeader(t, leaderSite)
-	s.clients = d.startClients(t)
+	s.clients = d.startClients(t, lightWriteEvery)
 	var expected forecast.Scenario
 	if d.isEtcd {
 		waitRenewal(t, old) // The primary adds a standby that has just returned to /failsafe.
