@@ -260,8 +260,8 @@ var watched = []Kind{
 	},
 	{
 		ID: Unproven, Severity: Info, Title: "a fence device was never tried", Next: "a failover waits longer",
-		Means: "No device of a host was seen to go off together with it, so it may be that of another machine.",
-		Ends:  "when each host of the cluster was powered off once", Do: "`witnessctl fence reboot HOST` in a quiet hour, one host after another.",
+		Means: "The fence device of a host has never been tested, so it may belong to another machine.",
+		Ends:  "when each host of the cluster was powered off once", Do: "`witnessctl fence reboot HOST` in a maintenance window, one host after another.",
 	},
 
 	// Orders, plans and drills.

@@ -245,7 +245,8 @@ func (tx Tx) memberProbe(p MemberProbe) {
 
 // NeedsAPICheck reports whether a witness should find out if the member's REST API answers.
 func (c *Cluster) NeedsAPICheck(m Member) bool {
-	return c.QuorumCommit && m.Host != "" && m.Name != c.Holder && !m.APIAnswered
+	isStandby := m.Host != "" && m.Name != c.Holder
+	return c.QuorumCommit && isStandby && !m.APIAnswered
 }
 
 func recordAnswered(c *Cluster, p MemberProbe) {

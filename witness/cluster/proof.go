@@ -116,9 +116,10 @@ func (s *Registry) leads(host string) string {
 // RuleProven: are the devices that would power the host off surely its own?
 func (s *Registry) RuleProven(host string) (bool, health.Finding) {
 	ok := s.Level < entry.PowerLevel || s.Proven(host)
-	text := "what powers " + host + " off has followed it before, so it is surely its own"
+	text := "the fence device of " + host + " has been tested"
 	if !ok {
-		text = fmt.Sprintf("what would power %[1]s off was never seen to go off together with it, and may be the device of another machine: its off proves nothing as long as %[1]s may %[2]s. `%[3]s` proves it, in a quiet hour",
+		text = fmt.Sprintf("the fence device of %[1]s is untested and may belong to another machine, so it is not trusted while %[1]s may %[2]s. "+
+			"Test it in a maintenance window with `%[3]s`",
 			host, s.leads(host), proveBy(host))
 	}
 	return ok, health.Finding{Rule: provenRule, Verdict: health.YesOrNo(ok), Text: text}
@@ -163,14 +164,14 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []health.Reme
 	if next == nil {
 		return nil, nil
 	}
-	r := health.Remedy{Text: "in a quiet hour, one host after another; this cuts its power for a moment:", Run: proveBy(next.Host)}
+	r := health.Remedy{Text: "in a maintenance window, power-cycle one host after another:", Run: proveBy(next.Host)}
 	switch {
 	case !holds(next):
 	case !c.Leased():
-		r.Text = "in a quiet hour, when the resources of " + next.Host + " are elsewhere; this cuts its power for a moment:"
+		r.Text = "in a maintenance window, when the resources of " + next.Host + " are elsewhere; this cuts its power for a moment:"
 		r.Run += " --override fence.holder"
 	default:
-		do = append(do, health.Remedy{Text: "in a quiet hour, move " + c.Name + " to another member:", Run: "witnessctl switchover " + c.Name + " --reason 'prove a fence device'"})
+		do = append(do, health.Remedy{Text: "in a maintenance window, move " + c.Name + " to another member:", Run: "witnessctl switchover " + c.Name + " --reason 'prove a fence device'"})
 		r.Text = "and then, which cuts the power of " + next.Host + " for a moment:"
 	}
 	if ok, _ := ruleSpread(s, c, s.Now, next.Host); !ok {

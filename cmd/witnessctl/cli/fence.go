@@ -244,7 +244,7 @@ func writePaths(w io.Writer, b *httpapi.FencesBody) {
 		}
 	}
 	if never := neverFollowed(b); len(never) > 0 {
-		fmt.Fprintf(w, "? never seen to go off together with its host: %s. A swapped cable or a wrong outlet shows only then, and `fast: on` waits for the lease until it has: prove it in a quiet hour, one replica after another, by `witnessctl fence reboot HOST`\n",
+		fmt.Fprintf(w, "? never seen to go off together with its host: %s. A swapped cable or a wrong outlet shows only then, and `fast: on` waits for the lease until it has: test it in a maintenance window, one replica after another, by `witnessctl fence reboot HOST`\n",
 			strings.Join(never, ", "))
 	}
 }

@@ -30,7 +30,7 @@ import (
 var step = regexp.MustCompile(`(?m)^ +([a-z0-9-]*)\$ (.+)$`)
 
 // standingAdvice matches the advice that these clusters always get, because they have only untested BMCs.
-var standingAdvice = regexp.MustCompile(`(?m)^.*demo: (pg\d is primary; a failure of db\d and its BMC|no fence device of .* was seen to go off) .*\n( .*\n)*`)
+var standingAdvice = regexp.MustCompile(`(?m)^.*demo: (pg\d is primary; a failure of db\d and its BMC|the fence devices of .* are untested:) .*\n( .*\n)*`)
 
 // onlyProblemCount matches the output of the doctor if all its findings were standing advice.
 var onlyProblemCount = regexp.MustCompile(`^\d problems? in `)

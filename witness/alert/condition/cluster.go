@@ -44,7 +44,7 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 		}
 	}
 	if hosts, cost, do := s.Unproven(c.Name); len(hosts) > 0 {
-		out = append(out, with(alert.New(alert.Unproven, c.Name, "no fence device of %s was seen to go off together with its host yet: %s", strings.Join(hosts, ", "), cost), do...))
+		out = append(out, with(alert.New(alert.Unproven, c.Name, "the fence devices of %s are untested: %s", strings.Join(hosts, ", "), cost), do...))
 	}
 	out = append(out, ofProtection(s, c, &h, out)...)
 	if key, used := s.RoomUsed(c); used >= nearlyFull {

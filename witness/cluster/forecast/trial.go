@@ -128,7 +128,8 @@ func (t *trial) advance() bool {
 		}
 	}
 	inProgress := t.Health(t.was.Name).Word == health.Failover
-	if t.was.Leased() && !inProgress && t.cluster().Lost() && len(t.signs) == 0 {
+	isBlocked := t.was.Leased() && !inProgress && t.cluster().Lost()
+	if isBlocked && len(t.signs) == 0 {
 		return false
 	}
 	step := max(t.spent()/16, 250*time.Millisecond) // the steps grow, because a wait may take an hour
@@ -387,7 +388,11 @@ func (t *trial) takers() (out []string) {
 		m := &c.Members[i]
 		silent, _, _ := host.RuleReach(hosts, m.Host, 0)
 		cut, _ := host.RuleSession(hosts, m.Host)
-		if !t.loses(m.Name) && !(silent && cut) && t.State.Unfit(c, m) == "" && (!c.Guarded() && c.SpeaksEtcd() || t.State.MayGrant(c, m.Name) == nil) {
+		isDown := t.loses(m.Name) || silent && cut
+		if isDown || t.State.Unfit(c, m) != "" {
+			continue
+		}
+		if actsAsEtcd := !c.Guarded() && c.SpeaksEtcd(); actsAsEtcd || t.State.MayGrant(c, m.Name) == nil {
 			out = append(out, m.Name)
 		}
 	}

@@ -145,8 +145,8 @@ func judgeLiving(j *cluster.Judge) {
 	}
 	switch {
 	case powerOff:
-		j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; it is powered off before its lease ends, then %s is released",
-			name, second, c.Name)
+		j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; its lease is revoked and a power-off is requested",
+			name, second)
 		j.Propose("fast.agree", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: name, Member: c.Holder, Condemn: true})
 	case synchronous:
 		j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; its lease is revoked so that a synchronous standby can take over",
@@ -251,7 +251,7 @@ func judgePowerOff(j *cluster.Judge) bool {
 		return false
 	}
 	j.Find("fence.backoff", health.Yes, fmt.Sprintf("attempts=%d", pending.Attempts), "it is time for the next attempt")
-	j.Settle("guard.fence", "the lease of %s is dead (%s): its host %s is powered off before %s is released", c.Holder, pending.Cause, pending.Host, c.Name)
+	j.Settle("guard.fence", "the lease of %s is dead (%s), so a power-off of its host %s is requested", c.Holder, pending.Cause, pending.Host)
 	j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{
 		Kind:     cluster.ActionFenceOff,
 		Host:     pending.Host,

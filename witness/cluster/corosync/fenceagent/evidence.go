@@ -13,7 +13,7 @@ import (
 var evidencePoll = time.Second
 
 // replacesPowerOff reports whether evidence ends a fence action without any request to a device.
-// A reboot does not power such a node on: an operator wants it off, or it boots by itself.
+// A reboot does not power such a node on: an operator wants it off, or it boots automatically.
 func replacesPowerOff(g host.Grade) bool { return g == host.GradePerson || g == host.GradeSelf }
 
 // fence performs the actions off and reboot. It requests a power-off and, in parallel, waits for
