@@ -110,6 +110,7 @@ func newDeployment(t *testing.T, store *lab.Trio, c configuration) *deployment {
 		Size:        cmp.Or(c.members, 2),
 		Synchronous: c.synchronous,
 		Watchdog:    c.watchdog,
+		SmallWAL:    true,
 	})
 	for i, m := range d.cluster.Members {
 		d.addServer(t, sites[i], m.Host, func() { d.cluster.Start(t, m) })

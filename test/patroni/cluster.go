@@ -49,6 +49,9 @@ type Settings struct {
 	Synchronous string
 	// Watchdog gives each host an emulated watchdog, which Patroni requires.
 	Watchdog bool
+	// SmallWAL uses WAL segments of 1 MB. pg_rewind copies every segment, and with the default size
+	// that traffic saturates an emulated WAN after a few failovers.
+	SmallWAL bool
 }
 
 // Cluster is three hosts with Patroni and PostgreSQL.

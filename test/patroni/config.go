@@ -45,12 +45,13 @@ bootstrap:
         max_connections: 50
         max_wal_senders: 8
         max_replication_slots: 8
-        wal_keep_size: 128MB
+        wal_keep_size: KEEP
         wal_log_hints: "on"
   initdb:
   - encoding: UTF8
   - data-checksums
   - no-sync
+  - wal-segsize: SEGMENT
   - auth: trust
 postgresql:
   listen: IP:5432
@@ -84,7 +85,12 @@ func (m *Member) yaml(s Settings) string {
 	if m.Watchdog != nil {
 		watchdog = "{mode: required, driver: testing, device: " + m.Watchdog.Device + "}"
 	}
+	keep, segment := "128MB", `"16"`
+	if s.SmallWAL {
+		keep, segment = "16MB", `"1"`
+	}
 	return strings.NewReplacer(
+		"KEEP", keep, "SEGMENT", segment,
 		"WATCHDOG", watchdog, "SYNCHRONOUS", cmp.Or(s.Synchronous, "false"),
 		"SCOPE", cmp.Or(s.Scope, scope), "NAMESPACE", namespace, "NAME", m.Name,
 		"IP", m.Host.IP(), "BIN", m.programs, "TAGS", m.tags, "DIR", m.dir, "ENDPOINTS", list(s.Endpoints), "FAILSAFE", strconv.FormatBool(s.Failsafe),
