@@ -86,6 +86,7 @@ func (d *deployment) reconnect(t *testing.T, m *patroni.Member) {
 	t.Helper()
 	d.lab.Heal(t, m.Host)
 	d.lab.Heal(t, d.bmcs[m.Host].Host)
+	d.lab.Heal(t, d.store.Hosts()[slices.Index(sites, d.siteOf[m.Host])])
 	d.wan.Heal(t, d.siteOf[m.Host])
 }
 
@@ -101,8 +102,12 @@ func requireNotInRecovery(t *testing.T, m *patroni.Member) {
 	}
 }
 
-// TestFailsafePrimaryIsCutOff separates the primary and its BMC from the witnesses for two leases.
-// It keeps running because of failsafe_mode, and feeds its watchdog. Then it loses its standby too.
+// TestFailsafePrimaryIsCutOff separates the primary's site from the majority of the witnesses for two
+// leases. The primary keeps running because of failsafe_mode, and feeds its watchdog. Then it loses
+// its standby too.
+//
+// The witness at the primary's site stays reachable and has no quorum. If all witnesses timed out,
+// Patroni 3.0.2 would demote the primary despite failsafe_mode.
 func TestFailsafePrimaryIsCutOff(t *testing.T) {
 	requireFull(t)
 	tests := newParallelTests(t)
@@ -110,7 +115,9 @@ func TestFailsafePrimaryIsCutOff(t *testing.T) {
 		tests.start(string(grade), func(t *testing.T) {
 			d := deployWithQuorate(t, config)
 			old, clients := d.prepareFailure(t)
-			d.lab.Split(t, []*lab.Host{old.Host, d.bmcs[old.Host].Host}, d.store.Hosts())
+			local := d.store.Hosts()[slices.Index(sites, d.siteOf[old.Host])]
+			majority := slices.DeleteFunc(d.store.Hosts(), func(h *lab.Host) bool { return h == local })
+			d.lab.Split(t, []*lab.Host{old.Host, d.bmcs[old.Host].Host, local}, majority)
 			lab.Sleep(t, 2*ttl)
 			clients.waitCommitOn(t, old)
 

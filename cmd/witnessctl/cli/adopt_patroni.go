@@ -137,13 +137,8 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 	if err != nil {
 		return err
 	}
-	_, sites, err := a.locateWitnesses(ctx)
-	if err != nil {
-		return err
-	}
 	store := &adopt.Store{
 		Addresses:   addresses,
-		Sites:       sites,
 		Authority:   answer.CA,
 		Certificate: answer.Cert,
 		Key:         string(secret),

@@ -162,7 +162,7 @@ def render_config(member, watchdog):
         return {key: value for key, value in config.items() if not re.fullmatch(STORES + "|watchdog|tags", str(key))}
 
     try:
-        section = H["sections"][member.name].replace("@FOLDER@", certificate_directory(member))
+        section = H["section"].replace("@FOLDER@", certificate_directory(member))
         text = without_sections(member.text, STORES) + section
         text = with_watchdog(text, watchdog)
         if untouched(yaml.safe_load(text)) == untouched(member.config):

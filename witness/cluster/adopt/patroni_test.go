@@ -55,16 +55,3 @@ func TestPatroniAnswers(t *testing.T) {
 		t.Errorf("notes: %s", notes)
 	}
 }
-
-func TestWitnessOrderAvoidsOtherMembersSites(t *testing.T) {
-	found := must.Get(PatroniFiles([]Source{
-		{"pg1.yml", []byte("scope: demo\nname: pg1\npostgresql: {connect_address: '10.0.1.21:5432'}")},
-		{"pg2.yml", []byte("scope: demo\nname: pg2\npostgresql: {connect_address: '10.0.2.21:5432'}")},
-	}))(t)
-	store := &Store{Addresses: []string{"n", "s", "e"}, Sites: map[string]string{"n": "north", "s": "south", "e": "east"}}
-	must.Contain(t, found.section(store, "pg2"), "hosts: n:2379,s:2379,e:2379\n  protocol")
-	found.Host("pg1").Site = "north"
-	found.Host("pg2").Site = "south"
-	must.Contain(t, found.section(store, "pg1"), "hosts: n:2379,e:2379,s:2379\n  use_proxies: true\n")
-	must.Contain(t, found.section(store, "pg2"), "hosts: s:2379,e:2379,n:2379\n  use_proxies: true\n")
-}
