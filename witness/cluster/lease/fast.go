@@ -70,7 +70,7 @@ func judgeFast(j *cluster.Judge) {
 		}
 		return
 	}
-	j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; it is powered off before its lease expires, then %s is released",
+	j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; it will be powered off without waiting for its lease to expire, and then %s will be released",
 		name, second, c.Name)
 	j.Propose("fast.agree", j.Verdict.Sentence,
 		cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: name, Member: c.Holder, Condemn: true})

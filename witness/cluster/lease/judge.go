@@ -102,7 +102,7 @@ func byPower(j *cluster.Judge) {
 		wait("fence.unproven", "%s, the host of %s, is not proven off after %s, so nobody else is granted %s: %s", g.Host, c.Holder, words.Count(tries.Attempts, "attempt"), c.Name, tries.LastWhy)
 		hold(j)
 	default:
-		j.Settle("guard.fence", "the lease of %s is dead (%s): its host %s is powered off before %s is released", c.Holder, g.Cause, g.Host, c.Name)
+		j.Settle("guard.fence", "the lease of %s has ended (%s); its host %s will be powered off, and then %s will be released", c.Holder, g.Cause, g.Host, c.Name)
 		j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{
 			Kind:     cluster.ActionFenceOff,
 			Host:     g.Host,

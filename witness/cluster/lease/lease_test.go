@@ -240,6 +240,8 @@ func TestSwitchoverThatIsIgnored(t *testing.T) {
 func TestARunningPairMovesIn(t *testing.T) {
 	w := open(t, spec("db", "ab"))
 	w.asks("db/b", at(20, 0, 0), "a has not reported")
+	w.asks("db/a", lease.Report{MayBePrimary: true, Position: lease.Position{"h": 20}}, "does not say that it is ready")
+	w.asks("db/b", at(20, 0, 0), "a may be running as the primary")
 	w.asks("db/a", lease.Report{Ready: true, Primary: true, Position: lease.Position{"empty": 0}, Seq: 1}, "b has h:20")
 	w.asks("db/b", at(20, 0, 0), "a runs as the primary")
 	w.asks("db/a", writing(19, "", 1), "holds")

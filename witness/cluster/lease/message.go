@@ -24,6 +24,8 @@ type Report struct {
 	Primary bool   `json:"primary,omitempty" doc:"the service takes writes. DNS names a holder from then on"`
 	Why     string `json:"why,omitempty" maxLength:"500" doc:"why it is not ready"`
 
+	MayBePrimary bool `json:"may_be_primary,omitempty" doc:"the member has no lease, and its service accepts writes or has not been checked. No other member gets the first lease meanwhile"`
+
 	Position Position `json:"position,omitempty" maxProperties:"32" doc:"what it has received, applied or not: a number for each history. None for a service without data"`
 	Follows  uint64   `json:"follows,omitempty" doc:"the epoch whose holder it is connected to now, as a true copy"`
 	After    uint64   `json:"after,omitempty" doc:"the epoch of which it had heard that it is over, before it read its position"`

@@ -68,6 +68,11 @@ func (c *Core) report(now time.Duration) lease.Report {
 	} else if c.follows() {
 		r.Follows = c.followed
 	}
+	// A primary that was running before its agent is reported as Primary only once it is guarded.
+	// Until then, its replica must not get the first lease.
+	hasLease := c.term != nil && c.term.epoch != 0
+	isReadOnly := c.status.Role == driver.Replica || c.status.Role == driver.Stopped
+	r.MayBePrimary = !hasLease && !isReadOnly && !r.Primary
 	return r
 }
 

@@ -23,6 +23,9 @@ func TestAPrimaryThatMovesInPromisesNothing(t *testing.T) {
 		}
 		if s.Call != nil {
 			last = s.Call.Body.Report
+			if !last.Primary && !last.MayBePrimary {
+				t.Errorf("this report lets the replica get the first lease: %+v", last)
+			}
 			c.Answered(now, lease.Answer{TTL: 10, Again: 0.2, Do: lease.Acquire})
 		}
 	}
