@@ -232,6 +232,7 @@ func (tx Tx) memberProbe(p MemberProbe) {
 	switch p.Finding {
 	case ProbeFailsafe:
 		c.FailsafeAt = max(tx.State.Now, 1)
+		forgetDetached(c)
 	case ProbeDetached:
 		recordDetached(c, p)
 	case ProbeWritable:
@@ -267,6 +268,18 @@ func recordDetached(c *Cluster, p MemberProbe) {
 	next.Detached = map[string]int64{}
 	maps.Copy(next.Detached, former.Succession.Detached)
 	next.Detached[p.Member] = max(next.Detached[p.Member], p.Position)
+	c.EditFormerPrimary(former.Host, func(f *FormerPrimary) { f.Succession = &next })
+}
+
+// forgetDetached is needed after a failsafe call, because the standbys follow its sender again and
+// acknowledge its commits (Patroni's ha.py, load_cluster_from_dcs).
+func forgetDetached(c *Cluster) {
+	former := c.AwaitsSuccessor()
+	if former == nil {
+		return
+	}
+	next := *former.Succession
+	next.Detached = nil
 	c.EditFormerPrimary(former.Host, func(f *FormerPrimary) { f.Succession = &next })
 }
 

@@ -28,6 +28,7 @@ type replication struct {
 
 	failsafeList  []*member     // the /failsafe key as this Patroni last knew it
 	failsafeUntil time.Duration // it stays out of the leader race until then; a restart forgets this
+	failsafeFrom  *member       // the sender of the last failsafe call
 	fedAt         time.Duration
 }
 
@@ -68,6 +69,7 @@ func (m *member) followLeader(name string) {
 // raceForKey follows is_healthiest_node in Patroni's ha.py.
 func (m *member) raceForKey(st *witness.State) {
 	if m.heardFailsafe() {
+		m.source = m.failsafeFrom // Patroni treats the sender as the leader.
 		return
 	}
 	if !m.writing && !m.isHealthiest(m.cluster().readKeys(st)) {
@@ -109,10 +111,11 @@ func (m *member) isHealthiest(keys *eligibility.Cluster) bool {
 			return false
 		}
 		if other.name != keys.Sync.Leader {
-			// Positions of different timelines do not compare in this model, so a former primary that
-			// cannot race does not hold the others back.
+			// Positions of different timelines do not compare in this model, so a diverged former primary
+			// that cannot race does not hold the others back.
 			mayRace := len(keys.Failsafe) == 0 || keys.Failsafe[other.name]
-			if mayRace && len(other.wal) > len(m.wal) {
+			isAhead := len(other.wal) > len(m.wal)
+			if isAhead && (mayRace || slices.Equal(other.wal[:len(m.wal)], m.wal)) {
 				return false
 			}
 			votes++
@@ -203,6 +206,7 @@ func (m *member) staysByFailsafe() bool {
 		case other == m:
 		case other.runs() && m.reaches(other) && !other.writing:
 			other.failsafeUntil = m.w.now + ttl
+			other.failsafeFrom = m
 		default:
 			accepted = false
 		}

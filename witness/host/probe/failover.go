@@ -155,8 +155,7 @@ func (f *Failover) probeMember(ctx context.Context, name, member string, watch *
 	}
 	if watch.epoch != c.Epoch {
 		watch.epoch = c.Epoch
-		watch.lastSeen = 0
-		watch.loads = 0
+		watch.resetLoads()
 	}
 	watch.learn(c.MemberNamed(member))
 	spec := c.Spec.Member(member)
@@ -171,6 +170,7 @@ func (f *Failover) probeMember(ctx context.Context, name, member string, watch *
 		switch {
 		case status == nil:
 		case status.FailsafeActive:
+			watch.resetLoads()
 			result.Finding = cluster.ProbeFailsafe
 		case awaitsDetach(c, member) && watch.hasDetached(status):
 			result.Finding = cluster.ProbeDetached
@@ -210,7 +210,13 @@ type patroniStatus struct {
 	} `json:"xlog"`
 }
 
-// hasDetached reports whether a standby has stopped replicating and will not start again.
+func (w *memberWatch) resetLoads() {
+	w.lastSeen = 0
+	w.loads = 0
+}
+
+// hasDetached reports whether a standby has stopped replicating. It starts again only for a new
+// primary or after a failsafe call.
 //
 // A standby without a WAL receiver may only be waiting to reconnect. Patroni removes
 // primary_conninfo when it finds no leader and does not get the key. It loads the cluster at the
@@ -218,8 +224,7 @@ type patroniStatus struct {
 // vacant key shows that the step is complete.
 func (w *memberWatch) hasDetached(status *patroniStatus) bool {
 	if !status.Unlocked {
-		w.lastSeen = 0
-		w.loads = 0
+		w.resetLoads()
 		return false
 	}
 	if w.lastSeen != 0 && status.LastSeen != w.lastSeen {
