@@ -107,7 +107,7 @@ func requireNotInRecovery(t *testing.T, m *patroni.Member) {
 // its standby too.
 //
 // The witness at the primary's site stays reachable and has no quorum. If all witnesses timed out,
-// Patroni 3.0.2 would demote the primary despite failsafe_mode.
+// Patroni 3.0.2 could demote the primary despite failsafe_mode.
 func TestFailsafePrimaryIsCutOff(t *testing.T) {
 	requireFull(t)
 	tests := newParallelTests(t)

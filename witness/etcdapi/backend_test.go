@@ -24,6 +24,7 @@ type backend struct {
 	changed   chan struct{}
 	deadlines map[int64]time.Time // of leases that live
 
+	peer       atomic.Pointer[etcdapi.Member]
 	leaderless atomic.Bool
 	guarded    atomic.Pointer[string] // key that nobody may put
 	refusal    error                  // of the guarded key, nil = ErrGuarded
@@ -184,7 +185,12 @@ func (b *backend) Status() etcdapi.Status {
 }
 
 func (b *backend) Fencing(int64) bool        { return !b.returning.Load() }
-func (b *backend) Members() []etcdapi.Member { return []etcdapi.Member{b.self} }
+func (b *backend) Members() []etcdapi.Member {
+	if peer := b.peer.Load(); peer != nil {
+		return []etcdapi.Member{b.self, *peer}
+	}
+	return []etcdapi.Member{b.self}
+}
 func (b *backend) Identity() etcdapi.Identity {
 	return etcdapi.Identity{ClusterID: 1, MemberID: b.self.ID}
 }

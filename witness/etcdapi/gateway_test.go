@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"quorate/test/must"
+	"quorate/witness/etcdapi"
 )
 
 func b64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }
@@ -209,6 +210,21 @@ func TestLeaderlessNodeAborts(t *testing.T) {
 	again := s.watch(`{"create_request":{"key":"YQ==","start_revision":2}}`)
 	again.next()
 	again.next()
+}
+
+func TestLeaderlessNodeServesOnlyACompleteMemberList(t *testing.T) {
+	t.Parallel()
+	s := start(t, timeout(300*time.Millisecond))
+	s.b.leaderless.Store(true)
+	for _, urls := range [][]string{nil, {"http://w2:2379"}} {
+		s.b.peer.Store(&etcdapi.Member{ID: 8, Name: "w2", ClientURLs: urls})
+		res, err := http.Post("http://"+s.addr+"/v3/cluster/member/list", "application/json", strings.NewReader("{}"))
+		isServed := err == nil && res.StatusCode == http.StatusOK
+		if err == nil {
+			_ = res.Body.Close()
+		}
+		must.Equal(t, isServed, urls != nil, "for: served with the addresses", urls)
+	}
 }
 
 // A write whose fate is unknown breaks the connection too, and is not repeated.

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,6 +26,8 @@ import (
 
 // watchPath is the one request of the gateway that may take for ever.
 const watchPath = "/v3/watch"
+
+const memberListPath = "/v3/cluster/member/list"
 
 // maxBodyBytes bounds the body of a JSON request: the largest request in base64.
 const maxBodyBytes = 3 << 20
@@ -74,7 +77,7 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 		waiting, cancel := a.limit(r.Context())
 		defer cancel()
 		begin := time.Now()
-		if a.leader.wait(waiting) != nil {
+		if a.needsLeader(r.URL.Path) && a.leader.wait(waiting) != nil {
 			panic(http.ErrAbortHandler)
 		}
 		waited := time.Since(begin)
@@ -105,6 +108,20 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 		}
 		mux.ServeHTTP(w, r)
 	})
+}
+
+// needsLeader reports whether a JSON request must wait for a Raft leader.
+//
+// The member list is the exception. If Patroni 3.0.2 gets that list from nobody, it demotes the
+// primary despite failsafe_mode. Patroni replaces its own list with the response, so a list that
+// lacks an address is withheld: it could keep Patroni away from the witnesses that have a quorum.
+func (a *api) needsLeader(path string) bool {
+	if path != memberListPath {
+		return true
+	}
+	members := a.backend.Members()
+	lacksAddress := func(m Member) bool { return len(m.ClientURLs) == 0 }
+	return len(members) < 2 || slices.ContainsFunc(members, lacksAddress)
 }
 
 // pages are what everybody may get, by path.
