@@ -130,7 +130,8 @@ func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 			return spec.Name + " runs as the primary"
 		case accepts(c, member):
 		case o.Session != 0 && o.Report.MayBePrimary:
-			return spec.Name + " may be running as the primary: " + words.OrName(o.Report.Why, "its agent has not checked yet")
+			return fmt.Sprintf("%s may be running as the primary (%s). If this lasts, repair its service or run `witnessctl fence off %s`",
+				spec.Name, words.OrName(o.Report.Why, "its agent has not checked yet"), spec.Host)
 		case len(own.Position) > 0 && len(o.Report.Position) == 0:
 			return spec.Name + " has not said what data it has" + words.Either(o.Report.Why == "", "", ": "+o.Report.Why)
 		case !own.Position.Covers(o.Report.Position) && !(own.Primary && sameHistories(own.Position, o.Report.Position)):

@@ -25,9 +25,9 @@ type Config struct {
 func (c *Config) Check() error {
 	c.Reset = cmp.Or(c.Reset, "sysrq")
 	c.StopTimeout = cmp.Or(c.StopTimeout, 3*time.Second)
-	// A site failover waits for twice this time. It is longer than the default StopTimeout, so that a
-	// service that stops in time does not cause a reset.
-	c.WatchdogTimeout = cmp.Or(c.WatchdogTimeout, 4*time.Second)
+	// A site failover waits for twice this time. It is longer than StopTimeout, so that a service
+	// that stops in time does not cause a reset.
+	c.WatchdogTimeout = cmp.Or(c.WatchdogTimeout, min(max(4*time.Second, c.StopTimeout+time.Second), 10*time.Minute))
 	var faults []error
 	if c.Reset != "sysrq" && c.Reset != "none" {
 		faults = append(faults, fmt.Errorf("reset: %q is neither sysrq nor none", c.Reset))
@@ -37,6 +37,10 @@ func (c *Config) Check() error {
 	}
 	if min(c.StopTimeout, c.WatchdogTimeout) < time.Second || max(c.StopTimeout, c.WatchdogTimeout) > 10*time.Minute {
 		faults = append(faults, errors.New("stop_timeout and watchdog_timeout: each has to be from 1s to 10m"))
+	}
+	if c.Watchdog != "" && c.WatchdogTimeout < c.StopTimeout {
+		faults = append(faults, fmt.Errorf("watchdog_timeout: %s is shorter than stop_timeout (%s), so the watchdog would "+
+			"reset the host while its service is still stopping. Raise it, or leave it out", c.WatchdogTimeout, c.StopTimeout))
 	}
 	return errors.Join(faults...)
 }

@@ -111,3 +111,14 @@ func TestALaboratoryIsNeverReset(t *testing.T) {
 		}
 	}
 }
+
+func TestWatchdogOutlastsAStop(t *testing.T) {
+	c := Config{Watchdog: "/dev/watchdog0", StopTimeout: 10 * time.Second}
+	if err := c.Check(); err != nil || c.WatchdogTimeout != 11*time.Second {
+		t.Errorf("the default is %s: %v", c.WatchdogTimeout, err)
+	}
+	c.WatchdogTimeout = 4 * time.Second
+	if c.Check() == nil {
+		t.Error("a watchdog that fires during a stop is accepted")
+	}
+}
