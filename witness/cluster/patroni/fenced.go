@@ -30,7 +30,8 @@ const maxMarkerSize = 2048
 func (k Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, how cluster.Release) {
 	wasPrimary := c.Holder == member && c.Guarded()
 	isCertain := how.Grade.Proves() && hasOnlyTestedDevices(tx.State, c.HolderHost)
-	if wasPrimary && isCertain && tx.State.Level >= entry.EvidenceLevel {
+	// With quorum commit, Patroni queries every member named in /sync, whatever its tags are.
+	if wasPrimary && isCertain && !c.QuorumCommit && tx.State.Level >= entry.EvidenceLevel {
 		// This must precede the deletion of the leader key, which wakes the standbys.
 		markFenced(tx, c, member)
 	}
