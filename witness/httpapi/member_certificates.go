@@ -58,6 +58,7 @@ type CertAnswer struct {
 // CertsBody lists certificates.
 type CertsBody struct {
 	Meta
+	HasCA        bool                  `json:"has_ca" doc:"the witnesses have their own certificate authority, and can issue certificates"`
 	Certificates []*member.Certificate `json:"certificates"`
 	Standing     map[string]string     `json:"standing" doc:"of the owner, by serial number: has come, has not come yet, not declared, disabled or removed"`
 	Entrants     []member.Entrant      `json:"entrants,omitempty" doc:"who could come in as a witness and has not yet"`
@@ -101,6 +102,7 @@ func (a *API) issueCertificate(ctx context.Context, in *body[CertOrder]) (CertAn
 func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput) (CertsBody, error) {
 	members := a.memberNames()
 	out := CertsBody{Certificates: list(s.Certificates()), Standing: map[string]string{}, Entrants: s.Entrants(members, time.Now().UnixMilli())}
+	out.HasCA = s.Authority() != nil
 	for _, c := range out.Certificates {
 		out.Standing[c.Serial] = s.Standing(c, members)
 	}

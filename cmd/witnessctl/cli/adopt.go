@@ -65,6 +65,9 @@ func (a *app) adopt(c *cobra.Command) action {
 
 // takeIn declares a cluster with its BMCs, and tests those. It returns the addresses of the witnesses, for its hosts.
 func (a *app) takeIn(ctx context.Context, found *adopt.Cluster, bmcs map[string]string, optional bool) ([]string, error) {
+	if err := a.requireCA(ctx); err != nil {
+		return nil, err
+	}
 	if err := a.askSites(ctx, found); err != nil {
 		return nil, err
 	}
@@ -81,6 +84,17 @@ func (a *app) takeIn(ctx context.Context, found *adopt.Cluster, bmcs map[string]
 		return nil, err
 	}
 	return addresses, a.testBMCs(ctx, found)
+}
+
+// requireCA fails if the witnesses cannot issue the certificate that the cluster's hosts will need.
+func (a *app) requireCA(ctx context.Context) error {
+	var body httpapi.CertsBody
+	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil || body.HasCA {
+		return err
+	}
+	return errors.New("nothing was changed: the witnesses have no certificate authority, so they cannot issue the " +
+		"cluster's certificate. Add --dry-run to print the configuration, apply it with `witnessctl apply`, " +
+		"and issue the certificate with your own CA (docs/identity.md)")
 }
 
 // witnessAddresses are the IP addresses of all witnesses.

@@ -65,6 +65,22 @@ func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
 	}
 }
 
+func TestAdoptWithoutCAChangesNothing(t *testing.T) {
+	w := newWalker(t)
+	w.event("level 2")
+	t.Chdir(t.TempDir())
+	writeShop(t, "", "")
+	must.Write(t, "corosync.conf", corosyncConf)
+	before := w.mem.State().Index
+	for _, command := range []string{
+		adoptShop + "--site-failover sync" + shopBMCs,
+		`cluster adopt --corosync corosync.conf < \n\n`,
+	} {
+		must.Contain(t, w.command(command), "the witnesses have no certificate authority")
+		must.Equal(t, w.mem.State().Index, before, "as the index after", command)
+	}
+}
+
 // A second run changes the choice only if it is asked to, and needs no BMC password.
 func TestAdoptPatroniChangesTheChoice(t *testing.T) {
 	w := newAdoptWalker(t)
