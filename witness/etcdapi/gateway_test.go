@@ -227,6 +227,21 @@ func TestLeaderlessNodeServesOnlyACompleteMemberList(t *testing.T) {
 	}
 }
 
+func TestLeaderlessNodeKeepsPatroniFromStarting(t *testing.T) {
+	t.Parallel()
+	s := start(t, timeout(300*time.Millisecond))
+	s.b.leaderless.Store(true)
+	for agent, want := range map[string]bool{"Patroni/3.0.2 Python/3.11.2 Linux": false, "curl/7.88.1": true} {
+		req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+s.addr+"/version", nil))(t)
+		req.Header.Set("User-Agent", agent)
+		res, err := http.DefaultClient.Do(req)
+		if err == nil {
+			_ = res.Body.Close()
+		}
+		must.Equal(t, err == nil, want, "for: the version is served to", agent)
+	}
+}
+
 // A write whose fate is unknown breaks the connection too, and is not repeated.
 func TestStuckWriteAborts(t *testing.T) {
 	s := start(t, timeout(300*time.Millisecond))

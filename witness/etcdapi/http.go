@@ -124,6 +124,20 @@ func (a *api) needsLeader(path string) bool {
 	return len(members) < 2 || slices.ContainsFunc(members, lacksAddress)
 }
 
+// versionUnlessLeaderless makes a starting Patroni wait until there is a Raft leader.
+//
+// Patroni asks for the version only when it starts, and retries until it has that and the member
+// list. Patroni 3.0.2 exits if it gets both and then cannot create its lease. That would happen to
+// every host that boots while its site is cut off.
+func (a *api) versionUnlessLeaderless(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := a.limit(r.Context())
+	defer cancel()
+	if strings.HasPrefix(r.UserAgent(), "Patroni/") && a.leader.wait(ctx) != nil {
+		panic(http.ErrAbortHandler)
+	}
+	version(w, r)
+}
+
 // pages are what everybody may get, by path.
 func (a *api) pages() map[string]http.HandlerFunc {
 	// `etcdctl check datascale` reads process_resident_memory_bytes here. All other metrics
@@ -131,7 +145,7 @@ func (a *api) pages() map[string]http.HandlerFunc {
 	memory := prometheus.NewRegistry()
 	memory.MustRegister(collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	return map[string]http.HandlerFunc{
-		"/version": version,
+		"/version": a.versionUnlessLeaderless,
 		"/health":  a.health,
 		"/livez":   func(w http.ResponseWriter, _ *http.Request) { writeText(w, http.StatusOK, "ok\n") },
 		"/readyz": func(w http.ResponseWriter, r *http.Request) {
