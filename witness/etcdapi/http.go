@@ -112,9 +112,10 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 
 // needsLeader reports whether a JSON request must wait for a Raft leader.
 //
-// The member list is the exception. If Patroni 3.0.2 gets that list from nobody, it demotes the
-// primary despite failsafe_mode. Patroni replaces its own list with the response, so a list that
-// lacks an address is withheld: it could keep Patroni away from the witnesses that have a quorum.
+// The member list is the exception. If Patroni 3.0.2 gets that list from nobody, it can demote the
+// primary despite failsafe_mode (findings/patroni-failsafe-with-pyopenssl.sh). Patroni replaces its
+// own list with the response, so a list that lacks an address is withheld: it could keep Patroni
+// away from the witnesses that have a quorum.
 func (a *api) needsLeader(path string) bool {
 	if path != memberListPath {
 		return true
