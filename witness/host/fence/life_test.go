@@ -197,3 +197,38 @@ func TestWhoCannotLookProvesNothing(t *testing.T) {
 		}
 	})
 }
+
+// distantBody is a host whose signs of life take a while to reach the witnesses.
+type distantBody struct {
+	runs  func() bool
+	delay time.Duration
+}
+
+func (d distantBody) Since(_ context.Context, host string, _ time.Time, look time.Duration) string {
+	if d.runs() && d.delay <= look {
+		time.Sleep(d.delay)
+		return host + " still answers w2"
+	}
+	time.Sleep(look)
+	return ""
+}
+
+func TestOnlyTheRightDeviceOfADistantHostPassesItsTest(t *testing.T) {
+	for _, isRight := range []bool{true, false} {
+		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+			c.Must(t, entry.LevelCmd{Level: 2})
+			b := &bmc{state: fencing.PowerOn}
+			f := fencer(b)
+			runs := func() bool { return !isRight || b.runs() }
+			f.Life = distantBody{runs, 450 * time.Millisecond} // three round trips of 150 ms
+			_, stop := check(t, c, f)
+			stop()
+			got := powerOff(t, f, c.State())
+			c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
+			isConfirmed := got.Outcome == cluster.Confirmed
+			if isConfirmed != isRight || c.State().Trust("h1", "bmc").Follows != isRight {
+				t.Errorf("right device %v: %s, %s, %+v", isRight, got.Outcome, got.Reason, got.Paths)
+			}
+		})
+	}
+}

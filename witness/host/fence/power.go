@@ -138,8 +138,17 @@ func believed(s *witness.State, spec *host.Host) *host.Host {
 type alive struct {
 	life   Life
 	short  func(since time.Time) string
-	before chan string // a sign from when the order was on its way; nil: it does not matter
+	before chan response // from when the command was on its way; nil if all devices are tested
 }
+
+// response tells whether a host gave a sign of life, and how long that took.
+type response struct {
+	isAlive bool
+	delay   time.Duration
+}
+
+// delayMargin is how many times as long as for its last sign of life a host must then be silent.
+const delayMargin = 3
 
 // watch looks, beside the power-off, whether the host is alive when it begins: a device
 // whose off then comes with silence is surely the right one.
@@ -148,9 +157,12 @@ func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *host.Host) *
 	if f.Life == nil || !slices.ContainsFunc(spec.Fence, func(f host.FenceStep) bool { return !s.Trust(spec.Name, f.Device).Follows }) {
 		return a
 	}
-	a.before = make(chan string, 1)
+	a.before = make(chan response, 1)
 	began := time.Now()
-	go func() { a.before <- f.Life.Since(ctx, spec.Name, began, lookAfterProof) }()
+	go func() {
+		sign := f.Life.Since(ctx, spec.Name, began, lookAtLeisure)
+		a.before <- response{isAlive: sign != "", delay: time.Since(began)}
+	}()
 	return a
 }
 
@@ -164,6 +176,14 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	if len(on) == len(proved) || skippedLinger(res) {
 		look = lookAfterProof
 	}
+	var before response
+	if a.before != nil && len(on) > 0 {
+		before = <-a.before
+	}
+	if before.isAlive {
+		// Otherwise a distant host would seem silent, and the wrong device would pass its test.
+		look = max(look, delayMargin*before.delay)
+	}
 	ctx = context.WithoutCancel(ctx) // the proof stands even if the time for the whole action has run out meanwhile
 	began := time.Now()
 	sign := outlasts(ctx, a.life, spec.Name, a.life.Since(ctx, spec.Name, saidOff(res), look), res.Evidence.Since)
@@ -172,7 +192,7 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 		out.Reason = fmt.Sprintf("%s is said to be off, but this witness could not look for signs of life (%s). Treat it as running; nothing was released", spec.Name, a.short(began))
 		return
 	}
-	follows := sign == "" && len(on) > 0 && a.before != nil && <-a.before != ""
+	follows := sign == "" && before.isAlive
 	if sign != "" {
 		out.Outcome, out.Grade = cluster.Unknown, host.GradeUnknown
 		out.Reason = fmt.Sprintf("%s; %s, so it says nothing about %s. Treat it as running; nothing was released", sign, wrong(s.Config, proved), spec.Name)
