@@ -184,13 +184,14 @@ func (b *backend) Status() etcdapi.Status {
 	return etcdapi.Status{Term: 1, AppliedIndex: b.index, LeaderID: b.self.ID, HasLeader: true}
 }
 
-func (b *backend) Fencing(int64) bool        { return !b.returning.Load() }
+func (b *backend) Fencing(int64) bool { return !b.returning.Load() }
 func (b *backend) Members() []etcdapi.Member {
 	if peer := b.peer.Load(); peer != nil {
 		return []etcdapi.Member{b.self, *peer}
 	}
 	return []etcdapi.Member{b.self}
 }
+
 func (b *backend) Identity() etcdapi.Identity {
 	return etcdapi.Identity{ClusterID: 1, MemberID: b.self.ID}
 }

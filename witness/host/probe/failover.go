@@ -294,8 +294,14 @@ func (f *Failover) mayWrite(ctx context.Context, s *witness.State, c *cluster.Cl
 		return true
 	}
 	status := f.queryPatroni(ctx, s, spec, watch)
-	if status == nil {
-		return true
-	}
-	return status.Role == "master" || status.Role == "primary"
+	return status == nil || status.isWritable()
+}
+
+// isWritable reports whether Patroni runs a primary that it is not shutting down.
+//
+// A primary that demotes itself during a partition ends its sessions at once. It then waits up to
+// wal_sender_timeout for its standbys, with its port open and its role unchanged.
+func (s *patroniStatus) isWritable() bool {
+	isPrimary := s.Role == "master" || s.Role == "primary"
+	return isPrimary && s.State != "stopping"
 }
