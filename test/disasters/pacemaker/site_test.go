@@ -200,7 +200,7 @@ func TestSiteFailureWithoutSBDWaitsForOperator(t *testing.T) {
 	d := deploy(t, false)
 	d.awaitSiteForecast(t, forecast.Manual)
 	// The first report comes with the first monitor operation of fence_witness.
-	d.witnesses.WaitSays(t, lab.Bound, "n1 does not fence itself: sbd is not running", "cluster", "show", clusterName, "-o", "json")
+	d.witnesses.WaitSays(t, lab.Bound, "n1 does not fence itself: sbd is not running", "fence", "status", "-o", "json")
 	d.wan.Lose(t, "site1")
 	status := d.awaitStatus(t, "witnessctl fence confirm-off n1")
 	t.Log(status)

@@ -49,11 +49,17 @@ func newServers(t *testing.T) *servers {
 
 func (s *servers) siteOf(m *pairs.Member) string { return sites[slices.Index(s.members, m)] }
 
-// measureOutage injects a failure and returns the seconds until the other host acknowledges a write.
-func (s *servers) measureOutage(t *testing.T, primary *pairs.Member, inject func()) float64 {
+// waitRandomMoment waits until the primary accepts writes, and then for a random part of the longest
+// polling period, so that a failure is not aligned with any timer.
+func (s *servers) waitRandomMoment(t *testing.T, primary *pairs.Member) {
 	t.Helper()
 	s.waitWrite(t, primary, time.Now())
 	lab.Sleep(t, rand.N(longestPeriod))
+}
+
+// measureOutage injects a failure and returns the seconds until the other host acknowledges a write.
+func (s *servers) measureOutage(t *testing.T, primary *pairs.Member, inject func()) float64 {
+	t.Helper()
 	failedAt := time.Now()
 	inject()
 	return s.waitWrite(t, primary.Peer, failedAt).Sub(failedAt).Seconds()

@@ -137,5 +137,6 @@ func measureOrchestrator(t *testing.T, program string) float64 {
 	lab.WaitText(t, lab.Bound, query("discover", primary), "Instance discovered")
 	lab.WaitText(t, lab.Bound, query("instance", replica), `"ReplicationIOThreadRuning":true`, `"ReplicationDepth":1`)
 	lab.Sleep(t, orchestratorWarmUp)
+	s.waitRandomMoment(t, primary)
 	return s.measureOutage(t, primary, func() { primary.Host.PowerOff(t) })
 }

@@ -95,5 +95,6 @@ func measureSentinel(t *testing.T) float64 {
 			return fmt.Sprintf("%s %s", master, replicas), errors.Join(masterErr, replicasErr)
 		}, "num-other-sentinels 2", "master-link-status ok")
 	}
+	s.waitRandomMoment(t, primary)
 	return s.measureOutage(t, primary, func() { s.wan.Lose(t, s.siteOf(primary)) })
 }

@@ -112,8 +112,11 @@ func (s scenario) measure(t *testing.T) {
 func (s scenario) failPrimary(t *testing.T) (outage, expected float64) {
 	d := s.deploy(t)
 	d.waitForecast(t, cluster.ScenarioSite) // Both guides promise automatic site failover.
-	forecast := d.waitForecast(t, s.forecast)
+	d.waitForecast(t, s.forecast)
 	old, since := d.waitReady(t), time.Now()
+	d.waitRandomMoment(t, old)
+	// The forecast changes while the witnesses measure a new link, so the latest one is compared.
+	forecast := d.waitForecast(t, s.forecast)
 	outage = d.measureOutage(t, old, func() { s.inject(t, d, old) })
 	d.requireRelease(t, old, s.evidence)
 	d.requireOnePrimary(t, old, since)
