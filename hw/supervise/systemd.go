@@ -23,6 +23,12 @@ func Systemd(ctx context.Context, healthy func(context.Context) error, log *slog
 			log.Warn("systemd cannot be told", "state", state, "err", err)
 		}
 	}
+	if every > 0 {
+		// The first check also builds the HTTP routes, which can take longer than the watchdog timeout on
+		// a slow machine. The watchdog starts with READY=1, so this check runs before it, under the longer
+		// start timeout. A fault that it finds is reported by the next check.
+		_ = healthy(ctx)
+	}
 	notify(daemon.SdNotifyReady)
 	defer notify(daemon.SdNotifyStopping)
 	if every == 0 {

@@ -64,3 +64,37 @@ func TestSystemdIsTold(t *testing.T) {
 		}
 	}
 }
+
+// The supervisor's watchdog starts with READY=1. A witness that reported it before its slow first health
+// check had finished was killed and restarted repeatedly on a loaded machine.
+func TestReadyIsSentAfterTheFirstHealthCheck(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "notify")
+	socket := must.Get(net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"}))(t)
+	defer socket.Close()
+	t.Setenv("NOTIFY_SOCKET", path)
+	t.Setenv("WATCHDOG_USEC", "20000")
+	t.Setenv("WATCHDOG_PID", "")
+
+	var started atomic.Bool
+	healthy := func(ctx context.Context) error {
+		if started.Load() {
+			return nil
+		}
+		select {
+		case <-time.After(200 * time.Millisecond): // Ten times the watchdog timeout.
+			started.Store(true)
+			return nil
+		case <-ctx.Done():
+			return ctx.Err()
+		}
+	}
+	stop := must.Run(t, func(ctx context.Context) error { return Systemd(ctx, healthy, slog.New(slog.DiscardHandler)) })
+	defer stop()
+
+	must.NoError(t, socket.SetReadDeadline(time.Now().Add(time.Minute)))
+	buf := make([]byte, 1000)
+	first := string(buf[:must.Get(socket.Read(buf))(t)])
+	if first != "READY=1" || !started.Load() {
+		t.Fatalf("first notification %q, first check finished: %v; want READY=1 after the check", first, started.Load())
+	}
+}

@@ -89,6 +89,10 @@ func (g *guard) listen(signs *net.UnixConn, well chan<- struct{}) {
 
 // watch runs witnessd once, and says why it has ended.
 func watch(ctx context.Context, well <-chan struct{}) error {
+	select {
+	case <-well: // A notification from the previous process must not shorten the start timeout of this one.
+	default:
+	}
 	pid, ended, err := launch(nil, []string{
 		"NOTIFY_SOCKET=" + notifyName, fmt.Sprintf("WATCHDOG_USEC=%d", silence.Microseconds()), "GOMEMLIMIT=96MiB", hw.TellEnv + "=1",
 	}, func(out *os.File) { relay(out, writeLine) }, "/bin/witnessd", "--config", etcDir+"/witnessd.yaml")
