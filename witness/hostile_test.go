@@ -211,6 +211,7 @@ func orders() []entry.Entry {
 		alert.Acknowledge{Alert: 52, Who: entry.Attribution{By: "anna"}},
 		drill.AddNote{Note: drill.Note{Of: 49, Kind: drill.NoteAction, Text: "x", Owner: "bob", Due: "2027-01-01", Who: entry.Attribution{By: "anna"}}},
 		access.SignOut{Of: "t1", Began: []int64{1 << 60}},
+		cluster.ReleaseDone{Index: 1},
 	} {
 		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})
 	}

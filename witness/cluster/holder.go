@@ -179,6 +179,7 @@ func (tx Tx) leaderPut(name, member string, lease int64) {
 // grant begins a new epoch.
 func (tx Tx) grant(c *Cluster, member string, lease int64) {
 	tx.endSuccession(c, member)
+	tx.State.releasing = tx.State.releasing.Delete(lease)
 	c.FailsafeAt = 0
 	c.Epoch++ // the fencing token: whoever shows an older one can be refused
 	c.Holder, c.HolderLease, c.HolderSince = member, lease, tx.State.Now

@@ -12,6 +12,12 @@ import (
 // Txn changes the key space through the etcd API.
 type Txn struct {
 	Req kv.TxnRequest `json:"req"` // a put or a delete is a transaction without comparisons
+
+	// Remote marks a request from a client, which may have stopped waiting for it. Such a request
+	// deletes a guarded leader key only after an announcement; release.go explains why.
+	Remote bool `json:"remote,omitempty"`
+	// Announced is the index of the entry that announced this request, or 0 for the first attempt.
+	Announced uint64 `json:"announced,omitempty"`
 }
 
 func (Txn) CommandName() string { return "txn" }
@@ -36,6 +42,13 @@ func (tx Tx) txn(c Txn) {
 		tx.Err = refusal
 		return
 	}
+	var released []int64
+	if c.Remote {
+		released = tx.State.releasedLeases(evs)
+	}
+	if tx.Err = tx.checkAnnounced(c, released); tx.Err != nil {
+		return
+	}
 	log, hosts, before := *tx.State.Log, *tx.State.Inventory, *tx.State // all that commit writes to: only afterwards is it known whether it can be paid for
 	tx.commit(next, evs, Release{Grade: host.GradeClean})
 	if tx.State.DNSIndex != log.DNSIndex { // most writes change no answer, and are free
@@ -44,6 +57,7 @@ func (tx Tx) txn(c Txn) {
 			return
 		}
 	}
+	tx.markReleased(released)
 	tx.Reply = &res
 	tx.trimHistory()
 }

@@ -103,6 +103,7 @@ func (tx Tx) checkpoint(c LeaseCheckpoint) {
 // forgetLease drops what the state keeps of a lease beside the key space.
 func (tx Tx) forgetLease(id int64) {
 	tx.State.grantedAt = tx.State.grantedAt.Delete(id)
+	tx.State.releasing = tx.State.releasing.Delete(id)
 	tx.State.remaining = tx.State.remaining.Delete(id)
 }
 

@@ -25,6 +25,7 @@ type Registry struct {
 	requests  kv.Map[uint64, *Request]    // pending and the latest finished ones
 	grantedAt kv.Map[int64, uint64]       // lease → index of its grant
 	remaining kv.Map[int64, RemainingTTL] // leases that nobody renewed for a while
+	releasing kv.Map[int64, uint64]       // lease → index of the latest entry of its release
 
 	// What follows is in no snapshot. It lets costs follow what changes, and not what exists.
 	dirty          kv.Map[string, struct{}] // clusters that Decide has to look at
@@ -82,6 +83,7 @@ type Tx struct {
 // Commands are those that all kinds of cluster share.
 var Commands = []entry.Row[Tx]{
 	entry.On(0, Tx.txn),
+	entry.On(0, Tx.releaseDone),
 	entry.On(0, Tx.compact),
 	entry.On(0, Tx.leaseGrant),
 	entry.On(0, Tx.leaseRevoke),

@@ -16,13 +16,16 @@ import (
 type LeaseGrantedAt struct {
 	ID    int64  `json:"id"`
 	Index uint64 `json:"index"`
+	// Releasing is the index of the latest entry of an unfinished release, or 0.
+	Releasing uint64 `json:"releasing,omitempty"`
 }
 
 // Save returns what a snapshot keeps beside the key space.
 func (s *Registry) Save() ([]*Cluster, []*Retired, []*Action, []*Request, []LeaseGrantedAt, []RemainingTTL) {
 	var births []LeaseGrantedAt
 	for id, index := range s.grantedAt.All() {
-		births = append(births, LeaseGrantedAt{id, index})
+		releasing, _ := s.releasing.Get(id)
+		births = append(births, LeaseGrantedAt{ID: id, Index: index, Releasing: releasing})
 	}
 	return words.Values(s.clusters.All()), words.Values(s.retired.All()), words.Values(s.actions.All()), words.Values(s.requests.All()), births, words.Values(s.remaining.All())
 }
@@ -58,6 +61,9 @@ func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Acti
 	}
 	for _, b := range births {
 		s.grantedAt = s.grantedAt.Set(b.ID, b.Index)
+		if b.Releasing != 0 {
+			s.releasing = s.releasing.Set(b.ID, b.Releasing)
+		}
 	}
 	for _, r := range rests {
 		s.remaining = s.remaining.Set(r.ID, r)
@@ -75,6 +81,7 @@ func (tx Tx) Restore(from string) {
 	tx.forgetOrders()
 	tx.State.KV = tx.State.KV.Restore(int64(tx.Entry.Index), tx.State.stale)
 	tx.State.grantedAt, tx.State.remaining = kv.Map[int64, uint64]{}, kv.Map[int64, RemainingTTL]{}
+	tx.State.releasing = kv.Map[int64, uint64]{}
 	for name, old := range tx.State.clusters.All() {
 		next := *old
 		tx.vacate(&next, from)

@@ -106,6 +106,9 @@ func (k *keyspace) write(ctx context.Context, t kv.TxnRequest) (res kv.TxnResult
 	if k.full() && k.usesQuota(&t) {
 		return res, rpctypes.ErrGRPCNoSpace
 	}
+	if !k.backend.Status().HasLeader {
+		ctx = context.WithValue(ctx, waitedKey{}, true)
+	}
 	err = k.led(ctx, func(ctx context.Context) (err error) {
 		res, err = k.backend.Txn(ctx, t)
 		return err

@@ -49,8 +49,29 @@ func (e *Replica) Store() *kv.Store { return e.State().KV }
 
 func (e *Replica) Barrier(ctx context.Context) error { return logError(e.Node.Barrier(ctx)) }
 
+// waitedKey marks the context of a request that found this witness without a leader. The witness
+// may have been paused, so the request may be much older than it seems.
+type waitedKey struct{}
+
 func (e *Replica) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
-	res, err := e.propose(ctx, cluster.Txn{Req: t})
+	arrived := time.Now()
+	ageKnown := ctx.Value(waitedKey{}) == nil
+	cmd := cluster.Txn{Req: t, Remote: true}
+	res, err := e.propose(ctx, cmd)
+
+	// The release of a leader key takes further entries, and each requires that the client has not
+	// given up. See cluster.ReleaseLimit.
+	isPrompt := func() bool {
+		return ageKnown && ctx.Err() == nil && time.Since(arrived) <= cluster.ReleaseLimit
+	}
+	isAnnounced := res.Err != nil && res.Err.Rule == cluster.RuleReleaseAnnounced
+	if isAnnounced && isPrompt() {
+		cmd.Announced = res.Index
+		if res, err = e.propose(ctx, cmd); err == nil && isPrompt() {
+			// Without this entry the client only has to take a new lease, so its error is dropped.
+			_, _ = e.Propose(ctx, cluster.ReleaseDone{Index: res.Index})
+		}
+	}
 	if err != nil {
 		return kv.TxnResult{}, err
 	}

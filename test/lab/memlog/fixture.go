@@ -11,6 +11,7 @@ import (
 	"quorate/witness/cluster/patroni"
 	"quorate/witness/entry"
 	"quorate/witness/host"
+	"quorate/witness/kv"
 )
 
 // Go runs a part of a witness until stop is called, or the test ends.
@@ -60,6 +61,14 @@ func (s *shared) Patroni(t testing.TB, fast string) {
 // Put writes a key of the cluster "demo", as Patroni does.
 func Put(key, value string, lease int64) entry.Command {
 	return Write("/service/demo/"+key, value, lease)
+}
+
+// Release returns the request by which Patroni 4 gives up the leader key of the cluster "demo".
+func Release(member string) kv.TxnRequest {
+	key := []byte("/service/demo/leader")
+	req := kv.DeleteTxn(kv.DeleteRequest{Key: key})
+	req.Compare = []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(member)}}
+	return req
 }
 
 // Demo returns the cluster of [Node.Patroni] as it is now.

@@ -203,7 +203,7 @@ func (l *Lessor) Renew(now time.Time, s *witness.State, id int64) Renewal {
 		return Renewal{Wait: t.marking}
 	}
 	lease, _ := s.KV.Lease(id)
-	if lease.Dead || l.closed {
+	if lease.Dead || l.closed || s.IsReleasing(id) {
 		return Renewal{}
 	}
 	t.acked = now

@@ -21,6 +21,21 @@ func stateWith(t *testing.T, ids ...int64) *witness.State {
 	return l.State()
 }
 
+// A primary that has asked to delete its leader key must not promote again with the same lease.
+func TestLeaseIsNotRenewedDuringRelease(t *testing.T) {
+	log := memlog.New()
+	log.Patroni(t, "")
+	l := New(time.Second)
+	l.Promote(time.Now(), log.State())
+	_, _ = log.Apply(cluster.Txn{Req: memlog.Release("pg1"), Remote: true})
+	if got := l.Renew(time.Now(), log.State(), 1); got.TTL != 0 {
+		t.Errorf("the lease of the primary is renewed for %d s", got.TTL)
+	}
+	if got := l.Renew(time.Now(), log.State(), 2); got.TTL == 0 {
+		t.Error("the lease of a standby is not renewed")
+	}
+}
+
 func TestLessor(t *testing.T) {
 	t0 := time.Now()
 	at := func(sec float64) time.Time { return t0.Add(time.Duration(sec * float64(time.Second))) }

@@ -1,0 +1,75 @@
+package etcdapi
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+)
+
+// slowLog is a Raft log that calls a function before it commits each entry.
+type slowLog struct {
+	Node
+	log     *memlog.Node
+	entries int
+	before  func(entry int)
+}
+
+func (l *slowLog) State() *witness.State    { return l.log.State() }
+func (l *slowLog) Changed() <-chan struct{} { return l.log.Changed() }
+
+func (l *slowLog) Propose(_ context.Context, cmd entry.Command) (witness.Result, error) {
+	l.entries++
+	l.before(l.entries)
+	return l.log.Apply(cmd)
+}
+
+func TestReleaseOfLeaderKey(t *testing.T) {
+	for name, c := range map[string]struct {
+		slowEntry, closedAtEntry int
+		waited                   bool
+		deleted, renewable       bool
+	}{
+		"prompt":                          {deleted: true, renewable: true},
+		"the announcement commits late":   {slowEntry: 1},
+		"the client has given up":         {closedAtEntry: 1},
+		"the witness had no leader":       {waited: true},
+		"the delete commits late":         {slowEntry: 2, deleted: true},
+		"the client misses only the last": {closedAtEntry: 2, deleted: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx, closeConnection := context.WithCancel(t.Context())
+				defer closeConnection()
+				if c.waited {
+					ctx = context.WithValue(ctx, waitedKey{}, true)
+				}
+				log := &slowLog{log: memlog.New(), before: func(entry int) {
+					switch entry {
+					case c.slowEntry:
+						time.Sleep(2 * cluster.ReleaseLimit)
+					case c.closedAtEntry:
+						closeConnection()
+					}
+				}}
+				log.log.Patroni(t, "")
+				_, err := (&Replica{Node: log}).Txn(ctx, memlog.Release("pg1"))
+				if c.deleted != (err == nil) || err != nil && !errors.Is(err, ErrNoLeader) {
+					t.Errorf("unexpected result: %v", err)
+				}
+				if deleted := log.log.Demo().Holder == ""; deleted != c.deleted {
+					t.Errorf("the key is deleted: %t, want %t", deleted, c.deleted)
+				}
+				if renewable := !log.State().IsReleasing(1); renewable != c.renewable {
+					t.Errorf("the lease is renewable: %t, want %t", renewable, c.renewable)
+				}
+			})
+		})
+	}
+}
