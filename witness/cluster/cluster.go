@@ -46,6 +46,9 @@ type Cluster struct {
 
 	// Unfenced lists the former primaries that were released without a confirmed power-off.
 	Unfenced []FormerPrimary `json:"unfenced,omitempty"`
+	// FencedPrimaries lists the members that may have been primary when their host was reported off,
+	// and that have not been seen as standbys since.
+	FencedPrimaries []FencedPrimary `json:"fenced_primaries,omitempty"`
 	// Expected lists the kinds of evidence that the cluster has been set up for. See Evidence.Lost.
 	Expected []host.Grade `json:"expected,omitempty"`
 	// Watchdog is nil unless a Patroni primary reports that it runs with a watchdog.

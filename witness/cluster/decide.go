@@ -121,6 +121,7 @@ func (v View) Judge(cluster string) Verdict {
 	}
 	j := &Judge{View: v, Cluster: c, Verdict: Verdict{Subject: cluster}}
 	c.kind.Judge(j)
+	j.explainRunning()
 	j.judgeFormerPrimaries()
 	j.explainPowerOns()
 	return j.Verdict

@@ -324,5 +324,9 @@ func (c *Cluster) redeclareEvidence() {
 			c.forgetFormerPrimary(former.Host)
 		}
 	}
+	c.dropFenced(func(f FencedPrimary) bool {
+		isUnguarded := c.Leased() && !c.Guarded()
+		return isUnguarded || hostOf(c.Spec, f.Member) != f.Host
+	})
 	c.Expected = slices.DeleteFunc(slices.Clone(c.Expected), func(g host.Grade) bool { return !c.Spec.Unlocks(g) })
 }

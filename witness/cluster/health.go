@@ -19,7 +19,10 @@ func (v View) Health(cluster string) health.Health {
 	if v.Lost > 0 { // as it was: who lives is not known any more
 		v.Alive = append(slices.Clone(v.Alive), v.Voters...)
 	}
-	h := c.kind.Health(v, c)
+	h, blocked := v.blockedHealth(c)
+	if !blocked {
+		h = c.kind.Health(v, c)
+	}
 	if v.Lost > 0 {
 		return health.Of(cluster, health.CauseCutOff, "ask another witness", "%s knows nothing newer than %s; then it was %s: %s", v.Self(), words.Span(v.Lost), h.Word, h.Why)
 	}
@@ -97,7 +100,9 @@ func (v View) WayOut(cluster string) Way {
 		return Way{}
 	}
 	w := &Guide{State: v.State, Cluster: c}
-	c.kind.WayOut(v, w)
+	if !w.adviseRunning() {
+		c.kind.WayOut(v, w)
+	}
 	return w.Way
 }
 

@@ -89,7 +89,10 @@ func (tx Tx) startPendingFence(old *Cluster, cause string) {
 func (tx Tx) provenOff(host string, how Release) {
 	h := *tx.State.Host(host)
 	h.Fenced, h.FencedAt, h.ProofIdx, h.Grade = true, tx.State.Now, tx.Entry.Index, how.Grade
+	h.Running = ""
+	h.RunningIndex = 0
 	tx.SetHost(&h)
+	tx.trackFenced(host)
 	tx.State.DNSIndex = tx.Entry.Index
 	for c, member := range tx.State.On(host) {
 		c.kind.ProvenOff(tx, c, member, how)
@@ -179,6 +182,7 @@ func (tx Tx) leaderPut(name, member string, lease int64) {
 // grant begins a new epoch.
 func (tx Tx) grant(c *Cluster, member string, lease int64) {
 	tx.endSuccession(c, member)
+	c.ForgetFenced(member)
 	tx.State.releasing = tx.State.releasing.Delete(lease)
 	c.FailsafeAt = 0
 	c.Epoch++ // the fencing token: whoever shows an older one can be refused
@@ -226,7 +230,8 @@ func (tx Tx) SeenOn(host string, lease int64) {
 	if !old.Fenced || !tx.youngerThanProof(host, lease) && tx.State.Now-old.FencedAt <= LateWrite {
 		return
 	}
-	h := *old
+	tx.noteRunning(host, "a member on it reports")
+	h := *tx.State.Host(host)
 	h.Fenced = false
 	tx.SetHost(&h)
 	tx.State.DNSIndex = tx.Entry.Index

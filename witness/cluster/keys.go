@@ -191,6 +191,9 @@ func (s *Registry) MayGrant(c *Cluster, member string) *entry.Error {
 	if h := s.Host(spec.Host); h.Fenced {
 		return entry.Refusedf("grant.fenced", "%s runs on %s, which was proven off and has not been seen on since", member, spec.Host)
 	}
+	if err := s.CheckFencedHosts(c, member); err != nil {
+		return err
+	}
 	if err := s.sparedOff(member, spec.Host); err != nil {
 		return err
 	}

@@ -193,6 +193,9 @@ func (tx Tx) finished(f Finished) {
 			f.Outcome, f.Reason = Unknown, why+": "+f.Reason
 		case tx.seenSince(act): // it is on again
 			f.Outcome, f.Reason = Unknown, fmt.Sprintf("%s has reported with a new lease since this was planned, so the evidence may be older than its present life: %s", act.Host, f.Reason)
+		case tx.State.Host(act.Host).RunningIndex > act.Index:
+			f.Outcome = Unknown
+			f.Reason = fmt.Sprintf("%s was found running after this power-off was planned: %s", act.Host, f.Reason)
 		default:
 			if why := cmp.Or(tx.State.WhyMisled(act.Host, f.Paths), tx.State.early(act.Host, &f)); why != "" {
 				f.Outcome, f.Grade, f.Reason = Unknown, host.GradeUnknown, why+": "+f.Reason
@@ -269,6 +272,7 @@ func (tx Tx) closeAction(old *Action, f Finished) {
 			c.kind.Unproven(tx, c, member)
 		}
 	case act.Outcome == Confirmed:
+		tx.trackPowerOn(act.Host)
 		tx.PoweredOn(act.Host)
 	}
 	if act.Kind == ActionFenceOn {

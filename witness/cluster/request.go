@@ -202,6 +202,12 @@ func (r *Request) validate(s *Registry) *entry.Error {
 // confirmOff takes a named person's word that a host is off.
 // It is refused while the state shows the contrary: a person may have looked at the wrong machine.
 func (tx Tx) confirmOff(r *Request) {
+	if h := tx.State.Host(r.Host); h.RunningIndex > r.ID {
+		tx.Err = entry.Refusedf(RuleHostRunning, "%s is not recorded as off, because it was found running after "+
+			"this confirmation (%s). Check the host, then confirm again", r.Host, h.Running)
+		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Msg)
+		return
+	}
 	for c, member := range tx.State.On(r.Host) {
 		if msg := c.kind.Link(c, member).Alive; msg != "" {
 			tx.endRequest(r.ID, StatusRefused, "confirm.live-session", msg)

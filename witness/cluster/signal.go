@@ -27,6 +27,9 @@ func (tx Tx) ObserveRenewal(from string, item host.Observation) {
 // An edge makes plans stale, since they rest on it; its repetition every few seconds does not.
 func (tx Tx) ObserveMember(from string, item host.Observation) {
 	edge := tx.ObserveHost(from, item)
+	if edge {
+		tx.observeAnswer(from, item)
+	}
 	ref, ok := tx.State.Placed[item.Host]
 	if !ok {
 		return

@@ -83,8 +83,17 @@ type HostState struct {
 
 	Trust []DeviceTrust `json:"trust,omitempty"` // by device; from feature level 2 on
 
+	// Running describes the first sign of life since the proof that Quorate did not cause by a
+	// power-on. It outlasts Fenced, and only the next proof clears it.
+	Running string `json:"running,omitempty"`
+	// RunningIndex is the entry that recorded Running. Evidence from before it is out of date.
+	RunningIndex uint64 `json:"running_index,omitempty"`
+
 	PowerOn AutoPowerOn `json:"power_on,omitzero"`
 }
+
+// IsOff reports whether the host was reported off and nothing has contradicted that since.
+func (h *HostState) IsOff() bool { return h.Fenced && h.Running == "" }
 
 // Grade says how a holder is known to be gone.
 type Grade string

@@ -51,6 +51,9 @@ type Observation struct {
 	Tried bool `json:"tried,omitempty"`
 	// Follows marks, in a SignalPower, a device whose off came with the silence of the host.
 	Follows bool `json:"follows,omitempty"`
+	// AfterProof is set in a SignalReach if the host accepted a connection although it counted as
+	// off. It is the HostState.ProofIdx that the witness knew before it started to connect.
+	AfterProof uint64 `json:"after_proof,omitempty"`
 }
 
 // Observe reports edges that a witness saw.

@@ -90,6 +90,10 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	h := *old
 	h.Trust = slices.DeleteFunc(slices.Clone(old.Trust), func(t DeviceTrust) bool { return t.Device == item.Device })
 	h.Trust = append(h.Trust, now)
+	if now.Wrong != "" && h.IsOff() {
+		h.Running = now.Wrong
+		h.RunningIndex = tx.Entry.Index
+	}
 	slices.SortFunc(h.Trust, func(x, y DeviceTrust) int { return strings.Compare(x.Device, y.Device) })
 	tx.SetHost(&h)
 	cluster, _, _ := tx.State.MemberOn(item.Host)

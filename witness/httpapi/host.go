@@ -92,7 +92,7 @@ type fencesInput struct {
 func (a *API) listFences(ctx context.Context, s *witness.State, in *fencesInput) (FencesBody, error) {
 	sees := a.sees(ctx, s)
 	wanted := func(_, host string) bool {
-		return in.has(s, "", host) && (in.State == "" || s.Host(host).Fenced == (in.State == "fenced")) && sees("", host)
+		return in.has(s, "", host) && (in.State == "" || s.Host(host).IsOff() == (in.State == "fenced")) && sees("", host)
 	}
 	all := actions(s, wanted)
 	out := FencesBody{Actions: all[max(0, len(all)-maxActions):]}
@@ -137,11 +137,11 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 		}
 		st := s.Host(spec.Name)
 		hv := HostView{
-			Name: spec.Name, Site: spec.Site, Addresses: spec.Addresses, Fenced: st.Fenced,
+			Name: spec.Name, Site: spec.Site, Addresses: spec.Addresses, Fenced: st.IsOff(),
 			Devices: []DeviceView{}, Signals: list(st.Signals), Pending: pending[spec.Name],
 		}
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
-		if st.Fenced {
+		if st.IsOff() {
 			hv.Grade, hv.FencedFor = st.Grade, seconds(s.Now-st.FencedAt)
 		}
 		hv.Evidence = corosync.FenceEvidence(&s.Registry, spec.Name, now)

@@ -161,6 +161,9 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 	if len(q.Withdrawing()) > 0 { // safety rule 3
 		return
 	}
+	if isTakeoverBlocked(tx.State, c) {
+		return
+	}
 	q.Phase = PhaseACK
 	for _, n := range q.Connected() {
 		if n.Session.Decided == vote.ACK {
@@ -170,6 +173,15 @@ func advance(tx cluster.Tx, c *cluster.Cluster) {
 		}
 	}
 	moveVote(tx, c, q.Selected)
+}
+
+// isTakeoverBlocked reports whether the vote would go to other nodes while a fenced node is running
+// and may still count its old vote. Nodes that have the vote keep it, so that they keep quorum.
+func isTakeoverBlocked(s *cluster.Registry, c *cluster.Cluster) bool {
+	q := Of(c)
+	hasVote := func(id uint32) bool { return slices.Contains(q.Partition, id) }
+	isTakeover := len(q.Selected) > 0 && !slices.ContainsFunc(q.Selected, hasVote)
+	return isTakeover && s.CheckFencedHosts(c, "") != nil
 }
 
 // moveVote makes a partition the holder; nil = nobody has the vote.

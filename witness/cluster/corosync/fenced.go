@@ -80,7 +80,7 @@ func FenceEvidence(s *cluster.Registry, hostName string, now entry.Time) host.Gr
 		ring, absent := Of(c).ringWithout(c.Spec.MemberOn(hostName).Node)
 		switch {
 		case !absent:
-		case h.Fenced && h.ProofIdx > ring.Index && c.Spec.Unlocks(h.Grade):
+		case h.IsOff() && h.ProofIdx > ring.Index && c.Spec.Unlocks(h.Grade):
 			return h.Grade
 		case n != nil && n.isSelfFenced() && n.SelfFencedIndex > ring.Index:
 			return host.GradeSelf
@@ -105,7 +105,7 @@ func isRingMember(c *cluster.Cluster, hostName string) bool {
 }
 
 func isRecentlyConfirmed(s *cluster.Registry, h *host.HostState, now entry.Time) bool {
-	if !h.Fenced || h.Grade != host.GradePerson || now-h.FencedAt >= recentConfirmation {
+	if !h.IsOff() || h.Grade != host.GradePerson || now-h.FencedAt >= recentConfirmation {
 		return false
 	}
 	for _, r := range s.Requests() {

@@ -61,6 +61,10 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 		Owner: cmd.Owner, Boot: cmd.Boot, Conn: op.Conn, Index: tx.Entry.Index, Order: q.Orders, Since: tx.State.Now, Wall: tx.State.Wall,
 		Addr: op.Addr, TLS: op.TLS, Verified: op.Verified, Heartbeat: op.Heartbeat, Ring: op.Ring, Hold: op.Hold, Stale: second,
 	}
+	// From here on the vote decides about the node, as for any other that is connected.
+	if spec := c.Spec.MemberOn(NodeHost(c.Spec, n.ID)); spec != nil {
+		c.ForgetFenced(spec.Name)
+	}
 	// The proof has ended its old session, so only a machine that is on again can begin one.
 	if host := NodeHost(c.Spec, n.ID); host != "" && tx.State.Host(host).Fenced {
 		tx.PoweredOn(host)
@@ -263,6 +267,9 @@ func (Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, _ cluste
 		endSession(tx, c, n, gonePower)
 	}
 	voidACK(tx, c, n)
+	if Of(c).Phase == PhaseNACK {
+		advance(tx, c) // The vote may have been blocked because this host was running.
+	}
 	n.Lost, n.Attempts, n.RetryAt = 0, 0, 0 // also if the vote went to others by this very proof
 	n.SBD = nil
 	tx.Put(c, true)

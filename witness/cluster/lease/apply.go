@@ -156,6 +156,9 @@ func report(tx cluster.Tx, m *Said) {
 	if !now.Primary && now.Ready {
 		tx.FormerPrimaryStopped(c, c.Spec.Member(m.Member).Host, "has stepped down")
 	}
+	if !now.Primary && !now.MayBePrimary {
+		c.ForgetFenced(m.Member)
+	}
 	follows := !holds && now.Follows != 0 && now.Follows == r.Data.Epoch
 	if follows && own.Line < now.Follows {
 		own.Line, own.High = now.Follows, nil

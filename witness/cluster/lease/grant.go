@@ -69,6 +69,9 @@ func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
 		return fmt.Sprintf("it has %s guard, and %s trusts %s only: give its agent a watchdog, or declare `guard: software`",
 			words.Either(m.Report.Guard == "", "no", "a software"), c.Name, words.Either(c.Spec.Guard == string(Software), "one that has", "a hardware watchdog"))
 	}
+	if err := s.CheckFencedHosts(c, member); err != nil {
+		return err.Msg
+	}
 	return ""
 }
 

@@ -3,6 +3,7 @@ package patroni
 import (
 	"bytes"
 	"encoding/json"
+	"slices"
 	"sort"
 	"strconv"
 	"strings"
@@ -103,12 +104,22 @@ func memberChanged(tx cluster.Tx, name, member string, ev *kv.Event) {
 			m.Host = spec.Host
 			tx.SeenOn(spec.Host, ev.KV.Lease)
 		}
+		if m.Lease != 0 && isReadOnly(&m) {
+			c.ForgetFenced(member)
+		}
 		followMember(tx, c, &m, ev.KV.Value)
 		members = append(members, m)
 		sort.Slice(members, func(i, j int) bool { return members[i].Name < members[j].Name })
 	}
 	c.Members = members
 	tx.Put(c, false)
+}
+
+// isReadOnly reports whether a member says that its PostgreSQL is a standby or is not running. The
+// role alone is not enough: Patroni reports a former primary that it cannot start as a primary.
+func isReadOnly(m *cluster.Member) bool {
+	isStandby := slices.Contains([]string{"replica", "demoted", "uninitialized"}, m.Role)
+	return isStandby || slices.Contains([]string{"stopped", "crashed", "start failed"}, m.State)
 }
 
 // parseSettings reads Patroni's dynamic configuration as Patroni does: a switch

@@ -15,6 +15,10 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		fmt.Sprintf("a switchover needs a living holder of %s; for a lost one the witnesses fail over by themselves (`witnessctl cluster explain %s`)", c.Name, c.Name))}) {
 		return
 	}
+	if err := q.State.CheckFencedHosts(c, c.Holder); err != nil {
+		q.Plan(err.Rule, err.Msg).Refuse = true
+		return
+	}
 	idle := c.Current() == nil && c.Switch == ""
 	if !q.Gate(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: words.Either(idle, "no other change of the holder of "+c.Name+" is under way",
 		"another change of the holder of "+c.Name+" is under way: wait for its end, `witnessctl cluster history "+c.Name+"` shows it")}) ||

@@ -34,6 +34,7 @@ type response struct {
 	roundTrip time.Duration // of the attempt that was answered
 	gap       time.Duration // for how long the host was silent before that
 	err       error         // why no target answered
+	accepted  bool          // the target accepted the connection
 	refused   bool          // every target refused the connection
 }
 
@@ -88,7 +89,8 @@ func (r *Reporter) connect(ctx context.Context, q request) response {
 			isRefusal := errors.Is(a.err, syscall.ECONNREFUSED)
 			switch {
 			case a.err == nil, isRefusal && q.refusalAnswers:
-				return response{target: a.target, roundTrip: min(a.took, silence+q.retry), gap: silence}
+				roundTrip := min(a.took, silence+q.retry)
+				return response{target: a.target, accepted: a.err == nil, roundTrip: roundTrip, gap: silence}
 			case r.Hearing.Failed(a.err):
 				return response{}
 			case isRefusal && !refused[a.target]:

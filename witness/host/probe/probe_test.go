@@ -132,6 +132,28 @@ func TestReachNeedsAllServicesSilent(t *testing.T) {
 	})
 }
 
+func TestFencedHostThatAnswersIsRunning(t *testing.T) {
+	watch(t, func(l *log, w *world) {
+		l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+		w.set(func() { w.open = map[string]bool{} })
+		l.after(5*time.Second, host.SignalReach, true, "the host is not reported as unreachable")
+		s := l.State()
+		if c := s.Cluster(s.Placed["h1"].Cluster); c.Holder != "" {
+			l.Expire(t, c.HolderLease)
+		}
+		confirm := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "h1", By: "anna", Reason: "a test"}
+		l.Must(t, cluster.RequestCmd{Request: confirm})
+		l.Must(t, cluster.PlanCmd{Plan: *witness.Decide(l.View())})
+		if time.Sleep(time.Minute); !l.State().Host("h1").IsOff() {
+			t.Fatal("a silent host does not count as off")
+		}
+		w.set(func() { w.open[api] = true })
+		if time.Sleep(time.Minute); l.State().Host("h1").IsOff() {
+			t.Error("a host that accepts connections still counts as off")
+		}
+	})
+}
+
 func TestDownIsAssertedAgain(t *testing.T) {
 	watch(t, func(l *log, w *world) {
 		w.set(func() { w.open = map[string]bool{} })

@@ -41,6 +41,8 @@ type finding struct {
 	since  time.Time // when a "down" began
 	at     time.Time // when a probe last found it so
 	detail string
+	// afterProof is the value for host.Observation.AfterProof.
+	afterProof uint64
 }
 
 // reach is what the probes of one host have found. Whoever has set busy may use the rest.
@@ -198,7 +200,12 @@ func (r *Reporter) probe(ctx context.Context, p *reach) finding {
 		if r.Took != nil {
 			r.Took(p.host, now.Sub(began))
 		}
-		return finding{known: true, detail: "connects"}
+		up := finding{known: true, detail: "connects"}
+		// A refusal is not a sign of life here, because a firewall may refuse for a host that is off.
+		if h := s.Host(p.host); h.Fenced && res.accepted {
+			up.afterProof = h.ProofIdx
+		}
+		return up
 	case res.err == nil:
 		p.fails = 0
 		return finding{}

@@ -152,7 +152,7 @@ func (r *Reporter) report(ctx context.Context) {
 		return
 	}
 	for _, item := range items {
-		item.Detail, item.Seen = "", 0
+		item.Detail, item.Seen, item.AfterProof = "", 0, 0
 		r.downAt[item] = now
 	}
 }
@@ -208,6 +208,7 @@ func (r *Reporter) edge(items []host.Observation, s *witness.State, name, kind s
 	news := known && down != f.down || !known && (f.down || kind == host.SignalSession)
 	if news || again {
 		obs.Detail = f.detail
+		obs.AfterProof = f.afterProof
 		if news && f.down && !f.since.IsZero() {
 			obs.Seen = r.Node.ElapsedAt(f.since)
 			if witness.Needs(host.Observe{Items: []host.Observation{obs}}) > s.Level {

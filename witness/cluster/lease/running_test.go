@@ -1,0 +1,33 @@
+package lease_test
+
+import (
+	"testing"
+
+	"quorate/witness/cluster/lease"
+)
+
+// When one member shows that a fenced host is running, every lease that was held there is blocked
+// until its own member has reported that it accepts no writes.
+func TestRunningHostBlocksEveryLeaseOnIt(t *testing.T) {
+	w := open(t, spec("cache", "ab"), spec("orders", "ab"))
+	for _, name := range []string{"cache", "orders"} {
+		w.asks(name+"/a", ready, "holds")
+		w.renews(name+"/a", serving, lease.Serve)
+		w.asks(name+"/b", ready, "a holds")
+	}
+	w.silent("orders/a")
+	w.loses("cache/a")
+	const blocked = "a was reported off but is running"
+
+	w.asks("cache/a", lease.Report{MayBePrimary: true}, "nobody holds")
+	w.asks("cache/b", ready, blocked)
+	w.asks("orders/b", ready, blocked)
+	w.stands("orders", "", blocked)
+
+	w.asks("cache/a", lease.Report{}, "nobody holds")
+	w.asks("cache/b", ready, "holds")
+	w.asks("orders/b", ready, blocked)
+
+	w.asks("orders/a", lease.Report{}, "nobody holds")
+	w.asks("orders/b", ready, "holds")
+}

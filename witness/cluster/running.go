@@ -1,0 +1,195 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// A fence device can belong to another machine, and an operator can confirm the wrong host. The
+// witnesses may learn this only after they have released the primary.
+//
+// Invariant: no member is promoted while the host of a fenced primary is known to have run since it
+// was reported off, unless Quorate powered that host on. Otherwise two primaries could accept writes.
+
+// RuleHostRunning blocks a promotion because the host of a fenced primary is running.
+const RuleHostRunning = "grant.host-running"
+
+// FencedPrimary is a member that may have been primary when its host was reported off. That report
+// is the only evidence that the member accepts no writes.
+type FencedPrimary struct {
+	Member string `json:"member"`
+	Host   string `json:"host"`
+}
+
+// mayBePrimary reports whether the safety of a promotion depends on the member's host being off.
+func (c *Cluster) mayBePrimary(member, hostName string) bool {
+	if !c.Leased() {
+		return true // Any node of a corosync cluster may run resources.
+	}
+	primaryUnknown := c.Epoch == 0 || c.Unheld || c.Settle != 0
+	wasPrimary := c.Holder == member || c.FormerPrimaryOn(hostName) != nil
+	return c.Guarded() && (primaryUnknown || wasPrimary)
+}
+
+// trackFenced records the clusters that rely on a host being off. It precedes their release.
+func (tx Tx) trackFenced(hostName string) {
+	if tx.State.Level < entry.EvidenceLevel {
+		return
+	}
+	for old, member := range tx.State.On(hostName) {
+		fenced := FencedPrimary{Member: member, Host: hostName}
+		if !old.mayBePrimary(member, hostName) || slices.Contains(old.FencedPrimaries, fenced) {
+			continue
+		}
+		c := tx.CopyOf(old.Name)
+		c.FencedPrimaries = append(slices.Clone(c.FencedPrimaries), fenced)
+		tx.Put(c, false)
+	}
+}
+
+// ForgetFenced ends the tracking of a member in a copied cluster, because there is other evidence
+// that it is not a second primary.
+func (c *Cluster) ForgetFenced(member string) {
+	c.dropFenced(func(f FencedPrimary) bool { return f.Member == member })
+}
+
+func (c *Cluster) dropFenced(drop func(FencedPrimary) bool) {
+	if !slices.ContainsFunc(c.FencedPrimaries, drop) {
+		return
+	}
+	c.FencedPrimaries = slices.DeleteFunc(slices.Clone(c.FencedPrimaries), drop)
+	if len(c.FencedPrimaries) == 0 {
+		c.FencedPrimaries = nil
+	}
+}
+
+// trackPowerOn follows a power-on by Quorate, after which the host is expected to run. A host that
+// was found running before stays suspect, because the device may have started another machine.
+func (tx Tx) trackPowerOn(hostName string) {
+	if tx.State.Host(hostName).Running != "" {
+		return
+	}
+	for old, member := range tx.State.On(hostName) {
+		if len(old.FencedPrimaries) > 0 {
+			c := tx.CopyOf(old.Name)
+			c.ForgetFenced(member)
+			tx.Put(c, false)
+		}
+	}
+}
+
+// isPoweringOn reports whether Quorate may already have told a device to power the host on.
+func (s *Registry) isPoweringOn(hostName string) bool {
+	return slices.ContainsFunc(s.PendingActions(), func(a *Action) bool {
+		return a.Host == hostName && a.Kind == ActionFenceOn && !a.Revocable
+	})
+}
+
+// noteRunning records a sign of life of a host that counts as off, and reports whether it is news.
+func (tx Tx) noteRunning(hostName, sign string) bool {
+	h := *tx.State.Host(hostName)
+	if !h.IsOff() || tx.State.isPoweringOn(hostName) || tx.State.Level < entry.EvidenceLevel {
+		return false
+	}
+	h.Running = sign
+	h.RunningIndex = tx.Entry.Index
+	tx.SetHost(&h)
+	return true
+}
+
+// observeAnswer follows a probe that a host has answered after a silence. The probe counts only if
+// it started after the host was reported off. An older probe may be late, and proves nothing.
+func (tx Tx) observeAnswer(from string, item host.Observation) {
+	if item.AfterProof == 0 || item.AfterProof != tx.State.Host(item.Host).ProofIdx {
+		return
+	}
+	if !tx.noteRunning(item.Host, "it accepts connections from "+from) {
+		return
+	}
+	for c := range tx.State.On(item.Host) {
+		if err := tx.State.CheckFencedHosts(c, ""); err != nil {
+			tx.Event(entry.Event{
+				Kind:    "fenced-host-alive",
+				Level:   entry.LevelWarn,
+				Cluster: c.Name,
+				Host:    item.Host,
+				Epoch:   c.Epoch,
+				Rule:    RuleHostRunning,
+				Text:    err.Msg,
+			})
+			return
+		}
+	}
+}
+
+// runningFenced returns a fenced primary other than the given member whose host is running, or nil.
+func (s *Registry) runningFenced(c *Cluster, except string) *FencedPrimary {
+	for i := range c.FencedPrimaries {
+		if f := &c.FencedPrimaries[i]; f.Member != except && s.Host(f.Host).Running != "" {
+			return f
+		}
+	}
+	return nil
+}
+
+// CheckFencedHosts returns an error if the member must not be promoted, because another member may
+// still be primary on a host that was reported off and is running.
+func (s *Registry) CheckFencedHosts(c *Cluster, member string) *entry.Error {
+	f := s.runningFenced(c, member)
+	if f == nil {
+		return nil
+	}
+	return entry.Refusedf(RuleHostRunning,
+		"promotion is blocked for %s: %s was reported off but is running (%s), so %s may still accept writes",
+		c.Name, f.Host, s.Host(f.Host).Running, f.Member)
+}
+
+// explainRunning adds the finding of CheckFencedHosts to a verdict.
+func (j *Judge) explainRunning() {
+	err := j.View.State.CheckFencedHosts(j.Cluster, j.Cluster.Holder)
+	if err == nil {
+		return
+	}
+	// The plan shares the findings, so they are clipped before the append.
+	j.Verdict.Findings = slices.Clip(j.Verdict.Findings)
+	j.Find(err.Rule, health.No, "", err.Msg)
+	if j.Cluster.Holder == "" {
+		j.Settle(err.Rule, "%s", err.Msg)
+	}
+}
+
+// blockedHealth returns the health of a cluster whose promotions CheckFencedHosts blocks.
+func (v View) blockedHealth(c *Cluster) (h health.Health, blocked bool) {
+	err := v.State.CheckFencedHosts(c, c.Holder)
+	if err == nil {
+		return h, false
+	}
+	cause := health.CauseNoCandidate
+	if c.Lost() {
+		cause = health.CauseHeld
+	}
+	return health.Of(c.Name, cause, "", "%s", err.Msg), true
+}
+
+// adviseRunning adds the steps that end the block, and reports whether there is one.
+func (w *Guide) adviseRunning() bool {
+	f := w.State.runningFenced(w.Cluster, w.Cluster.Holder)
+	if f == nil {
+		return false
+	}
+	w.Miss(&MemberSpec{Name: f.Member, Host: f.Host}, "is running although it was reported off")
+	w.Add(fmt.Sprintf("stop the service on %s, then let %s rejoin. The block ends when it reports that it is a standby",
+		f.Host, f.Member), "", "")
+	if len(w.State.Fencers(f.Host)) > 0 {
+		w.Add("or power the host off with a fence device that works:", "",
+			"witnessctl fence off "+f.Host+" --reason 'it is running after it was fenced'")
+	}
+	w.Add("or, only after you have verified that the service is stopped and cannot start:", "",
+		"witnessctl fence confirm-off "+f.Host+" --reason 'verified that it is off'")
+	w.Do = append(w.Do, host.RightDevice(f.Host, w.State.Misled(f.Host)...)...)
+	return true
+}

@@ -1,0 +1,176 @@
+package cluster_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// fencedDemo is the Patroni cluster "demo" after the lease of its primary pg1 on h1 has expired.
+type fencedDemo struct{ *memlog.Log }
+
+func losePrimary(t *testing.T) fencedDemo {
+	d := fencedDemo{memlog.Start(t)}
+	d.Restarts = true
+	d.Patroni(t, cluster.FastOff)
+	cfg := d.Config()
+	cfg.Devices = append(cfg.Devices, host.Device{Name: "pdu", Driver: "fake"})
+	cfg.Hosts[0].Fence = []host.FenceStep{{Level: 1, Device: "bmc"}, {Level: 2, Device: "pdu"}}
+	d.Must(witness.Configure{Config: cfg})
+	d.observe(host.Observation{Host: "h1", Kind: host.SignalReach, Down: true})
+	d.Expire(t, 1)
+	return d
+}
+
+func (d fencedDemo) observe(item host.Observation) {
+	d.Must(host.Observe{Witness: "w1", Items: []host.Observation{item}})
+}
+
+// execute takes the next decision, and lets a device confirm it if it needs one.
+func (d fencedDemo) execute(device string) {
+	d.T.Helper()
+	d.Must(cluster.PlanCmd{Plan: *witness.Decide(d.View())})
+	for _, a := range d.State().PendingActions() {
+		d.Must(cluster.Finished{
+			Action: a.ID, Executor: "w1", Outcome: cluster.Confirmed, Grade: host.GradeObserved,
+			Paths: []host.Observation{{Host: a.Host, Kind: host.SignalFence, Device: device}},
+		})
+	}
+}
+
+func (d fencedDemo) request(kind, hostName, device string) {
+	d.T.Helper()
+	d.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: hostName, By: "anna", Reason: "a test"}})
+	d.execute(device)
+}
+
+func (d fencedDemo) answerProbe(name string) {
+	d.observe(host.Observation{Host: name, Kind: host.SignalReach, AfterProof: d.State().Host(name).ProofIdx})
+}
+
+func (d fencedDemo) contradictDevice() {
+	d.observe(host.Observation{Host: "h1", Kind: host.SignalPower, Device: "bmc", Down: true, Detail: "it answers"})
+}
+
+func (d fencedDemo) report(role, state string) {
+	d.Do(cluster.LeaseGrant{ID: 4, TTL: 30})
+	d.Must(memlog.Put("members/pg1", fmt.Sprintf(`{"role":%q,"state":%q}`, role, state), 4))
+}
+
+var promoteStandby = memlog.Put("leader", "pg2", 2)
+
+func TestRunningHostBlocksPromotion(t *testing.T) {
+	type steps = map[string]func(fencedDemo)
+	proofs := steps{
+		"device":   func(d fencedDemo) { d.execute("bmc") },
+		"operator": func(d fencedDemo) { d.request(cluster.RequestConfirmOff, "h1", "") },
+	}
+	signs := steps{
+		"probe":        func(d fencedDemo) { d.answerProbe("h1") },
+		"device check": fencedDemo.contradictDevice,
+		"member key":   func(d fencedDemo) { d.report("primary", "running") },
+		"power-on of another machine": func(d fencedDemo) {
+			d.contradictDevice()
+			d.request(cluster.RequestFenceOn, "h1", "bmc")
+		},
+	}
+	ends := steps{
+		"standby":        func(d fencedDemo) { d.report("replica", "running") },
+		"stopped":        func(d fencedDemo) { d.report("primary", "start failed") },
+		"another device": func(d fencedDemo) { d.request(cluster.RequestFenceOff, "h1", "pdu") },
+		"confirmation":   proofs["operator"],
+	}
+	for proofName, prove := range proofs {
+		for signName, showLife := range signs {
+			for endName, end := range ends {
+				t.Run(proofName+"/"+signName+"/"+endName, func(t *testing.T) {
+					d := losePrimary(t)
+					prove(d)
+					showLife(d)
+					d.RefusedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
+					h := d.View().Health("demo")
+					explains := strings.Contains(h.Why, "h1 was reported off but is running")
+					if h.Word != health.Down || !explains || !strings.Contains(fmt.Sprint(h.Do), "confirm-off h1") {
+						t.Errorf("the status does not explain the block: %+v", h)
+					}
+					end(d)
+					d.Must(promoteStandby)
+				})
+			}
+		}
+	}
+}
+
+func TestHarmlessSignsOfLifeBlockNothing(t *testing.T) {
+	for name, step := range map[string]func(fencedDemo){
+		"a probe from before the power-off": func(d fencedDemo) {
+			d.observe(host.Observation{Host: "h1", Kind: host.SignalReach})
+		},
+		"Quorate has powered the host on": func(d fencedDemo) {
+			d.request(cluster.RequestFenceOn, "h1", "bmc")
+			d.answerProbe("h1")
+			d.report("primary", "starting")
+		},
+		"the host of a standby is running": func(d fencedDemo) {
+			d.observe(host.Observation{Host: "h3", Kind: host.SignalReach, Down: true})
+			d.request(cluster.RequestConfirmOff, "h3", "")
+			d.answerProbe("h3")
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := losePrimary(t)
+			d.execute("bmc")
+			step(d)
+			d.Must(promoteStandby)
+		})
+	}
+}
+
+func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
+	for _, kind := range []string{cluster.RequestConfirmOff, cluster.RequestFenceOff} {
+		d := losePrimary(t)
+		d.execute("bmc")
+		d.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "a test"}})
+		if kind == cluster.RequestConfirmOff {
+			d.answerProbe("h1")
+			d.execute("")
+		} else {
+			d.Must(cluster.PlanCmd{Plan: *witness.Decide(d.View())})
+			d.answerProbe("h1")
+			late := d.State().PoweringOff("h1")
+			d.Must(cluster.Finished{Action: late.ID, Outcome: cluster.Confirmed, Grade: host.GradeObserved})
+		}
+		d.RefusedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
+	}
+}
+
+func TestRunningPrimaryMayTakeItsKeyBack(t *testing.T) {
+	d := losePrimary(t)
+	d.execute("bmc")
+	d.report("primary", "running")
+	d.Must(memlog.Put("leader", "pg1", 4))
+}
+
+// If the successor is primary already, the cluster must not be shown as protected or be moved.
+func TestRunningHostAfterThePromotion(t *testing.T) {
+	d := losePrimary(t)
+	d.execute("bmc")
+	d.Must(promoteStandby)
+	d.answerProbe("h1")
+	if h := d.View().Health("demo"); h.Word != health.Unprotected || !strings.Contains(h.Why, "pg1 may still accept") {
+		t.Errorf("health: %+v", h)
+	}
+	d.Must(cluster.RequestCmd{Request: cluster.Request{
+		Kind: cluster.RequestSwitchover, Cluster: "demo", By: "anna", Reason: "a test",
+	}})
+	if plan := witness.Decide(d.View()); !plan.Refuse || plan.Rule != cluster.RuleHostRunning {
+		t.Errorf("the switchover is not refused: %+v", plan)
+	}
+}
