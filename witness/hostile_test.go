@@ -153,7 +153,7 @@ func orders() []entry.Entry {
 		access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: "g1", Hash: hash}, {ID: "g2", Hash: hash}}, By: "anna"},
 		access.UseBreakGlass{ID: "g1", Token: access.Token{ID: "t2", Hash: hash, Expires: 9, By: "anna"}, By: "anna", Reason: "x", Witness: "w1"},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "h1", By: "anna", Reason: "x", Principal: "anna", For: "bob"}},
-		cluster.Approve{Request: 7, By: "bot", Reason: "x", Principal: "break-glass"},
+		cluster.Approve{Request: 7, By: "eve", Reason: "x", Principal: "oidc:eve", Accounts: "a2"},
 		access.AccessReport{Witness: "w1", Boot: 1, Number: 1, Logins: []access.AccessLogin{{Principal: "bot", Token: "t1"}}, Refused: []access.AccessRefusal{{Kind: access.RefusedLogin, Count: 3}}},
 		member.NodeKey{Node: "w1", Public: "key"},
 		secret.DataKey{Version: 1, Wrapped: []secret.WrappedKey{{Node: "w1", Key: "box"}}, By: "w1"},
@@ -210,6 +210,7 @@ func orders() []entry.Entry {
 		alert.Delivered{Alert: 52, Notice: 1, Receiver: "ops", Via: "w1"},
 		alert.Acknowledge{Alert: 52, Who: entry.Attribution{By: "anna"}},
 		drill.AddNote{Note: drill.Note{Of: 49, Kind: drill.NoteAction, Text: "x", Owner: "bob", Due: "2027-01-01", Who: entry.Attribution{By: "anna"}}},
+		access.LinkLogin{LinkedLogin: access.LinkedLogin{Login: "b", Account: "a1"}, Issuer: "i", Subject: "s"},
 		access.SignOut{Of: "t1", Began: []int64{1 << 60}},
 		cluster.ReleaseDone{Index: 1},
 	} {

@@ -25,7 +25,7 @@ type OIDCConfig struct {
 	Issuer   string              `yaml:"issuer"`   // URL, as in its tokens
 	Audience string              `yaml:"audience"` // the client id that tokens are made for
 	Secret   string              `yaml:"secret"`   // of that client, if it has one: for signing in to the page
-	Name     string              `yaml:"name"`     // claim that names a person; default email, or sub
+	Name     string              `yaml:"name"`     // claim that names a person; default email; used only if verified
 	Groups   string              `yaml:"groups"`   // claim with their groups; default groups
 	Roles    map[string][]string `yaml:"roles"`    // group → roles, such as "operator site=north"
 }

@@ -23,6 +23,8 @@ type Principal struct {
 	Logins       []string `json:"logins,omitempty"`       // names at the identity provider
 	Disabled     bool     `json:"disabled,omitempty"`
 
+	Links []LinkedLogin `json:"links,omitempty"` // the logins that an account has signed in with
+
 	Version  uint64 `json:"version"`            // index of the entry that last changed it
 	Made     int64  `json:"made"`               // Unix milliseconds
 	Used     int64  `json:"used,omitempty"`     // Unix hour of the last login; for people
@@ -49,6 +51,9 @@ type Token struct {
 	Made    int64   `json:"made"`
 	Used    int64   `json:"used,omitempty"` // Unix hour of the last login
 	Text    string  `json:"text,omitempty"` // what it is for
+
+	// Accounts could have created the token, and so may know its secret.
+	Accounts entry.Accounts `json:"accounts,omitempty"`
 }
 
 // Grant is a role within a scope. What is not named does not limit it.
@@ -141,6 +146,9 @@ type Who struct {
 
 	Way     string `json:"-"` // ByCertificate, and so on
 	Session string `json:"-"` // hash of the cookie that was shown
+
+	// Accounts has the account that signed in, or the accounts that created the token or certificate.
+	Accounts entry.Accounts `json:"-"`
 }
 
 // Target is what somebody wants to do something to. Without a cluster, a host

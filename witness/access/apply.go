@@ -35,6 +35,7 @@ func (tx Tx) setPrincipal(c SetPrincipal) *entry.Error {
 	}
 	first := !tx.State.HasPrincipals()
 	p.Version, p.Made, p.Tokens, p.Used, p.Reviewed, p.Reviewer = tx.Entry.Index, tx.State.Wall, nil, 0, 0, ""
+	p.Links = nil
 	if c.Token != nil && old == nil {
 		if err := tx.State.checkToken(c.Token); err != nil {
 			return err
@@ -46,6 +47,7 @@ func (tx Tx) setPrincipal(c SetPrincipal) *entry.Error {
 	what := "is declared and"
 	if old != nil {
 		p.Made, p.Tokens, p.Used, p.Reviewed, p.Reviewer = old.Made, old.Tokens, old.Used, old.Reviewed, old.Reviewer
+		p.Links = old.linksFor(p.Logins)
 		what = "had " + old.describe() + " and now"
 	}
 	if err := tx.putPrincipal(p.Name, &p); err != nil {
@@ -106,6 +108,7 @@ func (tx Tx) addToken(c AddToken) *entry.Error {
 	if old == nil || c.Principal == BreakGlassName {
 		return entry.Errorf(entry.CodeNotFound, "there is no principal %q; `witnessctl access list` shows them", c.Principal)
 	}
+	c.Token.Accounts = tx.Accounts()
 	if err := tx.State.checkToken(&c.Token); err != nil {
 		return err
 	}

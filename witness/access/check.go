@@ -49,7 +49,7 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 	return nil
 }
 
-func badAlias(name string) bool { return strings.TrimSpace(name) == "" || len(name) > 200 }
+func badAlias(name string) bool { return strings.TrimSpace(name) == "" || len(name) > 300 }
 
 // fault says what is wrong with a grant, or "".
 func (g Grant) fault() string {
@@ -85,6 +85,10 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 			return entry.Errorf(entry.CodeInvalid, "%s", why)
 		}
 	}
+	if len(t.Accounts) > maxAccountsText {
+		return entry.Errorf(entry.CodeExhausted, "the token was not created, because your credential was passed on "+
+			"through too many accounts. Sign in with the identity provider and try again")
+	}
 	if p, _ := s.PrincipalOfToken(t.ID); p != nil {
 		return entry.Errorf(entry.CodeConflict, "there is a token %s already", t.ID)
 	}
@@ -106,6 +110,9 @@ func (tx Tx) setBreakGlass(c SetBreakGlass) *entry.Error {
 		return entry.Refusedf("access.open", "nobody is declared, so there is no glass to break: declare an admin first")
 	}
 	tx.State.breakGlass = slices.Clone(c.Codes)
+	for i := range tx.State.breakGlass {
+		tx.State.breakGlass[i].Accounts = tx.Accounts()
+	}
 	tx.Event(entry.Event{Kind: "break-glass-codes", Level: entry.LevelWarn, Text: fmt.Sprintf("%d break-glass codes take the place of all earlier ones, by %s", len(c.Codes), words.OrUnknown(c.By))})
 	return nil
 }
@@ -123,6 +130,7 @@ func (tx Tx) useBreakGlass(c UseBreakGlass) *entry.Error {
 	if strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || len(c.By)+len(c.Reason)+len(c.Witness)+len(c.Address) > maxAccessText || c.Token.Expires == 0 {
 		return entry.Errorf(entry.CodeInvalid, "say who breaks the glass, and why")
 	}
+	c.Token.Accounts = tx.State.breakGlass[i].Accounts
 	tx.State.breakGlass = slices.Delete(slices.Clone(tx.State.breakGlass), i, i+1)
 	p := Principal{Name: BreakGlassName, Kind: Person, Roles: []Grant{{Role: RoleAdmin}}, Made: tx.State.Wall}
 	if old := tx.State.Principal(BreakGlassName); old != nil {

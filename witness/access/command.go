@@ -42,6 +42,8 @@ type (
 	BreakGlassCode struct {
 		ID   string `json:"id"`
 		Hash string `json:"hash"` // SHA-256 of the whole code, in hexadecimal
+
+		Accounts entry.Accounts `json:"accounts,omitempty"` // as in Token
 	}
 	// UseBreakGlass uses up a code. Token is the short session that it gives.
 	UseBreakGlass struct {

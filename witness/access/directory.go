@@ -57,6 +57,7 @@ var Commands = []entry.Row[Tx]{
 	answered(Tx.reviewAccess),
 	answered(Tx.closeCluster),
 	answered(Tx.signOut),
+	answered(Tx.linkLogin),
 	entry.On(2, Tx.accessReport),
 }
 
@@ -91,6 +92,7 @@ func (s *Directory) Load(principals []*Principal, codes []BreakGlassCode, open [
 // directory finds principals by what they show.
 type directory struct {
 	tokens, certificates, Logins kv.Map[string, string] // → name of the principal
+	accounts                     kv.Map[string, string] // linked account → name of the principal
 	Admins                       int                    // enabled ones that may do everything
 }
 
@@ -220,6 +222,9 @@ func (d *directory) note(p *Principal, count int, edit func(kv.Map[string, strin
 	}
 	for _, l := range p.Logins {
 		d.Logins = edit(d.Logins, l)
+	}
+	for _, link := range p.Links {
+		d.accounts = edit(d.accounts, link.Account)
 	}
 	if p.Admin() && p.Name != BreakGlassName {
 		d.Admins += count

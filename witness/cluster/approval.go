@@ -3,7 +3,6 @@ package cluster
 import (
 	"cmp"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -30,6 +29,8 @@ type Approve struct {
 
 	Principal string `json:"principal,omitempty"` // whose identity was checked
 	For       string `json:"for,omitempty"`       // of a break-glass session: the person, as they said
+
+	Accounts entry.Accounts `json:"accounts,omitempty"` // see entry.Actor
 }
 
 func (Approve) CommandName() string { return "approve" }
@@ -126,7 +127,8 @@ func (tx Tx) approve(c Approve) {
 		tx.Err = tx.State.People.StillThere(r.Principal) // two have to agree who may still say something
 		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Msg)
 	case tx.State.SamePerson(r, &c):
-		tx.Err = entry.Refusedf("approval.two-person", "%s asked for request %d: another person has to agree", r.By, r.ID)
+		tx.Err = entry.Refusedf("approval.two-person", "%s asked for request %d: another person has to agree%s",
+			r.By, r.ID, tx.State.WhySamePerson(r, &c))
 	default:
 		tx.agree(r.ID, c)
 	}
@@ -167,22 +169,6 @@ func (c *Approve) validate() *entry.Error {
 		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
 	}
 	return nil
-}
-
-// SamePerson says whether whoever agrees is who asked. Where identities were
-// checked, what somebody wrote as their name counts for nothing, but for the
-// Person whom a program names.
-func (s *Registry) SamePerson(r *Request, c *Approve) bool {
-	if r.Principal == "" && c.Principal == "" {
-		return strings.EqualFold(strings.TrimSpace(r.By), strings.TrimSpace(c.By))
-	}
-	asked := []string{s.People.Person(cmp.Or(r.Principal, r.By)), s.People.Person(r.For)}
-	for _, second := range []string{s.People.Person(cmp.Or(c.Principal, c.By)), s.People.Person(c.For)} {
-		if second != "" && slices.Contains(asked, second) {
-			return true
-		}
-	}
-	return false
 }
 
 func (c Approve) Requester() (by, what string) {

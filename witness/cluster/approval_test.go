@@ -25,7 +25,9 @@ func TestSecondPersonIsAnother(t *testing.T) {
 		"a program asks for them":  {asks: "chat", asksFor: "anna@laptop", agrees: "anna"},
 		"by the identity provider": {asks: "anna", agrees: "oidc:Anna@example.org"},
 		"by breaking the glass":    {asks: "anna", agrees: "break-glass", agreesFor: "anna"},
-		"somebody else's glass":    {asks: "anna", agrees: "break-glass", agreesFor: "bob", ok: true},
+		"break-glass, other name":  {asks: "anna", agrees: "break-glass", agreesFor: "bob"},
+		"break-glass asks":         {asks: "break-glass", asksFor: "bob", agrees: "anna"},
+		"similar addresses":        {asks: "oidc:ann@a.example", agrees: "oidc:ann@b.example", ok: true},
 		"somebody else":            {asks: "anna", agrees: "bob", ok: true},
 		"bob for anna's program":   {asks: "bot", agrees: "bob", ok: true},
 	} {

@@ -61,6 +61,7 @@ type People interface {
 	HasPrincipals() bool
 	StillThere(principal string) *entry.Error
 	SpeaksForMember(principal string) bool
+	MayBeOnePerson(a, b entry.Actor) (same bool, why string)
 	Person(name string) string
 	ShutOut(owner, cluster string) bool
 	NeedsRole(has, lacks string) bool

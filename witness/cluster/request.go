@@ -40,6 +40,8 @@ type Request struct {
 	Principal string `json:"principal,omitempty"` // whose identity was checked
 	For       string `json:"for,omitempty"`       // the person for whom a program says that it asks
 
+	Accounts entry.Accounts `json:"accounts,omitempty"` // see entry.Actor
+
 	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless when it was given, or last agreed to
 
 	Deadline entry.Time `json:"deadline,omitempty"` // State.Elapsed after which it is not begun; 0 = it has none, and Begun says nothing

@@ -16,6 +16,8 @@ type Attribution struct {
 	Ticket    string `json:"ticket,omitempty" doc:"number of the change or incident elsewhere"`
 	RequestID string `json:"request_id,omitempty" doc:"X-Request-Id, if its sender gave one"`
 	Trace     string `json:"traceparent,omitempty" doc:"W3C trace context, if its sender gave one"`
+
+	Accounts Accounts `json:"accounts,omitempty" doc:"the identity provider accounts that could have used the credential"`
 }
 
 // String names both, where they differ, and first whom others can rely on.
@@ -31,7 +33,10 @@ func (w Attribution) String() string {
 
 // Clipped bounds what nobody has checked.
 func (w Attribution) Clipped() Attribution {
-	return Attribution{words.Short(w.Principal), words.Short(w.By), words.Short(w.Reason), words.Short(w.Ticket), words.Short(w.RequestID), words.Short(w.Trace)}
+	for _, text := range []*string{&w.Principal, &w.By, &w.Reason, &w.Ticket, &w.RequestID, &w.Trace} {
+		*text = words.Short(*text)
+	}
+	return w
 }
 
 type attributionKey struct{}

@@ -30,7 +30,7 @@ type PrincipalView struct {
 	Roles        []access.Grant `json:"roles"`
 	Tokens       []TokenView    `json:"tokens"`
 	Certificates []string       `json:"certificates,omitempty" doc:"common names by your own CA, beside the name itself"`
-	Logins       []string       `json:"logins,omitempty" doc:"names at the identity provider"`
+	Logins       []string       `json:"logins,omitempty" doc:"verified e-mail addresses at the identity provider, or sub:SUBJECT"`
 	Disabled     bool           `json:"disabled,omitempty"`
 	Version      uint64         `json:"version" doc:"changes with every change; give it back as base"`
 	Made         int64          `json:"made" doc:"Unix milliseconds"`

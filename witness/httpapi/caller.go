@@ -155,7 +155,10 @@ func (a *API) over(ctx context.Context, s *witness.State) bool {
 }
 
 // signature is how somebody stands below an order.
-type signature struct{ by, principal, person string }
+type signature struct {
+	by, principal, person string
+	accounts              entry.Accounts
+}
 
 // sign returns who answers for an order: the person who is named, and the principal
 // whose identity was checked. What decides is the principal; what the order itself says
@@ -169,9 +172,9 @@ func sign(ctx context.Context, by, reason string) signature {
 	case who.For != "":
 		named.By = who.For
 	case who.Kind == access.Person, named.By == "" || named.By == who.Name:
-		return signature{by: named.String(), principal: who.Name}
+		return signature{by: named.String(), principal: who.Name, accounts: named.Accounts}
 	}
-	return signature{by: who.Name + " for " + named.By, principal: who.Name, person: named.By}
+	return signature{by: who.Name + " for " + named.By, principal: who.Name, person: named.By, accounts: named.Accounts}
 }
 
 // signed is the same for a command that has no place for a reason: below feature level
@@ -187,6 +190,7 @@ func (a *API) signed(ctx context.Context, by, reason string) string {
 // request returns a request as this caller makes it.
 func (sig signature) request(r cluster.Request) cluster.Request {
 	r.By, r.Principal, r.For, r.Reason = sig.by, sig.principal, sig.person, strings.TrimSpace(r.Reason)
+	r.Accounts = sig.accounts
 	return r
 }
 
@@ -219,6 +223,7 @@ func (a *API) admit(c *caller, r *http.Request) error {
 	c.who, err = a.opts.Access.Identify(r)
 	if !c.who.Open {
 		c.named.Principal = c.who.Name
+		c.named.Accounts = a.b.State().WithLinked(c.who.Accounts, c.who.Name)
 	}
 	open := a.isOpen(&op) || op.readInClear(r)
 	if c.who.Open && !open && a.opts.Replayed != nil {

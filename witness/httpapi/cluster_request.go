@@ -181,7 +181,10 @@ func (a *API) deny(ctx context.Context, in *approvalInput) (*requestOutput, erro
 func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (RequestBody, error) {
 	return a.waitFor(ctx, in.Body.Wait, func() (uint64, error) {
 		sig := sign(ctx, in.Body.By, in.Body.Reason)
-		_, err := a.propose(ctx, cluster.Approve{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Deny: deny, Principal: sig.principal, For: sig.person})
+		_, err := a.propose(ctx, cluster.Approve{
+			Request: in.ID, By: sig.by, Reason: in.Body.Reason, Deny: deny,
+			Principal: sig.principal, For: sig.person, Accounts: sig.accounts,
+		})
 		return in.ID, err
 	})
 }

@@ -74,7 +74,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 		if name := cmp.Or(r.Cluster, s.Placed[r.Host].Cluster); name != "" && sees(name, "") {
 			g.Clusters = []string{name}
 		}
-		g.MayAgree = who.Open || s.Authorize(who, access.MayApprove, ofOrder(s, fmt.Sprint(id))).OK && !s.SamePerson(r, &cluster.Approve{By: who.Name, Principal: who.Name})
+		g.MayAgree = who.Open || s.Authorize(who, access.MayApprove, ofOrder(s, fmt.Sprint(id))).OK && !s.SamePerson(r, &cluster.Approve{By: who.Name, Principal: who.Name, Accounts: who.Accounts})
 		out = append(out, g)
 	}
 	return out

@@ -65,6 +65,7 @@ func mayAgree(ctx context.Context, s *witness.State, e *recovery.Execution, gate
 	}
 	c := recovery.Answer{Roles: s.RolesFor(who, access.MayApprove, e.Clusters())}
 	c.Approval.Who = entry.Attribution{Principal: who.Name, By: cmp.Or(who.For, who.Name), Reason: "any"}
+	c.Approval.Who.Accounts = who.Accounts
 	return len(c.Roles) > 0 && s.Objection(e, gate, c, s.Elapsed()) == nil
 }
 

@@ -59,6 +59,8 @@ type (
 		// Left is the last warning about its end: below so many days; 0 = none,
 		// -1 = it has ended, -2 = that was long ago, and it is forgotten.
 		Left int `json:"left,omitempty"`
+		// Accounts could have requested the certificate, and so may have its private key.
+		Accounts entry.Accounts `json:"accounts,omitempty"`
 	}
 )
 
@@ -121,6 +123,14 @@ func (s *Roster) Awaited() []Enrol {
 
 // Certificates returns the certificates that are known, by serial number.
 func (s *Roster) Certificates() []*Certificate { return words.Values(s.certificates.All()) }
+
+// CertificateAccounts returns the accounts that could have requested a certificate.
+func (s *Roster) CertificateAccounts(serial string) entry.Accounts {
+	if c, known := s.certificates.Get(serial); known {
+		return c.Accounts
+	}
+	return ""
+}
 
 func (tx Tx) authority(c Authority) {
 	old := tx.State.authority
@@ -239,6 +249,10 @@ func (tx Tx) certificate(c Certificate) {
 		return
 	}
 	old, known := tx.State.certificates.Get(c.Serial)
+	c.Accounts = tx.Accounts()
+	if known {
+		c.Accounts = old.Accounts
+	}
 	if known && *old == c {
 		return
 	}

@@ -69,8 +69,12 @@ func (tx Tx) answer(c Answer) {
 // Objection says why a running step of an execution would not take an answer at a time, or is nil.
 func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry.Error {
 	a, people := c.Approval, b.clusters
+	approver := &cluster.Approve{By: a.Who.By, Principal: a.Who.Principal, For: a.For, Accounts: a.Who.Accounts}
+	author := func(who entry.Attribution, person string) *cluster.Request {
+		return &cluster.Request{By: who.By, Principal: who.Principal, For: person, Accounts: who.Accounts}
+	}
 	same := func(who entry.Attribution, person string) bool {
-		return people.SamePerson(&cluster.Request{By: who.By, Principal: who.Principal, For: person}, &cluster.Approve{By: a.Who.By, Principal: a.Who.Principal, For: a.For})
+		return people.SamePerson(author(who, person), approver)
 	}
 	switch gone := cmp.Or(people.People.StillThere(a.Who.Principal), people.People.StillThere(e.Who.Principal)); {
 	case s.Kind != StepApprove:
@@ -85,7 +89,8 @@ func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry
 	case now > s.Began+s.Limit():
 		return entry.Refusedf("approval.expired", "gate %s of execution %d has waited too long, and is closed", s.ID, e.ID)
 	case same(e.Who, e.For):
-		return entry.Refusedf("approval.two-person", "%s started execution %d: another person has to agree", e.Who, e.ID)
+		return entry.Refusedf("approval.two-person", "%s started execution %d: another person has to agree%s",
+			e.Who, e.ID, people.WhySamePerson(author(e.Who, e.For), approver))
 	case slices.ContainsFunc(s.Approvals, func(o Approval) bool { return same(o.Who, o.For) }):
 		return entry.Refusedf("approval.two-person", "%s has agreed already: gate %s wants %d different people", words.Short(a.Who.String()), s.ID, s.Count)
 	case !asks(s.Approvers[:s.Asked], cmp.Or(a.Who.Principal, a.Who.By), c.Roles):
@@ -121,7 +126,9 @@ func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
 	people, open := b.approvers.MayApprove(e.Clusters())
 	person, could := b.clusters.People.Person, map[string]bool{}
 	for name, roles := range people {
-		if asks(s.Approvers, name, roles) && person(name) != person(e.Who.Principal) && person(name) != person(e.For) {
+		author := entry.Actor{Principal: e.Who.Principal, For: e.For, Accounts: e.Who.Accounts}
+		same, _ := b.clusters.People.MayBeOnePerson(author, entry.Actor{Principal: name})
+		if asks(s.Approvers, name, roles) && !same {
 			could[person(name)] = true
 		}
 	}

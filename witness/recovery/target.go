@@ -104,7 +104,10 @@ func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
 
 // order returns the order that an execution gives, but for its kind and what it is about.
 func (e *Execution) order() cluster.Request {
-	return cluster.Request{By: words.Short(e.Who.String()), Reason: e.Who.Reason, Principal: e.Who.Principal, For: e.For, Execution: max(e.ID, 1)}
+	return cluster.Request{
+		By: words.Short(e.Who.String()), Reason: e.Who.Reason, Execution: max(e.ID, 1),
+		Principal: e.Who.Principal, For: e.For, Accounts: e.Who.Accounts,
+	}
 }
 
 // overrides returns those of some rules that the execution overrides.

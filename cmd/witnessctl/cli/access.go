@@ -162,7 +162,7 @@ func (a *app) grant(c *cobra.Command) action {
 	c.Flags().StringVar(&kind, "kind", "", "person or program (default: program for cluster:NAME, --as and --owner, else person)")
 	c.Flags().StringVar(&owner, "owner", "", "of a program: the person who answers for it, and cannot agree to what it asks")
 	c.Flags().StringSliceVar(&certificates, "certificate", nil, "common name of a certificate by your own CA, if it is not the principal's name")
-	c.Flags().StringSliceVar(&logins, "login", nil, "name at the identity provider")
+	c.Flags().StringSliceVar(&logins, "login", nil, "verified e-mail address at the identity provider, or sub:SUBJECT")
 	return func(ctx context.Context, args []string) error {
 		g.Role = args[1]
 		return a.edit(ctx, args[0], true, func(o *httpapi.PrincipalOrder) error {

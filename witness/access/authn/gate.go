@@ -156,6 +156,9 @@ func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Who, err
 		return access.Who{}, g.unknown("access.certificate", from, "", "the certificate is that of %q, and there is no such principal: an admin makes it one with `witnessctl access grant`", name)
 	}
 	who := access.Who{Name: p.Name, Kind: p.Kind, Way: access.ByCertificate}
+	if ours {
+		who.Accounts = s.CertificateAccounts(cert.SerialNumber.Text(16))
+	}
 	g.seen(who, "certificate", from)
 	return who, nil
 }

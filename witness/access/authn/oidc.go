@@ -16,7 +16,6 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 
-	"quorate/witness"
 	"quorate/witness/access"
 )
 
@@ -26,7 +25,8 @@ type ProviderConfig struct {
 	Issuer   string // URL, as in the tokens
 	Audience string // our client id, which has to be in the tokens
 	Secret   string // of that client, for the sign-in of browsers; "" if it is a public one
-	// Name is the claim that names a person; default "email" if it is verified, else "sub".
+	// Name is the claim that names a person; default "email". It is used only if the provider has
+	// verified it. Otherwise the subject is the name.
 	Name string
 	// Groups is the claim with the groups of a person; default "groups".
 	Groups string
@@ -76,12 +76,6 @@ func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
 	return p, nil
 }
 
-// login is a person as the provider knows them.
-type login struct {
-	Name   string   `json:"name"`
-	Groups []string `json:"groups,omitempty"` // those that have roles
-}
-
 // verify returns the person behind an ID token, and when that ends.
 func (p *Provider) verify(ctx context.Context, raw string) (login, time.Time, error) {
 	token, claims, err := p.claims(ctx, raw)
@@ -97,51 +91,6 @@ func (p *Provider) claims(ctx context.Context, raw string) (token *oidc.IDToken,
 		err = token.Claims(&claims)
 	}
 	return token, claims, err
-}
-
-func (p *Provider) login(claims map[string]any) (login, error) {
-	l := login{Name: p.name(claims)}
-	if l.Name == "" || len(l.Name) > 200 {
-		return login{}, errors.New("it names nobody")
-	}
-	groups, _ := claims[p.cfg.Groups].([]any)
-	for _, g := range groups {
-		if group, ok := g.(string); ok && len(p.cfg.Roles[group]) > 0 {
-			l.Groups = append(l.Groups, group)
-		}
-	}
-	return l, nil
-}
-
-// who returns the declared principal with a login, or somebody with the roles of their groups. p may be nil, and knows nobody then.
-func (p *Provider) who(l login, s *witness.State) (access.Who, bool) {
-	if p == nil {
-		return access.Who{}, false
-	}
-	if pr := s.PrincipalOfLogin(l.Name); pr != nil {
-		return access.Who{Name: pr.Name, Kind: pr.Kind, Way: access.ByProvider}, true
-	}
-	who := access.Who{Name: access.LoginPrefix + l.Name, Kind: access.Person, Way: access.ByProvider}
-	for _, group := range l.Groups {
-		who.Roles = append(who.Roles, p.cfg.Roles[group]...)
-	}
-	return who, len(who.Roles) > 0 && s.HasPrincipals()
-}
-
-// name returns the claim that names a person. An address that the provider has
-// not verified is whatever somebody typed.
-func (p *Provider) name(claims map[string]any) string {
-	claim := p.cfg.Name
-	if claim == "" {
-		claim = "email"
-		if verified, _ := claims["email_verified"].(bool); !verified {
-			claim = "sub"
-		}
-	} else if verified, given := claims["email_verified"].(bool); claim == "email" && given && !verified {
-		return ""
-	}
-	name, _ := claims[claim].(string)
-	return name
 }
 
 // VerifySignature implements [oidc.KeySet] with keys that are kept for a while.

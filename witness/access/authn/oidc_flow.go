@@ -94,7 +94,7 @@ func (g *Gate) FromProvider(h http.Header, r *http.Request) (location string, er
 	if query.Has("error") {
 		return "", g.unknown("access.provider", from, "", "the identity provider has refused: %s", errorCode(query.Get("error")))
 	}
-	_, s, err := g.byProvider(from, "", func() (login, time.Time, error) {
+	_, s, err := g.byProvider(r.Context(), from, "", func() (login, time.Time, error) {
 		return g.opts.OIDC.redeem(r.Context(), query.Get("code"), secret, g.origin(r)+callbackPath)
 	})
 	if err == nil {
@@ -145,8 +145,17 @@ func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l
 		if more["sub"] != token.Subject {
 			return l, until, fmt.Errorf("%s tells of somebody else", about.UserInfo)
 		}
-		if claims["email"] != nil {
-			delete(more, "email_verified") // it may be about another address
+		// A claim and the statement that it is verified must come from the same source, or the
+		// statement may be about another value.
+		nameClaim := cmp.Or(p.cfg.Name, "email")
+		inToken, _ := claims[nameClaim].(string)
+		inUserInfo, _ := more[nameClaim].(string)
+		for _, statement := range verificationClaims(nameClaim) {
+			if inToken == "" {
+				delete(claims, statement)
+			} else if inToken != inUserInfo {
+				delete(more, statement)
+			}
 		}
 		maps.Copy(more, claims)
 		claims = more

@@ -104,7 +104,7 @@ func TestIdentityProvider(t *testing.T) {
 	claims, _, _ := strings.Cut(strings.SplitN(is.token(nil), ".", 2)[1], ".")
 	for name, tc := range map[string]struct{ token, want string }{
 		"by group":             {is.token(nil), "oidc:anna@example.org"},
-		"declared":             {is.token(set("email", "root@example.org")), "root"},
+		"declared":             {is.token(func(c map[string]any) { c["sub"], c["email"] = "1", "root@example.org" }), "root"},
 		"unverified address":   {is.token(func(c map[string]any) { c["email"], c["email_verified"] = "root@example.org", false }), "oidc:4711"},
 		"no group with a role": {is.token(set("groups", []string{"staff"})), "unauthenticated"},
 		"for somebody else":    {is.token(set("aud", "another")), "unauthenticated"},

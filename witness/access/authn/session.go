@@ -32,7 +32,7 @@ type session struct {
 	Login login  `json:"login,omitzero"`
 }
 
-func (s *session) of() string { return "token " + s.Token + " login " + s.Login.Name }
+func (s *session) of() string { return "token " + s.Token + " login " + s.Login.Subject }
 
 const (
 	maxCookie   = 4000            // bytes of a value; browsers drop a longer one in silence (RFC 6265, section 6.1)
@@ -93,7 +93,7 @@ func (g *Gate) begin(h http.Header, r *http.Request, s session) (who access.Who,
 		return who, err
 	}
 	if len(c.Value) > maxCookie {
-		return who, fail(entry.CodeRefused, "access.session", "%s is in more groups with roles than a cookie holds: declare a principal with that login", s.Login.Name)
+		return who, fail(entry.CodeRefused, "access.session", "%s is in more groups with roles than a cookie holds: declare a principal with that login", s.Login)
 	}
 	who, ok := g.resume(c.Value, host(r.RemoteAddr))
 	if !ok {

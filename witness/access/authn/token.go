@@ -2,7 +2,6 @@ package authn
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"time"
 
@@ -25,19 +24,24 @@ func (g *Gate) bearer(ctx context.Context, text, from string) (access.Who, sessi
 	if g.opts.OIDC == nil {
 		return access.Who{}, session{}, g.unknown("access.wrong-token", from, "", "that is no token of Quorate, and no identity provider is configured")
 	}
-	return g.byProvider(from, "oidc "+digest(text), func() (login, time.Time, error) { return g.opts.OIDC.verify(ctx, text) })
+	return g.byProvider(ctx, from, "oidc "+digest(text), func() (login, time.Time, error) { return g.opts.OIDC.verify(ctx, text) })
 }
 
 // byProvider returns whom the identity provider vouches for. shown stands for a token that may come again, or is "".
-func (g *Gate) byProvider(from, shown string, ask func() (login, time.Time, error)) (access.Who, session, error) {
+func (g *Gate) byProvider(
+	ctx context.Context, from, shown string, ask func() (login, time.Time, error),
+) (access.Who, session, error) {
 	if wait := g.throttle.pause(from, shown); wait > 0 {
 		return access.Who{}, session{}, g.paused(from, "", wait)
 	}
 	behind := g.opts.Behind()
 	l, until, err := ask()
+	if err == nil {
+		g.link(ctx, l)
+	}
 	who, ok := g.opts.OIDC.who(l, g.opts.Node.State())
 	if err == nil && !ok {
-		err = fmt.Errorf("%s is no login of a principal, and none of their groups has a role", l.Name)
+		err = unknownAccount(l, g.opts.Node.State())
 	}
 	if err != nil {
 		g.throttle.strike(from)
@@ -85,6 +89,7 @@ func (g *Gate) owner(id, hash string) (access.Who, bool) {
 		return g.isolatedSession(hash)
 	}
 	who := access.Who{Name: p.Name, Kind: p.Kind, Token: id, Until: t.Expires, Way: access.ByToken}
+	who.Accounts = t.Accounts
 	if p.Name == access.BreakGlassName {
 		who.For, who.Way = t.By, access.ByBreakGlass
 	}

@@ -1,0 +1,156 @@
+package access
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// A person at an identity provider is the pair of issuer and subject (OpenID Connect Core 1.0,
+// section 5.7). Every other claim can change, or can pass to another account. This file links such
+// accounts to principals, and decides whether two actors may be the same person.
+
+// SubjectPrefix marks a login that is the subject of an account, and not an e-mail address.
+const SubjectPrefix = "sub:"
+
+// claimedPrefix marks an element of [entry.Accounts] that names a principal. See [Claimed].
+const claimedPrefix = "as:"
+
+// maxAccountsText limits the accounts that a token inherits, in bytes.
+const maxAccountsText = 2000
+
+// AccountID returns the identifier of an account, as an element of [entry.Accounts].
+func AccountID(issuer, subject string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q", issuer, subject))
+	return hex.EncodeToString(sum[:16])
+}
+
+// Claimed returns the element of [entry.Accounts] for an account whose unverified claims name a
+// principal. It grants nothing. It only stops the two from counting as two people.
+func Claimed(principal string) string { return claimedPrefix + principal }
+
+// LinkedLogin records which account first signed in with a login of a principal.
+type LinkedLogin struct {
+	Login   string `json:"login"`
+	Account string `json:"account"` // see AccountID
+}
+
+// LinkLogin links a login of a principal to an account. From then on the account is that principal
+// whatever its e-mail address is, and no other account can use the login.
+type LinkLogin struct {
+	LinkedLogin
+	Issuer  string `json:"issuer"`  // for the event
+	Subject string `json:"subject"` // for the event
+}
+
+func (LinkLogin) CommandName() string { return "link-login" }
+
+// AccountOf returns the account that a login is linked to, or "".
+func (p *Principal) AccountOf(login string) string {
+	for _, link := range p.Links {
+		if link.Login == login {
+			return link.Account
+		}
+	}
+	return ""
+}
+
+// PrincipalOfAccount returns the principal that an account is linked to, or nil.
+func (s *Directory) PrincipalOfAccount(account string) *Principal {
+	name, _ := s.Known.accounts.Get(account)
+	return s.Principal(name)
+}
+
+func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
+	old := tx.State.PrincipalOfLogin(c.Login)
+	switch {
+	case old == nil || !words.GoodName(c.Account):
+		return entry.Errorf(entry.CodeNotFound, "no principal has the login %q", words.Short(c.Login))
+	case old.AccountOf(c.Login) == c.Account:
+		return nil
+	case old.AccountOf(c.Login) != "" || tx.State.PrincipalOfAccount(c.Account) != nil:
+		return entry.Errorf(entry.CodeConflict, "the login %q or the account is already linked", c.Login)
+	}
+	p := *old
+	p.Links = append(slices.Clone(old.Links), c.LinkedLogin)
+	tx.State.storePrincipal(p.Name, &p)
+	tx.Event(entry.Event{Kind: "login-linked", Text: fmt.Sprintf(
+		"the login %s of %s is now linked to subject %s of %s (account %s)",
+		c.Login, p.Name, words.Short(c.Subject), words.Short(c.Issuer), c.Account)})
+	return nil
+}
+
+// linksFor returns the links of p whose logins are in a new list of logins.
+func (p *Principal) linksFor(logins []string) (kept []LinkedLogin) {
+	for _, link := range p.Links {
+		if slices.Contains(logins, link.Login) {
+			kept = append(kept, link)
+		}
+	}
+	return kept
+}
+
+// WithLinked returns a set of accounts together with the accounts that are linked to a principal.
+func (s *Directory) WithLinked(accounts entry.Accounts, principal string) entry.Accounts {
+	if p := s.Principal(principal); p != nil {
+		for _, link := range p.Links {
+			accounts = accounts.With(link.Account)
+		}
+	}
+	return accounts
+}
+
+// MayBeOnePerson reports whether two actors may be one person. If the names of the actors do not make
+// that obvious, why explains it. A wrong match only requires another approver, whereas a missed
+// match lets one person power off a primary alone, so doubt counts as a match.
+func (s *Directory) MayBeOnePerson(a, b entry.Actor) (same bool, why string) {
+	if a.Principal == BreakGlassName || b.Principal == BreakGlassName {
+		return true, "A break-glass session does not prove who uses it, so it cannot be one of the two people. " +
+			"Use personal credentials for both steps, or change the approval policy"
+	}
+	namesA, accountsA := s.identities(a)
+	namesB, accountsB := s.identities(b)
+	if overlap(accountsA, accountsB) {
+		return true, "One account at the identity provider used or issued both credentials"
+	}
+	// Two accounts with similar addresses, such as ann@a.example and ann@b.example, are two people.
+	if strings.HasPrefix(a.Principal, LoginPrefix) && strings.HasPrefix(b.Principal, LoginPrefix) {
+		return strings.EqualFold(a.Principal, b.Principal), ""
+	}
+	return overlap(namesA, namesB), ""
+}
+
+// identities returns the names of the people that an actor may be, and their accounts.
+func (s *Directory) identities(a entry.Actor) (names, accounts []string) {
+	principals := []string{a.Principal, a.For}
+	if p := s.Principal(a.Principal); p != nil {
+		principals = append(principals, p.Owner)
+	}
+	if p := s.PrincipalOfLogin(a.For); p != nil {
+		principals = append(principals, p.Name)
+	}
+	all := a.Accounts
+	for _, name := range principals {
+		if name != "" {
+			names = append(names, s.Person(name))
+			all = s.WithLinked(all, name)
+		}
+	}
+	for _, element := range all.List() {
+		if name, claimed := strings.CutPrefix(element, claimedPrefix); claimed {
+			names = append(names, s.Person(name))
+		} else {
+			accounts = append(accounts, element)
+		}
+	}
+	return names, accounts
+}
+
+func overlap(a, b []string) bool {
+	return slices.ContainsFunc(a, func(element string) bool { return slices.Contains(b, element) })
+}

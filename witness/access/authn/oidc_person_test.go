@@ -1,0 +1,159 @@
+package authn_test
+
+import (
+	"crypto/x509"
+	"fmt"
+	"maps"
+	"math/big"
+	"net/http"
+	"strings"
+	"testing"
+
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/access/authn"
+	"quorate/witness/entry"
+	"quorate/witness/member"
+)
+
+type claims = map[string]any
+
+// with returns an ID token of subject 4711 in the group dba, without an e-mail address by default.
+func (is *issuer) with(extra claims) string {
+	return is.token(func(c claims) {
+		delete(c, "email")
+		delete(c, "email_verified")
+		maps.Copy(c, extra)
+	})
+}
+
+// actor returns the sender of a request as the HTTP API passes it to the two-person rule.
+func (r *rig) actor(req *http.Request) entry.Actor {
+	r.t.Helper()
+	who := must.Get(r.gate.Identify(req))(r.t)
+	return entry.Actor{Principal: who.Name, For: who.For, Accounts: r.node.State().WithLinked(who.Accounts, who.Name)}
+}
+
+func (r *rig) bearer(token string) entry.Actor { return r.actor(from("10.0.0.1", token, nil)) }
+
+// as applies a command in the name of an actor.
+func (r *rig) as(a entry.Actor, cmd entry.Command) {
+	r.node.Must(r.t, witness.Attributed{Who: entry.Attribution{Principal: a.Principal, Accounts: a.Accounts}, Cmd: cmd})
+}
+
+// issue creates a person and a token in the name of an actor.
+func (r *rig) issue(by entry.Actor, name string, logins ...string) string {
+	r.as(by, access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.Person, Logins: logins}})
+	text := access.Secret(access.TokenPrefix, "id"+name, strings.Repeat("s", 40))
+	var token access.Token
+	token.ID, token.Hash, _ = access.ParseSecret(access.TokenPrefix, text)
+	r.as(by, access.AddToken{Principal: name, Token: token})
+	return text
+}
+
+func TestOnlyVerifiedClaimsMatchALogin(t *testing.T) {
+	const address = "root@example.org"
+	for _, tc := range []struct {
+		claims claims
+		want   string
+	}{
+		{claims{"email": address, "email_verified": true}, "root"},
+		{claims{"email": address, "email_verified": "true"}, "root"},
+		{claims{"email": address, "email_verified": 1}, "root"},
+		{claims{"email": address, "xms_edov": true}, "root"},
+		{claims{"email": address, "verified_email": true}, "root"},
+		{claims{"email": address}, "oidc:4711"},
+		{claims{"email": address, "email_verified": "false"}, "oidc:4711"},
+		{claims{"email": address, "email_verified": 0}, "oidc:4711"},
+		{claims{"email": address, "email_verified": nil}, "oidc:4711"},
+		{claims{"email": address, "email_verified": true, "xms_edov": false}, "oidc:4711"},
+		{claims{"sub": address}, "oidc:sub:" + address},
+		{claims{"email": "0815", "email_verified": true}, "oidc:4711"},
+	} {
+		t.Run(fmt.Sprint(tc.claims), func(t *testing.T) {
+			is, r := withProvider(t)
+			must.Equal(t, r.bearer(is.with(tc.claims)).Principal, tc.want)
+		})
+	}
+}
+
+func TestConfiguredNameClaimMustBeVerified(t *testing.T) {
+	for _, claim := range []string{"email", "preferred_username"} {
+		is := newIssuer(t)
+		cfg := authn.ProviderConfig{
+			Issuer: is.srv.URL, Audience: "quorate", Name: claim,
+			Roles: map[string][]access.Grant{"dba": {{Role: "viewer"}}},
+		}
+		r := newRig(t, authn.Options{OIDC: must.Get(authn.NewProvider(cfg, is.srv.Client()))(t)})
+		r.principal("root", "admin", 0)
+		r.issue(entry.Actor{Principal: "root"}, "ann", "ann@example.org")
+		must.Equal(t, r.bearer(is.with(claims{claim: "ann@example.org"})).Principal, "oidc:4711")
+		must.Equal(t, r.bearer(is.with(claims{claim: "ann@example.org", claim + "_verified": true})).Principal, "ann")
+	}
+}
+
+func TestLoginStaysWithItsFirstAccount(t *testing.T) {
+	is, r := withProvider(t)
+	name := func(subject, email string) string {
+		return r.bearer(is.with(claims{"sub": subject, "email": email, "email_verified": true})).Principal
+	}
+	setLogins := func(logins ...string) {
+		root := *r.node.State().Principal("root")
+		root.Logins = logins
+		r.node.Must(t, access.SetPrincipal{Principal: root, Base: root.Version})
+	}
+	must.Equal(t, name("1", "root@example.org"), "root")
+	setLogins("root@example.org", "sub:3")
+	must.Equal(t, name("1", "renamed@example.org"), "root")
+	must.Equal(t, name("2", "root@example.org"), "oidc:root@example.org")
+	must.Equal(t, name("3", "any@example.org"), "root")
+
+	setLogins()
+	setLogins("root@example.org")
+	must.Equal(t, name("2", "root@example.org"), "root")
+	must.Equal(t, name("1", "renamed@example.org"), "oidc:renamed@example.org")
+}
+
+func TestOneAccountIsOnePerson(t *testing.T) {
+	is, r := withProvider(t)
+	root := entry.Actor{Principal: "root"}
+	account := func(subject, email string, verified bool) entry.Actor {
+		return r.bearer(is.with(claims{"sub": subject, "email": email, "email_verified": verified}))
+	}
+	check := func(what string, a, b entry.Actor, want bool) {
+		t.Helper()
+		for _, pair := range [][2]entry.Actor{{a, b}, {b, a}} {
+			if same, _ := r.node.State().MayBeOnePerson(pair[0], pair[1]); same != want {
+				t.Errorf("%s: MayBeOnePerson(%+v, %+v) = %v", what, pair[0], pair[1], same)
+			}
+		}
+	}
+	ann, bob := account("1", "ann@example.org", true), account("2", "bob@example.org", true)
+	check("two accounts", ann, bob, false)
+	check("another verified address", ann, account("1", "new@example.org", true), true)
+	check("an unverified address", ann, account("1", "new@example.org", false), true)
+	check("another account that claims the address", ann, account("3", "ann@example.org", false), false)
+
+	carl := r.bearer(r.issue(root, "carl", "c.smith@example.org"))
+	check("a token, and an unverified claim of its login", carl, account("4", "c.smith@example.org", false), true)
+	check("a token, and another account", carl, bob, false)
+	account("4", "c.smith@example.org", true)
+	check("a token, and the linked account after a rename", carl, account("4", "new@example.org", true), true)
+
+	first, second := r.bearer(r.issue(ann, "first")), r.bearer(r.issue(ann, "second"))
+	check("a token that the account issued", ann, first, true)
+	check("two tokens that the account issued", first, second, true)
+	check("a token that was issued with such a token", ann, r.bearer(r.issue(first, "third")), true)
+	check("a token that another account issued", bob, first, false)
+
+	r.as(ann, member.Certificate{Serial: "2a", Kind: "principal", Name: "carl", Until: 9})
+	cert := certificate("carl", "quorate://lab/principal/carl")
+	cert.SerialNumber = big.NewInt(0x2a)
+	withCertificate := func(c *x509.Certificate) entry.Actor { return r.actor(from("10.0.0.1", "", c)) }
+	check("a certificate that the account requested", ann, withCertificate(cert), true)
+	check("a certificate that another account requested", bob, withCertificate(cert), false)
+
+	r.issue(ann, "dora", "dora@example.org")
+	check("a principal that signs in with its own account", ann, account("5", "dora@example.org", true), false)
+}

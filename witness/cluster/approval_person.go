@@ -1,0 +1,33 @@
+package cluster
+
+import (
+	"cmp"
+	"strings"
+
+	"quorate/witness/entry"
+)
+
+// SamePerson reports whether the approver may be the author of the request. The names that the two
+// gave are compared only while access control is disabled.
+func (s *Registry) SamePerson(r *Request, c *Approve) bool {
+	same, _ := s.comparePeople(r, c)
+	return same
+}
+
+// WhySamePerson returns sentences to append to a refusal by [Registry.SamePerson], or "" if the
+// names are explanation enough.
+func (s *Registry) WhySamePerson(r *Request, c *Approve) string {
+	if _, why := s.comparePeople(r, c); why != "" {
+		return ". " + why
+	}
+	return ""
+}
+
+func (s *Registry) comparePeople(r *Request, c *Approve) (same bool, why string) {
+	if r.Principal == "" && c.Principal == "" {
+		return strings.EqualFold(strings.TrimSpace(r.By), strings.TrimSpace(c.By)), ""
+	}
+	author := entry.Actor{Principal: cmp.Or(r.Principal, r.By), For: r.For, Accounts: r.Accounts}
+	approver := entry.Actor{Principal: cmp.Or(c.Principal, c.By), For: c.For, Accounts: c.Accounts}
+	return s.People.MayBeOnePerson(author, approver)
+}

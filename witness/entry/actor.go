@@ -1,0 +1,35 @@
+package entry
+
+import (
+	"slices"
+	"strings"
+)
+
+// Accounts is a set of accounts at an identity provider, sorted and separated by spaces. Package
+// access defines its elements. It is a string so that the structs that contain it stay comparable.
+type Accounts string
+
+// List returns the elements of the set.
+func (a Accounts) List() []string { return strings.Fields(string(a)) }
+
+// With returns the set with more elements.
+func (a Accounts) With(more ...string) Accounts {
+	all := strings.Fields(string(a) + " " + strings.Join(more, " "))
+	slices.Sort(all)
+	return Accounts(strings.Join(slices.Compact(all), " "))
+}
+
+// Actor is one side of the two-person rule: the author of a request, or an approver.
+type Actor struct {
+	Principal string   // the authenticated principal
+	For       string   // the person for whom a service account says that it acts
+	Accounts  Accounts // the accounts that could have used the actor's credential
+}
+
+// Accounts returns the accounts that could have sent the current command.
+func (tx *Tx) Accounts() Accounts {
+	if tx.Who == nil {
+		return ""
+	}
+	return tx.Who.Accounts
+}
