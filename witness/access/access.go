@@ -58,7 +58,7 @@ type Token struct {
 
 // Grant is a role within a scope. What is not named does not limit it.
 type Grant struct {
-	Role    string `json:"role" doc:"viewer, operator, approver, fencer, admin, or cluster:NAME"`
+	Role    string `json:"role" doc:"viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME"`
 	Cluster string `json:"cluster,omitempty" doc:"only for this cluster and its hosts"`
 	Site    string `json:"site,omitempty" doc:"only for hosts at this site, and clusters that are wholly there"`
 	Tier    string `json:"tier,omitempty" doc:"only for clusters of this tier"`
@@ -93,6 +93,7 @@ const (
 	MayGiveAccess Permission = "access"    // who may do what
 
 	MayAcknowledge Permission = "acknowledge" // an alert
+	MayReadKeys    Permission = "read-keys"   // of a cluster, over the etcd API
 )
 
 // The roles. That of a cluster's own programs is written cluster:NAME.
@@ -103,6 +104,9 @@ const (
 	RoleFencer   = "fencer"
 	RoleAdmin    = "admin"
 	roleCluster  = "cluster:"
+
+	// RoleEtcdReader is for clients such as vip-manager, which follow the keys of one cluster.
+	RoleEtcdReader = "etcd-reader"
 )
 
 // roles is the one table of who may do what; an admin may do everything.
@@ -111,8 +115,10 @@ var roles = map[string][]Permission{
 	RoleOperator: {MayRead, MaySwitch, MayTest, MayAcknowledge},
 	RoleApprover: {MayRead, MayApprove, MayAcknowledge},
 	RoleFencer:   {MayRead, MayTest, MayFence, MayConfirm},
-	roleCluster:  {MayRead, MayUseKeys},
+	roleCluster:  {MayRead, MayUseKeys, MayReadKeys},
 	Machine:      {MayRead, MayWitnesses},
+
+	RoleEtcdReader: {MayReadKeys},
 }
 
 // personal are the permissions that only people can use: a program has seen no

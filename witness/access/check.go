@@ -61,7 +61,9 @@ func (g Grant) fault() string {
 	case ofCluster && g != Grant{Role: g.Role}:
 		return fmt.Sprintf("role %s has its scope in its name", g.Role)
 	case !ofCluster && g.Role != RoleAdmin && (!known || g.Role == Machine || g.Role == roleCluster):
-		return fmt.Sprintf("there is no role %q; there are viewer, operator, approver, fencer, admin and cluster:NAME", g.Role)
+		return fmt.Sprintf("there is no role %q; there are viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME", g.Role)
+	case g.Role == RoleEtcdReader && (g.Cluster == "" || g.Site+g.Tier != ""):
+		return "the role etcd-reader is for exactly one cluster: give it the scope cluster=NAME and no other"
 	case g.As != "" && g.Role != RoleFencer:
 		return fmt.Sprintf("as=%s is for the role fencer only", g.As)
 	}

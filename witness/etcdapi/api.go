@@ -96,6 +96,23 @@ func (a *api) before(ctx context.Context, serializable bool) error {
 	return toStatus(a.led(ctx, a.backend.Barrier))
 }
 
+// beforeRead is before for a read of keys or leases. A witness that has had no leader for
+// leaderGrace rejects even a serializable read at once, so that the client tries another witness.
+func (a *api) beforeRead(ctx context.Context, serializable bool) error {
+	if a.leader.isLost() {
+		return toStatus(ErrNoLeader)
+	}
+	if serializable {
+		return nil
+	}
+	ctx, cancel := a.limit(ctx)
+	defer cancel()
+	if err := a.leader.waitUnlessLost(ctx); err != nil {
+		return toStatus(err)
+	}
+	return a.before(ctx, false)
+}
+
 // full says that the quota is used up: only what makes the key space smaller is
 // served, and the alarm is on. Since the size is part of the replicated state, all
 // nodes agree on it, and the alarm goes off by itself when there is room again.

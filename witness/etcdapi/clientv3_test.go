@@ -254,9 +254,6 @@ func TestLeaderlessOverGRPC(t *testing.T) {
 	if r := next(t, needy); !errors.Is(r.Err(), rpctypes.ErrNoLeader) {
 		t.Fatalf("%+v %v", r, r.Err())
 	}
-	if _, err := c.Get(ctx, "a", clientv3.WithSerializable()); err != nil {
-		t.Fatalf("serializable read: %v", err)
-	}
 	refused(c.Get(clientv3.WithRequireLeader(ctx), "a", clientv3.WithSerializable()))(t, rpctypes.ErrNoLeader)
 	refused(c.Put(ctx, "a", ""))(t, rpctypes.ErrNoLeader)
 	st, err := c.Status(ctx, s.addr)
@@ -266,7 +263,7 @@ func TestLeaderlessOverGRPC(t *testing.T) {
 	s.b.leaderless.Store(false)
 	must.Get(c.Put(ctx, "a", ""))(t)
 	if r := next(t, plain); len(r.Events) != 1 {
-		t.Fatalf("the watch that does not require a leader has ended: %+v", r)
+		t.Fatalf("the watch that does not require a leader was not resumed: %+v", r)
 	}
 }
 

@@ -27,7 +27,10 @@ import (
 // watchPath is the one request of the gateway that may take for ever.
 const watchPath = "/v3/watch"
 
-const memberListPath = "/v3/cluster/member/list"
+const (
+	memberListPath = "/v3/cluster/member/list"
+	rangePath      = "/v3/kv/range"
+)
 
 // maxBodyBytes bounds the body of a JSON request: the largest request in base64.
 const maxBodyBytes = 3 << 20
@@ -77,7 +80,7 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 		waiting, cancel := a.limit(r.Context())
 		defer cancel()
 		begin := time.Now()
-		if a.needsLeader(r.URL.Path) && a.leader.wait(waiting) != nil {
+		if a.needsLeader(r.URL.Path) && a.waitForLeader(waiting, r) != nil {
 			panic(http.ErrAbortHandler)
 		}
 		waited := time.Since(begin)
@@ -110,6 +113,18 @@ func (s *Server) routes(a *api, gateway http.Handler) http.Handler {
 	})
 }
 
+// waitForLeader makes a JSON request wait for a Raft leader. Reads fail at once if the leader has
+// been missing for leaderGrace. Patroni always gets the full wait, which paces its retries.
+func (a *api) waitForLeader(ctx context.Context, r *http.Request) error {
+	isRead := r.URL.Path == rangePath || r.URL.Path == watchPath
+	if isRead && !isPatroni(r) {
+		return a.leader.waitUnlessLost(ctx)
+	}
+	return a.leader.wait(ctx)
+}
+
+func isPatroni(r *http.Request) bool { return strings.HasPrefix(r.UserAgent(), "Patroni/") }
+
 // needsLeader reports whether a JSON request must wait for a Raft leader.
 //
 // The member list is the exception. If Patroni 3.0.2 gets that list from nobody, it can demote the
@@ -133,7 +148,7 @@ func (a *api) needsLeader(path string) bool {
 func (a *api) versionUnlessLeaderless(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := a.limit(r.Context())
 	defer cancel()
-	if strings.HasPrefix(r.UserAgent(), "Patroni/") && a.leader.wait(ctx) != nil {
+	if isPatroni(r) && a.leader.wait(ctx) != nil {
 		panic(http.ErrAbortHandler)
 	}
 	version(w, r)

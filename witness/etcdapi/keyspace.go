@@ -19,7 +19,7 @@ type keyspace struct {
 }
 
 func (k *keyspace) Range(ctx context.Context, r *pb.RangeRequest) (*pb.RangeResponse, error) {
-	if err := k.before(ctx, r.Serializable); err != nil {
+	if err := k.beforeRead(ctx, r.Serializable); err != nil {
 		return nil, err
 	}
 	res, err := k.backend.Store().Range(rangeFrom(r))
@@ -82,7 +82,7 @@ func (k *keyspace) Txn(ctx context.Context, r *pb.TxnRequest) (*pb.TxnResponse, 
 	if err := t.Validate(kv.DefaultLimits); err != nil {
 		return nil, toStatus(err)
 	}
-	if err := k.before(ctx, localThen && localElse); err != nil {
+	if err := k.beforeRead(ctx, localThen && localElse); err != nil {
 		return nil, err
 	}
 	_, res, _, err := k.backend.Store().Txn(t)

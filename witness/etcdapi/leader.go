@@ -11,9 +11,9 @@ import (
 
 const (
 	leaderPoll = 50 * time.Millisecond
-	// leaderGrace is how long streams survive without a leader: longer than an
-	// election, shorter than the patience of clients. Etcd takes three election
-	// timeouts.
+	// leaderGrace is how long a witness without a leader keeps watches open and lets reads wait.
+	// It is longer than an election. Both must use the same limit, because vip-manager reads once,
+	// with a timeout of 1 s, after its watch ends.
 	leaderGrace = 2 * time.Second
 )
 
@@ -71,9 +71,25 @@ func (l *leaderWatch) gone() <-chan struct{} {
 	return l.closed
 }
 
+// isLost reports whether there has been no leader for leaderGrace.
+func (l *leaderWatch) isLost() bool {
+	select {
+	case <-l.gone():
+		return true
+	default:
+		return false
+	}
+}
+
 // wait returns nil as soon as there is a leader, so that requests survive an
 // election, and ErrNoLeader if ctx ends before.
-func (l *leaderWatch) wait(ctx context.Context) error {
+func (l *leaderWatch) wait(ctx context.Context) error { return l.waitUntil(ctx, nil) }
+
+// waitUnlessLost is like wait, but also fails once there has been no leader for leaderGrace. It is
+// for requests that a client can safely repeat at another witness.
+func (l *leaderWatch) waitUnlessLost(ctx context.Context) error { return l.waitUntil(ctx, l.gone()) }
+
+func (l *leaderWatch) waitUntil(ctx context.Context, giveUp <-chan struct{}) error {
 	if l.backend.Status().HasLeader {
 		return nil
 	}
@@ -82,6 +98,8 @@ func (l *leaderWatch) wait(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
+			return ErrNoLeader
+		case <-giveUp:
 			return ErrNoLeader
 		case <-tick.C:
 			if l.backend.Status().HasLeader {

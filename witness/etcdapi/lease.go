@@ -151,7 +151,7 @@ func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRespons
 }
 
 func (l *leases) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {
-	if err := l.before(ctx, false); err != nil {
+	if err := l.beforeRead(ctx, false); err != nil {
 		return nil, err
 	}
 	ctx, cancel := l.limit(ctx)
@@ -183,7 +183,7 @@ func (l *leases) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveReque
 }
 
 func (l *leases) LeaseLeases(ctx context.Context, _ *pb.LeaseLeasesRequest) (*pb.LeaseLeasesResponse, error) {
-	if err := l.before(ctx, false); err != nil {
+	if err := l.beforeRead(ctx, false); err != nil {
 		return nil, err
 	}
 	store := l.backend.Store()

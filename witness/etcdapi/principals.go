@@ -10,7 +10,7 @@ import (
 )
 
 // Principals lets the principals of the state use the etcd API: cluster:NAME
-// opens the keys of that cluster, and admin all of them.
+// opens the keys of that cluster, etcd-reader opens them for reading, and admin opens all keys.
 type Principals struct {
 	Gate interface {
 		Bearer(ctx context.Context, token, from string) (access.Who, error)
@@ -70,12 +70,16 @@ func (d *Principals) Refused(name, key, from string) {
 
 func userOf(s *witness.State, who access.Who) User {
 	prefixes, all := s.KeysOf(who)
+	readOnly := s.ReadOnlyKeysOf(who)
 	u := User{Admin: all}
 	if !all && who.Name != access.AnonymousName { // anybody could use up a budget of all open clusters
-		u.Shares = max(len(prefixes), 1)
+		u.Shares = max(len(prefixes), len(readOnly), 1)
 	}
 	for _, p := range prefixes {
 		u.Rules = append(u.Rules, Rule{Prefix: p, Read: true, Write: true})
+	}
+	for _, p := range readOnly {
+		u.Rules = append(u.Rules, Rule{Prefix: p, Read: true})
 	}
 	return u
 }

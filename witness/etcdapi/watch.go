@@ -10,6 +10,8 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"quorate/witness/kv"
 )
@@ -60,10 +62,9 @@ func (w *watches) Watch(stream watchServerStream) error {
 	requests := make(chan *pb.WatchRequest)
 	w.readers.Go(func() { readRequests(stream, requests) })
 
-	// JSON clients cannot ask for it, but need to know: see package comment.
-	var leaderless <-chan struct{}
-	if ws.json || required(ctx) {
-		leaderless = w.leader.gone()
+	leaderless := w.leader.gone()
+	if w.leader.isLost() {
+		return ws.leaderlessError()
 	}
 	progress := time.NewTicker(w.progress)
 	defer progress.Stop()
@@ -87,7 +88,7 @@ func (w *watches) Watch(stream watchServerStream) error {
 		case <-ws.wake:
 		case <-ws.recheck:
 		case <-leaderless:
-			err = rpctypes.ErrGRPCNoLeader
+			err = ws.leaderlessError()
 		case <-w.stopping:
 			err = rpctypes.ErrGRPCStopped
 		case <-ctx.Done():
@@ -97,6 +98,20 @@ func (w *watches) Watch(stream watchServerStream) error {
 			return err
 		}
 	}
+}
+
+// errWatchElsewhere ends the watches of a gRPC client that did not ask to be told about a lost
+// leader. etcd's Go client reports ErrGRPCNoLeader to the application, but resumes its watches at
+// the next endpoint after any other Unavailable.
+var errWatchElsewhere = status.Error(codes.Unavailable, "quorate: this witness has no leader; watch at another witness")
+
+// leaderlessError returns the error that ends the stream when the witness has no leader.
+func (ws *watchStream) leaderlessError() error {
+	if ws.json || required(ws.out.Context()) {
+		return rpctypes.ErrGRPCNoLeader
+	}
+	time.Sleep(leaderPoll) // Older clients reconnect without a backoff.
+	return errWatchElsewhere
 }
 
 // readRequests passes on what the client sends and closes the channel when it has

@@ -24,7 +24,7 @@ func (a *app) accessCommand() command {
 			{use: "whoami", run: show(a, "/v1/access/me", writeWho), short: "Who you are for the witnesses"},
 			{
 				use: "grant NAME ROLE", args: cobra.ExactArgs(2), changes: asksReason, flags: a.grant, short: "Give a principal a role, and declare it if it is new",
-				long: `grant gives a role: viewer, operator, approver, fencer, admin, or cluster:NAME for
+				long: `grant gives a role: viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME for
 the programs of a cluster. It holds everywhere, or in the scope that the flags say.
 
 The first principal of all has to be an admin. It gets a token, and from then on
@@ -159,7 +159,7 @@ func (a *app) grant(c *cobra.Command) action {
 	var kind, owner string
 	var certificates, logins []string
 	scopeFlags(c, &g)
-	c.Flags().StringVar(&kind, "kind", "", "person or program (default: program for cluster:NAME, --as and --owner, else person)")
+	c.Flags().StringVar(&kind, "kind", "", "person or program (default: program for cluster:NAME, etcd-reader, --as and --owner, else person)")
 	c.Flags().StringVar(&owner, "owner", "", "of a program: the person who answers for it, and cannot agree to what it asks")
 	c.Flags().StringSliceVar(&certificates, "certificate", nil, "common name of a certificate by your own CA, if it is not the principal's name")
 	c.Flags().StringSliceVar(&logins, "login", nil, "verified e-mail address at the identity provider, or sub:SUBJECT")
@@ -167,10 +167,11 @@ func (a *app) grant(c *cobra.Command) action {
 		g.Role = args[1]
 		return a.edit(ctx, args[0], true, func(o *httpapi.PrincipalOrder) error {
 			_, ofCluster := g.ClusterOf()
+			forPrograms := ofCluster || g.Role == access.RoleEtcdReader
 			switch {
 			case kind != "":
 				o.Kind = kind
-			case o.Kind == "" && (ofCluster || g.As != "" || owner != ""):
+			case o.Kind == "" && (forPrograms || g.As != "" || owner != ""):
 				o.Kind = access.Program
 			case o.Kind == "":
 				o.Kind = access.Person
