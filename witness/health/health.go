@@ -82,6 +82,8 @@ const (
 	CauseUnproven    = "unproven"
 	CauseHeld        = "held"
 	CauseNoQuorum    = "no-quorum"
+
+	CauseUnconfiguredNode = "unconfigured-node"
 )
 
 // HealthCause describes a cause for people.
@@ -115,6 +117,11 @@ var HealthCauses = []HealthCause{
 	{CauseFenceLimit, Unprotected, "too many power-offs lately, or too many hosts are off: the next one would be held", "`witnessctl fence on HOST`, or wait"},
 	{CauseNoVote, Unprotected, "a corosync cluster has no vote of the quorum device, or would lose its quorum with one more node", "start the missing node, and corosync-qdevice there"},
 	{CauseKeepsVote, Unprotected, "a lost node of a corosync cluster would keep the vote (`2nodelms`; `lms` with `wait_for_all`) until a person has it powered off", "`fencing: proactive` with proven fence devices; or `ffsplit`; or `wait_for_all: no`, if corosync is configured so"},
+	{
+		CauseUnconfiguredNode, Unprotected,
+		"a corosync node has a vote but is not a configured member, so the witnesses cannot fence it",
+		"add its host and its node ID to the cluster's `members`, or remove it from corosync.conf",
+	},
 	{CauseSwitchover, Switchover, "the cluster moves to another member in good order", ""},
 	{CauseCutOff, Suspect, "the witness that answers has no contact with a majority, and knows nothing newer", "ask another witness"},
 	{CauseSilent, Suspect, "the holder misses its renewal, or does not answer", ""},

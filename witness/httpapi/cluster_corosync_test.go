@@ -1,7 +1,9 @@
 package httpapi_test
 
 import (
+	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 
 	"quorate/witness"
@@ -50,4 +52,46 @@ func TestQuorumDevice(t *testing.T) {
 
 	want[httpapi.RoleAnswer](d, http.StatusOK, "GET", "/v1/clusters/files/role/primary/n1", "")
 	want[httpapi.RoleAnswer](d, http.StatusServiceUnavailable, "GET", "/v1/clusters/files/role/primary/n2", "")
+}
+
+func TestUnconfiguredCorosyncNodeIsReported(t *testing.T) {
+	for name, tc := range map[string]struct{ connected, members []uint32 }{
+		"connected":             {connected: []uint32{1, 2, 3}, members: []uint32{1, 2, 3}},
+		"without a qdevice":     {connected: []uint32{1, 2}, members: []uint32{1, 2, 3}},
+		"only in corosync.conf": {connected: []uint32{1, 2}, members: []uint32{1, 2}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			d := newDemo(t)
+			configure := func(nodes uint32) {
+				cfg := witness.Config{Clusters: []cluster.ClusterSpec{{Name: "files", Kind: corosync.Name}}}
+				for id := uint32(1); id <= nodes; id++ {
+					h := host.Host{Name: fmt.Sprint("h", id), Addresses: []string{fmt.Sprint("10.0.0.", id)}}
+					cfg.Hosts = append(cfg.Hosts, h)
+					member := cluster.MemberSpec{Name: h.Name, Host: h.Name, Node: id}
+					cfg.Clusters[0].Members = append(cfg.Clusters[0].Members, member)
+				}
+				d.apply(witness.Configure{Config: cfg})
+			}
+			configure(2)
+			for i, op := range []corosync.QnetdOp{
+				{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}},
+				{Kind: corosync.QnetdConfig, Nodes: []uint32{1, 2, 3}, Initial: true},
+				{Kind: corosync.QnetdMembership, Nodes: tc.members, Ring: vote.Ring{Node: 1, Seq: 9}},
+			} {
+				for _, id := range tc.connected {
+					op.Cluster, op.Node, op.Conn, op.Op = "files", id, uint64(id), uint64(i)
+					op.Addr = fmt.Sprintf("10.0.0.%d:4000", id)
+					d.apply(corosync.QnetdCmd{Owner: "w2", Boot: 1, Ops: []corosync.QnetdOp{op}})
+				}
+			}
+			has(t, d.expect(200, "GET", "/v1/clusters/files", ""), `"word":"unprotected"`, `"cause":"unconfigured-node"`)
+			for _, path := range []string{"/v1/status", "/v1/conditions"} {
+				has(t, d.expect(200, "GET", path, ""), "not configured, so the witnesses cannot fence them: node 3", "node: 3}")
+			}
+			configure(3)
+			if body := d.expect(200, "GET", "/v1/conditions", ""); strings.Contains(body, "not configured") {
+				t.Errorf("the node is still reported: %s", body)
+			}
+		})
+	}
 }

@@ -279,7 +279,7 @@ words:
   - go: witness/health ^Cause
     of: [Health.cause]
     open: true
-    are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, unchecked, fence-limit, no-vote, keeps-vote, switchover,
+    are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, unchecked, fence-limit, no-vote, keeps-vote, unconfigured-node, switchover,
       cut-off, silent, unwell, unstable, fencing, self-fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum,
       evidence-lost, witness-majority, manual-failover, assumed, fence-unavailable, unknown-fencing, unreached-standby,
       untested-device, unknown-site]

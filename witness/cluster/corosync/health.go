@@ -22,6 +22,7 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	}
 	why := NotVoting(v.State, c)
 	fit, unfit := q.fit()
+	unconfigured := unconfiguredNodes(c)
 	lost, awaitsFencing := lostNodesHealth(v, c)
 	switch {
 	case len(c.Spec.Members) > 0 && silent == len(c.Spec.Members): // the one case in which it surely runs nowhere
@@ -34,6 +35,8 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return health.Of(c.Name, health.CauseNoVote, "", "the quorum device gives %s no vote: %s", c.Name, why)
 	case q.Phase == PhaseWaiting:
 		return health.Of(c.Name, health.CauseUnstable, "", "%s", v.Judge(c.Name).Sentence)
+	case len(unconfigured) > 0:
+		return unconfiguredHealth(c, unconfigured)
 	case !sparesNode(c):
 		return health.Of(c.Name, health.CauseNoVote, "", "%s has the vote of %s, and would lose its quorum with one more node", c.Holder, c.Name)
 	case fit < 2 && len(unfit) > 0:

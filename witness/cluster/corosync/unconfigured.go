@@ -1,0 +1,49 @@
+package corosync
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/words"
+)
+
+// unconfiguredNodes returns the IDs of the nodes that have a vote in corosync but are not members
+// in the configuration. Such a node can run resources, and the witnesses cannot fence it. It counts
+// even if it never connects, as long as a connected node has it in its membership or corosync.conf.
+func unconfiguredNodes(c *cluster.Cluster) []uint32 {
+	var ids []uint32
+	for _, n := range Of(c).Nodes {
+		if n.Session != nil || n.MayCountACK {
+			ids = append(ids, n.ID)
+		}
+		if n.Session != nil {
+			ids = append(append(ids, n.Session.Members...), n.Session.Config...)
+		}
+	}
+	slices.Sort(ids)
+	return slices.DeleteFunc(slices.Compact(ids), func(id uint32) bool { return NodeHost(c.Spec, id) != "" })
+}
+
+// unconfiguredHealth reports the nodes of unconfiguredNodes, and how to configure them.
+func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
+	var names []string
+	for _, id := range ids {
+		name := fmt.Sprint("node ", id)
+		if n := Of(c).Node(id); n != nil && n.Session != nil {
+			name += " at " + addressOf(n.Session.Addr)
+		}
+		names = append(names, name)
+	}
+	h := health.Of(c.Name, health.CauseUnconfiguredNode, "",
+		"%s has corosync nodes that vote but are not configured, so the witnesses cannot fence them: %s",
+		c.Name, words.Some(names, 5))
+	h.Do = []health.Remedy{{
+		Text: fmt.Sprintf("add the host of each node, and a member such as {name: NAME, host: HOST, node: %d}, to the "+
+			"configuration of %s. If the node is retired, remove it from corosync.conf instead. Then apply the file:",
+			ids[0], c.Name),
+		Run: "witnessctl apply -f FILE",
+	}}
+	return h
+}
