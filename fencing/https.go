@@ -9,7 +9,6 @@ import (
 	"encoding/hex"
 	"errors"
 	"net/http"
-	"os"
 	"strings"
 	"time"
 )
@@ -50,7 +49,7 @@ func (t Trust) TLS(faults *Faults, mismatch error) *tls.Config {
 	}
 	if t.CAFile != "" {
 		ways, config.RootCAs = append(ways, "ca_file"), x509.NewCertPool()
-		if pem, err := os.ReadFile(t.CAFile); err != nil {
+		if pem, err := ReadFile(t.CAFile); err != nil {
 			faults.Add("ca_file: %w", err)
 		} else if !config.RootCAs.AppendCertsFromPEM(pem) {
 			faults.Add("ca_file: %s holds no certificate in PEM form", t.CAFile)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 
+	"quorate/fencing"
 	"quorate/witness"
 	"quorate/witness/access"
 	"quorate/witness/host"
@@ -101,14 +102,18 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 	if in.Whole {
 		load, beside = d.Check, &witness.Config{}
 	}
-	cfg, faults := load(s.Config, a.checks(s))
+	checks, may := a.checks(s), a.mayConfigure(ctx, s)
+	if !may {
+		checks = withoutFiles(checks)
+	}
+	cfg, faults := load(s.Config, checks)
 	if cfg == nil {
 		out.Faults = append(out.Faults, faults...)
 		return out, nil
 	}
 	// Unsealed, every secret looks like another one: a reader must not find out
 	// by this way which one is right. Nor must they make a witness talk to what they name.
-	open, may := cfg, s.Authorize(callerOf(ctx).who, access.MayConfigure, access.Target{}).OK
+	open := cfg
 	if may {
 		if sealed, err := a.seal(ctx, cfg); err == nil {
 			cfg = sealed
@@ -142,6 +147,24 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 	}
 	out.Warnings = append(d.Warnings(beside, find...), doubts...)
 	return out, nil
+}
+
+// mayConfigure reports whether the caller may apply a configuration. Only such a caller may make
+// the witness open a file or contact an address that the request names.
+func (a *API) mayConfigure(ctx context.Context, s *witness.State) bool {
+	return s.Authorize(callerOf(ctx).who, access.MayConfigure, access.Target{}).OK && !a.tooEarly(ctx, s)
+}
+
+// withoutFiles returns checks that skip the settings that name a file on the witness.
+func withoutFiles(checks manifest.Checks) manifest.Checks {
+	checkSettings := checks.Settings
+	checks.Settings = func(cfg *witness.Config) []host.Fault {
+		stripped := cfg.WithSettings(func(_ string, settings map[string]string) map[string]string {
+			return fencing.WithoutFiles(settings)
+		})
+		return checkSettings(&stripped)
+	}
+	return checks
 }
 
 // askDevices looks at the fence devices that are declared as they really are. What a device itself refuses, or is, is a

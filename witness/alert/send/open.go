@@ -2,7 +2,6 @@ package send
 
 import (
 	"context"
-	"maps"
 	"net"
 	"net/url"
 	"strings"
@@ -56,8 +55,7 @@ func open(driver string, settings map[string]string, dial Dial) ([]target, error
 // Check returns all faults of the settings of a receiver that can be found without a witness, one on each line. A secret
 // that is sealed, or is mask, passes; so does ca_file, which is on the witnesses.
 func Check(r *alert.Receiver, mask string) error {
-	settings := maps.Clone(r.Settings)
-	delete(settings, "ca_file")
+	settings := fencing.WithoutFiles(r.Settings)
 	for name, value := range settings {
 		if entry.SecretSetting(name) && value == mask {
 			settings[name] = entry.SealedPrefix

@@ -5,7 +5,6 @@ package drivers
 
 import (
 	"fmt"
-	"maps"
 	"strings"
 
 	"quorate/dnsfailover/provider"
@@ -96,10 +95,7 @@ func Checks(device func(host.Device) error) manifest.Checks {
 // Offline returns every fault in the settings of a device that can be found without a witness. Files
 // that a driver reads are there, and whether devices may be at a witness itself is its own setting.
 func Offline(d host.Device) error {
-	if d.Settings["ca_file"] != "" {
-		d.Settings = maps.Clone(d.Settings)
-		delete(d.Settings, "ca_file")
-	}
+	d.Settings = fencing.WithoutFiles(d.Settings)
 	return (&fence.Fencer{Drivers: Fence("", nil), AllowLocal: true}).CheckSettings(d)
 }
 

@@ -1,0 +1,31 @@
+package httpapi_test
+
+import (
+	"fmt"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"quorate/witness/host/drivers"
+	"quorate/witness/host/fence"
+	"quorate/witness/httpapi"
+)
+
+// The error about a missing file shows whether the witness tried to open it.
+func TestOnlyAnAdminMakesValidateOpenAFile(t *testing.T) {
+	d, door := guarded(t)
+	fencer := &fence.Fencer{Drivers: drivers.Fence("w1", nil)}
+	d.serve(httpapi.Options{Access: door, Checks: drivers.Checks(fencer.CheckSettings)})
+	missing := filepath.Join(t.TempDir(), "missing.pem")
+	for _, kind := range []string{"devices/redfish", "devices/redfish-outlet", "devices/relay", "endpoints/webhook"} {
+		list, driver, _ := strings.Cut(kind, "/")
+		config := fmt.Sprintf("%s: [{name: x, driver: %s, settings: {url: 'https://192.0.2.1', ca_file: %q}}]",
+			list, driver, missing)
+		for _, who := range readers {
+			body := d.expect(200, "POST", "/v1/config/validate?devices=true&receivers=true", config, "Who", who)
+			if opened := strings.Contains(body, "no such file"); opened != (who == "admin") {
+				t.Errorf("%s as %s: %s", kind, who, body)
+			}
+		}
+	}
+}
