@@ -61,7 +61,23 @@ func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
 			return entry.Refusedf("config.holder", "%s holds %s and must stay one of its members, on the same host; switch over first", c.Holder, name)
 		}
 	}
-	return tx.mayGuard(specs)
+	return cmp.Or(tx.mayGuard(specs), tx.mayAdopt(specs))
+}
+
+// mayAdopt lets the kind of each new cluster refuse the keys that already exist below its prefix.
+func (tx Tx) mayAdopt(specs []ClusterSpec) *entry.Error {
+	for i := range specs {
+		spec := &specs[i]
+		kind, checks := tx.State.Kinds.Of(spec).(interface {
+			MayAdopt(*Registry, *ClusterSpec) *entry.Error
+		})
+		if checks && tx.State.Cluster(spec.Name) == nil {
+			if err := kind.MayAdopt(tx.State, spec); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }
 
 // mayGuard refuses fencing for clusters whose leader key, as it stands now,

@@ -102,6 +102,7 @@ func validatePlaces(v *host.Validator, p string, c *cluster.ClusterSpec) {
 // Adopt begins with an empty record.
 func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 	c.Own, c.Settings = &Record{}, settings(c.Spec)
+	dropLeftoverKeys(tx, c.Spec)
 	k.Leased.Adopt(tx, c)
 }
 

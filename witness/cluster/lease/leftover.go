@@ -1,0 +1,39 @@
+package lease
+
+import (
+	"fmt"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/kv"
+	"quorate/witness/words"
+)
+
+// A lease cluster starts without keys. Only the witnesses write its keys, so an older key would
+// pass for a primary or a session that never existed, and no client could delete that key again.
+
+// MayAdopt refuses a new lease cluster whose prefix has keys that another program may still use.
+// Keys that an earlier lease cluster can have left are accepted, and dropLeftoverKeys deletes them.
+func (Kind) MayAdopt(s *cluster.Registry, spec *cluster.ClusterSpec) *entry.Error {
+	prefix := spec.Prefix()
+	for key := range s.KV.Below(prefix) {
+		if rest := key[len(prefix):]; rest != "failover" && !strings.HasPrefix(rest, "members/") {
+			return entry.Refusedf("config.leftover-keys", "lease %s cannot be created, because the etcd key %s already "+
+				"exists. Choose another name, or stop the program that writes the key and run `etcdctl del --prefix %s`",
+				spec.Name, words.Short(key), prefix)
+		}
+	}
+	return nil
+}
+
+// dropLeftoverKeys deletes the keys below the prefix of a new cluster.
+func dropLeftoverKeys(tx cluster.Tx, spec *cluster.ClusterSpec) {
+	prefix := spec.Prefix()
+	all := kv.DeleteRequest{Key: []byte(prefix), RangeEnd: []byte(kv.PrefixEnd(prefix))}
+	next, _, _, err := tx.State.KV.Txn(kv.DeleteTxn(all))
+	if err != nil {
+		panic(fmt.Sprintf("witness: delete the keys below %s: %v", prefix, err))
+	}
+	tx.State.KV = next
+}

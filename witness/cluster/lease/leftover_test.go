@@ -1,0 +1,33 @@
+package lease_test
+
+import (
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+)
+
+func TestLeaseStartsWithoutOlderKeys(t *testing.T) {
+	for key, refused := range map[string]bool{"leader": true, "config": true, "members/a": false, "failover": false} {
+		for _, leaseID := range []int64{0, 7} {
+			l := memlog.TwoSites(t)
+			l.Must(cluster.LeaseGrant{ID: 7, TTL: 600}, memlog.Write("/service/jobs/"+key, "a", leaseID))
+			cfg := l.Config()
+			cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
+				Name: "jobs", Kind: lease.Name, Fencing: cluster.FencingNone,
+				Members: []cluster.MemberSpec{{Name: "a", Host: "lone"}},
+			})
+			if refused {
+				l.RefusedAs(entry.CodeRefused, "config.leftover-keys", witness.Configure{Config: cfg}, "/service/jobs/"+key)
+				continue
+			}
+			l.Must(witness.Configure{Config: cfg})
+			must.Equal(t, l.State().KV.Get("/service/jobs/"+key) == nil, true, key)
+			must.Equal(t, lease.Of(l.State().Cluster("jobs")).Copy("a").Session, 0, key)
+		}
+	}
+}
