@@ -26,7 +26,7 @@ const maxFaults = 20
 // faults returns what is wrong with the form of a request, beside what the framework finds.
 func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 	add := func(where, what string) {
-		if len(out) < maxFaults {
+		if what != "" && len(out) < maxFaults {
 			out = append(out, where+": "+what)
 		}
 	}
@@ -47,6 +47,7 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 			add("query."+name, why)
 		}
 	}
+	checkParameterSizes(op, r, add)
 	safe := op.Method == http.MethodGet
 	for _, name := range promising {
 		switch values := r.Header.Values(name); {
@@ -100,7 +101,11 @@ func (a *API) inspect(d *json.Decoder, s *huma.Schema, where string, add func(wh
 		_ = d.Decode(new(json.RawMessage))
 		return
 	}
-	switch token, _ := d.Token(); token {
+	token, _ := d.Token()
+	if text, ok := token.(string); ok {
+		add(where, textError(s, where, text))
+	}
+	switch token {
 	case nil:
 		if !s.Nullable {
 			add(where, "null is no value: leave it out")
@@ -110,17 +115,22 @@ func (a *API) inspect(d *json.Decoder, s *huma.Schema, where string, add func(wh
 			add(where, fmt.Sprintf("YAML 1.1, as of Ansible, reads %s without quotes as %v: write %q", word, token, word))
 		}
 	case json.Delim('['):
-		for i := 0; d.More(); i++ {
-			a.inspect(d, s.Items, fmt.Sprintf("%s[%d]", where, i), add)
+		count := 0
+		for ; d.More(); count++ {
+			a.inspect(d, s.Items, fmt.Sprintf("%s[%d]", where, count), add)
 		}
+		add(where, countError(s.MaxItems, count, defaultItems))
 		_, _ = d.Token()
 	case json.Delim('{'):
-		for seen := map[string]bool{}; d.More(); {
+		seen := map[string]bool{}
+		values, isMap := s.AdditionalProperties.(*huma.Schema)
+		for d.More() {
 			token, _ := d.Token()
 			name, _ := token.(string)
-			field, isMap := s.AdditionalProperties.(*huma.Schema)
-			if !isMap {
-				field = s.Properties[name]
+			field := s.Properties[name]
+			if isMap {
+				field = values
+				add(where+" (a key)", lengthError(name, defaultItemBytes))
 			}
 			if seen[name] {
 				add(where+"."+name, "it is there more than once")
@@ -129,6 +139,9 @@ func (a *API) inspect(d *json.Decoder, s *huma.Schema, where string, add func(wh
 			}
 			seen[name] = true
 			a.inspect(d, field, where+"."+name, add)
+		}
+		if isMap {
+			add(where, countError(s.MaxProperties, len(seen), defaultItems))
 		}
 		_, _ = d.Token()
 	}

@@ -16,6 +16,13 @@ import (
 // maxValues bounds what a small file can grow to by aliases.
 const maxValues = 500_000
 
+// Size limits of single values. Lists are limited by maxValues and by the checks of each section.
+const (
+	maxText        = 64 << 10 // bytes of a string, except the records of a zone
+	maxSettings    = 200      // entries of a mapping of settings
+	maxSettingName = 128      // bytes
+)
+
 // formerKeys are other names of lists, which are read and never written. The JSON of a configuration is
 // that of the log, so it has them for good.
 var formerKeys = map[string]string{"foreign": "external_records"}
@@ -32,14 +39,15 @@ func written(n *yaml.Node) int {
 // decoder fills a value from YAML nodes, remembers the line of every path and
 // goes on after each fault.
 type decoder struct {
-	file   string
-	lines  map[string]int
-	blocks map[string]bool // texts whose lines are those of the file, after that of their key
-	bad    map[string]bool
-	fields map[reflect.Type][]string
-	faults Faults
-	values int
-	limit  int // of values
+	file      string
+	lines     map[string]int
+	blocks    map[string]bool // texts whose lines are those of the file, after that of their key
+	bad       map[string]bool
+	fields    map[reflect.Type][]string
+	faults    Faults
+	values    int
+	limit     int  // of values
+	textBytes *int // of all strings of all documents, counting each use of an alias
 }
 
 func (d *decoder) fault(n *yaml.Node, path, format string, args ...any) {
@@ -84,6 +92,9 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" {
 		return // "sites:" with nothing after it declares none
 	}
+	if !d.fits(n, path) {
+		return
+	}
 	if _, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		d.text(n, v, path)
 		return
@@ -109,6 +120,24 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 	default:
 		panic(fmt.Sprintf("manifest: the configuration has a field of type %s, which is not read yet", v.Type()))
 	}
+}
+
+// fits reports whether a scalar is within the size limits, and records an error otherwise.
+func (d *decoder) fits(n *yaml.Node, path string) bool {
+	if *d.textBytes += len(n.Value); *d.textBytes > MaxBytes {
+		if !d.bad[""] {
+			d.fault(n, path, "the file grows to more than %d bytes by its aliases", MaxBytes)
+		}
+		d.bad[""] = true
+		return false
+	}
+	isZoneRecords := strings.HasPrefix(path, "zones[") && strings.HasSuffix(path, "].records")
+	if len(n.Value) > maxText && !isZoneRecords {
+		d.bad[path] = true
+		d.fault(n, path, "the value has %d bytes, and the limit is %d", len(n.Value), maxText)
+		return false
+	}
+	return true
 }
 
 func (d *decoder) text(n *yaml.Node, v reflect.Value, path string) {
@@ -157,13 +186,24 @@ func (d *decoder) settings(n *yaml.Node, v reflect.Value, path string) {
 		d.mistyped(n, path, "a mapping")
 		return
 	}
+	if count := len(n.Content) / 2; count > maxSettings {
+		d.bad[path] = true
+		d.fault(n, path, "there are %d settings, and the limit is %d", count, maxSettings)
+		return
+	}
 	v.Set(reflect.MakeMap(v.Type()))
 	d.pairs(n, path, func(key, val *yaml.Node, at string) {
 		if val.Kind != yaml.ScalarNode {
 			d.mistyped(val, at, "text")
 			return
 		}
-		v.SetMapIndex(reflect.ValueOf(key.Value), reflect.ValueOf(val.Value))
+		if len(key.Value) > maxSettingName {
+			d.fault(key, path, "the name of a setting has %d bytes, and the limit is %d", len(key.Value), maxSettingName)
+			return
+		}
+		if d.fits(key, at) && d.fits(val, at) {
+			v.SetMapIndex(reflect.ValueOf(key.Value), reflect.ValueOf(val.Value))
+		}
 	})
 }
 

@@ -74,6 +74,8 @@ type Declared struct {
 	fields map[reflect.Type][]string // see decoder.fieldsOf
 	faults Faults
 	lost   bool // a file could not be read at all
+
+	textBytes int // see decoder
 }
 
 // place is where something is written.
@@ -126,6 +128,7 @@ func (d *Declared) read(f Source) {
 		}
 		cfg := &witness.Config{}
 		in := &decoder{file: f.Name, limit: max(maxValues, written(&doc)), fields: d.fields, lines: map[string]int{}, blocks: map[string]bool{}, bad: map[string]bool{}}
+		in.textBytes = &d.textBytes
 		in.value(doc.Content[0], reflect.ValueOf(cfg).Elem(), "")
 		if in.bad[""] { // nothing could be read that is worth a look
 			d.lost, d.faults = true, append(d.faults, in.faults...)

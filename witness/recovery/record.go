@@ -74,10 +74,20 @@ func (tx Tx) overridden(e *Execution, s *Step, findings []health.Finding) {
 
 const maxFindings = 100
 
+// Clipped returns the outcome with its texts cut to the lengths that the state keeps.
+func (o Outcome) Clipped() Outcome {
+	o.Text = words.Text([]byte(o.Text[:min(len(o.Text), maxOutcomeText)]))
+	o.Findings = clipped(o.Findings)
+	return o
+}
+
+// maxOutcomeText limits the text of an outcome or a finding, in bytes.
+const maxOutcomeText = 2000
+
 // clipped bounds what an endpoint or an agent has a say in.
 func clipped(all []health.Finding) (out []health.Finding) {
 	for _, f := range all[:min(len(all), maxFindings)] {
-		out = append(out, health.Finding{Rule: words.Short(f.Rule), Inputs: words.Short(f.Inputs), Verdict: words.Short(f.Verdict), Text: words.Text([]byte(f.Text[:min(len(f.Text), 2000)]))})
+		out = append(out, health.Finding{Rule: words.Short(f.Rule), Inputs: words.Short(f.Inputs), Verdict: words.Short(f.Verdict), Text: words.Text([]byte(f.Text[:min(len(f.Text), maxOutcomeText)]))})
 	}
 	return out
 }

@@ -105,6 +105,7 @@ func (w *Worker) list(ctx context.Context, how string, wait time.Duration) (inde
 
 // report tells an outcome until the witnesses have it or the step is over. An agent that ends tries once; the next one has the journal.
 func (w *Worker) report(ctx context.Context, work recovery.Work, out recovery.Outcome) {
+	out = out.Clipped() // The API refuses longer texts.
 	body, _ := json.Marshal(map[string]any{"host": w.Host, "ok": out.OK, "text": out.Text, "from": out.From, "findings": out.Findings})
 	path := fmt.Sprintf("/v1/clusters/%s/tasks/%d/%s", w.Cluster, work.Execution, url.PathEscape(work.Step.ID))
 	for context.Cause(ctx) != errOver {
