@@ -38,8 +38,10 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 	if !known {
 		panic(fmt.Sprintf("witness: entry %d has command %T, which this version does not know", e.Index, a.Entry.Cmd))
 	}
-	row.Apply(a, a.Entry.Cmd)
-	a.refusal()
+	if a.chargeQuota() {
+		row.Apply(a, a.Entry.Cmd)
+		a.refusal()
+	}
 	a.forgetDrafts(s)
 	if len(a.Events) > 0 {
 		a.trail().Behind()
@@ -164,6 +166,10 @@ func (tx *applier) refusal() {
 func (tx *applier) CausedBy(ev entry.Event) string {
 	if r := tx.State.Request(ev.Request); r != nil {
 		if strings.HasPrefix(ev.Kind, "requested-") || ev.Kind == "request-"+cluster.StatusRefused {
+			return tx.State.Program(r.Principal)
+		}
+		// A member's requests use no quota, so all events about the requests themselves have a budget.
+		if r.Requester != "" && (strings.HasPrefix(ev.Kind, "request-") || ev.Kind == "approval-wanted") {
 			return tx.State.Program(r.Principal)
 		}
 		return ""

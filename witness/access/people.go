@@ -5,7 +5,6 @@ import (
 	"strings"
 
 	"quorate/witness/entry"
-	"quorate/witness/words"
 )
 
 // StillThere refuses an order of somebody whose access was taken away between
@@ -35,7 +34,11 @@ func (s *Directory) SpeaksForMember(principal string) bool {
 // Program returns whose budget pays for the events of a principal; "" for people and admins, which are all recorded.
 func (s *Directory) Program(name string) string {
 	p := s.Principal(name)
-	return words.Either(p != nil && p.Kind == Program && !p.Admin(), "program "+name, "")
+	isProgram := p != nil && p.Kind == Program && !p.Admin()
+	if isProgram || name == AnonymousName {
+		return "program " + name
+	}
+	return ""
 }
 
 // Person returns the person behind a principal, for whom two of them are one.

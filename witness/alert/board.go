@@ -175,17 +175,18 @@ func (b *Board) put(a *Alert) {
 	}
 }
 
-// forget drops the oldest alert that has ended, if there are too many.
+// forget drops a resolved alert if there are too many. It takes the oldest one of the clusters that
+// have the most, so that an unstable cluster cannot push out the history of the others.
 func (b *Board) forget() {
-	for id, a := range b.alerts.All() {
-		if b.alerts.Len() <= maxKept {
+	for b.alerts.Len() > maxKept {
+		resolved := slices.DeleteFunc(words.Values(b.alerts.All()), (*Alert).Open)
+		if len(resolved) == 0 {
 			return
 		}
-		if !a.Open() {
-			b.alerts = b.alerts.Delete(id)
-			if last, _ := b.last.Get(a.Root); last == a {
-				b.last = b.last.Delete(a.Root)
-			}
+		a := words.OfLargestOwners(resolved, func(a *Alert) string { return strings.Join(a.Clusters, " ") })[0]
+		b.alerts = b.alerts.Delete(a.ID)
+		if last, _ := b.last.Get(a.Root); last == a {
+			b.last = b.last.Delete(a.Root)
 		}
 	}
 }

@@ -24,6 +24,10 @@ var (
 	otherEvents  = allowance{"events", 300, time.Minute}
 	HolderMoves  = allowance{"changes of the leader key", 500, time.Second}
 	OtherMoves   = allowance{"changes of members and settings", 500, time.Second}
+
+	// CommandQuota is the quota of one principal for one cluster. A command causes a few events, so a
+	// whole burst stays well below keepEvents.
+	CommandQuota = allowance{"commands", 150, 30 * time.Second}
 )
 
 // Budget is what one owner has used of one allowance.
@@ -111,4 +115,10 @@ func (tx *Tx) Pay(al allowance, owner string) (name string, ok bool) {
 		tx.State.budgets = tx.State.budgets.Set(b.Name, b)
 	}
 	return b.Name, ok
+}
+
+// Wait returns how long an owner has to wait until its budget has room again, or 0.
+func (s *Log) Wait(al allowance, owner string, now Time) Time {
+	b, _ := s.budgets.Get(al.of(owner))
+	return max(0, b.Full-now-(al.burst-1)*al.every)
 }

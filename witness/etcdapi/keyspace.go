@@ -103,7 +103,7 @@ func (k *keyspace) write(ctx context.Context, t kv.TxnRequest) (res kv.TxnResult
 	if err := t.Validate(kv.DefaultLimits); err != nil {
 		return res, toStatus(err)
 	}
-	if k.full() && k.usesQuota(&t) {
+	if k.usesQuota(&t) && (k.full() || !k.hasRoom(accountOf(ctx), &t)) {
 		return res, rpctypes.ErrGRPCNoSpace
 	}
 	if !k.backend.Status().HasLeader {

@@ -86,3 +86,21 @@ func TestEtcdReaderOnlyReadsItsCluster(t *testing.T) {
 		t.Error("the role was accepted without a cluster")
 	}
 }
+
+func TestUnconfiguredClusterCannotFillTheSharedQuota(t *testing.T) {
+	p := newPrincipals(t)
+	greedy, other := p.add("greedy", "cluster:greedy"), p.add("other", "cluster:other")
+	s := start(t, p.serve)
+	put := func(token, key, value string) int {
+		code, _ := s.call(token, "/v3/kv/put", fmt.Sprintf(`{"key":%q,"value":%q}`, b64(key), b64(value)))
+		return code
+	}
+	root := access.Secret(access.TokenPrefix, "root", strings.Repeat("s", 40))
+	for _, key := range []string{"a", "b"} { // The admin has no rate limit.
+		must.Equal(t, put(root, "/service/greedy/"+key, strings.Repeat("x", 1<<20)), 200)
+	}
+	must.Equal(t, put(greedy, "/service/greedy/c", "x"), 429)
+	must.Equal(t, put(other, "/service/other/c", "x"), 200)
+	must.Equal(t, put(greedy, "/service/greedy/a", "smaller"), 200)
+	must.Equal(t, put(greedy, "/service/greedy/c", "x"), 200)
+}

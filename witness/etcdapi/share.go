@@ -133,6 +133,39 @@ func (a *api) usesQuota(t *kv.TxnRequest) bool {
 	return false
 }
 
+// shareBytes is how much one share may store outside of configured clusters. Without this limit, a
+// principal whose cluster is not configured could use up the quota that all such clusters share.
+const shareBytes = 2 << 20
+
+// hasRoom reports whether the keys of an account outside of configured clusters stay within its
+// share after a transaction. Writes that are in flight are not counted; their rate bounds them.
+func (a *api) hasRoom(acc *account, t *kv.TxnRequest) bool {
+	if acc == nil || acc.shares == 0 {
+		return true
+	}
+	before := a.backend.Store()
+	after, _, _, err := before.Txn(*t)
+	if err != nil { // This witness may be behind, so the log decides, unless the share is already full.
+		after = before
+	}
+	used := a.sharedBytes(after, acc)
+	shrinks := err == nil && used <= a.sharedBytes(before, acc)
+	return used <= int64(acc.shares)*shareBytes || shrinks
+}
+
+// sharedBytes returns the size of the keys that an account may write outside of configured clusters.
+func (a *api) sharedBytes(store *kv.Store, acc *account) (size int64) {
+	for _, s := range acc.write {
+		found, _ := store.Range(kv.RangeRequest{Key: []byte(s.lo), RangeEnd: []byte(s.hi)}) // an invalid range has no keys
+		for _, key := range found.KVs {
+			if a.state == nil || !a.state().OwnRoom(key.Key) {
+				size += kv.Cost(key)
+			}
+		}
+	}
+	return size
+}
+
 // Uses says how full the key space is, and who has used most of their leases, watches, calls, connections and memory.
 func (s *Server) Uses() []connlimit.Use {
 	a := s.running.Load()

@@ -166,6 +166,7 @@ type API struct {
 	forecasts forecast.Cache
 	playing   sync.Mutex // held for a forecast: many at once would keep the log and the leases from the processors
 
+	entries   connlimit.Pace // see admitEntry
 	positions positions
 	mapped    atomic.Pointer[topology.Survey] // of the latest configuration that a map was made of
 
@@ -192,6 +193,8 @@ func New(opts Options) *API {
 		a.opts.Conditions = a.ownConditions
 	}
 	a.told.seed, a.secret = maphash.MakeSeed(), rand.Text()
+	a.entries.Rate = entriesPerSecond
+	a.entries.Burst = entryBurst
 	a.route = sync.OnceFunc(a.describe)
 	return a
 }

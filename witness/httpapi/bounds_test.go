@@ -33,6 +33,9 @@ var tooLong = strings.Repeat("x", 20000)
 
 const tooMany = 300
 
+// sizeError matches what follows the location in an error about a size or a fixed set of values.
+const sizeError = `(: it has \d+ |: expected (array |object )?(length|with at most)|(\[0\])?: expected value to be one of)`
+
 func oversize(t *testing.T, schemas map[string]*inputSchema, s *inputSchema, at string) oversized {
 	if s.Ref != "" {
 		s = schemas[path.Base(s.Ref)]
@@ -84,6 +87,10 @@ func TestEveryInputIsBounded(t *testing.T) {
 	index, checked := d.mem.State().Index, 0
 	pathParameter := regexp.MustCompile(`\{\w+\}`)
 	for route, id := range d.described() {
+		// These are served without the framework, and put no input into the log.
+		if !strings.HasPrefix(route[1], "/v1/") || strings.HasSuffix(id, "-provider") {
+			continue
+		}
 		op := doc.Paths[route[1]][strings.ToLower(route[0])]
 		refused := func(location, target, body string, header ...string) {
 			t.Helper()
@@ -92,7 +99,7 @@ func TestEveryInputIsBounded(t *testing.T) {
 			res, raw := d.call(route[0], target, body, append(header, "Who", "admin")...)
 			var problem httpapi.Problem
 			_ = json.Unmarshal([]byte(raw), &problem) // another body fails below
-			size := regexp.MustCompile(regexp.QuoteMeta(location) + ` (it has \d+ |expected (array |object )?(length|with at most|value to be one of))`)
+			size := regexp.MustCompile(regexp.QuoteMeta(strings.TrimSuffix(location, ":")) + sizeError)
 			if res.StatusCode != http.StatusBadRequest || !size.MatchString(problem.Message) {
 				t.Errorf("%s: %s is not refused for its size: %d %.300s", id, location, res.StatusCode, problem.Message)
 			}

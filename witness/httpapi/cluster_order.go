@@ -106,8 +106,13 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 // errReadOnly marks a command that this witness has not sent anywhere.
 var errReadOnly = errors.New("read-only")
 
-// notProposed says whether an error of propose leaves no doubt that the command is in no log.
-func notProposed(err error) bool { return err == entry.ErrNoQuorum || errors.Is(err, errReadOnly) }
+// notProposed reports whether an error of propose leaves no doubt that the command had no effect.
+func notProposed(err error) bool {
+	if e, ok := errors.AsType[*entry.Error](err); ok && (e.Rule == witness.RuleQuota || e.Rule == ruleEntryRate) {
+		return true
+	}
+	return err == entry.ErrNoQuorum || errors.Is(err, errReadOnly)
+}
 
 // outcome answers how far a request is: 202 as long as it goes on or waits for
 // a second person.

@@ -79,6 +79,9 @@ func (a *API) propose(ctx context.Context, cmd entry.Command) (witness.Result, e
 	if a.tooEarly(ctx, a.b.State()) && callerOf(ctx).op.id != "set-principal" {
 		return witness.Result{}, entry.ErrNoQuorum
 	}
+	if err := a.admitEntry(ctx, cmd); err != nil {
+		return witness.Result{}, err
+	}
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
 	res, err := a.b.Propose(ctx, cmd)

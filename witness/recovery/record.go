@@ -3,6 +3,7 @@ package recovery
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"quorate/witness/entry"
 	"quorate/witness/health"
@@ -32,20 +33,25 @@ func (tx Tx) put(e *Execution) {
 	}
 }
 
-// prune forgets the oldest executions that have ended; those that only looked, and those that nobody asked for, go first.
+// prune forgets finished executions when there are too many. It takes them from the clusters that
+// have the most, and there from the principals that have the most, so that nobody can push out the
+// executions and reports of others. Among those it takes the oldest, and minor ones first.
 func (tx Tx) prune() {
 	b := tx.State
-	for _, minor := range []bool{true, false} {
-		for id, e := range b.executions.All() {
-			if b.executions.Len()-b.open.Len() <= keepExecutions {
-				return
-			}
-			weighs := func(s *Step) bool { return s.Disrupts() || e.Drill != "" && s.Kind != StepCheck }
-			if recent := tx.now()-e.Ended < fresh && e.Mode != ModeAfter; !e.Open() && !(minor && (recent || slices.ContainsFunc(e.Steps, weighs))) {
-				b.executions = b.executions.Delete(id)
-			}
-		}
+	for b.executions.Len()-b.open.Len() > keepExecutions {
+		finished := slices.DeleteFunc(words.Values(b.executions.All()), (*Execution).Open)
+		finished = words.OfLargestOwners(finished, func(e *Execution) string { return strings.Join(e.Clusters(), " ") })
+		finished = words.OfLargestOwners(finished, func(e *Execution) string { return e.Who.Principal })
+		oldest := finished[max(0, slices.IndexFunc(finished, tx.isMinor))]
+		b.executions = b.executions.Delete(oldest.ID)
 	}
+}
+
+// isMinor reports whether an execution disrupted nothing, and is too old to count as a fresh check.
+func (tx Tx) isMinor(e *Execution) bool {
+	matters := func(s *Step) bool { return s.Disrupts() || e.Drill != "" && s.Kind != StepCheck }
+	recent := tx.now()-e.Ended < fresh && e.Mode != ModeAfter
+	return !recent && !slices.ContainsFunc(e.Steps, matters)
 }
 
 // event records something about an execution, or about one of its steps.

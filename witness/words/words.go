@@ -165,5 +165,21 @@ func Crowding[T any](all []T, owner func(T) string) (most string) {
 	return most
 }
 
+// OfLargestOwners returns, in their order, the items of the owners that have the most items.
+func OfLargestOwners[T any](all []T, owner func(T) string) (items []T) {
+	count, most := map[string]int{}, 0
+	for _, item := range all {
+		name := owner(item)
+		count[name]++
+		most = max(most, count[name])
+	}
+	for _, item := range all {
+		if count[owner(item)] == most {
+			items = append(items, item)
+		}
+	}
+	return items
+}
+
 // MaxNote bounds a reason or a note of several sentences, in bytes.
 const MaxNote = 500

@@ -13,9 +13,10 @@ import (
 
 // What is kept: a result has some 250 bytes, so these are five years of ten weekly drills in under a megabyte.
 const (
-	keepResults = 3000
-	keepNotes   = 3000 // that people have added
-	maxNotes    = 100  // about one execution
+	keepResults         = 3000
+	keepNotes           = 3000 // that people have added
+	maxNotes            = 100  // about one execution
+	maxNotesOfPrincipal = 1000 // so that one principal cannot use up keepNotes
 )
 
 func clip(text string) string { return words.Text([]byte(text[:min(len(text), words.MaxNote)])) }
@@ -70,6 +71,16 @@ func (d *Diary) stale(n Note) bool {
 	return d.book.Execution(n.Of) == nil && (n.Fixed || d.Result(n.Of) == nil)
 }
 
+// notesBy counts the current notes that a principal has added.
+func (d *Diary) notesBy(principal string) (count int) {
+	for _, n := range d.notes {
+		if n.Who.Principal == principal && !n.Fixed && !d.stale(n) {
+			count++
+		}
+	}
+	return count
+}
+
 func (tx Tx) note(c AddNote) {
 	d, n := tx.State, c.Note
 	var faults []string
@@ -97,6 +108,9 @@ func (tx Tx) note(c AddNote) {
 	case n.Kind == NoteAccepted && !slices.ContainsFunc(d.Notes(n.Of), func(o Note) bool { return o.Kind == NoteAccepted }): // there is always room for the first
 	case len(slices.DeleteFunc(slices.Clone(d.notes), func(o Note) bool { return o.Fixed || d.stale(o) })) >= keepNotes:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "the reports have %d notes, which is the limit: there is room again when old results are forgotten", keepNotes)
+	case n.Who.Principal != "" && d.notesBy(n.Who.Principal) >= maxNotesOfPrincipal:
+		tx.Err = entry.Errorf(entry.CodeExhausted, "the note was not added, because %s already has %d notes in reports. "+
+			"Add it as another principal", n.Who.Principal, maxNotesOfPrincipal)
 	case len(d.Notes(n.Of)) >= maxNotes:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "report %d has %d notes, which is the limit", n.Of, maxNotes)
 	}

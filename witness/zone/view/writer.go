@@ -6,8 +6,11 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
+	"time"
 
 	"github.com/miekg/dns"
+	"golang.org/x/time/rate"
 
 	"quorate/dnsfailover"
 	"quorate/witness"
@@ -18,6 +21,28 @@ import (
 // Writer writes the records of dynamic updates into the log.
 type Writer struct {
 	Node witness.Node
+
+	limiters sync.Map // *rate.Limiter by TSIG key; only configured keys get here
+}
+
+// Each update writes all records of its key into the Raft log, so a key's updates are limited by
+// their size, in bytes.
+const (
+	logBytesPerSecond = 64 << 10
+	logBurstBytes     = 16 << 20
+)
+
+// admit charges an update to its key. Its error makes the server answer SERVFAIL, so clients retry.
+func (w *Writer) admit(key string, cmd *zone.WriteRecords) error {
+	size := len(cmd.Records)
+	for _, other := range cmd.Others {
+		size += len(other.Records)
+	}
+	limiter, _ := w.limiters.LoadOrStore(key, rate.NewLimiter(logBytesPerSecond, logBurstBytes))
+	if !limiter.(*rate.Limiter).AllowN(time.Now(), min(size, logBurstBytes)) {
+		return fmt.Errorf("the update was not applied, because key %s changes its records too often; try again later", key)
+	}
+	return nil
 }
 
 // Write is dnsfailover.Updates.Write. A name that follows a cluster or a pool cannot be
@@ -43,6 +68,9 @@ func (w *Writer) Write(ctx context.Context, c dnsfailover.Change) (index uint64,
 	}
 	if faults := claims(s.Config, z, dnsfailover.FormatRecords(c.Zone, next)); len(faults) > 0 {
 		return 0, fmt.Errorf("%w: %s", dnsfailover.ErrRefused, strings.Join(faults, "; "))
+	}
+	if err := w.admit(c.By, &cmd); err != nil {
+		return 0, err
 	}
 	cmd.Base, cmd.By, cmd.What = c.Base, "key "+c.By, what
 	res, err := w.Node.Propose(ctx, cmd)

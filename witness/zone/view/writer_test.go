@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/miekg/dns"
 
@@ -18,6 +20,7 @@ import (
 	"quorate/witness/cluster/patroni"
 	"quorate/witness/host"
 	"quorate/witness/pool"
+	"quorate/witness/zone"
 )
 
 // writeRecords writes into db.test, as a program with the key "k" does.
@@ -112,4 +115,18 @@ func TestEachKeyHasItsOwnRoom(t *testing.T) {
 	if text := l.State().Written("db.test"); strings.Contains(text, "h0 ") || !strings.Contains(text, "h1 ") || !strings.Contains(text, "_acme-challenge ") {
 		t.Error("the zone is not what both have written")
 	}
+}
+
+func TestEachKeyHasItsOwnShareOfTheLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &Writer{}
+		full := &zone.WriteRecords{Written: zone.Written{Records: strings.Repeat("x", zone.MaxWritten)}}
+		for range logBurstBytes / zone.MaxWritten {
+			must.NoError(t, w.admit("dhcp", full))
+		}
+		must.Equal(t, w.admit("dhcp", full) != nil, true)
+		must.NoError(t, w.admit("acme", full))
+		time.Sleep(time.Minute)
+		must.NoError(t, w.admit("dhcp", full))
+	})
 }

@@ -1,0 +1,58 @@
+package httpapi
+
+import (
+	"context"
+	"net"
+	"time"
+
+	"quorate/witness/access"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/connlimit"
+	"quorate/witness/entry"
+)
+
+// ruleEntryRate refuses a request because its sender adds Raft log entries too fast.
+const ruleEntryRate = "quota.entries"
+
+// The rate at which one sender may add Raft log entries through one witness. A member of a lease
+// calls at most ten times a second, and a renewal without a change adds no entry.
+const (
+	entriesPerSecond = 10
+	entryBurst       = 200
+)
+
+// admitEntry refuses a command that exceeds its sender's quota or rate, before it enters the log.
+func (a *API) admitEntry(ctx context.Context, cmd entry.Command) error {
+	s, c := a.b.State(), callerOf(ctx)
+	refusal := s.CheckQuota(c.named.Principal, cmd, a.b.ElapsedAt(time.Now())-s.Leaderless)
+	if sender := a.entrySender(c, cmd); refusal == nil && sender != "" && !a.entries.Allow(sender) {
+		refusal = &entry.Error{Code: entry.CodeExhausted, Rule: ruleEntryRate, Msg: "nothing was done, because " +
+			"this client sends changes faster than the witnesses accept them. Try again in a second"}
+	}
+	if refusal == nil {
+		return nil
+	}
+	if a.opts.Access != nil {
+		a.opts.Access.Refused(c.who, c.address, access.Permit{Rule: refusal.Rule, Text: refusal.Msg})
+	}
+	return refusal
+}
+
+// entrySender names the rate limit that a command counts against, or returns "" if there is none.
+func (a *API) entrySender(c *caller, cmd entry.Command) string {
+	s := a.b.State()
+	// A member's current session has its own limit, so that no other caller can cost it the lease.
+	if m, ok := cmd.(lease.Said); ok {
+		sender := "member " + m.Lease + "/" + m.Member
+		if _, current := s.KV.Lease(m.Session); !current {
+			sender += " without a session"
+		}
+		return sender
+	}
+	if s.Authorize(c.who, access.MayConfigure, access.Target{}).OK {
+		return ""
+	}
+	// The nodes of a cluster share a principal, and a faulty one must not use up the rate of its peers.
+	address, _, _ := net.SplitHostPort(c.address)
+	return "principal " + c.who.Name + " at " + connlimit.Network(address)
+}

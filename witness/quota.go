@@ -1,0 +1,148 @@
+package witness
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"quorate/witness/alert"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/pool"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
+	"quorate/witness/words"
+)
+
+// The Raft log and the event history are shared by all clusters, and the events of an operator's
+// commands are never left out. So the commands themselves have a quota, for each principal and
+// cluster, whether they succeed or not. Admins have no quota, because they can change everything.
+
+// RuleQuota refuses a command whose principal has used up its quota.
+const RuleQuota = "quota.commands"
+
+// maxOpenVoteRequests is how many open requests for one host a member may have without using quota.
+const maxOpenVoteRequests = 10
+
+// CheckQuota returns the error with which [State.Apply] would refuse a principal's command for lack
+// of quota at the cluster time now. The API calls it first, so that the command stays out of the log.
+func (s *State) CheckQuota(principal string, cmd entry.Command, now entry.Time) *entry.Error {
+	owner, limited := s.quotaOwner(principal, cmd)
+	if !limited {
+		return nil
+	}
+	wait := s.Log.Wait(entry.CommandQuota, owner, now)
+	if wait == 0 {
+		return nil
+	}
+	return &entry.Error{Code: entry.CodeExhausted, Rule: RuleQuota, Msg: fmt.Sprintf(
+		"nothing was done, because there were too many commands of %s. Try again in %s, or use another principal",
+		owner, wait.Truncate(time.Second)+time.Second)}
+}
+
+// chargeQuota charges the current command to its principal. If the quota is used up, it sets Err
+// and returns false.
+func (tx *applier) chargeQuota() bool {
+	if tx.Who == nil {
+		return true
+	}
+	owner, limited := tx.State.quotaOwner(tx.Who.Principal, tx.Entry.Cmd)
+	if !limited {
+		return true
+	}
+	if tx.Err = tx.State.CheckQuota(tx.Who.Principal, tx.Entry.Cmd, tx.State.Now); tx.Err != nil {
+		return false
+	}
+	tx.PruneBudgets()
+	tx.Pay(entry.CommandQuota, owner)
+	return true
+}
+
+// quotaOwner names the quota that pays for a command. A command that stops something in progress
+// is free: it must never be refused, and it succeeds at most once for each command that was paid.
+func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, limited bool) {
+	if p := s.Principal(principal); principal == "" || p != nil && p.Admin() {
+		return "", false
+	}
+	var subject string
+	switch c := cmd.(type) {
+	case cluster.RequestCmd:
+		if s.isVoteRequest(&c.Request) {
+			return "", false
+		}
+		subject = s.requestSubject(&c.Request)
+	case cluster.Approve:
+		subject = s.requestSubject(s.Request(c.Request))
+	case cluster.Cancel:
+		r := s.Request(c.Request)
+		if r != nil && r.Effect() == cluster.EffectPending && r.Requester == "" {
+			return "", false
+		}
+		subject = s.requestSubject(r)
+	case cluster.PrepareCluster:
+		subject = s.clusterSubject(c.Cluster)
+	case recovery.StartCmd:
+		subject = s.executionSubject(&c.Execution)
+	case recovery.Answer:
+		subject = s.executionSubject(s.Execution(c.Execution))
+	case recovery.PauseCmd:
+		subject = s.executionSubject(s.Execution(c.Execution))
+	case recovery.Abort:
+		e := s.Execution(c.Execution)
+		if e != nil && e.State == recovery.Running && !c.Rollback {
+			return "", false
+		}
+		subject = s.executionSubject(e)
+	case pool.PoolOrder:
+		if s.Pool(c.Pool) != nil {
+			subject = " for pool " + c.Pool
+		}
+	case alert.Acknowledge:
+		if a := s.Alerts.Alert(c.Alert); a != nil && !a.Heeded() {
+			return "", false
+		}
+	case drill.Begin, drill.Skip, drill.AddNote:
+	default: // The other commands need an admin.
+		return "", false
+	}
+	return words.Short(principal) + subject, true
+}
+
+// isVoteRequest reports whether a cluster member asks to fence a peer. All nodes of a cluster share
+// a principal, so a quota would let a faulty node prevent its own fencing. The API limits the rate
+// of these requests for each address instead, and their events have a budget.
+func (s *State) isVoteRequest(r *cluster.Request) bool {
+	powersOff := r.Kind == cluster.RequestFenceOff || r.Kind == cluster.RequestReboot
+	if !powersOff || r.Requester == "" || !s.SpeaksForMember(r.Principal) {
+		return false
+	}
+	open := 0
+	for _, other := range s.Requests() {
+		if other.Open() && other.Host == r.Host && other.Principal == r.Principal {
+			open++
+		}
+	}
+	return open < maxOpenVoteRequests
+}
+
+// clusterSubject returns "" for an unknown name, so that inventing names creates no new quota.
+func (s *State) clusterSubject(name string) string {
+	if s.Cluster(name) == nil {
+		return ""
+	}
+	return " for cluster " + name
+}
+
+func (s *State) requestSubject(r *cluster.Request) string {
+	if r == nil {
+		return ""
+	}
+	return s.clusterSubject(cmp.Or(r.Cluster, s.Placed[r.Host].Cluster))
+}
+
+func (s *State) executionSubject(e *recovery.Execution) string {
+	if e == nil || len(e.Aims) == 0 {
+		return ""
+	}
+	return s.clusterSubject(e.Aims[0].Cluster)
+}

@@ -1,0 +1,66 @@
+package witness_test
+
+import (
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/alert"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/pool"
+	"quorate/witness/recovery"
+	"quorate/witness/recovery/drill"
+)
+
+func TestCommandsHaveAQuota(t *testing.T) {
+	switchover := func(name string) entry.Command {
+		r := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: name, By: "x", Reason: "x"}
+		return cluster.RequestCmd{Request: r}
+	}
+	for _, cmd := range []entry.Command{
+		switchover("crm"), switchover("unknown"), cluster.Approve{}, cluster.Cancel{}, cluster.PrepareCluster{Cluster: "crm"},
+		recovery.StartCmd{}, recovery.Answer{}, recovery.PauseCmd{}, recovery.Abort{},
+		pool.PoolOrder{}, alert.Acknowledge{}, drill.Begin{}, drill.Skip{}, drill.AddNote{},
+	} {
+		l := memlog.TwoSites(t)
+		l.Must(l.Principal("ann", access.Person, "operator"), l.Principal("bob", access.Person, "operator"))
+		overQuota := func(principal string, cmd entry.Command) bool {
+			err := l.Do(witness.Attributed{Who: entry.Attribution{Principal: principal}, Cmd: cmd}).Err
+			return err != nil && err.Rule == witness.RuleQuota
+		}
+		for range 150 {
+			must.Equal(t, overQuota("ann", cmd) || overQuota("root", cmd), false, cmd)
+		}
+		events := l.State().LastEvent()
+		must.Equal(t, overQuota("ann", cmd), true, cmd)
+		must.Equal(t, l.State().LastEvent(), events, cmd)
+		must.Equal(t, overQuota("root", cmd) || overQuota("bob", cmd) || overQuota("ann", switchover("pay")), false, cmd)
+		l.At(l.Now() + time.Minute)
+		must.Equal(t, overQuota("ann", cmd), false, cmd)
+	}
+}
+
+func TestUsedUpQuotaDoesNotPreventFencingOrCancelling(t *testing.T) {
+	l := memlog.TwoSites(t)
+	l.Must(l.Principal("nodes", access.Program, "fencer cluster=crm"))
+	send := func(cmd entry.Command) *entry.Error {
+		return l.Do(witness.Attributed{Who: entry.Attribution{Principal: "nodes"}, Cmd: cmd}).Err
+	}
+	off := func(host, requester string) entry.Command {
+		return cluster.RequestCmd{Request: cluster.Request{
+			Kind: cluster.RequestFenceOff, Host: host, Requester: requester, Principal: "nodes", By: "x", Reason: "x",
+		}}
+	}
+	must.Equal(t, send(off("n3", "")), nil)
+	first := l.State().Index
+	for range 200 {
+		_ = send(off("n2", "n1"))
+	}
+	must.Equal(t, send(off("n2", "n1")).Rule, witness.RuleQuota)
+	must.Equal(t, send(off("n1", "n2")), nil)
+	must.Equal(t, send(cluster.Cancel{Request: first, By: "x", Reason: "x", Principal: "nodes"}), nil)
+}

@@ -1,0 +1,33 @@
+package recovery_test
+
+import (
+	"testing"
+
+	"quorate/test/must"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+)
+
+func TestExecutionsDoNotPushOutThoseOfOthers(t *testing.T) {
+	r := newRig(t, "")
+	r.Restarts = false
+	run := func(plan, principal string) uint64 {
+		who := entry.Attribution{Principal: principal, By: principal, Reason: "test"}
+		e, err := r.view().Compose(recovery.Wish{Plan: plan, Who: who})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r.Must(recovery.StartCmd{Execution: *e})
+		id := r.State().Index
+		r.Must(recovery.Abort{Execution: id, By: principal, Reason: "test"})
+		r.run(id, 0)
+		return id
+	}
+	otherCluster, otherPrincipal, own := run("db", "anna"), run("app", "root"), run("app", "anna")
+	for range 310 {
+		run("app", "anna")
+	}
+	must.Equal(t, r.State().Execution(otherCluster) != nil, true)
+	must.Equal(t, r.State().Execution(otherPrincipal) != nil, true)
+	must.Equal(t, r.State().Execution(own) == nil, true)
+}
