@@ -7,7 +7,6 @@ import (
 
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
-	"quorate/witness/health"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/drill"
 	"quorate/witness/words"
@@ -17,11 +16,6 @@ import (
 // Recovery returns what is declared for plans.
 func (c *Config) Recovery() recovery.Declared {
 	return recovery.Declared{Plans: c.Plans, Endpoints: c.Endpoints, Freezes: c.Freezes, Rules: c.Rules}
-}
-
-// Gates returns the refusals of a switchover that is no step of a plan.
-func (c *Config) Gates(cluster string, now time.Time) []health.Finding {
-	return c.Recovery().Gates(cluster, now)
 }
 
 // Objectives returns what the tier of a cluster promises.

@@ -193,6 +193,7 @@ func orders() []entry.Entry {
 			},
 		}},
 		recovery.BeginStep{Execution: 37, Step: "gate"},
+		recovery.Stop{Execution: 37},
 		recovery.PauseCmd{Execution: 37, Who: entry.Attribution{By: "anna", Reason: "x"}},
 		recovery.PauseCmd{Execution: 37, Resume: true, Who: entry.Attribution{By: "anna", Reason: "x"}},
 		recovery.AskNext{Execution: 37, Step: "gate", Asked: 2},

@@ -57,6 +57,7 @@ func (s *State) wire() {
 	hosts := &s.Inventory
 	hosts.Log, hosts.Config = &s.Log, s.Config
 	s.Registry.Inventory, s.Registry.Config, s.Kinds, s.People = hosts, s.Config, AllKinds, &s.Directory
+	s.Policy = &s.Book
 	s.Table.Inventory, s.Table.Config = hosts, s.Config
 	s.Zones.Inventory, s.Zones.Config, s.Sources = hosts, s.Config, s
 	s.Directory.Inventory, s.Scopes = hosts, s

@@ -82,15 +82,15 @@ type Permission string
 // The permissions.
 const (
 	MayRead       Permission = "read"
-	MaySwitch     Permission = "switchover"
+	MaySwitch     Permission = entry.PermissionSwitchover
 	MayTest       Permission = "fence-test"
-	MayFence      Permission = "fence"
-	MayConfirm    Permission = "confirm-off"
-	MayApprove    Permission = "approve"
-	MayUseKeys    Permission = "keys"      // of a cluster, over the etcd API
-	MayConfigure  Permission = "configure" // the declared configuration and its secrets
-	MayWitnesses  Permission = "witnesses" // who is a witness, and which one leads
-	MayGiveAccess Permission = "access"    // who may do what
+	MayFence      Permission = entry.PermissionFence
+	MayConfirm    Permission = entry.PermissionConfirmOff
+	MayApprove    Permission = entry.PermissionApprove
+	MayUseKeys    Permission = "keys"                 // of a cluster, over the etcd API
+	MayConfigure  Permission = "configure"            // the declared configuration and its secrets
+	MayWitnesses  Permission = "witnesses"            // who is a witness, and which one leads
+	MayGiveAccess Permission = entry.PermissionAccess // who may do what
 
 	MayAcknowledge Permission = "acknowledge" // an alert
 	MayReadKeys    Permission = "read-keys"   // of a cluster, over the etcd API

@@ -6,9 +6,43 @@ import (
 	"strings"
 )
 
-// Authorize says whether somebody may do something to a target now. Every front
-// end asks it, and nothing else decides. What no rule allows is refused.
+// Authorize reports whether a caller may do something to a target now. Every front end calls it,
+// and nothing else decides. Whatever no rule allows is refused.
+//
+// A permission that changes a cluster is required for every cluster that the action affects. To read
+// about a shared host, or to test its fence devices, a role for one of its clusters is enough.
 func (s *Directory) Authorize(who Who, p Permission, t Target) Permit {
+	if who.Open || t.Part {
+		return s.authorizeOne(who, p, t)
+	}
+	needsAll := slices.Contains(disruptive, p)
+	if !needsAll && (t.Host == "" || t.Cluster != "") {
+		return s.authorizeOne(who, p, t)
+	}
+	var permit Permit
+	for name := range s.Scopes.AffectedNames(t.Cluster, t.Host) {
+		part := t
+		part.Cluster = name
+		allowedSoFar := permit.OK
+		permit = s.authorizeOne(who, p, part)
+		if needsAll && allowedSoFar && !permit.OK {
+			permit.Text += fmt.Sprintf("; the action also affects cluster %s, and needs a role for it too", name)
+		}
+		if permit.OK != needsAll {
+			break
+		}
+	}
+	if permit.Rule == "" { // The target is everything, a witness, or a host without a cluster.
+		return s.authorizeOne(who, p, t)
+	}
+	return permit
+}
+
+// disruptive lists the permissions for actions that can interrupt a cluster.
+var disruptive = []Permission{MaySwitch, MayFence, MayConfirm, MayApprove}
+
+// authorizeOne checks a permission for at most one cluster.
+func (s *Directory) authorizeOne(who Who, p Permission, t Target) Permit {
 	if who.Open {
 		return Permit{true, "access.open", "nobody is declared, so everybody may do everything"}
 	}
@@ -84,7 +118,7 @@ func (s *Directory) covers(g Grant, p Permission, t Target) bool {
 		if spec == nil {
 			return g.unbounded() // only who may see everything is told that something is not there
 		}
-		cluster, site = s.Placed[t.Host].Cluster, spec.Site
+		site = spec.Site
 	}
 	if !s.Scopes.TierLets(cluster, g.Role, p) {
 		return false
@@ -106,6 +140,17 @@ func (s *Directory) covers(g Grant, p Permission, t Target) bool {
 		return false
 	}
 	return true
+}
+
+// coversHost reports whether a grant covers a host for at least one of the clusters on it.
+func (s *Directory) coversHost(g Grant, p Permission, host string) bool {
+	for name := range s.Scopes.AffectedNames("", host) {
+		if s.covers(g, p, Target{Cluster: name, Host: host}) {
+			return true
+		}
+	}
+	_, clustered := s.Placed[host]
+	return !clustered && s.covers(g, p, Target{Host: host})
 }
 
 // onBehalf looks at the second half of a fence order: it needs a role and a
@@ -131,7 +176,7 @@ func (s *Directory) onBehalf(who Who, grants, narrow []Grant, t Target) Permit {
 			as, ok := s.Scopes.RequesterHost(g.As, t.Host)
 			return ok && as == asks
 		}
-		return s.covers(g, MayFence, Target{Host: asks})
+		return s.coversHost(g, MayFence, asks)
 	}
 	switch {
 	case slices.ContainsFunc(grants, fits) && (len(narrow) == 0 || slices.ContainsFunc(narrow, fits)):

@@ -30,6 +30,8 @@ type Scopes interface {
 	TierLets(cluster, role string, p Permission) bool
 	PlaceOf(cluster string) (tier, site string, declared bool)
 	PrefixOf(cluster string) (prefix string, declared bool)
+	// AffectedNames returns the clusters that an action on a host, or else on a cluster, affects.
+	AffectedNames(cluster, host string) iter.Seq[string]
 	Bound(key string) (cluster, rest string)
 	RequesterHost(name, target string) (string, bool)
 	// Removed returns the entry with which a witness was removed, or 0.
@@ -180,9 +182,6 @@ func openGrants(cluster string) []Grant {
 // of its cluster if that is open, or else of any that is.
 func (s *Directory) openGrantsFor(t Target) []Grant {
 	name, open := t.Cluster, s.openClusters
-	if t.Host != "" {
-		name = s.Placed[t.Host].Cluster
-	}
 	sorted := max(0, len(open)-maxUnsorted)
 	if _, found := slices.BinarySearch(open[:sorted], name); !found && !slices.Contains(open[sorted:], name) {
 		name = open[0]

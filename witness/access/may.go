@@ -22,6 +22,9 @@ func (s *Directory) May(who Who, clusters []string) map[Permission][]string {
 	for i, name := range clusters {
 		tier, site, _ := s.Scopes.PlaceOf(name)
 		kind := [3]string{tier, site, named[name]}
+		if len(slices.Collect(s.Scopes.AffectedNames(name, ""))) > 1 { // Its group decides too.
+			kind[2] = name
+		}
 		if _, seen := first[kind]; !seen {
 			first[kind] = i
 		}

@@ -31,6 +31,8 @@ type Approve struct {
 	For       string `json:"for,omitempty"`       // of a break-glass session: the person, as they said
 
 	Accounts entry.Accounts `json:"accounts,omitempty"` // see entry.Actor
+
+	Credential entry.Credential `json:"credential,omitzero"`
 }
 
 func (Approve) CommandName() string { return "approve" }
@@ -42,6 +44,10 @@ type Approval struct {
 	At     entry.Time `json:"at"`
 	Wall   int64      `json:"wall"`
 	Index  uint64     `json:"index"`
+
+	// Principal and Credential are checked again until the request starts.
+	Principal  string           `json:"principal,omitempty"`
+	Credential entry.Credential `json:"credential,omitzero"`
 }
 
 // wantsApproval says whether the policy of the host's cluster asks for a second
@@ -58,7 +64,7 @@ func (s *Registry) wantsApproval(r *Request) bool {
 	case ApprovalOverrides:
 		return grave
 	case ApprovalTwoPerson:
-		return grave || !s.byVote(r) && (r.Kind == RequestFenceOff || r.Kind == RequestReboot)
+		return grave || !s.byVote(r) && r.powersOff()
 	}
 	return false
 }
@@ -123,8 +129,8 @@ func (tx Tx) approve(c Approve) {
 		tx.endRequest(r.ID, StatusRefused, "approval.expired", "no second person agreed in time")
 	case c.Deny:
 		tx.endRequest(r.ID, StatusRefused, "approval.denied", fmt.Sprintf("%s denies it: %s", c.By, c.Reason))
-	case tx.State.People.StillThere(r.Principal) != nil:
-		tx.Err = tx.State.People.StillThere(r.Principal) // two have to agree who may still say something
+	case tx.State.recheck(r) != nil:
+		tx.Err = tx.State.recheck(r)
 		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Msg)
 	case tx.State.SamePerson(r, &c):
 		tx.Err = entry.Refusedf("approval.two-person", "%s asked for request %d: another person has to agree%s",
@@ -142,7 +148,10 @@ func (tx Tx) agree(id uint64, c Approve) {
 		if r.Timeout == 0 {
 			r.Deadline = min(r.Deadline, tx.State.Elapsed()+DefaultLimit)
 		}
-		r.Approvals = append(append([]Approval(nil), r.Approvals...), Approval{By: c.By, Reason: c.Reason, At: tx.State.Now, Wall: tx.State.Wall, Index: tx.Entry.Index})
+		r.Approvals = append(append([]Approval(nil), r.Approvals...), Approval{
+			By: c.By, Reason: c.Reason, At: tx.State.Now, Wall: tx.State.Wall, Index: tx.Entry.Index,
+			Principal: c.Principal, Credential: c.Credential,
+		})
 	})
 	r := tx.State.Request(id)
 	tx.Event(entry.Event{

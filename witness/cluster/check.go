@@ -69,12 +69,12 @@ func checkRequest(s *Registry, p *Plan) *entry.Error {
 	replaces := len(p.Actions) > 0 && p.Actions[0].Replaces != ""
 	r := s.Request(p.Request)
 	rule, why := s.tooLate(r, s.Now)
-	late := rule != "" && r.Deadline != 0
-	expired := p.Refuse && (late || r.Status == StatusApproval && s.Now >= r.Expires)
+	late := rule != "" && (r.Deadline != 0 || s.recheck(r) != nil)
+	withdraws := p.Refuse && r.Effect() == EffectPending
 	switch {
 	case late && !p.Refuse && !replaces: // the leader has stalled since it decided
 		return entry.Errorf(entry.CodeConflict, "request %d: %s", r.ID, why)
-	case r.Status != StatusPending && !replaces && !expired:
+	case r.Status != StatusPending && !replaces && !withdraws:
 		return entry.Errorf(entry.CodeConflict, "request %d is already planned", p.Request)
 	case p.Await && !s.wantsApproval(r):
 		return entry.Unsafe("request %d needs no second person", p.Request)
@@ -188,12 +188,13 @@ const planFormat = 1
 // checkAsked looks once more at the caps on a power-off that somebody asked
 // for: between the decision and its entry another one may have been planned.
 func checkAsked(s *Registry, p *Plan, item *PlanItem) *entry.Error {
-	ref, ok := s.Placed[item.Host]
-	if !ok || p.Format == 0 || item.Replaces != "" {
+	if p.Format == 0 || item.Replaces != "" {
 		return nil
 	}
-	if ok, f := RuleBlast(s, s.Cluster(ref.Cluster), item.Host, true); !ok && !s.Request(p.Request).Overrides(f.Rule) {
-		return entry.Unsafe("%s", f.Text)
+	for c := range s.Affected("", item.Host) {
+		if ok, f := RuleBlast(s, c, item.Host, true); !ok && !s.Request(p.Request).Overrides(f.Rule) {
+			return entry.Unsafe("%s", f.Text)
+		}
 	}
 	return nil
 }

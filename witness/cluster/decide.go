@@ -67,7 +67,7 @@ func (v View) DecideSome(most int) (plans []*Plan) {
 	// Orders first: somebody waits for them, and a plan for the same cluster would make theirs stale.
 	for id := range v.State.openRequests.All() {
 		r := v.State.Request(id)
-		if late, _ := v.State.tooLate(r, v.Now); late != "" || r.Status == StatusPending || r.Status == StatusApproval && v.Now >= r.Expires {
+		if v.needsAnswer(r) {
 			if ver := v.JudgeRequest(r); possible(ver.Plan) {
 				return []*Plan{ver.Plan}
 			}
@@ -101,6 +101,15 @@ func (v View) DecideSome(most int) (plans []*Plan) {
 		}
 	}
 	return plans
+}
+
+// needsAnswer reports whether the leader has to plan or to refuse an open request now.
+func (v View) needsAnswer(r *Request) bool {
+	if r.Status == StatusPending || r.Status == StatusApproval && v.Now >= r.Expires {
+		return true
+	}
+	late, _ := v.State.tooLate(r, v.Now)
+	return late != "" || v.frozenWhileWaiting(r)
 }
 
 // Busy says whether Decide can come to a plan by the passing of time alone.

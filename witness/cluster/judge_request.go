@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"quorate/witness/entry"
 	"quorate/witness/health"
@@ -16,7 +15,7 @@ import (
 // refuse it by a named rule.
 func (v View) JudgeRequest(r *Request) Verdict {
 	q := &RequestJudge{View: v, State: v.State, Request: r, Verdict: Verdict{Subject: fmt.Sprintf("request %d", r.ID)}}
-	if q.expired() {
+	if q.expired() || v.frozenWhileWaiting(r) && !q.passesPolicy() {
 		return q.Verdict
 	}
 	switch r.Kind {
@@ -157,7 +156,7 @@ func (q *RequestJudge) mayOff(host string) bool {
 			return false
 		}
 	}
-	return q.Gate(RuleRate(q.State, q.View.Now, host, true)) && q.Approved()
+	return q.Gate(RuleRate(q.State, q.View.Now, host, true)) && q.passesPolicy() && q.Approved()
 }
 
 // Approved lets a request that passed every rule wait for a second person, if
@@ -202,13 +201,9 @@ func (q *RequestJudge) switchover() {
 		q.Plan("cluster.exists", "the cluster is declared no more").Refuse = true
 		return
 	}
-	// No override helps: that of a plan may need a second person.
-	if gates := q.State.Config.Gates(c.Name, time.UnixMilli(q.State.Wall)); len(gates) > 0 && q.Request.Execution == 0 && !c.Lost() {
-		q.Verdict.Findings = append(q.Verdict.Findings, gates...)
-		q.Plan(gates[0].Rule, gates[0].Text).Refuse = true
-		return
+	if q.passesPolicy() {
+		c.kind.Switchover(q, c)
 	}
-	c.kind.Switchover(q, c)
 }
 
 // voteMoves says whether the vote of the cluster of whoever asks is on its way: the
@@ -239,7 +234,3 @@ func (v View) Preview(r Request) (Verdict, *entry.Error) {
 	r.Approvals, r.Off = nil, ""
 	return v.JudgeRequest(&r), nil
 }
-
-// Overridable are the rules that a request for a power action may override by
-// name. What is not here protects the safety rules themselves.
-var Overridable = []string{"fence.blast-radius", "fence.holder", "fence.rate", "reboot.held-off"}

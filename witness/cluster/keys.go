@@ -194,7 +194,7 @@ func (s *Registry) MayGrant(c *Cluster, member string) *entry.Error {
 	if err := s.CheckFencedHosts(c, member); err != nil {
 		return err
 	}
-	if err := s.sparedOff(member, spec.Host); err != nil {
+	if err := s.checkNotPoweringOff(member, spec.Host); err != nil {
 		return err
 	}
 	if err := s.maySucceed(c, spec); err != nil {

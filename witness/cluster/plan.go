@@ -274,6 +274,7 @@ func (tx Tx) closeAction(old *Action, f Finished) {
 	case act.Outcome == Confirmed:
 		tx.trackPowerOn(act.Host)
 		tx.PoweredOn(act.Host)
+		tx.voidConfirmations(act.Host, "it was powered on")
 	}
 	if act.Kind == ActionFenceOn {
 		tx.recordPowerOn(act)

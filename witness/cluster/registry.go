@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"iter"
-	"time"
 
 	"quorate/witness/entry"
 	"quorate/witness/health"
@@ -16,6 +15,7 @@ type Registry struct {
 	Config Config
 	Kinds  Kinds
 	People People
+	Policy Policy
 
 	KV *kv.Store // the key space served over the etcd API
 
@@ -48,8 +48,6 @@ type Config interface {
 	Cluster(name string) *ClusterSpec
 	// ApprovalOf returns which orders need a second person, and how long they wait for one.
 	ApprovalOf(spec *ClusterSpec) (policy string, wait entry.Time)
-	// Gates returns the refusals, at a wall time, of a switchover that is no step of a plan.
-	Gates(cluster string, now time.Time) []health.Finding
 	// HasNames says whether DNS answers for anything.
 	HasNames() bool
 	// WitnessSite returns the configured site of a witness, or "".
@@ -60,11 +58,23 @@ type Config interface {
 type People interface {
 	HasPrincipals() bool
 	StillThere(principal string) *entry.Error
+	// Recheck returns a refusal unless the principal still has the required permissions.
+	Recheck(principal string, c entry.Credential, needs ...entry.Need) *entry.Error
 	SpeaksForMember(principal string) bool
 	MayBeOnePerson(a, b entry.Actor) (same bool, why string)
 	Person(name string) string
 	ShutOut(owner, cluster string) bool
 	NeedsRole(has, lacks string) bool
+}
+
+// Policy applies the configured freezes and rules to requests. Package recovery implements it.
+type Policy interface {
+	// Refusals returns the freezes and rules that forbid a request now.
+	Refusals(p host.Presence, r *Request) []health.Finding
+	// RecheckExecution returns the reason why the requests of an execution must not start, or nil.
+	RecheckExecution(id uint64) *entry.Error
+	// RuleIDs returns the IDs of all freezes and rules, as an override names them.
+	RuleIDs() []string
 }
 
 // How much history is kept. What falls out stays in the archives; the limits bound memory and snapshots.

@@ -42,6 +42,11 @@ type Request struct {
 
 	Accounts entry.Accounts `json:"accounts,omitempty"` // see entry.Actor
 
+	// Credential and Preconditions are checked again until the request starts. Apply sets the
+	// preconditions, and drops them when the request ends.
+	Credential    entry.Credential `json:"credential,omitzero"`
+	Preconditions []Precondition   `json:"preconditions,omitempty"`
+
 	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless when it was given, or last agreed to
 
 	Deadline entry.Time `json:"deadline,omitempty"` // State.Elapsed after which it is not begun; 0 = it has none, and Begun says nothing
@@ -68,23 +73,6 @@ const (
 	StatusFailed   = "failed"
 )
 
-// Overrides says whether the request names a rule to override.
-func (r *Request) Overrides(rule string) bool {
-	for _, o := range r.Override {
-		if o == rule {
-			return true
-		}
-	}
-	return false
-}
-
-// BehindRule keeps a lease from a member that may lack data. A switchover that overrides it accepts the loss.
-const BehindRule = "lease.behind"
-
-func (r *Request) acceptsLoss(c *Cluster) bool {
-	return r.Kind == RequestSwitchover && c.Leased() && !c.SpeaksEtcd() && r.Overrides(BehindRule)
-}
-
 // RequestCmd asks for something on behalf of a person or a program.
 type RequestCmd struct {
 	Request Request `json:"request"`
@@ -106,7 +94,7 @@ func (tx Tx) request(c RequestCmd) {
 		tx.Err = err
 		return
 	}
-	if tx.Err = tx.State.People.StillThere(r.Principal); tx.Err != nil {
+	if tx.Err = tx.State.People.Recheck(r.Principal, r.Credential, r.Needs()...); tx.Err != nil {
 		return
 	}
 	if old := tx.State.Keyed(&r); old != nil {
@@ -125,6 +113,7 @@ func (tx Tx) request(c RequestCmd) {
 	r.ID, r.Status, r.Msg, r.Rule, r.Action = tx.Entry.Index, StatusPending, "", "", ""
 	r.At, r.Wall, r.Ended, r.Expires, r.Approvals, r.Off, r.Leaderless = tx.State.Now, tx.State.Wall, 0, 0, nil, "", tx.State.Leaderless
 	r.Ticket, r.Deadline, r.Begun = "", 0, false
+	r.Preconditions = tx.State.preconditions(&r)
 	var underWay entry.Time
 	if c.Arrived > 0 {
 		underWay = max(tx.State.Elapsed()-c.Arrived, 0)
@@ -146,7 +135,9 @@ func (tx Tx) request(c RequestCmd) {
 	case underWay > entry.MaxForsaken: // it hung in a connection or in a stopped process, and its author was answered long ago
 		tx.endRequest(r.ID, StatusRefused, "request.late", fmt.Sprintf("it took %s to reach the leader, so nobody waits for it any more; ask again if it is still wanted", words.Span(underWay)))
 	case r.Kind == RequestConfirmOff && tx.State.wantsApproval(&r):
-		tx.awaitApproval(r.ID)
+		if !tx.refuseContradicted(&r) { // Nobody is asked to approve what is known to be wrong.
+			tx.awaitApproval(r.ID)
+		}
 	case r.Kind == RequestConfirmOff && tx.State.Level < entry.ConfirmLevel:
 		tx.confirmOff(&r)
 	}
@@ -172,9 +163,13 @@ func (r *Request) validate(s *Registry) *entry.Error {
 	if r.Timeout < 0 || r.Timeout > maxTimeout {
 		faults = append(faults, fmt.Sprintf("timeout is not within 0s and %s", maxTimeout))
 	}
-	if len(r.Requester) > 200 || len(r.Override) > 20 {
-		faults = append(faults, "requester has at most 200 characters, override at most 20 rules")
+	if len(r.Requester) > 200 {
+		faults = append(faults, "requester is longer than 200 characters")
 	}
+	if r.Host != "" && r.Cluster != "" {
+		faults = append(faults, "a request names a host or a cluster, not both")
+	}
+	faults = append(faults, s.overrideErrors(r)...)
 	missing := false
 	switch r.Kind {
 	case RequestFenceOff, RequestFenceOn, RequestConfirmOff, RequestReboot:
@@ -201,33 +196,47 @@ func (r *Request) validate(s *Registry) *entry.Error {
 	return entry.Errorf(code, "%s", strings.Join(faults, "; "))
 }
 
-// confirmOff takes a named person's word that a host is off.
-// It is refused while the state shows the contrary: a person may have looked at the wrong machine.
-func (tx Tx) confirmOff(r *Request) {
+// refuseContradicted refuses a confirmation that the state contradicts or that a cluster's policy
+// does not accept, and reports whether it did. The operator may have looked at the wrong machine.
+func (tx Tx) refuseContradicted(r *Request) bool {
 	if h := tx.State.Host(r.Host); h.RunningIndex > r.ID {
-		tx.Err = entry.Refusedf(RuleHostRunning, "%s is not recorded as off, because it was found running after "+
-			"this confirmation (%s). Check the host, then confirm again", r.Host, h.Running)
-		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Msg)
-		return
+		tx.endRequest(r.ID, StatusRefused, RuleHostRunning, fmt.Sprintf("%s is not recorded as off, because it was found "+
+			"running after this confirmation (%s). Check the host, then confirm again", r.Host, h.Running))
+		return true
 	}
 	for c, member := range tx.State.On(r.Host) {
-		if msg := c.kind.Link(c, member).Alive; msg != "" {
-			tx.endRequest(r.ID, StatusRefused, "confirm.live-session", msg)
-			tx.Err = entry.Refusedf("confirm.live-session", "%s", msg)
-			return
+		if err := checkConfirmation(c, member, r.Host); err != nil {
+			tx.endRequest(r.ID, StatusRefused, err.Rule, err.Msg)
+			return true
 		}
-		if c.Holder == member && c.Guarded() && c.PendingFence == nil {
-			tx.endRequest(r.ID, StatusRefused, "confirm.live-lease", fmt.Sprintf(
-				"%s runs %s, which holds %s with a live lease: it is on and talks to the witnesses; stop it first", r.Host, c.Holder, c.Name))
-			tx.Err = entry.Refusedf("confirm.live-lease", "%s", tx.State.Request(r.ID).Msg)
-			return
-		}
-		if takes, f := ruleUnlock(c.Spec, host.GradePerson); c.Holder == member && c.PendingFence != nil && !takes {
-			msg := f.Text + "; power the host off by its devices, or apply a policy that takes it"
-			tx.endRequest(r.ID, StatusRefused, f.Rule, msg)
-			tx.Err = entry.Refusedf(f.Rule, "%s", msg)
-			return
-		}
+	}
+	return false
+}
+
+func checkConfirmation(c *Cluster, member, name string) *entry.Error {
+	if msg := c.kind.Link(c, member).Alive; msg != "" {
+		return entry.Refusedf("confirm.live-session", "%s", msg)
+	}
+	if c.Holder != member {
+		return nil
+	}
+	if c.Guarded() && c.PendingFence == nil {
+		return entry.Refusedf("confirm.live-lease",
+			"%s runs %s, which holds %s with a live lease: it is on and talks to the witnesses; stop it first",
+			name, c.Holder, c.Name)
+	}
+	if accepted, f := ruleUnlock(c.Spec, host.GradePerson); c.PendingFence != nil && !accepted {
+		return entry.Refusedf(f.Rule, "%s; power the host off by its devices, or apply a policy that takes it", f.Text)
+	}
+	return nil
+}
+
+// confirmOff records an operator's confirmation that a host is off, unless the state contradicts it.
+func (tx Tx) confirmOff(r *Request) {
+	if tx.refuseContradicted(r) {
+		refused := tx.State.Request(r.ID)
+		tx.Err = entry.Refusedf(refused.Rule, "%s", refused.Msg)
+		return
 	}
 	for c := range tx.State.On(r.Host) {
 		if g := c.PendingFence; g != nil && g.Host == r.Host && g.Action != "" {
@@ -265,7 +274,10 @@ func (tx Tx) endRequest(id uint64, status, rule, msg string) {
 	if _, ok := tx.State.openRequests.Get(id); !ok {
 		return
 	}
-	tx.editRequest(id, func(r *Request) { r.Status, r.Rule, r.Msg, r.Ended = status, rule, msg, tx.State.Now })
+	tx.editRequest(id, func(r *Request) {
+		r.Status, r.Rule, r.Msg, r.Ended = status, rule, msg, tx.State.Now
+		r.Preconditions = nil
+	})
 	tx.State.openRequests = tx.State.openRequests.Delete(id)
 	r := tx.State.Request(id)
 	level := entry.LevelInfo

@@ -58,17 +58,22 @@ func (s *Registry) Limit(r *Request) entry.Time {
 	return cmp.Or(r.Timeout, DefaultLimit)
 }
 
-// tooLate names the rule by which a request may not be begun any more at a cluster time, or none. An order that is carried out
-// late hits another situation than the one that it was meant for. For those with a deadline Apply asks this too, so it may not change.
+// tooLate returns the rule by which a request must not start any more at a cluster time, or "". The
+// request is too late if its deadline has passed, or if its preconditions or permissions have
+// changed. Apply calls this too, so a change needs a new feature level.
 func (s *Registry) tooLate(r *Request, now entry.Time) (rule, why string) {
 	deadline := r.Deadline
 	if deadline == 0 && r.Timeout > 0 {
 		deadline = r.At + r.Leaderless + r.Timeout
 	}
+	stale := s.recheck(r)
 	switch absence, forsaken := s.Forsaken(r.Leaderless); {
-	case r.Effect() != EffectPending || r.Status == StatusApproval: // the second half of a reboot, too: the host was not meant to stay off
+	case r.Effect() != EffectPending: // This includes the power-on of a reboot, which must follow.
 	case r.Spare && s.NoSpare(r.Host) != "":
 		return RuleSpare, s.NoSpare(r.Host)
+	case stale != nil:
+		return stale.Rule, stale.Msg
+	case r.Status == StatusApproval: // It has its own time limit.
 	case forsaken:
 		return "request.late", absence + " before it could be begun, so nobody waits for it any more; ask again if it is still wanted"
 	case deadline != 0 && now+s.Leaderless > deadline:

@@ -30,6 +30,9 @@ func (tx Tx) ObserveMember(from string, item host.Observation) {
 	if edge {
 		tx.observeAnswer(from, item)
 	}
+	if cameUp := edge && !item.Down; cameUp && !host.Excuses(item.Kind) {
+		tx.voidConfirmations(item.Host, "it answered witness "+from)
+	}
 	ref, ok := tx.State.Placed[item.Host]
 	if !ok {
 		return

@@ -23,10 +23,12 @@ func (s *Registry) NoSpare(host string) string {
 	return ""
 }
 
-// sparedOff refuses a member whose host a device has been told to power off for practice.
-func (s *Registry) sparedOff(member, host string) *entry.Error {
-	if a := s.PoweringOff(host); a != nil && slices.ContainsFunc(s.waitingFor(a.ID), func(r *Request) bool { return r.Spare && r.Begun }) {
-		return entry.Refusedf("grant.fenced", "%s runs on %s, which a drill is powering off", member, host)
+// checkNotPoweringOff refuses to promote a member whose host is being powered off on request. The
+// request was checked while the member was a standby, and can no longer be withdrawn.
+func (s *Registry) checkNotPoweringOff(member, host string) *entry.Error {
+	a := s.PoweringOff(host)
+	if a != nil && slices.ContainsFunc(s.waitingFor(a.ID), func(r *Request) bool { return r.Begun }) {
+		return entry.Refusedf("grant.fenced", "%s runs on %s, which is being powered off", member, host)
 	}
 	return nil
 }

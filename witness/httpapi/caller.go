@@ -38,9 +38,11 @@ type caller struct {
 	arrived time.Time
 	id      string // of the request
 	named   entry.Attribution
-	keyless bool        // it is an order, and is known to have no idempotency key
-	faults  []string    // of its form; see API.faults
-	header  http.Header // of the answer
+	// credential is stored with work that waits. It is empty if the API has no access control.
+	credential entry.Credential
+	keyless    bool        // it is an order, and is known to have no idempotency key
+	faults     []string    // of its form; see API.faults
+	header     http.Header // of the answer
 }
 
 // known says whether it is somebody, or nobody has to be.
@@ -124,6 +126,16 @@ func (a *API) permit(ctx context.Context, s *witness.State, may access.Permissio
 		return nil
 	}
 	return a.forbid(c, p)
+}
+
+// permitNeeds checks all the permissions that a request or an execution requires.
+func (a *API) permitNeeds(ctx context.Context, s *witness.State, needs []entry.Need) error {
+	for _, need := range needs {
+		if err := a.permit(ctx, s, access.Permission(need.Permission), access.TargetOf(need)); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // sees returns whether the caller may read about a cluster or host, or, without
@@ -221,6 +233,7 @@ func (a *API) admit(c *caller, r *http.Request) error {
 	}
 	var err error
 	c.who, err = a.opts.Access.Identify(r)
+	c.credential = c.who.Credential()
 	if !c.who.Open {
 		c.named.Principal = c.who.Name
 		c.named.Accounts = a.b.State().WithLinked(c.who.Accounts, c.who.Name)

@@ -62,6 +62,10 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 		return nil, errorf(entry.CodeInvalid, "an order has the header %s or the field key, not both", HeaderKey)
 	}
 	c, s := callerOf(ctx), a.b.State()
+	if err := a.permitNeeds(ctx, s, req.Needs()); err != nil {
+		return nil, err
+	}
+	req.Credential = c.credential
 	req.Key = cmp.Or(in.IdempotencyKey, req.Key)
 	if bare, err := strconv.Unquote(in.IdempotencyKey); err == nil && bare != "" { // the draft has it in quotes, most clients do not
 		req.Key = bare
@@ -150,13 +154,8 @@ func (in *cancelInput) target(s *witness.State) access.Target {
 }
 
 func (in *cancelInput) needs(s *witness.State) access.Permission {
-	switch r := cmp.Or(s.Request(in.ID), &cluster.Request{}); r.Kind {
-	case cluster.RequestSwitchover:
-		return access.MaySwitch
-	case cluster.RequestConfirmOff:
-		return access.MayConfirm
-	}
-	return access.MayFence
+	r := cmp.Or(s.Request(in.ID), &cluster.Request{})
+	return access.Permission(r.Needs()[0].Permission)
 }
 
 // cancel answers 200 if the request has had no effect and will have none, whyever.

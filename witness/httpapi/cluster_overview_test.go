@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/lab/memapi"
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/access"
@@ -50,8 +51,8 @@ func TestTheLagOfAMemberIsThatOfTheForecast(t *testing.T) {
 	d.expect(http.StatusServiceUnavailable, "GET", "/v1/clusters/demo/role/replica?lag=100000", "") // whoever names a bound gets the stricter figure
 }
 
-// A host belongs to the first lease on it. Whose role is for another one is told of it no more than by /v1/hosts and /v1/events.
-func TestASharedHostIsNotShown(t *testing.T) {
+// A power-off affects every lease on the host, so the viewer of any of them may read about it.
+func TestASharedHostIsShownToEachLease(t *testing.T) {
 	d, _ := guarded(t)
 	d.mem.Configure(t, func(cfg *witness.Config) {
 		for i, name := range []string{"a", "b"} {
@@ -66,11 +67,38 @@ func TestASharedHostIsNotShown(t *testing.T) {
 	d.mem.Expire(t, 70)
 	d.expect(http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"a","reason":"trouble of sa"}`, "Who", "admin")
 	run := fmt.Sprint("/v1/clusters/sb/runs/", d.mem.State().Cluster("sb").Current().ID)
-	for path, secret := range map[string]string{"/v1/events": "trouble of sa", run: "trouble of sa", "/v1/clusters/sb/overview": `"device":"bmc-a"`} {
-		for _, who := range []string{"viewer", "other"} {
-			if told := strings.Contains(d.expect(http.StatusOK, "GET", path, "", "Who", who), secret); told != (who == "viewer") {
-				t.Errorf("%s tells %s: %t", path, who, told)
-			}
-		}
+	for path, text := range map[string]string{"/v1/events": "trouble of sa", run: "trouble of sa", "/v1/clusters/sb/overview": `"device":"bmc-a"`} {
+		has(t, d.expect(http.StatusOK, "GET", path, "", "Who", "other"), text)
 	}
+	if events := d.expect(http.StatusOK, "GET", "/v1/events", "", "Who", "half"); strings.Contains(events, "trouble of sa") {
+		t.Errorf("the viewer of an unrelated cluster reads: %s", events)
+	}
+}
+
+// follower has applied its last entry a while ago, and knows how much time has passed since.
+type follower struct{ *memapi.Backend }
+
+func (f follower) View() witness.View {
+	v := f.Backend.View()
+	v.Now = v.State.Now
+	return v
+}
+
+func TestFollowerAndLeaderGiveTheSameForecast(t *testing.T) {
+	w := newSharedAPI().newWorld(t, nil)
+	w.apply(host.Observe{Witness: "w1", Items: []host.Observation{{Kind: host.SignalSession, Host: "db1"}}})
+	for _, down := range []bool{true, false} { // Both standbys were unreachable for a moment.
+		w.apply(host.Observe{Witness: "w1", Items: []host.Observation{
+			{Kind: host.SignalReach, Host: "db2", Down: down},
+			{Kind: host.SignalReach, Host: "db3", Down: down},
+		}})
+	}
+	w.mem.Advance(time.Minute)
+	forecast := func() float64 {
+		return want[httpapi.ClusterOverview](w.demo, http.StatusOK, "GET", "/v1/clusters/cache/overview", "", "Who", "admin").Forecast.Seconds
+	}
+	onLeader := forecast()
+	w.mem.Describe(func(n *httpapi.NodeInfo) { n.Role, n.Leader = "follower", "w2" })
+	w.serve(httpapi.Options{Backend: follower{w.mem}})
+	must.Equal(t, forecast(), onLeader)
 }

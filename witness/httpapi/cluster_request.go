@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"net/http"
-	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -14,7 +13,6 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/escape"
-	"quorate/witness/words"
 )
 
 // RequestBody is what somebody asked for, and how far it is.
@@ -63,11 +61,6 @@ type requestInput struct {
 
 func (in *requestInput) target(s *witness.State) access.Target {
 	return ofOrder(s, strconv.FormatUint(in.ID, 10))
-}
-
-// needs: to throw data away is as grave as to say that a host is off, and takes a person.
-func (in *switchoverInput) needs(*witness.State) access.Permission {
-	return words.Either(slices.Contains(in.Body.Override, cluster.BehindRule), access.MayConfirm, access.MaySwitch)
 }
 
 func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutput, error) {
@@ -183,7 +176,7 @@ func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (RequestB
 		sig := sign(ctx, in.Body.By, in.Body.Reason)
 		_, err := a.propose(ctx, cluster.Approve{
 			Request: in.ID, By: sig.by, Reason: in.Body.Reason, Deny: deny,
-			Principal: sig.principal, For: sig.person, Accounts: sig.accounts,
+			Principal: sig.principal, For: sig.person, Accounts: sig.accounts, Credential: callerOf(ctx).credential,
 		})
 		return in.ID, err
 	})

@@ -139,6 +139,7 @@ func (a *API) runDrill(ctx context.Context, in *drillInput) (Recorded, error) {
 		return Recorded{}, refused
 	}
 	begin.Start.Execution.For = person
+	begin.Start.Execution.Credential = callerOf(ctx).credential
 	if err := a.mayExecute(ctx, s, &begin.Start.Execution); err != nil {
 		return Recorded{}, err
 	}

@@ -4,8 +4,6 @@ import (
 	"context"
 	"fmt"
 	"net/http"
-	"slices"
-	"strings"
 	"time"
 
 	"quorate/witness"
@@ -33,11 +31,6 @@ func (o *FenceOrder) request() (r cluster.Request, err error) {
 	r = cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, Key: o.Key, Override: o.Override}
 	if o.Op == "reboot" {
 		r.Kind = cluster.RequestReboot
-	}
-	for _, rule := range o.Override {
-		if !slices.Contains(cluster.Overridable, rule) {
-			return r, errorf(entry.CodeInvalid, "override: %q is no rule that an order may override; those are %s", rule, strings.Join(cluster.Overridable, ", "))
-		}
 	}
 	r.Timeout, err = parseTimeout(o.Timeout)
 	return r, err

@@ -19,7 +19,14 @@ type Place struct {
 
 // has says whether something about a cluster or a host lies in the place.
 func (p Place) has(s *witness.State, cluster, host string) bool {
-	return (p.Host == "" || p.Host == host) && (p.Cluster == "" || p.Cluster == cmp.Or(cluster, s.Placed[host].Cluster))
+	if p.Host != "" && p.Host != host {
+		return false
+	}
+	if p.Cluster == "" || p.Cluster == cluster {
+		return true
+	}
+	c := s.Cluster(p.Cluster)
+	return cluster == "" && c != nil && c.Spec.MemberOn(host) != nil
 }
 
 // Period narrows a list by the wall clock of the witness that led.

@@ -71,8 +71,10 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 		}
 		text := fmt.Sprintf("%s of %s waits for a second person%s", r.Kind, r.Host+r.Cluster, words.Because(r.Reason))
 		g := Gate{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, Left: seconds(max(r.Expires-v.Now, 0))}
-		if name := cmp.Or(r.Cluster, s.Placed[r.Host].Cluster); name != "" && sees(name, "") {
-			g.Clusters = []string{name}
+		for name := range s.AffectedNames(r.Cluster, r.Host) {
+			if sees(name, "") {
+				g.Clusters = append(g.Clusters, name)
+			}
 		}
 		g.MayAgree = who.Open || s.Authorize(who, access.MayApprove, ofOrder(s, fmt.Sprint(id))).OK && !s.SamePerson(r, &cluster.Approve{By: who.Name, Principal: who.Name, Accounts: who.Accounts})
 		out = append(out, g)

@@ -11,7 +11,6 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/access"
-	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/manifest"
@@ -193,6 +192,7 @@ func (a *API) start(ctx context.Context, w recovery.Wish, in Repeatable, o Start
 		return nil, entry.Refusedf("upgrade.level", "plans need feature level %d, and the witnesses use %d: all of them have to be upgraded first", recovery.Level, s.Level)
 	}
 	w.Who, w.For = attribution(ctx, o.By, o.Reason)
+	w.Credential = callerOf(ctx).credential
 	w.To, w.Mode, w.Override, w.Key = o.To, cmp.Or(o.Mode, recovery.ModePlanned), o.Override, strings.Trim(in.IdempotencyKey, `"`)
 	if o.DryRun {
 		w.Who.By, w.Who.Reason = cmp.Or(w.Who.By, "somebody"), cmp.Or(w.Who.Reason, "a dry run")
@@ -227,26 +227,9 @@ func (a *API) start(ctx context.Context, w recovery.Wish, in Repeatable, o Start
 	return a.started(ctx, res.ID), nil
 }
 
-// mayExecute wants for each step what its order would need by itself.
+// mayExecute checks that the caller has the permissions for every step of an execution.
 func (a *API) mayExecute(ctx context.Context, s *witness.State, e *recovery.Execution) error {
-	err := a.permitAll(ctx, s, access.MaySwitch, e.Clusters())
-	if err == nil && slices.Contains(e.Override, cluster.BehindRule) {
-		err = a.permitAll(ctx, s, access.MayConfirm, e.Clusters())
-	}
-	for _, step := range e.Steps {
-		hosts := words.Either(step.Kind == recovery.StepFence, []string{step.Host}, nil)
-		if spec := s.Config.Cluster(step.Cluster); spec != nil && step.Kind == recovery.StepFailover { // who holds is known only when it begins
-			for _, m := range spec.Members {
-				hosts = append(hosts, m.Host)
-			}
-		}
-		for _, name := range hosts {
-			if err == nil {
-				err = a.permit(ctx, s, access.MayFence, access.Target{Host: name})
-			}
-		}
-	}
-	return err
+	return a.permitNeeds(ctx, s, s.Book.Needs(e))
 }
 
 func (a *API) started(ctx context.Context, id uint64) *executionOutput {

@@ -63,7 +63,7 @@ func mayAgree(ctx context.Context, s *witness.State, e *recovery.Execution, gate
 	if who.Open {
 		return gate.ID != recovery.AlarmGate
 	}
-	c := recovery.Answer{Roles: s.RolesFor(who, access.MayApprove, e.Clusters())}
+	c := recovery.Answer{Roles: s.RolesFor(who, access.MayApprove, s.AffectedBy(e))}
 	c.Approval.Who = entry.Attribution{Principal: who.Name, By: cmp.Or(who.For, who.Name), Reason: "any"}
 	c.Approval.Who.Accounts = who.Accounts
 	return len(c.Roles) > 0 && s.Objection(e, gate, c, s.Elapsed()) == nil
@@ -117,13 +117,18 @@ func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (Execution
 		if err != nil {
 			return ExecutionBody{}, err
 		}
-		cmd := recovery.Answer{Execution: e.ID, Step: in.Body.Step, Roles: s.RolesFor(callerOf(ctx).who, access.MayApprove, e.Clusters())}
+		if !deny {
+			if err := a.permitAll(ctx, s, access.MayApprove, s.AffectedBy(e)); err != nil {
+				return ExecutionBody{}, err
+			}
+		}
+		cmd := recovery.Answer{Execution: e.ID, Step: in.Body.Step, Roles: s.RolesFor(callerOf(ctx).who, access.MayApprove, s.AffectedBy(e))}
 		if open := e.OpenGates(); cmd.Step == "" && len(open) == 1 {
 			cmd.Step = open[0]
 		} else if cmd.Step == "" {
 			return ExecutionBody{}, errorf(entry.CodeConflict, "execution %d waits at %s", e.ID, words.Either(len(open) == 0, "no gate: it is "+e.State, words.Some(open, 5)+": name one as step"))
 		}
-		cmd.Approval = recovery.Approval{Deny: deny}
+		cmd.Approval = recovery.Approval{Deny: deny, Credential: callerOf(ctx).credential}
 		cmd.Approval.Who, cmd.Approval.For = attribution(ctx, in.Body.By, in.Body.Reason)
 		if _, err := a.propose(ctx, cmd); err != nil {
 			return ExecutionBody{}, err
@@ -164,6 +169,9 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 	}
 	who, _ := attribution(ctx, in.Body.By, in.Body.Reason)
 	cmd := recovery.Abort{Execution: e.ID, Rollback: in.Body.Rollback, By: words.OrUnknown(who.String()), Reason: who.Reason}
+	if cmd.Rollback && e.Drill == "" {
+		cmd.Operator = &recovery.Operator{Principal: who.Principal, Credential: callerOf(ctx).credential}
+	}
 	_, err = a.propose(ctx, cmd)
 	kept := entry.ErrorCode(err) == entry.CodeNoQuorum && a.opts.Plans != nil && e.Open()
 	if kept {

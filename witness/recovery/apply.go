@@ -28,6 +28,7 @@ var Commands = []entry.Row[Tx]{
 	entry.On(Level, Tx.askNext),
 	entry.On(Level, Tx.Abort),
 	entry.On(Level, Tx.pause),
+	entry.On(Level, Tx.stop),
 }
 
 // keepExecutions bounds those that have ended. Their events stay in the archives.
@@ -43,6 +44,9 @@ func (tx Tx) Start(c StartCmd) uint64 {
 	if tx.Err = cmp.Or(e.validate(), b.clusters.People.StillThere(e.Who.Principal), b.mayStart(&c)); tx.Err != nil {
 		return 0
 	}
+	if tx.Err = b.clusters.People.Recheck(e.Who.Principal, e.Credential, b.Needs(&e)...); tx.Err != nil {
+		return 0
+	}
 	if e.Mode == ModeAfter {
 		b.followed = b.followed.Set(e.Aims[0].Cluster, e.Aims[0].Epoch+1)
 	}
@@ -55,13 +59,14 @@ func (tx Tx) Start(c StartCmd) uint64 {
 	}
 	e.ID, e.State, e.Ending, e.Why, e.WayOut, e.Tidied = tx.Entry.Index, Running, "", "", "", false
 	e.Began, e.Ended, e.Wall, e.Deadline, e.Steps = tx.now(), 0, b.clusters.Wall, 0, nil
-	e.Paused, e.Pauses = nil, nil
+	e.Paused, e.Pauses, e.RollbackBy = nil, nil, nil
 	if c.Within > 0 {
 		e.Deadline = e.Began + min(c.Within, entry.Forever)
 	}
 	for _, s := range c.Execution.Steps {
 		e.Steps = append(e.Steps, &Step{StepSpec: s.StepSpec, State: Pending})
 	}
+	e.Expected = b.currentPrimaries(&e)
 	text := fmt.Sprintf("%s starts plan %s (%s%s, %s): %s", e.Who, e.Plan, e.Mode, words.Either(e.To == "", "", ", to "+e.To), words.Count(len(e.Steps), "step"), e.Who.Reason)
 	tx.event(&e, nil, "execution-started", entry.LevelInfo, "", text+words.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
 	e.FirstEvent = e.LastEvent
@@ -128,6 +133,9 @@ func (tx Tx) begin(c BeginStep) {
 	if e == nil {
 		return
 	}
+	if tx.stopIfStale(e) != nil {
+		return
+	}
 	cl := tx.State.clusters.Cluster(s.Cluster)
 	if _, ready := e.ready(s); !ready || e.held()[s.ID] || s.Cluster != "" && (cl == nil || cl.Epoch != c.Epoch) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d was decided for another state", s.ID, e.ID)
@@ -145,6 +153,8 @@ func (tx Tx) begin(c BeginStep) {
 	tx.overridden(e, s, s.Gates)
 	if err := tx.act(e, s, cl, c.Host); err != nil {
 		tx.close(e, s, Outcome{Rule: err.Rule, Text: err.Msg})
+	} else {
+		tx.State.expectEffect(e, s)
 	}
 	tx.settle(e)
 	tx.ID = e.ID
@@ -166,7 +176,7 @@ func (tx Tx) act(e *Execution, s *Step, c *cluster.Cluster, victim string) (err 
 		}
 		s.Request, err = tx.Order(e.fence(&s.StepSpec, victim), e.Who)
 	case s.Kind == StepSwitchover && c.Leased() && tx.State.holder(e, c) != s.Target:
-		s.Request, err = tx.Order(e.switchover(c.Name, s.Target), e.Who)
+		s.Request, err = tx.Order(e.switchover(c, s.Target), e.Who)
 	}
 	if s.Moves() && (s.Request != 0 || c.Leased() && c.Lost()) {
 		tx.State.followed = tx.State.followed.Set(c.Name, c.Epoch+1)
@@ -199,12 +209,20 @@ func (tx Tx) close(e *Execution, s *Step, o Outcome) {
 	}
 	level := words.Either(o.Measured != nil, entry.LevelAlert, entry.LevelWarn) // measured, and failed: data is not as promised
 	tx.event(e, s, "step-"+s.State, words.Either(o.OK, entry.LevelInfo, level), o.Rule, fmt.Sprintf("%s after %s: %s", s.State, words.Span(s.Ended-s.Began), o.Text))
+	if !o.OK {
+		tx.Withdraw(s.Request, fmt.Sprintf("step %s of execution %d is over", s.ID, e.ID))
+	}
+	tx.State.expectOutcome(e, s)
 	if o.OK {
 		return
 	}
-	tx.Withdraw(s.Request, fmt.Sprintf("step %s of execution %d is over", s.ID, e.ID))
 	if followed, _ := tx.State.followed.Get(s.Cluster); s.Moves() && followed == s.Epoch+1 { // whatever becomes of the cluster is not of this step's making
 		tx.State.followed = tx.State.followed.Set(s.Cluster, s.Epoch)
+	}
+	// A stale request means that the situation has changed. Neither the rest of the plan nor a
+	// rollback was meant for the new one.
+	if o.Rule == cluster.RuleStale && e.State == Running {
+		tx.halt(e, Stopped, fmt.Sprintf("step %s failed: %s", s.ID, o.Text))
 	}
 	if s.OnFailure != FailContinue && e.State == Running {
 		tx.halt(e, words.Either(s.OnFailure == FailRollback, RolledBack, Stopped), fmt.Sprintf("step %s failed: %s", s.ID, o.Text))
@@ -223,6 +241,7 @@ func (tx Tx) Abort(c Abort) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is %s already", e.ID, e.State)
 	default:
 		e = e.copy()
+		e.RollbackBy = c.Operator
 		tx.halt(e, words.Either(c.Rollback, RolledBack, Aborted), fmt.Sprintf("%s aborts it: %s", words.Short(c.By), words.Short(c.Reason)))
 		tx.settle(e)
 		tx.ID = e.ID

@@ -54,6 +54,10 @@ func (tx Tx) answer(c Answer) {
 	if tx.Err = tx.State.Objection(e, s, c, tx.now()); tx.Err != nil {
 		return
 	}
+	if stale := tx.stopIfStale(e); stale != nil {
+		tx.Err = entry.Refusedf(stale.Rule, "execution %d was stopped: %s", e.ID, stale.Msg)
+		return
+	}
 	a := c.Approval
 	a.Who, a.For, a.At, a.Hash = a.Who.Clipped(), words.Short(a.For), tx.now(), e.Hash
 	s.Approvals = append(slices.Clip(s.Approvals), a)
@@ -123,7 +127,7 @@ func (e *Execution) Alarms() bool {
 // openable refuses a gate that those who are declared now could not open. Of people whom only an identity provider knows nothing is
 // known, so it can be overridden.
 func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
-	people, open := b.approvers.MayApprove(e.Clusters())
+	people, open := b.approvers.MayApprove(b.AffectedBy(e))
 	person, could := b.clusters.People.Person, map[string]bool{}
 	for name, roles := range people {
 		author := entry.Actor{Principal: e.Who.Principal, For: e.For, Accounts: e.Who.Accounts}
@@ -136,7 +140,7 @@ func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
 		return nil
 	}
 	return []health.Finding{e.judged(no("gate.nobody", "gate %s could not be opened: it wants %s by %s, and %d who may approve for %s are declared%s; see `witnessctl access list`",
-		s.ID, words.Count(max(s.Count, 1), "approval"), words.OrName(words.Some(s.Approvers, 5), "anybody"), len(could), words.Some(e.Clusters(), 5),
+		s.ID, words.Count(max(s.Count, 1), "approval"), words.OrName(words.Some(s.Approvers, 5), "anybody"), len(could), words.Some(b.AffectedBy(e), 5),
 		words.Either(e.Who.By == "", "", " beside whoever asks")))}
 }
 

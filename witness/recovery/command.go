@@ -73,6 +73,9 @@ type Abort struct {
 	Rollback  bool   `json:"rollback,omitempty"` // move the clusters back too
 	By        string `json:"by"`
 	Reason    string `json:"reason"`
+
+	// Operator is set if an operator asks for the rollback. See Execution.RollbackBy.
+	Operator *Operator `json:"operator,omitempty"`
 }
 
 func (Abort) CommandName() string { return "execution-abort" }

@@ -26,6 +26,8 @@ type Wish struct {
 	For      string
 	Override []string
 	Key      string
+
+	Credential entry.Credential
 }
 
 // Compose returns the execution for a wish: the plan as it is now, with its aims, and its gates as they are judged now. If
@@ -34,11 +36,14 @@ func (v View) Compose(w Wish) (*Execution, *entry.Error) {
 	b := v.Book
 	e := &Execution{
 		Plan: w.Plan, Mode: cmp.Or(w.Mode, ModePlanned), Drill: w.Drill, BackOf: w.BackOf, To: w.To, Key: w.Key, Who: w.Who, For: w.For, Override: w.Override,
-		Config: b.clusters.ConfigVersion, State: Pending,
+		Config: b.clusters.ConfigVersion, State: Pending, Credential: w.Credential,
 	}
 	plan, err := v.aim(e, w)
 	if err = cmp.Or(err, e.validate()); err != nil {
 		return nil, err
+	}
+	if errs := b.overrideErrors(e); len(errs) > 0 {
+		return nil, entry.Errorf(entry.CodeInvalid, "%s", strings.Join(errs, "; "))
 	}
 	if len(plan.Steps) == 0 { // no need to hold back the clients of a cluster that is there
 		there := func(a Aim) bool { c := b.clusters.Cluster(a.Cluster); return a.To != "" && a.To == b.holder(e, c) }
@@ -226,7 +231,6 @@ func (e *Execution) validate() *entry.Error {
 	fault(strings.TrimSpace(e.Who.Reason) == "", "say why (--reason)")
 	fault(max(len(e.Who.By), len(e.Who.Reason), len(e.Who.Ticket), len(e.Key), len(e.To), len(e.Plan), len(strings.Join(e.Override, ""))) > words.MaxNote,
 		fmt.Sprintf("no text has more than %d characters", words.MaxNote))
-	fault(slices.ContainsFunc(e.Override, func(rule string) bool { return !strings.Contains(rule, ".") }), "an override names a rule as a refusal does, such as freeze.year-end")
 	fault(len(e.Override) > 19, "at most 19 rules are overridden")
 	fault(!slices.Contains([]string{ModePlanned, ModeFailover, ModeDrill, ModeAfter}, e.Mode), fmt.Sprintf("there is no mode %q", words.Short(e.Mode)))
 	if len(faults) > 0 {

@@ -21,6 +21,8 @@ const patience = 30 * time.Second
 // Due returns what the leader proposes next for the open executions. A command that comes too late is refused by the log.
 // The outcomes of steps that speak to an endpoint, or that an agent does, come from there.
 func (v View) Due() (out []entry.Command) {
+	// These steps are proposed side by side, so later executions have to count them as running.
+	var beginning []*Step
 	for _, e := range v.Book.OpenExecutions() {
 		if e.State == Running && e.Deadline != 0 && v.Elapsed > e.Deadline {
 			late := v.Elapsed-e.Deadline > patience+entry.MaxForsaken // no witness led: by now a move may meet a blocked time
@@ -32,7 +34,15 @@ func (v View) Due() (out []entry.Command) {
 			out = append(out, Abort{Execution: e.ID, Rollback: e.Drill != "" && !e.Aftercare() && over > 0 && over <= patience+entry.MaxForsaken, By: DeadMan, Reason: why})
 			continue
 		}
+		// A drill ends itself when a real failure occurs, and records that as the reason.
+		if e.Drill == "" && v.Book.recheck(e) != nil {
+			out = append(out, Stop{Execution: e.ID})
+			continue
+		}
 		w, held := v.world(e), e.held()
+		for _, s := range beginning {
+			w.addOtherStep(s, s.Target)
+		}
 		for _, s := range e.Steps {
 			var cmd entry.Command
 			if since, ok := e.ready(s); ok && !held[s.ID] {
@@ -42,6 +52,9 @@ func (v View) Due() (out []entry.Command) {
 			}
 			if cmd != nil {
 				out = append(out, cmd)
+			}
+			if begin, ok := cmd.(BeginStep); ok && s.Disrupts() {
+				beginning = append(beginning, &Step{StepSpec: s.StepSpec, Target: begin.Target})
 			}
 		}
 	}

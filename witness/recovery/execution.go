@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/health"
 )
@@ -22,6 +23,15 @@ type Execution struct {
 	Who      entry.Attribution `json:"who"`
 	For      string            `json:"for,omitempty"`      // the person for whom a program says that it asks
 	Override []string          `json:"override,omitempty"` // rules whose no does not count
+
+	// Credential is the author's. Its permissions are checked again before each step.
+	Credential entry.Credential `json:"credential,omitzero"`
+	// RollbackBy is the operator who asked for a rollback. The rollback uses that operator's
+	// permissions. It is nil if the plan itself rolls back.
+	RollbackBy *Operator `json:"rollback_by,omitempty"`
+	// Expected holds, for each affected cluster, the highest epoch that the execution has seen or
+	// caused. It is dropped when the execution ends.
+	Expected []cluster.Precondition `json:"expected,omitempty"`
 
 	Config uint64           `json:"config"`          // version of the configuration that aims and steps are from
 	Aims   []Aim            `json:"aims"`            // by cluster
@@ -45,6 +55,12 @@ type Execution struct {
 
 	FirstEvent uint64 `json:"first_event"` // its range of the audit chain
 	LastEvent  uint64 `json:"last_event"`
+}
+
+// Operator is a principal together with the credential that it presented.
+type Operator struct {
+	Principal  string           `json:"principal,omitempty"`
+	Credential entry.Credential `json:"credential,omitzero"`
 }
 
 // The states of an execution, and of a step.
@@ -102,6 +118,9 @@ type Approval struct {
 	Deny bool              `json:"deny,omitempty"`
 	At   entry.Time        `json:"at"`
 	Hash string            `json:"hash"` // of the execution that they agree to
+
+	// Credential is checked again before each later step.
+	Credential entry.Credential `json:"credential,omitzero"`
 }
 
 // Outcome is how a step ended.

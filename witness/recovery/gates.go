@@ -27,20 +27,6 @@ func (d Declared) Frozen(name string, now time.Time) (out []health.Finding) {
 	return out
 }
 
-// Gates returns the refusals of a switchover that is no step of a plan: it must not be the way round freezes and rules.
-func (d Declared) Gates(name string, now time.Time) []health.Finding {
-	out := d.Frozen(name, now)
-	for i := range out {
-		out[i].Text += fmt.Sprintf("; only a plan can override that: `witnessctl switchover %s --override %s`", name, out[i].Rule)
-	}
-	for _, r := range d.Rules {
-		if slices.Contains(r.Clusters, name) {
-			out = append(out, no("rule."+r.Name, "%s has the rule %s, which only a plan judges: run its plan, `witnessctl switchover %[1]s`", name, r.Name))
-		}
-	}
-	return out
-}
-
 // judged lets a no not count if the execution overrides its rule.
 func (e *Execution) judged(f health.Finding) health.Finding {
 	if f.Verdict == health.No && slices.Contains(e.Override, f.Rule) {
@@ -51,68 +37,6 @@ func (e *Execution) judged(f health.Finding) health.Finding {
 
 func refusals(all []health.Finding) []health.Finding {
 	return slices.DeleteFunc(slices.Clone(all), func(f health.Finding) bool { return f.Verdict != health.No })
-}
-
-// world is the clusters as they are, but for what some steps will have done.
-type world struct {
-	View
-	e     *Execution
-	holds map[string]string // cluster → member
-	off   map[string]bool   // hosts
-}
-
-// world begins with the steps that run: two that run side by side must not each count on what the other takes away.
-func (v View) world(e *Execution) *world {
-	w := &world{v, e, map[string]string{}, map[string]bool{}}
-	for _, s := range e.Steps {
-		if s.State == Running {
-			w.do(&s.StepSpec, s.Target)
-		}
-	}
-	return w
-}
-
-func (w *world) holder(c *cluster.Cluster) string {
-	return cmp.Or(w.holds[c.Name], w.Book.holder(w.e, c))
-}
-
-func (w *world) do(s *StepSpec, target string) {
-	c := w.Book.clusters.Cluster(s.Cluster)
-	switch {
-	case s.Kind == StepFence:
-		w.off[s.Host] = s.Action == FenceOff
-	case s.Moves() && c != nil:
-		if from := w.holder(c); s.Kind == StepFailover && from != target && from != "" {
-			w.off[w.Book.Locate(c.Spec, from).Host] = true
-		}
-		w.holds[c.Name] = target
-	}
-}
-
-// pass judges freezes and rules for a step that disrupts, and takes it for done.
-func (w *world) pass(s *StepSpec, target string) (out []health.Finding) {
-	if s.Moves() && target == w.holder(w.Book.clusters.Cluster(s.Cluster)) { // it is there, and nothing happens
-		return nil
-	}
-	about := words.Either(s.Moves(), []string{s.Cluster}, clustersOn(w.Book.config, w.e.Clusters(), s.Host))
-	judge := func(first bool) {
-		for _, r := range w.Book.config.Recovery().Rules {
-			if (r.First != "") == first && slices.ContainsFunc(about, func(name string) bool { return slices.Contains(r.Clusters, name) }) {
-				out = append(out, w.e.judged(w.rule(&r, s, target)))
-			}
-		}
-	}
-	for _, name := range about {
-		if c := w.Book.clusters.Cluster(name); !c.Leased() || !c.Lost() { // an outage is mended at any time
-			for _, f := range w.Book.config.Recovery().Frozen(name, w.Wall) {
-				out = append(out, w.e.judged(f))
-			}
-		}
-	}
-	judge(true)
-	w.do(s, target)
-	judge(false)
-	return out
 }
 
 func (w *world) rule(r *RuleSpec, s *StepSpec, target string) health.Finding {
@@ -139,9 +63,11 @@ func (w *world) rule(r *RuleSpec, s *StepSpec, target string) health.Finding {
 // meets says whether one cluster meets a condition, and the figure. successor is who is to take over, if that is known.
 func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (bool, string) {
 	is, holder := r.Always+r.First, w.holder(c)
+	if is != IsAtSite {
+		holder = cmp.Or(w.movingTo(c), holder)
+	}
 	if is == IsAtSite {
-		at := w.Book.Locate(c.Spec, holder)
-		return at.Site == site && !w.off[at.Host] && holder != "", words.Either(holder == "", "has no holder that is known", "at "+at.Site)
+		return w.isAtSite(c, site)
 	}
 	var standbys []Standby
 	for _, m := range c.Spec.Members {

@@ -62,8 +62,11 @@ func TestFreeze(t *testing.T) {
 	r.refused(recovery.Wish{Plan: "db"}, "freeze.holidays", "until 2027-01-06 00:00 UTC: nobody is there")
 	r.Freeze(time.Date(2026, 12, 24, 0, 0, 0, 0, time.UTC))
 	r.Must(entry.Touch{})
-	bare, _ := witness.Preview(witness.View{State: r.State()}, cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x", Override: []string{"freeze.holidays"}})
-	must.Equal(t, bare.Decisive, "freeze.holidays")
+	direct := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", By: "anna", Reason: "x"}
+	verdict, _ := witness.Preview(witness.View{State: r.State()}, direct)
+	must.Equal(t, verdict.Decisive, "freeze.holidays")
+	direct.Override = []string{"freeze.holidays"}
+	r.Refused(cluster.RequestCmd{Request: direct}, "cannot override")
 	id := r.start(recovery.Wish{Plan: "db", Override: []string{"freeze.holidays"}})
 	r.Says("rule-overridden", "overridden by anna: practice")
 	r.ends(id, recovery.Completed, "ns")

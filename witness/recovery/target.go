@@ -104,10 +104,14 @@ func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
 
 // order returns the order that an execution gives, but for its kind and what it is about.
 func (e *Execution) order() cluster.Request {
-	return cluster.Request{
-		By: words.Short(e.Who.String()), Reason: e.Who.Reason, Execution: max(e.ID, 1),
-		Principal: e.Who.Principal, For: e.For, Accounts: e.Who.Accounts,
+	r := cluster.Request{
+		By: words.Short(e.Who.String()), Reason: e.Who.Reason, For: e.For, Execution: max(e.ID, 1),
+		Principal: e.Who.Principal, Credential: e.Credential, Accounts: e.Who.Accounts,
 	}
+	if op := e.RollbackBy; op != nil {
+		r.Principal, r.Credential = op.Principal, op.Credential
+	}
+	return r
 }
 
 // overrides returns those of some rules that the execution overrides.
@@ -115,9 +119,10 @@ func (e *Execution) overrides(rules ...string) []string {
 	return slices.DeleteFunc(slices.Clone(e.Override), func(rule string) bool { return !slices.Contains(rules, rule) })
 }
 
-func (e *Execution) switchover(name, to string) cluster.Request {
+func (e *Execution) switchover(c *cluster.Cluster, to string) cluster.Request {
 	r := e.order()
-	if r.Kind, r.Cluster, r.To = cluster.RequestSwitchover, name, to; e.State != Undoing { // a loss was accepted for the way there
+	r.Kind, r.Cluster, r.To = cluster.RequestSwitchover, c.Name, to
+	if e.State != Undoing && c.CanAcceptLoss() { // The loss was not accepted for a rollback.
 		r.Override = e.overrides(cluster.BehindRule)
 	}
 	return r
@@ -130,6 +135,10 @@ func (e *Execution) fence(s *StepSpec, host string) cluster.Request {
 	if s.Action != FenceOn {
 		r.Override = e.overrides(cluster.Overridable...)
 	}
+	// A drill must power its host on again even if its author has lost the permission since.
+	if e.Drill != "" && s.Action == FenceOn && e.State == Undoing {
+		r.Principal, r.Credential = "", entry.Credential{}
+	}
 	r.Spare = e.Drill != "" && s.is(StepFence, FenceOff)
 	if s.Kind == StepFailover && !r.Overrides("fence.holder") {
 		r.Override = append(r.Override, "fence.holder")
@@ -138,7 +147,7 @@ func (e *Execution) fence(s *StepSpec, host string) cluster.Request {
 }
 
 func (v View) preview(e *Execution, c *cluster.Cluster, to string) cluster.Verdict {
-	verdict, _ := v.clusters().Preview(e.switchover(c.Name, to))
+	verdict, _ := v.clusters().Preview(e.switchover(c, to))
 	return verdict
 }
 
@@ -183,19 +192,26 @@ func (v View) possible(e *Execution, c *cluster.Cluster, s *StepSpec, target str
 	}
 	var out []health.Finding
 	if s.Kind == StepSwitchover && c.Leased() {
-		if out = v.refusal(e.switchover(c.Name, target)); len(out) > 0 || slices.Contains(e.Override, cluster.BehindRule) {
+		if out = v.refusal(e.switchover(c, target)); len(out) > 0 || c.CanAcceptLoss() && slices.Contains(e.Override, cluster.BehindRule) {
 			return out
 		}
 	}
-	if why := v.Standby(c, target).Unfit; why != "" {
-		out = append(out, e.judged(no("plan.standby", "%s cannot take %s over: %s", target, c.Name, why)))
-	}
+	out = append(out, v.unfitTarget(e, c, target)...)
 	if host, single := v.victim(e, c, s, target); s.Kind == StepFailover && !single {
 		out = append(out, no("plan.failover", "%s has several nodes that are not wanted: power them off by steps of kind fence", c.Name))
 	} else if s.Kind == StepFailover && host != "" {
 		out = append(out, v.refusal(e.fence(s, host))...)
 	}
 	return out
+}
+
+// unfitTarget refuses a move to a member that cannot take over.
+func (v View) unfitTarget(e *Execution, c *cluster.Cluster, target string) []health.Finding {
+	why := v.Standby(c, target).Unfit
+	if why == "" {
+		return nil
+	}
+	return []health.Finding{e.judged(no("plan.standby", "%s cannot take %s over: %s", target, c.Name, why))}
 }
 
 func no(rule, format string, args ...any) health.Finding {

@@ -14,6 +14,9 @@ import (
 // but for what cannot be taken back: that is waited for, so that clients are led to whoever holds afterwards.
 func (tx Tx) halt(e *Execution, ending, why string) {
 	e.State, e.Ending, e.Why, e.Tidied = Undoing, ending, tx.Quoted(why), false
+	if ending == RolledBack { // The way back starts from wherever the clusters are now.
+		e.Expected = tx.State.currentPrimaries(e)
+	}
 	tx.event(e, nil, "execution-halted", entry.LevelWarn, "", e.Why)
 	for _, s := range e.Steps {
 		if s.State == Running {
@@ -55,6 +58,7 @@ func (tx Tx) settle(e *Execution) {
 		}
 	}
 	e.State, e.Ending, e.Ended = words.OrName(e.Ending, Completed), "", tx.now()
+	e.Expected = nil
 	if len(left) > 0 || e.State == RolledBack && slices.ContainsFunc(e.Aims, func(a Aim) bool { return tx.State.moved(e, a.Cluster) }) {
 		e.State = Stopped
 	}

@@ -53,12 +53,6 @@ func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) 
 	if spec.Kind == Switchover && (has(recovery.StepFailover) || !has(recovery.StepSwitchover)) {
 		return Begin{}, entry.Refusedf(RuleSubject, "a drill takes a plan with a switchover step, and with no failover step but for `when: [failover]`")
 	}
-	if spec.Kind == FenceTest { // the freezes and rules of all clusters on the spare count
-		wide := &recovery.PlanSpec{Name: plan.Name, Clusters: v.clustersOn(subject), Steps: plan.Steps}
-		if _, err := v.View.Compose(recovery.Wish{Spec: wide, Mode: recovery.ModeDrill, Drill: spec.Name, Who: who}); err != nil {
-			return Begin{}, err
-		}
-	}
 	return Begin{Start: recovery.StartCmd{Execution: *e, Within: spec.Limit(), Arrived: v.Elapsed}, Subject: subject}, nil
 }
 
@@ -122,14 +116,6 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 		tried[r.Subject] = r.ID
 	}
 	return slices.MinFunc(fit, func(a, b string) int { return cmp.Compare(tried[a], tried[b]) }), nil
-}
-
-// clustersOn returns those that have a member on a host.
-func (v View) clustersOn(host string) (names []string) {
-	for c := range v.Diary.clusters.On(host) {
-		names = append(names, c.Name)
-	}
-	return names
 }
 
 // onlyFencer returns a host that no other witness could power off, or "".

@@ -1,0 +1,67 @@
+package access
+
+import "quorate/witness/entry"
+
+// Credential returns what [Directory.Recheck] needs to authorize the caller again later.
+func (who Who) Credential() entry.Credential {
+	c := entry.Credential{Token: who.Token, Open: who.Open}
+	if who.Name == AnonymousName { // Its roles follow from the clusters that are open at the time.
+		return c
+	}
+	for _, g := range who.Roles {
+		c.Roles = append(c.Roles, g.String())
+	}
+	return c
+}
+
+// TargetOf returns the target of a required permission.
+func TargetOf(need entry.Need) Target {
+	return Target{Cluster: need.Cluster, Host: need.Host, Requester: need.Requester}
+}
+
+// Recheck returns a refusal unless a principal, with the credential that it presented earlier, has
+// all the required permissions now. Work without a principal and without an open credential was
+// started by the witnesses, and always passes.
+//
+// Recheck runs inside Apply, so a change to the table of roles needs a new feature level.
+func (s *Directory) Recheck(principal string, c entry.Credential, needs ...entry.Need) *entry.Error {
+	if principal == "" && !c.Open {
+		return nil
+	}
+	if s.tokenExpired(c.Token) {
+		return entry.Refusedf("access.expired", "the token %s of %s has expired", c.Token, principal)
+	}
+	who := s.restore(principal, c)
+	for _, need := range needs {
+		if permit := s.Authorize(who, Permission(need.Permission), TargetOf(need)); !permit.OK {
+			return entry.Refusedf(permit.Rule, "%s", permit.Text)
+		}
+	}
+	return nil
+}
+
+func (s *Directory) tokenExpired(id string) bool {
+	if id == "" {
+		return false
+	}
+	_, token := s.PrincipalOfToken(id)
+	return token != nil && token.Expires != 0 && s.Wall >= token.Expires
+}
+
+// restore returns the caller that a stored credential stands for in the current state.
+func (s *Directory) restore(principal string, c entry.Credential) Who {
+	if principal == "" || principal == AnonymousName {
+		who, _ := s.Anonymous()
+		return who
+	}
+	if p := s.Principal(principal); p != nil {
+		return Who{Name: p.Name, Kind: p.Kind, Token: c.Token}
+	}
+	who := Who{Name: principal, Kind: Person}
+	for _, text := range c.Roles {
+		if g, err := ParseGrant(text); err == nil {
+			who.Roles = append(who.Roles, g)
+		}
+	}
+	return who
+}

@@ -1,0 +1,75 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"quorate/witness/words"
+)
+
+const (
+	// BehindRule keeps a lease from a member that may lack data. A switchover that overrides this
+	// rule accepts the loss.
+	BehindRule = "lease.behind"
+	// NeighboursRule refuses to power off a shared host while it runs the healthy primary of another
+	// lease that has no successor.
+	NeighboursRule = "lease.neighbours"
+)
+
+// Overridable lists the built-in rules that a power-off or a reboot may override by name. The other
+// built-in rules protect the safety rules and cannot be overridden.
+var Overridable = []string{"fence.blast-radius", "fence.holder", "fence.rate", NeighboursRule, "reboot.held-off"}
+
+// Overrides reports whether the request overrides a rule.
+func (r *Request) Overrides(rule string) bool { return slices.Contains(r.Override, rule) }
+
+// CanAcceptLoss reports whether [BehindRule] applies to the cluster. Patroni and Pacemaker choose
+// their own successors.
+func (c *Cluster) CanAcceptLoss() bool { return c.Leased() && !c.SpeaksEtcd() }
+
+func (r *Request) acceptsLoss(c *Cluster) bool {
+	return r.Kind == RequestSwitchover && c.CanAcceptLoss() && r.Overrides(BehindRule)
+}
+
+func (r *Request) powersOff() bool { return r.Kind == RequestFenceOff || r.Kind == RequestReboot }
+
+// overridable returns the rules that a request may override.
+func (s *Registry) overridable(r *Request) []string {
+	if r.powersOff() {
+		return slices.Concat(Overridable, s.Policy.RuleIDs())
+	}
+	c := s.Cluster(r.Cluster)
+	if r.Kind == RequestSwitchover && c != nil && c.CanAcceptLoss() {
+		return []string{BehindRule}
+	}
+	return nil
+}
+
+// UnknownOverrides returns a validation error for each override that is not one of the known rules.
+// The subject names what was requested, such as "this request".
+func UnknownOverrides(overrides, known []string, subject string) (errs []string) {
+	choices := "it accepts no override"
+	if len(known) > 0 {
+		choices = "use one of " + strings.Join(known, ", ")
+	}
+	for _, rule := range overrides {
+		if !slices.Contains(known, rule) {
+			errs = append(errs, fmt.Sprintf("override: %s cannot override %q; %s", subject, words.Clip(rule), choices))
+		}
+	}
+	return errs
+}
+
+// overrideErrors validates the overrides of a request.
+func (s *Registry) overrideErrors(r *Request) []string {
+	if len(r.Override) > maxOverrides {
+		return []string{fmt.Sprintf("override: a request can override at most %d rules", maxOverrides)}
+	}
+	if len(r.Override) == 0 {
+		return nil
+	}
+	return UnknownOverrides(r.Override, s.overridable(r), "this request")
+}
+
+const maxOverrides = 20

@@ -1,0 +1,240 @@
+package cluster
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+)
+
+// A request can wait for an approval, for another action, or for a fence device to answer. It must
+// never be carried out in a situation that its author did not see (safety rule 12). The request
+// therefore records its preconditions, and recheck compares them with the state until it starts.
+
+// RuleStale refuses a request or stops a plan whose target changed while it waited.
+const RuleStale = "request.stale"
+
+// The roles that a [Precondition] records.
+const (
+	// RolePrimary is a primary with a live lease, or a corosync node that has the vote.
+	RolePrimary = "primary"
+	// RoleFailedPrimary is a primary whose lease has ended, and that may still accept writes.
+	RoleFailedPrimary = "failed-primary"
+	// RoleStandby is any other member.
+	RoleStandby = "standby"
+)
+
+// Precondition is the state of one affected cluster at the time of a request.
+type Precondition struct {
+	Cluster string `json:"cluster"`
+	Epoch   uint64 `json:"epoch"`
+	// Role is the role of the member on the target host. For a switchover or a plan it describes
+	// the cluster's primary, and is RoleFailedPrimary if no primary has a live lease.
+	Role string `json:"role" enum:"primary,failed-primary,standby"`
+}
+
+// PreconditionOf returns the current epoch of a cluster, and the role of its member on a host. If
+// host is empty, the role describes the cluster's primary.
+func (s *Registry) PreconditionOf(c *Cluster, host string) Precondition {
+	p := Precondition{Cluster: c.Name, Epoch: c.Epoch, Role: RoleStandby}
+	isPrimary := host == "" || c.kind.Standing(s, c, c.Spec.MemberOn(host).Name).Holds
+	switch {
+	case isPrimary && c.Leased() && c.Lost(), c.FormerPrimaryOn(host) != nil:
+		p.Role = RoleFailedPrimary
+	case isPrimary:
+		p.Role = RolePrimary
+	}
+	return p
+}
+
+func (s *Registry) preconditions(r *Request) (all []Precondition) {
+	for c := range s.Affected(r.Cluster, r.Host) {
+		all = append(all, s.PreconditionOf(c, r.Host))
+	}
+	return all
+}
+
+// recheck returns a refusal if a request that has not started must not start any more.
+func (s *Registry) recheck(r *Request) *entry.Error {
+	isDryRun := r.ID == 0
+	if isDryRun || r.Effect() != EffectPending {
+		return nil
+	}
+	if err := s.recheckPermissions(r); err != nil {
+		return entry.Refusedf(err.Rule, "nothing was done, because a permission ended while the request waited: %s", err.Msg)
+	}
+	if change := s.changeSince(r); change != "" {
+		return staleError(change)
+	}
+	return s.Policy.RecheckExecution(r.Execution)
+}
+
+func staleError(change string) *entry.Error {
+	return entry.Refusedf(RuleStale,
+		"nothing was done, because %s after the request was made; check `witnessctl status`, and ask again if it is still needed",
+		change)
+}
+
+// recheckPermissions checks the author of a request and everyone who approved it.
+func (s *Registry) recheckPermissions(r *Request) *entry.Error {
+	if err := s.People.Recheck(r.Principal, r.Credential, r.Needs()...); err != nil {
+		return err
+	}
+	need := entry.Need{Permission: entry.PermissionApprove, Cluster: r.Cluster, Host: r.Host}
+	for _, a := range r.Approvals {
+		if err := s.People.Recheck(a.Principal, a.Credential, need); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// changeSince describes the first change that makes a request stale, or returns "" if there is none.
+func (s *Registry) changeSince(r *Request) string {
+	// A fence agent's request rests on the vote, which is checked again at the start. The vote is
+	// expected to move while the request waits.
+	restsOnVote := s.byVote(r) && len(r.Override) == 0
+	if restsOnVote || r.Kind == RequestFenceOff && s.Host(r.Host).Fenced {
+		return ""
+	}
+	before := make(map[string]Precondition, len(r.Preconditions))
+	for _, p := range r.Preconditions {
+		before[p.Cluster] = p
+	}
+	for c := range s.Affected(r.Cluster, r.Host) {
+		was, known := before[c.Name]
+		if !known {
+			return fmt.Sprintf("the configuration made it affect %s", c.Name)
+		}
+		if change := s.clusterChange(r, c, was); change != "" {
+			return change
+		}
+	}
+	return ""
+}
+
+func (s *Registry) clusterChange(r *Request, c *Cluster, was Precondition) string {
+	now := s.PreconditionOf(c, r.Host)
+	switch r.Kind {
+	case RequestSwitchover:
+		return switchoverChange(r, c, was, now)
+	case RequestConfirmOff:
+		return s.confirmationChange(r, c, was, now)
+	case RequestFenceOn:
+		if c.fences(r.Host) && was.Role != RoleFailedPrimary {
+			return fmt.Sprintf("the primary of %s on %s failed", c.Name, r.Host)
+		}
+		return ""
+	}
+	return powerOffChange(r, c, was, now)
+}
+
+func newEpoch(was, now Precondition) string {
+	return fmt.Sprintf("the primary of %s changed (epoch %d, now %d)", now.Cluster, was.Epoch, now.Epoch)
+}
+
+// failedAfter reports whether the current failure of the cluster's primary began after the request.
+func (c *Cluster) failedAfter(r *Request) bool {
+	return c.PendingFence != nil && c.PendingFence.Index > r.ID
+}
+
+func switchoverChange(r *Request, c *Cluster, was, now Precondition) string {
+	switch {
+	case !c.Leased():
+		return ""
+	case now.Epoch != was.Epoch:
+		return newEpoch(was, now)
+	case now.Role == RolePrimary && was.Role != RolePrimary:
+		return fmt.Sprintf("the primary of %s recovered", c.Name)
+	case now.Role != was.Role, c.failedAfter(r): // Nobody has accepted the data loss of this failure.
+		return fmt.Sprintf("the primary of %s failed or stepped down", c.Name)
+	}
+	return ""
+}
+
+func powerOffChange(r *Request, c *Cluster, was, now Precondition) string {
+	if former := c.FormerPrimaryOn(r.Host); former != nil && former.Epoch <= was.Epoch {
+		return "" // The failover went ahead, but this host may still accept writes.
+	}
+	awaitedApproval := r.Status == StatusApproval || len(r.Approvals) > 0
+	// The steps of a plan change epochs themselves, and a corosync epoch changes whenever a node
+	// leaves. There, the epoch matters only for the primary, or if a second person was involved.
+	epochMatters := awaitedApproval || c.Leased() && (r.Execution == 0 || now.Role != RoleStandby)
+	failedAsExpected := was.Role == RolePrimary && (now.Role == RoleFailedPrimary || !c.Leased())
+	switch {
+	case now.Role != was.Role && !failedAsExpected:
+		return fmt.Sprintf("the role of %s in %s changed from %s to %s", r.Host, c.Name, was.Role, now.Role)
+	case now.Epoch != was.Epoch && epochMatters:
+		return newEpoch(was, now)
+	}
+	return ""
+}
+
+// confirmationChange voids a confirmation once its host has shown that it is running.
+func (s *Registry) confirmationChange(r *Request, c *Cluster, was, now Precondition) string {
+	member := c.Spec.MemberOn(r.Host).Name
+	reconnected := c.kind.Standing(s, c, member).Since > r.ID
+	heldLeaseAgain := now.Role == RolePrimary && was.Role != RolePrimary || c.Holder == member && c.failedAfter(r)
+	switch {
+	case reconnected, heldLeaseAgain, s.renewedSince(c, member, r.At):
+		return fmt.Sprintf("%s showed that it is running: %s contacted the witnesses", r.Host, member)
+	case now.Epoch != was.Epoch:
+		return newEpoch(was, now)
+	}
+	return ""
+}
+
+// renewedSince reports whether a member must have renewed its lease after a cluster time. Renewals
+// are not in the Raft log, but a lease that has outlived its TTL since then was renewed.
+func (s *Registry) renewedSince(c *Cluster, member string, since entry.Time) bool {
+	m := c.MemberNamed(member)
+	if m == nil {
+		return false
+	}
+	lease, ok := s.KV.Lease(m.Lease)
+	if !ok || lease.Dead {
+		return false
+	}
+	const expiryDelay = 5 * time.Second // An expiry reaches the log slightly after the deadline.
+	return s.Now-since > time.Duration(lease.TTL)*time.Second+expiryDelay
+}
+
+// voidConfirmations refuses the waiting confirmations for a host that has just shown that it is
+// running. This cannot be left to recheck, because the state keeps only the latest signal.
+func (tx Tx) voidConfirmations(host, sign string) {
+	for id := range tx.State.openRequests.All() {
+		if r := tx.State.Request(id); r.Kind == RequestConfirmOff && r.Host == host {
+			err := staleError(fmt.Sprintf("%s showed that it is running: %s", host, sign))
+			tx.endRequest(id, StatusRefused, err.Rule, err.Msg)
+		}
+	}
+}
+
+// passesPolicy applies the configured freezes and rules to every cluster that the request affects.
+func (q *RequestJudge) passesPolicy() bool {
+	for _, f := range q.View.policyRefusals(q.Request) {
+		if !q.Gate(false, f) {
+			return false
+		}
+	}
+	return true
+}
+
+// frozenWhileWaiting reports whether a freeze began after a power-off was planned, but before its
+// device received a command.
+func (v View) frozenWhileWaiting(r *Request) bool {
+	if r.Status != StatusRunning || r.Effect() != EffectPending {
+		return false
+	}
+	return slices.ContainsFunc(v.policyRefusals(r), func(f health.Finding) bool { return !r.Overrides(f.Rule) })
+}
+
+func (v View) policyRefusals(r *Request) []health.Finding {
+	// A member that holds the vote asks for fencing as part of a failover, which no freeze stops.
+	if v.State.byVote(r) && len(r.Override) == 0 {
+		return nil
+	}
+	return v.State.Policy.Refusals(v.Presence, r)
+}

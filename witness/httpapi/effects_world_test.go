@@ -1,0 +1,252 @@
+package httpapi_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memapi"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+	"quorate/witness/httpapi"
+	"quorate/witness/manifest"
+	"quorate/witness/recovery"
+)
+
+var (
+	sharedLeases = []string{"cache", "orders"}
+	sharedHosts  = []string{"db1", "db2", "db3"}
+)
+
+// tokenHolder identifies the caller like doorman, and adds the token that each test principal has.
+type tokenHolder struct{ *doorman }
+
+func (d tokenHolder) Identify(r *http.Request) (access.Who, error) {
+	who, err := d.doorman.Identify(r)
+	who.Token = who.Name
+	return who, err
+}
+
+// sharedWorld is a witness with the two leases of testdata/shared.yaml. Both primaries are on db1.
+// The leader works only when a test calls decide or finish, so that any request can be made to wait.
+type sharedWorld struct {
+	*demo
+	// switched reports that a fence device received a command.
+	switched bool
+}
+
+// sharedAPI builds the API once, because that is slow. Each world replaces its backend.
+type sharedAPI struct {
+	api   *httpapi.API
+	stage *stage
+}
+
+func newSharedAPI() sharedAPI {
+	s := &stage{memapi.Trio(7001)}
+	return sharedAPI{httpapi.New(httpapi.Options{Backend: s, Access: tokenHolder{&doorman{}}}), s}
+}
+
+func (a sharedAPI) newWorld(t *testing.T, edit func(*witness.Config)) *sharedWorld {
+	t.Helper()
+	w := &sharedWorld{demo: &demo{t: t, mem: memapi.Trio(7001), api: a.api, ctx: context.Background()}}
+	a.stage.Backend = w.mem
+	w.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	w.addUser("admin", "admin")
+	w.addUser("second", "admin")
+	w.apply(witness.Configure{Config: *loadConfig(t, "testdata/shared.yaml"), By: "admin"})
+	if edit != nil {
+		w.mem.Configure(t, edit)
+	}
+	w.testDevices()
+	for _, name := range sharedLeases {
+		for _, member := range sharedHosts {
+			w.apply(w.memberCall(name, member))
+		}
+	}
+	w.promote("db1")
+	w.mem.Advance(90 * time.Second)
+	w.apply(entry.Touch{})
+	return w
+}
+
+func (w *sharedWorld) testDevices() {
+	for _, name := range []string{"w1", "w2", "w3"} {
+		seen := host.Observe{Witness: name}
+		for _, h := range w.mem.State().Config.Hosts {
+			device := h.Fence[0].Device
+			seen.Items = append(seen.Items,
+				host.Observation{Kind: host.SignalFence, Host: h.Name, Device: device},
+				host.Observation{Kind: host.SignalPower, Host: h.Name, Device: device, Follows: true})
+		}
+		w.apply(seen)
+	}
+}
+
+// addUser creates a person, or replaces the roles of one. The token has the name of its owner.
+func (w *sharedWorld) addUser(name string, roles ...string) {
+	cmd := access.SetPrincipal{Principal: access.Principal{Name: name, Kind: access.Person}, By: "test"}
+	for _, text := range roles {
+		cmd.Principal.Roles = append(cmd.Principal.Roles, must.Get(access.ParseGrant(text))(w.t))
+	}
+	if old := w.mem.State().Principal(name); old != nil {
+		cmd.Base = old.Version
+	} else {
+		expires := w.mem.State().Wall + time.Hour.Milliseconds()
+		cmd.Token = &access.Token{ID: name, Hash: fmt.Sprintf("%064x", name), By: "test", Expires: expires}
+	}
+	w.apply(cmd)
+}
+
+func (w *sharedWorld) memberCall(name, member string) lease.Said {
+	session := lease.Of(w.mem.State().Cluster(name)).Copy(member).Session
+	if session == 0 {
+		session = lease.SessionID(name, &lease.Call{Member: member, Session: fmt.Sprint("session-", w.mem.State().Index)})
+	}
+	return lease.Said{Lease: name, Member: member, Session: session, Report: lease.Report{Ready: true}, Acquire: true}
+}
+
+// promote makes a member the primary of both leases. The present primaries step down first.
+func (w *sharedWorld) promote(member string) {
+	w.t.Helper()
+	for _, name := range sharedLeases {
+		if c := w.mem.State().Cluster(name); c.Holder != "" {
+			w.apply(lease.Said{Lease: name, Member: c.Holder, Session: c.HolderLease, Release: true, Epoch: c.Epoch})
+		}
+	}
+	for range 10 { // Other members have their turn first, and a group needs both sessions.
+		for _, name := range sharedLeases {
+			call := w.memberCall(name, member)
+			call.Report.Primary = w.mem.State().Cluster(name).Holder == member
+			w.apply(call)
+		}
+		w.mem.Advance(time.Second)
+	}
+	for _, name := range sharedLeases {
+		must.Equal(w.t, w.mem.State().Cluster(name).Holder, member, "as the primary of "+name)
+	}
+}
+
+// changePrimary promotes db3. If db3 is about to be powered off, it cannot be promoted, so db2 is.
+func (w *sharedWorld) changePrimary() {
+	if w.mem.State().PoweringOff("db3") == nil {
+		w.promote("db3")
+	} else {
+		w.promote("db2")
+	}
+}
+
+// losePrimaries lets the leases of both primaries expire.
+func (w *sharedWorld) losePrimaries() {
+	for _, name := range sharedLeases {
+		w.apply(cluster.LeaseExpire{IDs: []int64{w.mem.State().Cluster(name).HolderLease}, Term: w.mem.State().Term})
+	}
+}
+
+func (w *sharedWorld) freezeOrders() {
+	w.mem.Configure(w.t, func(cfg *witness.Config) {
+		cfg.Freezes = []recovery.FreezeSpec{{Name: "year-end", During: []string{"2020-01-01..2099-12-31"}, Clusters: []string{"orders"}}}
+	})
+}
+
+// decide lets the leader begin steps and answer requests, and reports whether it did anything. It
+// leaves automatic failovers alone, so that every effect is that of a request.
+func (w *sharedWorld) decide() bool {
+	before := w.mem.State().Index
+	for _, cmd := range w.mem.View().Recovery(time.Now()).Due() {
+		_, _ = w.mem.Apply(cmd) // One command may end the execution of the next.
+	}
+	if plan := witness.Decide(w.mem.View()); plan != nil && plan.Request != 0 {
+		w.apply(cluster.PlanCmd{Plan: *plan})
+	}
+	return w.mem.State().Index != before
+}
+
+// decideAll lets the leader work until it has to wait for something.
+func (w *sharedWorld) decideAll() {
+	for i := 0; i < 50 && w.decide(); i++ {
+	}
+}
+
+// finish lets the leader and the executors work until a request takes effect, or for two minutes. It
+// reports whether a device received a command, a switchover began, or a host was confirmed off.
+func (w *sharedWorld) finish() bool {
+	for range 12 {
+		w.decideAll()
+		for _, a := range w.mem.State().PendingActions() {
+			_, err := w.mem.Apply(cluster.Begin{Action: a.ID})
+			w.switched = w.switched || err == nil
+		}
+		if w.tookEffect() {
+			return true
+		}
+		w.mem.Advance(10 * time.Second)
+	}
+	return false
+}
+
+func (w *sharedWorld) tookEffect() bool {
+	s := w.mem.State()
+	switching := slices.ContainsFunc(sharedLeases, func(name string) bool {
+		return slices.ContainsFunc(s.Cluster(name).Runs, func(r *cluster.Run) bool { return r.Request != 0 })
+	})
+	return w.switched || switching || s.Host("db1").Fenced
+}
+
+// post sends a request as a user. {last} in the path is the latest request or execution.
+func (w *sharedWorld) post(user, path, body string) (status int, answer string) {
+	var last uint64
+	for id := range w.mem.State().Requests() {
+		last = max(last, id)
+	}
+	for id := range w.mem.State().Executions() {
+		last = max(last, id)
+	}
+	// The API waits for the leader's answer to some requests, which would never come here.
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	before := w.mem.State().Index
+	stop := w.mem.Beside(func() {
+		if w.mem.State().Index != before {
+			cancel()
+		}
+	})
+	defer stop()
+	w.ctx = ctx
+	res, answer := w.call("POST", strings.ReplaceAll(path, "{last}", fmt.Sprint(last)), body, "Who", user)
+	return res.StatusCode, answer
+}
+
+// mustPost sends a request as the administrator, and requires that it is accepted.
+func (w *sharedWorld) mustPost(path, body string) {
+	w.t.Helper()
+	if status, answer := w.post("admin", path, body); status/100 != 2 {
+		w.t.Fatalf("%s: %d %s", path, status, answer)
+	}
+}
+
+// recentEvents returns the latest events, for the message of a failed test.
+func (w *sharedWorld) recentEvents() (text string) {
+	s := w.mem.State()
+	for _, ev := range s.Events(max(s.LastEvent(), 7) - 6) {
+		text += "\n  " + ev.Text
+	}
+	return text
+}
+
+func loadConfig(t *testing.T, file string) *witness.Config {
+	t.Helper()
+	cfg, errs := manifest.Load(file, must.Read(t, file), nil)
+	if cfg == nil {
+		t.Fatal(errs)
+	}
+	return cfg
+}

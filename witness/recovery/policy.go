@@ -1,0 +1,141 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// checkRules lists the rules of steps and endpoint checks that an execution may override.
+var checkRules = []string{
+	"client.writes", "gate.nobody", "loss.expected", "loss.planned", "loss.synchronous", "plan.standby",
+	"primary.answers", "rejoin.proven", "standby.archive", "standby.delayed", "standby.fit", "standby.receiving",
+	"standby.slots", "tables.same", "timeline.continues",
+}
+
+// RuleIDs returns the IDs of the configured freezes and rules, as an override names them.
+func (b *Book) RuleIDs() (ids []string) {
+	for _, f := range b.config.Recovery().Freezes {
+		ids = append(ids, "freeze."+f.Name)
+	}
+	for _, r := range b.config.Recovery().Rules {
+		ids = append(ids, "rule."+r.Name)
+	}
+	return ids
+}
+
+// overrideErrors returns a validation error for each override that means nothing to an execution.
+func (b *Book) overrideErrors(e *Execution) []string {
+	known := slices.Concat(b.RuleIDs(), cluster.Overridable, checkRules)
+	if slices.ContainsFunc(e.Aims, func(a Aim) bool { return b.canAcceptLoss(a.Cluster) }) {
+		known = append(known, cluster.BehindRule)
+	}
+	return cluster.UnknownOverrides(e.Override, known, "this plan")
+}
+
+func (b *Book) canAcceptLoss(name string) bool {
+	c := b.clusters.Cluster(name)
+	return c != nil && c.CanAcceptLoss()
+}
+
+// Refusals returns the freezes and rules that forbid a switchover or a power-off now. It implements
+// [cluster.Policy]. For a request that is already planned, only freezes are checked: the rules would
+// count the request's own effect against it.
+func (b *Book) Refusals(p host.Presence, r *cluster.Request) []health.Finding {
+	wall := time.UnixMilli(b.clusters.Wall).Add(max(p.Now-b.clusters.Now, 0))
+	v := View{Book: b, Presence: p, Wall: wall}
+	switch {
+	case r.Execution != 0:
+		return v.stepRefusals(r)
+	case r.Kind == cluster.RequestSwitchover:
+		return v.directSwitchoverRefusals(r.Cluster)
+	case r.Kind == cluster.RequestFenceOff, r.Kind == cluster.RequestReboot:
+		return v.directPowerOffRefusals(r)
+	}
+	return nil
+}
+
+// stepRefusals checks the step that made a request again. The request may have waited for an
+// approval since the step began.
+func (v View) stepRefusals(r *cluster.Request) []health.Finding {
+	e := v.Book.Execution(r.Execution)
+	if e == nil || r.ID == 0 { // A dry run: the caller checks freezes and rules itself.
+		return nil
+	}
+	i := slices.IndexFunc(e.Steps, func(s *Step) bool { return s.Request == r.ID })
+	if i < 0 || e.Steps[i].Undoes != "" || !e.Steps[i].Disrupts() {
+		return nil
+	}
+	s := e.Steps[i]
+	w := v.worldWithout(e, s)
+	about := w.affected(&s.StepSpec, s.Target)
+	out := w.freezes(about)
+	if r.Status != cluster.StatusPending {
+		return refusals(out)
+	}
+	if c := v.Book.clusters.Cluster(s.Cluster); s.Kind == StepFailover && c != nil {
+		out = append(out, v.unfitTarget(e, c, s.Target)...)
+	}
+	// Measurements of replication lag are not part of the state. They were checked at the start.
+	unmeasured := slices.DeleteFunc(slices.Clone(v.Book.config.Recovery().Rules), RuleSpec.needsMeasurement)
+	return refusals(append(out, w.rules(unmeasured, about, &s.StepSpec, s.Target)...))
+}
+
+// needsMeasurement reports whether the rule can be met only by a measurement in the database.
+func (r RuleSpec) needsMeasurement() bool {
+	return r.Lag > 0 || r.Always == IsSynchronous || r.First == IsSynchronous
+}
+
+// directSwitchoverRefusals keeps a switchover outside of a plan from bypassing freezes and rules.
+func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
+	config := v.Book.config.Recovery()
+	for c := range v.Book.clusters.Affected(name, "") {
+		if c.Lost() {
+			continue
+		}
+		for _, f := range config.Frozen(c.Name, v.Wall) {
+			f.Text += fmt.Sprintf("; only a plan can override that: `witnessctl switchover %s --override %s`", name, f.Rule)
+			out = append(out, f)
+		}
+		for _, r := range config.Rules {
+			if slices.Contains(r.Clusters, c.Name) {
+				out = append(out, no("rule."+r.Name,
+					"%s has the rule %s, which only a plan checks: run `witnessctl switchover %s`", c.Name, r.Name, name))
+			}
+		}
+	}
+	return out
+}
+
+// directPowerOffRefusals treats a power-off outside of a plan like a fence step. Clusters whose
+// member on the host is already down are skipped, so that an operator can always repair an outage.
+func (v View) directPowerOffRefusals(r *cluster.Request) []health.Finding {
+	var about []string
+	for c, member := range v.Book.clusters.On(r.Host) {
+		status := c.Kind().Standing(v.Book.clusters, c, member)
+		inService := status.InTouch || status.Holds && c.Leased()
+		if inService && !inOutage(c) {
+			about = append(about, c.Name)
+		}
+	}
+	w := v.world(&Execution{})
+	out := w.freezes(about)
+	if r.Status == cluster.StatusPending {
+		step := &StepSpec{ID: "power-off", Kind: StepFence, Host: r.Host, Action: FenceOff}
+		out = append(out, w.rules(v.Book.config.Recovery().Rules, about, step, "")...)
+	}
+	out = refusals(out)
+	for i, f := range out {
+		if !r.Overrides(f.Rule) {
+			out[i].Text += fmt.Sprintf("; to power %s off anyway, add --override %s", r.Host, f.Rule)
+		}
+	}
+	return out
+}
+
+// inOutage reports whether a cluster has no working primary. No freeze blocks its recovery.
+func inOutage(c *cluster.Cluster) bool { return c.Leased() && c.Lost() }

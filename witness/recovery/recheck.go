@@ -1,0 +1,293 @@
+package recovery
+
+import (
+	"fmt"
+	"slices"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+)
+
+// An execution can wait for hours. It must stop when a permission that it rests on ends, or when a
+// cluster gets a primary that the execution did not ask for (safety rule 12). Otherwise an approval
+// for one outage could power off the member that has just ended that outage.
+
+// Stop ends an execution that must not continue. Apply checks the reason again, and never rolls back:
+// a rollback would move clusters in a situation that nobody has looked at.
+type Stop struct {
+	Execution uint64 `json:"execution"`
+}
+
+// CommandName implements entry.Command.
+func (Stop) CommandName() string { return "execution-stop" }
+
+func (tx Tx) stop(c Stop) {
+	e := tx.State.Execution(c.Execution)
+	if e == nil || tx.stopIfStale(e) == nil {
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has no reason to stop", c.Execution)
+	}
+}
+
+// stopIfStale stops an execution that must not continue, and returns the reason.
+func (tx Tx) stopIfStale(e *Execution) *entry.Error {
+	reason := tx.State.recheck(e)
+	if reason != nil {
+		e = e.copy()
+		tx.halt(e, Stopped, reason.Msg)
+		tx.settle(e)
+	}
+	return reason
+}
+
+// RecheckExecution returns the reason why the requests of a running execution must not start any
+// more, or nil. It implements [cluster.Policy].
+func (b *Book) RecheckExecution(id uint64) *entry.Error {
+	if e := b.Execution(id); e != nil && e.State == Running {
+		return b.recheck(e)
+	}
+	return nil
+}
+
+// recheck returns the reason why an execution must not continue, or nil. An execution that only has
+// to route clients, verify data or clean up always continues.
+func (b *Book) recheck(e *Execution) *entry.Error {
+	continues := e.State == Running || e.Ending == RolledBack
+	if !continues || e.Mode == ModeAfter || !slices.ContainsFunc(e.Steps, b.mayStillInterfere) {
+		return nil
+	}
+	if e.State == Running { // The requests of a rollback check their own permissions.
+		if err := b.recheckPermissions(e); err != nil {
+			return entry.Refusedf(err.Rule, "a permission ended while the plan was running: %s", err.Msg)
+		}
+	}
+	if change := b.unexpectedPrimary(e); change != "" {
+		return entry.Refusedf(cluster.RuleStale, "%s while the plan was running, and the plan did not ask for that", change)
+	}
+	return nil
+}
+
+// mayStillInterfere reports whether the step can still start something that affects a service.
+func (b *Book) mayStillInterfere(s *Step) bool {
+	if s.Kind == StepHook { // A running hook may be waiting for its agent.
+		return !s.Over() && !s.aftercare()
+	}
+	switchesPower := s.Kind == StepFence && s.Undoes == ""
+	interferes := s.Moves() || switchesPower || s.is(StepDrain, DrainBegin)
+	r := b.clusters.Request(s.Request)
+	requestWaits := r != nil && r.Effect() == cluster.EffectPending
+	return interferes && (s.State == Pending || requestWaits)
+}
+
+// recheckPermissions checks the author of an execution and everyone who approved one of its steps.
+func (b *Book) recheckPermissions(e *Execution) *entry.Error {
+	people := b.clusters.People
+	if err := people.Recheck(e.Who.Principal, e.Credential, b.Needs(e)...); err != nil {
+		return err
+	}
+	for _, s := range e.Steps {
+		if len(s.Approvals) == 0 || s.ID == AlarmGate {
+			continue
+		}
+		var needs []entry.Need
+		for _, name := range b.AffectedBy(e) {
+			needs = append(needs, entry.Need{Permission: entry.PermissionApprove, Cluster: name})
+		}
+		for _, a := range s.Approvals {
+			if err := people.Recheck(a.Who.Principal, a.Credential, needs...); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// Needs returns the permissions that the author of an execution must have: each step requires what
+// its request would require alone. An execution without clusters requires a role without a scope.
+func (b *Book) Needs(e *Execution) (needs []entry.Need) {
+	if len(e.Aims) == 0 {
+		needs = append(needs, entry.Need{Permission: entry.PermissionSwitchover})
+	}
+	for _, a := range e.Aims {
+		needs = append(needs, entry.Need{Permission: entry.PermissionSwitchover, Cluster: a.Cluster})
+		if slices.Contains(e.Override, cluster.BehindRule) {
+			needs = append(needs, entry.Need{Permission: entry.PermissionConfirmOff, Cluster: a.Cluster})
+		}
+	}
+	for _, host := range b.poweredHosts(e) {
+		needs = append(needs, entry.Need{Permission: entry.PermissionFence, Host: host})
+	}
+	return needs
+}
+
+// poweredHosts returns the hosts that the steps of an execution may power off or on.
+func (b *Book) poweredHosts(e *Execution) (hosts []string) {
+	movedBefore := map[string]bool{}
+	for _, s := range e.Steps {
+		if s.Kind == StepFence {
+			hosts = append(hosts, s.Host)
+		}
+		c := b.clusters.Cluster(s.Cluster)
+		if c == nil || !s.Moves() {
+			continue
+		}
+		primaryIsKnown := c.Leased() && !movedBefore[c.Name] && e.Aim(c.Name).From != ""
+		for _, m := range c.Spec.Members {
+			mayBePrimary := !primaryIsKnown || m.Name == e.Aim(c.Name).From
+			if s.Kind == StepFailover && mayBePrimary {
+				hosts = append(hosts, m.Host)
+			}
+		}
+		for name := range b.clusters.AffectedNames(c.Name, "") {
+			movedBefore[name] = true
+		}
+	}
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
+}
+
+// AffectedBy returns the sorted names of all clusters that an execution may affect. These are the
+// clusters of its plan, the clusters that move with them, and those on the hosts that it switches.
+func (b *Book) AffectedBy(e *Execution) []string {
+	names := e.Clusters()
+	for _, a := range e.Aims {
+		names = slices.AppendSeq(names, b.clusters.AffectedNames(a.Cluster, ""))
+	}
+	for _, host := range b.poweredHosts(e) {
+		names = slices.AppendSeq(names, b.clusters.AffectedNames("", host))
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// currentPrimaries returns the value for Execution.Expected that accepts the present situation.
+func (b *Book) currentPrimaries(e *Execution) (all []cluster.Precondition) {
+	for _, name := range b.AffectedBy(e) {
+		if c := b.clusters.Cluster(name); c != nil && c.Leased() {
+			all = append(all, b.clusters.PreconditionOf(c, ""))
+		}
+	}
+	return all
+}
+
+// unexpectedPrimary describes the first cluster whose primary is not the one that the execution
+// expects, or returns "".
+func (b *Book) unexpectedPrimary(e *Execution) string {
+	for _, want := range e.Expected {
+		c := b.clusters.Cluster(want.Cluster)
+		if c == nil {
+			continue
+		}
+		replaced := c.Epoch > want.Epoch
+		recovered := want.Role == cluster.RoleFailedPrimary && !c.Lost()
+		switch {
+		case !replaced && !recovered, b.acceptsPrimary(e, c, want):
+		case replaced:
+			return fmt.Sprintf("the primary of %s changed (epoch %d, now %d)", c.Name, want.Epoch, c.Epoch)
+		default:
+			return fmt.Sprintf("%s recovered as the primary of %s", c.Holder, c.Name)
+		}
+	}
+	return ""
+}
+
+// acceptsPrimary reports whether an execution can continue although the primary of a cluster changed.
+func (b *Book) acceptsPrimary(e *Execution, c *cluster.Cluster, want cluster.Precondition) bool {
+	var nextMove *Step
+	var runsHook, disruptsLater bool
+	for _, s := range e.Steps {
+		own := s.Cluster == c.Name
+		switch {
+		case s.State == Running && own && s.Moves():
+			return true
+		case s.State == Running && own && s.Kind == StepHook:
+			runsHook = true
+		case s.State != Pending || !s.Disrupts():
+		case own && nextMove == nil:
+			nextMove, disruptsLater = s, true
+		case b.willPowerOff(e, s, c.HolderHost) && !e.movesBefore(c.Name, s):
+			return false
+		default:
+			disruptsLater = true
+		}
+	}
+	switch {
+	case e.Aim(c.Name) == nil: // It only shares a host, and its new primary is not in danger.
+		return true
+	case nextMove != nil:
+		return slices.Contains(b.wanted(e, c, nextMove.To), c.Holder)
+	case runsHook && !disruptsLater: // The hook may have changed the primary on purpose.
+		return true
+	}
+	return want.Role == cluster.RoleFailedPrimary && c.Epoch <= want.Epoch+1
+}
+
+// movesBefore reports whether a pending step moves a cluster before another step.
+func (e *Execution) movesBefore(name string, later *Step) bool {
+	return slices.ContainsFunc(e.Steps[:slices.Index(e.Steps, later)], func(s *Step) bool {
+		return s.State == Pending && s.Moves() && s.Cluster == name
+	})
+}
+
+// willPowerOff reports whether a step would power off a host if it began now.
+func (b *Book) willPowerOff(e *Execution, s *Step, host string) bool {
+	c := b.clusters.Cluster(s.Cluster)
+	if s.Kind == StepFailover && c != nil {
+		return c.HolderHost == host && !slices.Contains(b.wanted(e, c, s.To), c.Holder)
+	}
+	return s.is(StepFence, FenceOff) && s.Host == host
+}
+
+// expect records the highest epoch of a cluster that the execution accepts without further checks.
+func (e *Execution) expect(name string, epoch uint64) {
+	i := slices.IndexFunc(e.Expected, func(p cluster.Precondition) bool { return p.Cluster == name })
+	if i >= 0 {
+		e.Expected = slices.Clone(e.Expected)
+		e.Expected[i] = cluster.Precondition{Cluster: name, Epoch: epoch, Role: cluster.RolePrimary}
+	}
+}
+
+// expectEffect lets an execution accept the changes of primary that a step causes by beginning.
+func (b *Book) expectEffect(e *Execution, s *Step) {
+	if !s.Disrupts() {
+		return
+	}
+	moved := slices.Collect(b.clusters.AffectedNames(s.Cluster, ""))
+	for c := range b.clusters.Affected(s.Cluster, s.Off) {
+		losesHost := s.Off != "" && c.HolderHost == s.Off
+		moves := slices.Contains(moved, c.Name)
+		switch {
+		case losesHost, moves && (s.Request != 0 || c.Lost()):
+			e.expect(c.Name, c.Epoch+1)
+		case moves:
+			e.expect(c.Name, c.Epoch)
+		}
+	}
+}
+
+// expectOutcome corrects the expected epochs when a step that began has ended.
+func (b *Book) expectOutcome(e *Execution, s *Step) {
+	if r := b.clusters.Request(s.Request); r != nil && r.Effect() == cluster.EffectNone {
+		for c := range b.clusters.Affected(s.Cluster, s.Off) {
+			e.Expected = slices.Clone(e.Expected)
+			for i, want := range e.Expected {
+				if want.Cluster == c.Name && want.Epoch > c.Epoch {
+					e.Expected[i] = b.clusters.PreconditionOf(c, "")
+				}
+			}
+		}
+		return
+	}
+	c := b.clusters.Cluster(s.Cluster)
+	if c == nil || !s.Begun {
+		return
+	}
+	disruptsLater := slices.ContainsFunc(e.Steps, func(o *Step) bool { return o.State == Pending && o.Disrupts() })
+	switch {
+	case s.Moves() && c.Epoch > s.Epoch:
+		e.expect(c.Name, c.Epoch)
+	case s.Kind == StepHook && !disruptsLater && c.Lost():
+		e.expect(c.Name, c.Epoch+1)
+	case s.Kind == StepHook && !disruptsLater:
+		e.expect(c.Name, c.Epoch)
+	}
+}

@@ -1,0 +1,123 @@
+package recovery_test
+
+import (
+	"testing"
+	"time"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/kv"
+	"quorate/witness/recovery"
+)
+
+const oneStays = `rules: [{name: one-stays, clusters: [app, db], always: at-site, site: north, at_least: 1}]
+plans:
+  - {name: move-app, clusters: [app], steps: [{id: move, kind: switchover, cluster: app}]}
+  - {name: move-db, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}]}
+`
+
+// stepDown lets the primary of db release its leader key, and lets a member take the key.
+func (r *rig) stepDown(successor, standby string) {
+	key := []byte("/service/db/leader")
+	r.Must(cluster.Txn{Req: kv.TxnRequest{
+		Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(r.State().Cluster("db").Holder)}},
+		Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}},
+	}})
+	r.lead("db", successor, standby)
+}
+
+func TestTwoPlansCannotBreakOneRule(t *testing.T) {
+	r := newRig(t, oneStays)
+	first := r.start(recovery.Wish{Plan: "move-app"})
+	second := r.start(recovery.Wish{Plan: "move-db"})
+	r.ends(first, recovery.Completed, "sn")
+	must.Contain(t, r.ends(second, recovery.Stopped, "sn").Why, "rule one-stays")
+}
+
+func TestAPlanDoesNotCountOnAnotherPlansMove(t *testing.T) {
+	r := newRig(t, oneStays)
+	r.ends(r.start(recovery.Wish{Plan: "move-app"}), recovery.Completed, "sn")
+	r.deaf = true // The way back of app begins, but may still fail.
+	r.run(r.start(recovery.Wish{Plan: "move-app"}), time.Second)
+	r.refused(recovery.Wish{Plan: "move-db"}, "rule.one-stays", "app at south")
+}
+
+func TestADirectPowerOffObeysRules(t *testing.T) {
+	r := newRig(t, oneStays)
+	r.deaf = true
+	r.run(r.start(recovery.Wish{Plan: "move-app"}), time.Second)
+	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-n", By: "anna", Reason: "r", Override: []string{"fence.holder"}}
+	r.Must(cluster.RequestCmd{Request: request, Arrived: r.State().Elapsed()})
+	id := r.State().Index
+	r.turn()
+	must.Equal(t, r.State().Request(id).Rule, "rule.one-stays")
+	must.Contain(t, r.State().Request(id).Msg, "app is moving to south", "--override rule.one-stays")
+}
+
+const waitsThenFailsOver = `plans:
+  - name: p
+    clusters: [db]
+    steps:
+      - {id: wait, kind: wait, for: 1m}
+      - {id: move, kind: failover, cluster: db, on_failure: rollback}
+`
+
+func TestPlanStopsWhenItsPrimaryChanges(t *testing.T) {
+	for name, tc := range map[string]struct {
+		before, during func(*rig)
+		state, holders string
+	}{
+		"the primary restarts": {
+			during: func(r *rig) { r.stepDown("n", "s") },
+			state:  recovery.Stopped, holders: "nn",
+		},
+		"the failed primary recovers": {
+			before: func(r *rig) { r.Must(cluster.LeaseExpire{IDs: []int64{lease("db", "n")}, Term: r.Term()}) },
+			during: func(r *rig) {
+				r.Must(cluster.LeaseGrant{ID: 77, TTL: 30}, memlog.Write("/service/db/leader", "n", 77))
+			},
+			state: recovery.Stopped, holders: "nn",
+		},
+		"the wanted member takes over": {
+			during: func(r *rig) { r.stepDown("s", "n") },
+			state:  recovery.Completed, holders: "ns",
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := newRig(t, waitsThenFailsOver)
+			if tc.before != nil {
+				tc.before(r)
+			}
+			id := r.start(recovery.Wish{Plan: "p", Mode: recovery.ModeFailover})
+			r.Must(r.view().Due()...)
+			tc.during(r)
+			r.ends(id, tc.state, tc.holders)
+			must.Equal(t, r.State().Host("db-n").Fenced || r.State().Host("db-s").Fenced, false, "as whether a host is off")
+		})
+	}
+}
+
+// A leader may decide to begin a step just before the permission is revoked.
+func TestStepIsCheckedAgainInTheLog(t *testing.T) {
+	r := newRig(t, oneStays)
+	id := r.start(recovery.Wish{Plan: "move-db"})
+	begin := r.view().Due()
+	r.Must(r.Principal("anna", access.Person, "viewer"))
+	r.Do(begin[0])
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why, "a permission ended", "anna has no role that allows switchover")
+}
+
+func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
+	const plan = "plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, kind: wait, for: 1h}]}]"
+	for revoked, want := range map[string][2]string{"anna": {recovery.RolledBack, "nn"}, "dora": {recovery.Stopped, "ns"}} {
+		r := newRig(t, plan)
+		r.Must(r.Principal("dora", access.Person, "operator"))
+		id := r.start(recovery.Wish{Plan: "p"})
+		r.run(id, time.Minute)
+		r.Must(recovery.Abort{Execution: id, Rollback: true, By: "dora", Reason: "r", Operator: &recovery.Operator{Principal: "dora"}})
+		r.Must(r.Principal(revoked, access.Person, "viewer"))
+		r.ends(id, want[0], want[1])
+	}
+}
