@@ -22,9 +22,8 @@ type Stop struct {
 func (Stop) CommandName() string { return "execution-stop" }
 
 func (tx Tx) stop(c Stop) {
-	e := tx.State.Execution(c.Execution)
-	if e == nil || tx.stopIfStale(e) == nil {
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has no reason to stop", c.Execution)
+	if e := tx.State.Execution(c.Execution); e != nil {
+		tx.stopIfStale(e) // The reason may be gone, or another entry may have stopped it already.
 	}
 }
 
