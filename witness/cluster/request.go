@@ -169,7 +169,7 @@ func (r *Request) validate(s *Registry) *entry.Error {
 	if r.Host != "" && r.Cluster != "" {
 		faults = append(faults, "a request names a host or a cluster, not both")
 	}
-	faults = append(faults, s.overrideErrors(r)...)
+	faults = append(faults, s.OverrideErrors(r)...)
 	missing := false
 	switch r.Kind {
 	case RequestFenceOff, RequestFenceOn, RequestConfirmOff, RequestReboot:

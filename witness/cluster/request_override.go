@@ -61,8 +61,8 @@ func UnknownOverrides(overrides, known []string, subject string) (errs []string)
 	return errs
 }
 
-// overrideErrors validates the overrides of a request.
-func (s *Registry) overrideErrors(r *Request) []string {
+// OverrideErrors returns a validation error for each override that does not apply to a request.
+func (s *Registry) OverrideErrors(r *Request) []string {
 	if len(r.Override) > maxOverrides {
 		return []string{fmt.Sprintf("override: a request can override at most %d rules", maxOverrides)}
 	}

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"quorate/witness"
@@ -65,6 +66,9 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 	if err := a.permitNeeds(ctx, s, req.Needs()); err != nil {
 		return nil, err
 	}
+	if err := a.checkOverrides(ctx, &req); err != nil {
+		return nil, err
+	}
 	req.Credential = c.credential
 	req.Key = cmp.Or(in.IdempotencyKey, req.Key)
 	if bare, err := strconv.Unquote(in.IdempotencyKey); err == nil && bare != "" { // the draft has it in quotes, most clients do not
@@ -105,6 +109,21 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 		}
 	}
 	return nil, out
+}
+
+// checkOverrides keeps a request with an unknown override out of the Raft log.
+func (a *API) checkOverrides(ctx context.Context, r *cluster.Request) error {
+	if len(a.b.State().OverrideErrors(r)) == 0 {
+		return nil
+	}
+	s, err := a.read(ctx, true) // The freeze or rule may have been configured a moment ago.
+	if err != nil {
+		return err
+	}
+	if errs := s.OverrideErrors(r); len(errs) > 0 {
+		return errorf(entry.CodeInvalid, "%s", strings.Join(errs, "; "))
+	}
+	return nil
 }
 
 // errReadOnly marks a command that this witness has not sent anywhere.
