@@ -193,7 +193,6 @@ func orders() []entry.Entry {
 			},
 		}},
 		recovery.BeginStep{Execution: 37, Step: "gate"},
-		recovery.Stop{Execution: 37},
 		recovery.PauseCmd{Execution: 37, Who: entry.Attribution{By: "anna", Reason: "x"}},
 		recovery.PauseCmd{Execution: 37, Resume: true, Who: entry.Attribution{By: "anna", Reason: "x"}},
 		recovery.AskNext{Execution: 37, Step: "gate", Asked: 2},
@@ -214,6 +213,7 @@ func orders() []entry.Entry {
 		access.LinkLogin{LinkedLogin: access.LinkedLogin{Login: "b", Account: "a1"}, Issuer: "i", Subject: "s"},
 		access.SignOut{Of: "t1", Began: []int64{1 << 60}},
 		cluster.ReleaseDone{Index: 1},
+		recovery.Stop{Execution: 37},
 	} {
 		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})
 	}
