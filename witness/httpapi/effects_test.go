@@ -263,10 +263,9 @@ func (e effectTest) testDelay(t *testing.T, c change) {
 
 // Every effect is checked against role, scope, shared host, freeze and delayed execution.
 func TestEveryEffect(t *testing.T) {
-	api := newSharedAPI()
 	for id, list := range effects {
 		for _, effect := range list {
-			e := effectTest{effect, api}
+			e := effectTest{effect, newSharedAPI()} // Each API has its own rate limit.
 			t.Run(strings.TrimSpace(id+" "+e.name), func(t *testing.T) {
 				t.Run("allowed", e.testAllowed)
 				t.Run("role", e.testRole)
