@@ -151,7 +151,7 @@ func TestTermOfAWitnessAlone(t *testing.T) {
 	waitFor(t, "the witness knows that it is alone", func() bool { return !c.nodes[last].node.etcd().Status().HasLeader })
 	// Many election timeouts, in each of which it would stand if it did not ask first.
 	for end := time.Now().Add(8 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
-		r := must.Get(c.conns[last].Get(c.ctx, "x", clientv3.WithSerializable()))(t)
+		r := must.Get(c.conns[last].Status(c.ctx, c.conns[last].Endpoints()[0]))(t)
 		// A handing over of leadership by those that stopped counts; candidacies do not.
 		if r.Header.RaftTerm > before+2 {
 			t.Fatalf("term %d, it was %d with the others", r.Header.RaftTerm, before)
