@@ -6,6 +6,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+
+	"quorate/internal/atomicfile"
 )
 
 // Ending says how the program, and the machine under it, came to their last end.
@@ -44,13 +46,10 @@ func (r Root) Running(dir string) (last Ending, end func() error, err error) {
 	if last == EndKilled { // the note is there
 		return last, func() error { return os.Remove(path) }, nil
 	}
-	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
+	if err := atomicfile.Write(path, []byte(boot+"\n"), 0o600); err != nil {
 		return last, func() error { return nil }, err
 	}
-	_, err = f.WriteString(boot + "\n")
-	err = errors.Join(err, f.Sync(), f.Close()) // the power may go in the next moment
-	return last, func() error { return os.Remove(path) }, err
+	return last, func() error { return os.Remove(path) }, nil
 }
 
 // RestartsFile is where the first process of an appliance says how often in a row it was

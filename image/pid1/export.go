@@ -8,11 +8,11 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"syscall"
 
 	"go.yaml.in/yaml/v3"
 
 	"quorate/hw"
+	"quorate/internal/atomicfile"
 	"quorate/witness/member/pki"
 )
 
@@ -35,22 +35,7 @@ func export(folder, name string, raw []byte) error {
 			return err
 		}
 	}
-	part := name + ".tmp"
-	if err := root.Remove(part); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	f, err := root.OpenFile(part, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(raw)
-	if err = errors.Join(err, f.Chown(uid, gid), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := root.Rename(part, name); err != nil {
-		return err
-	}
-	return flush(root.OpenFile(filepath.Dir(name), os.O_RDONLY|syscall.O_DIRECTORY, 0))
+	return atomicfile.WriteIn(root, name, raw, 0o600, func(f *os.File) error { return f.Chown(uid, gid) })
 }
 
 // readOwn reads a file that the witness can write.
@@ -116,18 +101,7 @@ func write(name string, raw []byte) error {
 	if have, err := os.ReadFile(name); err == nil && bytes.Equal(have, raw) {
 		return nil
 	}
-	f, err := os.OpenFile(name+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(raw)
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(name+".tmp", name); err != nil {
-		return err
-	}
-	return flush(os.Open(filepath.Dir(name)))
+	return atomicfile.Write(name, raw, 0o600)
 }
 
 // flush makes a file, or the names in a folder, outlast a power cut, and closes it.

@@ -3,13 +3,12 @@
 package pid1
 
 import (
-	"errors"
 	"maps"
-	"os"
 	"slices"
 	"sync"
 
 	"quorate/hw"
+	"quorate/internal/atomicfile"
 )
 
 // troubles is what is wrong now, by subject. The witness shows it in `status` and `doctor`,
@@ -36,7 +35,7 @@ func report(subject string, t hw.Trouble) {
 		all = append(all, troubles.now[subject].Line()...)
 	}
 	const file = "/" + hw.TroublesFile
-	sayFault("the witness does not hear of that", errors.Join(os.WriteFile(file+".tmp", all, 0o644), os.Rename(file+".tmp", file)))
+	sayFault("the witness does not hear of that", atomicfile.Write(file, all, 0o644))
 }
 
 func resolve(subject string) { report(subject, hw.Trouble{}) }

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"quorate/image/settings"
+	"quorate/internal/atomicfile"
 )
 
 // codeHeader has the code of an upload, so that nothing is read of a stranger's.
@@ -35,7 +36,7 @@ func (p *Page) upload(w http.ResponseWriter, r *http.Request) {
 		err = os.RemoveAll(p.Restoring)
 	}
 	if err == nil {
-		err = errors.Join(os.MkdirAll(p.Restoring, 0o700), os.WriteFile(filepath.Join(p.Restoring, name), raw, 0o600))
+		err = errors.Join(os.MkdirAll(p.Restoring, 0o700), atomicfile.Write(filepath.Join(p.Restoring, name), raw, 0o600))
 	}
 	if err != nil {
 		refuse(w, settings.Faults{{Setting: name, Text: err.Error()}})

@@ -70,6 +70,7 @@ var uses = map[string][]string{
 	"witness/access/rejected": {"witness/drift"},
 	"witness/member/machine":  {"image/settings", "image/update", "hw"},
 	"witness/host/drivers":    {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner", "witness/alert/send", "witness/alert/check"},
+	"internal":                nil,
 	"fencing":                 nil,
 	"dnsfailover":             {"witness/connlimit", "dnsfailover"},
 	"hw/supervise":            {"hw"},
@@ -138,6 +139,8 @@ func TestRules(t *testing.T) {
 		{"witness/leader", "quorate/cmd/witnessd"},
 		{"fencing/pdu", "quorate/witness"},
 		{"fencing/pdu", "quorate/fencing/redfish"},
+		{"witness/cluster", "quorate/internal/atomicfile"},
+		{"internal/atomicfile", "quorate/witness"},
 		{"attic", "os"},
 	} {
 		if refuses(pair[0], pair[1]) == "" {
@@ -173,6 +176,8 @@ func refuses(folder, path string) string {
 	case strings.HasPrefix(path, "github.com/hashicorp/raft") && !within(folder, "witness/raft") && rule != "test":
 		return "only witness/raft knows the Raft library"
 	case !ours, standsOn(folder, own):
+		return ""
+	case within(own, "internal") && !door: // Every package but the deterministic ones may use these.
 		return ""
 	case door || slices.Contains(tools, folder):
 		return "imports point down: kinds and subjects know neither each other, nor witness, nor a shell"

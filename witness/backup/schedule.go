@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/atomicfile"
 	"quorate/witness"
 	"quorate/witness/agenda"
-	"quorate/witness/member/pki"
 )
 
 const (
@@ -149,7 +149,7 @@ func (s *Schedule) write(state *witness.State, files []stored, now time.Time) er
 		return err
 	}
 	path := filepath.Join(s.Dir, s.Name+"-"+now.UTC().Format(stampForm)+suffix)
-	if err := pki.WritePrivate(path, raw); err != nil {
+	if err := atomicfile.Write(path, raw, 0o600); err != nil {
 		return err
 	}
 	s.saved = m

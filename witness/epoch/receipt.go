@@ -4,11 +4,12 @@ import (
 	"crypto/rand"
 	"encoding/hex"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"time"
+
+	"quorate/internal/atomicfile"
 )
 
 // Receipt is a token together with when this machine asked for it.
@@ -79,19 +80,12 @@ func (r *Receipt) Save(path string) error {
 }
 
 func replace(path string, v any) error {
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		return err
-	}
-	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+"-*")
+	raw, err := json.Marshal(v)
 	if err != nil {
 		return err
 	}
-	err = json.NewEncoder(f).Encode(v)
-	if err = errors.Join(err, f.Sync(), f.Close()); err == nil {
-		err = os.Rename(f.Name(), path)
+	if err := atomicfile.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return err
 	}
-	if err != nil {
-		return errors.Join(err, os.Remove(f.Name()))
-	}
-	return nil
+	return atomicfile.Write(path, append(raw, '\n'), 0o600)
 }

@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"quorate/internal/atomicfile"
 	"quorate/witness/raft/raftlog"
 )
 
@@ -56,7 +57,7 @@ func claimDataDir(o *Options) (identity, error) {
 	if o.DataDir == "" {
 		return identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex()}, nil
 	}
-	if err := os.MkdirAll(o.DataDir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(o.DataDir, 0o700); err != nil {
 		return identity{}, fmt.Errorf("cannot create the data directory, check its path and owner: %w", err)
 	}
 	if err := proveWritable(o.DataDir); err != nil {
@@ -121,25 +122,7 @@ func writeJSON(path string, v any) error {
 	if err != nil {
 		return err
 	}
-	tmp := path + ".new"
-	f, err := os.OpenFile(tmp, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(append(raw, '\n'))
-	// Synced before the rename, or a power cut may leave the new name on an empty file.
-	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(tmp, path); err != nil {
-		return err
-	}
-	// The rename is durable only when its directory is synced.
-	d, err := os.Open(filepath.Dir(path))
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
+	return atomicfile.Write(path, append(raw, '\n'), 0o600)
 }
 
 func randomHex() string {

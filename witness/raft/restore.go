@@ -14,6 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"quorate/internal/atomicfile"
 	"quorate/witness"
 	"quorate/witness/entry"
 	"quorate/witness/raft/raftlog"
@@ -38,7 +39,7 @@ func Restore(o Options, s *witness.State) error {
 	if err := o.complete(); err != nil {
 		return err
 	}
-	if err := os.MkdirAll(o.DataDir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(o.DataDir, 0o700); err != nil {
 		return fmt.Errorf("cannot create the data directory, check its path and owner: %w", err)
 	}
 	path := filepath.Join(o.DataDir, identityFile)
@@ -133,7 +134,7 @@ func Recover(ctx context.Context, o Options, lost []string, change func(*witness
 	if err = errors.Join(err, st.close()); err != nil {
 		return nil, err
 	}
-	return s, os.Remove(marker)
+	return s, atomicfile.Remove(marker)
 }
 
 // interrupted returns the recovery of which this is the second half, or nil.

@@ -5,10 +5,11 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 
 	"github.com/hashicorp/raft"
+
+	"quorate/internal/atomicfile"
 )
 
 // When a majority went back and nobody noticed, the others have lost entries that this
@@ -103,7 +104,7 @@ func (n *Node) keepLost(first, confirmed uint64) error {
 		}
 	}
 	path := filepath.Join(n.opts.DataDir, fmt.Sprintf("lost-%d-%d.jsonl", first, last))
-	if err := os.WriteFile(path, out.Bytes(), 0o600); err != nil {
+	if err := atomicfile.Write(path, out.Bytes(), 0o600); err != nil {
 		return fmt.Errorf("cannot keep entries %d to %d, which the others have lost: %w", first, last, err)
 	}
 	m.note(&rollback{Had: confirmed, Has: first - 1, Lost: first, Settled: true, Kept: path})

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/internal/atomicfile"
 	"quorate/witness/backup"
 	"quorate/witness/httpapi"
 	"quorate/witness/member/enrol"
@@ -96,7 +97,7 @@ func (a *app) createBackup(c *cobra.Command) action {
 			return err
 		}
 		out = cmp.Or(out, b.Cluster+"-"+time.UnixMilli(b.Wall).UTC().Format("20060102T150405Z")+".backup")
-		if err := pki.WritePrivate(out, raw); err != nil {
+		if err := atomicfile.Write(out, raw, 0o600); err != nil {
 			return fmt.Errorf("the backup is not written: %w", err)
 		}
 		return a.printBackup(b, out)
@@ -204,7 +205,7 @@ func extractFiles(dir string, files map[string][]byte) error {
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 			return err
 		}
-		if err := pki.WritePrivate(path, raw); err != nil {
+		if err := atomicfile.Write(path, raw, 0o600); err != nil {
 			return err
 		}
 	}

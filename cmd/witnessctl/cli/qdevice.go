@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"quorate/internal/atomicfile"
 	"quorate/witness/cluster/corosync/authority"
 	"quorate/witness/member/pki"
 )
@@ -259,10 +260,10 @@ func issue(ca *authority.Authority, cluster string, over bool) (*x509.Certificat
 	if err != nil {
 		return nil, errors.Join(err, os.Remove(fresh))
 	}
-	if err := os.Rename(fresh, keyFile); err != nil {
+	if err := atomicfile.Rename(fresh, keyFile); err != nil {
 		return nil, err
 	}
-	return cert, os.WriteFile(cluster+".crt", pki.EncodeCert(cert.Raw), 0o644)
+	return cert, atomicfile.Write(cluster+".crt", pki.EncodeCert(cert.Raw), 0o644)
 }
 
 // secret writes a new file that only its owner can read.

@@ -1,11 +1,11 @@
 package snmppdu
 
 import (
-	"cmp"
 	"encoding/json"
 	"os"
-	"path/filepath"
 	"time"
+
+	"quorate/internal/atomicfile"
 )
 
 // Fault is a way in which the PDU misbehaves.
@@ -87,13 +87,5 @@ func writeJSON(path string, from any) error {
 	if err != nil {
 		return err
 	}
-	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".*")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	if err = cmp.Or(err, f.Close()); err != nil {
-		return err
-	}
-	return os.Rename(f.Name(), path)
+	return atomicfile.Write(path, data, 0o600)
 }

@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 	"time"
 
+	"quorate/internal/atomicfile"
 	"quorate/witness"
 	"quorate/witness/audit"
 	"quorate/witness/entry"
-	"quorate/witness/member/pki"
 )
 
 // errElse says that the archive is of another history than the state.
@@ -147,7 +147,7 @@ func (a *Archive) roll(first *Start) error {
 		return fmt.Errorf("write the archive of events: %w", err)
 	}
 	if _, err = f.Write(lines); err == nil {
-		err = errors.Join(f.Sync(), pki.SyncDir(a.opts.Dir))
+		err = errors.Join(f.Sync(), atomicfile.SyncDir(a.opts.Dir))
 	}
 	if err != nil {
 		return errors.Join(fmt.Errorf("write the archive of events: %w", err), f.Close(), os.Remove(path))
@@ -209,10 +209,10 @@ func (a *Archive) SetAside(now time.Time) (to string, err error) {
 	}
 	for i := range a.files {
 		path := a.path(a.files[i].first)
-		err = errors.Join(err, os.Rename(path, filepath.Join(to, filepath.Base(path))))
+		err = errors.Join(err, atomicfile.Rename(path, filepath.Join(to, filepath.Base(path))))
 	}
 	a.files, a.out, a.chain, a.last = nil, nil, chain{}, map[string]uint64{}
-	return to, errors.Join(err, pki.SyncDir(a.opts.Dir))
+	return to, err
 }
 
 func copyFile(from, to string) error {

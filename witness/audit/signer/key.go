@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 
+	"quorate/internal/atomicfile"
 	"quorate/witness/audit"
-	"quorate/witness/member/pki"
 )
 
 // keyFile holds the seed of the private key of a witness, in base64.
@@ -57,7 +57,7 @@ func loadPair(dir string) (*pair, error) {
 func makePair(dir string) (*pair, error) {
 	seed := make([]byte, ed25519.SeedSize)
 	_, _ = rand.Read(seed) // never fails
-	if err := pki.WritePrivate(filepath.Join(dir, keyFile), []byte(base64.StdEncoding.EncodeToString(seed)+"\n")); err != nil {
+	if err := atomicfile.Write(filepath.Join(dir, keyFile), []byte(base64.StdEncoding.EncodeToString(seed)+"\n"), 0o600); err != nil {
 		return nil, fmt.Errorf("write the key to sign with: %w", err)
 	}
 	return newPair(seed), nil

@@ -11,11 +11,11 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/image/update"
+	"quorate/internal/atomicfile"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/entry"
 	"quorate/witness/member"
-	"quorate/witness/member/pki"
 )
 
 const (
@@ -67,7 +67,7 @@ func (v *News) tell(ctx context.Context) bool {
 				return false // there is no leader now, or an older witness would not understand it
 			}
 		}
-		if err := errors.Join(os.Remove(file), pki.SyncDir(v.Dir)); err != nil {
+		if err := errors.Join(os.Remove(file), atomicfile.SyncDir(v.Dir)); err != nil {
 			v.Log.Error("news about a version of this machine get into the log again and again", "err", err)
 			return false
 		}

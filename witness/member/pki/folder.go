@@ -8,12 +8,14 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+
+	"quorate/internal/atomicfile"
 )
 
 // MakeFolder makes a folder that only its owner may enter: the owner of another
 // folder, like, or of the one above it if that is not there.
 func MakeFolder(dir, like string) error {
-	if err := os.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
+	if err := atomicfile.MkdirAll(filepath.Dir(dir), 0o755); err != nil {
 		return err
 	}
 	if err := os.Mkdir(dir, 0o700); errors.Is(err, os.ErrExist) {
@@ -29,7 +31,7 @@ func MakeFolder(dir, like string) error {
 		like = filepath.Dir(dir)
 	}
 	takeOwner(f, like)
-	return f.Close()
+	return errors.Join(f.Close(), atomicfile.SyncDir(filepath.Dir(dir)))
 }
 
 // WriteIdentity writes the files of an identity into their folder, which is made
@@ -56,13 +58,4 @@ func NewGossipKey() (string, error) {
 	var key [32]byte
 	_, err := rand.Read(key[:])
 	return base64.StdEncoding.EncodeToString(key[:]), err
-}
-
-// SyncDir makes it last that a file in a folder was made, renamed or removed.
-func SyncDir(dir string) error {
-	d, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(d.Sync(), d.Close())
 }

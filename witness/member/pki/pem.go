@@ -8,11 +8,12 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"fmt"
 	"io/fs"
 	"math/big"
 	"os"
 	"path/filepath"
+
+	"quorate/internal/atomicfile"
 )
 
 // NewKey makes a private key: ECDSA on P-256, which every client knows.
@@ -85,43 +86,24 @@ func serial() *big.Int {
 	return n.Add(n, big.NewInt(1))
 }
 
-// WriteNew writes a new file, never over one that is there.
+// WriteNew creates a file and syncs it and its directory. It fails if the file exists.
 func WriteNew(path string, data []byte, mode fs.FileMode) error {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
 		return err
 	}
 	_, err = f.Write(data)
-	return errors.Join(err, f.Sync(), f.Close())
+	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	return atomicfile.SyncDir(filepath.Dir(path))
 }
 
-// Replace writes a file whole or not at all. Whoever owned the old one owns the
-// new one, as far as the process may say so.
+// Replace is like [atomicfile.Write]. When it runs as root, the new file keeps the owner of the
+// old file, or gets the owner of the directory.
 func Replace(path string, data []byte, mode fs.FileMode) error {
-	return replace(path, data, mode, keepOwner)
-}
-
-// WritePrivate writes a file whole or not at all, for the user of this process alone.
-func WritePrivate(path string, data []byte) error {
-	return replace(path, data, 0o600, func(*os.File, string) {})
-}
-
-func replace(path string, data []byte, mode fs.FileMode, own func(*os.File, string)) error {
-	f, err := os.CreateTemp(filepath.Dir(path), ".new-*")
-	if err != nil {
-		return err
-	}
-	_, err = f.Write(data)
-	if err == nil {
-		own(f, path)
-	}
-	err = errors.Join(err, f.Chmod(mode), f.Sync(), f.Close())
-	if err == nil {
-		err = os.Rename(f.Name(), path)
-	}
-	if err != nil {
-		_ = os.Remove(f.Name())
-		return fmt.Errorf("write %s: %w", path, err)
-	}
-	return nil
+	return atomicfile.WriteWith(path, data, mode, func(f *os.File) error {
+		keepOwner(f, path)
+		return nil
+	})
 }

@@ -14,6 +14,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"github.com/hashicorp/raft-wal/metadb"
 	berrors "go.etcd.io/bbolt/errors"
+
+	"quorate/internal/atomicfile"
 )
 
 const (
@@ -110,13 +112,10 @@ func build(dataDir string, log hclog.Logger) error {
 	}
 	// The names of the files before the rename, and the rename before any vote is given:
 	// or a power cut could leave a directory that counts and lacks something.
-	if err := syncDir(tmp); err != nil {
+	if err := atomicfile.SyncDir(tmp); err != nil {
 		return unwritable(dataDir, err)
 	}
-	if err := os.Rename(tmp, path); err != nil {
-		return err
-	}
-	return syncDir(dataDir)
+	return atomicfile.Rename(tmp, path)
 }
 
 // stableKeys are all that hashicorp/raft v1 keeps in a stable store.
@@ -219,14 +218,6 @@ func lockDir(dir string) (*os.File, error) {
 			return nil, errors.Join(inUse(dir), f.Close())
 		}
 	}
-}
-
-func syncDir(dir string) error {
-	f, err := os.Open(dir)
-	if err != nil {
-		return err
-	}
-	return errors.Join(f.Sync(), f.Close())
 }
 
 func inUse(path string) error {

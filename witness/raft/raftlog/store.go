@@ -14,6 +14,8 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	wal "github.com/hashicorp/raft-wal"
 	"go.etcd.io/bbolt"
+
+	"quorate/internal/atomicfile"
 )
 
 const (
@@ -103,7 +105,7 @@ func syncAll(dir string) error {
 			return err
 		}
 	}
-	return syncDir(dir)
+	return atomicfile.SyncDir(dir)
 }
 
 // faultsToErrors makes errors of two things while a log is opened: the panic of

@@ -12,6 +12,7 @@ import (
 	"syscall"
 	"time"
 
+	"quorate/internal/atomicfile"
 	"quorate/witness/recovery"
 )
 
@@ -33,7 +34,7 @@ type record struct {
 }
 
 func openJournal(dir string) (*journal, error) {
-	if err := os.MkdirAll(dir, 0o700); err != nil {
+	if err := atomicfile.MkdirAll(dir, 0o700); err != nil {
 		return nil, fmt.Errorf("state_dir: %w", err)
 	}
 	f, err := os.Open(dir)
@@ -63,14 +64,11 @@ func (j *journal) read(key string) (*record, error) {
 }
 
 func (j *journal) write(r *record) error {
-	f, err := os.OpenFile(j.path(r.Key, ".new"), os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
+	raw, err := json.Marshal(r)
 	if err != nil {
 		return err
 	}
-	if err := errors.Join(json.NewEncoder(f).Encode(r), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	return errors.Join(os.Rename(f.Name(), j.path(r.Key, ".json")), j.lock.Sync())
+	return atomicfile.Write(j.path(r.Key, ".json"), append(raw, '\n'), 0o600)
 }
 
 // unfinished returns what an earlier agent has begun and not ended, and forgets what is old.

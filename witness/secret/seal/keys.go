@@ -14,8 +14,8 @@ import (
 	"golang.org/x/crypto/nacl/box"
 	"golang.org/x/crypto/nacl/secretbox"
 
+	"quorate/internal/atomicfile"
 	"quorate/witness/entry"
-	"quorate/witness/member/pki"
 )
 
 // keyFile holds the private key of a witness, in base64.
@@ -65,7 +65,7 @@ func makePair(path string) (*pair, error) {
 	}
 	p := &pair{*private, *public}
 	text := base64.StdEncoding.EncodeToString(p.private[:]) + "\n"
-	if err := pki.WritePrivate(path, []byte(text)); err != nil { // whole or not at all: half a key would lock the witness out
+	if err := atomicfile.Write(path, []byte(text), 0o600); err != nil { // whole or not at all: half a key would lock the witness out
 		return nil, fmt.Errorf("write the witness's own key: %w", err)
 	}
 	return p, nil

@@ -1,9 +1,7 @@
 package mariadb
 
 import (
-	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -12,6 +10,7 @@ import (
 	"path/filepath"
 	"regexp"
 
+	"quorate/internal/atomicfile"
 	"quorate/witness/cluster/lease"
 )
 
@@ -43,23 +42,11 @@ func (s *server) readNote() (n note, err error) {
 
 // writeNote follows no link: the folder belongs to the server's user, and the agent is root.
 func (s *server) writeNote(n note) error {
-	next := filepath.Join(s.DataDir, noteFile+"."+rand.Text())
-	f, err := os.OpenFile(next, os.O_WRONLY|os.O_CREATE|os.O_EXCL, 0o644)
+	raw, err := json.Marshal(n)
 	if err != nil {
 		return err
 	}
-	defer os.Remove(next)
-	if err := cmp.Or(json.NewEncoder(f).Encode(n), f.Sync(), f.Close()); err != nil {
-		return err
-	}
-	if err := os.Rename(next, filepath.Join(s.DataDir, noteFile)); err != nil {
-		return err
-	}
-	dir, err := os.Open(s.DataDir)
-	if err != nil {
-		return err
-	}
-	return cmp.Or(dir.Sync(), dir.Close())
+	return atomicfile.Write(filepath.Join(s.DataDir, noteFile), append(raw, '\n'), 0o644)
 }
 
 // withUnlogged adds to what a copy has inherited the tables that it has without any GTID.
