@@ -15,8 +15,8 @@ import (
 
 	"github.com/miekg/dns"
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 
+	"quorate/internal/panics"
 	"quorate/witness/connlimit"
 )
 
@@ -159,12 +159,12 @@ func (s *Server) Run(ctx context.Context) error {
 	if s.running.Swap(true) {
 		return errors.New("this DNS server has been run before; make a new one")
 	}
-	s.publish(s.cfg.Source.View())
+	_ = panics.Catch(func() { s.publish(s.cfg.Source.View()) }) // After a panic, follow tries again.
 	pairs, secure, err := s.listenAll()
 	if err != nil {
 		return err
 	}
-	group, ctx := errgroup.WithContext(ctx)
+	group, ctx := panics.NewSupervisor(ctx)
 	group.Go(func() error { s.follow(ctx); return nil })
 	for _, n := range s.notifiers {
 		group.Go(func() error { n.run(ctx); return nil })

@@ -7,9 +7,9 @@ import (
 	"io"
 	"net"
 	"net/netip"
-	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/connlimit"
 )
 
@@ -22,27 +22,29 @@ const (
 // serveTCP accepts connections until ctx ends and then waits for them. Over TLS the
 // handshake is part of reading the first query, and shares its deadline.
 func (s *Server) serveTCP(ctx context.Context, l net.Listener, via transport) error {
-	var conns sync.WaitGroup
+	var conns panics.Jobs
 	defer conns.Wait()
-	for {
-		conn, err := l.Accept()
-		if err != nil {
-			if !s.retry(ctx, "accept", err) {
-				return nil
+	return panics.Restart(ctx, func() error {
+		for {
+			conn, err := l.Accept()
+			if err != nil {
+				if !s.retry(ctx, "accept", err) {
+					return nil
+				}
+				continue
 			}
-			continue
+			guest := s.lobby.Enter(conn.RemoteAddr(), func() {
+				s.metrics.refused.Inc()
+				panics.Go(func() { _ = conn.Close() }) // over TLS it may wait to say goodbye
+			})
+			conns.Go(func() {
+				defer guest.Leave()
+				s.metrics.tcpConns.Inc()
+				defer s.metrics.tcpConns.Dec()
+				s.serveConn(ctx, conn, via)
+			})
 		}
-		guest := s.lobby.Enter(conn.RemoteAddr(), func() {
-			s.metrics.refused.Inc()
-			go conn.Close() // over TLS it may wait to say goodbye
-		})
-		conns.Go(func() {
-			defer guest.Leave()
-			s.metrics.tcpConns.Inc()
-			defer s.metrics.tcpConns.Dec()
-			s.serveConn(ctx, conn, via)
-		})
-	}
+	})
 }
 
 // serveConn answers the queries of one connection in order. Queries may be sent

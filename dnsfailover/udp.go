@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"quorate/internal/panics"
 )
 
 // clock is the time of one batch of packets.
@@ -77,7 +79,7 @@ func (s *Server) later(msg []byte, client netip.AddrPort, send func(reply []byte
 		s.metrics.dropped.WithLabelValues("busy", string(transportUDP)).Inc()
 		return
 	}
-	go func() {
+	panics.Go(func() {
 		defer func() {
 			if fault := recover(); fault != nil {
 				s.panicked(fault, transportUDP, client, msg)
@@ -87,7 +89,7 @@ func (s *Server) later(msg []byte, client netip.AddrPort, send func(reply []byte
 		if reply := s.update(msg, client.Addr(), transportUDP); reply != nil {
 			send(reply)
 		}
-	}()
+	})
 }
 
 // limitSlow applies the rate limit to a reply of the slow path: nil, or an empty
@@ -111,6 +113,7 @@ func (s *Server) limitSlow(reply, query []byte, res result, client netip.Addr, n
 
 // panicked reports a packet that could not be answered because of a defect.
 func (s *Server) panicked(fault any, via transport, from fmt.Stringer, packet []byte) {
+	_ = panics.Report(fault)
 	s.metrics.dropped.WithLabelValues("panic", string(via)).Inc()
 	s.cfg.Log.Error("DNS packet dropped: answering it failed inside the server; report this packet as a defect",
 		"from", from, "panic", fault, "packet", fmt.Sprintf("%x", packet[:min(len(packet), 512)]))

@@ -4,7 +4,8 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
+
+	"quorate/internal/panics"
 )
 
 // HostState is what all devices of a host say at one moment. It is for display and for monitoring; it takes one reading
@@ -29,7 +30,7 @@ type DeviceState struct {
 func Check(ctx context.Context, host Host, t Timing) HostState {
 	t = t.withDefaults()
 	var devices []DeviceState
-	var wg sync.WaitGroup
+	var wg panics.Group
 	for i, level := range host.Levels {
 		for _, dev := range level {
 			devices = append(devices, DeviceState{Device: dev.Name(), Level: i + 1})
@@ -44,7 +45,11 @@ func Check(ctx context.Context, host Host, t Timing) HostState {
 				own := timingFor(dev, t)
 				call, cancel := context.WithTimeoutCause(ctx, own.Contact, noContact(own))
 				defer cancel()
-				ready, err := dev.Check(call)
+				var ready Readiness
+				err := panics.Try(func() (err error) {
+					ready, err = dev.Check(call)
+					return err
+				})
 				s.Readiness, s.Reading = &ready, ready.Reading.sober()
 				if err != nil {
 					s.Reading.State = PowerUnknown

@@ -4,6 +4,8 @@ import (
 	"context"
 	"sync"
 	"time"
+
+	"quorate/internal/panics"
 )
 
 // run is one device's part in a level.
@@ -53,10 +55,10 @@ func (op *operation) level(ctx context.Context, n int, devices Level, want Power
 			until = end
 		}
 	}
-	var wg sync.WaitGroup
+	var wg panics.Group
 	start := func(r *run, work func(context.Context) error) {
 		wg.Go(func() {
-			r.err = work(ctx)
+			r.err = panics.Try(func() error { return work(ctx) }) // The next level is still tried.
 			r.log.Finished = time.Now()
 			if r.err != nil && want == PowerOff {
 				cancel(errLevelFailed)

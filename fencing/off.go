@@ -5,8 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"strings"
-	"sync"
 	"time"
+
+	"quorate/internal/panics"
 )
 
 // offReadings is how many consecutive Off readings prove it: power states lag and flicker.
@@ -50,7 +51,7 @@ type operation struct {
 	sent     bool     // some device may have carried out a command
 	failed   []string // why devices proved nothing, in the operator's words
 	evidence Evidence
-	closing  sync.WaitGroup
+	closing  panics.Jobs
 
 	histories []History // of the devices that were not tried yet
 

@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/alert"
 	"quorate/witness/alert/baseline/learner"
@@ -26,7 +27,7 @@ func (p *parts) openAlerts() error {
 	}}
 	p.table.Sources = append(p.table.Sources, condition.Pager)
 	p.openChecks()
-	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions, Log: p.log}
+	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
 	p.courier = &send.Courier{
 		Node: p.node, Logged: p.watcher.Logged(), Lone: p.watcher.Lone(), Trio: p.cfg.Cluster, API: p.cfg.HTTP.Advertise,
 		Dial: dialProviders(p.cfg.Fencing.AllowLocal), Reveal: p.secrets.Reveal, Metrics: send.NewMetrics(p.reg), Log: p.log,
@@ -46,9 +47,18 @@ func (p *parts) openChecks() {
 	p.reg.MustRegister(metrics.Checks(p.node, p.checks))
 }
 
+// panicAlertTime is how long the alert about a panic stays open.
+const panicAlertTime = 10 * time.Minute
+
 func (p *parts) own() condition.Own {
 	backups := p.backups.Status()
-	return condition.Own{Self: p.self(), Room: p.uses(), Audit: p.trail.Warnings(), BackupLate: backups.Late, BackupFault: backups.Fault}
+	own := condition.Own{
+		Self: p.self(), Room: p.uses(), Audit: p.trail.Warnings(), BackupLate: backups.Late, BackupFault: backups.Fault,
+	}
+	for _, record := range panics.Recent(time.Now().Add(-panicAlertTime)) {
+		own.Panics = append(own.Panics, record.Function)
+	}
+	return own
 }
 
 // conditions is for people who ask: what this witness knows of itself is of this moment too.

@@ -13,6 +13,7 @@ import (
 
 	"quorate/dnsfailover"
 	"quorate/hw"
+	"quorate/internal/panics"
 	"quorate/witness/cluster/corosync/qnetd"
 	"quorate/witness/cluster/corosync/wire"
 	"quorate/witness/connlimit"
@@ -133,7 +134,7 @@ func (p *parts) openHTTP() error {
 	}
 	p.servers = append(p.servers, func(ctx context.Context) error {
 		web, ended := httpapi.NewServer(ctx, places.Bodies(places.Answers(p.api)), p.log), make(chan error, 1)
-		go func() { ended <- web.Serve(l) }()
+		panics.Go(func() { ended <- panics.Try(func() error { return web.Serve(l) }) })
 		select {
 		case err := <-ended:
 			return errors.Join(fmt.Errorf("HTTP API: %w", err), web.Close())

@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"golang.org/x/sync/errgroup"
 
 	"quorate/hw/supervise"
 	"quorate/image/settings"
+	"quorate/internal/panics"
 	"quorate/witness/access/authn"
 	"quorate/witness/alert/watch"
 	"quorate/witness/doctor"
@@ -40,6 +40,7 @@ func Run(ctx context.Context, opts Options) error {
 		return err
 	}
 	p := &parts{cfg: cfg, log: opts.Log.With("node", cfg.Node), reg: prometheus.NewRegistry()}
+	panics.SetLogger(p.log)
 	for _, f := range doctor.ExposedSecrets(cfg.secretFiles()) {
 		p.log.Error(f.Text, "do", health.Told(f.Do))
 	}
@@ -55,7 +56,8 @@ func Run(ctx context.Context, opts Options) error {
 	return p.serve(ctx)
 }
 
-// worker is a part that runs until its context ends. One that returns an error ends the witness.
+// worker is a part that runs until its context ends. An error stops the witness. After a panic, the
+// worker is restarted.
 type worker = func(context.Context) error
 
 // workers is the list of all that runs in a witness beside its log.
@@ -124,17 +126,17 @@ func (p *parts) serve(ctx context.Context) error {
 	nctx, stopNode := context.WithCancel(context.WithoutCancel(ctx))
 	defer stopNode()
 	nodeDone := make(chan error, 1)
-	go func() { nodeDone <- p.node.Run(nctx) }()
+	go func() { nodeDone <- p.node.Run(nctx) }() // Must not recover: it replays the log at startup.
 
 	wctx, stopWorkers := context.WithCancelCause(ctx)
 	defer stopWorkers(nil)
-	g, gctx := errgroup.WithContext(wctx)
+	g, gctx := panics.NewSupervisor(wctx)
 	for _, work := range p.workers() {
 		g.Go(func() error { return work(gctx) })
 	}
 	p.log.Info("witness runs", "version", version, "etcd", p.Etcd, "http", p.HTTP, "dns", p.DNS)
 	workersDone := make(chan error, 1)
-	go func() { workersDone <- g.Wait() }()
+	panics.Go(func() { workersDone <- g.Wait() })
 
 	var err error
 	select {

@@ -13,11 +13,12 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
 
 	"github.com/miekg/dns"
+
+	"quorate/internal/panics"
 )
 
 // Asker finds name servers and asks them, over TCP.
@@ -120,7 +121,7 @@ func (a *Asker) all(ctx context.Context, zone string, servers []string, judged v
 			return Answer{}, fmt.Errorf("the name servers of the parent of %s are not known: %w", zone, err)
 		}
 	}
-	var wg sync.WaitGroup
+	var wg panics.Group
 	for i := range asked {
 		wg.Go(func() { asked[i].ask(ctx, a, zone, judged) })
 	}

@@ -11,10 +11,10 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"quorate/fencing"
+	"quorate/internal/panics"
 )
 
 // Device is one machine as one agent knows it. It keeps nothing open between calls.
@@ -94,7 +94,7 @@ func (d *Device) each(f func(i int, plug string)) {
 	if len(plugs) == 0 {
 		plugs = []string{""}
 	}
-	var wg sync.WaitGroup
+	var wg panics.Group
 	for i, plug := range plugs {
 		if *d.config.Parallel {
 			wg.Go(func() { f(i, plug) })

@@ -18,6 +18,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 
 	"quorate/hw"
+	"quorate/internal/panics"
 )
 
 // Config says what the witness does with its machine. Looking at it needs
@@ -71,7 +72,7 @@ type Machine struct {
 	seen time.Time
 
 	stop context.CancelFunc
-	done sync.WaitGroup
+	done panics.Jobs
 	end  func() error // of the note that the witness runs
 }
 
@@ -103,7 +104,7 @@ func Open(c Config, data string, log *slog.Logger) *Machine {
 	ctx, stop := context.WithCancel(context.Background())
 	m.stop = stop
 	if m.dog != nil || m.lamp != nil || m.tells {
-		m.done.Go(func() { m.guard(ctx) })
+		m.done.Loop(ctx, func() { m.guard(ctx) })
 	}
 	return m
 }

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/coreos/go-systemd/v22/daemon"
+
+	"quorate/internal/panics"
 )
 
 // Systemd tells systemd how this witness does, sd_notify(3), until ctx ends. It feeds the watchdog only while
@@ -87,11 +89,11 @@ func Health(node func(context.Context) error, api http.Handler) func(context.Con
 			return err
 		}
 		answered := make(chan int, 1)
-		go func() {
+		panics.Go(func() {
 			w := &answer{head: http.Header{}}
 			api.ServeHTTP(w, req)
 			answered <- w.status
-		}()
+		})
 		select {
 		case status := <-answered:
 			if status >= http.StatusInternalServerError {

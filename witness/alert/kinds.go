@@ -13,6 +13,7 @@ const (
 	WitnessDisk       = "witness-disk"
 	WitnessRolledBack = "witness-rolled-back"
 	WitnessWiped      = "witness-wiped"
+	JobPanic          = "job-panic"
 	Membership        = "membership"
 	Voters            = "voters"
 	Placement         = "placement"
@@ -123,6 +124,18 @@ var watched = []Kind{
 		ID: Hardware, Severity: Warning, For: 3 * time.Second, Title: "the machine of a witness is not well", Next: "the witness may fail",
 		Means: "Its power, its heat, its disk, its watchdog or, on an appliance, its network or clock needs a person.",
 		Ends:  "when the witness finds it no more; a disk that hung, when the witness is started again", Do: "Do what the condition says; docs/hardware.md has the background.",
+	},
+	{
+		ID:       JobPanic,
+		Severity: Warning,
+		Louder:   true,
+		Title:    "a job of a witness has crashed",
+		Next:     "the witness keeps voting and restarts the job, but the job's work may be missing",
+		Means: "A bug in Quorate caused a panic in a background job or a request. The alert names the function. " +
+			"If the function decides failovers or fences hosts, automatic failover may be unavailable.",
+		Ends: "ten minutes after the last panic",
+		Do: "Report the stack trace from the log of the witness as a bug. If the panic repeats, undo the latest change " +
+			"to the check, plan, receiver or zone that the function works on.",
 	},
 	{
 		ID: Room, Severity: Warning, For: 5 * time.Second, Title: "a witness is nearly full", Next: "what comes beyond its limit is refused",

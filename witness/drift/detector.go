@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/health"
 )
 
@@ -84,7 +85,7 @@ func (d *Detector) Look(ctx context.Context) ([]Self, []Difference) {
 	members := d.Peers()
 	heard := make([]Heard, len(members))
 	var appliances []string
-	var wg sync.WaitGroup
+	var wg panics.Group
 	for i, m := range members {
 		wg.Go(func() { heard[i] = d.ask(ctx, m.Name) })
 		if m.Appliance {

@@ -4,13 +4,13 @@ import (
 	"context"
 	"errors"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/peer"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/connlimit"
 )
@@ -40,7 +40,7 @@ type api struct {
 	replayed  func(context.Context) error // may be nil
 
 	stopping <-chan struct{} // closed when streams must end
-	readers  sync.WaitGroup  // goroutines that read client streams
+	readers  panics.Jobs     // goroutines that read client streams
 }
 
 // header is that of a reply of this node. Revision is 0 where etcd sends none.

@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
+	"quorate/internal/panics"
 	"quorate/witness/kv"
 )
 
@@ -95,15 +96,18 @@ func (l *leases) readRenewals(ctx context.Context, stream grpc.BidiStreamingServ
 			return
 		}
 		if err == nil {
-			err = l.pace(ctx, accountOf(ctx), req)
+			err = panics.Try(func() error { return l.pace(ctx, accountOf(ctx), req) })
 		}
 		if err != nil {
 			done <- renewal{err: err}
 			return
 		}
 		l.readers.Go(func() {
-			res, err := l.renew(ctx, req.ID)
-			done <- renewal{res, err}
+			var r renewal
+			if err := panics.Catch(func() { r.res, r.err = l.renew(ctx, req.ID) }); err != nil {
+				r.err = toStatus(err)
+			}
+			done <- r
 		})
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"net/http"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/cluster"
 )
 
@@ -50,7 +51,7 @@ type patientWriter struct {
 // newPatientWriter starts nothing; each write arms the timer for its own duration.
 func newPatientWriter(w http.ResponseWriter, patience time.Duration) *patientWriter {
 	rc := http.NewResponseController(w)
-	t := time.AfterFunc(patience, func() {
+	t := panics.AfterFunc(patience, func() {
 		// A deadline in the past ends the write that is stuck, and with it the handler.
 		_ = rc.SetWriteDeadline(time.Unix(1, 0))
 	})

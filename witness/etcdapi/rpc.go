@@ -18,6 +18,8 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
+
+	"quorate/internal/panics"
 )
 
 const (
@@ -43,8 +45,17 @@ func newRPC(a *api, s *sessions, more ...grpc.ServerOption) *grpc.Server {
 	return rpc
 }
 
+// recoverCall turns a panic into an error for the client, because grpc-go does not recover. The
+// code Unavailable makes etcd clients try another witness. It must be called by defer.
+func recoverCall(err *error) {
+	if value := recover(); value != nil {
+		*err = status.Error(codes.Unavailable, panics.Report(value).Error())
+	}
+}
+
 // aroundCall is what every call goes through, of gRPC or JSON.
-func (a *api) aroundCall(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
+func (a *api) aroundCall(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (_ any, err error) {
+	defer recoverCall(&err)
 	if required(ctx) && !a.backend.Status().HasLeader {
 		return nil, rpctypes.ErrGRPCNoLeader
 	}
@@ -56,7 +67,8 @@ func (a *api) aroundCall(ctx context.Context, req any, info *grpc.UnaryServerInf
 }
 
 // aroundStream is the same for streams; they look out for the loss of the leader themselves afterwards.
-func (a *api) aroundStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
+func (a *api) aroundStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
+	defer recoverCall(&err)
 	if required(ss.Context()) && !a.backend.Status().HasLeader {
 		return rpctypes.ErrGRPCNoLeader
 	}
@@ -136,7 +148,7 @@ func (a *api) requestInTime(ctx context.Context, info *tap.Info) (context.Contex
 		return ctx, nil
 	}
 	ctx, cancel := context.WithCancel(ctx) // the stream's own context ends it in any case
-	return context.WithValue(ctx, timerKey{}, time.AfterFunc(a.limits.BodyTime, cancel)), nil
+	return context.WithValue(ctx, timerKey{}, panics.AfterFunc(a.limits.BodyTime, cancel)), nil
 }
 
 // requestCame takes that bound back.

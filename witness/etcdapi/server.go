@@ -10,13 +10,12 @@ import (
 	"math"
 	"net"
 	"net/http"
-	"sync"
 	"sync/atomic"
 	"time"
 
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/grpc"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/connlimit"
 )
@@ -104,7 +103,7 @@ func (s *Server) Run(ctx context.Context) error {
 	port.refused, port.patience = s.Refused, a.limits.Patience
 	s.Log.Info("etcd API is served", "addr", port.l.Addr().String(), "tls", s.TLS != nil)
 
-	g, ctx := errgroup.WithContext(ctx)
+	g, ctx := panics.NewSupervisor(ctx)
 	g.Go(func() error { return a.leader.run(ctx) })
 	g.Go(func() error { return a.index.follow(ctx, a.backend) })
 	g.Go(port.run)
@@ -119,7 +118,7 @@ func (s *Server) Run(ctx context.Context) error {
 		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
 		defer cancel()
 		hurry := context.AfterFunc(grace, rpc.Stop)
-		var both sync.WaitGroup
+		var both panics.Group
 		both.Go(rpc.GracefulStop)
 		both.Go(func() {
 			if web.Shutdown(grace) != nil {

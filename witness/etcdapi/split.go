@@ -16,6 +16,8 @@ import (
 	"time"
 
 	"golang.org/x/net/http2"
+
+	"quorate/internal/panics"
 )
 
 // splitter gives each connection of a port to one of two servers: gRPC clients to
@@ -31,7 +33,7 @@ type splitter struct {
 	mu        sync.Mutex
 	stopped   bool
 	unsettled map[net.Conn]struct{} // whose protocol is not known yet
-	working   sync.WaitGroup
+	working   panics.Jobs
 }
 
 func newSplitter(l *countingListener, config *tls.Config, log *slog.Logger) *splitter {
@@ -49,30 +51,32 @@ func newSplitter(l *countingListener, config *tls.Config, log *slog.Logger) *spl
 func (s *splitter) run() error {
 	defer s.working.Wait()
 	pause := time.Duration(0)
-	for {
-		conn, err := s.l.Accept()
-		switch {
-		case err == nil:
-			pause = 0
-		case errors.Is(err, net.ErrClosed):
-			return nil
-		case slices.ContainsFunc(passing, func(e syscall.Errno) bool { return errors.Is(err, e) }):
-			pause = min(max(5*time.Millisecond, 2*pause), time.Second)
-			s.log.Warn("etcd API cannot take a connection, it tries again", "err", err, "in", pause)
-			time.Sleep(pause)
-			continue
-		default:
-			return fmt.Errorf("etcd API on %s stopped serving: %w", s.l.Addr(), err)
+	return panics.Restart(context.Background(), func() error {
+		for {
+			conn, err := s.l.Accept()
+			switch {
+			case err == nil:
+				pause = 0
+			case errors.Is(err, net.ErrClosed):
+				return nil
+			case slices.ContainsFunc(passing, func(e syscall.Errno) bool { return errors.Is(err, e) }):
+				pause = min(max(5*time.Millisecond, 2*pause), time.Second)
+				s.log.Warn("etcd API cannot take a connection, it tries again", "err", err, "in", pause)
+				time.Sleep(pause)
+				continue
+			default:
+				return fmt.Errorf("etcd API on %s stopped serving: %w", s.l.Addr(), err)
+			}
+			if !s.enter(conn) {
+				_ = conn.Close()
+				continue
+			}
+			s.working.Go(func() {
+				defer s.leave(conn)
+				s.settle(conn)
+			})
 		}
-		if !s.enter(conn) {
-			_ = conn.Close()
-			continue
-		}
-		s.working.Go(func() {
-			defer s.leave(conn)
-			s.settle(conn)
-		})
-	}
+	})
 }
 
 // passing are the errors of accept(2) after which it may be called again.

@@ -9,6 +9,7 @@ import (
 
 	"golang.org/x/net/http2"
 
+	"quorate/internal/panics"
 	"quorate/witness/connlimit"
 )
 
@@ -53,7 +54,7 @@ func newWindows(conn net.Conn, patience time.Duration, guest *connlimit.Guest) *
 		initial: initialWindow, whole: window{room: initialWindow}, streams: map[uint32]*window{},
 	}
 	w.in.data = w.data
-	w.expired = time.AfterFunc(patience, w.expire)
+	w.expired = panics.AfterFunc(patience, w.expire)
 	w.expired.Stop()
 	return w
 }

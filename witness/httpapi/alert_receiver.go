@@ -6,6 +6,7 @@ import (
 	"slices"
 	"sync"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/alert"
 	"quorate/witness/host"
@@ -56,7 +57,7 @@ func (a *API) testReceiver(ctx context.Context, in *receiverInput) (ReceiverTest
 // askReceivers is [API.askDevices] for the receivers that are declared.
 func (a *API) askReceivers(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings manifest.Faults) {
 	var mu sync.Mutex
-	var all sync.WaitGroup
+	var all panics.Group
 	wrong, doubtful := map[string][]string{}, map[string][]string{}
 	for _, r := range cfg.Receivers {
 		if slices.ContainsFunc(d.Config.Receivers, func(o alert.Receiver) bool { return o.Name == r.Name }) {

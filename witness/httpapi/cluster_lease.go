@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/access"
 	"quorate/witness/cluster/lease"
@@ -113,7 +114,7 @@ func (p *positions) add(b Backend, m lease.Said) {
 	defer p.mu.Unlock()
 	if p.of == nil {
 		p.of = map[int64]lease.Said{}
-		time.AfterFunc(positionsEvery, func() { p.propose(b) })
+		panics.AfterFunc(positionsEvery, func() { p.propose(b) })
 	}
 	m.Acquire = false
 	p.of[m.Session] = m

@@ -3,8 +3,8 @@ package httpapi
 import (
 	"context"
 	"errors"
-	"sync"
 
+	"quorate/internal/panics"
 	"quorate/witness/access"
 	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
@@ -48,7 +48,7 @@ type BatchError struct {
 func (a *API) renewAll(ctx context.Context, in *body[Batch]) (BatchAnswers, error) {
 	calls, s := in.Body.Calls, a.b.State()
 	out, errs := BatchAnswers{Answers: make([]BatchAnswer, len(calls))}, make([]error, len(calls))
-	var all sync.WaitGroup
+	var all panics.Group
 	for i := range calls {
 		if errs[i] = a.permit(ctx, s, access.MayUseKeys, access.Target{Cluster: calls[i].Lease}); errs[i] != nil {
 			continue

@@ -6,10 +6,10 @@ import (
 	"log/slog"
 	"net/http"
 	"regexp"
-	"runtime/debug"
 	"strings"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/access"
 	"quorate/witness/entry"
 )
@@ -50,7 +50,7 @@ func (a *API) survive(w *deadlineWriter, r *http.Request) {
 		return
 	}
 	if fault != http.ErrAbortHandler && !w.gone { // the framework panics, too, when a client has left
-		a.log.Error("a request ended in a panic", "id", c.id, "operation", c.op.id, "panic", fault, "stack", string(debug.Stack()))
+		a.log.Error("a request ended in a panic", "id", c.id, "operation", c.op.id, "panic", fault, "err", panics.Report(fault))
 		if a.opts.Access != nil {
 			a.opts.Access.Refused(c.who, c.address, access.Permit{Rule: access.RulePanic, Text: "operation " + c.op.id + ", request " + c.id})
 		}

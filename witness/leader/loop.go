@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
@@ -43,7 +44,7 @@ type Loop struct {
 
 	core Core
 	done chan string // actions that have ended
-	wg   sync.WaitGroup
+	wg   panics.Jobs
 }
 
 const (
@@ -58,37 +59,44 @@ func (l *Loop) Run(ctx context.Context) error {
 	l.done = make(chan string, maxActions+maxOrdered)
 	defer l.wg.Wait()
 	for _, row := range append(duties(), l.Rows...) {
-		l.wg.Go(func() { l.keep(ctx, row) })
-	}
-	for ctx.Err() == nil {
-		changed := l.Node.Changed()
-		wait := 10 * time.Second
-		if l.Node.IsLeader() {
-			wait = idleTick
-			if l.Node.State().Busy() {
-				wait = tick
+		l.wg.Go(func() {
+			if row.Wait != nil {
+				defer row.Wait()
 			}
-			l.decide(ctx)
-		}
-		l.start(ctx)
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		case <-time.After(wait):
-		case id := <-l.done:
-			l.core.Ended(id)
-		}
-		for len(l.done) > 0 {
-			l.core.Ended(<-l.done)
-		}
+			panics.Loop(ctx, func() { l.keep(ctx, row) })
+		})
 	}
-	return nil
+	return panics.Restart(ctx, func() error {
+		for ctx.Err() == nil {
+			changed := l.Node.Changed()
+			wait := 10 * time.Second
+			if l.Node.IsLeader() {
+				wait = idleTick
+				if l.Node.State().Busy() {
+					wait = tick
+				}
+				l.decide(ctx)
+			}
+			l.start(ctx)
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			case <-time.After(wait):
+			case id := <-l.done:
+				l.core.Ended(id)
+			}
+			for len(l.done) > 0 {
+				l.core.Ended(<-l.done)
+			}
+		}
+		return nil
+	})
 }
 
 // decide proposes until there is nothing more to decide.
 func (l *Loop) decide(ctx context.Context) {
 	for r := l.core.Next(l.Node.View(), Round{}); len(r.Commands) > 0; r = l.core.Next(l.Node.View(), r) {
-		var all sync.WaitGroup
+		var all panics.Group
 		var taken atomic.Bool
 		for _, cmd := range r.Commands {
 			all.Go(func() {
@@ -131,9 +139,6 @@ func duties() (rows []Row) {
 
 // keep gives a row its turns until ctx ends.
 func (l *Loop) keep(ctx context.Context, row Row) {
-	if row.Wait != nil {
-		defer row.Wait()
-	}
 	for ctx.Err() == nil {
 		var changed <-chan struct{}
 		if row.News {
@@ -156,7 +161,9 @@ func (l *Loop) keep(ctx context.Context, row Row) {
 func (l *Loop) start(ctx context.Context) {
 	for _, a := range l.core.Start(l.Node.State(), l.Node.IsLeader()) {
 		l.wg.Go(func() {
-			if !l.execute(ctx, a) {
+			executed := false
+			_ = panics.Catch(func() { executed = l.execute(ctx, a) })
+			if !executed {
 				pause(ctx, retryPause) // or a leader without a quorum would ask without end
 			}
 			l.done <- a.ID
@@ -215,7 +222,11 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 			return err
 		})
 	}
-	f := l.Executor.Execute(actx, s, a, begin)
+	var f cluster.Finished
+	if failure := panics.Catch(func() { f = l.Executor.Execute(actx, s, a, begin) }); failure != nil {
+		// The device may or may not have received the command.
+		f = cluster.Finished{Outcome: cluster.Unknown, Reason: failure.Error()}
+	}
 	if err != nil { // no outcome: it was taken back, or is begun anew when there is a majority
 		l.Log.Info("action not begun", "action", a.ID, "kind", a.Kind, "host", a.Host, "err", err)
 		return false

@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
@@ -147,7 +148,7 @@ type snapshot struct{ state *witness.State }
 
 // Persist writes the header line and the state.
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
-	if err := s.write(sink); err != nil {
+	if err := panics.Try(func() error { return s.write(sink) }); err != nil {
 		_ = sink.Cancel() // the first error is the one that explains
 		return fmt.Errorf("write snapshot: %w", err)
 	}

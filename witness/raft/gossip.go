@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/memberlist"
+
+	"quorate/internal/panics"
 )
 
 // gossip is a memberlist. What it says is shown to people and decides nothing:
@@ -68,7 +70,7 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 		}
 	}
 	g := &gossip{list: list, node: n}
-	n.background.start(func() { g.follow(ctx) })
+	n.background.start(func() { panics.Loop(ctx, func() { g.follow(ctx) }) })
 	return g, nil
 }
 

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"quorate/internal/panics"
 )
 
 // aliveFile is read when the log has nothing to write.
@@ -102,11 +104,11 @@ func answersIn(ctx context.Context, busy *atomic.Bool, f func() error) error {
 		return errors.New("the last question is still open")
 	}
 	done := make(chan error, 1)
-	go func() {
-		err := f()
+	panics.Go(func() {
+		err := panics.Try(f)
 		busy.Store(false)
 		done <- err
-	}()
+	})
 	select {
 	case err := <-done:
 		return err

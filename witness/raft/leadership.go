@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"quorate/internal/panics"
 	"quorate/witness/entry"
 	"quorate/witness/raft/lease"
 )
@@ -185,7 +186,14 @@ func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
 	l.lease.Promote(l.began, n.State())
 	close(l.ready)
 	n.opts.Log.Info("this witness leads", "term", l.term, "index", n.State().Index)
-	n.keepLeases(l, r)
+	restarted := false
+	panics.Loop(l.ctx, func() {
+		if restarted { // The deadlines were not watched during the backoff, as in a pause.
+			l.lease.Resume(time.Now(), n.State())
+		}
+		restarted = true
+		n.keepLeases(l, r)
+	})
 }
 
 // await waits for a future of Raft, but not longer than ctx. It calls the given

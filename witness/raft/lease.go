@@ -4,11 +4,11 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"quorate/internal/panics"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
 	"quorate/witness/raft/lease"
@@ -20,7 +20,7 @@ import (
 func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
 	tick := time.NewTicker(lease.Tick)
 	defer tick.Stop()
-	var work sync.WaitGroup
+	var work panics.Jobs
 	defer work.Wait()
 	busy := make(chan struct{}, 1) // one expiry or mark at a time, beside the loop: it must go on watching itself
 	gap := gapWatch{last: time.Now(), longest: n.longestGap()}

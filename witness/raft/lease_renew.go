@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/entry"
 )
 
@@ -43,7 +44,7 @@ func (n *Node) Renew(ctx context.Context, id int64) (int64, error) {
 	if r == nil || len(r.ids) == maxRenewals {
 		r = &renewals{done: make(chan struct{})}
 		n.renewer.next = r
-		time.AfterFunc(time.Until(n.renewer.last.Add(renewGap)), func() { n.sendRenewals(r) })
+		panics.AfterFunc(time.Until(n.renewer.last.Add(renewGap)), func() { n.sendRenewals(r) })
 	}
 	i := len(r.ids)
 	r.ids = append(r.ids, id)
@@ -89,7 +90,7 @@ func (n *Node) renewAll(ctx context.Context, l *leadership, ids []int64) (out re
 	}
 	out.TTLs = make([]int64, len(ids))
 	errs := make([]error, len(ids))
-	var slow sync.WaitGroup
+	var slow panics.Group
 	for i, id := range ids {
 		if now := time.Now(); now.Sub(start) <= n.opts.ElectionTimeout {
 			if got := l.lease.Renew(now, n.State(), id); got.Unmark == nil && got.Wait == nil {

@@ -7,11 +7,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/entry"
 	"quorate/witness/member"
@@ -217,7 +217,7 @@ func (n *Node) stepAside(ctx context.Context, l *leadership, r *raft.Raft) error
 func (n *Node) probeMembers(ctx context.Context) []member.Member {
 	servers := n.servers()
 	out := make([]member.Member, len(servers))
-	var wg sync.WaitGroup
+	var wg panics.Group
 	for i, s := range servers {
 		name := string(s.ID)
 		out[i] = member.Member{Name: name, Voter: s.Suffrage == raft.Voter, Alive: name == n.opts.Name, Peer: string(s.Address)}

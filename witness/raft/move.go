@@ -7,6 +7,7 @@ import (
 	"net"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/health"
 	"quorate/witness/member"
 )
@@ -79,11 +80,11 @@ func (n *Node) locate(ctx context.Context, name, run, from, to string) (moved bo
 	} else if name != n.opts.Name {
 		there, cancel := context.WithCancel(ctx)
 		defer cancel()
-		go func() {
+		panics.Go(func() {
 			if <-done; gone == nil {
 				cancel() // that settles it
 			}
-		}()
+		})
 		_, err = n.transport.probe(there, name, to)
 	}
 	<-done

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"quorate/internal/panics"
 )
 
 const (
@@ -240,7 +242,7 @@ func (n *Node) inquire(ctx context.Context) inquiry {
 	q := inquiry{self: n.opts.Name, own: n.reportFor(""), answers: map[string]peerReport{}}
 	ask := func(voters map[string]string) {
 		var mu sync.Mutex
-		var asking sync.WaitGroup
+		var asking panics.Group
 		// A copy, since the goroutines write to q.answers while this loop runs.
 		known := maps.Clone(q.answers)
 		for name, addr := range voters {

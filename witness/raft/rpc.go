@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/entry"
 )
 
@@ -88,7 +89,7 @@ func readFrame(r io.Reader) (id uint64, b byte, rest []byte, err error) {
 // connection is not read on, which holds the caller back.
 func serveCalls(conn net.Conn, from string, handler func(method string) Handler) {
 	ctx, cancel := context.WithCancel(context.Background())
-	var wg sync.WaitGroup
+	var wg panics.Jobs
 	// Deferred calls run in reverse: the handlers are cancelled, then waited for.
 	defer wg.Wait()
 	defer cancel()
@@ -134,7 +135,11 @@ func answerCall(ctx context.Context, from, method string, req []byte, h Handler)
 	if h == nil {
 		return statusError, encodeError(&entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("unknown internal call %q: run the same version on all witnesses", method)})
 	}
-	resp, err := h(ctx, from, req)
+	var resp []byte
+	err := panics.Try(func() (err error) {
+		resp, err = h(ctx, from, req)
+		return err
+	})
 	switch {
 	case errors.Is(err, errNotTaken):
 		return statusNotTaken, nil

@@ -4,10 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"quorate/internal/panics"
 )
 
 const (
@@ -32,7 +33,9 @@ func (n *Node) Run(ctx context.Context) error {
 	if !n.ran.CompareAndSwap(false, true) {
 		return errors.New("a node runs once: open a new one")
 	}
-	eventsDone, endEvents := background(context.Background(), func(ctx context.Context) { n.events.run(ctx.Done()) })
+	eventsDone, endEvents := background(context.Background(), func(ctx context.Context) {
+		panics.Loop(ctx, func() { n.events.run(ctx.Done()) })
+	})
 	err := n.run(ctx)
 	n.transport.close()
 	// With a disk that hangs, some of it waits for futures of Raft that never end.
@@ -62,7 +65,7 @@ func (n *Node) run(parent context.Context) error {
 		return fmt.Errorf("cannot compare the generation ID of this machine with the last one, check the disk: %w", err)
 	}
 	// The port answers before Raft runs: witnesses that start together ask each other.
-	n.transport.work.start(n.transport.serve)
+	n.transport.work.start(func() { panics.Loop(ctx, n.transport.serve) })
 	if n.opts.TLS == nil && n.opts.Dial == nil {
 		n.opts.Log.Warn("the peer port has no TLS: whoever can reach it can take part in decisions")
 	}
@@ -78,12 +81,14 @@ func (n *Node) run(parent context.Context) error {
 	}
 	r.RegisterObserver(raft.NewObserver(nil, false, n.stores.gate.hear))
 	// Not of ctx: the leadership ends after its hand-over.
-	leadDone, lead := background(context.Background(), func(ctx context.Context) { n.followLeadership(ctx, r) })
-	var loops sync.WaitGroup
-	loops.Go(func() { n.followLeader(ctx, r) })
-	loops.Go(func() { n.watchLeader(ctx, r) })
+	leadDone, lead := background(context.Background(), func(ctx context.Context) {
+		panics.Loop(ctx, func() { n.followLeadership(ctx, r) })
+	})
+	var loops panics.Jobs
+	loops.Loop(ctx, func() { n.followLeader(ctx, r) })
+	loops.Loop(ctx, func() { n.watchLeader(ctx, r) })
 	for _, loop := range []func(context.Context){n.exchangeHellos, n.rememberCluster, n.trackFreshness, n.trackAttendance, n.reportRollback, n.followMoves} {
-		loops.Go(func() { loop(ctx) })
+		loops.Loop(ctx, func() { loop(ctx) })
 	}
 	gossip, err := n.startGossip(ctx)
 	if err == nil {
@@ -173,7 +178,7 @@ func (n *Node) TakeSnapshot(ctx context.Context) error {
 // stopRaft waits for Raft, unless Raft waits for the disk.
 func (n *Node) stopRaft(r *raft.Raft) error {
 	done := make(chan error, 1)
-	go func() { done <- r.Shutdown().Error() }()
+	panics.Go(func() { done <- r.Shutdown().Error() })
 	select {
 	case err := <-done:
 		close(n.raftEnded)

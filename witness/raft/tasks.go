@@ -3,6 +3,8 @@ package raft
 import (
 	"context"
 	"sync"
+
+	"quorate/internal/panics"
 )
 
 // tasks are goroutines that somebody waits for. Unlike a bare WaitGroup, one may
@@ -10,7 +12,7 @@ import (
 type tasks struct {
 	mu     sync.Mutex
 	closed bool
-	wg     sync.WaitGroup
+	wg     panics.Jobs
 }
 
 // start runs f in a goroutine, or returns false after wait was called.
@@ -37,9 +39,9 @@ func (t *tasks) wait() {
 func background(parent context.Context, f func(context.Context)) (done chan struct{}, cancel func()) {
 	ctx, cancel := context.WithCancel(parent)
 	done = make(chan struct{})
-	go func() {
+	panics.Go(func() {
 		defer close(done)
 		f(ctx)
-	}()
+	})
 	return done, cancel
 }

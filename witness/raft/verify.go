@@ -12,6 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"quorate/internal/panics"
 	"quorate/witness/entry"
 )
 
@@ -107,7 +108,7 @@ func (n *Node) rounds() {
 		// Before anything is sent: the proof holds for this moment, however late its
 		// answers are read.
 		r.start = time.Now()
-		r.err = n.round()
+		r.err = panics.Try(n.round)
 		outcome := "ok"
 		if r.err != nil {
 			outcome = "failed"
@@ -229,7 +230,7 @@ func (l *leadership) serveWork() {
 	for {
 		select {
 		case f := <-l.work:
-			f()
+			_ = panics.Catch(f)
 		case <-l.ctx.Done():
 			return
 		}

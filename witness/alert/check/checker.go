@@ -18,6 +18,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/alert"
@@ -49,7 +50,7 @@ type Checker struct {
 
 	histories map[string]*history // of lag, by cluster; they outlast epochs
 
-	group sync.WaitGroup
+	group panics.Jobs
 }
 
 // watch is one check. Each has a goroutine of its own, so one that hangs holds up no other.
@@ -86,16 +87,18 @@ func (w *watch) doubt() {
 // Run checks until ctx ends.
 func (c *Checker) Run(ctx context.Context) error {
 	defer c.group.Wait()
-	for version := uint64(0); ctx.Err() == nil; agenda.Sleep(ctx, time.Second) {
-		v := c.Node.View()
-		if v.State.ConfigVersion != version {
-			c.follow(ctx, v.State)
-			version = v.State.ConfigVersion
+	return panics.Restart(ctx, func() error {
+		for version := uint64(0); ctx.Err() == nil; agenda.Sleep(ctx, time.Second) {
+			v := c.Node.View()
+			if v.State.ConfigVersion != version {
+				c.follow(ctx, v.State)
+				version = v.State.ConfigVersion
+			}
+			c.lookAtLag(v)
+			c.fetchAll(ctx, v.Voters)
 		}
-		c.lookAtLag(v)
-		c.fetchAll(ctx, v.Voters)
-	}
-	return nil
+		return nil
+	})
 }
 
 // follow starts and stops checks as the configuration says.
@@ -110,7 +113,7 @@ func (c *Checker) follow(ctx context.Context, s *witness.State) {
 		if sum := crc32.ChecksumIEEE(raw); w == nil || w.sum != sum {
 			ctx, cancel := context.WithCancel(ctx)
 			w = &watch{spec: &spec, sum: sum, started: time.Now(), cancel: cancel, soon: make(chan struct{}, 1), results: map[string]result{}}
-			c.group.Go(func() { c.watch(ctx, w) })
+			c.group.Loop(ctx, func() { c.watch(ctx, w) })
 		}
 		if c.watches[spec.Name] = w; spec.Driver == alert.CheckLag {
 			c.limits[spec.Cluster] = readLimits(&settings{given: spec.Settings})
@@ -189,7 +192,7 @@ func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.Check
 func (c *Checker) Try(ctx context.Context, checks []alert.Check) map[string]alert.CheckResult {
 	out := map[string]alert.CheckResult{}
 	var mu sync.Mutex
-	var all sync.WaitGroup
+	var all panics.Group
 	for _, spec := range checks {
 		if spec.Driver == alert.CheckLag || spec.Driver == alert.CheckBackup {
 			continue

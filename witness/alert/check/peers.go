@@ -94,7 +94,7 @@ func (c *Checker) fetchAll(ctx context.Context, voters []string) {
 			// A second more, for the time that the call takes and that a result needs to be stored.
 			back := math.Ceil(time.Since(p.asked).Seconds()) + 1
 			p.busy = true
-			c.group.Go(func() { c.fetch(ctx, name, p, back) })
+			c.group.Loop(ctx, func() { c.fetch(ctx, name, p, back) })
 		}
 	}
 }

@@ -22,10 +22,11 @@ type Own struct {
 	Audit       []string // what is wrong with its archive
 	BackupLate  bool
 	BackupFault string
+	Panics      []string // the functions that have panicked recently
 }
 
 // ownKinds are those that [Own.Conditions] makes.
-var ownKinds = []string{alert.Certificate, alert.Hardware, alert.Refused, alert.Room, alert.Audit, alert.Backup}
+var ownKinds = []string{alert.Certificate, alert.Hardware, alert.Refused, alert.Room, alert.Audit, alert.Backup, alert.JobPanic}
 
 // ownCertificates names those of all witnesses: they are mostly made on one day, and one file may serve several ports.
 const ownCertificates = "witnesses"
@@ -44,6 +45,10 @@ func (o *Own) Conditions(wall time.Time) []alert.Condition {
 		out = append(out, alert.New(alert.Backup, "", "it has no backup that is new enough: %s", o.BackupFault))
 	} else if o.BackupLate {
 		out = append(out, with(alert.New(alert.Backup, "", "it has no backup that is new enough"), health.Remedy{Text: "its log says why:", On: name, Run: "journalctl -u witnessd"}))
+	}
+	for _, function := range o.Panics {
+		out = append(out, with(alert.New(alert.JobPanic, "", "a job has crashed with a panic in %s", function),
+			health.Remedy{Text: "report the stack trace from its log as a bug:", On: name, Run: "journalctl -u witnessd"}))
 	}
 	for i := range out {
 		out[i].Witness = name

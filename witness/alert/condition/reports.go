@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/alert"
 )
@@ -47,7 +48,7 @@ func (r *Reports) Run(ctx context.Context) error {
 	tick := time.NewTicker(askEvery)
 	defer tick.Stop()
 	for {
-		var wg sync.WaitGroup
+		var wg panics.Jobs
 		v := r.Node.View()
 		for _, names := range [][]string{v.Voters, v.Guests} {
 			for _, name := range names {

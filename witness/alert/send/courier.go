@@ -12,6 +12,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/alert"
 	"quorate/witness/health"
@@ -64,25 +65,29 @@ const reopen = 5 * time.Second
 
 // Run keeps lanes for the receivers that are declared, until ctx ends. What was owed to one that is removed is dropped.
 func (c *Courier) Run(ctx context.Context) error {
-	var lanes sync.WaitGroup
+	var lanes panics.Jobs
 	defer lanes.Wait()
 	var config *witness.Config
 	var again <-chan time.Time
-	for {
-		changed := c.Node.Changed()
-		if now := c.Node.State().Config; now != config {
-			if config, again = now, nil; !c.follow(ctx, &lanes, now.Receivers) {
-				again = time.After(reopen)
+	return panics.Restart(ctx, func() error {
+		for {
+			changed := c.Node.Changed()
+			if now := c.Node.State().Config; now != config {
+				again = nil
+				if !c.follow(ctx, &lanes, now.Receivers) {
+					again = time.After(reopen)
+				}
+				config = now
+			}
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-changed:
+			case <-again:
+				config = nil
 			}
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-again:
-			config = nil
-		}
-	}
+	})
 }
 
 func (c *Courier) open(spec alert.Receiver) *receiver {
@@ -97,7 +102,7 @@ func (c *Courier) open(spec alert.Receiver) *receiver {
 }
 
 // follow starts and stops lanes, and says whether all receivers can be used.
-func (c *Courier) follow(ctx context.Context, lanes *sync.WaitGroup, declared []alert.Receiver) (usable bool) {
+func (c *Courier) follow(ctx context.Context, lanes *panics.Jobs, declared []alert.Receiver) (usable bool) {
 	before, next := c.opened(), map[string]*receiver{}
 	usable = true
 	for _, spec := range declared {
@@ -129,7 +134,7 @@ func (c *Courier) follow(ctx context.Context, lanes *sync.WaitGroup, declared []
 					sent: c.Metrics.sent.WithLabelValues(name), failed: c.Metrics.failed.WithLabelValues(name),
 				}
 				r.lanes = append(r.lanes, l)
-				lanes.Go(func() { l.run(rctx) })
+				lanes.Loop(rctx, func() { l.run(rctx) })
 			}
 		}
 	}

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"slices"
-	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/alert"
 	"quorate/witness/entry"
 	"quorate/witness/recovery/webhook"
@@ -75,7 +75,7 @@ func (c *Courier) each(ctx context.Context, spec *alert.Receiver, do func(target
 
 func atOnce[T any](all []T, do func(T) error) []error {
 	errs := make([]error, len(all))
-	var wg sync.WaitGroup
+	var wg panics.Group
 	for i, one := range all {
 		wg.Go(func() { errs[i] = do(one) })
 	}

@@ -4,17 +4,15 @@ package watch
 
 import (
 	"context"
-	"log/slog"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/alert"
 	"quorate/witness/entry"
-	"quorate/witness/words"
 )
 
 // Every is the time between two looks.
@@ -25,7 +23,6 @@ type Watcher struct {
 	Node witness.Node
 	// Conditions returns all that hold now. It does not wait for the network, and what it returns is not changed.
 	Conditions func(witness.View) []alert.Condition
-	Log        *slog.Logger
 
 	mu      sync.Mutex
 	tracker alert.Tracker
@@ -38,19 +35,14 @@ type Watcher struct {
 // Run looks until ctx ends.
 func (w *Watcher) Run(ctx context.Context) error {
 	w.started = time.Now()
-	for pause := time.Duration(0); agenda.Sleep(ctx, pause); {
-		pause = words.Either(w.turn(ctx), Every, 10*time.Second)
+	for pause := time.Duration(0); agenda.Sleep(ctx, pause); pause = Every {
+		_ = panics.Catch(func() { w.turn(ctx) }) // The next turn tries again.
 	}
 	return nil
 }
 
-// turn looks once, and proposes. It survives a panic: all witnesses judge the same state, and would end at the same moment.
-func (w *Watcher) turn(ctx context.Context) (ok bool) {
-	defer func() {
-		if fault := recover(); fault != nil {
-			w.Log.Error("the conditions cannot be judged, so no alert begins or ends: report this as a fault of Quorate", "panic", fault, "stack", string(debug.Stack()))
-		}
-	}()
+// turn evaluates the conditions once, and proposes the resulting changes to the alerts.
+func (w *Watcher) turn(ctx context.Context) {
 	for _, r := range w.look() {
 		pctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		_, err := w.Node.ProposeLocal(pctx, r)
@@ -59,7 +51,25 @@ func (w *Watcher) turn(ctx context.Context) (ok bool) {
 			break
 		}
 	}
-	return true
+}
+
+// conditions returns the current conditions. If evaluating them panics, it returns a condition for
+// that panic, and those of the open alerts so that these are not resolved by mistake.
+func (w *Watcher) conditions(v witness.View) (conditions []alert.Condition) {
+	err := panics.Catch(func() { conditions = w.Conditions(v) })
+	if err == nil {
+		return conditions
+	}
+	for _, open := range v.State.Alerts.Open() {
+		for _, c := range open.Worst {
+			if c.Kind != alert.JobPanic {
+				conditions = append(conditions, c)
+			}
+		}
+	}
+	crashed := alert.New(alert.JobPanic, "", "no other alert can be raised or resolved: %s", err)
+	crashed.Witness = w.Node.Name()
+	return append(conditions, crashed)
 }
 
 func (w *Watcher) view(s *witness.State) alert.View {
@@ -69,7 +79,7 @@ func (w *Watcher) view(s *witness.State) alert.View {
 
 func (w *Watcher) look() []alert.Revise {
 	v := w.Node.View()
-	conditions := w.Conditions(v)
+	conditions := w.conditions(v)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	view := w.view(v.State)

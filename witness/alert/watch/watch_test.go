@@ -2,7 +2,7 @@ package watch
 
 import (
 	"context"
-	"log/slog"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -29,14 +29,17 @@ func TestTheNewestIsLastThoughTheClockIsSetBack(t *testing.T) {
 	})
 }
 
-func TestAFaultInTheConditionsEndsNoWitness(t *testing.T) {
+func TestPanicInTheConditionsRaisesAnAlert(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
-		looks := 0
-		w := &Watcher{Node: n, Log: slog.New(slog.DiscardHandler), Conditions: func(witness.View) []alert.Condition { looks++; panic("a fault") }}
-		stop := memlog.Go(t, w.Run)
-		time.Sleep(25 * time.Second)
+		broken := func(witness.View) []alert.Condition { panic("bug") }
+		stop := memlog.Go(t, (&Watcher{Node: n, Conditions: broken}).Run)
+		time.Sleep(time.Minute)
 		stop()
-		must.Equal(t, looks, 3)
+		var kinds []string
+		for _, open := range n.State().Alerts.Open() {
+			kinds = append(kinds, open.Worst[0].Kind)
+		}
+		must.Equal(t, strings.Join(kinds, ","), alert.JobPanic)
 	})
 }
 

@@ -5,9 +5,9 @@ import (
 	"context"
 	"crypto/tls"
 	"log/slog"
-	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/audit"
 	"quorate/witness/audit/archive"
@@ -92,8 +92,8 @@ func (f *Forwarder) adjust(ctx context.Context, workers map[string]*running) {
 			continue
 		}
 		wctx, cancel := context.WithCancel(ctx)
-		var done sync.WaitGroup
-		done.Go(func() { (&worker{Forwarder: f, spec: spec}).run(wctx) })
+		var done panics.Jobs
+		done.Loop(wctx, func() { (&worker{Forwarder: f, spec: spec}).run(wctx) })
 		workers[spec.Name] = &running{spec, func() { cancel(); done.Wait() }}
 	}
 }

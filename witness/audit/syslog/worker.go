@@ -10,6 +10,7 @@ import (
 	"net"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/agenda"
 	"quorate/witness/audit"
 	"quorate/witness/entry"
@@ -106,10 +107,10 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 	}
 	defer conn.Close()
 	gone := make(chan error, 1)
-	go func() { // a collector says nothing, so whatever can be read is the end
+	panics.Go(func() { // a collector says nothing, so whatever can be read is the end
 		_, err := conn.Read(make([]byte, 1))
 		gone <- fmt.Errorf("the collector has closed the connection: %w", err)
-	}()
+	})
 	for {
 		changed := w.Node.Changed()
 		at := w.Node.State().Forward(w.spec.Name)

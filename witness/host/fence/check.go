@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/entry"
 	"quorate/witness/host"
@@ -95,7 +96,7 @@ func (f *Fencer) CheckDeclared(ctx context.Context, cfg *witness.Config, names [
 	cfg = cfg.Indexed()
 	found := map[string]DeviceCheck{}
 	var mu sync.Mutex
-	var wg sync.WaitGroup
+	var wg panics.Group
 	turn := make(chan struct{}, checkParallel)
 	for _, name := range names {
 		dev := f.open(cfg, name)

@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/host"
@@ -46,7 +47,7 @@ type Checker struct {
 	turns  agenda.Agenda[string] // of those that are not busy
 	busy   map[string]bool
 	seen   *witness.State // at the last pick
-	wg     sync.WaitGroup
+	wg     panics.Jobs
 }
 
 func (c *Checker) defaults() {
@@ -64,16 +65,18 @@ func (c *Checker) Run(ctx context.Context) error {
 	c.wg.Go(func() { (&suspects{node: c.Node, fencer: c.Fencer}).run(ctx) })
 	ticker := time.NewTicker(min(time.Second, c.Timing.Again))
 	defer ticker.Stop()
-	for {
-		for _, host := range c.pick(c.Node.State()) {
-			c.wg.Go(func() { c.check(ctx, host) })
+	return panics.Restart(ctx, func() error {
+		for {
+			for _, host := range c.pick(c.Node.State()) {
+				c.wg.Loop(ctx, func() { c.check(ctx, host) })
+			}
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-ticker.C:
+			}
 		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		}
-	}
+	})
 }
 
 // Tested reports what a test found that a person asked for: it outweighs an older

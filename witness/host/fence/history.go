@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/host"
 )
@@ -95,11 +96,13 @@ func (f *Fencer) histories(ctx context.Context, s *witness.State, spec *host.Hos
 func (f *Fencer) listen(ctx context.Context, name string) func(context.Context) bool {
 	began := time.Now()
 	heard := make(chan struct{})
-	go func() {
-		if f.Life.Since(ctx, name, began, lookAtLeisure) != "" {
+	panics.Go(func() {
+		isSilent := false // A check that panics must not count as silence.
+		_ = panics.Catch(func() { isSilent = f.Life.Since(ctx, name, began, lookAtLeisure) == "" })
+		if !isSilent {
 			close(heard)
 		}
-	}()
+	})
 	return func(ctx context.Context) bool {
 		select {
 		case <-ctx.Done():

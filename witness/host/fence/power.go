@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/host"
@@ -159,10 +160,11 @@ func (f *Fencer) watch(ctx context.Context, s *witness.State, spec *host.Host) *
 	}
 	a.before = make(chan response, 1)
 	began := time.Now()
-	go func() {
-		sign := f.Life.Since(ctx, spec.Name, began, lookAtLeisure)
+	panics.Go(func() {
+		sign := ""
+		_ = panics.Catch(func() { sign = f.Life.Since(ctx, spec.Name, began, lookAtLeisure) })
 		a.before <- response{isAlive: sign != "", delay: time.Since(began)}
-	}()
+	})
 	return a
 }
 

@@ -3,10 +3,10 @@ package fence
 import (
 	"context"
 	"slices"
-	"sync"
 	"time"
 
 	"quorate/fencing"
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/host"
 )
@@ -27,7 +27,7 @@ type suspects struct {
 	fencer *Fencer
 
 	watched map[string]context.CancelFunc // by host
-	wg      sync.WaitGroup
+	wg      panics.Jobs
 }
 
 // run returns when ctx and all readings have ended.
@@ -35,28 +35,30 @@ func (w *suspects) run(ctx context.Context) {
 	defer w.wg.Wait()
 	w.watched = map[string]context.CancelFunc{}
 	seen := witness.New()
-	for ctx.Err() == nil {
-		changed := w.node.Changed()
-		s := w.node.State()
-		for name, stop := range w.watched {
-			if !needsWatch(s, name) || !sameDevices(seen.Config, s.Config, name) {
-				stop()
-				delete(w.watched, name)
-			}
-		}
-		for name := range s.ChangedClusters(seen) {
-			if c := s.Cluster(name); c != nil {
-				for _, m := range c.Spec.Members {
-					w.startIfSuspected(ctx, s, m.Host)
+	panics.Loop(ctx, func() {
+		for ctx.Err() == nil {
+			changed := w.node.Changed()
+			s := w.node.State()
+			for name, stop := range w.watched {
+				if !needsWatch(s, name) || !sameDevices(seen.Config, s.Config, name) {
+					stop()
+					delete(w.watched, name)
 				}
 			}
+			for name := range s.ChangedClusters(seen) {
+				if c := s.Cluster(name); c != nil {
+					for _, m := range c.Spec.Members {
+						w.startIfSuspected(ctx, s, m.Host)
+					}
+				}
+			}
+			seen = s
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			}
 		}
-		seen = s
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		}
-	}
+	})
 }
 
 func (w *suspects) startIfSuspected(ctx context.Context, s *witness.State, name string) {

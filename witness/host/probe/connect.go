@@ -5,9 +5,10 @@ import (
 	"errors"
 	"os"
 	"slices"
-	"sync"
 	"syscall"
 	"time"
+
+	"quorate/internal/panics"
 )
 
 const (
@@ -58,7 +59,7 @@ func (r *Reporter) connect(ctx context.Context, q request) response {
 	}
 	others := slices.DeleteFunc(slices.Clone(q.targets), func(target string) bool { return target == q.preferred })
 
-	var running sync.WaitGroup
+	var running panics.Group
 	defer running.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

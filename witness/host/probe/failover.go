@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/cluster"
@@ -63,32 +64,34 @@ func (f *Failover) Run(ctx context.Context) error {
 			TLSClientConfig: &tls.Config{InsecureSkipVerify: true},
 		},
 	}
-	var probes sync.WaitGroup
+	var probes panics.Jobs
 	defer probes.Wait()
 	slots := make(chan struct{}, failoverParallel)
 	watches := map[string]map[string]*memberWatch{}
 	seen := witness.New()
-	for ; ctx.Err() == nil; agenda.Sleep(ctx, failoverInterval) {
-		s := f.Node.State()
-		followFailovers(watches, seen, s)
-		seen = s
-		for name, members := range watches {
-			c := s.Cluster(name)
-			for _, spec := range c.Spec.Members {
-				watch := members[spec.Name]
-				if watch == nil || !watch.busy.TryLock() {
-					continue
+	return panics.Restart(ctx, func() error {
+		for ; ctx.Err() == nil; agenda.Sleep(ctx, failoverInterval) {
+			s := f.Node.State()
+			followFailovers(watches, seen, s)
+			seen = s
+			for name, members := range watches {
+				c := s.Cluster(name)
+				for _, spec := range c.Spec.Members {
+					watch := members[spec.Name]
+					if watch == nil || !watch.busy.TryLock() {
+						continue
+					}
+					probes.Go(func() {
+						defer watch.busy.Unlock()
+						slots <- struct{}{}
+						defer func() { <-slots }()
+						f.probeMember(ctx, name, spec.Name, watch)
+					})
 				}
-				probes.Go(func() {
-					defer watch.busy.Unlock()
-					slots <- struct{}{}
-					defer func() { <-slots }()
-					f.probeMember(ctx, name, spec.Name, watch)
-				})
 			}
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // followFailovers keeps a watch for each member of the clusters that need probes.

@@ -11,6 +11,7 @@ import (
 	"syscall"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/access"
 	"quorate/witness/cluster"
@@ -155,7 +156,7 @@ func (l heeded) Accept() (net.Conn, error) {
 func whileAwake(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
 	const ticks = 5
 	ctx, cancel := context.WithCancel(ctx)
-	go func() {
+	panics.Go(func() {
 		defer cancel()
 		ticker := time.NewTicker(max(limit/ticks, 1))
 		defer ticker.Stop()
@@ -166,6 +167,6 @@ func whileAwake(ctx context.Context, limit time.Duration) (context.Context, cont
 			case <-ticker.C:
 			}
 		}
-	}()
+	})
 	return ctx, cancel
 }

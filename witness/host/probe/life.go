@@ -6,9 +6,9 @@ import (
 	"net"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/entry"
@@ -51,15 +51,20 @@ func (l *Life) Since(ctx context.Context, host string, after time.Time, look tim
 	defer cancel()
 	others := slices.DeleteFunc(slices.Clone(l.Node.View().Alive), func(w string) bool { return w == l.Node.Name() })
 	signs := make(chan string, len(others)+1)
-	go func() {
-		sign := l.look(ctx, host, after, look)
+	failed := make(chan error, 1)
+	panics.Go(func() {
+		sign := ""
+		if err := panics.Catch(func() { sign = l.look(ctx, host, after, look) }); err != nil {
+			failed <- err
+			return
+		}
 		if sign != "" {
 			sign = host + " still answers " + l.Node.Name() + ": " + sign
 		}
 		signs <- sign
-	}()
+	})
 	for _, w := range others {
-		go func() {
+		panics.Go(func() {
 			raw, err := json.Marshal(lifeQuestion{Host: host, Ago: time.Since(after), Look: look})
 			if err == nil {
 				raw, err = l.Node.Call(ctx, w, LifeMethod, raw)
@@ -69,10 +74,12 @@ func (l *Life) Since(ctx context.Context, host string, after time.Time, look tim
 				sign = host + " still answers " + w + ": " + sign
 			}
 			signs <- sign
-		}()
+		})
 	}
 	for range len(others) + 1 {
 		select {
+		case err := <-failed:
+			panic(err) // The caller must not mistake a failed check for a silent host.
 		case sign := <-signs:
 			if sign != "" {
 				return sign
@@ -113,7 +120,7 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 		default:
 		}
 	}
-	var all sync.WaitGroup
+	var all panics.Group
 	places, _ := services(s, spec)
 	for _, to := range places {
 		all.Go(func() {

@@ -5,10 +5,10 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/cluster"
@@ -136,7 +136,7 @@ func (r *Reporter) visitor() visit {
 func (r *Reporter) probeTogether(ctx context.Context, hosts []*reach, confirm bool) {
 	findings := make([]finding, len(hosts))
 	probeAll := func(skip func(*reach) bool) {
-		var all sync.WaitGroup
+		var all panics.Group
 		for i, p := range hosts {
 			if skip(p) {
 				continue

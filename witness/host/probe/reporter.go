@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/host"
@@ -38,7 +39,7 @@ type Reporter struct {
 	lostAt    map[string]*loss      // by host
 	downAt    map[host.Observation]time.Time
 	wake      chan struct{}
-	waiting   sync.WaitGroup
+	waiting   panics.Jobs
 }
 
 const (
@@ -67,16 +68,18 @@ func (r *Reporter) Run(ctx context.Context) error {
 	r.waiting.Go(func() {
 		(&rota{node: r.Node, timing: r.Timing, hurry: r.Timing.Interval, thrift: 8, covers: isProbed, visitor: r.visitor}).run(ctx)
 	})
-	for {
-		r.report(ctx)
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-ticker.C:
-		case <-r.wake:
-			agenda.Sleep(ctx, together)
+	return panics.Restart(ctx, func() error {
+		for {
+			r.report(ctx)
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-ticker.C:
+			case <-r.wake:
+				agenda.Sleep(ctx, together)
+			}
 		}
-	}
+	})
 }
 
 // found takes the verdict of a probe.

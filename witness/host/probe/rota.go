@@ -4,9 +4,9 @@ import (
 	"context"
 	"math/rand/v2"
 	"slices"
-	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/cluster"
@@ -78,31 +78,36 @@ func reasonOf(s *witness.State, c *cluster.Cluster) reason {
 // run returns when ctx and all visits have ended.
 func (r *rota) run(ctx context.Context) {
 	r.seen, r.stops = witness.New(), map[string]*stop{}
-	var visits sync.WaitGroup
+	var visits panics.Jobs
 	defer visits.Wait()
 	ended := make(chan func())
-	for ctx.Err() == nil {
-		changed, now := r.node.Changed(), time.Now()
-		r.follow(r.node.State(), now)
-		for _, name := range r.due.Due(now) {
-			st, c := r.stops[name], r.seen.Cluster(name)
-			st.busy, st.early, st.began = true, false, now
-			visits.Go(func() {
-				troubled := st.visit(ctx, c)
-				select {
-				case ended <- func() { r.plan(st, troubled) }:
-				case <-ctx.Done():
-				}
-			})
+	panics.Loop(ctx, func() {
+		for ctx.Err() == nil {
+			changed, now := r.node.Changed(), time.Now()
+			r.follow(r.node.State(), now)
+			for _, name := range r.due.Due(now) {
+				st, c := r.stops[name], r.seen.Cluster(name)
+				st.busy, st.early, st.began = true, false, now
+				visits.Go(func() {
+					troubled := false
+					if panics.Catch(func() { troubled = st.visit(ctx, c) }) != nil {
+						st.visit = r.visitor() // The old one may have been left in the middle of a probe.
+					}
+					select {
+					case ended <- func() { r.plan(st, troubled) }:
+					case <-ctx.Done():
+					}
+				})
+			}
+			select {
+			case <-ctx.Done():
+			case <-changed:
+			case <-time.After(r.due.Wait(now, r.timing.Interval)):
+			case plan := <-ended:
+				plan()
+			}
 		}
-		select {
-		case <-ctx.Done():
-		case <-changed:
-		case <-time.After(r.due.Wait(now, r.timing.Interval)):
-		case plan := <-ended:
-			plan()
-		}
-	}
+	})
 }
 
 func (r *rota) follow(s *witness.State, now time.Time) {

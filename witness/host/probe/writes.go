@@ -13,9 +13,9 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/cluster"
@@ -53,9 +53,9 @@ func (w *Writes) Run(ctx context.Context) error {
 		},
 	}
 	w.news = make(chan cluster.WritesSeen, 1024)
-	var reports sync.WaitGroup
+	var reports panics.Jobs
 	defer reports.Wait()
-	reports.Go(func() { w.report(ctx) })
+	reports.Loop(ctx, func() { w.report(ctx) })
 	(&rota{
 		node:    w.Node,
 		timing:  w.Timing,
@@ -193,7 +193,7 @@ func (r *writer) visit(ctx context.Context, c *cluster.Cluster) bool {
 // former primary takes two timeouts, and would delay the first request to its successor.
 func (r *writer) untilNewEpoch(ctx context.Context, c *cluster.Cluster) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)
-	go func() {
+	panics.Go(func() {
 		defer cancel()
 		for {
 			changed := r.w.Node.Changed()
@@ -206,7 +206,7 @@ func (r *writer) untilNewEpoch(ctx context.Context, c *cluster.Cluster) (context
 			case <-changed:
 			}
 		}
-	}()
+	})
 	return ctx, cancel
 }
 

@@ -11,9 +11,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/entry"
@@ -65,32 +65,34 @@ const (
 
 // Run looks after everything until ctx ends.
 func (k *Keeper) Run(ctx context.Context) error {
-	var joins sync.WaitGroup
+	var joins panics.Jobs
 	defer joins.Wait()
-	joins.Go(func() { k.takeIn(ctx) })
-	for {
-		changed := k.Node.Changed()
-		wait := k.pause()
-		for _, step := range []func(context.Context) error{k.importAuthority, k.renew, k.report, k.warn, k.follow} {
-			if err := step(ctx); err != nil && ctx.Err() == nil {
-				wait, changed = time.Second, nil
-				if c := entry.ErrorCode(err); c != entry.CodeConflict && c != entry.CodeNoQuorum && !isLevel(err) {
-					k.Log.Warn("the certificates need attention", "err", err)
-					wait = lookEvery
+	joins.Loop(ctx, func() { k.takeIn(ctx) })
+	return panics.Restart(ctx, func() error {
+		for {
+			changed := k.Node.Changed()
+			wait := k.pause()
+			for _, step := range []func(context.Context) error{k.importAuthority, k.renew, k.report, k.warn, k.follow} {
+				if err := step(ctx); err != nil && ctx.Err() == nil {
+					wait, changed = time.Second, nil
+					if c := entry.ErrorCode(err); c != entry.CodeConflict && c != entry.CodeNoQuorum && !isLevel(err) {
+						k.Log.Warn("the certificates need attention", "err", err)
+						wait = lookEvery
+					}
+					break
 				}
-				break
 			}
-		}
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-			if !agenda.Sleep(ctx, min(wait, 200*time.Millisecond)) { // a busy log changes all the time
+			select {
+			case <-ctx.Done():
 				return nil
+			case <-changed:
+				if !agenda.Sleep(ctx, min(wait, 200*time.Millisecond)) { // a busy log changes all the time
+					return nil
+				}
+			case <-time.After(wait):
 			}
-		case <-time.After(wait):
 		}
-	}
+	})
 }
 
 // pause is how long nothing can become due.

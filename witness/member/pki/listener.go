@@ -10,9 +10,10 @@ import (
 	"os"
 	"slices"
 	"strings"
-	"sync"
 	"syscall"
 	"time"
+
+	"quorate/internal/panics"
 )
 
 const handshakeTime = 5 * time.Second
@@ -28,14 +29,14 @@ type Listener struct {
 	ready  chan *tls.Conn
 	ctx    context.Context
 	cancel context.CancelFunc
-	work   sync.WaitGroup
+	work   panics.Jobs
 }
 
 // Listen puts TLS in front of a listener, which has to bound its connections itself.
 func Listen(l net.Listener, config *tls.Config, refused func(remote net.Addr, err error)) *Listener {
 	out := &Listener{Listener: l, config: config, refused: refused, ready: make(chan *tls.Conn)}
 	out.ctx, out.cancel = context.WithCancel(context.Background())
-	out.work.Go(out.run)
+	out.work.Loop(out.ctx, out.run)
 	return out
 }
 

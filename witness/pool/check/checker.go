@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/host"
 	"quorate/witness/pool"
@@ -41,7 +42,7 @@ type Checker struct {
 
 	watches map[[2]string]*targetWatch // by pool and target
 	wake    chan struct{}
-	waiting sync.WaitGroup
+	waiting panics.Jobs
 }
 
 // targetWatch is one target under one check.
@@ -61,26 +62,28 @@ func (c *Checker) Run(ctx context.Context) error {
 	tick := time.NewTicker(time.Second) // for a new configuration, and for what could not be recorded
 	defer tick.Stop()
 	version, last := uint64(0), c.Node.State()
-	for {
-		changed := c.Node.Changed()
-		s := c.Node.State()
-		if s.ConfigVersion != version {
-			c.follow(ctx, s)
-			version = s.ConfigVersion
+	return panics.Restart(ctx, func() error {
+		for {
+			changed := c.Node.Changed()
+			s := c.Node.State()
+			if s.ConfigVersion != version {
+				c.follow(ctx, s)
+				version = s.ConfigVersion
+			}
+			c.report(ctx, s)
+			if !s.SamePools(last) {
+				c.doubt(s)
+			}
+			last = s
+			select {
+			case <-ctx.Done():
+				return nil
+			case <-changed:
+			case <-tick.C:
+			case <-c.wake:
+			}
 		}
-		c.report(ctx, s)
-		if !s.SamePools(last) {
-			c.doubt(s)
-		}
-		last = s
-		select {
-		case <-ctx.Done():
-			return nil
-		case <-changed:
-		case <-tick.C:
-		case <-c.wake:
-		}
-	}
+	})
 }
 
 // follow starts, stops and changes checks as the configuration says.
@@ -117,7 +120,7 @@ func (c *Checker) follow(ctx context.Context, s *witness.State) {
 		wctx, cancel := context.WithCancel(ctx)
 		w := &targetWatch{job: j, cancel: cancel, soon: make(chan struct{}, 1)}
 		c.watches[key] = w
-		c.waiting.Go(func() { w.run(wctx, c.Dial, c.wake) })
+		c.waiting.Loop(wctx, func() { w.run(wctx, c.Dial, c.wake) })
 	}
 }
 

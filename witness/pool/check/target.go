@@ -14,6 +14,7 @@ import (
 	"strings"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/entry"
 	"quorate/witness/pool"
 )
@@ -47,14 +48,15 @@ func (j *job) once(ctx context.Context, dial dialer) error {
 	defer cancel()
 	results := make(chan error, len(j.addresses))
 	for _, address := range j.addresses {
-		go func() {
+		panics.Go(func() {
 			addr := net.JoinHostPort(address, strconv.Itoa(int(j.spec.Port)))
-			if j.spec.Kind == pool.CheckTCP {
-				results <- Connect(ctx, dial, addr)
-			} else {
-				results <- fetch(ctx, dial, addr, &j.spec)
-			}
-		}()
+			results <- panics.Try(func() error {
+				if j.spec.Kind == pool.CheckTCP {
+					return Connect(ctx, dial, addr)
+				}
+				return fetch(ctx, dial, addr, &j.spec)
+			})
+		})
 	}
 	err := errors.New("it has no address")
 	for range j.addresses {

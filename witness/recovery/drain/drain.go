@@ -8,10 +8,10 @@ import (
 	"net"
 	"strconv"
 	"strings"
-	"sync"
 	"time"
 
 	"quorate/fencing"
+	"quorate/internal/panics"
 	"quorate/witness/agenda"
 	"quorate/witness/recovery"
 )
@@ -65,7 +65,7 @@ func Plain(name string) bool {
 // good if all are, and has the words of each after "WHAT at ADDRESS".
 func Each(ctx context.Context, what string, addresses []string, do func(ctx context.Context, address string) (string, error)) recovery.Outcome {
 	texts, errs := make([]string, len(addresses)), make([]error, len(addresses))
-	var group sync.WaitGroup
+	var group panics.Group
 	for i, address := range addresses {
 		group.Go(func() {
 			for pause := Look; ; pause = min(2*pause, time.Second) {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/internal/panics"
 	"quorate/witness/agenda"
 	"quorate/witness/host"
 	"quorate/witness/recovery"
@@ -114,7 +115,9 @@ func (d *Driver) begin(ctx context.Context, c *console, w recovery.Work) (text s
 	}()
 	for _, name := range d.databases {
 		asked++
-		go func() { answers <- d.once(ctx, c.address, "PAUSE "+quoted(name)) }()
+		panics.Go(func() {
+			answers <- panics.Try(func() error { return d.once(ctx, c.address, "PAUSE "+quoted(name)) })
+		})
 	}
 	patience := drain.Patience(w, d.wait)
 	for until := time.Now().Add(patience); agenda.Sleep(ctx, drain.Look/5); {

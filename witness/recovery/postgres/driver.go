@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 
+	"quorate/internal/panics"
 	"quorate/witness/health"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/postgres/wire"
@@ -55,9 +56,9 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 
 // Run is the synthetic client, and looks at all members once an interval, until ctx ends.
 func (d *Driver) Run(ctx context.Context) {
-	var group sync.WaitGroup
-	group.Go(func() { d.client.Run(ctx) })
-	group.Go(func() { d.watch(ctx) })
+	var group panics.Jobs
+	group.Loop(ctx, func() { d.client.Run(ctx) })
+	group.Loop(ctx, func() { d.watch(ctx) })
 	group.Wait()
 }
 

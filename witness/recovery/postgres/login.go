@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 	"net"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/recovery/postgres/wire"
 )
 
@@ -18,7 +18,7 @@ const silence = 250 * time.Millisecond
 // new one to the new primary: so with proxied the first is raced by a fresh one until any has been answered. A server that is
 // only slow gets two at a time at most.
 func login(ctx context.Context, connect func(context.Context) (net.Conn, error), cfg wire.Config, proxied bool) (*wire.Conn, error) {
-	var group sync.WaitGroup
+	var group panics.Group
 	defer group.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/postgres/wire"
 	"quorate/witness/recovery/synthetic"
@@ -136,7 +137,7 @@ func (s *sessions) survey(ctx context.Context) *survey {
 		}
 	}
 	v.primary = s.primary(c.Epoch)
-	var group sync.WaitGroup
+	var group panics.Group
 	for _, m := range c.Spec.Members {
 		if m.Name != c.Holder && (c.Holder != "" || m.Name != c.Last) {
 			standby := &server{}

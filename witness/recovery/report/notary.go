@@ -8,9 +8,9 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/entry"
 )
@@ -94,7 +94,7 @@ func (n *Notary) collect(ctx context.Context, v witness.View, a ask, report []by
 	req, _ := json.Marshal(a) // texts and numbers
 	names := slices.Sorted(slices.Values(v.Voters))
 	all, faults := make([]Signature, len(names)), make([]error, len(names))
-	var wg sync.WaitGroup
+	var wg panics.Group
 	for i, name := range names {
 		wg.Go(func() {
 			var g Signature

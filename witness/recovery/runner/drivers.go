@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/haproxy"
@@ -78,10 +79,13 @@ func (r *Runner) open(ctx context.Context, s *witness.State) {
 		ectx, stop := context.WithCancel(ctx)
 		e := &endpoint{spec: spec, err: err, close: stop, turn: make(chan struct{}, 1)}
 		if next[spec.Name] = e; err == nil {
-			e.driver, e.err = r.Drivers[spec.Driver](r.Env, &e.spec, settings)
+			e.err = panics.Try(func() (err error) {
+				e.driver, err = r.Drivers[spec.Driver](r.Env, &e.spec, settings)
+				return err
+			})
 		}
 		if client, ok := e.driver.(interface{ Run(context.Context) }); ok && e.err == nil {
-			r.wg.Go(func() { client.Run(ectx) })
+			r.wg.Loop(ectx, func() { client.Run(ectx) })
 		}
 	}
 	r.mu.Lock()
@@ -130,5 +134,9 @@ func (r *Runner) do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	if ctx.Err() != nil {
 		return recovery.Outcome{Text: "its time was over before endpoint " + w.Step.Endpoint + " could be asked"}
 	}
-	return e.driver.Do(ctx, w)
+	var outcome recovery.Outcome
+	if err := panics.Catch(func() { outcome = e.driver.Do(ctx, w) }); err != nil {
+		return recovery.Outcome{Text: fmt.Sprintf("endpoint %s: %v", w.Step.Endpoint, err)}
+	}
+	return outcome
 }

@@ -58,7 +58,7 @@ func (r *Runner) carryAborts(ctx context.Context, s *witness.State) bool {
 		} else if !a.sent {
 			a.sent = true
 			r.aborts[id] = a
-			r.wg.Go(func() {
+			r.wg.Loop(ctx, func() {
 				retry(entry.WithAttribution(ctx, &a.who), func(ctx context.Context) (err error) {
 					if !over(r.Node.State(), id) {
 						_, err = r.Node.Propose(ctx, a.cmd)
@@ -88,7 +88,7 @@ func (r *Runner) rescue(ctx context.Context, v witness.View) {
 			}
 			r.rescued[at] = true
 			w := v.State.Work(e, s, s.Began)
-			r.wg.Go(func() { r.letThrough(ctx, w, "no witness leads, so this one ends a drain") })
+			r.wg.Loop(ctx, func() { r.letThrough(ctx, w, "no witness leads, so this one ends a drain") })
 		}
 	}
 }

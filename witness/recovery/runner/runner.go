@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/entry"
 	"quorate/witness/recovery"
@@ -23,7 +24,7 @@ type Runner struct {
 	working map[step]context.CancelFunc
 	leadsTo map[step]string // of each of these, when it was started
 	rescued map[step]bool
-	wg      sync.WaitGroup
+	wg      panics.Jobs
 
 	mu        sync.Mutex
 	endpoints map[string]*endpoint
@@ -64,7 +65,7 @@ func (r *Runner) Look(ctx context.Context, v witness.View, propose func(entry.Co
 	if aborting { // nothing is begun before that is in the log
 		return
 	}
-	var all sync.WaitGroup
+	var all panics.Group
 	for _, cmd := range append(view.Due(), r.aftermaths(view, v.State)...) {
 		all.Go(func() { propose(cmd) })
 	}
@@ -73,7 +74,7 @@ func (r *Runner) Look(ctx context.Context, v witness.View, propose func(entry.Co
 
 // Try has endpoints do the checks of a dry run, side by side.
 func (r *Runner) Try(ctx context.Context, checks []recovery.Work) []recovery.Outcome {
-	var all sync.WaitGroup
+	var all panics.Group
 	out := make([]recovery.Outcome, len(checks))
 	for i, w := range checks {
 		all.Go(func() { out[i] = r.do(ctx, w) })
@@ -131,7 +132,7 @@ func (r *Runner) work(ctx context.Context, view recovery.View, leads bool) {
 			}
 			wctx, stop := context.WithCancel(ctx)
 			r.working[at], r.leadsTo[at] = stop, leadsTo(view, at)
-			r.wg.Go(func() { r.takeBack(ctx, r.execute(wctx, at)) })
+			r.wg.Loop(wctx, func() { r.takeBack(ctx, r.execute(wctx, at)) })
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/words"
@@ -107,15 +108,17 @@ func (c *Client) attempt(ctx context.Context, tick <-chan time.Time) {
 		c.at = ""
 	}
 	a, done, connected := Attempt{Began: c.Now()}, make(chan error), make(chan string)
-	go func() {
-		err := c.Writer.Write(ctx, func(ctx context.Context) (net.Conn, error) {
-			conn, at, err := c.connect(ctx)
-			connected <- at
-			return conn, err
-		}, &a)
+	panics.Go(func() {
+		err := panics.Try(func() error {
+			return c.Writer.Write(ctx, func(ctx context.Context) (net.Conn, error) {
+				conn, at, err := c.connect(ctx)
+				connected <- at
+				return conn, err
+			}, &a)
+		})
 		a.Ended = c.Now()
 		done <- err
-	}()
+	})
 	for {
 		select {
 		case c.at = <-connected:
@@ -145,7 +148,8 @@ func (c *Client) connect(ctx context.Context) (net.Conn, string, error) {
 		if len(all) == 0 {
 			return nil, "", errors.New(c.Through() + " has no address")
 		}
-		go func(at string) {
+		at := all[i%len(all)]
+		panics.Go(func() {
 			conn, err := c.Dial(ctx, "tcp", at)
 			select {
 			case answers <- answer{conn, at, err}:
@@ -154,7 +158,7 @@ func (c *Client) connect(ctx context.Context) (net.Conn, string, error) {
 					_ = conn.Close()
 				}
 			}
-		}(all[i%len(all)])
+		})
 		select {
 		case a := <-answers:
 			if a.err == nil || i+1 >= len(all) {

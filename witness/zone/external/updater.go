@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"quorate/dnsfailover/provider"
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/entry"
 	"quorate/witness/zone"
@@ -28,7 +29,7 @@ type Updater struct {
 	Dial   provider.Dial
 	Log    *slog.Logger
 
-	work  sync.WaitGroup
+	work  panics.Jobs
 	mu    sync.Mutex
 	busy  map[string]bool      // providers that are written to; one that is slow holds up no other
 	again map[string]time.Time // names, and places of providers, after a failure
@@ -71,7 +72,7 @@ func (u *Updater) start(ctx context.Context) {
 	for place, item := range u.next(s, now) {
 		u.busy[place] = true
 		at, tell := s.Config.Provider(item.Spec.Provider), item.Reason == "" || now.After(u.told[item.Name])
-		u.work.Go(func() { u.ended(ctx, u.try(ctx, item, at, tell)) })
+		u.work.Loop(ctx, func() { u.ended(ctx, u.try(ctx, item, at, tell)) })
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/alert"
@@ -64,29 +65,31 @@ func (l *Learner) Connected(host string, took time.Duration) {
 func (l *Learner) Run(ctx context.Context) error {
 	l.load()
 	defer l.save()
-	var asking sync.WaitGroup
+	var asking panics.Jobs
 	defer asking.Wait()
 	started := time.Now()
 	sampled, saved := started, started
 	l.note(l.Node.Name(), l.abnormal(started)) // a new start ends no alert
-	for agenda.Sleep(ctx, time.Second) {
-		v, now := l.Node.View(), time.Now()
-		l.watchRenewals(v.State, now)
-		if now.Unix()/60 != sampled.Unix()/60 {
-			sampled = now
-			l.sample(v, now)
-			l.note(l.Node.Name(), l.abnormal(now))
+	return panics.Restart(ctx, func() error {
+		for agenda.Sleep(ctx, time.Second) {
+			v, now := l.Node.View(), time.Now()
+			l.watchRenewals(v.State, now)
+			if now.Unix()/60 != sampled.Unix()/60 {
+				sampled = now
+				l.sample(v, now)
+				l.note(l.Node.Name(), l.abnormal(now))
+			}
+			if sampled.Equal(now) || now.Sub(started) < time.Minute { // at first the others may not be reached yet
+				asking.Go(func() { l.fetchFindings(ctx, v.Voters) })
+			}
+			if now.Sub(saved) >= saveEvery {
+				saved = now
+				l.forget(v)
+				l.save()
+			}
 		}
-		if sampled.Equal(now) || now.Sub(started) < time.Minute { // at first the others may not be reached yet
-			asking.Go(func() { l.fetchFindings(ctx, v.Voters) })
-		}
-		if now.Sub(saved) >= saveEvery {
-			saved = now
-			l.forget(v)
-			l.save()
-		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // sample gives each series its value of this minute.

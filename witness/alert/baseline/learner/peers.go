@@ -6,9 +6,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/alert"
 	"quorate/witness/alert/baseline"
@@ -98,7 +98,7 @@ func (l *Learner) ask(ctx context.Context, witnesses, clusters []string) []*answ
 	defer cancel()
 	req, _ := json.Marshal(clusters) // texts
 	out := make([]*answer, len(witnesses))
-	var all sync.WaitGroup
+	var all panics.Group
 	for i, name := range witnesses {
 		all.Go(func() {
 			if raw, err := l.Node.Call(ctx, name, Method, req); err != nil || json.Unmarshal(raw, &out[i]) != nil {

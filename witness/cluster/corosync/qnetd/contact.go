@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/entry"
 )
 
@@ -66,7 +67,7 @@ func (s *Server) reportOnce(ctx context.Context, raw []byte) bool {
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(s.Contact/3, 300*time.Millisecond))
 	defer cancel()
-	go s.whileLeads(ctx, leader, cancel)
+	panics.Go(func() { s.whileLeads(ctx, leader, cancel) })
 	sent := time.Now()
 	if _, err := s.Node.Call(ctx, leader, AliveMethod, raw); err != nil {
 		return false

@@ -3,10 +3,10 @@ package qnetd
 import (
 	"context"
 	"log/slog"
-	"sync"
 	"sync/atomic"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/cluster/corosync/expiry"
 	"quorate/witness/entry"
@@ -19,7 +19,7 @@ type keeper struct {
 	log  *slog.Logger
 
 	busy atomic.Bool
-	work sync.WaitGroup
+	work panics.Jobs
 }
 
 func (k *keeper) run(ctx context.Context) error {

@@ -14,8 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/cluster/corosync"
 	"quorate/witness/connlimit"
@@ -72,7 +71,7 @@ type Server struct {
 	}
 	lobby connlimit.Lobby
 	quiet quiet
-	work  sync.WaitGroup
+	work  panics.Jobs
 }
 
 // Open checks that the address can be listened on. Nothing is served before Run,
@@ -109,7 +108,7 @@ func (s *Server) Addr() string { return s.addr }
 
 // Run serves until ctx ends.
 func (s *Server) Run(ctx context.Context) error {
-	g, ctx := errgroup.WithContext(ctx)
+	g, ctx := panics.NewSupervisor(ctx)
 	s.started = time.Now()
 	// All of these run on every witness; the keeper acts only while this one leads.
 	g.Go(func() error { return s.report(ctx) })
@@ -160,7 +159,7 @@ func (s *Server) gate(ctx context.Context) error {
 			}
 			l = opened
 			s.Log.Info("qnetd is served", "addr", s.addr, "tls", s.TLS.Mode)
-			s.work.Go(func() { s.accept(opened) })
+			s.work.Loop(ctx, func() { s.accept(opened) })
 		case !fresh && l != nil:
 			stop()
 			s.Log.Warn("no confirmed contact with the leader: qnetd refuses connections and ends its sessions", "limit", s.Contact)

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
@@ -107,12 +108,17 @@ func (c *session) drop(cause, why string) {
 // serve reads until the connection ends, and tells the log how it ended.
 func (c *session) serve() {
 	done := make(chan struct{})
-	var writer sync.WaitGroup
-	writer.Go(func() { c.write(done) })
+	var writer panics.Jobs
+	writer.Go(func() {
+		if err := panics.Catch(func() { c.write(done) }); err != nil {
+			c.drop(corosync.GoneDropped, err.Error())
+		}
+	})
 	// If we have dropped it, the reader only sees a closed socket: our reason came first,
 	// and stays.
-	cause, why := c.read()
-	c.drop(cause, why)
+	if err := panics.Catch(func() { c.drop(c.read()) }); err != nil {
+		c.drop(corosync.GoneDropped, err.Error())
+	}
 	close(done)
 	writer.Wait()
 	end := c.ended.Load()

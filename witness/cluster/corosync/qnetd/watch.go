@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
@@ -58,14 +59,16 @@ func (c *session) look(state *witness.State) {
 		}
 	}
 	if own == nil {
-		go c.drop(corosync.GoneDropped, "another connection of the node took over, or the session is over")
+		panics.Go(func() {
+			c.drop(corosync.GoneDropped, "another connection of the node took over, or the session is over")
+		})
 		return
 	}
 	// Stock lms judges by stored values, and gets out of a wait only by asking again after
 	// HB/4.
 	if own.Decided == vote.WaitForReply && cl.Spec.StrictLMS == "yes" && corosync.Of(cl).Algorithm == vote.LMS && !c.timing {
 		c.timing = true
-		time.AfterFunc(time.Duration(own.Heartbeat)*time.Millisecond/4, c.lookAgain)
+		panics.AfterFunc(time.Duration(own.Heartbeat)*time.Millisecond/4, c.lookAgain)
 	}
 	// A vote is sent once on a connection. TCP does the repeating, and a new connection is
 	// a new session.

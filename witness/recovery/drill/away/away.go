@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/agenda"
 	"quorate/witness/entry"
@@ -157,10 +158,11 @@ func (l *Leaver) ask(ctx context.Context, others []string, execution uint64) (an
 	defer cancel()
 	all := make(chan []byte)
 	for _, name := range others {
-		go func() {
-			answer, _ := l.Node.Call(ctx, name, Method, strconv.AppendUint(nil, execution, 10)) // none, if there is an error
-			all <- answer
-		}()
+		panics.Go(func() {
+			var answer []byte
+			defer func() { all <- answer }()
+			answer, _ = l.Node.Call(ctx, name, Method, strconv.AppendUint(nil, execution, 10)) // none, if there is an error
+		})
 	}
 	for range others {
 		if answer := <-all; len(answer) > 0 {
