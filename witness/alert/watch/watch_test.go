@@ -11,6 +11,7 @@ import (
 	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/alert"
+	"quorate/witness/entry"
 	"quorate/witness/member"
 	"quorate/witness/secret"
 )
@@ -31,6 +32,9 @@ func TestTheNewestIsLastThoughTheClockIsSetBack(t *testing.T) {
 
 func TestPanicInTheConditionsRaisesAnAlert(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
+		cfg := *n.State().Config
+		cfg.Receivers = []alert.Receiver{{Name: "ops", Driver: alert.DriverNtfy}}
+		n.Must(t, entry.LevelCmd{Level: entry.Level}, witness.Configure{Config: cfg})
 		broken := func(witness.View) []alert.Condition { panic("bug") }
 		stop := memlog.Go(t, (&Watcher{Node: n, Conditions: broken}).Run)
 		time.Sleep(time.Minute)

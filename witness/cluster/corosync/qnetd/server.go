@@ -219,7 +219,9 @@ func (s *Server) admit(conn net.Conn) (*session, bool) {
 	ses := newSession(s, conn, s.sessions.next)
 	s.sessions.all[ses.conn] = ses
 	// The lobby may push another stranger out from within this call, under our lock.
-	ses.guest = s.lobby.Enter(conn.RemoteAddr(), func() { go ses.drop(corosync.GoneDropped, "too many connections without a session") })
+	ses.guest = s.lobby.Enter(conn.RemoteAddr(), func() {
+		panics.Go(func() { ses.drop(corosync.GoneDropped, "too many connections without a session") })
+	})
 	return ses, true
 }
 
