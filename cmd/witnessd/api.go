@@ -25,7 +25,7 @@ import (
 // httpAPI hands the parts to the HTTP API, which knows none of them.
 func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 	o := httpapi.Options{
-		Backend: httpBackend{p.node}, Membership: p.node.Node, Replayed: p.node.Replayed, Log: p.log,
+		Backend: httpBackend{p.node}, Membership: p.node.Node, Replayed: p.node.Replayed, Serving: p.node.Serving, Log: p.log,
 		Access: authn.Placing{Gate: p.gate, Places: places}, ClosedRoles: p.cfg.Access.RoleChecks == "closed", Origins: p.cfg.HTTP.Origins,
 		Sessions: p.gate, Advertise: p.cfg.HTTP.Advertise,
 		Identity: p.certs, Secrets: p.secrets, TurnedAway: places.TurnedAway,

@@ -48,7 +48,8 @@ func (p *parts) openEtcd() error {
 	s := &etcdapi.Server{
 		Listener: p.life.Sockets.Listen(p.life.Hearing.Listen(l)), TLS: cfg.tls, Log: p.log,
 		Backend: p.node.etcd(), State: p.node.State, Replayed: p.node.Replayed, Behind: p.node.Behind,
-		Access: cfg.access, Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
+		InService: p.node.InService,
+		Access:    cfg.access, Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
 		Denied: p.gate.Denied(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
 	}
 	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
@@ -78,7 +79,8 @@ func (p *parts) openQnetd() error {
 		TLS:     qnetd.TLS{Mode: cfg.TLS, CertRequired: cfg.TLS != qnetd.TLSOff && cfg.ClientCert == "required", Config: cfg.tls},
 	}
 	if cfg.own {
-		s.TLS.Config = p.cfg.identity.Qnetd(p.cfg.Cluster, func() (*tls.Certificate, error) { return p.certs.Qnetd(wire.ServerName) })
+		sign := func() (*tls.Certificate, error) { return p.certs.Qnetd(wire.ServerName) }
+		s.TLS.Config = p.cfg.identity.Qnetd(p.cfg.Cluster, sign, func() pki.Records { return p.node.State() })
 	}
 	if err := s.Open(); err != nil {
 		return err

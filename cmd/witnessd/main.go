@@ -68,6 +68,7 @@ the votes of databases, power off whoever lost, and answer DNS for whoever won.`
 	}
 	root.Flags().StringVarP(&path, "config", "c", "", "node configuration (YAML)")
 	root.AddCommand(demoCommand(), hashCommand(), restoreCommand(), recoverCommand(), doctorCommand(), setupCommand())
+	root.AddCommand(confirmMoveCommand(), skipEntryCommand())
 	return root
 }
 

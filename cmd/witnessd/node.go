@@ -40,6 +40,7 @@ const metaAppliance = "appliance"
 func nodeOptions(cfg *Config) raft.Options {
 	return raft.Options{
 		Name: cfg.Node, Cluster: cfg.Cluster, DataDir: cfg.Data, Listen: cfg.Peer.Listen, Advertise: cfg.Peer.Advertise, Peers: cfg.Peers,
+		Machine: cmp.Or(cfg.Hardware.Root, "/").Identity,
 	}
 }
 
@@ -56,7 +57,7 @@ func openNode(cfg *Config, refused func(string, net.Addr, error), log *slog.Logg
 	o.Generation, o.IgnoreGeneration = generation(cfg.Hardware, log), cfg.Hardware.IgnoreGeneration
 	o.Refused, o.Log, o.Registerer = refused, log, reg
 	o.Meta = map[string]string{
-		"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, "version": version,
+		"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, raft.MetaVersion: version,
 		metaAppliance: strconv.FormatBool(supervise.OnAppliance()), raft.MetaGossip: cfg.Peer.Gossip,
 	}
 	return raft.Open(o)

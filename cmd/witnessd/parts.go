@@ -2,6 +2,7 @@ package main
 
 import (
 	"cmp"
+	"context"
 	"log/slog"
 	"net"
 	"path/filepath"
@@ -136,7 +137,13 @@ func (p *parts) openRecords() (err error) {
 	for _, key := range cfg.DNS.Keys {
 		maker.DNSKeys = append(maker.DNSKeys, key.File)
 	}
-	p.backups = &backup.Schedule{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.Data, "backups")), Name: cfg.Cluster, State: node.State, Make: maker.Make, Log: p.log}
+	makeBackup := func() ([]byte, error) {
+		if err := context.Cause(node.Serving()); err != nil { // A wrong state must not displace good backups.
+			return nil, err
+		}
+		return maker.Make()
+	}
+	p.backups = &backup.Schedule{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.Data, "backups")), Name: cfg.Cluster, State: node.State, Make: makeBackup, Log: p.log}
 	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, Self: func() drift.Self {
 		self := p.self()
 		self.Site, self.Version, self.Level, self.Settings, self.Rights = cfg.Site, version, entry.Level, cfg.common(), cfg.rights()
@@ -176,6 +183,6 @@ func (p *parts) openFencing() error {
 func (p *parts) openZones() error {
 	keys, err := p.cfg.DNS.signingKeys()
 	p.zoneKeys = &dnssec.Keys{Node: p.node, Sealer: p.secrets, Log: p.log, InFiles: len(p.cfg.DNS.Keys) > 0, Parent: parent.Asker{Resolvers: parent.System, Dial: new(net.Dialer).DialContext}}
-	p.zones = &view.Source{Node: p.node, Silence: p.node.Contact, Log: p.log, Builder: &view.Builder{Keys: keys, Open: p.zoneKeys.Open, Catalog: p.cfg.DNS.Transfer.Catalog}}
+	p.zones = &view.Source{Node: p.node, Silence: p.node.Contact, InService: p.node.InService, Log: p.log, Builder: &view.Builder{Keys: keys, Open: p.zoneKeys.Open, Catalog: p.cfg.DNS.Transfer.Catalog}}
 	return err
 }

@@ -113,6 +113,9 @@ func (p *parts) workers() []worker {
 		func(ctx context.Context) error { return supervise.Systemd(ctx, healthy, log) },
 		func(ctx context.Context) error { metrics.ServeProfiler(ctx, cfg.Data, log); return nil },
 	)
+	if cfg.Peer.Gossip != "" && !cfg.inClear(portPeer) {
+		all = append(all, func(ctx context.Context) error { return p.certs.RotateGossipKey(ctx, node, p.secrets.DeriveKey) })
+	}
 	if supervise.OnAppliance() {
 		all = append(all, func(ctx context.Context) error {
 			return machine.Settle(ctx, node.Settled, settings.WitnessSocket, machine.KeptTime)

@@ -131,6 +131,7 @@ func (g *guard) bringUp(ctx context.Context, drivers *drivers) error {
 	endRestore()
 	drivers.load("qemu_fw_cfg") // not with the rest: the first vote depends on it
 	grantGeneration()
+	grantIdentity()
 	return g.live(ctx, set, drivers)
 }
 

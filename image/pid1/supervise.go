@@ -38,6 +38,7 @@ func (g *guard) supervise(ctx context.Context) error {
 	well := make(chan struct{}, 1)
 	go g.listen(signs, well)
 	recoverAlone(ctx)
+	runRepairRequests(ctx)
 	sayFault("corosync is not served", serveQnetd())
 	for wait := time.Second; ctx.Err() == nil; wait = min(2*wait, 30*time.Second) {
 		sayFault("firewall", openFirewall())

@@ -128,7 +128,7 @@ func TestMoveInAFixedSet(t *testing.T) {
 	r.rewrite("x", data(other), data("x"), at[other], "10.0.9.66")
 	r.start("x")
 	r.until("the copy says why it is refused", func() error {
-		return lab.Has(r.running["x"].Output(), "cannot move to 10.0.9.66:7400", "still answers at "+at[other])
+		return lab.Has(r.running["x"].Output(), "it was moved or copied", "witnessd confirm-move")
 	})
 	r.arrives(other, at[other])
 	if out := r.run("w1", "witnessctl member list --server https://10.0.7.7:8080"); strings.Contains(out, "10.0.9.66") {

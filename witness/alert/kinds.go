@@ -13,6 +13,8 @@ const (
 	WitnessDisk       = "witness-disk"
 	WitnessRolledBack = "witness-rolled-back"
 	WitnessWiped      = "witness-wiped"
+	WitnessMoved      = "witness-moved"
+	WitnessDiverged   = "witness-diverged"
 	JobPanic          = "job-panic"
 	Membership        = "membership"
 	Voters            = "voters"
@@ -94,6 +96,31 @@ var watched = []Kind{
 		ID: WitnessWiped, Topic: "witnesses", Severity: Warning, For: 3 * time.Second, Louder: true, Title: "a witness has lost its log", Next: "the others go on refusing it",
 		Means: "It has come back with an empty or another data directory. It may have voted before, so it cannot take part under its name.",
 		Ends:  "when it has its log again, or is removed", Do: "If its disk is only not mounted, mount it. Otherwise `witnessctl member remove`, and let it join under a new name.",
+	},
+	{
+		ID:       WitnessMoved,
+		Topic:    "witnesses",
+		Severity: Warning,
+		For:      3 * time.Second,
+		Louder:   true,
+		Title:    "a witness was moved or copied",
+		Next:     "it does not vote until an operator confirms the move",
+		Means: "The witness has started on another machine or from another directory, or a copy of it is running. " +
+			"If two copies voted, there could be two majorities.",
+		Ends: "when the move is confirmed, or the original runs again",
+		Do:   "Shut down all copies but one. If the remaining one does not vote, run `witnessd confirm-move` on it. See docs/witness-repair.md.",
+	},
+	{
+		ID:       WitnessDiverged,
+		Topic:    "witnesses",
+		Severity: Critical,
+		For:      3 * time.Second,
+		Title:    "the state of a witness differs from the others",
+		Next:     "that witness answers no clients and does not vote",
+		Means: "Witnesses have applied the same Raft log and have different states. The cause is faulty memory, " +
+			"a faulty disk, an edited file or a bug in Quorate.",
+		Ends: "when the witness is removed",
+		Do:   "Keep its data directory for a bug report. Remove the witness, and let it join under a new name. See docs/witness-repair.md.",
 	},
 	{
 		ID: Membership, Severity: Info, Title: "a change of membership is not finished", Next: "it stays so",

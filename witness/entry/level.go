@@ -93,4 +93,5 @@ var Commands = []Row[*Tx]{
 	On(0, (*Tx).bootstrap),
 	On(0, (*Tx).raiseLevel),
 	On(0, (*Tx).touch),
+	On(0, (*Tx).skipped),
 }

@@ -39,8 +39,9 @@ type api struct {
 	behind    func() bool                 // may be nil
 	replayed  func(context.Context) error // may be nil
 
-	stopping <-chan struct{} // closed when streams must end
-	readers  panics.Jobs     // goroutines that read client streams
+	stopping  <-chan struct{} // closed when streams must end
+	inService func() bool     // may be nil
+	readers   panics.Jobs     // goroutines that read client streams
 }
 
 // header is that of a reply of this node. Revision is 0 where etcd sends none.

@@ -53,10 +53,18 @@ func recoverCall(err *error) {
 	}
 }
 
+// mustRefuse reports whether a call is refused at once, so that its client tries another witness.
+func (a *api) mustRefuse(ctx context.Context) bool {
+	if a.inService != nil && !a.inService() {
+		return true
+	}
+	return required(ctx) && !a.backend.Status().HasLeader
+}
+
 // aroundCall is what every call goes through, of gRPC or JSON.
 func (a *api) aroundCall(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (_ any, err error) {
 	defer recoverCall(&err)
-	if required(ctx) && !a.backend.Status().HasLeader {
+	if a.mustRefuse(ctx) {
 		return nil, rpctypes.ErrGRPCNoLeader
 	}
 	res, err := a.unary(ctx, req, info, func(ctx context.Context, req any) (any, error) { return a.holdUnary(ctx, req, info, next) })
@@ -69,7 +77,7 @@ func (a *api) aroundCall(ctx context.Context, req any, info *grpc.UnaryServerInf
 // aroundStream is the same for streams; they look out for the loss of the leader themselves afterwards.
 func (a *api) aroundStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
 	defer recoverCall(&err)
-	if required(ss.Context()) && !a.backend.Status().HasLeader {
+	if a.mustRefuse(ss.Context()) {
 		return rpctypes.ErrGRPCNoLeader
 	}
 	if body, ok := ss.Context().Value(demandKey{}).(*onDemand); ok {

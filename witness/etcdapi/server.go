@@ -58,6 +58,8 @@ type Server struct {
 	State func() *witness.State
 	// Lobby has the places for connections. Its TurnedAway also hears of calls for which there was no budget or time.
 	Lobby connlimit.Lobby
+	// InService reports whether the state may be served at all, even for local reads. Nil means always.
+	InService func() bool
 	// Limits bound what clients can make this node hold.
 	Limits Limits
 	// ProgressInterval is the time between progress notifications to quiet watches
@@ -87,6 +89,7 @@ func (s *Server) Run(ctx context.Context) error {
 	if s.Limits.Watches == 0 {
 		a.limits.Watches = max(a.limits.Watches, s.Lobby.Known)
 	}
+	a.inService = s.InService
 	a.reports.door = make(chan struct{}, reportsAtOnce)
 	var err error
 	if a.authority, err = newAuthority(s.Access, s.Directory); err != nil {

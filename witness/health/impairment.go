@@ -24,10 +24,24 @@ const (
 	ImpairedStopped     = "stopped"     // its machine answers, and no witness runs there
 	ImpairedRolledBack  = "rolled-back" // it was put back to an earlier state, and asks before it votes
 	ImpairedBehind      = "behind"      // it answers, and has not stored what was decided
+
+	ImpairedMachine  = "other-machine" // it was moved or copied, and needs an operator's confirmation
+	ImpairedDiverged = "diverged"      // its state differs from that of a majority
+	ImpairedDisputed = "disputed"      // its state differs from another one, and no majority decides
+	ImpairedSkipping = "skipping"      // it waits for the others in order to skip a log entry
 )
 
 // Text is the impairment in one sentence.
 func (i *Impairment) Text() string { return i.Witness + " " + i.Why }
+
+// IsDeliberate reports whether the witness runs and has itself stopped taking part, for safety.
+func (i *Impairment) IsDeliberate() bool {
+	switch i.Cause {
+	case ImpairedRolledBack, ImpairedMachine, ImpairedDiverged, ImpairedDisputed, ImpairedSkipping:
+		return true
+	}
+	return false
+}
 
 // Do is the way back, step by step.
 func (i *Impairment) Do() []Remedy {
@@ -67,6 +81,26 @@ func (i *Impairment) Do() []Remedy {
 			{Text: "if its disk is only not mounted, mount it and start the witness again. Otherwise take it out:", Run: "witnessctl member remove " + name + " --reason 'it has lost its log'"},
 			{Text: "then stop witnessd there, move its configuration and data folders aside (an appliance: factory-reset), and let it join under a new name (copy your own settings, such as DNS keys, afterwards); this prints how:", Run: "witnessctl member invite"},
 		}
+	case ImpairedMachine:
+		return []Remedy{
+			{Text: "if this machine is an unwanted copy of " + name + ", shut it down"},
+			{Text: "if it is to keep the vote, shut down every other copy and confirm the move:", On: name, Run: "witnessd confirm-move"},
+		}
+	case ImpairedDiverged:
+		return []Remedy{
+			{
+				Text: "keep a copy of its data directory for a bug report, test its memory and disk, and remove it:",
+				Run:  "witnessctl member remove " + name + " --reason 'its state has diverged'",
+			},
+			{Text: "let it join under a new name with an empty data directory (docs/witness-repair.md):", Run: "witnessctl member invite"},
+		}
+	case ImpairedDisputed:
+		return []Remedy{
+			{Text: "start the witnesses that are down; the witness that a majority confirms resumes automatically"},
+			{Text: "if they are lost for good, choose one state and recover from it (docs/witness-repair.md)"},
+		}
+	case ImpairedSkipping:
+		return []Remedy{{Text: "run the same skip-entry command on those witnesses and start them (docs/witness-repair.md)"}}
 	case ImpairedRefused:
 		return []Remedy{{Text: "do what that says:", On: name, Run: "witnessctl doctor"}}
 	}

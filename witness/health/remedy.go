@@ -84,6 +84,7 @@ const (
 // row counts whose words are in the text or the command. TEXT is the text of the step, NAME the witness.
 var shellless = []struct{ words, text, run string }{
 	{"witnessd recover", "TEXT put a file recover.yaml on its partition QUORATE (docs/backup.md), and start it", ""},
+	{"witnessd confirm-move", "TEXT put a file confirm-move.yaml with the line `witness: NAME` on its partition QUORATE, and start it", ""},
 	{"witnessd.yaml", "TEXT put that file into a folder quorate on the partition QUORATE of NAME (docs/appliance.md), and start it", ""},
 	{"install ", "bring the newest version to NAME; new functions wait for the last witness:", "witnessctl upgrade --image FILE NAME"},
 	{"systemctl restart", "TEXT " + applianceRestart, ""},

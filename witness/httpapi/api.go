@@ -127,6 +127,9 @@ type Options struct {
 	Advertise string
 	// Replayed returns an error while principals may be declared in what a starting witness has not applied; may be nil.
 	Replayed func(context.Context) error
+	// Serving returns a context that is cancelled, with the reason as its cause, while the state of this
+	// witness must not be served. It may be nil.
+	Serving func() context.Context
 	// ClosedRoles makes the checks of load balancers need a principal too.
 	ClosedRoles bool
 	// Backups makes backups; nil makes none.
@@ -247,6 +250,18 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	defer a.survive(dw, r)
 	if a.shareWith(dw, r) {
 		return
+	}
+	if a.opts.Serving != nil && r.URL.Path != "/healthz" {
+		// This comes before authentication, which would also use the state.
+		serving := a.opts.Serving()
+		if err := context.Cause(serving); err != nil {
+			a.refuse(dw, r, &entry.Error{Code: entry.CodeNoQuorum, Rule: "witness.out-of-service", Msg: err.Error()})
+			return
+		}
+		ctx, cancel := context.WithCancel(r.Context())
+		defer cancel()
+		defer context.AfterFunc(serving, cancel)() // Streams and waiting requests end as well.
+		r = r.WithContext(ctx)
 	}
 	if err := a.admit(c, r); err != nil {
 		if c.op.routine && entry.ErrorCode(err) == entry.CodeExhausted && c.known() && a.opts.TurnedAway != nil {

@@ -165,9 +165,9 @@ func (a *API) ownName(host string) bool {
 	return noAddress == nil || name == "localhost" || err == nil && name != "" && strings.EqualFold(name, own.Hostname())
 }
 
-// lapsed says whether the caller came with a session that has ended since, or is somebody else's by now.
+// lapsed says whether the caller came with a session or a certificate that is no longer valid, or is somebody else's by now.
 func (a *API) lapsed(c *caller) bool {
-	if c.who.Session == "" {
+	if c.who.Session == "" && c.who.Way != access.ByCertificate {
 		return false
 	}
 	now, _ := a.opts.Access.Identify(c.request)

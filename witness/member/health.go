@@ -17,7 +17,7 @@ func (v View) Witnesses() health.Health {
 	switch {
 	case v.Lost > 0:
 		// One that was put back runs and is reached: nobody would guess why it makes no majority.
-		back := slices.DeleteFunc(impaired, func(i health.Impairment) bool { return i.Cause != health.ImpairedRolledBack })
+		back := slices.DeleteFunc(impaired, func(i health.Impairment) bool { return !i.IsDeliberate() })
 		h := health.Of("", health.CauseNoQuorum, "ask the other witnesses; if none has a majority, start those that are away, or look at the network between them",
 			"%s has had no contact to a majority of the %d witnesses for %s, so nothing is decided here%s", v.Self(), voters, words.Span(v.Lost), reasons(back))
 		if len(back) > 0 {

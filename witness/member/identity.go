@@ -25,6 +25,10 @@ type (
 		Gossip  string `json:"gossip,omitempty"` // key of the hints between witnesses, sealed
 		Replace bool   `json:"replace,omitempty"`
 		By      string `json:"by,omitempty"`
+
+		// The state machine maintains the following lists of certificates in PEM.
+		Former  []string `json:"former,omitempty"`  // authorities that this one has replaced
+		Exposed []string `json:"exposed,omitempty"` // authorities whose key a removed witness has
 	}
 	// Invite lets one new witness in, once.
 	Invite struct {
@@ -32,6 +36,8 @@ type (
 		Name string     `json:"name,omitempty"` // whom it is for; empty = anybody
 		TTL  entry.Time `json:"ttl"`            // of cluster time
 		By   string     `json:"by"`
+		// Witness has generated the secret. Its removal ends the invitation.
+		Witness string `json:"witness,omitempty"`
 	}
 	// Enrol uses an invitation: the leader will take the witness in as soon as it
 	// answers at its peer address. It may be repeated with the same key.
@@ -54,6 +60,7 @@ type (
 		Name   string `json:"name"`
 		From   int64  `json:"from"` // Unix seconds
 		Until  int64  `json:"until"`
+		Key    string `json:"key,omitempty"` // SHA-256 of the public key
 		Issuer string `json:"issuer,omitempty"`
 		By     string `json:"by,omitempty"` // who asked for it
 		// Left is the last warning about its end: below so many days; 0 = none,
@@ -145,6 +152,7 @@ func (tx Tx) authority(c Authority) {
 		tx.Event(entry.Event{Kind: "authority", Level: entry.LevelWarn, Text: "the witnesses have a new certificate authority, by " + words.OrUnknown(c.By)})
 	}
 	c.Replace = false
+	c.inheritHistory(old)
 	tx.State.authority, tx.Extra = &c, []byte(c.Key)
 	tx.Rooms.Resealed()
 }
@@ -156,7 +164,7 @@ func (tx Tx) invite(c Invite) {
 		}
 	}
 	switch {
-	case len(c.Hash) != 64 || c.TTL <= 0 || c.TTL > maxInviteTTL || len(c.Name) > 63 || len(c.By) > words.MaxNamed:
+	case len(c.Hash) != 64 || c.TTL <= 0 || c.TTL > maxInviteTTL || max(len(c.Name), len(c.Witness)) > 63 || len(c.By) > words.MaxNamed:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "an invitation is good for up to %s", maxInviteTTL)
 	case tx.State.authority == nil:
 		tx.Err = entry.Errorf(entry.CodeRefused, "the witnesses have no authority of their own: give the new one a certificate of yours, start it with `join: true`, and call `witnessctl member add`")
@@ -240,7 +248,7 @@ func (tx Tx) enrolled(c Enrolled) {
 }
 
 func (tx Tx) certificate(c Certificate) {
-	if c.Serial == "" || len(c.Serial) > 64 || c.Kind != "witness" && c.Kind != "principal" && c.Kind != "qdevice" || c.Name == "" || len(c.Name) > 63 || len(c.Issuer)+len(c.By) > entry.MaxKeyText {
+	if c.Serial == "" || max(len(c.Serial), len(c.Key)) > 64 || c.Kind != "witness" && c.Kind != "principal" && c.Kind != "qdevice" || c.Name == "" || len(c.Name) > 63 || len(c.Issuer)+len(c.By) > entry.MaxKeyText {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no certificate of a witness or a principal")
 		return
 	}

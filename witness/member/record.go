@@ -98,6 +98,7 @@ func (tx Tx) retire(name string) {
 		tx.State.removed = tx.State.removed.Delete(oldest)
 	}
 	tx.State.removed = tx.State.removed.Set(name, tx.Entry.Index)
+	tx.revokeAccess(name)
 	tx.Rooms.WitnessRemoved(name)
 }
 

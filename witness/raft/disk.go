@@ -61,10 +61,11 @@ func (n *Node) watchDisk(ctx context.Context) error {
 		if err := n.checkGeneration(); err != nil {
 			return err
 		}
-		select {
-		case err := <-n.guard.fatal:
+		if err := n.guard.failure(); err != nil {
 			return err
-		default:
+		}
+		if request, _ := n.skipRequest(); request != nil { // The next start reports an unreadable one.
+			return errSkipRequested
 		}
 		slow = max(slow, n.stores.log.timer.slowest())
 		if slow >= n.opts.ElectionTimeout && time.Since(reported) >= slowEvery {

@@ -32,6 +32,7 @@
 //   - leases: lease.go and the files that it names
 //   - between witnesses: transport.go, handshake.go, rpc.go, links.go, hello.go
 //   - membership: members.go, member_change.go, move.go, level.go, impairment.go
+//   - safeguards: service.go, binding.go, divergence.go, skip.go, trust.go
 //   - the disk: store.go, disk.go, identity.go, rollback.go, restore.go; the log itself
 //     is package raftlog
 package raft

@@ -82,7 +82,7 @@ func (n *Node) staleness() time.Duration {
 // heard another one.
 func (n *Node) heard() time.Duration {
 	r := n.rt()
-	if r == nil {
+	if r == nil || !n.InService() {
 		return never
 	}
 	if t := r.LastContact(); !t.IsZero() {

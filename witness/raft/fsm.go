@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -40,10 +41,14 @@ type fsm struct {
 	cur     atomic.Pointer[published]
 	emit    func(batch) // must not block
 	late    func(*raft.Log, entry.Stamp) bool
-	heard   func(*witness.State) // gets each state before anybody else can see it
-	observe func(time.Duration)  // time to apply one batch
-	urgent  func(index uint64)   // followers should not have to wait for the next entry to learn of this one
-	last    time.Time            // of the batch before
+	heard   func(*witness.State)         // gets each state before anybody else can see it
+	observe func(time.Duration)          // time to apply one batch
+	urgent  func(index uint64)           // followers should not have to wait for the next entry to learn of this one
+	crash   func(l *raft.Log, cause any) // stops the process at an entry that cannot be applied
+	last    time.Time                    // of the batch before
+
+	publishing   sync.Mutex
+	fingerprints fingerprints
 }
 
 var _ raft.BatchingFSM = (*fsm)(nil)
@@ -57,12 +62,28 @@ func newFSM() *fsm {
 		late:    func(*raft.Log, entry.Stamp) bool { return false },
 		heard:   func(*witness.State) {},
 		observe: func(time.Duration) {},
+		crash: func(l *raft.Log, cause any) {
+			panic(fmt.Sprintf("log entry %d (term %d) cannot be applied: %v", l.Index, l.Term, cause))
+		},
 	}
 	m.cur.Store(&published{state: witness.New(), news: make(chan struct{}), changed: make(chan struct{})})
 	return m
 }
 
 func (m *fsm) publish(s *witness.State, news bool) {
+	m.publishing.Lock()
+	defer m.publishing.Unlock()
+	m.publishLocked(s, news)
+}
+
+// wake signals news to all readers without changing the state.
+func (m *fsm) wake() {
+	m.publishing.Lock()
+	defer m.publishing.Unlock()
+	m.publishLocked(m.cur.Load().state, true)
+}
+
+func (m *fsm) publishLocked(s *witness.State, news bool) {
 	old := m.cur.Load()
 	next := &published{state: s, changed: make(chan struct{}), news: old.news}
 	if news {
@@ -98,15 +119,24 @@ func (m *fsm) ApplyBatch(logs []*raft.Log) []any {
 	out := make([]any, len(logs))
 	var batches []batch
 	news := false
+	var applying *raft.Log
+	defer func() {
+		if applying != nil {
+			m.crash(applying, recover())
+		}
+	}()
 	for i, l := range logs {
 		if l.Type != raft.LogCommand {
 			continue // changes of membership are raft's own
 		}
+		applying = l
 		cmd, stamp, err := witness.DecodeCommand(l.Data)
 		if err != nil {
-			panic(fmt.Sprintf("log entry %d (term %d) cannot be applied: %v", l.Index, l.Term, err))
+			panic(err)
 		}
 		next, res, events := s.Apply(entry.Entry{Index: l.Index, Term: l.Term, Stamp: stamp, Cmd: cmd})
+		applying = nil
+		m.fingerprints.record(s, next)
 		news = news || !routine(cmd) || len(events) > 0 || next.DNSIndex != s.DNSIndex
 		s, out[i] = next, res
 		if len(events) > 0 {
@@ -183,6 +213,7 @@ func (m *fsm) Restore(rc io.ReadCloser) error {
 	if err != nil {
 		return err
 	}
+	m.fingerprints.reset(s)
 	m.publish(s, true)
 	return nil
 }

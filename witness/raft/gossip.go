@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -37,6 +38,35 @@ func (h hints) NotifyLeave(m *memberlist.Node) { h.peers.hint(m.Name, false) }
 // NotifyUpdate implements memberlist.EventDelegate.
 func (h hints) NotifyUpdate(*memberlist.Node) {}
 
+// gossipFilter keeps removed witnesses out of the gossip membership, also without encryption.
+type gossipFilter struct{ node *Node }
+
+// NotifyAlive implements memberlist.AliveDelegate.
+func (f gossipFilter) NotifyAlive(m *memberlist.Node) error {
+	if m.Name == f.node.opts.Name {
+		return nil
+	}
+	return f.node.checkTrusted(m.Name, nil)
+}
+
+// AddGossipKey accepts gossip that is encrypted with the key. It requires [Options.GossipKey].
+func (n *Node) AddGossipKey(key []byte) error { return n.gossipKeys.AddKey(key) }
+
+// UseGossipKey encrypts gossip with a key that was added, and drops all others if exclusive is set.
+func (n *Node) UseGossipKey(key []byte, exclusive bool) error {
+	if err := n.gossipKeys.UseKey(key); err != nil || !exclusive {
+		return err
+	}
+	for _, other := range slices.Clone(n.gossipKeys.GetKeys()) {
+		if !bytes.Equal(other, key) {
+			if err := n.gossipKeys.RemoveKey(other); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
 // startGossip starts a memberlist if one is configured; nil means none.
 func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	if n.opts.GossipListen == "" {
@@ -55,7 +85,8 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 		return nil, fmt.Errorf("gossip address %q: %w", n.opts.GossipListen, err)
 	}
 	cfg.AdvertisePort = cfg.BindPort
-	cfg.SecretKey = n.opts.GossipKey
+	cfg.Keyring = n.gossipKeys
+	cfg.Alive = gossipFilter{n}
 	cfg.Events = hints{n.peers}
 	cfg.TCPTimeout = gossipTime
 	cfg.DeadNodeReclaimTime = time.Nanosecond // a witness that was killed may come back at another address

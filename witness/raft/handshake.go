@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+
+	"quorate/witness/health"
 )
 
 // The first byte of a connection to the peer port says what it is for.
@@ -34,6 +36,10 @@ type handshake struct {
 
 	At    string `json:"at,omitempty"`   // where it says that it is reached, see move.go
 	Probe bool   `json:"look,omitempty"` // it only wants to know who answers
+
+	// Halted is set in the response of a halted witness. Nothing else in that response is recorded.
+	Halted  *health.Impairment `json:"halted,omitempty"`
+	Binding binding            `json:"binding,omitzero"`
 
 	Starts   uint64    `json:"starts,omitempty"` // how often this witness was started, see bootRecord
 	Run      string    `json:"run,omitempty"`    // of this process

@@ -20,9 +20,15 @@ const helloEvery = 2 * time.Second
 // holds what.
 type helloMessage struct {
 	Meta   map[string]string `json:"meta,omitempty"`
-	Level  int               `json:"level"`  // witness.Level of its version
-	Index  uint64            `json:"index"`  // of the last applied entry
-	Digest uint64            `json:"digest"` // of the state after it
+	Level  int               `json:"level"`            // witness.Level of its version
+	Index  uint64            `json:"index"`            // of the last applied entry
+	Term   uint64            `json:"term"`             // of that entry
+	Digest uint64            `json:"digest"`           // of the state after it
+	Hashes []fingerprint     `json:"hashes,omitempty"` // of recent states
+
+	Processes  map[string]lastSeen `json:"processes,omitempty"`   // see learnProcesses
+	TrustIndex uint64              `json:"trust_index,omitempty"` // of its trust list
+	Trust      *trustList          `json:"trust,omitempty"`       // only for a peer with an older list
 
 	Elapsed entry.Time `json:"elapsed,omitempty"` // see elapsedClock; 0 = not sure
 
@@ -38,6 +44,13 @@ type helloMessage struct {
 func (n *Node) ownHello(to string) helloMessage {
 	s := n.State()
 	h := helloMessage{Meta: n.opts.Meta, Level: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.rtts.shortest(), Gap: n.lastGap(), Impaired: n.selfImpaired(), Peer: n.transport.addr, Found: n.foundAt(to)}
+	h.Term = s.Term
+	h.Hashes = n.fsm.fingerprints.recentHashes()
+	h.Processes = n.peers.processes()
+	list := n.trust.current()
+	if h.TrustIndex = list.Index; n.peers.get(to).trustIndex < list.Index {
+		h.Trust = list
+	}
 	if now, sure := n.elapsed.at(time.Now()); sure {
 		h.Elapsed = now
 	}
@@ -61,8 +74,6 @@ func (n *Node) exchangeHellos(ctx context.Context) {
 			}
 		}
 		n.forgetRemoved()
-		// A connection that is open would be as good as a membership.
-		n.transport.cut(func(name string) bool { return name != "" && n.isRemoved(name) })
 		n.raiseLevel(ctx)
 		if !pause(ctx, helloEvery) {
 			return
@@ -118,11 +129,10 @@ func (n *Node) hearHello(name string, h helloMessage) {
 	if err := n.peers.heard(name, peer, h, n.State().Index); err != nil {
 		n.opts.Log.Warn("cannot remember a witness", "witness", name, "err", err)
 	}
-	// Digests compare only at the same index, as in an idle cluster. It is said and no
-	// more: nobody can tell from two digests which one is wrong.
-	if s := n.State(); s.Index == h.Index && s.Digest() != h.Digest {
-		n.opts.Log.Error("two witnesses applied the same entries and hold different states: stop the one whose state is wrong, wipe it and let it join under a new name",
-			"witness", name, "index", h.Index, "digest", h.Digest, "own_digest", s.Digest())
+	n.compareFingerprints(name, &h)
+	n.learnProcesses(h.Processes)
+	if h.Trust != nil {
+		n.adoptTrustList(h.Trust, false)
 	}
 }
 

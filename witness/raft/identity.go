@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"quorate/internal/atomicfile"
+	"quorate/witness/member/pki"
 	"quorate/witness/raft/raftlog"
 )
 
@@ -123,6 +124,28 @@ func writeJSON(path string, v any) error {
 		return err
 	}
 	return atomicfile.Write(path, append(raw, '\n'), 0o600)
+}
+
+// readJSON reads a file that may not exist.
+func readJSON(path string, into any) (found bool, err error) {
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return false, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return true, json.Unmarshal(raw, into)
+}
+
+// writeRequest leaves an operator's request in a data directory. The operator may be root, so the
+// file gets the owner of the directory.
+func writeRequest(dataDir, name string, request any) error {
+	raw, err := json.Marshal(request)
+	if err != nil {
+		return err
+	}
+	return pki.Replace(filepath.Join(dataDir, name), raw, 0o600)
 }
 
 func randomHex() string {

@@ -26,6 +26,9 @@ const impairedAfter = 3 * helloEvery
 // stores nothing by design, and one with a broken disk would also look as if the leader
 // did not reach it.
 func (n *Node) selfImpaired() *health.Impairment {
+	if o := n.service.outage.Load(); o != nil {
+		return new(o.reason)
+	}
 	i := &health.Impairment{Witness: n.opts.Name, Cause: health.ImpairedDisk}
 	err := n.stores.log.failed.Load()
 	free, known := freeSpace(n.opts.DataDir)
@@ -86,6 +89,10 @@ func (n *Node) impairment(name, addr string) *health.Impairment {
 	}
 	p, now := n.peers.get(name), time.Now()
 	i := &health.Impairment{Witness: name}
+	if halted, ok := errors.AsType[haltedError](p.err); ok {
+		i.Cause, i.Why = short(halted.reason.Cause), short(halted.reason.Why)
+		return i
+	}
 	if now.Sub(p.heard) > impairedAfter {
 		if w := p.elsewhere; w.err != nil && now.Sub(w.when) < 3*probeAgain {
 			return refusedMove(name, w.to, w.err.Error())

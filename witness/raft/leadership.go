@@ -117,7 +117,14 @@ func (n *Node) followLeadership(ctx context.Context, r *raft.Raft) {
 			// Raft drops signals that nobody took: a second "true" is a new term.
 			end()
 			end = func() {}
-			if leads {
+			if leads && n.InService() {
+				end = n.beginLeadership(ctx, r)
+			}
+		case <-n.service.changed:
+			// A witness that resumes takes office again, so that every lease gets its full time.
+			end()
+			end = func() {}
+			if r.State() == raft.Leader && n.InService() {
 				end = n.beginLeadership(ctx, r)
 			}
 		}
@@ -255,7 +262,7 @@ func (n *Node) IsLeader() bool { return n.inOffice() != nil }
 
 // inOffice returns the leadership of this node if it has taken office, or nil.
 func (n *Node) inOffice() *leadership {
-	if l := n.lead.Load(); l != nil && l.isReady() {
+	if l := n.lead.Load(); l != nil && l.isReady() && n.InService() {
 		return l
 	}
 	return nil
@@ -265,7 +272,7 @@ func (n *Node) inOffice() *leadership {
 // knows; "" and 0 if it knows none.
 func (n *Node) Leader() (name string, id uint64) {
 	r := n.rt()
-	if r == nil {
+	if r == nil || !n.InService() {
 		return "", 0
 	}
 	_, sid := r.LeaderWithID()

@@ -336,9 +336,3 @@ func (n *Node) removeOrDemote(ctx context.Context, l *leadership, r *raft.Raft, 
 		return memberError(n.await(ctx, r.RemoveServer(raft.ServerID(c.Name), 0, 0)))
 	})
 }
-
-// isRemoved says whether a witness was removed, and is no member any more.
-//
-// Both are asked, because the name is retired one entry before Raft lets it go, and its
-// vote may be needed for that very entry.
-func (n *Node) isRemoved(name string) bool { return n.State().Removed(name) != 0 && !n.isMember(name) }

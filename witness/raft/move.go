@@ -61,6 +61,13 @@ func (p *transport) probe(ctx context.Context, name, addr string) (run string, e
 	if err == nil && (g.From != name || g.Cluster != self.Cluster) {
 		err = fmt.Errorf("this address belongs to witness %q of %q", g.From, g.Cluster)
 	}
+	latest := self.Binding
+	if name != self.From {
+		latest = p.seen(name).Binding
+	}
+	if err == nil && (g.Halted != nil || latest.supersedes(g.Binding)) {
+		err = errors.New("the copy of the witness at this address may not vote")
+	}
 	return g.Run, err
 }
 
@@ -69,7 +76,7 @@ func (p *transport) probe(ctx context.Context, name, addr string) (run string, e
 //
 // The outcomes: another process at the old address is a copy; the same one at both has not
 // moved; silence at the old one and an answer at the new one is a move. Silence proves
-// little, see "A witness that moves" in docs/DESIGN.md.
+// little, so binding.go also binds the vote to its machine.
 func (n *Node) locate(ctx context.Context, name, run, from, to string) (moved bool, err error) {
 	var old string
 	var gone error

@@ -12,10 +12,12 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/raft"
 
 	"quorate/witness"
 	"quorate/witness/entry"
+	"quorate/witness/health"
 )
 
 // Node is one witness of a cluster. Its methods may be called from any
@@ -36,12 +38,18 @@ type Node struct {
 	slot   chan struct{} // held while an entry is stamped and queued
 	guard  rollbackGuard
 
+	service   serviceState
+	disputed  atomic.Bool   // the state differs from that of a voter, and no majority confirms it
+	crashedAt atomic.Uint64 // index of the entry at which an earlier process crashed, or 0
+
 	// The other witnesses.
 	transport  *transport
 	links      *links
 	handlers   sync.Map // method → Handler
 	commits    commitNotifier
 	peers      *peerTable
+	gossipKeys *memberlist.Keyring // nil if gossip is not encrypted
+	trust      trustStore
 	rtts       rttWindow
 	detection  atomic.Pointer[func(host string) time.Duration] // see SetDetection
 	memberLock chan struct{}                                   // held while a witness is moved or removed
@@ -123,6 +131,9 @@ func Open(o Options) (*Node, error) {
 	n.guard.record, n.guard.fatal = m, make(chan error, 1)
 	n.guard.settled = m.Rollback != nil && m.Rollback.Kept != "" // its log is about to get shorter than the others saw it
 	n.guard.generation, st.log.checkGeneration = generation, n.checkGeneration
+	n.service.changed = make(chan struct{}, 1)
+	n.service.serving, n.service.cancel = context.WithCancelCause(context.Background())
+	n.fsm.crash = n.crashAt
 	n.memberLock = make(chan struct{}, 1)
 	n.clusterID.Store(id.ClusterID)
 	n.trial.Store(o.Trial)
@@ -137,6 +148,9 @@ func Open(o Options) (*Node, error) {
 	n.transport.self = n.ownHandshake
 	n.transport.meet = n.meetPeer
 	n.transport.admit = n.admit
+	n.transport.bind = n.checkBindings
+	n.transport.trusts = n.checkTrusted
+	n.transport.halted = n.haltReason
 	n.transport.seen = n.peers.seen
 	n.transport.named = n.nameAt
 	n.transport.rpc = n.serveCalls
@@ -146,18 +160,50 @@ func Open(o Options) (*Node, error) {
 	n.fsm.emit, n.fsm.late = n.events.put, n.lateness(last)
 	n.fsm.heard = func(s *witness.State) {
 		st.log.confirm(s.Index)
+		n.forgetCrash(s.Index)
 		// Entries that were in the log at the start say nothing of how long the witness
 		// was off.
 		n.elapsed.hear(s.Elapsed(), time.Now(), s.Index > last)
 	}
 	st.log.lost = n.keepLost
 	n.fsm.observe = func(d time.Duration) { n.metrics.apply.Observe(d.Seconds()) }
+	if len(o.GossipKey) > 0 {
+		if n.gossipKeys, err = memberlist.NewKeyring(nil, o.GossipKey); err != nil {
+			return nil, errors.Join(fmt.Errorf("cannot use the gossip key: %w", err), n.Close())
+		}
+	}
+	if err := n.loadSafeguards(last); err != nil {
+		return nil, errors.Join(err, n.Close())
+	}
 	if o.Registerer != nil {
 		if err := o.Registerer.Register(n.metrics); err != nil {
 			return nil, errors.Join(fmt.Errorf("cannot register metrics: %w", err), n.Close())
 		}
 	}
 	return n, nil
+}
+
+// loadSafeguards applies what the data directory says about earlier processes, before any port is
+// served. last is the index at the end of the log.
+func (n *Node) loadSafeguards(last uint64) error {
+	if err := n.trust.load(n.opts.DataDir); err != nil {
+		return err
+	}
+	m := n.guard.record
+	n.stores.log.skip(m.Skipped)
+	if m.Crashed != nil {
+		n.crashedAt.Store(m.Crashed.Entry.Index)
+	}
+	if version := n.opts.Meta[MetaVersion]; version != m.Version {
+		m.Version = version
+		m.VersionFrom = last
+	}
+	if m.Diverged != "" {
+		n.halt(health.ImpairedDiverged, m.Diverged)
+		return nil
+	}
+	_, err := n.checkMachine() // This also saves the version.
+	return err
 }
 
 // Close releases what Open took, for a node that never ran. Run closes by itself.
@@ -172,10 +218,11 @@ func (n *Node) Close() error {
 // ownHandshake is what this witness says of itself. After a restart the state is empty
 // until a leader says what is committed, so the cluster id then comes from the disk.
 func (n *Node) ownHandshake() handshake {
-	starts, run, sure := n.guard.self()
+	starts, run, sure, bound := n.guard.self()
 	return handshake{
 		Version: protocolVersion, Cluster: n.opts.Cluster, ClusterID: cmp.Or(n.State().ClusterID, n.clusterID.Load()),
 		From: n.opts.Name, Disk: n.id.Disk, Starts: starts, Run: run, Resolved: sure, At: routable(n.transport.addr),
+		Binding: bound,
 	}
 }
 

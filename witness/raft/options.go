@@ -40,8 +40,8 @@ type Options struct {
 	Join bool
 
 	// TLS turns on mutual TLS on the peer port; it is asked for every connection,
-	// so that certificates can be renewed. Every certificate must carry the node's
-	// name as a DNS subject alternative name. Nil: peers are believed.
+	// so that certificates can be renewed. Every certificate must name its
+	// witness as package pki does. Nil: peers are believed.
 	TLS func() *tls.Config
 	// Refused is told of every connection that was not let in at a port, "peer" or
 	// "gossip"; it must be quick. Default: a line in the log.
@@ -68,6 +68,10 @@ type Options struct {
 	// ends a wait that has no other reason.
 	IgnoreGeneration bool
 
+	// Machine returns the identifiers of this machine by name. If they or the path of DataDir change,
+	// the witness does not vote until [ConfirmMove] is called. Nil disables that check.
+	Machine func() map[string][]string
+
 	Meta map[string]string // what the other members should know about this one, such as client URLs
 
 	GossipListen string   // optional memberlist address, host:port; a hint only
@@ -82,8 +86,9 @@ type Options struct {
 	StableStore raft.StableStore
 	Snapshots   raft.SnapshotStore
 
-	level *int             // for tests: the feature level that this version knows; default witness.Level
-	wall  func() time.Time // for tests: the wall clock; default time.Now
+	level *int                 // for tests: the feature level that this version knows; default witness.Level
+	crash func(message string) // for tests: stops the process and must not return; default panic
+	wall  func() time.Time     // for tests: the wall clock; default time.Now
 
 	SnapshotThreshold uint64 // log entries between snapshots; default 8192
 	TrailingLogs      uint64 // log entries kept behind a snapshot; default 10240
@@ -103,6 +108,9 @@ func (o *Options) complete() error {
 	o.TrailingLogs = cmp.Or(o.TrailingLogs, 10240)
 	o.Log = cmp.Or(o.Log, slog.New(slog.DiscardHandler))
 	o.level = cmp.Or(o.level, new(entry.Level))
+	if o.crash == nil {
+		o.crash = func(message string) { panic(message) }
+	}
 	if o.wall == nil {
 		o.wall = time.Now
 	}

@@ -43,6 +43,9 @@ type peerInfo struct {
 
 	answered time.Time // when it last answered an AppendEntries of this node, heartbeats included
 
+	comparison peerComparison // of its state with that of this witness
+	trustIndex uint64         // of its trust list, as of the last hello
+
 	present bool // this witness was in touch with a majority at the last hello
 }
 
@@ -135,7 +138,7 @@ func (b *peerTable) meet(g *handshake) error {
 	if p.Disk != "" {
 		return fmt.Errorf("witness %q %w (disk %s, it had %s) and may have voted before: remove it from the cluster and let it join under a new name", name, errWithoutLog, disk, p.Disk)
 	}
-	p.Disk, p.Seen = disk, lastSeen{Starts: g.Starts, Run: g.Run}
+	p.Disk, p.Seen = disk, lastSeen{Starts: g.Starts, Run: g.Run, Binding: g.Binding}
 	return b.save()
 }
 
@@ -145,6 +148,7 @@ func (b *peerTable) heard(name, peer string, h helloMessage, own uint64) error {
 	defer b.mu.Unlock()
 	p := b.entry(name)
 	p.heard, p.level, p.rtt, p.gap = time.Now(), h.Level, h.RTT, h.Gap
+	p.trustIndex = h.TrustIndex
 	p.impaired, p.addr, p.found = h.Impaired, h.Peer, h.Found
 	p.noteProgress(h.Index, own, p.heard)
 	// An idle cluster writes nothing: hellos come every two seconds, for years.

@@ -41,6 +41,7 @@ func (n *Node) ownHandlers() map[string]Handler {
 	return map[string]Handler{
 		methodTerm:       n.answerTerm,
 		methodHello:      n.answerHello,
+		methodSkip:       n.answerSkip,
 		methodRecall:     n.answerRecall,
 		methodPropose:    n.answerPropose,
 		methodReadIndex:  n.answerReadIndex,
@@ -188,7 +189,7 @@ func (n *Node) tryLeader(ctx context.Context, method string, req []byte,
 // its own term is committed (thesis 6.4).
 func (n *Node) readyLead(ctx context.Context) (*leadership, error) {
 	l := n.lead.Load()
-	if l == nil {
+	if l == nil || !n.InService() {
 		return nil, errNotTaken
 	}
 	wait, cancel := context.WithTimeout(ctx, leaderWait)
@@ -210,7 +211,8 @@ func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]by
 	}
 	// These are conclusions of one leader from its own clock or from whom it has heard.
 	switch cmd.(type) {
-	case cluster.LeaseExpire, cluster.LeaseCheckpoint, corosync.QnetdExpire, entry.Bootstrap, entry.LevelCmd, witness.Restore:
+	case cluster.LeaseExpire, cluster.LeaseCheckpoint, corosync.QnetdExpire, entry.Bootstrap, entry.LevelCmd, witness.Restore,
+		entry.Skipped:
 		return nil, &entry.Error{Code: entry.CodeRefused, Msg: "only the leader itself proposes a " + witness.Kind(cmd)}
 	}
 	if _, ok := cmd.(entry.Touch); ok {

@@ -130,6 +130,14 @@ func Recover(ctx context.Context, o Options, lost []string, change func(*witness
 	if err != nil {
 		return nil, err
 	}
+	// After a recovery no member is primary until it has shown itself, so it is safe to skip the entry
+	// at which this witness has crashed.
+	if record, err := readExistingBootRecord(o.DataDir); err == nil {
+		if record.Crashed != nil {
+			record.Skipped = append(record.Skipped, record.Crashed.Entry)
+		}
+		st.log.skip(record.Skipped)
+	}
 	s, err := st.recover(ctx, &o, lost, again, marker, change)
 	if err = errors.Join(err, st.close()); err != nil {
 		return nil, err

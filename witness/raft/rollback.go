@@ -42,6 +42,12 @@ type bootRecord struct {
 	// Untold are earlier ones with a loss that the log does not know of yet.
 	Untold []*rollback `json:"untold,omitempty"`
 
+	// Diverged says why the state of this witness is known to be wrong. It never serves again.
+	Diverged string `json:"diverged,omitempty"`
+
+	machineRecord
+	crashRecord
+
 	path string
 	run  string // of this process
 }
@@ -52,6 +58,7 @@ type rollback struct {
 	Has     uint64 `json:"has"`               // the last entry that it was found with
 	Sign    string `json:"sign"`              // by which it was noticed, in words
 	Doubt   bool   `json:"doubt,omitempty"`   // the generation is the only sign
+	Moved   bool   `json:"moved,omitempty"`   // an operator has confirmed a move to this machine
 	Blind   bool   `json:"blind,omitempty"`   // too few of those that it asked were sure of their own memory
 	Settled bool   `json:"settled,omitempty"` // it has asked, and takes part again
 	Lost    uint64 `json:"lost,omitempty"`    // first of the confirmed entries up to Had that are lost
@@ -76,6 +83,8 @@ type lastSeen struct {
 	Run    string `json:"run,omitempty"`   // of the process
 	Index  uint64 `json:"index,omitempty"` // an entry that it had applied, so that its log had it
 	Disk   string `json:"disk,omitempty"`  // of which this was seen; only in a handshake
+
+	Binding binding `json:"binding,omitzero"` // the highest that was seen
 }
 
 // openBootRecord counts a start.
@@ -96,6 +105,16 @@ func openBootRecord(o *Options) (*bootRecord, error) {
 	// rollback.
 	m.Starts++
 	return m, m.save()
+}
+
+// readExistingBootRecord reads the boot record for a command that an operator runs.
+func readExistingBootRecord(dataDir string) (*bootRecord, error) {
+	m := new(bootRecord)
+	found, err := readJSON(filepath.Join(dataDir, bootRecordFile), m)
+	if err == nil && !found {
+		err = fmt.Errorf("nothing was changed, because no witness has run in %s: check --config", dataDir)
+	}
+	return m, err
 }
 
 func (m *bootRecord) save() error {

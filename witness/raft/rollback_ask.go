@@ -34,6 +34,9 @@ type rollbackGuard struct {
 	said    string        // what it waits for, as last logged
 	settled bool          // this process has asked: what others saw of earlier ones does not count
 
+	displaced bool     // peers prefer another process of this witness to this one
+	skipping  position // the entry that this process is ready to skip, before Raft has started
+
 	generation string      // of the machine when this process began
 	stale      atomic.Bool // it has become another one
 }
@@ -46,6 +49,16 @@ func (r *rollbackGuard) end(err error) {
 	}
 }
 
+// failure returns why this process cannot continue, or nil.
+func (r *rollbackGuard) failure() error {
+	select {
+	case err := <-r.fatal:
+		return err
+	default:
+		return nil
+	}
+}
+
 // saveConfirmed writes down how far the log is known to be confirmed.
 func (r *rollbackGuard) saveConfirmed(confirmed uint64) error {
 	r.mu.Lock()
@@ -55,10 +68,10 @@ func (r *rollbackGuard) saveConfirmed(confirmed uint64) error {
 }
 
 // self is what this witness says of itself in a handshake.
-func (r *rollbackGuard) self() (starts uint64, run string, sure bool) {
+func (r *rollbackGuard) self() (starts uint64, run string, sure bool, bound binding) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.record.Starts, r.record.run, r.settled
+	return r.record.Starts, r.record.run, r.settled, r.record.Binding
 }
 
 // rollbackPending says whether this witness has to ask before it may take part.
@@ -80,6 +93,8 @@ func (n *Node) rollbackStatus() string {
 	what := "was put back to an earlier state"
 	if r := n.guard.record.Rollback; r != nil && r.Doubt {
 		what = "has another generation ID, as a machine that was put back,"
+	} else if r != nil && r.Moved {
+		what = "has moved to another machine"
 	}
 	return what + " and does not vote: " + cmp.Or(n.guard.said, "it asks the others what it has forgotten")
 }
@@ -131,18 +146,17 @@ func (st *stores) readEnd() (position, error) {
 }
 
 // meetPeer lets a witness in by the disk that it was known with, unless one of the two
-// has to ask first. One that was removed keeps away.
+// has to ask first.
 func (n *Node) meetPeer(kind byte, g *handshake) error {
 	if n.checkGeneration() != nil {
 		return errRollbackPending
 	}
-	// It may not have learnt of its removal, and would go on standing for election (thesis
-	// 4.2.3).
-	if at := n.State().Removed(g.From); n.isRemoved(g.From) {
-		return fmt.Errorf("witness %q was removed from this cluster at entry %d: give it an empty data directory and a new name, and add it", g.From, at)
-	}
+	replaced := n.peers.get(g.From).Seen.Run
 	if err := n.peers.meet(g); err != nil {
 		return err
+	}
+	if n.peers.get(g.From).Seen.Run != replaced {
+		n.disconnectReplaced(g.From)
 	}
 	// What was seen of another disk is not about this memory.
 	if g.Seen != nil && g.Seen.Disk == n.id.Disk && n.opts.DataDir != "" {
@@ -165,11 +179,16 @@ func (n *Node) compare(from string, s *lastSeen) {
 	last := end.Index
 	n.guard.mu.Lock()
 	why := s.contradicts(n.guard.record, last)
-	// That is about the life before the rollback, which has been dealt with.
-	if n.guard.settled && s.Run != n.guard.record.run {
+	otherProcess := s.Run != n.guard.record.run
+	isLater := s.Starts >= n.guard.record.Starts
+	// A report about an earlier process has been dealt with. A later process is a running copy.
+	if n.guard.settled && otherProcess && !isLater {
 		why = ""
 	}
 	n.guard.mu.Unlock()
+	if otherProcess && isLater && n.rt() != nil {
+		n.noteDisplacement()
+	}
 	if why != "" {
 		n.noteRollback(s.Index, last, from+" says that "+why)
 	}
@@ -179,24 +198,22 @@ func (n *Node) compare(from string, s *lastSeen) {
 // give a vote. As a rule that takes one round trip. If it went back it returns only when
 // it may take part again.
 func (n *Node) checkRollback(ctx context.Context) error {
-	if n.opts.DataDir == "" {
+	n.guard.mu.Lock()
+	neverTookPart := len(n.guard.servers) == 0
+	n.guard.mu.Unlock()
+	if neverTookPart && n.rollbackPending() {
+		// The original may have joined and voted since this copy was made.
+		return errors.New("this witness cannot start, because it was copied or restored before it had a log: " +
+			"empty its data directory and let it join under a new name")
+	}
+	if neverTookPart {
 		return nil
 	}
-	servers, err := n.stores.servers(&n.opts)
-	if err != nil {
-		return fmt.Errorf("cannot read the membership: %w", err)
-	}
-	if len(servers) == 0 {
-		return nil // it never took part
-	}
-	n.guard.mu.Lock()
-	n.guard.servers = servers
-	n.guard.mu.Unlock()
 	// The first round is made at every start. Its handshakes are what finds a rollback,
 	// see meetPeer; its answers matter only if one was found.
 	q := n.inquire(ctx)
 	for n.rollbackPending() {
-		if err := n.checkGeneration(); err != nil {
+		if err := cmp.Or(n.checkGeneration(), n.guard.failure()); err != nil {
 			return err // the answers are as old as the memory
 		}
 		why := q.open()
@@ -218,6 +235,21 @@ func (n *Node) checkRollback(ctx context.Context) error {
 		}
 		q = n.inquire(ctx)
 	}
+	return n.guard.failure()
+}
+
+// loadServers reads the membership from the disk, for the time until Raft runs.
+func (n *Node) loadServers() error {
+	if n.opts.DataDir == "" {
+		return nil
+	}
+	servers, err := n.stores.servers(&n.opts)
+	if err != nil {
+		return fmt.Errorf("cannot read the membership: %w", err)
+	}
+	n.guard.mu.Lock()
+	defer n.guard.mu.Unlock()
+	n.guard.servers = servers
 	return nil
 }
 

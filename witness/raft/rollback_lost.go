@@ -38,7 +38,10 @@ func (l *watchedLog) GetLog(index uint64, e *raft.Log) error {
 	err := l.LogStore.GetLog(index, e)
 	// The mark is of this disk, and must not be replicated.
 	e.Extensions = nil
-	return err
+	if err != nil {
+		return err
+	}
+	return l.replaceIfSkipped(e)
 }
 
 // loadConfirmed reads how far the log was confirmed when it was last written.

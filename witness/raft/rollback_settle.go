@@ -100,6 +100,9 @@ func (r *rollback) text(name string) string {
 	if r.Kept != "" {
 		return fmt.Sprintf("entries %d to %d had been confirmed, and the other witnesses have lost them, as they were put back to an earlier state: what was decided in them does not hold any more; %s has kept them in %s", r.Lost, r.Had, name, r.Kept)
 	}
+	if r.Moved && r.Lost == 0 && !r.Blind {
+		return fmt.Sprintf("witness %s has moved to another machine (%s); the original can no longer vote", name, r.Sign)
+	}
 	was := "was"
 	if r.Doubt {
 		was = "may have been"

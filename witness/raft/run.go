@@ -69,7 +69,7 @@ func (n *Node) run(parent context.Context) error {
 	if n.opts.TLS == nil && n.opts.Dial == nil {
 		n.opts.Log.Warn("the peer port has no TLS: whoever can reach it can take part in decisions")
 	}
-	if err := n.checkRollback(ctx); err != nil {
+	if err := n.awaitStart(ctx); err != nil {
 		if parent.Err() != nil {
 			return nil
 		}
@@ -87,7 +87,11 @@ func (n *Node) run(parent context.Context) error {
 	var loops panics.Jobs
 	loops.Loop(ctx, func() { n.followLeader(ctx, r) })
 	loops.Loop(ctx, func() { n.watchLeader(ctx, r) })
-	for _, loop := range []func(context.Context){n.exchangeHellos, n.rememberCluster, n.trackFreshness, n.trackAttendance, n.reportRollback, n.followMoves} {
+	loops.Loop(ctx, func() { n.watchDivergence(ctx, r) })
+	for _, loop := range []func(context.Context){
+		n.exchangeHellos, n.rememberCluster, n.trackFreshness, n.trackAttendance, n.reportRollback, n.followMoves,
+		n.hashStates, n.enforceTrust,
+	} {
 		loops.Loop(ctx, func() { loop(ctx) })
 	}
 	gossip, err := n.startGossip(ctx)
@@ -106,6 +110,20 @@ func (n *Node) run(parent context.Context) error {
 	gossip.stop()
 	n.transport.isolate(true)
 	return errors.Join(err, n.stopRaft(r))
+}
+
+// awaitStart returns when this witness may start Raft, and with that may vote.
+func (n *Node) awaitStart(ctx context.Context) error {
+	if err := n.loadServers(); err != nil {
+		return err
+	}
+	if err := n.awaitMachineConfirmation(ctx); err != nil {
+		return err
+	}
+	if err := n.checkRollback(ctx); err != nil {
+		return err
+	}
+	return n.awaitSkipAgreement(ctx)
 }
 
 func (n *Node) startRaft() (*raft.Raft, error) {

@@ -126,6 +126,8 @@ type watchedLog struct {
 	lost            func(first, last uint64) error // is told of those that a leader wants removed
 	checkGeneration func() error                   // is asked before each entry and each vote
 
+	skipped atomic.Pointer[[]position] // entries that GetLog replaces
+
 	failed atomic.Pointer[error] // of the last write of entries; nil = it succeeded
 }
 

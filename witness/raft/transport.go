@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,8 @@ import (
 	"github.com/hashicorp/raft"
 
 	"quorate/witness/connlimit"
+	"quorate/witness/health"
+	"quorate/witness/member/pki"
 )
 
 // handshakeTimeout bounds TLS and the handshake together, and each write of an internal
@@ -48,6 +51,10 @@ type transport struct {
 	named func(addr string) string            // name of the member at addr, or ""
 	rpc   func(conn net.Conn, from string)    // serves internal calls until the connection ends
 
+	bind   func(g *handshake) error                        // refuses a copy that was replaced, on both sides
+	trusts func(name string, cert *x509.Certificate) error // refuses removed witnesses and what they have signed
+	halted func() *health.Impairment                       // why this witness refuses all peers, or nil
+
 	raft  chan net.Conn // accepted connections, for streamLayer.Accept
 	done  chan struct{}
 	lobby connlimit.Lobby // bounds connections that have not shown a witness's name yet
@@ -70,7 +77,16 @@ func (a peerAddr) String() string { return string(a) }
 type trackedConn struct {
 	net.Conn
 	transport *transport
-	peer      string // name of the witness at the other end; "" until it has shaken hands
+	peer      peerCredentials // zero until the other end has sent its handshake
+}
+
+// peerCredentials identify the process at the other end of a connection.
+type peerCredentials struct {
+	name    string
+	cert    *x509.Certificate // nil without TLS
+	starts  uint64
+	run     string
+	binding binding
 }
 
 // Close implements net.Conn.
@@ -84,10 +100,13 @@ func (c *trackedConn) Close() error {
 func newTransport(ln net.Listener, o *Options) *transport {
 	p := &transport{
 		ln: ln, dialer: o.Dial, tls: o.TLS, log: o.Log, refused: o.Refused,
-		raft:  make(chan net.Conn),
-		done:  make(chan struct{}),
-		conns: map[*trackedConn]struct{}{},
-		seen:  func(string) *lastSeen { return nil },
+		raft:   make(chan net.Conn),
+		done:   make(chan struct{}),
+		conns:  map[*trackedConn]struct{}{},
+		seen:   func(string) *lastSeen { return nil },
+		bind:   func(*handshake) error { return nil },
+		trusts: func(string, *x509.Certificate) error { return nil },
+		halted: func() *health.Impairment { return nil },
 	}
 	if p.dialer == nil {
 		var d net.Dialer
@@ -133,25 +152,39 @@ func (p *transport) isolate(on bool) {
 // cut closes the connections of the witnesses that gone names; it is asked with "" for those
 // that are still in their handshake.
 func (p *transport) cut(gone func(name string) bool) {
+	p.cutPeers(func(peer *peerCredentials) bool { return gone(peer.name) })
+}
+
+// cutPeers is like cut, and decides by all that is known about the other end.
+func (p *transport) cutPeers(gone func(*peerCredentials) bool) {
 	p.mu.Lock()
-	var conns []*trackedConn
+	peers := map[*trackedConn]peerCredentials{}
 	for c := range p.conns {
-		if gone(c.peer) {
-			conns = append(conns, c)
-		}
+		peers[c] = c.peer
 	}
 	p.mu.Unlock()
 	// Outside the lock, which Close takes.
-	for _, c := range conns {
-		_ = c.Close() // both ends notice by themselves
+	for c, peer := range peers {
+		if gone(&peer) {
+			_ = c.Close() // both ends notice by themselves
+		}
 	}
 }
 
-// identified notes who is at the other end.
-func (c *trackedConn) identified(peer string) {
+// authenticate checks that the other end may use the name in its handshake. It records the
+// credentials first, so that a concurrent revocation either fails the check or cuts the connection.
+func (c *trackedConn) authenticate(conn net.Conn, g *handshake) error {
+	peer := peerCredentials{name: g.From, starts: g.Starts, run: g.Run, binding: g.Binding}
+	if secure, ok := conn.(*tls.Conn); ok {
+		peer.cert = secure.ConnectionState().PeerCertificates[0]
+		if err := pki.CheckWitnessName(peer.cert, g.From); err != nil {
+			return err
+		}
+	}
 	c.transport.mu.Lock()
-	defer c.transport.mu.Unlock()
 	c.peer = peer
+	c.transport.mu.Unlock()
+	return c.transport.trusts(peer.name, peer.cert)
 }
 
 // close ends the port and waits for everything that it started.
@@ -246,7 +279,6 @@ func (p *transport) receive(raw net.Conn, guest *connlimit.Guest) {
 func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
 	_ = c.SetDeadline(time.Now().Add(handshakeTimeout))
 	var conn net.Conn = c
-	prove := func(string) error { return nil }
 	if p.tls != nil {
 		cfg := p.tls().Clone()
 		// Whatever the configuration says: the certificate is all that makes a peer a
@@ -256,7 +288,6 @@ func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
 		if err := tc.Handshake(); err != nil {
 			return nil, 0, handshake{}, fmt.Errorf("TLS: %w", err)
 		}
-		prove = tc.ConnectionState().PeerCertificates[0].VerifyHostname
 		conn = tc
 	}
 	kind, g, err := readHandshake(conn)
@@ -271,11 +302,15 @@ func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
 	// Each side tells the other how far it has seen it get: that is how a rollback is
 	// found.
 	self.Seen = p.seen(g.From)
-	if err = prove(g.From); err == nil && g.Probe {
+	self.Halted = p.halted()
+	if err = c.authenticate(conn, &g); err == nil && (g.Probe || self.Halted != nil) {
 		return nil, 0, g, errors.Join(errProbed, writeHandshake(conn, kind, self))
 	}
 	if err == nil {
 		err = self.accepts(g)
+	}
+	if err == nil {
+		err = p.bind(&g)
 	}
 	if err == nil && p.admit != nil {
 		err = p.admit(&g)
@@ -293,7 +328,6 @@ func (p *transport) respond(c *trackedConn) (net.Conn, byte, handshake, error) {
 		}
 		return nil, 0, g, errors.Join(err, werr)
 	}
-	c.identified(g.From)
 	// Idle connections stay; Raft and the calls set deadlines of their own.
 	return conn, kind, g, c.SetDeadline(time.Time{})
 }
@@ -314,6 +348,9 @@ func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net
 	if err != nil {
 		return nil, err
 	}
+	if reason := p.halted(); reason != nil { // after track, so that none slips in behind halt
+		return nil, errors.Join(errors.New(reason.Text()), c.Close())
+	}
 	if kind == kindRaft && p.bars("") { // after track, so that none slips in behind Away
 		return nil, errors.Join(errAway, c.Close())
 	}
@@ -333,7 +370,8 @@ func (p *transport) dial(ctx context.Context, kind byte, name, addr string) (net
 }
 
 // exchange sends a handshake to the witness that it names, and reads the answer.
-func (p *transport) exchange(conn net.Conn, kind byte, self handshake) (net.Conn, handshake, error) {
+func (p *transport) exchange(c *trackedConn, kind byte, self handshake) (net.Conn, handshake, error) {
+	var conn net.Conn = c
 	if p.tls != nil {
 		cfg := p.tls().Clone()
 		// Certificates are made out to names, not addresses, and so outlive a move.
@@ -350,7 +388,10 @@ func (p *transport) exchange(conn net.Conn, kind byte, self handshake) (net.Conn
 		return nil, handshake{}, err
 	}
 	_, g, err := readHandshake(conn)
-	return conn, g, err
+	if err != nil {
+		return nil, g, err
+	}
+	return conn, g, c.authenticate(conn, &g)
 }
 
 // initiate does the dialling side of a handshake.
@@ -361,20 +402,29 @@ func (p *transport) initiate(c *trackedConn, kind byte, name string) (net.Conn, 
 	if err != nil {
 		return nil, err
 	}
-	if g.Refuse != "" {
-		return nil, refusedError(g.Refuse)
+	if g.Halted != nil && g.From == name {
+		return nil, haltedError{*g.Halted}
+	}
+	if g.Halted != nil {
+		return nil, fmt.Errorf("this address belongs to witness %q, which has halted", g.From)
 	}
 	// An answer is for whoever has dialled; that the right witness gave it is checked
 	// below.
 	g.To = ""
-	if err := self.accepts(g); err != nil {
+	err = self.accepts(g)
+	if err == nil {
+		err = p.bind(&g) // A refusal may be the news that this witness was replaced.
+	}
+	if g.Refuse != "" {
+		return nil, refusedError(g.Refuse)
+	}
+	if err != nil {
 		return nil, refusedError(err.Error())
 	}
 	// Two witnesses that have swapped addresses must not be counted as each other.
 	if name != "" && g.From != name {
 		return nil, fmt.Errorf("this address belongs to witness %q: correct the peer addresses", g.From)
 	}
-	c.identified(g.From)
 	return conn, p.meet(kind, &g)
 }
 

@@ -3,7 +3,6 @@ package raft
 import (
 	"context"
 	"crypto/tls"
-	"crypto/x509"
 	"encoding/binary"
 	"fmt"
 	"io"
@@ -109,7 +108,7 @@ func TestMutualTLS(t *testing.T) {
 		"certificate of another authority": certified(t, newCA(t), "b"),
 		"certificate of another name":      certified(t, ca, "mallory"),
 	} {
-		cfg.RootCAs, cfg.ServerName = certified(t, ca, "a").RootCAs, "a"
+		cfg.InsecureSkipVerify, cfg.VerifyConnection = true, nil // Only the check of the server is tested.
 		c, err := tls.Dial("tcp", r.peers["a"], cfg)
 		if err != nil {
 			continue // refused in the handshake
@@ -140,13 +139,10 @@ func newCA(t *testing.T) *pki.Authority {
 	return must.Get(pki.NewAuthority("lab", time.Hour, time.Now()))(t)
 }
 
-// certified is the TLS of a witness, which checks no more than the transport asks for.
+// certified returns the TLS configuration of a witness with a new key.
 func certified(t *testing.T, ca *pki.Authority, name string) *tls.Config {
-	key, pool := must.Get(pki.NewKey())(t), x509.NewCertPool()
+	key, files := must.Get(pki.NewKey())(t), pki.NodeFiles(fastDir(t))
 	cert := must.Get(ca.SignWitness(name, nil, key.Public(), time.Hour, time.Now()))(t)
-	pool.AddCert(ca.Cert)
-	return &tls.Config{
-		MinVersion: tls.VersionTLS13, RootCAs: pool, ClientCAs: pool,
-		Certificates: []tls.Certificate{{Certificate: [][]byte{cert.Raw}, PrivateKey: key}},
-	}
+	must.NoError(t, pki.WriteIdentity(files, ca.Cert, cert, key))
+	return must.Get(pki.OpenIdentity(files))(t).Peer()
 }

@@ -129,7 +129,7 @@ const lateAnswer = 20
 // does not answer or is late: in quiet times half of the messages would be for nothing.
 func (n *Node) round() error {
 	l, r := n.lead.Load(), n.rt()
-	if l == nil || r == nil {
+	if l == nil || r == nil || !n.InService() {
 		return errNotLeading
 	}
 	voters := votersOf(r)
@@ -258,7 +258,8 @@ func (n *Node) askTerm(ctx context.Context, name string, term uint64) error {
 // answerTerm tells a leader our term. Raft stores a term before it votes in it.
 func (n *Node) answerTerm(context.Context, string, []byte) ([]byte, error) {
 	r := n.rt()
-	if r == nil {
+	// A suspended witness confirms no leader, whose state is as doubtful as its own.
+	if r == nil || !n.InService() {
 		return nil, errNotTaken
 	}
 	return binary.BigEndian.AppendUint64(nil, r.CurrentTerm()), nil

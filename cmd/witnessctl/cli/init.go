@@ -23,6 +23,7 @@ import (
 type initOptions struct {
 	setup                                        // of the first witness, or what those of a fixed set share
 	witnesses                           []string // NAME=ADDRESS, for a fixed set
+	permitted                           []string // DNS domains and IP ranges of a new authority
 	client, keyOut, keyIn               string
 	authorityLife, nodeLife, clientLife lifetime
 }
@@ -75,6 +76,8 @@ func (a *app) initialize(c *cobra.Command) action {
 	f.StringVar(&o.client, "client", "", "folder of your own certificate (default ~/.config/quorate; DIR/client with --witness)")
 	f.StringVar(&o.keyOut, "ca-key-out", "", "file for a copy of the authority's key; keep it offline")
 	f.StringVar(&o.keyIn, "ca-key", "", "file that --ca-key-out made: use that authority again, after all witnesses were lost")
+	f.StringSliceVar(&o.permitted, "permit", nil,
+		"DNS domains and IP ranges for which the authority may issue certificates (default: the domains of the given addresses, and all IP addresses)")
 	f.Var(&o.authorityLife, "ca-ttl", "how long the authority is good for")
 	f.Var(&o.nodeLife, "node-ttl", "how long a witness's certificate is good for; it is renewed by itself")
 	f.Var(&o.clientLife, "client-ttl", "how long your own certificate is good for")
@@ -130,9 +133,18 @@ func (o *initOptions) list() ([]*newWitness, error) {
 }
 
 // authority returns a new authority, or the old one.
-func (o *initOptions) authority(now time.Time) (*pki.Authority, error) {
+func (o *initOptions) authority(list []*newWitness, now time.Time) (*pki.Authority, error) {
 	if o.keyIn == "" {
-		return pki.NewAuthority(o.cluster, time.Duration(o.authorityLife), now)
+		permitted := o.permitted
+		for _, w := range list {
+			if domain, ok := pki.DefaultDomain(w.Address); ok && len(o.permitted) == 0 {
+				permitted = append(permitted, domain)
+			}
+		}
+		return pki.NewAuthority(o.cluster, time.Duration(o.authorityLife), now, permitted...)
+	}
+	if len(o.permitted) > 0 {
+		return nil, errors.New("--permit cannot change the authority in --ca-key: leave out one of the two flags")
 	}
 	raw, err := os.ReadFile(o.keyIn)
 	if err != nil {
@@ -161,12 +173,16 @@ func (o *initOptions) found(now time.Time) (*founded, error) {
 	if err = errors.Join(err, pki.CheckName("--cluster", o.cluster)); err != nil {
 		return nil, err
 	}
-	ca, err := o.authority(now)
+	ca, err := o.authority(list, now)
 	if err != nil {
 		return nil, err
 	}
 	out := &founded{Cluster: o.cluster, Authority: pki.Fingerprint(ca.Cert), Witnesses: list, Client: o.client}
 	caKey, err := ca.KeyPEM()
+	if err != nil {
+		return nil, err
+	}
+	first, err := o.sign(list, ca, now)
 	if err != nil {
 		return nil, err
 	}
@@ -176,10 +192,6 @@ func (o *initOptions) found(now time.Time) (*founded, error) {
 		}
 	}
 	gossip, err := pki.NewGossipKey()
-	if err != nil {
-		return nil, err
-	}
-	first, err := o.sign(list, ca, now)
 	if err != nil {
 		return nil, err
 	}

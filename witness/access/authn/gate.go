@@ -135,12 +135,17 @@ func (g *Gate) Identify(r *http.Request) (access.Who, error) {
 // Certificate returns who a verified client certificate belongs to: by its URI,
 // or, from the user's own CA, by its common name.
 func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Who, error) {
+	behind := g.opts.Behind()
+	s := g.opts.Node.State()
+	if err := pki.CheckRecorded(cert, s); err != nil && behind {
+		return access.Who{}, g.cannotTell(from, "certificate", "")
+	} else if err != nil {
+		return access.Who{}, g.unknown("access.unrecorded", from, "", "the client certificate is refused: %v", err)
+	}
 	kind, name, ours := g.named(cert)
 	if ours && kind == pki.KindWitness {
 		return access.Who{Name: access.Machine + ":" + name, Kind: access.Machine, Way: access.ByCertificate}, nil
 	}
-	behind := g.opts.Behind()
-	s := g.opts.Node.State()
 	p := s.PrincipalOfCertificate(name)
 	if ours {
 		p = s.Principal(name)

@@ -20,6 +20,8 @@ var theWitnesses = alert.Subject(alert.WitnessLost, "")
 var kindOfImpairment = map[string]string{
 	health.ImpairedDiskFull: alert.WitnessDisk, health.ImpairedDisk: alert.WitnessDisk,
 	health.ImpairedRolledBack: alert.WitnessRolledBack, health.ImpairedWiped: alert.WitnessWiped,
+	health.ImpairedMachine:  alert.WitnessMoved,
+	health.ImpairedDiverged: alert.WitnessDiverged, health.ImpairedDisputed: alert.WitnessDiverged,
 }
 
 // ofWitnesses has what a person should know of the witnesses together.

@@ -268,7 +268,7 @@ func record(c *x509.Certificate, by string) member.Certificate {
 	_, kind, name, _ := pki.PrincipalOf(c)
 	return member.Certificate{
 		Serial: c.SerialNumber.Text(16), Kind: kind, Name: name, From: c.NotBefore.Add(pki.Early).Unix(), Until: c.NotAfter.Unix(),
-		Issuer: c.Issuer.CommonName, By: by,
+		Key: pki.KeyFingerprint(c), Issuer: c.Issuer.CommonName, By: by,
 	}
 }
 

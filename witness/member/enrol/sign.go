@@ -53,7 +53,7 @@ func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Dura
 	if err != nil {
 		return "", err
 	}
-	if err := k.propose(ctx, member.Invite{Hash: token.Hash(), Name: name, TTL: ttl, By: by}); err != nil {
+	if err := k.propose(ctx, member.Invite{Hash: token.Hash(), Name: name, TTL: ttl, By: by, Witness: k.Node.Name()}); err != nil {
 		return "", err
 	}
 	return token.String(), nil
@@ -99,6 +99,9 @@ func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswe
 	ca, gossip, err := k.authority()
 	if err != nil {
 		return nil, err
+	}
+	if k.Identity != nil { // The file has the current key, which changes when a witness is removed.
+		gossip = cmp.Or(k.gossipKey(), gossip)
 	}
 	// Signed first: what cannot be signed must not use the invitation up.
 	cert, err := ca.SignWitness(j.Name, []string{j.Address}, key, k.witnessLife(), time.Now())
@@ -155,12 +158,18 @@ func (k *Keeper) Issue(ctx context.Context, kind, name, request string, life tim
 	if err != nil {
 		return "", "", &entry.Error{Code: entry.CodeInvalid, Msg: err.Error()}
 	}
+	root := ca.Cert
+	if kind == pki.KindQdevice {
+		if root, err = ca.QdeviceRoot(time.Now()); err != nil {
+			return "", "", err
+		}
+	}
 	noted := record(signed, by)
 	noted.Kind, noted.Name = kind, name
 	if err := k.propose(ctx, noted); err != nil {
 		return "", "", err
 	}
-	return string(pki.EncodeCert(signed.Raw)), string(ca.PEM()), nil
+	return string(pki.EncodeCert(signed.Raw)), string(pki.EncodeCert(root.Raw)), nil
 }
 
 // Qnetd returns a new certificate with which this witness is a quorum device, by the

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"net/url"
+	"slices"
 	"time"
 )
 
@@ -24,13 +25,18 @@ type Authority struct {
 	Issuer
 }
 
-// NewAuthority makes the authority of a witness cluster.
-func NewAuthority(cluster string, life time.Duration, now time.Time) (*Authority, error) {
+// NewAuthority makes the authority of a witness cluster. It can issue certificates only for the
+// permitted DNS domains, and, if there are any, only for the permitted IP ranges in CIDR notation.
+func NewAuthority(cluster string, life time.Duration, now time.Time, permitted ...string) (*Authority, error) {
 	if err := CheckName("cluster", cluster); err != nil {
 		return nil, err
 	}
 	subject := pkix.Name{CommonName: "Quorate " + cluster, Organization: []string{"Quorate witnesses"}}
-	root, err := NewIssuer(subject, []*url.URL{{Scheme: Scheme, Host: cluster, Path: "/authority"}}, life, now)
+	template := &x509.Certificate{Subject: subject, URIs: []*url.URL{{Scheme: Scheme, Host: cluster, Path: "/authority"}}}
+	if err := constrain(template, cluster, permitted); err != nil {
+		return nil, err
+	}
+	root, err := newIssuer(template, life, now)
 	if err != nil {
 		return nil, err
 	}
@@ -67,11 +73,17 @@ func ParseAuthority(cert, key []byte) (*Authority, error) {
 func (a *Authority) SignWitness(name string, addresses []string, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
 	t := &x509.Certificate{
 		Subject:     pkix.Name{CommonName: name},
-		DNSNames:    []string{name},
+		DNSNames:    []string{name + "." + ownDomain},
 		URIs:        []*url.URL{nameURI(a.Cluster, KindWitness, name)},
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
 	for _, addr := range addresses {
+		if slices.Contains(t.DNSNames, addr) {
+			continue
+		}
+		if err := a.checkPermitted(addr); err != nil {
+			return nil, err
+		}
 		if ip := net.ParseIP(addr); ip != nil {
 			t.IPAddresses = append(t.IPAddresses, ip)
 			continue
@@ -79,9 +91,7 @@ func (a *Authority) SignWitness(name string, addresses []string, public crypto.P
 		if err := CheckName("address", addr); err != nil {
 			return nil, err
 		}
-		if addr != name {
-			t.DNSNames = append(t.DNSNames, addr)
-		}
+		t.DNSNames = append(t.DNSNames, addr)
 	}
 	return a.sign(name, t, public, life, now)
 }

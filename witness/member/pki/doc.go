@@ -4,7 +4,7 @@
 //
 // Two kinds of certificate exist, and a URI in each says which it is:
 //
-//	quorate://CLUSTER/witness/NAME    a witness: serverAuth and clientAuth, the name as DNS name, its addresses
+//	quorate://CLUSTER/witness/NAME    a witness: serverAuth and clientAuth, its addresses
 //	quorate://CLUSTER/principal/NAME  a client, person or program: clientAuth, the name as common name, no DNS name
 //
 // Only a witness's certificate opens the port between witnesses, whoever signed

@@ -150,9 +150,6 @@ func (m *Material) CheckWitness(cluster, name string, now time.Time) error {
 	if c, kind, n, ok := PrincipalOf(m.Leaf); !ok || c != cluster || kind != KindWitness || n != name {
 		faults = append(faults, fmt.Errorf("it does not carry the URI %s as subject alternative name", uri))
 	}
-	if err := m.Leaf.VerifyHostname(name); err != nil {
-		faults = append(faults, fmt.Errorf("it does not carry the DNS name %s as subject alternative name", name))
-	}
 	between := x509.NewCertPool()
 	for _, der := range m.Cert.Certificate[1:] {
 		if c, err := x509.ParseCertificate(der); err == nil {

@@ -29,14 +29,20 @@ var ErrEnded = errors.New("signs nothing any more")
 
 // NewIssuer makes a key and a root with these names. It signs leaves only, no other authority.
 func NewIssuer(subject pkix.Name, uris []*url.URL, life time.Duration, now time.Time) (Issuer, error) {
+	return newIssuer(&x509.Certificate{Subject: subject, URIs: uris}, life, now)
+}
+
+// newIssuer makes a key and a root from a template that has its names and constraints.
+func newIssuer(template *x509.Certificate, life time.Duration, now time.Time) (Issuer, error) {
 	key, err := NewKey()
 	if err != nil {
 		return Issuer{}, err
 	}
-	root := Issuer{key: key, Cert: &x509.Certificate{
-		Subject: subject, URIs: uris, NotAfter: now.Add(life),
-		IsCA: true, MaxPathLenZero: true, KeyUsage: x509.KeyUsageCertSign | x509.KeyUsageCRLSign,
-	}}
+	template.NotAfter = now.Add(life)
+	template.IsCA = true
+	template.MaxPathLenZero = true
+	template.KeyUsage = x509.KeyUsageCertSign | x509.KeyUsageCRLSign
+	root := Issuer{key: key, Cert: template}
 	root.Cert, err = root.create(root.Cert, key.Public(), now)
 	return root, err
 }

@@ -108,6 +108,8 @@ func Reason(err error) string {
 	switch {
 	case errors.Is(err, net.ErrClosed): // by us, to make room
 		return "too many at once"
+	case errors.Is(err, ErrNotRecorded):
+		return "unrecorded certificate"
 	case errors.Is(err, errNoWitness):
 		return "not a witness"
 	case errors.As(err, new(x509.UnknownAuthorityError)):

@@ -106,7 +106,7 @@ func TestOnlyWitnessesTalkToWitnesses(t *testing.T) {
 			t.Errorf("%s gets in as a server", what)
 		}
 	}
-	if s, _ := shake(t, a.Peer(), &tls.Config{RootCAs: a.Now().Pool, ServerName: "a"}); s == nil {
+	if s, _ := shake(t, a.Peer(), &tls.Config{RootCAs: a.Now().Pool, ServerName: "127.0.0.1"}); s == nil {
 		t.Error("nobody at all gets in")
 	}
 }
@@ -155,7 +155,7 @@ func TestRenewalInPlace(t *testing.T) {
 	}
 	fresh := must.Get(ca.Renew(old, now.Add(40*time.Minute)))(t)
 	must.NoError(t, Replace(a.Files().Cert, EncodeCert(fresh.Raw), 0o644))
-	if got := a.Now().Leaf; !got.Equal(fresh) || Life(got) != Life(old) || got.DNSNames[0] != "a" || len(got.IPAddresses) != 1 {
+	if got := a.Now().Leaf; !got.Equal(fresh) || Life(got) != Life(old) || got.DNSNames[0] != old.DNSNames[0] || len(got.IPAddresses) != 1 {
 		t.Errorf("renewed: %v until %s", got.DNSNames, got.NotAfter)
 	}
 	must.Write(t, a.Files().Key, "half a k")
@@ -174,7 +174,7 @@ func TestCheckWitness(t *testing.T) {
 		t.Error(err)
 	}
 	err := principal(t, ca, "a").Now().CheckWitness("quorate", "a", time.Now())
-	for _, want := range []string{"quorate://quorate/witness/a", "DNS name a", "good for a server"} {
+	for _, want := range []string{"quorate://quorate/witness/a", "good for a server"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("nothing about %q in %v", want, err)
 		}

@@ -62,8 +62,9 @@ func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 }
 
 // Qnetd returns the TLS of a quorum device whose certificates the witnesses sign
-// themselves: nothing has to be made, copied or renewed by a person.
-func (id *Identity) Qnetd(cluster string, sign func() (*tls.Certificate, error)) *tls.Config {
+// themselves: nothing has to be made, copied or renewed by a person. records returns the current
+// records of issued certificates.
+func (id *Identity) Qnetd(cluster string, sign func() (*tls.Certificate, error), records func() Records) *tls.Config {
 	var mu sync.Mutex
 	var now *tls.Certificate
 	certificate := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
@@ -85,7 +86,12 @@ func (id *Identity) Qnetd(cluster string, sign func() (*tls.Certificate, error))
 				MinVersion: tls.VersionTLS12, GetCertificate: certificate, SessionTicketsDisabled: true,
 				ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: id.Now().Pool,
 				// The same authority signs for people and programs: none of them is a cluster.
-				VerifyConnection: func(s tls.ConnectionState) error { return CheckQdevice(s.PeerCertificates, cluster) },
+				VerifyConnection: func(s tls.ConnectionState) error {
+					if err := CheckQdevice(s.PeerCertificates, cluster); err != nil {
+						return err
+					}
+					return CheckRecorded(s.PeerCertificates[0], records())
+				},
 			}, nil
 		},
 	}

@@ -17,10 +17,30 @@ func (id *Identity) Peer() *tls.Config {
 		MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{m.Cert},
 		RootCAs: m.Pool, ClientCAs: m.Pool, ClientAuth: tls.RequireAndVerifyClientCert,
 		SessionTicketsDisabled: true, // a resumed session would outlive its certificate
+		// The name of a witness is in a URI, not in a DNS name, so the dialing side verifies the
+		// certificate in VerifyConnection. The accepting side ignores this setting.
+		InsecureSkipVerify: true,
 		VerifyConnection: func(s tls.ConnectionState) error {
+			if isDialing := len(s.VerifiedChains) == 0; isDialing && len(s.PeerCertificates) > 0 {
+				if err := verifyServer(s, m.Pool); err != nil {
+					return err
+				}
+			}
 			return onlyWitness(s.PeerCertificates, cluster)
 		},
 	}
+}
+
+// verifyServer verifies the chain of a dialed witness, and its name if the dialer has given one.
+func verifyServer(s tls.ConnectionState, roots *x509.CertPool) error {
+	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, cert := range s.PeerCertificates[1:] {
+		options.Intermediates.AddCert(cert)
+	}
+	if _, err := s.PeerCertificates[0].Verify(options); err != nil || s.ServerName == "" {
+		return err
+	}
+	return CheckWitnessName(s.PeerCertificates[0], s.ServerName)
 }
 
 var errNoWitness = errors.New("that is no witness of this cluster")

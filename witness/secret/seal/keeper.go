@@ -121,7 +121,22 @@ func (k *Keeper) next(s *witness.State) (entry.Command, error) {
 	if !k.node.IsLeader() {
 		return nil, nil
 	}
+	if name, found := removedHolder(s); found {
+		return k.newKey(s, "the leader, because witness "+name+" was removed")
+	}
 	return k.resealed(s)
+}
+
+// removedHolder returns a removed witness that has the newest data key. With that key it could
+// forge browser sessions, and read the secrets that are added later.
+func removedHolder(s *witness.State) (name string, found bool) {
+	keys := s.DataKeys()
+	for _, wrapped := range keys[len(keys)-1].Wrapped {
+		if s.Removed(wrapped.Node) != 0 {
+			return wrapped.Node, true
+		}
+	}
+	return "", false
 }
 
 // newKey makes the next data key, for the witnesses that vote now and have
@@ -132,7 +147,7 @@ func (k *Keeper) newKey(s *witness.State, by string) (entry.Command, error) {
 	out := secret.DataKey{Version: s.KeyVersion() + 1, By: by}
 	for _, name := range k.node.View().Voters {
 		public := s.NodePublic(name)
-		if public == "" {
+		if public == "" || s.Removed(name) != 0 {
 			continue
 		}
 		text, err := wrap(&data, public)

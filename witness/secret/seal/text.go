@@ -1,6 +1,11 @@
 package seal
 
-import "quorate/witness/entry"
+import (
+	"crypto/hkdf"
+	"crypto/sha256"
+
+	"quorate/witness/entry"
+)
 
 // SealText seals something that is no setting of a device, such as the key of
 // the witnesses' authority. place names what it is, and must be said again to
@@ -21,4 +26,15 @@ func (k *Keeper) OpenText(place, text string) (string, error) {
 		return "", err
 	}
 	return openValue(data, "", place, text)
+}
+
+// DeriveKey returns a key of 32 bytes for one purpose. It is the same on all witnesses, and changes
+// with the data key.
+func (k *Keeper) DeriveKey(purpose string) ([]byte, error) {
+	s := k.node.State()
+	data, err := k.dataKey(s, s.KeyVersion())
+	if err != nil {
+		return nil, err
+	}
+	return hkdf.Key(sha256.New, data[:], nil, purpose, keySize)
 }

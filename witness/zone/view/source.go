@@ -17,8 +17,11 @@ type Source struct {
 	Node witness.Node
 	// Silence says for how long this witness has had no contact with a quorum.
 	Silence func() time.Duration
-	Builder *Builder
-	Log     *slog.Logger
+	// InService reports whether the state may be served. While it may not, there are no zones, and
+	// resolvers query another witness. Nil means always.
+	InService func() bool
+	Builder   *Builder
+	Log       *slog.Logger
 
 	latest atomic.Pointer[builtView]
 }
@@ -37,6 +40,9 @@ var _ dnsfailover.Source = (*Source)(nil)
 // that it lacked.
 func (d *Source) View() *dnsfailover.View {
 	s := d.Node.State()
+	if d.InService != nil && !d.InService() {
+		return &dnsfailover.View{Index: s.DNSIndex}
+	}
 	var keys *secret.DataKey // their slice is replaced when anything about them changes
 	if all := s.DataKeys(); len(all) > 0 {
 		keys = &all[0]

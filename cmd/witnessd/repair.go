@@ -1,0 +1,98 @@
+package main
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/raft"
+)
+
+// repairResult is what a repair command prints with -o json.
+type repairResult struct {
+	Witness string `json:"witness"`
+	Message string `json:"message"`
+}
+
+// asRepairCommand completes a command that leaves a request in the data directory of a witness.
+func asRepairCommand(c *cobra.Command, repair func(*Config) (message string, err error)) *cobra.Command {
+	path := c.Flags().StringP("config", "c", "/etc/quorate/witnessd.yaml", "node configuration (YAML)")
+	format := c.Flags().StringP("output", "o", "text", "text or json")
+	c.Args = cobra.NoArgs
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		cfg, err := LoadConfig(*path)
+		if *format != "text" && *format != "json" {
+			err = errors.Join(err, fmt.Errorf("--output %q: choose text or json", *format))
+		}
+		if err != nil {
+			return err
+		}
+		message, err := repair(cfg)
+		if err != nil {
+			return err
+		}
+		if *format == "json" {
+			return json.NewEncoder(c.OutOrStdout()).Encode(repairResult{Witness: cfg.Node, Message: message})
+		}
+		_, err = fmt.Fprintln(c.OutOrStdout(), message)
+		return err
+	}
+	return c
+}
+
+func confirmMoveCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "confirm-move",
+		Short: "Confirm that this witness has moved to this machine",
+		Long: `A witness that starts on another machine, or from another directory, does not vote,
+because the original may still be running. Run confirm-move on the machine that is to
+keep the vote. The witness may be running.
+
+The witness votes again after the other witnesses have recorded the move. From then on
+they refuse the original and every other copy.`,
+		Example: "  witnessd confirm-move\n  witnessd confirm-move --config /etc/quorate/witnessd.yaml --by anna -o json",
+	}
+	by := c.Flags().String("by", "", "name of the operator, for the event log (default: the user's name)")
+	force := c.Flags().Bool("force", false, "confirm although the machine looks unchanged; takes effect at the next start")
+	return asRepairCommand(c, func(cfg *Config) (string, error) {
+		operator := cmp.Or(*by, os.Getenv("SUDO_USER"), os.Getenv("USER"))
+		err := raft.ConfirmMove(nodeOptions(cfg), operator, *force)
+		return "The move of " + cfg.Node + " is confirmed on this machine. It votes again after the other witnesses " +
+			"have recorded the move. Check that with `witnessctl status`.", err
+	})
+}
+
+func skipEntryCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "skip-entry --index INDEX --term TERM",
+		Short: "Skip a Raft log entry that crashes every witness",
+		Long: `Run skip-entry on every witness, with the index and the term from the crash message.
+A running witness exits so that its supervisor restarts it. Otherwise start it yourself.
+
+Each witness then waits for all the others. The entry is skipped only if none of them has
+ever applied it, so their states stay identical and no client has seen its result.`,
+		Example: "  witnessd skip-entry --index 18234 --term 7\n  witnessd skip-entry --cancel",
+	}
+	var request raft.SkipRequest
+	c.Flags().Uint64Var(&request.Index, "index", 0, "index of the entry")
+	c.Flags().Uint64Var(&request.Term, "term", 0, "term of the entry")
+	c.Flags().StringSliceVar(&request.Without, "i-have-lost", nil,
+		"witnesses that are lost for good and did not run another version; they are not waited for")
+	cancel := c.Flags().Bool("cancel", false, "withdraw a request that the witnesses have not agreed on yet")
+	c.MarkFlagsMutuallyExclusive("cancel", "index")
+	return asRepairCommand(c, func(cfg *Config) (string, error) {
+		if *cancel {
+			return cfg.Node + " has no pending request to skip an entry any more.", raft.CancelSkip(cfg.Data)
+		}
+		if request.Index == 0 || request.Term == 0 {
+			return "", errors.New("nothing was changed: give --index and --term as they appear in the crash message")
+		}
+		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness, "+
+			"make sure that all of them are started, and check `witnessctl status`.", cfg.Node, request.Index)
+		return message, raft.RequestSkip(cfg.Data, request)
+	})
+}

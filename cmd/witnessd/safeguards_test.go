@@ -1,0 +1,110 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"hash/crc64"
+	"net"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/miekg/dns"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/alert"
+)
+
+// corruptSnapshot changes the state in the only snapshot of a stopped witness, and corrects the
+// checksums. That is what a snapshot of a state in faulty memory looks like.
+func corruptSnapshot(t *testing.T, dataDir string) {
+	dir := must.Get(filepath.Glob(filepath.Join(dataDir, "snapshots", "*")))(t)[0]
+	_, body, _ := bytes.Cut(must.Read(t, filepath.Join(dir, "state.bin")), []byte("\n"))
+	s := must.Get(witness.Unmarshal(body))(t)
+	s.Incarnation++
+	content := fmt.Appendf(nil, "{\"format\":1,\"index\":%d,\"hash\":%q}\n%s", s.Index, s.Hash(), must.Get(s.Marshal())(t))
+	checksum := crc64.New(crc64.MakeTable(crc64.ECMA))
+	must.Get(checksum.Write(content))(t)
+	var meta map[string]any
+	must.NoError(t, json.Unmarshal(must.Read(t, filepath.Join(dir, "meta.json")), &meta))
+	meta["CRC"], meta["Size"] = checksum.Sum(nil), len(content)
+	must.Write(t, filepath.Join(dir, "state.bin"), string(content))
+	must.Write(t, filepath.Join(dir, "meta.json"), string(must.Get(json.Marshal(meta))(t)))
+}
+
+func (c *trio) waitForAlert(kind string) {
+	c.Helper()
+	waitFor(c.T, "the alert "+kind, func() bool {
+		return slices.ContainsFunc(c.nodes[0].node.State().Alerts.Open(), func(a *alert.Alert) bool {
+			return slices.ContainsFunc(a.Worst, func(found alert.Condition) bool { return found.Kind == kind })
+		})
+	})
+}
+
+func TestDivergedWitnessStopsServingOnEveryPort(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t)
+	c.apply(0, "zones: [{name: example.test, ns: [{name: ns1, address: 192.0.2.1}]}]")
+	servesZone := func(i int) bool {
+		response, err := dns.Exchange(new(dns.Msg).SetQuestion("example.test.", dns.TypeSOA), c.nodes[i].DNS)
+		return err == nil && response.Rcode == dns.RcodeSuccess
+	}
+	waitFor(t, "w3 serves the zone", func() bool { return servesZone(2) })
+	must.NoError(t, c.nodes[2].node.TakeSnapshot(c.ctx))
+	c.stop[2]()
+	corruptSnapshot(t, c.nodes[2].cfg.Data)
+	c.nodes[2], c.stop[2] = serve(t, c.nodes[2].cfg, quietly)
+
+	c.waitForAlert(alert.WitnessDiverged)
+	for _, path := range []string{"/v1/status", "/v1/clusters/demo/role/primary"} {
+		status, body := c.call(2, "GET", path, "")
+		if status != http.StatusServiceUnavailable || !strings.Contains(string(body), "its state differs") {
+			t.Errorf("%s: %d %s", path, status, body)
+		}
+	}
+	c.until(http.StatusOK, 2, "GET", "/healthz", "") // A restart would not help.
+	if servesZone(2) || !servesZone(0) {
+		t.Error("only the healthy witnesses should serve the zone")
+	}
+	ctx, cancel := context.WithTimeout(c.ctx, time.Second)
+	defer cancel()
+	if _, err := c.conns[2].Get(ctx, "x", clientv3.WithSerializable()); err == nil {
+		t.Error("the etcd API answers a local read")
+	}
+	waitFor(t, "qnetd refuses connections", func() bool {
+		conn, err := net.Dial("tcp", c.nodes[2].Qnetd)
+		return err != nil || conn.Close() != nil
+	})
+	must.Get(c.conns[0].Put(c.ctx, "x", "v"))(t)
+}
+
+func TestMovedDataDirectoryNeedsConfirmation(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t)
+	c.stop[2]()
+	cfg := *c.nodes[2].cfg
+	cfg.Data += "-moved"
+	must.NoError(t, os.Rename(c.nodes[2].cfg.Data, cfg.Data))
+	c.nodes[2], c.stop[2] = serve(t, &cfg, quietly)
+	c.waitForAlert(alert.WitnessMoved)
+	if _, body := c.call(2, "GET", "/v1/status", ""); !strings.Contains(string(body), "witnessd confirm-move") {
+		t.Errorf("the witness reports %s", body)
+	}
+
+	file := filepath.Join(t.TempDir(), "witnessd.yaml")
+	must.Write(t, file, fmt.Sprintf("node: w3\ndata: %s\npeers: {w3: %q}\npeer: {listen: %[2]q}\nclear: [peer, http, etcd]\n",
+		cfg.Data, cfg.Peer.Listen))
+	out, err := run(t, "", "confirm-move", "--config", file, "--by", "anna", "-o", "json")
+	if err != nil || !json.Valid([]byte(out)) {
+		t.Fatal(out, err)
+	}
+	c.eventually("w3 serves again", func() error { _, err := c.conns[2].Put(c.ctx, "x", "v"); return err })
+}

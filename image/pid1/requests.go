@@ -1,0 +1,96 @@
+//go:build linux
+
+package pid1
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+
+	"quorate/hw"
+	"quorate/image/settings"
+)
+
+// An appliance has no shell. An operator requests a repair command of witnessd by putting a file
+// with the name of that command on the boot partition.
+const (
+	confirmMoveName = "confirm-move.yaml"
+	skipEntryName   = "skip-entry.yaml"
+)
+
+// repairRequest is the content of such a file.
+type repairRequest struct {
+	Witness string                `yaml:"witness"`
+	By      string                `yaml:"by"`
+	Index   uint64                `yaml:"index"`
+	Term    uint64                `yaml:"term"`
+	Lost    settings.List[string] `yaml:"i_have_lost"`
+	Cancel  bool                  `yaml:"cancel"`
+}
+
+// repairArguments returns the arguments of witnessd for a request to the named witness.
+func repairArguments(file string, raw []byte, witness string) ([]string, error) {
+	var r repairRequest
+	decoder := yaml.NewDecoder(bytes.NewReader(raw))
+	decoder.KnownFields(true)
+	if err := decoder.Decode(&r); err != nil || r.Witness != witness {
+		return nil, errors.Join(fmt.Errorf("it must contain the line `witness: %s`", witness), err)
+	}
+	args := []string{strings.TrimSuffix(file, ".yaml"), "--config=" + etcDir + "/" + nodeName}
+	switch {
+	case file == confirmMoveName:
+		return append(args, "--by="+cmp.Or(r.By, "the author of "+file)), nil
+	case r.Cancel:
+		return append(args, "--cancel"), nil
+	}
+	return append(args, fmt.Sprint("--index=", r.Index), fmt.Sprint("--term=", r.Term),
+		"--i-have-lost="+strings.Join(r.Lost, ",")), nil
+}
+
+// runRepairRequests carries out the requests before the witness starts. Each file is removed first,
+// so that a later copy of this disk does not confirm itself.
+func runRepairRequests(ctx context.Context) {
+	for _, file := range []string{confirmMoveName, skipEntryName} {
+		path := bootDir + "/" + file
+		if !there(path) {
+			continue
+		}
+		raw, err := os.ReadFile(path)
+		if err = errors.Join(err, removeBoot([]string{path})); err == nil {
+			err = runRepairRequest(ctx, file, raw)
+		}
+		if err != nil {
+			report(file, hw.Trouble{
+				Text: file + " was not carried out: " + err.Error(),
+				Do:   "correct the file and put it on the partition QUORATE again (docs/witness-repair.md)",
+			})
+		}
+	}
+}
+
+func runRepairRequest(ctx context.Context, file string, raw []byte) error {
+	config, err := readOwn(configDir, nodeName)
+	if err != nil {
+		return err
+	}
+	args, err := repairArguments(file, raw, nodeOf(config))
+	if err != nil {
+		return err
+	}
+	return lastWords(call(ctx, append([]string{"/bin/witnessd"}, args...)...))
+}
+
+// grantIdentity lets the witness read the identifiers by which it recognizes its machine.
+func grantIdentity() {
+	for _, file := range hw.IdentityFiles {
+		if err := os.Chown(file, uid, gid); err != nil && !errors.Is(err, os.ErrNotExist) {
+			say("machine identity: %v", err)
+		}
+	}
+}

@@ -1,0 +1,76 @@
+package enrol
+
+import (
+	"crypto/x509"
+	"errors"
+	"log/slog"
+	"testing"
+	"time"
+
+	"quorate/test/must"
+	"quorate/witness/access"
+	"quorate/witness/access/authn"
+	"quorate/witness/member"
+	"quorate/witness/member/pki"
+)
+
+func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {
+	k, n := first(t, pki.WitnessLife, 0)
+	must.NoError(t, errors.Join(k.importAuthority(t.Context()), k.report(t.Context())))
+	admin := access.Principal{Name: "ann", Kind: access.Person, Roles: []access.Grant{{Role: "admin"}}}
+	n.Must(t, access.SetPrincipal{Principal: admin, By: "w1"})
+	issue := func(kind, name string) *x509.Certificate {
+		request := must.Get(pki.NewRequest(must.Get(pki.NewKey())(t)))(t)
+		text, _, err := k.Issue(t.Context(), kind, name, string(request), 0, "ann")
+		must.NoError(t, err)
+		return must.Get(pki.ParseCerts([]byte(text)))(t)[0]
+	}
+	issuedBefore := issue(pki.KindPrincipal, "ann")
+	ca, _, err := k.authority() // Every witness can do this.
+	must.NoError(t, err)
+	n.Must(t, member.MemberCmd{Op: member.MemberRemove, Name: "w2"})
+
+	gate := authn.New(authn.Options{Node: n, Cluster: "quorate", Log: slog.New(slog.DiscardHandler)})
+	public, now := must.Get(pki.NewKey())(t).Public(), time.Now()
+	for name, forged := range map[string]*x509.Certificate{
+		"a principal":        must.Get(ca.SignPrincipal("ann", public, time.Hour, now))(t),
+		"a member":           must.Get(ca.SignWitness("w1", nil, public, time.Hour, now))(t),
+		"a new witness":      must.Get(ca.SignWitness("w9", nil, public, time.Hour, now))(t),
+		"a common name":      must.Get(ca.SignQnetd("ann", public, now))(t),
+		"a corosync cluster": must.Get(ca.SignQdevice("ha", public, time.Hour, now))(t),
+	} {
+		if who, err := gate.Certificate(forged, "192.0.2.1"); err == nil {
+			t.Errorf("the certificate for %s is accepted as %s", name, who.Name)
+		}
+		if err := pki.CheckRecorded(forged, n.State()); !errors.Is(err, pki.ErrNotRecorded) {
+			t.Errorf("the certificate for %s: %v", name, err)
+		}
+	}
+	renewed := must.Get(ca.Renew(k.Identity.Now().Leaf, now))(t)
+	for _, genuine := range []*x509.Certificate{issuedBefore, issue(pki.KindPrincipal, "ann"), renewed} {
+		must.Get(gate.Certificate(genuine, "192.0.2.1"))(t)
+	}
+	must.NoError(t, pki.CheckRecorded(issue(pki.KindQdevice, "ha"), n.State()))
+
+	// The old authority stays exposed after it has been replaced, and the new one is not.
+	next := must.Get(pki.NewAuthority("quorate", time.Hour, now))(t)
+	must.NoError(t, k.keep(t.Context(), member.Authority{Cert: string(next.PEM()), Replace: true}, "key", ""))
+	must.NoError(t, pki.CheckRecorded(must.Get(next.SignPrincipal("ann", public, time.Hour, now))(t), n.State()))
+	if pki.CheckRecorded(must.Get(ca.SignPrincipal("ann", public, time.Hour, now))(t), n.State()) == nil {
+		t.Error("the old authority is no longer exposed")
+	}
+}
+
+func TestRemovalEndsTheInvitationsOfThatWitness(t *testing.T) {
+	k, n := first(t, pki.WitnessLife, 0)
+	must.NoError(t, k.importAuthority(t.Context()))
+	secret, _ := invited(t, k)
+	n.Must(t, member.MemberCmd{Op: member.MemberRemove, Name: "w2"})
+	if n.State().Invitation(pki.HashSecret(secret)) == nil {
+		t.Fatal("the removal of another witness has ended the invitation")
+	}
+	n.Must(t, member.MemberCmd{Op: member.MemberRemove, Name: "w1"})
+	if n.State().Invitation(pki.HashSecret(secret)) != nil {
+		t.Error("the removed witness can use its own invitation")
+	}
+}

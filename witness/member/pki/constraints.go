@@ -1,0 +1,83 @@
+package pki
+
+import (
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+)
+
+// ownDomain is the parent of the DNS name that every witness certificate has. It never resolves.
+// Without any DNS name, OpenSSL and NSS would check the common name against the constraints.
+const ownDomain = "quorate.invalid"
+
+// constrain limits an authority to TLS, to the URIs of its cluster, and to the permitted DNS domains
+// and IP ranges. Whoever has its key then cannot impersonate other servers. If no range is given,
+// IP addresses are not limited, because later witnesses can be anywhere.
+func constrain(root *x509.Certificate, cluster string, permitted []string) error {
+	root.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
+	root.PermittedDNSDomainsCritical = true
+	root.PermittedDNSDomains = []string{ownDomain, "localhost"}
+	if net.ParseIP(cluster) == nil { // A URI constraint cannot name an IP address.
+		root.PermittedURIDomains = []string{cluster}
+	}
+	var faults []error
+	for _, name := range permitted {
+		if _, network, err := net.ParseCIDR(name); err == nil {
+			root.PermittedIPRanges = append(root.PermittedIPRanges, network)
+			continue
+		}
+		if CheckName("domain", name) != nil || net.ParseIP(name) != nil {
+			faults = append(faults, fmt.Errorf("%q cannot be permitted: give a DNS domain such as example.com, "+
+				"or an IP range such as 10.0.0.0/8", name))
+		}
+		if !slices.Contains(root.PermittedDNSDomains, name) {
+			root.PermittedDNSDomains = append(root.PermittedDNSDomains, name)
+		}
+	}
+	return errors.Join(faults...)
+}
+
+// DefaultDomain returns the domain to permit for the address of a witness, so that later witnesses
+// can have names next to it. It never returns a top-level domain for a longer name. For an IP
+// address it returns false.
+func DefaultDomain(address string) (string, bool) {
+	if _, parent, _ := strings.Cut(address, "."); strings.Contains(parent, ".") {
+		return parent, net.ParseIP(address) == nil
+	}
+	return address, net.ParseIP(address) == nil
+}
+
+// checkPermitted returns an error if clients would reject a certificate for the address.
+func (a *Authority) checkPermitted(address string) error {
+	if ip := net.ParseIP(address); ip != nil {
+		ranges := a.Cert.PermittedIPRanges
+		if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r *net.IPNet) bool { return r.Contains(ip) }) {
+			return nil
+		}
+		return fmt.Errorf("no certificate can be issued for %s, because the certificate authority permits only %v: "+
+			"use such an address, or replace the authority (docs/identity.md)", address, ranges)
+	}
+	domains := a.Cert.PermittedDNSDomains
+	contains := func(domain string) bool {
+		return strings.HasSuffix(strings.ToLower("."+address), strings.ToLower("."+domain))
+	}
+	if len(domains) == 0 || slices.ContainsFunc(domains, contains) {
+		return nil
+	}
+	return fmt.Errorf("no certificate can be issued for %s, because the certificate authority permits only the "+
+		"domains %s: use an IP address, or replace the authority (docs/identity.md)", address, strings.Join(domains, ", "))
+}
+
+// QdeviceRoot returns a root certificate with the same name and key but without name constraints,
+// for the NSS database of corosync-qdevice only. NSS checks the fixed common name "Qnetd Server"
+// against DNS constraints, and no valid constraint can permit a name that contains a space.
+func (a *Authority) QdeviceRoot(now time.Time) (*x509.Certificate, error) {
+	return a.create(&x509.Certificate{
+		RawSubject: a.Cert.RawSubject, SubjectKeyId: a.Cert.SubjectKeyId, URIs: a.Cert.URIs, NotAfter: a.Cert.NotAfter,
+		IsCA: true, MaxPathLenZero: true, KeyUsage: a.Cert.KeyUsage, ExtKeyUsage: a.Cert.ExtKeyUsage,
+	}, a.Cert.PublicKey, now)
+}

@@ -1,0 +1,31 @@
+package seal
+
+import (
+	"bytes"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/test/must"
+	"quorate/witness/member"
+)
+
+func TestRemovalReplacesTheDataKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster("w1", "w2", "w3")
+		w1, w2, w3 := c.start(t, "w1"), c.start(t, "w2"), c.start(t, "w3")
+		c.put(t, w1)
+		time.Sleep(time.Minute)
+		before := must.Get(w3.DeriveKey("gossip"))(t)
+		c.Must(t, member.MemberCmd{Op: member.MemberRemove, Name: "w3"})
+		time.Sleep(time.Minute)
+		must.Equal(t, c.State().KeyVersion(), 2)
+		if _, err := w3.DeriveKey("gossip"); err == nil || reads(w3, "bmc1", "password", plainText) {
+			t.Error("the removed witness has the new data key")
+		}
+		after := must.Get(w1.DeriveKey("gossip"))(t)
+		if bytes.Equal(before, after) || !bytes.Equal(after, must.Get(w2.DeriveKey("gossip"))(t)) {
+			t.Error("the members do not share a new gossip key")
+		}
+	})
+}
