@@ -67,6 +67,7 @@ func TestGossipFollowsAWitnessThatWasKilled(t *testing.T) {
 	t.Parallel()
 	start := func(name, ip string) *gossip {
 		n := &Node{peers: &peerTable{known: map[string]*peerInfo{}}, opts: Options{Name: name, GossipListen: ip + ":0", Refused: func(string, net.Addr, error) {}}}
+		n.fsm, n.trust.list = newFSM(), new(trustList)
 		g := must.Get(n.startGossip(t.Context()))(t)
 		t.Cleanup(func() { _ = g.list.Shutdown() })
 		return g
@@ -102,6 +103,7 @@ func FuzzGossip(f *testing.F) {
 	o := Options{Name: "a", Cluster: "lab", GossipListen: addr, GossipKey: make([]byte, 32), Log: slog.New(slog.DiscardHandler)}
 	o.Refused = func(string, net.Addr, error) {}
 	n := &Node{opts: o, peers: &peerTable{known: map[string]*peerInfo{}}}
+	n.fsm, n.trust.list = newFSM(), new(trustList)
 	ctx, cancel := context.WithCancel(context.Background())
 	g := must.Get(n.startGossip(ctx))(f)
 	f.Cleanup(func() {
