@@ -40,12 +40,11 @@ func corruptSnapshot(t *testing.T, dataDir string) {
 	must.Write(t, filepath.Join(dir, "meta.json"), string(must.Get(json.Marshal(meta))(t)))
 }
 
-func (c *trio) waitForAlert(kind string) {
+// waitForCondition waits until w1 reports a condition, from which the leader makes the alert.
+func (c *trio) waitForCondition(kind string) {
 	c.Helper()
-	waitFor(c.T, "the alert "+kind, func() bool {
-		return slices.ContainsFunc(c.nodes[0].node.State().Alerts.Open(), func(a *alert.Alert) bool {
-			return slices.ContainsFunc(a.Worst, func(found alert.Condition) bool { return found.Kind == kind })
-		})
+	waitFor(c.T, "the condition "+kind, func() bool {
+		return slices.ContainsFunc(c.nodes[0].lastConditions(), func(found alert.Condition) bool { return found.Kind == kind })
 	})
 }
 
@@ -63,7 +62,7 @@ func TestDivergedWitnessStopsServingOnEveryPort(t *testing.T) {
 	corruptSnapshot(t, c.nodes[2].cfg.Data)
 	c.nodes[2], c.stop[2] = serve(t, c.nodes[2].cfg, quietly)
 
-	c.waitForAlert(alert.WitnessDiverged)
+	c.waitForCondition(alert.WitnessDiverged)
 	for _, path := range []string{"/v1/status", "/v1/clusters/demo/role/primary"} {
 		status, body := c.call(2, "GET", path, "")
 		if status != http.StatusServiceUnavailable || !strings.Contains(string(body), "its state differs") {
@@ -94,7 +93,7 @@ func TestMovedDataDirectoryNeedsConfirmation(t *testing.T) {
 	cfg.Data += "-moved"
 	must.NoError(t, os.Rename(c.nodes[2].cfg.Data, cfg.Data))
 	c.nodes[2], c.stop[2] = serve(t, &cfg, quietly)
-	c.waitForAlert(alert.WitnessMoved)
+	c.waitForCondition(alert.WitnessMoved)
 	if _, body := c.call(2, "GET", "/v1/status", ""); !strings.Contains(string(body), "witnessd confirm-move") {
 		t.Errorf("the witness reports %s", body)
 	}
