@@ -82,7 +82,10 @@ func TestDivergedWitnessStopsServingOnEveryPort(t *testing.T) {
 		conn, err := net.Dial("tcp", c.nodes[2].Qnetd)
 		return err != nil || conn.Close() != nil
 	})
-	must.Get(c.conns[0].Put(c.ctx, "x", "v"))(t)
+	c.eventually("w1 accepts a write", func() error { _, err := c.conns[0].Put(c.ctx, "x", "v"); return err })
+	if !c.nodes[0].node.InService() || !c.nodes[1].node.InService() {
+		t.Error("a healthy witness has stopped serving")
+	}
 }
 
 func TestMovedDataDirectoryNeedsConfirmation(t *testing.T) {
@@ -99,7 +102,8 @@ func TestMovedDataDirectoryNeedsConfirmation(t *testing.T) {
 	}
 
 	file := filepath.Join(t.TempDir(), "witnessd.yaml")
-	must.Write(t, file, fmt.Sprintf("node: w3\ndata: %s\npeers: {w3: %q}\npeer: {listen: %[2]q}\nclear: [peer, http, etcd]\n",
+	must.Write(t, file, fmt.Sprintf("node: w3\ndata: %s\npeers: {w3: %q}\npeer: {listen: %[2]q}\nclear: [peer, http, etcd]\n"+
+		"http: {listen: '127.0.0.1:8080'}\n",
 		cfg.Data, cfg.Peer.Listen))
 	out, err := run(t, "", "confirm-move", "--config", file, "--by", "anna", "-o", "json")
 	if err != nil || !json.Valid([]byte(out)) {

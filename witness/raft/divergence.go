@@ -34,6 +34,8 @@ const (
 	hashCostFactor = 100
 	// tieGrace lets the other voters report before a single mismatch suspends a healthy witness.
 	tieGrace = 2 * helloEvery
+	// hashGrace replaces tieGrace while a majority matches by digest and its next hash is awaited.
+	hashGrace = 3 * checkpointPeriod
 
 	// MetaVersion is the key of the program's version in [Options.Meta].
 	MetaVersion = "version"
@@ -153,6 +155,9 @@ func (c *peerComparison) refresh(own *fingerprints, applied uint64) {
 // compareFingerprints processes the fingerprints in a hello.
 func (n *Node) compareFingerprints(name string, h *helloMessage) {
 	own, applied := &n.fsm.fingerprints, n.State().Index
+	if h.Disputed {
+		n.peerDisputed.Store(true)
+	}
 	digest := fingerprint{h.Index, h.Term, h.Digest}
 	n.peers.amend(name, func(p *peerInfo) {
 		c := &p.comparison
@@ -170,9 +175,10 @@ func (n *Node) compareFingerprints(name string, h *helloMessage) {
 
 // stateVerdict is the result of comparing this witness with all voters.
 type stateVerdict struct {
-	differing []string // voters whose state differs
-	outvoted  bool     // they are a majority
-	confirmed bool     // a majority has matched this witness at or after every mismatch
+	differing  []string // voters whose state differs
+	outvoted   bool     // they are a majority
+	confirmed  bool     // a majority has matched this witness at or after every mismatch
+	awaitsHash bool     // a majority has done so by digest, but not yet by hash
 }
 
 // judgeState compares this witness with the other voters.
@@ -189,17 +195,22 @@ func judgeState(isVoter bool, others map[string]peerComparison) (v stateVerdict)
 	if digestMismatch > 0 {
 		hashMismatch = 0 // The digest alone shows who is right, and hashes are exchanged less often.
 	}
-	voters, matching := len(others), 0
+	voters, matching, matchingDigest := len(others), 0, 0
 	if isVoter {
 		voters++
 		matching++
+		matchingDigest++
 	}
 	for _, c := range others {
 		// A match before the mismatch says nothing about who is right.
 		if !c.differs() && c.digest.index >= digestMismatch && c.hash.index >= hashMismatch {
 			matching++
 		}
+		if !c.differs() && c.digest.index >= hashMismatch {
+			matchingDigest++
+		}
 	}
+	v.awaitsHash = hashMismatch > 0 && matchingDigest > voters/2
 	v.outvoted = len(v.differing) > voters/2
 	v.confirmed = len(v.differing) == 0 || matching > voters/2
 	return v
@@ -208,10 +219,17 @@ func judgeState(isVoter bool, others map[string]peerComparison) (v stateVerdict)
 func (n *Node) currentVerdict(r *raft.Raft) stateVerdict {
 	others, applied := map[string]peerComparison{}, n.State().Index
 	for _, name := range votersOf(r) {
-		if name != n.opts.Name {
-			n.peers.amend(name, func(p *peerInfo) { p.comparison.refresh(&n.fsm.fingerprints, applied) })
-			others[name] = n.peers.get(name).comparison
+		if name == n.opts.Name {
+			continue
 		}
+		n.peers.amend(name, func(p *peerInfo) {
+			p.comparison.refresh(&n.fsm.fingerprints, applied)
+			// A witness that a majority has outvoted is no evidence against this one.
+			if halted, ok := errors.AsType[haltedError](p.err); ok && halted.reason.Cause == health.ImpairedDiverged {
+				p.comparison = peerComparison{}
+			}
+		})
+		others[name] = n.peers.get(name).comparison
 	}
 	return judgeState(n.votes(n.opts.Name), others)
 }
@@ -222,6 +240,9 @@ func (n *Node) hashStates(ctx context.Context) {
 	var cost time.Duration
 	var hashedAt time.Time
 	for previous := n.State(); pause(ctx, helloEvery); previous = n.State() {
+		if n.disputed.Load() || n.peerDisputed.Swap(false) {
+			cost = 0 // A witness is waiting for the next hash, so its cost does not matter.
+		}
 		// The stride is a power of two, so slow and fast witnesses still share checkpoints.
 		stride := time.Duration(1)
 		for stride*checkpointPeriod < hashCostFactor*cost {
@@ -250,13 +271,17 @@ func (n *Node) watchDivergence(ctx context.Context, r *raft.Raft) {
 		v := n.currentVerdict(r)
 		names := strings.Join(v.differing, " and ")
 		n.disputed.Store(!v.confirmed)
+		grace := tieGrace
+		if v.awaitsHash {
+			grace = hashGrace
+		}
 		switch {
 		case v.outvoted:
 			n.haltDiverged("has stopped serving and voting, because its state differs from that of " + names)
 		case v.confirmed:
 			confirmedAt = time.Now()
 			n.resume()
-		case time.Since(confirmedAt) >= tieGrace && n.InService():
+		case time.Since(confirmedAt) >= grace && n.InService():
 			n.suspend(health.ImpairedDisputed, fmt.Sprintf(
 				"has stopped serving, because its state differs from that of %s and no majority confirms either", names))
 			n.handOver(r) // Another witness may have the majority that this one cannot see.

@@ -122,3 +122,18 @@ func TestEarlierMatchDoesNotConfirmAWitness(t *testing.T) {
 		t.Errorf("with a match at the mismatch: %+v", v)
 	}
 }
+
+// A healthy witness must not stop serving because another healthy one is slow to hash its state.
+func TestHealthyWitnessWaitsForASlowHash(t *testing.T) {
+	others := map[string]peerComparison{
+		"b": {digest: comparison{index: 20}, hash: comparison{index: 20, mismatchAt: 20}},
+		"c": {digest: comparison{index: 20}, hash: comparison{index: 10}},
+	}
+	if v := judgeState(true, others); v.confirmed || !v.awaitsHash {
+		t.Errorf("while c is up to date: %+v", v)
+	}
+	others["c"] = peerComparison{digest: comparison{index: 10}, hash: comparison{index: 10}}
+	if v := judgeState(true, others); v.awaitsHash {
+		t.Errorf("while c is down: %+v", v)
+	}
+}

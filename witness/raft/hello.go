@@ -26,6 +26,7 @@ type helloMessage struct {
 	Digest uint64            `json:"digest"`           // of the state after it
 	Hashes []fingerprint     `json:"hashes,omitempty"` // of recent states
 
+	Disputed   bool                `json:"disputed,omitempty"`    // it waits for a majority to confirm its state
 	Processes  map[string]lastSeen `json:"processes,omitempty"`   // see learnProcesses
 	TrustIndex uint64              `json:"trust_index,omitempty"` // of its trust list
 	Trust      *trustList          `json:"trust,omitempty"`       // only for a peer with an older list
@@ -45,6 +46,7 @@ func (n *Node) ownHello(to string) helloMessage {
 	s := n.State()
 	h := helloMessage{Meta: n.opts.Meta, Level: n.level(), Index: s.Index, Digest: s.Digest(), RTT: n.rtts.shortest(), Gap: n.lastGap(), Impaired: n.selfImpaired(), Peer: n.transport.addr, Found: n.foundAt(to)}
 	h.Term = s.Term
+	h.Disputed = n.disputed.Load()
 	h.Hashes = n.fsm.fingerprints.recentHashes()
 	h.Processes = n.peers.processes()
 	list := n.trust.current()

@@ -38,9 +38,10 @@ type Node struct {
 	slot   chan struct{} // held while an entry is stamped and queued
 	guard  rollbackGuard
 
-	service   serviceState
-	disputed  atomic.Bool   // the state differs from that of a voter, and no majority confirms it
-	crashedAt atomic.Uint64 // index of the entry at which an earlier process crashed, or 0
+	service      serviceState
+	disputed     atomic.Bool   // the state differs from that of a voter, and no majority confirms it
+	peerDisputed atomic.Bool   // a peer has reported that about itself since the last hash
+	crashedAt    atomic.Uint64 // index of the entry at which an earlier process crashed, or 0
 
 	// The other witnesses.
 	transport  *transport
