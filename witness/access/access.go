@@ -63,12 +63,13 @@ type Grant struct {
 	Site    string `json:"site,omitempty" doc:"only for hosts at this site, and clusters that are wholly there"`
 	Tier    string `json:"tier,omitempty" doc:"only for clusters of this tier"`
 	As      string `json:"as,omitempty" doc:"fence orders only on behalf of this host"`
+	Member  string `json:"member,omitempty" doc:"of the role cluster:NAME: act only as this member of the cluster"`
 }
 
 // String returns the grant as `witnessctl access grant` takes it.
 func (g Grant) String() string {
 	out := g.Role
-	for _, f := range [...][2]string{{"cluster", g.Cluster}, {"site", g.Site}, {"tier", g.Tier}, {"as", g.As}} {
+	for _, f := range [...][2]string{{"cluster", g.Cluster}, {"site", g.Site}, {"tier", g.Tier}, {"as", g.As}, {"member", g.Member}} {
 		if f[1] != "" {
 			out += " " + f[0] + "=" + f[1]
 		}
@@ -163,10 +164,15 @@ type Target struct {
 	Cluster   string
 	Host      string
 	Requester string // on whose behalf a fence order is
+	Member    string // of Cluster, in whose name the caller acts; "" if the call is not in a member's name
 	Witness   string
 	Order     string // by which the host or cluster was found; a refusal names this, and not them
 	Part      bool   // whatever of it is in their scope will do: the answer leaves out the rest
 }
+
+// AnyMember, as [Target.Member], asks for a credential that is not limited to one member. No member
+// can have this name.
+const AnyMember = "*"
 
 // Permit is the answer to a question of access.
 type Permit struct {
@@ -186,11 +192,12 @@ func ParseGrant(text string) (Grant, error) {
 		return Grant{}, entry.Errorf(entry.CodeInvalid, "no role is given")
 	}
 	g := Grant{Role: fields[0]}
+	scopes := map[string]*string{"cluster": &g.Cluster, "site": &g.Site, "tier": &g.Tier, "as": &g.As, "member": &g.Member}
 	for _, f := range fields[1:] {
 		key, value, _ := strings.Cut(f, "=")
-		at, known := map[string]*string{"cluster": &g.Cluster, "site": &g.Site, "tier": &g.Tier, "as": &g.As}[key]
+		at, known := scopes[key]
 		if !known || value == "" || *at != "" {
-			return Grant{}, entry.Errorf(entry.CodeInvalid, "%q is no scope of a role: write cluster=, site=, tier= or as=, each once", f)
+			return Grant{}, entry.Errorf(entry.CodeInvalid, "%q is no scope of a role: write cluster=, site=, tier=, as= or member=, each once", f)
 		}
 		*at = value
 	}

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"quorate/witness/words"
 )
 
 // Authorize reports whether a caller may do something to a target now. Every front end calls it,
@@ -110,8 +112,16 @@ func (s *Directory) covering(grants []Grant, p Permission, t Target) int {
 	return slices.IndexFunc(grants, func(g Grant) bool { return g.Allows(p) && s.covers(g, p, t) })
 }
 
+// excludesMember reports whether a grant is limited to a member other than this one.
+func (g Grant) excludesMember(member string) bool {
+	return g.Member != "" && member != "" && g.Member != member
+}
+
 // covers says whether a target lies in the scope of a grant, all of it.
 func (s *Directory) covers(g Grant, p Permission, t Target) bool {
+	if g.excludesMember(t.Member) {
+		return false
+	}
 	cluster, site := t.Cluster, ""
 	if t.Host != "" {
 		spec := s.HostSpec(t.Host)
@@ -194,6 +204,10 @@ func (t Target) String() string {
 		return "order " + t.Order
 	case t.Host != "":
 		return "host " + t.Host
+	case t.Member == AnyMember:
+		return "other hosts of cluster " + t.Cluster
+	case t.Member != "":
+		return fmt.Sprintf("member %s of cluster %s", words.Short(t.Member), t.Cluster)
 	case t.Cluster != "":
 		return "cluster " + t.Cluster
 	case t.Witness != "":

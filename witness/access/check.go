@@ -58,12 +58,16 @@ func (g Grant) fault() string {
 	switch {
 	case ofCluster && !words.GoodName(own):
 		return fmt.Sprintf("role %q names no cluster", g.Role)
-	case ofCluster && g != Grant{Role: g.Role}:
+	case ofCluster && g != Grant{Role: g.Role, Member: g.Member}:
 		return fmt.Sprintf("role %s has its scope in its name", g.Role)
 	case !ofCluster && g.Role != RoleAdmin && (!known || g.Role == Machine || g.Role == roleCluster):
 		return fmt.Sprintf("there is no role %q; there are viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME", g.Role)
 	case g.Role == RoleEtcdReader && (g.Cluster == "" || g.Site+g.Tier != ""):
 		return "the role etcd-reader is for exactly one cluster: give it the scope cluster=NAME and no other"
+	case g.Member != "" && !ofCluster:
+		return fmt.Sprintf("member=%s is for the role cluster:NAME only", words.Short(g.Member))
+	case g.Member != "" && !words.GoodName(g.Member):
+		return fmt.Sprintf("%q cannot be the name of a member", words.Short(g.Member))
 	case g.As != "" && g.Role != RoleFencer:
 		return fmt.Sprintf("as=%s is for the role fencer only", g.As)
 	}

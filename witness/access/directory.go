@@ -254,6 +254,31 @@ func (s *Directory) KeysOf(who Who) (prefixes []string, all bool) {
 	return prefixes, false
 }
 
+// MemberLimits returns, for each cluster in which a caller may act only as certain members, the
+// names of those members.
+func (s *Directory) MemberLimits(who Who) map[string][]string {
+	var limits map[string][]string
+	grants, narrow, _ := s.grants(who)
+	for _, g := range slices.Concat(grants, narrow) {
+		name, _ := g.ClusterOf()
+		mayActAs := func(member string) bool {
+			return s.Authorize(who, MayUseKeys, Target{Cluster: name, Member: member}).OK
+		}
+		if g.Member == "" || mayActAs(AnyMember) {
+			continue
+		}
+		if limits == nil {
+			limits = map[string][]string{}
+		}
+		members := limits[name]
+		if mayActAs(g.Member) && !slices.Contains(members, g.Member) {
+			members = append(members, g.Member)
+		}
+		limits[name] = members
+	}
+	return limits
+}
+
 // RefusedKey says what somebody lacks who may not use a key of the etcd API.
 func (s *Directory) RefusedKey(name, key string) Permit {
 	const rule = "access.keys"

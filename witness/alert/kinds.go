@@ -45,6 +45,8 @@ const (
 	Unfenceable       = "unfenceable"
 	WrongDevice       = "wrong-device"
 	Unproven          = "unproven"
+	MemberConflict    = "member-conflict"
+	WeakIdentity      = "weak-identity"
 	Approval          = "approval"
 	ExecutionStopped  = "execution-stopped"
 	DrillFailed       = "drill-failed"
@@ -297,6 +299,16 @@ var watched = []Kind{
 		ID: WrongDevice, Topic: "fence", Severity: Warning, For: 5 * time.Second, Louder: true, Title: "a fence device is that of another machine", Next: "its off proves nothing",
 		Means: "The device said that the host is off while the host was alive.",
 		Ends:  "when the right device is declared", Do: "Declare the right outlet or BMC, and find out what the wrong one switches.",
+	},
+	{
+		ID: MemberConflict, Severity: Warning, Title: "another machine acts as a member", Next: "its calls are refused",
+		Means: "A machine uses the name or the session of a lease member that runs elsewhere. It is usually a copy of a VM, or has a copy of agent.yaml.",
+		Ends:  "two minutes after its last call", Do: "Stop the copy, or correct `member` in its agent.yaml. If the member's own host calls from that address, add the address to `addresses` or `via` of the host.",
+	},
+	{
+		ID: WeakIdentity, Severity: Info, Title: "a member could be mistaken for another", Next: "a wrong member name could get the wrong host fenced",
+		Means: "A member calls from an address that is not configured for its host, or its credential is valid for other members too.",
+		Ends:  "when each member has begun a session from a configured address, with its own credential", Do: "Add the address to `addresses` of the host, or to `via` for a NAT gateway or a proxy. Give each agent its own credential with `witnessctl access grant NAME cluster:CLUSTER --member MEMBER`, and restart it.",
 	},
 	{
 		ID: Unproven, Severity: Info, Title: "a fence device was never tried", Next: "a failover waits longer",

@@ -24,6 +24,9 @@ type Cluster struct {
 	HolderLease int64      `json:"holder_lease,omitempty"` // lease of the leader key
 	HolderSince entry.Time `json:"holder_since,omitempty"` // of the grant; a host that was unreachable before it is no news
 
+	// HolderAddress is the source address of the holder's calls, or "" if it is not known.
+	HolderAddress string `json:"holder_address,omitempty"`
+
 	Last         string        `json:"last,omitempty"`    // the holder before, while vacant
 	PendingFence *PendingFence `json:"guard,omitempty"`   // the holder's lease is dead, its key is kept
 	Release      *Release      `json:"release,omitempty"` // how the last epoch ended

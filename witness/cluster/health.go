@@ -67,7 +67,10 @@ func (v View) NextPowerOff(c *Cluster) health.Health {
 	device, noDevice := s.RuleDevice(name)
 	blast, tooMany := RuleBlast(s, c, name, true)
 	rate, tooOften := RuleRate(s, v.Now, name, false)
+	rightHost, wrongHost := s.RuleHolderAddress(name)
 	switch {
+	case !rightHost:
+		return health.Of(c.Name, health.CauseWrongHost, "correct the hosts of the members", "%s", wrongHost.Text)
 	case !device:
 		return health.Of(c.Name, health.CauseNoDevice, "declare a fence device for "+words.OrName(name, c.Holder), "%s", noDevice.Text)
 	case len(s.PathWitnesses(name)) == 0:

@@ -155,6 +155,7 @@ func (tx Tx) endEpoch(c *Cluster, how Release) {
 	tx.Phase(c, "released", text)
 	tx.Event(entry.Event{Kind: "released", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
 	c.Last, c.Holder, c.HolderHost, c.HolderLease = c.Holder, "", "", 0
+	c.HolderAddress = ""
 	c.PendingFence, c.Overdue, c.DryRunEntry = nil, nil, 0
 }
 

@@ -18,6 +18,10 @@ type Txn struct {
 	Remote bool `json:"remote,omitempty"`
 	// Announced is the index of the entry that announced this request, or 0 for the first attempt.
 	Announced uint64 `json:"announced,omitempty"`
+	// From is the client's source address, or "" if it is not known.
+	From string `json:"from,omitempty"`
+	// Members lists, by cluster, the members to which the client's credential is limited.
+	Members map[string][]string `json:"members,omitempty"`
 }
 
 func (Txn) CommandName() string { return "txn" }
@@ -34,7 +38,7 @@ func (tx Tx) txn(c Txn) {
 		tx.Err = entry.KVError(err)
 		return
 	}
-	if refusal := tx.guard(&change{req: &c.Req, done: res.Succeeded, next: next, evs: evs}); refusal != nil {
+	if refusal := tx.guard(&change{txn: &c, req: &c.Req, done: res.Succeeded, next: next, evs: evs}); refusal != nil {
 		if isLostRace(refusal, &c.Req) {
 			tx.Reply = &kv.TxnResult{Revision: tx.State.KV.Revision()}
 			return
@@ -58,6 +62,9 @@ func (tx Tx) txn(c Txn) {
 		}
 	}
 	tx.markReleased(released)
+	if c.From != "" {
+		tx.recordHolderAddresses(c.From, evs)
+	}
 	tx.Reply = &res
 	tx.trimHistory()
 }
@@ -108,6 +115,7 @@ func (tx Tx) keyChanged(name, rest string, ev *kv.Event, how Release) {
 
 // change is a transaction that would take effect.
 type change struct {
+	txn  *Txn
 	req  *kv.TxnRequest
 	done bool      // its comparisons held
 	next *kv.Store // the key space after it
@@ -126,9 +134,9 @@ func (tx Tx) guard(ch *change) *entry.Error {
 		if !c.SpeaksEtcd() {
 			return &entry.Error{Code: entry.CodeGuarded, Rule: "guard.kind", Msg: fmt.Sprintf("the keys of %s can be read, not written: its members acquire and release it by /v1/leases/%[1]s", name)}
 		}
-		var err *entry.Error
+		err := tx.State.checkSender(c, ch.txn, rest, &ch.evs[i])
 		switch kind, guardsKeys := c.kind.(SuccessionKind); {
-		case !c.Guarded():
+		case err != nil, !c.Guarded():
 		case rest == "leader":
 			err = tx.guardKey(c, ch, &ch.evs[i])
 		case guardsKeys:

@@ -68,6 +68,9 @@ func (s *Registry) notProof(name string, g host.Grade) string {
 	if !g.Proves() {
 		return fmt.Sprintf("evidence of grade %q is no proof", g)
 	}
+	if ok, f := s.RuleHolderAddress(name); !ok {
+		return f.Text
+	}
 	for c, member := range s.On(name) { // each that is held there, with a live lease or a dead one
 		if ok, f := ruleUnlock(c.Spec, g); !ok && c.Holder == member && c.Guarded() {
 			return f.Text

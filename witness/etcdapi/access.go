@@ -32,6 +32,8 @@ type User struct {
 	// Shares is for how many clusters it gets leases, watches and calls: nobody can take these from it, and it gets no
 	// more. With 0 it has no budget, and shares the limits of the node with others like it.
 	Shares int
+	// Members lists, by cluster, the members to which the user is limited.
+	Members map[string][]string
 }
 
 // Rule opens the keys that begin with Prefix; the empty prefix means all keys.
@@ -49,6 +51,7 @@ type account struct {
 	token       string // that it came with, if a directory knows it
 	anonymous   bool
 	shares      int
+	members     map[string][]string
 }
 
 // owner is the name under which it has leases and budgets; "" without access control, where the account is nil.
@@ -63,7 +66,7 @@ func (acc *account) owner() string {
 }
 
 func newAccount(name string, u User) *account {
-	a := &account{name: name, admin: u.Admin, hash: u.PasswordHash, shares: u.Shares}
+	a := &account{name: name, admin: u.Admin, hash: u.PasswordHash, shares: u.Shares, members: u.Members}
 	for _, r := range u.Rules {
 		s := span{lo: r.Prefix, hi: kv.PrefixEnd(r.Prefix)}
 		if r.Read {

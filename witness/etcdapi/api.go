@@ -36,8 +36,9 @@ type api struct {
 
 	strangers connlimit.Pace
 	denied    func(who, reason, from string)
-	behind    func() bool                 // may be nil
-	replayed  func(context.Context) error // may be nil
+	behind    func() bool                             // may be nil
+	replayed  func(context.Context) error             // may be nil
+	renewed   func(host string, within time.Duration) // may be nil
 
 	stopping  <-chan struct{} // closed when streams must end
 	inService func() bool     // may be nil

@@ -71,7 +71,7 @@ func (d *Principals) Refused(name, key, from string) {
 func userOf(s *witness.State, who access.Who) User {
 	prefixes, all := s.KeysOf(who)
 	readOnly := s.ReadOnlyKeysOf(who)
-	u := User{Admin: all}
+	u := User{Admin: all, Members: s.MemberLimits(who)}
 	if !all && who.Name != access.AnonymousName { // anybody could use up a budget of all open clusters
 		u.Shares = max(len(prefixes), len(readOnly), 1)
 	}

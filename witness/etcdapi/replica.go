@@ -12,6 +12,7 @@ import (
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/kv"
 )
 
@@ -56,7 +57,10 @@ type waitedKey struct{}
 func (e *Replica) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {
 	arrived := time.Now()
 	ageKnown := ctx.Value(waitedKey{}) == nil
-	cmd := cluster.Txn{Req: t, Remote: true}
+	cmd := cluster.Txn{Req: t, Remote: true, From: host.CanonicalAddress(connOf(ctx))}
+	if acc := accountOf(ctx); acc != nil {
+		cmd.Members = acc.members
+	}
 	res, err := e.propose(ctx, cmd)
 
 	// The release of a leader key takes further entries, and each requires that the client has not

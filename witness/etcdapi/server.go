@@ -60,6 +60,9 @@ type Server struct {
 	Lobby connlimit.Lobby
 	// InService reports whether the state may be served at all, even for local reads. Nil means always.
 	InService func() bool
+	// Renewed is told that a Patroni on a host has renewed its lease, and within which time it does so
+	// again. It may be nil, and needs State.
+	Renewed func(host string, within time.Duration)
 	// Limits bound what clients can make this node hold.
 	Limits Limits
 	// ProgressInterval is the time between progress notifications to quiet watches
@@ -79,8 +82,8 @@ func (s *Server) Run(ctx context.Context) error {
 	stopping := make(chan struct{})
 	a := &api{
 		limits: s.Limits.withDefaults(), state: s.State, lobby: &s.Lobby, behind: s.Behind,
-		sessions: &s.sessions,
-		backend:  s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
+		sessions: &s.sessions, renewed: s.Renewed,
+		backend: s.Backend, leader: newLeaderWatch(s.Backend), log: s.Log, stopping: stopping,
 		timeout: cmp.Or(s.Timeout, defaultTimeout), progress: cmp.Or(s.ProgressInterval, defaultProgress),
 	}
 	if a.replayed, a.denied = s.Replayed, s.Denied; a.denied == nil {

@@ -64,6 +64,7 @@ const (
 	CauseNoDevice    = "no-device"
 	CauseNoPath      = "no-path"
 	CauseWrongDevice = "wrong-device"
+	CauseWrongHost   = "wrong-host"
 	CauseUnchecked   = "unchecked"
 	CauseFenceLimit  = "fence-limit"
 	CauseNoVote      = "no-vote"
@@ -113,6 +114,7 @@ var HealthCauses = []HealthCause{
 	{CauseNoDevice, Unprotected, "the primary's host has no fence device, and no other evidence is available", "declare one"},
 	{CauseNoPath, Unprotected, "no living witness could power the holder's host off: its devices do not answer or refuse, or the last attempt failed", "`witnessctl fence test HOST` says what is wrong"},
 	{CauseWrongDevice, Unprotected, "a fence device says that the holder's host is off while it is alive: it switches something else, so nothing could prove the host off", "declare the right outlet, or the right BMC"},
+	{CauseWrongHost, Unprotected, "the primary calls from the address of another host, so fencing its configured host would not stop it", "correct the member's name, its `host`, or the `addresses` of the hosts"},
 	{CauseUnchecked, Unprotected, "no witness has looked at the fence devices of the holder's host yet", "wait a moment, or `witnessctl fence test HOST`"},
 	{CauseFenceLimit, Unprotected, "too many power-offs lately, or too many hosts are off: the next one would be held", "`witnessctl fence on HOST`, or wait"},
 	{CauseNoVote, Unprotected, "a corosync cluster has no vote of the quorum device, or would lose its quorum with one more node", "start the missing node, and corosync-qdevice there"},

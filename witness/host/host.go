@@ -44,6 +44,10 @@ type Host struct {
 	Addresses []string    `json:"addresses" yaml:"addresses"`
 	Fence     []FenceStep `json:"fence,omitempty" yaml:"fence,omitempty"`
 
+	// Via lists the NAT gateways and proxies through which the host calls the witnesses, as addresses
+	// or networks. They are never probed or published in DNS, and several hosts may share them.
+	Via []string `json:"via,omitempty" yaml:"via,omitempty"`
+
 	// For the map; from feature level 2 on. One of each list is enough for the host.
 	Feeds   []string `json:"feeds,omitempty" yaml:"feeds,omitempty"`     // of power
 	Uplinks []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"` // switches, lines or providers through which it is reached
@@ -157,6 +161,9 @@ func (s *Inventory) Declare(hosts []Host) {
 		s.hostSpec[h.Name] = h
 		for _, addr := range h.Addresses {
 			s.HostAddr[addr] = h.Name
+			if canonical := CanonicalAddress(addr); canonical != "" {
+				s.HostAddr[canonical] = h.Name
+			}
 		}
 	}
 }

@@ -147,6 +147,7 @@ func (v *Validator) Hosts(list []Host) {
 			}
 			addr[ip] = h.Name
 		}
+		v.via(p+".via", &h)
 		for j, f := range h.Fence {
 			fp := fmt.Sprintf("%s.fence[%d]", p, j)
 			if f.Level < 1 || f.Level > 9 {

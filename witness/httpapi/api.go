@@ -138,6 +138,8 @@ type Options struct {
 	Plans Plans
 	// TurnedAway is told of a renewal, from ip:port, for which there was no budget; may be nil.
 	TurnedAway func(remote, principal, why string)
+	// Renewed is told that a member on a host has called, and within which time it calls again; may be nil.
+	Renewed func(host string, within time.Duration)
 	// Origins are those whose pages may read, such as https://status.example.org.
 	Origins []string
 	Log     *slog.Logger // default: discard
@@ -171,6 +173,7 @@ type API struct {
 
 	entries   connlimit.Pace // see admitEntry
 	positions positions
+	uptimes   uptimes
 	mapped    atomic.Pointer[topology.Survey] // of the latest configuration that a map was made of
 
 	secret string // of the tokens against forgery

@@ -45,8 +45,8 @@ type reportBackupInput struct {
 	Body    alert.BackupReport
 }
 
-func (in *reportBackupInput) target(*witness.State) access.Target {
-	return access.Target{Cluster: in.Cluster}
+func (in *reportBackupInput) target(s *witness.State) access.Target {
+	return agentTarget(s, in.Cluster, in.Body.Host)
 }
 
 // BackupReported is the answer to an agent's report, which is kept in memory only.
@@ -54,10 +54,13 @@ type BackupReported struct {
 	Meta
 }
 
-func (a *API) reportBackup(_ context.Context, in *reportBackupInput) (BackupReported, error) {
+func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (BackupReported, error) {
 	s := a.b.State()
 	if s.Cluster(in.Cluster) == nil || s.Config.Host(in.Body.Host) == nil {
 		return BackupReported{}, errorf(entry.CodeNotFound, "the cluster %q or the host %q is not declared: mend the task in agent.yaml", in.Cluster, in.Body.Host)
+	}
+	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {
+		return BackupReported{}, err
 	}
 	a.opts.Checker.Report(in.Cluster, in.Body)
 	return BackupReported{Meta: a.meta(s)}, nil

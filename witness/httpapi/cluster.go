@@ -173,7 +173,7 @@ type epochInput struct {
 }
 
 func (in *epochInput) target(*witness.State) access.Target {
-	return access.Target{Cluster: in.Cluster}
+	return access.Target{Cluster: in.Cluster, Member: in.Member}
 }
 
 // EpochBody is an epoch token with what it says.
@@ -191,6 +191,9 @@ func (a *API) epochToken(ctx context.Context, in *epochInput) (out EpochBody, er
 	}
 	host, err := s.Holds(in.Cluster, in.Member)
 	if err != nil {
+		return out, err
+	}
+	if err := checkNotOtherMember(ctx, s, host); err != nil {
 		return out, err
 	}
 	t := epoch.Token{

@@ -154,6 +154,9 @@ type SBDBody struct {
 }
 
 func (a *API) reportSBD(ctx context.Context, in *sbdInput) (SBDBody, error) {
+	if err := checkNotOtherHost(ctx, a.b.State(), in.Host); err != nil {
+		return SBDBody{}, err
+	}
 	report := corosync.SBDReport{Host: in.Host, Status: in.Body}
 	// An outdated state could hide that the report is news.
 	limited, cancel := context.WithTimeout(ctx, proposeTime)

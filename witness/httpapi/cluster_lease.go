@@ -10,17 +10,19 @@ import (
 	"quorate/internal/panics"
 	"quorate/witness"
 	"quorate/witness/access"
+	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
+	"quorate/witness/host"
 )
 
-type leaseInput[B any] struct {
+type leaseInput[B interface{ MemberName() string }] struct {
 	Lease string `path:"lease" maxLength:"63" doc:"the name of a cluster of kind lease"`
 	Body  B
 }
 
 func (in *leaseInput[B]) target(*witness.State) access.Target {
-	return access.Target{Cluster: in.Lease}
+	return access.Target{Cluster: in.Lease, Member: in.Body.MemberName()}
 }
 
 // LeaseAnswer is what a member of a lease is told.
@@ -29,22 +31,36 @@ type LeaseAnswer struct {
 	lease.Answer
 }
 
-func said(name string, c *lease.Call) lease.Said {
-	return lease.Said{Lease: name, Member: c.Member, Session: lease.SessionID(name, c), Report: c.Report}
+// said returns a call as the state machine takes it, with what this witness knows about its sender.
+func (a *API) said(ctx context.Context, name string, c *lease.Call) lease.Said {
+	s, sender := a.b.State(), callerOf(ctx)
+	m := lease.Said{Lease: name, Member: c.Member, Session: lease.SessionID(name, c), Report: c.Report}
+	m.Origin = lease.Origin{Machine: c.Machine, Boot: c.Boot}
+	m.Uptime = c.Uptime
+	var local []string
+	for _, text := range c.Addresses {
+		if address := host.CanonicalAddress(text); address != "" {
+			local = append(local, address)
+		}
+	}
+	m.SetAddress(&s.Registry, host.CanonicalAddress(sender.address), local)
+	anyMember := access.Target{Cluster: name, Member: access.AnyMember}
+	m.SharedCredential = !sender.who.Open && s.Authorize(sender.who, access.MayUseKeys, anyMember).OK
+	return m
 }
 
 func (a *API) acquire(ctx context.Context, in *leaseInput[lease.Call]) (LeaseAnswer, error) {
-	m := said(in.Lease, &in.Body)
+	m := a.said(ctx, in.Lease, &in.Body)
 	m.Acquire = true
 	return a.answer(ctx, m)
 }
 
 func (a *API) renew(ctx context.Context, in *leaseInput[lease.Call]) (LeaseAnswer, error) {
-	return a.answer(ctx, said(in.Lease, &in.Body))
+	return a.answer(ctx, a.said(ctx, in.Lease, &in.Body))
 }
 
 func (a *API) release(ctx context.Context, in *leaseInput[lease.ReleaseCall]) (LeaseAnswer, error) {
-	m, b := said(in.Lease, &in.Body.Call), &in.Body
+	m, b := a.said(ctx, in.Lease, &in.Body.Call), &in.Body
 	if b.Epoch == 0 && !b.Leave {
 		return LeaseAnswer{}, errorf(entry.CodeInvalid, "say which epoch is given up, or leave: a release that comes late must not end a later one")
 	}
@@ -62,26 +78,37 @@ func (a *API) hear(ctx context.Context, m lease.Said) (lease.Answer, error) {
 	if err := m.Report.Validate(); err != nil {
 		return lease.Answer{}, err
 	}
+	if err := a.checkOrigin(ctx, m); err != nil {
+		return lease.Answer{}, err
+	}
+	if err := a.checkUptime(&m); err != nil {
+		return lease.Answer{}, err
+	}
+	a.noteRenewal(&m)
 	ttl, err := a.b.Renew(ctx, m.Session)
 	if err != nil {
 		return lease.Answer{}, err
 	}
 	s := a.b.State()
+	now := a.clusterTime(s)
 	c, refusal := m.Find(&s.Registry)
+	if refusal == nil {
+		refusal = m.CheckOrigin(&s.Registry, c, now) // The state was perhaps outdated before the renewal.
+	}
 	if refusal == nil && !m.Release {
 		refusal = m.Refusal(c)
 	}
 	if refusal != nil {
 		return lease.Answer{}, refusal
 	}
-	now := a.b.ElapsedAt(time.Now()) - s.Leaderless
 	switch m.Needs(&s.Registry, c, now) {
 	case lease.Later:
 		a.positions.add(a.b, m)
 	case lease.Now:
 		_, err = a.propose(ctx, m)
 	}
-	if err == nil && ttl == 0 && !m.Release { // it has just begun, by this call or by its twin at another witness
+	begins := ttl == 0 && !m.Release
+	if err == nil && begins { // it has just begun, by this call or by its twin at another witness
 		ttl, err = a.b.Renew(ctx, m.Session)
 	}
 	if err != nil {
@@ -91,11 +118,70 @@ func (a *API) hear(ctx context.Context, m lease.Said) (lease.Answer, error) {
 	if c, refusal = m.Find(&s.Registry); refusal != nil {
 		return lease.Answer{}, refusal
 	}
+	if begins {
+		a.noteRenewal(&m)
+	}
 	out := m.Answer(&s.Registry, c, max(now, s.Now), ttl)
 	if out.TTL == 0 && !m.Release {
 		return lease.Answer{}, m.Ended()
 	}
 	return out, nil
+}
+
+// checkUptime refuses the call of a resumed snapshot. See [uptimes].
+func (a *API) checkUptime(m *lease.Said) *entry.Error {
+	s := a.b.State()
+	c, notFound := m.Find(&s.Registry)
+	if m.Uptime == 0 || notFound != nil || !m.IsFromSessionOrigin(&s.Registry, c) {
+		return nil
+	}
+	return a.uptimes.check(m)
+}
+
+// noteRenewal reports a call as a sign of life of its member's host. It needs no quorum.
+func (a *API) noteRenewal(m *lease.Said) {
+	s := a.b.State()
+	c, notFound := m.Find(&s.Registry)
+	if a.opts.Renewed == nil || notFound != nil {
+		return
+	}
+	if m.IsSignOfLife(&s.Registry, c) {
+		a.opts.Renewed(c.Spec.Member(m.Member).Host, cluster.RenewalLimit(c.Settings))
+	}
+}
+
+func (a *API) clusterTime(s *witness.State) entry.Time {
+	return a.b.ElapsedAt(time.Now()) - s.Leaderless
+}
+
+// checkOrigin refuses a call from the wrong machine before the call can renew the session. It costs
+// nothing for a call that passes.
+func (a *API) checkOrigin(ctx context.Context, m lease.Said) error {
+	check := func(s *witness.State) (refusal *entry.Error, isNews bool) {
+		c, notFound := m.Find(&s.Registry)
+		if notFound != nil {
+			return nil, false
+		}
+		now := a.clusterTime(s)
+		refusal = m.CheckOrigin(&s.Registry, c, now)
+		return refusal, refusal != nil && m.RefusalIsNews(c, refusal, now)
+	}
+	if refusal, _ := check(a.b.State()); refusal == nil {
+		return nil
+	}
+	s, err := a.read(ctx, true)
+	if err != nil {
+		return err
+	}
+	refusal, isNews := check(s)
+	if refusal == nil {
+		return nil
+	}
+	if isNews {
+		_, err := a.propose(ctx, m)
+		return err
+	}
+	return refusal
 }
 
 // positions gathers what nobody waits for into few entries. One that is lost comes again with the next renewal.

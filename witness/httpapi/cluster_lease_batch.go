@@ -50,11 +50,12 @@ func (a *API) renewAll(ctx context.Context, in *body[Batch]) (BatchAnswers, erro
 	out, errs := BatchAnswers{Answers: make([]BatchAnswer, len(calls))}, make([]error, len(calls))
 	var all panics.Group
 	for i := range calls {
-		if errs[i] = a.permit(ctx, s, access.MayUseKeys, access.Target{Cluster: calls[i].Lease}); errs[i] != nil {
+		target := access.Target{Cluster: calls[i].Lease, Member: calls[i].Member}
+		if errs[i] = a.permit(ctx, s, access.MayUseKeys, target); errs[i] != nil {
 			continue
 		}
 		all.Go(func() {
-			m := said(calls[i].Lease, &calls[i].Call)
+			m := a.said(ctx, calls[i].Lease, &calls[i].Call)
 			m.Acquire = calls[i].Acquire
 			if answer, err := a.hear(ctx, m); err != nil {
 				errs[i] = err

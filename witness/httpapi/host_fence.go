@@ -111,6 +111,9 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 	if err != nil {
 		return nil, err
 	}
+	if err := checkRequester(ctx, a.b.State(), &r); err != nil {
+		return nil, err
+	}
 	r = sign(ctx, r.By, r.Reason).request(r)
 	if !in.Body.DryRun {
 		return a.order(ctx, in.Repeatable, in.Body.Wait, r)

@@ -18,7 +18,9 @@ type tasksInput struct {
 	ReadInput
 }
 
-func (in *tasksInput) target(*witness.State) access.Target { return access.Target{Cluster: in.Cluster} }
+func (in *tasksInput) target(s *witness.State) access.Target {
+	return agentTarget(s, in.Cluster, in.Host)
+}
 
 // TasksBody is the running steps that are for one agent.
 type TasksBody struct {
@@ -26,9 +28,12 @@ type TasksBody struct {
 	Tasks []recovery.Work `json:"tasks" doc:"begin or end one only by an answer with consistent=true, and each key once"`
 }
 
-func (a *API) listTasks(_ context.Context, s *witness.State, in *tasksInput) (TasksBody, error) {
+func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (TasksBody, error) {
 	if s.Cluster(in.Cluster) == nil || s.Config.Host(in.Host) == nil {
 		return TasksBody{}, errorf(entry.CodeNotFound, "the cluster %q or the host %q is not declared: mend the task in agent.yaml", in.Cluster, in.Host)
+	}
+	if err := checkNotOtherHost(ctx, s, in.Host); err != nil {
+		return TasksBody{}, err
 	}
 	return TasksBody{Tasks: append([]recovery.Work{}, s.Tasks(in.Cluster, in.Host, a.b.ElapsedAt(time.Now()))...)}, nil
 }
@@ -49,8 +54,8 @@ type endTaskInput struct {
 	Body      TaskOutcome
 }
 
-func (in *endTaskInput) target(*witness.State) access.Target {
-	return access.Target{Cluster: in.Cluster}
+func (in *endTaskInput) target(s *witness.State) access.Target {
+	return agentTarget(s, in.Cluster, in.Body.Host)
 }
 
 // TaskEnded says how the step stands in the log, where only the first outcome counts.
@@ -62,6 +67,9 @@ type TaskEnded struct {
 func (a *API) endTask(ctx context.Context, in *endTaskInput) (TaskEnded, error) {
 	s, err := a.read(ctx, true) // the agent may have heard of the step from a witness that is ahead
 	if err != nil {
+		return TaskEnded{}, err
+	}
+	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {
 		return TaskEnded{}, err
 	}
 	o, step := in.Body, (*recovery.Step)(nil)

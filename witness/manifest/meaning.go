@@ -21,6 +21,7 @@ var meanings = map[string]string{
 	"hosts.site":      "placement, access by site and the answers for clients near by follow it",
 	"hosts.addresses": "DNS names of what runs on it have the new addresses at once",
 	"hosts.feeds":     "only the map and its single points follow it",
+	"hosts.via":       "calls from these addresses count as calls of the host",
 	"hosts.uplinks":   "only the map and its single points follow it",
 	"hosts.fence":     "it is powered off in these ways from now on; `witnessctl fence test HOST` says whether they work",
 

@@ -46,6 +46,7 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 	if hosts, cost, do := s.Unproven(c.Name); len(hosts) > 0 {
 		out = append(out, with(alert.New(alert.Unproven, c.Name, "the fence devices of %s are untested: %s", strings.Join(hosts, ", "), cost), do...))
 	}
+	out = append(out, ofIdentity(v, c)...)
 	out = append(out, ofProtection(s, c, &h, out)...)
 	if key, used := s.RoomUsed(c); used >= nearlyFull {
 		what, do := "keys that Patroni does not need have", health.Remedy{Text: "stop what writes them, and delete them one by one, never the prefix: Patroni's own lie there too. With Patroni's endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}

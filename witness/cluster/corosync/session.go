@@ -8,6 +8,7 @@ import (
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync/vote"
 	"quorate/witness/entry"
+	"quorate/witness/host"
 	"quorate/witness/words"
 )
 
@@ -21,6 +22,13 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	}
 	if !op.Algorithm.Offered() {
 		return QnetdReply{Code: vote.CodeUnsupportedAlgorithm}
+	}
+	if err := checkNodeAddress(tx.State, c, op); err != nil {
+		tx.Event(entry.Event{
+			Kind: "member-conflict", Level: entry.LevelAlert, Rule: err.Rule,
+			Cluster: c.Name, Host: NodeHost(c.Spec, op.Node), Text: err.Msg,
+		})
+		return QnetdReply{Code: qnetdDuplicateNode, Why: err.Msg}
 	}
 	// All nodes have to ask for the same algorithm and tie breaker, or their votes could not be compared.
 	for _, n := range q.Connected() {
@@ -77,6 +85,28 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	rerun(tx, c)
 	tx.Put(c, true)
 	return QnetdReply{Ring: op.Ring}
+}
+
+// checkNodeAddress refuses a session in the name of a node that comes from another host, or that would
+// replace the node's session from its configured address by one from an unknown address. The
+// witnesses would otherwise give the vote to one machine and fence another.
+func checkNodeAddress(s *cluster.Registry, c *cluster.Cluster, op *QnetdOp) *entry.Error {
+	name, from := NodeHost(c.Spec, op.Node), host.CanonicalAddress(op.Addr)
+	if name == "" {
+		return nil
+	}
+	member := c.Spec.MemberOn(name).Name
+	if err := s.CheckNotOtherHost(c, member, from); err != nil {
+		return err
+	}
+	node := Of(c).Node(op.Node)
+	if node == nil || node.Session == nil {
+		return nil
+	}
+	if before := host.CanonicalAddress(node.Session.Addr); s.SourceOf(name, before).IsConfigured() {
+		return s.CheckNotMoved(c, member, before, from)
+	}
+	return nil
 }
 
 // supersede says whether a session may take the place of the one that its node

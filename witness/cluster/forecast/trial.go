@@ -329,7 +329,7 @@ func (t *trial) reportAnew(c *cluster.Cluster) {
 			}
 		}
 		m.Report.After = c.Epoch
-		t.apply(lease.Said{Lease: c.Name, Member: m.Member, Session: m.Session, Report: m.Report})
+		t.apply(lease.Said{Lease: c.Name, Member: m.Member, Session: m.Session, Report: m.Report, Origin: m.Origin})
 	}
 }
 

@@ -29,6 +29,8 @@ func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Ur
 	switch {
 	case m.Release || own.Session != m.Session || m.holds(c) && ignored(c, now):
 		return Now
+	case m.refutesReboot(c):
+		return Now
 	case s.Host(on).Fenced && now-s.Host(on).FencedAt > cluster.LateWrite: // so it is on, whatever somebody has confirmed
 		return Now
 	case m.Report.Seq < own.Report.Seq:
@@ -46,6 +48,10 @@ func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Ur
 // hurry is the pause between calls while the holder may change at any moment.
 const hurry = 100 * time.Millisecond
 
+// maxPause bounds the pause between two calls whatever the ttl is. The check of a fence device
+// waits for the next renewal as a sign of life, and cannot wait long.
+const maxPause = 10 * time.Second
+
 // Answer tells a member how things are; seconds is what its session was renewed for, or 0.
 func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, seconds int64) Answer {
 	r := Of(c)
@@ -57,7 +63,7 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 		out.Addresses, out.Port, out.Base = s.HostAddresses(spec.Host), spec.Port, r.Base
 	}
 	since, changing := changing(s, c, now)
-	pause := min(TTL(c.Spec), time.Duration(max(seconds, 2))*time.Second) / 3
+	pause := min(TTL(c.Spec), time.Duration(max(seconds, 2))*time.Second, 3*maxPause) / 3
 	switch {
 	case out.Holds:
 		out.Do, out.Why, changing = Serve, fmt.Sprintf("%s holds %s with epoch %d", m.Member, c.Name, c.Epoch), false

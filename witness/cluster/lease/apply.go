@@ -21,6 +21,12 @@ type Said struct {
 	Member  string `json:"member"`
 	Session int64  `json:"session"` // see SessionID
 	Report  Report `json:"report"`
+	Origin  Origin `json:"origin,omitzero"`
+
+	// SharedCredential reports that the caller's credential is valid for other members too.
+	SharedCredential bool `json:"shared_credential,omitempty"`
+	// Uptime is [Call.Uptime]. The witness that receives the call checks it, so it is not in the log.
+	Uptime int64 `json:"-"`
 
 	Acquire bool `json:"acquire,omitempty"`
 
@@ -87,9 +93,17 @@ func said(tx cluster.Tx, m Said) {
 	if tx.Err = err; err != nil {
 		return
 	}
+	if refusal := m.CheckOrigin(tx.State, c, tx.State.Now); refusal != nil {
+		recordRefusal(tx, &m, refusal)
+		tx.Err = refusal
+		return
+	}
 	if m.Release {
 		release(tx, c, &m)
 		return
+	}
+	if m.refutesReboot(c) {
+		refuteReboot(tx, &m)
 	}
 	if tx.Err = m.Refusal(c); tx.Err != nil {
 		return
@@ -116,6 +130,7 @@ func said(tx cluster.Tx, m Said) {
 		if tx.BeginSession(c, m.Member, m.Session, int64(TTL(c.Spec)/time.Second)); tx.Err != nil {
 			return
 		}
+		bindSession(tx, &m)
 	}
 	tx.SeenOn(on, m.Session)
 	report(tx, &m)
@@ -243,6 +258,9 @@ func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 		}
 	}
 	r.Base, r.Guard, r.Within, r.Move = own.Report.Position, own.Report.Guard, own.Report.Within, nil
+	r.HolderOrigin = own.Origin
+	r.Reboot = ""
+	c.HolderAddress = own.Origin.Address
 	show(c)
 	tx.Put(c, true)
 }
@@ -281,7 +299,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 	case !isMember || spec == nil:
 		return
 	case ev.Type == kv.Put:
-		if len(r.Copies) == 0 {
+		if !r.hasHadSession() {
 			r.Open = tx.State.Now
 		}
 		own := r.note(member)

@@ -3,7 +3,6 @@ package lease
 import (
 	"cmp"
 	"fmt"
-	"time"
 
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
@@ -46,9 +45,8 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 	}
 
 	if c.PendingFence != nil {
-		within := entry.Time(min(max(r.Within, 0), 3600)) * time.Second
 		margin := min(cmp.Or(entry.Time(c.Spec.ReleaseAfter), defaultMargin), entry.Forever)
-		watchdog.ReadyAt = cluster.LeaseEnd(s, c) + within + margin
+		watchdog.ReadyAt = guardDeadline(s, c) + margin
 		assumed.ReadyAt = watchdog.ReadyAt
 	}
 	return []cluster.Evidence{watchdog, assumed}

@@ -83,6 +83,7 @@ func passesFastGates(j *cluster.Judge) bool {
 	for _, rule := range []func() (bool, health.Finding){
 		func() (bool, health.Finding) { return ruleNotPoweringOff(s, name) },
 		func() (bool, health.Finding) { return s.RuleDevice(name) },
+		func() (bool, health.Finding) { return s.RuleHolderAddress(name) },
 		func() (bool, health.Finding) { return s.RuleProven(name) },
 		func() (bool, health.Finding) { return ruleFastAllowed(s, c) },
 		func() (bool, health.Finding) { return ruleCandidate(s, c) },

@@ -45,7 +45,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 }
 
 func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
-	if len(Of(c).Copies) == 0 && c.Epoch == 0 {
+	if !Of(c).hasHadSession() && c.Epoch == 0 {
 		return health.Of(c.Name, health.CauseNeverHeld, "start witness-agent on its members", "nobody has asked for %s yet", c.Name)
 	}
 	var may, not []string
@@ -71,7 +71,7 @@ func heldCause(v cluster.View, c *cluster.Cluster, rule string) string {
 	switch rule {
 	case "fence.pending", "guard.fence", "fence.unproven":
 		return words.Either(attempts(v.State, c.HolderHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseUnproven)
-	case cluster.SettleRule, cluster.RuleReturned, "lease.grace", "fence.proven":
+	case cluster.SettleRule, cluster.RuleReturned, RuleDeferred, "lease.grace", "fence.proven":
 		return health.CauseFencing
 	case "fence.device", "lease.guard":
 		return health.CauseUnproven

@@ -80,6 +80,14 @@ func byPower(j *cluster.Judge) {
 		wait("fence.pending", "%s is being powered off; nobody is granted %s before that is proven", g.Host, c.Name)
 		return
 	}
+	if awaitsReleaseAfterReboot(s, c, now) {
+		wait(RuleDeferred, "%s has rebooted and is not powered off; its release of %s is accepted shortly", g.Host, c.Name)
+		return
+	}
+	if !j.Veto(s.RuleHolderAddress(g.Host)) {
+		hold(j)
+		return
+	}
 	if !j.Gate(s.RuleDevice(g.Host)) || !j.Gate(ruleCandidate(s, c)) || !j.Veto(ruleNeighbours(s, c)) || !j.Gate(ruleBlast(s, g.Host)) ||
 		g.Attempts == 0 && !j.Gate(cluster.RuleRate(s, now, g.Host, false)) || !j.Veto(host.RuleHeard(j.View.Hosts(), g.Host)) {
 		hold(j)

@@ -7,7 +7,19 @@ type Call struct {
 	Member  string `json:"member" minLength:"1" maxLength:"63" doc:"as it is declared"`
 	Session string `json:"session" minLength:"8" maxLength:"128" doc:"a random text that names one life of the caller. Keep it secret, and on disk: only who knows it can release"`
 	Report  Report `json:"report"`
+
+	// These fields are optional. They let the witnesses tell a copy of a machine from the original.
+	Machine   string   `json:"machine,omitempty" maxLength:"64" doc:"identifies the caller's machine across reboots. A session accepts calls only from the machine that began it"`
+	Boot      string   `json:"boot,omitempty" maxLength:"64" doc:"identifies the current boot of that machine. Another boot can only release the session, and only after it has expired"`
+	Uptime    int64    `json:"uptime,omitempty" minimum:"0" doc:"milliseconds since that boot when the call is sent. A call that was sent before the latest one of its session is refused"`
+	Addresses []string `json:"addresses,omitempty" maxItems:"32" doc:"the IP addresses of the caller's network interfaces"`
 }
+
+// MemberName returns the member in whose name the call is made.
+func (c Call) MemberName() string { return c.Member }
+
+// MaxAddresses is the limit of [Call.Addresses].
+const MaxAddresses = 32
 
 // ReleaseCall says that the service has stopped taking writes, and will never again in this epoch. It is taken after the end of
 // the session, too, which spares the host its power-off; and it may be repeated.
@@ -105,4 +117,6 @@ const (
 	RuleEnded = "lease.ended"
 	// RuleTaken: the member has another session, which lives or still holds the lease. Ask again later.
 	RuleTaken = "lease.taken"
+	// RuleDeferred: the session began in another boot and has not expired yet. Repeat the release.
+	RuleDeferred = "lease.deferred"
 )

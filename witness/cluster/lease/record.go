@@ -20,6 +20,11 @@ type Record struct {
 	Guard  Guard    `json:"guard,omitempty"`  // the weakest that the holder has said since then
 	Within int64    `json:"within,omitempty"` // and the longest
 
+	// HolderOrigin is the origin of the session that was granted the lease last. It is kept here
+	// because the holder's Copy is dropped when the member is configured on another host.
+	HolderOrigin Origin `json:"holder_origin,omitzero"`
+	Reboot       Reboot `json:"reboot,omitempty"`
+
 	Move *Move      `json:"move,omitempty"`
 	Open entry.Time `json:"open,omitempty"` // when the first member came; head starts before the first grant count from it
 }
@@ -44,6 +49,12 @@ type Copy struct {
 	Met     uint64     `json:"met,omitempty"`  // the last epoch in which it had a session, and so may have followed
 	Line    uint64     `json:"line,omitempty"` // the last epoch that it has followed or held
 	High    Position   `json:"high,omitempty"` // the most that it had since: a server that restarts forgets what it had not applied
+
+	// Origin is the origin of the member's latest session, which may have ended.
+	Origin Origin `json:"origin,omitzero"`
+	// SharedCredential reports that the credential of that session is valid for other members too.
+	SharedCredential bool     `json:"shared_credential,omitempty"`
+	Conflict         Conflict `json:"conflict,omitzero"`
 }
 
 // Move is a person's wish for the next holder. It counts as long as its order is open: see move.
@@ -71,6 +82,11 @@ func (r *Record) Copy(member string) *Copy {
 		return &r.Copies[i]
 	}
 	return &Copy{Member: member}
+}
+
+// hasHadSession reports whether any member has begun a session. A refused call begins none.
+func (r *Record) hasHadSession() bool {
+	return slices.ContainsFunc(r.Copies, func(m Copy) bool { return m.Session != 0 || m.Ended != 0 })
 }
 
 func (r *Record) find(member string) (int, bool) {

@@ -171,6 +171,9 @@ func mayPowerOff(j *cluster.Judge, host string) bool {
 	if !c.Kind().Fences(c.Spec) {
 		return j.Gate(false, health.Finding{Rule: "fence.device", Verdict: health.No, Text: c.Name + " has fencing: self and powers no host off"})
 	}
+	if !j.Veto(s.RuleHolderAddress(host)) {
+		return false
+	}
 	if !j.Gate(s.RuleDevice(host)) || !j.Gate(cluster.RuleBlast(s, c, host, true)) {
 		return false
 	}

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"time"
 
+	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/wire"
 )
 
@@ -54,4 +55,18 @@ func (c *session) deny(reason string) *ending {
 		c.s.Denied(c.cluster, reason, c.addr)
 	}
 	return dropped("%s", reason)
+}
+
+// noteHeartbeat reports a heartbeat as a sign of life of the node's host.
+func (c *session) noteHeartbeat() {
+	if c.s.Renewed == nil || !c.known.Load() {
+		return
+	}
+	cl := c.s.Node.State().Cluster(c.cluster)
+	if cl == nil {
+		return
+	}
+	if name := corosync.NodeHost(cl.Spec, c.node); name != "" {
+		c.s.Renewed(name, time.Duration(c.hb.Load())*time.Millisecond+time.Second)
+	}
 }

@@ -60,6 +60,7 @@ func (c *session) handle(f wire.Frame) *ending {
 	}
 	switch m := m.(type) {
 	case wire.EchoRequest:
+		c.noteHeartbeat()
 		// An echo renews the client's lease on its vote. A witness that is cut off must
 		// not give it, while the others pass the vote on.
 		if !c.s.contact.fresh() {

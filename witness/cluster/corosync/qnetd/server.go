@@ -48,6 +48,9 @@ type Server struct {
 	Refused func(cluster, remote, why string)
 	// Denied is told of every client that is cut off for who it is, or for what it asks; nil = nobody.
 	Denied func(who, reason, from string)
+	// Renewed is told that the node on a host has sent a heartbeat, and within which time it sends the
+	// next one; nil = nobody.
+	Renewed func(host string, within time.Duration)
 	// Hearing is told of clients for which this witness had no place, budget or time, and of errors of accept; nil = nobody.
 	Hearing interface {
 		TurnedAway(remote, principal, why string)

@@ -1,0 +1,42 @@
+package condition
+
+import (
+	"fmt"
+
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/words"
+)
+
+// ofIdentity returns the conditions about machines that act, or could act, as another member.
+func ofIdentity(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
+	var weaknesses []string
+	for _, m := range c.Spec.Members {
+		address := ""
+		if m.Name == c.Holder {
+			address = c.HolderAddress
+		}
+		if c.Spec.Kind == lease.Name {
+			known := lease.Of(c).Copy(m.Name)
+			if known.Conflict.IsCurrent(v.Now) {
+				conflict := alert.New(alert.MemberConflict, c.Name+"/"+m.Name, "%s", known.Conflict.Text)
+				conflict.Host = m.Host
+				out = append(out, conflict)
+			}
+			if known.SharedCredential {
+				weaknesses = append(weaknesses, m.Name+" uses a credential that is valid for other members too")
+			}
+			address = known.Origin.Address
+		}
+		if address != "" && !v.State.SourceOf(m.Host, address).IsConfigured() {
+			weaknesses = append(weaknesses, fmt.Sprintf("%s calls from %s, which is not configured for %s", m.Name, address, m.Host))
+		}
+	}
+	if len(weaknesses) > 0 && c.Guarded() {
+		out = append(out, alert.New(alert.WeakIdentity, c.Name,
+			"a member of %s could be mistaken for another: %s", c.Name, words.Some(weaknesses, 4)))
+	}
+	return out
+}

@@ -1,0 +1,48 @@
+package condition
+
+import (
+	"strings"
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness"
+	"quorate/witness/alert"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/host"
+)
+
+func TestIdentityConditions(t *testing.T) {
+	l := memlog.Start(t)
+	l.Must(witness.Configure{Config: witness.Config{
+		Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
+		Clusters: []cluster.ClusterSpec{{Name: "job", Kind: lease.Name, Fencing: cluster.FencingSelf,
+			Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}}}},
+	}})
+	call := func(member string, session int64, from string) lease.Said {
+		return lease.Said{Lease: "job", Member: member, Session: session, Acquire: true, Origin: lease.Origin{Address: from}}
+	}
+	want := func(kinds ...string) {
+		t.Helper()
+		var got []string
+		for _, c := range ofIdentity(l.View(), l.State().Cluster("job")) {
+			got = append(got, c.Kind)
+		}
+		if strings.Join(got, " ") != strings.Join(kinds, " ") {
+			t.Errorf("the conditions are %v, want %v", got, kinds)
+		}
+	}
+	l.Must(call("a", 1, "10.0.0.1"))
+	want()
+	l.Do(call("a", 1, "192.0.2.99"))
+	want(alert.MemberConflict)
+	l.At(l.Now() + 3*lease.ConflictRefresh)
+	want()
+	l.Must(call("b", 2, "192.0.2.1"))
+	want(alert.WeakIdentity)
+	l.Expire(t, 2)
+	shared := call("b", 3, "10.0.0.2")
+	shared.SharedCredential = true
+	l.Must(shared)
+	want(alert.WeakIdentity)
+}

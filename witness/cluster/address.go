@@ -1,0 +1,76 @@
+package cluster
+
+import (
+	"fmt"
+
+	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
+)
+
+// The name of a member is only a claim: it comes from a file that can be copied or mistyped. The
+// rules in this file compare that claim with the source address of the call, so that the host that
+// is fenced is the one on which the member runs. An empty address is not checked.
+
+// RuleAddress is the rule that refuses a call from an address that is not the member's.
+const RuleAddress = "member.address"
+
+// OtherHostAt returns the host, other than name, from which a call with this source address comes.
+// It returns "" if the address is that of the host called name, or is unknown.
+func (s *Registry) OtherHostAt(c *Cluster, name, address string) string {
+	switch s.SourceOf(name, address) {
+	case host.SourceForeign:
+		return s.HostAddr[address]
+	case host.SourceUnknown:
+		for _, m := range c.Spec.Members {
+			if s.SourceOf(m.Host, address) == host.SourceVia {
+				return m.Host
+			}
+		}
+	}
+	return ""
+}
+
+// CheckNotOtherHost refuses a call in the name of a member that comes from another host.
+func (s *Registry) CheckNotOtherHost(c *Cluster, member, address string) *entry.Error {
+	own := hostOf(c.Spec, member)
+	other := s.OtherHostAt(c, own, address)
+	if own == "" || other == "" {
+		return nil
+	}
+	return entry.Refusedf(RuleAddress, "%[1]s cannot act as member %[2]s of %[3]s. That member runs on %[4]s, "+
+		"but the call comes from %[5]s, an address of %[1]s. Correct the member name on %[1]s, or the configuration "+
+		"of the cluster. If %[1]s is a proxy for %[4]s, add %[5]s to `via` of host %[4]s",
+		other, member, c.Name, own, address)
+}
+
+// CheckNotMoved refuses a call from an unknown address if the member has used another address
+// before. The caller may be a copy of the member's machine, which no fence device would stop.
+func (s *Registry) CheckNotMoved(c *Cluster, member, before, address string) *entry.Error {
+	own := hostOf(c.Spec, member)
+	canCompare := before != "" && address != ""
+	if !canCompare || before == address || s.SourceOf(own, address).IsConfigured() {
+		return nil
+	}
+	return entry.Refusedf(RuleAddress, "the machine at %[1]s cannot act as member %[2]s of %[3]s. That member "+
+		"has called from %[4]s before, so this may be a copy of its machine. Stop the copy. "+
+		"If %[5]s does call from %[1]s, add that address to `addresses` or `via` of host %[5]s",
+		address, member, c.Name, before, own)
+}
+
+// RuleHolderAddress checks that no primary that is configured on a host calls from another host.
+// Powering the configured host off would not stop such a primary. This can only be the case if the
+// primary was running before its cluster or its hosts were configured as they are now.
+func (s *Registry) RuleHolderAddress(name string) (bool, health.Finding) {
+	for c, member := range s.On(name) {
+		if c.Holder != member || !c.Guarded() {
+			continue
+		}
+		if other := s.OtherHostAt(c, name, c.HolderAddress); other != "" {
+			text := fmt.Sprintf("powering %[1]s off would not stop %[2]s, the primary of %[3]s, which calls from "+
+				"%[4]s, an address of %[5]s", name, member, c.Name, c.HolderAddress, other)
+			return false, health.Finding{Rule: RuleAddress, Verdict: health.No, Text: text}
+		}
+	}
+	return true, health.Finding{}
+}

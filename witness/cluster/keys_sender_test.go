@@ -1,0 +1,106 @@
+package cluster_test
+
+import (
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/lab/scenario"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/corosync"
+	"quorate/witness/cluster/corosync/vote"
+	"quorate/witness/entry"
+	"quorate/witness/kv"
+)
+
+const (
+	crmLeader  = "/service/crm/leader"
+	crmMembers = "/service/crm/members/"
+)
+
+func sentFrom(address string, txn cluster.Txn) cluster.Txn {
+	txn.From = address
+	return txn
+}
+
+func deleteLeader(member string) cluster.Txn {
+	req := kv.DeleteTxn(kv.DeleteRequest{Key: []byte(crmLeader)})
+	req.Compare = []kv.Compare{{Key: []byte(crmLeader), Target: kv.CompareValue, Value: []byte(member)}}
+	return cluster.Txn{Req: req}
+}
+
+// crmLedFrom returns a log in which pg-n1 has taken the leader key with lease 1.
+func crmLedFrom(t *testing.T, address string) *memlog.Log {
+	l := memlog.TwoSites(t)
+	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30})
+	l.Must(sentFrom(address, memlog.Write(crmMembers+"pg-n1", `{"role":"primary","state":"running"}`, 1)))
+	l.Must(sentFrom(address, memlog.Create(crmLeader, "pg-n1", 1)))
+	return l
+}
+
+func TestAPatroniCannotUseTheNameOfAnotherHost(t *testing.T) {
+	l := crmLedFrom(t, "10.0.0.1")
+	l.RefusedAs(entry.CodeGuarded, cluster.RuleAddress, sentFrom("10.0.0.5", memlog.Write(crmMembers+"pg-n2", "{}", 2)))
+	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")))
+	l.RefusedAs(entry.CodeGuarded, cluster.RuleAddress, sentFrom("10.0.0.5", memlog.Create(crmLeader, "pg-n2", 2)))
+	l.Must(sentFrom("10.0.0.2", memlog.Create(crmLeader, "pg-n2", 2)))
+}
+
+func TestACopyOfAPatroniPrimaryCannotTouchItsKeys(t *testing.T) {
+	for _, copyAt := range []string{"10.0.0.2", "192.0.2.99"} {
+		l := crmLedFrom(t, "10.0.0.1")
+		for _, txn := range []cluster.Txn{
+			deleteLeader("pg-n1"), memlog.Write(crmLeader, "pg-n1", 2), memlog.Write(crmMembers+"pg-n1", "{}", 2),
+		} {
+			l.RefusedAs(entry.CodeGuarded, cluster.RuleAddress, sentFrom(copyAt, txn))
+		}
+		l.Must(sentFrom(copyAt, memlog.Write("/service/crm/config", "{}", 0))) // as patronictl does
+	}
+}
+
+func TestARunningPatroniPrimaryOnAnotherHostIsReportedAndNotRefused(t *testing.T) {
+	l := crmLedFrom(t, "")
+	l.Must(sentFrom("10.0.0.2", memlog.Write(crmMembers+"pg-n1", "{}", 1)))
+	if ok, _ := l.State().RuleHolderAddress("n1"); ok {
+		t.Error("a power-off of n1 would count")
+	}
+	l.Must(sentFrom("10.0.0.2", deleteLeader("pg-n1")))
+}
+
+func TestAMemberCredentialLimitsThePatroniKeys(t *testing.T) {
+	l := crmLedFrom(t, "")
+	asN2 := func(txn cluster.Txn) cluster.Txn {
+		txn.Members = map[string][]string{"crm": {"pg-n2"}}
+		return txn
+	}
+	l.RefusedAs(entry.CodeGuarded, cluster.RuleCredential, asN2(deleteLeader("pg-n1")))
+	l.RefusedAs(entry.CodeGuarded, cluster.RuleCredential, asN2(memlog.Write(crmMembers+"pg-n3", "{}", 2)))
+	l.Must(asN2(memlog.Write(crmMembers+"pg-n2", "{}", 2)))
+}
+
+func TestAKeepAliveIsASignOfLifeOfTheMembersHost(t *testing.T) {
+	s := crmLedFrom(t, "10.0.0.1").State()
+	for from, want := range map[string]string{"10.0.0.1": "n1", "192.0.2.1": "n1", "10.0.0.2": ""} {
+		if _, got := s.RenewingHost(1, from); got != want {
+			t.Errorf("from %s: host %q, want %q", from, got, want)
+		}
+	}
+}
+
+func TestACorosyncNodeCannotUseTheIDOfAnotherHost(t *testing.T) {
+	sc := scenario.New(t)
+	sc.Run("corosync devices=no lab=n1,n2")
+	c := sc.State().Cluster("lab")
+	addressOf := func(node uint32) string { return sc.State().HostAddresses(corosync.NodeHost(c.Spec, node))[0] }
+	for i, step := range []struct {
+		from     string
+		accepted bool
+	}{{addressOf(2), false}, {addressOf(1), true}, {addressOf(2), false}, {"192.0.2.99", false}} {
+		res := sc.Do(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{
+			Kind: corosync.QnetdInit, Cluster: "lab", Node: 1, Conn: uint64(i + 1), Addr: step.from + ":4000",
+			Algorithm: vote.FFSplit, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Heartbeat: 8000, Verified: true,
+		}}})
+		if reply := res.Qnetd[0]; (reply.Code == 0) != step.accepted {
+			t.Errorf("step %d, node 1 from %s: %+v", i, step.from, reply)
+		}
+	}
+}

@@ -1,0 +1,260 @@
+package lease
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// A session is a secret in a file, so a copy of the machine knows it too. The rules in this file
+// bind each session to the origin of the call that began it. Without them, a copy could renew the
+// lease alongside the original, or release it while the original still accepts writes.
+
+// Origin identifies the sender of a call. A field is empty if it is not known.
+type Origin struct {
+	// Address is the source address that the witness saw. See [Said.SetAddress].
+	Address string `json:"address,omitempty"`
+	// Machine and Boot are the caller's own statements. See [Call].
+	Machine string `json:"machine,omitempty"`
+	Boot    string `json:"boot,omitempty"`
+}
+
+// Reboot is what is known about a claim that the holder's machine has rebooted.
+type Reboot string
+
+const (
+	// RebootClaimed means that a release has come from another boot of the holder's machine, and
+	// that the original boot has not called since.
+	RebootClaimed Reboot = "claimed"
+	// RebootRefuted means that the original boot has called after such a release. The release came
+	// from a copy, so no release from another boot is accepted in this epoch.
+	RebootRefuted Reboot = "refuted"
+)
+
+// Conflict is the latest call that was refused because of its origin.
+type Conflict struct {
+	At   entry.Time `json:"at"`
+	Text string     `json:"text"`
+}
+
+// ConflictRefresh is how often a conflict that continues is written to the Raft log again.
+const ConflictRefresh = time.Minute
+
+// SetAddress sets the address of the call's origin from its source address and the addresses that
+// the caller reports for its own network interfaces. The reported addresses matter in two cases:
+//
+//   - A machine with several addresses may use any of them, such as a virtual IP. If no NAT is in
+//     between, the call counts as coming from the address under which the member is known.
+//   - Behind NAT, a machine that has the address of another member's host counts as that host.
+func (m *Said) SetAddress(s *cluster.Registry, source string, local []string) {
+	m.Origin.Address = source
+	c, err := m.Find(s)
+	if err != nil {
+		return
+	}
+	name := c.Spec.Member(m.Member).Host
+	if kind := s.SourceOf(name, source); kind == host.SourceOwn || kind == host.SourceForeign {
+		return
+	}
+	parsed, _ := netip.ParseAddr(source)
+	isDirect := slices.Contains(local, source) || parsed.IsLoopback()
+	known := Of(c).Copy(m.Member).Origin.Address
+	own := slices.IndexFunc(local, func(address string) bool { return s.HostAddr[address] == name })
+	other := slices.IndexFunc(local, func(address string) bool { return c.Spec.MemberOn(s.HostAddr[address]) != nil })
+	switch {
+	case own < 0 && other >= 0:
+		m.Origin.Address = local[other]
+	case !isDirect:
+	case slices.Contains(local, known):
+		m.Origin.Address = known
+	case own >= 0:
+		m.Origin.Address = local[own]
+	}
+}
+
+// sessionOrigin returns the origin to which the session of a call is bound. It returns false if the
+// session is neither the member's current one nor holds the lease.
+func (m *Said) sessionOrigin(c *cluster.Cluster) (Origin, bool) {
+	if m.holds(c) {
+		return Of(c).HolderOrigin, true
+	}
+	own := Of(c).Copy(m.Member)
+	return own.Origin, own.Session == m.Session
+}
+
+// CheckOrigin refuses a call that may not come from the machine that runs the member. A refused
+// call must not renew the session.
+func (m *Said) CheckOrigin(s *cluster.Registry, c *cluster.Cluster, now entry.Time) *entry.Error {
+	bound, isBound := m.sessionOrigin(c)
+	switch {
+	case !isBound && m.Release:
+		return nil // The release changes nothing.
+	case !isBound:
+		return m.checkNewSession(s, c)
+	case !m.isSameMachine(s, c, bound):
+		return m.refuseCopy(bound)
+	case m.isSameBoot(bound):
+		return nil
+	case !m.Release:
+		return m.refuseCopy(bound)
+	}
+	return m.checkReleaseAfterReboot(s, c, now)
+}
+
+// checkNewSession refuses a session that would make the witnesses fence the wrong host.
+func (m *Said) checkNewSession(s *cluster.Registry, c *cluster.Cluster) *entry.Error {
+	err := s.CheckNotOtherHost(c, m.Member, m.Origin.Address)
+	if err == nil {
+		err = s.CheckNotMoved(c, m.Member, Of(c).Copy(m.Member).Origin.Address, m.Origin.Address)
+	}
+	if err != nil {
+		err.Code = entry.CodeForbidden // The caller may reach another witness from another address.
+	}
+	return err
+}
+
+// isSameMachine reports whether a call comes from the host and the machine of its session.
+func (m *Said) isSameMachine(s *cluster.Registry, c *cluster.Cluster, bound Origin) bool {
+	name := c.Spec.Member(m.Member).Host
+	return s.SameHost(name, bound.Address, m.Origin.Address) && bound.Machine == m.Origin.Machine
+}
+
+// isSameBoot reports whether a call comes from the boot that began its session.
+func (m *Said) isSameBoot(bound Origin) bool { return bound.Boot == m.Origin.Boot }
+
+// refuseCopy uses [RuleEnded], on which every client stops its service and abandons the session.
+func (m *Said) refuseCopy(bound Origin) *entry.Error {
+	cause := "on another machine or boot, so the caller may be a copy of that machine. Stop the copy"
+	if bound.Machine == m.Origin.Machine && bound.Address != m.Origin.Address {
+		cause = fmt.Sprintf("at %s, so the caller may be a copy of that machine. Stop the copy. If one host uses "+
+			"both addresses, add them to its `addresses` or `via`", bound.Address)
+	}
+	return &entry.Error{Code: entry.CodeForbidden, Rule: RuleEnded, Msg: fmt.Sprintf(
+		"the caller at %s cannot use the session of %s on %s. The session began %s",
+		m.Origin.Address, m.Member, m.Lease, cause)}
+}
+
+// checkReleaseAfterReboot judges a release from another boot of what seems to be the same machine.
+// A copy behind the same NAT gateway can look exactly like that. The release therefore counts only
+// when the original would have stopped by itself, and only if the original has not called since.
+func (m *Said) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, now entry.Time) *entry.Error {
+	if m.holds(c) && Of(c).Reboot == RebootRefuted {
+		return m.refuseCopy(Of(c).HolderOrigin)
+	}
+	if m.holds(c) && hasHadTimeToStop(s, c, now) {
+		return nil
+	}
+	return entry.Refusedf(RuleDeferred, "the session of %s on %s is not released yet. It began in another boot, "+
+		"so it has to expire first. Repeat the release", m.Member, m.Lease)
+}
+
+// hasHadTimeToStop reports whether the holder's lease and the time of its guard have passed.
+func hasHadTimeToStop(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	return c.PendingFence != nil && now >= guardDeadline(s, c)
+}
+
+// guardDeadline returns when the guard of a holder with a dead lease has stopped the service.
+func guardDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
+	return cluster.LeaseEnd(s, c) + entry.Time(min(max(Of(c).Within, 0), 3600))*time.Second
+}
+
+// awaitsReleaseAfterReboot reports whether the power-off of a holder with a dead lease has to wait,
+// because its host has rebooted and its deferred release is about to be accepted.
+func awaitsReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	return Of(c).Reboot == RebootClaimed && now < guardDeadline(s, c)+cluster.SettleTime(c.Settings)
+}
+
+// refutesReboot reports whether a call that has passed [Said.CheckOrigin] shows that the holder's
+// machine has not rebooted, although a release has claimed so.
+func (m *Said) refutesReboot(c *cluster.Cluster) bool {
+	return Of(c).Reboot == RebootClaimed && m.holds(c) && !m.Release
+}
+
+// IsSignOfLife reports whether a call shows that the member's host is running. The call of a copy
+// does not: it would block the failover of an original that is really off.
+func (m *Said) IsSignOfLife(s *cluster.Registry, c *cluster.Cluster) bool {
+	if s.SourceOf(c.Spec.Member(m.Member).Host, m.Origin.Address) == host.SourceOwn {
+		return true
+	}
+	return m.IsFromSessionOrigin(s, c)
+}
+
+// IsFromSessionOrigin reports whether a call has a current session and comes from its origin.
+func (m *Said) IsFromSessionOrigin(s *cluster.Registry, c *cluster.Cluster) bool {
+	bound, isBound := m.sessionOrigin(c)
+	return isBound && m.isSameMachine(s, c, bound) && m.isSameBoot(bound)
+}
+
+// RefusalIsNews reports whether a call that [Said.CheckOrigin] refuses needs an entry all the same.
+func (m *Said) RefusalIsNews(c *cluster.Cluster, refusal *entry.Error, now entry.Time) bool {
+	if refusal.Rule == RuleDeferred {
+		return m.holds(c) && Of(c).Reboot == ""
+	}
+	last := Of(c).Copy(m.Member).Conflict
+	return last.Text == "" || now-last.At >= ConflictRefresh
+}
+
+// recordRefusal stores what a call that was refused for its origin has revealed.
+func recordRefusal(tx cluster.Tx, m *Said, refusal *entry.Error) {
+	if !m.RefusalIsNews(tx.State.Cluster(m.Lease), refusal, tx.State.Now) {
+		return
+	}
+	c := tx.CopyOf(m.Lease)
+	if r := edit(c); refusal.Rule == RuleDeferred {
+		r.Reboot = RebootClaimed
+	} else {
+		recordConflict(tx, c, m.Member, refusal.Msg)
+	}
+	tx.Put(c, refusal.Rule == RuleDeferred)
+}
+
+// refuteReboot stores that the release from another boot came from a copy.
+func refuteReboot(tx cluster.Tx, m *Said) {
+	c := tx.CopyOf(m.Lease)
+	edit(c).Reboot = RebootRefuted
+	recordConflict(tx, c, m.Member, fmt.Sprintf("a copy of the machine of %s tried to release %s, and was refused. "+
+		"The original still renews the lease. Stop the copy", m.Member, m.Lease))
+	tx.Put(c, true)
+}
+
+// recordConflict changes a copied cluster with an edited record. It records an event unless the same
+// conflict continues.
+func recordConflict(tx cluster.Tx, c *cluster.Cluster, member, text string) {
+	own := Of(c).note(member)
+	continues := own.Conflict.Text == text && own.Conflict.IsCurrent(tx.State.Now)
+	own.Conflict = Conflict{At: tx.State.Now, Text: text}
+	if !continues {
+		tx.Event(entry.Event{
+			Kind: "member-conflict", Level: entry.LevelAlert, Rule: cluster.RuleAddress,
+			Cluster: c.Name, Host: c.Spec.Member(member).Host, Epoch: c.Epoch, Text: text,
+		})
+	}
+}
+
+// IsCurrent reports whether the refused caller may still be running.
+func (c Conflict) IsCurrent(now entry.Time) bool {
+	return c.Text != "" && now-c.At < 2*ConflictRefresh
+}
+
+// bindSession stores the origin of a session that has just begun.
+func bindSession(tx cluster.Tx, m *Said) {
+	c := tx.CopyOf(m.Lease)
+	own := edit(c).note(m.Member)
+	name := c.Spec.Member(m.Member).Host
+	isOtherMachine := own.Origin.Machine != "" && own.Origin.Machine != m.Origin.Machine
+	if isOtherMachine && tx.State.SourceOf(name, m.Origin.Address) != host.SourceOwn {
+		tx.Event(entry.Event{
+			Kind: "member-machine-changed", Level: entry.LevelWarn, Cluster: c.Name, Host: name, Epoch: c.Epoch,
+			Text: fmt.Sprintf("%s of %s now runs on another machine or installation behind %s. "+
+				"Check that this machine is %s", m.Member, c.Name, m.Origin.Address, name),
+		})
+	}
+	own.Origin = m.Origin
+	own.SharedCredential = m.SharedCredential
+	tx.Put(c, false)
+}

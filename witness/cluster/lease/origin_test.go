@@ -1,0 +1,185 @@
+package lease_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+)
+
+const (
+	addressA = "10.0.0.1"
+	addressB = "10.0.0.2"
+	addressC = "10.0.0.3" // Its host is configured, but runs no member.
+	gateway  = "192.0.2.1"
+	unknown  = "192.0.2.99"
+)
+
+func originAt(address string) lease.Origin {
+	return lease.Origin{Address: address, Machine: "machine", Boot: "first"}
+}
+
+func rebooted(o lease.Origin) lease.Origin {
+	o.Boot = "second"
+	return o
+}
+
+func (w *world) acquireFrom(who string, o lease.Origin, r lease.Report) lease.Said {
+	m := w.said(who, r)
+	m.Acquire, m.Origin = true, o
+	return m
+}
+
+func (w *world) releaseFrom(who string, o lease.Origin) lease.Said {
+	m := w.said(who, lease.Report{})
+	m.Release, m.Leave, m.Origin = true, true, o
+	return m
+}
+
+// heldFrom returns the lease job, which member a holds from an origin and member b could take over.
+func heldFrom(t *testing.T, o lease.Origin) *world {
+	w := open(t, spec("job", "ab"))
+	w.Must(w.acquireFrom("job/a", o, serving), w.acquireFrom("job/b", originAt(addressB), ready))
+	w.stands("job", "a", "")
+	return w
+}
+
+func (w *world) expireHolder() { w.Expire(w.T, w.State().Cluster("job").HolderLease) }
+
+func (w *world) wantPowerOff(want bool) {
+	w.T.Helper()
+	w.decide("")
+	if got := w.State().PoweringOff("a") != nil; got != want {
+		w.T.Fatalf("power-off of a: %t, want %t: %s", got, want, w.View().Health("job").Why)
+	}
+}
+
+func TestACopyCanNeitherRenewNorRelease(t *testing.T) {
+	for name, c := range map[string]struct{ original, copy lease.Origin }{
+		"a disk copy":                   {originAt(addressA), rebooted(originAt(unknown))},
+		"a memory copy":                 {originAt(addressA), originAt(unknown)},
+		"a copy on another member":      {originAt(addressA), originAt(addressB)},
+		"a copy of a host behind NAT":   {originAt(gateway), originAt(unknown)},
+		"a copy at the host's address":  {originAt(gateway), originAt(addressA)},
+		"another machine, same gateway": {originAt(gateway), lease.Origin{Address: gateway, Machine: "other", Boot: "first"}},
+		"a client that sends no origin": {lease.Origin{Address: addressA}, lease.Origin{Address: unknown}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := heldFrom(t, c.original)
+			w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.acquireFrom("job/a", c.copy, serving))
+			w.Says("member-conflict", "may be a copy")
+			w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.releaseFrom("job/a", c.copy))
+
+			// The original may hang and keep writing, so the copy's release never replaces fencing.
+			w.expireHolder()
+			w.wait(time.Minute)
+			w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.releaseFrom("job/a", c.copy))
+			w.wantPowerOff(true)
+		})
+	}
+}
+
+func TestACopyCannotEndTheSessionOfAStandby(t *testing.T) {
+	w := heldFrom(t, originAt(addressA))
+	w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.releaseFrom("job/b", originAt(unknown)))
+	w.RefusedAs(entry.CodeRefused, lease.RuleDeferred, w.releaseFrom("job/b", rebooted(originAt(addressB))))
+	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
+}
+
+func TestARebootedPrimaryIsNotFenced(t *testing.T) {
+	w := heldFrom(t, originAt(addressA))
+	release := w.releaseFrom("job/a", rebooted(originAt(addressA)))
+	w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.acquireFrom("job/a", release.Origin, serving))
+	w.RefusedAs(entry.CodeRefused, lease.RuleDeferred, release)
+	w.expireHolder()
+	w.wantPowerOff(false)
+	w.RefusedAs(entry.CodeRefused, lease.RuleDeferred, release)
+	w.wait(time.Duration(serving.Within) * time.Second)
+	w.wantPowerOff(false)
+	w.Must(release)
+	w.stands("job", "", "")
+}
+
+func TestARebootedPrimaryThatFallsSilentIsFenced(t *testing.T) {
+	w := heldFrom(t, originAt(addressA))
+	w.RefusedAs(entry.CodeRefused, lease.RuleDeferred, w.releaseFrom("job/a", rebooted(originAt(addressA))))
+	w.expireHolder()
+	w.wait(2 * ttl)
+	w.wantPowerOff(true)
+}
+
+func TestARenewalExposesACopyThatClaimsAReboot(t *testing.T) {
+	w := heldFrom(t, originAt(gateway))
+	release := w.releaseFrom("job/a", rebooted(originAt(gateway)))
+	w.RefusedAs(entry.CodeRefused, lease.RuleDeferred, release)
+	renewal := w.acquireFrom("job/a", originAt(gateway), serving)
+	if renewal.Needs(&w.State().Registry, w.State().Cluster("job"), w.Now()) != lease.Now {
+		t.Fatal("the renewal would not be written to the log")
+	}
+	w.Must(renewal)
+	w.Says("member-conflict", "still renews")
+	w.expireHolder()
+	w.wantPowerOff(true)
+	w.wait(time.Minute)
+	w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, release)
+}
+
+func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
+	w := open(t, spec("job", "ab"))
+	cfg := w.Config()
+	cfg.Hosts[0].Via = []string{"10.0.0.0/24"} // A network does not cover the addresses of other hosts.
+	cfg.Hosts[1].Via = []string{gateway}
+	w.Must(witness.Configure{Config: cfg})
+	for _, address := range []string{addressB, addressC, gateway} {
+		w.RefusedAs(entry.CodeForbidden, cluster.RuleAddress, w.acquireFrom("job/a", originAt(address), ready))
+	}
+	w.stands("job", "", "nobody has asked")
+}
+
+func TestACopyCannotSucceedTheOriginalAsMember(t *testing.T) {
+	w := heldFrom(t, originAt(addressA))
+	w.Must(w.releaseFrom("job/a", originAt(addressA)))
+	w.lives["job/a"]++
+	moved := w.acquireFrom("job/a", originAt(unknown), ready)
+	w.RefusedAs(entry.CodeForbidden, cluster.RuleAddress, moved)
+
+	cfg := w.Config()
+	cfg.Hosts[0].Via = []string{"192.0.2.0/24"}
+	w.Must(witness.Configure{Config: cfg}, moved)
+	for _, address := range []string{addressA, gateway} { // The session may now use all of these.
+		w.Must(w.acquireFrom("job/a", originAt(address), serving))
+	}
+}
+
+func TestAPrimaryOnAnotherHostBlocksThePowerOff(t *testing.T) {
+	w := heldFrom(t, originAt(unknown))
+	cfg := w.Config()
+	cfg.Hosts[2].Addresses = []string{unknown}
+	w.Must(witness.Configure{Config: cfg}, w.acquireFrom("job/a", originAt(unknown), serving))
+	w.stands("job", "a", "would not stop a")
+	w.expireHolder()
+	w.wantPowerOff(false)
+	w.order(cluster.Request{Kind: cluster.RequestFenceOff, Host: "a"})
+	w.stands("job", "a", "")
+}
+
+func TestTheAddressesOfTheCallerRefineItsSource(t *testing.T) {
+	w := open(t, spec("job", "ab"))
+	for _, c := range []struct{ name, source, local, want string }{
+		{"a virtual IP", unknown, addressA + " " + unknown, addressA},
+		{"localhost", "127.0.0.1", addressA, addressA},
+		{"NAT", gateway, addressA, gateway},
+		{"another member behind NAT", gateway, addressB, addressB},
+		{"another host, whatever it reports", addressB, addressA + " " + addressB, addressB},
+	} {
+		m := w.said("job/a", ready)
+		m.SetAddress(&w.State().Registry, c.source, strings.Fields(c.local))
+		if m.Origin.Address != c.want {
+			t.Errorf("%s: the address is %s, want %s", c.name, m.Origin.Address, c.want)
+		}
+	}
+}

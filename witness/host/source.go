@@ -1,0 +1,88 @@
+package host
+
+import (
+	"fmt"
+	"net/netip"
+	"slices"
+)
+
+// Source says how the source address of a call relates to the host that the caller claims to be.
+type Source int
+
+const (
+	// SourceUnknown is an address that the configuration does not mention.
+	SourceUnknown Source = iota
+	// SourceOwn is one of the host's addresses.
+	SourceOwn
+	// SourceVia is a NAT gateway or a proxy in the host's via list. Other machines may use it too.
+	SourceVia
+	// SourceForeign is the address of another host.
+	SourceForeign
+)
+
+// IsConfigured reports whether the configuration expects calls of the host from this source.
+func (s Source) IsConfigured() bool { return s == SourceOwn || s == SourceVia }
+
+const maxVia = 32
+
+// CanonicalAddress returns an IP address, given with or without a port, in the form in which
+// addresses are compared. It returns "" for any other text.
+func CanonicalAddress(text string) string {
+	addr, err := netip.ParseAddr(text)
+	if err != nil {
+		withPort, err := netip.ParseAddrPort(text)
+		if err != nil {
+			return ""
+		}
+		addr = withPort.Addr()
+	}
+	return addr.Unmap().WithZone("").String()
+}
+
+// SourceOf classifies a canonical address for the host called name. A network in the via list never
+// covers the address of another host: only an exact entry does, for a proxy on that host.
+func (s *Inventory) SourceOf(name, address string) Source {
+	owner, isConfigured := s.HostAddr[address]
+	if isConfigured && owner == name {
+		return SourceOwn
+	}
+	var via []string
+	if spec := s.hostSpec[name]; spec != nil {
+		via = spec.Via
+	}
+	addr, _ := netip.ParseAddr(address) // No network contains the zero address.
+	covers := func(entry string) bool {
+		if network, err := netip.ParsePrefix(entry); err == nil {
+			return !isConfigured && network.Contains(addr)
+		}
+		return address != "" && CanonicalAddress(entry) == address
+	}
+	switch {
+	case slices.ContainsFunc(via, covers):
+		return SourceVia
+	case isConfigured:
+		return SourceForeign
+	}
+	return SourceUnknown
+}
+
+// SameHost reports whether two canonical source addresses belong to the host called name, or are
+// equal.
+func (s *Inventory) SameHost(name, a, b string) bool {
+	return a == b || s.SourceOf(name, a).IsConfigured() && s.SourceOf(name, b).IsConfigured()
+}
+
+// via checks the via list of a host.
+func (v *Validator) via(path string, h *Host) {
+	if len(h.Via) > maxVia {
+		v.Add(path, "host %q has %d entries in via, and the limit is %d; use networks", h.Name, len(h.Via), maxVia)
+		return
+	}
+	for i, entry := range h.Via {
+		_, notAddress := netip.ParseAddr(entry)
+		_, notNetwork := netip.ParsePrefix(entry)
+		if notAddress != nil && notNetwork != nil {
+			v.Add(fmt.Sprintf("%s[%d]", path, i), "%q is not an IP address or a network such as 10.1.0.0/16", entry)
+		}
+	}
+}

@@ -1,0 +1,60 @@
+package httpapi
+
+import (
+	"context"
+	"fmt"
+
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// agentTarget returns the target of a call that an agent makes for a host. A credential that is
+// limited to one member is valid only for the host of that member.
+func agentTarget(s *witness.State, clusterName, hostName string) access.Target {
+	target := access.Target{Cluster: clusterName, Member: access.AnyMember}
+	if c := s.Cluster(clusterName); c != nil {
+		if member := c.Spec.MemberOn(hostName); member != nil {
+			target.Member = member.Name
+		}
+	}
+	return target
+}
+
+// checkNotOtherHost refuses a call for the host called name that comes from another configured host.
+func checkNotOtherHost(ctx context.Context, s *witness.State, name string) error {
+	address := host.CanonicalAddress(callerOf(ctx).address)
+	if s.HostSpec(name) == nil || s.SourceOf(name, address) != host.SourceForeign {
+		return nil
+	}
+	return refuseOtherHost(name, s.HostAddr[address], address)
+}
+
+// checkNotOtherMember refuses a call for the host called name that comes from another host of the
+// same cluster. Other hosts, such as that of an automation server, may act on a member's behalf.
+func checkNotOtherMember(ctx context.Context, s *witness.State, name string) error {
+	address := host.CanonicalAddress(callerOf(ctx).address)
+	for c := range s.On(name) {
+		if other := s.OtherHostAt(c, name, address); c.Spec.MemberOn(other) != nil {
+			return refuseOtherHost(name, other, address)
+		}
+	}
+	return nil
+}
+
+// checkRequester refuses a fence request that one node makes on behalf of another. The side that
+// has lost the vote could otherwise power off the side that has won it.
+func checkRequester(ctx context.Context, s *witness.State, r *cluster.Request) error {
+	if name, isKnown := s.RequesterHost(r.Requester, r.Host); isKnown {
+		return checkNotOtherMember(ctx, s, name)
+	}
+	return nil
+}
+
+func refuseOtherHost(name, other, address string) error {
+	return &entry.Error{Code: entry.CodeForbidden, Rule: cluster.RuleAddress, Msg: fmt.Sprintf(
+		"%[2]s cannot act as host %[1]s. The call comes from %[3]s, an address of %[2]s. Correct the name that "+
+			"%[2]s uses. If %[2]s is a proxy for %[1]s, add %[3]s to `via` of host %[1]s", name, other, address)}
+}

@@ -1,0 +1,144 @@
+package httpapi_test
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/test/lab/memapi"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/host"
+	"quorate/witness/httpapi"
+)
+
+// countedRenewals counts how often the API renews a session.
+type countedRenewals struct {
+	*memapi.Backend
+	count *int
+}
+
+func (b countedRenewals) Renew(ctx context.Context, id int64) (int64, error) {
+	*b.count++
+	return b.Backend.Renew(ctx, id)
+}
+
+// leasePair is the lease job with member a on ha and member b on hb. The principal of-a is limited
+// to member a.
+type leasePair struct {
+	*demo
+	renewals int
+	alive    []string // the hosts that have given a sign of life
+}
+
+const fromA, fromB = "10.9.0.1", "10.9.0.2"
+
+func newLeasePair(t *testing.T) *leasePair {
+	d, door := guarded(t)
+	p := &leasePair{demo: d}
+	d.mem.Configure(t, func(cfg *witness.Config) {
+		cfg.Hosts = append(cfg.Hosts,
+			host.Host{Name: "ha", Addresses: []string{fromA}}, host.Host{Name: "hb", Addresses: []string{fromB}})
+		cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
+			Name: "job", Kind: lease.Name, Fencing: cluster.FencingNone,
+			Members: []cluster.MemberSpec{{Name: "a", Host: "ha"}, {Name: "b", Host: "hb"}},
+		})
+	})
+	roles := []access.Grant{{Role: "cluster:job", Member: "a"}}
+	d.apply(access.SetPrincipal{Principal: access.Principal{Name: "of-a", Kind: access.Program, Roles: roles}, By: "admin"})
+	d.serve(httpapi.Options{
+		Access: door, Backend: countedRenewals{d.mem, &p.renewals},
+		Renewed: func(name string, _ time.Duration) { p.alive = append(p.alive, name) },
+	})
+	return p
+}
+
+// wants sends a request, which is a POST if it has a body, and expects a part of the response.
+func (p *leasePair) wants(part, who, from, path, body string) {
+	p.t.Helper()
+	method := http.MethodGet
+	if body != "" {
+		method = http.MethodPost
+	}
+	req, rec := httptest.NewRequest(method, path, strings.NewReader(body)), httptest.NewRecorder()
+	req.RemoteAddr = from + ":4000"
+	req.Header.Set("Content-Type", "application/json")
+	req.Header.Set("Who", who)
+	p.api.ServeHTTP(rec, req)
+	has(p.t, rec.Body.String(), part)
+}
+
+const batchOfA = `{"calls":[{"lease":"job","acquire":true,` + readyCall + `}]}`
+
+func TestTheCallOfACopyRenewsNothing(t *testing.T) {
+	p := newLeasePair(t)
+	p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/job/acquire", "{"+readyCall+"}")
+	if !slices.Contains(p.alive, "ha") {
+		t.Error("the call is no sign of life of ha")
+	}
+	p.renewals, p.alive = 0, nil
+	for _, from := range []string{fromB, "192.0.2.99"} {
+		p.wants(lease.RuleEnded, "of-a", from, "/v1/leases/job/renew", "{"+readyCall+"}")
+		p.wants(lease.RuleEnded, "of-a", from, "/v1/leases/job/release", `{"leave":true,`+readyCall+"}")
+		p.wants(lease.RuleEnded, "of-a", from, "/v1/leases/renew", batchOfA)
+	}
+	if holder := p.mem.State().Cluster("job").Holder; holder != "a" || p.renewals+len(p.alive) > 0 {
+		t.Errorf("holder %q, %d renewals, signs of life of %v", holder, p.renewals, p.alive)
+	}
+}
+
+func TestNoCallIsAcceptedInTheNameOfAnotherHost(t *testing.T) {
+	p := newLeasePair(t)
+	for path, body := range map[string]string{
+		"/v1/leases/job/acquire":         "{" + readyCall + "}",
+		"/v1/leases/renew":               batchOfA,
+		"/v1/clusters/job/tasks?host=ha": "",
+		"/v1/clusters/job/tasks/1/step":  `{"host":"ha","text":"done"}`,
+		"/v1/fences":                     `{"op":"off","host":"hb","requester":"ha","reason":"a test"}`,
+	} {
+		p.wants(cluster.RuleAddress, "admin", fromB, path, body)
+	}
+}
+
+func TestAMemberCredentialIsValidForOneMember(t *testing.T) {
+	p := newLeasePair(t)
+	asB := strings.NewReplacer(`"member":"a"`, `"member":"b"`).Replace
+	for path, body := range map[string]string{
+		"/v1/leases/job/acquire":                                 asB("{" + readyCall + "}"),
+		"/v1/leases/job/release":                                 asB(`{"leave":true,` + readyCall + "}"),
+		"/v1/leases/renew":                                       asB(batchOfA),
+		"/v1/clusters/job/tasks?host=hb":                         "",
+		"/v1/clusters/job/tasks?host=db1":                        "",
+		"/v1/clusters/job/tasks/1/step":                          `{"host":"hb","text":"done"}`,
+		"/v1/clusters/job/token?member=b&nonce=0123456789abcdef": "",
+	} {
+		p.wants("access.scope", "of-a", "192.0.2.1", path, body)
+	}
+	p.wants(`"tasks":[]`, "of-a", fromA, "/v1/clusters/job/tasks?host=ha", "")
+	p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/renew", batchOfA)
+	p.wants(`"holds":false`, "admin", fromB, "/v1/leases/renew", asB(batchOfA))
+	s := p.mem.State()
+	if r := lease.Of(s.Cluster("job")); r.Copy("a").SharedCredential || !r.Copy("b").SharedCredential {
+		t.Errorf("only b has a shared credential: %+v", r.Copies)
+	}
+	if got := s.MemberLimits(access.Who{Name: "of-a", Kind: access.Program}); !slices.Equal(got["job"], []string{"a"}) {
+		t.Errorf("the limits for the etcd API are %v", got)
+	}
+}
+
+func TestAResumedSnapshotAtTheSameAddressIsRefused(t *testing.T) {
+	p := newLeasePair(t)
+	p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/job/acquire", `{"uptime":1000,`+readyCall+"}")
+	for range 2 { // A call may arrive twice.
+		p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":60000,`+readyCall+"}")
+	}
+	p.wants(lease.RuleEnded, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":4000,`+readyCall+"}")
+	p.wants(lease.RuleEnded, "of-a", fromA, "/v1/leases/job/release", `{"uptime":5000,"leave":true,`+readyCall+"}")
+	p.wants(`"holds":true`, "of-a", fromA, "/v1/leases/job/renew", `{"uptime":63000,`+readyCall+"}")
+}

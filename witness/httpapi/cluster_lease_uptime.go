@@ -1,0 +1,44 @@
+package httpapi
+
+import (
+	"sync"
+
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+)
+
+// uptimes exposes a resumed memory snapshot that calls from the same address as its original. The
+// snapshot has the original's session, machine and boot, but its clock is behind.
+//
+// A client makes one call at a time for each session. A call that was sent before the latest one is
+// therefore either a snapshot's, or one that its client has given up. Refusing it is safe in both
+// cases. Renewals are not in the Raft log, so each witness knows only the calls that it has received.
+type uptimes struct {
+	mu     sync.Mutex
+	latest map[leaseMember]sentCall
+}
+
+type leaseMember struct{ lease, member string }
+
+type sentCall struct {
+	session int64
+	boot    string
+	uptime  int64
+}
+
+// check refuses a call that was sent before the latest call of its session, and otherwise records it.
+func (u *uptimes) check(m *lease.Said) *entry.Error {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	key := leaseMember{m.Lease, m.Member}
+	last := u.latest[key]
+	if last.session == m.Session && last.boot == m.Origin.Boot && m.Uptime < last.uptime {
+		return entry.Refusedf(lease.RuleEnded, "the caller cannot use the session of %s on %s. A later call has "+
+			"used it already, so the caller may be a resumed snapshot of that machine. Stop the copy", m.Member, m.Lease)
+	}
+	if u.latest == nil {
+		u.latest = map[leaseMember]sentCall{}
+	}
+	u.latest[key] = sentCall{session: m.Session, boot: m.Origin.Boot, uptime: m.Uptime}
+	return nil
+}
