@@ -48,8 +48,8 @@ func (p *parts) openEtcd() error {
 	s := &etcdapi.Server{
 		Listener: p.life.Sockets.Listen(p.life.Hearing.Listen(l)), TLS: cfg.tls, Log: p.log,
 		Backend: p.node.etcd(), State: p.node.State, Replayed: p.node.Replayed, Behind: p.node.Behind,
-		InService: p.node.InService,
-		Access:    cfg.access, Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
+		InService: p.node.InService, Renewed: p.life.Renewals.Note,
+		Access: cfg.access, Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
 		Denied: p.gate.Denied(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
 	}
 	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
@@ -73,6 +73,7 @@ func (p *parts) openQnetd() error {
 	}
 	s := &qnetd.Server{
 		Listen: cfg.Listen, Node: p.node, Log: p.log, Track: p.life.Sockets.Track, Hearing: p.life.Hearing,
+		Renewed: p.life.Renewals.Note,
 		Contact: 5*p.cfg.Timing.Election + 2*time.Second, // longer than a change of leader takes on a busy machine
 		Denied:  p.gate.Denied(drift.PortQnetd),
 		Refused: func(cluster, remote, why string) { p.rejected.Keep(drift.PortQnetd, cluster, remote, why) },

@@ -145,7 +145,7 @@ func (n *Node) handler(method string) Handler {
 // hosted are the internal calls that other packages answer.
 //
 // It is a closed list so that no package adds a call without a line in docs/calls.md.
-var hosted = []string{"alert.own", "alert.send", "baseline.report", "check.results", "drift.report", "drill.wanted", "probe.life", "qnetd.alive", "report.sign"}
+var hosted = []string{"alert.own", "alert.send", "baseline.report", "check.results", "drift.report", "drill.wanted", "probe.life", "probe.renewal", "qnetd.alive", "report.sign"}
 
 // Calls lists the internal calls. Every witness may make all of them, and nobody else any: see docs/calls.md.
 func Calls() []string {

@@ -3,6 +3,7 @@ package fence
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -65,8 +66,21 @@ func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (Host
 			out.Devices[i].Passive, out.Devices[i].Ready = true, false
 		}
 	}
-	f.compare(ctx, s, &out)
+	f.compare(ctx, s, &out, func() bool {
+		again := fencing.Check(f.reach(ctx), levels, f.Timing)
+		for i := range again.Devices {
+			if out.Devices[i].State == fencing.PowerOff && again.Devices[i].Reading.State != fencing.PowerOff {
+				return false
+			}
+		}
+		return true
+	})
 	return out, nil
+}
+
+// hasOff reports whether any device has reported Off.
+func (c *HostCheck) hasOff() bool {
+	return slices.ContainsFunc(c.Devices, func(d DeviceCheck) bool { return d.State == fencing.PowerOff })
 }
 
 func judged(cfg *witness.Config, step host.FenceStep, d *fencing.DeviceState) DeviceCheck {

@@ -48,6 +48,9 @@ type Checker struct {
 	busy   map[string]bool
 	seen   *witness.State // at the last pick
 	wg     panics.Jobs
+
+	// seemsOff has the hosts whose device reported Off while no member on them was in touch.
+	seemsOff map[string]bool
 }
 
 func (c *Checker) defaults() {
@@ -55,6 +58,7 @@ func (c *Checker) defaults() {
 	c.Timing.Again = cmp.Or(max(c.Timing.Again, 0), min(15*time.Second, c.Timing.Interval))
 	c.Timing.Limit = cmp.Or(max(c.Timing.Limit, 0), 15*time.Second)
 	c.failed, c.heard, c.busy = map[string]bool{}, map[string]uint64{}, map[string]bool{}
+	c.seemsOff = map[string]bool{}
 	c.seen = witness.New()
 }
 
@@ -116,6 +120,7 @@ func (c *Checker) lookAgain(host, device string) {
 
 func (c *Checker) check(ctx context.Context, host string) {
 	cctx, cancel := context.WithTimeout(ctx, c.Timing.Limit)
+	wasInTouch := hasMemberInTouch(c.Node.State(), host)
 	res, err := c.Fencer.Check(cctx, c.Node.State(), host)
 	cancel()
 	next := c.Timing.Interval*4/5 + rand.N(max(c.Timing.Interval*2/5, 1))
@@ -131,6 +136,11 @@ func (c *Checker) check(ctx context.Context, host string) {
 	defer c.mu.Unlock()
 	delete(c.busy, host)
 	c.schedule(host, time.Now().Add(next))
+	if err == nil && res.hasOff() && !wasInTouch {
+		c.seemsOff[host] = true
+	} else {
+		delete(c.seemsOff, host)
+	}
 }
 
 // remember keeps the warnings of a check, and logs those that are new: they are

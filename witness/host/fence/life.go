@@ -17,6 +17,9 @@ type Life interface {
 	// Since returns, in words, the first sign of life later than after that any witness
 	// saw of a host, or "" if none did within look.
 	Since(ctx context.Context, host string, after time.Time, look time.Duration) string
+	// AwaitRenewal returns, in words, a renewal of a member on the host that any witness received
+	// later than after. It waits only while a renewal is due, and returns "" if none came.
+	AwaitRenewal(ctx context.Context, host string, after time.Time) string
 }
 
 // How long signs of life are looked for. An honest power-off takes longer by the
@@ -42,11 +45,18 @@ func outlasts(ctx context.Context, life Life, host, sign string, off time.Time) 
 	return sign
 }
 
+// renewsAfterOff returns a renewal that a host cannot have sent if it lost its power at off, or "".
+// Renewals come only every few seconds, so the short look for other signs of life can miss them.
+func renewsAfterOff(ctx context.Context, life Life, host string, off time.Time) string {
+	return life.AwaitRenewal(ctx, host, off.Add(coasting))
+}
+
 var power = []host.Observation{{Kind: host.SignalPower}}
 
 // compare holds what the devices of a host say against the host's own signs of life.
 // The witnesses look only if a device says off, or was not seen to say on yet.
-func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck) {
+// stillOff reads the devices again and reports whether those that said off still do.
+func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck, stillOff func() bool) {
 	news := func(d *DeviceCheck) bool {
 		t := s.Trust(res.Host, d.Device)
 		return d.State == fencing.PowerOff || d.State == fencing.PowerOn && (!t.Alive || t.Wrong != "")
@@ -57,8 +67,16 @@ func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck) 
 	read := time.Now()
 	sign := f.Life.Since(ctx, res.Host, read, lookAtLeisure)
 	alive := sign != ""
-	if slices.ContainsFunc(res.Devices, func(d DeviceCheck) bool { return d.State == fencing.PowerOff }) { // maybe since a moment ago
+	if res.hasOff() { // The host may have lost its power only a moment ago.
 		sign = outlasts(ctx, f.Life, res.Host, sign, read)
+	}
+	if sign == "" && res.hasOff() {
+		// The wait is long enough for a virtual machine to be started in the meantime.
+		if renewal := renewsAfterOff(ctx, f.Life, res.Host, read); renewal != "" && stillOff() {
+			sign, alive = renewal, true
+		}
+	} else if !alive && len(s.Misled(res.Host)) > 0 {
+		alive = f.Life.AwaitRenewal(ctx, res.Host, read) != ""
 	}
 	for i := range res.Devices {
 		switch d := &res.Devices[i]; {

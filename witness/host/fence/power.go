@@ -189,6 +189,11 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	ctx = context.WithoutCancel(ctx) // the proof stands even if the time for the whole action has run out meanwhile
 	began := time.Now()
 	sign := outlasts(ctx, a.life, spec.Name, a.life.Since(ctx, spec.Name, saidOff(res), look), res.Evidence.Since)
+	// A tested device does not wait for the next renewal, or fast failover would gain nothing.
+	isUntested := slices.ContainsFunc(proved, func(device string) bool { return !s.Trust(spec.Name, device).Follows })
+	if sign == "" && isUntested {
+		sign = renewsAfterOff(ctx, a.life, spec.Name, res.Evidence.Since)
+	}
 	if sign == "" && a.short != nil && a.short(began) != "" {
 		out.Outcome, out.Grade = cluster.Unknown, host.GradeUnknown
 		out.Reason = fmt.Sprintf("%s is said to be off, but this witness could not look for signs of life (%s). Treat it as running; nothing was released", spec.Name, a.short(began))

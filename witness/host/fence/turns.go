@@ -41,6 +41,12 @@ func (c *Checker) pick(s *witness.State) []string {
 		}
 	}
 	c.seen = s
+	for name := range c.seemsOff { // A member on a host that seemed to be off puts its device in doubt.
+		if s.HostSpec(name) == nil || hasMemberInTouch(s, name) {
+			delete(c.seemsOff, name)
+			c.hurry(name, now.Add(rand.N(soon)))
+		}
+	}
 	for _, a := range s.PendingActions() { // its devices have something better to do
 		c.schedule(a.Host, now.Add(c.Timing.Again))
 	}
@@ -49,6 +55,16 @@ func (c *Checker) pick(s *witness.State) []string {
 		c.busy[host] = true
 	}
 	return out
+}
+
+// hasMemberInTouch reports whether any member on a host has a session with the witnesses.
+func hasMemberInTouch(s *witness.State, name string) bool {
+	for c, member := range s.On(name) {
+		if c.Kind().Standing(&s.Registry, c, member).InTouch {
+			return true
+		}
+	}
+	return false
 }
 
 // redeclare gives each host with fence devices a turn, and an early one if it is fenced in another way now.

@@ -21,15 +21,17 @@ const LifeMethod = "probe.life"
 // Life looks for signs of life of hosts, from all witnesses at the same time. Only
 // what a host itself answers counts, at an address that is declared as its own: a
 // service that takes what is sent to it, or an open connection that is acknowledged.
+// A renewal by a member on the host counts too, from whichever address it comes.
 // A refused connection does not: a firewall may refuse for a machine that is off.
 //
 // It has no memory that could be stale: each answer is newer than the question, or
 // than the moment that the question names. Clocks are compared with nobody.
 type Life struct {
-	Node    witness.Node
-	Sockets *Sockets
-	Hearing *Hearing
-	Dial    func(ctx context.Context, network, addr string) (net.Conn, error)
+	Node     witness.Node
+	Sockets  *Sockets
+	Renewals *Renewals
+	Hearing  *Hearing
+	Dial     func(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 const (
@@ -136,6 +138,9 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 				if err == nil && l.Sockets.Heard(addr.Unmap(), time.Time{}).After(after) {
 					say("its connection from " + text + " is alive")
 				}
+			}
+			if l.Renewals.last(host).at.After(after) {
+				say("it renews its lease")
 			}
 			if agenda.Sleep(ctx, socketPoll); ctx.Err() != nil {
 				return

@@ -1,0 +1,106 @@
+package fence
+
+import (
+	"context"
+	"strings"
+	"testing"
+	"time"
+
+	"quorate/fencing"
+	"quorate/test/lab/memlog"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// These hosts of other tests hold no lease.
+func (*body) AwaitRenewal(context.Context, string, time.Time) string       { return "" }
+func (*slipped) AwaitRenewal(context.Context, string, time.Time) string    { return "" }
+func (distantBody) AwaitRenewal(context.Context, string, time.Time) string { return "" }
+
+// renewer is a host whose only sign of life is a renewal every few seconds.
+type renewer struct{ runs func() bool }
+
+func (renewer) Since(_ context.Context, _ string, _ time.Time, look time.Duration) string {
+	time.Sleep(look)
+	return ""
+}
+
+func (r renewer) AwaitRenewal(_ context.Context, host string, _ time.Time) string {
+	if time.Sleep(5 * time.Second); r.runs() {
+		return host + " still renews its lease at w2"
+	}
+	return ""
+}
+
+func alwaysRuns() bool { return true }
+
+func TestTheCheckHoldsARenewalAgainstOff(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		c.Must(t, entry.LevelCmd{Level: 2})
+		b := &bmc{state: fencing.PowerOff}
+		f := fencer(b)
+		f.Life = renewer{alwaysRuns}
+		check(t, c, f)
+		time.Sleep(time.Minute)
+		if got := c.State().Misled("h1"); len(got) != 1 || !strings.Contains(got[0].Wrong, "still renews") {
+			t.Fatalf("the device is not marked as wrong: %+v", got)
+		}
+		b.set(func(b *bmc) { b.state = fencing.PowerOn })
+		time.Sleep(time.Minute)
+		if got := c.State().Misled("h1"); len(got) != 0 {
+			t.Errorf("the device reports On and is still marked as wrong: %+v", got)
+		}
+	})
+}
+
+func TestAHostThatStartsDuringTheCheckDoesNotRefuteItsDevice(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		b := &bmc{state: fencing.PowerOff}
+		f := fencer(b)
+		f.Life = renewer{func() bool {
+			b.set(func(b *bmc) { b.state = fencing.PowerOn })
+			return true
+		}}
+		if res, err := f.Check(t.Context(), c.State(), "h1"); err != nil || res.Devices[0].Wrong != "" {
+			t.Errorf("%+v, %v", res, err)
+		}
+	})
+}
+
+func TestAMemberThatJoinsBringsTheCheckOfAnOffDeviceForward(t *testing.T) {
+	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
+		c.Must(t, entry.LevelCmd{Level: 2}, cluster.LeaseRevoke{ID: 2})
+		f := fencer(&bmc{state: fencing.PowerOff})
+		f.Life = renewer{func() bool { return c.Demo().MemberNamed("pg2") != nil }}
+		check(t, c, f)
+		time.Sleep(time.Minute)
+		c.Must(t, cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.Put("members/pg2", "{}", 9))
+		time.Sleep(time.Minute) // The regular check would come minutes later.
+		if len(c.State().Misled("h2")) != 1 {
+			t.Error("the device is not marked as wrong")
+		}
+	})
+}
+
+func TestARenewalAfterAPowerOffVoidsIt(t *testing.T) {
+	for _, c := range []struct {
+		name    string
+		runs    bool
+		outcome cluster.Outcome
+	}{
+		{"the wrong device", true, cluster.Unknown},
+		{"the right device", false, cluster.Confirmed},
+	} {
+		memlog.InBubble(t, func(t *testing.T, node *memlog.Node) {
+			node.Must(t, entry.LevelCmd{Level: 2})
+			f := fencer(&bmc{state: fencing.PowerOn})
+			f.Life = renewer{func() bool { return c.runs }}
+			got := powerOff(t, f, node.State())
+			node.Must(t, host.Observe{Witness: "w1", Items: got.Paths})
+			if isWrong := len(node.State().Misled("h1")) > 0; got.Outcome != c.outcome || isWrong != c.runs {
+				t.Errorf("%s: %s, marked as wrong: %t; %s", c.name, got.Outcome, isWrong, got.Reason)
+			}
+		})
+	}
+}

@@ -1,0 +1,43 @@
+package probe
+
+import (
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/test/lab/memlog"
+)
+
+func TestAwaitRenewal(t *testing.T) {
+	const period = 5 * time.Second
+	for name, c := range map[string]struct {
+		renewals int // at w2, one period apart; the first comes before the question
+		want     bool
+	}{
+		"a host that keeps renewing":            {renewals: 3, want: true},
+		"a host that never renewed":             {renewals: 0},
+		"a host that stopped after one renewal": {renewals: 1},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				l := memlog.New("w1", "w2")
+				w1 := &Life{Node: l.Witness("w1"), Renewals: &Renewals{}}
+				w2 := &Life{Node: l.Witness("w2"), Renewals: &Renewals{}}
+				l.Witness("w2").Handle(w2.AnswerRenewal)
+				for i := range time.Duration(c.renewals) {
+					defer time.AfterFunc(i*period, func() { w2.Renewals.Note("h1", period+time.Second) }).Stop()
+				}
+				time.Sleep(time.Second)
+				asked := time.Now()
+				sign := w1.AwaitRenewal(t.Context(), "h1", asked)
+				if strings.Contains(sign, "renews its lease at w2") != c.want {
+					t.Errorf("the sign of life is %q", sign)
+				}
+				if waited := time.Since(asked) > 0; waited != (c.renewals > 0) {
+					t.Errorf("waited: %t", waited)
+				}
+			})
+		})
+	}
+}
