@@ -6,9 +6,11 @@ import (
 	"log/slog"
 	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/sys/unix"
 
 	"quorate/witness/cluster/lease/agent"
 	"quorate/witness/cluster/lease/client"
@@ -36,6 +38,9 @@ The command has QUORATE_EPOCH and QUORATE_EPOCH_TOKEN in its environment.
 If the lease cannot be renewed, the command gets SIGTERM at 0.8 of its ttl and SIGKILL at 0.95. If the agent
 is stopped or killed, the kernel ends the command. SIGTERM and SIGINT are passed on as SIGTERM; SIGHUP,
 SIGUSR1 and SIGUSR2 as they are.
+
+If the lease is lost, the agent exits and its standard output is closed before another member is granted the
+lease. If the witnesses are unreachable, a background process delivers the release when they return.
 
 Exit codes: that of the command, 128 + N if it died of signal N, or
    75  the lease was not granted, and the command was not run
@@ -68,6 +73,10 @@ Exit codes: that of the command, 128 + N if it died of signal N, or
 				cmd.Stdin, cmd.Stdout, cmd.Stderr = os.Stdin, os.Stdout, os.Stderr
 				return cmd
 			}
+			e.Client = config
+			e.StateDir = cmp.Or(e.StateDir, os.Getenv("QUORATE_STATE_DIR"), defaultExecStateDir())
+			e.Releaser = self(c, "release")
+			e.Started = closeStdout
 			level := slog.LevelWarn
 			if verbose {
 				level = slog.LevelInfo
@@ -96,9 +105,28 @@ Exit codes: that of the command, 128 + N if it died of signal N, or
 	f.StringVar(&config.Cert, "cert", "", "this machine's certificate, PEM (environment: QUORATE_CERT)")
 	f.StringVar(&config.Key, "key", "", "its key, PEM (environment: QUORATE_KEY)")
 	f.StringVar(&config.TokenFile, "token-file", "", "a token instead (environment: QUORATE_TOKEN, the token itself)")
+	f.StringVar(&e.StateDir, "state-dir", "", "directory that keeps the session until it is released "+
+		"(environment: QUORATE_STATE_DIR; default: /var/lib/witness-agent/exec for root, else ~/.local/state/witness-agent)")
 	f.BoolVar(&plain, "no-namespace", false, "let the command see and signal other processes, and mount for them")
 	f.BoolVarP(&verbose, "verbose", "v", false, "say what the witnesses answer")
 	return c
+}
+
+func defaultExecStateDir() string {
+	if os.Geteuid() == 0 {
+		return "/var/lib/witness-agent/exec"
+	}
+	base := cmp.Or(os.Getenv("XDG_STATE_HOME"), filepath.Join(cmp.Or(os.Getenv("HOME"), "/"), ".local", "state"))
+	return filepath.Join(base, "witness-agent")
+}
+
+// closeStdout leaves the standard output to the command alone. A caller that reads it, such as CTDB,
+// then sees its end as soon as the command is gone, which is before the lease is released.
+func closeStdout() {
+	if null, err := os.OpenFile(os.DevNull, os.O_WRONLY, 0); err == nil {
+		_ = unix.Dup2(int(null.Fd()), unix.Stdout)
+		_ = null.Close()
+	}
 }
 
 func keepCommand() *cobra.Command {

@@ -31,6 +31,7 @@ With tasks in the configuration it does the steps of recovery plans that happen 
 move, a backup, a restore, commands of your own. It needs no lease for that.
 
 SIGTERM is a planned handover: demote, release, leave. The service stays up as a replica.
+If the witnesses are unreachable, a background process delivers the release when they return.
 
 Exit codes:
   0  ended by a signal; with --check, the configuration is good
@@ -65,7 +66,8 @@ Exit codes:
 				if err != nil {
 					return err
 				}
-				healthy, run = a.Healthy, a.Run
+				healthy = a.Healthy
+				run = func(ctx context.Context) error { return a.Run(ctx, self(c, "release")) }
 			}
 			alive, stop := context.WithCancel(context.WithoutCancel(c.Context()))
 			defer stop()
@@ -82,6 +84,13 @@ Exit codes:
 // self is this very program again, even if its file was replaced meanwhile.
 func self(c *cobra.Command, args ...string) *exec.Cmd {
 	return &exec.Cmd{Path: "/proc/self/exe", Args: append([]string{os.Args[0]}, args...), Stderr: c.ErrOrStderr()}
+}
+
+func releaseCommand() *cobra.Command {
+	return &cobra.Command{Use: "release", Hidden: true, RunE: func(c *cobra.Command, _ []string) error {
+		_ = os.WriteFile("/proc/self/comm", []byte("witness-release"), 0)
+		return agent.ServeReleaser(c.Context(), c.InOrStdin())
+	}}
 }
 
 func guardCommand() *cobra.Command {

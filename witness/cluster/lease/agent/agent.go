@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/witness/cluster/lease/agent/core"
 	"quorate/witness/cluster/lease/client"
 	"quorate/witness/cluster/lease/guard"
 	"quorate/witness/cluster/lease/hook"
@@ -23,6 +24,7 @@ type Agent struct {
 	guard   *guard.Guard
 	lock    *os.File // open as long as the process lives
 	holders []*holder
+	log     *slog.Logger
 }
 
 // Open waits until the state's folder is free, and starts the guard by a command that calls [ServeGuard].
@@ -31,7 +33,11 @@ func Open(ctx context.Context, c *Config, witnesses *client.Client, command *exe
 	if err != nil {
 		return nil, err
 	}
-	a := &Agent{config: c, lock: locked}
+	a := &Agent{config: c, lock: locked, log: log}
+	from, err := readOrigin(c.StateDir)
+	if err != nil {
+		return nil, err
+	}
 	if a.guard, err = guard.Start(command, locked, c.raw); err != nil {
 		return nil, err
 	}
@@ -41,16 +47,21 @@ func Open(ctx context.Context, c *Config, witnesses *client.Client, command *exe
 	}
 	for _, l := range c.Leases {
 		h := &holder{Lease: l, witnesses: witnesses, guard: a.guard, stopLimit: c.Guard.StopTimeout, log: log.With("lease", l.Name)}
-		if err := h.open(a.guard.Promise, &disk{dir: c.StateDir, state: State{Lease: l.Name, Member: l.Member}}); err != nil {
+		store := &disk{dir: c.StateDir, state: State{Lease: l.Name, Member: l.Member}}
+		before, rebooted, err := store.load()
+		if err != nil {
 			return nil, err
 		}
+		h.origin, h.store = from, store
+		h.open(a.guard.Promise, core.Setup{Before: before, Rebooted: rebooted})
 		a.holders = append(a.holders, h)
 	}
 	return a, nil
 }
 
-// Run works until the context or the guard ends. Then it demotes, releases and leaves.
-func (a *Agent) Run(ctx context.Context) error {
+// Run works until the context or the guard ends. Then it demotes, releases and leaves. If no
+// witness answers a release, it starts releaser, a command that calls [ServeReleaser].
+func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
 	go func() {
@@ -72,6 +83,13 @@ func (a *Agent) Run(ctx context.Context) error {
 	wait, cancel := context.WithTimeout(context.Background(), a.config.Guard.StopTimeout)
 	defer cancel()
 	a.guard.Close(wait)
+	job := releaseJob{Client: a.config.Client, AgentConfig: a.config.raw}
+	for _, h := range a.holders {
+		job.Releases = append(job.Releases, h.unreleased()...)
+	}
+	if len(job.Releases) > 0 {
+		job.start(releaser, a.log)
+	}
 	return errors.Join(faults...)
 }
 

@@ -23,6 +23,7 @@ type command struct {
 	Exec
 	log           *slog.Logger
 	alarm         *guard.Alarm
+	store         *execStore
 	end           context.CancelCauseFunc
 	ended         func() error
 	strike        atomic.Int64
@@ -64,12 +65,14 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 	}
 	passed := make(chan os.Signal, 4)
 	signal.Notify(passed, syscall.SIGHUP, syscall.SIGUSR1, syscall.SIGUSR2)
+	c.store.update(func(r *execRecord) { r.MayRun = true })
 	k, err := guard.StartKept(func() *exec.Cmd {
 		cmd := c.Keeper()
 		cmd.Env = append(os.Environ(), hook.Scope{Member: c.Member, Holder: h}.Env()...)
 		return cmd
 	}, c.Namespace)
 	if err != nil {
+		c.store.update(func(r *execRecord) { r.MayRun = false })
 		c.end(err)
 		return err
 	}
@@ -77,6 +80,10 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 	c.kept.Store(k)
 	c.tellKeeper()
 	c.mu.Unlock()
+	c.Started()
+	if k.Namespace {
+		c.store.update(func(r *execRecord) { r.Keeper = findProcess(k.PID) })
+	}
 	if c.Namespace && !k.Namespace {
 		c.log.Warn("no PID namespace is allowed: if agent and keeper are both killed, children of the command live on; --no-namespace accepts that")
 	}
@@ -86,6 +93,7 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 			case s := <-passed:
 				k.Signal(s.(syscall.Signal))
 			case <-k.Done:
+				c.store.update(func(r *execRecord) { r.MayRun = false })
 				c.end(nil)
 				return
 			}

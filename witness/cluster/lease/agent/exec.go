@@ -12,6 +12,7 @@ import (
 
 	"quorate/witness/cluster/ask"
 	"quorate/witness/cluster/lease"
+	"quorate/witness/cluster/lease/agent/core"
 	"quorate/witness/cluster/lease/client"
 	"quorate/witness/cluster/lease/guard"
 )
@@ -29,6 +30,8 @@ const (
 	execWithin = 2
 	// execPatience is how long an agent that is not to wait asks for a lease that nobody is known to hold.
 	execPatience = 30 * time.Second
+	// execLinger is how long an agent whose command has exited waits for the answer to its release.
+	execLinger = time.Second
 )
 
 // Exec is a command that may run only under a lease.
@@ -37,9 +40,16 @@ type Exec struct {
 	Wait          time.Duration    // for the lease; 0 = not for one that somebody else holds
 	Keeper        func() *exec.Cmd // calls [guard.Keep] with the command
 	Namespace     bool             // of its own, where that is allowed
+
+	Client   client.Config // of the client that is passed to Run
+	StateDir string        // in which the session is kept until it is released
+	Releaser *exec.Cmd     // calls [ServeReleaser]
+	Started  func()        // is called once the command is running
 }
 
-// Run returns the command's exit code once it has ended and the lease is released. The end of the context sends it SIGTERM.
+// Run returns the command's exit code once the command has exited. It returns before the lease can
+// expire, and leaves a release that no witness has answered to the releaser. The end of the context
+// sends the command SIGTERM.
 func (e Exec) Run(outer context.Context, witnesses *client.Client, log *slog.Logger) (int, error) {
 	ctx, end := context.WithCancelCause(outer)
 	defer end(nil)
@@ -47,9 +57,23 @@ func (e Exec) Run(outer context.Context, witnesses *client.Client, log *slog.Log
 	if err != nil {
 		return 0, err
 	}
-	c := &command{Exec: e, log: log, alarm: alarm, end: end, ended: ctx.Err}
-	h := &holder{Lease: &Lease{Name: e.Lease, Member: e.Member, Timeout: time.Minute, Driver: c}, witnesses: witnesses, guard: c, stopLimit: time.Second, log: log}
+	store, err := openExecStore(&e, log)
+	if err != nil {
+		return 0, err
+	}
+	from, err := readOrigin(e.StateDir)
+	if err != nil {
+		return 0, err
+	}
 	limit := guard.Now() + cmp.Or(e.Wait, execPatience)
+	waiting, cancel := context.WithTimeout(ctx, limit-guard.Now())
+	defer cancel()
+	if err := store.releaseAbandoned(waiting, witnesses, from); err != nil {
+		return 0, err
+	}
+	c := &command{Exec: e, log: log, alarm: alarm, store: store, end: end, ended: ctx.Err}
+	h := &holder{Lease: &Lease{Name: e.Lease, Member: e.Member, Timeout: time.Minute, Driver: c}, witnesses: witnesses, guard: c, stopLimit: time.Second, log: log}
+	h.origin, h.store = from, store
 	h.heard = func(a lease.Answer, err error) {
 		taken, why := client.Rule(err) == lease.RuleTaken, a.Why
 		if err != nil {
@@ -63,8 +87,13 @@ func (e Exec) Run(outer context.Context, witnesses *client.Client, log *slog.Log
 			end(err)
 		}
 	}
-	if err := errors.Join(h.open(guard.Promise{Guard: lease.Software, Within: execWithin}, nil), h.run(ctx)); err != nil {
+	h.open(guard.Promise{Guard: lease.Software, Within: execWithin}, core.Setup{Linger: execLinger})
+	if err := h.run(ctx); err != nil {
 		return 0, err
+	}
+	job := releaseJob{Client: e.Client, Releases: h.unreleased(), ExecRecord: store.close()}
+	if len(job.Releases) > 0 {
+		job.start(e.Releaser, log)
 	}
 	switch k := c.kept.Load(); {
 	case k == nil && errors.Is(context.Cause(ctx), context.Canceled):

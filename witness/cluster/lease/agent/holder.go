@@ -28,7 +28,8 @@ type holder struct {
 	heard     func(lease.Answer, error) // may be nil
 
 	core      *core.Core
-	disk      *disk // may be nil
+	origin    origin
+	store     interface{ save(core.Record) error }
 	events    chan func(now time.Duration)
 	ended     chan struct{}
 	openUntil atomic.Int64
@@ -36,14 +37,22 @@ type holder struct {
 	said      map[string]string             // the last line of the log, by its subject
 }
 
-func (h *holder) open(p guard.Promise, d *disk) (err error) {
-	s := core.Setup{Lease: h.Name, Member: h.Member, Guard: p.Guard, Within: p.Within, Timeout: h.Timeout, NewSession: rand.Text}
-	if h.disk = d; d != nil {
-		s.Before, s.Rebooted, err = d.load()
-	}
+// open completes s with what `run` and `exec` have in common, and creates the core.
+func (h *holder) open(p guard.Promise, s core.Setup) {
+	s.Lease, s.Member, s.Timeout = h.Name, h.Member, h.Timeout
+	s.Guard, s.Within = p.Guard, p.Within
+	s.NewSession = rand.Text
 	h.core, h.said = core.New(guard.Now(), s), map[string]string{}
 	h.events, h.ended = make(chan func(time.Duration)), make(chan struct{})
-	return err
+}
+
+// unreleased returns the release that no witness has answered when run has returned, if there is one.
+func (h *holder) unreleased() []pendingRelease {
+	call := h.core.Unreleased(guard.Now())
+	if call == nil {
+		return nil
+	}
+	return []pendingRelease{{Lease: h.Name, Call: h.origin.addTo(*call)}}
 }
 
 // run returns an error if it has to leave a service that may still write.
@@ -85,7 +94,7 @@ func (h *holder) run(ctx context.Context) error {
 			h.begin(func() func(time.Duration) {
 				ctx, cancel := context.WithTimeout(context.Background(), c.Limit)
 				defer cancel()
-				a, err := h.witnesses.Call(ctx, h.Name, c.Verb, c.Body)
+				a, err := h.witnesses.Call(ctx, h.Name, c.Verb, h.origin.addTo(c.Body))
 				return func(now time.Duration) { h.answered(now, c, a, err) }
 			})
 		}
@@ -111,10 +120,7 @@ func (h *holder) begin(do func() func(time.Duration)) {
 
 // save fails on a full disk. A holder goes on then, but nothing is promoted.
 func (h *holder) save() error {
-	if h.disk == nil {
-		return nil
-	}
-	err := h.disk.save(h.core.Record())
+	err := h.store.save(h.core.Record())
 	if err != nil {
 		err = fmt.Errorf("the agent cannot write its state: %w", err)
 	}

@@ -14,6 +14,7 @@ import (
 
 	"quorate/witness/cluster/ask"
 	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
 	"quorate/witness/escape"
 	"quorate/witness/httpapi"
 )
@@ -104,9 +105,22 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte, out a
 }
 
 // Rule returns the rule by which the witnesses refused a call, such as [lease.RuleEnded], or "".
+// A refusal of the caller's address counts only if every witness has given it, because the caller may
+// reach each witness from another address.
 func Rule(err error) string {
-	if e, ok := errors.AsType[*httpapi.Error](err); ok && ask.Final(err) {
-		return e.Rule
+	first, ok := errors.AsType[*httpapi.Error](err)
+	if !ok {
+		return ""
+	}
+	if ask.Final(err) {
+		return first.Rule
+	}
+	agrees := func(err error) bool {
+		e, ok := errors.AsType[*httpapi.Error](err)
+		return ok && e.Code == entry.CodeForbidden && e.Rule == first.Rule
+	}
+	if ask.Everywhere(err, agrees) {
+		return first.Rule
 	}
 	return ""
 }

@@ -24,6 +24,7 @@ import (
 // Kept is a command under its keeper, as the agent sees it.
 type Kept struct {
 	Namespace bool          // else the keeper has to find and kill what is left, and must live for that
+	PID       int           // of the keeper
 	Done      chan struct{} // closed when the command and all that it has started are gone
 	Code      int           // of the command, 128 + N for signal N; valid after Done
 	End       time.Duration // when it ended, by [Now]; valid after Done
@@ -54,6 +55,9 @@ func StartKept(keeper func() *exec.Cmd, namespace bool) (*Kept, error) {
 		}
 		if k.Namespace = err == nil; err != nil {
 			cmd, err = start(syscall.SysProcAttr{Pdeathsig: syscall.SIGCONT}) // it may be stopped, and has work to do then
+		}
+		if err == nil {
+			k.PID = cmd.Process.Pid
 		}
 		if started <- err; err == nil {
 			_ = cmd.Wait()

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/lease/driver"
 )
@@ -31,7 +32,7 @@ func (c *Core) nextWord(now time.Duration) *Call {
 	case t == nil && c.joined && c.status.Idle:
 		call.Verb = "renew"
 	case t == nil:
-	case t.phase == closed && (c.fresh || !t.used):
+	case c.mayRelease():
 		call.Verb, call.Body.Epoch, call.Body.Unused, call.Body.Leave = "release", t.epoch, !t.used, t.leave
 		news = !t.released
 	case t.epoch != 0 || t.phase >= closing:
@@ -120,6 +121,9 @@ func (c *Core) Failed(now time.Duration, rule string) {
 	c.expire(now)
 	call := c.call
 	c.call, c.refused, c.nextCall = nil, true, now+min(c.ttl/20, 250*time.Millisecond)
+	if rule == lease.RuleDeferred || rule == cluster.RuleAddress { // These refusals last for a while.
+		c.nextCall = now + min(c.ttl/4, time.Second)
+	}
 	if rule != lease.RuleEnded && rule != lease.RuleTaken {
 		return
 	}

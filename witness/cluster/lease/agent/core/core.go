@@ -25,9 +25,12 @@ type Setup struct {
 	Guard         lease.Guard
 	Within        int64         // seconds, as in [lease.Report]
 	Timeout       time.Duration // of start, promote and follow
-	NewSession    func() string
-	Rebooted      bool   // the machine has started since Before
-	Before        Record // as the last agent left it
+	// Linger, if it is not 0, limits how long a leaving agent waits for the answer to its release. The
+	// agent then also exits before its lease expires, so that its caller learns of the loss in time.
+	Linger     time.Duration
+	NewSession func() string
+	Rebooted   bool   // the machine has started since Before
+	Before     Record // as the last agent left it
 }
 
 // Record is what has to be on disk before a step is taken.
@@ -129,13 +132,43 @@ func (c *Core) Leave(now time.Duration) {
 	if c.leaving {
 		return
 	}
-	c.leaving, c.giveUp = true, now+c.ttl
+	c.leaving, c.giveUp = true, c.releaseDeadline(now)
 	if c.term == nil {
 		c.begin(term{phase: closed})
 		c.nextCall = now
 	}
 	c.close(now, Ends)
 	c.term.release, c.term.leave = c.joined, true
+}
+
+// releaseDeadline returns when a leaving agent stops waiting for the answer to its release.
+func (c *Core) releaseDeadline(now time.Duration) time.Duration {
+	if c.Linger == 0 {
+		return now + c.ttl
+	}
+	if t := c.term; t != nil && t.used {
+		return min(now+c.Linger, c.strikeAt(t.end))
+	}
+	return now + c.Linger
+}
+
+// mayRelease reports whether the service is known to accept no writes at the end of a term.
+func (c *Core) mayRelease() bool {
+	t := c.term
+	if t == nil || t.phase != closed {
+		return false
+	}
+	return c.fresh || !t.used
+}
+
+// Unreleased returns the release that an agent that has exited still owes the witnesses, or nil.
+func (c *Core) Unreleased(now time.Duration) *lease.ReleaseCall {
+	if !c.joined || !c.mayRelease() {
+		return nil
+	}
+	call := lease.Call{Member: c.Member, Session: c.session, Report: c.report(now)}
+	call.Report.Seq++
+	return &lease.ReleaseCall{Call: call, Epoch: c.term.epoch, Unused: !c.term.used, Leave: true}
 }
 
 // Record returns what has to be on disk.

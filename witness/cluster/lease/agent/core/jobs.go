@@ -157,7 +157,7 @@ func (c *Core) Done(now time.Duration, r Result) {
 			t.lapsed = true
 			return
 		}
-		t.phase, c.followed, c.over, c.giveUp = closed, 0, max(c.over, t.epoch), now+c.ttl
+		t.phase, c.followed, c.over, c.giveUp = closed, 0, max(c.over, t.epoch), c.releaseDeadline(now)
 	case Promote, Alone: // an order that failed may still arrive, and nobody would know
 		if r.Untouched { // so the other copies are as good as before
 			t.used = j.used

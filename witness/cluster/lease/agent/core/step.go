@@ -27,7 +27,8 @@ func (c *Core) Next(now time.Duration) (s Step) {
 		c.term, c.left = nil, c.leaving
 	}
 	t := c.term
-	if c.left || c.leaving && t != nil && (t.stuck != nil || t.phase == closed && now >= c.giveUp) {
+	givesUp := c.Stuck() != nil || c.mayRelease() && now >= c.giveUp
+	if c.left || c.leaving && givesUp {
 		return Step{Exit: true}
 	}
 	if t != nil && t.phase < closed && !t.arming && t.armed < t.end {

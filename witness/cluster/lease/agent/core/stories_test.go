@@ -70,7 +70,10 @@ func TestAServiceThatBootsAsPrimaryIsDemotedBeforeTheRelease(t *testing.T) {
 		holder, _ := w.whole()
 		holder.strike, holder.rebooted = 0, true
 		w.start(holder)
-		if w.pass(ttl); w.cluster().Epoch != 2 {
+		if w.pass(ttl / 2); holder.role == driver.Primary || w.cluster().Epoch != 1 {
+			w.Errorf("before its lease has expired, it is %s in epoch %d", holder.role, w.cluster().Epoch)
+		}
+		if w.pass(2 * ttl); w.cluster().Epoch != 2 {
 			w.Errorf("the epoch is %d", w.cluster().Epoch)
 		}
 	})
@@ -132,5 +135,37 @@ func TestAPrimaryWithoutTheLeaseIsDemoted(t *testing.T) {
 			w.Errorf("it is %s", replica.role)
 		}
 		w.wants(holder, 1)
+	})
+}
+
+func TestACallerSeesTheLossBeforeTheLeaseExpires(t *testing.T) {
+	play(t, 1, func(w *world, _, _ *machine) {
+		holder, _ := w.whole()
+		agent := holder.core
+		agent.Linger, holder.cut = ttl, w.now+time.Hour
+		for range ttl / tick {
+			if w.pass(tick); holder.role != driver.Primary {
+				agent.Leave(w.now) // The command of an exec has exited.
+			}
+			if holder.core == nil {
+				break
+			}
+		}
+		if holder.core != nil || w.cluster().Lost() {
+			w.Fatalf("the agent has exited: %t; the lease has expired: %t", holder.core == nil, w.cluster().Lost())
+		}
+		if call := agent.Unreleased(w.now); call == nil || call.Epoch != 1 || !call.Leave {
+			w.Errorf("the release that is left to do: %+v", call)
+		}
+	})
+}
+
+func TestAMemoryCopyStepsDownAtItsFirstCall(t *testing.T) {
+	play(t, 1, func(w *world, _, _ *machine) {
+		holder, _ := w.whole()
+		holder.address = "192.0.2.99"
+		if w.pass(ttl / 2); holder.role != driver.Replica || w.cluster().Holder != holder.name {
+			w.Errorf("the copy is %s, and the holder is %q", holder.role, w.cluster().Holder)
+		}
 	})
 }

@@ -58,6 +58,7 @@ type machine struct {
 	source     *machine
 	waits      bool
 	rebooted   bool
+	boots      int
 	timid      bool // its agent does not get as far as Promote
 	deaf       bool // to Demote, which says that it is done
 	hung       bool
@@ -98,6 +99,9 @@ func (w *world) start(m *machine) {
 	session := func() string { return fmt.Sprint("session-", w.Uint64()) }
 	m.spent, m.frozen = 0, 0
 	m.core = core.New(w.now, core.Setup{Lease: "db", Member: m.name, Guard: lease.Software, Within: 1, Timeout: time.Minute, NewSession: session, Before: m.disk, Rebooted: m.rebooted})
+	if m.rebooted {
+		m.boots++
+	}
 	m.rebooted = false
 }
 
@@ -149,6 +153,8 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 		}
 	}
 	w.after(call.Limit, func() { end(func() { c.Failed(w.now, "") }) })
+	call.Body.Machine, call.Body.Boot = m.name, fmt.Sprint(m.boots)
+	call.Body.Uptime = w.now.Milliseconds()
 	var body any = call.Body.Call
 	if call.Verb == "release" {
 		body = call.Body
@@ -156,6 +162,7 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 	send := func() {
 		req, res := httptest.NewRequest("POST", "/v1/leases/db/"+call.Verb, bytes.NewReader(must.Get(json.Marshal(body))(w.T))), httptest.NewRecorder()
 		req.Header.Set("Content-Type", "application/json")
+		req.RemoteAddr = m.address + ":4000"
 		w.api.ServeHTTP(res, req)
 		m.heard = w.now
 		var a lease.Answer
