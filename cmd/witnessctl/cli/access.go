@@ -27,11 +27,16 @@ func (a *app) accessCommand() command {
 				long: `grant gives a role: viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME for
 the programs of a cluster. It holds everywhere, or in the scope that the flags say.
 
+The role cluster:NAME is limited to one member if the principal has the name of a
+member of that cluster, or with --member. With --shared it is valid for all members.
+That is weaker, because a machine can then act as any member.
+
 The first principal of all has to be an admin. It gets a token, and from then on
 every request needs a principal.`,
 				example: "  witnessctl access grant anna admin --reason 'the first one'\n" +
 					"  witnessctl access grant bob fencer --site north --login bob@example.org --reason 'on call'\n" +
-					"  witnessctl access grant patroni-demo cluster:demo --reason 'its Patroni'",
+					"  witnessctl access grant shop-a cluster:shop --member a --reason 'the agent of member a'\n" +
+					"  witnessctl access grant patroni-pg1 cluster:demo --member pg1 --reason 'Patroni on db1'",
 			},
 			{
 				use: "revoke NAME ROLE", args: cobra.ExactArgs(2), changes: asksReason, flags: a.revoke, short: "Take a role from a principal, with the scope that it was given with",
@@ -158,13 +163,22 @@ func (a *app) grant(c *cobra.Command) action {
 	var g access.Grant
 	var kind, owner string
 	var certificates, logins []string
+	var shared bool
 	scopeFlags(c, &g)
 	c.Flags().StringVar(&kind, "kind", "", "person or program (default: program for cluster:NAME, etcd-reader, --as and --owner, else person)")
+	c.Flags().BoolVar(&shared, "shared", false, "do not limit cluster:NAME to the member that has the principal's name")
+	c.MarkFlagsMutuallyExclusive("member", "shared")
 	c.Flags().StringVar(&owner, "owner", "", "of a program: the person who answers for it, and cannot agree to what it asks")
 	c.Flags().StringSliceVar(&certificates, "certificate", nil, "common name of a certificate by your own CA, if it is not the principal's name")
 	c.Flags().StringSliceVar(&logins, "login", nil, "verified e-mail address at the identity provider, or sub:SUBJECT")
 	return func(ctx context.Context, args []string) error {
 		g.Role = args[1]
+		if g.Member == "" && !shared {
+			var err error
+			if g.Member, err = a.memberNamed(ctx, g, args[0]); err != nil {
+				return err
+			}
+		}
 		return a.edit(ctx, args[0], true, func(o *httpapi.PrincipalOrder) error {
 			_, ofCluster := g.ClusterOf()
 			forPrograms := ofCluster || g.Role == access.RoleEtcdReader
@@ -188,6 +202,22 @@ func (a *app) grant(c *cobra.Command) action {
 	}
 }
 
+// memberNamed returns the member of a grant's cluster that has the name of a principal, or "".
+func (a *app) memberNamed(ctx context.Context, g access.Grant, principal string) (string, error) {
+	name, ofCluster := g.ClusterOf()
+	if !ofCluster {
+		return "", nil
+	}
+	current, err := a.config(ctx)
+	if err != nil {
+		return "", err
+	}
+	if spec := current.Config.Cluster(name); spec != nil && spec.Member(principal) != nil {
+		return principal, nil
+	}
+	return "", nil
+}
+
 func join(have, more []string) []string {
 	for _, name := range more {
 		if !slices.Contains(have, name) {
@@ -202,6 +232,7 @@ func scopeFlags(c *cobra.Command, g *access.Grant) {
 	c.Flags().StringVar(&g.Site, "site", "", "only at this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "only for clusters of this tier")
 	c.Flags().StringVar(&g.As, "as", "", "fence orders only on behalf of this host")
+	c.Flags().StringVar(&g.Member, "member", "", "with cluster:NAME, act only as this member")
 }
 
 func (a *app) revoke(c *cobra.Command) action {

@@ -117,6 +117,9 @@ func inspect(p *httpapi.PrincipalView, now int64, unused, expiring time.Duration
 		if g.String() == "admin" {
 			r.Notes = append(r.Notes, "may do everything")
 		}
+		if name, ofCluster := g.ClusterOf(); ofCluster && g.Member == "" {
+			r.Notes = append(r.Notes, "may act as any member of "+name+" (--member)")
+		}
 	}
 	if p.Kind == access.Program && p.Owner == "" {
 		r.Notes = append(r.Notes, "nobody answers for it (--owner)")

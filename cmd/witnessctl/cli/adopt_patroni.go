@@ -50,8 +50,10 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 	if o.dry {
 		return a.previewPatroni(found, o)
 	}
-	if err := pki.CheckName("scope", "patroni-"+spec.Name); err != nil {
-		return err
+	for _, m := range spec.Members {
+		if err := pki.CheckName("principal", patroniPrincipal(spec.Name, m.Name)); err != nil {
+			return err
+		}
 	}
 	addresses, err := a.configurePatroni(ctx, found, o)
 	if err != nil {
@@ -122,26 +124,28 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 	return addresses, a.updatePolicy(ctx, found)
 }
 
-// writePatroniScript issues the certificate of the cluster and writes the script that contains it.
+func patroniPrincipal(cluster, member string) string { return "patroni-" + cluster + "-" + member }
+
+// writePatroniScript issues a certificate for each member and writes the script that contains them.
+// On each host, the script installs only the certificate of the member that runs there.
 func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addresses []string, file string) error {
-	name := found.Config.Clusters[0].Name
-	principal := "patroni-" + name
-	if err := a.openKeys(ctx, principal, name); err != nil {
-		return err
-	}
-	key, answer, err := a.signed(ctx, httpapi.CertOrder{Name: principal, By: a.by})
-	if err != nil {
-		return err
-	}
-	secret, err := pki.EncodeKey(key)
-	if err != nil {
-		return err
-	}
-	store := &adopt.Store{
-		Addresses:   addresses,
-		Authority:   answer.CA,
-		Certificate: answer.Cert,
-		Key:         string(secret),
+	spec := &found.Config.Clusters[0]
+	store := &adopt.Store{Addresses: addresses, Credentials: map[string]adopt.Credential{}}
+	for _, m := range spec.Members {
+		principal := patroniPrincipal(spec.Name, m.Name)
+		if err := a.openKeys(ctx, principal, spec.Name, m.Name); err != nil {
+			return err
+		}
+		key, answer, err := a.signed(ctx, httpapi.CertOrder{Name: principal, By: a.by})
+		if err != nil {
+			return err
+		}
+		secret, err := pki.EncodeKey(key)
+		if err != nil {
+			return err
+		}
+		store.Authority = answer.CA
+		store.Credentials[m.Name] = adopt.Credential{Certificate: answer.Cert, Key: string(secret)}
 	}
 	script, err := found.PatroniScript(store)
 	if err != nil {
@@ -161,7 +165,7 @@ func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
 	fmt.Fprintln(w, "   It points Patroni at the witnesses and restarts Patroni. It also turns on")
 	fmt.Fprintln(w, "   failsafe_mode and use_pg_rewind, unless you have turned them off.")
 	fmt.Fprintln(w, "3. If you paused Patroni, resume it: patronictl resume --wait")
-	fmt.Fprintf(w, "4. Delete %s, which contains the private key of the cluster.\n", o.Script)
+	fmt.Fprintf(w, "4. Delete %s, which contains the private keys of all members.\n", o.Script)
 	if o.Fencing != cluster.FencingSelf {
 		fmt.Fprintln(w, "5. Test the BMCs in a maintenance window. The cluster is not protected until then:")
 		fmt.Fprintf(w, "     witnessctl cluster test-fencing %s\n", o.Cluster)
@@ -215,13 +219,13 @@ func (o *adoptOptions) ask(ctx context.Context, base string) (*adopt.Cluster, er
 	return adopt.PatroniAnswers(escape.Strings(answers[0]), escape.Strings(answers[1]), escape.Strings(answers[2]), o.namespace)
 }
 
-// openKeys gives a program the role of a cluster. Where nobody is declared it needs none.
-func (a *app) openKeys(ctx context.Context, principal, cluster string) error {
+// openKeys gives a program the role of one member of a cluster. Where nobody is declared it needs none.
+func (a *app) openKeys(ctx context.Context, principal, cluster, member string) error {
 	body, err := a.access(ctx)
 	if err != nil || body.Open {
 		return err
 	}
-	role := access.Grant{Role: "cluster:" + cluster}
+	role := access.Grant{Role: "cluster:" + cluster, Member: member}
 	order := httpapi.PrincipalOrder{Kind: access.Program, Roles: []access.Grant{role}, By: a.by, Reason: "Patroni of " + cluster}
 	for i := range body.Principals {
 		if p := &body.Principals[i]; p.Name == principal {

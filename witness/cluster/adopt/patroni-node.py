@@ -2,7 +2,7 @@
 
 Run it as root on one host after the other, the primary first. It is safe to run it again.
 Pause a running cluster first, so that PostgreSQL keeps running while Patroni restarts.
-The script contains the private key of the cluster. Delete it when all hosts are done.
+The script contains the private keys of all members. Delete it when all hosts are done.
 
 Exit codes: 0 done, 1 failed (the message says whether anything was changed), 2 wrong usage."""
 import argparse, collections, fcntl, glob, json, os, pwd, re, shutil, signal, ssl, stat, struct
@@ -180,7 +180,7 @@ def write_certificates(member):
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     shutil.chown(fd, member.user)
     os.close(fd)
-    for name, text in H["files"].items():
+    for name, text in H["files"][member.name].items():
         write(os.path.join(directory, name), text, 0o600, member.user)
 
 

@@ -16,9 +16,13 @@ var watchdogScript string
 // Store is the witnesses as the store of one Patroni cluster.
 type Store struct {
 	Addresses []string // of the witnesses
-	// Certificate and Key are the cluster's, Authority signs the witnesses': all PEM.
-	Authority, Certificate, Key string
+	Authority string   // the CA certificate of the witnesses, in PEM
+	// Credentials has the client certificate of each member, by its name.
+	Credentials map[string]Credential
 }
+
+// Credential is a client certificate and its private key, in PEM.
+type Credential struct{ Certificate, Key string }
 
 // section returns the part of Patroni's configuration that names the witnesses.
 //
@@ -39,11 +43,16 @@ func (s *Store) section() string {
 // PatroniScript returns the program that each host of an adopted cluster runs once. It
 // is in Python, since Patroni is.
 func (c *Cluster) PatroniScript(s *Store) ([]byte, error) {
+	files := map[string]map[string]string{}
+	for _, m := range c.Config.Clusters[0].Members {
+		own := s.Credentials[m.Name]
+		files[m.Name] = map[string]string{"ca.pem": s.Authority, "patroni.pem": own.Certificate, "patroni.key": own.Key}
+	}
 	raw, err := json.Marshal(map[string]any{
 		"scope":         c.Config.Clusters[0].Scope,
 		"members":       c.APIs,
 		"section":       s.section(),
-		"files":         map[string]string{"ca.pem": s.Authority, "patroni.pem": s.Certificate, "patroni.key": s.Key},
+		"files":         files,
 		"site_failover": c.SiteFailover,
 		"enable_sync":   c.isChosen && c.SiteFailover == FailoverSync,
 	})
