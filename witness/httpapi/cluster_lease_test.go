@@ -42,7 +42,9 @@ func TestAcquireAtTwoWitnesses(t *testing.T) {
 	d, door := guarded(t)
 	declareLeases(t, d.mem, "job")
 	session := lease.SessionID("job", &lease.Call{Member: "a", Session: "0123456789"})
-	d.serve(httpapi.Options{Access: door, Backend: twin{d.mem, lease.Said{Lease: "job", Member: "a", Session: session, Acquire: true, Report: lease.Report{Ready: true}}}})
+	call := lease.Said{Lease: "job", Member: "a", Session: session, Acquire: true, Report: lease.Report{Ready: true}}
+	call.Origin.Address = "192.0.2.1" // that of every httptest request
+	d.serve(httpapi.Options{Access: door, Backend: twin{d.mem, call}})
 	if _, body := d.call("POST", "/v1/leases/job/acquire", "{"+readyCall+"}", "Who", "admin"); !strings.Contains(string(body), `"holds":true`) {
 		t.Errorf("%s", body)
 	}

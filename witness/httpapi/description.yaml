@@ -279,7 +279,7 @@ words:
   - go: witness/health ^Cause
     of: [Health.cause]
     open: true
-    are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, unchecked, fence-limit, no-vote, keeps-vote, unconfigured-node, switchover,
+    are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, wrong-host, unchecked, fence-limit, no-vote, keeps-vote, unconfigured-node, switchover,
       cut-off, silent, unwell, unstable, fencing, self-fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum,
       evidence-lost, witness-majority, manual-failover, assumed, fence-unavailable, unknown-fencing, unreached-standby,
       untested-device, unknown-site]
@@ -309,7 +309,7 @@ units:
     BackupBody.last, Who.until, SessionBody.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from,
     Alert.since, Attention.since, Alert.raised, Alert.ended, AlertDelivery.first, AlertDelivery.last]
   unix-seconds: [Certificate.from, Certificate.until, CheckResult.expires, CheckResult.backed_up]
-  milliseconds: [EpochBody.valid, heartbeat_ms]
+  milliseconds: [EpochBody.valid, heartbeat_ms, Call.uptime, BatchCall.uptime, ReleaseCall.uptime]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
     HolderLease.left, LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, RunRow.seconds,
