@@ -286,7 +286,7 @@ words:
   - go: witness/health ^Impaired
     of: [Impairment.cause]
     open: true
-    are: [disk-full, disk, move, address, unreachable, certificate, refused, wiped, stopped, rolled-back, behind]
+    are: [disk-full, disk, move, address, unreachable, certificate, refused, wiped, stopped, rolled-back, other-machine, diverged, disputed, skipping, behind]
   # These have their words in their struct tags.
   - {of: [PlacementRisk.kind, Loss.kind], open: true}
   - {go: witness/entry ^Code$, of: [Problem.code]}
