@@ -220,6 +220,10 @@ func (h *hostile) leaf(name string, v reflect.Value) {
 			v.SetBytes([]byte([]string{"null", `{}`, `[1]`}[h.pick(3)]))
 			return
 		}
+		if v.Type().Elem().Kind() != reflect.Uint8 { // a list that is the value of a map
+			h.fill(name, v)
+			return
+		}
 		v.SetBytes([]byte([]string{"", "\x00", "/service/", "\xff"}[h.pick(4)]))
 	}
 }

@@ -37,9 +37,9 @@ func (w *world) back(c, m int) {
 
 func (w *world) failOver(c int) {
 	w.t.Helper()
-	w.Expire(w.t, lease(c, 1))
+	w.Expire(w.t, leaseID(c, 1))
 	w.off(cluster.Confirmed, host.GradeObserved)
-	w.put(c, "leader", "m2", lease(c, 2))
+	w.put(c, "leader", "m2", leaseID(c, 2))
 }
 
 func (w *world) handOver(c int) {
@@ -49,7 +49,7 @@ func (w *world) handOver(c int) {
 		Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Result: kv.Equal, Value: []byte("m1")}},
 		Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}},
 	}})
-	w.put(c, "leader", "m2", lease(c, 2))
+	w.put(c, "leader", "m2", leaseID(c, 2))
 }
 
 func impair(cause string) func(*world) {
@@ -75,17 +75,17 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 	}{
 		{"a failover that is over at once", alert.Failover, func(w *world) { w.failOver(0) }, func(w *world) { w.back(0, 1) }},
 		{"the BMC goes with its machine", alert.ClusterDown, func(w *world) {
-			w.Expire(w.t, lease(1, 1))
+			w.Expire(w.t, leaseID(1, 1))
 			password("c1-1", true)(w)
 			w.off(cluster.Unknown, host.GradeUnknown)
 		}, func(w *world) {
 			w.Must(w.t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: "c1-1", By: "anna", Reason: "seen"}})
 			w.off(cluster.Confirmed, "")
-			w.put(1, "leader", "m2", lease(1, 2))
+			w.put(1, "leader", "m2", leaseID(1, 2))
 			password("c1-1", false)(w)
 			w.back(1, 1)
 		}},
-		{"a replica", alert.Degraded, func(w *world) { w.Expire(w.t, lease(2, 3)) }, func(w *world) { w.start(2, 3) }},
+		{"a replica", alert.Degraded, func(w *world) { w.Expire(w.t, leaseID(2, 3)) }, func(w *world) { w.start(2, 3) }},
 		{"a replica, long before its lease ends", alert.Degraded, func(w *world) {
 			w.signal(host.SignalReach, "c9-3", true, trio...) // a firewall
 			w.signal(host.SignalSession, "c9-3", false, "w1")
@@ -161,7 +161,7 @@ func TestASwitchoverIsNoAlertButWhatItLeaves(t *testing.T) {
 	w := newWorld(t, 1)
 	w.put(0, "failover", `{"leader":"m1","member":"m2"}`, 0)
 	must.Equal(t, w.pass(20*time.Second), "")
-	w.put(0, "members/m1", `{"state":"stopped"}`, lease(0, 1))
+	w.put(0, "members/m1", `{"state":"stopped"}`, leaseID(0, 1))
 	w.handOver(0)
 	w.Must(t, cluster.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte("/service/c0/failover")})})
 	must.Equal(t, w.pass(rejoin), "")
@@ -171,7 +171,7 @@ func TestASwitchoverIsNoAlertButWhatItLeaves(t *testing.T) {
 func TestWithoutAQuorum(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t, 1)
-		w.Expire(t, lease(0, 3))
+		w.Expire(t, leaseID(0, 3))
 		kinds := func(lost time.Duration) (out string) {
 			w.lost = lost
 			for _, c := range w.table.Conditions(w.View()) {
@@ -232,8 +232,8 @@ func TestReports(t *testing.T) {
 func TestAScheduledSwitchoverHoldsNothingBack(t *testing.T) {
 	w := newWorld(t, 1)
 	w.put(0, "failover", `{"leader":"m1","scheduled_at":"`+time.Now().Add(72*time.Hour).Format(time.RFC3339)+`"}`, 0)
-	w.Expire(t, lease(0, 2))
-	w.Expire(t, lease(0, 3))
+	w.Expire(t, leaseID(0, 2))
+	w.Expire(t, leaseID(0, 3))
 	must.Equal(t, w.pass(10*time.Second), "raised unprotected")
 }
 
@@ -249,9 +249,9 @@ func TestASurveyIsAsFresh(t *testing.T) {
 	w := newWorld(t, 3)
 	for i, change := range []func(){
 		func() {},
-		func() { w.Expire(t, lease(0, 1)) },
+		func() { w.Expire(t, leaseID(0, 1)) },
 		func() { w.off(cluster.Confirmed, host.GradeObserved) },
-		func() { w.put(0, "leader", "m2", lease(0, 2)) },
+		func() { w.put(0, "leader", "m2", leaseID(0, 2)) },
 		func() { w.handOver(1) },
 		func() {
 			w.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "c2-1", By: "anna", Reason: "smoke", Override: []string{"fence.holder"}}})

@@ -57,12 +57,12 @@ func newWorld(t testing.TB, clusters int) *world {
 			w.start(i, m)
 			w.signal(host.SignalFence, fmt.Sprint("c", i, "-", m), false, trio...)
 		}
-		w.put(i, "leader", "m1", lease(i, 1))
+		w.put(i, "leader", "m1", leaseID(i, 1))
 	}
 	return w
 }
 
-func lease(c, m int) int64 { return int64(3*c + m) }
+func leaseID(c, m int) int64 { return int64(3*c + m) }
 
 func (w *world) put(c int, key, value string, lease int64) {
 	w.t.Helper()
@@ -71,7 +71,7 @@ func (w *world) put(c int, key, value string, lease int64) {
 
 func (w *world) start(c, m int) {
 	w.t.Helper()
-	w.Must(w.t, cluster.LeaseGrant{ID: lease(c, m), TTL: 30})
+	w.Must(w.t, cluster.LeaseGrant{ID: leaseID(c, m), TTL: 30})
 	w.report(c, m, 1)
 }
 
@@ -79,7 +79,7 @@ func (w *world) start(c, m int) {
 func (w *world) report(c, m int, position int64) {
 	w.t.Helper()
 	w.put(c, fmt.Sprint("members/m", m), fmt.Sprintf(`{"conn_url":"postgres://10.0.0.1:5432/postgres","api_url":"http://10.0.0.1:8008/patroni","state":"running",`+
-		`"role":"replica","version":"4.0.4","xlog_location":%d,"replication_state":"streaming","timeline":1}`, position), lease(c, m))
+		`"role":"replica","version":"4.0.4","xlog_location":%d,"replication_state":"streaming","timeline":1}`, position), leaseID(c, m))
 }
 
 func (w *world) signal(kind, name string, down bool, from ...string) {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/witness/agenda"
 	"quorate/witness/entry"
 )
@@ -111,7 +112,7 @@ func (l *Life) lastRenewals(ctx context.Context, host string) map[string]renewal
 	found := map[string]renewal{l.Node.Name(): l.Renewals.last(host)}
 	req, _ := json.Marshal(host) // A string can always be encoded.
 	var mu sync.Mutex
-	var all sync.WaitGroup
+	var all panics.Group
 	for _, witness := range view.Alive {
 		if witness == l.Node.Name() || slices.Contains(view.Unresponsive, witness) {
 			continue
