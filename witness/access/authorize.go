@@ -21,23 +21,31 @@ func (s *Directory) Authorize(who Who, p Permission, t Target) Permit {
 	if !needsAll && (t.Host == "" || t.Cluster != "") {
 		return s.authorizeOne(who, p, t)
 	}
-	var permit Permit
+	var allowed, refused Permit
+	var refusedFor string
 	for name := range s.Scopes.AffectedNames(t.Cluster, t.Host) {
 		part := t
 		part.Cluster = name
-		allowedSoFar := permit.OK
-		permit = s.authorizeOne(who, p, part)
-		if needsAll && allowedSoFar && !permit.OK {
-			permit.Text += fmt.Sprintf("; the action also affects cluster %s, and needs a role for it too", name)
-		}
-		if permit.OK != needsAll {
-			break
+		permit := s.authorizeOne(who, p, part)
+		switch {
+		case permit.OK && !needsAll:
+			return permit
+		case permit.OK:
+			allowed = permit
+		case refusedFor == "":
+			refused, refusedFor = permit, name
 		}
 	}
-	if permit.Rule == "" { // The target is everything, a witness, or a host without a cluster.
-		return s.authorizeOne(who, p, t)
+	switch {
+	case refusedFor != "" && allowed.OK: // Only a caller with a role on this host learns what else runs there.
+		refused.Text += fmt.Sprintf("; the action also affects cluster %s, and needs a role for it too", refusedFor)
+		return refused
+	case refusedFor != "":
+		return refused
+	case allowed.OK:
+		return allowed
 	}
-	return permit
+	return s.authorizeOne(who, p, t) // The target is everything, a witness, or a host without a cluster.
 }
 
 // disruptive lists the permissions for actions that can interrupt a cluster.

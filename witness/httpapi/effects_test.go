@@ -212,7 +212,7 @@ func (e effectTest) testScope(t *testing.T) {
 
 func (e effectTest) testSharedHost(t *testing.T) {
 	must.Contain(t, e.requireForbidden(t, scoped(e.roles, "cluster=cache")), "orders")
-	e.requireForbidden(t, scoped(e.roles, "cluster=orders"))
+	must.Contain(t, e.requireForbidden(t, scoped(e.roles, "cluster=orders")), "cache")
 }
 
 func (e effectTest) testFreeze(t *testing.T) {
