@@ -26,7 +26,7 @@ HOT        := runtime/... internal/... sync/... crypto/... vendor/golang.org/x/c
               $(addprefix quorate/witness/,entry kv raft/... etcdapi)
 SMALL      := -gcflags=all=-l $(foreach p,$(HOT),-gcflags=$(p)=)
 
-.PHONY: help build test race lint check sim fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
+.PHONY: help build test race lint check sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -52,11 +52,13 @@ check: lint ## vet, staticcheck, gofumpt, import rules, what the linker keeps
 lint: ## formatting
 	@out=$$($(GO) tool gofumpt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofumpt-formatted:"; echo "$$out"; exit 1; fi
 
-sim: ## seeded simulation; SEED=n replays one schedule bit for bit
+STEPS ?= 1e8
+sim: ## STEPS simulated steps (default 1e8); SCENARIO=name limits it, and with SEED=n replays one schedule
 	$(GO) build -o $(BIN)/simulate ./witness/sim/simulate
-	$(BIN)/simulate $(if $(SEED),-seed $(SEED) -schedules 1 -trace,-schedules 20000 -steps 500 -workers 2)
-	$(if $(SEED),,$(BIN)/simulate -slips -schedules 5000 -workers 2)
-	$(if $(SEED),,$(BIN)/simulate -sites -schedules 5000 -workers 2)
+	$(BIN)/simulate -scenario '$(SCENARIO)' $(if $(SEED),-seed $(SEED) -trace,-steps $(STEPS))
+
+sim-mutations: ## revert each safety fix in a temporary build, and require that the simulator notices
+	$(GO) test -count=1 -timeout 1h -v ./witness/sim/simulate -args -mutations
 
 fuzz: ## every fuzzer for FUZZTIME
 	@set -e; for t in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs -n1 dirname | sort -u); do \
@@ -68,7 +70,7 @@ nightly: ## ten minutes for every fuzzer, a million hostile entries, a million p
 	$(GO) test ./witness -run TestHostileEntries -timeout 3h -args -hostile 1000000
 	$(GO) test ./fencing/pdu -run TestSchedules -timeout 6h -args -schedules 1000000
 	$(GO) test ./witness/raft -args -long
-	$(MAKE) race sim
+	$(MAKE) race sim sim-mutations
 
 demo: ## a site failure on loopback: three witnesses, a simulated database and BMCs
 	@GO=$(GO) cmd/witnessd/demo/build.sh $(BIN)

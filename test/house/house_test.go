@@ -59,7 +59,7 @@ var tools = []string{
 var uses = map[string][]string{
 	"witness":                 nil,
 	"witness/host/fence":      {"fencing"},
-	"witness/sim":             {"witness/leader", "witness/raft/lease", "witness/cluster/corosync/expiry"},
+	"witness/sim":             {"witness/leader", "witness/raft/lease", "witness/cluster/corosync/expiry", "witness/cluster/lease/agent/core", "witness/cluster/lease/driver"},
 	"witness/zone":            {"dnsfailover"},
 	"witness/alert/condition": {"witness/drift"},
 	"witness/drift":           {"image/update", "hw"},

@@ -31,6 +31,12 @@ func (w *world) commit(index int, e *logEntry) {
 	for _, v := range witness.Violations(prev, next) {
 		w.violation("%s", v)
 	}
+	if e.committed != nil && res.Err == nil {
+		e.committed(res)
+	}
+	if w.opt.Leases {
+		w.checkServices(prev, next, e)
+	}
 	w.checkNeighbours(prev, next, e)
 	w.checkEffects(next)
 	switch cmd := e.cmd.(type) {
@@ -111,16 +117,12 @@ func (w *world) checkCluster(c *database, old, next *cluster.Cluster) {
 		return
 	}
 	if old.Release != next.Release && next.Release != nil {
-		rev := int64(0)
-		if leader := w.prev.KV.Get(c.prefix + "leader"); leader != nil {
-			rev = leader.ModRevision
-		}
-		w.checkReleased(c, next.Release, rev)
+		w.checkReleased(c, next.Release)
 	}
 	if next.Epoch > old.Epoch {
 		w.report.Grants++
 		for _, m := range c.members {
-			if m.writing && m.name != next.Holder && m != c.late {
+			if m.writing && m.name != next.Holder {
 				w.violation("%s is granted to %s with epoch %d while %s writes", c.name, next.Holder, next.Epoch, m.name)
 			}
 		}
@@ -131,12 +133,7 @@ func (w *world) checkCluster(c *database, old, next *cluster.Cluster) {
 }
 
 // checkReleased: whoever is released does not write any more.
-//
-// One case is known and counted instead: a member asked for its leader key to
-// be deleted, got no answer, and went on as leader, as Patroni does; the
-// request then took effect late. Its compare still held, so nobody can tell.
-// See "Known limits" in docs/simulator.md.
-func (w *world) checkReleased(c *database, r *cluster.Release, rev int64) {
+func (w *world) checkReleased(c *database, r *cluster.Release) {
 	if r.Grade == host.GradeObserved || r.Grade == host.GradeFeeds {
 		w.report.Fences++
 	}
@@ -144,11 +141,6 @@ func (w *world) checkReleased(c *database, r *cluster.Release, rev int64) {
 		w.report.ByFeeds++
 	}
 	for _, m := range c.members {
-		if m.name == r.Member && m.armed && r.Grade == host.GradeClean && m.givenUp == rev {
-			w.report.LateGiveUps++
-			c.late = m
-			continue
-		}
 		if m.name == r.Member && m.writing {
 			w.violation("%s is released from %s as %s while it writes", m.name, c.name, r.Grade)
 		}
@@ -157,12 +149,9 @@ func (w *world) checkReleased(c *database, r *cluster.Release, rev int64) {
 
 // checkWriters: two members of a cluster never write at one time.
 func (w *world) checkWriters(c *database) {
-	if c.late != nil && !c.late.armed {
-		c.late = nil
-	}
 	var writers []string
 	for _, m := range c.members {
-		if m.writing && m != c.late {
+		if m.writing {
 			writers = append(writers, m.name)
 		}
 	}
@@ -211,7 +200,7 @@ func (w *world) settled() bool {
 			}
 		}
 	}
-	return true
+	return w.servicesSettled()
 }
 
 // explainUnsettled reports every cluster that has no holder long after
@@ -224,6 +213,12 @@ func (w *world) explainUnsettled() {
 	}
 	for _, c := range w.quorums {
 		w.violation("%s after everything was healed the nodes of %s do not all have the vote; the leader says %s", settleTime, c.name, witness.Judge(l.view(), c.name).Sentence)
+	}
+	for _, s := range w.services {
+		if w.prev.Cluster(s.name).Lost() || s.writer() == nil {
+			why := witness.Judge(l.view(), s.name).Sentence
+			w.violation("outage: %s has no primary %s after everything was repaired: %s", s.name, settleTime, why)
+		}
 	}
 	for _, c := range w.clusters {
 		ver := witness.Judge(l.view(), c.name)

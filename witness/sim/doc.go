@@ -1,5 +1,5 @@
 // Package sim runs whole installations of Quorate in one goroutine: witnesses
-// with their replicated log, database clusters under Patroni, hosts, BMCs,
+// with their replicated log, Patroni and lease clusters, hosts, BMCs,
 // operators, and a network that loses, delays and cuts. Nothing in it reads a
 // clock or starts a goroutine; every choice comes from one seed, so a run can
 // be repeated bit for bit.

@@ -29,6 +29,9 @@ func (w *world) scheduleFault() {
 		if w.opt.Sites {
 			list = siteFaults
 		}
+		if w.opt.Leases {
+			list = leaseFaults
+		}
 		list[w.rng.IntN(len(list))](w)
 		w.topology()
 		w.scheduleFault()
@@ -82,11 +85,13 @@ func (w *world) bringUp(n *node) {
 }
 
 func (w *world) pauseNode() {
-	n := w.leaderOrSome()
+	w.stall(w.leaderOrSome(), pick(w, 400*time.Millisecond, time.Second, 3*time.Second, 8*time.Second, 40*time.Second))
+}
+
+func (w *world) stall(n *node, d time.Duration) {
 	if !n.runs() {
 		return
 	}
-	d := pick(w, 400*time.Millisecond, time.Second, 3*time.Second, 8*time.Second, 40*time.Second)
 	w.trace("fault: %s is paused for %s", n.name, d)
 	n.paused = true
 	life := n.life
@@ -150,7 +155,7 @@ func (w *world) cutAll(place, from, to int, cut bool) {
 // hostOfWriter prefers a host whose member writes.
 func (w *world) hostOfWriter() *machine {
 	for _, h := range w.hosts {
-		if h.member.writing && !w.chance(3) {
+		if h.acceptsWrites() && !w.chance(3) {
 			return h
 		}
 	}
@@ -336,8 +341,11 @@ func (w *world) heal() {
 		for _, f := range h.feeds {
 			f.mode = bmcWorks
 		}
-		w.resume(&h.member.actor)
+		if h.member != nil {
+			w.resume(&h.member.actor)
+		}
 	}
+	w.healServices()
 	w.topology()
 	if w.opt.Slips {
 		w.mendSlip()
@@ -352,7 +360,7 @@ func (w *world) lookAfterHosts() {
 	}
 	for _, h := range w.hosts {
 		// With synchronous replication, only the old primary may have the data to take over.
-		awaitsPowerOff := pending[h.name] || w.guardOn(h) != nil && !w.opt.Sites
+		awaitsPowerOff := pending[h.name] || h.member != nil && w.guardOn(h) != nil && !w.opt.Sites
 		if !h.on && !awaitsPowerOff {
 			h.powerOn("button")
 		}

@@ -120,7 +120,7 @@ func (h *machine) fence(n *node, on bool, report func(cluster.Finished)) {
 // reports what is new.
 func (n *node) checkPaths(items []host.Observation) []host.Observation {
 	for _, h := range n.w.hosts {
-		if n.w.opt.Slips {
+		if n.w.hasWrongDevices() {
 			items = n.comparePower(h, items)
 		}
 		paths := n.st.Host(h.name).Paths

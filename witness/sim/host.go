@@ -1,25 +1,32 @@
 package sim
 
 import (
+	"slices"
+	"strconv"
 	"time"
 
 	"quorate/witness/cluster"
 	"quorate/witness/host"
 )
 
-// machine is a machine with a BMC and one member of a cluster on it.
+// machine is a machine with a BMC. It runs one Patroni member, or the agents of several leases.
 type machine struct {
 	w       *world
 	name    string
 	place   int
 	cluster *database
 	member  *member
-	on      bool
-	boots   int
-	bmc     bmcMode
-	socket  *socket // what its declared BMC really switches
-	feeds   []*feed // two, or none that can be switched
-	vouched bool    // a person is on the way to confirm that it is off
+	agents  []*agent
+	site    string
+	address string
+	// machineID is on the disk, so a copy of the machine usually has the same one.
+	machineID string
+	on        bool
+	boots     int
+	bmc       bmcMode
+	socket    *socket // what its declared BMC really switches
+	feeds     []*feed // two, or none that can be switched
+	vouched   bool    // a person is on the way to confirm that it is off
 
 	crowded bool          // the witnesses have no place for it
 	excused time.Duration // until when they remember that
@@ -53,7 +60,33 @@ func (h *machine) powerOff(why string) {
 	}
 	h.w.trace("%s is off (%s)", h.name, why)
 	h.on = false
-	h.member.stop()
+	if h.member != nil {
+		h.member.stop()
+	}
+	for _, a := range h.agents {
+		a.stop()
+	}
+}
+
+func (h *machine) startServices() {
+	if h.member != nil {
+		h.member.start()
+	}
+	for _, a := range h.agents {
+		a.start()
+	}
+}
+
+// bootID differs between any two boots of any two machines.
+func (h *machine) bootID() string { return h.name + "/" + strconv.Itoa(h.boots) }
+
+func (h *machine) acceptsWrites() bool {
+	return h.member != nil && h.member.writing || slices.ContainsFunc(h.agents, (*agent).acceptsWrites)
+}
+
+// hasClients reports whether any process on the machine keeps a connection to the witnesses.
+func (h *machine) hasClients() bool {
+	return h.member != nil && !h.member.down || slices.ContainsFunc(h.agents, func(a *agent) bool { return !a.down })
 }
 
 func (h *machine) powerOn(why string) {
@@ -69,7 +102,7 @@ func (h *machine) powerOn(why string) {
 	h.w.trace("%s is on (%s)", h.name, why)
 	h.w.after(h.w.between(3*time.Second, 12*time.Second), nil, func() {
 		if h.on && h.boots == boot {
-			h.member.start()
+			h.startServices()
 		}
 	})
 }
@@ -97,10 +130,9 @@ func (h *machine) power(n *node, on bool, report func(cluster.Finished)) {
 	if w.net.cutBMC[n.id][h.place] || !h.fed() { // it lives on the machine's own power
 		mode = bmcDead
 	}
+	socket := h.socket
 	turn := func(d time.Duration) {
-		w.after(d, nil, func() {
-			h.socket.turn(on)
-		})
+		w.after(d, nil, func() { socket.turn(on) })
 	}
 	switch mode {
 	case bmcDead:
@@ -123,7 +155,7 @@ func (h *machine) power(n *node, on bool, report func(cluster.Finished)) {
 		turn(w.between(5*time.Second, 25*time.Second))
 	}
 	w.after(4*time.Second, &n.actor, func() {
-		if h.socket.reads() != on {
+		if socket.reads() != on {
 			report(unknown)
 			return
 		}

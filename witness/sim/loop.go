@@ -16,6 +16,7 @@ type loop struct {
 	core     *leader.Core
 	waking   bool
 	deciding bool
+	driving  int // proposals of drivePlans that are not applied yet
 }
 
 func (n *node) startLoop() {
@@ -46,7 +47,12 @@ func (n *node) look() {
 			n.execute(a)
 		}
 	}
-	if n.st.Busy() && (n.ready || n.core.Running() > 0) {
+	busy := n.st.Busy()
+	if n.w.opt.Leases && len(n.st.OpenExecutions()) > 0 {
+		n.drivePlans()
+		busy = true
+	}
+	if busy && (n.ready || n.core.Running() > 0) {
 		n.wakeLoop(n.w.between(500*time.Millisecond, 1500*time.Millisecond))
 	}
 }
@@ -107,7 +113,7 @@ func (n *node) execute(a *cluster.Action) {
 		n.w.trace("%s executes %s of %s, BMC %s", n.name, a.Kind, a.Host, h.bmc)
 		heard := n.heard(h)
 		h.fence(n, a.Kind == cluster.ActionFenceOn, func(f cluster.Finished) {
-			if n.w.opt.Slips && a.Kind == cluster.ActionFenceOff {
+			if n.w.hasWrongDevices() && a.Kind == cluster.ActionFenceOff {
 				f = n.believe(h, f, heard)
 			}
 			f.Action, f.Executor = a.ID, n.name
@@ -136,6 +142,22 @@ func (n *node) finish(f cluster.Finished) {
 	}
 	n.forward(f)
 	n.w.after(n.w.between(500*time.Millisecond, 2*time.Second), &n.actor, func() { n.finish(f) })
+}
+
+// atLeader runs a function on the witness that n believes to be the Raft leader, unless a message is
+// lost. The function can use back to run another function on n again.
+func (n *node) atLeader(do func(l *node, back func(func()))) {
+	if n.ready {
+		do(n, func(then func()) { then() })
+		return
+	}
+	if n.known < 0 || n.known == n.id {
+		return
+	}
+	w, l := n.w, n.w.nodes[n.known]
+	w.send(n.place(), l.place(), &l.actor, func() {
+		do(l, func(then func()) { w.send(l.place(), n.place(), &n.actor, then) })
+	})
 }
 
 // forward proposes a command through whoever leads, once.

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -28,10 +29,18 @@ type member struct {
 	loops    int
 	pos      int64
 	saidRole bool
-	stale    bool  // its member key must be written anew
-	armed    bool  // it believes to lead and has opened its watchdog
-	givenUp  int64 // revision of the leader key that it last asked to delete
-	follow   int   // its tags, see followTags
+	stale    bool // its member key must be written anew
+	armed    bool // it believes to lead and has opened its watchdog
+	follow   int  // its tags, see followTags
+
+	// demoting is true from the start of a switchover until PostgreSQL may be promoted again.
+	demoting bool
+	// deleting is true while it waits for the deletion of its leader key, which blocks its loop.
+	deleting bool
+	// hasReleased is true from a release until the next promotion.
+	hasReleased bool
+	// read is what the current loop has read before its renewal, or nil if it reads afterwards.
+	read *witness.State
 }
 
 func newMember(h *machine, name string) *member {
@@ -48,6 +57,8 @@ func (m *member) start() {
 		return
 	}
 	m.down = false
+	m.demoting = false
+	m.deleting = false
 	m.failsafeList = nil
 	m.failsafeUntil = 0
 	m.lease, m.seen, m.stale, m.saidRole = 0, nil, true, false
@@ -89,6 +100,14 @@ func (m *member) loop() {
 	m.w.after(m.w.between(loopWait-500*time.Millisecond, loopWait), &m.actor, m.loop)
 	if m.writing {
 		m.pos += 1000
+	}
+	if m.deleting {
+		return
+	}
+	// Patroni reads the keys before it renews its lease. After a release, the order matters.
+	m.read = nil
+	if m.hasReleased {
+		m.read = m.w.prev
 	}
 	m.touch()
 }
@@ -155,7 +174,10 @@ func (m *member) report(sent time.Duration) {
 
 // evaluate looks at the leader key and acts on it.
 func (m *member) evaluate(sent time.Duration) {
-	st := m.look()
+	if m.demoting {
+		return
+	}
+	st := cmp.Or(m.read, m.look())
 	if st == nil {
 		m.dcsDown()
 		return
@@ -207,6 +229,7 @@ func (m *member) lead(sent time.Duration) {
 		return
 	}
 	m.updated, m.armed = sent, true
+	m.hasReleased = false
 	m.watchdog()
 	if m.writing {
 		return
@@ -267,19 +290,6 @@ func (m *member) handsOver(st *witness.State) bool {
 	return m.writing && want != "" && want != m.name
 }
 
-// giveUp stops PostgreSQL and then deletes the leader key, if it is unchanged.
-func (m *member) giveUp(rev int64) {
-	m.w.after(m.w.between(100*time.Millisecond, 2*time.Second), &m.actor, func() {
-		m.demote("switchover")
-		m.givenUp = rev
-		key := []byte(m.cluster().prefix + "leader")
-		m.txn(kv.TxnRequest{
-			Compare: []kv.Compare{{Key: key, Target: kv.CompareMod, Number: rev}},
-			Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}},
-		}, nil)
-	})
-}
-
 // dcsDown is what Patroni does when no witness answered within retry_timeout.
 func (m *member) dcsDown() {
 	if !m.staysByFailsafe() {
@@ -329,10 +339,18 @@ func (m *member) propose(cmd entry.Command, then func(witness.Result, bool)) {
 // a third of retry_timeout the next witness is asked, as Patroni does with
 // every kind of call.
 func (m *member) rpc(do func(*node, func(answer)), then func(answer, bool)) {
-	m.attempt(3, do, then)
+	m.attempt(3, func(n *node, _ func() bool, respond func(answer)) {
+		n.atLeader(func(l *node, back func(func())) {
+			do(l, func(a answer) { back(func() { respond(a) }) })
+		})
+	}, then)
 }
 
-func (m *member) attempt(tries int, do func(*node, func(answer)), then func(answer, bool)) {
+// handler serves a request on the witness that has received it. isOpen reports whether that witness
+// still sees the client's connection as open.
+type handler func(n *node, isOpen func() bool, respond func(answer))
+
+func (m *member) attempt(tries int, serve handler, then func(answer, bool)) {
 	m.call++
 	call := m.call
 	if tries == 0 {
@@ -357,22 +375,16 @@ func (m *member) attempt(tries int, do func(*node, func(answer)), then func(answ
 			m.host.excused = w.now + cluster.RenewalLimit(cluster.PatroniSetting{LoopWait: int64(loopWait / time.Second)})
 			return
 		}
-		if n.ready {
-			do(n, home)
-			return
-		}
-		if n.known < 0 || n.known == n.id {
-			return
-		}
-		l := w.nodes[n.known]
-		w.send(n.place(), l.place(), &l.actor, func() {
-			do(l, func(a answer) { w.send(l.place(), n.place(), &n.actor, func() { home(a) }) })
-		})
+		// TCP delivers a late request together with the end of its connection. If the client gives
+		// up only after the request has arrived, a cut may hide that from the witness.
+		arrivedOpen := m.call == call
+		isOpen := func() bool { return arrivedOpen && (m.call == call || w.net.cut[m.host.place][n.place()]) }
+		serve(n, isOpen, home)
 	})
 	w.after(retryTimeout/3, &m.actor, func() {
 		if m.call == call {
 			m.endpoint = (m.endpoint + 1) % len(w.nodes)
-			m.attempt(tries-1, do, then)
+			m.attempt(tries-1, serve, then)
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"slices"
 	"time"
 
 	"quorate/witness/cluster"
@@ -15,7 +16,6 @@ type prober struct {
 }
 
 type sign struct {
-	down bool
 	said time.Duration // when it was last asserted
 }
 
@@ -23,6 +23,18 @@ const probeEvery = 4 * time.Second
 
 func (n *node) probeLater() {
 	n.w.after(n.w.between(probeEvery-time.Second, probeEvery), &n.actor, n.probe)
+}
+
+func isReportedDown(state *host.HostState, kind, witness string) bool {
+	return slices.ContainsFunc(state.Signals, func(s host.Signal) bool {
+		return s.Kind == kind && s.Witness == witness && s.Down
+	})
+}
+
+// isProbing reports whether the witnesses probe a host, which its first cluster decides.
+func (n *node) isProbing(h *machine) bool {
+	c := n.st.Cluster(n.st.Placed[h.name].Cluster)
+	return c != nil && c.Spec.Fast != cluster.FastOff
 }
 
 func (n *node) probe() {
@@ -33,17 +45,26 @@ func (n *node) probe() {
 	var items []host.Observation
 	for _, h := range n.w.hosts {
 		items = n.excuse(items, h)
-		if h.cluster.fast == cluster.FastOff {
+		if !n.isProbing(h) {
 			continue
 		}
+		state := n.st.Host(h.name)
 		look := func(s *sign, kind string, down bool) {
-			if down != s.down || down && n.w.now-s.said >= host.SignalRefresh {
-				s.down, s.said = down, n.w.now
-				items = append(items, host.Observation{Host: h.name, Kind: kind, Down: down})
+			// As in probe.Reporter, an edge is repeated until the state has it.
+			isNews := down != isReportedDown(state, kind, n.name)
+			isDue := down && n.w.now-s.said >= host.SignalRefresh
+			if !isNews && !isDue {
+				return
 			}
+			s.said = n.w.now
+			item := host.Observation{Host: h.name, Kind: kind, Down: down}
+			if kind == host.SignalReach && !down && state.Fenced {
+				item.AfterProof = state.ProofIdx
+			}
+			items = append(items, item)
 		}
 		look(&n.reach[h.place], host.SignalReach, !h.on || !n.w.net.both(n.place(), h.place))
-		look(&n.session[h.place], host.SignalSession, !h.on || h.member.down || n.w.net.cut[h.place][n.place()])
+		look(&n.session[h.place], host.SignalSession, !h.hasClients() || n.w.net.cut[h.place][n.place()])
 	}
 	if items = n.checkPaths(items); len(items) > 0 {
 		n.forward(host.Observe{Witness: n.name, Items: items})

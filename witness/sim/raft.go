@@ -19,6 +19,9 @@ type logEntry struct {
 	after *witness.State // set when it is committed
 	res   witness.Result
 	harm  bool // of the wild neighbour
+
+	// committed updates the simulator's own records if the entry is committed without an error.
+	committed func(witness.Result)
 }
 
 // node is one witness. The log, the term and the applied state survive a
@@ -175,6 +178,7 @@ func (n *node) stepDown(term uint64) {
 	}
 	n.leads, n.ready, n.pending = false, false, nil
 	n.replicating, n.deciding = false, false
+	n.driving = 0
 	n.lessor = nil
 }
 
@@ -187,7 +191,7 @@ func (n *node) propose(cmd entry.Command, then func(witness.Result)) bool {
 	if !n.ready {
 		return false
 	}
-	n.append(cmd, entry.Stamp{Time: n.clock()}, then)
+	n.append(cmd, entry.Stamp{Time: n.clock(), Wall: n.w.wallClock().UnixMilli()}, then)
 	return true
 }
 

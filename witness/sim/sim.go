@@ -22,6 +22,8 @@ type Options struct {
 	Slips bool
 	// Sites simulates site failures of one cluster, with replication and clients that really write.
 	Sites bool
+	// Leases simulates lease clusters on shared hosts, with recovery plans and mistaken operators.
+	Leases bool
 	// Neighbour adds a cluster whose owner wants harm, beside those of Patroni.
 	Neighbour bool
 	Break     Break // rules that this run breaks on purpose
@@ -85,8 +87,14 @@ type Report struct {
 	// ByQuorum is the part of BySync that had to wait for standbys to detach.
 	Commits, BySync, ByQuorum, ByWatchdog, Assumed int
 
-	LateGiveUps int // see checkReleased
-	Violations  []string
+	// LateReleases counts the releases of a Patroni leader key that a witness did not finish.
+	LateReleases int
+
+	// With Options.Leases: executions that were started, requests that the API refused for lack of
+	// permission, copies of hosts that were booted, and hosts that were found running after their "off".
+	Executions, Forbidden, Copies, FoundRunning int
+
+	Violations []string
 
 	Slip string // see Options.Slips
 }
@@ -98,6 +106,9 @@ func Run(seed uint64, opt Options) Report {
 	}
 	if opt.Sites {
 		opt.Steps = cmp.Or(opt.Steps, 3000) // a watchdog needs time to be confirmed and to fire
+	}
+	if opt.Leases {
+		opt.Steps = cmp.Or(opt.Steps, 12000) // each agent calls about once a second
 	}
 	opt.Steps = cmp.Or(opt.Steps, 1000)
 	w := newWorld(seed, opt)
@@ -143,6 +154,14 @@ type world struct {
 	calm      bool // no new faults
 	slip      slip
 	slipped   *machine
+
+	// The following fields are used with Options.Leases.
+	services  []*service
+	operators []*operator
+	intents   map[uint64]*intent // by the ID of a request or an execution
+	copy      *machine           // see bootCopy
+	fakedOff  *machine           // see fakePowerOff
+	fakeSteps actor              // owns the pending steps of fakePowerOff
 }
 
 type lifeOfLease struct {
@@ -215,6 +234,9 @@ func (w *world) runHealed() {
 		w.explainUnsettled()
 	}
 }
+
+// wallClock returns the time of day, which only freezes depend on.
+func (w *world) wallClock() time.Time { return time.Unix(1_800_000_000, int64(w.now)) }
 
 // chance is true once in n.
 func (w *world) chance(n int) bool { return w.rng.IntN(n) == 0 }

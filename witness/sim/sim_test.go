@@ -59,6 +59,14 @@ func TestSimulate(t *testing.T) {
 	})
 }
 
+// TestSimulateLeases runs lease clusters on shared hosts, with plans and mistaken operators.
+func TestSimulateLeases(t *testing.T) {
+	n := *schedules / 20
+	campaign(t, n, 8, Options{Steps: *steps, Leases: true}, func(sum Summary) bool {
+		return min(sum.Fences, sum.Executions, sum.Forbidden, sum.Copies, sum.FoundRunning) > 0
+	})
+}
+
 // TestSimulateCorosync plays the quorum device: clients, witnesses that own their
 // sessions, leaders that watch the owners.
 func TestSimulateCorosync(t *testing.T) {
@@ -111,7 +119,7 @@ func TestCuts(t *testing.T) {
 func TestReplay(t *testing.T) {
 	for s := uint64(1); s <= 20; s++ {
 		var a, b bytes.Buffer
-		opt := Options{Verify: s%2 == 0}
+		opt := Options{Verify: s%2 == 0, Leases: s%7 == 0}
 		opt.Trace = &a
 		x := Run(s, opt)
 		opt.Trace = &b

@@ -79,6 +79,9 @@ func (w *world) runWell() {
 	}
 }
 
+// hasWrongDevices reports whether a fence device may belong to another machine in this run.
+func (w *world) hasWrongDevices() bool { return w.opt.Slips || w.opt.Leases }
+
 // heard says whether any witness that works hears a host.
 func (n *node) heard(h *machine) bool {
 	return h.on && slices.ContainsFunc(n.w.nodes, func(m *node) bool { return m.runs() && n.w.hears(n, m) && n.w.net.both(m.place(), h.place) })

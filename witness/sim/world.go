@@ -22,7 +22,6 @@ type database struct {
 	guarded  bool
 	sites    *siteSetup // nil without Options.Sites
 	members  []*member
-	late     *member // writes although it gave its key up: see checkReleased
 }
 
 // Patroni's settings: loop_wait + 2 x retry_timeout <= ttl.
@@ -37,6 +36,7 @@ const (
 func newWorld(seed uint64, opt Options) *world {
 	w := &world{opt: opt, rng: rand.New(rand.NewPCG(seed, 0x51)), prev: witness.New(), acked: map[lifeOfLease]time.Duration{}, expired: map[lifeOfLease]bool{}, told: map[uint64]string{}}
 	w.report.Seed = seed
+	w.intents = map[uint64]*intent{}
 	nodes := 3
 	if w.chance(6) {
 		nodes = 5
@@ -51,6 +51,8 @@ func newWorld(seed uint64, opt Options) *world {
 		w.bootstrap(w.declareCorosync())
 	case opt.Sites:
 		w.bootstrap(w.declareSites())
+	case opt.Leases:
+		w.bootstrap(w.declareLeases())
 	default:
 		w.bootstrap(w.declare())
 	}
@@ -66,11 +68,10 @@ func newWorld(seed uint64, opt Options) *world {
 		c.start()
 	}
 	for _, h := range w.hosts {
-		m := h.member
-		w.after(w.between(2*time.Second, 6*time.Second), nil, func() { m.start() })
+		w.after(w.between(2*time.Second, 6*time.Second), nil, h.startServices)
 	}
 	w.after(time.Second, nil, w.proveDevices)
-	if !opt.Corosync {
+	if len(w.clusters) > 0 {
 		w.tool = &tool{w: w}
 		w.tool.later()
 	}
@@ -145,6 +146,9 @@ func (w *world) bootstrap(cfg witness.Config) {
 		}
 		first = append(first, cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(c.prefix + "config"), Value: settings})})
 	}
+	if w.opt.Leases {
+		first = append(first, w.declareOperators()...)
+	}
 	for _, cmd := range first {
 		e := &logEntry{cmd: cmd}
 		for _, n := range w.nodes {
@@ -153,6 +157,11 @@ func (w *world) bootstrap(cfg witness.Config) {
 	}
 	for _, n := range w.nodes {
 		n.applyTo(len(n.log))
+	}
+	for _, e := range w.committed {
+		if e.res.Err != nil {
+			w.violation("the simulated installation is not valid: %s", e.res.Err)
+		}
 	}
 }
 

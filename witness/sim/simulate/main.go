@@ -1,5 +1,5 @@
-// Command simulate runs many schedules of the simulator and reports seeds that
-// break an invariant. It exits with 1 if there are any.
+// Command simulate runs many schedules of the simulator, and reports the seeds that break an
+// invariant. It exits with status 1 if there are any.
 package main
 
 import (
@@ -7,74 +7,112 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"quorate/witness"
 	"quorate/witness/sim"
 )
 
+// scenario is one kind of installation, with its share of the steps of a campaign.
+type scenario struct {
+	name    string
+	percent int
+	options sim.Options
+}
+
+var scenarios = []scenario{
+	{"leases", 55, sim.Options{Leases: true}},
+	{"patroni", 20, sim.Options{}},
+	{"sites", 10, sim.Options{Sites: true}},
+	{"slips", 5, sim.Options{Slips: true}},
+	{"corosync", 10, sim.Options{Corosync: true}},
+}
+
 var (
-	seed      = flag.Uint64("seed", 1, "first seed")
-	schedules = flag.Uint64("schedules", 20000, "how many seeds")
-	steps     = flag.Int("steps", 0, "events under faults in each schedule; 0 = as usual")
-	workers   = flag.Int("workers", 2, "schedules at one time")
-	corosync  = flag.Bool("corosync", false, "the quorum device of a corosync cluster instead of Patroni clusters")
-	slips     = flag.Bool("slips", false, "one fence device is declared wrongly in each schedule")
-	sites     = flag.Bool("sites", false, "site failures of a cluster with synchronous replication, a watchdog or failsafe_mode")
-	digests   = flag.Bool("digests", false, "print seed, digest and state hash of each schedule, to compare two builds (sort them)")
-	trace     = flag.Bool("trace", false, "print one line for each event (with -schedules 1)")
+	only     = flag.String("scenario", "", "leases, patroni, sites, slips or corosync (default all of them)")
+	total    = flag.Float64("steps", 1e6, "run schedules until they have this many steps in all")
+	seed     = flag.Uint64("seed", 1, "first seed")
+	workers  = flag.Int("workers", runtime.GOMAXPROCS(0), "schedules that run at the same time")
+	trace    = flag.Bool("trace", false, "run only the first seed of -scenario, and print every event")
+	digests  = flag.Bool("digests", false, "print the digest and the state hash of each schedule, to compare two builds")
+	stopWhen = flag.String("stop", "", "stop at the first violation that contains this text")
 )
 
 func main() {
 	flag.Parse()
+	chosen := slices.DeleteFunc(scenarios, func(s scenario) bool { return *only != "" && s.name != *only })
+	if len(chosen) == 0 || *trace && len(chosen) > 1 {
+		fmt.Fprintln(os.Stderr, "Nothing was simulated. Set -scenario to leases, patroni, sites, slips or corosync.")
+		os.Exit(2)
+	}
 	if *trace {
-		r := run(*seed, os.Stdout)
-		fmt.Printf("%+v\n", r)
-		os.Exit(min(len(r.Violations), 1))
+		report := run(chosen[0], *seed, os.Stdout)
+		fmt.Printf("%+v\n", report)
+		os.Exit(min(len(report.Violations), 1))
 	}
-	begin := time.Now()
-	sum := campaign()
-	fmt.Printf("%s in %s\n", sum, time.Since(begin).Round(time.Millisecond))
-	if len(sum.Failed) > 0 {
-		fmt.Printf("replay: go run ./witness/sim/simulate -seed %d -steps %d -corosync=%t -slips=%t -sites=%t -trace\n",
-			sum.Failed[0], *steps, *corosync, *slips, *sites)
-		os.Exit(1)
+	debug.SetGCPercent(2000) // The live heap is a few megabytes, so the default collects far too often.
+
+	began, steps, failed := time.Now(), 0, 0
+	for _, s := range chosen {
+		if len(chosen) == 1 {
+			s.percent = 100
+		}
+		sum := campaign(s, int(*total)*s.percent/100)
+		fmt.Printf("%s: %s\n", s.name, sum)
+		if len(sum.Failed) > 0 {
+			fmt.Printf("replay: make sim SCENARIO=%s SEED=%d\n", s.name, slices.Min(sum.Failed))
+		}
+		steps += sum.Steps
+		failed += len(sum.Failed)
 	}
+	fmt.Printf("total: %d steps in %s, %d schedules with violations\n", steps, time.Since(began).Round(time.Second), failed)
+	os.Exit(min(failed, 1))
 }
 
-// run has each fourth schedule compare all witnesses entry by entry.
-func run(seed uint64, trace io.Writer) sim.Report {
+// run simulates one schedule. In every eighth, each witness applies the log itself. A panic of the
+// state machine is reported as a violation, so that its seed is known.
+func run(s scenario, seed uint64, trace io.Writer) (report sim.Report) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			report = sim.Report{Seed: seed, Steps: 1, Violations: []string{fmt.Sprintf("panic: %v\n%s", cause, debug.Stack())}}
+		}
+	}()
 	last := witness.New()
-	r := sim.Run(seed, sim.Options{
-		Steps: *steps, Corosync: *corosync, Slips: *slips, Sites: *sites, Verify: seed%4 == 0, Trace: trace,
-		Applied: func(_, next *witness.State) { last = next },
-	})
+	s.options.Verify = seed%8 == 0
+	s.options.Trace = trace
+	s.options.Applied = func(_, next *witness.State) { last = next }
+	report = sim.Run(seed, s.options)
 	if *digests {
-		fmt.Printf("%d %016x %s\n", seed, last.Digest(), last.Hash())
+		fmt.Printf("%s %d %016x %s\n", s.name, seed, last.Digest(), last.Hash())
 	}
-	return r
+	return report
 }
 
-func campaign() sim.Summary {
+// campaign runs consecutive seeds of a scenario until they have at least the given number of steps.
+func campaign(s scenario, steps int) (sum sim.Summary) {
 	var mu sync.Mutex
-	var next atomic.Uint64
 	var wg sync.WaitGroup
-	var sum sim.Summary
+	next, stopped := *seed, false
 	for range max(*workers, 1) {
 		wg.Go(func() {
-			for i := next.Add(1); i <= *schedules; i = next.Add(1) {
-				r := run(*seed+i-1, nil)
-				mu.Lock()
-				sum.Add(r)
-				for _, v := range r.Violations {
-					fmt.Printf("seed %d, step %d: %s\n", r.Seed, r.Steps, v)
-				}
-				if sum.Schedules%5000 == 0 {
-					fmt.Println(sum)
-				}
+			mu.Lock()
+			defer mu.Unlock()
+			for sum.Steps < steps && !stopped {
+				own := next
+				next++
 				mu.Unlock()
+				report := run(s, own, nil)
+				mu.Lock()
+				sum.Add(report)
+				for _, v := range report.Violations {
+					fmt.Printf("%s, seed %d: %s\n", s.name, own, v)
+					stopped = stopped || *stopWhen != "" && strings.Contains(v, *stopWhen)
+				}
 			}
 		})
 	}

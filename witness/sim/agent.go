@@ -1,0 +1,307 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"time"
+
+	"quorate/witness"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/cluster/lease/agent/core"
+	"quorate/witness/cluster/lease/driver"
+	"quorate/witness/entry"
+)
+
+const (
+	// watchdogDelay is how long after its deadline a guard that hangs gets the host reset.
+	watchdogDelay = time.Second
+	// nextWitnessAfter is how long an agent waits for one witness before it also asks the next.
+	nextWitnessAfter = time.Second
+)
+
+// agent runs the real core of witness-agent for one service on one machine. The service, the guard
+// process and the state file around the core are modelled.
+type agent struct {
+	actor
+	w       *world
+	service *service
+	host    *machine
+	member  string // as in its configuration file, which may be wrong
+	// disabled is true while an operator keeps the agent from starting.
+	disabled bool
+
+	core     *core.Core
+	wakeAt   time.Duration
+	wakeLife int // the life of the process in which wakeAt was set
+	endpoint int // the witness that answered last
+
+	saved     core.Record // the state file
+	savedBoot string
+
+	guard    actor
+	strikeAt time.Duration // when the guard stops the service; 0 while it is not armed
+
+	role  driver.Role // of the service; it accepts writes exactly while this is driver.Primary
+	unfit string
+}
+
+func (w *world) newAgent(s *service, h *machine, member string) *agent {
+	a := &agent{w: w, service: s, host: h, member: member, role: driver.Stopped}
+	a.down = true
+	s.agents = append(s.agents, a)
+	h.agents = append(h.agents, a)
+	return a
+}
+
+func (a *agent) String() string {
+	if a.member != a.host.name && a.host != a.w.copy {
+		return fmt.Sprintf("%s/%s (misnamed) on %s", a.service.name, a.member, a.host.name)
+	}
+	return fmt.Sprintf("%s/%s on %s", a.service.name, a.member, a.host.name)
+}
+
+// start begins a new agent process, which knows only its state file.
+func (a *agent) start() {
+	if !a.down || !a.host.on {
+		return
+	}
+	if a.disabled || a.w.holdsBack(a) {
+		return
+	}
+	a.down = false
+	a.guard.down = false
+	a.endpoint = a.w.rng.IntN(len(a.w.nodes))
+	a.core = core.New(a.w.now, core.Setup{
+		Lease:    a.service.name,
+		Member:   a.member,
+		Guard:    a.service.guard,
+		Within:   2,
+		Timeout:  10 * time.Second,
+		Before:   a.saved,
+		Rebooted: a.savedBoot != a.host.bootID(),
+		NewSession: func() string {
+			a.w.leaseID++
+			return fmt.Sprint("session-", a.w.leaseID)
+		},
+	})
+	a.turn()
+}
+
+// stop ends the agent. Its guard, or the loss of power, stops the service at the same moment.
+func (a *agent) stop() {
+	a.kill()
+	a.guard.kill()
+	a.strikeAt = 0
+	a.setRole(driver.Stopped)
+}
+
+func (a *agent) restartLater() {
+	a.w.after(a.w.between(time.Second, 8*time.Second), nil, a.start)
+}
+
+func (a *agent) setRole(role driver.Role) {
+	if a.role == role {
+		return
+	}
+	a.role = role
+	a.w.trace("%s is %s", a, role)
+	if role == driver.Primary {
+		a.w.checkServicePromotion(a)
+	}
+}
+
+// turn starts whatever the core asks for, as the loop of the real agent does.
+func (a *agent) turn() {
+	w := a.w
+	step := a.core.Next(w.now)
+	a.saved = a.core.Record()
+	a.savedBoot = a.host.bootID()
+	if step.Exit {
+		a.stop()
+		a.restartLater()
+		return
+	}
+	if arm := step.Arm; arm != nil {
+		w.after(time.Millisecond, &a.actor, func() {
+			a.armGuard(arm.Strike)
+			a.core.Armed(w.now, arm, nil)
+			a.turn()
+		})
+	}
+	if call := step.Call; call != nil {
+		a.call(call)
+	}
+	if job := step.Job; job != nil {
+		finish := func() {
+			a.core.Done(w.now, a.work(job))
+			a.turn()
+		}
+		// Most status checks take no time, which keeps idle agents cheap.
+		if job.Verb == core.Look && !w.chance(8) {
+			finish()
+			return
+		}
+		w.after(w.between(10*time.Millisecond, 600*time.Millisecond), &a.actor, finish)
+	}
+	if a.wakeAt > w.now && a.wakeAt <= step.Wake && a.wakeLife == a.life {
+		return
+	}
+	a.wakeAt, a.wakeLife = step.Wake, a.life
+	w.after(step.Wake-w.now, &a.actor, func() {
+		if a.wakeAt == step.Wake {
+			a.turn()
+		}
+	})
+}
+
+// work does one job on the service.
+func (a *agent) work(job *core.Job) core.Result {
+	switch job.Verb {
+	case core.Look:
+		return core.Result{Status: driver.Status{Role: a.role, Unfit: a.unfit, StartsReadOnly: true}}
+	case core.Start:
+		if a.role == driver.Stopped {
+			a.setRole(driver.Replica)
+		}
+	case core.Promote:
+		if a.core.Cancelled() || a.w.now >= a.core.OpenUntil() {
+			return core.Result{Err: errors.New("the lease has ended")}
+		}
+		a.setRole(driver.Primary)
+	case core.Down, core.Disarm:
+		if a.role == driver.Primary && job.Verb == core.Down {
+			a.setRole(driver.Replica)
+		}
+		a.strikeAt = 0
+	}
+	return core.Result{}
+}
+
+// armGuard sets the time at which the guard stops the service. A software guard can hang together
+// with the agent, and then only fencing stops the service. A hardware watchdog resets the host.
+func (a *agent) armGuard(strikeAt time.Duration) {
+	w := a.w
+	a.strikeAt = strikeAt
+	w.after(strikeAt-w.now, &a.guard, func() {
+		if a.strikeAt == strikeAt {
+			a.strikeAt = 0
+			a.setRole(driver.Stopped)
+		}
+	})
+	if a.service.guard != lease.Watchdog {
+		return
+	}
+	w.after(strikeAt+watchdogDelay-w.now, nil, func() {
+		if a.strikeAt == strikeAt {
+			a.host.powerOff("watchdog")
+			w.after(3*time.Second, nil, func() { a.host.powerOn("watchdog") })
+		}
+	})
+}
+
+// call sends a request to one witness after another. The first response counts, and the other
+// copies of the request may still take effect at any later time.
+func (a *agent) call(call *core.Call) {
+	w, said := a.w, a.said(call)
+	deadline, life, finished := w.now+call.Limit, a.life, false
+	var ask func(n *node)
+	ask = func(n *node) {
+		respond := func(answer lease.Answer, err *entry.Error) {
+			if finished || a.life != life {
+				return
+			}
+			finished = true
+			a.endpoint = n.id
+			if err != nil {
+				a.core.Failed(w.now, err.Rule)
+			} else {
+				a.core.Answered(w.now, answer)
+			}
+			a.turn()
+		}
+		w.send(a.host.place, n.place(), &n.actor, func() {
+			n.atLeader(func(l *node, back func(func())) {
+				l.hear(said, func(answer lease.Answer, err *entry.Error) {
+					back(func() { w.send(n.place(), a.host.place, &a.actor, func() { respond(answer, err) }) })
+				})
+			})
+		})
+		w.after(min(nextWitnessAfter, deadline-w.now), &a.actor, func() {
+			switch {
+			case finished:
+			case w.now < deadline:
+				ask(w.nodes[(n.id+1)%len(w.nodes)])
+			default:
+				finished = true
+				a.core.Failed(w.now, "")
+				a.turn()
+			}
+		})
+	}
+	ask(w.nodes[a.endpoint])
+}
+
+// said turns a call into a command, as the HTTP API does.
+func (a *agent) said(call *core.Call) lease.Said {
+	body := &call.Body
+	return lease.Said{
+		Lease:   a.service.name,
+		Member:  body.Member,
+		Session: lease.SessionID(a.service.name, &body.Call),
+		Report:  body.Report,
+		Origin:  lease.Origin{Address: a.host.address, Machine: a.host.machineID, Boot: a.host.bootID()},
+		Acquire: call.Verb == "acquire",
+		Release: call.Verb == "release",
+		Epoch:   body.Epoch,
+		Unused:  body.Unused,
+		Leave:   body.Leave,
+	}
+}
+
+// hear serves a call of the lease API on the Raft leader, in the same order as httpapi does.
+func (n *node) hear(m lease.Said, reply func(lease.Answer, *entry.Error)) {
+	answer := func(ttl int64) {
+		c, _ := m.Find(&n.st.Registry)
+		out := m.Answer(&n.st.Registry, c, n.clock(), ttl)
+		if out.TTL == 0 && !m.Release {
+			reply(lease.Answer{}, m.Ended())
+			return
+		}
+		reply(out, nil)
+	}
+	// A call from the wrong machine is refused before it can renew the session.
+	c, _ := m.Find(&n.st.Registry)
+	if refusal := m.CheckOrigin(&n.st.Registry, c, n.clock()); refusal != nil && n.ready {
+		if m.RefusalIsNews(c, refusal, n.clock()) {
+			n.propose(m, func(witness.Result) { reply(lease.Answer{}, refusal) })
+		} else {
+			reply(lease.Answer{}, refusal)
+		}
+		return
+	}
+	n.renew(m.Session, func(ttl int64) {
+		c, _ := m.Find(&n.st.Registry)
+		refusal := m.CheckOrigin(&n.st.Registry, c, n.clock())
+		if refusal == nil && !m.Release {
+			refusal = m.Refusal(c)
+		}
+		if refusal != nil {
+			reply(lease.Answer{}, refusal)
+			return
+		}
+		if m.Needs(&n.st.Registry, c, n.clock()) != lease.Now {
+			answer(ttl)
+			return
+		}
+		n.propose(m, func(res witness.Result) {
+			switch {
+			case res.Err != nil:
+				reply(lease.Answer{}, res.Err)
+			case ttl == 0 && !m.Release:
+				n.renew(m.Session, answer)
+			default:
+				answer(ttl)
+			}
+		})
+	})
+}

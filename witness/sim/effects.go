@@ -1,0 +1,157 @@
+package sim
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease/driver"
+	"quorate/witness/host"
+	"quorate/witness/recovery"
+)
+
+// This file has the invariants of Options.Leases. They are about the machines that accept writes,
+// and they use the simulator's own records of rights, freezes and intentions.
+
+// intent is what an operator knew and asked for when making a request or starting a plan.
+type intent struct {
+	operator *operator
+	override []string
+	// epochs identifies the primary of each service that the operator saw.
+	epochs map[*service]uint64
+}
+
+func (in *intent) overridesFreeze() bool { return slices.Contains(in.override, "freeze."+freezeName) }
+
+func (w *world) intentOf(r *cluster.Request) *intent {
+	if r.Execution != 0 {
+		return w.intents[r.Execution]
+	}
+	return w.intents[r.ID]
+}
+
+func (a *agent) acceptsWrites() bool { return a.role == driver.Primary }
+
+// checkServicePromotion checks the moment at which a service starts to accept writes.
+func (w *world) checkServicePromotion(promoted *agent) {
+	w.report.Grants++
+	s := promoted.service
+	for _, other := range s.agents {
+		if other != promoted && other.acceptsWrites() {
+			w.violation("split-brain: %s accepts writes while %s does", promoted, other)
+		}
+	}
+	if s.plannedExit != promoted.host {
+		s.plannedExit = nil
+	}
+	mayBeHome := func(s *service) bool {
+		return s.underRule && (s.plannedExit == nil || s.writer() != s.plannedExit)
+	}
+	if s.underRule && !slices.ContainsFunc(w.services, mayBeHome) {
+		w.violation("broken rule: plans have moved both %s and %s away from %s",
+			w.services[0].name, w.services[1].name, homeSite)
+	}
+}
+
+// checkServices checks a committed entry that makes something happen to the services.
+func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
+	if e.res.Err != nil {
+		return
+	}
+	switch cmd := e.cmd.(type) {
+	case cluster.Begin:
+		if a := prev.Action(cmd.Action); a.Revocable && a.Kind == cluster.ActionFenceOff {
+			w.checkRequestedPowerOff(next, a)
+		}
+	case cluster.PlanCmd:
+		for _, item := range cmd.Plan.Actions {
+			if item.Kind == cluster.ActionSwitchover {
+				w.checkSwitchover(prev.Request(cmd.Plan.Request), w.hostNamed(item.To))
+			}
+		}
+	case recovery.BeginStep:
+		// A plan that brings a service home may allow another service to leave.
+		step := next.Execution(cmd.Execution).Step(cmd.Step)
+		if step.Moves() && w.hostNamed(step.Target).site == homeSite {
+			w.serviceNamed(step.Cluster).plannedExit = nil
+		}
+	case cluster.Finished:
+		if a := next.Action(cmd.Action); a.Kind == cluster.ActionFenceOff && a.Outcome == cluster.Confirmed {
+			w.report.Fences++
+		}
+	case host.Observe:
+		w.noteSignOfLife(prev, cmd)
+	}
+}
+
+// checkSwitchover checks a switchover at the entry that tells the primary to step down.
+func (w *world) checkSwitchover(r *cluster.Request, to *machine) {
+	s, in := w.serviceNamed(r.Cluster), w.intentOf(r)
+	switch {
+	case !in.operator.mayChange(s):
+		w.violation("no permission: %s is moved for %s", s.name, in.operator.name)
+	case s.frozen && !in.overridesFreeze():
+		w.violation("broken freeze: %s is moved for %s", s.name, in.operator.name)
+	}
+	from := s.writer()
+	if from != nil && from.site == homeSite && to.site != homeSite {
+		s.plannedExit = to
+	}
+}
+
+// checkRequestedPowerOff checks a power-off at the entry after which the device gets its command.
+// Several requests can share a power-off, and one that justifies it is enough.
+func (w *world) checkRequestedPowerOff(state *witness.State, action *cluster.Action) {
+	var objections []error
+	for _, r := range state.Requests() {
+		if r.Action != action.ID || !r.Open() {
+			continue
+		}
+		objection := w.objectToPowerOff(state, w.hostNamed(action.Host), r)
+		if objection == nil {
+			return
+		}
+		objections = append(objections, objection)
+	}
+	if len(objections) > 0 {
+		w.violation("%v", errors.Join(objections...))
+	}
+}
+
+// objectToPowerOff returns an error if a request does not justify what a power-off would do now.
+func (w *world) objectToPowerOff(state *witness.State, h *machine, r *cluster.Request) error {
+	in := w.intentOf(r)
+	what := fmt.Sprintf("%s is powered off for request %d of %s", h.name, r.ID, in.operator.name)
+	if in.operator.scope == scopeNone {
+		return fmt.Errorf("no permission: %s, whose roles were revoked", what)
+	}
+	for _, a := range h.agents {
+		s := a.service
+		c := state.Cluster(s.name)
+		if !a.acceptsWrites() || c.Lost() {
+			continue
+		}
+		switch {
+		case !in.operator.mayChange(s):
+			return fmt.Errorf("no permission: %s, and is the primary of %s", what, s.name)
+		case s.frozen && !in.overridesFreeze():
+			return fmt.Errorf("broken freeze: %s, and is the primary of %s", what, s.name)
+		case c.Epoch != in.epochs[s]:
+			return fmt.Errorf("needless power-off: %s, and has become the primary of %s since", what, s.name)
+		}
+	}
+	return nil
+}
+
+// servicesSettled reports whether each service accepts writes on the host that the witnesses name.
+func (w *world) servicesSettled() bool {
+	for _, s := range w.services {
+		c, writer := w.prev.Cluster(s.name), s.writer()
+		if c.Lost() || writer == nil || writer.name != c.HolderHost {
+			return false
+		}
+	}
+	return w.fakedOff == nil
+}
