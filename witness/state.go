@@ -61,6 +61,7 @@ func (s *State) wire() {
 	s.Table.Inventory, s.Table.Config = hosts, s.Config
 	s.Zones.Inventory, s.Zones.Config, s.Sources = hosts, s.Config, s
 	s.Directory.Inventory, s.Scopes = hosts, s
+	s.Roster.Access = &s.Directory
 	s.Roster.Log, s.Trail.Log, s.Users = &s.Log, &s.Log, s
 	s.Book.StandOn(&s.Registry, s.Config, &s.Directory)
 	s.Diary.StandOn(&s.Book, &s.Registry, s.Config)

@@ -15,7 +15,7 @@ import (
 // *witness.Error.
 type Identity interface {
 	// Invite lets one new witness in, once, and returns the token for it.
-	Invite(ctx context.Context, name, address string, ttl time.Duration, by string) (token string, err error)
+	Invite(ctx context.Context, name, address string, ttl time.Duration, by member.Inviter) (token string, err error)
 	// Join uses an invitation.
 	Join(ctx context.Context, order enrol.JoinOrder, from string) (enrol.JoinAnswer, error)
 	// Issue signs the certificate of a client, or of a corosync cluster. Without a life
@@ -75,7 +75,9 @@ func span(seconds float64, otherwise time.Duration) time.Duration {
 
 func (a *API) invite(ctx context.Context, in *body[InviteOrder]) (InviteAnswer, error) {
 	ttl := span(in.Body.TTL, defaultInvite)
-	token, err := a.opts.Identity.Invite(ctx, in.Body.Name, in.Body.Address, ttl, sign(ctx, in.Body.By, "").by)
+	sig := sign(ctx, in.Body.By, "")
+	by := member.Inviter{By: sig.by, Principal: sig.principal, Credential: callerOf(ctx).credential}
+	token, err := a.opts.Identity.Invite(ctx, in.Body.Name, in.Body.Address, ttl, by)
 	return InviteAnswer{Token: token, TTL: ttl.Seconds()}, err
 }
 

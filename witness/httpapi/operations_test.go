@@ -58,7 +58,7 @@ func (l *ledger) Rotate(ctx context.Context, _ string) (uint64, error) {
 	return 1, nil
 }
 
-func (l *ledger) Invite(ctx context.Context, _, _ string, _ time.Duration, _ string) (string, error) {
+func (l *ledger) Invite(ctx context.Context, _, _ string, _ time.Duration, _ member.Inviter) (string, error) {
 	l.note(ctx)
 	return "token", nil
 }

@@ -38,6 +38,15 @@ type (
 		By   string     `json:"by"`
 		// Witness has generated the secret. Its removal ends the invitation.
 		Witness string `json:"witness,omitempty"`
+		// Principal and Credential are checked again when the invitation is used.
+		Principal  string           `json:"principal,omitempty"`
+		Credential entry.Credential `json:"credential,omitzero"`
+	}
+	// Inviter is the operator who creates an invitation. The fields are those of [Invite].
+	Inviter struct {
+		By         string
+		Principal  string
+		Credential entry.Credential
 	}
 	// Enrol uses an invitation: the leader will take the witness in as soon as it
 	// answers at its peer address. It may be repeated with the same key.
@@ -192,6 +201,9 @@ func (s *Roster) Refuses(c Enrol) *entry.Error {
 		return entry.Refusedf("join.used", "this invitation was used by %s from %s: each lets one witness in. If that was not you, remove it with `witnessctl member remove`", i.Used.Name, i.Used.From)
 	case s.Now >= i.Made+i.TTL:
 		return entry.Refusedf("join.expired", "this invitation has ended: ask for a new one, `witnessctl member invite`")
+	case i.Used == nil && s.Access.Recheck(i.Principal, i.Credential, entry.Need{Permission: entry.PermissionAccess}) != nil:
+		return entry.Refusedf("join.revoked", "this invitation is no longer valid, because its author has lost the permission "+
+			"to invite witnesses. Create a new one with `witnessctl member invite`")
 	case i.Name != "" && i.Name != c.Name:
 		return entry.Refusedf("join.name", "this invitation is for witness %s", i.Name)
 	case i.Used == nil && s.WasWitness(c.Name), s.Removed(c.Name) != 0:

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/witness/access"
 	"quorate/witness/entry"
 	"quorate/witness/member"
 )
@@ -48,6 +49,18 @@ func TestInvitations(t *testing.T) {
 	l.RefusedAs(entry.CodeRefused, "join.name", thief)
 	thief.Name = "w3"
 	l.At(7*time.Minute).RefusedAs(entry.CodeRefused, "join.expired", thief)
+}
+
+func TestInvitationEndsWithThePermissionOfItsAuthor(t *testing.T) {
+	l := restarting(t)
+	l.Must(ownAuthority, l.Principal("root", access.Person, "admin"), l.Principal("ann", access.Person, "admin"))
+	first, second := strings.Repeat("a", 64), strings.Repeat("b", 64)
+	for _, hash := range []string{first, second} {
+		l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann", Principal: "ann"})
+	}
+	l.Must(member.Enrol{Hash: first, Name: "w2", Peer: "10.0.2.11:7400", Key: "k2"})
+	l.Must(l.Principal("ann", access.Person, "operator"))
+	l.RefusedAs(entry.CodeRefused, "join.revoked", member.Enrol{Hash: second, Name: "w3", Peer: "10.0.3.11:7400", Key: "k3"})
 }
 
 // Whoever used an invitation that was not for them can be turned away before the

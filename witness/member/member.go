@@ -13,6 +13,7 @@ import (
 // Roster is what the state keeps about the witnesses themselves. Who votes is not in here: Raft keeps that.
 type Roster struct {
 	*entry.Log
+	Access Permissions
 
 	Silent   []SilentWitness // replaced, never changed
 	Majority entry.Time      // end of the last Gap
@@ -123,4 +124,9 @@ func (tx Tx) nodeKey(c NodeKey) {
 		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.Public)
 		tx.Event(entry.Event{Kind: "node-key", Text: fmt.Sprintf("witness %s has published its public key", c.Node)})
 	}
+}
+
+// Permissions checks the author of an invitation again. Package access implements it.
+type Permissions interface {
+	Recheck(principal string, c entry.Credential, needs ...entry.Need) *entry.Error
 }

@@ -126,13 +126,13 @@ func TestRenewal(t *testing.T) {
 
 // invited returns the secret of a new invitation, and a request for a certificate.
 func invited(t *testing.T, k *Keeper) (secret, request string) {
-	token := must.Get(pki.ParseToken(must.Get(k.Invite(t.Context(), "", "", time.Hour, "ann"))(t)))(t)
+	token := must.Get(pki.ParseToken(must.Get(k.Invite(t.Context(), "", "", time.Hour, member.Inviter{By: "ann"}))(t)))(t)
 	return token.SecretText(), string(must.Get(pki.NewRequest(must.Get(pki.NewKey())(t)))(t))
 }
 
 func TestJoin(t *testing.T) {
 	k, n := first(t, pki.WitnessLife, 0)
-	if _, err := k.Invite(t.Context(), "", "", time.Hour, "ann"); entry.ErrorCode(err) != entry.CodeNotFound {
+	if _, err := k.Invite(t.Context(), "", "", time.Hour, member.Inviter{By: "ann"}); entry.ErrorCode(err) != entry.CodeNotFound {
 		t.Errorf("an invitation without an authority: %v", err)
 	}
 	must.NoError(t, k.importAuthority(t.Context()))

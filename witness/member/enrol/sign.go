@@ -36,7 +36,7 @@ type JoinAnswer struct {
 }
 
 // Invite lets one new witness in, once, and returns the token for it. Name and address may be empty.
-func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Duration, by string) (string, error) {
+func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Duration, by member.Inviter) (string, error) {
 	ca, _, err := k.authority()
 	if err != nil {
 		return "", err
@@ -53,7 +53,11 @@ func (k *Keeper) Invite(ctx context.Context, name, address string, ttl time.Dura
 	if err != nil {
 		return "", err
 	}
-	if err := k.propose(ctx, member.Invite{Hash: token.Hash(), Name: name, TTL: ttl, By: by, Witness: k.Node.Name()}); err != nil {
+	invite := member.Invite{
+		Hash: token.Hash(), Name: name, TTL: ttl, Witness: k.Node.Name(),
+		By: by.By, Principal: by.Principal, Credential: by.Credential,
+	}
+	if err := k.propose(ctx, invite); err != nil {
 		return "", err
 	}
 	return token.String(), nil
