@@ -1,0 +1,61 @@
+package witness_test
+
+import (
+	"bytes"
+	"compress/gzip"
+	"encoding/json"
+	"os"
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/entry"
+)
+
+const storedLogFile = "testdata/level-2.jsonl.gz"
+
+// storedLog is a Raft log with a snapshot from its middle, and the hash of its final state.
+type storedLog struct {
+	Log []struct {
+		Index, Term uint64
+		Command     json.RawMessage
+	}
+	After    int // the number of entries that the snapshot contains
+	Snapshot json.RawMessage
+	Hash     string
+}
+
+func (l *storedLog) replay(t *testing.T, s *witness.State, from, to int) *witness.State {
+	for _, e := range l.Log[from:to] {
+		cmd, stamp, err := witness.DecodeCommand(e.Command)
+		must.NoError(t, err)
+		s, _, _ = s.Apply(entry.Entry{Index: e.Index, Term: e.Term, Stamp: stamp, Cmd: cmd})
+	}
+	return s
+}
+
+func (l *storedLog) rewrite(t *testing.T) {
+	l.Snapshot = memlog.Snapshot(t, l.replay(t, witness.New(), 0, l.After))
+	l.Hash = l.replay(t, witness.New(), 0, len(l.Log)).Hash()
+	var packed bytes.Buffer
+	w := gzip.NewWriter(&packed)
+	must.NoError(t, json.NewEncoder(w).Encode(l))
+	must.NoError(t, w.Close())
+	must.NoError(t, os.WriteFile(storedLogFile, packed.Bytes(), 0o644))
+}
+
+// Renaming something in the code must not change a snapshot field or the text of an event by
+// accident. Until 1.0 is released, -update accepts a deliberate change of the format.
+func TestWhatLevelTwoWrote(t *testing.T) {
+	var stored storedLog
+	plain := must.Get(gzip.NewReader(bytes.NewReader(must.Read(t, storedLogFile))))(t)
+	must.NoError(t, json.NewDecoder(plain).Decode(&stored))
+	if *update {
+		stored.rewrite(t)
+	}
+	middle := must.Get(witness.Unmarshal(stored.Snapshot))(t)
+	for from, s := range map[int]*witness.State{0: witness.New(), stored.After: middle} {
+		must.Equal(t, stored.replay(t, s, from, len(stored.Log)).Hash(), stored.Hash, "from entry", from)
+	}
+}
