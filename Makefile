@@ -58,7 +58,7 @@ sim: ## STEPS simulated steps (default 1e8); SCENARIO=name limits it, and with S
 	$(BIN)/simulate -scenario '$(SCENARIO)' $(if $(SEED),-seed $(SEED) -trace,-steps $(STEPS))
 
 sim-mutations: ## revert each safety fix in a temporary build, and require that the simulator notices
-	$(GO) test -count=1 -timeout 1h -v ./witness/sim/simulate -args -mutations
+	$(GO) test -tags integration -count=1 -timeout 1h -v ./witness/sim/simulate -args -mutations
 
 fuzz: ## every fuzzer for FUZZTIME
 	@set -e; for t in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs -n1 dirname | sort -u); do \

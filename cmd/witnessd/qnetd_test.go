@@ -50,7 +50,8 @@ func (b *trio) connect(id uint32, at int, ring wire.RingID, members ...uint32) *
 	b.Helper()
 	v := &voter{b: b, id: id, ring: ring}
 	b.eventually(fmt.Sprintf("node %d connects to %s", id, name(at)), func() error {
-		nc, err := net.Dial("tcp", b.nodes[at].Qnetd)
+		fromItsHost := net.Dialer{LocalAddr: &net.TCPAddr{IP: net.IPv4(127, 0, 0, byte(id))}}
+		nc, err := fromItsHost.Dial("tcp", b.nodes[at].Qnetd)
 		if err != nil {
 			return err
 		}

@@ -42,7 +42,10 @@ func TestSecondPersonIsAnother(t *testing.T) {
 			hash := strings.Repeat("c", 64)
 			l.Must(access.SetBreakGlass{Codes: []access.BreakGlassCode{{ID: "g1", Hash: hash}}, By: "anna"})
 			l.Must(access.UseBreakGlass{ID: "g1", By: "x", Reason: "y", Token: access.Token{ID: "s1", Hash: hash, Expires: 1, By: "x"}})
-			l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "s1", By: "x", Reason: "y", Principal: tc.asks, For: tc.asksFor}})
+			l.Must(cluster.RequestCmd{Request: cluster.Request{
+				Kind: cluster.RequestFenceOff, Host: "s1", By: "x", Reason: "y", Principal: tc.asks, For: tc.asksFor,
+				Credential: entry.Credential{Roles: []string{"admin"}}, // for users of the identity provider
+			}})
 			id := l.State().Index
 			plan := witness.Decide(l.View())
 			if plan == nil || !plan.Await {

@@ -139,8 +139,11 @@ func TestOlderEvidenceDoesNotEndTheBlock(t *testing.T) {
 		d.execute("bmc")
 		d.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "a test"}})
 		if kind == cluster.RequestConfirmOff {
+			id := d.State().Index
 			d.answerProbe("h1")
-			d.execute("")
+			if r := d.State().Request(id); r.Status != cluster.StatusRefused {
+				t.Errorf("the confirmation is %s", r.Status)
+			}
 		} else {
 			d.Must(cluster.PlanCmd{Plan: *witness.Decide(d.View())})
 			d.answerProbe("h1")
