@@ -55,7 +55,7 @@ func TestUsedUpQuotaDoesNotPreventFencingOrCancelling(t *testing.T) {
 			Kind: cluster.RequestFenceOff, Host: host, Requester: requester, Principal: "nodes", By: "x", Reason: "x",
 		}}
 	}
-	must.Equal(t, send(off("n3", "n1")), nil)
+	l.Must(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "n3", By: "x", Reason: "x"}})
 	first := l.State().Index
 	for range 200 {
 		_ = send(off("n2", "n1"))

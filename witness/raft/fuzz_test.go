@@ -3,12 +3,14 @@ package raft
 import (
 	"bytes"
 	"context"
+	"crypto/x509"
 	"io"
 	"net"
 	"strings"
 	"testing"
 
 	"quorate/test/must"
+	"quorate/witness/health"
 )
 
 // FuzzStranger sends any bytes to the peer port, before and after a handshake. It
@@ -23,6 +25,9 @@ func FuzzStranger(f *testing.F) {
 	f.Add([]byte{kindRaft, 0xff, 0xff})
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		p := &transport{conns: map[*trackedConn]struct{}{}, meet: func(byte, *handshake) error { return nil }, seen: func(string) *lastSeen { return nil }}
+		p.bind = func(*handshake) error { return nil }
+		p.trusts = func(string, *x509.Certificate) error { return nil }
+		p.halted = func() *health.Impairment { return nil }
 		p.self = func() handshake {
 			return handshake{Version: protocolVersion, Cluster: "lab", From: "a", Disk: "1"}
 		}

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -112,7 +113,7 @@ func (n *node) accept(c *qconn) {
 	n.own.conns = append(n.own.conns, c)
 	op := corosync.QnetdOp{
 		Kind: corosync.QnetdInit, Algorithm: c.d.c.alg, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Heartbeat: uint32(qHeartbeat / time.Millisecond),
-		Ring: c.d.ring, Addr: "10.1.0.1:1", Verified: true, TLS: true,
+		Ring: c.d.ring, Addr: fmt.Sprintf("10.1.0.%d:1", c.d.id), Verified: true, TLS: true,
 	}
 	n.submit(c, op, func(r corosync.QnetdReply, index uint64) {
 		if r.Code != 0 {
