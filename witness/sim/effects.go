@@ -74,7 +74,8 @@ func (w *world) checkServices(prev, next *witness.State, e *logEntry) {
 	case recovery.BeginStep:
 		// A plan that brings a service home may allow another service to leave.
 		step := next.Execution(cmd.Execution).Step(cmd.Step)
-		if step.Moves() && w.hostNamed(step.Target).site == homeSite {
+		// The step has not begun if this entry stopped its execution.
+		if step.Begun && step.Moves() && w.hostNamed(step.Target).site == homeSite {
 			w.serviceNamed(step.Cluster).plannedExit = nil
 		}
 	case cluster.Finished:
