@@ -74,7 +74,8 @@ func (a *Authority) checkPermitted(address string) error {
 
 // QdeviceRoot returns a root certificate with the same name and key but without name constraints,
 // for the NSS database of corosync-qdevice only. NSS checks the fixed common name "Qnetd Server"
-// against DNS constraints, and no valid constraint can permit a name that contains a space.
+// against DNS constraints, and no valid constraint can permit a name that contains a space
+// (NSS 3.87.1, findings/nss-name-constraints-qnetd.sh).
 func (a *Authority) QdeviceRoot(now time.Time) (*x509.Certificate, error) {
 	return a.create(&x509.Certificate{
 		RawSubject: a.Cert.RawSubject, SubjectKeyId: a.Cert.SubjectKeyId, URIs: a.Cert.URIs, NotAfter: a.Cert.NotAfter,
