@@ -110,7 +110,7 @@ func (tx Tx) note(c AddNote) {
 		tx.Err = entry.Errorf(entry.CodeExhausted, "the reports have %d notes, which is the limit: there is room again when old results are forgotten", keepNotes)
 	case n.Who.Principal != "" && d.notesBy(n.Who.Principal) >= maxNotesOfPrincipal:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "the note was not added, because %s already has %d notes in reports. "+
-			"Add it as another principal", n.Who.Principal, maxNotesOfPrincipal)
+			"Notes are freed when their reports expire", n.Who.Principal, maxNotesOfPrincipal)
 	case len(d.Notes(n.Of)) >= maxNotes:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "report %d has %d notes, which is the limit", n.Of, maxNotes)
 	}

@@ -1,0 +1,29 @@
+package alert
+
+import (
+	"fmt"
+	"testing"
+
+	"quorate/test/must"
+)
+
+func TestUnstableClusterDoesNotEvictTheAlertsOfOthers(t *testing.T) {
+	var b Board
+	addResolved := func(id uint64, cluster string) {
+		verdict := Verdict{Root: fmt.Sprint("cluster/", cluster), Clusters: []string{cluster}}
+		b.put(&Alert{ID: id, Why: Resolved, Verdict: verdict})
+		b.forget()
+	}
+	addResolved(1, "quiet")
+	for id := uint64(2); id <= maxKept+10; id++ {
+		addResolved(id, "unstable")
+	}
+
+	must.Equal(t, b.alerts.Len(), maxKept)
+	if b.Alert(1) == nil {
+		t.Error("the only alert of the quiet cluster was evicted")
+	}
+	if b.Alert(2) != nil {
+		t.Error("the oldest alert of the unstable cluster was kept")
+	}
+}
