@@ -171,6 +171,8 @@ type API struct {
 	forecasts forecast.Cache
 	playing   sync.Mutex // held for a forecast: many at once would keep the log and the leases from the processors
 
+	validating sync.Mutex // limits the memory that readers can take by validating configurations
+
 	entries   connlimit.Pace // see admitEntry
 	positions positions
 	uptimes   uptimes

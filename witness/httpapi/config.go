@@ -8,6 +8,7 @@ import (
 	"quorate/fencing"
 	"quorate/witness"
 	"quorate/witness/access"
+	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/manifest"
 )
@@ -96,13 +97,24 @@ func (a *API) deleteConfig(ctx context.Context, in *removeConfigInput) (Applied,
 }
 
 func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) {
-	s, d := a.b.State(), in.declared()
+	s := a.b.State()
+	may, limits := a.mayConfigure(ctx, s), manifest.FullLimits
+	if !may {
+		limits = manifest.ReaderLimits
+		if len(in.RawBody) > limits.Bytes {
+			return Checked{}, errorf(entry.CodeForbidden, "nothing was checked, because the configuration has %d bytes. "+
+				"Only an admin may validate more than %d bytes at once; validate the files one by one", len(in.RawBody), limits.Bytes)
+		}
+		a.validating.Lock()
+		defer a.validating.Unlock()
+	}
+	d := manifest.ReadWithin(limits, manifest.Source{Name: in.File, Raw: in.RawBody})
 	out := Checked{Meta: a.meta(s), Faults: manifest.Faults{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: manifest.Faults{}}
 	load, beside := d.Over, s.Config
 	if in.Whole {
 		load, beside = d.Check, &witness.Config{}
 	}
-	checks, may := a.checks(s), a.mayConfigure(ctx, s)
+	checks := a.checks(s)
 	if !may {
 		checks = withoutFiles(checks)
 	}

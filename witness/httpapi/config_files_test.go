@@ -9,6 +9,7 @@ import (
 	"quorate/witness/host/drivers"
 	"quorate/witness/host/fence"
 	"quorate/witness/httpapi"
+	"quorate/witness/manifest"
 )
 
 // The error about a missing file shows whether the witness tried to open it.
@@ -28,4 +29,12 @@ func TestOnlyAnAdminMakesValidateOpenAFile(t *testing.T) {
 			}
 		}
 	}
+}
+
+func TestOnlyAnAdminMayValidateALargeConfiguration(t *testing.T) {
+	d, door := guarded(t)
+	d.serve(httpapi.Options{Access: door})
+	large := "sites: []\n" + strings.Repeat("# a comment\n", manifest.ReaderLimits.Bytes/10)
+	d.expect(403, "POST", "/v1/config/validate", large, "Who", "viewer")
+	d.expect(200, "POST", "/v1/config/validate", large, "Who", "admin")
 }

@@ -13,14 +13,34 @@ import (
 	"quorate/witness"
 )
 
-// maxValues bounds what a small file can grow to by aliases.
-const maxValues = 500_000
+// Limits bound the memory that reading a configuration takes. They apply to all documents together,
+// and count every use of a YAML alias.
+type Limits struct {
+	Bytes  int // of the files, and of all strings in them
+	Values int // that aliases may add, if that is more than the files contain without them
+}
 
-// Size limits of single values. Lists are limited by maxValues and by the checks of each section.
+var (
+	// FullLimits apply to callers who may change the configuration.
+	FullLimits = Limits{Bytes: MaxBytes, Values: 500_000}
+	// ReaderLimits apply to all other callers, who must not be able to exhaust a witness's memory.
+	ReaderLimits = Limits{Bytes: 128 << 10, Values: 20_000}
+)
+
+// budget is what is left of the limits.
+type budget struct {
+	Limits
+	written, values, textBytes, faults int
+}
+
+// maxDecodeFaults is the number of faults after which the rest of the files is not read.
+const maxDecodeFaults = 10 * maxFaults
+
+// Size limits of single values. Lists are limited by Limits and by the checks of each section.
 const (
-	maxText        = 64 << 10 // bytes of a string, except the records of a zone
-	maxSettings    = 200      // entries of a mapping of settings
-	maxSettingName = 128      // bytes
+	maxText     = 64 << 10 // bytes of a string, except the records of a zone
+	maxSettings = 200      // entries of a mapping of settings
+	maxKey      = 128      // bytes
 )
 
 // formerKeys are other names of lists, which are read and never written. The JSON of a configuration is
@@ -39,19 +59,43 @@ func written(n *yaml.Node) int {
 // decoder fills a value from YAML nodes, remembers the line of every path and
 // goes on after each fault.
 type decoder struct {
-	file      string
-	lines     map[string]int
-	blocks    map[string]bool // texts whose lines are those of the file, after that of their key
-	bad       map[string]bool
-	fields    map[reflect.Type][]string
-	faults    Faults
-	values    int
-	limit     int  // of values
-	textBytes *int // of all strings of all documents, counting each use of an alias
+	file   string
+	lines  map[string]int
+	blocks map[string]bool // texts whose lines are those of the file, after that of their key
+	bad    map[string]bool
+	fields map[reflect.Type][]string
+	faults Faults
+	used   *budget
 }
 
 func (d *decoder) fault(n *yaml.Node, path, format string, args ...any) {
 	d.faults = append(d.faults, Fault{File: d.file, Line: n.Line, Path: path, Msg: fmt.Sprintf(format, args...)})
+	if d.used.faults++; d.used.faults == maxDecodeFaults {
+		d.stop(n, path, "there are too many faults, so the rest was not read")
+	}
+}
+
+// stop records a fault after which nothing more is decoded.
+func (d *decoder) stop(n *yaml.Node, path, format string, args ...any) {
+	if !d.stopped() {
+		d.bad[""] = true
+		d.fault(n, path, format, args...)
+	}
+}
+
+func (d *decoder) stopped() bool { return d.bad[""] }
+
+// count adds a node to the budget, and reports whether decoding may continue.
+func (d *decoder) count(n *yaml.Node, path string) bool {
+	d.used.values++
+	d.used.textBytes += len(n.Value)
+	if limit := max(d.used.Values, d.used.written); d.used.values > limit {
+		d.stop(n, path, "the file grows to more than %d values by its aliases", limit)
+	}
+	if d.used.textBytes > d.used.Bytes {
+		d.stop(n, path, "the file grows to more than %d bytes by its aliases", d.used.Bytes)
+	}
+	return !d.stopped()
 }
 
 // mistyped records a value that cannot be what its place wants.
@@ -71,7 +115,7 @@ func describe(n *yaml.Node) string {
 	if n.ShortTag() == "!!bool" {
 		return n.Value + " (true or false; write it in quotes if it is meant as text)"
 	}
-	return fmt.Sprintf("%q", n.Value)
+	return fmt.Sprintf("%.200q", n.Value)
 }
 
 // value decodes n into v. How deep it goes is bounded by the type of v.
@@ -79,15 +123,11 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 	if n.Kind == yaml.AliasNode {
 		n = n.Alias
 	}
+	if !d.count(n, path) {
+		return
+	}
 	if _, ok := d.lines[path]; !ok {
 		d.lines[path] = n.Line
-	}
-	if d.values++; d.values > d.limit {
-		if d.values == d.limit+1 {
-			d.bad[""] = true
-			d.fault(n, path, "the file grows to more than %d values by its aliases", d.limit)
-		}
-		return
 	}
 	if n.Kind == yaml.ScalarNode && n.ShortTag() == "!!null" {
 		return // "sites:" with nothing after it declares none
@@ -124,13 +164,6 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 
 // fits reports whether a scalar is within the size limits, and records an error otherwise.
 func (d *decoder) fits(n *yaml.Node, path string) bool {
-	if *d.textBytes += len(n.Value); *d.textBytes > MaxBytes {
-		if !d.bad[""] {
-			d.fault(n, path, "the file grows to more than %d bytes by its aliases", MaxBytes)
-		}
-		d.bad[""] = true
-		return false
-	}
 	isZoneRecords := strings.HasPrefix(path, "zones[") && strings.HasSuffix(path, "].records")
 	if len(n.Value) > maxText && !isZoneRecords {
 		d.bad[path] = true
@@ -197,11 +230,7 @@ func (d *decoder) settings(n *yaml.Node, v reflect.Value, path string) {
 			d.mistyped(val, at, "text")
 			return
 		}
-		if len(key.Value) > maxSettingName {
-			d.fault(key, path, "the name of a setting has %d bytes, and the limit is %d", len(key.Value), maxSettingName)
-			return
-		}
-		if d.fits(key, at) && d.fits(val, at) {
+		if d.count(val, at) && d.fits(val, at) {
 			v.SetMapIndex(reflect.ValueOf(key.Value), reflect.ValueOf(val.Value))
 		}
 	})
@@ -230,6 +259,13 @@ func (d *decoder) pairs(n *yaml.Node, path string, visit func(key, val *yaml.Nod
 		key, val := n.Content[i], n.Content[i+1]
 		if val.Kind == yaml.AliasNode {
 			val = val.Alias
+		}
+		if !d.count(key, path) {
+			return
+		}
+		if len(key.Value) > maxKey {
+			d.fault(key, path, "a key has %d bytes, and the limit is %d", len(key.Value), maxKey)
+			continue
 		}
 		if now := formerKeys[key.Value]; now != "" && path == "" {
 			key = &yaml.Node{Kind: yaml.ScalarNode, Line: key.Line, Value: now}

@@ -75,7 +75,7 @@ type Declared struct {
 	faults Faults
 	lost   bool // a file could not be read at all
 
-	textBytes int // see decoder
+	used budget
 }
 
 // place is where something is written.
@@ -87,14 +87,18 @@ type place struct {
 
 // Read reads files that are declared together. Things are told apart by kind and name; what is
 // declared twice, and not in the same way, is a fault that names both places.
-func Read(files ...Source) *Declared {
+func Read(files ...Source) *Declared { return ReadWithin(FullLimits, files...) }
+
+// ReadWithin is like [Read] with other limits.
+func ReadWithin(limits Limits, files ...Source) *Declared {
 	d := &Declared{Config: &witness.Config{}, places: map[string]place{}, bad: map[string]bool{}, files: map[string]int{}, named: map[[2]string]int{}, fields: map[reflect.Type][]string{}}
 	d.files[already] = len(files)
+	d.used.Limits = limits
 	size := 0
 	for i, f := range files {
 		d.files[f.Name] = i
-		if size += len(f.Raw); size > MaxBytes {
-			d.lose(f.Name, 0, "the configuration has more than the limit of %d bytes", MaxBytes)
+		if size += len(f.Raw); size > limits.Bytes {
+			d.lose(f.Name, 0, "the configuration has more than the limit of %d bytes", limits.Bytes)
 			return d
 		}
 		d.read(f)
@@ -127,8 +131,8 @@ func (d *Declared) read(f Source) {
 			return
 		}
 		cfg := &witness.Config{}
-		in := &decoder{file: f.Name, limit: max(maxValues, written(&doc)), fields: d.fields, lines: map[string]int{}, blocks: map[string]bool{}, bad: map[string]bool{}}
-		in.textBytes = &d.textBytes
+		d.used.written += written(&doc)
+		in := &decoder{file: f.Name, used: &d.used, fields: d.fields, lines: map[string]int{}, blocks: map[string]bool{}, bad: map[string]bool{}}
 		in.value(doc.Content[0], reflect.ValueOf(cfg).Elem(), "")
 		if in.bad[""] { // nothing could be read that is worth a look
 			d.lost, d.faults = true, append(d.faults, in.faults...)
