@@ -15,20 +15,27 @@ import (
 // witnesses would otherwise take it for a hung primary.
 func TestAReleaseOutlivesItsAgent(t *testing.T) {
 	t.Parallel()
-	g := openGuarded(t, "10s", "command", "service")
+	g := openGuarded(t, "10s", "command", "service", "container")
 	a := g.hosts["a"]
 	command := a.Spawn(t, g.exec("command", "a", "--state-dir", g.dir("command"), "sh", "-c", "echo runs; exec sleep 600"))
+	asPID1 := g.exec("container", "a", "--state-dir", g.dir("container"), "sh", "-c", "echo runs; exec sleep 600")
+	asPID1.Argv = append([]string{"unshare", "--pid", "--fork", "--mount-proc", "--kill-child"}, asPID1.Argv...)
+	container := a.Spawn(t, asPID1)
 	service := a.Spawn(t, g.run(t, "service", "a", ""))
-	lab.WaitFor(t, lab.Bound, "both to run", func() bool {
-		return strings.Contains(command.Output(), "runs") && g.writes("service", "a")
+	lab.WaitFor(t, lab.Bound, "all to run", func() bool {
+		return strings.Contains(command.Output(), "runs") && strings.Contains(container.Output(), "runs") && g.writes("service", "a")
 	})
 
 	g.Kill()
 	service.Signal(syscall.SIGTERM)
 	ends(t, command, 124)
 	ends(t, service, 0)
+	lab.WaitFor(t, lab.Bound, "the command in the container to stop", func() bool {
+		return strings.Contains(container.Output(), "waiting for the release")
+	})
 	g.Start(t, g.Nodes...)
-	for _, name := range []string{"command", "service"} {
+	ends(t, container, 124)
+	for _, name := range []string{"command", "service", "container"} {
 		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
 			events, err := g.events(ctx, name, "released")
 			if len(events) == 0 {

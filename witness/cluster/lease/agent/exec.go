@@ -48,8 +48,9 @@ type Exec struct {
 }
 
 // Run returns the command's exit code once the command has exited. It returns before the lease can
-// expire, and leaves a release that no witness has answered to the releaser. The end of the context
-// sends the command SIGTERM.
+// expire, and leaves a release that no witness has answered to the releaser. As the main process of
+// a container or a systemd unit, it waits for the releaser. The end of the context sends the command
+// SIGTERM.
 func (e Exec) Run(outer context.Context, witnesses *client.Client, log *slog.Logger) (int, error) {
 	ctx, end := context.WithCancelCause(outer)
 	defer end(nil)
@@ -94,6 +95,10 @@ func (e Exec) Run(outer context.Context, witnesses *client.Client, log *slog.Log
 	job := releaseJob{Client: e.Client, Releases: h.unreleased(), ExecRecord: store.close()}
 	if len(job.Releases) > 0 {
 		job.start(e.Releaser, log)
+		if e.Releaser.Process != nil && releaserWouldBeKilled() {
+			log.Warn("the command has stopped; waiting for the release, because exiting would end this container or unit")
+			_ = e.Releaser.Wait() // The exit code to return is that of the command.
+		}
 	}
 	switch k := c.kept.Load(); {
 	case k == nil && errors.Is(context.Cause(ctx), context.Canceled):

@@ -154,7 +154,7 @@ func (h *holder) armed(now time.Duration, a *core.Arm, err error) {
 }
 
 func (h *holder) answered(now time.Duration, c *core.Call, a lease.Answer, err error) {
-	if h.fault("call", "the witnesses do not take "+c.Verb, err); err != nil {
+	if h.fault("call", "the request to "+c.Verb+" the lease failed", err); err != nil {
 		h.core.Failed(now, client.Rule(err))
 	} else {
 		h.core.Answered(now, a)

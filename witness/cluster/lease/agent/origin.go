@@ -57,7 +57,14 @@ func (o origin) addTo(call lease.ReleaseCall) lease.ReleaseCall {
 }
 
 func localAddresses() (out []string) {
-	addrs, _ := net.InterfaceAddrs() // Without them, the witnesses use the source address alone.
+	var addrs []net.Addr
+	interfaces, _ := net.Interfaces() // Without them, the witnesses use the source address alone.
+	for _, link := range interfaces {
+		if link.Flags&net.FlagRunning != 0 { // A copy may keep its original's address on an unplugged interface.
+			own, _ := link.Addrs()
+			addrs = append(addrs, own...)
+		}
+	}
 	for _, addr := range addrs {
 		network, ok := addr.(*net.IPNet)
 		if ok && network.IP.IsGlobalUnicast() && len(out) < lease.MaxAddresses {

@@ -13,6 +13,7 @@ import (
 	"runtime"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"syscall"
 	"time"
@@ -78,6 +79,19 @@ func (j *releaseJob) start(cmd *exec.Cmd, log *slog.Logger) {
 	log.Warn("the lease is not released yet, because no witness has confirmed the release. "+
 		"A background process keeps trying", "pid", cmd.Process.Pid)
 }
+
+// releaserWouldBeKilled reports whether all processes of this one's container or systemd unit are
+// likely to be killed when it exits.
+func releaserWouldBeKilled() bool {
+	if os.Getpid() == 1 || os.Getenv("SYSTEMD_EXEC_PID") == strconv.Itoa(os.Getpid()) {
+		return true
+	}
+	name, _ := os.ReadFile("/proc/1/comm")
+	return os.Getppid() == 1 && slices.Contains(containerInits, strings.TrimSpace(string(name)))
+}
+
+// containerInits are the programs that run one child in a container, and exit with it.
+var containerInits = []string{"tini", "docker-init", "podman-init", "dumb-init", "catatonit"}
 
 func (j *releaseJob) spawn(cmd *exec.Cmd) error {
 	input, feed, err := os.Pipe()
