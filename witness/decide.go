@@ -42,14 +42,17 @@ func (v View) Recovery(wall time.Time) recovery.View {
 // refuse as things are, for example because another action on the host is
 // pending, is left for later, so that it does not hold up other clusters.
 func Decide(v View) *cluster.Plan {
-	if plans := DecideSome(v, 1); len(plans) > 0 {
+	if plans := DecideSome(v, 1, func(judge func()) { judge() }); len(plans) > 0 {
 		return plans[0]
 	}
 	return nil
 }
 
 // DecideSome is Decide for up to most plans that may be proposed side by side.
-func DecideSome(v View, most int) []*cluster.Plan { return v.Clusters().DecideSome(most) }
+// See [cluster.View.DecideSome] for isolate.
+func DecideSome(v View, most int, isolate func(func())) []*cluster.Plan {
+	return v.Clusters().DecideSome(most, isolate)
+}
 
 // Duty is something that a subject wants the leader to propose beside the plans of [Decide], and that follows from a view
 // alone. A command that comes too late is refused by the log, and made again for the newer state.

@@ -61,24 +61,26 @@ func FenceBackoff(n int) entry.Time {
 
 // DecideSome is Decide for up to most plans that may be proposed side by side: each is of another cluster, and no rule
 // looks from one cluster to the next. The answer to a request comes alone.
-func (v View) DecideSome(most int) (plans []*Plan) {
+// Each cluster and each request is judged inside a call of isolate, which may recover from a panic.
+func (v View) DecideSome(most int, isolate func(func())) (plans []*Plan) {
 	soon := v.State.at(v.Now)
-	possible := func(p *Plan) bool { return p != nil && soon.Check(p) == nil }
+	possible := func(judge func() *Plan) (plan *Plan) {
+		isolate(func() {
+			if p := judge(); p != nil && soon.Check(p) == nil {
+				plan = p
+			}
+		})
+		return plan
+	}
 	// Orders first: somebody waits for them, and a plan for the same cluster would make theirs stale.
 	for id := range v.State.openRequests.All() {
-		r := v.State.Request(id)
-		if v.needsAnswer(r) {
-			if ver := v.JudgeRequest(r); possible(ver.Plan) {
-				return []*Plan{ver.Plan}
-			}
+		if plan := possible(func() *Plan { return v.answer(v.State.Request(id)) }); plan != nil {
+			return []*Plan{plan}
 		}
 	}
 	for name := range v.State.dirty.All() {
-		if c := v.State.Cluster(name); c == nil || len(c.Unfenced) == 0 && c.kind.Resting(v, c) {
-			continue
-		}
-		if ver := v.Judge(name); possible(ver.Plan) {
-			if plans = append(plans, ver.Plan); len(plans) == most {
+		if plan := possible(func() *Plan { return v.nextPlan(name) }); plan != nil {
+			if plans = append(plans, plan); len(plans) == most {
 				break
 			}
 		}
@@ -88,7 +90,7 @@ func (v View) DecideSome(most int) (plans []*Plan) {
 		if len(plans) > 0 {
 			break
 		}
-		if plan := reassign(v, v.State.Action(id)); possible(plan) {
+		if plan := possible(func() *Plan { return reassign(v, v.State.Action(id)) }); plan != nil {
 			return []*Plan{plan}
 		}
 	}
@@ -96,11 +98,28 @@ func (v View) DecideSome(most int) (plans []*Plan) {
 		if len(plans) > 0 {
 			break
 		}
-		if plan := v.planPowerOn(name); possible(plan) {
+		if plan := possible(func() *Plan { return v.planPowerOn(name) }); plan != nil {
 			return []*Plan{plan}
 		}
 	}
 	return plans
+}
+
+// answer returns the plan for an open request, or nil if it needs none now.
+func (v View) answer(r *Request) *Plan {
+	if !v.needsAnswer(r) {
+		return nil
+	}
+	return v.JudgeRequest(r).Plan
+}
+
+// nextPlan returns the plan for a cluster, or nil if it needs none now.
+func (v View) nextPlan(name string) *Plan {
+	c := v.State.Cluster(name)
+	if c == nil || len(c.Unfenced) == 0 && c.kind.Resting(v, c) {
+		return nil
+	}
+	return v.Judge(name).Plan
 }
 
 // needsAnswer reports whether the leader has to plan or to refuse an open request now.

@@ -29,6 +29,9 @@ type Core struct {
 	SinceRenewal func(lease int64) (time.Duration, bool)
 	// LastRenewal is that of [witness.Node].
 	LastRenewal func(lease int64) (time.Duration, bool)
+	// Isolate runs one part of a decision, and may recover from its panic, so that a bug that one
+	// cluster triggers does not stop the failovers of the others. It may be nil.
+	Isolate func(func())
 
 	running map[string]bool       // actions in the hands of this process
 	seen    *witness.State        // when signals last looked
@@ -58,13 +61,15 @@ const (
 // Round begins a look of the leader, and one without commands ends it.
 func (c *Core) Next(v witness.View, last Round) Round {
 	if last.stage < signalling {
-		if cmds := c.signals(v); len(cmds) > 0 {
+		var cmds []entry.Command
+		c.isolate(func() { cmds = c.signals(v) })
+		if len(cmds) > 0 {
 			return Round{Commands: cmds, stage: signalling}
 		}
 	}
 	if last.stage < planning || last.stage == planning && last.Taken && last.plans < maxRounds {
 		next := Round{stage: planning, plans: last.plans + 1}
-		for _, plan := range witness.DecideSome(v, maxPlans) {
+		for _, plan := range witness.DecideSome(v, maxPlans, c.isolate) {
 			next.Commands = append(next.Commands, cluster.PlanCmd{Plan: *plan})
 		}
 		if len(next.Commands) > 0 {
@@ -72,9 +77,19 @@ func (c *Core) Next(v witness.View, last Round) Round {
 		}
 	}
 	if last.stage < abandoning {
-		return Round{Commands: c.abandon(v), stage: abandoning}
+		next := Round{stage: abandoning}
+		c.isolate(func() { next.Commands = c.abandon(v) })
+		return next
 	}
 	return Round{}
+}
+
+func (c *Core) isolate(part func()) {
+	if c.Isolate == nil {
+		part()
+		return
+	}
+	c.Isolate(part)
 }
 
 // signals is what time alone brings about for a cluster: reports of holders whose renewal is late and of those that are back in

@@ -56,6 +56,7 @@ const (
 // Run loops until ctx ends, and returns after every row and every action it started ended.
 func (l *Loop) Run(ctx context.Context) error {
 	l.core = Core{Name: l.Node.Name(), SinceRenewal: l.Node.SinceRenewal, LastRenewal: l.Node.LastRenewal}
+	l.core.Isolate = func(part func()) { _ = panics.Catch(part) }
 	l.done = make(chan string, maxActions+maxOrdered)
 	defer l.wg.Wait()
 	for _, row := range append(duties(), l.Rows...) {

@@ -7,10 +7,13 @@ import (
 	"testing"
 	"time"
 
+	"quorate/internal/panics"
 	"quorate/test/lab/memlog"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
+	"quorate/witness/health"
+	"quorate/witness/host"
 )
 
 func TestPanickingJobIsRestartedAndFailoverContinues(t *testing.T) {
@@ -55,4 +58,29 @@ func TestPanicDuringFencingConfirmsNothing(t *testing.T) {
 			t.Error("fencing was not retried")
 		}
 	})
+}
+
+// brokenPolicy panics when the freezes and rules of a request are looked up.
+type brokenPolicy struct{ cluster.Policy }
+
+func (brokenPolicy) Refusals(host.Presence, *cluster.Request) []health.Finding { panic("bug") }
+
+func TestPanicInOneDecisionDoesNotStopTheOthers(t *testing.T) {
+	n := memlog.New()
+	n.Patroni(t, "")
+	request := cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "demo", By: "anna", Reason: "test"}
+	n.Expire(t, 1)
+	n.Must(t, cluster.RequestCmd{Request: request})
+	view := n.View()
+	view.State.Registry.Policy = brokenPolicy{view.State.Registry.Policy}
+
+	recovered := 0
+	plans := witness.DecideSome(view, maxPlans, func(part func()) {
+		if panics.Catch(part) != nil {
+			recovered++
+		}
+	})
+	if recovered != 1 || len(plans) != 1 || plans[0].Actions[0].Kind != cluster.ActionFenceOff {
+		t.Errorf("%d panics, and the plans %+v; want one panic and the power-off of the primary", recovered, plans)
+	}
 }
