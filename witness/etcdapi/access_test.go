@@ -214,6 +214,19 @@ func TestTokensAcrossNodesAndTime(t *testing.T) {
 
 // The common name of a certificate is the user, for gRPC and for JSON clients, and
 // nothing that a client writes into its request can pretend to be one.
+func TestRevokedCertificateIsNoFileUser(t *testing.T) {
+	p := newAuthority(t)
+	s := start(t, withAccess(guarded(t)), directory(&book{revoked: "root"}), withTLS(p.server(tls.RequireAndVerifyClientCert)))
+	as := func(name string) *clientv3.Client {
+		return s.client(func(cfg *clientv3.Config) {
+			cfg.TLS = &tls.Config{RootCAs: p.pool, Certificates: []tls.Certificate{p.issue(name)}}
+			cfg.Endpoints = []string{"https://" + s.addr}
+		})
+	}
+	must.Get(as("pg1").Put(ctxOf(t), "/service/demo/x", ""))(t)
+	refused(as("root").Put(ctxOf(t), "/service/demo/x", ""))(t, rpctypes.ErrPermissionDenied)
+}
+
 func TestCertificatesAreUsers(t *testing.T) {
 	p := newAuthority(t)
 	s, ctx := start(t, withAccess(guarded(t)), withTLS(p.server(tls.VerifyClientCertIfGiven))), ctxOf(t)

@@ -26,6 +26,8 @@ type Directory interface {
 	Token(ctx context.Context, token, from string) (name string, u User, err error)
 	// Certificate returns whose verified certificate this is.
 	Certificate(cert *x509.Certificate, from string) (name string, u User, err error)
+	// IsRevoked reports whether a verified certificate may have been signed by a removed witness.
+	IsRevoked(cert *x509.Certificate) bool
 	// Anonymous returns what a client without credentials may do.
 	Anonymous() (User, bool)
 	// Refused is told which key somebody wanted who may not use it.
@@ -54,7 +56,7 @@ func (a *authority) declared(ctx context.Context, name, token string) (*account,
 func (a *authority) certified(ctx context.Context) (*account, error) {
 	cert := certificateOf(ctx)
 	if cert != nil {
-		if acc := a.users[cert.Subject.CommonName]; acc != nil {
+		if acc := a.users[cert.Subject.CommonName]; acc != nil && (a.live == nil || !a.live.IsRevoked(cert)) {
 			return acc, nil
 		}
 		if a.live != nil {

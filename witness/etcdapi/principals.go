@@ -7,6 +7,7 @@ import (
 
 	"quorate/witness"
 	"quorate/witness/access"
+	"quorate/witness/member/pki"
 )
 
 // Principals lets the principals of the state use the etcd API: cluster:NAME
@@ -44,6 +45,11 @@ func (d *Principals) Token(ctx context.Context, token, from string) (string, Use
 func (d *Principals) Certificate(cert *x509.Certificate, from string) (string, User, error) {
 	who, err := d.Gate.Certificate(cert, from)
 	return who.Name, userOf(d.State(), who), err
+}
+
+// IsRevoked implements [Directory].
+func (d *Principals) IsRevoked(cert *x509.Certificate) bool {
+	return pki.CheckRecorded(cert, d.State()) != nil
 }
 
 // Anonymous returns what the programs of clusters may do that ran before anybody
