@@ -3,6 +3,7 @@ package etcdapi
 import (
 	"context"
 	"errors"
+	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -106,7 +107,7 @@ func (k *keyspace) write(ctx context.Context, t kv.TxnRequest) (res kv.TxnResult
 	if k.usesQuota(&t) && (k.full() || !k.hasRoom(accountOf(ctx), &t)) {
 		return res, rpctypes.ErrGRPCNoSpace
 	}
-	if !k.backend.Status().HasLeader {
+	if k.leader.mayHaveHeldRequests(time.Now()) {
 		ctx = context.WithValue(ctx, waitedKey{}, true)
 	}
 	err = k.led(ctx, func(ctx context.Context) (err error) {

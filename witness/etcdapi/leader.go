@@ -7,6 +7,8 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc/metadata"
+
+	"quorate/witness/cluster"
 )
 
 const (
@@ -15,6 +17,8 @@ const (
 	// It is longer than an election. Both must use the same limit, because vip-manager reads once,
 	// with a timeout of 1 s, after its watch ends.
 	leaderGrace = 2 * time.Second
+	// pauseGap is a delay between two polls that shows that the process was paused.
+	pauseGap = time.Second
 )
 
 // leaderWatch tells requests and streams whether the node has a leader.
@@ -24,6 +28,9 @@ type leaderWatch struct {
 	mu     sync.Mutex
 	lost   bool          // there has been no leader for leaderGrace
 	closed chan struct{} // closed when lost becomes true
+
+	polled    time.Time // the last poll; zero before the first
+	disturbed time.Time // when the witness was last found paused or without a leader
 }
 
 func newLeaderWatch(b Backend) *leaderWatch {
@@ -39,13 +46,39 @@ func (l *leaderWatch) run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case now := <-tick.C:
-			if l.backend.Status().HasLeader {
+		case <-tick.C:
+			now, hasLeader := time.Now(), l.backend.Status().HasLeader
+			if hasLeader {
 				since = now
 			}
+			l.notePoll(now, hasLeader)
 			l.set(now.Sub(since) >= leaderGrace)
 		}
 	}
+}
+
+func (l *leaderWatch) notePoll(now time.Time, hasLeader bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !hasLeader || l.isOverdue(now) {
+		l.disturbed = now
+	}
+	l.polled = now
+}
+
+func (l *leaderWatch) isOverdue(now time.Time) bool {
+	return !l.polled.IsZero() && now.Sub(l.polled) > pauseGap
+}
+
+// mayHaveHeldRequests reports whether a request that is being handled now may have waited for a long
+// time, because the witness was paused or had no leader a moment ago.
+func (l *leaderWatch) mayHaveHeldRequests(now time.Time) bool {
+	if !l.backend.Status().HasLeader {
+		return true
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.isOverdue(now) || now.Sub(l.disturbed) < cluster.ReleaseLimit
 }
 
 func (l *leaderWatch) set(lost bool) {

@@ -50,8 +50,8 @@ func (e *Replica) Store() *kv.Store { return e.State().KV }
 
 func (e *Replica) Barrier(ctx context.Context) error { return logError(e.Node.Barrier(ctx)) }
 
-// waitedKey marks the context of a request that found this witness without a leader. The witness
-// may have been paused, so the request may be much older than it seems.
+// waitedKey marks the context of a request that may be much older than it seems, because this
+// witness was paused or had no leader.
 type waitedKey struct{}
 
 func (e *Replica) Txn(ctx context.Context, t kv.TxnRequest) (kv.TxnResult, error) {

@@ -3,11 +3,13 @@ package etcdapi
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"quorate/test/lab/memlog"
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
@@ -72,4 +74,32 @@ func TestReleaseOfLeaderKey(t *testing.T) {
 			})
 		})
 	}
+}
+
+type leaderBackend struct {
+	Backend
+	hasLeader atomic.Bool
+}
+
+func (b *leaderBackend) Status() Status { return Status{HasLeader: b.hasLeader.Load()} }
+
+// A JSON request waits for a leader before it reaches the handler that judges its age.
+func TestRequestsAfterAnElectionOrAPauseMayBeOld(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backend := new(leaderBackend)
+		watch := newLeaderWatch(backend)
+		must.Run(t, watch.run)
+		time.Sleep(time.Second)
+		backend.hasLeader.Store(true)
+		time.Sleep(2 * leaderPoll)
+		must.Equal(t, watch.mayHaveHeldRequests(time.Now()), true, "just after an election")
+
+		time.Sleep(2 * cluster.ReleaseLimit)
+		must.Equal(t, watch.mayHaveHeldRequests(time.Now()), false, "with a stable leader")
+
+		resumed := time.Now().Add(2 * pauseGap)
+		must.Equal(t, watch.mayHaveHeldRequests(resumed), true, "before the first poll after a pause")
+		watch.notePoll(resumed, true)
+		must.Equal(t, watch.mayHaveHeldRequests(resumed), true, "after the first poll after a pause")
+	})
 }
