@@ -33,7 +33,7 @@ devices:
 - {name: hand2, driver: manual, settings: {instructions: "pull the plug of db2"}}
 hosts:
 - {name: db1, site: north, addresses: [127.0.0.1], fence: [{level: 1, device: hand1}]}
-- {name: db2, site: north, addresses: [127.0.0.2], fence: [{level: 1, device: hand2}]}
+- {name: db2, site: north, addresses: [127.0.0.2], via: [127.0.0.1], fence: [{level: 1, device: hand2}]}
 zones: [{name: db.test, ns: [{name: w1, address: 127.0.0.1}]}]
 clusters:
 - {name: demo, kind: patroni, zone: db.test, members: [{name: pg1, host: db1}, {name: pg2, host: db2}]}

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"maps"
 
 	"quorate/witness/entry"
 	"quorate/witness/health"
@@ -73,4 +74,72 @@ func (s *Registry) RuleHolderAddress(name string) (bool, health.Finding) {
 		}
 	}
 	return true, health.Finding{}
+}
+
+// runningActualHost returns the host from which the failed primary of a cluster called, if that is
+// not its configured host and has not been recorded as off since the failure. Otherwise it returns "".
+func (s *Registry) runningActualHost(c *Cluster) string {
+	if c.PendingFence == nil {
+		return ""
+	}
+	actual := s.OtherHostAt(c, c.HolderHost, c.HolderAddress)
+	if actual == "" {
+		return ""
+	}
+	if h := s.Host(actual); h.IsOff() && h.ProofIdx > c.PendingFence.Index {
+		return ""
+	}
+	return actual
+}
+
+// checkActualHostOff refuses to confirm the configured host of a primary that runs on another host.
+func (s *Registry) checkActualHostOff(c *Cluster, name string) *entry.Error {
+	actual := s.runningActualHost(c)
+	if actual == "" || c.HolderHost != name {
+		return nil
+	}
+	return entry.Refusedf(RuleAddress, "%[1]s is not recorded as off, because that would release %[2]s while its primary "+
+		"may still run. The primary called from %[3]s, an address of %[4]s. Power %[4]s off, or confirm that it is off, "+
+		"and then confirm %[1]s again", name, c.Name, c.HolderAddress, actual)
+}
+
+// adviseActualHost adds the steps that release a primary on the wrong host, and reports whether it did.
+func (w *Guide) adviseActualHost() bool {
+	c := w.Cluster
+	actual := w.State.runningActualHost(c)
+	if actual == "" {
+		return false
+	}
+	w.Miss(&MemberSpec{Name: c.Holder, Host: c.HolderHost}, "ran on "+actual+" instead of its configured host")
+	w.Add("power off the host on which the primary really runs:", "",
+		"witnessctl fence off "+actual+" --reason 'it runs the failed primary'")
+	w.Add(fmt.Sprintf("then, after you have verified that no primary runs on %s:", c.HolderHost), "",
+		"witnessctl fence confirm-off "+c.HolderHost+" --reason 'verified that it runs no primary'")
+	return true
+}
+
+// CheckKnownAddress refuses a call from an unknown address if the member has called from a
+// configured address before. Patroni and corosync report nothing else that identifies a machine.
+func (s *Registry) CheckKnownAddress(c *Cluster, member, address string) *entry.Error {
+	before := c.MemberAddresses[member]
+	if !s.SourceOf(hostOf(c.Spec, member), before).IsConfigured() {
+		return nil
+	}
+	return s.CheckNotMoved(c, member, before, address)
+}
+
+// RememberAddress records in a copied cluster that a member has called from a configured address,
+// and reports whether that changed the cluster.
+func (s *Registry) RememberAddress(c *Cluster, member, address string) bool {
+	own := hostOf(c.Spec, member)
+	alreadyKnown := s.SourceOf(own, c.MemberAddresses[member]).IsConfigured()
+	if own == "" || alreadyKnown || !s.SourceOf(own, address).IsConfigured() {
+		return false
+	}
+	addresses := map[string]string{}
+	maps.Copy(addresses, c.MemberAddresses)
+	maps.DeleteFunc(addresses, func(name, _ string) bool { return c.Spec.Member(name) == nil })
+	addresses[member] = address
+	c.MemberAddresses = addresses
+	return true
 }

@@ -44,9 +44,17 @@ func (s *Registry) AffectedNames(name, host string) iter.Seq[string] {
 	}
 }
 
-// Needs returns the permissions that the author of the request must have. The first one is the
+// RequestNeeds returns the permissions that the author of a request must have. The first is the
 // permission for this kind of request. An override can add a permission, but never replaces one.
-func (r *Request) Needs() []entry.Need {
+func (s *Registry) RequestNeeds(r *Request) []entry.Need {
+	needs := r.ownNeeds()
+	for _, name := range s.Policy.RuleClusters(r.Override) {
+		needs = append(needs, entry.Need{Permission: needs[0].Permission, Cluster: name})
+	}
+	return needs
+}
+
+func (r *Request) ownNeeds() []entry.Need {
 	switch r.Kind {
 	case RequestSwitchover:
 		needs := []entry.Need{{Permission: entry.PermissionSwitchover, Cluster: r.Cluster}}

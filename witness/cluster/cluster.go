@@ -26,6 +26,9 @@ type Cluster struct {
 
 	// HolderAddress is the source address of the holder's calls, or "" if it is not known.
 	HolderAddress string `json:"holder_address,omitempty"`
+	// MemberAddresses has, by member, a configured address from which a Patroni or a corosync node
+	// has called. It outlives the member's keys and sessions.
+	MemberAddresses map[string]string `json:"member_addresses,omitempty"`
 
 	Last         string        `json:"last,omitempty"`    // the holder before, while vacant
 	PendingFence *PendingFence `json:"guard,omitempty"`   // the holder's lease is dead, its key is kept

@@ -103,7 +103,7 @@ func (v View) WayOut(cluster string) Way {
 		return Way{}
 	}
 	w := &Guide{State: v.State, Cluster: c}
-	if !w.adviseRunning() {
+	if !w.adviseRunning() && !w.adviseActualHost() {
 		c.kind.WayOut(v, w)
 	}
 	return w.Way

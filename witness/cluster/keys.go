@@ -63,7 +63,7 @@ func (tx Tx) txn(c Txn) {
 	}
 	tx.markReleased(released)
 	if c.From != "" {
-		tx.recordHolderAddresses(c.From, evs)
+		tx.recordAddresses(c.From, evs)
 	}
 	tx.Reply = &res
 	tx.trimHistory()

@@ -21,7 +21,7 @@ func actingMember(c *Cluster, rest string, ev *kv.Event) string {
 		return words.Text(ev.KV.Value)
 	case rest == "leader":
 		return c.Holder
-	case isMemberKey && ev.Type == kv.Put:
+	case isMemberKey:
 		return words.Text([]byte(member))
 	}
 	return ""
@@ -38,6 +38,9 @@ func (s *Registry) checkSender(c *Cluster, txn *Txn, rest string, ev *kv.Event) 
 			"Correct `name` in its Patroni configuration, or give it the credential of that member",
 			words.Short(member), c.Name, strings.Join(allowed, ", "))
 	}
+	if rest != "leader" && ev.Type != kv.Put {
+		return nil // An operator may delete the key of a member from anywhere.
+	}
 	// The running primary is never refused, because it could then not step down. If it calls from
 	// another host, RuleHolderAddress blocks the power-off instead.
 	if !c.Guarded() || isFromHolder(c, member, txn.From, ev) {
@@ -46,14 +49,18 @@ func (s *Registry) checkSender(c *Cluster, txn *Txn, rest string, ev *kv.Event) 
 	if err := s.CheckNotOtherHost(c, member, txn.From); err != nil {
 		return err
 	}
-	// A Patroni on the machine of a witness reaches that witness through localhost, and the other
-	// witnesses from its own address.
-	isLocalhost := txn.From == "127.0.0.1" || txn.From == "::1"
-	if member != c.Holder || isLocalhost {
+	if isLocalhost(txn.From) {
 		return nil
+	}
+	if err := s.CheckKnownAddress(c, member, txn.From); err != nil || member != c.Holder {
+		return err
 	}
 	return s.CheckNotMoved(c, member, c.HolderAddress, txn.From)
 }
+
+// isLocalhost reports whether a call comes from the machine of the witness. A Patroni there reaches
+// that witness through localhost, and the other witnesses from its own address.
+func isLocalhost(address string) bool { return address == "127.0.0.1" || address == "::1" }
 
 // isFromHolder reports whether a change comes from the process that holds the leader key.
 func isFromHolder(c *Cluster, member, from string, ev *kv.Event) bool {
@@ -66,13 +73,16 @@ func isFromHolder(c *Cluster, member, from string, ev *kv.Event) bool {
 	return from == c.HolderAddress
 }
 
-// recordHolderAddresses stores the source address of each primary that has written a key with its
-// lease. It keeps the first address of an epoch, unless a configured address follows.
-func (tx Tx) recordHolderAddresses(from string, evs []kv.Event) {
+// recordAddresses stores the source address of the members that have written keys. For a primary
+// it keeps the first address of an epoch, unless a configured address follows.
+func (tx Tx) recordAddresses(from string, evs []kv.Event) {
 	for i := range evs {
-		name, _ := tx.State.Bound(string(evs[i].KV.Key))
+		name, rest := tx.State.Bound(string(evs[i].KV.Key))
 		if name == "" || evs[i].Type != kv.Put {
 			continue
+		}
+		if c := tx.CopyOf(name); tx.State.RememberAddress(c, actingMember(c, rest, &evs[i]), from) {
+			tx.Put(c, false)
 		}
 		c := tx.State.Cluster(name)
 		usesHolderLease := c.Holder != "" && evs[i].KV.Lease == c.HolderLease
@@ -87,12 +97,12 @@ func (tx Tx) recordHolderAddresses(from string, evs []kv.Event) {
 	}
 }
 
-// RenewingHost returns the cluster and the host of the member whose etcd lease a client at an address
-// renews. It returns nil if the lease is no member's, or if the address is that of another host.
-func (s *Registry) RenewingHost(id int64, from string) (*Cluster, string) {
+// LeaseOwner returns the Patroni member to which an etcd lease belongs, and its cluster. It returns
+// nil if the lease is not that of a configured member.
+func (s *Registry) LeaseOwner(id int64) (*Cluster, *MemberSpec) {
 	lease, ok := s.KV.Lease(id)
 	if !ok {
-		return nil, ""
+		return nil, nil
 	}
 	for _, key := range lease.Keys() {
 		name, rest := s.Bound(key)
@@ -106,9 +116,28 @@ func (s *Registry) RenewingHost(id int64, from string) (*Cluster, string) {
 		} else if !isMemberKey {
 			continue
 		}
-		if own := hostOf(c.Spec, member); own != "" && s.OtherHostAt(c, own, from) == "" {
-			return c, own
+		if spec := c.Spec.Member(member); spec != nil {
+			return c, spec
 		}
 	}
-	return nil, ""
+	return nil, nil
+}
+
+// CheckRenewal refuses the renewal of a member's etcd lease by another host or by a copy. The
+// argument before is the source address of the previous renewal at the same witness, or "".
+//
+// An unknown address is refused only if this witness has seen a configured one. A primary that
+// reaches another witness through NAT must not be demoted when it fails over to that witness.
+func (s *Registry) CheckRenewal(c *Cluster, member *MemberSpec, before, from string) *entry.Error {
+	isRunningPrimary := c.Holder == member.Name && (c.HolderAddress == "" || c.HolderAddress == from)
+	if !c.Guarded() || isRunningPrimary || isLocalhost(from) {
+		return nil
+	}
+	if err := s.CheckNotOtherHost(c, member.Name, from); err != nil {
+		return err
+	}
+	if !s.SourceOf(member.Host, before).IsConfigured() {
+		return nil
+	}
+	return s.CheckNotMoved(c, member.Name, before, from)
 }

@@ -77,13 +77,25 @@ func TestAMemberCredentialLimitsThePatroniKeys(t *testing.T) {
 	l.Must(asN2(memlog.Write(crmMembers+"pg-n2", "{}", 2)))
 }
 
-func TestAKeepAliveIsASignOfLifeOfTheMembersHost(t *testing.T) {
-	s := crmLedFrom(t, "10.0.0.1").State()
-	for from, want := range map[string]string{"10.0.0.1": "n1", "192.0.2.1": "n1", "10.0.0.2": ""} {
-		if _, got := s.RenewingHost(1, from); got != want {
-			t.Errorf("from %s: host %q, want %q", from, got, want)
-		}
-	}
+func TestACopyOfAPatroniStandbyCannotTakeTheLeaderKey(t *testing.T) {
+	const copyAt = "192.0.2.99"
+	l := crmLedFrom(t, "10.0.0.1")
+	l.Must(sentFrom("10.0.0.2", memlog.Write(crmMembers+"pg-n2", "{}", 2)))
+	l.RefusedAs(entry.CodeGuarded, cluster.RuleAddress, sentFrom(copyAt, memlog.Write(crmMembers+"pg-n2", "{}", 2)))
+
+	l.Expire(t, 2) // The original has stopped, and its key is gone.
+	l.Must(sentFrom("10.0.0.1", deleteLeader("pg-n1")), cluster.LeaseGrant{ID: 3, TTL: 30})
+	l.RefusedAs(entry.CodeGuarded, cluster.RuleAddress, sentFrom(copyAt, memlog.Create(crmLeader, "pg-n2", 3)))
+	l.Must(sentFrom("10.0.0.2", memlog.Create(crmLeader, "pg-n2", 3)))
+}
+
+func TestAMemberCredentialCannotDeleteAnotherMember(t *testing.T) {
+	l := crmLedFrom(t, "10.0.0.1")
+	remove := sentFrom("192.0.2.99", cluster.Txn{Req: kv.DeleteTxn(kv.DeleteRequest{Key: []byte(crmMembers + "pg-n1")})})
+	asN2 := remove
+	asN2.Members = map[string][]string{"crm": {"pg-n2"}}
+	l.RefusedAs(entry.CodeGuarded, cluster.RuleCredential, asN2)
+	l.Must(remove)
 }
 
 func TestACorosyncNodeCannotUseTheIDOfAnotherHost(t *testing.T) {
@@ -94,7 +106,7 @@ func TestACorosyncNodeCannotUseTheIDOfAnotherHost(t *testing.T) {
 	for i, step := range []struct {
 		from     string
 		accepted bool
-	}{{addressOf(2), false}, {addressOf(1), true}, {addressOf(2), false}, {"192.0.2.99", false}} {
+	}{{addressOf(2), false}, {addressOf(1), true}, {addressOf(2), false}, {"192.0.2.99", false}, {addressOf(1), true}} {
 		res := sc.Do(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{
 			Kind: corosync.QnetdInit, Cluster: "lab", Node: 1, Conn: uint64(i + 1), Addr: step.from + ":4000",
 			Algorithm: vote.FFSplit, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Heartbeat: 8000, Verified: true,

@@ -75,6 +75,8 @@ type Policy interface {
 	RecheckExecution(id uint64) *entry.Error
 	// RuleIDs returns the IDs of all freezes and rules, as an override names them.
 	RuleIDs() []string
+	// RuleClusters returns the clusters of the configured rules that some overrides name.
+	RuleClusters(overrides []string) []string
 }
 
 // How much history is kept. What falls out stays in the archives; the limits bound memory and snapshots.

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -94,7 +95,7 @@ func (tx Tx) request(c RequestCmd) {
 		tx.Err = err
 		return
 	}
-	if tx.Err = tx.State.People.Recheck(r.Principal, r.Credential, r.Needs()...); tx.Err != nil {
+	if tx.Err = tx.State.People.Recheck(r.Principal, r.Credential, tx.State.RequestNeeds(&r)...); tx.Err != nil {
 		return
 	}
 	if old := tx.State.Keyed(&r); old != nil {
@@ -102,6 +103,10 @@ func (tx Tx) request(c RequestCmd) {
 		if !r.repeats(old) {
 			tx.Err = entry.Errorf(entry.CodeConflict, "the key %q belongs to request %d, %s of %s%s: another order needs another key", r.Key, old.ID, old.Kind, old.Host, old.Cluster)
 		}
+		return
+	}
+	r.Approvals = nil
+	if tx.Err = tx.State.checkRoomToWait(&r); tx.Err != nil {
 		return
 	}
 	if r.OwnKey {
@@ -205,7 +210,7 @@ func (tx Tx) refuseContradicted(r *Request) bool {
 		return true
 	}
 	for c, member := range tx.State.On(r.Host) {
-		if err := checkConfirmation(c, member, r.Host); err != nil {
+		if err := cmp.Or(checkConfirmation(c, member, r.Host), tx.State.checkActualHostOff(c, r.Host)); err != nil {
 			tx.endRequest(r.ID, StatusRefused, err.Rule, err.Msg)
 			return true
 		}

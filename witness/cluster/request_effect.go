@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -170,7 +171,18 @@ func (tx Tx) cancel(c Cancel) {
 	}
 }
 
-// withdraw ends a request for which no device was told, and its action unless somebody else wants that too.
+// canInherit reports whether a request that has joined the action of another request would have
+// passed the same rules by itself. Only then may the action continue without that other request.
+func (s *Registry) canInherit(heir, owner *Request) bool {
+	sameAuthority := heir.Requester == owner.Requester && s.byVote(heir) == s.byVote(owner)
+	sameRules := heir.Kind == owner.Kind && heir.Execution == owner.Execution
+	lacksOverride := slices.ContainsFunc(owner.Override, func(rule string) bool { return !heir.Overrides(rule) })
+	needsMore := lacksOverride || s.wantsApproval(heir)
+	return sameAuthority && sameRules && !needsMore
+}
+
+// withdraw ends a request whose device has not received a command. Its action ends too, unless
+// another request can inherit it.
 func (tx Tx) withdraw(r *Request, rule, why string) {
 	tx.endRequest(r.ID, StatusRefused, rule, why)
 	old := tx.State.Action(r.Action)
@@ -178,10 +190,18 @@ func (tx Tx) withdraw(r *Request, rule, why string) {
 		return
 	}
 	act := *old
-	if others := tx.State.waitingFor(act.ID); len(others) > 0 {
-		act.Request, act.Limit = others[0].ID, tx.State.timeLeft(others[0]) // a plan that hands it to another executor needs one that is open
+	if r.ID != act.Request {
+		return // The request had only joined the action.
+	}
+	joined := tx.State.waitingFor(act.ID)
+	if i := slices.IndexFunc(joined, func(o *Request) bool { return tx.State.canInherit(o, r) }); i >= 0 {
+		act.Request = joined[i].ID
+		act.Limit = tx.State.timeLeft(joined[i])
 		tx.State.actions = tx.State.actions.Set(act.ID, &act)
 		return
+	}
+	for _, o := range joined { // Joining skips the rules and the approval, so these are judged again.
+		tx.editRequest(o.ID, func(o *Request) { o.Status, o.Action = StatusPending, "" })
 	}
 	ended := tx.recordOutcome(&act, Finished{Outcome: Refused, Grade: host.GradeUnknown, Reason: "no device was told: " + why})
 	tx.uncountOff(ended)

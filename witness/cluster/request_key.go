@@ -62,6 +62,30 @@ func (tx Tx) roomForKey(principal string) *entry.Error {
 	return nil
 }
 
+// maxAwaitingApproval is how many requests of one principal for one cluster may wait for an approval.
+const maxAwaitingApproval = 20
+
+// checkRoomToWait refuses a request that needs an approval if too many of its kind are waiting.
+// Such a request can stay in the state for a day.
+func (s *Registry) checkRoomToWait(r *Request) *entry.Error {
+	if r.Principal == "" || !s.wantsApproval(r) {
+		return nil
+	}
+	subject, _ := s.about(r)
+	waiting := 0
+	for id := range s.openRequests.All() {
+		other := s.Request(id)
+		if about, _ := s.about(other); other.Principal == r.Principal && about.Cluster == subject.Cluster {
+			waiting++
+		}
+	}
+	if waiting < maxAwaitingApproval {
+		return nil
+	}
+	return entry.Refusedf("quota.approvals", "nothing was done, because %d requests of %s for cluster %s are already waiting. "+
+		"Have them approved, or cancel them", waiting, r.Principal, subject.Cluster)
+}
+
 // pruneRequests forgets finished requests when there are too many: those whose key has had its time, and the oldest of the
 // principal who has most.
 func (tx Tx) pruneRequests() {
@@ -69,12 +93,9 @@ func (tx Tx) pruneRequests() {
 		return
 	}
 	var over []*Request
-	others := 0
 	for id, r := range tx.State.requests.All() {
 		switch {
-		case tx.State.kept(r):
-		case r.Open():
-			others++
+		case tx.State.kept(r), r.Open():
 		case r.OwnKey:
 			tx.State.requests = tx.State.requests.Delete(id)
 		default:
@@ -82,7 +103,7 @@ func (tx Tx) pruneRequests() {
 		}
 	}
 	most := words.Crowding(over, func(r *Request) string { return r.Principal })
-	if i := slices.IndexFunc(over, func(r *Request) bool { return r.Principal == most }); i >= 0 && others+len(over) > keepRequests {
+	if i := slices.IndexFunc(over, func(r *Request) bool { return r.Principal == most }); i >= 0 && len(over) > keepRequests {
 		tx.State.requests = tx.State.requests.Delete(over[i].ID)
 	}
 }

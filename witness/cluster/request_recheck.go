@@ -68,6 +68,12 @@ func (s *Registry) recheck(r *Request) *entry.Error {
 	if change := s.changeSince(r); change != "" {
 		return staleError(change)
 	}
+	// Before a request is planned, it waits for the vote instead. See RequestJudge.mayAsk.
+	if r.Status == StatusRunning && r.Requester != "" {
+		if holdsVote, f := ruleVote(s, r); !holdsVote {
+			return entry.Refusedf(f.Rule, "nothing was done, because %s", f.Text)
+		}
+	}
 	return s.Policy.RecheckExecution(r.Execution)
 }
 
@@ -79,7 +85,7 @@ func staleError(change string) *entry.Error {
 
 // recheckPermissions checks the author of a request and everyone who approved it.
 func (s *Registry) recheckPermissions(r *Request) *entry.Error {
-	if err := s.People.Recheck(r.Principal, r.Credential, r.Needs()...); err != nil {
+	if err := s.People.Recheck(r.Principal, r.Credential, s.RequestNeeds(r)...); err != nil {
 		return err
 	}
 	need := entry.Need{Permission: entry.PermissionApprove, Cluster: r.Cluster, Host: r.Host}
@@ -93,7 +99,7 @@ func (s *Registry) recheckPermissions(r *Request) *entry.Error {
 
 // changeSince describes the first change that makes a request stale, or returns "" if there is none.
 func (s *Registry) changeSince(r *Request) string {
-	// A fence agent's request rests on the vote, which is checked again at the start. The vote is
+	// A fence agent's request rests on the vote, which recheck checks itself. The vote is
 	// expected to move while the request waits.
 	restsOnVote := s.byVote(r) && len(r.Override) == 0
 	if restsOnVote || r.Kind == RequestFenceOff && s.Host(r.Host).Fenced {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"quorate/witness/entry"
 	"quorate/witness/health"
@@ -107,16 +108,43 @@ func (tx Tx) observeAnswer(from string, item host.Observation) {
 	if item.AfterProof == 0 || item.AfterProof != tx.State.Host(item.Host).ProofIdx {
 		return
 	}
-	if !tx.noteRunning(item.Host, "it accepts connections from "+from) {
+	tx.reportRunning(item.Host, "it accepts connections from "+from)
+}
+
+// inFlightTime is how long after a power-off a call that the host sent before it may still arrive.
+const inFlightTime = 2 * time.Second
+
+// IsBelievedOff reports whether a call from a host would contradict the state, because the host is
+// recorded as off or a confirmation for it is waiting.
+func (s *Registry) IsBelievedOff(hostName string, now entry.Time) bool {
+	for id := range s.openRequests.All() {
+		if r := s.Request(id); r.Kind == RequestConfirmOff && r.Host == hostName {
+			return true
+		}
+	}
+	h := s.Host(hostName)
+	return h.IsOff() && now-h.FencedAt > inFlightTime && !s.isPoweringOn(hostName)
+}
+
+// RecordSignOfLife voids the waiting confirmations for a host, and blocks the promotions that rely
+// on the host being off.
+func (tx Tx) RecordSignOfLife(hostName, sign string) {
+	tx.voidConfirmations(hostName, sign)
+	tx.reportRunning(hostName, sign)
+}
+
+// reportRunning calls noteRunning, and records an event if a promotion is now blocked.
+func (tx Tx) reportRunning(hostName, sign string) {
+	if !tx.noteRunning(hostName, sign) {
 		return
 	}
-	for c := range tx.State.On(item.Host) {
+	for c := range tx.State.On(hostName) {
 		if err := tx.State.CheckFencedHosts(c, ""); err != nil {
 			tx.Event(entry.Event{
 				Kind:    "fenced-host-alive",
 				Level:   entry.LevelWarn,
 				Cluster: c.Name,
-				Host:    item.Host,
+				Host:    hostName,
 				Epoch:   c.Epoch,
 				Rule:    RuleHostRunning,
 				Text:    err.Msg,

@@ -11,8 +11,6 @@ import (
 	"google.golang.org/grpc"
 
 	"quorate/internal/panics"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
 	"quorate/witness/kv"
 )
 
@@ -20,6 +18,8 @@ import (
 type leases struct {
 	pb.UnimplementedLeaseServer
 	*api
+
+	renewers renewers
 }
 
 func (l *leases) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
@@ -134,7 +134,13 @@ func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRespons
 	if err := l.mayRenew(ctx, &id); err != nil {
 		return nil, err
 	}
-	l.noteRenewal(ctx, id)
+	if refusal := l.admitRenewal(ctx, id); refusal != nil {
+		l.denied(accountOf(ctx).owner(), refusal.Msg, remoteOf(ctx))
+		if fromGateway(ctx) {
+			return nil, rpctypes.ErrGRPCLeaseNotFound
+		}
+		return &pb.LeaseKeepAliveResponse{Header: l.headerNow(), ID: asked}, nil
+	}
 	// The header first: its revision must not be newer than the confirmation.
 	res := &pb.LeaseKeepAliveResponse{Header: l.headerNow(), ID: asked}
 	ttl, err := l.backend.KeepAlive(ctx, id)
@@ -155,16 +161,6 @@ func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRespons
 	}
 	res.TTL = ttl
 	return res, nil
-}
-
-// noteRenewal reports the renewal of a Patroni's lease as a sign of life of its host.
-func (l *leases) noteRenewal(ctx context.Context, id int64) {
-	if l.renewed == nil {
-		return
-	}
-	if c, name := l.state().RenewingHost(id, host.CanonicalAddress(connOf(ctx))); c != nil {
-		l.renewed(name, cluster.RenewalLimit(c.Settings))
-	}
 }
 
 func (l *leases) LeaseTimeToLive(ctx context.Context, r *pb.LeaseTimeToLiveRequest) (*pb.LeaseTimeToLiveResponse, error) {

@@ -97,6 +97,9 @@ func (a *API) hear(ctx context.Context, m lease.Said) (lease.Answer, error) {
 	}
 	if refusal == nil && !m.Release {
 		refusal = m.Refusal(c)
+		if refusal != nil && m.ContradictsOff(&s.Registry, c, now) {
+			_, _ = a.propose(ctx, m) // The log refuses it too. If it gets lost, the next call repeats it.
+		}
 	}
 	if refusal != nil {
 		return lease.Answer{}, refusal

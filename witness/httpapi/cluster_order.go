@@ -63,7 +63,7 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 		return nil, errorf(entry.CodeInvalid, "an order has the header %s or the field key, not both", HeaderKey)
 	}
 	c, s := callerOf(ctx), a.b.State()
-	if err := a.permitNeeds(ctx, s, req.Needs()); err != nil {
+	if err := a.permitNeeds(ctx, s, s.RequestNeeds(&req)); err != nil {
 		return nil, err
 	}
 	if err := a.checkOverrides(ctx, &req); err != nil {
@@ -83,7 +83,8 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 	proposed := false
 	got, err := a.waitFor(ctx, wait, func() (uint64, error) {
 		res, err := a.propose(ctx, cmd)
-		if proposed = !notProposed(err); err == nil {
+		proposed = !notProposed(err) && !isOverQuota(err)
+		if err == nil {
 			c.header.Set("Location", fmt.Sprint("/v1/requests/", res.ID))
 			if res.ID != res.Index { // the id of a request is the index of its entry
 				c.header.Set(HeaderReplayed, "true")
@@ -174,7 +175,7 @@ func (in *cancelInput) target(s *witness.State) access.Target {
 
 func (in *cancelInput) needs(s *witness.State) access.Permission {
 	r := cmp.Or(s.Request(in.ID), &cluster.Request{})
-	return access.Permission(r.Needs()[0].Permission)
+	return access.Permission(s.RequestNeeds(r)[0].Permission)
 }
 
 // cancel answers 200 if the request has had no effect and will have none, whyever.

@@ -2,7 +2,9 @@ package httpapi
 
 import (
 	"context"
+	"errors"
 	"net"
+	"strings"
 	"time"
 
 	"quorate/witness/access"
@@ -21,12 +23,18 @@ const (
 	entryBurst       = 200
 )
 
+// isOverQuota reports whether a command was refused because of a quota, and so had no effect.
+func isOverQuota(err error) bool {
+	var refusal *entry.Error
+	return errors.As(err, &refusal) && strings.HasPrefix(refusal.Rule, "quota.")
+}
+
 // admitEntry refuses a command that exceeds its sender's quota or rate, before it enters the log.
 func (a *API) admitEntry(ctx context.Context, cmd entry.Command) error {
 	s, c := a.b.State(), callerOf(ctx)
 	refusal := s.CheckQuota(c.named.Principal, cmd, a.b.ElapsedAt(time.Now())-s.Leaderless)
 	if sender := a.entrySender(c, cmd); refusal == nil && sender != "" && !a.entries.Allow(sender) {
-		refusal = &entry.Error{Code: entry.CodeExhausted, Rule: ruleEntryRate, Msg: "nothing was done, because " +
+		refusal = &entry.Error{Code: entry.CodeExhausted, Rule: ruleEntryRate, Msg: "this attempt was refused, because " +
 			"this client sends changes faster than the witnesses accept them. Try again in a second"}
 	}
 	if refusal == nil {

@@ -140,7 +140,7 @@ func (e *Execution) moveOf(s *Step) *Step {
 	return nil
 }
 
-// judge has the gates of a step. What undoes something passes no rule: it goes back to what was there.
+// judge returns the findings that decide whether a step may begin.
 func (w *world) judge(s *Step, target string) (out []health.Finding) {
 	e, move := w.e, w.e.moveOf(s)
 	if s.is(StepFence, FenceOff) {
@@ -151,7 +151,9 @@ func (w *world) judge(s *Step, target string) (out []health.Finding) {
 	}
 	out = w.ready(e, move, target)
 	switch {
-	case s.Undoes != "" || s.Kind == StepCheck: // rules may count on steps that come between
+	case s.Undoes != "" && s.Moves():
+		out = append(out, w.passUndo(&s.StepSpec, target)...)
+	case s.Undoes != "" || s.Kind == StepCheck: // Rules may count on the steps that come in between.
 	case s == move:
 		out = append(out, w.pass(&move.StepSpec, target)...)
 	default: // before clients are held back, and not after

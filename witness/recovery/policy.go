@@ -28,6 +28,20 @@ func (b *Book) RuleIDs() (ids []string) {
 	return ids
 }
 
+// RuleClusters returns the clusters of the configured rules that some overrides name. A rule protects
+// all of its clusters, so overriding it affects all of them. It implements [cluster.Policy].
+func (b *Book) RuleClusters(overrides []string) (names []string) {
+	if len(overrides) == 0 {
+		return nil
+	}
+	for _, r := range b.config.Recovery().Rules {
+		if slices.Contains(overrides, "rule."+r.Name) {
+			names = append(names, r.Clusters...)
+		}
+	}
+	return names
+}
+
 // overrideErrors returns a validation error for each override that means nothing to an execution.
 func (b *Book) overrideErrors(e *Execution) []string {
 	known := slices.Concat(b.RuleIDs(), cluster.Overridable, checkRules)

@@ -112,6 +112,9 @@ func (b *Book) Needs(e *Execution) (needs []entry.Need) {
 			needs = append(needs, entry.Need{Permission: entry.PermissionConfirmOff, Cluster: a.Cluster})
 		}
 	}
+	for _, name := range b.RuleClusters(e.Override) {
+		needs = append(needs, entry.Need{Permission: entry.PermissionSwitchover, Cluster: name})
+	}
 	for _, host := range b.poweredHosts(e) {
 		needs = append(needs, entry.Need{Permission: entry.PermissionFence, Host: host})
 	}
@@ -179,6 +182,8 @@ func (b *Book) unexpectedPrimary(e *Execution) string {
 		replaced := c.Epoch > want.Epoch
 		recovered := want.Role == cluster.RoleFailedPrimary && !c.Lost()
 		switch {
+		case e.wouldAcceptUnseenLoss(c, want):
+			return fmt.Sprintf("the primary of %s failed", c.Name)
 		case !replaced && !recovered, b.acceptsPrimary(e, c, want):
 		case replaced:
 			return fmt.Sprintf("the primary of %s changed (epoch %d, now %d)", c.Name, want.Epoch, c.Epoch)
@@ -187,6 +192,25 @@ func (b *Book) unexpectedPrimary(e *Execution) string {
 		}
 	}
 	return ""
+}
+
+// wouldAcceptUnseenLoss reports whether a pending step would accept the data loss of a failure that
+// happened after the execution started. A hook of the plan may have stopped the primary on purpose.
+func (e *Execution) wouldAcceptUnseenLoss(c *cluster.Cluster, want cluster.Precondition) bool {
+	failedSince := want.Role == cluster.RolePrimary && c.Epoch == want.Epoch && c.Lost()
+	if !failedSince || !slices.Contains(e.Override, cluster.BehindRule) {
+		return false
+	}
+	for _, s := range e.Steps {
+		switch {
+		case s.Cluster != c.Name:
+		case s.Kind == StepHook && s.State != Pending:
+			return false
+		case s.Moves() && !s.Over():
+			return s.State == Pending
+		}
+	}
+	return false
 }
 
 // acceptsPrimary reports whether an execution can continue although the primary of a cluster changed.

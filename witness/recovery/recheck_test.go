@@ -1,11 +1,13 @@
 package recovery_test
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"quorate/test/lab/memlog"
 	"quorate/test/must"
+	"quorate/witness"
 	"quorate/witness/access"
 	"quorate/witness/cluster"
 	"quorate/witness/kv"
@@ -120,4 +122,42 @@ func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
 		r.Must(r.Principal(revoked, access.Person, "viewer"))
 		r.ends(id, want[0], want[1])
 	}
+}
+
+func TestRollbackObeysFreezesAndRules(t *testing.T) {
+	const plans = `rules: [{name: one-stays, clusters: [app, db], always: at-site, site: south, at_least: 1}]
+plans:
+  - {name: move-app, clusters: [app], steps: [{id: move, kind: switchover, cluster: app}]}
+  - {name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, kind: wait, for: 1h}]}
+`
+	const freeze = `freezes: [{name: year-end, during: ["2020-01-01..2099-12-31"], clusters: [db], reason: test}]`
+	for want, prepare := range map[string]func(*rig){
+		"rule one-stays": func(*rig) {},
+		"year-end": func(r *rig) {
+			r.Must(witness.Configure{Config: config(t, plans[strings.Index(plans, "plans:"):]+freeze)})
+		},
+	} {
+		r := newRig(t, plans)
+		id := r.start(recovery.Wish{Plan: "p"})
+		r.run(id, time.Minute)
+		prepare(r)
+		r.Must(recovery.Abort{Execution: id, Rollback: true, By: "anna", Reason: "r", Operator: &recovery.Operator{Principal: "anna"}})
+		must.Contain(t, r.ends(id, recovery.Stopped, "ns").WayOut, want)
+	}
+}
+
+func TestOverridingARuleNeedsAllOfItsClusters(t *testing.T) {
+	r := newRig(t, oneStays)
+	r.Must(r.Principal("anna", access.Person, "operator cluster=db"))
+	e, err := r.view().Compose(recovery.Wish{Plan: "move-db", Override: []string{"rule.one-stays"}, Who: anna})
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.Refused(recovery.StartCmd{Execution: *e}, "app")
+
+	r.Must(r.Principal("anna", access.Person, "fencer cluster=db"))
+	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-s", By: "anna", Principal: "anna", Reason: "r"}
+	r.Must(cluster.RequestCmd{Request: request})
+	request.Override = []string{"rule.one-stays"}
+	r.Refused(cluster.RequestCmd{Request: request}, "app")
 }

@@ -121,6 +121,21 @@ func (w *world) pass(s *StepSpec, target string) []health.Finding {
 	return append(w.freezes(about), w.rules(w.Book.config.Recovery().Rules, about, s, target)...)
 }
 
+// passUndo checks a move of a rollback. Rules about the order of steps do not apply, because a
+// rollback reverses that order. A freeze stops only a rollback that an operator has asked for: an
+// automatic one is part of the change that began before the freeze.
+func (w *world) passUndo(s *StepSpec, target string) (out []health.Finding) {
+	if target == w.holder(w.Book.clusters.Cluster(s.Cluster)) {
+		return nil
+	}
+	about := w.affected(s, target)
+	if w.e.RollbackBy != nil {
+		out = w.freezes(about)
+	}
+	always := slices.DeleteFunc(slices.Clone(w.Book.config.Recovery().Rules), func(r RuleSpec) bool { return r.Always != IsAtSite })
+	return append(out, w.rules(always, about, s, target)...)
+}
+
 func (w *world) freezes(about []string) (out []health.Finding) {
 	for _, name := range about {
 		if inOutage(w.Book.clusters.Cluster(name)) {

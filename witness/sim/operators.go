@@ -114,7 +114,7 @@ func (w *world) submit(o *operator, r cluster.Request) {
 		return
 	}
 	r.By, r.Principal, r.Reason = o.name, o.name, "simulated"
-	if !o.isAuthorized(l.st, r.Needs()) {
+	if !o.isAuthorized(l.st, l.st.RequestNeeds(&r)) {
 		w.report.Forbidden++
 		return
 	}

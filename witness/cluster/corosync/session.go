@@ -72,6 +72,7 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	// From here on the vote decides about the node, as for any other that is connected.
 	if spec := c.Spec.MemberOn(NodeHost(c.Spec, n.ID)); spec != nil {
 		c.ForgetFenced(spec.Name)
+		tx.State.RememberAddress(c, spec.Name, host.CanonicalAddress(op.Addr))
 	}
 	// The proof has ended its old session, so only a machine that is on again can begin one.
 	if host := NodeHost(c.Spec, n.ID); host != "" && tx.State.Host(host).Fenced {
@@ -87,9 +88,9 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	return QnetdReply{Ring: op.Ring}
 }
 
-// checkNodeAddress refuses a session in the name of a node that comes from another host, or that would
-// replace the node's session from its configured address by one from an unknown address. The
-// witnesses would otherwise give the vote to one machine and fence another.
+// checkNodeAddress refuses a session in the name of a node that comes from another host, or from an
+// unknown address after a configured one. The witnesses would otherwise give the vote to one machine
+// and fence another.
 func checkNodeAddress(s *cluster.Registry, c *cluster.Cluster, op *QnetdOp) *entry.Error {
 	name, from := NodeHost(c.Spec, op.Node), host.CanonicalAddress(op.Addr)
 	if name == "" {
@@ -99,14 +100,7 @@ func checkNodeAddress(s *cluster.Registry, c *cluster.Cluster, op *QnetdOp) *ent
 	if err := s.CheckNotOtherHost(c, member, from); err != nil {
 		return err
 	}
-	node := Of(c).Node(op.Node)
-	if node == nil || node.Session == nil {
-		return nil
-	}
-	if before := host.CanonicalAddress(node.Session.Addr); s.SourceOf(name, before).IsConfigured() {
-		return s.CheckNotMoved(c, member, before, from)
-	}
-	return nil
+	return s.CheckKnownAddress(c, member, from)
 }
 
 // supersede says whether a session may take the place of the one that its node

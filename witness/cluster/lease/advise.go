@@ -29,7 +29,7 @@ func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Ur
 	switch {
 	case m.Release || own.Session != m.Session || m.holds(c) && ignored(c, now):
 		return Now
-	case m.refutesReboot(c):
+	case m.refutesReboot(c), m.needsRebinding(s, c):
 		return Now
 	case s.Host(on).Fenced && now-s.Host(on).FencedAt > cluster.LateWrite: // so it is on, whatever somebody has confirmed
 		return Now

@@ -105,7 +105,11 @@ func said(tx cluster.Tx, m Said) {
 	if m.refutesReboot(c) {
 		refuteReboot(tx, &m)
 	}
-	if tx.Err = m.Refusal(c); tx.Err != nil {
+	if refusal := m.Refusal(c); refusal != nil {
+		if m.ContradictsOff(tx.State, c, tx.State.Now) {
+			tx.RecordSignOfLife(c.Spec.Member(m.Member).Host, m.Member+" still calls the witnesses")
+		}
+		tx.Err = refusal
 		return
 	}
 	own := Of(c).Copy(m.Member)
@@ -130,6 +134,8 @@ func said(tx cluster.Tx, m Said) {
 		if tx.BeginSession(c, m.Member, m.Session, int64(TTL(c.Spec)/time.Second)); tx.Err != nil {
 			return
 		}
+		bindSession(tx, &m)
+	} else if m.needsRebinding(tx.State, c) {
 		bindSession(tx, &m)
 	}
 	tx.SeenOn(on, m.Session)

@@ -22,6 +22,9 @@ type Origin struct {
 	// Machine and Boot are the caller's own statements. See [Call].
 	Machine string `json:"machine,omitempty"`
 	Boot    string `json:"boot,omitempty"`
+	// Configured reports, for the origin of a session, that Address was configured for the member's
+	// host at that time. The session then survives a change of the host's addresses.
+	Configured bool `json:"configured,omitempty"`
 }
 
 // Reboot is what is known about a claim that the holder's machine has rebooted.
@@ -63,13 +66,15 @@ func (m *Said) SetAddress(s *cluster.Registry, source string, local []string) {
 	}
 	parsed, _ := netip.ParseAddr(source)
 	isDirect := slices.Contains(local, source) || parsed.IsLoopback()
-	known := Of(c).Copy(m.Member).Origin.Address
+	last := Of(c).Copy(m.Member).Origin
+	known := last.Address
+	isOtherMachine := last.Machine != "" && last.Machine != m.Origin.Machine
 	own := slices.IndexFunc(local, func(address string) bool { return s.HostAddr[address] == name })
 	other := slices.IndexFunc(local, func(address string) bool { return c.Spec.MemberOn(s.HostAddr[address]) != nil })
 	switch {
 	case own < 0 && other >= 0:
 		m.Origin.Address = local[other]
-	case !isDirect:
+	case !isDirect, isOtherMachine: // A copy may still have the static address of its original.
 	case slices.Contains(local, known):
 		m.Origin.Address = known
 	case own >= 0:
@@ -121,7 +126,18 @@ func (m *Said) checkNewSession(s *cluster.Registry, c *cluster.Cluster) *entry.E
 // isSameMachine reports whether a call comes from the host and the machine of its session.
 func (m *Said) isSameMachine(s *cluster.Registry, c *cluster.Cluster, bound Origin) bool {
 	name := c.Spec.Member(m.Member).Host
-	return s.SameHost(name, bound.Address, m.Origin.Address) && bound.Machine == m.Origin.Machine
+	renumbered := bound.Configured && s.SourceOf(name, m.Origin.Address).IsConfigured()
+	sameHost := renumbered || s.SameHost(name, bound.Address, m.Origin.Address)
+	return sameHost && bound.Machine == m.Origin.Machine
+}
+
+// needsRebinding reports whether a call comes from a configured address, while its session is
+// recorded with an address that was or is not configured.
+func (m *Said) needsRebinding(s *cluster.Registry, c *cluster.Cluster) bool {
+	name := c.Spec.Member(m.Member).Host
+	bound, _ := m.sessionOrigin(c)
+	isUpToDate := bound.Configured && s.SourceOf(name, bound.Address).IsConfigured()
+	return !isUpToDate && s.SourceOf(name, m.Origin.Address).IsConfigured() && m.IsFromSessionOrigin(s, c)
 }
 
 // isSameBoot reports whether a call comes from the boot that began its session.
@@ -181,7 +197,18 @@ func (m *Said) IsSignOfLife(s *cluster.Registry, c *cluster.Cluster) bool {
 	if s.SourceOf(c.Spec.Member(m.Member).Host, m.Origin.Address) == host.SourceOwn {
 		return true
 	}
+	own := Of(c).Copy(m.Member)
+	isLastSession := own.Session == 0 && own.Ended == m.Session
+	if isLastSession && m.isSameMachine(s, c, own.Origin) && m.isSameBoot(own.Origin) {
+		return true
+	}
 	return m.IsFromSessionOrigin(s, c)
+}
+
+// ContradictsOff reports whether a call comes from a host that is recorded as off, or is about to
+// be. Such a call needs an entry even if its session has ended.
+func (m *Said) ContradictsOff(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	return s.IsBelievedOff(c.Spec.Member(m.Member).Host, now) && m.IsSignOfLife(s, c)
 }
 
 // IsFromSessionOrigin reports whether a call has a current session and comes from its origin.
@@ -241,7 +268,7 @@ func (c Conflict) IsCurrent(now entry.Time) bool {
 	return c.Text != "" && now-c.At < 2*ConflictRefresh
 }
 
-// bindSession stores the origin of a session that has just begun.
+// bindSession stores the origin of a session that has just begun, or that needs rebinding.
 func bindSession(tx cluster.Tx, m *Said) {
 	c := tx.CopyOf(m.Lease)
 	own := edit(c).note(m.Member)
@@ -255,6 +282,11 @@ func bindSession(tx cluster.Tx, m *Said) {
 		})
 	}
 	own.Origin = m.Origin
+	own.Origin.Configured = tx.State.SourceOf(name, m.Origin.Address).IsConfigured()
+	if m.holds(c) {
+		Of(c).HolderOrigin = own.Origin
+		c.HolderAddress = own.Origin.Address
+	}
 	own.SharedCredential = m.SharedCredential
 	tx.Put(c, false)
 }

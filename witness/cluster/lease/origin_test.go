@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"quorate/test/must"
 	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
@@ -164,7 +165,66 @@ func TestAPrimaryOnAnotherHostBlocksThePowerOff(t *testing.T) {
 	w.expireHolder()
 	w.wantPowerOff(false)
 	w.order(cluster.Request{Kind: cluster.RequestFenceOff, Host: "a"})
-	w.stands("job", "a", "")
+	w.stands("job", "a", "witnessctl fence off c")
+
+	confirmA := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"}
+	must.Equal(t, w.order(confirmA).Rule, cluster.RuleAddress)
+	w.order(cluster.Request{Kind: cluster.RequestFenceOff, Host: "c"})
+	w.order(confirmA)
+	w.stands("job", "", "")
+}
+
+func TestASessionSurvivesANewAddressOfItsHost(t *testing.T) {
+	const newAddress = "10.0.0.51"
+	for name, steps := range map[string][][]string{
+		"both addresses for a while": {{addressA, newAddress}, {newAddress}},
+		"at once":                    {{newAddress}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := heldFrom(t, originAt(addressA))
+			for _, addresses := range steps {
+				cfg := w.Config()
+				cfg.Hosts[0].Addresses = addresses
+				w.Must(witness.Configure{Config: cfg}, w.acquireFrom("job/a", originAt(newAddress), serving))
+			}
+			must.Equal(t, w.State().Cluster("job").HolderAddress, newAddress)
+			w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.acquireFrom("job/a", originAt(addressA), serving))
+		})
+	}
+}
+
+func TestAnotherMachineCannotClaimTheAddressOfTheHost(t *testing.T) {
+	w := heldFrom(t, originAt(addressA))
+	w.Must(w.releaseFrom("job/a", originAt(addressA)))
+	w.lives["job/a"]++
+	clone := w.acquireFrom("job/a", lease.Origin{Machine: "clone"}, ready)
+	clone.SetAddress(&w.State().Registry, unknown, []string{unknown, addressA})
+	w.RefusedAs(entry.CodeForbidden, cluster.RuleAddress, clone)
+}
+
+func TestACallWithAnEndedSessionShowsThatItsHostRuns(t *testing.T) {
+	for _, address := range []string{addressA, gateway} {
+		w := heldFrom(t, originAt(address))
+		call := w.acquireFrom("job/a", originAt(address), serving)
+		w.expireHolder()
+		w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
+		w.Refused(call) // It may have been sent before the power-off.
+		must.Equal(t, w.State().Host("a").IsOff(), true)
+
+		w.wait(5 * time.Second)
+		w.Refused(call)
+		w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
+		w.stands("job", "", "a was reported off but is running")
+	}
+}
+
+func TestACallWithAnEndedSessionVoidsAWaitingConfirmation(t *testing.T) {
+	w := heldFrom(t, originAt(addressA))
+	w.expireHolder()
+	confirmation := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a", By: "anna", Reason: "test"}
+	id := w.Do(cluster.RequestCmd{Request: confirmation}).ID
+	w.Refused(w.acquireFrom("job/a", originAt(addressA), serving))
+	must.Equal(t, w.State().Request(id).Rule, cluster.RuleStale)
 }
 
 func TestTheAddressesOfTheCallerRefineItsSource(t *testing.T) {

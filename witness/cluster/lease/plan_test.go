@@ -1,0 +1,36 @@
+package lease_test
+
+import (
+	"testing"
+	"time"
+
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/entry"
+	"quorate/witness/recovery"
+)
+
+func TestAPlanDoesNotAcceptTheLossOfALaterFailure(t *testing.T) {
+	w := database(t, "ab", lease.Alone)
+	cfg := w.Config()
+	cfg.Plans = []recovery.PlanSpec{{Name: "p", Clusters: []string{"db"}, Steps: []recovery.StepSpec{
+		{ID: "wait", Kind: recovery.StepWait, For: entry.Duration(time.Hour)},
+		{ID: "move", Kind: recovery.StepSwitchover, Cluster: "db"},
+	}}}
+	w.Must(witness.Configure{Config: cfg})
+	wish := recovery.Wish{Plan: "p", To: "b", Override: []string{cluster.BehindRule}}
+	wish.Who = entry.Attribution{By: "anna", Reason: "test"}
+	e, err := w.View().Recovery(time.Time{}).Compose(wish)
+	if err != nil {
+		t.Fatal(err)
+	}
+	id := w.Do(recovery.StartCmd{Execution: *e}).ID
+	w.Must(recovery.Stop{Execution: id})
+	must.Equal(t, w.State().Execution(id).State, recovery.Running)
+
+	w.silent("db/a")
+	w.Must(recovery.Stop{Execution: id})
+	must.Contain(t, w.State().Execution(id).Why, "the primary of db failed")
+}

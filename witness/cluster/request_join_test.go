@@ -1,0 +1,87 @@
+package cluster_test
+
+import (
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/witness"
+	"quorate/witness/access"
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+)
+
+// planPowerOff makes a request and lets the leader answer it. No device receives a command.
+func planPowerOff(l *memlog.Log, r cluster.Request) uint64 {
+	l.T.Helper()
+	r.Kind, r.Reason = cluster.RequestFenceOff, "test"
+	r.By = "anna"
+	if r.Requester != "" {
+		r.By = "robot"
+	}
+	r.Principal = r.By
+	l.At(l.Now() + 1)
+	l.Must(cluster.RequestCmd{Request: r, Arrived: l.Now()})
+	id := l.State().Index
+	l.Must(cluster.PlanCmd{Plan: *witness.Decide(l.View())})
+	must.Equal(l.T, l.State().Request(id).Status, cluster.StatusRunning, l.State().Request(id).Msg)
+	return id
+}
+
+func crmWithStandby(t *testing.T) *memlog.Log {
+	l := crmLedFrom(t, "")
+	l.Must(l.Principal("anna", access.Person, "admin"), l.Principal("robot", access.Program, "fencer"))
+	l.Must(memlog.Write(crmMembers+"pg-n2", `{"role":"replica","state":"running"}`, 2))
+	return l
+}
+
+func TestRequesterMustStillHoldTheVoteAtTheStart(t *testing.T) {
+	l := crmWithStandby(t)
+	id := planPowerOff(l, cluster.Request{Host: "n2", Requester: "n1"})
+	l.Must(deleteLeader("pg-n1"), memlog.Create(crmLeader, "pg-n2", 2))
+
+	l.RefusedAs(entry.CodeConflict, "", cluster.Begin{Action: l.State().Request(id).Action})
+	must.Equal(t, l.State().Request(id).Rule, "fence.vote")
+}
+
+func TestJoinedRequestDoesNotInheritAnOverride(t *testing.T) {
+	overrides := []string{"fence.holder"}
+	for name, tc := range map[string]struct {
+		override []string
+		status   string
+	}{
+		"without the override":   {nil, cluster.StatusRefused},
+		"with the same override": {overrides, cluster.StatusRunning},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := crmWithStandby(t)
+			first := planPowerOff(l, cluster.Request{Host: "n1", Override: overrides})
+			second := planPowerOff(l, cluster.Request{Host: "n1", Override: tc.override})
+			l.Must(cluster.Cancel{Request: first, By: "anna", Reason: "test"})
+			if plan := witness.Decide(l.View()); plan != nil {
+				l.Must(cluster.PlanCmd{Plan: *plan})
+			}
+
+			must.Equal(t, l.State().Request(second).Status, tc.status)
+			must.Equal(t, l.State().PoweringOff("n1") != nil, tc.status == cluster.StatusRunning)
+		})
+	}
+}
+
+func TestOnlyAFewRequestsOfAPrincipalWaitForApproval(t *testing.T) {
+	l := crmWithStandby(t)
+	cfg := l.Config()
+	for i := range cfg.Clusters {
+		cfg.Clusters[i].Approval = cluster.ApprovalTwoPerson
+	}
+	l.Must(l.Principal("bob", access.Person, "admin"), witness.Configure{Config: cfg})
+	powerOffBy := func(name string) cluster.RequestCmd {
+		r := cluster.Request{Kind: cluster.RequestFenceOff, Host: "n2", By: name, Principal: name, Reason: "test"}
+		return cluster.RequestCmd{Request: r}
+	}
+	for range 20 {
+		l.Must(powerOffBy("anna"))
+	}
+	l.RefusedAs(entry.CodeRefused, "quota.approvals", powerOffBy("anna"))
+	l.Must(powerOffBy("bob"))
+}

@@ -1,0 +1,38 @@
+package etcdapi
+
+import (
+	"testing"
+
+	"quorate/test/lab/memlog"
+	"quorate/witness/cluster"
+)
+
+func TestOnlyTheMemberRenewsItsLease(t *testing.T) {
+	const own, otherHost, unknown = "10.0.0.1", "10.0.0.2", "192.0.2.99"
+	type renewal struct {
+		from     string
+		admitted bool
+	}
+	for name, renewals := range map[string][]renewal{
+		"another host":                     {{otherHost, false}, {own, true}},
+		"a copy next to the original":      {{own, true}, {unknown, false}, {own, true}},
+		"NAT between host and one witness": {{unknown, true}, {unknown, true}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := memlog.TwoSites(t)
+			takeKey := memlog.Create("/service/crm/leader", "pg-n1", 1)
+			takeKey.From = own
+			register := memlog.Write("/service/crm/members/pg-n1", `{"role":"primary","state":"running"}`, 1)
+			l.Must(cluster.LeaseGrant{ID: 1, TTL: 30}, register, takeKey)
+			s := &l.State().Registry
+			c, member := s.LeaseOwner(1)
+
+			var seen renewers
+			for i, r := range renewals {
+				if err := seen.admit(s, c, member, renewer{lease: 1, address: r.from}); (err == nil) != r.admitted {
+					t.Errorf("renewal %d from %s: %v", i, r.from, err)
+				}
+			}
+		})
+	}
+}
