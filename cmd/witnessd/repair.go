@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/user"
 
 	"github.com/spf13/cobra"
 
@@ -60,6 +61,9 @@ they refuse the original and every other copy.`,
 	force := c.Flags().Bool("force", false, "confirm although the machine looks unchanged; takes effect at the next start")
 	return asRepairCommand(c, func(cfg *Config) (string, error) {
 		operator := cmp.Or(*by, os.Getenv("SUDO_USER"), os.Getenv("USER"))
+		if account, err := user.Current(); err == nil {
+			operator = cmp.Or(operator, account.Username)
+		}
 		err := raft.ConfirmMove(nodeOptions(cfg), operator, *force)
 		return "The move of " + cfg.Node + " is confirmed on this machine. It votes again after the other witnesses " +
 			"have recorded the move. Check that with `witnessctl status`.", err
@@ -71,7 +75,10 @@ func skipEntryCommand() *cobra.Command {
 		Use:   "skip-entry --index INDEX --term TERM",
 		Short: "Skip a Raft log entry that crashes every witness",
 		Long: `Run skip-entry on every witness, with the index and the term from the crash message.
-A running witness exits so that its supervisor restarts it. Otherwise start it yourself.
+Then start the witness, unless its supervisor does that.
+
+A witness that has not crashed needs --force. It then exits, and does not vote or serve
+clients until the entry is skipped or the request is cancelled.
 
 Each witness then waits for all the others. The entry is skipped only if none of them has
 ever applied it, so their states stay identical and no client has seen its result.`,
@@ -83,13 +90,20 @@ ever applied it, so their states stay identical and no client has seen its resul
 	c.Flags().StringSliceVar(&request.Without, "i-have-lost", nil,
 		"witnesses that are lost for good and did not run another version; they are not waited for")
 	cancel := c.Flags().Bool("cancel", false, "withdraw a request that the witnesses have not agreed on yet")
+	force := c.Flags().Bool("force", false, "stop this witness although it has not crashed")
 	c.MarkFlagsMutuallyExclusive("cancel", "index")
 	return asRepairCommand(c, func(cfg *Config) (string, error) {
 		if *cancel {
-			return cfg.Node + " has no pending request to skip an entry any more.", raft.CancelSkip(cfg.Data)
+			return cfg.Node + " now has no pending request to skip an entry.", raft.CancelSkip(cfg.Data)
 		}
 		if request.Index == 0 || request.Term == 0 {
 			return "", errors.New("nothing was changed: give --index and --term as they appear in the crash message")
+		}
+		if crashed, err := raft.HasCrashed(cfg.Data); err != nil {
+			return "", err
+		} else if !crashed && !*force {
+			return "", fmt.Errorf("nothing was changed, because %s has not crashed at a log entry, and this command would "+
+				"stop it. If other witnesses have crashed at entry %d and wait for this one, add --force", cfg.Node, request.Index)
 		}
 		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness, "+
 			"make sure that all of them are started, and check `witnessctl status`.", cfg.Node, request.Index)

@@ -110,4 +110,7 @@ func TestMovedDataDirectoryNeedsConfirmation(t *testing.T) {
 		t.Fatal(out, err)
 	}
 	c.eventually("w3 serves again", func() error { _, err := c.conns[2].Put(c.ctx, "x", "v"); return err })
+
+	_, err = run(t, "", "skip-entry", "--config", file, "--index", "18234", "--term", "7")
+	must.Contain(t, fmt.Sprint(err), "has not crashed", "--force")
 }

@@ -95,6 +95,16 @@ func RequestSkip(dataDir string, request SkipRequest) error {
 	return writeRequest(dataDir, skipRequestFile, request)
 }
 
+// HasCrashed reports whether the witness in the data directory has crashed at a Raft log entry and
+// has not got past it.
+func HasCrashed(dataDir string) (bool, error) {
+	record, err := readExistingBootRecord(dataDir)
+	if err != nil {
+		return false, err
+	}
+	return record.Crashed != nil, nil
+}
+
 // CancelSkip withdraws a request that the witnesses have not agreed on yet.
 func CancelSkip(dataDir string) error {
 	return atomicfile.Remove(filepath.Join(dataDir, skipRequestFile))
