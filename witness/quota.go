@@ -36,7 +36,7 @@ func (s *State) CheckQuota(principal string, cmd entry.Command, now entry.Time) 
 		return nil
 	}
 	return &entry.Error{Code: entry.CodeExhausted, Rule: RuleQuota, Msg: fmt.Sprintf(
-		"nothing was done, because there were too many commands of %s. Try again in %s, or use another principal",
+		"this attempt was refused, because there were too many commands of %s. Try again in %s",
 		owner, wait.Truncate(time.Second)+time.Second)}
 }
 

@@ -76,6 +76,11 @@ func (s *Directory) authorizeOne(who Who, p Permission, t Target) Permit {
 		return deny("access.role", "%s has no role that allows %s, such as %s; it has %s", who.Name, p, strings.Join(RolesWith(p), " or "), listGrants(grants))
 	}
 	i := s.covering(grants, p, t)
+	if own := slices.IndexFunc(grants, func(g Grant) bool { return g.isForOtherMember(t) }); i < 0 && own >= 0 {
+		return deny("access.scope", "%s cannot act as member %s of %s, because its credential is for member %s. "+
+			"Correct the member name in the client's configuration, or use the credential of %[2]s",
+			who.Name, t.Member, t.Cluster, grants[own].Member)
+	}
 	if i < 0 {
 		return deny("access.scope", "%s may do %s, but not to %s; it has %s", who.Name, p, t, listGrants(grants))
 	}
@@ -118,6 +123,11 @@ func (s *Directory) grants(who Who) (all, narrow []Grant, refused Permit) {
 // target, or -1.
 func (s *Directory) covering(grants []Grant, p Permission, t Target) int {
 	return slices.IndexFunc(grants, func(g Grant) bool { return g.Allows(p) && s.covers(g, p, t) })
+}
+
+// isForOtherMember reports whether a grant is for the target's cluster, but for another member.
+func (g Grant) isForOtherMember(t Target) bool {
+	return g.Role == "cluster:"+t.Cluster && g.excludesMember(t.Member)
 }
 
 // excludesMember reports whether a grant is limited to a member other than this one.

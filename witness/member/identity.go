@@ -196,7 +196,7 @@ func (s *Roster) Refuses(c Enrol) *entry.Error {
 	i := s.Invitation(c.Hash)
 	switch {
 	case i == nil:
-		return entry.Refusedf("join.unknown", "there is no such invitation, or it ended long ago: ask for a new one, `witnessctl member invite`")
+		return entry.Refusedf("join.unknown", "the invitation is unknown or has expired, or the witness that issued it was removed; create a new one with `witnessctl member invite`")
 	case i.Used != nil && (i.Used.Key != c.Key || i.Used.Name != c.Name):
 		return entry.Refusedf("join.used", "this invitation was used by %s from %s: each lets one witness in. If that was not you, remove it with `witnessctl member remove`", i.Used.Name, i.Used.From)
 	case s.Now >= i.Made+i.TTL:

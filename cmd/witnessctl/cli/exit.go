@@ -108,7 +108,7 @@ func (a *app) reportAPI(e *httpapi.Error) {
 		fmt.Fprintf(a.err, "witnessctl: %s\n", e)
 	}
 	if e.Effect == cluster.EffectUnknown && !e.Deadline.IsZero() {
-		fmt.Fprintf(a.err, "  the order may have been taken, and may be begun until %s; with --key %s it is given again, but not done twice\n", when(e.Deadline.UnixMilli()), escape.Line(e.Key))
+		fmt.Fprintf(a.err, "  if one of the attempts was accepted, the request can start until %s; repeat it with --key %s, so that it cannot run twice\n", when(e.Deadline.UnixMilli()), escape.Line(e.Key))
 	}
 	if e.Explain != "" {
 		fmt.Fprintf(a.err, "  why: %s\n", escape.Line(e.Explain))

@@ -95,7 +95,7 @@ func (a *app) end(verb, outcome string) action {
 // askForHost shows what a power-off means and asks for the name of the host.
 func (a *app) askForHost(ctx context.Context, host string) error {
 	if !isTerminal(a.stdin) {
-		return fmt.Errorf("this cuts the power of %s at once; nobody is here to confirm that: say --yes if you mean it", host)
+		return fmt.Errorf("this cuts the power of %s at once; there is no terminal to ask for confirmation, so add --yes", host)
 	}
 	body, err := a.fences(ctx, host)
 	if err != nil {

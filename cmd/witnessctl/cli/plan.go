@@ -190,7 +190,7 @@ func (a *app) foretell(o *starting, body *httpapi.ExecutionBody) error {
 	}
 	cuts := slices.ContainsFunc(body.Execution.Steps, func(s *recovery.Step) bool { return s.Disrupts() && s.Kind != recovery.StepSwitchover })
 	if !asks {
-		return words.Either(cuts && !o.yes, errors.New("this cuts the power of hosts; nobody is here to confirm that: say --yes if you mean it"), nil)
+		return words.Either(cuts && !o.yes, errors.New("this cuts the power of hosts; there is no terminal to ask for confirmation, so add --yes"), nil)
 	}
 	fmt.Fprint(a.err, "Go on? [y/N] ")
 	if line, _ := a.readLine(); !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))) {

@@ -9,6 +9,7 @@ import (
 	"quorate/witness/cluster/forecast"
 	"quorate/witness/doctor"
 	"quorate/witness/health"
+	"quorate/witness/host"
 	"quorate/witness/httpapi"
 )
 
@@ -47,7 +48,7 @@ func failureLabel(s *forecast.Scenario) string {
 
 func evidenceLabel(s *forecast.Scenario) string {
 	switch {
-	case s.Assumption:
+	case s.Assumption && s.Evidence != host.GradeAssumed:
 		return string(s.Evidence) + " (an assumption)"
 	case s.Untested:
 		return string(s.Evidence) + " (untested device)"
