@@ -2,6 +2,7 @@
 # Runs the integration tests against real peers; needs root. The argument picks
 # what to run: a suite by name, "lab" for the laboratory itself, or "all". PEERS=trixie
 # or PEERS=sid takes the peers of that Debian (test/root.sh), PEERS=here this machine's.
+# "sample" is what CI runs: every suite, but only a few tests of the slowest (test/sample.txt).
 # "peers" is the suites for which that matters, "others" the rest. Without PEERS, "all" and
 # "peers" run the newest peers in full and the older by a sample. TESTS is a pattern for names.
 #
@@ -47,7 +48,7 @@ everything=$(packages test witness fencing dnsfailover cmd hw image)
 versioned=$(packages test/patroni test/recovery/traps test/pairs/valkey test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync dnsfailover cmd/fence_witness)
 others=$(echo "$everything" | grep -vxF "$versioned")
 case $suite in
-all) found=$everything ;;
+all | sample) found=$everything ;;
 etcd) found=$(packages test/etcd witness/kv witness/etcdapi) ;;
 fencing) found=$(packages test/fencing fencing) ;;
 dns) found=$(packages test/dns dnsfailover) ;;
@@ -92,7 +93,15 @@ parts() {
 		[ -z "$names" ] || echo "$rank $1 $package $names"
 	done
 }
-if [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite" = peers ]; }; then
+if [ "$suite" = sample ]; then
+	listed=$(grep -v '^#' test/sample.txt)
+	unlisted() { echo "$1" | grep -vxF "$(echo "$listed" | awk '{print $2}')"; }
+	list=$(
+		echo "$listed" | while read -r peers package tests; do parts "$peers" "$tests" "$package"; done
+		parts sid '.*' "$(unlisted "$versioned")"
+		parts here '.*' "$(unlisted "$others")"
+	)
+elif [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite" = peers ]; }; then
 	sample='TestPowerLossOfThePrimary|TestPacemakerFencesTheLoser|TestEtcdctl.*|TestPatroni.*|TestStock(Plain|TLS)|TestNodeTools|TestSecondaries|TestUpdates|TestPlannedMove|TestLoss'
 	list=$(
 		parts sid '.*' "$versioned"
