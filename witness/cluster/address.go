@@ -132,7 +132,7 @@ func (s *Registry) CheckKnownAddress(c *Cluster, member, address string) *entry.
 // and reports whether that changed the cluster.
 func (s *Registry) RememberAddress(c *Cluster, member, address string) bool {
 	own := hostOf(c.Spec, member)
-	alreadyKnown := s.SourceOf(own, c.MemberAddresses[member]).IsConfigured()
+	alreadyKnown := c.MemberAddresses[member] == address
 	if own == "" || alreadyKnown || !s.SourceOf(own, address).IsConfigured() {
 		return false
 	}

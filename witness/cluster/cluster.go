@@ -26,8 +26,8 @@ type Cluster struct {
 
 	// HolderAddress is the source address of the holder's calls, or "" if it is not known.
 	HolderAddress string `json:"holder_address,omitempty"`
-	// MemberAddresses has, by member, a configured address from which a Patroni or a corosync node
-	// has called. It outlives the member's keys and sessions.
+	// MemberAddresses has, by member, the latest configured address from which a Patroni or a
+	// corosync node has called. It outlives the member's keys and sessions.
 	MemberAddresses map[string]string `json:"member_addresses,omitempty"`
 
 	Last         string        `json:"last,omitempty"`    // the holder before, while vacant

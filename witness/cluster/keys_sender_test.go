@@ -5,6 +5,7 @@ import (
 
 	"quorate/test/lab/memlog"
 	"quorate/test/lab/scenario"
+	"quorate/witness"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/corosync"
 	"quorate/witness/cluster/corosync/vote"
@@ -114,5 +115,24 @@ func TestACorosyncNodeCannotUseTheIDOfAnotherHost(t *testing.T) {
 		if reply := res.Qnetd[0]; (reply.Code == 0) != step.accepted {
 			t.Errorf("step %d, node 1 from %s: %+v", i, step.from, reply)
 		}
+	}
+}
+
+func TestACorosyncSessionIsProtectedOnceItsAddressIsConfigured(t *testing.T) {
+	const original, copyAt = "192.0.2.1", "192.0.2.99"
+	sc := scenario.New(t)
+	sc.Run("corosync devices=no lab=n1,n2")
+	connect := func(conn uint64, from string) corosync.QnetdReply {
+		return sc.Do(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{
+			Kind: corosync.QnetdInit, Cluster: "lab", Node: 1, Conn: conn, Addr: from + ":4000",
+			Algorithm: vote.FFSplit, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Heartbeat: 8000, Verified: true,
+		}}}).Qnetd[0]
+	}
+	connect(1, original)
+	cfg := sc.Config()
+	cfg.Hosts[0].Via = []string{original}
+	sc.Must(witness.Configure{Config: cfg})
+	if reply := connect(2, copyAt); reply.Code == 0 {
+		t.Error("the copy has replaced the session of the original")
 	}
 }

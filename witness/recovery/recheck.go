@@ -195,18 +195,14 @@ func (b *Book) unexpectedPrimary(e *Execution) string {
 }
 
 // wouldAcceptUnseenLoss reports whether a pending step would accept the data loss of a failure that
-// happened after the execution started. A hook of the plan may have stopped the primary on purpose.
+// happened after the execution started.
 func (e *Execution) wouldAcceptUnseenLoss(c *cluster.Cluster, want cluster.Precondition) bool {
 	failedSince := want.Role == cluster.RolePrimary && c.Epoch == want.Epoch && c.Lost()
 	if !failedSince || !slices.Contains(e.Override, cluster.BehindRule) {
 		return false
 	}
 	for _, s := range e.Steps {
-		switch {
-		case s.Cluster != c.Name:
-		case s.Kind == StepHook && s.State != Pending:
-			return false
-		case s.Moves() && !s.Over():
+		if s.Cluster == c.Name && s.Moves() && !s.Over() {
 			return s.State == Pending
 		}
 	}

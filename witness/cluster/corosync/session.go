@@ -100,6 +100,12 @@ func checkNodeAddress(s *cluster.Registry, c *cluster.Cluster, op *QnetdOp) *ent
 	if err := s.CheckNotOtherHost(c, member, from); err != nil {
 		return err
 	}
+	// The address of the current session may have been configured only after it began.
+	if node := Of(c).Node(op.Node); node != nil && node.Session != nil {
+		if before := host.CanonicalAddress(node.Session.Addr); s.SourceOf(name, before).IsConfigured() {
+			return s.CheckNotMoved(c, member, before, from)
+		}
+	}
 	return s.CheckKnownAddress(c, member, from)
 }
 

@@ -56,15 +56,10 @@ func (o origin) addTo(call lease.ReleaseCall) lease.ReleaseCall {
 	return call
 }
 
+// localAddresses includes interfaces without a carrier. The session may be bound to the address of
+// such an interface, and must survive while the witnesses are reachable through another one.
 func localAddresses() (out []string) {
-	var addrs []net.Addr
-	interfaces, _ := net.Interfaces() // Without them, the witnesses use the source address alone.
-	for _, link := range interfaces {
-		if link.Flags&net.FlagRunning != 0 { // A copy may keep its original's address on an unplugged interface.
-			own, _ := link.Addrs()
-			addrs = append(addrs, own...)
-		}
-	}
+	addrs, _ := net.InterfaceAddrs() // Without them, the witnesses use the source address alone.
 	for _, addr := range addrs {
 		network, ok := addr.(*net.IPNet)
 		if ok && network.IP.IsGlobalUnicast() && len(out) < lease.MaxAddresses {
