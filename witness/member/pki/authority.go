@@ -33,7 +33,7 @@ func NewAuthority(cluster string, life time.Duration, now time.Time, permitted .
 	}
 	subject := pkix.Name{CommonName: "Quorate " + cluster, Organization: []string{"Quorate witnesses"}}
 	template := &x509.Certificate{Subject: subject, URIs: []*url.URL{{Scheme: Scheme, Host: cluster, Path: "/authority"}}}
-	if err := constrain(template, cluster, permitted); err != nil {
+	if err := constrain(template, permitted); err != nil {
 		return nil, err
 	}
 	root, err := newIssuer(template, life, now)

@@ -14,16 +14,16 @@ import (
 // Without any DNS name, OpenSSL and NSS would check the common name against the constraints.
 const ownDomain = "quorate.invalid"
 
-// constrain limits an authority to TLS, to the URIs of its cluster, and to the permitted DNS domains
-// and IP ranges. Whoever has its key then cannot impersonate other servers. If no range is given,
-// IP addresses are not limited, because later witnesses can be anywhere.
-func constrain(root *x509.Certificate, cluster string, permitted []string) error {
+// constrain limits an authority to TLS, and to the permitted DNS domains and IP ranges. Anyone who
+// has its key then cannot impersonate other servers. If no range is given, IP addresses are not
+// limited, because later witnesses can be anywhere.
+//
+// URIs are not constrained. Chromium 148 rejects a server certificate that contains a URI, as those of
+// witnesses do, with ERR_CERT_INVALID if its CA has a critical constraint for URIs.
+func constrain(root *x509.Certificate, permitted []string) error {
 	root.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
 	root.PermittedDNSDomainsCritical = true
 	root.PermittedDNSDomains = []string{ownDomain, "localhost"}
-	if net.ParseIP(cluster) == nil { // A URI constraint cannot name an IP address.
-		root.PermittedURIDomains = []string{cluster}
-	}
 	var faults []error
 	for _, name := range permitted {
 		if _, network, err := net.ParseCIDR(name); err == nil {

@@ -3,7 +3,6 @@ package pki
 import (
 	"crypto/x509"
 	"net"
-	"net/url"
 	"testing"
 	"time"
 
@@ -23,7 +22,6 @@ func TestAuthorityCannotVouchForOtherNames(t *testing.T) {
 	for name, template := range map[string]*x509.Certificate{
 		"another domain":  {DNSNames: []string{"www.example.com"}},
 		"another network": {IPAddresses: []net.IP{net.ParseIP("192.0.2.1")}},
-		"another cluster": {URIs: []*url.URL{nameURI("other", KindWitness, "w1")}},
 		"code signing":    {ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning}},
 	} {
 		if verify(must.Get(ca.Issue(template, public, time.Hour, now))(t)) == nil {
@@ -37,6 +35,8 @@ func TestAuthorityCannotVouchForOtherNames(t *testing.T) {
 			t.Errorf("a useless certificate for %s was issued", address)
 		}
 	}
+
+	must.Equal(t, len(ca.Cert.PermittedURIDomains), 0, "Chromium would reject the certificates of the witnesses")
 
 	qdeviceRoot := must.Get(ca.QdeviceRoot(now))(t)
 	must.NoError(t, must.Get(ca.SignQnetd("Qnetd Server", public, now))(t).CheckSignatureFrom(qdeviceRoot))
