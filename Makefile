@@ -40,8 +40,8 @@ build: ## static binaries in bin/
 test: ## all tests that need no root and no network
 	$(GO) test -vet=off -p $$((2 * $$(nproc))) $(QUICK) $(PKGS)
 
-race: ## the same under the race detector
-	$(GO) test -race $(PKGS)
+race: ## the same under the race detector; PKGS=./witness/raft limits it
+	$(GO) test -race -vet=off -timeout 60m -p $$((2 * $$(nproc))) $(PKGS)
 
 check: lint ## vet, staticcheck, gofumpt, import rules, what the linker keeps
 	$(GO) vet -tags integration $(PKGS)
