@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"math/rand/v2"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,22 +15,22 @@ import (
 
 // absent is a secondary behind a network that is away for a while. It takes a zone one second after it was told, if it can.
 type absent struct {
-	began        time.Time
-	away         time.Duration
-	serial, told uint32
-	toldAt       time.Time
-	asked        int
-	deaf         bool // it takes NOTIFY, and cannot reach the witnesses
+	began         time.Time
+	away          time.Duration
+	serial, asked atomic.Uint32 // The test reads them while the notifier runs.
+	told          uint32
+	toldAt        time.Time
+	deaf          bool // it takes NOTIFY, and cannot reach the witnesses
 }
 
 func (a *absent) ask(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
-	a.asked++
+	a.asked.Add(1)
 	if time.Since(a.began) < a.away {
 		time.Sleep(notifyTimeout)
 		return nil, errors.New("i/o timeout")
 	}
 	if !a.deaf && !a.toldAt.IsZero() && time.Since(a.toldAt) >= time.Second {
-		a.serial = a.told
+		a.serial.Store(a.told)
 	}
 	reply := new(dns.Msg).SetReply(m)
 	if m.Opcode == dns.OpcodeNotify {
@@ -38,7 +39,7 @@ func (a *absent) ask(ctx context.Context, m *dns.Msg) (*dns.Msg, error) {
 		}
 		return reply, nil
 	}
-	reply.Answer = []dns.RR{&dns.SOA{Hdr: dns.RR_Header{Name: m.Question[0].Name, Rrtype: dns.TypeSOA, Class: dns.ClassINET}, Serial: a.serial}}
+	reply.Answer = []dns.RR{&dns.SOA{Hdr: dns.RR_Header{Name: m.Question[0].Name, Rrtype: dns.TypeSOA, Class: dns.ClassINET}, Serial: a.serial.Load()}}
 	return reply, nil
 }
 
@@ -47,7 +48,7 @@ func TestNotifyUntilTheSecondaryHasTheZone(t *testing.T) {
 	ix := mustCompile(t, randomView(t, 7, rand.New(rand.NewPCG(5, 6))))
 	for _, tt := range []struct {
 		away, within time.Duration
-		asked        int
+		asked        uint32
 		deaf         bool
 	}{
 		{0, 2 * time.Second, 4, false},
@@ -57,10 +58,11 @@ func TestNotifyUntilTheSecondaryHasTheZone(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			a := &absent{began: time.Now(), away: tt.away, deaf: tt.deaf}
-			var behind time.Duration
+			var lag atomic.Int64
+			behind := func() time.Duration { return time.Duration(lag.Load()) }
 			n := &notifier{
 				log: slog.New(slog.DiscardHandler), wake: make(chan struct{}, 1), latest: func() *published { return &published{ix: ix} },
-				sent: func(string) {}, behind: func(d time.Duration) { behind = d }, ask: a.ask,
+				sent: func(string) {}, behind: func(d time.Duration) { lag.Store(int64(d)) }, ask: a.ask,
 			}
 			ctx, cancel := context.WithCancel(t.Context())
 			defer cancel()
@@ -68,21 +70,21 @@ func TestNotifyUntilTheSecondaryHasTheZone(t *testing.T) {
 			n.changed()
 			if tt.deaf {
 				time.Sleep(time.Hour)
-				if behind < 50*time.Minute {
-					t.Errorf("it lacks the zone for an hour, and we say %s", behind)
+				if behind() < 50*time.Minute {
+					t.Errorf("it lacks the zone for an hour, and we say %s", behind())
 				}
 			} else {
 				time.Sleep(tt.within)
-				if a.serial != 7 || behind != 0 {
-					t.Errorf("away for %s: %s after the change it has serial %d, and is %s behind", tt.away, tt.within, a.serial, behind)
+				if a.serial.Load() != 7 || behind() != 0 {
+					t.Errorf("away for %s: %s after the change it has serial %d, and is %s behind", tt.away, tt.within, a.serial.Load(), behind())
 				}
 			}
-			if a.asked > tt.asked {
-				t.Errorf("away for %s: %d messages", tt.away, a.asked)
+			if a.asked.Load() > tt.asked {
+				t.Errorf("away for %s: %d messages", tt.away, a.asked.Load())
 			}
-			before := a.asked
-			if time.Sleep(24 * time.Hour); !tt.deaf && a.asked != before {
-				t.Errorf("%d messages after it has the zone", a.asked-before)
+			before := a.asked.Load()
+			if time.Sleep(24 * time.Hour); !tt.deaf && a.asked.Load() != before {
+				t.Errorf("%d messages after it has the zone", a.asked.Load()-before)
 			}
 		})
 	}

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -22,9 +23,10 @@ func TestSchedule(t *testing.T) {
 		l := memlog.New()
 		apply := func(cmd entry.Command) { _, _ = l.Apply(cmd) }
 		spec := witness.BackupSpec{Recipients: []string{"age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj"}, Every: entry.Duration(time.Hour), Keep: 3}
-		made, broken := 0, false
+		made := 0
+		var broken atomic.Bool
 		s := &Schedule{Dir: dir, Name: "c", State: l.State, Log: slog.New(slog.DiscardHandler), Make: func() ([]byte, error) {
-			if broken {
+			if broken.Load() {
 				return nil, errors.New("no key")
 			}
 			made++
@@ -48,7 +50,7 @@ func TestSchedule(t *testing.T) {
 		if st := s.Status(); made != 7 || st.Copies != 3 {
 			t.Errorf("%d were written, %+v", made, st)
 		}
-		broken = true
+		broken.Store(true)
 		apply(member.MemberCmd{Op: member.MemberDemote, Name: "x"})
 		wait(2 * time.Hour)
 		if st := s.Status(); st.Fault != "no key" || st.Late {
@@ -58,7 +60,7 @@ func TestSchedule(t *testing.T) {
 		if st := s.Status(); !st.Late || st.Copies != 3 {
 			t.Errorf("no alarm: %+v", st)
 		}
-		broken = false
+		broken.Store(false)
 		wait(10 * time.Minute)
 		if st := s.Status(); st.Late || st.Fault != "" {
 			t.Errorf("still an alarm: %+v", st)
