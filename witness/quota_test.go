@@ -22,9 +22,19 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		return cluster.RequestCmd{Request: r}
 	}
 	for _, cmd := range []entry.Command{
-		switchover("crm"), switchover("unknown"), cluster.Approve{}, cluster.Cancel{}, cluster.PrepareCluster{Cluster: "crm"},
-		recovery.StartCmd{}, recovery.Answer{}, recovery.PauseCmd{}, recovery.Abort{},
-		pool.PoolOrder{}, alert.Acknowledge{}, drill.Begin{}, drill.Skip{}, drill.AddNote{},
+		switchover("crm"), switchover("unknown"),
+		cluster.Approve{},
+		cluster.Cancel{},
+		cluster.PrepareCluster{Cluster: "crm"},
+		recovery.StartCmd{},
+		recovery.Answer{},
+		recovery.PauseCmd{},
+		recovery.Abort{},
+		pool.PoolOrder{},
+		alert.Acknowledge{},
+		drill.Begin{},
+		drill.Skip{},
+		drill.AddNote{},
 	} {
 		l := memlog.TwoSites(t)
 		l.Must(l.Principal("ann", access.Person, "operator"), l.Principal("bob", access.Person, "operator"))

@@ -16,8 +16,10 @@ func TestIdentityConditions(t *testing.T) {
 	l := memlog.Start(t)
 	l.Must(witness.Configure{Config: witness.Config{
 		Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
-		Clusters: []cluster.ClusterSpec{{Name: "job", Kind: lease.Name, Fencing: cluster.FencingSelf,
-			Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}}}},
+		Clusters: []cluster.ClusterSpec{{
+			Name: "job", Kind: lease.Name, Fencing: cluster.FencingSelf,
+			Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}},
+		}},
 	}})
 	call := func(member string, session int64, from string) lease.Said {
 		return lease.Said{Lease: "job", Member: member, Session: session, Acquire: true, Origin: lease.Origin{Address: from}}
