@@ -132,8 +132,9 @@ func (r *outageRig) wantOutage(from, to entry.Time, tolerance time.Duration) {
 	}
 }
 
-// threeTurns is the resolution of three witnesses that take turns, and one hurried request.
-const threeTurns = 500*time.Millisecond/3 + writesBusy
+// threeTurns is the resolution of three witnesses that take turns, and one hurried request. The
+// third is rounded up, because the full resolution is reached when a probe coincides with each change.
+const threeTurns = (500*time.Millisecond+2)/3 + writesBusy
 
 func TestOutageOfASilentHost(t *testing.T) {
 	for delay := 10 * time.Millisecond; delay < 2*time.Second; delay += 230 * time.Millisecond {
