@@ -62,6 +62,10 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 	if spec := c.Spec.Member(c.Holder); spec != nil {
 		out.Addresses, out.Port, out.Base = s.HostAddresses(spec.Host), spec.Port, r.Base
 	}
+	for _, member := range c.Spec.Members {
+		endpoint := Endpoint{Member: member.Name, Addresses: s.HostAddresses(member.Host), Port: member.Port}
+		out.Members = append(out.Members, endpoint)
+	}
 	since, changing := changing(s, c, now)
 	pause := min(TTL(c.Spec), time.Duration(max(seconds, 2))*time.Second, 3*maxPause) / 3
 	switch {

@@ -97,6 +97,8 @@ type Answer struct {
 	Port      uint16   `json:"port,omitempty" doc:"of the holder's service, if declared"`
 	Base      Position `json:"base,omitempty" doc:"what the holder had when it was granted: what a former one has beyond that is lost"`
 	Mode      Mode     `json:"mode,omitempty" enum:"sync,alone" doc:"as the log has it"`
+
+	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
 }
 
 // Advice is what a member has to do next.
@@ -120,3 +122,10 @@ const (
 	// RuleDeferred: the session began in another boot and has not expired yet. Repeat the release.
 	RuleDeferred = "lease.deferred"
 )
+
+// Endpoint is the configured address of a member's service.
+type Endpoint struct {
+	Member    string   `json:"member"`
+	Addresses []string `json:"addresses,omitempty" doc:"the addresses of the member's host"`
+	Port      uint16   `json:"port,omitempty" doc:"the port of the member's service, if one is configured"`
+}

@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,7 @@ type holder struct {
 	heard     func(lease.Answer, error) // may be nil
 
 	core      *core.Core
+	cluster   driver.Cluster // The value that the driver was given last.
 	origin    origin
 	store     interface{ save(core.Record) error }
 	events    chan func(now time.Duration)
@@ -157,11 +159,32 @@ func (h *holder) answered(now time.Duration, c *core.Call, a lease.Answer, err e
 	if h.fault("call", "the request to "+c.Verb+" the lease failed", err); err != nil {
 		h.core.Failed(now, client.Rule(err))
 	} else {
+		h.updateCluster(a)
 		h.core.Answered(now, a)
 		h.say("answer", slog.LevelInfo, a.Why)
 	}
 	if h.heard != nil {
 		h.heard(a, err)
+	}
+}
+
+// updateCluster passes the members of the cluster to a driver that needs them.
+func (h *holder) updateCluster(a lease.Answer) {
+	d, ok := h.Driver.(driver.ClusterAware)
+	if !ok || len(a.Members) == 0 {
+		return
+	}
+	var next driver.Cluster
+	for _, endpoint := range a.Members {
+		if endpoint.Member == h.Member {
+			next.Self = endpoint
+		} else {
+			next.Peers = append(next.Peers, endpoint)
+		}
+	}
+	if !reflect.DeepEqual(next, h.cluster) {
+		h.cluster = next
+		d.SetCluster(next)
 	}
 }
 
