@@ -7,6 +7,7 @@ import (
 
 	"quorate/witness/alert"
 	"quorate/witness/cluster"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/entry"
 	"quorate/witness/pool"
 	"quorate/witness/recovery"
@@ -80,6 +81,8 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 		}
 		subject = s.requestSubject(r)
 	case cluster.PrepareCluster:
+		subject = s.clusterSubject(c.Cluster)
+	case lease.SetMaintenance:
 		subject = s.clusterSubject(c.Cluster)
 	case recovery.StartCmd:
 		subject = s.executionSubject(&c.Execution)

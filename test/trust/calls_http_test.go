@@ -21,6 +21,7 @@ var httpInputs = map[string]string{
 	"set-appliance": `{"settings":{}}`, "confirm-appliance": `{"id":"x"}`,
 	"put-update": "x", "add-member": `{"name":"w4","peer":"127.88.99.9:1","dry_run":true}`, "replace-member": `{"name":"w4","peer":"127.88.99.9:1"}`,
 	"set-vote": `{"vote":true}`, "update-member": `{"peer":"127.88.99.9:1"}`, "move-leader": `{"to":"nosuch"}`,
+	"pause-cluster": `{"reason":"test"}`, "resume-cluster": `{"reason":"test"}`,
 	"prepare-cluster": `{"state":"clear","reason":"test"}`, "order-pool": `{"state":"clear","reason":"test"}`,
 	"fence": `{"op":"off","host":"crm1","requester":"crm1","reason":"test","dry_run":true}`, "order-zone-key": `{"seen":true}`,
 	"delete-config": "?dry_run=1&name=site/nosuch", "epoch-token": "?member=c1&nonce=0123456789abcdef", "trace-name": "?name=a.test", "list-events": "?since=0", "follow-reads": "?read=/v1/status",

@@ -160,6 +160,19 @@ type Release struct {
 	At     entry.Time `json:"at"`
 	By     string     `json:"by,omitempty"`
 	Reason string     `json:"reason,omitempty"`
+	// Failed reports that the holder released its lease after the failure that Reason describes.
+	Failed bool `json:"failed,omitempty"`
+}
+
+// Describe says in a few words how the epoch ended.
+func (r *Release) Describe() string {
+	switch {
+	case r.Failed:
+		return "it stepped down after a failure: " + r.Reason
+	case r.By != "":
+		return string(r.Grade) + " by " + r.By
+	}
+	return string(r.Grade)
 }
 
 // MemberNamed returns the member called name, or nil.

@@ -148,10 +148,7 @@ func (tx Tx) leaderGone(name string, how Release) {
 func (tx Tx) endEpoch(c *Cluster, how Release) {
 	how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Holder, tx.Entry.Index, tx.State.Now
 	c.Release = &how
-	text := fmt.Sprintf("%s is released from epoch %d of %s: %s", c.Holder, c.Epoch, c.Name, how.Grade)
-	if how.By != "" {
-		text += " by " + how.By
-	}
+	text := fmt.Sprintf("%s is released from epoch %d of %s: %s", c.Holder, c.Epoch, c.Name, how.Describe())
 	tx.Phase(c, "released", text)
 	tx.Event(entry.Event{Kind: "released", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
 	c.Last, c.Holder, c.HolderHost, c.HolderLease = c.Holder, "", "", 0

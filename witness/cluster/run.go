@@ -219,6 +219,36 @@ func (tx Tx) EndRun(c *Cluster, state, to string) {
 	})
 }
 
+// PhasePromotionFailed ends a run whose successor acquired the lease but never accepted writes.
+const PhasePromotionFailed = "promotion-failed"
+
+// FailedPromotion returns that phase of a switchover that began after the entry index, or nil.
+func (c *Cluster) FailedPromotion(after uint64) *Phase {
+	for _, run := range c.Runs {
+		isWanted := run.ID > after && run.Kind == RunSwitchover
+		if phase := run.Phase(PhasePromotionFailed); isWanted && phase != nil {
+			return phase
+		}
+	}
+	return nil
+}
+
+// FailPromotion marks the run that began the current epoch of a copied cluster as failed. The run
+// was closed when the lease was granted, but its holder has never accepted writes.
+func (tx Tx) FailPromotion(c *Cluster, text string) {
+	i := slices.IndexFunc(c.Runs, func(r *Run) bool { return r.State == RunCompleted && r.NewEpoch == c.Epoch })
+	if i < 0 {
+		return
+	}
+	run := *c.Runs[i]
+	run.State = RunFailed
+	run.Phases = append(slices.Clone(run.Phases), Phase{
+		Name: PhasePromotionFailed, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: tx.Quoted(text),
+	})
+	c.Runs = slices.Clone(c.Runs)
+	c.Runs[i] = &run
+}
+
 // editRun changes a copy of the current run, if there is one. c is a copy.
 func (tx Tx) editRun(c *Cluster, edit func(*Run)) {
 	cur := c.Current()

@@ -30,8 +30,9 @@ func (tx Tx) Grant(c *Cluster, member string, id int64) {
 }
 
 // GiveUp ends an epoch on the word of its holder, which is as good after the death of its lease as before.
-func (tx Tx) GiveUp(c *Cluster, why string) {
-	how := Release{Grade: host.GradeClean, By: c.Holder, Reason: why}
+// failed says that the holder stepped down because of a failure, which why then describes.
+func (tx Tx) GiveUp(c *Cluster, why string, failed bool) {
+	how := Release{Grade: host.GradeClean, By: c.Holder, Reason: why, Failed: failed}
 	if c.PendingFence != nil {
 		tx.release(c.Name, how)
 	} else {

@@ -67,6 +67,11 @@ type ClusterSpec struct {
 	MaxLag  uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"` // that a successor may have, in the unit of positions; 0 = any
 	Service string         `json:"service,omitempty" yaml:"service,omitempty"` // in the names of its SRV records
 
+	// MaxLagTime is how long a replica may be disconnected or behind and still be promoted.
+	MaxLagTime entry.Duration `json:"max_lag_time,omitempty" yaml:"max_lag_time,omitempty"`
+	// PromoteTimeout is how long a promotion may take before it is rolled back.
+	PromoteTimeout entry.Duration `json:"promote_timeout,omitempty" yaml:"promote_timeout,omitempty"`
+
 	// PowerOn is PowerOnAuto (the default) or PowerOnManual; from feature level 2 on.
 	PowerOn string `json:"power_on,omitempty" yaml:"power_on,omitempty"`
 
@@ -78,6 +83,7 @@ func (c *ClusterSpec) OfLeases() map[string]string {
 	set := func(is bool) string { return words.Either(is, "set", "") }
 	return map[string]string{
 		"ttl": set(c.TTL != 0), "grace": set(c.Grace != 0), "max_lag": set(c.MaxLag != 0),
+		"max_lag_time": set(c.MaxLagTime != 0), "promote_timeout": set(c.PromoteTimeout != 0),
 		"guard": c.Guard, "prefer": c.Prefer, "group": c.Group, "service": c.Service,
 	}
 }

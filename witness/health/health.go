@@ -52,6 +52,7 @@ const (
 	CauseUnreachedStandby = "unreached-standby"
 	CauseUntested         = "untested-device"
 	CauseUnknownSite      = "unknown-site"
+	CauseApplyLag         = "apply-lag"
 )
 
 // The causes of a word.
@@ -107,9 +108,10 @@ var HealthCauses = []HealthCause{
 	{CauseUnreachedStandby, Partial, "a failover with quorum commit needs the REST API of the standbys, and no witness has reached it", "open Patroni's REST port to the witnesses"},
 	{CauseUntested, Partial, "a fence device was never seen to power its host off, so it may be connected to another machine", "`witnessctl fence reboot HOST` in a maintenance window"},
 	{CauseUnknownSite, Partial, "a host or a witness has no site, so the effect of a site failure is unknown", "set `site` for all hosts and witnesses"},
+	{CauseApplyLag, Partial, "every replica has received changes that it has not applied, so a failover would be delayed", "find out what slows down or blocks replication"},
 	{CauseUnfenced, Unfenced, "`fencing: none` (corosync: `off`): nothing proves a lost holder off; its lease, or Pacemaker, decides alone", ""},
 	{CauseNoSpare, Unprotected, "one more lost witness stops all decisions", "bring the lost witness back, or `witnessctl member replace`"},
-	{CausePaused, Unprotected, "Patroni is in maintenance mode: it does not fail over", "`patronictl resume`"},
+	{CausePaused, Unprotected, "the cluster is in maintenance mode and does not fail over", "`patronictl resume`, or `witnessctl cluster resume` for a lease cluster"},
 	{CauseNoCandidate, Unprotected, "no member could take over", "start one, or power its host on: `witnessctl fence on HOST`"},
 	{CauseNoDevice, Unprotected, "the primary's host has no fence device, and no other evidence is available", "declare one"},
 	{CauseNoPath, Unprotected, "no living witness could power the holder's host off: its devices do not answer or refuse, or the last attempt failed", "`witnessctl fence test HOST` says what is wrong"},

@@ -52,6 +52,7 @@ type ClusterView struct {
 	Run          *cluster.Run          `json:"run,omitempty" doc:"the failover or switchover under way"`
 	Prepared     *Preparation          `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
 	Mode         lease.Mode            `json:"mode,omitempty" enum:"sync,alone" doc:"of a lease: what its last holder promised of its writes; absent if asynchronous"`
+	Maintenance  *lease.Maintenance    `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
 	Policy       cluster.ClusterSpec   `json:"policy" doc:"as declared; empty fields have their defaults"`
 }
 
@@ -75,6 +76,9 @@ type MemberView struct {
 	Fenced   bool           `json:"fenced,omitempty" doc:"its host is proven or confirmed off"`
 	Ready    bool           `json:"ready" doc:"it serves, or could take over"`
 	Unfit    string         `json:"unfit,omitempty" doc:"why it could not take over"`
+
+	Warnings    []string `json:"warnings,omitempty" doc:"of a member of a lease cluster: questionable settings and conditions that do not block a failover"`
+	Maintenance bool     `json:"maintenance,omitempty" doc:"the member's agent has confirmed maintenance mode"`
 }
 
 // clusterState words a health as version 0.1 did.
@@ -118,8 +122,13 @@ func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 	}
 	if c.Spec.Kind == lease.Name {
 		out.Mode = lease.Of(c).Data.Mode
+		out.Maintenance = lease.Of(c).Maintenance
 		for i := range out.Members {
-			out.Members[i].Position = lease.Of(c).Copy(out.Members[i].Name).Report.Position
+			m := &out.Members[i]
+			report := lease.Of(c).Copy(m.Name).Report
+			m.Position = report.Position
+			m.Maintenance = report.Maintenance
+			m.Warnings = lease.Warnings(c, m.Name)
 		}
 	}
 	out.Protection = cmp.Or(protections[h.Cause], ProtectionNone)

@@ -128,7 +128,7 @@ var harmless = map[string][]string{
 	},
 	"it changes no primary and no power": {
 		"fence-test", "validate-config", "prepare-cluster", "order-pool", "add-note", "acknowledge-alert", "test-receiver",
-		"join", "break-glass", "sign-in", "sign-out",
+		"join", "break-glass", "sign-in", "sign-out", "pause-cluster", "resume-cluster",
 	},
 }
 

@@ -83,6 +83,8 @@ func (a *API) operations() map[string][]operation {
 			{id: "get-run", route: "GET /v1/clusters/{cluster}/runs/{run}", may: access.MayRead, serve: reads(a.getRun), summary: "One failover or switchover: its phases, the rules that decided it, who did what"},
 			{id: "list-runs", route: "GET /v1/runs", may: access.MayRead, part: true, serve: reads(a.listRuns), summary: "The latest failovers and switchovers of all clusters"},
 			{id: "switchover", route: "POST /v1/clusters/{cluster}/switchover", may: access.MaySwitch, urgent: true, order: true, serve: raw(a.switchover), summary: "Move a cluster to another member in good order"},
+			{id: "pause-cluster", route: "POST /v1/clusters/{cluster}/pause", may: access.MaySwitch, serve: answers(a.setMaintenance(true)), summary: "Put a lease cluster into maintenance mode"},
+			{id: "resume-cluster", route: "POST /v1/clusters/{cluster}/resume", may: access.MaySwitch, urgent: true, serve: answers(a.setMaintenance(false)), summary: "End the maintenance mode of a lease cluster"},
 			{id: "epoch-token", route: "GET /v1/clusters/{cluster}/token", may: access.MayUseKeys, live: true, serve: answers(a.epochToken), absent: lacks(o.Sign == nil, entry.CodeInvalid, "this witness signs nothing"), summary: "A signed token for the present holder, with its epoch"},
 			{id: "list-tasks", route: "GET /v1/clusters/{cluster}/tasks", may: access.MayUseKeys, urgent: true, routine: true, serve: reads(a.listTasks), summary: "The running steps of plans that are for the agent on one host"},
 			{id: "end-task", route: "POST /v1/clusters/{cluster}/tasks/{execution}/{step}", may: access.MayUseKeys, urgent: true, serve: answers(a.endTask), summary: "An agent says how its step has ended"},

@@ -117,6 +117,8 @@ var calls = map[string]struct {
 	"list-runs":             {"/v1/runs", "", everybody},
 	"switchover":            {"/v1/clusters/demo/switchover", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"prepare-cluster":       {"/v1/clusters/demo/prepare", `{"state":"prepare","reason":"r"}`, []string{"admin", "operator"}},
+	"pause-cluster":         {"/v1/clusters/demo/pause", `{"reason":"r"}`, []string{"admin", "operator"}},
+	"resume-cluster":        {"/v1/clusters/demo/resume", `{"reason":"r"}`, []string{"admin", "operator"}},
 	"list-plans":            {"/v1/plans", "", everybody},
 	"get-plan":              {"/v1/plans/demo", "", readers},
 	"start-plan":            {"/v1/plans/demo/executions", `{"reason":"r"}`, []string{"admin", "operator"}},

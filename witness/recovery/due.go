@@ -223,6 +223,8 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		return say(true, "%s holds %s with epoch %d", c.Holder, c.Name, c.Epoch)
 	case s.Kind == StepCheck:
 		return v.checked(e, s, c), true
+	case s.Until == UntilWritable && c.FailedPromotion(e.ID) != nil: // The former primary may be writable again.
+		return Outcome{Rule: "switchover.promotion", Text: c.FailedPromotion(e.ID).Text}, true
 	case s.Until != "":
 		ok, text := v.until(e, s, c)
 		return say(ok, "%s", text)

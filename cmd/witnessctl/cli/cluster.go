@@ -99,6 +99,8 @@ excludes one, such as two_node, is taken out.
 					"  witnessctl cluster adopt pg1.yml pg2.yml --site pg1=north,pg2=south --site-failover sync --fencing self\n" +
 					"  witnessctl cluster adopt --corosync /etc/corosync/corosync.conf",
 			},
+			a.pauseCommand(),
+			a.resumeCommand(),
 			a.testFencingCommand(),
 			{
 				use: "remove CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: recorded, flags: a.removeCluster, short: "Take a cluster away, with the hosts and devices that only it has",
@@ -171,6 +173,11 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 		t.add(m.Name, dash(m.Host), m.Role, dash(m.State), tl, lag, ready)
 	}
 	t.write(w)
+	for _, m := range c.Members {
+		for _, warning := range m.Warnings {
+			fmt.Fprintf(w, "warning     %s: %s\n", m.Name, warning)
+		}
+	}
 	holder := "nobody"
 	if c.Holder != "" {
 		holder = fmt.Sprintf("%s on %s since %s", c.Holder, dash(c.HolderHost), since(c.HeldFor))
@@ -207,11 +214,7 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 		fmt.Fprintf(w, "change      prepared %s, by %s: %s\n", until, p.By, p.Reason)
 	}
 	if r := c.Release; r != nil {
-		by := ""
-		if r.By != "" {
-			by = " by " + r.By
-		}
-		fmt.Fprintf(w, "released    %s from epoch %d: %s%s\n", r.Member, r.Epoch, r.Grade, by)
+		fmt.Fprintf(w, "released    %s from epoch %d: %s\n", r.Member, r.Epoch, r.Describe())
 	}
 	if c.Run != nil {
 		fmt.Fprintf(w, "under way   %s %d: witnessctl cluster history %s --run %d\n", c.Run.Kind, c.Run.ID, c.Name, c.Run.ID)

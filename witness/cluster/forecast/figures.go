@@ -44,8 +44,24 @@ func (f *Forecast) time(t *trial) string {
 	default:
 		f.note("forecast.time", "", "by the heartbeat of its quorum device; corosync may need longer for a new ring, and Pacemaker moves resources after that")
 	}
+	if backlog := t.applyLag(); backlog > 0 {
+		took += backlog
+		from += ", including its backlog of unapplied changes"
+		f.note("forecast.apply-lag", "lag="+words.Span(backlog), "applying the backlog is assumed to take as long as it has been waiting")
+	}
 	f.Seconds = took.Round(100 * time.Millisecond).Seconds()
 	return fmt.Sprintf("about %s (%s)", about(took), from)
+}
+
+// applyLag returns the longest apply lag of the possible successors in a lease cluster.
+func (t *trial) applyLag() (longest time.Duration) {
+	if t.was.Spec.Kind != lease.Name {
+		return 0
+	}
+	for _, member := range t.successors {
+		longest = max(longest, lease.ApplyLag(t.was, member))
+	}
+	return longest
 }
 
 // noticed returns after how long the lease died in a trial.

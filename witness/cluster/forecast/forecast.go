@@ -180,17 +180,33 @@ func (t *trial) hindrance() string {
 	case noSuccessor != nil:
 		return noSuccessor.Error()
 	case c.Settings.Pause:
-		return "Patroni is in maintenance mode"
+		return "the cluster is in maintenance mode"
 	case t.verdict.Decisive == ruleGate:
 		return "it would keep the vote until a person has it powered off"
 	case c.Holder == "":
-		return "no member could"
+		return "no member could" + t.unfitMembers()
 	case !c.Lost():
 		return "its leader key has no lease that could end"
 	case i < 0 || t.verdict.Decisive == "fence.unproven":
 		return "no witness could fence " + t.host + " and no other evidence holds"
 	}
 	return t.verdict.Findings[i].Text
+}
+
+// unfitMembers lists, in parentheses, why each surviving member could not be promoted.
+func (t *trial) unfitMembers() string {
+	var reasons []string
+	c := t.cluster()
+	for i := range c.Members {
+		m := &c.Members[i]
+		if reason := t.State.Unfit(c, m); reason != "" && !t.loses(m.Name) {
+			reasons = append(reasons, m.Name+": "+reason)
+		}
+	}
+	if len(reasons) == 0 {
+		return ""
+	}
+	return " (" + words.Some(reasons, 3) + ")"
 }
 
 // way says what the successor waits for.

@@ -88,14 +88,14 @@ func TestSentences(t *testing.T) {
 		"pg2 would take over in about 30 s (by its settings) and lose about 2.0 kB": demo(t, nil, memlog.Put("status", `{"optime":9000000}`, 0)),
 		"and lose an unknown amount": demo(t, nil, replica(2, 0, "")),
 
-		"nobody would take over, because no witness could fence h1 and no other evidence holds.": demo(t, nil, broken),
-		"nobody would take over, because no member of demo can take over from pg1":               demo(t, nil, replica(2, 3000, `"nofailover":true`)),
-		"nobody would take over, because no member could.":                                       demo(t, unfenced, replica(2, 3000, `"nofailover":true`)),
-		"nobody would take over, because Patroni is in maintenance mode.":                        demo(t, nil, config(`{"pause":true}`)),
-		"because Patroni is in maintenance mode":                                                 demo(t, unfenced, config(`{"pause":true}`)),
-		"because the witnesses are in touch with nobody who could take over":                     demo(t, nil, gone("w1", host.SignalReach), gone("w2", host.SignalReach), gone("w1", host.SignalSession)),
-		"A change is under way: h1 is powered off when the time of":                              demo(t, nil, cluster.LeaseRevoke{ID: 1}),
-		"It is down already: demo is in Patroni's maintenance mode":                              demo(t, nil, config(`{"pause":true}`), cluster.LeaseRevoke{ID: 1}, says("w1", host.Observation{Kind: host.SignalReach, Down: true}), says("w2", host.Observation{Kind: host.SignalReach, Down: true})),
+		"nobody would take over, because no witness could fence h1 and no other evidence holds.":            demo(t, nil, broken),
+		"nobody would take over, because no member of demo can take over from pg1":                          demo(t, nil, replica(2, 3000, `"nofailover":true`)),
+		"nobody would take over, because no member could (pg2: tagged nofailover, pg3: tagged nofailover).": demo(t, unfenced, replica(2, 3000, `"nofailover":true`)),
+		"nobody would take over, because the cluster is in maintenance mode.":                               demo(t, nil, config(`{"pause":true}`)),
+		"because the cluster is in maintenance mode":                                                        demo(t, unfenced, config(`{"pause":true}`)),
+		"because the witnesses are in touch with nobody who could take over":                                demo(t, nil, gone("w1", host.SignalReach), gone("w2", host.SignalReach), gone("w1", host.SignalSession)),
+		"A change is under way: h1 is powered off when the time of":                                         demo(t, nil, cluster.LeaseRevoke{ID: 1}),
+		"It is down already: demo is in Patroni's maintenance mode":                                         demo(t, nil, config(`{"pause":true}`), cluster.LeaseRevoke{ID: 1}, says("w1", host.Observation{Kind: host.SignalReach, Down: true}), says("w2", host.Observation{Kind: host.SignalReach, Down: true})),
 	} {
 		before := l.State().Hash()
 		must.Contain(t, sentence(l), want)

@@ -39,7 +39,9 @@ func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Ur
 		return Now
 	case m.Acquire && c.Holder == "" && mayGrant(s, c, m.Member, now) == nil:
 		return Now
-	case moved && now-own.At >= TTL(c.Spec):
+	case m.marksStaleReplica(c, now):
+		return Now
+	case moved && (now-own.At >= TTL(c.Spec) || m.reachesTarget(c)):
 		return Later
 	}
 	return Nothing
@@ -62,6 +64,7 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 	if spec := c.Spec.Member(c.Holder); spec != nil {
 		out.Addresses, out.Port, out.Base = s.HostAddresses(spec.Host), spec.Port, r.Base
 	}
+	out.Maintenance = c.Settings.Pause
 	for _, member := range c.Spec.Members {
 		endpoint := Endpoint{Member: member.Name, Addresses: s.HostAddresses(member.Host), Port: member.Port}
 		out.Members = append(out.Members, endpoint)
@@ -73,6 +76,7 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 		out.Do, out.Why, changing = Serve, fmt.Sprintf("%s holds %s with epoch %d", m.Member, c.Name, c.Epoch), false
 		if why := mustMove(s, c, now); why != "" {
 			out.Do, out.Why = Release, why
+			out.RollBack = shouldRollBack(s, c, now)
 		} else if to, asked := wished(s, c); to != "" {
 			pause = min(pause, max(asked+TTL(c.Spec)/3-now, hurry))
 		}
@@ -142,6 +146,13 @@ func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
 	// Not before the target has called once: from then on it calls often, and clients wait no longer than they must.
 	if to, since := wished(s, c); to != "" && to != c.HolderHost && now-since >= TTL(c.Spec)/3 {
 		return fmt.Sprintf("%s is to move to %s", c.Name, to)
+	}
+	if shouldRollBack(s, c, now) {
+		return fmt.Sprintf("the promotion of %s has not finished within %s (promote_timeout), and %s can serve again",
+			c.Holder, PromoteTimeout(c.Spec), Of(c).Before.Member)
+	}
+	if slices.ContainsFunc(s.Group(c), func(o *cluster.Cluster) bool { return keepsPrimary(o, now) }) {
+		return ""
 	}
 	if own := Of(c).Copy(c.Holder).Report; !own.Ready && (own.Primary || now-c.HolderSince > TTL(c.Spec)) {
 		if fit, _ := candidates(s, c); len(fit) > 0 {

@@ -1,6 +1,7 @@
 package lease
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
 	"fmt"
@@ -45,9 +46,9 @@ type Positions struct {
 func (Said) CommandName() string      { return "lease-said" }
 func (Positions) CommandName() string { return "lease-positions" }
 
-// Commands are these two.
+// Commands returns the commands that lease clusters add to the Raft log.
 func (Kind) Commands() []entry.Row[cluster.Tx] {
-	return []entry.Row[cluster.Tx]{entry.On(2, said), entry.On(2, positions)}
+	return []entry.Row[cluster.Tx]{entry.On(2, said), entry.On(2, positions), entry.On(2, setMaintenance)}
 }
 
 // SessionID returns the id of a session's lease in the key space. Who reads it there does not learn the session from it.
@@ -183,6 +184,7 @@ func report(tx cluster.Tx, m *Said) {
 	follows := !holds && now.Follows != 0 && now.Follows == r.Data.Epoch
 	if follows && own.Line < now.Follows {
 		own.Line, own.High = now.Follows, nil
+		own.Lag.retarget(r.Copy(r.Data.Member).High, tx.State.Now)
 	}
 	// Only under a living holder may it leave a history, and enter one only if the report is surely not late: else that may be
 	// the copy that it had before it was made anew.
@@ -190,6 +192,9 @@ func report(tx cluster.Tx, m *Said) {
 	emptied := now.Position.sum() < own.High.sum() && (now.Position.sum() == 0 || holds && !now.Primary)
 	if len(now.Position) > 0 && (!c.Lost() && (holds || follows) && !emptied || own.Line > 0 && goesOn) {
 		own.reach(now.Position)
+	}
+	if !holds {
+		trackReplica(c, own, follows, tx.State.Now)
 	}
 	switch {
 	case holds:
@@ -224,6 +229,9 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was Report) {
 			Text: c.Holder + words.Either(now.Mode == Alone, " acknowledges writes by itself: no other member can take over", " has each write on another member before it acknowledges it"),
 		})
 	}
+	r.Data.Promoted = r.Data.Promoted || now.Primary
+	trackUnreplicated(tx, c)
+	markStaleReplicas(c, tx.State.Now)
 	if now.Primary && now.Guard.rank() < r.Guard.rank() {
 		r.Guard = now.Guard
 	}
@@ -234,6 +242,34 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was Report) {
 	if ignored(c, tx.State.Now) {
 		tx.Phase(c, "given-up", c.Holder+" has not handed over: the target is not ready any more, or its own log says why")
 		tx.EndRun(c, cluster.RunFailed, "")
+	}
+}
+
+// trackUnreplicated follows the primary's [Report.Unreplicated], in an edited record. Only a report
+// with a position withdraws it, so that a primary that crashes cannot make its replicas look complete.
+func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
+	r := Of(c)
+	primary := r.Copy(c.Holder)
+	reason := primary.Report.Unreplicated
+	isWithdrawn := r.Data.Unreplicated != "" && primary.Report.isHealthyPrimary()
+	if reason == "" && !isWithdrawn {
+		return
+	}
+	if r.Data.Unreplicated == "" {
+		tx.Event(entry.Event{
+			Kind: "replication-broken", Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+			Text: fmt.Sprintf("no member can take over from %s: %s", c.Holder, reason),
+		})
+	}
+	r.Data.Unreplicated = reason
+	// Positions may have started again from zero, so the highest ones so far no longer compare.
+	for i := range r.Copies {
+		if replica := &r.Copies[i]; replica != primary {
+			replica.High = nil
+		}
+	}
+	if len(primary.Report.Position) > 0 {
+		primary.High = primary.Report.Position
 	}
 }
 
@@ -254,6 +290,10 @@ func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 		r.Data = Data{Epoch: min(r.Data.Epoch, 1) * c.Epoch, Member: m.Member, Mode: r.Data.Mode}
 	}
 	r.Before, r.Data = r.Data, Data{Member: m.Member, Mode: words.Either(r.Data.Mode == "", "", Alone)}
+	if r.Before.Member == m.Member {
+		r.Data.Unreplicated = r.Before.Unreplicated
+	}
+	own.Lag = Lag{}
 	if r.Before.Epoch > 0 || len(own.Report.Position) > 0 {
 		r.Data.Epoch, own.Line, own.High = c.Epoch, c.Epoch, own.Report.Position
 	}
@@ -275,13 +315,17 @@ func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 func release(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 	holds := m.holds(c) && (m.Epoch == c.Epoch || m.Epoch == 0 && m.Leave)
 	if holds {
-		unused := m.Unused && !Of(c).Copy(m.Member).Report.Primary
+		unused := m.acceptedNoWrite(c)
 		m.Report.After, m.Report.Primary = c.Epoch, false
 		if seq := Of(c).Copy(m.Member).Report.Seq; m.Report.Seq < seq { // this is its last word all the same
 			m.Report.Seq, m.Report.Mode = seq, ""
 		}
 		report(tx, m) // its last promise
-		tx.GiveUp(tx.State.Cluster(c.Name), m.Report.Why)
+		failed := m.Report.Failure != ""
+		if failed {
+			recordFailure(tx, m)
+		}
+		tx.GiveUp(tx.State.Cluster(c.Name), cmp.Or(m.Report.Failure, m.Report.Why), failed)
 		if c = tx.CopyOf(c.Name); unused {
 			r := edit(c)
 			r.Data = r.Before

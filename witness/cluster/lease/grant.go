@@ -23,6 +23,7 @@ func mayGrant(s *cluster.Registry, c *cluster.Cluster, member string, now entry.
 		why func() string
 	}{
 		{"lease.ready", func() string { return unready(s, c, member) }},
+		{RuleMaintenance, func() string { return maintenanceReason(s, c, member, now) }},
 		{"grant.arriving", func() string { return unheard(s, c, member) }},
 		{cluster.BehindRule, func() string { return cmp.Or(behind(c, member), unsettled(s, c, member, now)) }},
 		{"lease.group", func() string { return apart(s, c, member) }},
@@ -90,11 +91,19 @@ func behind(c *cluster.Cluster, member string) string {
 	r := Of(c)
 	m, d := r.Copy(member), r.Data
 	at, last := m.Report.Position, r.Copy(d.Member)
+	replacesPrimary := member != d.Member && !m.Report.Primary
 	switch {
 	case accepts(c, member):
 		return ""
+	case replacesPrimary && d.Unreplicated != "":
+		return fmt.Sprintf("it may lack writes of %s: %s", d.Member, d.Unreplicated)
+	case replacesPrimary && m.Report.NoFailover != "":
+		return m.Report.NoFailover
 	case m.Line < d.Epoch:
-		return fmt.Sprintf("its copy is older: it has not followed %s, who wrote in epoch %d", d.Member, d.Epoch)
+		return fmt.Sprintf("its copy is older: it has not followed %s, who wrote in epoch %d%s",
+			d.Member, d.Epoch, words.Because(m.Report.LinkError))
+	case replacesPrimary && staleReason(c, m) != "":
+		return staleReason(c, m)
 	case d.Mode == Alone && member != d.Member && !r.complete(m):
 		return d.Member + " has acknowledged writes by itself"
 	case c.Spec.MaxLag > 0 && at.Lag(last.High) > c.Spec.MaxLag:
@@ -106,6 +115,7 @@ func behind(c *cluster.Cluster, member string) string {
 		confirms := d.Mode == Sync && o != m && member != d.Member && o.Met >= d.Epoch && !(d.Orderly && r.complete(m))
 		switch has := o.Report.Position; {
 		case d.Epoch == 0 || o != m && o.Member == d.Member: // what only the holder had is what asynchronous means
+		case o != m && d.Unreplicated != "": // The position of a replica no longer compares with the primary's.
 		case o.Line >= d.Epoch && (o == m || c.Lost()) && !at.Covers(o.High):
 			return fmt.Sprintf("it has %s, and %s had %s", at, words.Either(o == m, "itself", o.Member), o.High)
 		case confirms && (len(has) == 0 || o.Session == 0 && (!c.Lost() || o.Report.After != c.Epoch)):

@@ -1,7 +1,9 @@
 package lease
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 
 	"quorate/witness/cluster"
@@ -32,6 +34,10 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return of(health.CauseSwitchover, "%s moves from %s to %s", c.Name, c.HolderHost, to)
 	case c.Overdue != nil:
 		return of(health.CauseSilent, "%s holds %s with a live lease and may be gone: it misses its renewal (%s)", c.Holder, c.Name, c.Overdue.Detail)
+	case c.Settings.Pause && own.Primary && own.Ready:
+		return of(health.CausePaused, "%s", describeMaintenance(c))
+	case own.Unchecked != "" && own.Ready:
+		return of(health.CauseUnwell, "%s is primary of %s and is alive, but its agent cannot check it: %s", c.Holder, c.Name, own.Unchecked)
 	case !own.Primary || !own.Ready:
 		return of(health.CauseUnwell, "%s holds %s, and says: %s", c.Holder, c.Name, words.OrName(own.Why, "it takes no writes yet"))
 	case !candidate:
@@ -41,7 +47,22 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	case !k.Fences(c.Spec) && !s.HasEvidence(c):
 		return of(health.CauseNoDevice, "%s has no guard that %s trusts: only a person could say that it has stopped", c.Holder, c.Name)
 	}
-	return v.NextFailure(c)
+	return withApplyLag(s, c, v.NextFailure(c))
+}
+
+// withApplyLag lowers a health status if every candidate would have to apply a backlog first.
+func withApplyLag(s *cluster.Registry, c *cluster.Cluster, h health.Health) health.Health {
+	fit, _ := candidates(s, c)
+	best := slices.MinFunc(fit, func(a, b string) int { return cmp.Compare(ApplyLag(c, a), ApplyLag(c, b)) })
+	lag := ApplyLag(c, best)
+	if lag == 0 || h.Word != health.Protected && h.Word != health.Partial {
+		return h
+	}
+	lagging := health.Of(c.Name, health.CauseApplyLag, "find out what slows down or blocks replication on "+best,
+		"%s is primary; a failover would be delayed, because %s applies changes at least %s after receiving them", c.Holder, best, lag)
+	lagging.Do = append(lagging.Do, h.Do...)
+	lagging.Outlook = h.Outlook
+	return lagging
 }
 
 func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
@@ -55,6 +76,9 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 		} else {
 			may = append(may, m.Name)
 		}
+	}
+	if c.Settings.Pause && len(may) == 0 {
+		return health.Of(c.Name, health.CauseNoSuccessor, "", "there is no primary, and %s; %s", describeMaintenance(c), words.Some(not, 5))
 	}
 	fit, _ := candidates(v.State, c)
 	if len(may) > 0 || len(fit) > 0 && vacantFor(v.State, c, v.Now) < 2*TTL(c.Spec) {
@@ -92,6 +116,9 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 			w.ConfirmOff(name)
 		}
 	}
+	if c.Settings.Pause {
+		w.Add("the agents start no service in maintenance mode. When the maintenance is finished, run:", "", resumeCommand(c))
+	}
 	var lacking []string
 	for i := range c.Spec.Members {
 		spec := &c.Spec.Members[i]
@@ -112,7 +139,10 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		}
 	}
 	if stuck && len(lacking) > 0 {
-		w.Add(fmt.Sprintf("only if the newest data is lost for good, go on with what %s has:", lacking[0]), "",
+		sortByData(c, lacking)
+		advice := fmt.Sprintf("of the members that are ready, %s has the newest data (%s). "+
+			"Promote it only if no better copy can be recovered:", lacking[0], describePositions(c, lacking))
+		w.Add(advice, "",
 			fmt.Sprintf("witnessctl switchover %s --to %s --override %s --reason 'I accept the loss'", c.Name, lacking[0], cluster.BehindRule))
 	}
 }

@@ -3,6 +3,7 @@ package lease
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -162,6 +163,9 @@ func candidates(s *cluster.Registry, c *cluster.Cluster) (fit, others []string) 
 
 // ruleCandidate: could anybody take over?
 func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Finding) {
+	if c.Settings.Pause {
+		return false, health.Finding{Rule: "candidate.exists", Verdict: health.No, Text: describeMaintenance(c)}
+	}
 	fit, others := candidates(s, c)
 	text := fmt.Sprintf("%s can take over from %s", strings.Join(fit, " and "), c.Holder)
 	if len(fit) == 0 {
@@ -202,6 +206,7 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 	refuse := func(rule, format string, args ...any) { q.Plan(rule, fmt.Sprintf(format, args...)).Refuse = true }
 	fit, others := candidates(s, c)
 	if to == "" && len(fit) > 0 {
+		slices.SortStableFunc(fit, func(a, b string) int { return cmp.Compare(ApplyLag(c, a), ApplyLag(c, b)) })
 		to = fit[0]
 	}
 	forced := q.Request.Overrides(cluster.BehindRule)
@@ -219,6 +224,9 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		refuse("switchover.target", "%s holds %s already", to, c.Name)
 	case unready(s, c, to) != "":
 		refuse("switchover.target", "%s cannot take over: %s", to, unready(s, c, to))
+	case !c.Lost() && ApplyLag(c, to) > 0:
+		refuse("switchover.apply-lag", "%s applies changes at least %s after receiving them, and nobody could write until it has "+
+			"caught up. Wait for that, and repeat the switchover", to, ApplyLag(c, to))
 	case !forced && unfitForAll(s, c, c.Spec.Member(to).Host) != "" && behind(c, to) == "":
 		refuse("lease.group", "%s cannot take over: %s", to, unfitForAll(s, c, c.Spec.Member(to).Host))
 	default:

@@ -55,6 +55,13 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	if d := TTL(c); d < minTTL || d > maxTTL || d%time.Second != 0 {
 		v.Add(p+".ttl", "the ttl of %q is %s; it has to be whole seconds, from %s to %s", c.Name, d, minTTL, maxTTL)
 	}
+	if least := max(TTL(c), minMaxLagTime); MaxLagTime(c) < least {
+		v.Add(p+".max_lag_time", "max_lag_time of %q is %s, so a healthy replica could count as stale; set at least %s",
+			c.Name, MaxLagTime(c), least)
+	}
+	if PromoteTimeout(c) < TTL(c) {
+		v.Add(p+".promote_timeout", "promote_timeout of %q is %s; set at least the ttl, %s", c.Name, PromoteTimeout(c), TTL(c))
+	}
 	if c.Grace < 0 || time.Duration(c.Grace) > time.Hour {
 		v.Add(p+".grace", "grace of %q must be between 0s and 1h", c.Name)
 	}
@@ -118,6 +125,7 @@ func (k Kind) Redeclare(tx cluster.Tx, c *cluster.Cluster) {
 		r.Move = &Move{Request: m.Request, To: m.To, Since: m.Since}
 	}
 	c.Settings = settings(c.Spec)
+	c.Settings.Pause = r.Maintenance != nil
 	show(c)
 }
 
@@ -136,7 +144,11 @@ func (Kind) MayDrop(c *cluster.Cluster) *entry.Error {
 }
 
 // Restore forgets what the copies were, which may be long ago. The next holder waits for the word of all members.
-func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.Own, c.Settle = &Record{}, entry.Forever }
+func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) {
+	c.Own = &Record{}
+	c.Settle = entry.Forever
+	c.Settings.Pause = false
+}
 
 // Load reads the record.
 func (Kind) Load(c *cluster.Cluster, own []byte) bool {

@@ -36,12 +36,23 @@ type Report struct {
 	Primary bool   `json:"primary,omitempty" doc:"the service takes writes. DNS names a holder from then on"`
 	Why     string `json:"why,omitempty" maxLength:"500" doc:"why it is not ready"`
 
+	Unchecked string   `json:"unchecked,omitempty" maxLength:"500" doc:"why the primary cannot be checked although it is alive. This never causes a failover"`
+	Failure   string   `json:"failure,omitempty" maxLength:"500" doc:"in a release: the failure that made the primary step down. Absent if the release was planned"`
+	Warnings  []string `json:"warnings,omitempty" maxItems:"8" doc:"questionable settings, up to 500 bytes each. They are shown, and affect no decision"`
+
+	Maintenance bool `json:"maintenance,omitempty" doc:"the member knows that the cluster is in maintenance mode"`
+
 	MayBePrimary bool `json:"may_be_primary,omitempty" doc:"the member has no lease, and its service accepts writes or has not been checked. No other member gets the first lease meanwhile"`
 
 	Position Position `json:"position,omitempty" maxProperties:"32" doc:"what it has received, applied or not: a number for each history. None for a service without data"`
 	Follows  uint64   `json:"follows,omitempty" doc:"the epoch whose holder it is connected to now, as a true copy"`
 	After    uint64   `json:"after,omitempty" doc:"the epoch of which it had heard that it is over, before it read its position"`
 	Lost     string   `json:"lost,omitempty" maxLength:"500" doc:"what it had as a former holder that its successor has not; this becomes an event"`
+
+	LinkError    string `json:"link_error,omitempty" maxLength:"500" doc:"why a replica is not connected to the primary"`
+	ApplyLag     int64  `json:"apply_lag,omitempty" minimum:"0" maximum:"31536000" doc:"seconds for which received changes have been waiting to be applied. Round it down coarsely, and leave out short waits: any value prevents a switchover to this member"`
+	NoFailover   string `json:"no_failover,omitempty" maxLength:"500" doc:"why this member must not replace another one without an operator's override"`
+	Unreplicated string `json:"unreplicated,omitempty" maxLength:"500" doc:"why the primary may have writes that its replicas lack whatever their positions are. No other member is promoted meanwhile"`
 
 	Mode Mode   `json:"mode,omitempty" enum:"sync,alone" doc:"of the holder. sync: each acknowledged write is on another member. alone: not so, and no other member may take over; say it, and wait for the answer, before you stop waiting for them. None: asynchronous"`
 	Seq  uint64 `json:"seq,omitempty" doc:"rises within a session whenever mode changes, and may at any time: a report with a lower one is late, and ignored"`
@@ -52,10 +63,21 @@ type Report struct {
 	StartsReadOnly bool `json:"starts_read_only,omitempty" doc:"after a boot the service accepts no writes until it acquires the lease. Required for automatic power-on"`
 }
 
-const maxHistory = 128
+// Limits of a [Report].
+const (
+	MaxWarnings = 8
+	MaxText     = 500      // The length of each text, in bytes.
+	MaxApplyLag = 31536000 // One year, in seconds.
+	maxHistory  = 128
+)
 
 // Validate refuses what the bounds in the tags cannot.
 func (r *Report) Validate() *entry.Error {
+	for _, warning := range r.Warnings {
+		if len(warning) > MaxText {
+			return entry.Errorf(entry.CodeInvalid, "a warning has %d bytes; the limit is %d", len(warning), MaxText)
+		}
+	}
 	for history := range r.Position {
 		if len(history) > maxHistory {
 			return entry.Errorf(entry.CodeInvalid, "a history in the position has %d bytes; the limit is %d", len(history), maxHistory)
@@ -99,6 +121,9 @@ type Answer struct {
 	Mode      Mode     `json:"mode,omitempty" enum:"sync,alone" doc:"as the log has it"`
 
 	Members []Endpoint `json:"members,omitempty" doc:"all members of the cluster, including the caller"`
+
+	RollBack    bool `json:"roll_back,omitempty" doc:"with release: the promotion took too long. Let the former primary acquire the lease"`
+	Maintenance bool `json:"maintenance,omitempty" doc:"the cluster is in maintenance mode: do not start or repair the service"`
 }
 
 // Advice is what a member has to do next.

@@ -25,6 +25,10 @@ type Record struct {
 	HolderOrigin Origin `json:"holder_origin,omitzero"`
 	Reboot       Reboot `json:"reboot,omitempty"`
 
+	// Maintenance is set while the cluster is in maintenance mode, and ResumedAt is when that last ended.
+	Maintenance *Maintenance `json:"maintenance,omitempty"`
+	ResumedAt   entry.Time   `json:"resumed_at,omitempty"`
+
 	Move *Move      `json:"move,omitempty"`
 	Open entry.Time `json:"open,omitempty"` // when the first member came; head starts before the first grant count from it
 }
@@ -37,6 +41,11 @@ type Data struct {
 	Promised bool     `json:"promised,omitempty"` // Mode is that holder's own word, and not assumed
 	Final    Position `json:"final,omitempty"`    // all that it wrote, if it could tell after its end
 	Orderly  bool     `json:"orderly,omitempty"`  // it told so with its release: no crash can have taken any of it
+
+	// Promoted reports that the primary of this epoch has been seen to accept writes.
+	Promoted bool `json:"promoted,omitempty"`
+	// Unreplicated is that primary's [Report.Unreplicated]. It outlives the primary's session.
+	Unreplicated string `json:"unreplicated,omitempty"`
 }
 
 // Copy is what is known of one member. It outlives its sessions.
@@ -49,6 +58,8 @@ type Copy struct {
 	Met     uint64     `json:"met,omitempty"`  // the last epoch in which it had a session, and so may have followed
 	Line    uint64     `json:"line,omitempty"` // the last epoch that it has followed or held
 	High    Position   `json:"high,omitempty"` // the most that it had since: a server that restarts forgets what it had not applied
+
+	Lag Lag `json:"lag,omitzero"`
 
 	// Origin is the origin of the member's latest session, which may have ended.
 	Origin Origin `json:"origin,omitzero"`

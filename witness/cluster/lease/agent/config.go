@@ -34,7 +34,10 @@ type Lease struct {
 	Name    string        `yaml:"name"`
 	Member  string        `yaml:"member"`
 	Timeout time.Duration `yaml:"timeout"` // of start, promote and follow
-	Hooks   struct {
+	// BusyTimeout is how long a primary may be busy before another member may take over.
+	BusyTimeout time.Duration `yaml:"busy_timeout"`
+
+	Hooks struct {
 		Promoted string `yaml:"promoted"`
 		Demoted  string `yaml:"demoted"`
 	} `yaml:"hooks"`
@@ -118,6 +121,9 @@ func (l *Lease) check(seen map[string]bool) (faults []string) {
 	}
 	if l.Timeout = cmp.Or(l.Timeout, 10*time.Minute); l.Timeout < time.Second {
 		faults = append(faults, "timeout: has to be 1s at least")
+	}
+	if l.BusyTimeout = cmp.Or(l.BusyTimeout, time.Minute); l.BusyTimeout < time.Second {
+		faults = append(faults, "busy_timeout: must be at least 1s")
 	}
 	found := 0
 	for _, name := range words.SortedKeys(l.Sections) {

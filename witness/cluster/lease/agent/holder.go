@@ -42,6 +42,7 @@ type holder struct {
 // open completes s with what `run` and `exec` have in common, and creates the core.
 func (h *holder) open(p guard.Promise, s core.Setup) {
 	s.Lease, s.Member, s.Timeout = h.Name, h.Member, h.Timeout
+	s.BusyTimeout = h.BusyTimeout
 	s.Guard, s.Within = p.Guard, p.Within
 	s.NewSession = rand.Text
 	h.core, h.said = core.New(guard.Now(), s), map[string]string{}
@@ -174,7 +175,7 @@ func (h *holder) updateCluster(a lease.Answer) {
 	if !ok || len(a.Members) == 0 {
 		return
 	}
-	var next driver.Cluster
+	next := driver.Cluster{Maintenance: a.Maintenance}
 	for _, endpoint := range a.Members {
 		if endpoint.Member == h.Member {
 			next.Self = endpoint

@@ -38,7 +38,7 @@ func (h *holder) work(parent context.Context, j *core.Job) (r core.Result) {
 	case core.Down:
 		// Beside the work: a log that blocks must not keep the service open.
 		go h.log.Log(ctx, words.Either(j.Why == core.Ends, slog.LevelInfo, slog.LevelWarn), "stepping down: "+j.Why)
-		if r.Err = h.down(parent, ctx); r.Err == nil {
+		if r.Killed, r.Err = h.down(parent, ctx, j); r.Err == nil {
 			h.disarm(j)
 		}
 	case core.Disarm:
@@ -91,22 +91,23 @@ func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) erro
 	return nil
 }
 
-// down demotes while inTime lasts, and stops the service if that was not enough.
-func (h *holder) down(parent, inTime context.Context) error {
-	err := inTime.Err()
-	if err == nil {
-		err = h.Driver.Demote(inTime)
+// down demotes the service while inTime lasts, and stops it if that fails. killed reports the latter.
+func (h *holder) down(parent, inTime context.Context, j *core.Job) (killed bool, err error) {
+	if !j.Stopped {
+		if err = inTime.Err(); err == nil {
+			err = h.Driver.Demote(inTime)
+		}
 	}
 	ctx, cancel := context.WithTimeout(parent, h.stopLimit)
 	defer cancel()
-	if err != nil {
+	if killed = err != nil; killed {
 		go h.log.Warn("the service is stopped, since it was not demoted", "err", err)
 		if err := h.Driver.Stop(ctx); err != nil {
-			return err
+			return false, err
 		}
 	}
 	h.demoted(ctx, h.log)
-	return nil
+	return killed, nil
 }
 
 // disarm may fail: a guard that strikes all the same stops a service that takes no writes.

@@ -33,7 +33,7 @@ func (c *Core) nextWord(now time.Duration) *Call {
 		call.Verb = "renew"
 	case t == nil:
 	case c.mayRelease():
-		call.Verb, call.Body.Epoch, call.Body.Unused, call.Body.Leave = "release", t.epoch, !t.used, t.leave
+		call.Verb, call.Body.Epoch, call.Body.Unused, call.Body.Leave = "release", t.epoch, t.acceptedNoWrite(), t.leave
 		news = !t.released
 	case t.epoch != 0 || t.phase >= closing:
 		call.Verb = "renew"
@@ -62,6 +62,7 @@ func (c *Core) report(now time.Duration) lease.Report {
 	r.StartsReadOnly = c.status.StartsReadOnly
 	r.Why = cut(c.unready(now))
 	r.Ready = r.Why == ""
+	c.addDetails(&r)
 	if t := c.term; t != nil {
 		r.Primary, r.Mode = t.phase == serving, t.mode
 		// In a release, ready says that the position is all that was written.
@@ -78,8 +79,8 @@ func (c *Core) report(now time.Duration) lease.Report {
 }
 
 func cut(text string) string {
-	if len(text) > 500 {
-		text = text[:497] + "..."
+	if len(text) > lease.MaxText {
+		text = text[:lease.MaxText-3] + "..."
 	}
 	return strings.ToValidUTF8(text, "")
 }
@@ -101,7 +102,9 @@ func (c *Core) unready(now time.Duration) string {
 	case t != nil && t.epoch == 0 && t.armed == 0:
 		return "its guard is not armed yet"
 	case t != nil && c.bad >= patience: // the witnesses move the lease if somebody can take it
-		return c.status.Unfit
+		return cmp.Or(c.status.Unfit, c.trouble)
+	case t != nil && t.readOnly:
+		return "it was made read-only during maintenance"
 	case t != nil:
 		return ""
 	case c.Unable != nil:
@@ -113,13 +116,14 @@ func (c *Core) unready(now time.Duration) string {
 	case now < c.cool:
 		return "it has just failed: " + c.cooling
 	}
-	return cmp.Or(c.status.Unfit, c.cannot)
+	return c.status.Unfit
 }
 
 // Failed takes a call without an answer. rule is that of the refusal, if it was one.
 func (c *Core) Failed(now time.Duration, rule string) {
 	c.expire(now)
 	call := c.call
+	c.contacted = true
 	c.call, c.refused, c.nextCall = nil, true, now+min(c.ttl/20, 250*time.Millisecond)
 	if rule == lease.RuleDeferred || rule == cluster.RuleAddress { // These refusals last for a while.
 		c.nextCall = now + min(c.ttl/4, time.Second)
@@ -160,8 +164,12 @@ func (c *Core) Answered(now time.Duration, a lease.Answer) {
 	c.expire(now)
 	call := c.call
 	c.call, c.refused = nil, false
-	if a.Do != lease.Follow || a.Epoch != c.answer.Epoch {
-		c.cannot = ""
+	c.contacted = true
+	if a.Maintenance {
+		c.maintenanceUntil = now + c.ttl
+	}
+	if a.Epoch != c.answer.Epoch {
+		c.linkError = ""
 	}
 	if a.Do != lease.Follow {
 		c.connected = now
@@ -210,9 +218,13 @@ func (c *Core) hold(now time.Duration, call *Call, a lease.Answer) {
 	default:
 		c.lapse(now, "the witnesses say that it does not hold the lease: "+a.Why)
 	}
-	if a.Do == lease.Release && c.bad >= patience {
-		c.fail(now, c.status.Unfit)
-	} else if a.Do == lease.Release {
+	switch {
+	case a.Do != lease.Release || c.term == nil:
+	case c.bad >= patience:
+		c.fail(now, cmp.Or(c.status.Unfit, c.trouble))
+	case c.term.phase < serving && a.RollBack:
+		c.fail(now, a.Why)
+	default:
 		c.close(now, "the witnesses ask for it: "+a.Why)
 	}
 }

@@ -13,7 +13,7 @@ import (
 
 const (
 	assumedTTL = 10 * time.Second // until the witnesses have said theirs
-	patience   = 3                // bad looks in a row after which a holder steps down
+	patience   = 3                // failed checks in a row after which a primary reports that it is not ready
 )
 
 // Ends is why an agent steps down after [Core.Leave].
@@ -25,6 +25,8 @@ type Setup struct {
 	Guard         lease.Guard
 	Within        int64         // seconds, as in [lease.Report]
 	Timeout       time.Duration // of start, promote and follow
+	// BusyTimeout is how long a primary may be busy before another member may take over.
+	BusyTimeout time.Duration
 	// Linger, if it is not 0, limits how long a leaving agent waits for the answer to its release. The
 	// agent then also exits before its lease expires, so that its caller learns of the loss in time.
 	Linger     time.Duration
@@ -74,9 +76,16 @@ type Core struct {
 	cool     time.Duration
 	cooling  string // why
 
+	unchecked string        // Why the last check failed although the service is alive.
+	busySince time.Duration // When the service was first found busy; 0 if it is not.
+	contacted bool          // A call has ended, so maintenance mode is known if the witnesses are reachable.
+	// maintenanceUntil is one TTL after the last response in maintenance mode. A check may show the
+	// effect of an administrator's work only after the cluster has been resumed.
+	maintenanceUntil time.Duration
+
 	followed  uint64        // the epoch for which Follow has succeeded
 	connected time.Duration // when that was last seen to be of use
-	cannot    string        // why Follow fails
+	linkError string        // why Follow fails
 	lost      string
 }
 
@@ -97,6 +106,14 @@ type term struct {
 	released  bool // that was sent
 	mode      lease.Mode
 	alone     bool // the witnesses have logged mode alone
+
+	failure  string // Why the term ends, if that was not planned.
+	unopened bool   // Promote failed before the service could accept a write.
+	instance string // The run of the service that was promoted.
+	readOnly bool   // An administrator has made the primary read-only in maintenance mode.
+	stopped  bool   // An administrator has stopped the primary in maintenance mode.
+	// aloneUntil is how long a request to stop waiting for replicas may still take effect after it failed.
+	aloneUntil time.Duration
 }
 
 type phase int
@@ -118,6 +135,9 @@ func New(now time.Duration, s Setup) *Core {
 		c.stray(now, "an earlier agent may have left it open")
 	} else if c.joined {
 		c.begin(term{phase: closed, used: s.Before.Open})
+		if s.Before.Open {
+			c.term.failure = "its host restarted"
+		}
 	}
 	if c.joined {
 		c.term.release, c.term.leave = true, true
@@ -168,8 +188,10 @@ func (c *Core) Unreleased(now time.Duration) *lease.ReleaseCall {
 	}
 	call := lease.Call{Member: c.Member, Session: c.session, Report: c.report(now)}
 	call.Report.Seq++
-	return &lease.ReleaseCall{Call: call, Epoch: c.term.epoch, Unused: !c.term.used, Leave: true}
+	return &lease.ReleaseCall{Call: call, Epoch: c.term.epoch, Unused: c.term.acceptedNoWrite(), Leave: true}
 }
+
+func (t *term) acceptedNoWrite() bool { return !t.used || t.unopened }
 
 // Record returns what has to be on disk.
 func (c *Core) Record() Record {
@@ -194,7 +216,7 @@ func (c *Core) begin(t term) {
 
 // stray takes down a service that may write without a lease. The guard sees to it that this does not take for ever.
 func (c *Core) stray(now time.Duration, why string) {
-	c.begin(term{phase: closing, why: why, end: now + c.ttl, lapsed: true, used: true})
+	c.begin(term{phase: closing, why: why, failure: why, end: now + c.ttl, lapsed: true, used: true})
 }
 
 // close ends the term: there is no way back into it.
@@ -210,12 +232,16 @@ func (c *Core) close(now time.Duration, why string) {
 func (c *Core) fail(now time.Duration, why string) {
 	if c.term != nil && c.term.phase < closing {
 		c.cool, c.cooling = now+2*c.ttl, why
+		c.term.failure = why
 		c.close(now, why)
 	}
 }
 
 // lapse is close for a lease that cannot be counted on.
 func (c *Core) lapse(now time.Duration, why string) {
+	if c.term.phase < closing {
+		c.term.failure = why
+	}
 	c.close(now, why)
 	c.term.lapsed = true
 }

@@ -2,6 +2,7 @@ package core
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"time"
 
@@ -31,8 +32,11 @@ type Job struct {
 	Holder driver.Holder
 	Limit  time.Duration // of Down: not above 0 if it is too late for Demote
 	Why    string        // of Down
-	over   uint64
-	used   bool // the term, before Promote
+	// Stopped tells Down that the service was just found stopped. An administrator may be starting it
+	// again, so it must not be killed.
+	Stopped bool
+	over    uint64
+	used    bool // the term, before Promote
 }
 
 // Result is what came of a job.
@@ -40,6 +44,7 @@ type Result struct {
 	Status    driver.Status // of Look
 	Lost      string        // of Follow
 	Untouched bool          // Promote has failed before the driver was called
+	Killed    bool          // Down had to stop the service, because Demote failed
 	Err       error
 }
 
@@ -61,6 +66,7 @@ func (c *Core) nextWork(now time.Duration) *Job {
 		j.Verb = Disarm
 	case t != nil && t.phase == closing:
 		j.Verb, j.Why, j.Limit = Down, t.why, c.strikeAt(cmp.Or(t.armed, t.end))-now
+		j.Stopped = t.stopped
 		if t.stubborn {
 			j.Limit = 0
 		}
@@ -88,11 +94,12 @@ func (c *Core) due(now time.Duration) Verb {
 	case t != nil && s.Sync == driver.Joined:
 		return NotAlone
 	case t != nil:
-	case s.Role == driver.Stopped:
+	case s.Role == driver.Stopped && c.contacted && !c.answer.Maintenance:
 		return Start
 	case s.Role != driver.Replica || c.answer.Do != lease.Follow:
 	case c.followed != c.answer.Epoch:
 		return Follow
+	case c.answer.Maintenance:
 	case s.Position != nil && now >= c.connected+2*c.ttl:
 		// Not sooner: if the holder has died, a replica that is set up anew may drop what it has received.
 		return Follow
@@ -148,22 +155,31 @@ func (c *Core) Done(now time.Duration, r Result) {
 	case Follow:
 		c.lost, c.connected, c.nextJob = cmp.Or(r.Lost, c.lost), now, now+min(c.ttl/3, time.Second)
 		if r.Err == nil {
-			c.followed, c.cannot, c.status.Source = j.Holder.Epoch, "", ""
+			c.followed, c.linkError, c.status.Source = j.Holder.Epoch, "", ""
 		} else if !cancelled {
-			c.cannot = "it cannot follow: " + r.Err.Error()
+			c.linkError = r.Err.Error()
 		}
 	case Down, Disarm:
 		if t.stuck = r.Err; t.stuck != nil {
 			t.lapsed = true
 			return
 		}
+		if r.Killed && t.failure == "" {
+			t.failure = "the service could not be demoted, so the agent killed it"
+		}
 		t.phase, c.followed, c.over, c.giveUp = closed, 0, max(c.over, t.epoch), c.releaseDeadline(now)
-	case Promote, Alone: // an order that failed may still arrive, and nobody would know
+	case Alone:
+		if r.Err != nil { // The request may still take effect. No replica can take over meanwhile.
+			t.aloneUntil = now + 6*c.ttl
+		}
+	case Promote:
 		if r.Untouched { // so the other copies are as good as before
 			t.used = j.used
 		}
+		// The service is demoted and checked all the same, before the witnesses hear of this.
+		t.unopened = !j.used && errors.Is(r.Err, driver.ErrNotPromoted)
 		if r.Err != nil {
-			c.fail(now, string(j.Verb)+" has failed: "+r.Err.Error())
+			c.fail(now, "promote has failed: "+r.Err.Error())
 		} else if t.phase == granted {
 			t.phase = promoted
 		}
@@ -171,7 +187,7 @@ func (c *Core) Done(now time.Duration, r Result) {
 }
 
 func (c *Core) saw(now time.Duration, j *Job, r Result) {
-	was := c.status.Role
+	was, instance := c.status.Role, c.status.Instance
 	c.status, c.fresh, c.nextLook = r.Status, true, now+min(c.ttl/3, time.Second)
 	if j.over < c.over {
 		c.nextLook = now
@@ -179,48 +195,30 @@ func (c *Core) saw(now time.Duration, j *Job, r Result) {
 	switch {
 	case r.Err != nil:
 		// A service that hangs still starts the same way, and its host is likely to be fenced next.
-		c.status = driver.Status{StartsReadOnly: c.status.StartsReadOnly}
-		c.trouble = "its service does not answer: " + r.Err.Error()
+		c.status = driver.Status{StartsReadOnly: c.status.StartsReadOnly, Instance: instance}
+		c.trouble = describeFailedCheck(r.Err)
 	case c.status.Role == driver.Stopped:
 		if c.followed = 0; was != driver.Stopped {
 			c.trouble = ""
 		}
 	default:
 		c.trouble, c.after = "", j.over
+		if instance != c.status.Instance { // A restarted service has to be told to follow again.
+			c.followed = 0
+		}
 	}
+	c.noteSignOfLife(now, r.Err)
 	if c.follows() {
 		c.connected = now
+		c.linkError = ""
 	}
 	if t := c.term; t != nil && (t.phase == promoted || t.phase == serving) {
 		c.serve(now, t, r.Err == nil)
 	} else if t != nil && t.phase == closed && t.used && c.status.Role == driver.Primary { // nothing is released on a driver's word alone
 		c.stray(now, "it still takes writes")
 		again := c.term
+		again.failure = cmp.Or(t.failure, again.failure)
 		again.epoch, again.mode, again.release, again.leave, again.stubborn = t.epoch, t.mode, t.release, t.leave, t.why != ""
 	}
 	c.judge(now)
-}
-
-// serve judges the service of the holder.
-func (c *Core) serve(now time.Duration, t *term, answers bool) {
-	s := c.status
-	if c.bad++; answers && s.Unfit == "" {
-		c.bad = 0
-	}
-	switch {
-	case s.Idle:
-		c.close(now, "its service is not wanted here")
-	case answers && s.Role != driver.Primary:
-		c.fail(now, "its service is "+string(s.Role))
-	case !answers && c.bad >= patience:
-		c.fail(now, c.trouble)
-	case answers:
-		t.phase, t.mode = serving, lease.Alone
-		if s.Sync == "" {
-			t.mode = ""
-		} else if s.Sync == driver.InSync && t.epoch != 0 { // one that moves in has Promote yet to come
-			t.mode = lease.Sync
-		}
-		t.alone = t.alone && t.mode == lease.Alone
-	}
 }

@@ -64,6 +64,10 @@ type machine struct {
 	hung       bool
 	unfit      string
 	promotions int
+
+	checkErr error // What every check returns, for a service that is alive.
+	stalls   bool  // Promote waits for a backlog that is never applied.
+	starts   int   // How often the service has been started.
 }
 
 func (w *world) after(d time.Duration, do func()) {
@@ -98,7 +102,7 @@ func (w *world) delay() time.Duration {
 func (w *world) start(m *machine) {
 	session := func() string { return fmt.Sprint("session-", w.Uint64()) }
 	m.spent, m.frozen = 0, 0
-	m.core = core.New(w.now, core.Setup{Lease: "db", Member: m.name, Guard: lease.Software, Within: 1, Timeout: time.Minute, NewSession: session, Before: m.disk, Rebooted: m.rebooted})
+	m.core = core.New(w.now, core.Setup{Lease: "db", Member: m.name, Guard: lease.Software, Within: 1, Timeout: time.Minute, BusyTimeout: 10 * ttl, NewSession: session, Before: m.disk, Rebooted: m.rebooted})
 	if m.rebooted {
 		m.boots++
 	}
@@ -127,7 +131,14 @@ func (w *world) step(m *machine) {
 		}
 		w.tell(m, c, func() { c.Armed(w.now, a, err) })
 	}
-	if j := s.Job; j != nil {
+	if j := s.Job; j != nil && j.Verb == core.Promote && m.stalls {
+		w.later = append(w.later, func() bool {
+			if m.cancelled {
+				c.Done(w.now, core.Result{Err: driver.ErrNotPromoted})
+			}
+			return m.cancelled
+		})
+	} else if j != nil {
 		// A look is as old as it can be, and an order takes effect as late.
 		seen, d := w.status(m), min(w.delay(), max(j.Limit, 0))
 		w.after(d, func() {
@@ -202,7 +213,10 @@ func (w *world) copies(m *machine) bool {
 }
 
 func (w *world) status(m *machine) core.Result {
-	s := driver.Status{Role: m.role, Unfit: m.unfit}
+	if m.checkErr != nil {
+		return core.Result{Err: m.checkErr}
+	}
+	s := driver.Status{Role: m.role, Unfit: m.unfit, Instance: fmt.Sprint(m.starts)}
 	switch near := w.copies(w.peer(m)) && w.peer(m).rows.Covers(m.rows); {
 	case m.hung || w.oneIn(40):
 		return core.Result{Err: errors.New("no answer")}
@@ -232,7 +246,7 @@ func (w *world) work(m *machine, j *core.Job) core.Result {
 	case m.hung || m.cancelled || m.role == driver.Stopped && j.Verb != core.Start:
 		return failed
 	case j.Verb == core.Start && m.role == driver.Stopped:
-		m.role, m.source = driver.Replica, nil
+		m.startService()
 	case j.Verb == core.Promote && m.timid:
 		return core.Result{Err: failed.Err, Untouched: true}
 	case j.Verb == core.Promote && w.now >= m.core.OpenUntil():
@@ -255,3 +269,8 @@ func (w *world) work(m *machine, j *core.Job) core.Result {
 }
 
 func (w *world) cluster() *cluster.Cluster { return w.State().Cluster("db") }
+
+func (m *machine) startService() {
+	m.role, m.source = driver.Replica, nil
+	m.starts++
+}

@@ -1,0 +1,96 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/httpapi"
+)
+
+const maintenancePoll = 200 * time.Millisecond
+
+func (a *app) pauseCommand() command {
+	return command{
+		use: "pause CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason,
+		flags: a.setMaintenance("pause"), short: "Put a lease cluster into maintenance mode",
+		long: `pause stops automatic failover of a lease cluster, like "patronictl pause". You can
+then stop, restart and reconfigure the servers. The agents start no server and repair
+no replication, and no host is powered off. A switchover is still possible.
+
+The primary still needs its lease and its agent. A restarted primary accepts writes
+again as soon as its agent has checked its data.
+
+The command returns when every running agent has confirmed maintenance mode.
+
+` + exitHelp,
+		example: "  witnessctl cluster pause shop --reason 'upgrade MariaDB'",
+	}
+}
+
+func (a *app) resumeCommand() command {
+	return command{
+		use: "resume CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason,
+		flags: a.setMaintenance("resume"), short: "End the maintenance mode of a lease cluster",
+		long: `resume allows automatic failover again, and the agents start servers that are stopped.
+If the primary does not come back within one ttl, another member takes over.
+
+` + exitHelp,
+		example: "  witnessctl cluster resume shop --reason 'the upgrade is finished'",
+	}
+}
+
+func (a *app) setMaintenance(verb string) func(*cobra.Command) action {
+	return func(c *cobra.Command) action {
+		timeout := c.Flags().Duration("timeout", 30*time.Second, "how long to wait for the agents to confirm")
+		return func(ctx context.Context, args []string) error {
+			var response httpapi.MaintenanceResponse
+			request := post(path("clusters", args[0], verb), httpapi.MaintenanceRequest{By: a.by, Reason: a.reason})
+			if err := a.send(ctx, request.repeatable(), &response); err != nil {
+				return err
+			}
+			if err := a.waitForAgents(ctx, &response, *timeout); err != nil {
+				return err
+			}
+			return a.print(&response, func(w io.Writer) {
+				if response.Maintenance {
+					fmt.Fprintf(w, "%s is in maintenance mode. It does not fail over until you run `witnessctl cluster resume %[1]s`.\n", args[0])
+				} else {
+					fmt.Fprintf(w, "%s is no longer in maintenance mode. `witnessctl cluster show %[1]s` shows its health.\n", args[0])
+				}
+			})
+		}
+	}
+}
+
+// waitForAgents returns when every member with a session has reported the new mode.
+func (a *app) waitForAgents(ctx context.Context, change *httpapi.MaintenanceResponse, timeout time.Duration) error {
+	deadline := time.Now().Add(timeout)
+	for attempt := 0; ; attempt++ {
+		var body struct{ Cluster httpapi.ClusterView }
+		if err := a.get(ctx, path("clusters", change.Cluster), query("consistent", "true"), &body); err != nil {
+			return err
+		}
+		var waiting []string
+		for _, m := range body.Cluster.Members {
+			if m.Role != httpapi.RoleAbsent && m.Maintenance != change.Maintenance {
+				waiting = append(waiting, m.Name)
+			}
+		}
+		if len(waiting) == 0 {
+			return nil
+		}
+		names := strings.Join(waiting, ", ")
+		if attempt == 0 {
+			a.say("waiting for the agents of %s to confirm", names)
+		}
+		if time.Now().After(deadline) || !pause(ctx, maintenancePoll) {
+			return fmt.Errorf("the witnesses have changed the mode of %s, but the agents of %s have not confirmed it. "+
+				"Check that those agents run, and repeat the command", change.Cluster, names)
+		}
+	}
+}

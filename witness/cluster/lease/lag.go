@@ -1,0 +1,209 @@
+package lease
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// Lag is measured in time, because the unit of a position differs between services.
+//
+// A replica is marked as stale only by a report of a healthy primary. The failure of the primary
+// disconnects every replica, and must not make them stale. The mark is part of the state, so the
+// forecast before a failure and the decision after it read the same value.
+
+// minMaxLagTime leaves a healthy replica enough time to report a position.
+const minMaxLagTime = 5 * time.Second
+
+// MaxLagTime returns how long a replica may be disconnected or behind and still be promoted.
+func MaxLagTime(spec *cluster.ClusterSpec) time.Duration {
+	return cmp.Or(time.Duration(spec.MaxLagTime), max(TTL(spec), defaultTTL))
+}
+
+// Lag records how well a replica keeps up with the primary.
+type Lag struct {
+	// Target is a position that the primary reported at TargetAt and the replica has not reported yet.
+	Target   Position   `json:"target,omitempty"`
+	TargetAt entry.Time `json:"target_at,omitempty"`
+	// Behind reports that the replica did not reach a target in time, and has reached none since.
+	Behind bool `json:"behind,omitempty"`
+
+	// LinkDownAt is when the replica first reported that it is not connected, or 0 while it is.
+	LinkDownAt entry.Time `json:"link_down_at,omitempty"`
+	// Disconnected reports that the link was down for too long, and has not been up since.
+	Disconnected bool `json:"disconnected,omitempty"`
+}
+
+// isHealthyPrimary reports whether a report shows that replicas could be receiving writes.
+func (r *Report) isHealthyPrimary() bool { return r.Primary && r.Ready && len(r.Position) > 0 }
+
+// reaches reports whether a replica's position covers a target. It ignores the histories that the
+// primary has dropped since, because its replicas drop them too.
+func reaches(replica, target, primary Position) bool {
+	for history, n := range target {
+		if _, current := primary[history]; current && replica[history] < n {
+			return false
+		}
+	}
+	return true
+}
+
+func (l *Lag) missesTarget(now, limit entry.Time) bool {
+	return l.Target != nil && now-l.TargetAt >= limit
+}
+
+func (l *Lag) isLinkDownTooLong(now, limit entry.Time) bool {
+	return l.LinkDownAt != 0 && now-l.LinkDownAt >= limit
+}
+
+// markStaleReplicas updates the other members after a report of the primary, in an edited record.
+func markStaleReplicas(c *cluster.Cluster, now entry.Time) {
+	r, limit := Of(c), MaxLagTime(c.Spec)
+	primary := &r.Copy(c.Holder).Report
+	if c.Lost() || !primary.isHealthyPrimary() {
+		return
+	}
+	for i := range r.Copies {
+		replica := &r.Copies[i]
+		if replica.Member == c.Holder {
+			continue
+		}
+		lag := &replica.Lag
+		lag.Disconnected = lag.Disconnected || lag.isLinkDownTooLong(now, limit)
+		switch {
+		case replica.Report.Position.Covers(primary.Position):
+			lag.clearTarget()
+		case lag.Target == nil || lag.missesTarget(now, limit):
+			lag.Behind = lag.Behind || lag.Target != nil
+			lag.Target = primary.Position
+			lag.TargetAt = now
+		}
+	}
+}
+
+func (l *Lag) clearTarget() {
+	l.Target = nil
+	l.TargetAt = 0
+	l.Behind = false
+}
+
+// trackReplica updates a member that is not the primary after its own report, in an edited record.
+func trackReplica(c *cluster.Cluster, replica *Copy, follows bool, now entry.Time) {
+	r, lag := Of(c), &replica.Lag
+	if lag.Target != nil && reaches(replica.Report.Position, lag.Target, r.Copy(r.Data.Member).High) {
+		lag.clearTarget()
+	}
+	switch {
+	case follows:
+		lag.LinkDownAt = 0
+		lag.Disconnected = false
+	case lag.LinkDownAt == 0 && r.Data.Epoch > 0:
+		lag.LinkDownAt = max(now, 1)
+	}
+}
+
+// retarget replaces a target from an earlier epoch, whose last writes may exist nowhere any more.
+func (l *Lag) retarget(primary Position, now entry.Time) {
+	if l.Target != nil && len(primary) > 0 {
+		l.Target = primary
+		l.TargetAt = now
+	}
+}
+
+// marksStaleReplica reports whether a call of the primary would mark a replica as stale.
+func (m *Said) marksStaleReplica(c *cluster.Cluster, now entry.Time) bool {
+	if !m.holds(c) || !m.Report.isHealthyPrimary() {
+		return false
+	}
+	limit := MaxLagTime(c.Spec)
+	return slices.ContainsFunc(Of(c).Copies, func(replica Copy) bool {
+		lag := &replica.Lag
+		fallsBehind := !lag.Behind && lag.missesTarget(now, limit)
+		disconnects := !lag.Disconnected && lag.isLinkDownTooLong(now, limit)
+		return replica.Member != c.Holder && (fallsBehind || disconnects)
+	})
+}
+
+// reachesTarget reports whether the call of a replica shows that it has reached its target.
+func (m *Said) reachesTarget(c *cluster.Cluster) bool {
+	r := Of(c)
+	target := r.Copy(m.Member).Lag.Target
+	return target != nil && reaches(m.Report.Position, target, r.Copy(r.Data.Member).High)
+}
+
+// staleReason returns why a replica is too far behind to be promoted automatically, or "".
+func staleReason(c *cluster.Cluster, replica *Copy) string {
+	limit, cause := MaxLagTime(c.Spec), words.Because(replica.Report.LinkError)
+	switch {
+	case replica.Lag.Disconnected:
+		return fmt.Sprintf("its replication link has been down for more than %s (max_lag_time)%s", limit, cause)
+	case replica.Lag.Behind:
+		return fmt.Sprintf("it is more than %s behind the primary (max_lag_time)%s", limit, cause)
+	}
+	return ""
+}
+
+// ApplyLag returns how long the changes that a member has received have been waiting to be applied.
+// A promotion has to apply them first.
+func ApplyLag(c *cluster.Cluster, member string) time.Duration {
+	return time.Duration(min(max(Of(c).Copy(member).Report.ApplyLag, 0), MaxApplyLag)) * time.Second
+}
+
+// Warnings returns what an operator should know about a member. None of it blocks a failover.
+func Warnings(c *cluster.Cluster, member string) []string {
+	own := Of(c).Copy(member)
+	if own.Session == 0 {
+		return nil
+	}
+	warnings := slices.Clone(own.Report.Warnings)
+	if lag := ApplyLag(c, member); lag > 0 {
+		warnings = append(warnings, fmt.Sprintf("it applies changes at least %s after receiving them, which delays a failover", lag))
+	}
+	if own.Report.LinkError != "" {
+		warnings = append(warnings, "its replication link is down: "+own.Report.LinkError)
+	}
+	return warnings
+}
+
+// sortByData orders members so that the one with the newest data comes first.
+func sortByData(c *cluster.Cluster, members []string) {
+	r := Of(c)
+	all := Position{}
+	for _, m := range r.Copies {
+		for _, position := range []Position{m.High, m.Report.Position} {
+			for history, n := range position {
+				all[history] = max(all[history], n)
+			}
+		}
+	}
+	rank := func(isBetter bool) int {
+		if isBetter {
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(members, func(first, second string) int {
+		a, b := r.Copy(first), r.Copy(second)
+		return cmp.Or(
+			rank(a.Report.Position.sum() > 0)-rank(b.Report.Position.sum() > 0),
+			cmp.Compare(b.Line, a.Line),
+			cmp.Compare(a.Report.Position.Lag(all), b.Report.Position.Lag(all)),
+			rank(first == r.Data.Member)-rank(second == r.Data.Member),
+		)
+	})
+}
+
+// describePositions lists the position of each member, for an operator who has to choose one.
+func describePositions(c *cluster.Cluster, members []string) string {
+	var parts []string
+	for _, member := range members {
+		parts = append(parts, fmt.Sprintf("%s has %s", member, Of(c).Copy(member).Report.Position))
+	}
+	return strings.Join(parts, "; ")
+}

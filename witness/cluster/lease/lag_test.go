@@ -1,0 +1,174 @@
+package lease_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/forecast"
+	"quorate/witness/cluster/lease"
+)
+
+// forecasts requires the outcome of the forecast for db.
+func (w *world) forecasts(outcome string) forecast.Forecast {
+	w.T.Helper()
+	f := forecast.Of(w.View(), w.State().Cluster("db"), nil)
+	if f.Outcome != outcome {
+		w.T.Fatalf("the forecast is %s, want %s: %s", f.Outcome, outcome, f.Sentence)
+	}
+	return f
+}
+
+func (w *world) needs(who string, r lease.Report) lease.Urgency {
+	m := w.said(who, r)
+	return m.Needs(&w.State().Registry, w.State().Cluster(m.Lease), w.Now())
+}
+
+// crashes lets the agent of a release the lease because its service has stopped.
+func (w *world) crashes() {
+	w.Must(w.release("db/a", lease.Report{Seq: 9, Failure: "its service crashed or was stopped"}))
+}
+
+func TestAStaleReplicaIsNotPromoted(t *testing.T) {
+	disconnected := at(10, 0, 0)
+	disconnected.LinkError = "Access denied for user 'replica'"
+	for want, c := range map[string]struct {
+		replica lease.Report
+		written uint64
+	}{
+		"link has been down for more than 10s (max_lag_time): Access denied": {disconnected, 10},
+		"more than 10s behind the primary":                                   {at(11, 1, 0), 500},
+	} {
+		w := database(t, "ab", "")
+		w.wait(ttl)
+		w.renews("db/b", c.replica, lease.Follow)
+		w.renews("db/a", writing(c.written, "", 1), lease.Serve)
+		w.wait(ttl / 2)
+		w.renews("db/a", writing(c.written, "", 1), lease.Serve)
+		w.forecasts(forecast.Failover)
+
+		w.wait(ttl / 2)
+		if w.needs("db/a", writing(c.written, "", 1)) != lease.Now {
+			t.Fatal("the renewal of an idle primary is not logged, so the replica would never be marked")
+		}
+		w.renews("db/a", writing(c.written, "", 1), lease.Serve)
+		if w.needs("db/a", writing(c.written, "", 1)) != lease.Nothing {
+			t.Error("every renewal is logged while a replica is stale")
+		}
+		w.stands("db", "a", want)
+		w.forecasts(forecast.Down)
+
+		w.crashes()
+		w.wait(3 * ttl)
+		w.asks("db/b", at(c.replica.Position["h"], 0, 1), "max_lag_time")
+		restarted := at(c.written, 0, 1)
+		restarted.Seq = 10
+		w.asks("db/a", restarted, "holds")
+	}
+}
+
+func TestAReplicaThatCatchesUpIsACandidateAgain(t *testing.T) {
+	w := database(t, "ab", "")
+	for n := uint64(100); n <= 500; n += 100 { // The replica keeps receiving, but stays two TTLs behind.
+		w.renews("db/a", writing(n, "", 1), lease.Serve)
+		w.renews("db/b", at(max(n, 210)-200, 1, 0), lease.Follow)
+		if w.wait(ttl); n > 100 {
+			w.forecasts(forecast.Down)
+		}
+	}
+	w.renews("db/b", at(499, 1, 0), lease.Follow)
+	if w.needs("db/b", at(500, 1, 0)) != lease.Later {
+		t.Error("the position that ends the lag is not logged")
+	}
+	w.renews("db/b", at(500, 1, 0), lease.Follow)
+	w.forecasts(forecast.Failover)
+}
+
+func TestTheFailureOfThePrimaryMakesNoReplicaStale(t *testing.T) {
+	w := database(t, "ab", "")
+	w.renews("db/a", writing(20, "", 1), lease.Serve)
+	w.renews("db/b", at(10, 0, 0), lease.Follow)
+	w.wait(5 * ttl)
+	w.renews("db/a", lease.Report{Primary: true, Why: "it hangs", Seq: 2}, lease.Release)
+	w.loses("db/a")
+	w.asks("db/b", at(10, 0, 1), "holds")
+}
+
+func TestUnreplicatedWritesBlockAFailover(t *testing.T) {
+	w := database(t, "ab", lease.Sync)
+	reset := writing(3, lease.Sync, 2)
+	reset.Unreplicated = "its binary log was reset"
+	w.renews("db/a", reset, lease.Serve)
+	w.forecasts(forecast.Down)
+	w.renews("db/a", lease.Report{Ready: true, Primary: true, Seq: 3}, lease.Serve) // A check has failed.
+	w.crashes()
+	w.wait(2 * ttl)
+	w.asks("db/b", at(10, 0, 1), "its binary log was reset")
+	restarted := at(3, 0, 1)
+	restarted.Seq = 10
+	w.asks("db/a", restarted, "holds")
+
+	w.renews("db/a", writing(4, lease.Sync, 11), lease.Serve) // The replica has been rebuilt.
+	w.renews("db/b", at(4, 2, 1), lease.Follow)
+	w.forecasts(forecast.Failover)
+}
+
+func TestNoFailoverNeedsAnOverride(t *testing.T) {
+	w := database(t, "ab", "")
+	replica := at(10, 1, 0)
+	replica.NoFailover = "it has replica-priority 0"
+	w.renews("db/b", replica, lease.Follow)
+	w.forecasts(forecast.Down)
+	w.crashes()
+	replica.After = 1
+	w.asks("db/b", replica, "replica-priority 0")
+	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}})
+	w.asks("db/b", replica, "holds")
+}
+
+func TestApplyLagDelaysAFailoverAndPreventsASwitchover(t *testing.T) {
+	w := database(t, "ab", lease.Sync)
+	before := w.forecasts(forecast.Failover).Seconds
+	replica := at(10, 1, 0)
+	replica.ApplyLag = 64
+	w.renews("db/b", replica, lease.Follow)
+	if after := w.forecasts(forecast.Failover).Seconds; after < before+63 {
+		t.Errorf("the forecast went from %v s to %v s", before, after)
+	}
+	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"})
+	if r.Status != cluster.StatusRefused || r.Rule != "switchover.apply-lag" {
+		t.Errorf("the switchover is %s: %s", r.Status, r.Msg)
+	}
+	if warnings := fmt.Sprint(lease.Warnings(w.State().Cluster("db"), "b")); !strings.Contains(warnings, "1m4s") {
+		t.Errorf("the warnings are %s", warnings)
+	}
+}
+
+func TestTheOverrideNamesTheNewestData(t *testing.T) {
+	for want, restored := range map[string]uint64{"--to a ": 900, "--to b ": 5} {
+		w := database(t, "ab", lease.Sync)
+		w.renews("db/a", writing(1000, lease.Alone, 2), lease.Serve)
+		w.crashes()
+		snapshot := at(restored, 0, 1)
+		snapshot.Seq = 10
+		w.asks("db/a", snapshot, "itself had h:1000")
+		w.asks("db/b", at(10, 0, 1), "by itself")
+		w.wait(3 * ttl)
+		w.stands("db", "", want)
+	}
+}
+
+func TestMaintenanceModePowersNoHostOff(t *testing.T) {
+	w := database(t, "ab", "")
+	w.Must(lease.SetMaintenance{Cluster: "db", Enabled: true, By: "anna", Reason: "a new kernel"})
+	w.Must(witness.Configure{Config: config(spec("db", "ab", func(c *cluster.ClusterSpec) { c.MaxLag = 5 }))})
+	w.forecasts(forecast.Down)
+	w.loses("db/a")
+	w.wait(10 * ttl)
+	w.decide(cluster.Confirmed)
+	if w.stands("db", "a", "cluster resume db"); w.State().Host("a").Fenced {
+		t.Error("the primary's host was powered off")
+	}
+}

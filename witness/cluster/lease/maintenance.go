@@ -1,0 +1,114 @@
+package lease
+
+import (
+	"fmt"
+	"strings"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/words"
+)
+
+// In maintenance mode the primary does not move unless an operator requests a switchover. The lease
+// still expires and the primary still fences itself, so split-brain protection does not change. A
+// primary that is restarted releases the lease and acquires it again, under the usual data checks.
+
+// RuleMaintenance refuses a promotion in maintenance mode.
+const RuleMaintenance = "lease.maintenance"
+
+// Maintenance says who put a cluster into maintenance mode, and why.
+type Maintenance struct {
+	By     string `json:"by"`
+	Reason string `json:"reason"`
+}
+
+// SetMaintenance starts or ends maintenance mode. Repeating it changes nothing.
+type SetMaintenance struct {
+	Cluster string `json:"cluster"`
+	Enabled bool   `json:"enabled,omitempty"`
+	By      string `json:"by"`
+	Reason  string `json:"reason"`
+}
+
+var _ entry.Attributable = SetMaintenance{}
+
+// CommandName identifies the command in the Raft log.
+func (SetMaintenance) CommandName() string { return "lease-maintenance" }
+
+// Requester returns the author and a description, for the audit log.
+func (m SetMaintenance) Requester() (by, what string) {
+	if m.Enabled {
+		return m.By, "pause of cluster " + m.Cluster
+	}
+	return m.By, "resume of cluster " + m.Cluster
+}
+
+func (m SetMaintenance) check(c *cluster.Cluster) *entry.Error {
+	switch {
+	case c == nil:
+		return entry.Errorf(entry.CodeNotFound, "there is no cluster %q", m.Cluster)
+	case c.Spec.Kind != Name:
+		return entry.Errorf(entry.CodeInvalid, "%s is not a lease cluster. Use `patronictl pause` for Patroni, "+
+			"or the maintenance-mode property for Pacemaker", c.Name)
+	case strings.TrimSpace(m.By) == "" || strings.TrimSpace(m.Reason) == "":
+		return entry.Errorf(entry.CodeInvalid, "the request needs an author and a reason for the audit log")
+	}
+	return nil
+}
+
+func setMaintenance(tx cluster.Tx, m SetMaintenance) {
+	old := tx.State.Cluster(m.Cluster)
+	if tx.Err = m.check(old); tx.Err != nil {
+		return
+	}
+	tx.ID = tx.Entry.Index
+	if old.Settings.Pause == m.Enabled {
+		return
+	}
+	c := tx.CopyOf(m.Cluster)
+	r := edit(c)
+	by, reason := words.Short(m.By), words.Short(m.Reason)
+	event := entry.Event{Kind: "maintenance", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch}
+	c.Settings.Pause = m.Enabled
+	if m.Enabled {
+		r.Maintenance = &Maintenance{By: by, Reason: reason}
+		event.Text = fmt.Sprintf("%s paused automatic failover of %s: %s", by, c.Name, reason)
+	} else {
+		r.Maintenance = nil
+		r.ResumedAt = max(tx.State.Now, 1)
+		event.Level = entry.LevelInfo
+		event.Text = fmt.Sprintf("%s resumed automatic failover of %s: %s", by, c.Name, reason)
+	}
+	tx.Event(event)
+	tx.Put(c, true)
+}
+
+// keepsPrimary reports whether maintenance mode reserves the lease for the last primary. That lasts
+// for one more TTL after a resume, because its agent may not have seen the restarted service yet.
+func keepsPrimary(c *cluster.Cluster, now entry.Time) bool {
+	r := Of(c)
+	justResumed := r.ResumedAt != 0 && now < r.ResumedAt+TTL(c.Spec)
+	return c.Settings.Pause || justResumed && r.Copy(r.Data.Member).Session != 0
+}
+
+// maintenanceReason returns why maintenance mode keeps a member from acquiring the lease, or "".
+func maintenanceReason(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) string {
+	last := Of(c).Data.Member
+	if last == "" || last == member {
+		return ""
+	}
+	if target, _ := wished(s, c); !keepsPrimary(c, now) || target == c.Spec.Member(member).Host {
+		return ""
+	}
+	return fmt.Sprintf("maintenance mode reserves the lease for %s", last)
+}
+
+// describeMaintenance is the sentence for a cluster that is in maintenance mode.
+func describeMaintenance(c *cluster.Cluster) string {
+	m := Of(c).Maintenance
+	return fmt.Sprintf("%s is in maintenance mode and does not fail over (paused by %s: %s)", c.Name, m.By, m.Reason)
+}
+
+func resumeCommand(c *cluster.Cluster) string {
+	return "witnessctl cluster resume " + c.Name + " --reason 'maintenance is finished'"
+}

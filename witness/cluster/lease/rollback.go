@@ -1,0 +1,59 @@
+package lease
+
+import (
+	"cmp"
+	"fmt"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+)
+
+// A promotion that does not finish is rolled back in three steps. The witnesses ask the target to
+// release the lease. The target closes its service and reports that it has accepted no write. The
+// former primary then acquires the lease in a new epoch, under the usual rules.
+
+// PromoteTimeout returns how long a promotion may take while the former primary could serve again.
+func PromoteTimeout(spec *cluster.ClusterSpec) time.Duration {
+	return cmp.Or(time.Duration(spec.PromoteTimeout), 2*max(TTL(spec), defaultTTL))
+}
+
+// shouldRollBack reports whether the holder's promotion is overdue and the former primary is ready
+// and still has everything that it wrote. Without such a member, waiting is the only way forward.
+func shouldRollBack(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	r := Of(c)
+	former := r.Before
+	isOverdue := !r.Data.Promoted && now-c.HolderSince > PromoteTimeout(c.Spec)
+	if !isOverdue || former.Member == c.Holder || former.Final.sum() == 0 {
+		return false
+	}
+	return unready(s, c, former.Member) == "" && r.Copy(former.Member).Report.Position.Covers(former.Final)
+}
+
+// acceptedNoWrite reports whether a release shows that the epoch was not used. Either the member
+// says so, or its final position has not moved since it acquired the lease.
+func (m *Said) acceptedNoWrite(c *cluster.Cluster) bool {
+	r, final := Of(c), m.Report.Position
+	isUnchanged := m.Report.Ready && final.sum() > 0 && r.Base.Covers(final)
+	return !r.Data.Promoted && (m.Unused || isUnchanged)
+}
+
+// recordFailure puts a release that was not planned into the history and the events.
+func recordFailure(tx cluster.Tx, m *Said) {
+	c := tx.CopyOf(m.Lease)
+	event := entry.Event{Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch}
+	if Of(c).Data.Promoted {
+		event.Kind = "primary-failed"
+		event.Text = fmt.Sprintf("the primary %s of %s failed: %s", m.Member, c.Name, m.Report.Failure)
+	} else {
+		event.Kind = cluster.PhasePromotionFailed
+		event.Text = fmt.Sprintf("the promotion of %s in %s failed: %s", m.Member, c.Name, m.Report.Failure)
+		tx.FailPromotion(c, event.Text)
+	}
+	if c.Current() == nil {
+		tx.StartRun(c, cluster.Run{Kind: cluster.RunFailover, From: m.Member, Reason: tx.Quoted(m.Report.Failure)})
+	}
+	tx.Phase(c, event.Kind, event.Text)
+	tx.Event(event)
+	tx.Put(c, true)
+}
