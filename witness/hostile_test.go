@@ -179,7 +179,6 @@ func orders() []entry.Entry {
 		lease.Said{Lease: "db", Member: "b", Session: 8, Acquire: true, Report: lease.Report{Position: copied}},
 		lease.Said{Lease: "db", Member: "a", Session: 7, Acquire: true, Report: lease.Report{Ready: true, Position: copied, Guard: lease.Watchdog, Within: 2}},
 		lease.Said{Lease: "db2", Member: "a", Session: 9, Acquire: true, Report: lease.Report{Ready: true, Primary: true, Mode: lease.Sync, Seq: 1, Lost: "x"}},
-		lease.SetMaintenance{Cluster: "db2", Enabled: true, By: "anna", Reason: "x"},
 		lease.Positions{Items: []lease.Said{{Lease: "db", Member: "b", Session: 8, Report: lease.Report{Position: lease.Position{"h": 2}, Follows: 1}}}},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}, By: "anna", Reason: "x", Principal: "anna"}},
 		lease.Said{Lease: "db", Member: "a", Session: 7, Release: true, Epoch: 1, Unused: true, Leave: true, Report: lease.Report{Ready: true, Position: copied, After: 1}},
@@ -217,6 +216,7 @@ func orders() []entry.Entry {
 		recovery.Stop{Execution: 37},
 	} {
 		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})
+		lease.SetMaintenance{Cluster: "db2", Enabled: true, By: "anna", Reason: "x"},
 	}
 	return log
 }

@@ -52,6 +52,8 @@ var meanings = map[string]string{
 	"clusters.guard":           "which guard is trusted without a proof; a member with less is never granted",
 	"clusters.prefer":          "whose members may ask first when the lease is vacant",
 	"clusters.group":           "with which other leases it is held on one host",
+	"clusters.max_lag_time":    "how long a replica may be disconnected or behind and still take over",
+	"clusters.promote_timeout": "how long a promotion may take before it is rolled back",
 	"clusters.max_lag":         "how much a member may lack and still take over",
 	"clusters.service":         "the names of its SRV records change",
 	"clusters.depends_on":      "plans move those clusters before it",
