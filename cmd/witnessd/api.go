@@ -39,7 +39,7 @@ func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
 		Zone: p.zones.ZoneText, ZoneWarnings: view.Warnings, Trace: p.trace,
 		NewZoneKey: p.zoneKeys.Order, Propagation: p.propagation(),
 
-		Reports: p.notary.Issue, Receivers: p.courier,
+		Reports: p.notary.Issue, Receivers: p.courier, DeriveKey: p.secrets.DeriveKey,
 	}
 	if supervise.OnAppliance() {
 		o.Updates, o.Appliance = machine.OpenUpdates(p.cfg.Data), machine.FirstProcess{Socket: settings.WitnessSocket}

@@ -171,6 +171,8 @@ func (j *Judge) ExplainEvidence() (ready *Evidence) {
 		switch {
 		case !e.Holds:
 			j.Find(EvidenceRule(e.Grade), health.No, "", e.Why)
+		case e.ReadyAt >= entry.Forever:
+			j.Find(EvidenceRule(e.Grade), health.Wait, "", e.Why)
 		case left > 0:
 			j.Find(EvidenceRule(e.Grade), health.Wait, "left="+left.Round(100*time.Millisecond).String(), e.Why)
 		default:

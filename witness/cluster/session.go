@@ -40,6 +40,22 @@ func (tx Tx) GiveUp(c *Cluster, why string, failed bool) {
 	}
 }
 
+// MayReinstate reports whether the lease of a primary has expired and no power-off has been tried.
+func (s *Registry) MayReinstate(c *Cluster) bool {
+	pending := c.PendingFence
+	if pending == nil || pending.Cause != causeExpired {
+		return false
+	}
+	return pending.Attempts == 0 && s.PoweringOff(pending.Host) == nil
+}
+
+// Reinstate gives the expired lease of a copied cluster a full TTL, in the same epoch.
+func (tx Tx) Reinstate(c *Cluster) {
+	tx.reinstate(c)
+	c.Overdue = nil
+	tx.Put(c, true)
+}
+
 // Writable notes in the last run of a copied cluster that its holder says that it takes writes.
 func (tx Tx) Writable(c *Cluster) {
 	now := tx.State.Elapsed()

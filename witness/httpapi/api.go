@@ -95,6 +95,8 @@ type Options struct {
 	Appliance Appliance
 	// Secrets seals what must not be in the log in clear; nil leaves it as it is.
 	Secrets Secrets
+	// DeriveKey returns a secret that is the same on all witnesses. If it is nil, leases have no failsafe mode.
+	DeriveKey func(purpose string) ([]byte, error)
 	// Identity signs certificates; nil refuses to.
 	Identity Identity
 	// Audit is the archive of the history; nil if there is none.

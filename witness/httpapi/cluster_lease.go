@@ -95,7 +95,7 @@ func (a *API) hear(ctx context.Context, m lease.Said) (lease.Answer, error) {
 	if refusal == nil {
 		refusal = m.CheckOrigin(&s.Registry, c, now) // The state was perhaps outdated before the renewal.
 	}
-	if refusal == nil && !m.Release {
+	if refusal == nil && !m.Release && !m.Resumes(&s.Registry, c, now) {
 		refusal = m.Refusal(c)
 		if refusal != nil && m.ContradictsOff(&s.Registry, c, now) {
 			_, _ = a.propose(ctx, m) // The log refuses it too. If it gets lost, the next call repeats it.
@@ -128,7 +128,19 @@ func (a *API) hear(ctx context.Context, m lease.Said) (lease.Answer, error) {
 	if out.TTL == 0 && !m.Release {
 		return lease.Answer{}, m.Ended()
 	}
+	if out.Failsafe != nil {
+		out.AddFailsafeKeys(a.failsafeSecret())
+	}
 	return out, nil
+}
+
+// failsafeSecret returns nil while this witness has no data key. A renewal must not fail for that.
+func (a *API) failsafeSecret() []byte {
+	if a.opts.DeriveKey == nil {
+		return nil
+	}
+	secret, _ := a.opts.DeriveKey(lease.FailsafeKeyPurpose)
+	return secret
 }
 
 // checkUptime refuses the call of a resumed snapshot. See [uptimes].

@@ -53,6 +53,7 @@ type ClusterView struct {
 	Prepared     *Preparation          `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
 	Mode         lease.Mode            `json:"mode,omitempty" enum:"sync,alone" doc:"of a lease: what its last holder promised of its writes; absent if asynchronous"`
 	Maintenance  *lease.Maintenance    `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
+	Failsafe     *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"of a lease: whether its primary would survive the loss of all witnesses"`
 	Policy       cluster.ClusterSpec   `json:"policy" doc:"as declared; empty fields have their defaults"`
 }
 
@@ -123,6 +124,7 @@ func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 	if c.Spec.Kind == lease.Name {
 		out.Mode = lease.Of(c).Data.Mode
 		out.Maintenance = lease.Of(c).Maintenance
+		out.Failsafe = new(lease.FailsafeOf(c))
 		for i := range out.Members {
 			m := &out.Members[i]
 			report := lease.Of(c).Copy(m.Name).Report

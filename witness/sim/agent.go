@@ -38,6 +38,11 @@ type agent struct {
 	saved     core.Record // the state file
 	savedBoot string
 
+	promises     core.Promises // the promise file
+	promisesBoot string
+	diskFull     bool // the promise file cannot be written
+	inFailsafe   bool
+
 	guard    actor
 	strikeAt time.Duration // when the guard stops the service; 0 while it is not armed
 
@@ -71,7 +76,7 @@ func (a *agent) start() {
 	a.down = false
 	a.guard.down = false
 	a.endpoint = a.w.rng.IntN(len(a.w.nodes))
-	a.core = core.New(a.w.now, core.Setup{
+	a.core = core.New(a.now(), core.Setup{
 		Lease:    a.service.name,
 		Member:   a.member,
 		Guard:    a.service.guard,
@@ -84,6 +89,10 @@ func (a *agent) start() {
 			return fmt.Sprint("session-", a.w.leaseID)
 		},
 	})
+	if a.service.failsafe {
+		a.core.FailsafePort = failsafePort
+	}
+	a.core.RestorePromises(a.now(), a.promises, a.promisesBoot != a.host.bootID())
 	a.turn()
 }
 
@@ -113,7 +122,8 @@ func (a *agent) setRole(role driver.Role) {
 // turn starts whatever the core asks for, as the loop of the real agent does.
 func (a *agent) turn() {
 	w := a.w
-	step := a.core.Next(w.now)
+	a.core.Unable = a.core.SavePromises(a.now(), a.savePromises)
+	step := a.core.Next(a.now())
 	a.saved = a.core.Record()
 	a.savedBoot = a.host.bootID()
 	if step.Exit {
@@ -124,16 +134,17 @@ func (a *agent) turn() {
 	if arm := step.Arm; arm != nil {
 		w.after(time.Millisecond, &a.actor, func() {
 			a.armGuard(arm.Strike)
-			a.core.Armed(w.now, arm, nil)
+			a.core.Armed(a.now(), arm, nil)
 			a.turn()
 		})
 	}
 	if call := step.Call; call != nil {
 		a.call(call)
 	}
+	a.sendRequests(step.Send)
 	if job := step.Job; job != nil {
 		finish := func() {
-			a.core.Done(w.now, a.work(job))
+			a.core.Done(a.now(), a.work(job))
 			a.turn()
 		}
 		// Most status checks take no time, which keeps idle agents cheap.
@@ -143,11 +154,11 @@ func (a *agent) turn() {
 		}
 		w.after(w.between(10*time.Millisecond, 600*time.Millisecond), &a.actor, finish)
 	}
-	if a.wakeAt > w.now && a.wakeAt <= step.Wake && a.wakeLife == a.life {
+	if a.wakeAt > a.now() && a.wakeAt <= step.Wake && a.wakeLife == a.life {
 		return
 	}
 	a.wakeAt, a.wakeLife = step.Wake, a.life
-	w.after(step.Wake-w.now, &a.actor, func() {
+	w.after(a.until(step.Wake), &a.actor, func() {
 		if a.wakeAt == step.Wake {
 			a.turn()
 		}
@@ -164,7 +175,7 @@ func (a *agent) work(job *core.Job) core.Result {
 			a.setRole(driver.Replica)
 		}
 	case core.Promote:
-		if a.core.Cancelled() || a.w.now >= a.core.OpenUntil() {
+		if a.core.Cancelled() || a.now() >= a.core.OpenUntil() {
 			return core.Result{Err: errors.New("the lease has ended")}
 		}
 		a.setRole(driver.Primary)
@@ -182,7 +193,7 @@ func (a *agent) work(job *core.Job) core.Result {
 func (a *agent) armGuard(strikeAt time.Duration) {
 	w := a.w
 	a.strikeAt = strikeAt
-	w.after(strikeAt-w.now, &a.guard, func() {
+	w.after(a.until(strikeAt), &a.guard, func() {
 		if a.strikeAt == strikeAt {
 			a.strikeAt = 0
 			a.setRole(driver.Stopped)
@@ -191,7 +202,7 @@ func (a *agent) armGuard(strikeAt time.Duration) {
 	if a.service.guard != lease.Watchdog {
 		return
 	}
-	w.after(strikeAt+watchdogDelay-w.now, nil, func() {
+	w.after(a.until(strikeAt+watchdogDelay), nil, func() {
 		if a.strikeAt == strikeAt {
 			a.host.powerOff("watchdog")
 			w.after(3*time.Second, nil, func() { a.host.powerOn("watchdog") })
@@ -213,9 +224,9 @@ func (a *agent) call(call *core.Call) {
 			finished = true
 			a.endpoint = n.id
 			if err != nil {
-				a.core.Failed(w.now, err.Rule)
+				a.core.Failed(a.now(), err.Rule)
 			} else {
-				a.core.Answered(w.now, answer)
+				a.core.Answered(a.now(), answer)
 			}
 			a.turn()
 		}
@@ -233,7 +244,7 @@ func (a *agent) call(call *core.Call) {
 				ask(w.nodes[(n.id+1)%len(w.nodes)])
 			default:
 				finished = true
-				a.core.Failed(w.now, "")
+				a.core.Failed(a.now(), "")
 				a.turn()
 			}
 		})
@@ -261,16 +272,25 @@ func (a *agent) said(call *core.Call) lease.Said {
 // hear serves a call of the lease API on the Raft leader, in the same order as httpapi does.
 func (n *node) hear(m lease.Said, reply func(lease.Answer, *entry.Error)) {
 	answer := func(ttl int64) {
-		c, _ := m.Find(&n.st.Registry)
+		c, notFound := m.Find(&n.st.Registry)
+		if notFound != nil {
+			reply(lease.Answer{}, notFound)
+			return
+		}
 		out := m.Answer(&n.st.Registry, c, n.clock(), ttl)
 		if out.TTL == 0 && !m.Release {
 			reply(lease.Answer{}, m.Ended())
 			return
 		}
+		out.AddFailsafeKeys(failsafeSecret)
 		reply(out, nil)
 	}
 	// A call from the wrong machine is refused before it can renew the session.
-	c, _ := m.Find(&n.st.Registry)
+	c, notFound := m.Find(&n.st.Registry)
+	if notFound != nil {
+		reply(lease.Answer{}, notFound)
+		return
+	}
 	if refusal := m.CheckOrigin(&n.st.Registry, c, n.clock()); refusal != nil && n.ready {
 		if m.RefusalIsNews(c, refusal, n.clock()) {
 			n.propose(m, func(witness.Result) { reply(lease.Answer{}, refusal) })
@@ -280,9 +300,11 @@ func (n *node) hear(m lease.Said, reply func(lease.Answer, *entry.Error)) {
 		return
 	}
 	n.renew(m.Session, func(ttl int64) {
-		c, _ := m.Find(&n.st.Registry)
-		refusal := m.CheckOrigin(&n.st.Registry, c, n.clock())
-		if refusal == nil && !m.Release {
+		c, refusal := m.Find(&n.st.Registry)
+		if refusal == nil {
+			refusal = m.CheckOrigin(&n.st.Registry, c, n.clock())
+		}
+		if refusal == nil && !m.Release && !m.Resumes(&n.st.Registry, c, n.clock()) {
 			refusal = m.Refusal(c)
 		}
 		if refusal != nil {

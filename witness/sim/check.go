@@ -37,6 +37,9 @@ func (w *world) commit(index int, e *logEntry) {
 	if w.opt.Leases {
 		w.checkServices(prev, next, e)
 	}
+	if w.opt.Failsafe {
+		w.checkFailsafe(prev, next)
+	}
 	w.checkNeighbours(prev, next, e)
 	w.checkEffects(next)
 	switch cmd := e.cmd.(type) {

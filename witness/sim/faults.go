@@ -12,7 +12,7 @@ import (
 // scheduleFault lets something go wrong every few seconds.
 func (w *world) scheduleFault() {
 	longest := 9 * time.Second
-	if w.opt.Sites {
+	if w.opt.Sites || w.opt.Failsafe {
 		longest = 45 * time.Second // The cluster has to regain its evidence between some of the faults.
 	}
 	w.after(w.between(time.Second, longest), nil, func() {
@@ -31,6 +31,9 @@ func (w *world) scheduleFault() {
 		}
 		if w.opt.Leases {
 			list = leaseFaults
+		}
+		if w.opt.Failsafe {
+			list = failsafeFaults
 		}
 		list[w.rng.IntN(len(list))](w)
 		w.topology()

@@ -23,6 +23,7 @@ type machine struct {
 	machineID string
 	on        bool
 	boots     int
+	clock     clock
 	bmc       bmcMode
 	socket    *socket // what its declared BMC really switches
 	feeds     []*feed // two, or none that can be switched
@@ -98,6 +99,7 @@ func (h *machine) powerOn(why string) {
 	}
 	h.on = true
 	h.boots++
+	h.resetClock()
 	boot := h.boots
 	h.w.trace("%s is on (%s)", h.name, why)
 	h.w.after(h.w.between(3*time.Second, 12*time.Second), nil, func() {

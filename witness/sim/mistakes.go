@@ -81,7 +81,7 @@ func (w *world) crashAgent() {
 func (w *world) restartAgent() {
 	if a := w.someAgent(); a.runs() {
 		w.trace("%s is restarted", a)
-		a.core.Leave(w.now)
+		a.core.Leave(a.now())
 		a.turn()
 	}
 }
@@ -119,6 +119,7 @@ func (w *world) bootCopy() {
 		copied := w.newAgent(a.service, clone, a.member)
 		copied.saved = a.saved
 		copied.savedBoot = a.savedBoot
+		copied.promises = a.promises
 		copied.restartLater()
 	}
 	w.after(w.between(10*time.Second, 40*time.Second), nil, w.deleteCopy)

@@ -31,6 +31,11 @@ type service struct {
 	agents []*agent // including copied and misnamed agents
 	guard  lease.Guard
 
+	failsafe     bool          // its agents take part in failsafe mode
+	replyDelay   time.Duration // is added to each failsafe reply
+	guardMayHang bool          // the cluster's evidence does not depend on the guard process
+	wrongDevices bool          // see miswireDevices
+
 	// The following fields track the committed configuration and the effects of plans.
 	frozen bool
 	// underRule is true if a rule requires that one of these services stays at the home site.
@@ -107,6 +112,7 @@ func (w *world) newMachine(name string, place int) *machine {
 // declareService creates a service on two or three hosts, with at least one at each site.
 func (w *world) declareService(name string) cluster.ClusterSpec {
 	s := &service{name: name, hosts: w.hosts, guard: pick(w, lease.Software, lease.Software, lease.Watchdog)}
+	s.failsafe = w.chance(2)
 	hosts := []*machine{s.hostAt(w, homeSite), s.hostAt(w, remoteSite)}
 	if third := w.someHost(); !slices.Contains(hosts, third) {
 		hosts = append(hosts, third)

@@ -24,6 +24,8 @@ type Options struct {
 	Sites bool
 	// Leases simulates lease clusters on shared hosts, with recovery plans and mistaken operators.
 	Leases bool
+	// Failsafe simulates one lease cluster through outages of the witnesses and site failures.
+	Failsafe bool
 	// Neighbour adds a cluster whose owner wants harm, beside those of Patroni.
 	Neighbour bool
 	Break     Break // rules that this run breaks on purpose
@@ -94,6 +96,10 @@ type Report struct {
 	// permission, copies of hosts that were booted, and hosts that were found running after their "off".
 	Executions, Forbidden, Copies, FoundRunning int
 
+	// Failsafes counts how often a primary began to run on promises, and Reinstated how often such a
+	// primary got its expired lease back.
+	Failsafes, Reinstated int
+
 	Violations []string
 
 	Slip string // see Options.Slips
@@ -107,7 +113,7 @@ func Run(seed uint64, opt Options) Report {
 	if opt.Sites {
 		opt.Steps = cmp.Or(opt.Steps, 3000) // a watchdog needs time to be confirmed and to fire
 	}
-	if opt.Leases {
+	if opt.Leases || opt.Failsafe {
 		opt.Steps = cmp.Or(opt.Steps, 12000) // each agent calls about once a second
 	}
 	opt.Steps = cmp.Or(opt.Steps, 1000)

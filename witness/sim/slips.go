@@ -80,7 +80,7 @@ func (w *world) runWell() {
 }
 
 // hasWrongDevices reports whether a fence device may belong to another machine in this run.
-func (w *world) hasWrongDevices() bool { return w.opt.Slips || w.opt.Leases }
+func (w *world) hasWrongDevices() bool { return w.opt.Slips || w.opt.Leases || w.opt.Failsafe }
 
 // heard says whether any witness that works hears a host.
 func (n *node) heard(h *machine) bool {

@@ -36,6 +36,8 @@ func (r *Report) counters() []counter {
 		{&r.Forbidden, "forbidden requests"},
 		{&r.Copies, "copied hosts"},
 		{&r.FoundRunning, "fenced hosts found running"},
+		{&r.Failsafes, "entries into failsafe mode"},
+		{&r.Reinstated, "reinstated leases"},
 	}
 }
 

@@ -53,12 +53,15 @@ func newWorld(seed uint64, opt Options) *world {
 		w.bootstrap(w.declareSites())
 	case opt.Leases:
 		w.bootstrap(w.declareLeases())
+	case opt.Failsafe:
+		w.bootstrap(w.declareFailsafe())
 	default:
 		w.bootstrap(w.declare())
 	}
 	for _, h := range w.hosts {
 		h.socket = &socket{host: h}
 	}
+	w.miswireDevices()
 	for _, n := range w.nodes {
 		n.probeLater()
 		n.watchLater()

@@ -192,6 +192,11 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 	if c.Mode != "" {
 		fmt.Fprintf(w, "writes      %s\n", words.Either(c.Mode == lease.Sync, "each is on another member before it is acknowledged", "acknowledged by the holder alone: no other member can take over"))
 	}
+	if f := c.Failsafe; f != nil && f.Available {
+		fmt.Fprintf(w, "failsafe    available: %s\n", f.Why)
+	} else if f != nil {
+		fmt.Fprintf(w, "failsafe    unavailable: %s\n", f.Why)
+	}
 	if witness.AllKinds.Of(&p).Guarded(&p) {
 		grades := each(p.Unlocking(), func(g host.Grade) string { return string(g) })
 		fmt.Fprintf(w, "released by %s; second person: %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))

@@ -329,6 +329,7 @@ func (t *trial) reportAnew(c *cluster.Cluster) {
 			}
 		}
 		m.Report.After = c.Epoch
+		m.Report.Failsafe.Stopped = lease.Of(c).Failsafe.Generation // A dead primary has asked for no promise.
 		t.apply(lease.Said{Lease: c.Name, Member: m.Member, Session: m.Session, Report: m.Report, Origin: m.Origin})
 	}
 }

@@ -29,7 +29,7 @@ func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Ur
 	switch {
 	case m.Release || own.Session != m.Session || m.holds(c) && ignored(c, now):
 		return Now
-	case m.refutesReboot(c), m.needsRebinding(s, c):
+	case m.refutesReboot(c), m.needsRebinding(s, c), m.Resumes(s, c, now):
 		return Now
 	case s.Host(on).Fenced && now-s.Host(on).FencedAt > cluster.LateWrite: // so it is on, whatever somebody has confirmed
 		return Now
@@ -69,6 +69,7 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 		endpoint := Endpoint{Member: member.Name, Addresses: s.HostAddresses(member.Host), Port: member.Port}
 		out.Members = append(out.Members, endpoint)
 	}
+	out.Failsafe = m.failsafeAnswer(s, c, seconds > 0)
 	since, changing := changing(s, c, now)
 	pause := min(TTL(c.Spec), time.Duration(max(seconds, 2))*time.Second, 3*maxPause) / 3
 	switch {

@@ -106,6 +106,10 @@ func said(tx cluster.Tx, m Said) {
 	if m.refutesReboot(c) {
 		refuteReboot(tx, &m)
 	}
+	if m.Resumes(tx.State, c, tx.State.Now) {
+		resume(tx, c.Name)
+		c = tx.State.Cluster(c.Name)
+	}
 	if refusal := m.Refusal(c); refusal != nil {
 		if m.ContradictsOff(tx.State, c, tx.State.Now) {
 			tx.RecordSignOfLife(c.Spec.Member(m.Member).Host, m.Member+" still calls the witnesses")
@@ -320,6 +324,7 @@ func release(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 		if seq := Of(c).Copy(m.Member).Report.Seq; m.Report.Seq < seq { // this is its last word all the same
 			m.Report.Seq, m.Report.Mode = seq, ""
 		}
+		noteReleaseAfterReboot(tx, m)
 		report(tx, m) // its last promise
 		failed := m.Report.Failure != ""
 		if failed {

@@ -49,11 +49,15 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 		watchdog.ReadyAt = guardDeadline(s, c) + margin
 		assumed.ReadyAt = watchdog.ReadyAt
 	}
+	limitByPromises(s, c, &watchdog)
+	limitByPromises(s, c, &assumed)
 	return []cluster.Evidence{watchdog, assumed}
 }
 
-// TrackEvidence records that the cluster has had a primary with a hardware watchdog.
-func (Kind) TrackEvidence(_ cluster.Tx, c *cluster.Cluster) {
+// TrackEvidence updates the failsafe state, and records that the cluster has had a primary with a
+// hardware watchdog.
+func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
+	trackFailsafe(tx, c)
 	if c.Holder != "" && Of(c).Guard == Watchdog {
 		c.ExpectEvidence(host.GradeSelf)
 	}

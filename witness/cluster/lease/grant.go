@@ -33,6 +33,9 @@ func mayGrant(s *cluster.Registry, c *cluster.Cluster, member string, now entry.
 			return entry.Refusedf(rule.id, "%s", why)
 		}
 	}
+	if err := checkPromisesExpired(s, c, member, now); err != nil {
+		return entry.Refusedf(RuleFailsafe, "%v", err)
+	}
 	return nil
 }
 

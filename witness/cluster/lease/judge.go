@@ -65,6 +65,9 @@ func judgeDeadLease(j *cluster.Judge) {
 		byPower(j)
 	case s.HasEvidence(c):
 		j.Settle("lease.guard", "%s is released when the guard of %s has had time to stop the service", c.Name, c.Holder)
+	case checkPromisesCanEnd(c) != nil:
+		j.Gate(false, health.Finding{Rule: RuleFailsafe, Verdict: health.No, Text: checkPromisesCanEnd(c).Error()})
+		hold(j)
 	default:
 		j.Gate(false, health.Finding{Rule: "lease.guard", Verdict: health.No, Text: c.Holder + " had no guard that " + c.Name + " accepts"})
 		hold(j)

@@ -54,6 +54,8 @@ type Report struct {
 	NoFailover   string `json:"no_failover,omitempty" maxLength:"500" doc:"why this member must not replace another one without an operator's override"`
 	Unreplicated string `json:"unreplicated,omitempty" maxLength:"500" doc:"why the primary may have writes that its replicas lack whatever their positions are. No other member is promoted meanwhile"`
 
+	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"used by witness-agent. A client that leaves it out gives no failsafe promise"`
+
 	Mode Mode   `json:"mode,omitempty" enum:"sync,alone" doc:"of the holder. sync: each acknowledged write is on another member. alone: not so, and no other member may take over; say it, and wait for the answer, before you stop waiting for them. None: asynchronous"`
 	Seq  uint64 `json:"seq,omitempty" doc:"rises within a session whenever mode changes, and may at any time: a report with a lower one is late, and ignored"`
 
@@ -113,6 +115,8 @@ type Answer struct {
 	Do    Advice  `json:"do" enum:"serve,release,follow,acquire,wait" doc:"serve: be the primary. release: stop that, then release. follow: be a replica of the holder. acquire: nobody holds it, so ask. wait: change nothing"`
 	Why   string  `json:"why"`
 	Again float64 `json:"again" doc:"seconds from the sending of this call to that of the next: at most a third of ttl; less for a standby, and while the holder may change"`
+
+	Failsafe *FailsafeAnswer `json:"failsafe,omitempty" doc:"only for members that take part in failsafe mode"`
 
 	Holder    string   `json:"holder,omitempty"`
 	Addresses []string `json:"addresses,omitempty" doc:"of the holder's host"`

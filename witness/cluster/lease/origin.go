@@ -162,27 +162,37 @@ func (m *Said) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, 
 	if m.holds(c) && Of(c).Reboot == RebootRefuted {
 		return m.refuseCopy(Of(c).HolderOrigin)
 	}
-	if m.holds(c) && hasHadTimeToStop(s, c, now) {
+	if m.holds(c) && m.hasHadTimeToStop(s, c, now) {
 		return nil
 	}
 	return entry.Refusedf(RuleDeferred, "the session of %s on %s is not released yet. It began in another boot, "+
 		"so it has to expire first. Repeat the release", m.Member, m.Lease)
 }
 
-// hasHadTimeToStop reports whether the holder's lease and the time of its guard have passed.
-func hasHadTimeToStop(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
-	return c.PendingFence != nil && now >= guardDeadline(s, c)
+// hasHadTimeToStop reports whether the holder's lease, the failsafe promises and the time of its
+// guard have passed.
+func (m *Said) hasHadTimeToStop(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	return c.PendingFence != nil && (now >= guardDeadline(s, c) || m.returnsAlone(s, c, now))
 }
 
 // guardDeadline returns when the guard of a holder with a dead lease has stopped the service.
 func guardDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
+	return max(leaseGuardDeadline(s, c), promisesEnd(c))
+}
+
+// leaseGuardDeadline is guardDeadline for a holder that has received no failsafe promise.
+func leaseGuardDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
 	return cluster.LeaseEnd(s, c) + entry.Time(min(max(Of(c).Within, 0), 3600))*time.Second
 }
 
 // awaitsReleaseAfterReboot reports whether the power-off of a holder with a dead lease has to wait,
 // because its host has rebooted and its deferred release is about to be accepted.
 func awaitsReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
-	return Of(c).Reboot == RebootClaimed && now < guardDeadline(s, c)+cluster.SettleTime(c.Settings)
+	deadline := guardDeadline(s, c)
+	if deadline == entry.Forever { // No standby has reported on its promises.
+		deadline = leaseGuardDeadline(s, c)
+	}
+	return Of(c).Reboot == RebootClaimed && now < deadline+cluster.SettleTime(c.Settings)
 }
 
 // refutesReboot reports whether a call that has passed [Said.CheckOrigin] shows that the holder's

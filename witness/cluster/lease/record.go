@@ -29,6 +29,8 @@ type Record struct {
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
 	ResumedAt   entry.Time   `json:"resumed_at,omitempty"`
 
+	Failsafe Failsafe `json:"failsafe,omitzero"`
+
 	Move *Move      `json:"move,omitempty"`
 	Open entry.Time `json:"open,omitempty"` // when the first member came; head starts before the first grant count from it
 }

@@ -26,7 +26,8 @@ type scenario struct {
 }
 
 var scenarios = []scenario{
-	{"leases", 55, sim.Options{Leases: true}},
+	{"leases", 40, sim.Options{Leases: true}},
+	{"failsafe", 15, sim.Options{Failsafe: true}},
 	{"patroni", 20, sim.Options{}},
 	{"sites", 10, sim.Options{Sites: true}},
 	{"slips", 5, sim.Options{Slips: true}},
@@ -34,7 +35,7 @@ var scenarios = []scenario{
 }
 
 var (
-	only     = flag.String("scenario", "", "leases, patroni, sites, slips or corosync (default all of them)")
+	only     = flag.String("scenario", "", "leases, failsafe, patroni, sites, slips or corosync (default all of them)")
 	total    = flag.Float64("steps", 1e6, "run schedules until they have this many steps in all")
 	seed     = flag.Uint64("seed", 1, "first seed")
 	workers  = flag.Int("workers", runtime.GOMAXPROCS(0), "schedules that run at the same time")
@@ -47,7 +48,7 @@ func main() {
 	flag.Parse()
 	chosen := slices.DeleteFunc(scenarios, func(s scenario) bool { return *only != "" && s.name != *only })
 	if len(chosen) == 0 || *trace && len(chosen) > 1 {
-		fmt.Fprintln(os.Stderr, "Nothing was simulated. Set -scenario to leases, patroni, sites, slips or corosync.")
+		fmt.Fprintln(os.Stderr, "Nothing was simulated. Set -scenario to leases, failsafe, patroni, sites, slips or corosync.")
 		os.Exit(2)
 	}
 	if *trace {

@@ -24,6 +24,7 @@ type Agent struct {
 	guard   *guard.Guard
 	lock    *os.File // open as long as the process lives
 	holders []*holder
+	socket  *failsafeSocket
 	log     *slog.Logger
 }
 
@@ -45,6 +46,7 @@ func Open(ctx context.Context, c *Config, witnesses *client.Client, command *exe
 	for _, lack := range a.guard.Lacks {
 		log.Warn("on a starved machine the guard may be late, since it has no " + lack)
 	}
+	a.socket = listenFailsafe(c.Failsafe, log)
 	for _, l := range c.Leases {
 		h := &holder{Lease: l, witnesses: witnesses, guard: a.guard, stopLimit: c.Guard.StopTimeout, log: log.With("lease", l.Name)}
 		store := &disk{dir: c.StateDir, state: State{Lease: l.Name, Member: l.Member}}
@@ -54,6 +56,9 @@ func Open(ctx context.Context, c *Config, witnesses *client.Client, command *exe
 		}
 		h.origin, h.store = from, store
 		h.open(a.guard.Promise, core.Setup{Before: before, Rebooted: rebooted})
+		if err := h.openFailsafe(a.socket, store); err != nil {
+			return nil, err
+		}
 		a.holders = append(a.holders, h)
 	}
 	return a, nil
@@ -64,6 +69,7 @@ func Open(ctx context.Context, c *Config, witnesses *client.Client, command *exe
 func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 	ctx, leave := context.WithCancelCause(ctx)
 	defer leave(nil)
+	defer a.socket.serve(a.holders)()
 	go func() {
 		<-a.guard.Gone()
 		leave(guard.ErrGone)

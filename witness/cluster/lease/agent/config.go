@@ -26,6 +26,8 @@ type Config struct {
 	Leases   []*Lease      `yaml:"leases"`
 	Tasks    []yaml.Node   `yaml:"tasks"` // of another room: see [Decode]
 
+	Failsafe FailsafeConfig `yaml:",inline"`
+
 	raw []byte
 }
 
@@ -99,7 +101,7 @@ func Parse(raw []byte) (*Config, error) {
 		return c, err
 	}
 	c.StateDir = cmp.Or(c.StateDir, "/var/lib/witness-agent")
-	faults, seen := []error{err, c.Guard.Check()}, map[string]bool{}
+	faults, seen := []error{err, c.Guard.Check(), c.Failsafe.check()}, map[string]bool{}
 	if len(c.Leases)+len(c.Tasks) == 0 {
 		faults = append(faults, errors.New("leases: there is none, and no tasks, so there is nothing to do"))
 	}

@@ -1,6 +1,7 @@
 package agent
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -31,6 +32,7 @@ type holder struct {
 	core      *core.Core
 	cluster   driver.Cluster // The value that the driver was given last.
 	origin    origin
+	failsafe  failsafeLink
 	store     interface{ save(core.Record) error }
 	events    chan func(now time.Duration)
 	ended     chan struct{}
@@ -65,11 +67,12 @@ func (h *holder) run(ctx context.Context) error {
 	leave, cancel := ctx.Done(), func() {}
 	defer func() { cancel() }()
 	for {
+		unsavedPromises := h.savePromises()
 		now := guard.Now()
 		step := h.core.Next(now)
 		h.openUntil.Store(int64(h.core.OpenUntil()))
 		unsaved := h.save()
-		if h.core.Unable = unsaved; step.Exit {
+		if h.core.Unable = cmp.Or(unsaved, unsavedPromises); step.Exit {
 			return h.core.Stuck()
 		}
 		if step.Cancel {
@@ -101,9 +104,12 @@ func (h *holder) run(ctx context.Context) error {
 				return func(now time.Duration) { h.answered(now, c, a, err) }
 			})
 		}
+		h.sendRequests(step.Send)
 		select {
 		case event := <-h.events:
 			event(guard.Now())
+		case d := <-h.failsafe.inbox:
+			h.receive(d)
 		case <-leave:
 			leave = nil
 			h.core.Leave(guard.Now())

@@ -63,6 +63,7 @@ func (c *Core) report(now time.Duration) lease.Report {
 	r.Why = cut(c.unready(now))
 	r.Ready = r.Why == ""
 	c.addDetails(&r)
+	r.Failsafe = c.failsafeReport()
 	if t := c.term; t != nil {
 		r.Primary, r.Mode = t.phase == serving, t.mode
 		// In a release, ready says that the position is all that was written.
@@ -175,6 +176,7 @@ func (c *Core) Answered(now time.Duration, a lease.Answer) {
 		c.connected = now
 	}
 	c.answer = a
+	c.learnFailsafe(now, call, a)
 	if a.TTL > 0 && (c.term == nil || c.term.phase >= closing || c.ttl > time.Duration(a.TTL)*time.Second) {
 		c.ttl = time.Duration(a.TTL) * time.Second
 	}
@@ -213,7 +215,7 @@ func (c *Core) hold(now time.Duration, call *Call, a lease.Answer) {
 	case t.epoch == 0 && a.Holds && t.phase == serving:
 		t.epoch, t.phase, t.end, t.leave = a.Epoch, granted, end, false
 	case t.epoch == 0 && movingIn, a.Holds && a.Epoch == t.epoch:
-		t.end = end
+		t.end = max(t.end, end) // Failsafe promises may have extended the deadline further.
 		t.alone = a.Holds && a.Mode == lease.Alone && call.Body.Report.Mode == lease.Alone && t.mode == lease.Alone
 	default:
 		c.lapse(now, "the witnesses say that it does not hold the lease: "+a.Why)

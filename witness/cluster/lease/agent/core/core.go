@@ -65,6 +65,11 @@ type Core struct {
 	nextCall time.Duration
 	refused  bool // the last call failed: news wait for the next turn
 
+	// FailsafePort is the UDP port for failsafe requests, or 0 if the agent takes no part. The shell sets it.
+	FailsafePort uint16
+	failsafe     failsafe
+	promiser     promiser
+
 	job      *Job // running
 	nextLook time.Duration
 	nextJob  time.Duration // after one that failed

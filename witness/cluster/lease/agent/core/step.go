@@ -7,6 +7,7 @@ type Step struct {
 	Call   *Call
 	Job    *Job
 	Arm    *Arm
+	Send   []Request     // failsafe requests; their replies go to [Core.Receive]
 	Cancel bool          // the running job has to end
 	Exit   bool          // the agent has left
 	Wake   time.Duration // ask again then, if nothing happens before
@@ -43,8 +44,9 @@ func (c *Core) Next(now time.Duration) (s Step) {
 		s.Call = c.nextWord(now)
 		c.call = s.Call
 	}
+	s.Send = c.nextRequests(now)
 	s.Wake = now + time.Second // timers stand still while the machine sleeps
-	for _, at := range []time.Duration{c.nextCall, c.nextLook, c.nextJob, c.cool, c.giveUp, c.OpenUntil()} {
+	for _, at := range []time.Duration{c.nextCall, c.nextLook, c.nextJob, c.cool, c.giveUp, c.OpenUntil(), c.nextRound()} {
 		if at > now {
 			s.Wake = min(s.Wake, at)
 		}

@@ -1,0 +1,14 @@
+//go:build integration
+
+package mariadb
+
+import (
+	"testing"
+
+	"quorate/test/pairs"
+)
+
+func TestFailsafe(t *testing.T) {
+	t.Parallel()
+	pairs.Failsafe(t, pairs.Options{Service: &service{driver: "synchronous: true"}, Port: 3306, TrueTime: true})
+}

@@ -1,0 +1,14 @@
+//go:build integration
+
+package valkey
+
+import (
+	"testing"
+
+	"quorate/test/pairs"
+)
+
+func TestFailsafe(t *testing.T) {
+	t.Parallel()
+	pairs.Failsafe(t, pairs.Options{Service: &service{settings: "appendonly yes", synchronous: true}, Port: port, TrueTime: true})
+}

@@ -1,0 +1,334 @@
+package lease
+
+import (
+	"fmt"
+	"reflect"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/entry"
+	"quorate/witness/host"
+)
+
+// In failsafe mode, a primary that cannot renew its lease continues while every standby promises
+// not to take over. The witnesses do not see those promises, so an expired lease no longer shows
+// that the primary is stopping.
+//
+// Invariant: elapsed time is evidence against a primary only after a standby that the primary
+// depends on has reported that it gives no more promises, and after its last promise has expired.
+// One such standby is enough, because the primary needs the promises of all of them.
+
+// RuleFailsafe blocks a failover while the primary may be running on promises.
+const RuleFailsafe = "lease.failsafe"
+
+// Failsafe is what the witnesses know about failsafe mode in one epoch. Its slices are immutable.
+type Failsafe struct {
+	Epoch uint64 `json:"epoch"`
+
+	// Generation is the Raft index at which the epoch began, Standbys changed or the lease was
+	// reinstated. The keys change with it.
+	Generation uint64            `json:"generation"`
+	Standbys   []FailsafeStandby `json:"standbys,omitempty"`
+
+	// Offered reports that the keys of this generation may have been handed out.
+	Offered bool `json:"offered,omitempty"`
+	// Enabled reports that the primary may have the keys of this generation or of an earlier one.
+	Enabled bool `json:"enabled,omitempty"`
+
+	// Required names the standbys that are part of every generation that the primary may be using.
+	// A member that was added later is missing until the primary has confirmed the new generation:
+	// the primary does not ask that member, so its refusal would stop nothing.
+	Required []string `json:"required,omitempty"`
+
+	// EndsAt is the cluster time by which the promises of a required standby have expired and the
+	// primary's guard has acted. It is 0 until such a standby has stopped giving promises.
+	EndsAt entry.Time `json:"ends_at,omitempty"`
+
+	// Active is the primary's last report of [FailsafeReport.Active].
+	Active bool `json:"active,omitempty"`
+	// ReleasedAfterReboot reports that the epoch ended with a release from another boot.
+	ReleasedAfterReboot bool `json:"released_after_reboot,omitempty"`
+}
+
+// FailsafeStandby identifies the agent that gives a member's promises. An agent on another host,
+// or with another state directory, does not know what its predecessor has promised.
+type FailsafeStandby struct {
+	Member  string `json:"member"`
+	Host    string `json:"host"`
+	Machine string `json:"machine,omitempty"`
+}
+
+// nonParticipant returns a member that has not reported a failsafe port, or "".
+func (r *Record) nonParticipant(spec *cluster.ClusterSpec) string {
+	for _, m := range spec.Members {
+		if r.Copy(m.Name).Report.Failsafe.Port == 0 {
+			return m.Name
+		}
+	}
+	return ""
+}
+
+// trackFailsafe updates the failsafe state of a copied cluster.
+func trackFailsafe(tx cluster.Tx, c *cluster.Cluster) {
+	r := Of(c)
+	f := r.Failsafe
+	if f.Epoch != c.Epoch {
+		f = Failsafe{}
+	}
+	canOffer := !c.Lost() && len(c.Spec.Members) > 1 && r.nonParticipant(c.Spec) == ""
+	if f.Generation != 0 || canOffer {
+		f.Epoch = c.Epoch
+		f.trackStandbys(c, tx.Entry.Index)
+		if c.Lost() {
+			f.trackPromises(r)
+		} else {
+			f.trackPrimary(r.Copy(c.Holder).Report.Failsafe, canOffer)
+		}
+	}
+	if f.Active && !r.Failsafe.Active {
+		tx.Event(entry.Event{
+			Kind: "failsafe-used", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+			Text: fmt.Sprintf("%s could not renew its lease in time, and kept serving %s in failsafe mode", c.Holder, c.Name),
+		})
+	}
+	if !reflect.DeepEqual(f, r.Failsafe) {
+		// The caller may still use its own pointer to the record, and the record may be published.
+		next := *r
+		next.Failsafe = f
+		c.Own = &next
+	}
+}
+
+// trackStandbys begins a new generation if the standbys have changed.
+func (f *Failsafe) trackStandbys(c *cluster.Cluster, index uint64) {
+	primary := c.Holder
+	if primary == "" {
+		primary = c.Last
+	}
+	var standbys []FailsafeStandby
+	var required []string
+	for _, m := range c.Spec.Members {
+		if m.Name == primary {
+			continue
+		}
+		standby := FailsafeStandby{Member: m.Name, Host: m.Host, Machine: Of(c).Copy(m.Name).Origin.Machine}
+		standbys = append(standbys, standby)
+		if slices.Contains(f.Required, m.Name) && slices.Contains(f.Standbys, standby) {
+			required = append(required, m.Name)
+		}
+	}
+	if f.Generation != 0 && slices.Equal(standbys, f.Standbys) {
+		return
+	}
+	f.Generation = index
+	f.Standbys = standbys
+	f.Required = required
+	f.Offered = false
+}
+
+// trackPrimary follows the report of a primary whose lease is alive.
+//
+// A primary that confirms a generation no longer asks for promises under an earlier one. The call
+// that carries the confirmation renews the lease, which then outlasts the earlier promises.
+func (f *Failsafe) trackPrimary(report FailsafeReport, canOffer bool) {
+	f.Active = report.Active
+	f.Offered = f.Offered || canOffer
+	if f.Enabled && report.Generation != f.Generation {
+		return
+	}
+	f.Enabled = f.Offered
+	f.Required = nil
+	if f.Enabled {
+		for _, standby := range f.Standbys {
+			f.Required = append(f.Required, standby.Member)
+		}
+	}
+}
+
+// trackPromises sets EndsAt from the standbys that have stopped giving promises. A report arrives
+// after it was made, so a delay can only make the failover wait longer.
+func (f *Failsafe) trackPromises(r *Record) {
+	for _, member := range f.Required {
+		standby := r.Copy(member)
+		if standby.Report.Failsafe.Stopped != f.Generation {
+			continue
+		}
+		remaining := min(max(standby.Report.Failsafe.Remaining, 0), entry.Forever.Milliseconds())
+		end := max(standby.At+time.Duration(remaining)*time.Millisecond, 1)
+		if f.EndsAt == 0 || end < f.EndsAt {
+			f.EndsAt = end
+		}
+	}
+}
+
+// awaitsPromises reports whether the primary has lost its lease and may be running on promises.
+func awaitsPromises(c *cluster.Cluster) bool {
+	f := &Of(c).Failsafe
+	switch {
+	case !f.Enabled || !c.Lost():
+		return false
+	case c.Holder != "":
+		return true
+	}
+	// Every other end of an epoch has already waited for the promises, or does not rest on time.
+	return f.ReleasedAfterReboot || c.Release != nil && c.Release.Grade == host.GradeUnguarded
+}
+
+// promisesEnd returns the cluster time from which no promise keeps the primary running. It returns
+// [entry.Forever] while that time is unknown.
+func promisesEnd(c *cluster.Cluster) entry.Time {
+	switch f := &Of(c).Failsafe; {
+	case !awaitsPromises(c):
+		return 0
+	case f.EndsAt == 0:
+		return entry.Forever
+	default:
+		return f.EndsAt
+	}
+}
+
+// hasReportingStandby reports whether a standby that the primary depends on has a session.
+func hasReportingStandby(c *cluster.Cluster) bool {
+	r := Of(c)
+	return slices.ContainsFunc(r.Failsafe.Required, func(member string) bool { return r.Copy(member).Session != 0 })
+}
+
+// checkPromisesCanEnd returns an error if the witnesses cannot learn when the promises end.
+func checkPromisesCanEnd(c *cluster.Cluster) error {
+	f := &Of(c).Failsafe
+	switch {
+	case !f.Enabled || f.EndsAt != 0:
+		return nil
+	case len(f.Required) == 0:
+		return fmt.Errorf("%s has not learned that its standbys were replaced, and could keep running in failsafe mode", c.Holder)
+	case c.Lost() && !hasReportingStandby(c):
+		return fmt.Errorf("%s may be running in failsafe mode, because its standbys cannot reach the witnesses either", c.Holder)
+	}
+	return nil
+}
+
+// limitByPromises corrects evidence that rests on elapsed time.
+func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidence) {
+	if !e.Holds {
+		return
+	}
+	if err := checkPromisesCanEnd(c); err != nil {
+		e.Holds = false
+		e.Why = err.Error()
+		return
+	}
+	switch end := promisesEnd(c); {
+	case end == entry.Forever:
+		e.Why += fmt.Sprintf("; %s has to confirm first that it gives no more failsafe promises", strings.Join(Of(c).Failsafe.Required, " or "))
+	case end != 0 && end > leaseGuardDeadline(s, c):
+		e.Why += "; failsafe promises have extended its deadline"
+	}
+}
+
+// checkPromisesExpired refuses to promote a successor in a cluster that became vacant without a
+// wait for the promises, which happens with `fencing: none` and after a release from another boot.
+func checkPromisesExpired(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) error {
+	if c.Holder != "" || member == c.Last || now >= promisesEnd(c) {
+		return nil
+	}
+	if spec := c.Spec.Member(c.Last); spec != nil && s.Host(spec.Host).Fenced {
+		return nil
+	}
+	// An agent begins a new session only after it has stopped the service.
+	former := Of(c).Copy(c.Last)
+	hasSteppedDown := former.Session != 0 && former.Report.Ready && !former.Report.Primary
+	if hasSteppedDown && !Of(c).Failsafe.ReleasedAfterReboot {
+		return nil
+	}
+	return fmt.Errorf("%s may be running in failsafe mode until the promises of its standbys have expired", c.Last)
+}
+
+// Leading returns for how long a member may still act as the primary, including failsafe mode.
+func (k Kind) Leading(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) entry.Time {
+	byLease := k.Leased.Leading(s, c, member, now)
+	if c.Holder != member || c.PendingFence == nil {
+		return byLease
+	}
+	return max(byLease, promisesEnd(c)-now)
+}
+
+// returnsAlone reports whether a release from another boot is accepted although no standby has
+// reported on its promises. Otherwise a cluster that lost power as a whole would stay down until a
+// standby returns. Only the former primary can then be promoted: see checkPromisesExpired. A
+// caller behind NAT is not trusted, because it could be a copy of a primary that is still running.
+func (m *Said) returnsAlone(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	if promisesEnd(c) != entry.Forever || hasReportingStandby(c) {
+		return false
+	}
+	isBehindNAT := s.SourceOf(c.HolderHost, m.Origin.Address) == host.SourceVia
+	return !isBehindNAT && now >= leaseGuardDeadline(s, c)
+}
+
+// noteReleaseAfterReboot records that the primary's release comes from another boot.
+func noteReleaseAfterReboot(tx cluster.Tx, m *Said) {
+	c := tx.CopyOf(m.Lease)
+	if r := Of(c); r.Failsafe.Enabled && !m.isSameBoot(r.HolderOrigin) {
+		edit(c).Failsafe.ReleasedAfterReboot = true
+		tx.Put(c, false)
+	}
+}
+
+// Resumes reports whether a call reinstates the expired lease of a primary that has kept running
+// in failsafe mode. That is safe because no other member has been promoted, and it saves the
+// clients an outage when the network of the witnesses has been repaired.
+func (m *Said) Resumes(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	if m.Release || !m.holds(c) || !s.MayReinstate(c) {
+		return false
+	}
+	r := Of(c)
+	isLatest := m.Report.Seq >= r.Copy(m.Member).Report.Seq
+	isServing := m.Report.Primary && m.Report.Failsafe.Active && r.Failsafe.Enabled
+	isDisputed := r.Reboot != "" || move(c) != nil || s.IsBelievedOff(c.HolderHost, now)
+	return isLatest && isServing && !isDisputed
+}
+
+// resume reinstates the lease. It begins a new generation, so that a late report of a standby that
+// stopped its promises does not count when the lease expires again.
+func resume(tx cluster.Tx, name string) {
+	c := tx.CopyOf(name)
+	r := edit(c)
+	r.Failsafe.Generation = tx.Entry.Index
+	r.Failsafe.Offered = false
+	r.Failsafe.EndsAt = 0
+	for i := range r.Copies {
+		if r.Copies[i].Session != 0 {
+			r.Copies[i].Met = c.Epoch
+		}
+	}
+	tx.Reinstate(c)
+}
+
+// FailsafeStatus tells an operator whether the primary would survive the loss of all witnesses.
+type FailsafeStatus struct {
+	Available bool   `json:"available" doc:"the primary has recently reached every standby directly, and would keep running without the witnesses"`
+	Why       string `json:"why"`
+}
+
+// FailsafeOf returns the status of failsafe mode, as far as the primary has observed it.
+func FailsafeOf(c *cluster.Cluster) FailsafeStatus {
+	r := Of(c)
+	report := r.Copy(c.Holder).Report.Failsafe
+	absent := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return r.Copy(m.Name).Session == 0 })
+	switch {
+	case c.Lost():
+		return FailsafeStatus{Why: "there is no primary with a live lease"}
+	case len(c.Spec.Members) == 1:
+		return FailsafeStatus{Why: "the cluster has no standby"}
+	case absent >= 0:
+		return FailsafeStatus{Why: c.Spec.Members[absent].Name + " is not reporting, and the primary needs every standby"}
+	case r.nonParticipant(c.Spec) != "":
+		return FailsafeStatus{Why: r.nonParticipant(c.Spec) + " does not take part; every member needs `witness-agent run` with failsafe on"}
+	case report.Error != "":
+		return FailsafeStatus{Why: report.Error}
+	case !report.Reached || report.Generation != r.Failsafe.Generation:
+		return FailsafeStatus{Why: c.Holder + " has not reached its standbys yet"}
+	}
+	return FailsafeStatus{Available: true, Why: c.Holder + " reaches every standby, and keeps running if the witnesses fail"}
+}
