@@ -269,7 +269,7 @@ func (w *world) changeMembers() {
 		}
 	}
 	w.trace("anna sets the members of %s to %v", spec.Name, spec.Members)
-	l.propose(witness.Configure{Config: cfg, By: "anna"}, nil)
+	l.propose(witness.Configure{Config: cfg, By: "anna", Confirmed: []string{spec.Name}}, nil)
 }
 
 // checkFailsafe checks that a primary which is released without its own word has really stopped.

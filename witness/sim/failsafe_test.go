@@ -1,0 +1,124 @@
+package sim
+
+import (
+	"testing"
+	"time"
+
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/forecast"
+	"quorate/witness/cluster/lease"
+)
+
+// TestSimulateFailsafe combines outages of the witnesses with site failures, restarts, reboots,
+// changes of the members and clocks that run at different rates.
+func TestSimulateFailsafe(t *testing.T) {
+	n := *schedules / 10
+	campaign(t, n, 8, Options{Steps: *steps, Failsafe: true}, func(sum Summary) bool {
+		return sum.Failsafes >= n && min(sum.ByWatchdog, sum.Assumed, sum.Reinstated) > 0
+	})
+}
+
+func (w *world) runFor(d time.Duration) { w.runUntil(d, func() bool { return false }) }
+
+// healthyPrimary returns a world without faults, and the agent of its primary.
+func healthyPrimary(t *testing.T, seed uint64) (*world, *agent) {
+	t.Helper()
+	w := newWorld(seed, Options{Failsafe: true})
+	w.calm = true
+	w.runFor(time.Minute + w.between(0, 10*time.Second))
+	if status := lease.FailsafeOf(w.prev.Cluster("shop")); !status.Available {
+		t.Fatalf("seed %d: failsafe mode is unavailable: %s", seed, status.Why)
+	}
+	return w, w.services[0].writer().agents[0]
+}
+
+func TestPrimaryOutlastsTheWitnesses(t *testing.T) {
+	for seed := range uint64(20) {
+		w, primary := healthyPrimary(t, seed)
+		epoch := w.prev.Cluster("shop").Epoch
+		serves := func(when string, d time.Duration) {
+			t.Helper()
+			w.runUntil(d, func() bool { return !primary.acceptsWrites() })
+			if !primary.acceptsWrites() || w.broken() {
+				t.Fatalf("seed %d: the primary has stopped %s: %v", seed, when, w.report.Violations)
+			}
+		}
+		for _, n := range w.nodes {
+			n.crash()
+		}
+		serves("without witnesses", 5*time.Minute)
+		for _, a := range w.services[0].agents {
+			if a != primary {
+				a.stop()
+				a.start()
+			}
+		}
+		serves("after the standbys restarted", time.Minute)
+		for _, n := range w.nodes {
+			w.bringUp(n)
+			serves("while the witnesses returned", 30*time.Second)
+		}
+		// Without fencing, an expired lease is deleted at once and cannot be reinstated.
+		if w.prev.Cluster("shop").Guarded() {
+			for _, cut := range []bool{true, false} {
+				for _, h := range w.hosts {
+					w.setCutOff(h, cut)
+				}
+				serves("around a partition of all members", time.Minute)
+			}
+		}
+		if c := w.prev.Cluster("shop"); c.Epoch != epoch || !lease.FailsafeOf(c).Available {
+			t.Errorf("seed %d: epoch %d, want %d; %+v", seed, c.Epoch, epoch, lease.FailsafeOf(c))
+		}
+	}
+}
+
+func TestPrimaryStopsIfOnlyItLosesTheWitnesses(t *testing.T) {
+	for seed := range uint64(20) {
+		w, primary := healthyPrimary(t, seed)
+		ttl := lease.TTL(w.prev.Cluster("shop").Spec)
+		w.setCutOff(primary.host, true)
+		w.runFor(2*ttl + time.Second)
+		if primary.acceptsWrites() {
+			t.Errorf("seed %d: the primary still accepts writes after twice the ttl", seed)
+		}
+		w.runFor(ttl)
+		if s := w.services[0]; s.writer() == nil && !s.wrongDevices || w.broken() {
+			t.Errorf("seed %d: no standby has taken over: %v", seed, w.report.Violations)
+		}
+	}
+}
+
+// A primary that is lost with its site has asked for no promise, so nothing may wait for one.
+func TestSiteFailureWaitsForNoPromise(t *testing.T) {
+	released := 0
+	for seed := range uint64(40) {
+		w, primary := healthyPrimary(t, seed)
+		view := w.leader().view()
+		before := view.State.Cluster("shop")
+		predicted := forecast.Of(view, before, nil).Scenarios[2]
+		w.setSiteCut(primary.host, true)
+		primary.host.powerOff("its site is lost")
+		var leaseEnd time.Duration
+		w.runUntil(2*time.Minute, func() bool {
+			if c := w.prev.Cluster("shop"); c.PendingFence != nil {
+				leaseEnd = cluster.LeaseEnd(&w.prev.Registry, c)
+			}
+			return w.services[0].writer() != nil
+		})
+		if tookOver := w.services[0].writer() != nil; tookOver == (predicted.Outcome == forecast.Manual) {
+			t.Errorf("seed %d: the forecast was %+v, and a standby took over: %t", seed, predicted, tookOver)
+		}
+		if c := w.prev.Cluster("shop"); c.Guarded() && c.Epoch > before.Epoch {
+			released++
+			// The guard's time, release_after, and the second in which the simulated leader decides.
+			limit := time.Duration(lease.Of(before).Within)*time.Second + 2*time.Second
+			if before.Spec.Fencing == cluster.FencingSelf && c.Release.At-leaseEnd > limit {
+				t.Errorf("seed %d: the primary was released %s after its lease ended", seed, c.Release.At-leaseEnd)
+			}
+		}
+	}
+	if released == 0 {
+		t.Error("no schedule had a failover on elapsed time")
+	}
+}
