@@ -25,12 +25,16 @@ const (
 	CheckHTTP     = "http"
 	CheckDNS      = "dns"
 	CheckPostgres = "postgres"
+	CheckMariaDB  = "mariadb"
+	CheckRedis    = "redis"
 	CheckLag      = "lag"
 	CheckBackup   = "backup"
 )
 
 // CheckDrivers has them all.
-var CheckDrivers = []string{CheckTCP, CheckTLS, CheckHTTP, CheckDNS, CheckPostgres, CheckLag, CheckBackup}
+var CheckDrivers = []string{
+	CheckTCP, CheckTLS, CheckHTTP, CheckDNS, CheckPostgres, CheckMariaDB, CheckRedis, CheckLag, CheckBackup,
+}
 
 // maxChecks bounds the connections that checks have open, too: each has one at a time.
 const maxChecks = 1000

@@ -151,7 +151,7 @@ func (b *Book) freeze(e *Execution, gates, steps []StepSpec) {
 		if n := len(gates); len(s.Needs) == 0 && n > 0 && i >= n {
 			s.Needs = []string{gates[n-1].ID}
 		}
-		if own := b.config.Recovery().EndpointsOf(s.Cluster, DriverPostgres, DriverTCP); len(own) > 0 && s.Endpoint == "" && !s.asksAgent() && (s.Kind == StepCheck || s.Kind == StepVerify) {
+		if own := b.config.Recovery().EndpointsOf(s.Cluster, clientDrivers...); len(own) > 0 && s.Endpoint == "" && !s.asksAgent() && (s.Kind == StepCheck || s.Kind == StepVerify) {
 			s.Endpoint = own[0].Name
 		}
 		if s.is(StepDNS, DNSLower) {

@@ -139,7 +139,7 @@ func (w *writer) afterwards(spec *cluster.ClusterSpec, checks ...string) {
 	if !sql {
 		checks = []string{CheckLoss}
 	}
-	if len(d.EndpointsOf(name, DriverPostgres, DriverTCP)) > 0 { // bad news must not keep the backup from being taken
+	if len(d.EndpointsOf(name, clientDrivers...)) > 0 { // bad news must not keep the backup from being taken
 		w.then(StepSpec{ID: "verify", Kind: StepVerify, Cluster: name, Checks: checks, OnFailure: FailContinue})
 	}
 	if w.config.StaleFor(spec) > 0 {

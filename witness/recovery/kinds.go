@@ -18,7 +18,7 @@ type kind struct {
 }
 
 var kinds = []kind{
-	{StepCheck, 30 * time.Second, []string{"cluster", "to", "endpoint", "checks"}, []string{DriverPostgres, DriverTCP, DriverHAProxy, DriverPgBouncer}, nil},
+	{StepCheck, 30 * time.Second, []string{"cluster", "to", "endpoint", "checks"}, withClientDrivers(DriverHAProxy, DriverPgBouncer), nil},
 	{StepApprove, 15 * time.Minute, []string{"approvers", "count", "next_after", "text"}, nil, nil},
 	{StepDrain, 10 * time.Second, []string{"cluster", "endpoint", "action"}, []string{DriverHAProxy, DriverPgBouncer}, []string{DrainBegin, DrainEnd}},
 	{StepSwitchover, 2 * time.Minute, []string{"cluster", "to"}, nil, nil},
@@ -27,7 +27,7 @@ var kinds = []kind{
 	{StepHook, 5 * time.Minute, []string{"cluster", "host", "endpoint", "command", "text"}, []string{DriverWebhook}, nil},
 	{StepDNS, time.Minute, []string{"cluster", "action"}, nil, []string{DNSLower, DNSRestore}},
 	{StepWait, 2 * time.Minute, []string{"cluster", "for", "until"}, nil, nil},
-	{StepVerify, 5 * time.Minute, []string{"cluster", "endpoint", "checks"}, []string{DriverPostgres, DriverTCP}, nil},
+	{StepVerify, 5 * time.Minute, []string{"cluster", "endpoint", "checks"}, clientDrivers, nil},
 	{StepNotify, 30 * time.Second, []string{"cluster", "endpoint", "text"}, []string{DriverWebhook}, nil},
 }
 

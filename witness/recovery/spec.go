@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"slices"
 	"time"
 
 	"quorate/witness/entry"
@@ -103,12 +104,20 @@ func (e *EndpointSpec) Place() string { return "endpoint " + e.Name }
 // The drivers of endpoints.
 const (
 	DriverPostgres  = "postgres"  // the synthetic client; check and verify
+	DriverMariaDB   = "mariadb"   // a synthetic client that measures RTO and RPO
+	DriverRedis     = "redis"     // the same for Redis and Valkey
 	DriverTCP       = "tcp"       // a synthetic client that only connects
 	DriverHAProxy   = "haproxy"   // drain
 	DriverPgBouncer = "pgbouncer" // drain
 	DriverWebhook   = "webhook"   // hook and notify
 	DriverBackup    = "backup"    // the agents of the cluster have the command [CommandBackup]; setting host: which of them, default the holder's
 )
+
+// clientDrivers are the drivers that run a synthetic client. A cluster has at most one such endpoint.
+var clientDrivers = []string{DriverPostgres, DriverMariaDB, DriverRedis, DriverTCP}
+
+// withClientDrivers returns clientDrivers followed by other drivers.
+func withClientDrivers(others ...string) []string { return slices.Concat(clientDrivers, others) }
 
 // The commands of agents that generated plans and drills use.
 const (

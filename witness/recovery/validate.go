@@ -81,14 +81,20 @@ func (c checker) choice(at, got string, allowed ...string) {
 
 func (c checker) endpoint(at string, e *EndpointSpec) {
 	c.Name(c.Declared("endpoint"), at+".name", e.Name, "endpoint")
-	c.choice(at+".driver", e.Driver, DriverPostgres, DriverTCP, DriverHAProxy, DriverPgBouncer, DriverWebhook, DriverBackup)
+	c.choice(at+".driver", e.Driver, withClientDrivers(DriverHAProxy, DriverPgBouncer, DriverWebhook, DriverBackup)...)
 	switch {
 	case e.Cluster != "":
 		c.cluster(at+".cluster", e.Cluster)
 	case e.Driver != DriverWebhook:
 		c.Add(at, "endpoint %q has no cluster", e.Name)
 	}
-	if job, single := map[string]string{DriverPostgres: "synthetic client", DriverTCP: "synthetic client", DriverBackup: "backup"}[e.Driver]; single && e.Cluster != "" {
+	job := "" // A cluster has at most one endpoint for each job.
+	if slices.Contains(clientDrivers, e.Driver) {
+		job = "synthetic client"
+	} else if e.Driver == DriverBackup {
+		job = "backup"
+	}
+	if job != "" && e.Cluster != "" {
 		if other, ok := c.Taken(job)[e.Cluster]; ok {
 			c.Add(at+".cluster", "cluster %q has its %s already, endpoint %q", e.Cluster, job, other)
 		}

@@ -145,9 +145,9 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && !byAgent(spec)), "a corosync cluster and no endpoint for the check agent")
 	case StepVerify:
 		lacks(len(s.Checks) == 0, "checks")
-		client := c.config.Recovery().EndpointsOf(s.Cluster, DriverPostgres, DriverTCP)
-		lacks(spec != nil && len(client) == 0, "an endpoint with the driver postgres or tcp for its cluster")
-		lacks(len(client) > 0 && client[0].Driver == DriverTCP && slices.ContainsFunc(s.Checks, func(c string) bool { return c != CheckLoss }), "an endpoint with the driver postgres for checks other than loss")
+		client := c.config.Recovery().EndpointsOf(s.Cluster, clientDrivers...)
+		lacks(spec != nil && len(client) == 0, "an endpoint with the driver postgres, mariadb, redis or tcp for its cluster")
+		lacks(len(client) > 0 && client[0].Driver != DriverPostgres && slices.ContainsFunc(s.Checks, func(c string) bool { return c != CheckLoss }), "an endpoint with the driver postgres for checks other than loss")
 	case StepNotify:
 		lacks(s.Text == "", "a text")
 	case StepApprove:

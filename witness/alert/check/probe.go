@@ -20,7 +20,10 @@ import (
 	"quorate/witness/alert"
 	target "quorate/witness/pool/check"
 	"quorate/witness/recovery"
+	"quorate/witness/recovery/mariadb"
 	"quorate/witness/recovery/postgres"
+	"quorate/witness/recovery/redis"
+	"quorate/witness/recovery/synthetic"
 	"quorate/witness/words"
 )
 
@@ -87,7 +90,8 @@ func (c *Checker) open(spec *alert.Check, given map[string]string) (p probe, tim
 	s := &settings{Faults: fencing.Faults{Driver: spec.Driver}, spec: spec, given: given, timeout: 2 * time.Second}
 	open := map[string]func(*settings) probe{
 		alert.CheckTCP: c.tcp, alert.CheckTLS: c.tls, alert.CheckHTTP: c.http, alert.CheckDNS: c.dns,
-		alert.CheckPostgres: c.postgres, alert.CheckLag: c.lag, alert.CheckBackup: c.backup,
+		alert.CheckPostgres: c.postgres, alert.CheckMariaDB: c.mariadb, alert.CheckRedis: c.redis,
+		alert.CheckLag: c.lag, alert.CheckBackup: c.backup,
 	}[spec.Driver]
 	if open == nil { // alert.Validate says so
 		return func(context.Context, *alert.CheckResult) error { return errNoVerdict }, s.timeout, nil
@@ -196,7 +200,19 @@ func (c *Checker) http(s *settings) probe {
 	}
 }
 
-func (c *Checker) postgres(s *settings) probe {
+func (c *Checker) postgres(s *settings) probe { return databaseProbe(c, s, postgres.Open) }
+func (c *Checker) mariadb(s *settings) probe  { return databaseProbe(c, s, mariadb.Open) }
+func (c *Checker) redis(s *settings) probe    { return databaseProbe(c, s, redis.Open) }
+
+// database is an endpoint driver that can test a commit.
+type database interface {
+	WriteAndRead(ctx context.Context, row string) (through string, err error)
+}
+
+// databaseProbe returns a probe that commits a write in a new session and reads it back.
+func databaseProbe[D database](
+	c *Checker, s *settings, open func(synthetic.Env, *recovery.EndpointSpec, map[string]string) (D, error),
+) probe {
 	fields, own := fencing.Fields{}, map[string]string{}
 	for _, name := range []string{"address", "port", "database", "user", "password", "tls", "ca", "server_name"} {
 		fields[name] = func(text string) error { own[name] = text; return nil }
@@ -204,7 +220,7 @@ func (c *Checker) postgres(s *settings) probe {
 	if s.read(fields); own["address"] == "" && s.spec.Cluster == "" {
 		s.Add("address: is needed, or a cluster by whose name it is reached")
 	}
-	db, err := postgres.Open(c.Env, &recovery.EndpointSpec{Cluster: s.spec.Cluster}, own)
+	db, err := open(c.Env, &recovery.EndpointSpec{Cluster: s.spec.Cluster}, own)
 	if err != nil {
 		for line := range strings.SplitSeq(err.Error(), "\n") {
 			s.Add("%s", line)
@@ -215,7 +231,8 @@ func (c *Checker) postgres(s *settings) probe {
 			return errNoVerdict
 		}
 		through, err := db.WriteAndRead(ctx, c.Node.Name()+"/"+s.spec.Name)
-		r.Text, r.Refused = "written and read back through "+through, postgres.Unprepared(err)
+		r.Text = "written and read back through " + through
+		r.Refused = postgres.Unprepared(err) || errors.Is(err, synthetic.ErrUnprepared)
 		if err != nil {
 			return fmt.Errorf("%s: %w", through, err)
 		}

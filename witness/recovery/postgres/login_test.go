@@ -25,7 +25,7 @@ func TestSilentProxyDelaysNoLogin(t *testing.T) {
 			}
 			return near, nil
 		}, wire.Config{}, true)
-		if err != nil || conn.Broken || time.Since(began) != 3*silence {
+		if err != nil || conn.Broken || time.Since(began) != 750*time.Millisecond { // The third connection after the first one.
 			t.Fatal(err, time.Since(began))
 		}
 		conn.Close()

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net"
 	"slices"
 	"strconv"
 
@@ -19,13 +18,8 @@ INSERT INTO quorate.marker VALUES (%s, %s, 0, clock_timestamp()) ON CONFLICT (wi
 // WriteAndRead logs in as a new client would, commits a number to a row of the marker table, and reads it in another transaction.
 // The row must not be that of a witness. It returns through which name or address it went, also with an error.
 func (d *Driver) WriteAndRead(ctx context.Context, row string) (through string, err error) {
-	var raw net.Conn
-	through, err = d.client.Through(), errors.New("it has no address")
-	for _, address := range d.client.Addresses() {
-		if raw, err = d.client.Dial(ctx, "tcp", address); err == nil {
-			break
-		}
-	}
+	through = d.client.Through()
+	raw, err := d.client.DialPrimary(ctx)
 	if err != nil {
 		return through, err
 	}

@@ -14,11 +14,9 @@ import (
 
 // The rules of a verify.
 const (
-	ruleSynchronous = "loss.synchronous"
-	rulePlanned     = "loss.planned"
-	ruleTimeline    = "timeline.continues"
-	ruleDiverged    = "timeline.diverged"
-	ruleRejoin      = "rejoin.proven"
+	ruleTimeline = "timeline.continues"
+	ruleDiverged = "timeline.diverged"
+	ruleRejoin   = "rejoin.proven"
 )
 
 func (j *job) verify(ctx context.Context) {
@@ -53,12 +51,7 @@ func (j *job) loss(ctx context.Context) synthetic.Outage {
 		return o
 	}
 	j.measured, j.objectives, j.said = &o.Measurement, o.Against(j.move.Aim.Objectives), append(j.said, o.Sentence())
-	switch {
-	case o.Synchronous > 0:
-		j.find(ruleSynchronous, health.No, "%s; %d of them had waited for a synchronous standby, so the wrong one was promoted: keep the data of %s, which may be the only copy", o.Sentence(), o.Synchronous, j.move.From)
-	case o.Loss.Transactions > 0 && j.move.Step != nil && j.move.Step.Kind == recovery.StepSwitchover:
-		j.find(rulePlanned, health.No, "%s; a switchover must lose nothing: keep the data of %s, which may be the only copy", o.Sentence(), j.move.From)
-	}
+	j.findings = append(j.findings, o.Violations(j.move)...)
 	return o
 }
 

@@ -10,8 +10,10 @@ import (
 	"quorate/witness"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/haproxy"
+	"quorate/witness/recovery/mariadb"
 	"quorate/witness/recovery/pgbouncer"
 	"quorate/witness/recovery/postgres"
+	"quorate/witness/recovery/redis"
 	"quorate/witness/recovery/synthetic"
 	"quorate/witness/recovery/webhook"
 	"quorate/witness/words"
@@ -27,6 +29,12 @@ type Opener func(env Env, spec *recovery.EndpointSpec, settings map[string]strin
 var Drivers = map[string]Opener{
 	recovery.DriverPostgres: func(env Env, spec *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error) {
 		return postgres.Open(env, spec, settings)
+	},
+	recovery.DriverMariaDB: func(env Env, spec *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error) {
+		return mariadb.Open(env, spec, settings)
+	},
+	recovery.DriverRedis: func(env Env, spec *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error) {
+		return redis.Open(env, spec, settings)
 	},
 	recovery.DriverTCP: func(env Env, spec *recovery.EndpointSpec, settings map[string]string) (recovery.Driver, error) {
 		return synthetic.OpenTCP(env, spec, settings)

@@ -41,6 +41,8 @@ type Client struct {
 	Writer  Writer
 	Does    string // what an attempt is, for the report
 
+	defaultPort uint16 // used if neither the endpoint nor the member has a port
+
 	origin time.Time
 	at     string // where the last connection was made to; one attempt at a time uses it
 
@@ -52,7 +54,7 @@ type Client struct {
 
 // New returns a client that does nothing before Run.
 func New(env Env, cluster string, s Settings, w Writer, does string) *Client {
-	return &Client{Env: env, Settings: s, Cluster: cluster, Writer: w, Does: does, origin: time.Now()}
+	return &Client{Env: env, Settings: s, Cluster: cluster, Writer: w, Does: does, defaultPort: 5432, origin: time.Now()}
 }
 
 // Now is the clock of attempts.
@@ -227,6 +229,17 @@ func (c *Client) Addresses() (out []string) {
 	return out
 }
 
+// DialPrimary connects to the first of [Client.Addresses] that accepts a connection.
+func (c *Client) DialPrimary(ctx context.Context) (conn net.Conn, err error) {
+	err = errors.New("it has no address")
+	for _, address := range c.Addresses() {
+		if conn, err = c.Dial(ctx, "tcp", address); err == nil {
+			break
+		}
+	}
+	return conn, err
+}
+
 // AddressOf returns the host:port of a declared member.
 func (c *Client) AddressOf(s *witness.State, cl *cluster.Cluster, m *cluster.MemberSpec) string {
 	return net.JoinHostPort(s.Locate(cl.Spec, m.Name).Address, c.port(cl, m))
@@ -239,5 +252,5 @@ func (c *Client) port(cl *cluster.Cluster, m *cluster.MemberSpec) string {
 			port = portOf(u.Port())
 		}
 	}
-	return strconv.Itoa(int(cmp.Or(port, 5432)))
+	return strconv.Itoa(int(cmp.Or(port, c.defaultPort)))
 }

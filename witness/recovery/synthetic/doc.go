@@ -2,5 +2,6 @@
 // cluster's name at fixed times, and remembers what it was told.
 //
 // [Measure] is the pure core: attempts in, recovery time and recovery point out. [Client] makes the attempts with a [Writer];
-// [OpenTCP] is the driver whose writer only connects, and package postgres has the one that writes. docs/measuring.md is the page.
+// [OpenTCP] is the driver whose writer only connects. [Counter] is the driver that packages mariadb and redis share, and
+// package postgres has its own writer. See docs/measuring.md.
 package synthetic

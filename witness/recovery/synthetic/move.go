@@ -96,6 +96,15 @@ func (c *Client) Ready(ctx context.Context, w recovery.Work) health.Finding {
 	}
 }
 
+// check runs a step of kind check for a driver that does not query the members.
+func (c *Client) check(ctx context.Context, w recovery.Work, m Move) recovery.Outcome {
+	if w.Mode == recovery.ModeFailover {
+		return recovery.Outcome{OK: true, Text: "the service need not answer before a failover"}
+	}
+	f := c.Ready(ctx, w)
+	return Judge(m.Execution, f.Text, []health.Finding{f})
+}
+
 // Measure waits until writes are steady after a move, and returns what the move cost.
 func (c *Client) Measure(ctx context.Context, m Move) (Outage, error) {
 	from, until := c.local(m.begun), c.local(m.over)

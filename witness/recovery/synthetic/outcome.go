@@ -15,6 +15,9 @@ const (
 	RuleClient = "client.writes"
 	RuleRTO    = "objective.rto"
 	RuleRPO    = "objective.rpo"
+
+	RuleSynchronous = "loss.synchronous"
+	RulePlanned     = "loss.planned"
 )
 
 // Seconds writes a time as people read it in a measurement.
@@ -31,8 +34,11 @@ func (o *Outage) Sentence() string {
 	case l.Transactions == 0:
 		text += fmt.Sprintf("; nothing confirmed is lost: transaction %d of %s survived", l.Survived, o.Witness)
 	default:
-		text += fmt.Sprintf("; lost: %s of %s (%d was confirmed, %d survived), the writes of %s; of all clients at least %d bytes of WAL and %d transaction ids",
-			words.Count(int(l.Transactions), "transaction"), o.Witness, l.Confirmed, l.Survived, Seconds(l.Time), l.Bytes, l.XIDs)
+		text += fmt.Sprintf("; lost: %s of %s (%d was confirmed, %d survived), the writes of %s",
+			words.Count(int(l.Transactions), "transaction"), o.Witness, l.Confirmed, l.Survived, Seconds(l.Time))
+		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
+			text += fmt.Sprintf("; of all clients at least %d bytes of WAL and %d transaction ids", l.Bytes, l.XIDs)
+		}
 	}
 	if o.Unsaved > 0 {
 		text += fmt.Sprintf("; %d of the lost had come with the warning that no standby has them", o.Unsaved)
@@ -64,6 +70,24 @@ func (o *Outage) Against(aim recovery.Objectives) (out []health.Finding) {
 		judge(RuleRPO, words.Either(l.Time > aim.RPO, health.No, words.Either(l.Within(aim.RPO), health.Yes, health.Wait)), "recovery point "+o.point(), aim.RPO)
 	}
 	return out
+}
+
+// Violations returns a finding if the move lost writes that it must not lose, whatever the RPO is.
+func (o *Outage) Violations(m Move) []health.Finding {
+	var rule, why string
+	switchover := m.Step != nil && m.Step.Kind == recovery.StepSwitchover
+	switch {
+	case o.Synchronous > 0:
+		rule = RuleSynchronous
+		why = fmt.Sprintf("%d of them had waited for a synchronous standby, so the wrong one was promoted", o.Synchronous)
+	case switchover && o.Loss.Transactions > 0:
+		rule = RulePlanned
+		why = "a switchover must lose nothing"
+	default:
+		return nil
+	}
+	text := fmt.Sprintf("%s; %s: keep the data of %s, which may be the only copy", o.Sentence(), why, m.From)
+	return []health.Finding{{Rule: rule, Verdict: health.No, Text: text}}
 }
 
 // Judge makes the outcome of a step: it fails by the first finding that says no and whose rule the execution does not override.

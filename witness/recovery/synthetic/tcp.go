@@ -38,11 +38,8 @@ func (connector) Write(ctx context.Context, connect func(context.Context) (net.C
 func (t *TCP) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	m := MoveOf(t.Node.State(), w, t.Cluster)
 	switch {
-	case w.Step.Kind == recovery.StepCheck && w.Mode == recovery.ModeFailover:
-		return recovery.Outcome{OK: true, Text: "the service need not answer before a failover"}
 	case w.Step.Kind == recovery.StepCheck:
-		f := t.Ready(ctx, w)
-		return Judge(m.Execution, f.Text, []health.Finding{f})
+		return t.check(ctx, w, m)
 	case !slices.Contains(w.Step.Checks, recovery.CheckLoss):
 		return recovery.Outcome{OK: true, Text: "not checked: a client that only connects sees no data"}
 	}

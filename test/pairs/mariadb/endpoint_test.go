@@ -1,0 +1,85 @@
+//go:build integration
+
+package mariadb
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/test/pairs"
+	"quorate/witness/recovery"
+	endpoint "quorate/witness/recovery/mariadb"
+	"quorate/witness/recovery/synthetic"
+)
+
+// prepareEndpoint runs the SQL of docs/measuring.md, and returns a function that reads a counter.
+func prepareEndpoint(t *testing.T, s *service, primary *pairs.Member) func(context.Context, *pairs.Member, string) (int64, error) {
+	must.Get(s.as("root", primary).Exec(lab.PageBlock(t, "measuring.md", "### MariaDB", "sql")))(t)
+	return func(ctx context.Context, m *pairs.Member, name string) (n int64, err error) {
+		const query = "SELECT COALESCE(MAX(n), 0) FROM quorate.marker WHERE witness = ?"
+		err = s.as("root", m).QueryRowContext(ctx, query, name).Scan(&n)
+		return n, err
+	}
+}
+
+func TestEndpointMeasuresRTOAndRPO(t *testing.T) {
+	s := &service{}
+	p := pairs.Open(t, pairs.Options{Service: s, Port: 3306, TrueTime: true})
+	marker := prepareEndpoint(t, s, p.Heal(t))
+	p.CompareMeasurements(t, pairs.Endpoint{Driver: "mariadb", Settings: "password: change me", Marker: marker})
+}
+
+// TestEndpointLogin uses one server without an agent.
+func TestEndpointLogin(t *testing.T) {
+	t.Parallel()
+	m := pairs.Members(t, lab.Loopback(t))[0]
+	ca, otherCA := pairs.Certificate(t, m.Dir, "db"), pairs.Certificate(t, m.Dir, "other")
+	s := &service{options: fmt.Sprintf("ssl_cert = %s/db.pem\nssl_key = %[1]s/db.key", m.Dir)}
+	s.SetUp(t, m)
+	m.Host.Spawn(t, lab.Command{Argv: []string{"mariadbd", "--defaults-file=" + m.Dir + "/my.cnf"}})
+	lab.Wait(t, lab.Bound, "the server to start", s.as("root", m).PingContext)
+	marker := prepareEndpoint(t, s, m)
+
+	const admin = "CREATE USER admin IDENTIFIED BY 'change me'; GRANT ALL ON *.* TO admin"
+	var commits int64
+	for _, c := range []struct {
+		sql        string
+		key, value string // One more setting.
+		want       string // A part of the error, or "" if the write must succeed.
+		unprepared bool
+	}{
+		{"SET GLOBAL read_only = ON", "tls", "off", "read_only is on", false},
+		{"SET GLOBAL read_only = OFF", "tls", "off", "", false},
+		{"ALTER USER quorate REQUIRE SSL", "tls", "off", "Access denied", true},
+		{"DO 0", "tls", "prefer", "", false},
+		{"DO 0", "ca", ca, "", false},
+		{"DO 0", "ca", otherCA, "unknown authority", false},
+		{"DO 0", "password", "wrong", "Access denied", true},
+		{admin, "user", "admin", "could write on a replica", true},
+	} {
+		must.Get(s.as("root", m).Exec(c.sql))(t)
+		settings := map[string]string{"address": m.Host.IP() + ":3306", "password": "change me"}
+		settings[c.key] = c.value
+		env := synthetic.Env{Node: memlog.New("w1"), Dial: new(net.Dialer).DialContext}
+		_, err := must.Get(endpoint.Open(env, &recovery.EndpointSpec{}, settings))(t).WriteAndRead(t.Context(), "test")
+		if c.want == "" {
+			commits++
+			must.NoError(t, err)
+		} else if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%s, %s: got %v, want %q", c.sql, c.key, err, c.want)
+		}
+		if errors.Is(err, synthetic.ErrUnprepared) != c.unprepared {
+			t.Errorf("%s, %s: %v is classified wrongly", c.sql, c.key, err)
+		}
+		if n := must.Get(marker(t.Context(), m, "test"))(t); n != commits {
+			t.Fatalf("%s, %s: the counter is %d, want %d", c.sql, c.key, n, commits)
+		}
+	}
+}

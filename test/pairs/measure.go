@@ -1,0 +1,139 @@
+package pairs
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/witness/alert"
+	"quorate/witness/recovery"
+)
+
+// Endpoint describes the synthetic client of the witnesses for one service.
+type Endpoint struct {
+	Driver   string
+	Settings string // Settings are the keys that the endpoint and the check share, in YAML flow style.
+	// Marker reads the counter of a witness directly from a member.
+	Marker func(ctx context.Context, m *Member, witness string) (int64, error)
+}
+
+// CompareMeasurements compares the RTO and RPO that the witnesses report with what the pair's own
+// client observes, for a switchover and for a failover that loses data. The pair must be asynchronous.
+func (p *Pair) CompareMeasurements(t testing.TB, e Endpoint) {
+	p.Witnesses.Apply(t, fmt.Sprintf(`
+endpoints: [{name: client, driver: %s, cluster: %s, settings: {interval: 100ms, %s}}]
+checks: [{name: commit, driver: %[1]s, cluster: %[2]s, every: 1s, settings: {%[3]s}}]
+`, e.Driver, Lease, e.Settings))
+	lab.Wait(t, lab.Bound/4, "the check to pass", func(ctx context.Context) error {
+		var body struct{ Checks []alert.CheckStatus }
+		err := p.Witnesses.Get(ctx, "/v1/checks", &body)
+		return cmp.Or(err, lab.Unless(len(body.Checks) == 1 && body.Checks[0].Verdict == "passing", body))
+	})
+
+	p.Heal(t)
+	epoch := must.Get(p.View(t.Context()))(t).Epoch
+	began := time.Now()
+	p.Witnesses.Ctl(t, "switchover", Lease, "--by", "anna", "--reason", "a test")
+	measured := p.awaitMeasurement(t, epoch)
+	p.compareDurations(t, "RTO of the switchover", measured, measured.RecoveryTime, p.Client.Outage(began))
+	if loss := measured.Loss; loss.Transactions != 0 || loss.Survived == 0 || loss.AtLeast {
+		t.Errorf("the switchover is reported with the loss %+v", loss)
+	}
+
+	old := p.Heal(t)
+	epoch = must.Get(p.View(t.Context()))(t).Epoch
+	p.Lab.Cut(t, old.Host, old.Peer.Host)
+	lab.Wait(t, lab.Bound/4, "the replica to miss 25 writes of each witness", func(ctx context.Context) error {
+		for _, w := range p.Witnesses.Nodes {
+			written, err := e.Marker(ctx, old, w.Name)
+			copied, copyErr := e.Marker(ctx, old.Peer, w.Name)
+			if err := cmp.Or(err, copyErr, lab.Unless(written >= copied+25, written-copied)); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
+	p.Lab.Isolate(t, old.Host)
+	written, copied := map[string]int64{}, map[string]int64{}
+	for _, w := range p.Witnesses.Nodes {
+		written[w.Name] = must.Get(e.Marker(t.Context(), old, w.Name))(t)
+		copied[w.Name] = must.Get(e.Marker(t.Context(), old.Peer, w.Name))(t)
+	}
+	began = time.Now()
+	p.PowerLoss(t, old)
+	measured = p.awaitMeasurement(t, epoch)
+	loss, w := measured.Loss, measured.Witness
+	missing := written[w] - copied[w]
+	t.Logf("%s reports %+v; the servers differ by %d of its writes", w, *loss, missing)
+	if loss.Survived != copied[w] || loss.Transactions > missing || loss.Transactions+loss.InDoubt < missing {
+		t.Errorf("the old primary had counted to %d and the new primary to %d", written[w], copied[w])
+	}
+	p.compareDurations(t, "RTO of the failover", measured, measured.RecoveryTime, p.Client.Outage(began))
+	p.compareDurations(t, "RPO of the failover", measured, loss.Time, p.lostSpan(t, old))
+}
+
+// awaitMeasurement returns the result of the verify step for the move that ended an epoch.
+func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *recovery.Measurement {
+	t.Helper()
+	step := lab.Await(t, lab.Bound, "the verify step", func(ctx context.Context) (*recovery.Step, error) {
+		var body struct{ Executions []recovery.Execution }
+		err := p.Witnesses.Get(ctx, "/v1/executions", &body)
+		for _, e := range body.Executions {
+			for _, step := range e.Steps {
+				if e.Aims[0].Epoch == epoch && step.Kind == recovery.StepVerify && step.Over() {
+					return step, nil
+				}
+			}
+		}
+		return nil, cmp.Or(err, lab.Unless(false, body))
+	})
+	t.Log(step.Outcome.Text)
+	if !step.Outcome.OK || step.Outcome.Measured == nil || step.Outcome.Measured.Loss == nil {
+		t.Fatalf("RTO and RPO were not measured: %+v", step.Outcome)
+	}
+	return step.Outcome.Measured
+}
+
+// compareDurations allows for the interval of both clients at both ends, and for scheduling delays.
+func (p *Pair) compareDurations(t testing.TB, what string, m *recovery.Measurement, reported, observed time.Duration) {
+	t.Helper()
+	tolerance := 2*(m.Resolution+p.Every) + p.TTL/8
+	t.Logf("%s: %.2f s reported, %.2f s observed", what, reported.Seconds(), observed.Seconds())
+	if (reported - observed).Abs() > tolerance {
+		t.Errorf("the %s differs by more than %s", what, tolerance)
+	}
+}
+
+// lostSpan returns the time from the last write of a failed primary that survived to the last write
+// that it acknowledged.
+func (p *Pair) lostSpan(t testing.TB, failed *Member) time.Duration {
+	has := must.Get(failed.Peer.rows(t.Context(), p.Service))(t)
+	var last time.Time
+	for _, w := range slices.Backward(p.Client.Writes()) {
+		if !w.Acked || w.Member != failed.Name {
+			continue
+		}
+		if last.IsZero() {
+			last = w.End
+		}
+		if has[w.Row] {
+			return last.Sub(w.End)
+		}
+	}
+	t.Fatal("no write of the failed primary has survived")
+	return 0
+}
+
+// Certificate writes NAME.pem and NAME.key, a self-signed certificate for the DNS name NAME, and
+// returns the certificate.
+func Certificate(t testing.TB, dir, name string) string {
+	base := dir + "/" + name
+	lab.Local(t).Run(t, "openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-days", "2", "-subj", "/CN="+name,
+		"-addext", "subjectAltName=DNS:"+name, "-keyout", base+".key", "-out", base+".pem")
+	return lab.Read(t, base+".pem")
+}

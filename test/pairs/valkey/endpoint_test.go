@@ -1,0 +1,78 @@
+//go:build integration
+
+package valkey
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+
+	"github.com/gomodule/redigo/redis"
+
+	"quorate/test/lab"
+	"quorate/test/lab/memlog"
+	"quorate/test/must"
+	"quorate/test/pairs"
+	"quorate/witness/recovery"
+	endpoint "quorate/witness/recovery/redis"
+	"quorate/witness/recovery/synthetic"
+)
+
+func endpointUser(t *testing.T) string {
+	return lab.PageBlock(t, "measuring.md", "### Redis and Valkey", "text")
+}
+
+func readMarker(ctx context.Context, m *pairs.Member, name string) (int64, error) {
+	n, err := redis.Int64(ask(ctx, m.Dir, "GET", "quorate:marker:"+name))
+	if errors.Is(err, redis.ErrNil) {
+		return 0, nil
+	}
+	return n, err
+}
+
+func TestEndpointMeasuresRTOAndRPO(t *testing.T) {
+	s := &service{settings: "appendonly yes\n" + endpointUser(t)}
+	p := pairs.Open(t, pairs.Options{Service: s, Port: port, TrueTime: true})
+	p.CompareMeasurements(t, pairs.Endpoint{Driver: "redis", Settings: `password: change-me, tls: "off"`, Marker: readMarker})
+}
+
+// TestEndpointLogin uses one server without an agent.
+func TestEndpointLogin(t *testing.T) {
+	t.Parallel()
+	m := pairs.Members(t, lab.Loopback(t))[0]
+	ca, otherCA := pairs.Certificate(t, m.Dir, "db"), pairs.Certificate(t, m.Dir, "other")
+	m.Host.Spawn(t, lab.Command{Argv: configure(t, m.Dir, m.Host.IP(), endpointUser(t)+fmt.Sprintf(
+		"daemonize no\ntls-port 6380\ntls-auth-clients no\ntls-cert-file %s/db.pem\ntls-key-file %[1]s/db.key", m.Dir))})
+	lab.Await(t, lab.Bound, "the server to start", func(ctx context.Context) (any, error) { return ask(ctx, m.Dir, "PING") })
+
+	var commits int64
+	for _, c := range []struct {
+		command      []any
+		ca, password string
+		want         string // A part of the error, or "" if the write must succeed.
+	}{
+		{[]any{"PING"}, ca, "change-me", ""},
+		{[]any{"PING"}, otherCA, "change-me", "unknown authority"},
+		{[]any{"PING"}, ca, "wrong", synthetic.ErrUnprepared.Error()},
+		{[]any{"CONFIG", "SET", "min-replicas-to-write", 1}, ca, "change-me", "NOREPLICAS"},
+		{[]any{"CONFIG", "SET", "min-replicas-to-write", 0, "replica-read-only", "no"}, ca, "change-me", ""},
+		{[]any{"REPLICAOF", "127.0.0.1", 0}, ca, "change-me", "not a primary"},
+	} {
+		must.Get(ask(t.Context(), m.Dir, c.command[0].(string), c.command[1:]...))(t)
+		settings := map[string]string{"address": m.Host.IP() + ":6380", "password": c.password, "ca": c.ca, "server_name": "db"}
+		env := synthetic.Env{Node: memlog.New("w1"), Dial: new(net.Dialer).DialContext}
+		_, err := must.Get(endpoint.Open(env, &recovery.EndpointSpec{}, settings))(t).WriteAndRead(t.Context(), "test")
+		if c.want == "" {
+			commits++
+			must.NoError(t, err)
+		} else if err == nil || !strings.Contains(err.Error(), c.want) {
+			t.Errorf("%v: got %v, want %q", c.command, err, c.want)
+		}
+		if n := must.Get(readMarker(t.Context(), m, "test"))(t); n != commits {
+			t.Fatalf("%v: the counter is %d, want %d", c.command, n, commits)
+		}
+	}
+}

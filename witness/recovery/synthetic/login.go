@@ -1,0 +1,90 @@
+package synthetic
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"time"
+
+	"quorate/internal/panics"
+)
+
+// silence is how long a connection may stay silent before a second connection is tried.
+const silence = 250 * time.Millisecond
+
+// ErrSilent means that no login finished before the context ended.
+var ErrSilent = errors.New("the server does not answer in time")
+
+// Login connects to a server, and calls open to log in. If open fails, it must close the connection.
+//
+// A proxy accepts a connection and then tries a dead server for seconds, although it would route a
+// new connection to the new primary. If proxied is set, Login therefore starts a second connection
+// while no server has answered. A server that is merely slow gets at most two at a time.
+func Login[S interface{ Close() }](
+	ctx context.Context,
+	connect func(context.Context) (net.Conn, error),
+	open func(context.Context, net.Conn) (S, error),
+	proxied bool,
+) (S, error) {
+	var group panics.Group
+	defer group.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	type result struct {
+		session S
+		err     error
+	}
+	var heard atomic.Bool
+	results := make(chan result)
+	begin := func() context.CancelFunc {
+		ctx, giveUp := context.WithCancel(ctx)
+		group.Go(func() {
+			var session S
+			raw, err := connect(ctx)
+			if err == nil {
+				session, err = open(ctx, listened{raw, &heard})
+			}
+			if ctx.Err() != context.Canceled { // The result of an abandoned login is ignored.
+				select {
+				case results <- result{session, err}:
+					return
+				case <-ctx.Done():
+				}
+			}
+			if err == nil {
+				session.Close()
+			}
+		})
+		return giveUp
+	}
+	begin()
+	for giveUp := func() {}; ; {
+		select {
+		case r := <-results:
+			return r.session, r.err
+		case <-ctx.Done():
+			var none S
+			return none, ErrSilent
+		case <-time.After(silence):
+			if proxied && !heard.Load() {
+				giveUp()
+				giveUp = begin()
+			}
+		}
+	}
+}
+
+// listened records that the server has sent something.
+type listened struct {
+	net.Conn
+	heard *atomic.Bool
+}
+
+func (l listened) Read(p []byte) (int, error) {
+	n, err := l.Conn.Read(p)
+	if n > 0 {
+		l.heard.Store(true)
+	}
+	return n, err
+}
