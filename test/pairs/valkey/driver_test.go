@@ -5,7 +5,9 @@ package valkey
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
@@ -17,30 +19,73 @@ import (
 
 	"quorate/test/lab"
 	"quorate/test/must"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/lease/driver"
 	"quorate/witness/cluster/lease/driver/valkey"
 )
 
-// node is a real server with its driver, and no agent: the test is that.
+// node is a real server with its driver. The test takes the place of the agent.
 type node struct {
 	driver.Driver
 	t             *testing.T
 	config        valkey.Config
+	cluster       driver.Cluster
 	name, dir, ip string
 }
 
+// newNode configures a server and does not start it.
+func newNode(t *testing.T, l *lab.Lab, i int, settings string, c valkey.Config) *node {
+	dir := must.Get(os.MkdirTemp("", "valkey"))(t) // The path of a socket must be short.
+	n := &node{t: t, config: c, name: fmt.Sprint("n", i), dir: dir}
+	n.ip = l.Add(t, n.name, i).IP()
+	n.config.Socket = dir + "/s"
+	n.config.Start = append(configure(t, dir, n.ip, settings), parked...)
+	n.restartAgent()
+	t.Cleanup(func() { must.NoError(t, cmp.Or(n.Stop(context.Background()), os.RemoveAll(dir))) })
+	return n
+}
+
+// restartAgent replaces the driver with one that remembers nothing.
+func (n *node) restartAgent() {
+	if n.Driver != nil {
+		must.NoError(n.t, n.Driver.(io.Closer).Close())
+	}
+	n.Driver = must.Get(valkey.New(n.config))(n.t)
+	n.setCluster()
+}
+
+func (n *node) setCluster() { n.Driver.(driver.ClusterAware).SetCluster(n.cluster) }
+
+func (n *node) setMaintenance(on bool) {
+	n.cluster.Maintenance = on
+	n.setCluster()
+}
+
+// join makes two nodes the members of one cluster.
+func join(a, b *node, port uint16) {
+	endpoint := func(n *node) lease.Endpoint {
+		return lease.Endpoint{Member: n.name, Addresses: []string{n.ip}, Port: port}
+	}
+	a.cluster = driver.Cluster{Self: endpoint(a), Peers: []lease.Endpoint{endpoint(b)}}
+	b.cluster = driver.Cluster{Self: endpoint(b), Peers: []lease.Endpoint{endpoint(a)}}
+	a.setCluster()
+	b.setCluster()
+}
+
+// nodes returns two running members, both parked.
 func nodes(t *testing.T, settings string, c valkey.Config) (a, b *node) {
 	l := lab.Loopback(t)
-	both := lab.Map([]int{1, 2}, func(i int) *node {
-		n := &node{t: t, config: c, name: fmt.Sprint("n", i), dir: must.Get(os.MkdirTemp("", "valkey"))(t)} // a socket's path must be short
-		n.ip = l.Add(t, n.name, i).IP()
-		n.config.Socket, n.config.Start = n.dir+"/s", append(configure(t, n.dir, n.ip, settings), parked...)
-		n.Driver = must.Get(valkey.New(n.config))(t)
-		t.Cleanup(func() { must.NoError(t, cmp.Or(n.Stop(context.Background()), os.RemoveAll(n.dir))) })
-		must.NoError(t, n.Start(t.Context()))
-		return n
-	})
-	return both[0], both[1]
+	a, b = newNode(t, l, 1, settings, c), newNode(t, l, 2, settings, c)
+	join(a, b, port)
+	must.NoError(t, cmp.Or(a.Start(t.Context()), b.Start(t.Context())))
+	return a, b
+}
+
+// outsider returns a running server that is not a member.
+func outsider(t *testing.T, settings string) *node {
+	n := newNode(t, lab.Loopback(t), 3, settings, valkey.Config{})
+	must.NoError(t, n.Start(t.Context()))
+	return n
 }
 
 // pair is a primary with the key "k", and its replica.
@@ -61,14 +106,14 @@ func (n *node) status(want func(driver.Status) bool) driver.Status {
 	n.t.Helper()
 	return lab.Await(n.t, lab.Bound, "the status of "+n.name, func(ctx context.Context) (driver.Status, error) {
 		s, err := n.Status(ctx)
-		return s, cmp.Or(err, lab.Unless(want(s), s))
+		return s, cmp.Or(err, n.Driver.(driver.Tender).Tend(ctx), lab.Unless(want(s), s))
 	})
 }
 
 func fit(s driver.Status) bool { return s.Unfit == "" && s.Role != driver.Stopped }
 
 func (n *node) promote(epoch uint64) driver.Holder {
-	h := driver.Holder{Member: n.name, Epoch: epoch, Address: n.ip, Base: n.status(fit).Position}
+	h := driver.Holder{Member: n.name, Epoch: epoch, Address: n.ip, Port: n.cluster.Self.Port, Base: n.status(fit).Position}
 	must.NoError(n.t, n.Promote(n.t.Context(), h))
 	if at := n.status(fit).Position; !at.Covers(h.Base) {
 		n.t.Errorf("promoted at %s, it has %s", h.Base, at)
@@ -124,6 +169,7 @@ func TestEmptyPrimaryLeavesItsReplicaAlone(t *testing.T) {
 	a, b := pair(t, "")
 	a.crash()
 	must.NoError(t, a.Start(t.Context()))
+	b.linkError("NOMASTERLINK")
 	lab.WaitFor(t, lab.Bound, "the replica to be turned away", func() bool { return strings.Contains(lab.Read(t, b.dir, "log"), "NOMASTERLINK") })
 	if empty, full := a.status(fit).Position, b.status(fit).Position; b.do("GET", "k") == nil || empty.Covers(full) || !full.Covers(empty) {
 		t.Errorf("the empty one has %s, the replica %s", empty, full)
@@ -217,8 +263,8 @@ func TestHungServerWithoutItsSocketStops(t *testing.T) {
 	a.signal(syscall.SIGSTOP)
 	for range 2 {
 		ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
-		if s, err := a.Status(ctx); err == nil {
-			t.Errorf("a server that hangs is %+v", s)
+		if s, err := a.Status(ctx); err == nil || errors.Is(err, driver.ErrBusy) || errors.Is(err, driver.ErrRefused) {
+			t.Errorf("a hung server is reported as %+v, %v", s, err)
 		}
 		cancel()
 		_ = os.Remove(a.config.Socket) // gone the second time
@@ -236,5 +282,10 @@ func TestUserOfThePage(t *testing.T) {
 	b.follow(a.promote(1))
 	must.NoError(t, a.Demote(t.Context()))
 	a.follow(b.promote(2))
-	must.NoError(t, b.Driver.(driver.Synchronous).SetAlone(t.Context(), false))
+	b.becomeSynchronous()
+	for _, n := range []*node{a, b} {
+		if warnings := n.status(fit).Warnings; len(warnings) > 0 {
+			t.Errorf("%s has warnings: %q", n.name, warnings)
+		}
+	}
 }

@@ -13,102 +13,165 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"quorate/witness/cluster/lease/driver"
 )
 
 const (
-	startAdvice = "have it start with `--replicaof 127.0.0.1 0` (docs/valkey.md)"
-	poll        = 10 * time.Millisecond
-	polite      = 100 * time.Millisecond // for SHUTDOWN, which writes out the append-only file
+	startAdvice = "Start it with `--replicaof 127.0.0.1 0` (docs/valkey.md)"
+
+	pollInterval = 10 * time.Millisecond
+	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.
+	shutdownTimeout = 100 * time.Millisecond
+	// listenTimeout is the time that a started server gets to open its socket. It does that before it
+	// loads its data.
+	listenTimeout = 15 * time.Second
 )
 
-// until asks until it is done or fails, or the context ends.
-func until(ctx context.Context, what string, done func() (bool, error)) error {
+var errStartsAsPrimary = errors.New("the server starts as a primary, so it would accept writes without the lease " +
+	"and could empty its replica. " + startAdvice + ", then restart the agent")
+
+func (s *server) dialSocket(ctx context.Context) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, "unix", s.Socket)
+}
+
+// waitUntil polls until done returns true or an error. If the context ends first, the error starts
+// with the given text.
+func waitUntil(ctx context.Context, text string, done func() (bool, error)) error {
 	for {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%s: %w", what, ctx.Err())
-		case <-time.After(poll):
+			return fmt.Errorf("%s: %w", text, ctx.Err())
+		case <-time.After(pollInterval):
 		}
 	}
 }
 
-// Start runs the command, and ends a server that comes up as a primary. It does not try that twice: each time its replica may copy it.
+// Start runs the start command. A server that comes up as a primary is stopped and not started
+// again, because its replica could copy it each time.
 func (s *server) Start(ctx context.Context) error {
-	wrong := errors.New("the server starts as a primary, which takes writes without a lease and can empty its replica: " + startAdvice + ", then restart the agent")
-	if s.refused.Load() {
-		return wrong
+	s.mu.Lock()
+	startsAsPrimary := s.startsAsPrimary
+	s.mu.Unlock()
+	if startsAsPrimary {
+		return errStartsAsPrimary
 	}
 	if pid, err := s.pid(ctx); err != nil || pid != 0 {
 		return err
 	}
 	cmd := exec.CommandContext(ctx, s.Config.Start[0], s.Config.Start[1:]...)
-	cmd.WaitDelay = polite // the server may keep the output open
+	cmd.WaitDelay = shutdownTimeout // The server may keep the output open.
 	if out, err := cmd.CombinedOutput(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
 		return fmt.Errorf("%s: %w: %s", strings.Join(s.Config.Start, " "), err, strings.TrimSpace(string(out)))
 	}
-	return until(ctx, "the server was started, but does not answer at "+s.Socket+"; its log says why", func() (bool, error) {
-		st, err := s.look(ctx, s.local)
-		if err == nil && st.primary() {
-			s.refused.Store(true)
-			return true, errors.Join(wrong, s.Stop(ctx))
-		}
-		if err == nil {
-			run := st.info["run_id"]
-			s.replicaRun.Store(&run)
-		}
-		return err == nil, nil
-	})
+	st, err := s.waitForStart(ctx)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.startsAsPrimary = st.isPrimary()
+	if !st.isWritable() {
+		s.replicaRun = st.run()
+	}
+	s.mu.Unlock()
+	if st.isPrimary() {
+		return errors.Join(errStartsAsPrimary, s.Stop(ctx))
+	}
+	if st.isWritable() {
+		s.observe(st)
+		return s.control.do(ctx, st.run(), setReadOnly)
+	}
+	return nil
 }
 
-// Stop never waits for a save or for systemd: with a full disk neither ends, and the server takes writes meanwhile.
+// waitForStart returns the first state of a started server, or the reason why it rejects the agent.
+func (s *server) waitForStart(ctx context.Context) (st state, err error) {
+	started := time.Now()
+	problem := "the server was started, but does not answer at " + s.Socket + ". Check its log and its unixsocket"
+	err = waitUntil(ctx, problem, func() (bool, error) {
+		st, err = s.readState(ctx)
+		if err == nil || errors.Is(err, driver.ErrRefused) {
+			return true, err
+		}
+		if time.Since(started) < listenTimeout {
+			return false, nil
+		}
+		if pid, err := s.pid(ctx); err == nil && pid == 0 {
+			return true, errors.New(problem)
+		}
+		return false, nil
+	})
+	return st, err
+}
+
+// Stop never waits for a snapshot or for systemd. With a full disk neither finishes, and the server
+// would accept writes in the meantime.
 func (s *server) Stop(ctx context.Context) error {
 	pid, err := s.pid(ctx)
 	if err != nil || pid == 0 {
 		return err
 	}
-	fd, err := unix.PidfdOpen(pid, 0) // from here on the number cannot become somebody else's
+	fd, err := unix.PidfdOpen(pid, 0) // From here on, the ID cannot be reused by another process.
 	if errors.Is(err, unix.ESRCH) {
 		return nil
 	} else if err != nil {
-		return fmt.Errorf("cannot get hold of the server, process %d: %w", pid, err)
+		return fmt.Errorf("cannot open the server's process %d: %w", pid, err)
 	}
 	defer unix.Close(fd)
-	brief, cancel := context.WithTimeout(ctx, polite)
+	brief, cancel := context.WithTimeout(ctx, shutdownTimeout)
 	defer cancel()
-	_, _ = s.ask(brief, s.local, command{"SHUTDOWN", "NOSAVE", "NOW", "FORCE"}) // success has no answer
+	_, _, _ = s.control.send(brief, anyRun, command{"SHUTDOWN", "NOSAVE", "NOW", "FORCE"}) // Success has no reply.
 	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
-		return fmt.Errorf("cannot kill the server, process %d: %w", pid, err)
+		return fmt.Errorf("cannot kill the server's process %d: %w", pid, err)
 	}
-	return until(ctx, fmt.Sprintf("the server, process %d, was killed and is still there", pid), func() (bool, error) {
-		ended, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0) // interrupted is not ended
-		return ended > 0, nil
+	return waitUntil(ctx, fmt.Sprintf("the server's process %d was killed but has not exited", pid), func() (bool, error) {
+		exited, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0) // An interrupted poll is repeated.
+		return exited > 0, nil
 	})
 }
 
-// pid returns the process that listens at the socket, or 0 if surely none does. The kernel tells, so it may hang; a file with its
-// number could be stale.
+// pid returns the process that listens on the socket, or 0 if there is certainly none. It asks the
+// kernel, so it also works for a hung server. A PID file could be stale.
 func (s *server) pid(ctx context.Context) (int, error) {
-	conn, err := s.local(context.WithoutCancel(ctx)) // which never waits
+	conn, err := s.dialSocket(context.WithoutCancel(ctx)) // Connecting to a Unix socket never blocks.
 	if err != nil {
-		return s.search(err)
+		return s.findListener(err)
 	}
 	defer conn.Close()
-	var peer *unix.Ucred
-	raw, err := conn.(*net.UnixConn).SyscallConn()
-	if err == nil {
-		_ = raw.Control(func(fd uintptr) { peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED) }) // it is open
+	pid, err := peerPID(conn)
+	if err != nil || pid == 0 {
+		hidden := fmt.Errorf("the process at %s is not visible to the agent. Run both outside of containers", s.Socket)
+		return 0, errors.Join(hidden, err)
 	}
-	if err != nil || peer.Pid == 0 {
-		return 0, errors.Join(fmt.Errorf("the process at %s cannot be seen from here: run the agent outside of containers", s.Socket), err)
+	return pid, nil
+}
+
+// peerPID returns the process at the other end of a Unix socket, and 0 for other connections.
+func peerPID(conn net.Conn) (int, error) {
+	socket, ok := conn.(*net.UnixConn)
+	if !ok {
+		return 0, nil
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	var peer *unix.Ucred
+	controlErr := raw.Control(func(fd uintptr) {
+		peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+	})
+	if err := errors.Join(controlErr, err); err != nil {
+		return 0, err
 	}
 	return int(peer.Pid), nil
 }
 
-// search is for a socket that takes no connection. Its server may run all the same: its queue is full, or the file was removed.
-func (s *server) search(why error) (int, error) {
+// findListener searches for the owner of a socket that accepts no connection. The server may still
+// be running, if its backlog is full or the socket file was removed.
+func (s *server) findListener(dialErr error) (int, error) {
 	table, err := os.ReadFile("/proc/net/unix")
 	if err != nil {
 		return 0, err
@@ -116,17 +179,48 @@ func (s *server) search(why error) (int, error) {
 	for line := range strings.Lines(string(table)) {
 		const listening = "00010000"
 		if f := strings.Fields(line); len(f) == 8 && f[3] == listening && f[7] == s.Socket {
-			files, _ := filepath.Glob("/proc/[0-9]*/fd/*") // the pattern is right
+			files, _ := filepath.Glob("/proc/[0-9]*/fd/*") // The pattern is valid.
 			for _, file := range files {
 				if target, _ := os.Readlink(file); target == "socket:["+f[6]+"]" {
 					return strconv.Atoi(strings.Split(file, "/")[2])
 				}
 			}
-			return 0, fmt.Errorf("somebody listens at %s, and cannot be found: %w", s.Socket, why)
+			return 0, fmt.Errorf("a process listens on %s, but the agent cannot find it: %w", s.Socket, dialErr)
 		}
 	}
-	if errors.Is(why, unix.ENOENT) || errors.Is(why, unix.ECONNREFUSED) {
+	if errors.Is(dialErr, unix.ENOENT) || errors.Is(dialErr, unix.ECONNREFUSED) {
 		return 0, nil
 	}
-	return 0, why
+	return 0, dialErr
+}
+
+// activity is a sample of the scheduler's data for the server's main thread.
+type activity struct {
+	state    string // As in ps: R is running, S is sleeping, D is waiting for I/O, and T is stopped.
+	switches string // How often the thread has gone to sleep.
+}
+
+// activity returns nil if the server's process is unknown or gone.
+func (c *client) activity() *activity {
+	conn := c.conn.Load()
+	if conn == nil {
+		return nil
+	}
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", conn.pid))
+	if err != nil {
+		return nil
+	}
+	status := parseFields(string(text), "\n", ":\t")
+	state, _, _ := strings.Cut(status["State"], " ")
+	return &activity{state: state, switches: status["voluntary_ctxt_switches"]}
+}
+
+// progressedSince tells a busy server from a hung one. A server that executes a slow command is
+// running. A paused server sleeps, but wakes up several times a second for its timers. A server
+// that is stopped, deadlocked or stuck on its disk does neither.
+func (a *activity) progressedSince(before *activity) bool {
+	if a == nil || strings.EqualFold(a.state, "T") {
+		return false
+	}
+	return a.state == "R" || before != nil && a.switches != before.switches
 }

@@ -1,197 +1,289 @@
 package valkey
 
 import (
-	"encoding/json"
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
-	"maps"
-	"regexp"
-	"slices"
+	"net"
+	"path/filepath"
 	"strconv"
 	"strings"
+	"sync/atomic"
+	"time"
 
-	"quorate/witness/cluster/lease"
+	"github.com/gomodule/redigo/redis"
+
 	"quorate/witness/cluster/lease/driver"
-	"quorate/witness/words"
 )
 
-// state is what a server says of itself. All that is made of it here is pure.
-type state struct {
-	info    map[string]string // the fields of INFO, and some settings
-	mark    mark
-	trouble error // what it answers to PING
-}
+// fields are named values from INFO, CONFIG GET or CLIENT LIST.
+type fields map[string]string
 
-// mark is a key in the data, in which the primary notes its position. A server that starts from its append-only file has its keys,
-// but has forgotten its history and its offset; the mark comes back with the keys, and is never further than they are.
-// Until a replica follows, it also has the histories from which the primary came: the witnesses may know no later one.
-type mark struct {
-	By       string         `json:"by,omitempty"` // the member that was promoted
-	Position lease.Position `json:"position"`
-}
-
-const (
-	markKey       = "quorate:position"
-	mostHistories = 24 // a report may have 32
-)
-
-var historyName = regexp.MustCompile(`^([0-9a-f]{40}|beyond-[0-9a-f]{8}|empty)$`)
-
-// readMark takes nothing that the witnesses would refuse in a report: any client can write to the key.
-func readMark(text []byte) (m mark) {
-	err := json.Unmarshal(text, &m)
-	odd := func(history string) bool { return !historyName.MatchString(history) }
-	if err != nil || len(m.Position) > mostHistories+2 || slices.ContainsFunc(words.SortedKeys(m.Position), odd) {
-		return mark{}
-	}
-	return m
-}
-
-func (m mark) set() command {
-	text, _ := json.Marshal(m) // texts and numbers
-	return command{"SET", markKey, text}
-}
-
-// point is a place in a stream of replication: master_replid, and bytes.
-type point struct {
-	history string
-	offset  uint64
-}
-
-func (st state) number(field string) uint64 {
-	n, _ := strconv.ParseUint(st.info[field], 10, 64) // none, or -1, is 0
+// number returns 0 for a value that is missing or negative.
+func (f fields) number(name string) uint64 {
+	n, _ := strconv.ParseUint(f[name], 10, 64)
 	return n
 }
 
-func (st state) primary() bool { return st.info["role"] == "master" }
-func (st state) journal() bool { return st.info["aof_enabled"] == "1" }
-func (st state) loading() bool { return st.info["loading"] == "1" }
+// parseFields parses items such as "name=value" that are separated by a string.
+func parseFields(text, separator, assignment string) fields {
+	f := fields{}
+	for item := range strings.SplitSeq(text, separator) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(item), assignment); ok {
+			f[name] = value
+		}
+	}
+	return f
+}
 
-// counts says whether the offset grows with the writes. It does not before the first replica has come, nor after most restarts.
-func (st state) counts() bool { return st.info["repl_backlog_active"] == "1" }
+func parseInfo(reply any) fields {
+	text, _ := reply.([]byte)
+	return parseFields(string(text), "\n", ":")
+}
 
-func (st state) empty() bool {
-	for field := range st.info {
-		if strings.HasPrefix(field, "db") && field != "dbfilename" {
+// parseSettings returns nil if CONFIG GET has failed.
+func parseSettings(reply any) fields {
+	settings, _ := redis.StringMap(reply, nil)
+	return settings
+}
+
+// parseClients returns nil if CLIENT LIST has failed.
+func parseClients(reply any) (clients []fields) {
+	text, _ := reply.([]byte)
+	for line := range strings.Lines(string(text)) {
+		clients = append(clients, parseFields(line, " ", "="))
+	}
+	return clients
+}
+
+// state is one observation of a server. Its methods have no side effects.
+type state struct {
+	info     fields
+	settings fields   // Empty if the agent cannot run CONFIG GET.
+	source   fields   // A replica's connection to its source, if CLIENT LIST shows one.
+	clients  []fields // The connections of the server's replicas, if CLIENT LIST shows them.
+	mark     mark
+	markErr  error // The server's reply if the position key could not be read.
+	pingErr  error // The server's reply if PING has failed.
+}
+
+var (
+	getInfo = command{"INFO", "server", "clients", "memory", "persistence", "stats", "replication", "commandstats", "keyspace"}
+
+	getSettings = command{
+		"CONFIG", "GET", "dir", "dbfilename", "save", "bind", "port", "protected-mode", "requirepass",
+		"masteruser", "masterauth", "min-replicas-to-write", "min-replicas-max-lag", "replica-priority",
+		"replica-read-only", "replica-serve-stale-data", "replica-ignore-maxmemory", "tls-port", "tls-replication",
+		"tls-cert-file", "tls-key-file", "tls-client-cert-file", "tls-client-key-file", "tls-ca-cert-file",
+		"tls-ca-cert-dir",
+	}
+
+	getMark      = command{"GET", markKey}
+	listSource   = command{"CLIENT", "LIST", "TYPE", "master"}
+	listReplicas = command{"CLIENT", "LIST", "TYPE", "replica"}
+)
+
+// readState queries the local server and changes nothing.
+func (s *server) readState(ctx context.Context) (state, error) {
+	// The position key is read before INFO, so that it is never ahead of the offset in INFO.
+	replies, err := s.queryLocal(ctx, command{"PING"}, getMark, getInfo, getSettings, listSource, listReplicas)
+	if err != nil {
+		return state{}, err
+	}
+	if err := rejection(getInfo, replies[2]); err != nil {
+		return state{}, err
+	}
+	st := state{
+		info:     parseInfo(replies[2]),
+		settings: parseSettings(replies[3]),
+		clients:  parseClients(replies[5]),
+	}
+	st.pingErr, _ = replies[0].(error)
+	st.setMark(replies[1])
+	if sources := parseClients(replies[4]); len(sources) > 0 {
+		st.source = sources[0]
+	}
+	return st, nil
+}
+
+// look is like readState, but also reads the position key of a disconnected replica that has
+// `replica-serve-stale-data no`.
+func (s *server) look(ctx context.Context) (state, error) {
+	st, err := s.readState(ctx)
+	if err != nil || !hasCode(st.markErr, "MASTERDOWN") {
+		return st, err
+	}
+	reply, err := s.queryStale(ctx, st, getMark)
+	st.setMark(reply)
+	return st, err
+}
+
+// queryStale runs a command that a disconnected replica rejects if it has
+// `replica-serve-stale-data no`. The setting is changed and restored in one pipeline.
+func (s *server) queryStale(ctx context.Context, st state, c command) (reply any, err error) {
+	const setting = "replica-serve-stale-data"
+	commands := []command{c}
+	if st.settings[setting] == "no" {
+		commands = []command{{"CONFIG", "SET", setting, "yes"}, c, {"CONFIG", "SET", setting, "no"}}
+	}
+	replies, err := s.control.query(ctx, st.run(), commands...)
+	if err != nil {
+		return nil, err
+	}
+	return replies[len(replies)/2], nil
+}
+
+// queryLocal runs commands on the local server. If the server does not answer although its main
+// thread makes progress, the error wraps [driver.ErrBusy].
+func (s *server) queryLocal(ctx context.Context, commands ...command) ([]any, error) {
+	const settle = 50 * time.Millisecond // By then, the connection and its process are known.
+	var before atomic.Pointer[activity]
+	timer := time.AfterFunc(settle, func() { before.Store(s.control.activity()) })
+	defer timer.Stop()
+	replies, err := s.control.query(ctx, anyRun, commands...)
+	if errors.Is(err, context.DeadlineExceeded) && s.control.activity().progressedSince(before.Load()) {
+		return nil, fmt.Errorf("%w: its process is running but does not answer, "+
+			"as during a slow command or CLIENT PAUSE. Check SLOWLOG GET afterwards", driver.ErrBusy)
+	}
+	return replies, err
+}
+
+func (st state) run() string      { return st.info["run_id"] }
+func (st state) isPrimary() bool  { return st.info["role"] == "master" }
+func (st state) hasAOF() bool     { return st.info["aof_enabled"] == "1" }
+func (st state) isLoading() bool  { return st.info["loading"] == "1" || st.info["async_loading"] == "1" }
+func (st state) isLinkUp() bool   { return st.info["master_link_status"] == "up" }
+func (st state) isSyncing() bool  { return st.info["master_sync_in_progress"] == "1" }
+func (st state) isParked() bool   { return !st.isPrimary() && st.info["master_port"] == "0" }
+func (st state) isWritable() bool { return st.isPrimary() || st.info["slave_read_only"] == "0" }
+
+// hasBacklog reports whether the offset grows with the writes. It does not before the first replica
+// has connected, or after most restarts.
+func (st state) hasBacklog() bool { return st.info["repl_backlog_active"] == "1" }
+
+func (st state) isEmpty() bool {
+	for name := range st.info {
+		if strings.HasPrefix(name, "db") {
 			return false
 		}
 	}
 	return true
 }
 
-// live is where the running server is. Data of which nothing was counted is at 1, so that an empty copy lacks it.
-func (st state) live() point {
-	return point{st.info["master_replid"], max(st.number("master_repl_offset"), 1)}
+// target returns the host and port from which a replica is configured to replicate.
+func (st state) target() string {
+	return net.JoinHostPort(st.info["master_host"], st.info["master_port"])
 }
 
-// beyond names what a copy may have after its mark. No other copy has that history, so none is taken to have all that this one has.
-func (st state) beyond() string { return fmt.Sprintf("beyond-%.8s", st.info["run_id"]) }
-
-// position is nil while it is not known.
-func (st state) position() lease.Position {
-	switch {
-	case st.loading():
-		return nil
-	case st.empty() && !st.primary(): // whatever offset a failed copy has left: a true one has the mark
-		return lease.Position{"empty": 0}
-	}
-	at := lease.Position{}
-	maps.Copy(at, st.mark.Position)
-	maps.DeleteFunc(at, func(_ string, n uint64) bool { return n == 0 })
-	if now := st.live(); st.primary() || st.number("master_repl_offset") > 0 || len(at) == 0 {
-		at[now.history] = now.offset
-	} else {
-		at[st.beyond()] = 1
-	}
-	return at
+// sourceAddress returns the IP address of a replica's source, even if it is configured by name.
+func (st state) sourceAddress() string {
+	return cmp.Or(hostOf(st.source["addr"]), st.info["master_host"])
 }
 
-// nextMark returns what a primary should note now, and whether that is worth a write.
-func (st state) nextMark() (next mark, due bool) {
-	next = mark{By: st.mark.By, Position: st.position()}
-	if now := st.live(); len(st.replicas()) > 0 || len(next.Position) > mostHistories {
-		next.Position = lease.Position{now.history: now.offset}
+// isApplyBlocked reports whether a replica has received commands that it may not execute yet,
+// because it is paused. A command that has only arrived in part does not count.
+func (st state) isApplyBlocked() bool {
+	if st.source != nil {
+		return strings.Contains(st.source["flags"], "b")
 	}
-	return next, st.journal() || !maps.EqualFunc(next.Position, st.mark.Position, func(_, _ uint64) bool { return true })
+	unapplied := st.info.number("slave_read_repl_offset") > st.info.number("slave_repl_offset")
+	return unapplied && st.info.number("blocked_clients") > 0
 }
 
-func (st state) source() string {
-	if st.info["master_link_status"] != "up" {
-		return ""
-	}
-	return st.info["master_host"]
+// calls returns how often the server has executed a command, such as "config|set".
+func (st state) calls(name string) uint64 {
+	return parseFields(st.info["cmdstat_"+name], ",", "=").number("calls")
 }
 
-func (st state) unfit(synchronous bool) string {
-	switch {
-	case st.loading():
-		return "it is loading its data"
-	case st.info["master_sync_in_progress"] == "1":
-		return "it is receiving a full copy"
-	case st.trouble != nil && strings.HasPrefix(st.trouble.Error(), "MISCONF"): // it lives, so this is a reason for a planned move
-		return "it cannot save, and refuses writes: see whether its disk is full (MISCONF)"
-	case st.info["replica-read-only"] != "yes":
-		return "it would take writes as a replica: set replica-read-only yes"
-	case synchronous && st.number("min-replicas-max-lag") == 0:
-		return "it would never wait for a replica: set min-replicas-max-lag to 2 or more"
-	}
-	return ""
+// syncCount returns how often a replica has connected to the server.
+func (st state) syncCount() uint64 {
+	return st.info.number("sync_full") + st.info.number("sync_partial_ok")
 }
 
-// replica is one that has a whole copy, as its primary sees it.
-type replica struct{ offset, lag uint64 } // bytes that it has confirmed, and seconds since then
-
-func (st state) replicas() (online []replica) {
-	for i := range st.number("connected_slaves") {
-		line := state{info: map[string]string{}}
-		for field := range strings.SplitSeq(st.info[fmt.Sprint("slave", i)], ",") {
-			key, value, _ := strings.Cut(field, "=")
-			line.info[key] = value
-		}
-		if line.info["state"] == "online" {
-			online = append(online, replica{line.number("offset"), line.number("lag")})
-		}
+// path resolves a file name of the server's configuration. An empty name stays empty.
+func (st state) path(name string) string {
+	if name == "" || filepath.IsAbs(name) {
+		return name
 	}
-	return online
+	return filepath.Join(st.settings["dir"], name)
 }
 
-// sync tells the state of a primary that had written up to an offset when it began to wait.
-func (st state) sync(owed uint64) driver.Sync {
-	var near, level bool
-	for _, r := range st.replicas() {
-		near, level = near || r.lag <= 1 && r.offset > 0, level || r.offset >= owed
+// plainPort and tlsPort return 0 if the server does not listen with that protocol.
+func (st state) tlsPort() uint16 { return uint16(st.settings.number("tls-port")) }
+
+func (st state) plainPort() uint16 {
+	if len(st.settings) == 0 {
+		return uint16(st.info.number("tcp_port"))
 	}
-	switch good, waits := st.info["min_slaves_good_slaves"]; {
-	case !waits && near:
-		return driver.Joined
-	case !waits:
-		return driver.Lonely
-	case good == "0":
-		return driver.Stuck
-	case level:
-		return driver.InSync
-	}
-	return driver.Catching
+	return uint16(st.settings.number("port"))
 }
 
-// release is the product, and its version without the last number, as 801 for 8.1.1.
-func (st state) release() (product string, version int) {
-	product, text := "Redis", st.info["redis_version"] // which Valkey has, too: always 7.2.4
-	if own, ok := st.info["valkey_version"]; ok {
-		product, text = "Valkey", own
-	}
-	var major, minor int
-	_, _ = fmt.Sscanf(text, "%d.%d", &major, &minor) // what is no version is the oldest
-	return product, 100*major + minor
+func (st state) listensOn(port uint16) bool {
+	return port != 0 && (port == st.plainPort() || port == st.tlsPort())
 }
 
-// mayFollow refuses a primary whose files it might not read: it would find that out after it has emptied itself.
-// Valkey began as Redis 7.2, and their formats have parted since.
-func (st state) mayFollow(primary state) error {
-	product, version := st.release()
-	other, theirs := primary.release()
-	if product == other && version >= theirs || product == "Valkey" && other == "Redis" && theirs <= 702 {
+func (st state) replicatesWithTLS() bool { return st.settings["tls-replication"] == "yes" }
+
+// release is a product and its version without the patch level.
+type release struct {
+	product      string
+	major, minor int
+}
+
+func releaseOf(info fields) release {
+	r := release{product: "Redis"}
+	version := info["redis_version"] // Valkey always reports 7.2.4 here.
+	if own, ok := info["valkey_version"]; ok {
+		r.product = "Valkey"
+		version = own
+	}
+	_, _ = fmt.Sscanf(version, "%d.%d", &r.major, &r.minor) // An unreadable version counts as 0.0.
+	return r
+}
+
+func (r release) String() string { return fmt.Sprintf("%s %d.%d", r.product, r.major, r.minor) }
+
+func (r release) isAtLeast(other release) bool {
+	return cmp.Or(cmp.Compare(r.major, other.major), cmp.Compare(r.minor, other.minor)) >= 0
+}
+
+// checkCanReplicate returns an error if this release may be unable to read the primary's snapshots.
+// A replica would find that out only after deleting its own data. Valkey is a fork of Redis 7.2,
+// and the two formats have differed since.
+func (r release) checkCanReplicate(primary release) error {
+	if r.product == primary.product && r.isAtLeast(primary) {
 		return nil
 	}
-	return fmt.Errorf("this is %s %d.%d, and the primary is %s %d.%d: to follow could empty it for good; install the primary's release here",
-		product, version/100, version%100, other, theirs/100, theirs%100)
+	fork := release{major: 7, minor: 2}
+	if r.product == "Valkey" && primary.product == "Redis" && fork.isAtLeast(primary) {
+		return nil
+	}
+	return fmt.Errorf("%s cannot replicate from %s, and would lose its data if it tried. "+
+		"Install the primary's release on this host", r, primary)
+}
+
+// checkSupported returns an error for a server that the driver must not change.
+func checkSupported(info fields) error {
+	const supported = "Use Valkey, or Redis 7.0 or later"
+	r := releaseOf(info)
+	switch mode := cmp.Or(info["server_mode"], info["redis_mode"]); {
+	case info["dragonfly_version"] != "":
+		return errors.New("this server is Dragonfly, which is not supported. " + supported)
+	case strings.Contains(filepath.Base(info["executable"]), "keydb"):
+		return errors.New("this server is KeyDB, which is not supported. " + supported)
+	case mode == "sentinel":
+		return errors.New("the socket belongs to a Sentinel. Set socket to the unixsocket of the data server")
+	case mode == "cluster":
+		return errors.New("cluster mode (cluster-enabled yes) is not supported, because it has its own failover")
+	case r.major < 7:
+		return fmt.Errorf("this server is %s, which is not supported. %s", r, supported)
+	}
+	return nil
+}
+
+// isAtMaxClients reports whether the server rejects new connections. Replicas count as clients.
+func (st state) isAtMaxClients() bool {
+	limit := st.info.number("maxclients")
+	return limit > 0 && st.info.number("connected_clients")+st.info.number("connected_slaves") >= limit
 }

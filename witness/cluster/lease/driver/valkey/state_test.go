@@ -5,12 +5,12 @@ import (
 	"testing"
 )
 
-func TestMayFollow(t *testing.T) {
-	runs := func(release string) state {
-		field, version, _ := strings.Cut(release, " ")
-		st := state{info: map[string]string{"redis_version": "7.2.4"}}
-		st.info[field+"_version"] = version
-		return st
+func TestCheckCanReplicate(t *testing.T) {
+	runs := func(text string) release {
+		product, version, _ := strings.Cut(text, " ")
+		info := fields{"redis_version": "7.2.4"}
+		info[product+"_version"] = version
+		return releaseOf(info)
 	}
 	for _, c := range []struct {
 		replica, primary string
@@ -25,7 +25,7 @@ func TestMayFollow(t *testing.T) {
 		{"valkey 9.1.2", "redis 8.0.2", false},
 		{"redis 8.0.2", "valkey 9.1.2", false},
 	} {
-		if err := runs(c.replica).mayFollow(runs(c.primary)); (err == nil) != c.may {
+		if err := runs(c.replica).checkCanReplicate(runs(c.primary)); (err == nil) != c.may {
 			t.Errorf("%+v: %v", c, err)
 		}
 	}
@@ -33,14 +33,28 @@ func TestMayFollow(t *testing.T) {
 
 func TestMarkOfAClient(t *testing.T) {
 	for length, want := range map[int]int{40: 1, 129: 0} {
-		if m := readMark([]byte(`{"position":{"` + strings.Repeat("a", length) + `":7}}`)); len(m.Position) != want {
+		if m := parseMark([]byte(`{"position":{"` + strings.Repeat("a", length) + `":7}}`)); len(m.Position) != want {
 			t.Errorf("a history of %d bytes: %v", length, m)
 		}
 	}
 }
 
-func TestAllFaultsAtOnce(t *testing.T) {
-	if _, err := New(Config{Socket: "s", User: "u"}); err == nil || strings.Count(err.Error(), "\n") != 2 {
-		t.Errorf("want three faults: %v", err)
+func TestNewReportsAllErrors(t *testing.T) {
+	_, err := New(Config{Socket: "s", User: "u", RenameCommands: map[string]string{"CONFIG": ""}})
+	if err == nil || strings.Count(err.Error(), "\n") != 3 {
+		t.Errorf("want four errors: %v", err)
+	}
+}
+
+// The integration tests cover Sentinel and cluster mode. Debian packages none of these servers.
+func TestUnsupportedServersAreNamed(t *testing.T) {
+	for want, info := range map[string]fields{
+		"Redis 6.2": {"redis_version": "6.2.14", "redis_mode": "standalone"},
+		"KeyDB":     {"redis_version": "6.3.4", "executable": "/usr/bin/keydb-server"},
+		"Dragonfly": {"redis_version": "7.4.0", "dragonfly_version": "df-v1.30.0"},
+	} {
+		if err := checkSupported(info); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("%s: %v", want, err)
+		}
 	}
 }

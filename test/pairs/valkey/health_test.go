@@ -1,0 +1,270 @@
+//go:build integration
+
+package valkey
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/gomodule/redigo/redis"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/witness/cluster/lease/driver"
+	"quorate/witness/cluster/lease/driver/valkey"
+)
+
+func TestDemotedPrimaryAcceptsNoWrite(t *testing.T) {
+	a, _ := pair(t, "")
+	a.do("CONFIG", "SET", "replica-read-only", "no")
+	a.warns("replica-read-only")
+	a.do("FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() return redis.call('SET', 'k', 'w') end)")
+	transaction, blocked := a.connection(), a.connection()
+	must.Get(transaction.Do("MULTI"))(t)
+	must.Get(transaction.Do("SET", "k", "w"))(t)
+	must.NoError(t, errors.Join(blocked.Send("BLMOVE", "from", "to", "LEFT", "LEFT", 0), blocked.Flush()))
+	a.waitForInfo("blocked_clients", "1")
+
+	must.NoError(t, a.Demote(t.Context()))
+	if _, err := transaction.Do("EXEC"); err == nil {
+		t.Error("an open transaction was committed")
+	}
+	if _, err := blocked.Receive(); err == nil {
+		t.Error("a blocked client was served")
+	}
+	for _, c := range [][]any{{"SET", "k", "w"}, {"EVAL", "return redis.call('SET', 'k', 'w')", 0}, {"FCALL", "f", 0}} {
+		if _, err := ask(t.Context(), a.dir, c[0].(string), c[1:]...); !strings.Contains(fmt.Sprint(err), "READONLY") {
+			t.Errorf("%s returns %v", c[0], err)
+		}
+	}
+}
+
+func TestMaxClients(t *testing.T) {
+	a, b := pair(t, "maxclients 20")
+	a.exhaustConnections()
+	a.warns("maxclients")
+	second := &node{t: t, name: "a new agent", Driver: must.Get(valkey.New(a.config))(t)}
+	second.fails(driver.ErrRefused, "max number of clients")
+
+	// The former primary gets the connection that its agent has kept on the new one.
+	must.NoError(t, a.Demote(t.Context()))
+	b.waitFor(a)
+	h := b.promote(2)
+	b.exhaustConnections()
+	a.follow(h)
+}
+
+func TestAgentReconnects(t *testing.T) {
+	password := lab.Write(t, t.TempDir(), "password", "one\n")
+	a, _ := nodes(t, "user agent on >one ~* +@all", valkey.Config{User: "agent", PasswordFile: password})
+	a.promote(1)
+	a.do("CLIENT", "KILL", "TYPE", "normal")
+	a.check()
+
+	a.do("ACL", "SETUSER", "agent", "resetpass", ">two")
+	a.warns("WRONGPASS")
+	a.do("CLIENT", "KILL", "TYPE", "normal")
+	a.fails(driver.ErrRefused, "WRONGPASS")
+	must.NoError(t, os.WriteFile(password, []byte("two\n"), 0o600))
+	a.check()
+
+	a.do("ACL", "SETUSER", "agent", "-info")
+	a.fails(driver.ErrRefused, "NOPERM")
+}
+
+func TestBusyServer(t *testing.T) {
+	const script = "local start = redis.call('TIME')[1] while redis.call('TIME')[1] - start < 6 do end"
+	for name, c := range map[string]struct {
+		settings, text string
+		command        []any
+	}{
+		"script":       {"busy-reply-threshold 10", "BUSY", []any{"EVAL", script, 0}},
+		"slow command": {"busy-reply-threshold 600000", "slow command", []any{"EVAL", script, 0}},
+		"pause":        {"", "CLIENT PAUSE", []any{"CLIENT", "PAUSE", 6000, "ALL"}},
+		"write pause":  {"", "writes are paused", []any{"CLIENT", "PAUSE", 6000, "WRITE"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			a, _ := nodes(t, c.settings, valkey.Config{})
+			a.promote(1)
+			client := a.connection()
+			must.NoError(t, errors.Join(client.Send(c.command[0].(string), c.command[1:]...), client.Flush()))
+			a.fails(driver.ErrBusy, c.text)
+			a.status(func(s driver.Status) bool { return s.Role == driver.Primary })
+		})
+	}
+}
+
+func TestPausedPrimaryCanBeDemoted(t *testing.T) {
+	a, _ := pair(t, "")
+	a.do("CLIENT", "PAUSE", 600_000, "WRITE")
+	a.fails(driver.ErrBusy, "writes are paused")
+	must.NoError(t, a.Demote(t.Context()))
+	a.status(func(s driver.Status) bool { return s.Role == driver.Replica })
+}
+
+func TestUnreachableMemberIsUnfit(t *testing.T) {
+	for name, settings := range map[string]func(*node) []any{
+		"other address": func(n *node) []any { return []any{"SET", "bind", outsiderAddress(n)} },
+		"other port":    func(*node) []any { return []any{"SET", "port", port + 1} },
+		"port 0":        func(*node) []any { return []any{"SET", "port", 0} },
+	} {
+		t.Run(name, func(t *testing.T) {
+			a, b := pair(t, "")
+			for _, n := range []*node{b, a} {
+				n.do("CONFIG", settings(n)...)
+				n.unfit(fmt.Sprint("cannot reach the server at ", n.ip, ":", port))
+			}
+		})
+	}
+}
+
+func TestFullDiskMakesEitherRoleUnfit(t *testing.T) {
+	for _, role := range []driver.Role{driver.Primary, driver.Replica} {
+		t.Run(string(role), func(t *testing.T) {
+			disk := t.TempDir()
+			must.NoError(t, syscall.Mount("tmpfs", disk, "tmpfs", 0, "size=1m"))
+			t.Cleanup(func() { must.NoError(t, syscall.Unmount(disk, syscall.MNT_DETACH)) })
+			a := newNode(t, lab.Loopback(t), 1, "appendonly yes\ndir "+disk, valkey.Config{})
+			must.NoError(t, a.Start(t.Context()))
+			a.status(fit)
+			if role == driver.Primary {
+				a.promote(1)
+			}
+			if os.WriteFile(filepath.Join(disk, "filler"), make([]byte, 2<<20), 0o600) == nil {
+				t.Fatal("the disk is not full")
+			}
+			if role == driver.Primary {
+				a.unfit("No space left on device")
+			} else {
+				a.unfit("is full")
+			}
+		})
+	}
+}
+
+func TestQuestionableSettingsAreWarnings(t *testing.T) {
+	for want, settings := range map[string][]any{
+		"OOM":        {"SET", "maxmemory", 1},
+		"NOREPLICAS": {"SET", "min-replicas-to-write", 2},
+	} {
+		t.Run(want, func(t *testing.T) {
+			a, _ := pair(t, "")
+			a.do("CONFIG", settings...)
+			a.warns(want)
+		})
+	}
+}
+
+func TestPriorityZero(t *testing.T) {
+	_, b := pair(t, "")
+	b.do("CONFIG", "SET", "replica-priority", 0)
+	must.NoError(t, lab.Has(b.status(fit).NoFailover, "replica-priority 0"))
+}
+
+func TestFailedPromotionSaysWhetherTheServerWasOpened(t *testing.T) {
+	for name, prevent := range map[string]func(*node){
+		"stopped": (*node).crash,
+		"restarted without data": func(b *node) {
+			b.crash()
+			must.NoError(b.t, b.Start(b.t.Context()))
+		},
+		"CONFIG SET denied": func(b *node) { b.do("ACL", "SETUSER", "default", "-config|set") },
+		"REPLICAOF denied":  func(b *node) { b.do("ACL", "SETUSER", "default", "-replicaof") },
+		"hung":              func(b *node) { b.signal(syscall.SIGSTOP) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, b := pair(t, "")
+			h := driver.Holder{Member: b.name, Epoch: 2, Base: b.check().Position}
+			prevent(b)
+			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+			defer cancel()
+			if err := b.Promote(ctx, h); !errors.Is(err, driver.ErrNotPromoted) {
+				t.Errorf("Promote returns %v", err)
+			}
+			if name == "hung" {
+				b.signal(syscall.SIGCONT)
+			}
+			if role := b.check().Role; role == driver.Primary {
+				t.Error("the server is a primary")
+			}
+		})
+	}
+}
+
+func TestRenamedCommands(t *testing.T) {
+	renamed := map[string]string{}
+	var all string
+	for _, name := range []string{"CONFIG", "REPLICAOF", "CLIENT", "INFO", "SHUTDOWN", "BGSAVE"} {
+		line := fmt.Sprintf("rename-command %s MY%[1]s\n", name)
+		all += line
+		renamed[name] = "MY" + name
+		t.Run(name, func(t *testing.T) {
+			a := newNode(t, lab.Loopback(t), 1, line, valkey.Config{})
+			err := a.Start(t.Context())
+			want := "the command " + name + " is renamed"
+			switch name {
+			case "INFO":
+				must.NoError(t, lab.Has(fmt.Sprint(err), want))
+				a.fails(driver.ErrRefused, want)
+			case "SHUTDOWN", "BGSAVE":
+				a.warns(want)
+			default:
+				a.unfit(want)
+			}
+		})
+	}
+	t.Run("rename_commands", func(t *testing.T) {
+		a, b := nodes(t, all, valkey.Config{RenameCommands: renamed})
+		b.follow(a.promote(1))
+		must.NoError(t, a.Demote(t.Context()))
+		a.follow(b.promote(2))
+	})
+}
+
+func TestDeniedCommandDoesNotMoveThePrimary(t *testing.T) {
+	a, b := pair(t, "")
+	for _, n := range []*node{a, b} {
+		n.do("ACL", "SETUSER", "default", "-client|kill")
+	}
+	a.warns("may not run CLIENT KILL")
+	b.unfit("may not run CLIENT KILL")
+	b.do("ACL", "SETUSER", "default", "+client|kill")
+	b.status(fit)
+}
+
+func TestUnsupportedServersAreLeftAlone(t *testing.T) {
+	for want, option := range map[string][]string{
+		"cluster mode": {"--cluster-enabled", "yes"},
+		"Sentinel":     {"--sentinel"},
+	} {
+		t.Run(want, func(t *testing.T) {
+			a := newNode(t, lab.Loopback(t), 1, "", valkey.Config{})
+			lab.Local(t).Run(t, append(a.config.Start[:2:2], option...)...)
+			a.fails(driver.ErrRefused, want)
+			must.NoError(t, lab.Has(fmt.Sprint(a.Promote(t.Context(), a.holder())), want))
+			must.NoError(t, lab.Has(fmt.Sprint(a.Demote(t.Context())), want))
+		})
+	}
+}
+
+func TestInspectChangesNothing(t *testing.T) {
+	a, _ := nodes(t, "appendonly yes", valkey.Config{})
+	a.do("REPLICAOF", "NO", "ONE")
+	a.do("CONFIG", "SET", "replica-read-only", "no")
+	s := must.Get(valkey.Inspect(t.Context(), valkey.Config{Socket: a.config.Socket}, a.cluster))(t)
+	if s.Role != driver.Primary || s.Unfit != "" || len(s.Warnings) != 1 {
+		t.Errorf("Inspect returns %+v", s)
+	}
+	setting := must.Get(redis.Strings(a.do("CONFIG", "GET", "replica-read-only"), nil))(t)
+	if a.do("DBSIZE") != int64(0) || setting[1] != "no" {
+		t.Error("Inspect has changed the server")
+	}
+}
