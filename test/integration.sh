@@ -113,7 +113,10 @@ elif [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite"
 else
 	list=$(
 		parts "${PEERS:-here}" '.*' "$found"
-		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != pairs ] || parts trixie '.*' ./test/pairs/valkey # Debian 12 has Redis only
+		if [ "$suite${PEERS:-}${QUORATE_PEERS:-}" = pairs ]; then # Debian 12 has MariaDB 10.11 and Redis 7.0, but no Valkey.
+			parts sid '.*' ./test/pairs/valkey
+			parts trixie '.*' ./test/pairs/mariadb
+		fi
 		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != recovery ] || for peers in trixie sid; do parts $peers '.*' ./test/recovery/traps; done
 		# Patroni 4 runs everything but the hour on a bad WAN.
 		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != disasters ] || parts sid 'Test(Bench|WANCuts|Failsafe|Returning|Quorum).*' ./test/disasters

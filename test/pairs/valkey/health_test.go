@@ -17,6 +17,7 @@ import (
 
 	"quorate/test/lab"
 	"quorate/test/must"
+	"quorate/test/pairs"
 	"quorate/witness/cluster/lease/driver"
 	"quorate/witness/cluster/lease/driver/valkey"
 )
@@ -267,4 +268,20 @@ func TestInspectChangesNothing(t *testing.T) {
 	if a.do("DBSIZE") != int64(0) || setting[1] != "no" {
 		t.Error("Inspect has changed the server")
 	}
+}
+
+// Protected mode exempts loopback addresses, so this test needs a network namespace.
+func TestProtectedModeIsUnfit(t *testing.T) {
+	p := pairs.Prepare(t, pairs.Options{Service: &service{settings: "protected-mode yes"}, Port: port})
+	for _, m := range p.Members {
+		m.StartAgent(t)
+	}
+	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+		view, err := p.View(ctx)
+		return fmt.Sprint(view), err
+	}, "protected mode")
+	for _, m := range p.Members {
+		must.Get(ask(t.Context(), m.Dir, "CONFIG", "SET", "protected-mode", "no"))(t)
+	}
+	p.Heal(t)
 }

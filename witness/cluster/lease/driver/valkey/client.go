@@ -42,10 +42,13 @@ type client struct {
 	dial   func(context.Context) (net.Conn, error)
 	turn   chan struct{} // Holds a value while a caller uses the connection.
 	conn   atomic.Pointer[connection]
+
+	// findPID returns the process at the other end of a new connection, or 0 for a remote server.
+	findPID func(net.Conn) (int, error)
 }
 
 func newClient(config *Config, dial func(context.Context) (net.Conn, error)) *client {
-	return &client{config: config, dial: dial, turn: make(chan struct{}, 1)}
+	return &client{config: config, dial: dial, turn: make(chan struct{}, 1), findPID: peerPID}
 }
 
 // do is like query, but every command must succeed.
@@ -106,6 +109,7 @@ func (c *client) connect(ctx context.Context) (*connection, error) {
 			return nil, err
 		}
 		conn = newConnection(raw)
+		conn.pid, _ = c.findPID(raw) // Without it, a busy server looks like a hung one.
 		c.conn.Store(conn)
 	}
 	if _, err := conn.receive(ctx); err != nil {
@@ -160,7 +164,7 @@ func (c *client) disconnect() {
 type connection struct {
 	raw     net.Conn
 	out     redis.Conn
-	pid     int           // The server's process, or 0 if the connection is not a Unix socket.
+	pid     int           // The server's process, or 0 if it is unknown.
 	replies chan any      // Closed after the last reply.
 	closed  chan struct{} // Closed before replies.
 	pending int           // The number of replies that have not been received.
@@ -184,7 +188,6 @@ func newConnection(raw net.Conn) *connection {
 		replies: make(chan any, maxPipeline),
 		closed:  make(chan struct{}),
 	}
-	c.pid, _ = peerPID(raw) // Without it, a busy server looks like a hung one.
 	go c.read()
 	return c
 }

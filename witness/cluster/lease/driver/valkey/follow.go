@@ -215,12 +215,12 @@ func (st state) describeLoss(primary state, h driver.Holder) string {
 		}
 	}
 	delete(own, st.beyond())
-	wasReplicaOfHolder := st.mark.By == h.Member
+	hadNothingElse := st.mark.By == h.Member || st.hasExactOffset() || st.restored != nil
 	now := st.live()
 	continuesCommon := now.history == common.history || st.previous().history == common.history
 	split := fmt.Sprintf("all writes after byte %d of history %s", common.offset, common.history)
 	switch {
-	case has.Covers(own) && (wasReplicaOfHolder || st.hasExactOffset()):
+	case has.Covers(own) && hadNothingElse:
 		return ""
 	case common.history == "":
 		return fmt.Sprintf("possibly all of its keys: it is at %s, and %s has none of that history", own, h.Member)

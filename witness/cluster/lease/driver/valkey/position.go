@@ -101,6 +101,8 @@ func (st state) position() lease.Position {
 		return nil
 	case st.hasLostData():
 		return lease.Position{"empty": 0}
+	case st.restored != nil:
+		return maps.Clone(st.restored)
 	case hasCode(st.markErr, "MASTERDOWN") && st.info.number("master_repl_offset") == 0:
 		return nil
 	}

@@ -1,6 +1,7 @@
 package valkey
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,7 +32,10 @@ const (
 var errStartsAsPrimary = errors.New("the server starts as a primary, so it would accept writes without the lease " +
 	"and could empty its replica. " + startAdvice + ", then restart the agent")
 
-func (s *server) dialSocket(ctx context.Context) (net.Conn, error) {
+func (s *server) dialLocal(ctx context.Context) (net.Conn, error) {
+	if s.Socket == "" {
+		return new(net.Dialer).DialContext(ctx, "tcp", s.Address)
+	}
 	return new(net.Dialer).DialContext(ctx, "unix", s.Socket)
 }
 
@@ -90,7 +94,7 @@ func (s *server) Start(ctx context.Context) error {
 // waitForStart returns the first state of a started server, or the reason why it rejects the agent.
 func (s *server) waitForStart(ctx context.Context) (st state, err error) {
 	started := time.Now()
-	problem := "the server was started, but does not answer at " + s.Socket + ". Check its log and its unixsocket"
+	problem := "the server was started, but does not answer at " + cmp.Or(s.Socket, s.Address) + ". Check its log"
 	err = waitUntil(ctx, problem, func() (bool, error) {
 		st, err = s.readState(ctx)
 		if err == nil || errors.Is(err, driver.ErrRefused) {
@@ -136,7 +140,10 @@ func (s *server) Stop(ctx context.Context) error {
 // pid returns the process that listens on the socket, or 0 if there is certainly none. It asks the
 // kernel, so it also works for a hung server. A PID file could be stale.
 func (s *server) pid(ctx context.Context) (int, error) {
-	conn, err := s.dialSocket(context.WithoutCancel(ctx)) // Connecting to a Unix socket never blocks.
+	if s.Socket == "" {
+		return findTCPListener(s.Address)
+	}
+	conn, err := s.dialLocal(context.WithoutCancel(ctx)) // Connecting to a Unix socket never blocks.
 	if err != nil {
 		return s.findListener(err)
 	}

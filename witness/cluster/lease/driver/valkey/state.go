@@ -14,6 +14,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
+	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/lease/driver"
 )
 
@@ -66,10 +67,15 @@ type state struct {
 	mark     mark
 	markErr  error // The server's reply if the position key could not be read.
 	pingErr  error // The server's reply if PING has failed.
+
+	// restored is the exact position of a restarted replica, if a checkpoint has recorded it.
+	restored lease.Position
 }
 
 var (
-	getInfo = command{"INFO", "server", "clients", "memory", "persistence", "stats", "replication", "commandstats", "keyspace"}
+	getInfo = command{
+		"INFO", "server", "clients", "memory", "persistence", "stats", "replication", "commandstats", "keyspace",
+	}
 
 	getSettings = command{
 		"CONFIG", "GET", "dir", "dbfilename", "save", "bind", "port", "protected-mode", "requirepass",
@@ -107,16 +113,24 @@ func (s *server) readState(ctx context.Context) (state, error) {
 	return st, nil
 }
 
-// look is like readState, but also reads the position key of a disconnected replica that has
-// `replica-serve-stale-data no`.
+// look is like readState, but also determines the position of a disconnected replica. That may
+// require a checkpoint, or a change of `replica-serve-stale-data` for one command.
 func (s *server) look(ctx context.Context) (state, error) {
 	st, err := s.readState(ctx)
-	if err != nil || !hasCode(st.markErr, "MASTERDOWN") {
+	if err != nil {
 		return st, err
 	}
-	reply, err := s.queryStale(ctx, st, getMark)
-	st.setMark(reply)
-	return st, err
+	if hasCode(st.markErr, "MASTERDOWN") {
+		reply, err := s.queryStale(ctx, st, getMark)
+		if err != nil {
+			return st, err
+		}
+		st.setMark(reply)
+	}
+	if !st.isPrimary() && !st.isLinkUp() && !st.hasExactOffset() {
+		st.restored = readCheckpoint(st)
+	}
+	return st, nil
 }
 
 // queryStale runs a command that a disconnected replica rejects if it has

@@ -123,6 +123,10 @@ func (s *server) checkReplica(ctx context.Context, st state, r *report) error {
 			r.reject("the replica accepts writes. Set replica-read-only yes (%v)", err)
 		}
 	}
+	if err := writeCheckpoint(st); err != nil {
+		r.warn("after a restart, the server may appear to have lost writes, because the agent cannot write %s",
+			st.path(checkpointFile))
+	}
 	s.keepWriterOpen(ctx)
 	return s.checkCommands(ctx, st, r, r.reject)
 }

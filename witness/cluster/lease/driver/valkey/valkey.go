@@ -9,6 +9,7 @@ package valkey
 import (
 	"errors"
 	"fmt"
+	"net"
 	"path/filepath"
 	"strings"
 	"sync"
@@ -21,6 +22,8 @@ import (
 type Config struct {
 	// Socket is the server's unixsocket, spelled as in the server's configuration.
 	Socket string `yaml:"socket"`
+	// Address is the server's local IP address and port. It is used if there is no Socket.
+	Address string `yaml:"address"`
 	// Start is a command that starts the server with `--replicaof 127.0.0.1 0` and then exits.
 	Start []string `yaml:"start"`
 	// User and the password in PasswordFile must be valid on all members. The default user is
@@ -48,7 +51,7 @@ func (c *Config) commandName(original string) string {
 
 func (c *Config) validate() error {
 	var errs []error
-	if !filepath.IsAbs(c.Socket) {
+	if c.Address == "" && !filepath.IsAbs(c.Socket) {
 		errs = append(errs, fmt.Errorf("socket: %q is not an absolute path: "+
 			"use the server's unixsocket, such as /run/valkey/valkey-server.sock", c.Socket))
 	}
@@ -120,8 +123,11 @@ func New(c Config) (driver.Driver, error) {
 
 func newServer(c Config) *server {
 	s := &server{Config: c, peers: map[string]*peer{}}
-	s.control = newClient(&s.Config, s.dialSocket)
-	s.writer = newClient(&s.Config, s.dialSocket)
+	s.control = newClient(&s.Config, s.dialLocal)
+	if c.Socket == "" {
+		s.control.findPID = func(net.Conn) (int, error) { return findTCPListener(c.Address) }
+	}
+	s.writer = newClient(&s.Config, s.dialLocal)
 	return s
 }
 

@@ -1,0 +1,56 @@
+package valkey
+
+import (
+	"encoding/json"
+	"maps"
+	"os"
+
+	"quorate/internal/atomicfile"
+	"quorate/witness/cluster/lease"
+)
+
+// checkpointFile is in the server's data directory.
+const checkpointFile = "quorate-position.json"
+
+// checkpoint records the exact position of a server with an append-only file whose data no longer
+// changes, such as a demoted primary. Without it, the server would report the older position of its
+// mark after a restart, and the witnesses would conclude that it has lost writes.
+//
+// The checkpoint applies only while the mark and the size of the append-only file are unchanged.
+type checkpoint struct {
+	Mark     lease.Position `json:"mark"`
+	AOFSize  uint64         `json:"aof_size"`
+	Position lease.Position `json:"position"`
+}
+
+// readCheckpoint returns the recorded position of the server's current data, or nil.
+func readCheckpoint(st state) lease.Position {
+	if !st.hasAOF() || len(st.mark.Position) == 0 || st.settings["dir"] == "" {
+		return nil
+	}
+	var c checkpoint
+	text, err := os.ReadFile(st.path(checkpointFile))
+	if err != nil || json.Unmarshal(text, &c) != nil {
+		return nil
+	}
+	if c.AOFSize != st.info.number("aof_current_size") || !maps.Equal(c.Mark, st.mark.Position) {
+		return nil
+	}
+	return c.Position
+}
+
+// writeCheckpoint records the position of a disconnected replica, unless it is recorded already.
+func writeCheckpoint(st state) error {
+	receiving := st.isLinkUp() || st.isSyncing() || st.isLoading()
+	flushed := st.hasAOF() && st.info.number("aof_buffer_length") == 0
+	known := st.hasExactOffset() && len(st.mark.Position) > 0 && st.settings["dir"] != ""
+	if receiving || !flushed || !known {
+		return nil
+	}
+	c := checkpoint{Mark: st.mark.Position, AOFSize: st.info.number("aof_current_size"), Position: st.position()}
+	if maps.Equal(readCheckpoint(st), c.Position) {
+		return nil
+	}
+	text, _ := json.Marshal(c) // Strings and numbers cannot fail.
+	return atomicfile.Write(st.path(checkpointFile), text, 0o644)
+}
