@@ -19,8 +19,23 @@ const checkpointFile = "quorate-position.json"
 // The checkpoint applies only while the mark and the size of the append-only file are unchanged.
 type checkpoint struct {
 	Mark     lease.Position `json:"mark"`
-	AOFSize  uint64         `json:"aof_size"`
+	AOFSize  int64          `json:"aof_size"`
 	Position lease.Position `json:"position"`
+}
+
+// aofSize returns the size of all parts of the append-only file, or 0 if they cannot be read. The
+// value aof_current_size of INFO is not used, because Redis 7.0 counts the first base file only
+// after a restart.
+func (st state) aofSize() (size int64) {
+	entries, _ := os.ReadDir(st.path(st.settings["appenddirname"]))
+	for _, entry := range entries {
+		info, err := entry.Info()
+		if err != nil {
+			return 0
+		}
+		size += info.Size()
+	}
+	return size
 }
 
 // readCheckpoint returns the recorded position of the server's current data, or nil.
@@ -33,7 +48,7 @@ func readCheckpoint(st state) lease.Position {
 	if err != nil || json.Unmarshal(text, &c) != nil {
 		return nil
 	}
-	if c.AOFSize != st.info.number("aof_current_size") || !maps.Equal(c.Mark, st.mark.Position) {
+	if c.AOFSize == 0 || c.AOFSize != st.aofSize() || !maps.Equal(c.Mark, st.mark.Position) {
 		return nil
 	}
 	return c.Position
@@ -47,8 +62,8 @@ func writeCheckpoint(st state) error {
 	if receiving || !flushed || !known {
 		return nil
 	}
-	c := checkpoint{Mark: st.mark.Position, AOFSize: st.info.number("aof_current_size"), Position: st.position()}
-	if maps.Equal(readCheckpoint(st), c.Position) {
+	c := checkpoint{Mark: st.mark.Position, AOFSize: st.aofSize(), Position: st.position()}
+	if c.AOFSize == 0 || maps.Equal(readCheckpoint(st), c.Position) {
 		return nil
 	}
 	text, _ := json.Marshal(c) // Strings and numbers cannot fail.
