@@ -5,16 +5,19 @@ package mariadb
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"syscall"
 	"testing"
 
+	"github.com/google/nftables"
 	"go.yaml.in/yaml/v3"
 
 	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/test/pairs"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/lease/driver"
 	"quorate/witness/cluster/lease/driver/mariadb"
 )
@@ -38,7 +41,10 @@ func two(t *testing.T, options, keys string) (a, b *node) {
 		must.NoError(t, yaml.Unmarshal([]byte(s.SetUp(t, m)), &entry))
 		n := &node{Member: m, t: t, s: s, config: entry.MariaDB}
 		n.forget()
-		t.Cleanup(func() { must.NoError(t, n.Stop(context.Background())) })
+		t.Cleanup(func() {
+			must.NoError(t, n.Stop(context.Background()))
+			n.removeFirewall()
+		})
 		return n
 	})
 	s.options = options
@@ -56,8 +62,23 @@ func duo(t *testing.T, options, keys string) (a, b *node) {
 	return a, b
 }
 
-// forget gives it a new driver, as another process has it.
-func (n *node) forget() { n.Synchronous = must.Get(mariadb.New(n.config))(n.t).(driver.Synchronous) }
+// forget replaces the driver, as a restart of the agent does.
+func (n *node) forget() {
+	n.Synchronous = must.Get(mariadb.New(n.config))(n.t).(driver.Synchronous)
+	endpoint := func(m *pairs.Member) lease.Endpoint {
+		return lease.Endpoint{Member: m.Name, Addresses: []string{m.Host.IP()}, Port: 3306}
+	}
+	cluster := driver.Cluster{Self: endpoint(n.Member), Peers: []lease.Endpoint{endpoint(n.Peer)}}
+	n.Synchronous.(driver.ClusterAware).SetCluster(cluster)
+}
+
+// removeFirewall deletes the member's nftables table, which would otherwise outlive the test.
+func (n *node) removeFirewall() {
+	name := "quorate" + regexp.MustCompile(`\W+`).ReplaceAllString(n.config.DataDir, "-")
+	c := new(nftables.Conn)
+	c.DelTable(c.AddTable(&nftables.Table{Family: nftables.TableFamilyINet, Name: name}))
+	must.NoError(n.t, c.Flush())
+}
 
 func (n *node) do(step func(context.Context) error) {
 	n.t.Helper()
@@ -100,7 +121,7 @@ func (n *node) follows(h driver.Holder) {
 	if lost, err := n.Follow(n.t.Context(), h); lost != "" || err != nil {
 		n.t.Fatalf("%s does not follow: %q, %v", n.Name, lost, err)
 	}
-	n.becomes("Unfit: Source:" + h.Address)
+	n.becomes("Unfit: Warnings:", "Source:"+h.Address)
 }
 
 // waits takes a primary to where each commit is on its replica.

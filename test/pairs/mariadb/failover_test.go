@@ -59,7 +59,7 @@ func TestReplicaThatForgotIsUnfit(t *testing.T) {
 	b.do(b.Stop)
 	b.do(b.Start)
 	b.has(1)
-	b.becomes("may lack what it once confirmed")
+	b.becomes("may lack commits that it acknowledged")
 	b.follows(driver.Holder{Epoch: 1, Address: a.Host.IP()})
 	b.has(1, 2)
 
@@ -67,12 +67,12 @@ func TestReplicaThatForgotIsUnfit(t *testing.T) {
 	a.write(3)
 	b.becomes(a.logged())
 	b.sql("STOP SLAVE")
-	b.becomes("stopped before all was applied")
+	b.becomes("stopped before all changes were applied")
 	if err := b.Promote(t.Context(), driver.Holder{}); err == nil {
 		t.Error("it was promoted without row 3")
 	}
 	b.sql("RESET SLAVE ALL")
-	b.becomes("Unfit: Source: ")
+	b.becomes("Unfit: Warnings:")
 }
 
 func TestReplicaGoesAndComes(t *testing.T) {
@@ -151,8 +151,9 @@ func TestNumbersAreNotUsedTwice(t *testing.T) {
 	a.signal(syscall.SIGSTOP)
 	b.signal(syscall.SIGCONT)
 	b.has(1, 2)
-	b.sql("STOP SLAVE")
 	a.do(a.Stop)
+	b.do(b.Stop)
+	b.do(b.Start)
 	a.do(a.Start)
 	h := a.promote(2)
 	if !h.Base.Covers(said) {

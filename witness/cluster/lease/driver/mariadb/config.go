@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"net/netip"
 	"path/filepath"
 	"time"
 
@@ -28,8 +29,9 @@ type Config struct {
 	Patience time.Duration `yaml:"patience"`
 	// Events runs the event scheduler on the primary.
 	Events bool `yaml:"events"`
-	// Administrators are accounts of other machines, as user@host, that may write in spite of read_only.
-	Administrators []string `yaml:"administrators"`
+	// ReplicaClients lists the addresses and networks that may connect while the server is not the
+	// primary. All other clients are rejected during that time.
+	ReplicaClients []string `yaml:"replica_clients"`
 }
 
 // Replication is how one member logs in at another: the server to replicate, and the agent to ask how far that one is.
@@ -63,10 +65,24 @@ func New(c Config) (driver.Driver, error) {
 	for _, path := range []string{c.Socket, c.PasswordFile, c.DataDir, c.DefaultsFile, r.PasswordFile, r.CA, r.Cert, r.Key} {
 		need(path == "" || filepath.IsAbs(path), "%s is relative, and agent and server work in different folders: give the whole path", path)
 	}
+	var clients []netip.Prefix
+	for _, text := range c.ReplicaClients {
+		network, err := parseNetwork(text)
+		need(err == nil, "replica_clients contains %q, which is neither an IP address nor a network", text)
+		clients = append(clients, network)
+	}
 	if len(faults) > 0 {
 		return nil, errors.Join(faults...)
 	}
-	s := &server{Config: c}
+	s := &server{Config: c, replicaClients: clients}
 	s.db = s.openLocal()
 	return s, nil
+}
+
+func parseNetwork(text string) (netip.Prefix, error) {
+	if address, err := netip.ParseAddr(text); err == nil {
+		return netip.PrefixFrom(address, address.BitLen()), nil
+	}
+	network, err := netip.ParsePrefix(text)
+	return network.Masked(), err
 }

@@ -1,6 +1,7 @@
 package mariadb
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -14,20 +15,49 @@ import (
 	"quorate/witness/cluster/lease"
 )
 
-// noteFile lies among the data that it is about: it goes when they are rebuilt.
+// noteFile is stored in the data directory, so that it disappears when the member is rebuilt.
 const noteFile = "quorate.json"
 
-// note is what the driver has learnt of this copy, and the server does not keep.
+// note is what the driver knows about this copy of the data and the server does not record.
 type note struct {
-	Epoch     uint64         `json:"epoch,omitempty"`     // whose holder it was told to follow
-	Owes      lease.Position `json:"owes,omitempty"`      // what that one had then
-	Inherited lease.Position `json:"inherited,omitempty"` // see [inherited]
-	Led       bool           `json:"led,omitempty"`       // it was promoted since: a source that it still names counts for nothing
-	Broken    string         `json:"broken,omitempty"`    // why it cannot follow
+	// Epoch is the epoch whose primary this member was checked against, and Address its address.
+	Epoch   uint64 `json:"epoch,omitempty"`
+	Address string `json:"address,omitempty"`
+	// Owes is the position that the primary had then. The replica is not caught up before it.
+	Owes lease.Position `json:"owes,omitempty"`
+	// Inherited is described at [inherited].
+	Inherited lease.Position `json:"inherited,omitempty"`
+	// Led reports that the member has been promoted since. A source that it still names is obsolete.
+	Led bool `json:"led,omitempty"`
+	// Broken says why the member cannot follow the primary. A successful Follow clears it.
+	Broken string `json:"broken,omitempty"`
+
+	// StartedIn and StoppedIn are the server instance in which the agent started replication, or
+	// stopped it. They distinguish a stop by an administrator from a restart and from the agent's own.
+	StartedIn string `json:"started_in,omitempty"`
+	StoppedIn string `json:"stopped_in,omitempty"`
+	// TLS holds the settings of a replication connection that has since been removed.
+	TLS *linkTLS `json:"tls,omitempty"`
+
+	// Filter is a replication filter that was set when the replica had applied FilteredAt.
+	Filter     string         `json:"filter,omitempty"`
+	FilteredAt lease.Position `json:"filtered_at,omitempty"`
+	// Skipped says why the replica may lack changes that its position counts. It is never cleared.
+	Skipped string `json:"skipped,omitempty"`
+	// Audit is the point up to which the replica is known not to have skipped a transaction.
+	Audit *auditPoint `json:"audit,omitempty"`
+
+	// Anchor identifies the binary log of a primary.
+	Anchor *anchor `json:"anchor,omitempty"`
+	// Break says why the binary log of a primary does not contain all of its writes. Marked reports
+	// that a history marker has been created since. Both are cleared when all replicas have the marker.
+	Break  string `json:"break,omitempty"`
+	Marked bool   `json:"marked,omitempty"`
 }
 
 func (s *server) readNote() (n note, err error) {
-	raw, err := os.ReadFile(filepath.Join(s.DataDir, noteFile))
+	path := filepath.Join(s.DataDir, noteFile)
+	raw, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return n, nil
 	}
@@ -35,18 +65,27 @@ func (s *server) readNote() (n note, err error) {
 		err = json.Unmarshal(raw, &n)
 	}
 	if err != nil {
-		return n, fmt.Errorf("%s in %s cannot be read: %w; without it the copy is checked anew", noteFile, s.DataDir, err)
+		return n, fmt.Errorf("%s cannot be read (%w). Remove it to have the data checked again", path, err)
 	}
 	return n, nil
 }
 
-// writeNote follows no link: the folder belongs to the server's user, and the agent is root.
-func (s *server) writeNote(n note) error {
-	raw, err := json.Marshal(n)
+// updateNote applies a change to the note, and writes the file if its content differs. It follows no
+// symbolic link, because the directory belongs to the server's user and the agent is root.
+func (s *server) updateNote(change func(*note)) error {
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	n, err := s.readNote()
 	if err != nil {
 		return err
 	}
-	return atomicfile.Write(filepath.Join(s.DataDir, noteFile), append(raw, '\n'), 0o644)
+	before, _ := json.Marshal(n) // A note has no value that JSON cannot represent.
+	change(&n)
+	after, _ := json.Marshal(n)
+	if bytes.Equal(before, after) {
+		return nil
+	}
+	return atomicfile.Write(filepath.Join(s.DataDir, noteFile), append(after, '\n'), 0o644)
 }
 
 // withUnlogged adds to what a copy has inherited the tables that it has without any GTID.

@@ -1,6 +1,7 @@
 package mariadb
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"errors"
@@ -39,8 +40,31 @@ func (s *server) pid() (int, error) {
 	return int(lock.Pid), nil
 }
 
-// Stop kills the server. A shutdown may take any time.
+// instance identifies one run of the server process. It is empty if the process has just ended.
+func instance(pid int) string {
+	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	fields := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
+	const startTime = 19 // Counted from the field after the program name.
+	if err != nil || len(fields) <= startTime {
+		return ""
+	}
+	boot, _ := os.ReadFile("/proc/sys/kernel/random/boot_id") // The rest is nearly unique without it.
+	return fmt.Sprintf("%.8s-%d-%s", boot, pid, fields[startTime])
+}
+
+// Stop kills the server, because a shutdown can take any time. It then closes the port, in case
+// systemd restarts the server while no agent is running.
 func (s *server) Stop(ctx context.Context) error {
+	if err := s.killProcess(ctx); err != nil {
+		return err
+	}
+	ctx, cancel := share(ctx, time.Second)
+	defer cancel()
+	s.closeStopped(ctx)
+	return nil
+}
+
+func (s *server) killProcess(ctx context.Context) error {
 	return until(ctx, func() (bool, error) {
 		pid, err := s.pid()
 		if err != nil || pid == 0 {
@@ -65,32 +89,68 @@ func (s *server) deaf(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	var listens bool
+	var version string
 	_ = until(ctx, func() (bool, error) { // a dying process loses its lock a moment before its socket
 		conn, err := net.Dial("unix", s.Socket)
 		if err == nil {
+			version = readVersion(conn)
 			conn.Close()
 		}
 		pid, _ := s.pid()
 		listens = pid == 0 && (err == nil || errors.Is(err, unix.EAGAIN))
-		return !listens, nil
+		return !listens || isOtherProduct(version), nil
 	})
+	if listens && isOtherProduct(version) {
+		return checkSupported(row{"version": version})
+	}
 	if listens {
 		return fmt.Errorf("the server at %s has no lock in %s, and could not be ended: set datadir to its own, and leave aria_log_dir_path alone", s.Socket, s.DataDir)
 	}
 	return nil
 }
 
-// Start runs the command, unless the server is on its way already, and waits until that answers.
+// readVersion returns the version in a server's greeting, or "" if there is none.
+func readVersion(conn net.Conn) string {
+	const header, protocol = 4, 10
+	_ = conn.SetReadDeadline(time.Now().Add(200 * time.Millisecond)) // It fails only after Close.
+	greeting := make([]byte, 128)
+	if n, _ := conn.Read(greeting); n <= header || greeting[header] != protocol {
+		return ""
+	}
+	version, _, _ := bytes.Cut(greeting[header+1:], []byte{0})
+	return string(version)
+}
+
+// checkStartable returns an error if the server is unsupported or would accept writes when it starts.
+func (s *server) checkStartable(ctx context.Context) error {
+	if _, err := os.Stat(filepath.Join(s.DataDir, "mysql.ibd")); err == nil {
+		return unsupportedError("the data in " + s.DataDir + " belongs to Oracle MySQL or Percona Server")
+	}
+	file, err := s.options(ctx, 0)
+	if err != nil {
+		return err
+	}
+	if file["wsrep_on"] == "ON" {
+		return errGalera
+	}
+	if problems := unsafeAtStart(file); len(problems) > 0 {
+		return errors.New("the server was not started because it could accept writes without the lease. " +
+			strings.Join(problems, ". "))
+	}
+	return nil
+}
+
+// Start runs the start command unless the server is already starting, and waits until it answers.
 func (s *server) Start(ctx context.Context) error {
 	pid, err := s.pid()
 	if err != nil {
 		return err
 	}
 	if pid == 0 {
-		file, err := s.options(ctx)
-		if faults := unsafeAtStart(file); err != nil || len(faults) > 0 {
-			return cmp.Or(err, errors.New("not started, as it could write without the lease: "+strings.Join(faults, "; ")))
+		if err := s.checkStartable(ctx); err != nil {
+			return err
 		}
+		s.closeStopped(ctx)
 		cmd := exec.CommandContext(ctx, s.Config.Start[0], s.Config.Start[1:]...)
 		cmd.WaitDelay = 100 * time.Millisecond // the server may have kept the command's output
 		if out, err := cmd.CombinedOutput(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
@@ -106,20 +166,24 @@ func (s *server) Start(ctx context.Context) error {
 			return false, errors.New("it has ended")
 		}
 		said = s.db.PingContext(ctx)
-		return said == nil, nil
+		return said == nil || isRefusal(said), nil
 	})
 	if err != nil {
-		return fmt.Errorf("the server does not come up (%w), and its log says why: %w", err, said)
+		return fmt.Errorf("the server did not start (%w). Check its error log. Last error: %w", err, said)
 	}
+	s.closeUnlessPrimary(ctx)
 	return nil
 }
 
-// options are those with which the server will start next. What it runs with now may have been set by hand.
-func (s *server) options(ctx context.Context) (row, error) {
+// optionsMaxAge is how long the parsed option files are reused while the server runs.
+const optionsMaxAge = 10 * time.Second
+
+// options returns the options for the server's next start, which may differ from its current settings.
+func (s *server) options(ctx context.Context, maxAge time.Duration) (row, error) {
 	s.mu.Lock()
 	file, age := s.file, time.Since(s.fileRead)
 	s.mu.Unlock()
-	if file != nil && age < 30*time.Second {
+	if file != nil && age < maxAge {
 		return file, nil
 	}
 	cmd := exec.CommandContext(ctx, "my_print_defaults", "--mysqld")
@@ -131,7 +195,7 @@ func (s *server) options(ctx context.Context) (row, error) {
 		return nil, fmt.Errorf("the server's option files cannot be read: %s: %w", cmd, err)
 	}
 	file = parseOptions(string(out))
-	if len(unsafeAtStart(file)) == 0 { // whoever mends a fault should not wait
+	if len(unsafeAtStart(file)) == 0 { // A corrected file takes effect at once.
 		s.mu.Lock()
 		s.file, s.fileRead = file, time.Now()
 		s.mu.Unlock()

@@ -11,41 +11,70 @@ import (
 	"quorate/witness/cluster/lease/driver"
 )
 
-// Promote applies the relay log, and opens the server. STOP SLAVE is left to Tend: a semi-synchronous replica first takes leave
-// of its source, and if that is silent it waits 2 to 5 s.
+// Promote applies the relay log and opens the server. STOP SLAVE is left to Tend, because it takes
+// 2 to 5 s on a semi-synchronous replica whose source is unreachable.
 func (s *server) Promote(ctx context.Context, _ driver.Holder) error {
-	st, err := look(ctx, s.db)
-	n, noteErr := s.readNote()
-	if err := cmp.Or(err, noteErr, s.SetAlone(ctx, true)); err != nil {
-		return err
+	st, err := s.lookLocal(ctx)
+	if err == nil {
+		err = s.preparePromotion(ctx, st)
 	}
-	follows := st.link != nil && !n.Led
-	if n.Inherited, err = s.withUnlogged(ctx, st, n.Inherited); err == nil && follows {
-		err = s.drain(ctx)
+	if err = cmp.Or(err, ctx.Err()); err != nil {
+		// A server that was not queried may be a running primary whose agent has just started.
+		if st.primary() || st.vars == nil && !s.wasReadOnly.Load() {
+			return err
+		}
+		return fmt.Errorf("%w: %w", driver.ErrNotPromoted, err)
 	}
-	if err == nil && !n.Led {
-		err = s.writeNote(note{Led: true, Inherited: n.Inherited})
-	}
-	if err == nil && !follows && !st.primary() {
-		err = s.skipNumbers(ctx, st)
-	}
-	if err != nil {
-		return err
-	}
-	if err := s.enableEvents(ctx); err != nil {
-		return err
-	}
-	if err := s.run(ctx, "SET GLOBAL read_only = OFF"); err != nil || !s.Events { // which is not sent once the context has ended
+	if err := s.openForWrites(ctx); err != nil || !s.Events {
 		return err
 	}
 	return s.run(ctx, "SET GLOBAL event_scheduler = ON")
 }
 
-// drain ends the fetching, and waits until all that was fetched is applied. One thread has to run all the time.
+// preparePromotion does all steps of a promotion that come before the server accepts writes.
+func (s *server) preparePromotion(ctx context.Context, st state) error {
+	n, err := s.readNote()
+	if err != nil {
+		return err
+	}
+	if err := s.SetAlone(ctx, true); err != nil {
+		return err
+	}
+	inherited, err := s.withUnlogged(ctx, st, n.Inherited)
+	if err != nil {
+		return err
+	}
+	follows := st.link != nil && !n.Led
+	if follows && !st.primary() {
+		if err := s.drain(ctx); err != nil {
+			return err
+		}
+	}
+	if !n.Led {
+		next := note{Led: true, Inherited: inherited, TLS: existingTLS(st, n), Skipped: n.Skipped}
+		next.Anchor, _ = s.newAnchor(st) // Tend tries again, and reports the error.
+		if err := s.updateNote(func(n *note) { *n = next }); err != nil {
+			return err
+		}
+	}
+	if err := s.enableEvents(ctx); err != nil {
+		return err
+	}
+	if follows || st.primary() {
+		return nil
+	}
+	return s.skipNumbers(ctx, st)
+}
+
+// drain stops the I/O thread, and waits until the relay log is applied. The SQL thread must keep
+// running, because MariaDB discards the relay log when replication starts with both threads stopped.
 func (s *server) drain(ctx context.Context) error {
-	st, err := look(ctx, s.db)
+	st, err := s.lookLocal(ctx)
+	if err == nil {
+		err = s.updateNote(func(n *note) { n.StoppedIn = st.instance })
+	}
 	if err == nil && !st.halted() {
-		err = s.run(ctx, "START SLAVE SQL_THREAD")
+		err = s.run(ctx, "START SLAVE "+st.connection()+" SQL_THREAD")
 	}
 	if err == nil {
 		err = s.kill(ctx, "COMMAND = 'Slave_IO'")
@@ -60,35 +89,44 @@ func (s *server) drain(ctx context.Context) error {
 				return true, nil
 			}
 			if !st.applying() {
-				return false, fmt.Errorf("%w: %s", errHalted, cmp.Or(st.link["Last_SQL_Error"], "by hand"))
+				return false, fmt.Errorf("%w: %s", errHalted, cmp.Or(st.link["Last_SQL_Error"], "the SQL thread is not running"))
 			}
 			return false, nil
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("it has received %s, and applied %s: %w", heads(st.received()), heads(st.applied()), err)
+		return fmt.Errorf("the replica has received %s but applied only %s: %w", heads(st.received()), heads(st.applied()), err)
 	}
 	return nil
 }
 
 var errHalted = errors.New("replication has stopped")
 
-// skipNumbers is for a primary that goes on as one. After a crash it has dropped the commits that still waited, and would give
-// their GTIDs to others; a replica that had received them would follow on with other rows, and no error. Each session had at
-// most one. With the gap, that replica asks for a GTID that is missing, and is refused.
+// skipNumbers leaves a gap in the GTIDs of a primary that is promoted again. Crash recovery removes
+// the commits that were waiting for a replica, at most one per session, and their GTIDs would be used
+// again. A replica that had received them would then continue with different rows and no error. With
+// the gap, that replica requests a GTID that does not exist, and is refused.
 func (s *server) skipNumbers(ctx context.Context, st state) error {
-	file, err := s.options(ctx)
-	if err != nil || !truncates(file, st.vars["version"]) {
-		return err
+	if file, err := s.options(ctx, optionsMaxAge); err == nil && !truncates(file, st.vars["version"]) {
+		return nil
 	}
-	sessions, _ := strconv.ParseUint(st.vars["max_connections"], 10, 64) // the server wrote it
-	next := head(st.applied(), st.vars["gtid_domain_id"]) + sessions + 1000
+	sessions, _ := strconv.ParseUint(st.vars["max_connections"], 10, 64) // The server wrote the number.
+	own := st.vars["gtid_domain_id"]
+	return s.logGap(ctx, own, head(st.applied(), own)+sessions+1000)
+}
+
+// gapStatement changes nothing, but is written to the binary log.
+const gapStatement = "DROP PROCEDURE IF EXISTS mysql.quorate_gap"
+
+// logGap writes an empty transaction with the given sequence number.
+func (s *server) logGap(ctx context.Context, domain string, number uint64) error {
 	conn, err := s.db.Conn(ctx)
 	if err != nil {
 		return err
 	}
 	defer discard(conn)
-	for _, text := range []string{fmt.Sprint("SET sql_log_bin = 1, gtid_seq_no = ", next), "DROP PROCEDURE IF EXISTS mysql.quorate_gap"} {
+	settings := fmt.Sprintf("SET sql_log_bin = 1, gtid_domain_id = %s", domain)
+	for _, text := range []string{settings, fmt.Sprint("SET gtid_seq_no = ", number), gapStatement} {
 		if _, err := conn.ExecContext(ctx, text); err != nil {
 			return fmt.Errorf("%s: %w", text, err)
 		}
@@ -96,11 +134,22 @@ func (s *server) skipNumbers(ctx context.Context, st state) error {
 	return nil
 }
 
-// Demote closes the server for writes, and then ends the connections of its clients. read_only waits for every running write
-// and LOCK TABLES, and all new writes wait behind it: those in its way are ended after a moment.
+// Demote closes the port, sets read_only and ends the sessions of clients. read_only waits for every
+// running write and LOCK TABLES, so the sessions that block it are killed after a moment.
 func (s *server) Demote(ctx context.Context) error {
-	if err := s.run(ctx, "SET GLOBAL event_scheduler = OFF"); err != nil {
+	st, err := s.lookLocal(ctx)
+	if err != nil {
 		return err
+	}
+	s.closeRunning(ctx, st)
+	if err := s.stopEvents(ctx, st); err != nil {
+		return err
+	}
+	if s.checkDisks(st) != "" {
+		// A commit that waits for disk space cannot be killed. Fail early, so that Stop follows.
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, 2*time.Second)
+		defer cancel()
 	}
 	conn, err := s.db.Conn(ctx)
 	if err != nil {
@@ -122,7 +171,7 @@ func (s *server) Demote(ctx context.Context) error {
 		select {
 		case err := <-closed:
 			if err != nil {
-				return fmt.Errorf("read_only is not set, as writes go on or wait for a replica: %w", err)
+				return fmt.Errorf("read_only could not be set, because writes are still running or waiting: %w", err)
 			}
 			return s.disconnect(ctx, own)
 		case <-time.After(100 * time.Millisecond):
@@ -135,9 +184,20 @@ func (s *server) Demote(ctx context.Context) error {
 	}
 }
 
-// disconnect kills all sessions but those of replication: the successor may still have something to fetch.
+func (s *server) stopEvents(ctx context.Context, st state) error {
+	if st.vars["event_scheduler"] != "ON" {
+		return nil
+	}
+	return s.run(ctx, "SET GLOBAL event_scheduler = OFF")
+}
+
+// clientSessions excludes replication, because the next primary may still have something to fetch.
+const clientSessions = "USER <> 'system user' AND COMMAND NOT IN ('Binlog Dump', 'Daemon')"
+
+// disconnect kills the sessions of all clients. It keeps the idle sessions of the agent.
 func (s *server) disconnect(ctx context.Context, spare string) error {
-	return s.kill(ctx, "ID NOT IN (CONNECTION_ID(), "+spare+") AND USER <> 'system user' AND COMMAND NOT IN ('Binlog Dump', 'Daemon')")
+	return s.kill(ctx, "ID NOT IN (CONNECTION_ID(), "+spare+") AND "+clientSessions+
+		" AND NOT (COMMAND = 'Sleep' AND IS_USED_LOCK(CONCAT("+agentLock+", ID)) <=> ID)")
 }
 
 func (s *server) kill(ctx context.Context, where string) error {

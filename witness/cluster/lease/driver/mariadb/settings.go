@@ -5,26 +5,48 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"quorate/witness/cluster/lease/driver"
 )
 
-// wanted are the settings that a member must run with; any of the values will do, and the first is advised.
-var wanted = []struct {
-	name   string
-	values []string
-	or     string
-}{
-	{"log_bin", []string{"ON"}, "nobody can follow it"},
-	{"log_slave_updates", []string{"ON"}, "it cannot hand on what it has received"},
-	{"gtid_strict_mode", []string{"ON"}, "a fork goes unnoticed"},
-	{"sync_binlog", []string{"1"}, "a power loss forks it"},
-	{"innodb_flush_log_at_trx_commit", []string{"3", "1"}, "a power loss takes rows that its position counts"},
-	{"slave_skip_errors", []string{"OFF"}, "it is no true copy"},
-	{"wsrep_on", []string{"OFF", ""}, "it belongs to Galera"},
+// unsupportedError names a server that the driver does not manage. It wraps [driver.ErrRefused], so
+// that the agent leaves the server running.
+type unsupportedError string
+
+func (e unsupportedError) Error() string {
+	return string(e) + ", which is not supported. Nothing was changed. " +
+		"Use MariaDB 10.11 or later with standard replication"
 }
 
-// filters make a replica count transactions that it has not applied.
-var filters = []string{
-	"replicate_do_db", "replicate_ignore_db", "replicate_do_table", "replicate_ignore_table", "replicate_wild_do_table", "replicate_wild_ignore_table",
+func (unsupportedError) Unwrap() error { return driver.ErrRefused }
+
+const errGalera = unsupportedError("the server is a Galera node (wsrep_on)")
+
+func isOtherProduct(version string) bool {
+	return version != "" && !strings.Contains(version, "MariaDB")
+}
+
+func checkSupported(vars row) error {
+	switch version := vars["version"]; {
+	case isOtherProduct(version):
+		return unsupportedError("the server is Oracle MySQL or Percona Server " + version)
+	case older(version, 10, 11, 0):
+		return unsupportedError("the server is version " + version)
+	case vars["wsrep_on"] == "ON":
+		return errGalera
+	}
+	return nil
+}
+
+// recommended lists the settings that cause a warning if they have none of the given values.
+var recommended = []struct {
+	name   string
+	values []string // The first value is the recommended one.
+	risk   string
+}{
+	{"gtid_strict_mode", []string{"ON"}, "Diverged data can go unnoticed"},
+	{"sync_binlog", []string{"1"}, "A power loss can remove commits from the binary log"},
+	{"innodb_flush_log_at_trx_commit", []string{"3", "1"}, "A power loss can lose acknowledged commits"},
 }
 
 // parseOptions reads what my_print_defaults prints. Names get underscores, and switches the values ON and OFF.
@@ -58,52 +80,69 @@ func older(version string, than ...int) bool {
 	return slices.Compare(v, than) < 0
 }
 
-// unsafeAtStart names what would let the server write before the agent has a say.
-func unsafeAtStart(file row) (faults []string) {
+// unsafeAtStart lists the options that would let the server write before the agent has promoted it.
+func unsafeAtStart(file row) (problems []string) {
 	if cmp.Or(file["read_only"], "OFF") == "OFF" {
-		faults = append(faults, "put read_only=ON into its option file, or it starts as a second primary")
+		problems = append(problems, "The server would start as a second primary. Add read_only=ON to its option file")
 	}
-	if file["skip_slave_start"] != "ON" {
-		faults = append(faults, "put skip_slave_start=ON into its option file, or it follows before its copy is checked")
+	if scheduler := cmp.Or(file["event_scheduler"], "OFF"); scheduler != "OFF" && scheduler != "DISABLED" {
+		problems = append(problems, "Events would run on a replica. Remove event_scheduler from the option file, "+
+			"and set `events: true` in agent.yaml")
 	}
-	if cmp.Or(file["event_scheduler"], "OFF") != "OFF" {
-		faults = append(faults, "take event_scheduler out of its option file, or events write on a replica; the agent has events: true")
-	}
-	return faults
+	return problems
 }
 
-// unsafe names the settings with which the promises do not hold, each with its remedy. writers are the accounts of other
-// machines that read_only does not bind.
-func (c Config) unsafe(vars, file row, writers []string) []string {
-	if !strings.Contains(vars["version"], "MariaDB") || older(vars["version"], 10, 11, 0) {
-		return []string{"it is " + vars["version"] + ": upgrade to MariaDB 10.11 or later"}
-	}
-	faults := unsafeAtStart(file)
-	for _, w := range wanted {
-		if !slices.Contains(w.values, vars[w.name]) {
-			faults = append(faults, fmt.Sprintf("set %s=%s, or %s", w.name, w.values[0], w.or))
+// unfitSettings lists the settings with which a server cannot be the primary.
+func unfitSettings(st state) (problems []string) {
+	for _, name := range []string{"log_bin", "log_slave_updates"} {
+		if st.vars[name] != "ON" {
+			problems = append(problems, "Other members cannot replicate all data from this server. Enable "+name+
+				" in its option file and restart it")
 		}
 	}
-	if truncates(file, vars["version"]) && vars["innodb_flush_log_at_trx_commit"] == "1" {
-		faults = append(faults, "set innodb_flush_log_at_trx_commit=3, or init_rpl_role=SLAVE takes acknowledged commits back after a crash")
-	}
-	for _, name := range filters {
-		if vars[name] != "" {
-			faults = append(faults, "remove "+name+", or it is no true copy")
+	for _, name := range []string{"innodb_read_only", "tx_read_only"} {
+		if st.vars[name] == "ON" {
+			problems = append(problems, "The server cannot commit because "+name+" is ON. Turn it off")
 		}
 	}
-	for _, name := range []string{"binlog_do_db", "binlog_ignore_db"} {
-		if file[name] != "" {
-			faults = append(faults, "remove "+name+", or its replica is no true copy")
+	if len(st.sources) > 1 {
+		problems = append(problems, errSeveralSources(st).Error())
+	}
+	return problems
+}
+
+func errSeveralSources(st state) error {
+	return fmt.Errorf("multi-source replication is not supported, and the server has the connections '%s'. "+
+		"Remove all but one with STOP SLAVE 'name'; RESET SLAVE 'name' ALL", strings.Join(st.sources, "', '"))
+}
+
+// settingWarnings lists questionable settings. file is nil if the option files cannot be read.
+func (c Config) settingWarnings(st state, file row) (warnings []string) {
+	if file != nil {
+		warnings = unsafeAtStart(file)
+		if file["skip_slave_start"] != "ON" {
+			warnings = append(warnings, "After a restart the server would replicate before its data is checked. "+
+				"Add skip_slave_start=ON to its option file")
 		}
 	}
-	if vars["event_scheduler"] == "ON" && !c.Events {
-		faults = append(faults, "give the agent events: true, or events end with the next failover")
-	}
-	for _, account := range writers {
-		if !slices.Contains(c.Administrators, strings.ReplaceAll(account, "'", "")) {
-			faults = append(faults, "REVOKE READ_ONLY ADMIN ON *.* FROM "+account+" or list it in administrators, as it can write on a replica")
+	for _, r := range recommended {
+		if value := st.vars[r.name]; !slices.Contains(r.values, value) {
+			warnings = append(warnings,
+				fmt.Sprintf("%s because %s is %s. Set %[2]s=%[4]s", r.risk, r.name, value, r.values[0]))
 		}
 	}
-	return faults
+	if truncates(file, st.vars["version"]) && st.vars["innodb_flush_log_at_trx_commit"] == "1" {
+		warnings = append(warnings, "Crash recovery with init_rpl_role=SLAVE can roll back acknowledged commits. "+
+			"Set innodb_flush_log_at_trx_commit=3")
+	}
+	if st.vars["event_scheduler"] == "ON" && !c.Events {
+		warnings = append(warnings, "The event scheduler is on, but would be off after a failover. "+
+			"Set `events: true` in agent.yaml")
+	}
+	doesNotAcknowledge := st.fetching() && st.vars["rpl_semi_sync_slave_enabled"] == "OFF"
+	if c.Synchronous && doesNotAcknowledge {
+		warnings = append(warnings, "This replica does not acknowledge commits. "+
+			"Set rpl_semi_sync_slave_enabled=ON and restart the replication I/O thread")
+	}
+	return warnings
 }

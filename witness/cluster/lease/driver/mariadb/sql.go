@@ -2,13 +2,12 @@ package mariadb
 
 import (
 	"context"
-	"crypto/tls"
-	"crypto/x509"
 	"database/sql"
 	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
@@ -18,47 +17,62 @@ import (
 // row is one row of an answer, by the names of its columns; NULL is "".
 type row map[string]string
 
-func open(network, address, user, passwordFile string, secure func(*mysql.Config) error) *sql.DB {
-	c := mysql.NewConfig()
-	c.Net, c.Addr, c.User, c.Logger = network, address, user, &mysql.NopLogger{}
-	c.InterpolateParams = true // CHANGE MASTER cannot be prepared
-	// Read at each login, so that a new password needs no new agent.
-	_ = c.Apply(mysql.BeforeConnect(func(_ context.Context, c *mysql.Config) (err error) { // this option never fails
-		if c.Passwd, err = password(passwordFile); err != nil {
-			return err
-		}
-		return secure(c)
+// localConnections is the number of connections that the agent keeps open to its server. With them
+// the agent keeps working when clients use up max_connections or its password is changed.
+const localConnections = 4
+
+// agentLock is the prefix of a user-level lock that identifies each of the agent's sessions.
+const agentLock = "'quorate-agent-'"
+
+// errNoPassword means that the agent could not even try to log in.
+var errNoPassword = errors.New("the password file cannot be read")
+
+func open(c *mysql.Config, passwordFile string) *sql.DB {
+	c.Logger = &mysql.NopLogger{}
+	c.InterpolateParams = true // CHANGE MASTER cannot be prepared.
+	// The file is read at each login, so that a new password needs no restart. Apply cannot fail here.
+	_ = c.Apply(mysql.BeforeConnect(func(_ context.Context, c *mysql.Config) (err error) {
+		c.Passwd, err = password(passwordFile)
+		return err
 	}))
-	connector, _ := mysql.NewConnector(c) // it fails only for options that are not set here
-	db := sql.OpenDB(connector)
-	db.SetConnMaxIdleTime(time.Minute)
-	return db
+	connector, _ := mysql.NewConnector(c) // It fails only for options that are not set here.
+	return sql.OpenDB(connector)
 }
 
 func (s *server) openLocal() *sql.DB {
-	return open("unix", s.Socket, s.User, s.PasswordFile, func(c *mysql.Config) error {
-		// Nothing of the agent gets a GTID: on a replica that would be a fork. Nor does a limit for applications bind it.
-		c.Params = map[string]string{"sql_log_bin": "0", "autocommit": "1", "max_statement_time": "0"}
-		return nil
-	})
+	c := mysql.NewConfig()
+	c.Net, c.Addr, c.User = "unix", s.Socket, s.User
+	// The agent's statements get no GTID, which would make a replica diverge. Global limits that are
+	// meant for applications must not apply to the agent either.
+	c.Params = map[string]string{
+		"sql_log_bin":        "0",
+		"autocommit":         "1",
+		"max_statement_time": "0",
+		"wait_timeout":       "31536000",
+		"sql_select_limit":   "18446744073709551615",
+		"tx_read_only":       "0",
+		"@quorate":           "GET_LOCK(CONCAT(" + agentLock + ", CONNECTION_ID()), 0)",
+	}
+	db := open(c, s.PasswordFile)
+	db.SetMaxOpenConns(localConnections)
+	db.SetMaxIdleConns(localConnections)
+	return db
 }
 
-// openPeer is another member's server. The caller closes it.
-func (s *server) openPeer(host, address string) *sql.DB {
-	r := s.Replication
-	return open("tcp", address, r.User, r.PasswordFile, func(c *mysql.Config) error {
-		if r.CA == "" {
-			return nil
+// reserveConnections opens all local connections before they are needed.
+func (s *server) reserveConnections(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	for range localConnections {
+		if s.db.Stats().OpenConnections >= localConnections {
+			return
 		}
-		c.TLS = &tls.Config{ServerName: host, RootCAs: x509.NewCertPool()}
-		pem, err := os.ReadFile(r.CA)
-		c.TLS.RootCAs.AppendCertsFromPEM(pem)
-		if err == nil && r.Cert != "" {
-			c.TLS.Certificates = make([]tls.Certificate, 1)
-			c.TLS.Certificates[0], err = tls.LoadX509KeyPair(r.Cert, r.Key)
+		conn, err := s.db.Conn(ctx)
+		if err != nil {
+			return // The next call tries again.
 		}
-		return err
-	})
+		defer conn.Close()
+	}
 }
 
 func password(file string) (string, error) {
@@ -66,7 +80,10 @@ func password(file string) (string, error) {
 		return "", nil
 	}
 	raw, err := os.ReadFile(file)
-	return strings.TrimRight(string(raw), "\r\n"), err
+	if err != nil {
+		return "", fmt.Errorf("%w: %w", errNoPassword, err)
+	}
+	return strings.TrimRight(string(raw), "\r\n"), nil
 }
 
 // session is a pool of connections, or one of them.
@@ -79,13 +96,37 @@ func discard(conn *sql.Conn) {
 	_ = conn.Raw(func(any) error { return sqldriver.ErrBadConn }) // that error is the way to say so
 }
 
-// Numbers of the server's errors.
+// Error numbers of the server.
 const (
-	unknownThread = 1094
-	notInBinlog   = "1236"
+	databaseDenied   = 1044
+	serverShutdown   = 1053
+	unknownThread    = 1094
+	tableDenied      = 1142
+	columnDenied     = 1143
+	noSuchTable      = 1146
+	lockWaitTimeout  = 1205
+	deadlock         = 1213
+	interrupted      = 1317
+	connectionKilled = 1927
+	notInBinlog      = "1236"
 )
 
-func is(err error, number uint16) bool { return errors.Is(err, &mysql.MySQLError{Number: number}) }
+// is reports whether the server returned one of the given errors.
+func is(err error, numbers ...uint16) bool {
+	var answer *mysql.MySQLError
+	return errors.As(err, &answer) && slices.Contains(numbers, answer.Number)
+}
+
+// isServerError reports whether err was sent by a server that keeps running.
+func isServerError(err error) bool {
+	var answer *mysql.MySQLError
+	return errors.As(err, &answer) && !is(err, serverShutdown, connectionKilled)
+}
+
+// isRefusal reports whether err is no sign of a server that is down or hung.
+func isRefusal(err error) bool {
+	return isServerError(err) || errors.Is(err, errNoPassword) || errors.Is(err, mysql.ErrUnknownPlugin)
+}
 
 func query(ctx context.Context, db session, text string, args ...any) (all []row, err error) {
 	rows, err := db.QueryContext(ctx, text, args...)
@@ -153,3 +194,13 @@ func until(ctx context.Context, done func() (bool, error)) error {
 		}
 	}
 }
+
+// share returns a context that lasts for limit, or for half of the remaining time if that is less.
+func share(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	if end, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(end)/2)
+	}
+	return context.WithTimeout(ctx, limit)
+}
+
+func quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }

@@ -4,176 +4,238 @@ import (
 	"cmp"
 	"context"
 	"database/sql"
+	"errors"
 	"fmt"
+	"net/netip"
+	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/lease/driver"
 )
 
-// server is the MariaDB of this machine.
+// server is the MariaDB server on this machine.
 type server struct {
 	Config
-	db *sql.DB
+	replicaClients []netip.Prefix
+	db             *sql.DB
+	members        atomic.Pointer[driver.Cluster]
+	wasReadOnly    atomic.Bool // The server was read-only when it was last queried.
 
-	mu       sync.Mutex
-	file     row // see options
-	fileRead time.Time
-	watch    watch
-	settled  settled
+	mu         sync.Mutex // It protects the following group of fields.
+	file       row        // The result of options.
+	fileRead   time.Time
+	watch      watch
+	settled    settled
+	backlog    backlog
+	peers      map[string]peerConn
+	commit     commitProbe
+	listening  listenCheck
+	inspection inspection
+	logFilter  logFilter
+	unfiltered lease.Position // What the replica had applied when it was last seen without a filter.
+	audit      *auditPoint    // It is newer than the one in the note.
 
-	linking sync.Mutex // Tend must not end what Follow has begun
+	gate    gate
+	linking sync.Mutex // It keeps Tend from interfering with Follow.
+	noting  sync.Mutex // It serializes updateNote.
 }
 
-// state is what a server says of itself at one time.
-type state struct {
-	vars row
-	link row // SHOW SLAVE STATUS; nil if it has no source
+// SetCluster implements [driver.ClusterAware].
+func (s *server) SetCluster(c driver.Cluster) { s.members.Store(&c) }
+
+func (s *server) cluster() driver.Cluster {
+	if c := s.members.Load(); c != nil {
+		return *c
+	}
+	return driver.Cluster{}
 }
 
-var variables = func() string {
-	names := append([]string{
-		"version", "read_only", "server_id", "gtid_domain_id", "gtid_binlog_state", "gtid_slave_pos", "log_bin_basename", "max_connections", "event_scheduler",
-		"rpl_semi_sync_master_enabled", "rpl_semi_sync_slave_enabled", "slave_connections_needed_for_purge",
-	}, filters...)
-	for _, w := range wanted {
-		names = append(names, w.name)
-	}
-	return "SHOW GLOBAL VARIABLES WHERE Variable_name IN ('" + strings.Join(names, "','") + "')"
-}()
-
-func look(ctx context.Context, db *sql.DB) (st state, err error) {
-	if st.link, err = first(ctx, db, "SHOW SLAVE STATUS"); err != nil {
-		return st, err
-	}
-	if st.vars, err = show(ctx, db, variables); err != nil {
-		return st, err
-	}
-	// SHOW VARIABLES cuts long values off.
-	whole, err := first(ctx, db, "SELECT @@gtid_binlog_state AS logged, @@gtid_slave_pos AS replayed")
-	st.vars["gtid_binlog_state"], st.vars["gtid_slave_pos"] = whole["logged"], whole["replayed"]
-	return st, err
-}
-
-func (st state) primary() bool { return st.vars["read_only"] == "OFF" }
-
-// applied is what its tables have.
-func (st state) applied() lease.Position {
-	return position(st.vars["gtid_binlog_state"], st.vars["gtid_slave_pos"])
-}
-
-// received counts its relay log, too.
-func (st state) received() lease.Position {
-	return merge(st.applied(), position(st.link["Gtid_IO_Pos"]))
-}
-
-func (st state) fetching() bool { return st.link["Slave_IO_Running"] == "Yes" }
-func (st state) applying() bool { return st.link["Slave_SQL_Running"] == "Yes" }
-
-// halted says that neither thread runs. Whichever starts next throws the relay log away.
-func (st state) halted() bool { return st.link["Slave_IO_Running"] == "No" && !st.applying() }
-
-// judge words all of a status but Sync and the settings.
-func (st state) judge(n note, synchronous bool) driver.Status {
-	// An empty copy has a history at 0, which any other covers.
-	out := driver.Status{Role: driver.Replica, Position: merge(st.received(), n.Inherited)}
-	if len(out.Position) == 0 {
-		out.Position[st.vars["gtid_domain_id"]+"-"+st.vars["server_id"]] = 0
-	}
-	if st.primary() {
-		out.Role = driver.Primary
-		return out
-	}
-	own := st.vars["gtid_domain_id"] + "-" + st.vars["server_id"]
-	caughtUp := out.Position.Covers(n.Owes)
-	switch {
-	case n.Broken != "":
-		out.Unfit = n.Broken
-	case st.link == nil, n.Led:
-	case st.applied()[own] > head(position(st.vars["gtid_slave_pos"], st.link["Gtid_IO_Pos"]), own):
-		out.Unfit = fmt.Sprintf("somebody has written %s-%d on this replica%s", own, st.applied()[own], rebuild)
-	case !st.applying() && st.link["Last_SQL_Error"] != "":
-		out.Unfit = "it cannot apply what it received: " + st.link["Last_SQL_Error"]
-	case st.halted() && !st.applied().Covers(st.received()):
-		out.Unfit = "its replication was stopped before all was applied, and MariaDB drops the rest" + behind
-	case synchronous && (st.halted() && st.link["Gtid_IO_Pos"] == "" || !caughtUp):
-		out.Unfit = "it has not caught up since it was started, and may lack what it once confirmed" + behind
-	case st.fetching() && st.applying() && caughtUp && n.Epoch != 0:
-		out.Source = st.link["Master_Host"]
-	}
-	return out
-}
-
-// The remedies.
-const (
-	rebuild = "; rebuild it from the holder (docs/mariadb.md, Rebuild a copy)"
-	behind  = ": wait until it follows the holder, or accept the loss with STOP SLAVE; RESET SLAVE ALL"
-)
-
-// clip keeps a text within what a report takes.
-func clip(text string) string {
-	if len(text) <= 490 {
-		return text
-	}
-	return strings.ToValidUTF8(text[:487], "") + "..."
-}
-
-// Status asks the server, twice if need be: Demote ends the agent's connections, too.
+// Status queries the server, and changes nothing. It tries twice, because Demote may kill its query.
 func (s *server) Status(ctx context.Context) (driver.Status, error) {
-	out, err := s.status(ctx)
-	if err != nil && ctx.Err() == nil {
-		return s.status(ctx)
+	// A part of the time is kept to find out whether a server that did not answer is busy or hung.
+	attempt := ctx
+	if end, ok := ctx.Deadline(); ok {
+		var cancel context.CancelFunc
+		attempt, cancel = context.WithTimeout(ctx, time.Until(end)*4/5)
+		defer cancel()
+	}
+	out, err := s.status(attempt)
+	if err != nil && attempt.Err() == nil {
+		out, err = s.status(attempt)
+	}
+	switch {
+	case err == nil, errors.Is(err, driver.ErrRefused):
+		return out, err
+	case isRefusal(err):
+		return out, fmt.Errorf("%w: %w", driver.ErrRefused, err)
+	case attempt.Err() != nil && s.db.PingContext(ctx) == nil:
+		return out, fmt.Errorf("%w: it responds, but its status queries are blocked. Check SHOW PROCESSLIST",
+			driver.ErrBusy)
 	}
 	return out, err
 }
 
 func (s *server) status(ctx context.Context) (driver.Status, error) {
-	if pid, err := s.pid(); err != nil || pid == 0 {
-		if err = cmp.Or(err, s.deaf(ctx)); err != nil {
-			return driver.Status{}, err
-		}
+	st, err := s.lookLocal(ctx)
+	if errors.Is(err, errStopped) {
 		return driver.Status{Role: driver.Stopped}, nil
-	}
-	st, err := look(ctx, s.db)
-	if err != nil {
-		return driver.Status{}, fmt.Errorf("the server does not answer at %s: %w", s.Socket, err)
-	}
-	n, noteErr := s.readNote()
-	file, fileErr := s.options(ctx)
-	accounts, err := query(ctx, s.db, `SELECT GRANTEE FROM information_schema.USER_PRIVILEGES WHERE PRIVILEGE_TYPE = 'READ_ONLY ADMIN'
-		AND SUBSTRING_INDEX(GRANTEE, '@', -1) NOT IN (QUOTE('localhost'), QUOTE('127.0.0.1'), QUOTE('::1'))`)
-	if err == nil {
-		n.Inherited, err = s.withUnlogged(ctx, st, n.Inherited)
-	}
-	if err != nil {
+	} else if err != nil {
 		return driver.Status{}, err
 	}
-	var writers []string
-	for _, a := range accounts {
-		writers = append(writers, a["GRANTEE"])
+	n, noteErr := s.readNote()
+	if n.Inherited, err = s.withUnlogged(ctx, st, n.Inherited); err != nil {
+		return driver.Status{}, err
 	}
-	out := st.judge(n, s.Synchronous)
-	out.StartsReadOnly = fileErr == nil && len(unsafeAtStart(file)) == 0
-	faults := s.unsafe(st.vars, file, writers)
-	if err := cmp.Or(noteErr, fileErr); err != nil { // no reason to end a primary that has no successor
-		faults = []string{err.Error()}
-	}
-	if out.Unfit != "" {
-		faults = append([]string{out.Unfit}, faults...)
-	}
-	out.Unfit = clip(strings.Join(faults, "; "))
 	counters, err := s.counters(ctx)
 	if err != nil {
 		return driver.Status{}, err
 	}
-	s.mu.Lock()
-	s.settled = s.settled.next(out.Position, counters, time.Now(), st.primary() && (file == nil || truncates(file, st.vars["version"])))
-	out.Position = s.settled.sure
-	s.mu.Unlock()
-	if s.Synchronous && st.primary() {
-		out.Sync = s.sync(ctx, st, counters)
+	out := driver.Status{Role: driver.Replica, Instance: st.instance, Position: merge(st.received(), n.Inherited)}
+	if len(out.Position) == 0 { // An empty copy has a history at 0, which every other position covers.
+		out.Position[st.ownHistory()] = 0
 	}
+
+	file, fileErr := s.options(ctx, optionsMaxAge)
+	out.StartsReadOnly = fileErr == nil && len(unsafeAtStart(file)) == 0
+	unreachable, listenWarnings := s.checkListening(ctx, st, n)
+	unfit := append(unfitSettings(st), s.checkDisks(st), s.checkCommit(st), unreachable)
+	out.Warnings = slices.Concat(s.settingWarnings(st, file), listenWarnings, s.schemaWarnings(ctx))
+	if fileErr != nil {
+		out.Warnings = append(out.Warnings, fileErr.Error())
+	}
+	if noteErr != nil {
+		unfit = append(unfit, noteErr.Error())
+	}
+	if st.primary() || n.Led {
+		out.Unreplicated = clip(s.unreplicated(ctx, st, n))
+	}
+	if st.primary() {
+		out.Role = driver.Primary
+		if filter := st.replicationFilter(); filter != "" {
+			out.Warnings = append(out.Warnings, "This server would skip changes as a replica. Remove "+filter)
+		}
+	} else {
+		unfit = slices.Insert(unfit, 0, s.judgeReplica(ctx, st, n, &out))
+	}
+	if s.Synchronous && st.primary() {
+		var warnings []string
+		out.Sync, warnings = s.checkSync(ctx, st, n, counters, out.Unreplicated == "")
+		out.Warnings = append(out.Warnings, warnings...)
+	}
+	out.Unfit = clip(strings.Join(slices.DeleteFunc(unfit, func(text string) bool { return text == "" }), ". "))
+	for i, warning := range out.Warnings {
+		out.Warnings[i] = clip(warning)
+	}
+
+	mayRollBack := st.primary() && (file == nil || truncates(file, st.vars["version"]))
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.settled = s.settled.next(out.Position, counters, time.Now(), mayRollBack)
+	out.Position = s.settled.sure
+	out.ApplyLag = s.backlog.update(st, time.Now())
 	return out, nil
+}
+
+// Advice that several messages end with.
+const (
+	rebuild = ". To repair this member, rebuild it from the primary (docs/mariadb.md, Rebuild a replica)"
+	behind  = ". Wait until it replicates from the primary, or accept the loss with STOP SLAVE; RESET SLAVE ALL"
+)
+
+// judgeReplica fills in the fields that describe replication, and returns why the replica is unfit.
+func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver.Status) (unfit string) {
+	linked := st.link != nil && !n.Led
+	if linked {
+		out.NoFailover = stoppedByAdministrator(st, n)
+		if !st.fetching() {
+			out.LinkError = clip(cmp.Or(st.link["Last_IO_Error"], out.NoFailover))
+		}
+		if out.NoFailover == "" && st.delayed() {
+			out.NoFailover = "It is a delayed replica (MASTER_DELAY is " + st.link["SQL_Delay"] + " s). " +
+				"To allow failover, run STOP SLAVE; CHANGE MASTER TO master_delay = 0; START SLAVE"
+		}
+	}
+	if problem := cmp.Or(n.Broken, skipProblem(st, n)); problem != "" || n.Led {
+		return problem
+	}
+	if filter := s.binlogFilter(ctx, st); filter != "" {
+		return "As the primary it would not replicate all writes. Remove " + filter + " and restart the server"
+	}
+	if !linked {
+		return ""
+	}
+	own := st.ownHistory()
+	caughtUp := out.Position.Covers(n.Owes)
+	restarted := !st.hasReplicated(n) || n.StartedIn != "" && n.StartedIn != st.instance
+	switch {
+	case st.applied()[own] > head(position(st.vars["gtid_slave_pos"], st.link["Gtid_IO_Pos"]), own):
+		return fmt.Sprintf("Transaction %s-%d was written directly on this replica%s", own, st.applied()[own], rebuild)
+	case !st.applying() && st.link["Last_SQL_Error"] != "":
+		return "It cannot apply what it received: " + st.link["Last_SQL_Error"]
+	case st.halted() && !st.applied().Covers(st.received()):
+		return "Replication was stopped before all changes were applied, and MariaDB discards the rest" + behind
+	case s.Synchronous && (restarted || !caughtUp):
+		return "It has not caught up since it was started, and may lack commits that it acknowledged" + behind
+	}
+	if checked := n.Epoch != 0 && !restarted; checked && caughtUp && st.fetching() {
+		out.Source = st.sourceAddress(n)
+	}
+	return ""
+}
+
+// stoppedByAdministrator describes a replication thread that was stopped neither by an error, nor by
+// a restart of the server, nor by the agent. It returns "" if there is none.
+func stoppedByAdministrator(st state, n note) string {
+	stoppedByAgent := n.Led || n.StoppedIn == st.instance
+	if st.link == nil || stoppedByAgent || !st.hasReplicated(n) {
+		return ""
+	}
+	for _, thread := range []string{"SQL", "IO"} {
+		if st.link["Slave_"+thread+"_Running"] == "No" && st.link["Last_"+thread+"_Errno"] == "0" {
+			return strings.TrimSpace("An administrator stopped replication (" + thread + " thread). " +
+				"To resume it, run START SLAVE " + st.connection())
+		}
+	}
+	return ""
+}
+
+// backlog lists the positions that a replica has received but not applied, oldest first.
+type backlog []struct {
+	received lease.Position
+	seen     time.Time
+}
+
+// update returns how long the oldest unapplied change has been waiting. Seconds_Behind_Master cannot
+// be used, because it is NULL for a stopped applier and includes the time before a change was received.
+func (b *backlog) update(st state, now time.Time) time.Duration {
+	const limit = 4096
+	applied, received := st.applied(), st.received()
+	list := *b
+	for len(list) > 0 && (applied.Covers(list[0].received) || !received.Covers(list[0].received)) {
+		list = list[1:]
+	}
+	last := len(list) - 1
+	switch {
+	case st.primary() || applied.Covers(received):
+		*b = nil
+		return 0
+	case last >= 0 && (len(list) == limit || list[last].received.Covers(received)):
+		list[last].received = received
+	default:
+		list = append(list, backlog{{received, now}}...)
+	}
+	*b = list
+	return now.Sub(list[0].seen)
+}
+
+// clip shortens a text to the length that a report accepts.
+func clip(text string) string {
+	if len(text) <= 490 {
+		return text
+	}
+	return strings.ToValidUTF8(text[:487], "") + "..."
 }

@@ -1,41 +1,78 @@
 package mariadb
 
 import (
-	"cmp"
 	"context"
+	"database/sql"
+	"errors"
 	"fmt"
-	"net"
 	"strings"
-
-	"quorate/witness/words"
+	"time"
 )
 
 const allEvents = "SELECT db, name, definer, status FROM mysql.event"
 
-// Tend does what belongs to no change of role.
+// Tend does the periodic work that is not part of a role change. Status changes nothing, so Tend also
+// records what must not be forgotten. In maintenance mode it makes no repairs.
 func (s *server) Tend(ctx context.Context) error {
-	if s.db.PingContext(ctx) != nil {
-		return nil // Status tells
+	st, err := s.lookLocal(ctx)
+	if err != nil {
+		return nil // Status reports the error.
 	}
-	s.linking.Lock()
-	st, err := look(ctx, s.db)
-	n, noteErr := s.readNote()
-	if err = cmp.Or(err, noteErr); err == nil {
-		err = s.forgetSource(ctx, st, n)
-	}
-	s.linking.Unlock()
+	s.reserveConnections(ctx)
+	s.closeUnlessPrimary(ctx)
+	s.startCommitProbe(st)
+	n, err := s.readNote()
 	if err != nil {
 		return err
 	}
-	return cmp.Or(s.allowPurge(ctx, st), s.copyEventStates(ctx, st))
+	if n.Led {
+		err = s.tendHistory(ctx, st, n)
+	} else if !st.primary() {
+		err = errors.Join(s.trackSkips(ctx), s.compareWithSource(ctx, st, n))
+	}
+	if s.cluster().Maintenance {
+		return err
+	}
+	return errors.Join(err, s.finishPromotion(ctx), s.allowPurge(ctx, st))
 }
 
-// forgetSource is the rest of a promotion.
-func (s *server) forgetSource(ctx context.Context, st state, n note) error {
-	if !n.Led || st.link == nil {
+// finishPromotion removes the replication connection of a promoted server.
+func (s *server) finishPromotion(ctx context.Context) error {
+	if !s.linking.TryLock() {
 		return nil
 	}
-	return s.run(ctx, "STOP SLAVE", "RESET SLAVE ALL")
+	defer s.linking.Unlock()
+	st, n, err := s.lookWithNote(ctx)
+	if err != nil || !n.Led {
+		return err
+	}
+	return s.removeLink(ctx, st)
+}
+
+// compareWithSource checks that a replica still shares the history of its source, and copies the
+// states of the source's events.
+func (s *server) compareWithSource(ctx context.Context, st state, n note) error {
+	if st.link == nil || n.Broken != "" {
+		return nil
+	}
+	ctx, cancel := share(ctx, 2*time.Second)
+	defer cancel()
+	source, err := s.peer(ctx, st.sourceEndpoint(), st, n)
+	if err != nil {
+		return nil // LinkError reports a source that cannot be reached.
+	}
+	problem, err := s.compareMarkers(ctx, source)
+	if problem != "" {
+		return s.updateNote(func(now *note) {
+			if now.Epoch == n.Epoch && !now.Led {
+				now.Broken = problem
+			}
+		})
+	}
+	if err != nil || s.cluster().Maintenance {
+		return err
+	}
+	return s.copyEventStates(ctx, st, source)
 }
 
 // allowPurge: since 11.4 no binary log expires while no replica is connected, so that the disk of a survivor fills, and that of
@@ -46,7 +83,7 @@ func (s *server) allowPurge(ctx context.Context, st state) error {
 		return nil
 	}
 	replicas, err := query(ctx, s.db, "SHOW SLAVE HOSTS")
-	if want := words.Either(len(replicas) == 0, "0", "1"); err == nil && is != want {
+	if want := fmt.Sprint(min(len(replicas), 1)); err == nil && is != want {
 		return s.run(ctx, "SET GLOBAL slave_connections_needed_for_purge = "+want)
 	}
 	return err
@@ -54,18 +91,19 @@ func (s *server) allowPurge(ctx context.Context, st state) error {
 
 // copyEventStates: a replica stores each event as SLAVESIDE_DISABLED, also one that is disabled at its source. Here those become
 // DISABLED, so that a promotion can tell them apart.
-func (s *server) copyEventStates(ctx context.Context, st state) error {
+func (s *server) copyEventStates(ctx context.Context, st state, source *sql.DB) error {
 	if !s.Events || !st.fetching() {
 		return nil
 	}
-	source := s.openPeer(st.link["Master_Host"], net.JoinHostPort(st.link["Master_Host"], st.link["Master_Port"]))
-	defer source.Close()
 	theirs, err := query(ctx, source, allEvents)
 	if err != nil {
-		return fmt.Errorf("the holder does not tell which events are enabled, so a promotion may enable all: %w", err)
+		return fmt.Errorf("a promotion may enable disabled events, because the primary's events cannot be read: %w", err)
 	}
 	for _, e := range theirs {
-		want := words.Either(e["status"] == "DISABLED", "DISABLED", "SLAVESIDE_DISABLED")
+		want := "SLAVESIDE_DISABLED"
+		if e["status"] == "DISABLED" {
+			want = "DISABLED"
+		}
 		// The table alone: an event that was not enabled is in no queue. One that is enabled here was so on this server as the primary.
 		if _, err := s.db.ExecContext(ctx, "UPDATE mysql.event SET status = ?, modified = modified WHERE db = ? AND name = ? AND status NOT IN (?, 'ENABLED')",
 			want, e["db"], e["name"], want); err != nil {
@@ -93,5 +131,3 @@ func (s *server) enableEvents(ctx context.Context) error {
 	}
 	return err
 }
-
-func quote(name string) string { return "`" + strings.ReplaceAll(name, "`", "``") + "`" }
