@@ -3,6 +3,7 @@ package lab
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -31,12 +32,11 @@ func (l *Lab) Heal(t testing.TB, h *Host) {
 	l.log.Info("heal", "host", h.name)
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for c := range l.cuts {
-		if c.a == h.name || c.b == h.name {
-			delete(l.cuts, c)
-		}
+	before := len(l.cuts)
+	maps.DeleteFunc(l.cuts, func(c link, _ bool) bool { return c.a == h.name || c.b == h.name })
+	if len(l.cuts) < before {
+		must.NoError(t, l.applyCuts(t.Context()))
 	}
-	must.NoError(t, l.applyCuts(t.Context()))
 }
 
 // Cut lets nothing pass between two hosts; both still reach all the others.

@@ -2,8 +2,8 @@ package pairs
 
 import (
 	"cmp"
-	"context"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"os"
 	"slices"
@@ -13,113 +13,156 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/forecast"
 )
 
-// Full says whether the whole figures are wanted, as by `make integration RUN=pairs`, or a sample.
+// Full reports whether the tests run in full, as with `make integration RUN=pairs`, or as a sample.
 func Full() bool { return os.Getenv("QUORATE_PAIRS") == "full" }
 
-// outcome is what came of one fault.
-type outcome struct {
-	fault          string
-	moved, stalled bool
-	loss           Loss
+// campaignTTL is the shortest ttl at which an election among the witnesses causes no failover.
+const campaignTTL = 5 * time.Second
+
+// fencingModes has the cluster settings of each fencing mode. The hosts have a BMC in both modes, so
+// that a power-off with self-fencing would be noticed.
+var fencingModes = map[string]string{
+	cluster.FencingRequired: "fencing: required",
+	cluster.FencingSelf:     "fencing: self, guard: software",
 }
 
-// Campaign brings random faults on pairs that run side by side, with a [Pair.Check] after each: 100 on four pairs if [Full], else
-// two on one. options is called for each pair. In the environment, SEED repeats the faults of a run (not its timing),
-// QUORATE_FAULTS is another number of them, QUORATE_SIDE one of pairs, and QUORATE_FAULT has the names of those that are wanted.
-func Campaign(t *testing.T, options func() Options) {
-	faults, side := 2, 1
-	if Full() {
-		faults, side = 100, 4
+// Variant is one configuration of a service.
+type Variant struct {
+	Name string
+	// Options is called once for each pair.
+	Options func() Options
+}
+
+// Campaign injects random faults into pairs that run in parallel. A full run has 100 faults for each
+// variant and four pairs, half of them in each fencing mode. A sample has one pair and two faults for
+// each variant. docs/testing.md describes the checks and the environment variables.
+func Campaign(t *testing.T, variants ...Variant) {
+	variants = selectByName("QUORATE_VARIANT", variants, func(v Variant) string { return v.Name })
+	modes := selectByName("QUORATE_FENCING", slices.Sorted(maps.Keys(fencingModes)), func(s string) string { return s })
+	if len(variants) == 0 || len(modes) == 0 {
+		t.Fatal("QUORATE_VARIANT or QUORATE_FENCING selects nothing")
 	}
-	faults, side = cmp.Or(number("QUORATE_FAULTS"), faults), cmp.Or(number("QUORATE_SIDE"), side)
+	faults, count := 2*len(variants), len(variants)
+	if Full() {
+		faults, count = 100*len(variants), 4
+	}
+	faults = cmp.Or(number("QUORATE_FAULTS"), faults)
+	count = cmp.Or(number("QUORATE_SIDE"), count)
 	seed := cmp.Or(number("SEED"), 1+rand.N(1_000_000))
 	t.Logf("SEED=%d", seed)
-	outcomes := make([][]outcome, side)
+
+	outcomes := make([][]outcome, count)
 	var running sync.WaitGroup
-	for i := range side {
-		running.Go(func() { // t.Parallel would run no more of them than there are processors, and they mostly wait
-			t.Run(fmt.Sprint(i), func(t *testing.T) {
-				p, dice := Open(t, options()), rand.New(rand.NewPCG(uint64(seed), uint64(i)))
-				var deck []Fault
-				for n := i; n < faults && !t.Failed(); n += side {
-					if len(deck) == 0 {
-						deck = p.shuffled(dice)
-					}
-					outcomes[i], deck = append(outcomes[i], p.suffer(t, deck[0], dice)), deck[1:]
+	for i := range count {
+		// Four pairs cover all combinations. With fewer pairs, the seed chooses among them.
+		variant, mode := variants[i%len(variants)], modes[(seed+i+i/2)%len(modes)]
+		// The pairs mostly wait, and t.Parallel would limit them to the number of CPU cores.
+		running.Go(func() {
+			t.Run(fmt.Sprint(i, "-", variant.Name, "-", mode), func(t *testing.T) {
+				c := newCampaign(t, variant.Options(), mode, rand.New(rand.NewPCG(uint64(seed), uint64(i))))
+				for n := i; n < faults && !t.Failed(); n += count {
+					outcomes[i] = append(outcomes[i], c.round(t))
 				}
 			})
 		})
 	}
 	running.Wait()
-	tell(t, slices.Concat(outcomes...))
+	summarize(t, slices.Concat(outcomes...))
 }
 
+// campaign is the part of a campaign that runs on one pair.
+type campaign struct {
+	*Pair
+	fencing string
+	dice    *rand.Rand
+	faults  deck[Fault]
+	tasks   deck[Task]
+	// powerChecked is the time up to which the logs of the BMCs have been checked.
+	powerChecked time.Time
+}
+
+func newCampaign(t testing.TB, o Options, fencing string, dice *rand.Rand) *campaign {
+	service, isDatabase := o.Service.(Database)
+	o.TTL = campaignTTL
+	o.Lease = fencingModes[fencing]
+	o.SmallDisks = isDatabase
+	c := &campaign{Pair: Open(t, o), fencing: fencing, dice: dice}
+	faults := slices.DeleteFunc(slices.Clone(Faults), func(f Fault) bool {
+		return f.NeedsDatabase && !isDatabase || f.NeedsPowerOff && fencing == cluster.FencingSelf
+	})
+	c.faults.all = selectByName("QUORATE_FAULT", faults, func(f Fault) string { return f.Name })
+	if len(c.faults.all) == 0 {
+		t.Fatal("QUORATE_FAULT selects no fault that is possible on this pair")
+	}
+	if isDatabase {
+		tasks := slices.Concat(service.Tasks(), restarts)
+		c.tasks.all = selectByName("QUORATE_TASK", tasks, func(task Task) string { return task.Name })
+	}
+	return c
+}
+
+// deck returns its items in random order, and repeats none before all have been drawn.
+type deck[T any] struct{ all, left []T }
+
+func (d *deck[T]) draw(dice *rand.Rand) T {
+	if len(d.left) == 0 {
+		d.left = slices.Clone(d.all)
+		dice.Shuffle(len(d.left), func(i, j int) { d.left[i], d.left[j] = d.left[j], d.left[i] })
+	}
+	item := d.left[0]
+	d.left = d.left[1:]
+	return item
+}
+
+// number returns the value of an environment variable, or 0.
 func number(name string) int {
-	n, _ := strconv.Atoi(os.Getenv(name)) // none is 0
+	n, _ := strconv.Atoi(os.Getenv(name))
 	return n
 }
 
-// shuffled has each fault once, so that all of them come about as often.
-func (p *Pair) shuffled(dice *rand.Rand) []Fault {
-	deck := slices.DeleteFunc(slices.Clone(Faults), func(f Fault) bool {
-		return p.TrueTime && f.Name == clockJump || !strings.Contains(cmp.Or(os.Getenv("QUORATE_FAULT"), f.Name), f.Name)
+// selectByName returns the items that an environment variable lists, or all if it is not set.
+func selectByName[T any](variable string, items []T, name func(T) string) []T {
+	list := os.Getenv(variable)
+	return slices.DeleteFunc(slices.Clone(items), func(item T) bool {
+		return list != "" && !slices.Contains(strings.Split(list, ","), name(item))
 	})
-	dice.Shuffle(len(deck), func(i, j int) { deck[i], deck[j] = deck[j], deck[i] })
-	return deck
 }
 
-// suffer brings a fault, three times of four on the holder. One in three is healed at any moment, even amid the failover; the
-// others last until the pair takes writes in spite of them.
-func (p *Pair) suffer(t testing.TB, f Fault, dice *rand.Rand) outcome {
-	holder := p.Heal(t)
-	victim, role := holder, "holder"
-	if dice.IntN(4) == 0 {
-		victim, role = holder.Peer, "standby"
-	}
-	lab.Sleep(t, time.Duration(dice.Int64N(int64(p.TTL/3)))) // any moment between two renewals
-	lasts, brief := time.Duration(dice.Int64N(int64(p.TTL*3/2))), dice.IntN(3) == 0
-	began, o := time.Now(), outcome{fault: f.Name}
-	t.Logf("%s %s at %s, the %s; brief: %t", began.Format("15:04:05.000"), f.Name, victim.Name, role, brief)
-	server, row := p.Service.PID(holder), p.Client.last.Load()
-	f.Bring(t, p, victim, dice)
-	if brief || f.Name == switchover {
-		lab.Sleep(t, lasts)
-	} else {
-		o.stalled = nil != lab.Until(t.Context(), 30*time.Second+5*p.TTL, "writes", func(context.Context) error {
-			return p.Client.AckedSince(began.Add(p.TTL*5/4), "")
-		})
-	}
-	o.loss = p.Check(t)
-	o.moved = p.Heal(t) != holder
-	t.Logf("  moved: %t, stalled: %t, outage %.1f s, %d acknowledged rows lost %q", o.moved, o.stalled, p.Client.Outage(began).Seconds(), len(o.loss.Acked), o.loss.Printed)
-	// Unless a loaded machine has made a crash of it, or the rows are those of a failover that came late.
-	if f.Name == switchover && server == p.Service.PID(holder) && len(o.loss.Acked) > 0 && slices.Max(o.loss.Acked) > row {
-		t.Errorf("a planned move has lost rows: %v", o.loss.Acked)
-	}
-	return o
-}
-
-// tell prints the figures. A pair that never writes again keeps every promise, so that fails, too; but a few may have to wait for
-// the healing, as when a loaded machine has made the holder go alone just before its fault.
-func tell(t testing.TB, outcomes []outcome) {
-	type sum struct{ faults, moved, stalled, losses, rows int }
-	sums := map[string]sum{}
-	one := map[bool]int{true: 1}
+// summarize logs what the campaign has covered.
+func summarize(t testing.TB, outcomes []outcome) {
+	type totals struct{ faults, failovers, automatic, manual, losses, rows int }
+	sums, tasks := map[string]totals{}, map[string]int{}
 	for _, o := range outcomes {
-		for _, name := range []string{o.fault, "all"} {
+		if o.task != "" {
+			tasks[o.task]++
+		}
+		for _, name := range []string{o.fault.Name, "total, fencing " + o.fencing, "total"} {
 			s := sums[name]
-			sums[name] = sum{s.faults + 1, s.moved + one[o.moved], s.stalled + one[o.stalled], s.losses + one[len(o.loss.Acked) > 0], s.rows + len(o.loss.Acked)}
+			s.faults++
+			if o.successor != "" {
+				s.failovers++
+			}
+			if o.decidesForecast() && o.forecast.Outcome == forecast.Automatic {
+				s.automatic++
+			} else if o.decidesForecast() {
+				s.manual++
+			}
+			if o.lost > 0 {
+				s.losses++
+				s.rows += o.lost
+			}
+			sums[name] = s
 		}
 	}
-	for _, f := range append(slices.Clone(Faults), Fault{Name: "all"}) {
-		if s, seen := sums[f.Name]; seen {
-			t.Logf("%-14s %3d faults, %3d moved the lease, %d stalled, %2d lost acknowledged rows (%d)", f.Name, s.faults, s.moved, s.stalled, s.losses, s.rows)
-		}
+	const row = "%-24s %6v %11v %19v %16v %16v %9v"
+	t.Logf(row, "", "faults", "new primary", "forecast: automatic", "forecast: manual", "faults with loss", "lost rows")
+	for _, name := range slices.Sorted(maps.Keys(sums)) {
+		s := sums[name]
+		t.Logf(row, name, s.faults, s.failovers, s.automatic, s.manual, s.losses, s.rows)
 	}
-	if all := sums["all"]; all.stalled > max(1, all.faults/20) {
-		t.Errorf("in %d of %d faults nobody took writes until it was healed", all.stalled, all.faults)
-	}
+	t.Logf("administration: %v", tasks)
 }

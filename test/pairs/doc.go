@@ -48,6 +48,8 @@ type Options struct {
 	Exact func(Loss) error
 	// TrueTime leaves libfaketime out, and the jumps of the clock with it: for benchmarks.
 	TrueTime bool
+	// SmallDisks puts each member's directory on a file system of its own, which can be filled.
+	SmallDisks bool
 }
 
 // Loss is what was lost since the last check, as the client knows it and as the witnesses tell it.

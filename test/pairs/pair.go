@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"quorate/test/lab"
+	"quorate/witness/cluster"
 	"quorate/witness/entry"
 )
 
@@ -28,6 +29,7 @@ type Pair struct {
 	printed int            // how many of them the last check has seen
 	judged  map[int64]bool // rows that a check has found missing
 	kept    []int64        // see Loss
+	repairs []func()       // They end the current fault. Heal calls each of them once.
 }
 
 // Open returns a pair that is whole, and takes writes.
@@ -49,6 +51,9 @@ func Prepare(t testing.TB, o Options) *Pair {
 		m.BMC = l.BMC(t, i+1, m.Host)
 		hosts += fmt.Sprintf("- {name: h%d, site: site%[1]d, addresses: [%s], fence: [{level: 1, device: bmc%[1]d}]}\n", i+1, m.Host.IP())
 		devices += m.BMC.Device(fmt.Sprint("bmc", i+1)) + "\n"
+		if o.SmallDisks {
+			lab.SmallDisk(t, m.Dir)
+		}
 		if !o.TrueTime {
 			m.fakeTime(t)
 		}
@@ -70,6 +75,7 @@ hosts:
 type View struct {
 	State, Holder string
 	Epoch         uint64
+	Release       *cluster.Release
 	Members       []struct {
 		Name, Unfit   string
 		Fenced, Ready bool
@@ -106,6 +112,10 @@ func (p *Pair) PowerLoss(t testing.TB, m *Member) {
 // could take over. It returns the holder. It mends what it finds, since on a loaded machine a lease may end without a fault.
 func (p *Pair) Heal(t testing.TB) *Member {
 	t.Helper()
+	for _, repair := range p.repairs {
+		repair()
+	}
+	p.repairs = nil
 	for _, h := range p.Lab.Hosts() {
 		if h.Name()[0] == 'h' || h.Name()[0] == 'w' {
 			p.Lab.Heal(t, h)

@@ -21,16 +21,15 @@ func beside(t *testing.T) {
 	}
 }
 
-func TestCampaignSynchronous(t *testing.T) {
+func TestCampaign(t *testing.T) {
 	beside(t)
-	pairs.Campaign(t, func() pairs.Options {
-		return pairs.Options{Service: &service{driver: "synchronous: true, patience: 2s"}, Port: 3306}
-	})
-}
-
-func TestCampaignAsynchronous(t *testing.T) {
-	beside(t)
-	pairs.Campaign(t, func() pairs.Options { return pairs.Options{Service: &service{}, Port: 3306, Exact: exact(t)} })
+	pairs.Campaign(t,
+		pairs.Variant{Name: "synchronous", Options: func() pairs.Options {
+			return pairs.Options{Service: administered{&service{driver: "synchronous: true, patience: 2s"}}, Port: 3306}
+		}},
+		pairs.Variant{Name: "asynchronous", Options: func() pairs.Options {
+			return pairs.Options{Service: administered{&service{}}, Port: 3306, Exact: exact(t)}
+		}})
 }
 
 // gap is how many numbers a primary skips when it is promoted anew.

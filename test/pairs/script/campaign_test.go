@@ -20,7 +20,9 @@ import (
 
 // TestCampaign has a service that knows nothing of its peer: only the lease keeps two of it from writing to one disk.
 func TestCampaign(t *testing.T) {
-	pairs.Campaign(t, func() pairs.Options { return pairs.Options{Service: head{}, Port: 7000} })
+	pairs.Campaign(t, pairs.Variant{Name: "script", Options: func() pairs.Options {
+		return pairs.Options{Service: head{}, Port: 7000}
+	}})
 }
 
 // head is testdata/head.py.

@@ -11,19 +11,16 @@ import (
 	"quorate/test/pairs"
 )
 
-func TestCampaignSynchronous(t *testing.T) {
+func TestCampaign(t *testing.T) {
 	sample(t)
-	pairs.Campaign(t, func() pairs.Options {
-		return pairs.Options{Service: &service{settings: "appendonly yes\nappendfsync always", synchronous: true}, Port: port}
-	})
-}
-
-func TestCampaignAsynchronous(t *testing.T) {
-	sample(t)
-	pairs.Campaign(t, func() pairs.Options {
-		s := &service{settings: "appendonly yes"}
-		return pairs.Options{Service: s, Port: port, Exact: func(l pairs.Loss) error { return s.exact(t, l) }}
-	})
+	pairs.Campaign(t,
+		pairs.Variant{Name: "synchronous", Options: func() pairs.Options {
+			return pairs.Options{Service: administer("appendonly yes\nappendfsync always", true), Port: port}
+		}},
+		pairs.Variant{Name: "asynchronous", Options: func() pairs.Options {
+			s := administer("appendonly yes", false)
+			return pairs.Options{Service: s, Port: port, Exact: func(l pairs.Loss) error { return s.exact(t, l) }}
+		}})
 }
 
 // TestCutOffPrimaryTellsItsLoss has no power-off, so that the former primary has counted all that it took.

@@ -1,0 +1,122 @@
+//go:build integration
+
+package mariadb
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/pairs"
+)
+
+// administered adds the routine administration of a campaign to a service.
+type administered struct{ *service }
+
+func (s administered) Tasks() []pairs.Task {
+	return []pairs.Task{
+		{Name: "dump", Run: dump},
+		{Name: "backup", Run: backUp},
+		{Name: "snapshot", Run: s.lockForSnapshot},
+		{Name: "import", Run: s.importDump},
+		{Name: "grants", Run: s.changeGrants},
+		{Name: "password", Run: s.changePassword},
+		{Name: "settings", Run: s.changeSettings},
+		{Name: "optimize", Run: optimize},
+		{Name: "purge-logs", Run: s.purgeLogs},
+	}
+}
+
+func (administered) Shutdown(t testing.TB, m *pairs.Member) {
+	runTool(t, m, "mariadb-admin", "shutdown")
+}
+
+func (administered) StartCommand(m *pairs.Member) []string { return []string{"sh", m.Dir + "/start"} }
+
+func (s administered) Exclude(t testing.TB, replica *pairs.Member) (undo func()) {
+	s.root(t, replica, "STOP SLAVE")
+	return func() { s.root(t, replica, "START SLAVE") }
+}
+
+// runTool runs one of MariaDB's client programs as root on a member's host.
+func runTool(t testing.TB, m *pairs.Member, tool string, args ...string) string {
+	t.Helper()
+	return m.Host.Run(t, append([]string{tool, "--no-defaults", "--user=root", "--socket=" + m.Dir + "/s"}, args...)...)
+}
+
+func dump(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
+	m := primary.Pick(dice)
+	methods := []string{"--single-transaction --master-data=2", "--lock-all-tables --flush-logs"}
+	if m != primary {
+		methods = append(methods, "--single-transaction --dump-slave=2") // It stops the SQL thread meanwhile.
+	}
+	args := strings.Fields(methods[dice.IntN(len(methods))] + " --all-databases --routines --events --gtid")
+	t.Log("mariadb-dump on", m.Name, args)
+	must.NoError(t, lab.Has(runTool(t, m, "mariadb-dump", args...), "INSERT INTO `t`", "Dump completed"))
+}
+
+func backUp(t testing.TB, p *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
+	m, target := primary.Pick(dice), p.Lab.DataDir()+"/backup"
+	args := []string{
+		"mariadb-backup", "--defaults-file=" + m.Dir + "/my.cnf", "--backup", "--user=root", "--socket=" + m.Dir + "/s",
+		"--target-dir=" + target,
+	}
+	if m != primary {
+		args = append(args, "--slave-info", "--safe-slave-backup")
+	}
+	m.Host.Run(t, args...)
+	must.NoError(t, os.RemoveAll(target))
+}
+
+// lockForSnapshot blocks all commits for a whole ttl, as a backup by a file system snapshot does.
+func (s administered) lockForSnapshot(t testing.TB, p *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
+	s.root(t, primary.Pick(dice), fmt.Sprintf("FLUSH TABLES WITH READ LOCK; DO SLEEP(%f); UNLOCK TABLES", p.TTL.Seconds()))
+}
+
+// importDump restores a table of 20,000 rows from the output of mariadb-dump.
+func (s administered) importDump(t testing.TB, p *pairs.Pair, primary *pairs.Member, _ *rand.Rand) {
+	s.root(t, primary, `CREATE DATABASE IF NOT EXISTS archive;
+		CREATE TABLE IF NOT EXISTS archive.orders (PRIMARY KEY (id)) SELECT seq AS id, MD5(seq) AS note FROM seq_1_to_20000`)
+	file := lab.Write(t, p.Lab.DataDir(), "archive.sql", runTool(t, primary, "mariadb-dump", "--databases", "archive"))
+	runTool(t, primary, "mariadb", "--execute=source "+file)
+}
+
+func (s administered) changeGrants(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
+	grants := []string{"ALL PRIVILEGES ON *.*", "SUPER, READ_ONLY ADMIN ON *.*", "SELECT, INSERT ON shop.*"}
+	s.root(t, primary, fmt.Sprintf(`CREATE OR REPLACE USER dba@'%%' IDENTIFIED BY 'p%d'; GRANT %s TO dba@'%%';
+		FLUSH PRIVILEGES`, dice.Int(), grants[dice.IntN(len(grants))]))
+}
+
+// changePassword changes the password of the replication account, and the agents' password files.
+func (s administered) changePassword(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
+	password := fmt.Sprint("p", dice.Int())
+	s.root(t, primary, "ALTER USER replica@'%' IDENTIFIED BY '"+password+"'")
+	lab.Write(t, primary.Dir, "secret", password+"\n")
+	lab.Write(t, primary.Peer.Dir, "secret", password+"\n")
+}
+
+// changeSettings includes values that the agent warns about.
+func (s administered) changeSettings(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
+	settings := fmt.Sprintf(`SET GLOBAL max_connections = %d, GLOBAL slow_query_log = %d, GLOBAL wait_timeout = %d,
+		GLOBAL sync_binlog = %d, GLOBAL gtid_strict_mode = %d`,
+		50+dice.IntN(200), dice.IntN(2), 60+dice.IntN(600), dice.IntN(2), dice.IntN(2))
+	m := primary.Pick(dice)
+	t.Log("on", m.Name, strings.Fields(settings))
+	s.root(t, m, settings)
+}
+
+// optimize rebuilds the table that the client writes to.
+func optimize(t testing.TB, _ *pairs.Pair, primary *pairs.Member, _ *rand.Rand) {
+	runTool(t, primary, "mariadb-check", "--optimize", "shop")
+}
+
+// purgeLogs starts a new binary log, and deletes all that are older than the previous one.
+func (s administered) purgeLogs(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
+	m := primary.Pick(dice)
+	current := strings.Fields(runTool(t, m, "mariadb", "--skip-column-names", "--execute=SHOW MASTER STATUS"))[0]
+	s.root(t, m, "FLUSH BINARY LOGS; PURGE BINARY LOGS TO '"+current+"'")
+}

@@ -1,0 +1,148 @@
+package pairs
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/witness/cluster/forecast"
+)
+
+// checkInterval is a little longer than the time between two checks of an agent.
+const checkInterval = 1200 * time.Millisecond
+
+// round performs an administration task, injects a fault, repairs the pair and checks the result.
+func (c *campaign) round(t testing.TB) outcome {
+	o := outcome{fault: c.faults.draw(c.dice), fencing: c.fencing}
+	if len(c.tasks.all) > 0 {
+		task := c.tasks.draw(c.dice)
+		o.task = task.Name
+		c.administer(t, task)
+	}
+	primary := c.Heal(t)
+	victim := primary
+	if c.dice.IntN(4) == 0 && !o.fault.PrimaryOnly {
+		victim = primary.Peer
+	}
+	o.primary, o.victim = primary.Name, victim.Name
+	o.brief = c.dice.IntN(4) == 0 && !o.fault.Planned
+	t.Logf("%s fault %s on %s; %s is primary; brief: %t", clock(), o.fault.Name, o.victim, o.primary, o.brief)
+
+	c.inject(t, &o, primary, victim)
+	loss := c.Check(t)
+	o.lost = len(loss.Acked)
+	o.poweredOff = c.powerOffs()
+	for _, event := range c.events {
+		during := event.Epoch > o.epoch && !time.UnixMilli(event.Wall).After(o.ended)
+		if event.Kind == "granted" && during && event.Host == primary.Peer.Host.Name() {
+			o.successor = primary.Peer.Name
+		}
+	}
+	t.Logf("%s   forecast: %s %v in %.1f s; outcome: new primary %q, outage %.1f s, %d acknowledged rows lost %q",
+		clock(), o.forecast.Outcome, o.forecast.Candidates, o.forecast.Seconds,
+		o.successor, c.Client.Outage(o.began).Seconds(), o.lost, loss.Printed)
+	for _, violation := range o.violations() {
+		t.Errorf("%s on %s: %s\nThe forecast was: %s", o.fault.Name, o.victim, violation, o.forecast.Sentence)
+	}
+	return o
+}
+
+func clock() string { return time.Now().Format("15:04:05.000") }
+
+// administer performs a task. It must not move the primary, lose a write or power off a host.
+func (c *campaign) administer(t testing.TB, task Task) {
+	primary := c.Heal(t)
+	before := must.Get(c.View(t.Context()))(t)
+	t.Logf("%s task %s; %s is primary", clock(), task.Name, primary.Name)
+	task.Run(t, c.Pair, primary, c.dice)
+	lab.Sleep(t, checkInterval) // The agents must see the result of the task before the fault.
+	if loss := c.Check(t); len(loss.Acked) > 0 {
+		t.Errorf("%s has lost acknowledged rows: %v", task.Name, loss.Acked)
+	}
+	for _, event := range c.events {
+		isExpected := task.restartsPrimary && event.Host == primary.Host.Name()
+		if event.Kind == "granted" && event.Epoch > before.Epoch && !isExpected {
+			t.Errorf("%s has caused a promotion: %s", task.Name, event.Text)
+		}
+	}
+	if members := c.powerOffs(); len(members) > 0 {
+		t.Errorf("the hosts of %v were powered off during %s", members, task.Name)
+	}
+	if t.Failed() {
+		t.FailNow()
+	}
+}
+
+// inject records the forecast, starts the fault, and observes the pair until the fault is to end.
+func (c *campaign) inject(t testing.TB, o *outcome, primary, victim *Member) {
+	lab.Sleep(t, time.Duration(c.dice.Int64N(int64(c.TTL/3)))) // Any moment between two renewals.
+	duration := time.Duration(c.dice.Int64N(int64(c.TTL * 3 / 2)))
+	if o.fault.Prepare != nil {
+		o.fault.Prepare(t, c.Pair, victim)
+	}
+	o.epoch = must.Get(c.View(t.Context()))(t).Epoch
+	o.forecast = c.forecast(t, o.fault.scenario())
+	bystander := c.Service.PID(victim.Peer)
+	o.began = time.Now()
+	o.fault.Inject(t, c.Pair, victim, c.dice)
+	injected := time.Now()
+
+	switch {
+	case o.brief:
+		lab.Sleep(t, duration)
+	case !o.losesPrimary():
+		// By then the lease would have expired, had the fault kept the primary from renewing it.
+		o.resumed = c.awaitWrite(t, injected.Add(c.TTL*5/4), primary)
+	case o.forecast.Outcome == forecast.Automatic:
+		o.resumed = c.awaitWrite(t, o.began, primary.Peer)
+		lab.Sleep(t, c.TTL/10) // A former primary that is still open gets time to acknowledge a write.
+		if o.fault.Scenario != "" {
+			o.release = lab.Await(t, lab.Bound/4, "the state of the cluster", c.View).Release
+		}
+	default:
+		lab.Sleep(t, c.TTL*5/2) // An automatic failover takes at most the ttl and 4 s for self-fencing.
+	}
+	o.ended = time.Now()
+	o.bystanderStopped = !slices.Contains(must.Get(victim.Peer.Host.Pids())(t), bystander)
+}
+
+// awaitWrite reports whether a member acknowledges a write that starts after the given time.
+func (c *campaign) awaitWrite(t testing.TB, since time.Time, m *Member) bool {
+	return nil == lab.Until(t.Context(), lab.Bound/2, "a write", func(context.Context) error {
+		return c.Client.AckedSince(since, m.Name)
+	})
+}
+
+// forecast returns what the witnesses predict for a scenario, as `witnessctl cluster show` prints it.
+func (c *campaign) forecast(t testing.TB, scenario string) forecast.Scenario {
+	return lab.Await(t, lab.Bound/4, "a forecast", func(ctx context.Context) (forecast.Scenario, error) {
+		var body struct{ Forecast forecast.Forecast }
+		if err := c.Witnesses.Get(ctx, "/v1/clusters/"+Lease+"/overview?consistent=true", &body); err != nil {
+			return forecast.Scenario{}, err
+		}
+		for _, s := range body.Forecast.Scenarios {
+			if s.ID == scenario && s.Outcome != forecast.Unknown {
+				return s, nil
+			}
+		}
+		return forecast.Scenario{}, fmt.Errorf("the outcome of %s is unknown: %+v", scenario, body.Forecast)
+	})
+}
+
+// powerOffs returns the members whose BMC has cut the power since the previous call.
+func (c *campaign) powerOffs() (members []string) {
+	now := time.Now()
+	for _, m := range c.Members {
+		for _, event := range m.BMC.Events() {
+			if event.Event == "off" && event.At.After(c.powerChecked) && !event.At.After(now) {
+				members = append(members, m.Name)
+			}
+		}
+	}
+	c.powerChecked = now
+	return members
+}

@@ -1,0 +1,87 @@
+package pairs
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+)
+
+// Database is a service on which a campaign also performs routine administration. Its files are in
+// m.Dir, which is a small file system that the campaign can fill.
+type Database interface {
+	Service
+	// Tasks returns the routine work for this service, except for restarts.
+	Tasks() []Task
+	// Shutdown asks the server to exit cleanly.
+	Shutdown(t testing.TB, m *Member)
+	// StartCommand returns the command that starts the server and then exits.
+	StartCommand(m *Member) []string
+	// Exclude uses the server's own means to keep a replica from being promoted.
+	Exclude(t testing.TB, replica *Member) (undo func())
+}
+
+// Task is routine administration. It must not move the primary or block a later failover. Run
+// returns when the work is finished, and may leave changed settings and accounts behind.
+type Task struct {
+	Name string
+	Run  func(t testing.TB, p *Pair, primary *Member, dice *rand.Rand)
+
+	// restartsPrimary allows the same primary to be promoted again in a new epoch.
+	restartsPrimary bool
+}
+
+// restarts are the tasks that work alike for every [Database].
+var restarts = []Task{
+	{Name: "restart-replica", Run: func(t testing.TB, p *Pair, primary *Member, _ *rand.Rand) {
+		p.shutdown(t, primary.Peer) // Its agent starts it again.
+		p.awaitServer(t, primary.Peer)
+	}},
+	{Name: "restart-replica-agent", Run: func(t testing.TB, _ *Pair, primary *Member, _ *rand.Rand) {
+		primary.Peer.Agent.Stop(t)
+		primary.Peer.StartAgent(t)
+	}},
+	{Name: "restart-in-maintenance", restartsPrimary: true, Run: restartInMaintenance},
+}
+
+// restartInMaintenance restarts the primary, and half of the time the replica before it.
+func restartInMaintenance(t testing.TB, p *Pair, primary *Member, dice *rand.Rand) {
+	p.setMaintenance(t, "pause")
+	for _, m := range []*Member{primary.Peer, primary}[dice.IntN(2):] {
+		p.shutdown(t, m)
+		must.Get(m.Host.Exec(t.Context(), m.Command(p.Service.(Database).StartCommand(m)...)))(t)
+		p.awaitServer(t, m)
+	}
+	p.setMaintenance(t, "resume")
+}
+
+func (p *Pair) setMaintenance(t testing.TB, verb string) {
+	t.Helper()
+	p.Witnesses.Ctl(t, "cluster", verb, Lease, "--by", "anna", "--reason", "maintenance")
+}
+
+func (p *Pair) shutdown(t testing.TB, m *Member) {
+	pid := p.Service.PID(m)
+	p.Service.(Database).Shutdown(t, m)
+	lab.WaitFor(t, lab.Bound, "the server of "+m.Name+" to exit", func() bool {
+		return !slices.Contains(must.Get(m.Host.Pids())(t), pid)
+	})
+}
+
+func (p *Pair) awaitServer(t testing.TB, m *Member) {
+	lab.Wait(t, lab.Bound, "the server of "+m.Name+" to start", func(ctx context.Context) error {
+		_, err := m.rows(ctx, p.Service)
+		return err
+	})
+}
+
+// Pick returns the member or its peer, at random.
+func (m *Member) Pick(dice *rand.Rand) *Member {
+	if dice.IntN(2) == 0 {
+		return m.Peer
+	}
+	return m
+}
