@@ -16,7 +16,7 @@ import (
 type peer struct {
 	client *client
 	route  route
-	state  state // The last answer: INFO, the ports and the connection to the peer's source.
+	state  state // The last answer: INFO, the ports, the mark and the connection to its source.
 }
 
 // Tend queries the other members, and looks for the reason if a replica's link is down. It changes
@@ -79,7 +79,7 @@ func (p *peer) refresh(ctx context.Context, e lease.Endpoint) error {
 	ctx, cancel := context.WithTimeout(ctx, networkTimeout)
 	defer cancel()
 	info := command{"INFO", "server", "replication"}
-	replies, err := p.client.query(ctx, anyRun, info, command{"CONFIG", "GET", "port", "tls-port"}, listSource)
+	replies, err := p.client.query(ctx, anyRun, info, command{"CONFIG", "GET", "port", "tls-port"}, listSource, getMark)
 	if err != nil {
 		return err
 	}
@@ -87,6 +87,7 @@ func (p *peer) refresh(ctx context.Context, e lease.Endpoint) error {
 		return err
 	}
 	p.state = state{info: parseInfo(replies[0]), settings: parseSettings(replies[1])}
+	p.state.setMark(replies[3])
 	if sources := parseClients(replies[2]); len(sources) > 0 {
 		p.state.source = sources[0]
 	}

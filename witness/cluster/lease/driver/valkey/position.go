@@ -124,9 +124,11 @@ func (st state) position() lease.Position {
 // replicaPosition returns the position of a replica. After a manual REPLICAOF NO ONE, that includes
 // the point at which the server left the primary's history.
 func (s *server) replicaPosition(st state) lease.Position {
+	self := s.members().Self.Member
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at := st.position()
+	s.raiseAfterShutdown(st, at, self)
 	if from := st.previous(); at != nil && from.offset > 0 && st.live().history == s.strayHistory {
 		at[from.history] = max(at[from.history], from.offset)
 	}

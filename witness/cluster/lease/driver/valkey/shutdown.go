@@ -1,0 +1,77 @@
+package valkey
+
+import (
+	"io"
+	"os"
+	"regexp"
+	"strings"
+
+	"quorate/witness/cluster/lease"
+)
+
+// maxLogTail is how much of the server's log is searched for its last shutdown.
+const maxLogTail = 256 << 10
+
+// raiseAfterShutdown raises the position of a former primary that has restarted from its
+// append-only file. Its mark is up to a second older than its data, so its replicas would appear to
+// be ahead, and it could not be promoted again after a restart in maintenance mode.
+//
+// A primary that was shut down cleanly has on disk all that it ever sent, and therefore has reached
+// the offset of each replica. Comparing the marks rules out that an older file was put in its place.
+// The caller holds s.mu.
+func (s *server) raiseAfterShutdown(st state, at lease.Position, self string) {
+	isFromMark := at[st.beyond()] > 0 && st.hasAOF()
+	if !isFromMark || st.mark.By != self || !wasShutDownAsPrimary(readLogTail(st), st.info["process_id"]) {
+		return
+	}
+	for _, p := range s.peers {
+		theirs := p.state.live()
+		sameHistory := at[theirs.history] > 0 && p.state.mark.Position[theirs.history] > 0
+		if sameHistory && !p.state.isPrimary() && at.Covers(p.state.mark.Position) {
+			at[theirs.history] = max(at[theirs.history], theirs.offset)
+		}
+	}
+}
+
+// readLogTail returns the end of the server's log file, or "" if there is none.
+func readLogTail(st state) string {
+	f, err := os.Open(st.path(st.settings["logfile"]))
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	info, err := f.Stat()
+	if err != nil || !info.Mode().IsRegular() {
+		return ""
+	}
+	text, _ := io.ReadAll(io.NewSectionReader(f, max(0, info.Size()-maxLogTail), maxLogTail))
+	return string(text)
+}
+
+// logLine matches the process ID, the role and the text of a line. Children have the role C.
+var logLine = regexp.MustCompile(`(?m)^(\d+):([MS]) (.*)$`)
+
+// wasShutDownAsPrimary reports whether the process before the running one was a primary that wrote
+// its whole append-only file and then exited. Only the log records that.
+func wasShutDownAsPrimary(log, runningPID string) bool {
+	var flushed, exited, failing bool
+	lastPID := ""
+	for _, line := range logLine.FindAllStringSubmatch(log, -1) {
+		pid, role, text := line[1], line[2], line[3]
+		switch {
+		case pid == runningPID:
+		case pid != lastPID: // The first line of a process is about its start.
+			lastPID = pid
+			flushed, exited, failing = false, false, false
+		case strings.Contains(text, "Calling fsync() on the AOF file"):
+			flushed = role == "M"
+		case strings.Contains(text, "AOF write error looks solved"):
+			failing = false
+		case strings.Contains(text, "writing to the AOF file"), strings.Contains(text, "fsync the AOF file"):
+			failing = true
+		case strings.Contains(text, "is now ready to exit"):
+			exited = true
+		}
+	}
+	return flushed && exited && !failing
+}
