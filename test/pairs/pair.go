@@ -105,8 +105,12 @@ func (p *Pair) PowerLoss(t testing.TB, m *Member) {
 	t.Helper()
 	p.Lab.Isolate(t, m.Host)
 	m.Host.KillAll(t)
+	m.clearFirewall(t)
 	m.reboot(t)
 }
+
+// clearFirewall removes the rules that the agent has added, because they do not survive a reboot.
+func (m *Member) clearFirewall(t testing.TB) { m.Host.Run(t, "nft", "flush", "ruleset") }
 
 // Heal ends all faults and does what an operator would, until the pair is whole: a holder takes writes, and the other member
 // could take over. It returns the holder. It mends what it finds, since on a loaded machine a lease may end without a fault.
@@ -153,6 +157,7 @@ func (p *Pair) mend(ctx context.Context, t testing.TB, m, holder *Member, fenced
 	switch {
 	case fenced || m.BMC.Power(t) == "Off":
 		m.Host.KillAll(t) // an agent that was started as the power went
+		m.clearFirewall(t)
 		if !fenced {
 			m.BMC.Press(t, "On")
 		} else if _, err := p.Witnesses.Try(ctx, "fence", "on", m.Host.Name(), "--by", "anna", "--reason", "repaired"); err != nil {

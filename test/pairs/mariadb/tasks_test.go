@@ -3,11 +3,16 @@
 package mariadb
 
 import (
+	"context"
+	"database/sql"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"strings"
 	"testing"
+
+	"github.com/go-sql-driver/mysql"
 
 	"quorate/test/lab"
 	"quorate/test/must"
@@ -15,7 +20,34 @@ import (
 )
 
 // administered adds the routine administration of a campaign to a service.
+// Its client connects over TCP and calls a procedure that root has defined, so read_only does not stop it.
 type administered struct{ *service }
+
+const clientAccount = `SET sql_log_bin = 0;
+CREATE USER IF NOT EXISTS client@'%';
+GRANT EXECUTE ON shop.* TO client@'%';
+CREATE DEFINER = root@localhost PROCEDURE IF NOT EXISTS shop.put(n BIGINT) ` +
+	"EXECUTE IMMEDIATE CONCAT('INSERT INTO t VALUES (', n, ')');\n"
+
+func (s administered) SetUp(t testing.TB, m *pairs.Member) string {
+	s.options = "init_file = " + lab.Write(t, m.Dir, "client.sql", clientAccount)
+	config := must.Get(mysql.ParseDSN("client@tcp(" + m.Host.IP() + ":3306)/shop"))(t)
+	config.DialFunc = m.Host.DialContext
+	client := sql.OpenDB(must.Get(mysql.NewConnector(config))(t))
+	t.Cleanup(func() { client.Close() })
+	s.pools.Store("client"+m.Dir, client)
+	return s.service.SetUp(t, m)
+}
+
+func (s administered) Write(ctx context.Context, m *pairs.Member, row int64) error {
+	conn, err := s.as("client", m).Conn(ctx)
+	if err != nil {
+		return errors.Join(err, pairs.ErrRefused)
+	}
+	defer conn.Close()
+	_, err = conn.ExecContext(ctx, fmt.Sprintf("CALL put(%d)", row))
+	return err
+}
 
 func (s administered) Tasks() []pairs.Task {
 	return []pairs.Task{
