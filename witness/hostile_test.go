@@ -214,9 +214,9 @@ func orders() []entry.Entry {
 		access.SignOut{Of: "t1", Began: []int64{1 << 60}},
 		cluster.ReleaseDone{Index: 1},
 		recovery.Stop{Execution: 37},
+		lease.SetMaintenance{Cluster: "db2", Enabled: true, By: "anna", Reason: "x"},
 	} {
 		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})
-		lease.SetMaintenance{Cluster: "db2", Enabled: true, By: "anna", Reason: "x"},
 	}
 	return log
 }

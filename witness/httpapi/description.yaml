@@ -309,7 +309,7 @@ units:
     BackupBody.last, Who.until, SessionBody.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from,
     Alert.since, Attention.since, Alert.raised, Alert.ended, AlertDelivery.first, AlertDelivery.last]
   unix-seconds: [Certificate.from, Certificate.until, CheckResult.expires, CheckResult.backed_up]
-  milliseconds: [EpochBody.valid, heartbeat_ms, Call.uptime, BatchCall.uptime, ReleaseCall.uptime]
+  milliseconds: [EpochBody.valid, heartbeat_ms, Call.uptime, BatchCall.uptime, ReleaseCall.uptime, FailsafeReport.remaining]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
     HolderLease.left, LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, RunRow.seconds,
