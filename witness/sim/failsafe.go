@@ -133,12 +133,12 @@ func (w *world) declareFailsafe() witness.Config {
 	return cfg
 }
 
-// miswireDevices connects the fence devices to nothing. They are never tested, so only the time
+// miswireDevices connects the fence devices to running machines outside the cluster. Only the time
 // that the witnesses wait for an untested device prevents two primaries.
 func (w *world) miswireDevices() {
 	if w.opt.Failsafe && w.services[0].wrongDevices {
 		for _, h := range w.hosts {
-			h.socket = &socket{}
+			h.socket = &socket{on: true}
 		}
 	}
 }
@@ -186,7 +186,13 @@ func (w *world) cutOffPrimary() {
 	h := w.hostOfWriter()
 	w.trace("fault: %s is cut off from the witnesses", h.name)
 	w.setCutOff(h, true)
-	if w.chance(2) {
+	if s := w.services[0]; w.chance(2) {
+		// The replies become slow just before the lease expires.
+		ttl := lease.TTL(w.prev.Cluster(s.name).Spec)
+		w.unlessCalm(w.between(ttl/2, ttl*3/4), func() { s.replyDelay = w.between(ttl/2, ttl*3/4) })
+		w.after(3*ttl, nil, func() { s.replyDelay = 0 })
+	}
+	if w.services[0].wrongDevices || w.chance(2) {
 		for _, n := range w.nodes {
 			w.net.cutBMC[n.id][h.place] = false
 		}
