@@ -20,6 +20,8 @@ export function Cluster({ names: [name] }) {
         ${facts({
           Primary: c.holder ? c.holder + (c.held_for ? `, for ${span(Math.round(c.held_for))}` : '') : 'nobody', Epoch: `${c.epoch}`, Kind: c.kind,
           Lease: c.pending_fence ? 'dead' : lease && span(lease.ttl) + (lease.left ? `, ${span(Math.round(lease.left))} left` : ''),
+          Maintenance: c.maintenance && `started by ${c.maintenance.by}: ${c.maintenance.reason}`,
+          Failsafe: c.failsafe && `${c.failsafe.available ? 'available' : 'unavailable'}: ${c.failsafe.why}`,
         })}
         <details><summary>The rules behind it</summary><p>${got(explain)?.sentence}</p>${rules(got(explain)?.findings)}</details>`}<//>
       <${Section} title="What would happen now" of=${overview} command=${shell('cluster', 'show', name)}>${() => html`
@@ -38,7 +40,8 @@ export function Cluster({ names: [name] }) {
           Member: m => html`${m.name} <small>${m.host && 'on ' + m.host}</small>`, Role: m => m.role,
           State: m => html`${mark(m.fenced ? 'fenced' : m.ready ? 'ready' : 'unfit')} ${m.unfit || m.state}`,
           Lag: m => m.role == 'replica' && m.lag != null && amount(m.lag, got(lag)?.unit ?? ''),
-        }} />`}<//>
+        }} />
+          ${c.members.flatMap(m => (m.warnings ?? []).map(text => html`<p>${mark('warning')} ${m.name}: ${text}</p>`))}`}<//>
         <${Section} title="Lag" of=${lag} command=${shell('cluster', 'lag', name)}>${charts}<//>
       </div>
       <div class="pair">
