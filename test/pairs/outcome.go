@@ -61,6 +61,9 @@ func (o *outcome) violations() []string {
 			report("the host of %s was powered off although the cluster uses self-fencing", member)
 		}
 	}
+	if o.release != nil && o.release.Grade.Proves() && !slices.Contains(o.poweredOff, o.victim) {
+		report("the witnesses have recorded a power-off of %s, but its BMC has not", o.victim)
+	}
 	if o.bystanderStopped {
 		report("the healthy server of the other member was stopped")
 	}

@@ -19,6 +19,7 @@ func TestViolations(t *testing.T) {
 		o.victim = "b"
 		o.successor = ""
 		o.poweredOff = nil
+		o.release = nil
 	}
 	manual := func(o *outcome) { o.forecast.Outcome = forecast.Manual }
 	brief := func(o *outcome) { o.brief = true }
@@ -37,6 +38,7 @@ func TestViolations(t *testing.T) {
 		{changes{func(o *outcome) { o.poweredOff = []string{"a", "b"} }}, "healthy host of b"},
 		{changes{func(o *outcome) { o.fault.Effect = LosesServer }}, "healthy host of a"},
 		{changes{func(o *outcome) { o.fencing = cluster.FencingSelf }}, "uses self-fencing"},
+		{changes{func(o *outcome) { o.poweredOff = nil }}, "its BMC has not"},
 		{changes{func(o *outcome) { o.bystanderStopped = true }}, "healthy server"},
 		{changes{standbyFault, func(o *outcome) { o.successor = "b" }}, "the primary was healthy"},
 		{changes{standbyFault, noFailover}, "stopped accepting writes"},

@@ -85,7 +85,7 @@ func (c *campaign) inject(t testing.TB, o *outcome, primary, victim *Member) {
 		o.fault.Prepare(t, c.Pair, victim)
 	}
 	o.epoch = must.Get(c.View(t.Context()))(t).Epoch
-	o.forecast = c.forecast(t, o.fault.scenario())
+	o.forecast = c.forecast(t, o.fault)
 	bystander := c.Service.PID(victim.Peer)
 	o.began = time.Now()
 	o.fault.Inject(t, c.Pair, victim, c.dice)
@@ -117,19 +117,24 @@ func (c *campaign) awaitWrite(t testing.TB, since time.Time, m *Member) bool {
 	})
 }
 
-// forecast returns what the witnesses predict for a scenario, as `witnessctl cluster show` prints it.
-func (c *campaign) forecast(t testing.TB, scenario string) forecast.Scenario {
+// forecast returns what the witnesses predict for a fault, as `witnessctl cluster show` prints it.
+// Unless the fault has prepared otherwise, the pair is healthy and a host failure must be automatic.
+// The function waits for that, because one late renewal changes the forecast for a moment.
+func (c *campaign) forecast(t testing.TB, f Fault) forecast.Scenario {
 	return lab.Await(t, lab.Bound/4, "a forecast", func(ctx context.Context) (forecast.Scenario, error) {
 		var body struct{ Forecast forecast.Forecast }
 		if err := c.Witnesses.Get(ctx, "/v1/clusters/"+Lease+"/overview?consistent=true", &body); err != nil {
 			return forecast.Scenario{}, err
 		}
+		if f.Prepare == nil && body.Forecast.Outcome != forecast.Failover {
+			return forecast.Scenario{}, fmt.Errorf("a healthy pair would not fail over: %s", body.Forecast.Sentence)
+		}
 		for _, s := range body.Forecast.Scenarios {
-			if s.ID == scenario && s.Outcome != forecast.Unknown {
+			if s.ID == f.scenario() && s.Outcome != forecast.Unknown {
 				return s, nil
 			}
 		}
-		return forecast.Scenario{}, fmt.Errorf("the outcome of %s is unknown: %+v", scenario, body.Forecast)
+		return forecast.Scenario{}, fmt.Errorf("the outcome of %s is unknown: %+v", f.scenario(), body.Forecast)
 	})
 }
 
