@@ -298,19 +298,27 @@ func TestTLSReplication(t *testing.T) {
 	}
 }
 
-// A primary that is restarted in maintenance mode is promoted again only if it covers its replica.
+// A primary that has restarted is promoted again only if it covers its replica.
 func TestRestartedPrimaryCoversItsReplica(t *testing.T) {
-	for signal, want := range map[syscall.Signal]bool{syscall.SIGTERM: true, syscall.SIGKILL: false} {
-		t.Run(signal.String(), func(t *testing.T) {
-			a, b := pair(t, "appendonly yes")
+	for _, c := range []struct {
+		signal syscall.Signal
+		fsync  string
+		covers bool
+	}{
+		{syscall.SIGTERM, "everysec", true},
+		{syscall.SIGKILL, "everysec", false},
+		{syscall.SIGKILL, "always", true},
+	} {
+		t.Run(c.signal.String()+", "+c.fsync, func(t *testing.T) {
+			a, b := pair(t, "appendonly yes\nappendfsync "+c.fsync)
 			a.check()
 			a.do("SET", "k", "after the last mark")
 			b.waitFor(a)
-			a.signal(signal)
+			a.signal(c.signal)
 			a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
 			must.NoError(t, a.Start(t.Context()))
 			a.status(fit)
-			if own, replica := a.check().Position, b.check().Position; own.Covers(replica) != want {
+			if own, replica := a.check().Position, b.check().Position; own.Covers(replica) != c.covers {
 				t.Errorf("the former primary has %s, and its replica has %s", own, replica)
 			}
 		})

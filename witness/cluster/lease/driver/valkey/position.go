@@ -30,6 +30,8 @@ const (
 type mark struct {
 	By       string         `json:"by,omitempty"` // The member that wrote the mark.
 	Position lease.Position `json:"position"`
+	// Synced means that the primary was syncing each write to its disk before replicating it.
+	Synced bool `json:"synced,omitempty"`
 }
 
 var historyName = regexp.MustCompile(`^([0-9a-f]{40}|beyond-[0-9a-f]{8}|empty)$`)
@@ -128,7 +130,7 @@ func (s *server) replicaPosition(st state) lease.Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	at := st.position()
-	s.raiseAfterShutdown(st, at, self)
+	s.raiseAfterRestart(st, at, self)
 	if from := st.previous(); at != nil && from.offset > 0 && st.live().history == s.strayHistory {
 		at[from.history] = max(at[from.history], from.offset)
 	}
@@ -147,6 +149,7 @@ func (st state) durablePosition() lease.Position {
 // A snapshot contains the offset, so without an append-only file only a change of histories matters.
 func (st state) nextMark(member string) (next mark, changed bool) {
 	next = mark{By: member, Position: st.position()}
+	next.Synced = st.settings["appendfsync"] == "always" && st.settings["no-appendfsync-on-rewrite"] == "no"
 	if member == "" {
 		next.By = st.mark.By
 	}

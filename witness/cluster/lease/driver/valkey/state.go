@@ -82,7 +82,7 @@ var (
 		"masteruser", "masterauth", "min-replicas-to-write", "min-replicas-max-lag", "replica-priority",
 		"replica-read-only", "replica-serve-stale-data", "replica-ignore-maxmemory", "tls-port", "tls-replication",
 		"tls-cert-file", "tls-key-file", "tls-client-cert-file", "tls-client-key-file", "tls-ca-cert-file",
-		"tls-ca-cert-dir", "appenddirname", "logfile",
+		"tls-ca-cert-dir", "appenddirname", "logfile", "appendfsync", "no-appendfsync-on-rewrite",
 	}
 
 	getMark      = command{"GET", markKey}

@@ -12,16 +12,20 @@ import (
 // maxLogTail is how much of the server's log is searched for its last shutdown.
 const maxLogTail = 256 << 10
 
-// raiseAfterShutdown raises the position of a former primary that has restarted from its
+// raiseAfterRestart raises the position of a former primary that has restarted from its
 // append-only file. Its mark is up to a second older than its data, so its replicas would appear to
-// be ahead, and it could not be promoted again after a restart in maintenance mode.
+// be ahead. No member could then be promoted in maintenance mode, or if the primary was alone.
 //
-// A primary that was shut down cleanly has on disk all that it ever sent, and therefore has reached
-// the offset of each replica. Comparing the marks rules out that an older file was put in its place.
+// A primary that synced every write or was shut down cleanly has on disk all that it ever sent, and
+// therefore has reached the offset of each replica. Comparing the marks rules out that an older file
+// was put in its place.
 // The caller holds s.mu.
-func (s *server) raiseAfterShutdown(st state, at lease.Position, self string) {
+func (s *server) raiseAfterRestart(st state, at lease.Position, self string) {
 	isFromMark := at[st.beyond()] > 0 && st.hasAOF()
-	if !isFromMark || st.mark.By != self || !wasShutDownAsPrimary(readLogTail(st), st.info["process_id"]) {
+	if !isFromMark || st.mark.By != self {
+		return
+	}
+	if !st.mark.Synced && !wasShutDownAsPrimary(readLogTail(st), st.info["process_id"]) {
 		return
 	}
 	for _, p := range s.peers {
