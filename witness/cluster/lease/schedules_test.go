@@ -33,6 +33,8 @@ type server struct {
 	until        entry.Time // of its lease
 	alone        bool       // it does not wait for a replica
 	hung         bool       // the agent, not the database
+	stalled      bool       // A promotion does not finish, because the server is applying its backlog.
+	opened       uint64     // The last epoch in which it accepted writes.
 	report       lease.Report
 }
 
@@ -46,12 +48,16 @@ type schedule struct {
 	renewed map[int64]entry.Time
 	late    []lease.Said              // entries on their way
 	acked   map[string]lease.Position // by lease
+
+	rollbacks int // Promotions that the witnesses cancelled because they were overdue.
 }
 
-// TestSchedules plays shards with late and lost calls, cuts, agents that hang and devices that fail. There are never two writers,
-// a synchronous holder has all that was acknowledged, and when all is well again somebody writes.
+// TestSchedules runs two clusters through late and lost requests, partitions, hung agents, failing fence
+// devices, stalled promotions and maintenance mode. There must never be two primaries, a synchronous
+// primary must have every acknowledged write, and each cluster must have a primary after the repairs.
 func TestSchedules(t *testing.T) {
 	moves, forecasts := uint64(0), map[string]int{}
+	rollbacks := 0
 	memlog.Seeds(t, *seed, *schedules, func(seed uint64) {
 		s := &schedule{Rand: rand.New(rand.NewPCG(seed, 1)), down: map[string]string{}, renewed: map[int64]entry.Time{}, acked: map[string]lease.Position{"one": {}, "two": {}}}
 		s.spec, s.sync = spec("one", "abc"[:2+s.IntN(2)]), s.IntN(3) > 0
@@ -72,8 +78,10 @@ func TestSchedules(t *testing.T) {
 			s.step(true)
 		}
 		for _, m := range s.servers {
-			m.hung = false
+			m.hung, m.stalled = false, false
+			s.setMaintenance(m, false)
 		}
+		rollbacks += s.rollbacks
 		for range 100 {
 			clear(s.down)
 			s.step(false)
@@ -88,6 +96,9 @@ func TestSchedules(t *testing.T) {
 	})
 	if t.Log(forecasts); (moves < 3**schedules || min(forecasts[forecast.Failover], forecasts[forecast.Down]) == 0) && *seed == 0 {
 		t.Errorf("only %d grants", moves)
+	}
+	if t.Log(rollbacks, "rollbacks"); rollbacks == 0 && *seed == 0 {
+		t.Error("no promotion was rolled back")
 	}
 }
 
@@ -129,7 +140,15 @@ func (s *schedule) fault() {
 		delete(s.down, m.host)
 	case n < 24:
 		m.hung = false
+	case n < 27:
+		m.stalled = s.IntN(2) == 0
+	case n < 28:
+		s.setMaintenance(m, s.IntN(4) == 0)
 	}
+}
+
+func (s *schedule) setMaintenance(m *server, enabled bool) {
+	s.Must(lease.SetMaintenance{Cluster: m.who[:3], Enabled: enabled, By: "anna", Reason: "upgrade"})
 }
 
 func (s *schedule) step(hostile bool) {
@@ -214,6 +233,7 @@ func (s *schedule) call(m *server, hostile bool) {
 	call := s.said(m.who, *r)
 	call.Release, call.Epoch = m.epoch != 0 && m.spent == m.epoch, m.epoch
 	call.Acquire = !call.Release && !m.writes
+	call.Unused = call.Release && m.opened != m.epoch
 	fate := s.IntN(12)
 	if s.down[m.host] == "cut" || hostile && fate == 0 {
 		return
@@ -254,8 +274,14 @@ func (s *schedule) obey(m *server, call *lease.Said, a lease.Answer) {
 	case call.Release:
 		m.epoch, r.Mode, r.Seq = 0, "", r.Seq+1
 	case a.Do == lease.Release:
+		if a.RollBack {
+			s.rollbacks++
+		}
 		m.writes, m.epoch, m.spent = false, a.Epoch, a.Epoch
+	case a.Holds && !m.writes && m.stalled:
+		m.epoch, m.until = a.Epoch, s.Now()+ttl
 	case a.Holds && !m.writes:
+		m.opened = a.Epoch
 		m.writes, m.epoch, m.until, m.alone = true, a.Epoch, s.Now()+ttl, true
 		if s.sync {
 			r.Mode, r.Seq = lease.Alone, r.Seq+1
