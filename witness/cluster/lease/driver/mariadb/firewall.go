@@ -3,11 +3,13 @@ package mariadb
 import (
 	"crypto/sha256"
 	"encoding/binary"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"net/netip"
 	"regexp"
 	"slices"
+	"strings"
 
 	"github.com/google/nftables"
 	"github.com/google/nftables/expr"
@@ -21,11 +23,13 @@ type firewall struct {
 	admitted []netip.Prefix
 }
 
+const tablePrefix = "quorate"
+
 var notInTableName = regexp.MustCompile(`[^A-Za-z0-9_]+`)
 
 // firewall names the table after the data directory, so that each server on a host has its own.
 func (s *server) firewall() firewall {
-	name := "quorate" + notInTableName.ReplaceAllString(s.path("."), "-")
+	name := tablePrefix + notInTableName.ReplaceAllString(s.path("."), "-")
 	name = name[:min(len(name), 255)]
 	return firewall{&nftables.Table{Family: nftables.TableFamilyINet, Name: name}, s.replicaClients}
 }
@@ -40,21 +44,29 @@ func (f firewall) chain() *nftables.Chain {
 	}
 }
 
+func describe(l listener) string {
+	return fmt.Sprintf("MariaDB is not the primary (%s", digest(l.addresses, l.ports))
+}
+
+func digest(values ...any) string {
+	sum := sha256.Sum256(fmt.Append(nil, values...))
+	return hex.EncodeToString(sum[:4])
+}
+
 // comment identifies the configuration that the rules were made for.
-func (f firewall) comment(l listener) []byte {
-	sum := sha256.Sum256(fmt.Append(nil, l.addresses, l.ports, f.admitted))
-	return userdata.AppendString(nil, userdata.TypeComment, fmt.Sprintf("MariaDB is not the primary (%x)", sum[:4]))
-}
+func (f firewall) comment(l listener) string { return describe(l) + "-" + digest(f.admitted) + ")" }
 
-func (f firewall) isClosed(l listener) bool {
+// currentComment returns the comment of the installed rules, or "" if there are none.
+func (f firewall) currentComment() string {
 	rules, err := new(nftables.Conn).GetRules(f.table, f.chain())
-	return err == nil && len(rules) > 0 && slices.Equal(rules[len(rules)-1].UserData, f.comment(l))
+	if err != nil || len(rules) == 0 {
+		return ""
+	}
+	comment, _ := userdata.GetString(rules[len(rules)-1].UserData, userdata.TypeComment)
+	return comment
 }
 
-func (f firewall) exists() (bool, error) {
-	tables, err := new(nftables.Conn).ListTablesOfFamily(f.table.Family)
-	return slices.ContainsFunc(tables, func(t *nftables.Table) bool { return t.Name == f.table.Name }), err
-}
+func (f firewall) isClosed(l listener) bool { return f.currentComment() == f.comment(l) }
 
 // close rejects every packet to the listener, including those of established connections. It exempts
 // agents, admitted networks and the established connections from replicaPorts. It answers with a TCP
@@ -65,8 +77,9 @@ func (f firewall) close(l listener, replicaPorts []uint16) error {
 	c.DelTable(f.table)
 	c.AddTable(f.table)
 	chain := c.AddChain(f.chain())
+	comment := userdata.AppendString(nil, userdata.TypeComment, f.comment(l))
 	add := func(parts ...[]expr.Any) {
-		c.AddRule(&nftables.Rule{Table: f.table, Chain: chain, Exprs: slices.Concat(parts...), UserData: f.comment(l)})
+		c.AddRule(&nftables.Rule{Table: f.table, Chain: chain, Exprs: slices.Concat(parts...), UserData: comment})
 	}
 	// Accepting a packet here does not exempt it from the rules of other tables.
 	accept := []expr.Any{&expr.Verdict{Kind: expr.VerdictAccept}}
@@ -90,19 +103,25 @@ func (f firewall) close(l listener, replicaPorts []uint16) error {
 	return c.Flush()
 }
 
-// open removes the table. It succeeds on a machine where the agent cannot use nftables at all.
-func (f firewall) open() error {
-	exists, err := f.exists()
-	for _, unavailable := range []error{unix.EPERM, unix.EPROTONOSUPPORT, unix.EAFNOSUPPORT, unix.EOPNOTSUPP, unix.EINVAL} {
-		if errors.Is(err, unavailable) {
-			return nil
-		}
-	}
-	if !exists {
+// open removes the table, and any other table that an agent made for the same listener before the data
+// directory was changed. It succeeds on a machine where the agent cannot use nftables at all.
+func (f firewall) open(l listener) error {
+	c := new(nftables.Conn)
+	tables, err := c.ListTablesOfFamily(f.table.Family)
+	unavailable := []error{unix.EPERM, unix.EPROTONOSUPPORT, unix.EAFNOSUPPORT, unix.EOPNOTSUPP, unix.EINVAL}
+	if slices.ContainsFunc(unavailable, func(cause error) bool { return errors.Is(err, cause) }) {
+		return nil
+	} else if err != nil {
 		return err
 	}
-	c := new(nftables.Conn)
-	c.DelTable(f.table)
+	for _, table := range tables {
+		if !strings.HasPrefix(table.Name, tablePrefix+"-") {
+			continue
+		}
+		if table.Name == f.table.Name || strings.HasPrefix(firewall{table: table}.currentComment(), describe(l)) {
+			c.DelTable(c.AddTable(table)) // Adding the table first lets the deletion succeed.
+		}
+	}
 	return c.Flush()
 }
 

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	"github.com/google/nftables"
 	"golang.org/x/sys/unix"
 )
 
@@ -26,6 +27,8 @@ import (
 type gate struct {
 	// mu keeps a check that has seen a read-only server from closing the gate after Promote.
 	mu sync.Mutex
+	// opened reports that Promote was the last to change the gate.
+	opened bool
 	// listener is where the server listened when it was last seen.
 	listener *listener
 	// failure says why the gate could not be closed the last time.
@@ -61,6 +64,7 @@ func (s *server) closeStopped(ctx context.Context) {
 	file, err := s.options(ctx, optionsMaxAge)
 	s.gate.mu.Lock()
 	defer s.gate.mu.Unlock()
+	s.gate.opened = false
 	if s.gate.listener != nil {
 		err = s.firewall().close(*s.gate.listener, nil)
 	} else if err == nil {
@@ -89,6 +93,9 @@ func (s *server) closeUnlessPrimary(ctx context.Context) {
 	defer s.gate.mu.Unlock()
 	s.gate.listener = new(parseListener(st.vars))
 	if st.primary() {
+		if s.gate.opened { // A reload of saved firewall rules may have restored the table.
+			_ = s.firewall().open(*s.gate.listener) // The next call tries again.
+		}
 		return
 	}
 	if now, err := show(ctx, s.db, "SHOW GLOBAL VARIABLES LIKE 'read_only'"); err != nil || now["read_only"] == "OFF" {
@@ -105,7 +112,7 @@ func (s *server) closeUnlessPrimary(ctx context.Context) {
 
 func (s *server) closeLocked(ctx context.Context, st state) (changed bool, err error) {
 	l := parseListener(st.vars)
-	s.gate.listener = &l
+	s.gate.listener, s.gate.opened = &l, false
 	if !s.admits(netip.AddrFrom4([4]byte{127, 0, 0, 1})) {
 		err = setSocketMode(s.Socket, 0o770)
 	}
@@ -152,14 +159,15 @@ func (s *server) admits(address netip.Addr) bool {
 }
 
 // openForWrites switches read_only off, and then admits clients.
-func (s *server) openForWrites(ctx context.Context) error {
+func (s *server) openForWrites(ctx context.Context, st state) error {
 	s.gate.mu.Lock()
 	defer s.gate.mu.Unlock()
 	s.wasReadOnly.Store(false)
 	if err := s.run(ctx, "SET GLOBAL read_only = OFF"); err != nil {
 		return err
 	}
-	if err := s.firewall().open(); err != nil {
+	s.gate.opened = true
+	if err := s.firewall().open(parseListener(st.vars)); err != nil {
 		return fmt.Errorf("clients cannot connect because the firewall table was not removed: %w", err)
 	}
 	// An agent that may not change the mode has not restricted it either.
@@ -182,7 +190,7 @@ func (s *server) gateFailure() string {
 	if failure := s.gate.failure.Load(); failure != nil {
 		return *failure
 	}
-	if _, err := s.firewall().exists(); err != nil {
+	if _, err := new(nftables.Conn).ListTablesOfFamily(nftables.TableFamilyINet); err != nil {
 		return err.Error()
 	}
 	if pid, _ := s.pid(); pid != 0 { // Status reports the error.

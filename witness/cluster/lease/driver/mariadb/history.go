@@ -205,7 +205,7 @@ func (s *server) tendHistory(ctx context.Context, st state, n note) error {
 			return err
 		}
 		return update(func(n *note) {
-			n.Marked = true
+			n.Marked = n.Break == reason // Another break may have been found in the meantime.
 			n.Anchor = next
 			n.Inherited = merge(n.Inherited, before)
 		})
@@ -221,7 +221,11 @@ func (s *server) tendHistory(ctx context.Context, st state, n note) error {
 	if rebuilt, err := s.replicasHaveMarker(ctx, st, n); !rebuilt {
 		return err
 	}
-	return update(func(n *note) { n.Break, n.Marked = "", false })
+	return update(func(n *note) {
+		if n.Marked {
+			n.Break, n.Marked = "", false
+		}
+	})
 }
 
 // resetGap is added to the GTIDs after a break. The last number before a reset is unknown, and the

@@ -11,6 +11,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"time"
 
@@ -124,7 +125,8 @@ func (s *server) connectPeer(ctx context.Context, address string, st state, n no
 	defer cancel()
 	host, _, _ := net.SplitHostPort(address) // The callers build it with JoinHostPort.
 	var firstErr error
-	for _, choice := range s.tlsChoices(st, n) {
+	choices := s.tlsChoices(st, n)
+	for _, choice := range choices {
 		c := mysql.NewConfig()
 		c.Net, c.Addr, c.User, c.DialFunc = "tcp", address, s.Replication.User, dialAsAgent
 		var err error
@@ -133,14 +135,17 @@ func (s *server) connectPeer(ctx context.Context, address string, st state, n no
 				return peerConn{}, cmp.Or(firstErr, err)
 			}
 		}
+		// An aborted handshake would count towards the server's max_connect_errors.
+		c.AllowFallbackToPlaintext = slices.Contains(choices, nil)
 		db := open(c, s.Replication.PasswordFile)
-		if err = db.PingContext(ctx); err == nil {
+		status, err := show(ctx, db, "SHOW SESSION STATUS LIKE 'Ssl_cipher'")
+		if err == nil && status["Ssl_cipher"] == "" {
+			return peerConn{db, nil}, nil
+		} else if err == nil {
 			return peerConn{db, choice}, nil
 		}
 		db.Close()
-		if firstErr == nil || errors.Is(firstErr, mysql.ErrNoTLS) {
-			firstErr = err
-		}
+		firstErr = cmp.Or(firstErr, err)
 		if isDialError(err) || ctx.Err() != nil {
 			break
 		}

@@ -25,7 +25,7 @@ func (s *server) Promote(ctx context.Context, _ driver.Holder) error {
 		}
 		return fmt.Errorf("%w: %w", driver.ErrNotPromoted, err)
 	}
-	if err := s.openForWrites(ctx); err != nil || !s.Events {
+	if err := s.openForWrites(ctx, st); err != nil || !s.Events {
 		return err
 	}
 	return s.run(ctx, "SET GLOBAL event_scheduler = ON")

@@ -97,7 +97,7 @@ func (s *server) trackSkips(ctx context.Context) error {
 		if n.Led {
 			return
 		}
-		n.Skipped, n.Audit = skipped, point
+		n.Skipped, n.Audit = cmp.Or(n.Skipped, skipped), point
 		if filter == "" {
 			n.Filter, n.FilteredAt = "", nil
 		} else if n.Filter == "" {

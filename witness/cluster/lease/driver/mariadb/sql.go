@@ -19,7 +19,7 @@ type row map[string]string
 
 // localConnections is the number of connections that the agent keeps open to its server. With them
 // the agent keeps working when clients use up max_connections or its password is changed.
-const localConnections = 4
+const localConnections = 5
 
 // agentLock is the prefix of a user-level lock that identifies each of the agent's sessions.
 const agentLock = "'quorate-agent-'"

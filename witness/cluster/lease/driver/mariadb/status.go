@@ -36,6 +36,7 @@ type server struct {
 	listening  listenCheck
 	inspection inspection
 	logFilter  logFilter
+	unlogged   unloggedCheck
 	unfiltered lease.Position // What the replica had applied when it was last seen without a filter.
 	audit      *auditPoint    // It is newer than the one in the note.
 

@@ -21,6 +21,7 @@ func (s *server) Tend(ctx context.Context) error {
 	s.reserveConnections(ctx)
 	s.closeUnlessPrimary(ctx)
 	s.startCommitProbe(st)
+	s.startUnloggedCheck(st)
 	n, err := s.readNote()
 	if err != nil {
 		return err
@@ -75,8 +76,8 @@ func (s *server) compareWithSource(ctx context.Context, st state, n note) error 
 	return s.copyEventStates(ctx, st, source)
 }
 
-// allowPurge: since 11.4 no binary log expires while no replica is connected, so that the disk of a survivor fills, and that of
-// every replica. With one connected, the setting keeps what it still needs.
+// allowPurge lets binary logs expire while no replica is connected. Since 11.4 they are kept by default,
+// which fills the disk of every replica, and that of a primary that has lost its replica.
 func (s *server) allowPurge(ctx context.Context, st state) error {
 	is, known := st.vars["slave_connections_needed_for_purge"]
 	if !known {
@@ -89,8 +90,8 @@ func (s *server) allowPurge(ctx context.Context, st state) error {
 	return err
 }
 
-// copyEventStates: a replica stores each event as SLAVESIDE_DISABLED, also one that is disabled at its source. Here those become
-// DISABLED, so that a promotion can tell them apart.
+// copyEventStates marks the events that are disabled on the source as DISABLED, so that a promotion does
+// not enable them. Replication stores every event as SLAVESIDE_DISABLED.
 func (s *server) copyEventStates(ctx context.Context, st state, source *sql.DB) error {
 	if !s.Events || !st.fetching() {
 		return nil
@@ -104,8 +105,10 @@ func (s *server) copyEventStates(ctx context.Context, st state, source *sql.DB) 
 		if e["status"] == "DISABLED" {
 			want = "DISABLED"
 		}
-		// The table alone: an event that was not enabled is in no queue. One that is enabled here was so on this server as the primary.
-		if _, err := s.db.ExecContext(ctx, "UPDATE mysql.event SET status = ?, modified = modified WHERE db = ? AND name = ? AND status NOT IN (?, 'ENABLED')",
+		// Updating the table is enough, because the scheduler does not queue disabled events. An event is
+		// ENABLED here only if this server was the primary.
+		if _, err := s.db.ExecContext(ctx, "UPDATE mysql.event SET status = ?, modified = modified "+
+			"WHERE db = ? AND name = ? AND status NOT IN (?, 'ENABLED')",
 			want, e["db"], e["name"], want); err != nil {
 			return err
 		}
@@ -113,7 +116,8 @@ func (s *server) copyEventStates(ctx context.Context, st state, source *sql.DB) 
 	return nil
 }
 
-// enableEvents names each definer: ALTER EVENT would make it the agent's account, with all its privileges.
+// enableEvents enables the replicated events. It names each definer, because ALTER EVENT would otherwise
+// make the agent's privileged account the definer.
 func (s *server) enableEvents(ctx context.Context) error {
 	if !s.Events {
 		return nil
