@@ -148,12 +148,8 @@ func TestEmptyCopyIsNoTrueOne(t *testing.T) {
 
 func TestReplicationByTLS(t *testing.T) {
 	a, b := two(t, "", synchronous)
-	lab.Local(t).Run(t, "sh", "-ec", `cd "$0"; for n in stranger pair; do
-		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$n -keyout $n-ca.key -out $n.ca; done
-		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -keyout db.key -out db.crt -CA pair.ca -CAkey pair-ca.key \
-		-addext basicConstraints=CA:FALSE -addext "subjectAltName=IP:$1,IP:$2"`, a.Dir, a.Host.IP(), b.Host.IP())
+	useCertificates(a, b)
 	for _, n := range []*node{a, b} {
-		n.s.configure(t, n.Member, fmt.Sprintf("ssl_ca = %s/pair.ca\nssl_cert = %[1]s/db.crt\nssl_key = %[1]s/db.key\nreport_host = %s", a.Dir, n.Host.IP()))
 		r := &n.config.Replication
 		r.CA, r.Cert, r.Key = a.Dir+"/pair.ca", a.Dir+"/db.crt", a.Dir+"/db.key"
 		n.forget()
@@ -169,4 +165,16 @@ func TestReplicationByTLS(t *testing.T) {
 	b.forget()
 	_, err := b.Follow(t.Context(), h)
 	must.NoError(t, lab.Has(fmt.Sprint(err), "unknown authority"))
+}
+
+// useCertificates gives both servers a certificate from pair.ca, and also creates an unrelated stranger.ca.
+func useCertificates(a, b *node) {
+	t := a.t
+	lab.Local(t).Run(t, "sh", "-ec", `cd "$0"; for n in stranger pair; do
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=$n -keyout $n-ca.key -out $n.ca; done
+		openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -keyout db.key -out db.crt -CA pair.ca -CAkey pair-ca.key \
+		-addext basicConstraints=CA:FALSE -addext "subjectAltName=IP:$1,IP:$2"`, a.Dir, a.Host.IP(), b.Host.IP())
+	for _, n := range []*node{a, b} {
+		n.s.configure(t, n.Member, fmt.Sprintf("ssl_ca = %s/pair.ca\nssl_cert = %[1]s/db.crt\nssl_key = %[1]s/db.key\nreport_host = %s", a.Dir, n.Host.IP()))
+	}
 }

@@ -31,9 +31,14 @@ type node struct {
 	config mariadb.Config
 }
 
-// two sets two servers up, and starts neither.
+// two marks the test as parallel and calls [twoServers].
 func two(t *testing.T, options, keys string) (a, b *node) {
 	t.Parallel()
+	return twoServers(t, options, keys)
+}
+
+// twoServers sets up two servers, and starts neither.
+func twoServers(t *testing.T, options, keys string) (a, b *node) {
 	s := &service{options: options, driver: keys}
 	both := lab.Map(pairs.Members(t, lab.Loopback(t)), func(m *pairs.Member) *node {
 		var entry struct{ MariaDB mariadb.Config }
