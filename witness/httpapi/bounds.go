@@ -22,7 +22,7 @@ const (
 
 // textLimits has other defaults, by field name, for strings that cannot have a tag: the items of a
 // list, and fields of types that responses use too.
-var textLimits = map[string]int{"text": 4096, "logins": 300, "certificates": 300}
+var textLimits = map[string]int{"text": 4096, "logins": 300, "certificates": 300, "warnings": defaultTextBytes}
 
 // textError returns why a string is too long, or "". location is its path, such as body.override[3].
 func textError(s *huma.Schema, location, text string) string {
