@@ -127,11 +127,8 @@ func TestReplicaThatSkipsChangesIsUnfit(t *testing.T) {
 			b.reports(unfit(name))
 			b.sql("STOP SLAVE; " + c.remove + "; START SLAVE")
 			a.write(3)
-			b.says("SELECT MAX(n) FROM t", "3")
+			b.has(1, 3)
 			b.forget()
-			if rows, _ := b.s.Rows(t.Context(), b.Member); len(rows) == 3 {
-				return // The server fetched the row again, so the replica is complete.
-			}
 			b.reports(unfit("rebuild it"))
 			b.restart()
 			b.cannotFollow(a.holder(1), "rebuild it")

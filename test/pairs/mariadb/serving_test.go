@@ -10,9 +10,11 @@ import (
 	"os"
 	"syscall"
 	"testing"
+	"time"
 
 	"quorate/test/lab"
 	"quorate/test/must"
+	"quorate/test/pairs"
 	"quorate/witness/cluster/lease/driver"
 )
 
@@ -180,9 +182,9 @@ func TestServerThatCannotCommitIsUnfit(t *testing.T) {
 		a.reports(fit)
 	})
 	t.Run("forced recovery", func(t *testing.T) {
-		a, _ := two(t, "innodb_force_recovery = 4", "")
+		a, _ := two(t, "innodb_force_recovery = 5", "")
 		a.do(a.Start)
-		a.reports(func(st driver.Status) bool { return unfit("commit")(st) && unfit("Error 1")(st) || unfit("innodb_read_only")(st) })
+		a.reports(unfit("A test commit", "Error 1"))
 	})
 	t.Run("read-only transactions", func(t *testing.T) {
 		a, _ := duo(t, "", "")
@@ -269,4 +271,23 @@ func TestUnfinishedPromotionCanBeRolledBack(t *testing.T) {
 	if err := a.Promote(ended, h); err == nil || errors.Is(err, driver.ErrNotPromoted) {
 		t.Error("got ", err)
 	}
+}
+
+func TestWarningsDoNotBlockFailover(t *testing.T) {
+	t.Parallel()
+	s := &service{driver: "synchronous: true", options: "gtid_strict_mode = OFF\nsync_binlog = 0"}
+	p := pairs.Open(t, pairs.Options{Service: s, Port: 3306, TTL: 10 * time.Second, TrueTime: true})
+	first := p.Heal(t)
+	s.root(t, first, "CREATE TABLE a_memory_table_with_a_long_name (n INT) ENGINE = MEMORY")
+	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+		return p.Witnesses.Try(ctx, "cluster", "show", pairs.Lease)
+	}, "a_memory_table_with_a_long_name", "gtid_strict_mode", "sync_binlog")
+	if p.Heal(t) != first {
+		t.Fatal("a warning has moved the primary")
+	}
+	crashed := time.Now()
+	first.Signal(t, syscall.SIGKILL, s.PID(first))
+	lab.Wait(t, lab.Bound, "a failover", func(context.Context) error {
+		return p.Client.AckedSince(crashed, first.Peer.Name)
+	})
 }
