@@ -81,7 +81,15 @@ func TestAgentReconnects(t *testing.T) {
 }
 
 func TestBusyServer(t *testing.T) {
-	const script = "local start = redis.call('TIME')[1] while redis.call('TIME')[1] - start < 6 do end"
+	// The script runs for 6 s. TIME does not advance during a script in Valkey 9.1, so it also ends
+	// after 4 s of CPU time.
+	const script = `
+		local function cpu()
+			local sys, user = redis.call('INFO', 'cpu'):match('used_cpu_sys:([%d.]+).-used_cpu_user:([%d.]+)')
+			return sys + user
+		end
+		local start, used = redis.call('TIME')[1], cpu()
+		while redis.call('TIME')[1] - start < 6 and cpu() - used < 4 do end`
 	for name, c := range map[string]struct {
 		settings, text string
 		command        []any
@@ -101,6 +109,17 @@ func TestBusyServer(t *testing.T) {
 			a.status(func(s driver.Status) bool { return s.Role == driver.Primary })
 		})
 	}
+}
+
+func TestLoadingPrimaryIsBusy(t *testing.T) {
+	const settings = "enable-debug-command yes\nkey-load-delay 1000\nloading-process-events-interval-bytes 1024"
+	a, _ := nodes(t, settings, valkey.Config{})
+	a.promote(1)
+	a.do("DEBUG", "POPULATE", 4000)
+	client := a.connection()
+	must.NoError(t, errors.Join(client.Send("DEBUG", "RELOAD"), client.Flush()))
+	a.fails(driver.ErrBusy, "loading")
+	a.status(func(s driver.Status) bool { return s.Role == driver.Primary && s.Unfit == "" })
 }
 
 func TestPausedPrimaryCanBeDemoted(t *testing.T) {
