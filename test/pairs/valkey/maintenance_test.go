@@ -1,0 +1,70 @@
+//go:build integration
+
+package valkey
+
+import (
+	"context"
+	"errors"
+	"os"
+	"slices"
+	"syscall"
+	"testing"
+	"time"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/pairs"
+	"quorate/witness/cluster/lease/driver"
+)
+
+// An operator restarts both servers in turn, while a client keeps writing.
+func TestRestartDuringMaintenance(t *testing.T) {
+	for name, s := range map[string]*service{
+		"append-only file": {settings: "appendonly yes"},
+		"synchronous":      {settings: "appendonly yes", synchronous: true},
+		"snapshot":         {settings: "save 3600 1"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			p := pairs.Open(t, pairs.Options{Service: s, Port: port, TTL: 10 * time.Second, TrueTime: true})
+			primary := p.Heal(t)
+			must.Get(p.Witnesses.Try(t.Context(), "cluster", "pause", pairs.Lease, "--reason", "upgrade"))(t)
+			time.Sleep(p.TTL / 2) // The agents learn of it with their next report.
+			for _, m := range []*pairs.Member{primary.Peer, primary} {
+				pid := s.PID(m)
+				m.Signal(t, syscall.SIGTERM, pid)
+				lab.WaitFor(t, lab.Bound, "the server to exit", func() bool {
+					return !slices.Contains(must.Get(m.Host.Pids())(t), pid)
+				})
+				time.Sleep(p.TTL / 2)
+				must.Equal(t, s.PID(m), 0, "as the process of a server that must stay stopped")
+				m.Host.Run(t, append(configure(t, m.Dir, m.Host.IP(), s.settings), parked...)...)
+				started := time.Now()
+				lab.Wait(t, lab.Bound, "a write on "+primary.Name, func(context.Context) error {
+					return p.Client.AckedSince(started, primary.Name)
+				})
+				must.Equal(t, p.Heal(t).Name, primary.Name, "as the primary")
+			}
+			must.Get(p.Witnesses.Try(t.Context(), "cluster", "resume", pairs.Lease, "--reason", "upgraded"))(t)
+			if loss := p.Check(t); len(loss.Printed) > 0 {
+				t.Errorf("no write was lost, but the witnesses report %q", loss.Printed)
+			}
+		})
+	}
+}
+
+// A primary whose append-only file was replaced must not claim the data of its replica.
+func TestRestoredPrimaryIsBehindItsReplica(t *testing.T) {
+	a, b := pair(t, "appendonly yes")
+	aof, backup := a.dir+"/appendonlydir", a.dir+"/backup"
+	must.NoError(t, os.CopyFS(backup, os.DirFS(aof)))
+	a.do("SET", "k", "after the backup")
+	b.waitFor(a)
+	a.signal(syscall.SIGTERM)
+	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	must.NoError(t, errors.Join(os.RemoveAll(aof), os.Rename(backup, aof)))
+	must.NoError(t, a.Start(t.Context()))
+	a.status(fit)
+	if own, replica := a.check().Position, b.check().Position; own.Covers(replica) {
+		t.Errorf("the restored primary is at %s, and its replica at %s", own, replica)
+	}
+}
