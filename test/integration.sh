@@ -106,7 +106,7 @@ elif [ -z "${PEERS:-}${QUORATE_PEERS:-}" ] && { [ "$suite" = all ] || [ "$suite"
 	list=$(
 		parts sid '.*' "$versioned"
 		parts trixie "$sample" "$versioned"
-		parts trixie 'TestForkIsNamedAndRebuilt|TestLogsExpireWithoutAReplica' ./test/pairs/mariadb # what differs in 11.8
+		parts trixie '.*' ./test/pairs/mariadb # MariaDB 11.8
 		parts here "$sample|TestDurationsAreTrue" "$versioned"
 		[ "$suite" = peers ] || parts here '.*' "$others"
 	)

@@ -69,7 +69,7 @@ clusters: [{name: shop, kind: lease, fencing: self, guard: software, members: [{
 	sh(second, "mariadb-backup --backup --user=root --stream=xbstream >/root/backup")
 	lab.Local(t).Run(t, "mv", second.Root()+"/root/backup", first.Root()+"/root/backup")
 	sh(first, strings.NewReplacer("ssh root@db2 mariadb-backup --backup --user=root --stream=xbstream", "cat /root/backup",
-		"systemctl start witness-agent", "systemd-run --unit witness-agent /opt/witness-agent run").Replace(lab.PageBlock(t, page, "## Rebuild a copy", "sh")))
+		"systemctl start witness-agent", "systemd-run --unit witness-agent /opt/witness-agent run").Replace(lab.PageBlock(t, page, "## Rebuild a replica", "sh")))
 	sh(second, `mariadb -e "INSERT INTO shop.t VALUES (43)"`)
 	says(first, "SELECT GROUP_CONCAT(n) FROM shop.t", "41,42,43")
 	whole()
