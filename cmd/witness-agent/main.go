@@ -80,7 +80,7 @@ func newRoot() *cobra.Command {
 		CompletionOptions: cobra.CompletionOptions{DisableDefaultCmd: true},
 	}
 	root.AddCommand(runCommand(), execCommand(), statusCommand(), guardCommand(), keepCommand(), drbdCommand(), proxyCommand(), takeOverCommand())
-	root.AddCommand(agentCheckCommand(), ocfCommand(), releaseCommand())
+	root.AddCommand(agentCheckCommand(), ocfCommand(), releaseCommand(), adoptCommand())
 	return root
 }
 

@@ -87,6 +87,7 @@ var uses = map[string][]string{
 	"witness/cluster/lease/client":        {"witness/httpapi"},
 	"witness/recovery/task":               {"witness/cluster/ask", "witness/cluster/lease/hook", "witness/cluster/lease/driver"}, // it runs in witness-agent
 	"witness/cluster/lease/guard":         {"hw"},
+	"witness/cluster/adopt/pairhost":      {"hw"},
 
 	"witness/alert/check": {"fencing", "dnsfailover/parent", "witness/pool/check", "witness/recovery/postgres", "witness/recovery/mariadb", "witness/recovery/redis", "witness/recovery/synthetic"}, // it has no clients of its own
 

@@ -33,9 +33,12 @@ type adoptOptions struct {
 	namespace string
 	dry       bool
 
-	siteFailover, fencing string // of Patroni
+	siteFailover string // of Patroni
+	fencing      string // of Patroni and of pairs
 
 	corosync, algorithm string
+
+	pair pairOptions
 }
 
 func (a *app) adopt(c *cobra.Command) action {
@@ -43,13 +46,14 @@ func (a *app) adopt(c *cobra.Command) action {
 	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil, "HOST=https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS; what is missing is asked for")
 	c.Flags().StringToStringVar(&o.sites, "site", nil, "HOST=SITE; a terminal prompts for missing sites")
 	c.Flags().StringVar(&o.siteFailover, "site-failover", "", "Patroni: sync, watchdog, lease-expiry or manual; see above")
-	c.Flags().StringVar(&o.fencing, "fencing", "", "Patroni: required (default), or self for hosts without a BMC")
+	c.Flags().StringVar(&o.fencing, "fencing", "", "required (default), or self for hosts without a BMC; not with --corosync")
 	c.Flags().StringVar(&o.namespace, "namespace", "", "Patroni's namespace, which its REST API does not tell (default service)")
-	c.Flags().BoolVar(&o.dry, "dry-run", false, "print the declaration, with --corosync the new corosync.conf too; change nothing")
+	c.Flags().BoolVar(&o.dry, "dry-run", false, "print the configuration and the planned changes, and change nothing")
 	c.Flags().StringVar(&o.corosync, "corosync", "", "corosync.conf of a node; - reads standard input")
 	c.Flags().StringVar(&o.algorithm, "algorithm", "ffsplit", "of the quorum device: ffsplit, or lms if more than half of the nodes may fail")
+	o.pair.addFlags(c)
 	c.Args = func(c *cobra.Command, args []string) error {
-		if o.corosync != "" {
+		if o.corosync != "" || o.pair.isSelected() {
 			return cobra.NoArgs(c, args)
 		}
 		return cobra.MinimumNArgs(1)(c, args)
@@ -57,6 +61,9 @@ func (a *app) adopt(c *cobra.Command) action {
 	return func(ctx context.Context, args []string) error {
 		if o.corosync != "" {
 			return a.adoptCorosync(ctx, o)
+		}
+		if o.pair.isSelected() {
+			return a.adoptPair(ctx, o)
 		}
 		o.sources = args
 		return a.adoptPatroni(ctx, o)
@@ -265,7 +272,7 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 		faults = append(faults, fmt.Errorf("the BMC of %s cannot power it off: %s", h.Name, why))
 	}
 	if len(faults) > 0 {
-		return &exitError{code: ExitUnproven, err: fmt.Errorf("%w\nThe cluster is declared, and its hosts do not use the witnesses yet: give the command again", errors.Join(faults...))}
+		return &exitError{code: ExitUnproven, err: fmt.Errorf("%w\nThe hosts of the cluster do not use the witnesses yet. Fix this and run the command again", errors.Join(faults...))}
 	}
 	return nil
 }

@@ -39,9 +39,14 @@ var siteFailoverOutcomes = map[adopt.SiteFailover]string{
 // checkPatroniFlags rejects flags that cannot work, before anything is read or asked.
 func (o *adoptOptions) checkPatroniFlags() error {
 	choice := adopt.SiteFailover(o.siteFailover)
-	switch {
-	case choice != "" && !slices.Contains(adopt.SiteFailovers, choice):
+	if choice != "" && !slices.Contains(adopt.SiteFailovers, choice) {
 		return fmt.Errorf("--site-failover %q: choose sync, watchdog, lease-expiry or manual", choice)
+	}
+	return o.checkFencingFlags()
+}
+
+func (o *adoptOptions) checkFencingFlags() error {
+	switch {
 	case !slices.Contains([]string{"", cluster.FencingRequired, cluster.FencingSelf}, o.fencing):
 		return fmt.Errorf("--fencing %q: choose required, or self for hosts without a BMC", o.fencing)
 	case o.fencing == cluster.FencingSelf && len(o.bmcs) > 0:

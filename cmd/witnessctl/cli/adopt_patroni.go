@@ -103,12 +103,7 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 	if spec.Fencing == cluster.FencingSelf && len(o.bmcs) > 0 {
 		return nil, fmt.Errorf("%s has `fencing: self`: add --fencing required to use BMCs", spec.Name)
 	}
-	// A host keeps the fence devices that it already has: a replaced device must be tested again.
-	for _, h := range current.Config.Hosts {
-		if adopted := found.Host(h.Name); adopted != nil && o.bmcs[h.Name] == "" {
-			adopted.Fence = h.Fence
-		}
-	}
+	keepFenceDevices(found, current.Config.Hosts, o.bmcs)
 	addresses, err := a.takeIn(ctx, found, o.bmcs, false)
 	if err != nil {
 		return nil, err
@@ -122,6 +117,16 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 		return addresses, nil
 	}
 	return addresses, a.updatePolicy(ctx, found)
+}
+
+// keepFenceDevices gives each host the fence devices that it already has, unless --bmc names a new
+// one. A replaced device would have to be tested again.
+func keepFenceDevices(found *adopt.Cluster, configured []host.Host, bmcs map[string]string) {
+	for _, h := range configured {
+		if adopted := found.Host(h.Name); adopted != nil && bmcs[h.Name] == "" {
+			adopted.Fence = h.Fence
+		}
+	}
 }
 
 func patroniPrincipal(cluster, member string) string { return "patroni-" + cluster + "-" + member }
@@ -226,7 +231,7 @@ func (a *app) openKeys(ctx context.Context, principal, cluster, member string) e
 		return err
 	}
 	role := access.Grant{Role: "cluster:" + cluster, Member: member}
-	order := httpapi.PrincipalOrder{Kind: access.Program, Roles: []access.Grant{role}, By: a.by, Reason: "Patroni of " + cluster}
+	order := httpapi.PrincipalOrder{Kind: access.Program, Roles: []access.Grant{role}, By: a.by, Reason: "member of " + cluster}
 	for i := range body.Principals {
 		if p := &body.Principals[i]; p.Name == principal {
 			if slices.Contains(p.Roles, role) && !p.Disabled {

@@ -73,7 +73,8 @@ when its time is over, or with --clear.
 				example: "  witnessctl cluster prepare demo --for 30m --reason 'moving tonight'\n  witnessctl cluster prepare demo --clear --reason 'moved'",
 			},
 			{
-				use: "adopt FILE...|URL", changes: recorded, flags: a.adopt, short: "Declare a cluster that runs already, from its own configuration",
+				use: "adopt [FILE...|URL]", changes: recorded, flags: a.adopt,
+				short: "Take over a running Patroni, corosync, MariaDB or Redis cluster",
 				long: `adopt reads the configuration of a Patroni cluster: one file for each member, a
 directory of such files, or the REST API of any member. It asks for the site and the
 BMC of each host, configures the cluster with fast failover, and checks that the
@@ -94,10 +95,10 @@ Pacemaker has fence agents of its own. It signs the certificate of the cluster, 
 the script makes the witnesses its quorum device: each node runs it once. What
 excludes one, such as two_node, is taken out.
 
-` + exitHelp,
+` + adoptPairHelp + exitHelp,
 				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc pg2=https://fence@10.0.2.121\n" +
 					"  witnessctl cluster adopt pg1.yml pg2.yml --site pg1=north,pg2=south --site-failover sync --fencing self\n" +
-					"  witnessctl cluster adopt --corosync /etc/corosync/corosync.conf",
+					"  witnessctl cluster adopt --corosync /etc/corosync/corosync.conf\n" + adoptPairExamples,
 			},
 			a.pauseCommand(),
 			a.resumeCommand(),

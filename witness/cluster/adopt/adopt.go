@@ -1,9 +1,9 @@
-// Package adopt turns what a running cluster says of itself into a declaration
-// for the witnesses, and into what each of its hosts needs to use them. It reads
-// Patroni's configuration files and REST API (patroni.go), and corosync.conf (corosync.go).
+// Package adopt derives the witnesses' configuration from a running cluster, and produces what each
+// host needs to use the witnesses. It reads Patroni's configuration files and REST API (patroni.go),
+// corosync.conf (corosync.go), and the descriptions of a MariaDB or Redis pair (pair.go).
 //
-// The package does no I/O: callers hand it what they have read. It knows nothing
-// of fence devices, which no cluster manager can tell: those are left to ask for.
+// The package does no I/O, and it does not configure fence devices. Package pairhost is the part
+// that runs on the hosts of a pair.
 package adopt
 
 import (

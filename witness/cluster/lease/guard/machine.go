@@ -59,12 +59,18 @@ const sysrqTrigger = "/proc/sysrq-trigger"
 // firstPIDNamespace is PROC_PID_INIT_INO of linux/proc_ns.h.
 const firstPIDNamespace = "pid:[4026531836]"
 
+// InContainer reports whether this process shares the kernel with other machines.
+func InContainer() bool {
+	namespace, err := os.Readlink("/proc/self/ns/pid")
+	return err == nil && namespace != firstPIDNamespace
+}
+
 // mayReset keeps an agent from resetting a machine that is not its own.
 func mayReset(c Config) error {
-	switch ns, err := os.Readlink("/proc/self/ns/pid"); {
+	switch {
 	case os.Getenv("QUORATE_NEVER_RESET") != "" && (c.Reset != "none" || c.Watchdog != ""):
 		return errors.New("QUORATE_NEVER_RESET is set: say `reset: none`, and name no watchdog")
-	case c.Reset != "none" && err == nil && ns != firstPIDNamespace:
+	case c.Reset != "none" && InContainer():
 		return errors.New("reset: in a container sysrq would reset the machine of all others, too: say `reset: none`")
 	}
 	return nil

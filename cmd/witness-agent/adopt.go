@@ -1,0 +1,32 @@
+package main
+
+import (
+	"encoding/json"
+	"fmt"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness/cluster/adopt"
+	"quorate/witness/cluster/adopt/pairhost"
+)
+
+// adoptCommand is the part of `witnessctl cluster adopt` that runs on a database host.
+func adoptCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "adopt STEP", Hidden: true, Args: cobra.ExactArgs(1),
+		RunE: func(c *cobra.Command, args []string) error {
+			// A lost SSH connection must not end a step halfway.
+			signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGPIPE)
+			var request adopt.Request
+			decoder := json.NewDecoder(c.InOrStdin())
+			decoder.DisallowUnknownFields()
+			if err := decoder.Decode(&request); err != nil {
+				return fmt.Errorf("witnessctl and witness-agent must have the same version: %w", err)
+			}
+			return json.NewEncoder(c.OutOrStdout()).Encode(pairhost.Run(c.Context(), adopt.Step(args[0]), &request))
+		},
+	}
+}

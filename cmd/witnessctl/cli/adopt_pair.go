@@ -1,0 +1,389 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"quorate/witness"
+	"quorate/witness/cluster"
+	"quorate/witness/cluster/adopt"
+	"quorate/witness/entry"
+	"quorate/witness/escape"
+	"quorate/witness/health"
+	"quorate/witness/httpapi"
+	"quorate/witness/member/pki"
+)
+
+const adoptPairHelp = `With --mariadb, --redis or --valkey, adopt takes over a running primary and its
+replica without interrupting writes. It logs in to both hosts with ssh and runs
+witness-agent there, which must be installed. It checks both servers, lists all
+problems and all planned changes, and asks for confirmation. It then configures
+the servers, removes the pair from every Sentinel, and starts the agents. It
+succeeds once the witnesses show the same primary and a replica that follows it,
+and rolls back otherwise. If there are problems, it changes nothing and exits
+with 2. The guide is docs/adopt-pair.md.
+
+`
+
+const adoptPairExamples = `  witnessctl cluster adopt --mariadb db1,db2 --name shop --dry-run
+  witnessctl cluster adopt --mariadb db1,db2 --name shop --bmc db1=https://fence@10.0.1.121,db2=https://fence@10.0.2.121
+  witnessctl cluster adopt --redis db1,db2 --name cache --site db1=north,db2=south --fencing self --yes`
+
+// pairOptions has the flags of `cluster adopt` that apply only to MariaDB and Redis pairs.
+type pairOptions struct {
+	mariadb, redis, valkey []string // ssh destinations
+
+	name, unit, ssh      string
+	login, sentinelLogin string
+	replication          string
+	yes, rollback        bool
+	timeout              time.Duration
+}
+
+func (o *pairOptions) addFlags(c *cobra.Command) {
+	f := c.Flags()
+	f.StringSliceVar(&o.mariadb, "mariadb", nil, "the two hosts of a MariaDB pair, as [USER@]HOST; a USER needs sudo")
+	f.StringSliceVar(&o.redis, "redis", nil, "the two hosts of a Redis pair, as for --mariadb")
+	f.StringSliceVar(&o.valkey, "valkey", nil, "the two hosts of a Valkey pair, as for --mariadb")
+	f.StringVar(&o.name, "name", "", "pairs: the name of the new cluster")
+	f.StringVar(&o.unit, "unit", "", "pairs: the server's systemd unit, if it is not that of the package")
+	f.StringVar(&o.ssh, "ssh", "ssh", "pairs: the ssh command, with its options")
+	f.StringVar(&o.login, "login", "", "pairs: the database user for the agent; prompts for the password")
+	f.StringVar(&o.sentinelLogin, "sentinel-login", "", "pairs: the user for the Sentinels; prompts for the password")
+	f.StringVar(&o.replication, "replication", "", "pairs: sync or async (default: as the pair runs now)")
+	f.BoolVar(&o.yes, "yes", false, "pairs: accept the changes and the warnings without a prompt")
+	f.BoolVar(&o.rollback, "rollback", false, "pairs: undo an adoption that was interrupted")
+	f.DurationVar(&o.timeout, "timeout", 2*time.Minute, "pairs: how long to wait for each agent before rolling back")
+	c.MarkFlagsMutuallyExclusive("corosync", "mariadb", "redis", "valkey")
+	c.MarkFlagsMutuallyExclusive("dry-run", "rollback")
+}
+
+func (o *pairOptions) destinations() []string { return slices.Concat(o.mariadb, o.redis, o.valkey) }
+
+func (o *pairOptions) isSelected() bool { return len(o.destinations()) > 0 }
+
+func (o *adoptOptions) checkPairFlags() error {
+	p := &o.pair
+	isOption := func(destination string) bool { return destination == "" || strings.HasPrefix(destination, "-") }
+	switch {
+	case len(p.destinations()) != 2 || slices.ContainsFunc(p.destinations(), isOption):
+		return errors.New("name exactly two hosts, the primary and its replica, in any order: for example db1,db2")
+	case p.name == "":
+		return errors.New("--name is required: it is the name of the cluster on the witnesses")
+	case strings.TrimSpace(p.ssh) == "":
+		return errors.New("--ssh must not be empty")
+	case !slices.Contains([]string{"", "sync", "async"}, p.replication):
+		return fmt.Errorf("--replication %q: choose sync or async", p.replication)
+	case o.siteFailover != "":
+		return errors.New("--site-failover is for Patroni. The site failover of a pair relies on the watchdog")
+	}
+	return cmp.Or(pki.CheckName("--name", p.name), o.checkFencingFlags())
+}
+
+// The results of the adoption of a pair.
+const (
+	pairPlanned        = "planned"
+	pairRefused        = "refused"
+	pairAdopted        = "adopted"
+	pairRolledBack     = "rolled-back"
+	pairRollbackFailed = "rollback-failed"
+)
+
+// pairReport is the output of `cluster adopt` for a pair.
+type pairReport struct {
+	Cluster     string            `json:"cluster"`
+	Result      string            `json:"result"`
+	Replication string            `json:"replication,omitempty"`
+	Hosts       []*pairHostReport `json:"hosts"`
+	// Findings has the problems and warnings that concern the whole pair.
+	adopt.Findings
+	// Error is the failure that caused a rollback.
+	Error string `json:"error,omitempty"`
+	// Config is the configuration for the witnesses. It is set only in a dry run.
+	Config *witness.Config `json:"config,omitempty"`
+	// Health is the status that the witnesses reported after the adoption.
+	Health *health.Health `json:"health,omitempty"`
+}
+
+type pairHostReport struct {
+	Name    string `json:"name"`
+	Role    string `json:"role,omitempty"`
+	Address string `json:"address,omitempty"`
+	Version string `json:"version,omitempty"`
+	adopt.Findings
+}
+
+// pairAdoption is one run of `cluster adopt` for a pair.
+type pairAdoption struct {
+	app     *app
+	options *adoptOptions
+
+	hosts            [2]*pairHost // in the order of the command line
+	primary, replica *pairHost
+	report           pairReport
+
+	found  *adopt.Cluster
+	before witness.Config // The configuration of the witnesses before the adoption.
+}
+
+func (a *app) adoptPair(ctx context.Context, o *adoptOptions) error {
+	if err := o.checkPairFlags(); err != nil {
+		return err
+	}
+	p, err := a.newPairAdoption(o)
+	if err != nil {
+		return err
+	}
+	if o.pair.rollback {
+		return p.rollBackInterrupted(ctx)
+	}
+	if err := p.plan(ctx); err != nil {
+		return err
+	}
+	if problems := p.report.countProblems(); problems > 0 {
+		p.report.Result = pairRefused
+		refusal := fmt.Errorf("%s cannot be adopted yet, and nothing was changed. Fix the %s above, and run the "+
+			"command again", o.pair.name, count(problems, "problem"))
+		return errors.Join(a.print(p.report, p.report.writePlan), &exitError{ExitRefused, refusal})
+	}
+	if o.dry {
+		p.report.Config = &p.found.Config
+		return a.print(p.report, func(w io.Writer) {
+			p.report.writePlan(w)
+			fmt.Fprintln(w, "Configuration for the witnesses:")
+			writeAdopted(w, p.found)
+			fmt.Fprintln(w, "\nThis was a dry run. Nothing was changed.")
+		})
+	}
+	if err := p.confirm(); err != nil {
+		return err
+	}
+	if err := p.execute(ctx); err != nil {
+		return p.fail(ctx, err)
+	}
+	p.report.Result = pairAdopted
+	return a.print(p.report, p.writeSuccess)
+}
+
+func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
+	request := adopt.Request{Engine: adopt.Redis, Cluster: o.pair.name, Unit: o.pair.unit}
+	request.RequireWatchdog = o.fencing == cluster.FencingSelf
+	if len(o.pair.mariadb) > 0 {
+		request.Engine = adopt.MariaDB
+	}
+	var err error
+	if request.Login, err = a.askLogin(o.pair.login, "database"); err != nil {
+		return nil, err
+	}
+	if request.SentinelLogin, err = a.askLogin(o.pair.sentinelLogin, "Sentinel"); err != nil {
+		return nil, err
+	}
+	p := &pairAdoption{app: a, options: o, report: pairReport{Cluster: o.pair.name, Result: pairPlanned}}
+	for i, destination := range o.pair.destinations() {
+		p.hosts[i] = newPairHost(o.pair.ssh, destination, request)
+		p.report.Hosts = append(p.report.Hosts, &p.hosts[i].report)
+	}
+	return p, nil
+}
+
+func (a *app) askLogin(user, of string) (adopt.Login, error) {
+	if user == "" {
+		return adopt.Login{}, nil
+	}
+	password, err := a.line(fmt.Sprintf("Password of the %s user %s: ", of, user), true)
+	return adopt.Login{User: user, Password: password}, err
+}
+
+// plan checks the witnesses and both hosts, and changes nothing. It records problems in the report,
+// so that an operator sees all of them at once.
+func (p *pairAdoption) plan(ctx context.Context) error {
+	if err := p.checkWitnesses(ctx); err != nil {
+		return err
+	}
+	var servers [2]*adopt.Server
+	for i, h := range p.hosts {
+		p.app.say("Checking %s.", h.report.Name)
+		if err := h.discover(ctx); err != nil {
+			return err
+		}
+		servers[i] = h.server
+	}
+	if slices.Contains(servers[:], nil) {
+		return nil
+	}
+	index, err := adopt.FindPrimary(servers)
+	if err != nil {
+		p.report.Problemf("The servers are not a primary and its replica: %s.", err)
+		return nil
+	}
+	p.primary, p.replica = p.hosts[index], p.hosts[1-index]
+	if err := p.planHosts(ctx); err != nil {
+		return err
+	}
+	p.found = adopt.PairCluster(p.options.pair.name, servers)
+	p.found.Config.Clusters[0].Fencing = p.options.fencing
+	keepFenceDevices(p.found, p.before.Hosts, p.options.bmcs)
+	for _, s := range servers {
+		if err := pki.CheckName("principal", pairPrincipal(p.report.Cluster, s.Name)); err != nil {
+			p.report.Problemf("The agent on %s cannot get a certificate: %s.", s.Name, err)
+		}
+	}
+	return applySites(p.found, p.options.sites)
+}
+
+// checkWitnesses requires a name that has never had a primary. An agent leaves a running primary
+// alone only before the first epoch, and would demote it otherwise.
+func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
+	name := p.report.Cluster
+	current, err := p.app.config(ctx)
+	if err != nil {
+		return err
+	}
+	p.before = current.Config
+	if p.before.Cluster(name) != nil {
+		p.report.Problemf("The cluster %s already exists on the witnesses. Choose another --name. "+
+			"To undo an interrupted adoption, add --rollback.", name)
+		return nil
+	}
+	var history httpapi.History
+	err = p.app.get(ctx, path("clusters", name, "history"), nil, &history)
+	if err != nil && codeOf(err) != entry.CodeNotFound {
+		return err
+	}
+	if history.Removed != nil && history.Removed.Epoch > 0 {
+		p.report.Problemf("The name %s belonged to a removed cluster, and the witnesses keep its epochs. "+
+			"The agent would therefore demote the running primary. Choose another --name.", name)
+	}
+	return p.app.requireCA(ctx)
+}
+
+// planHosts asks the replica first. The replica's route to its source gives the replica's address,
+// and the primary's route back gives the primary's own address rather than a virtual IP.
+func (p *pairAdoption) planHosts(ctx context.Context) error {
+	p.report.Replication = p.options.pair.replication
+	if p.report.Replication == "" {
+		p.report.Replication = "async"
+		if p.primary.server.Synchronous {
+			p.report.Replication = "sync"
+		}
+	}
+	p.primary.report.Role = httpapi.RolePrimary
+	p.replica.report.Role = httpapi.RoleReplica
+	for _, h := range []*pairHost{p.replica, p.primary} {
+		h.request.Synchronous = p.report.Replication == "sync"
+		p.introduce()
+		response, err := h.call(ctx, adopt.StepPlan)
+		if err != nil {
+			return err
+		}
+		h.report.Add(response.Findings)
+		h.report.Address = response.Address
+		h.server.Address = response.Address
+	}
+	p.introduce()
+	return nil
+}
+
+// introduce puts the latest description of both servers into the requests.
+func (p *pairAdoption) introduce() {
+	for i, h := range p.hosts {
+		h.request.Self = *h.server
+		h.request.Peer = *p.hosts[1-i].server
+	}
+}
+
+func pairPrincipal(cluster, member string) string { return "agent-" + cluster + "-" + member }
+
+// confirm shows the plan on the error output and requires the operator's consent.
+func (p *pairAdoption) confirm() error {
+	progress := *p.app
+	progress.out = p.app.err
+	progress.format = formatTable
+	if err := progress.print(nil, p.report.writePlan); err != nil || p.options.pair.yes {
+		return err
+	}
+	if !isTerminal(p.app.stdin) {
+		return errors.New("nothing was changed. Read the changes and the warnings above, and confirm them with --yes")
+	}
+	answer, err := p.app.line("Type the name of the cluster to accept these changes and warnings: ", false)
+	if err != nil || strings.TrimSpace(answer) != p.report.Cluster {
+		return errors.New("not confirmed; nothing was changed")
+	}
+	return nil
+}
+
+func (r *pairReport) countProblems() int {
+	problems := len(r.Problems)
+	for _, h := range r.Hosts {
+		problems += len(h.Problems)
+	}
+	return problems
+}
+
+func (r *pairReport) writePlan(w io.Writer) {
+	t := &table{head: []string{"Host", "Role", "Address", "Server"}}
+	for _, h := range r.Hosts {
+		t.add(h.Name, dash(h.Role), dash(h.Address), dash(h.Version))
+	}
+	t.write(w)
+	if r.Replication != "" {
+		fmt.Fprintf(w, "Replication: %s\n", r.Replication)
+	}
+	r.writeFindings(w, "Changes that adopt makes", func(f *adopt.Findings) []string { return f.Changes })
+	r.writeFindings(w, "Warnings", func(f *adopt.Findings) []string { return f.Warnings })
+	r.writeFindings(w, "Problems that you must fix first", func(f *adopt.Findings) []string { return f.Problems })
+	fmt.Fprintln(w)
+}
+
+// writeFindings prints one kind of findings. A text that applies to both hosts is printed once.
+func (r *pairReport) writeFindings(w io.Writer, title string, pick func(*adopt.Findings) []string) {
+	lines := slices.Clone(pick(&r.Findings))
+	for i, h := range r.Hosts {
+		for _, text := range pick(&h.Findings) {
+			switch {
+			case !slices.Contains(pick(&r.Hosts[1-i].Findings), text):
+				lines = append(lines, h.Name+": "+text)
+			case i == 0:
+				lines = append(lines, "both: "+text)
+			}
+		}
+	}
+	if len(lines) > 0 {
+		fmt.Fprintf(w, "\n%s:\n", title)
+	}
+	for _, line := range lines {
+		fmt.Fprintf(w, "  - %s\n", escape.Line(line))
+	}
+}
+
+func (p *pairAdoption) writeSuccess(w io.Writer) {
+	r := &p.report
+	fmt.Fprintf(w, "%s is adopted. %s is the primary and holds the lease, and %s follows it.\n",
+		r.Cluster, p.primary.report.Name, p.replica.report.Name)
+	fmt.Fprintf(w, "Status: %s (%s)\n", r.Health.Word, r.Health.Why)
+	if p.options.fencing != cluster.FencingSelf {
+		fmt.Fprintln(w, "Next, test the BMCs in a maintenance window. The cluster is not protected until then:")
+		fmt.Fprintf(w, "  witnessctl cluster test-fencing %s\n", r.Cluster)
+	}
+	for _, note := range p.found.Notes {
+		fmt.Fprintf(w, "Note: %s.\n", note)
+	}
+}
+
+// shortName returns the first label of a host name, or "" for an IP address.
+func shortName(host string) string {
+	if net.ParseIP(host) != nil {
+		return ""
+	}
+	name, _, _ := strings.Cut(host, ".")
+	return name
+}

@@ -1,0 +1,87 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/cluster/adopt"
+	"quorate/witness/escape"
+)
+
+// pairHost is a database host on which witnessctl runs the steps of an adoption through ssh.
+type pairHost struct {
+	command []string // Runs `witness-agent adopt` on the host.
+	name    string   // From the command line. It is empty if an IP address was given.
+	request adopt.Request
+
+	server *adopt.Server // It is nil until a supported server has been found.
+	report pairHostReport
+
+	// These are set before their step runs, because a step that fails may have had an effect.
+	isPrepared, isAgentStarted bool
+}
+
+func newPairHost(ssh, destination string, request adopt.Request) *pairHost {
+	user, host, hasUser := strings.Cut(destination, "@")
+	if !hasUser {
+		user, host = "root", destination
+	}
+	command := append(strings.Fields(ssh), user+"@"+host)
+	if user != "root" {
+		command = append(command, "sudo", "-n")
+	}
+	h := &pairHost{command: append(command, "witness-agent", "adopt"), name: shortName(host), request: request}
+	h.report.Name = cmp.Or(h.name, host)
+	return h
+}
+
+// call runs one step. Passwords and keys travel on standard input, never on a command line.
+func (h *pairHost) call(ctx context.Context, step adopt.Step) (*adopt.Response, error) {
+	input, err := json.Marshal(h.request)
+	if err != nil {
+		return nil, err
+	}
+	var stderr bytes.Buffer
+	cmd := exec.CommandContext(ctx, h.command[0], slices.Concat(h.command[1:], []string{string(step)})...)
+	cmd.Stdin = bytes.NewReader(input)
+	cmd.Stderr = &stderr
+	cmd.WaitDelay = time.Second // The master process of a shared ssh connection keeps the pipes open.
+	output, err := cmd.Output()
+	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		return nil, fmt.Errorf("cannot run witness-agent on %s. Check the ssh access, and that the package "+
+			"quorate-agent is installed there.\n  %s: %w: %s", h.report.Name, strings.Join(cmd.Args, " "),
+			cmp.Or(ctx.Err(), err), escape.Line(strings.TrimSpace(stderr.String())))
+	}
+	// Login scripts may print text before the response, which is the last line.
+	output = bytes.TrimSpace(output)
+	var response adopt.Response
+	if err := json.Unmarshal(output[bytes.LastIndexByte(output, '\n')+1:], &response); err != nil {
+		return nil, fmt.Errorf("the response of witness-agent on %s is invalid: %w", h.report.Name, err)
+	}
+	if response.Error != "" {
+		return nil, fmt.Errorf("the step %s failed on %s: %s", step, h.report.Name, escape.Lines(response.Error))
+	}
+	return &response, nil
+}
+
+func (h *pairHost) discover(ctx context.Context) error {
+	response, err := h.call(ctx, adopt.StepDiscover)
+	if err != nil {
+		return err
+	}
+	h.report.Add(response.Findings)
+	if h.server = response.Server; h.server != nil {
+		h.server.Name = cmp.Or(h.name, shortName(h.server.Name))
+		h.report.Name = h.server.Name
+		h.report.Version = h.server.Version
+	}
+	return nil
+}

@@ -1,0 +1,181 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"quorate/witness/cluster/adopt"
+	"quorate/witness/cluster/lease"
+	"quorate/witness/health"
+	"quorate/witness/httpapi"
+	"quorate/witness/member/pki"
+)
+
+const pairPollInterval = 250 * time.Millisecond
+
+// execute carries out the plan. Everything that can be checked without an agent is checked before
+// the primary's agent starts, because from then on the primary depends on the witnesses.
+func (p *pairAdoption) execute(ctx context.Context) error {
+	p.app.say("Configuring %s on the witnesses.", p.report.Cluster)
+	if _, err := p.app.takeIn(ctx, p.found, p.options.bmcs, false); err != nil {
+		return err
+	}
+	if err := p.issueCredentials(ctx); err != nil {
+		return err
+	}
+	replicaFirst := []*pairHost{p.replica, p.primary}
+	for _, h := range replicaFirst {
+		h.isPrepared = true
+		if err := p.runStep(ctx, h, adopt.StepPrepare, "Configuring"); err != nil {
+			return err
+		}
+	}
+	for _, h := range replicaFirst {
+		if err := p.runStep(ctx, h, adopt.StepVerify, "Verifying"); err != nil {
+			return err
+		}
+	}
+	if err := p.startAgent(ctx, p.replica, p.checkReplicaReports); err != nil {
+		return err
+	}
+	if p.primary.request.Engine == adopt.Redis {
+		if err := p.runStep(ctx, p.primary, adopt.StepLeaveSentinels, "Removing any Sentinels from"); err != nil {
+			return err
+		}
+	}
+	if err := p.startAgent(ctx, p.primary, p.checkAdopted); err != nil {
+		return err
+	}
+	p.finish(ctx)
+	return nil
+}
+
+// finish deletes the state that the hosts have saved for a rollback. A failure is not a reason to
+// undo an adoption that works.
+func (p *pairAdoption) finish(ctx context.Context) {
+	for _, h := range p.hosts {
+		if _, err := h.call(ctx, adopt.StepFinish); err != nil {
+			p.app.say("Warning: %s still has the state that was saved for a rollback: %s", h.report.Name, err)
+		}
+	}
+}
+
+// runStep fails if the step finds a problem. It prints the warnings that the plan did not have.
+func (p *pairAdoption) runStep(ctx context.Context, h *pairHost, step adopt.Step, activity string) error {
+	p.app.say("%s %s.", activity, h.report.Name)
+	response, err := h.call(ctx, step)
+	if err != nil {
+		return err
+	}
+	for _, warning := range response.Warnings {
+		if !slices.Contains(h.report.Warnings, warning) {
+			fmt.Fprintf(shown(p.app.err), "Warning: %s: %s\n", h.report.Name, warning)
+		}
+	}
+	h.report.Add(adopt.Findings{Problems: response.Problems, Warnings: response.Warnings})
+	var problems []error
+	for _, problem := range response.Problems {
+		problems = append(problems, fmt.Errorf("%s: %s", h.report.Name, problem))
+	}
+	return errors.Join(problems...)
+}
+
+// issueCredentials gives each host a certificate that is valid only for its own member.
+func (p *pairAdoption) issueCredentials(ctx context.Context) error {
+	// The suffix satisfies password policies that require every class of characters.
+	replicationPassword := rand.Text() + "qr-47"
+	for _, h := range p.hosts {
+		principal := pairPrincipal(p.report.Cluster, h.report.Name)
+		if err := p.app.openKeys(ctx, principal, p.report.Cluster, h.report.Name); err != nil {
+			return err
+		}
+		key, answer, err := p.app.signed(ctx, httpapi.CertOrder{Name: principal, By: p.app.by})
+		if err != nil {
+			return err
+		}
+		secret, err := pki.EncodeKey(key)
+		if err != nil {
+			return err
+		}
+		h.request.Witnesses = answer.Servers
+		h.request.Authority = answer.CA
+		h.request.Credential = adopt.Credential{Certificate: answer.Cert, Key: string(secret)}
+		h.request.ReplicationPassword = replicationPassword
+	}
+	return nil
+}
+
+func (p *pairAdoption) queryCluster(ctx context.Context) (*httpapi.ClusterView, error) {
+	var body httpapi.ClusterOverview
+	err := p.app.get(ctx, path("clusters", p.report.Cluster, "overview"), query("consistent", "1"), &body)
+	return &body.Cluster, err
+}
+
+// startAgent starts an agent and waits until the witnesses' view of the cluster passes a check.
+func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*httpapi.ClusterView) error) error {
+	h.isAgentStarted = true
+	if err := p.runStep(ctx, h, adopt.StepStartAgent, "Starting the agent on"); err != nil {
+		return err
+	}
+	timeout := p.options.pair.timeout
+	for deadline := time.Now().Add(timeout); ; {
+		view, err := p.queryCluster(ctx)
+		if err == nil {
+			err = check(view)
+		}
+		if err == nil {
+			return nil
+		}
+		if time.Now().After(deadline) {
+			return fmt.Errorf("after %s, %w. `journalctl -u witness-agent` on the hosts has more", timeout, err)
+		}
+		if !pause(ctx, pairPollInterval) {
+			return errors.New("the command was interrupted")
+		}
+	}
+}
+
+func memberView(view *httpapi.ClusterView, name string) httpapi.MemberView {
+	for _, m := range view.Members {
+		if m.Name == name {
+			return m
+		}
+	}
+	return httpapi.MemberView{Name: name, Role: httpapi.RoleAbsent}
+}
+
+func (p *pairAdoption) checkReplicaReports(view *httpapi.ClusterView) error {
+	replica := memberView(view, p.replica.report.Name)
+	if replica.Role == httpapi.RoleAbsent || len(replica.Position) == 0 {
+		return fmt.Errorf("%s has not reported its position: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
+	}
+	return nil
+}
+
+// checkAdopted requires that the original primary has the first lease, and that the replica could
+// take over. The witnesses accept a replica only after it has followed the primary in this epoch.
+func (p *pairAdoption) checkAdopted(view *httpapi.ClusterView) error {
+	primary, replica := p.primary.report.Name, memberView(view, p.replica.report.Name)
+	switch {
+	case view.Holder != primary || view.Epoch != 1:
+		return fmt.Errorf("%s does not hold the first lease: %s", primary, view.Health.Why)
+	case !replica.Ready:
+		return fmt.Errorf("%s cannot take over: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
+	case !isSteady(view.Health):
+		return fmt.Errorf("the status is %s: %s", view.Health.Word, view.Health.Why)
+	case p.report.Replication == "sync" && view.Mode != lease.Sync:
+		return fmt.Errorf("%s does not replicate synchronously", primary)
+	}
+	p.report.Health = &view.Health
+	return nil
+}
+
+// isSteady reports whether the primary serves, and a failover lacks nothing but fencing.
+func isSteady(h health.Health) bool {
+	return h.Word == health.Protected || h.Word == health.Partial
+}

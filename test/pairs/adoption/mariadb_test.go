@@ -1,0 +1,135 @@
+//go:build integration
+
+package adoption
+
+import (
+	"context"
+	"database/sql"
+	"fmt"
+	"net"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/go-sql-driver/mysql"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+)
+
+const smallServer = `[mariadbd]
+innodb_buffer_pool_size = 16M
+innodb_log_file_size = 8M
+innodb_use_native_aio = OFF
+`
+
+// mariadbProbe describes a server for [site.snapshot].
+const mariadbProbe = `mariadb -Ne "SHOW GLOBAL VARIABLES WHERE Variable_name RLIKE
+	'read_only|sync_binlog|strict|at_trx|semi_sync|max_conn|init_conn|net_timeout'; SELECT User, Host FROM mysql.user";
+	mariadb -e 'SHOW SLAVE STATUS\G' | grep -E 'Master_User|_Running:' || true`
+
+func (s *site) sql(name, statements string) string {
+	s.t.Helper()
+	s.write(name, "root/input.sql", statements)
+	return strings.TrimSpace(s.run(name, "mariadb -N <input.sql"))
+}
+
+// startMariaDB sets up replication as a tutorial does: the stock configuration with a few lines
+// added, an account that works in one direction only, and no GTIDs.
+func (s *site) startMariaDB(primaryOptions, replicaOptions string) {
+	options := []string{"bind-address = 0.0.0.0\nlog_bin = mysql-bin\n" + primaryOptions, replicaOptions}
+	for i, name := range databases {
+		lab.Local(s.t).Run(s.t, "cp", "-rL", "/etc/mysql", s.hosts[name].Root()+"/etc/")
+		s.write(name, "etc/mysql/mariadb.conf.d/60-replication.cnf",
+			fmt.Sprintf("%sserver_id = %d\n%s", smallServer, i+1, options[i]))
+		s.run(name, "useradd --system mysql && mariadb-install-db --user=mysql --skip-test-db && "+
+			"systemctl enable --now mariadb")
+	}
+	s.sql("db1", `SET sql_log_bin = 0; CREATE USER repl@'10.0.2.21' IDENTIFIED BY 'old';
+		GRANT REPLICATION SLAVE ON *.* TO repl@'10.0.2.21'; SET sql_log_bin = 1;
+		CREATE DATABASE shop; CREATE TABLE shop.t (n BIGINT PRIMARY KEY);
+		CREATE USER app IDENTIFIED BY 'app'; GRANT ALL ON shop.* TO app`)
+	s.sql("db2", `CHANGE MASTER TO master_host = '10.0.1.21', master_user = 'repl', master_password = 'old',
+		master_log_file = 'mysql-bin.000001', master_log_pos = 4, master_use_gtid = no; START SLAVE`)
+	s.await("db2", "mariadb -e 'SELECT User FROM mysql.user'", "app")
+}
+
+// openShop connects an application on w3 to a server.
+func (s *site) openShop(name string) *sql.DB {
+	config := mysql.NewConfig()
+	config.User = "app"
+	config.Passwd = "app"
+	config.Net = "tcp"
+	config.Addr = addresses[name] + ":3306"
+	config.DBName = "shop"
+	config.Logger = &mysql.NopLogger{}
+	config.DialFunc = func(ctx context.Context, network, address string) (net.Conn, error) {
+		return s.hosts["w3"].DialContext(ctx, network, address)
+	}
+	db := sql.OpenDB(must.Get(mysql.NewConnector(config))(s.t))
+	s.t.Cleanup(func() { _ = db.Close() })
+	return db
+}
+
+func (s *site) startInserting() *writer {
+	conn := must.Get(s.openShop("db1").Conn(s.t.Context()))(s.t)
+	return startWriter(s.t, func(row int64) error {
+		_, err := conn.ExecContext(s.t.Context(), fmt.Sprintf("INSERT INTO t VALUES (%d)", row))
+		return err
+	})
+}
+
+func TestMariaDBInEightCommands(t *testing.T) {
+	s := newSite(t)
+	bmcs := s.addBMCs()
+	s.startMariaDB("log_slave_updates = ON\n", "")
+	load := s.startInserting()
+	out := s.follow("#### MariaDB", "shop", "secret-db1", "secret-db2")
+	must.NoError(t, lab.Has(out, "db2: Restart the replica", "shop is adopted. db1 is the primary"))
+	rows := load.finish(t)
+
+	s.follow("### 2. Test fencing", "shop")
+	s.requireProtected("shop")
+
+	cut := time.Now()
+	s.hosts["db1"].Panic(t)
+	bmcs["db1"].WaitOff(t, bound, cut)
+	successor := s.openShop("db2")
+	lab.Wait(t, bound, "a write on db2", func(ctx context.Context) error {
+		_, err := successor.ExecContext(ctx, "REPLACE INTO t VALUES (0)")
+		return err
+	})
+	must.Equal(t, s.sql("db2", "SELECT COUNT(*) FROM shop.t WHERE n > 0"), fmt.Sprint(rows), "rows on the new primary")
+	s.await("w1", "witnessctl cluster list", `shop *\| db2 .*\| protected `)
+}
+
+func TestMariaDBRefusalAndRollback(t *testing.T) {
+	s := newSite(t)
+	const logs = "log_bin = mysql-bin\nlog_slave_updates = ON\nbind-address = 0.0.0.0\n"
+	s.startMariaDB(logs+"rpl_semi_sync_master_enabled = ON\n", logs+"rpl_semi_sync_slave_enabled = ON\n")
+	load := s.startInserting()
+	const adopt = "witnessctl cluster adopt --mariadb db2,db1 --name shop --site db1=north,db2=south --fencing self"
+
+	t.Log("All problems of both hosts are listed at once, and nothing is changed.")
+	s.sql("db2", `STOP SLAVE; SET GLOBAL replicate_ignore_db = 'reports';
+		CHANGE MASTER TO master_delay = 1; START SLAVE;
+		SET sql_log_bin = 0; CREATE USER orchestrator`)
+	s.run("db1", "systemctl stop labwatchdog && umount /dev/watchdog0 && rm /dev/watchdog0")
+	before := s.snapshot(mariadbProbe)
+	s.fails(adopt+" --yes", 2, "replicate_ignore_db", "db2: The replica is delayed",
+		"db1: --fencing self requires a hardware watchdog", "suggests that orchestrator", "nothing was changed")
+	must.Equal(t, s.snapshot(mariadbProbe), before, "after the refusal")
+	s.sql("db2", "STOP SLAVE; SET GLOBAL replicate_ignore_db = ''; CHANGE MASTER TO master_delay = 0; START SLAVE")
+	s.run("db1", "systemctl start labwatchdog")
+
+	t.Log("An agent that does not start on the primary causes a rollback without a failed write.")
+	s.breakAgent("db1")
+	before = s.snapshot(mariadbProbe)
+	s.fails(adopt+" --yes -o json", 1, `"result": "rolled-back"`, "start-agent failed on db1")
+	must.Equal(t, s.snapshot(mariadbProbe), before, "after the rollback")
+	s.repairAgent("db1")
+
+	t.Log("The next attempt succeeds, and keeps the pair synchronous.")
+	must.NoError(t, lab.Has(s.run("w1", adopt+" --yes -o json"), `"result": "adopted"`, `"replication": "sync"`))
+	load.finish(t)
+}

@@ -1,0 +1,170 @@
+//go:build integration
+
+package adoption
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/gomodule/redigo/redis"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+)
+
+var sentinelHosts = []string{"db1", "db2", "w3"}
+
+// product returns a text with "redis" replaced by "valkey" if that is installed.
+func product(text string) string {
+	if _, err := exec.LookPath("valkey-server"); err == nil {
+		return strings.ReplaceAll(text, "redis", "valkey")
+	}
+	return text
+}
+
+// startRedis starts a pair and three Sentinels from the stock configuration files. The options are
+// appended to those of the servers. The password is that of the servers, and may be empty.
+func (s *site) startRedis(primaryOptions, replicaOptions, password string) {
+	for _, name := range sentinelHosts {
+		lab.Local(s.t).Run(s.t, "cp", "-r", product("/etc/redis"), s.hosts[name].Root()+"/etc/")
+		s.run(name, product("useradd --system redis && mkdir -p /var/lib/redis /var/log/redis && "+
+			"chown -R redis: /etc/redis /var/lib/redis /var/log/redis"))
+	}
+	for i, options := range []string{primaryOptions, replicaOptions + "replicaof 10.0.1.21 6379\n"} {
+		s.write(databases[i], "root/options", options)
+		s.run(databases[i], product("cat options >>/etc/redis/redis.conf && systemctl enable --now redis-server"))
+	}
+	for _, name := range sentinelHosts {
+		if password != "" {
+			s.run(name, product("echo sentinel auth-pass mymaster "+password+" >>/etc/redis/sentinel.conf"))
+		}
+		s.run(name, product("sed -i 's/^sentinel monitor mymaster 127.0.0.1/sentinel monitor mymaster 10.0.1.21/' "+
+			"/etc/redis/sentinel.conf && systemctl enable --now redis-sentinel"))
+	}
+	s.awaitSentinels()
+	s.await("db2", product("REDISCLI_AUTH="+password+" redis-cli info replication"), "master_link_status:up")
+}
+
+func (s *site) awaitSentinels() {
+	s.t.Helper()
+	for _, name := range sentinelHosts {
+		s.await(name, product("redis-cli -p 26379 info sentinel"),
+			"status=ok,address=10.0.1.21:6379,slaves=1,sentinels=3")
+	}
+}
+
+// dialRedis connects an application on w3 to a server.
+func (s *site) dialRedis(ctx context.Context, name, password string) (redis.Conn, error) {
+	return redis.DialContext(ctx, "tcp", addresses[name]+":6379", redis.DialPassword(password),
+		redis.DialContextFunc(s.hosts["w3"].DialContext), redis.DialReadTimeout(lab.Bound))
+}
+
+func (s *site) startAdding(password string) *writer {
+	conn := must.Get(s.dialRedis(s.t.Context(), "db1", password))(s.t)
+	s.t.Cleanup(func() { _ = conn.Close() })
+	return startWriter(s.t, func(row int64) error {
+		_, err := conn.Do("SADD", "rows", row)
+		return err
+	})
+}
+
+// requireRedisFailover crashes db1, and requires that db2 takes over with all rows and db1 rejoins.
+func (s *site) requireRedisFailover(password string, rows int64) {
+	s.t.Helper()
+	s.await("db2", product("REDISCLI_AUTH="+password+" redis-cli scard rows"), fmt.Sprintf(`(?m)^%d$`, rows))
+	s.hosts["db1"].Panic(s.t)
+	count := lab.Await(s.t, bound, "a write on db2", func(ctx context.Context) (int64, error) {
+		conn, err := s.dialRedis(ctx, "db2", password)
+		if err != nil {
+			return 0, err
+		}
+		defer conn.Close()
+		if _, err := conn.Do("SET", "after", "the failover"); err != nil {
+			return 0, err
+		}
+		return redis.Int64(conn.Do("SCARD", "rows"))
+	})
+	must.Equal(s.t, count, rows, "rows on the new primary")
+	s.hosts["db1"].PowerOff(s.t)
+	s.hosts["db1"].PowerOn(s.t)
+	s.boot("db1")
+	s.await("w1", "witnessctl cluster list", `cache *\| db2 .*\| protected `)
+}
+
+// The replica has the stock configuration, so it listens only on 127.0.0.1 and is in protected mode.
+func TestRedisWithSentinelInEightCommands(t *testing.T) {
+	s := newSite(t)
+	s.startRedis("bind 0.0.0.0\nprotected-mode no\n", "", "")
+	load := s.startAdding("")
+
+	s.fails(s.command("#### Redis or Valkey"), 1, "Clients that ask Sentinel", "confirm them with --yes")
+	s.awaitSentinels()
+	out := s.follow("#### Redis or Valkey", "cache")
+	must.NoError(t, lab.Has(out,
+		"Remove mymaster from the Sentinels at 10.0.1.21:26379, 10.0.2.21:26379, 10.0.3.11:26379",
+		"db2: Set protected-mode to no", "cache is adopted. db1 is the primary"))
+	for _, name := range sentinelHosts {
+		must.NoError(t, lab.Has(s.run(name, product("redis-cli -p 26379 info sentinel")), "sentinel_masters:0"))
+	}
+	s.requireProtected("cache")
+	s.requireRedisFailover("", load.finish(t))
+}
+
+func TestRedisRefusalAndRollback(t *testing.T) {
+	const (
+		password = "hunter2"
+		options  = "bind 0.0.0.0\nrequirepass " + password + "\n"
+	)
+	probe := product("REDISCLI_AUTH=" + password + " redis-cli config get '*' | paste - - | sort")
+	s := newSite(t)
+	s.startRedis(options, options+"masterauth "+password+"\n", password)
+	load := s.startAdding(password)
+	adopt := s.command("#### Redis or Valkey") + " --yes"
+	before := s.snapshot(probe)
+
+	t.Log("A dry run changes nothing, and shows no password.")
+	if out := s.run("w1", adopt+" --dry-run -o json"); strings.Contains(out, password) {
+		t.Errorf("the plan has the password:\n%s", out)
+	}
+	keys := s.run("db1", product("REDISCLI_AUTH="+password+" redis-cli keys '*'"))
+	must.Equal(t, strings.TrimSpace(keys), "rows", "as keys")
+
+	t.Log("A stopped Sentinel, which only the other Sentinels know, prevents the adoption.")
+	s.run("w3", product("systemctl stop redis-sentinel"))
+	s.fails(adopt, 2, "The Sentinel at 10.0.3.11:26379 cannot be queried")
+	must.Equal(t, s.snapshot(probe), before, "after the refusal")
+	s.run("w3", product("systemctl start redis-sentinel"))
+	s.awaitSentinels()
+
+	t.Log("After a failure that follows SENTINEL REMOVE, the Sentinels monitor the pair again.")
+	s.breakAgent("db1")
+	s.fails(adopt, 1, "start-agent failed on db1", "the changes were rolled back")
+	must.Equal(t, s.snapshot(probe), before, "after the rollback")
+	s.awaitSentinels()
+	s.repairAgent("db1")
+
+	t.Log("If witnessctl is killed, --rollback undoes what it has done.")
+	s.write("w1", "root/dying-ssh", `case "$*" in *db1*start-agent) kill -9 $PPID; exit 1;; esac; exec ssh "$@"`)
+	s.fails(adopt+" --ssh 'sh dying-ssh'", 137)
+	s.fails(adopt, 2, "was interrupted on this host")
+	s.run("w1", adopt+" --rollback && witnessctl config remove host/db1 host/db2 site/north site/south")
+	must.Equal(t, s.snapshot(probe), before, "after --rollback")
+	s.awaitSentinels()
+	rows := load.finish(t)
+
+	t.Log("A rollback also works when the primary already holds the lease.")
+	s.write("w1", "root/late-ssh", `ssh "$@" || exit; case "$*" in *db1*start-agent)
+		for i in $(seq 600); do witnessctl cluster list | grep -q '| protected' && break; sleep 0.2; done
+		exit 1;; esac`)
+	s.fails(adopt+" --ssh 'sh late-ssh'", 1, "Stopping the agent on db2", "the changes were rolled back")
+	must.Equal(t, s.snapshot(probe), before, "after the late rollback")
+	s.awaitSentinels()
+	s.fails(adopt, 2, "The name cache belonged to a removed cluster")
+
+	t.Log("The pair can still be adopted, and the former primary can log in to its successor.")
+	s.run("w1", adopt+" --name second-cache")
+	s.requireRedisFailover(password, rows)
+}
