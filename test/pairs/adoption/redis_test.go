@@ -25,13 +25,25 @@ func product(text string) string {
 	return text
 }
 
+func redisCLI(password string) string {
+	if password == "" {
+		return product("redis-cli")
+	}
+	return product("redis-cli --no-auth-warning -a ") + password
+}
+
+// installRedis gives a host the stock configuration files and the directories of the package.
+func (s *site) installRedis(name string) {
+	lab.Local(s.t).Run(s.t, "cp", "-r", product("/etc/redis"), s.hosts[name].Root()+"/etc/")
+	s.run(name, product("useradd --system redis && mkdir -p /var/lib/redis /var/log/redis && "+
+		"chown -R redis: /etc/redis /var/lib/redis /var/log/redis"))
+}
+
 // startRedis starts a pair and three Sentinels from the stock configuration files. The options are
 // appended to those of the servers. The password is that of the servers, and may be empty.
 func (s *site) startRedis(primaryOptions, replicaOptions, password string) {
 	for _, name := range sentinelHosts {
-		lab.Local(s.t).Run(s.t, "cp", "-r", product("/etc/redis"), s.hosts[name].Root()+"/etc/")
-		s.run(name, product("useradd --system redis && mkdir -p /var/lib/redis /var/log/redis && "+
-			"chown -R redis: /etc/redis /var/lib/redis /var/log/redis"))
+		s.installRedis(name)
 	}
 	for i, options := range []string{primaryOptions, replicaOptions + "replicaof 10.0.1.21 6379\n"} {
 		s.write(databases[i], "root/options", options)
@@ -45,7 +57,7 @@ func (s *site) startRedis(primaryOptions, replicaOptions, password string) {
 			"/etc/redis/sentinel.conf && systemctl enable --now redis-sentinel"))
 	}
 	s.awaitSentinels()
-	s.await("db2", product("REDISCLI_AUTH="+password+" redis-cli info replication"), "master_link_status:up")
+	s.await("db2", redisCLI(password)+" info replication", "master_link_status:up")
 }
 
 func (s *site) awaitSentinels() {
@@ -72,9 +84,10 @@ func (s *site) startAdding(password string) *writer {
 }
 
 // requireRedisFailover crashes db1, and requires that db2 takes over with all rows and db1 rejoins.
-func (s *site) requireRedisFailover(password string, rows int64) {
+// The member is that of db2.
+func (s *site) requireRedisFailover(member, password string, rows int64) {
 	s.t.Helper()
-	s.await("db2", product("REDISCLI_AUTH="+password+" redis-cli scard rows"), fmt.Sprintf(`(?m)^%d$`, rows))
+	s.await("db2", redisCLI(password)+" scard rows", fmt.Sprintf(`(?m)^%d$`, rows))
 	s.hosts["db1"].Panic(s.t)
 	count := lab.Await(s.t, bound, "a write on db2", func(ctx context.Context) (int64, error) {
 		conn, err := s.dialRedis(ctx, "db2", password)
@@ -91,7 +104,7 @@ func (s *site) requireRedisFailover(password string, rows int64) {
 	s.hosts["db1"].PowerOff(s.t)
 	s.hosts["db1"].PowerOn(s.t)
 	s.boot("db1")
-	s.await("w1", "witnessctl cluster list", `cache *\| db2 .*\| protected `)
+	s.await("w1", "witnessctl cluster list", `cache *\| `+member+` .*\| protected `)
 }
 
 // The replica has the stock configuration, so it listens only on 127.0.0.1 and is in protected mode.
@@ -110,15 +123,16 @@ func TestRedisWithSentinelInEightCommands(t *testing.T) {
 		must.NoError(t, lab.Has(s.run(name, product("redis-cli -p 26379 info sentinel")), "sentinel_masters:0"))
 	}
 	s.requireProtected("cache")
-	s.requireRedisFailover("", load.finish(t))
+	s.requireRedisFailover("db2", "", load.finish(t))
 }
 
 func TestRedisRefusalAndRollback(t *testing.T) {
 	const (
 		password = "hunter2"
-		options  = "bind 0.0.0.0\nrequirepass " + password + "\n"
+		options  = "bind 0.0.0.0\nrename-command CONFIG ADMINCONFIG\nrequirepass " + password + "\n"
 	)
-	probe := product("REDISCLI_AUTH=" + password + " redis-cli config get '*' | paste - - | sort")
+	cli := redisCLI(password)
+	probe := cli + " adminconfig get '*' | paste - - | sort"
 	s := newSite(t)
 	s.startRedis(options, options+"masterauth "+password+"\n", password)
 	load := s.startAdding(password)
@@ -129,12 +143,13 @@ func TestRedisRefusalAndRollback(t *testing.T) {
 	if out := s.run("w1", adopt+" --dry-run -o json"); strings.Contains(out, password) {
 		t.Errorf("the plan has the password:\n%s", out)
 	}
-	keys := s.run("db1", product("REDISCLI_AUTH="+password+" redis-cli keys '*'"))
-	must.Equal(t, strings.TrimSpace(keys), "rows", "as keys")
+	must.Equal(t, strings.TrimSpace(s.run("db1", cli+" keys '*'")), "rows", "as keys")
 
-	t.Log("A stopped Sentinel, which only the other Sentinels know, prevents the adoption.")
+	t.Log("A stopped Sentinel and a replica that may not be promoted are reported together.")
+	s.run("db2", cli+" adminconfig set replica-priority 0")
 	s.run("w3", product("systemctl stop redis-sentinel"))
-	s.fails(adopt, 2, "The Sentinel at 10.0.3.11:26379 cannot be queried")
+	s.fails(adopt, 2, "The Sentinel at 10.0.3.11:26379 cannot be queried", "db2: The server would never be promoted")
+	s.run("db2", cli+" adminconfig set replica-priority 100")
 	must.Equal(t, s.snapshot(probe), before, "after the refusal")
 	s.run("w3", product("systemctl start redis-sentinel"))
 	s.awaitSentinels()
@@ -161,10 +176,11 @@ func TestRedisRefusalAndRollback(t *testing.T) {
 		exit 1;; esac`)
 	s.fails(adopt+" --ssh 'sh late-ssh'", 1, "Stopping the agent on db2", "the changes were rolled back")
 	must.Equal(t, s.snapshot(probe), before, "after the late rollback")
+	must.Equal(t, strings.TrimSpace(s.run("db1", cli+" keys '*'")), "rows", "as keys after the late rollback")
 	s.awaitSentinels()
 	s.fails(adopt, 2, "The name cache belonged to a removed cluster")
 
 	t.Log("The pair can still be adopted, and the former primary can log in to its successor.")
 	s.run("w1", adopt+" --name second-cache")
-	s.requireRedisFailover(password, rows)
+	s.requireRedisFailover("db2", password, rows)
 }

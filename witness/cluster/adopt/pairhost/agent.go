@@ -18,6 +18,7 @@ import (
 	"quorate/hw"
 	"quorate/witness/cluster/adopt"
 	"quorate/witness/cluster/ask"
+	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/lease/agent"
 	"quorate/witness/cluster/lease/driver"
 	"quorate/witness/cluster/lease/guard"
@@ -95,7 +96,8 @@ func planAgent(ctx context.Context, r *adopt.Request, server *unit, p *plan) err
 	}
 	// At a shutdown, the agent must hand over before the server stops.
 	order := dropIn(agentUnit, "[Unit]\nAfter="+server.name+"\n")
-	p.files = append(p.files, file{Path: agentConfigPath, Content: text.Bytes(), Mode: 0o644}, order)
+	p.files = append(p.files, order)
+	p.addSecret(agentConfigPath, text.String()) // The names of renamed commands are secrets.
 	p.touched = append(p.touched, filepath.Join(agentStateDir, r.Cluster+".json"))
 	p.change(nil, "Write %s and the agent's credentials, and enable and start the agent.", agentConfigPath)
 	return nil
@@ -158,7 +160,8 @@ func (h *host) verify(ctx context.Context, e engine) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
 	defer cancel()
-	status, err := config.Leases[0].Driver.Status(ctx)
+	cluster := driver.Cluster{Self: endpointOf(&h.request.Self), Peers: []lease.Endpoint{endpointOf(&h.request.Peer)}}
+	status, err := e.inspect(ctx, config.Leases[0].Driver, cluster)
 	if err != nil {
 		return fmt.Errorf("the agent cannot query the server: %w", err)
 	}
@@ -173,12 +176,18 @@ func (h *host) verify(ctx context.Context, e engine) error {
 	return nil
 }
 
+func endpointOf(s *adopt.Server) lease.Endpoint {
+	return lease.Endpoint{Member: s.Name, Addresses: []string{s.Address}, Port: s.Port}
+}
+
 // addStatus adds the result of a driver's checks.
 func addStatus(f *adopt.Findings, status driver.Status) {
 	if status.Unfit != "" {
 		f.Problemf("The server cannot be a primary: %s.", strings.TrimSuffix(status.Unfit, "."))
 	}
-	if status.NoFailover != "" {
+	if status.NoFailover != "" && status.Role == driver.Primary {
+		f.Warnf("After a failover, this server could not take over again: %s.", strings.TrimSuffix(status.NoFailover, "."))
+	} else if status.NoFailover != "" {
 		f.Problemf("The server would never be promoted: %s.", strings.TrimSuffix(status.NoFailover, "."))
 	}
 	for _, warning := range status.Warnings {

@@ -16,6 +16,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 
 	"quorate/witness/cluster/adopt"
+	"quorate/witness/cluster/lease/driver"
 )
 
 // mariadbUnits includes the names of MySQL's units, so that MySQL is found and refused by its name.
@@ -256,6 +257,13 @@ func roles(r *adopt.Request) (primary, replica *adopt.Server) {
 		return &r.Self, &r.Peer
 	}
 	return &r.Peer, &r.Self
+}
+
+func (s *mariadbServer) inspect(ctx context.Context, d driver.Driver, cluster driver.Cluster) (driver.Status, error) {
+	if aware, ok := d.(driver.ClusterAware); ok {
+		aware.SetCluster(cluster)
+	}
+	return d.Status(ctx)
 }
 
 func (s *mariadbServer) checkPeer(ctx context.Context) error {

@@ -14,6 +14,7 @@ import (
 	"strconv"
 
 	"quorate/witness/cluster/adopt"
+	"quorate/witness/cluster/lease/driver"
 )
 
 // engine is the part of an adoption that depends on the database.
@@ -24,6 +25,8 @@ type engine interface {
 	plan(ctx context.Context, p *plan) error
 	// save records the state of the server that the plan or the agent may change.
 	save(ctx context.Context, j *journal) error
+	// inspect runs the checks of the agent's driver. It changes nothing.
+	inspect(ctx context.Context, d driver.Driver, cluster driver.Cluster) (driver.Status, error)
 	// checkPeer logs in to the other server in the way that the agent will.
 	checkPeer(ctx context.Context) error
 	// restore returns the server to the saved state. The files have been restored by then.
@@ -49,6 +52,16 @@ func (p *plan) change(action func(context.Context) error, format string, args ..
 	if action != nil {
 		p.actions = append(p.actions, action)
 	}
+}
+
+// reportOtherReplicas reports that the primary has more replicas than the one that is adopted.
+func (p *plan) reportOtherReplicas(canAcknowledge bool) {
+	if canAcknowledge {
+		p.Problemf("Replication would not be synchronous, because a replica outside the pair can acknowledge " +
+			"writes. Disconnect that replica, or use --replication async.")
+		return
+	}
+	p.Warnf("The primary has replicas outside the pair. They are not moved to the new primary after a failover.")
 }
 
 // host is this machine during one step.

@@ -17,12 +17,16 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"quorate/witness/cluster/adopt"
+	"quorate/witness/cluster/lease/driver/valkey"
 )
 
 var redisUnits = []string{"redis-server.service", "valkey-server.service", "redis.service", "valkey.service"}
 
-// agentCommands are the administrative commands that the adoption or the agent runs.
-var agentCommands = []string{"INFO", "CONFIG", "CLIENT", "REPLICAOF", "BGSAVE"}
+// requiredCommands are the commands without which the adoption or the agent cannot work.
+var requiredCommands = []string{"INFO", "CONFIG", "CLIENT", "REPLICAOF"}
+
+// optionalCommands are the other commands that the agent runs.
+var optionalCommands = []string{"AUTH", "PING", "GET", "SET", "BGSAVE", "SHUTDOWN", "PUBSUB"}
 
 // redisServer is the Redis or Valkey server of this host.
 type redisServer struct {
@@ -32,6 +36,7 @@ type redisServer struct {
 
 	network, address string // How this host reaches the server.
 	login            adopt.Login
+	renamed          map[string]string // The new names of commands, by their original names.
 
 	info     map[string]string
 	settings map[string]string
@@ -43,11 +48,8 @@ func openRedis(ctx context.Context, r *adopt.Request, u *unit) (engine, error) {
 	if err != nil {
 		return nil, unsupportedf("The server's configuration cannot be read: %s.", err)
 	}
-	for _, command := range agentCommands {
-		if _, isRenamed := config.renamed[command]; isRenamed {
-			return nil, unsupportedf("The command %s is renamed or disabled with rename-command, which adopt does "+
-				"not support. Restrict the command with an ACL instead.", command)
-		}
+	if s.renamed, err = config.renamedCommands(); err != nil {
+		return nil, err
 	}
 	if s.network, s.address, err = config.localAddress(); err != nil {
 		return nil, err
@@ -60,7 +62,7 @@ func openRedis(ctx context.Context, r *adopt.Request, u *unit) (engine, error) {
 	if r.Login.User != "" {
 		logins = []adopt.Login{r.Login}
 	}
-	conn, login, err := dialWithAnyLogin(ctx, s.network, s.address, logins)
+	conn, login, err := dialWithAnyLogin(ctx, s.network, s.address, logins, s.renamed)
 	if err != nil {
 		return nil, unsupportedf("Cannot log in to the server at %s. Use --login to name a user that may run all "+
 			"commands. The error is: %s", s.address, err)
@@ -72,9 +74,19 @@ func openRedis(ctx context.Context, r *adopt.Request, u *unit) (engine, error) {
 
 func (s *redisServer) close() { _ = s.conn.Close() }
 
+// renamingConn sends commands under the names that rename-command has given them.
+type renamingConn struct {
+	redis.ConnWithTimeout
+	renamed map[string]string
+}
+
+func (c renamingConn) Do(command string, args ...any) (any, error) {
+	return c.ConnWithTimeout.Do(cmp.Or(c.renamed[command], command), args...)
+}
+
 // dialWithAnyLogin returns a connection with the first login that the server accepts.
 func dialWithAnyLogin(
-	ctx context.Context, network, address string, logins []adopt.Login,
+	ctx context.Context, network, address string, logins []adopt.Login, renamed map[string]string,
 ) (redis.Conn, adopt.Login, error) {
 	var failure error
 	for _, login := range slices.Compact(logins) {
@@ -82,6 +94,7 @@ func dialWithAnyLogin(
 			redis.DialUsername(login.User), redis.DialPassword(login.Password), redis.DialConnectTimeout(checkTimeout),
 			redis.DialReadTimeout(checkTimeout), redis.DialWriteTimeout(checkTimeout))
 		if err == nil {
+			conn = renamingConn{conn.(redis.ConnWithTimeout), renamed}
 			if _, err = conn.Do("INFO", "server"); err == nil {
 				return conn, login, nil
 			}
@@ -95,7 +108,7 @@ func dialWithAnyLogin(
 }
 
 func (s *redisServer) dialLocal(ctx context.Context) (redis.Conn, error) {
-	conn, _, err := dialWithAnyLogin(ctx, s.network, s.address, []adopt.Login{s.login})
+	conn, _, err := dialWithAnyLogin(ctx, s.network, s.address, []adopt.Login{s.login}, s.renamed)
 	return conn, err
 }
 
@@ -139,6 +152,7 @@ func (s *redisServer) discover(_ context.Context, _ *adopt.Findings) (*adopt.Ser
 		Synchronous: s.settings["min-replicas-to-write"] != "0",
 		Settings:    map[string]string{"user": s.login.User, "password": s.login.Password},
 	}
+	server.Settings["rename-command"] = fmt.Sprint(s.renamed)
 	if version := s.info["valkey_version"]; version != "" {
 		server.Version = "Valkey " + version
 	}
@@ -157,7 +171,7 @@ func (s *redisServer) discover(_ context.Context, _ *adopt.Findings) (*adopt.Ser
 
 func (s *redisServer) checkPeer(ctx context.Context) error {
 	peer := &s.request.Peer
-	conn, _, err := dialWithAnyLogin(ctx, "tcp", joinPort(peer.Address, peer.Port), []adopt.Login{s.login})
+	conn, _, err := dialWithAnyLogin(ctx, "tcp", joinPort(peer.Address, peer.Port), []adopt.Login{s.login}, s.renamed)
 	if err != nil {
 		return err
 	}
@@ -188,6 +202,9 @@ func (s *redisServer) restore(ctx context.Context, j *journal, _ *adopt.Findings
 		}
 	}
 	_, err := s.do("REPLICAOF", source...)
+	if j.AgentStarted && j.Request.Self.IsPrimary() {
+		_, _ = s.do("DEL", valkey.PositionKey) // The key is harmless if the server rejects this.
+	}
 	return errors.Join(append(failures, err, s.rejoinSentinels(ctx, j.Sentinels))...)
 }
 
@@ -261,6 +278,21 @@ func unquote(word string) string {
 }
 
 func (c *redisConfig) value(name string) string { return strings.Join(c.directives[name], " ") }
+
+// renamedCommands returns the new names of the commands that the agent runs.
+func (c *redisConfig) renamedCommands() (map[string]string, error) {
+	renamed := map[string]string{}
+	for _, command := range slices.Concat(requiredCommands, optionalCommands) {
+		name, isRenamed := c.renamed[command]
+		if name != "" {
+			renamed[command] = name
+		} else if isRenamed && slices.Contains(requiredCommands, command) {
+			return nil, unsupportedf("The agent needs the command %s, which is disabled with rename-command. "+
+				"Give it a secret name instead, and restart the server.", command)
+		}
+	}
+	return renamed, nil
+}
 
 // localAddress prefers the Unix socket, then the loopback address.
 func (c *redisConfig) localAddress() (network, address string, err error) {

@@ -3,9 +3,18 @@ package pairhost
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"quorate/witness/cluster/lease/driver"
+	"quorate/witness/cluster/lease/driver/valkey"
 )
 
 // redisSetting is a setting that the adoption changes while the server runs.
@@ -34,7 +43,67 @@ func (s *redisServer) plan(ctx context.Context, p *plan) error {
 	}
 	s.planUnit(p)
 	s.planDriver(p)
-	return nil
+	p.touched = append(p.touched, filepath.Join(s.settings["dir"], valkey.CheckpointFile))
+	s.checkOtherReplicas(p)
+	return s.preview(ctx, p)
+}
+
+// checkOtherReplicas reports the replicas of the primary that will not be members.
+func (s *redisServer) checkOtherReplicas(p *plan) {
+	replicas, _ := strconv.Atoi(s.info["connected_slaves"]) // The server wrote this number.
+	if s.request.Self.IsPrimary() && replicas > 1 {
+		p.reportOtherReplicas(s.request.Synchronous)
+	}
+}
+
+// preview runs the agent's checks, and leaves out what the plan corrects. The addresses are checked
+// only after the changes.
+func (s *redisServer) preview(ctx context.Context, p *plan) error {
+	status, err := s.inspect(ctx, nil, driver.Cluster{})
+	for _, setting := range s.listSettings() {
+		status.Warnings = slices.DeleteFunc(status.Warnings, func(warning string) bool {
+			return strings.Contains(warning, setting.name)
+		})
+	}
+	addStatus(&p.Findings, status)
+	return err
+}
+
+// inspect does not call the driver's Status, which would write a key. It leaves out the warning about
+// Sentinels, because the adoption removes them.
+func (s *redisServer) inspect(ctx context.Context, _ driver.Driver, cluster driver.Cluster) (driver.Status, error) {
+	config := valkey.Config{User: s.login.User, RenameCommands: s.renamed, Synchronous: s.request.Synchronous}
+	if s.network == "unix" {
+		config.Socket = s.address
+	} else {
+		config.Address = s.address
+	}
+	if s.login.Password != "" {
+		secret, err := memoryFile(s.login.Password)
+		if err != nil {
+			return driver.Status{}, err
+		}
+		defer secret.Close()
+		config.PasswordFile = secret.Name()
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	status, err := valkey.Inspect(ctx, config, cluster)
+	status.Warnings = slices.DeleteFunc(status.Warnings, func(text string) bool { return text == valkey.SentinelWarning })
+	return status, err
+}
+
+// memoryFile returns a file that is on no disk, and that only this process can open by its name.
+func memoryFile(content string) (*os.File, error) {
+	fd, err := unix.MemfdCreate("password", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	f := os.NewFile(uintptr(fd), fmt.Sprint("/proc/self/fd/", fd))
+	if _, err := f.WriteString(content); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
 }
 
 // checkLogins requires one login for both servers. Clients need that after a failover, too.
@@ -43,6 +112,9 @@ func (s *redisServer) checkLogins(p *plan) {
 	if self["user"] != peer["user"] || self["password"] != peer["password"] {
 		p.Problemf("The two servers require different passwords, so clients could not log in after a failover. " +
 			"Give both the same requirepass, or name a user that both accept with --login.")
+	}
+	if self["rename-command"] != peer["rename-command"] {
+		p.Problemf("The two servers have different rename-command settings. Use the same names on both.")
 	}
 }
 
@@ -118,6 +190,9 @@ func (s *redisServer) planDriver(p *plan) {
 		p.driver["socket"] = s.address
 	} else {
 		p.driver["address"] = s.address
+	}
+	if len(s.renamed) > 0 {
+		p.driver["rename_commands"] = s.renamed
 	}
 	if s.login.User != "" {
 		p.driver["user"] = s.login.User

@@ -116,7 +116,7 @@ func (s *redisServer) dialSentinel(ctx context.Context, address string) (conn re
 	if s.request.SentinelLogin.Password != "" {
 		logins = []adopt.Login{s.request.SentinelLogin}
 	}
-	conn, _, err = dialWithAnyLogin(ctx, "tcp", address, logins)
+	conn, _, err = dialWithAnyLogin(ctx, "tcp", address, logins, nil)
 	return conn, err
 }
 
@@ -221,7 +221,7 @@ func (s *redisServer) tellSentinel(ctx context.Context, address, command string,
 }
 
 // rejoinSentinels has the Sentinels monitor the pair again. A Sentinel does not reveal its login
-// for the servers, so it gets the login of the adoption.
+// for the servers, so it gets the login and the command names of the adoption.
 func (s *redisServer) rejoinSentinels(ctx context.Context, sentinels []sentinel) error {
 	var failures []error
 	for _, target := range sentinels {
@@ -235,6 +235,9 @@ func (s *redisServer) rejoinSentinels(ctx context.Context, sentinels []sentinel)
 		settings := []any{target.Name}
 		for _, name := range []string{"down-after-milliseconds", "failover-timeout", "parallel-syncs"} {
 			settings = append(settings, name, master[name])
+		}
+		for command, name := range s.renamed {
+			settings = append(settings, "rename-command", command, name)
 		}
 		if s.login.Password != "" {
 			settings = append(settings, "auth-pass", s.login.Password)

@@ -9,8 +9,8 @@ import (
 	"quorate/witness/cluster/lease"
 )
 
-// checkpointFile is in the server's data directory.
-const checkpointFile = "quorate-position.json"
+// CheckpointFile is the file that the driver keeps in the server's data directory.
+const CheckpointFile = "quorate-position.json"
 
 // checkpoint records the exact position of a server with an append-only file whose data no longer
 // changes, such as a demoted primary. Without it, the server would report the older position of its
@@ -44,7 +44,7 @@ func readCheckpoint(st state) lease.Position {
 		return nil
 	}
 	var c checkpoint
-	text, err := os.ReadFile(st.path(checkpointFile))
+	text, err := os.ReadFile(st.path(CheckpointFile))
 	if err != nil || json.Unmarshal(text, &c) != nil {
 		return nil
 	}
@@ -67,5 +67,5 @@ func writeCheckpoint(st state) error {
 		return nil
 	}
 	text, _ := json.Marshal(c) // Strings and numbers cannot fail.
-	return atomicfile.Write(st.path(checkpointFile), text, 0o644)
+	return atomicfile.Write(st.path(CheckpointFile), text, 0o644)
 }

@@ -150,6 +150,10 @@ func (s *server) checkSettings(st state, r *report) {
 	}
 }
 
+// SentinelWarning is the warning about a server that a Sentinel monitors.
+const SentinelWarning = "a Sentinel monitors the server, and may promote a replica without the lease. " +
+	"Stop all Sentinels"
+
 // checkSentinels warns of Sentinels, which subscribe to a channel on every server that they monitor.
 // The check is skipped if the agent may not run PUBSUB.
 func (s *server) checkSentinels(ctx context.Context, st state, r *report) {
@@ -161,6 +165,6 @@ func (s *server) checkSentinels(ctx context.Context, st state, r *report) {
 		return
 	}
 	if counts, _ := redis.IntMap(replies[0], nil); counts["__sentinel__:hello"] > 0 {
-		r.warn("a Sentinel monitors the server, and may promote a replica without the lease. Stop all Sentinels")
+		r.warn(SentinelWarning)
 	}
 }

@@ -13,8 +13,10 @@ import (
 	"quorate/witness/cluster/lease/driver"
 )
 
+// PositionKey is the only key that the driver writes. It is in database 0.
+const PositionKey = "quorate:position"
+
 const (
-	markKey      = "quorate:position"
 	maxHistories = 24 // A report may have 32.
 
 	// writeTimeout is how long Status waits for its test write before it looks for the cause.
@@ -52,7 +54,7 @@ func parseMark(text []byte) mark {
 
 func (m mark) set() command {
 	text, _ := json.Marshal(m) // Strings and numbers cannot fail.
-	return command{"SET", markKey, text}
+	return command{"SET", PositionKey, text}
 }
 
 // setMark stores the reply to GET. A key of another type counts as missing, and is overwritten.

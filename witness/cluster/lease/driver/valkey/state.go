@@ -85,7 +85,7 @@ var (
 		"tls-ca-cert-dir", "appenddirname", "logfile", "appendfsync", "no-appendfsync-on-rewrite",
 	}
 
-	getMark      = command{"GET", markKey}
+	getMark      = command{"GET", PositionKey}
 	listSource   = command{"CLIENT", "LIST", "TYPE", "master"}
 	listReplicas = command{"CLIENT", "LIST", "TYPE", "replica"}
 )

@@ -125,7 +125,7 @@ func (s *server) checkReplica(ctx context.Context, st state, r *report) error {
 	}
 	if err := writeCheckpoint(st); err != nil {
 		r.warn("after a restart, the server may appear to have lost writes, because the agent cannot write %s",
-			st.path(checkpointFile))
+			st.path(CheckpointFile))
 	}
 	s.keepWriterOpen(ctx)
 	return s.checkCommands(ctx, st, r, r.reject)
