@@ -42,6 +42,7 @@ const adoptPairExamples = `  witnessctl cluster adopt --mariadb db1,db2 --name s
 type pairOptions struct {
 	mariadb, redis, valkey []string // ssh destinations
 
+	replicaClients       []string
 	name, unit, ssh      string
 	login, sentinelLogin string
 	replication          string
@@ -60,6 +61,8 @@ func (o *pairOptions) addFlags(c *cobra.Command) {
 	f.StringVar(&o.login, "login", "", "pairs: the database user for the agent; prompts for the password")
 	f.StringVar(&o.sentinelLogin, "sentinel-login", "", "pairs: the user for the Sentinels; prompts for the password")
 	f.StringVar(&o.replication, "replication", "", "pairs: sync or async (default: as the pair runs now)")
+	f.StringSliceVar(&o.replicaClients, "replica-clients", nil,
+		"MariaDB: the addresses and networks that may connect to the replica")
 	f.BoolVar(&o.yes, "yes", false, "pairs: accept the changes and the warnings without a prompt")
 	f.BoolVar(&o.rollback, "rollback", false, "pairs: undo an adoption that was interrupted")
 	f.DurationVar(&o.timeout, "timeout", 2*time.Minute, "pairs: how long to wait for each agent before rolling back")
@@ -83,6 +86,8 @@ func (o *adoptOptions) checkPairFlags() error {
 		return errors.New("--ssh must not be empty")
 	case !slices.Contains([]string{"", "sync", "async"}, p.replication):
 		return fmt.Errorf("--replication %q: choose sync or async", p.replication)
+	case len(p.replicaClients) > 0 && len(p.mariadb) == 0:
+		return errors.New("--replica-clients is for MariaDB. A Redis replica stays open to all clients")
 	case o.siteFailover != "":
 		return errors.New("--site-failover is for Patroni. The site failover of a pair relies on the watchdog")
 	}
@@ -179,6 +184,7 @@ func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
 	request.RequireWatchdog = o.fencing == cluster.FencingSelf
 	if len(o.pair.mariadb) > 0 {
 		request.Engine = adopt.MariaDB
+		request.ReplicaClients = o.pair.replicaClients
 	}
 	var err error
 	if request.Login, err = a.askLogin(o.pair.login, "database"); err != nil {

@@ -7,6 +7,7 @@ import (
 	"database/sql"
 	"fmt"
 	"net"
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -25,7 +26,8 @@ innodb_use_native_aio = OFF
 
 // mariadbProbe describes a server for [site.snapshot].
 const mariadbProbe = `mariadb -Ne "SHOW GLOBAL VARIABLES WHERE Variable_name RLIKE
-	'read_only|sync_binlog|strict|at_trx|semi_sync|max_conn|init_conn|net_timeout'; SELECT User, Host FROM mysql.user";
+	'read_only|sync_binlog|strict|at_trx|semi_sync|max_conn|init_conn|net_timeout'; SELECT User, Host FROM mysql.user;
+	SHOW TABLES FROM mysql"; nft list ruleset; stat -c %a /run/mysqld/mysqld.sock;
 	mariadb -e 'SHOW SLAVE STATUS\G' | grep -E 'Master_User|_Running:' || true`
 
 func (s *site) sql(name, statements string) string {
@@ -114,10 +116,14 @@ func TestMariaDBRefusalAndRollback(t *testing.T) {
 	s.sql("db2", `STOP SLAVE; SET GLOBAL replicate_ignore_db = 'reports';
 		CHANGE MASTER TO master_delay = 1; START SLAVE;
 		SET sql_log_bin = 0; CREATE USER orchestrator`)
+	s.sql("db1", "CREATE TABLE shop.sessions (n INT) ENGINE = MEMORY")
+	reader := s.openShop("db2")
+	must.NoError(t, reader.PingContext(t.Context()))
 	s.run("db1", "systemctl stop labwatchdog && umount /dev/watchdog0 && rm /dev/watchdog0")
 	before := s.snapshot(mariadbProbe)
 	s.fails(adopt+" --yes", 2, "replicate_ignore_db", "db2: The replica is delayed",
-		"db1: --fencing self requires a hardware watchdog", "suggests that orchestrator", "nothing was changed")
+		"db1: --fencing self requires a hardware watchdog", "suggests that orchestrator", "shop.sessions",
+		"will be disconnected: app@10.0.3.11", "nothing was changed")
 	must.Equal(t, s.snapshot(mariadbProbe), before, "after the refusal")
 	s.sql("db2", "STOP SLAVE; SET GLOBAL replicate_ignore_db = ''; CHANGE MASTER TO master_delay = 0; START SLAVE")
 	s.run("db1", "systemctl start labwatchdog")
@@ -129,7 +135,29 @@ func TestMariaDBRefusalAndRollback(t *testing.T) {
 	must.Equal(t, s.snapshot(mariadbProbe), before, "after the rollback")
 	s.repairAgent("db1")
 
-	t.Log("The next attempt succeeds, and keeps the pair synchronous.")
-	must.NoError(t, lab.Has(s.run("w1", adopt+" --yes -o json"), `"result": "adopted"`, `"replication": "sync"`))
+	t.Log("The next attempt succeeds, keeps the pair synchronous, and admits the reader to the replica.")
+	out := s.run("w1", adopt+" --yes -o json --replica-clients 10.0.3.0/24")
+	must.NoError(t, lab.Has(out, `"result": "adopted"`, `"replication": "sync"`))
+	must.NoError(t, reader.PingContext(t.Context()))
+	must.NoError(t, lab.Has(s.run("db2", "nft list ruleset"), "reject with tcp reset"))
 	load.finish(t)
+}
+
+// Debian has no package of Oracle MySQL. QUORATE_MYSQL names the directory that contains bin/mysqld.
+func TestMySQLIsNamed(t *testing.T) {
+	dir := os.Getenv("QUORATE_MYSQL")
+	if dir == "" {
+		t.Skip("QUORATE_MYSQL is not set")
+	}
+	s := newSite(t, dir+":"+dir)
+	mysqld := dir + "/bin/mysqld --no-defaults --user=root --datadir=/var/lib/mysql --socket=/run/mysql.sock " +
+		"--mysqlx=OFF --performance-schema=OFF --innodb-use-native-aio=OFF"
+	for _, name := range databases {
+		s.run(name, mysqld+" --initialize-insecure && systemd-run --unit mysql "+mysqld)
+		s.await(name, "mariadb-admin --socket=/run/mysql.sock ping", "alive")
+	}
+	before := s.snapshot("true")
+	s.fails("witnessctl cluster adopt --mariadb db1,db2 --name shop --fencing self --yes", 2,
+		"This server is MySQL", "nothing was changed")
+	must.Equal(t, s.snapshot("true"), before, "after the refusal")
 }

@@ -47,17 +47,20 @@ WantedBy=multi-user.target
 
 // site has three witnesses and two database hosts. The operator works on w1.
 type site struct {
-	t        *testing.T
-	lab      *lab.Lab
-	hosts    map[string]*lab.Host
-	programs string
-	typed    []string // The commands of the guides.
+	t      *testing.T
+	lab    *lab.Lab
+	hosts  map[string]*lab.Host
+	mounts []string
+	typed  []string // The commands of the guides.
 }
 
-func newSite(t *testing.T) *site {
-	s := &site{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}, programs: t.TempDir()}
+// newSite accepts more read-only mounts for the hosts, as SOURCE:TARGET.
+func newSite(t *testing.T, mounts ...string) *site {
+	s := &site{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}}
+	programs := t.TempDir()
+	s.mounts = append(mounts, programs+":/usr/local/bin")
 	for _, program := range []string{"cmd/witnessd", "cmd/witnessctl", "cmd/witness-agent", "test/cmd/labwatchdog"} {
-		lab.Local(t).Run(t, "cp", lab.Build(t, program), s.programs)
+		lab.Local(t).Run(t, "cp", lab.Build(t, program), programs)
 	}
 	for name, ip := range addresses {
 		s.hosts[name] = s.lab.AddRouted(t, name, ip)
@@ -74,7 +77,7 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-func (s *site) boot(name string) { s.hosts[name].BootSystemd(s.t, s.programs+":/usr/local/bin") }
+func (s *site) boot(name string) { s.hosts[name].BootSystemd(s.t, s.mounts...) }
 
 func (s *site) write(name, path, text string) { lab.Write(s.t, s.hosts[name].Root(), path, text) }
 

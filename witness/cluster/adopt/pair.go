@@ -55,6 +55,9 @@ type Request struct {
 	Login         Login `json:"login,omitzero"`
 	SentinelLogin Login `json:"sentinel_login,omitzero"`
 
+	// ReplicaClients lists the addresses and networks that may connect to a MariaDB replica.
+	ReplicaClients []string `json:"replica_clients,omitempty"`
+
 	// The remaining fields are set after [StepDiscover].
 	Self            Server `json:"self,omitzero"`
 	Peer            Server `json:"peer,omitzero"`

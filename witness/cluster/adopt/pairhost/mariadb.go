@@ -17,6 +17,7 @@ import (
 
 	"quorate/witness/cluster/adopt"
 	"quorate/witness/cluster/lease/driver"
+	"quorate/witness/cluster/lease/driver/mariadb"
 )
 
 // mariadbUnits includes the names of MySQL's units, so that MySQL is found and refused by its name.
@@ -243,13 +244,10 @@ func (s *mariadbServer) discover(ctx context.Context, _ *adopt.Findings) (*adopt
 	if link["Slave_IO_Running"] == "Yes" {
 		server.Source.ID = link["Master_Server_Id"]
 	}
-	for _, name := range tlsColumns {
-		server.Settings[name] = link[name]
-	}
+	server.Settings["Master_SSL_Verify_Server_Cert"] = link["Master_SSL_Verify_Server_Cert"]
+	server.Settings["rpl_semi_sync_slave_enabled"] = s.variables["rpl_semi_sync_slave_enabled"]
 	return server, nil
 }
-
-var tlsColumns = []string{"Master_SSL_Allowed", "Master_SSL_CA_File", "Master_SSL_Cert", "Master_SSL_Key"}
 
 // roles returns the primary and the replica.
 func roles(r *adopt.Request) (primary, replica *adopt.Server) {
@@ -260,9 +258,7 @@ func roles(r *adopt.Request) (primary, replica *adopt.Server) {
 }
 
 func (s *mariadbServer) inspect(ctx context.Context, d driver.Driver, cluster driver.Cluster) (driver.Status, error) {
-	if aware, ok := d.(driver.ClusterAware); ok {
-		aware.SetCluster(cluster)
-	}
+	d.(driver.ClusterAware).SetCluster(cluster)
 	return d.Status(ctx)
 }
 
@@ -351,7 +347,7 @@ func (s *mariadbServer) setGlobal(ctx context.Context, name, value string) error
 
 func (s *mariadbServer) restore(ctx context.Context, j *journal, _ *adopt.Findings) error {
 	now, err := s.readSettings(ctx)
-	if err != nil {
+	if err = errors.Join(err, s.readVariables(ctx)); err != nil {
 		return err
 	}
 	var failures []error
@@ -359,6 +355,9 @@ func (s *mariadbServer) restore(ctx context.Context, j *journal, _ *adopt.Findin
 		if now[name] != value {
 			failures = append(failures, s.setGlobal(ctx, name, value))
 		}
+	}
+	if j.AgentStarted {
+		failures = append(failures, mariadb.Release(ctx, s.driverConfig(), s.db))
 	}
 	if j.Link != nil {
 		failures = append(failures, s.restoreLink(ctx, j))

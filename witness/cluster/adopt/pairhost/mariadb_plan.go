@@ -7,10 +7,10 @@ import (
 	"net"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
-
+	"quorate/witness/cluster/lease/driver"
 	"quorate/witness/cluster/lease/driver/mariadb"
 )
 
@@ -70,33 +70,81 @@ func (s *mariadbServer) plan(ctx context.Context, p *plan) error {
 	}
 	s.planDriver(p)
 	p.touched = append(p.touched, filepath.Join(s.variables["datadir"], "quorate.json"))
-
-	var config mariadb.Config
-	if err := convert(p.driver, &config); err != nil {
+	if err := s.checkSessions(ctx, p); err != nil {
 		return err
 	}
-	config.PasswordFile = ""
-	status, err := mariadb.Preview(ctx, config, s.db, planned, options)
-	addStatus(&p.Findings, status)
+
+	planned["rpl_semi_sync_slave_enabled"] = "ON" // The agent sets it when it starts replication.
+	problems, warnings, err := mariadb.Preview(ctx, s.driverConfig(), s.db, planned, options)
+	addStatus(&p.Findings, driver.Status{Warnings: warnings})
+	for _, problem := range problems {
+		addStatus(&p.Findings, driver.Status{Unfit: problem})
+	}
 	return err
 }
 
-// convert turns a section of agent.yaml into the configuration of its driver.
-func convert(section map[string]any, config any) error {
-	raw, err := yaml.Marshal(section)
+// driverConfig returns the agent's settings for this server, without its accounts and its start command.
+func (s *mariadbServer) driverConfig() mariadb.Config {
+	primary, _ := roles(s.request)
+	return mariadb.Config{
+		Socket:         s.socket,
+		DataDir:        filepath.Clean(s.variables["datadir"]),
+		Synchronous:    s.request.Synchronous,
+		Events:         primary.Settings["event_scheduler"] == "ON",
+		ReplicaClients: s.request.ReplicaClients,
+	}
+}
+
+// checkSessions reports the other replicas of the primary, and the clients that the replica will reject.
+func (s *mariadbServer) checkSessions(ctx context.Context, p *plan) error {
+	sessions, err := s.query(ctx, "SELECT USER, HOST, COMMAND FROM information_schema.PROCESSLIST")
 	if err != nil {
 		return err
 	}
-	return yaml.Unmarshal(raw, config)
+	var replicas int
+	var clients []string
+	for _, session := range sessions {
+		colon := strings.LastIndexByte(session["HOST"], ':')
+		if session["COMMAND"] == "Binlog Dump" {
+			replicas++
+		} else if colon > 0 {
+			clients = append(clients, session["USER"]+"@"+session["HOST"][:colon])
+		}
+	}
+	if !s.request.Self.IsPrimary() {
+		planClosedReplica(p, s.request.ReplicaClients, clients)
+		return nil
+	}
+	if replicas <= 1 {
+		return nil
+	}
+	rows, err := s.query(ctx, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_clients'")
+	if err != nil {
+		return err
+	}
+	acknowledging, _ := strconv.Atoi(rows[0]["Value"]) // The server wrote this number.
+	if s.request.Peer.Settings["rpl_semi_sync_slave_enabled"] == "ON" {
+		acknowledging--
+	}
+	p.reportOtherReplicas(s.request.Synchronous && acknowledging > 0)
+	return nil
+}
+
+func planClosedReplica(p *plan, admitted, connected []string) {
+	if len(admitted) > 0 {
+		p.change(nil, "Close the replica to all clients except %s.", strings.Join(admitted, ", "))
+		return
+	}
+	p.change(nil, "Close the replica to all clients. Use --replica-clients to admit readers, backups and monitoring.")
+	if len(connected) > 0 {
+		slices.Sort(connected)
+		p.Warnf("These clients of the replica will be disconnected: %s.", strings.Join(slices.Compact(connected), ", "))
+	}
 }
 
 func (s *mariadbServer) planPrimary(p *plan) {
 	if s.variables["read_only"] != "OFF" {
 		p.Problemf("The primary is read-only. Run SET GLOBAL read_only = OFF if it should accept writes.")
-	}
-	if s.variables["log_slave_updates"] != "ON" {
-		p.Problemf("The primary needs log_slave_updates = ON, which requires a restart. Set it in the option file, " +
-			"and restart the server in a maintenance window.")
 	}
 }
 
@@ -246,31 +294,23 @@ func (s *mariadbServer) createAccount(ctx context.Context) error {
 
 func (s *mariadbServer) planDriver(p *plan) {
 	r := s.request
-	primary, replica := roles(r)
-	replication := map[string]string{
-		"user":          replicationUser,
-		"password_file": p.addSecret(clusterFile(r, "-replication.password"), r.ReplicationPassword+"\n"),
-	}
-	if ca := replica.Settings["Master_SSL_CA_File"]; ca != "" && replica.Settings["Master_SSL_Allowed"] == "Yes" {
-		paths := map[string]string{
-			"ca": ca, "cert": replica.Settings["Master_SSL_Cert"], "key": replica.Settings["Master_SSL_Key"],
-		}
-		for _, key := range slices.Sorted(maps.Keys(paths)) {
-			if paths[key] == "" {
-				continue
-			}
-			replication[key] = paths[key]
-			if firstExisting([]string{paths[key]}) == "" {
-				p.Problemf("Replication uses TLS with %s, which this host needs too. Create that file.", paths[key])
-			}
-		}
-	}
+	config := s.driverConfig()
 	p.driver = map[string]any{
-		"socket":      s.socket,
-		"datadir":     filepath.Clean(s.variables["datadir"]),
-		"replication": replication,
-		"synchronous": r.Synchronous,
-		"events":      primary.Settings["event_scheduler"] == "ON",
+		"socket":  config.Socket,
+		"datadir": config.DataDir,
+		"replication": map[string]string{
+			"user":          replicationUser,
+			"password_file": p.addSecret(clusterFile(r, "-replication.password"), r.ReplicationPassword+"\n"),
+		},
+		"synchronous": config.Synchronous,
+		"events":      config.Events,
+	}
+	if len(config.ReplicaClients) > 0 {
+		p.driver["replica_clients"] = config.ReplicaClients
+	}
+	if r.Self.IsPrimary() && r.Peer.Settings["Master_SSL_Verify_Server_Cert"] == "Yes" {
+		p.Warnf("The replica keeps its TLS settings, but this server will not verify its peer's certificate after a " +
+			"failover. To change that, set replication.ca in agent.yaml.")
 	}
 	if r.Login.User != "" {
 		p.driver["user"] = r.Login.User

@@ -65,18 +65,25 @@ func New(c Config) (driver.Driver, error) {
 	for _, path := range []string{c.Socket, c.PasswordFile, c.DataDir, c.DefaultsFile, r.PasswordFile, r.CA, r.Cert, r.Key} {
 		need(path == "" || filepath.IsAbs(path), "%s is relative, and agent and server work in different folders: give the whole path", path)
 	}
-	var clients []netip.Prefix
-	for _, text := range c.ReplicaClients {
-		network, err := parseNetwork(text)
-		need(err == nil, "replica_clients contains %q, which is neither an IP address nor a network", text)
-		clients = append(clients, network)
-	}
+	clients, err := parseNetworks(c.ReplicaClients)
+	need(err == nil, "replica_clients: %w", err)
 	if len(faults) > 0 {
 		return nil, errors.Join(faults...)
 	}
 	s := &server{Config: c, replicaClients: clients}
 	s.db = s.openLocal()
 	return s, nil
+}
+
+func parseNetworks(texts []string) (networks []netip.Prefix, err error) {
+	for _, text := range texts {
+		network, err := parseNetwork(text)
+		if err != nil {
+			return nil, fmt.Errorf("%q is neither an IP address nor a network", text)
+		}
+		networks = append(networks, network)
+	}
+	return networks, nil
 }
 
 func parseNetwork(text string) (netip.Prefix, error) {

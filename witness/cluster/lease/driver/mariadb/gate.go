@@ -167,6 +167,10 @@ func (s *server) openForWrites(ctx context.Context, st state) error {
 		return err
 	}
 	s.gate.opened = true
+	return s.openGate(st)
+}
+
+func (s *server) openGate(st state) error {
 	if err := s.firewall().open(parseListener(st.vars)); err != nil {
 		return fmt.Errorf("clients cannot connect because the firewall table was not removed: %w", err)
 	}

@@ -169,12 +169,12 @@ func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver
 	if !linked {
 		return ""
 	}
-	own := st.ownHistory()
+	if problem := errantTransaction(st); problem != "" {
+		return problem
+	}
 	caughtUp := out.Position.Covers(n.Owes)
 	restarted := !st.hasReplicated(n) || n.StartedIn != "" && n.StartedIn != st.instance
 	switch {
-	case st.applied()[own] > head(position(st.vars["gtid_slave_pos"], st.link["Gtid_IO_Pos"]), own):
-		return fmt.Sprintf("Transaction %s-%d was written directly on this replica%s", own, st.applied()[own], rebuild)
 	case !st.applying() && st.link["Last_SQL_Error"] != "":
 		return "It cannot apply what it received: " + st.link["Last_SQL_Error"]
 	case st.halted() && !st.applied().Covers(st.received()):
@@ -186,6 +186,15 @@ func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver
 		out.Source = st.sourceAddress(n)
 	}
 	return ""
+}
+
+// errantTransaction describes the last transaction that was written directly on a replica, or returns "".
+func errantTransaction(st state) string {
+	own := st.ownHistory()
+	if st.applied()[own] <= head(position(st.vars["gtid_slave_pos"], st.link["Gtid_IO_Pos"]), own) {
+		return ""
+	}
+	return fmt.Sprintf("Transaction %s-%d was written directly on this replica%s", own, st.applied()[own], rebuild)
 }
 
 // stoppedByAdministrator describes a replication thread that was stopped neither by an error, nor by
