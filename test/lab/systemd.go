@@ -27,6 +27,7 @@ func (h *Host) BootSystemd(t testing.TB, binds ...string) {
 	// `ip netns exec` hides the control groups, which systemd needs: back to the mounts
 	// of this process. --keep-unit and --register=no: there may be no systemd around it.
 	argv := []string{"nsenter", "--target", strconv.Itoa(os.Getpid()), "--mount", "--", "systemd-nspawn", "--quiet", "--directory", h.Root(), "--machine", h.name, "--hostname", h.name, "--register=no", "--keep-unit", "--bind-ro=/usr"}
+	argv = append(argv, "--capability=CAP_NET_ADMIN") // The host has its own network namespace, and may use nftables.
 	for _, b := range binds {
 		argv = append(argv, "--bind-ro="+b)
 	}

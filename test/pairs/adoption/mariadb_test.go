@@ -153,11 +153,11 @@ func TestMySQLIsNamed(t *testing.T) {
 	mysqld := dir + "/bin/mysqld --no-defaults --user=root --datadir=/var/lib/mysql --socket=/run/mysql.sock " +
 		"--mysqlx=OFF --performance-schema=OFF --innodb-use-native-aio=OFF"
 	for _, name := range databases {
-		s.run(name, mysqld+" --initialize-insecure && systemd-run --unit mysql "+mysqld)
+		s.run(name, mysqld+" --initialize-insecure && systemd-run --unit oracle "+mysqld)
 		s.await(name, "mariadb-admin --socket=/run/mysql.sock ping", "alive")
 	}
 	before := s.snapshot("true")
-	s.fails("witnessctl cluster adopt --mariadb db1,db2 --name shop --fencing self --yes", 2,
+	s.fails("witnessctl cluster adopt --mariadb db1,db2 --unit oracle --name shop --fencing self --yes", 2,
 		"This server is MySQL", "nothing was changed")
 	must.Equal(t, s.snapshot("true"), before, "after the refusal")
 }
