@@ -134,9 +134,16 @@ func TestMariaDBRefusalAndRollback(t *testing.T) {
 	s.fails(adopt+" --yes -o json", 1, `"result": "rolled-back"`, "start-agent failed on db1")
 	must.Equal(t, s.snapshot(mariadbProbe), before, "after the rollback")
 	s.repairAgent("db1")
+	rows := load.finish(t)
+
+	t.Log("A rollback after the primary has acquired the lease opens both servers to clients again.")
+	s.failLate(adopt + " --yes")
+	must.Equal(t, s.snapshot(mariadbProbe), before, "after the late rollback")
+	must.Equal(t, s.sql("db1", "SELECT COUNT(*) FROM shop.t; TRUNCATE shop.t"), fmt.Sprint(rows), "rows")
+	load = s.startInserting()
 
 	t.Log("The next attempt succeeds, keeps the pair synchronous, and admits the reader to the replica.")
-	out := s.run("w1", adopt+" --yes -o json --replica-clients 10.0.3.0/24")
+	out := s.run("w1", adopt+" --yes -o json --name second-shop --replica-clients 10.0.3.0/24")
 	must.NoError(t, lab.Has(out, `"result": "adopted"`, `"replication": "sync"`))
 	must.NoError(t, reader.PingContext(t.Context()))
 	must.NoError(t, lab.Has(s.run("db2", "nft list ruleset"), "reject with tcp reset"))

@@ -171,10 +171,7 @@ func TestRedisRefusalAndRollback(t *testing.T) {
 	rows := load.finish(t)
 
 	t.Log("A rollback also works when the primary already holds the lease.")
-	s.write("w1", "root/late-ssh", `ssh "$@" || exit; case "$*" in *db1*start-agent)
-		for i in $(seq 600); do witnessctl cluster list | grep -q '| protected' && break; sleep 0.2; done
-		exit 1;; esac`)
-	s.fails(adopt+" --ssh 'sh late-ssh'", 1, "Stopping the agent on db2", "the changes were rolled back")
+	s.failLate(adopt)
 	must.Equal(t, s.snapshot(probe), before, "after the late rollback")
 	must.Equal(t, strings.TrimSpace(s.run("db1", cli+" keys '*'")), "rows", "as keys after the late rollback")
 	s.awaitSentinels()

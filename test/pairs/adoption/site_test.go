@@ -274,3 +274,12 @@ func (s *site) breakAgent(name string) {
 func (s *site) repairAgent(name string) {
 	s.run(name, "rm -r "+brokenAgent+" && systemctl daemon-reload")
 }
+
+// failLate makes an adoption fail after db1 has acquired the lease, and requires a rollback.
+func (s *site) failLate(adopt string) {
+	s.t.Helper()
+	s.write("w1", "root/late-ssh", `ssh "$@" || exit; case "$*" in *db1*start-agent)
+		for i in $(seq 600); do witnessctl cluster list | grep -q '| protected' && break; sleep 0.2; done
+		exit 1;; esac`)
+	s.fails(adopt+" --ssh 'sh late-ssh'", 1, "Stopping the agent on db2", "the changes were rolled back")
+}

@@ -220,5 +220,9 @@ func stopAgent(ctx context.Context, j *journal) error {
 	if !j.AgentStarted {
 		return nil
 	}
-	return systemctl(ctx, "disable", "--now", agentUnit)
+	if err := systemctl(ctx, "disable", "--now", agentUnit); err != nil {
+		return err
+	}
+	_ = systemctl(ctx, "reset-failed", agentUnit) // This fails for a unit that stopped cleanly and was unloaded.
+	return nil
 }
