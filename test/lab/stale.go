@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
 // runDir holds one file per living lab, locked by the process that owns it. The
@@ -104,6 +106,11 @@ func removeRun(ctx context.Context, id string) error {
 		if _, err := command(ctx, "", "ip", "netns", "del", ns); err != nil {
 			errs = append(errs, err)
 		}
+	}
+	// A test that was killed has left the mounts of SmallDisk. The call fails for other directories.
+	dirs, _ := filepath.Glob(filepath.Join(dataDirOf(id), "*"))
+	for _, dir := range dirs {
+		_ = syscall.Unmount(dir, syscall.MNT_DETACH|unix.UMOUNT_NOFOLLOW)
 	}
 	if err := os.RemoveAll(dataDirOf(id)); err != nil {
 		errs = append(errs, err)

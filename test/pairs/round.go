@@ -51,12 +51,18 @@ func (c *campaign) round(t testing.TB) outcome {
 	return o
 }
 
+// view waits for a quorum of the witnesses, because a fault may have started an election.
+func (c *campaign) view(t testing.TB) View {
+	t.Helper()
+	return lab.Await(t, lab.Bound/4, "the state of the cluster", c.View)
+}
+
 func clock() string { return time.Now().Format("15:04:05.000") }
 
 // administer performs a task. It must not move the primary, lose a write or power off a host.
 func (c *campaign) administer(t testing.TB, task Task) {
 	primary := c.Heal(t)
-	before := must.Get(c.View(t.Context()))(t)
+	before := c.view(t)
 	t.Logf("%s task %s; %s is primary", clock(), task.Name, primary.Name)
 	task.Run(t, c.Pair, primary, c.dice)
 	lab.Sleep(t, checkInterval) // The agents must see the result of the task before the fault.
@@ -84,7 +90,7 @@ func (c *campaign) inject(t testing.TB, o *outcome, primary, victim *Member) {
 	if o.fault.Prepare != nil {
 		o.fault.Prepare(t, c.Pair, victim)
 	}
-	o.epoch = must.Get(c.View(t.Context()))(t).Epoch
+	o.epoch = c.view(t).Epoch
 	o.forecast = c.forecast(t, o.fault)
 	bystander := c.Service.PID(victim.Peer)
 	o.began = time.Now()
@@ -101,7 +107,7 @@ func (c *campaign) inject(t testing.TB, o *outcome, primary, victim *Member) {
 		o.resumed = c.awaitWrite(t, o.began, primary.Peer)
 		lab.Sleep(t, c.TTL/10) // A former primary that is still open gets time to acknowledge a write.
 		if o.fault.Scenario != "" {
-			o.release = lab.Await(t, lab.Bound/4, "the state of the cluster", c.View).Release
+			o.release = c.view(t).Release
 		}
 	default:
 		lab.Sleep(t, c.TTL*5/2) // An automatic failover takes at most the ttl and 4 s for self-fencing.
