@@ -23,7 +23,11 @@ func selfFencing(c *cluster.ClusterSpec) { c.Fencing = cluster.FencingSelf }
 
 // failsafeCluster returns a cluster whose primary a has the failsafe keys.
 func failsafeCluster(t *testing.T, members string) *world {
-	w := open(t, spec("job", members, selfFencing))
+	return failsafeClusterWith(t, members, selfFencing)
+}
+
+func failsafeClusterWith(t *testing.T, members string, edits ...func(*cluster.ClusterSpec)) *world {
+	w := open(t, spec("job", members, edits...))
 	w.asks("job/a", withFailsafe(ready, lease.FailsafeReport{}), "holds")
 	for _, m := range members[1:] {
 		w.asks("job/"+string(m), withFailsafe(ready, lease.FailsafeReport{}), "a holds")
@@ -56,6 +60,21 @@ func TestFailoverWaitsForTheShortestPromise(t *testing.T) {
 	w.stopsPromising("job/c", 14*time.Second)
 	w.primaryAfter(14*time.Second, "a", "")
 	w.primaryAfter(time.Second, "", "")
+}
+
+// An untested device may switch another machine off, so it proves nothing while a promise lasts.
+func TestUntestedDeviceWaitsForThePromises(t *testing.T) {
+	w := failsafeClusterWith(t, "ab")
+	w.expirePrimary()
+	w.stopsPromising("job/b", time.Minute)
+	for _, step := range []struct {
+		wait   time.Duration
+		holder string
+	}{{59 * time.Second, "a"}, {2 * time.Second, ""}} {
+		w.wait(step.wait)
+		w.decide(cluster.Confirmed)
+		w.stands("job", step.holder, "")
+	}
 }
 
 func TestFailoverWithoutAPromiseIsNotDelayed(t *testing.T) {

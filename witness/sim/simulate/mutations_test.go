@@ -76,9 +76,6 @@ var mutations = []mutation{
 	{"failsafe-new-member-counts", "failsafe", "split-brain", []edit{
 		{"cluster/lease/failsafe.go", ") trackPromises(", "f.Required = nil; for _, s := range f.Standbys { f.Required = append(f.Required, s.Member) }"},
 	}},
-	{"failsafe-untested-device", "failsafe", "split-brain", []edit{
-		{"cluster/lease/failsafe.go", ") Leading(", "return k.Leased.Leading(s, c, member, now)"},
-	}},
 	{"failsafe-no-fencing", "failsafe", "split-brain", []edit{
 		{"cluster/lease/failsafe.go", "func checkPromisesExpired(", "return nil"},
 	}},
