@@ -195,3 +195,30 @@ func TestChangedSemiSyncSettingsAreRestored(t *testing.T) {
 		a.waits()
 	}
 }
+
+func TestResetOnAReplicaIsHarmless(t *testing.T) {
+	a, b := duo(t, "", "")
+	a.do(a.Demote)
+	a.follows(b.promote(2))
+	b.write(2)
+	a.has(1, 2)
+	a.reports(fit)
+	before := a.status().Position
+	a.sql("STOP SLAVE; RESET MASTER; START SLAVE")
+	b.write(3)
+	a.has(1, 2, 3)
+	a.reports(fit, linked)
+	a.keepsReporting(fit, linked, func(st driver.Status) bool { return st.Position.Covers(before) })
+}
+
+// Without GTIDs the server does not report what its relay log contains.
+func TestReplicationWithoutGTIDsIsCorrected(t *testing.T) {
+	a, b := duo(t, "", synchronous)
+	a.waits()
+	b.sql("STOP SLAVE; CHANGE MASTER TO master_use_gtid = no; START SLAVE")
+	b.reports(unfit("without GTIDs"))
+	a.write(2)
+	b.follows(a.holder(1))
+	b.has(1, 2)
+	b.keepsReporting(fit, linked)
+}

@@ -291,3 +291,26 @@ func TestWarningsDoNotBlockFailover(t *testing.T) {
 		return p.Client.AckedSince(crashed, first.Peer.Name)
 	})
 }
+
+func TestPrimaryThatWasReadOnlyAcceptsClientsAgain(t *testing.T) {
+	a, _ := duo(t, "", "")
+	a.sql(privileged)
+	accepts := func(want bool) {
+		t.Helper()
+		a.tend()
+		if err := a.overTCP("web").Ping(); (err == nil) != want {
+			t.Fatal("got ", err)
+		}
+	}
+	a.sql("SET GLOBAL read_only = ON")
+	accepts(false)
+	a.sql("SET GLOBAL read_only = OFF")
+	accepts(true)
+
+	a.Synchronous.(driver.ClusterAware).SetCluster(driver.Cluster{Maintenance: true})
+	a.sql("SET GLOBAL read_only = ON")
+	accepts(true)
+	a.do(a.Demote)
+	a.sql("SET GLOBAL read_only = OFF")
+	accepts(false)
+}

@@ -1,5 +1,5 @@
-// Package mariadb is the driver of witness-agent for MariaDB 10.11 and later, with replication by GTID. Start at [New];
-// docs/mariadb.md says how a pair is set up, and what was measured of the server.
+// Package mariadb is the witness-agent driver for MariaDB 10.11 and later with GTID replication.
+// docs/mariadb.md describes how to set up a pair.
 package mariadb
 
 import (
@@ -34,7 +34,7 @@ type Config struct {
 	ReplicaClients []string `yaml:"replica_clients"`
 }
 
-// Replication is how one member logs in at another: the server to replicate, and the agent to ask how far that one is.
+// Replication is the account with which a server replicates and an agent queries the other members.
 type Replication struct {
 	User         string `yaml:"user"`
 	PasswordFile string `yaml:"password_file"`
@@ -44,7 +44,7 @@ type Replication struct {
 	Key  string `yaml:"key"`
 }
 
-// New checks a configuration, and touches nothing. The error has all its faults.
+// New validates a configuration and changes nothing. The error lists all problems.
 func New(c Config) (driver.Driver, error) {
 	c.Socket, c.User = cmp.Or(c.Socket, "/run/mysqld/mysqld.sock"), cmp.Or(c.User, "root")
 	c.DataDir, c.Patience = cmp.Or(c.DataDir, "/var/lib/mysql"), cmp.Or(c.Patience, 3*time.Second)
@@ -58,12 +58,12 @@ func New(c Config) (driver.Driver, error) {
 		}
 	}
 	r := c.Replication
-	need(r.User != "" && r.PasswordFile != "", "replication needs user and password_file: the account by which one member follows the other")
+	need(r.User != "" && r.PasswordFile != "", "replication needs user and password_file")
 	need((r.Cert == "") == (r.Key == ""), "replication has only one of cert and key: give both, or none")
 	need(r.Cert == "" || r.CA != "", "replication has a cert but no ca, and so no TLS: add ca")
-	need(c.Patience >= 100*time.Millisecond, "patience is %s, which any commit may take: give at least 100ms", c.Patience)
+	need(c.Patience >= 100*time.Millisecond, "patience is %s, but must be at least 100ms", c.Patience)
 	for _, path := range []string{c.Socket, c.PasswordFile, c.DataDir, c.DefaultsFile, r.PasswordFile, r.CA, r.Cert, r.Key} {
-		need(path == "" || filepath.IsAbs(path), "%s is relative, and agent and server work in different folders: give the whole path", path)
+		need(path == "" || filepath.IsAbs(path), "%s must be an absolute path", path)
 	}
 	clients, err := parseNetworks(c.ReplicaClients)
 	need(err == nil, "replica_clients: %w", err)

@@ -29,6 +29,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	if st.primary() {
 		return "", errors.New("the server accepts writes, and must be demoted before it can replicate")
 	}
+	s.forgetPromotion()
 	s.closeUnlessPrimary(ctx)
 	if err := s.checkCanFollow(ctx, st, n); err != nil {
 		return "", err
@@ -42,7 +43,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 		// Without an epoch the member reports no source, so Follow is called again later.
 		return "", s.updateNote(func(n *note) { n.Epoch = 0 })
 	}
-	if running := st.fetching() && st.applying(); running && checked && n.Broken == "" {
+	if running := st.fetching() && st.applying() && st.usesGTID(); running && checked && n.Broken == "" {
 		return "", nil
 	}
 

@@ -27,8 +27,8 @@ import (
 type gate struct {
 	// mu keeps a check that has seen a read-only server from closing the gate after Promote.
 	mu sync.Mutex
-	// opened reports that Promote was the last to change the gate.
-	opened bool
+	// promoted is the server instance that Promote has opened, until Demote, Follow or Stop is called.
+	promoted string
 	// listener is where the server listened when it was last seen.
 	listener *listener
 	// failure says why the gate could not be closed the last time.
@@ -64,7 +64,7 @@ func (s *server) closeStopped(ctx context.Context) {
 	file, err := s.options(ctx, optionsMaxAge)
 	s.gate.mu.Lock()
 	defer s.gate.mu.Unlock()
-	s.gate.opened = false
+	s.gate.promoted = ""
 	if s.gate.listener != nil {
 		err = s.firewall().close(*s.gate.listener, nil)
 	} else if err == nil {
@@ -77,6 +77,7 @@ func (s *server) closeStopped(ctx context.Context) {
 func (s *server) closeRunning(ctx context.Context, st state) {
 	s.gate.mu.Lock()
 	defer s.gate.mu.Unlock()
+	s.gate.promoted = ""
 	_, err := s.closeLocked(ctx, st)
 	s.gate.record(err)
 }
@@ -92,10 +93,12 @@ func (s *server) closeUnlessPrimary(ctx context.Context) {
 	s.gate.mu.Lock()
 	defer s.gate.mu.Unlock()
 	s.gate.listener = new(parseListener(st.vars))
-	if st.primary() {
-		if s.gate.opened { // A reload of saved firewall rules may have restored the table.
-			_ = s.firewall().open(*s.gate.listener) // The next call tries again.
-		}
+	promoted := s.gate.promoted == st.instance
+	if promoted && st.primary() {
+		// An administrator may have set read_only for a moment, or restored saved firewall rules.
+		_ = s.openGate(st) // The next call tries again.
+	}
+	if st.primary() || promoted && s.cluster().Maintenance {
 		return
 	}
 	if now, err := show(ctx, s.db, "SHOW GLOBAL VARIABLES LIKE 'read_only'"); err != nil || now["read_only"] == "OFF" {
@@ -112,7 +115,7 @@ func (s *server) closeUnlessPrimary(ctx context.Context) {
 
 func (s *server) closeLocked(ctx context.Context, st state) (changed bool, err error) {
 	l := parseListener(st.vars)
-	s.gate.listener, s.gate.opened = &l, false
+	s.gate.listener = &l
 	if !s.admits(netip.AddrFrom4([4]byte{127, 0, 0, 1})) {
 		err = setSocketMode(s.Socket, 0o770)
 	}
@@ -166,8 +169,15 @@ func (s *server) openForWrites(ctx context.Context, st state) error {
 	if err := s.run(ctx, "SET GLOBAL read_only = OFF"); err != nil {
 		return err
 	}
-	s.gate.opened = true
+	s.gate.promoted = st.instance
 	return s.openGate(st)
+}
+
+// forgetPromotion keeps the gate closed even if an administrator switches read_only off.
+func (s *server) forgetPromotion() {
+	s.gate.mu.Lock()
+	defer s.gate.mu.Unlock()
+	s.gate.promoted = ""
 }
 
 func (s *server) openGate(st state) error {

@@ -176,8 +176,8 @@ func (s *server) Demote(ctx context.Context) error {
 			return s.disconnect(ctx, own)
 		case <-time.After(100 * time.Millisecond):
 		}
-		// One session waits for the replica in the name of a whole group. If it is killed, the others are told that their
-		// commits are safe. So while one waits, only the end of the process will do.
+		// One session waits for the replica on behalf of a whole commit group. If it is killed, the other
+		// commits are acknowledged. While a session waits, only killing the server is safe.
 		if counters, err := s.counters(ctx); err == nil && counters["Rpl_semi_sync_master_wait_sessions"] == "0" {
 			_ = s.disconnect(ctx, own) // the next turn tries again
 		}

@@ -118,6 +118,7 @@ func (st state) received() lease.Position {
 
 func (st state) fetching() bool { return st.link["Slave_IO_Running"] == "Yes" }
 func (st state) applying() bool { return st.link["Slave_SQL_Running"] == "Yes" }
+func (st state) usesGTID() bool { return st.link["Using_Gtid"] != "No" }
 func (st state) delayed() bool  { return cmp.Or(st.link["SQL_Delay"], "0") != "0" }
 
 // halted reports that neither thread runs. The next thread to start discards the relay log.

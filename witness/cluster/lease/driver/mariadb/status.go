@@ -177,6 +177,9 @@ func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver
 	switch {
 	case !st.applying() && st.link["Last_SQL_Error"] != "":
 		return "It cannot apply what it received: " + st.link["Last_SQL_Error"]
+	case !st.usesGTID():
+		return "What it has received is unknown, because it replicates without GTIDs. The agent corrects that " +
+			"while the primary is running"
 	case st.halted() && !st.applied().Covers(st.received()):
 		return "Replication was stopped before all changes were applied, and MariaDB discards the rest" + behind
 	case s.Synchronous && (restarted || !caughtUp):

@@ -206,13 +206,14 @@ func (s *server) awaitMember(ctx context.Context, peer lease.Endpoint, own state
 	return last, err
 }
 
-// settled keeps commits that are under way out of a primary's position. A crash takes them back, and the witnesses grant nothing
-// to a copy that has less than it once said. The server does not tell the last GTID that its engine has committed.
+// settled keeps unfinished commits out of a primary's position. Crash recovery rolls them back, and the
+// witnesses do not promote a member that has less than it once reported. The server does not report
+// the last GTID that its engine has committed.
 type settled struct {
 	sure, seen lease.Position
-	since      time.Time // when that was seen
+	since      time.Time // The time at which seen was read.
 	acks       string
-	groups     int // of commits that have surely ended since; two can be under way
+	groups     int // The commit groups that have finished since. Two can be in progress.
 }
 
 func (s settled) next(at lease.Position, counters row, now time.Time, mayTakeBack bool) settled {

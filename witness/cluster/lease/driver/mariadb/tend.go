@@ -5,6 +5,7 @@ import (
 	"database/sql"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"time"
 )
@@ -29,12 +30,26 @@ func (s *server) Tend(ctx context.Context) error {
 	if n.Led {
 		err = s.tendHistory(ctx, st, n)
 	} else if !st.primary() {
-		err = errors.Join(s.trackSkips(ctx), s.compareWithSource(ctx, st, n))
+		err = errors.Join(s.trackSkips(ctx), s.rememberEarlierPrimaries(st), s.compareWithSource(ctx, st, n))
 	}
 	if s.cluster().Maintenance {
 		return err
 	}
 	return errors.Join(err, s.finishPromotion(ctx), s.allowPurge(ctx, st))
+}
+
+// rememberEarlierPrimaries records the last GTIDs of former primaries. They are only in the binary log
+// state, so RESET MASTER on a replica would otherwise make it appear to be behind forever.
+func (s *server) rememberEarlierPrimaries(st state) error {
+	earlier := st.applied()
+	maps.DeleteFunc(earlier, func(history string, number uint64) bool {
+		return number == head(st.applied(), history)
+	})
+	return s.updateNote(func(n *note) {
+		if n.Epoch != 0 && n.Broken == "" {
+			n.Inherited = merge(n.Inherited, earlier)
+		}
+	})
 }
 
 // finishPromotion removes the replication connection of a promoted server.
