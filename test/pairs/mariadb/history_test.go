@@ -222,3 +222,12 @@ func TestReplicationWithoutGTIDsIsCorrected(t *testing.T) {
 	b.has(1, 2)
 	b.keepsReporting(fit, linked)
 }
+
+func TestWriteOnAReplicaIsFoundWithoutStrictMode(t *testing.T) {
+	a, b := duo(t, "gtid_strict_mode = OFF", "")
+	b.sql("INSERT INTO t VALUES (9)")
+	a.write(2, 3, 4)
+	b.has(1, 2, 3, 4, 9)
+	b.reports(unfit("written directly on this replica", "rebuild it"))
+	b.cannotFollow(a.holder(2), "rebuild it")
+}

@@ -120,6 +120,7 @@ func (s *server) join(
 		Epoch:     h.Epoch,
 		Address:   h.Address,
 		Owes:      position(heads(primary.applied())),
+		Own:       mine[st.ownHistory()],
 		Inherited: n.Inherited,
 		Broken:    n.Broken,
 		StartedIn: st.instance,

@@ -25,6 +25,8 @@ type note struct {
 	Address string `json:"address,omitempty"`
 	// Owes is the position that the primary had then. The replica is not caught up before it.
 	Owes lease.Position `json:"owes,omitempty"`
+	// Own is the number of the last transaction that this server had written itself at that time.
+	Own uint64 `json:"own,omitempty"`
 	// Inherited is described at [inherited].
 	Inherited lease.Position `json:"inherited,omitempty"`
 	// Led reports that the member has been promoted since. A source that it still names is obsolete.
@@ -88,12 +90,13 @@ func (s *server) updateNote(change func(*note)) error {
 	return atomicfile.Write(filepath.Join(s.DataDir, noteFile), append(after, '\n'), 0o644)
 }
 
-// withUnlogged adds to what a copy has inherited the tables that it has without any GTID.
+// withUnlogged adds the history [unlogged] to a position if the server has tables but no GTID.
 func (s *server) withUnlogged(ctx context.Context, st state, has lease.Position) (lease.Position, error) {
 	if heads(st.received()) != "" || s.backupPosition() != "" {
 		return has, nil
 	}
-	table, err := first(ctx, s.db, "SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN ('mysql', 'sys', 'information_schema', 'performance_schema') LIMIT 1")
+	table, err := first(ctx, s.db,
+		"SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN "+systemSchemas+" LIMIT 1")
 	if table == nil {
 		return has, err
 	}
@@ -102,7 +105,7 @@ func (s *server) withUnlogged(ctx context.Context, st state, has lease.Position)
 
 var lastChange = regexp.MustCompile(`GTID of the last change '([-,0-9]+)'`)
 
-// backupPosition is where the backup ends from which the data were restored, or "". Its file was renamed in 11.1.
+// backupPosition returns the GTID position of the restored backup, or "". Its file was renamed in 11.1.
 func (s *server) backupPosition() string {
 	for _, name := range []string{"mariadb_backup_info", "xtrabackup_info"} {
 		raw, _ := os.ReadFile(filepath.Join(s.DataDir, name)) // most copies have none

@@ -85,10 +85,37 @@ func (s *server) compareWithSource(ctx context.Context, st state, n note) error 
 			}
 		})
 	}
+	if err == nil {
+		err = s.findOwnWrite(ctx, st, n, source)
+	}
 	if err != nil || s.cluster().Maintenance {
 		return err
 	}
 	return s.copyEventStates(ctx, st, source)
+}
+
+// findOwnWrite records a transaction that was written on the replica and has since been overtaken by
+// the source's GTIDs, which is possible without gtid_strict_mode. Status reports a more recent one.
+func (s *server) findOwnWrite(ctx context.Context, st state, n note, source *sql.DB) error {
+	own := st.ownHistory()
+	last := st.applied()[own]
+	overtaken := last <= head(position(st.vars["gtid_slave_pos"]), own)
+	if n.Epoch == 0 || last <= n.Own || !overtaken {
+		return nil
+	}
+	theirs, err := look(ctx, source)
+	if err != nil {
+		return err
+	}
+	return s.updateNote(func(now *note) {
+		switch {
+		case now.Epoch != n.Epoch:
+		case theirs.applied()[own] >= last: // The replica has fetched its own transactions again.
+			now.Own = last
+		case now.Skipped == "":
+			now.Skipped = fmt.Sprintf("Transaction %s-%d was written directly on this replica", own, last)
+		}
+	})
 }
 
 // allowPurge lets binary logs expire while no replica is connected. Since 11.4 they are kept by default,
