@@ -49,7 +49,7 @@ func TestStopLooksAtTheProcess(t *testing.T) {
 	a.promote(1)
 	b.config.Socket = a.config.Socket // with a datadir that is not its own
 	b.forget()
-	must.NoError(t, lab.Has(fmt.Sprint(b.Stop(t.Context())), "could not be ended: set datadir"))
+	must.NoError(t, lab.Has(fmt.Sprint(b.Stop(t.Context())), "holds no lock", "Set datadir"))
 	b.config.Socket, b.config.DataDir = b.Dir+"/s", "/not/mounted" // which is no reason to reset the machine
 	b.forget()
 	b.do(b.Stop)

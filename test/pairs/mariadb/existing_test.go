@@ -113,3 +113,12 @@ func TestOracleMySQLIsNamedAndLeftRunning(t *testing.T) {
 		t.Error("the server was stopped")
 	}
 }
+
+func TestDisabledEventSchedulerIsOnlyAWarning(t *testing.T) {
+	a, b := duo(t, "event_scheduler = DISABLED", "events: true")
+	a.sql("CREATE EVENT hourly ON SCHEDULE EVERY 1 HOUR DO DO 0")
+	b.says("SELECT COUNT(*) FROM mysql.event", "1")
+	a.do(a.Demote)
+	b.promote(2)
+	b.reports(fit, warns("event_scheduler=DISABLED"))
+}

@@ -62,7 +62,8 @@ func New(c Config) (driver.Driver, error) {
 	need((r.Cert == "") == (r.Key == ""), "replication has only one of cert and key: give both, or none")
 	need(r.Cert == "" || r.CA != "", "replication has a cert but no ca, and so no TLS: add ca")
 	need(c.Patience >= 100*time.Millisecond, "patience is %s, but must be at least 100ms", c.Patience)
-	for _, path := range []string{c.Socket, c.PasswordFile, c.DataDir, c.DefaultsFile, r.PasswordFile, r.CA, r.Cert, r.Key} {
+	paths := []string{c.Socket, c.PasswordFile, c.DataDir, c.DefaultsFile, r.PasswordFile, r.CA, r.Cert, r.Key}
+	for _, path := range paths {
 		need(path == "" || filepath.IsAbs(path), "%s must be an absolute path", path)
 	}
 	clients, err := parseNetworks(c.ReplicaClients)

@@ -29,9 +29,9 @@ func TestOptionsAtStart(t *testing.T) {
 		"--read-only --skip-slave-start":                             0,
 		"--loose-read_only=true --skip_slave_start=1":                0,
 		"--read_only=ON --skip-slave-start --skip-read-only":         1,
-		"--read_only=1 --read-only=0 --skip-slave-start=0":           2,
-		"--event-scheduler":                                          3,
-		"--read-only --skip-slave-start --event_scheduler=DISABLED ": 1,
+		"--read_only=1 --read-only=0 --skip-slave-start=0":           1,
+		"--event-scheduler":                                          2,
+		"--read-only --skip-slave-start --event_scheduler=DISABLED ": 0,
 	} {
 		if got := unsafeAtStart(parseOptions(strings.ReplaceAll(options, " ", "\n"))); len(got) != want {
 			t.Errorf("%s: %q, want %d faults", options, got, want)

@@ -17,8 +17,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockFile is locked by the server from before its recovery until its engines have closed. A pid file comes later, outlives a
-// crash, and may then name anybody; and systemd calls a server stopped that still writes.
+// lockFile is locked by the server from before its recovery until its engines have closed. A pid file
+// is written later and can be stale, and systemd can report a server as stopped while it still writes.
 const lockFile = "aria_log_control"
 
 // pid is that of the server, or 0 if none runs.
@@ -35,7 +35,7 @@ func (s *server) pid() (int, error) {
 		return 0, err
 	}
 	if lock.Pid <= 0 {
-		return 0, errors.New("the server runs where the agent cannot see or end it: give both one table of processes")
+		return 0, errors.New("the agent cannot see the server's process. Run both in the same PID namespace")
 	}
 	return int(lock.Pid), nil
 }
@@ -104,7 +104,8 @@ func (s *server) deaf(ctx context.Context) error {
 		return checkSupported(row{"version": version})
 	}
 	if listens {
-		return fmt.Errorf("the server at %s has no lock in %s, and could not be ended: set datadir to its own, and leave aria_log_dir_path alone", s.Socket, s.DataDir)
+		return fmt.Errorf("the server at %s cannot be managed because it holds no lock in %s. "+
+			"Set datadir to its data directory, and do not change aria_log_dir_path", s.Socket, s.DataDir)
 	}
 	return nil
 }

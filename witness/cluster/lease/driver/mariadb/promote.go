@@ -25,8 +25,11 @@ func (s *server) Promote(ctx context.Context, _ driver.Holder) error {
 		}
 		return fmt.Errorf("%w: %w", driver.ErrNotPromoted, err)
 	}
-	if err := s.openForWrites(ctx, st); err != nil || !s.Events {
+	if err := s.openForWrites(ctx, st); err != nil {
 		return err
+	}
+	if !s.Events || st.vars["event_scheduler"] == "DISABLED" {
+		return nil
 	}
 	return s.run(ctx, "SET GLOBAL event_scheduler = ON")
 }
@@ -89,13 +92,15 @@ func (s *server) drain(ctx context.Context) error {
 				return true, nil
 			}
 			if !st.applying() {
-				return false, fmt.Errorf("%w: %s", errHalted, cmp.Or(st.link["Last_SQL_Error"], "the SQL thread is not running"))
+				cause := cmp.Or(st.link["Last_SQL_Error"], "the SQL thread is not running")
+				return false, fmt.Errorf("%w: %s", errHalted, cause)
 			}
 			return false, nil
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("the replica has received %s but applied only %s: %w", heads(st.received()), heads(st.applied()), err)
+		return fmt.Errorf("the replica has received %s but applied only %s: %w",
+			heads(st.received()), heads(st.applied()), err)
 	}
 	return nil
 }

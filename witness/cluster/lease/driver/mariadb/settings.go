@@ -68,8 +68,8 @@ func parseOptions(out string) row {
 	return file
 }
 
-// truncates says whether the server, after a crash, drops from its binary log what its engine had not committed. Up to 10.11.8
-// the second option did that, since then the first.
+// truncates reports whether crash recovery removes uncommitted transactions from the binary log. Up to
+// 10.11.8, rpl_semi_sync_slave_enabled also had that effect.
 func truncates(file row, version string) bool {
 	return file["init_rpl_role"] == "SLAVE" || file["rpl_semi_sync_slave_enabled"] == "ON" && older(version, 10, 11, 9)
 }
@@ -138,6 +138,9 @@ func (c Config) settingWarnings(st state, file row) (warnings []string) {
 	if st.vars["event_scheduler"] == "ON" && !c.Events {
 		warnings = append(warnings, "The event scheduler is on, but would be off after a failover. "+
 			"Set `events: true` in agent.yaml")
+	}
+	if st.vars["event_scheduler"] == "DISABLED" && c.Events {
+		warnings = append(warnings, "Events cannot run on this server. Remove event_scheduler=DISABLED and restart it")
 	}
 	doesNotAcknowledge := st.fetching() && st.vars["rpl_semi_sync_slave_enabled"] == "OFF"
 	if c.Synchronous && doesNotAcknowledge {

@@ -197,7 +197,9 @@ var gtidEvent = regexp.MustCompile(`GTID (\d+)-\d+-(\d+)`)
 
 // findMissingGTID returns the first sequence number after from and up to applied that the binary log
 // lacks, or "". A gap that ends with the agent's own gap statement was made on purpose.
-func (s *server) findMissingGTID(ctx context.Context, st state, from *auditPoint, applied lease.Position) (string, error) {
+func (s *server) findMissingGTID(
+	ctx context.Context, st state, from *auditPoint, applied lease.Position,
+) (string, error) {
 	files, err := s.binlogFiles(st)
 	if err != nil {
 		return "", err

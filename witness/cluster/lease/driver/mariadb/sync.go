@@ -182,7 +182,9 @@ func (st state) acknowledges(primary state) bool {
 }
 
 // awaitMember returns the state of a member. It allows a moment for commits that are in transit.
-func (s *server) awaitMember(ctx context.Context, peer lease.Endpoint, own state, n note, want lease.Position) (state, error) {
+func (s *server) awaitMember(
+	ctx context.Context, peer lease.Endpoint, own state, n note, want lease.Position,
+) (state, error) {
 	db, err := s.peer(ctx, endpointAddress(peer), own, n)
 	if err != nil {
 		return state{}, err
@@ -221,10 +223,11 @@ func (s settled) next(at lease.Position, counters row, now time.Time, mayTakeBac
 	if acks != s.acks {
 		s.acks, s.groups = acks, s.groups+1
 	}
+	idle := counters["Rpl_semi_sync_master_wait_sessions"] == "0"
 	switch {
 	case s.sure == nil || !mayTakeBack:
 		return settled{sure: at, seen: at, since: now, acks: acks}
-	case now.Sub(s.since) >= 250*time.Millisecond && (s.groups >= 2 || counters["Rpl_semi_sync_master_wait_sessions"] == "0"):
+	case now.Sub(s.since) >= 250*time.Millisecond && (s.groups >= 2 || idle):
 		return settled{sure: s.seen, seen: at, since: now, acks: acks}
 	}
 	return s

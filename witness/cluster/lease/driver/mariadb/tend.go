@@ -140,7 +140,7 @@ func (s *server) copyEventStates(ctx context.Context, st state, source *sql.DB) 
 	}
 	theirs, err := query(ctx, source, allEvents)
 	if err != nil {
-		return fmt.Errorf("a promotion may enable disabled events, because the primary's events cannot be read: %w", err)
+		return fmt.Errorf("the primary's events cannot be read, so a promotion may enable too many: %w", err)
 	}
 	for _, e := range theirs {
 		want := "SLAVESIDE_DISABLED"
@@ -171,7 +171,8 @@ func (s *server) enableEvents(ctx context.Context) error {
 		if host := e["definer"][at+1:]; host != "" { // a role has none
 			definer += "@" + quote(host)
 		}
-		if err := s.run(ctx, fmt.Sprintf("ALTER DEFINER = %s EVENT %s.%s ENABLE", definer, quote(e["db"]), quote(e["name"]))); err != nil {
+		enable := fmt.Sprintf("ALTER DEFINER = %s EVENT %s.%s ENABLE", definer, quote(e["db"]), quote(e["name"]))
+		if err := s.run(ctx, enable); err != nil {
 			return err
 		}
 	}
