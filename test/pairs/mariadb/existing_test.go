@@ -116,9 +116,28 @@ func TestOracleMySQLIsNamedAndLeftRunning(t *testing.T) {
 
 func TestDisabledEventSchedulerIsOnlyAWarning(t *testing.T) {
 	a, b := duo(t, "event_scheduler = DISABLED", "events: true")
-	a.sql("CREATE EVENT hourly ON SCHEDULE EVERY 1 HOUR DO DO 0")
-	b.says("SELECT COUNT(*) FROM mysql.event", "1")
+	a.reports(fit, warns("event_scheduler=DISABLED"))
+
+	// The history marker is an event, and must work all the same.
+	b.do(b.Stop)
+	a.says("SELECT COUNT(*) FROM information_schema.PROCESSLIST WHERE COMMAND = 'Binlog Dump'", "0")
+	a.sql("RESET MASTER")
+	a.keepsReporting(unreplicated("was reset"))
+	b.rebuild(a)
+	b.follows(a.holder(1))
+	a.reports(replicated)
+}
+
+func TestLimitsForApplicationsDoNotAffectTheAgent(t *testing.T) {
+	a, b := duo(t, "", synchronous)
+	for _, n := range []*node{a, b} {
+		n.sql("SET GLOBAL max_join_size = 1000, GLOBAL sql_safe_updates = ON, GLOBAL sql_select_limit = 1, " +
+			"GLOBAL autocommit = OFF, GLOBAL sql_mode = 'ANSI,NO_BACKSLASH_ESCAPES'")
+		n.forget()
+	}
+	a.waits()
 	a.do(a.Demote)
-	b.promote(2)
-	b.reports(fit, warns("event_scheduler=DISABLED"))
+	a.follows(b.promote(2))
+	b.waits()
+	b.keepsReporting(fit, inSync, replicated, noWarnings)
 }

@@ -40,6 +40,7 @@ func TestResetOfTheBinaryLogBlocksFailover(t *testing.T) {
 
 			b.rebuild(a)
 			b.follows(a.holder(1))
+			b.says("SELECT STATUS FROM information_schema.EVENTS WHERE EVENT_NAME LIKE 'quorate_history%'", "DISABLED")
 			a.reports(replicated)
 			a.waits()
 			a.write(8)

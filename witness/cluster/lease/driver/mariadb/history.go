@@ -244,16 +244,13 @@ func (s *server) startHistory(ctx context.Context, st state, before lease.Positi
 			}
 		}
 	}
-	old, err := readMarkers(ctx, s.db)
-	if err != nil {
-		return err
-	}
-	statements := []string{"CREATE EVENT mysql." + markerPrefix + strings.ToLower(rand.Text()[:10]) +
-		" ON SCHEDULE EVERY 1 YEAR DISABLE COMMENT 'See docs/mariadb.md of Quorate' DO DO 0"}
-	for name := range strings.FieldsSeq(old) {
-		statements = append(statements, "DROP EVENT mysql."+quote(name))
-	}
-	return s.run(ctx, statements...)
+	// CREATE EVENT is not available with event_scheduler=DISABLED.
+	name := markerPrefix + strings.ToLower(rand.Text()[:10])
+	return s.run(ctx, `INSERT INTO mysql.event (db, name, definer, status, body, body_utf8, comment, originator,
+			interval_value, interval_field, starts, modified, character_set_client, collation_connection, db_collation)
+		VALUES ('mysql', '`+name+`', CURRENT_USER(), 'DISABLED', 'DO 0', 'DO 0', 'See docs/mariadb.md of Quorate', 0,
+			1, 'YEAR', UTC_TIMESTAMP(), NOW(), 'latin1', 'latin1_swedish_ci', 'latin1_swedish_ci')`,
+		"DELETE FROM mysql.event WHERE db = 'mysql' AND name LIKE '"+markerPrefix+"%' AND name <> '"+name+"'")
 }
 
 // readMarkers returns the names of a server's markers, separated by spaces.

@@ -28,7 +28,7 @@ func (s *server) Promote(ctx context.Context, _ driver.Holder) error {
 	if err := s.openForWrites(ctx, st); err != nil {
 		return err
 	}
-	if !s.Events || st.vars["event_scheduler"] == "DISABLED" {
+	if !s.runsEvents(st) {
 		return nil
 	}
 	return s.run(ctx, "SET GLOBAL event_scheduler = ON")
@@ -60,7 +60,7 @@ func (s *server) preparePromotion(ctx context.Context, st state) error {
 			return err
 		}
 	}
-	if err := s.enableEvents(ctx); err != nil {
+	if err := s.enableEvents(ctx, st); err != nil {
 		return err
 	}
 	if follows || st.primary() {

@@ -6,6 +6,7 @@ import (
 	sqldriver "database/sql/driver"
 	"errors"
 	"fmt"
+	"maps"
 	"os"
 	"slices"
 	"strings"
@@ -30,6 +31,16 @@ var errNoPassword = errors.New("the password file cannot be read")
 func open(c *mysql.Config, passwordFile string) *sql.DB {
 	c.Logger = &mysql.NopLogger{}
 	c.InterpolateParams = true // CHANGE MASTER cannot be prepared.
+	// Global limits that are meant for applications must not apply to the agent.
+	limits := map[string]string{
+		"autocommit":         "1",
+		"max_statement_time": "0",
+		"sql_big_selects":    "1",
+		"sql_safe_updates":   "0",
+		"sql_select_limit":   "18446744073709551615",
+	}
+	maps.Copy(limits, c.Params)
+	c.Params = limits
 	// The file is read at each login, so that a new password needs no restart. Apply cannot fail here.
 	_ = c.Apply(mysql.BeforeConnect(func(_ context.Context, c *mysql.Config) (err error) {
 		c.Passwd, err = password(passwordFile)
@@ -42,16 +53,12 @@ func open(c *mysql.Config, passwordFile string) *sql.DB {
 func (s *server) openLocal() *sql.DB {
 	c := mysql.NewConfig()
 	c.Net, c.Addr, c.User = "unix", s.Socket, s.User
-	// The agent's statements get no GTID, which would make a replica diverge. Global limits that are
-	// meant for applications must not apply to the agent either.
+	// The agent's statements get no GTID, which would make a replica diverge.
 	c.Params = map[string]string{
-		"sql_log_bin":        "0",
-		"autocommit":         "1",
-		"max_statement_time": "0",
-		"wait_timeout":       "31536000",
-		"sql_select_limit":   "18446744073709551615",
-		"tx_read_only":       "0",
-		"@quorate":           "GET_LOCK(CONCAT(" + agentLock + ", CONNECTION_ID()), 0)",
+		"sql_log_bin":  "0",
+		"wait_timeout": "31536000",
+		"tx_read_only": "0",
+		"@quorate":     "GET_LOCK(CONCAT(" + agentLock + ", CONNECTION_ID()), 0)",
 	}
 	db := open(c, s.PasswordFile)
 	db.SetMaxOpenConns(localConnections)

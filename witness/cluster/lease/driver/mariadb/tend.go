@@ -158,10 +158,14 @@ func (s *server) copyEventStates(ctx context.Context, st state, source *sql.DB) 
 	return nil
 }
 
+func (c Config) runsEvents(st state) bool {
+	return c.Events && st.vars["event_scheduler"] != "DISABLED"
+}
+
 // enableEvents enables the replicated events. It names each definer, because ALTER EVENT would otherwise
 // make the agent's privileged account the definer.
-func (s *server) enableEvents(ctx context.Context) error {
-	if !s.Events {
+func (s *server) enableEvents(ctx context.Context, st state) error {
+	if !s.runsEvents(st) {
 		return nil
 	}
 	events, err := query(ctx, s.db, allEvents+" WHERE status = 'SLAVESIDE_DISABLED'")
