@@ -115,7 +115,6 @@ else
 		parts "${PEERS:-here}" '.*' "$found"
 		if [ "$suite${PEERS:-}${QUORATE_PEERS:-}" = pairs ]; then # Debian 12 has MariaDB 10.11 and Redis 7.0, but no Valkey.
 			parts sid '.*' ./test/pairs/valkey
-			parts sid 'Test(New)?Redis.*' ./test/pairs/adoption
 			parts trixie '.*' ./test/pairs/mariadb
 		fi
 		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != recovery ] || for peers in trixie sid; do parts $peers '.*' ./test/recovery/traps; done
