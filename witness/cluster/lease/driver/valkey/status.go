@@ -67,6 +67,7 @@ func (s *server) Status(ctx context.Context) (driver.Status, error) {
 	if err != nil {
 		return s.stoppedOr(ctx, err)
 	}
+	s.rewriteAfterFullDisk(ctx, st, &r)
 	s.describe(ctx, st, &r)
 	if st.isPrimary() && s.Synchronous {
 		r.Sync = s.updateSync(st, generation)

@@ -97,6 +97,7 @@ type server struct {
 	strayHistory  string    // The replication ID of a promotion that did not come from the agent.
 	staleReplicas bool      // The replicas still use a replication ID that the primary has replaced.
 	blockedSince  time.Time // When a replica was first seen not to apply what it receives.
+	damagedRun    string    // The run_id of a process whose disk was full since its last BGREWRITEAOF.
 	snapshot      snapshot
 	sync          syncTracker
 	commands      commandCheck

@@ -1,0 +1,39 @@
+package valkey
+
+import (
+	"cmp"
+	"context"
+)
+
+// rewriteAfterFullDisk has the server rewrite its append-only file when it can write again. After a
+// partial write, Redis and Valkey leave a gap of zeros in the file and report no further error. The
+// server would then refuse to start (findings/redis-full-disk-corrupts-aof.sh).
+//
+// The repair is also made in maintenance mode, because that is when servers are restarted.
+func (s *server) rewriteAfterFullDisk(ctx context.Context, st state, r *report) {
+	if !st.hasAOF() {
+		return
+	}
+	isFailing := st.info["aof_last_write_status"] == "err" || isFull(st.settings["dir"])
+	s.mu.Lock()
+	if isFailing {
+		s.damagedRun = st.run()
+	}
+	isDamaged := s.damagedRun == st.run()
+	s.mu.Unlock()
+	// A rewrite that is already running may have started before the damage.
+	isRewriting := st.info["aof_rewrite_in_progress"] == "1"
+	if !isDamaged || isFailing || isRewriting {
+		return
+	}
+	rewrite := command{"BGREWRITEAOF"}
+	reply, err := s.queryStale(ctx, st, rewrite)
+	if err := cmp.Or(err, rejection(rewrite, reply)); err != nil {
+		r.warn("the server may fail to restart, because a full disk can corrupt its append-only file. "+
+			"Run BGREWRITEAOF (%v)", err)
+		return
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.damagedRun = ""
+}
