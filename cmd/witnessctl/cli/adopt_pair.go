@@ -327,12 +327,13 @@ func (p *pairAdoption) confirm() error {
 	return nil
 }
 
+// countProblems counts a problem of both hosts once, as it is printed.
 func (r *pairReport) countProblems() int {
-	problems := len(r.Problems)
+	var all adopt.Findings
 	for _, h := range r.Hosts {
-		problems += len(h.Problems)
+		all.Add(h.Findings)
 	}
-	return problems
+	return len(r.Problems) + len(all.Problems)
 }
 
 func (r *pairReport) writePlan(w io.Writer) {

@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -150,14 +151,15 @@ func TestMariaDBRefusalAndRollback(t *testing.T) {
 	load.finish(t)
 }
 
-// Debian has no package of Oracle MySQL. QUORATE_MYSQL names the directory that contains bin/mysqld.
+// Debian has no package of Oracle MySQL. QUORATE_MYSQLD names its server, for example from conda-forge.
 func TestMySQLIsNamed(t *testing.T) {
-	dir := os.Getenv("QUORATE_MYSQL")
-	if dir == "" {
-		t.Skip("QUORATE_MYSQL is not set")
+	program := os.Getenv("QUORATE_MYSQLD")
+	if program == "" {
+		t.Skip("QUORATE_MYSQLD is not set")
 	}
+	dir := filepath.Dir(filepath.Dir(program)) // It contains the libraries too.
 	s := newSite(t, dir+":"+dir)
-	mysqld := dir + "/bin/mysqld --no-defaults --user=root --datadir=/var/lib/mysql --socket=/run/mysql.sock " +
+	mysqld := program + " --no-defaults --user=root --datadir=/var/lib/mysql --socket=/run/mysql.sock " +
 		"--mysqlx=OFF --performance-schema=OFF --innodb-use-native-aio=OFF"
 	for _, name := range databases {
 		s.run(name, mysqld+" --initialize-insecure && systemd-run --unit oracle "+mysqld)
@@ -165,6 +167,6 @@ func TestMySQLIsNamed(t *testing.T) {
 	}
 	before := s.snapshot("true")
 	s.fails("witnessctl cluster adopt --mariadb db1,db2 --unit oracle --name shop --fencing self --yes", 2,
-		"This server is MySQL", "nothing was changed")
+		"This server is MySQL", "1 problem above", "nothing was changed")
 	must.Equal(t, s.snapshot("true"), before, "after the refusal")
 }

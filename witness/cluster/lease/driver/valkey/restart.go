@@ -64,6 +64,7 @@ func wasShutDownAsPrimary(log, runningPID string) bool {
 		pid, role, text := line[1], line[2], line[3]
 		switch {
 		case pid == runningPID:
+		case strings.Contains(text, " # WARNING"): // Valkey logs warnings about the system before it daemonizes.
 		case pid != lastPID: // The first line of a process is about its start.
 			lastPID = pid
 			flushed, exited, failing = false, false, false
