@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/gomodule/redigo/redis"
+
 	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/test/pairs"
@@ -26,6 +28,17 @@ func administer(settings string, synchronous bool) administered {
 func (s administered) SetUp(t testing.TB, m *pairs.Member) string {
 	login := "{user: quorate, password_file: " + lab.Write(t, m.Dir, "secret", "SECRET\n") + ", "
 	return strings.Replace(s.service.SetUp(t, m), "{", login, 1)
+}
+
+// PID asks a server that has no PID file, because it was started on a full disk.
+func (s administered) PID(m *pairs.Member) int {
+	if pid := s.service.PID(m); pid != 0 {
+		return pid
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), lab.Bound/4)
+	defer cancel()
+	info, _ := redis.String(ask(ctx, m.Dir, "INFO", "server")) // A stopped server has the PID 0.
+	return number(field(info, "process_id"))
 }
 
 func (administered) Tasks() []pairs.Task {
