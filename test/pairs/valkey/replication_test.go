@@ -304,16 +304,26 @@ func TestRestartedPrimaryCoversItsReplica(t *testing.T) {
 		signal syscall.Signal
 		fsync  string
 		covers bool
+		// both means that the replica has restarted first, and has not reconnected.
+		both bool
 	}{
-		{syscall.SIGTERM, "everysec", true},
-		{syscall.SIGKILL, "everysec", false},
-		{syscall.SIGKILL, "always", true},
+		{syscall.SIGTERM, "everysec", true, false},
+		{syscall.SIGTERM, "everysec", true, true},
+		{syscall.SIGKILL, "everysec", false, false},
+		{syscall.SIGKILL, "everysec", false, true},
+		{syscall.SIGKILL, "always", true, false},
 	} {
-		t.Run(c.signal.String()+", "+c.fsync, func(t *testing.T) {
+		t.Run(fmt.Sprint(c), func(t *testing.T) {
 			a, b := pair(t, "appendonly yes\nappendfsync "+c.fsync)
 			a.check()
 			a.do("SET", "k", "after the last mark")
 			b.waitFor(a)
+			if c.both {
+				b.waitForInfo("aof_rewrite_in_progress", "0") // It refuses to exit while it writes its first file.
+				b.signal(syscall.SIGTERM)
+				b.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+				must.NoError(t, b.Start(t.Context()))
+			}
 			a.signal(c.signal)
 			a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
 			must.NoError(t, a.Start(t.Context()))

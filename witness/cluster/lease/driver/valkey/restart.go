@@ -29,10 +29,14 @@ func (s *server) raiseAfterRestart(st state, at lease.Position, self string) {
 		return
 	}
 	for _, p := range s.peers {
-		theirs := p.state.live()
-		sameHistory := at[theirs.history] > 0 && p.state.mark.Position[theirs.history] > 0
-		if sameHistory && !p.state.isPrimary() && at.Covers(p.state.mark.Position) {
+		if p.state.isPrimary() || p.state.mark.By != self || !at.Covers(p.state.mark.Position) {
+			continue
+		}
+		if theirs := p.state.live(); p.state.mark.Position[theirs.history] > 0 {
 			at[theirs.history] = max(at[theirs.history], theirs.offset)
+		} else if p.state.info.number("master_repl_offset") == 0 {
+			// The replica has restarted too. Whatever it has after its mark came from this server.
+			at[p.state.beyond()] = 1
 		}
 	}
 }
