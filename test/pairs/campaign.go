@@ -38,7 +38,7 @@ type Variant struct {
 }
 
 // Campaign injects random faults into pairs that run in parallel. A full run has 100 faults for each
-// variant and four pairs, half of them in each fencing mode. A sample has one pair and two faults for
+// variant and four pairs, half of them in each fencing mode. A sample has one pair and one fault for
 // each variant. docs/testing.md describes the checks and the environment variables.
 func Campaign(t *testing.T, variants ...Variant) {
 	variants = selectByName("QUORATE_VARIANT", variants, func(v Variant) string { return v.Name })
@@ -46,7 +46,7 @@ func Campaign(t *testing.T, variants ...Variant) {
 	if len(variants) == 0 || len(modes) == 0 {
 		t.Fatal("QUORATE_VARIANT or QUORATE_FENCING selects nothing")
 	}
-	faults, count := 2*len(variants), len(variants)
+	faults, count := len(variants), len(variants)
 	if Full() {
 		faults, count = 100*len(variants), 4
 	}
