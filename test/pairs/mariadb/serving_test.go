@@ -314,3 +314,40 @@ func TestPrimaryThatWasReadOnlyAcceptsClientsAgain(t *testing.T) {
 	a.sql("SET GLOBAL read_only = OFF")
 	accepts(false)
 }
+
+func TestBackupLocksDoNotOutlastAPromotion(t *testing.T) {
+	a, b := duo(t, "", "")
+	rows := []int64{1}
+	for i, c := range []struct {
+		lock    string
+		backlog bool
+	}{
+		{"FLUSH TABLES WITH READ LOCK", false},
+		{"LOCK TABLES t READ", false},
+		{"FLUSH TABLES WITH READ LOCK", true},
+	} {
+		b.hold("root", c.lock)
+		if c.backlog {
+			a.write(10)
+			rows = append(rows, 10)
+			b.reports(func(st driver.Status) bool { return st.ApplyLag > 0 })
+		}
+		a.do(a.Demote)
+		h := b.promote(uint64(i + 2))
+		row := rows[len(rows)-1] + 1
+		b.write(row)
+		rows = append(rows, row)
+		a.follows(h)
+		a.has(rows...)
+		a, b = b, a
+	}
+}
+
+func TestForgottenGlobalLockIsReported(t *testing.T) {
+	a, _ := duo(t, "", "")
+	a.keepsReporting(fit)
+	locked := a.hold("root", "FLUSH TABLES WITH READ LOCK")
+	a.reports(fit, func(st driver.Status) bool { return st.WritesBlocked != "" })
+	must.NoError(t, locked("UNLOCK TABLES"))
+	a.reports(fit, func(st driver.Status) bool { return st.WritesBlocked == "" })
+}

@@ -179,6 +179,7 @@ func TestQuestionableSettingsAreWarnings(t *testing.T) {
 			a, _ := pair(t, "")
 			a.do("CONFIG", settings...)
 			a.warns(want)
+			must.NoError(t, lab.Has(must.Get(a.Status(t.Context()))(t).WritesBlocked, want))
 		})
 	}
 }

@@ -119,6 +119,7 @@ func behind(c *cluster.Cluster, member string) string {
 		switch has := o.Report.Position; {
 		case d.Epoch == 0 || o != m && o.Member == d.Member: // what only the holder had is what asynchronous means
 		case o != m && d.Unreplicated != "": // The position of a replica no longer compares with the primary's.
+		case o != m && d.Mode == "" && o.Report.NoFailover != "": // Waiting for it would block the failover forever.
 		case o.Line >= d.Epoch && (o == m || c.Lost()) && !at.Covers(o.High):
 			return fmt.Sprintf("it has %s, and %s had %s", at, words.Either(o == m, "itself", o.Member), o.High)
 		case confirms && (len(has) == 0 || o.Session == 0 && (!c.Lost() || o.Report.After != c.Epoch)):

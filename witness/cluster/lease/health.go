@@ -40,6 +40,8 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return of(health.CauseUnwell, "%s is primary of %s and is alive, but its agent cannot check it: %s", c.Holder, c.Name, own.Unchecked)
 	case !own.Primary || !own.Ready:
 		return of(health.CauseUnwell, "%s holds %s, and says: %s", c.Holder, c.Name, words.OrName(own.Why, "it takes no writes yet"))
+	case own.WritesBlocked != "":
+		return of(health.CauseUnwell, "%s is primary of %s, but accepts no writes: %s", c.Holder, c.Name, own.WritesBlocked)
 	case !candidate:
 		return of(health.CauseNoCandidate, "%s", nobody.Text)
 	case !c.Guarded():

@@ -149,6 +149,15 @@ func staleReason(c *cluster.Cluster, replica *Copy) string {
 	return ""
 }
 
+// isDisconnected reports whether a replica that is still a candidate has lost its link. A switchover
+// to it would close the primary and then wait in vain for the last writes.
+func isDisconnected(c *cluster.Cluster, member string) bool {
+	replica := Of(c).Copy(member)
+	isLinkDown := replica.Lag.LinkDownAt != 0 && len(replica.Report.Position) > 0
+	hasPrimary := c.Holder != "" && Of(c).Copy(c.Holder).Report.Primary
+	return isLinkDown && hasPrimary && behind(c, member) == ""
+}
+
 // ApplyLag returns how long the changes that a member has received have been waiting to be applied.
 // A promotion has to apply them first.
 func ApplyLag(c *cluster.Cluster, member string) time.Duration {

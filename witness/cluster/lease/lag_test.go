@@ -172,3 +172,40 @@ func TestMaintenanceModePowersNoHostOff(t *testing.T) {
 		t.Error("the primary's host was powered off")
 	}
 }
+
+func TestASwitchoverToADisconnectedReplicaIsRefused(t *testing.T) {
+	w := database(t, "abc", "")
+	disconnected := at(10, 0, 0)
+	disconnected.LinkError = "connection timed out"
+	w.renews("db/b", disconnected, lease.Follow)
+	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b"})
+	if r.Status != cluster.StatusRefused || !strings.Contains(r.Msg, "connection timed out") {
+		t.Errorf("the switchover is %s: %s", r.Status, r.Msg)
+	}
+	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"})
+	w.stands("db", "a", "moves from a to c")
+}
+
+func TestANoFailoverReplicaThatIsAheadBlocksOnlyASynchronousFailover(t *testing.T) {
+	for mode, want := range map[lease.Mode]string{"": "holds", lease.Sync: "c had h:11"} {
+		w := database(t, "abc", mode)
+		backup := at(11, 1, 0)
+		backup.NoFailover = "it has replica-priority 0"
+		w.renews("db/c", backup, lease.Follow)
+		w.forecasts(forecast.Failover)
+		w.crashes()
+		backup.After = 1
+		w.asks("db/c", backup, "replica-priority 0")
+		w.wait(2 * ttl)
+		w.asks("db/b", at(10, 0, 1), want)
+	}
+}
+
+func TestAPrimaryThatRejectsWritesIsSuspectAndStays(t *testing.T) {
+	w := database(t, "ab", "")
+	full := writing(10, "", 2)
+	full.WritesBlocked = "OOM command not allowed"
+	w.renews("db/a", full, lease.Serve)
+	w.stands("db", "a", "OOM command not allowed")
+	w.stands("db", "a", "suspect")
+}

@@ -40,6 +40,8 @@ type Report struct {
 	Failure   string   `json:"failure,omitempty" maxLength:"500" doc:"in a release: the failure that made the primary step down. Absent if the release was planned"`
 	Warnings  []string `json:"warnings,omitempty" maxItems:"8" doc:"questionable settings, up to 500 bytes each. They are shown, and affect no decision"`
 
+	WritesBlocked string `json:"writes_blocked,omitempty" maxLength:"500" doc:"why the primary accepts no writes for a reason that a failover would not remove. It affects only the status"`
+
 	Maintenance bool `json:"maintenance,omitempty" doc:"the member knows that the cluster is in maintenance mode"`
 
 	MayBePrimary bool `json:"may_be_primary,omitempty" doc:"the member has no lease, and its service accepts writes or has not been checked. No other member gets the first lease meanwhile"`

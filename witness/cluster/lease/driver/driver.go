@@ -91,6 +91,9 @@ type Status struct {
 	// or clients cannot reach it. An unfit replica is never promoted. An unfit primary hands over if
 	// another member can take over, and keeps running otherwise.
 	Unfit string
+	// WritesBlocked says why a primary accepts no writes, if a failover is not the remedy, as with a
+	// memory limit or a backup lock. It lowers the status of the cluster, and never moves the primary.
+	WritesBlocked string
 	// Warnings name questionable settings. They are shown to the operator, and never move the primary
 	// or block a failover.
 	Warnings []string

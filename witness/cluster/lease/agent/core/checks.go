@@ -104,6 +104,7 @@ func (c *Core) addDetails(r *lease.Report) {
 	}
 	if t := c.term; t != nil {
 		r.Unchecked = cut(c.unchecked)
+		r.WritesBlocked = cut(s.WritesBlocked)
 		r.Failure = cut(t.failure)
 		return
 	}

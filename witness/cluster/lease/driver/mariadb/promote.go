@@ -49,7 +49,12 @@ func (s *server) preparePromotion(ctx context.Context, st state) error {
 	}
 	follows := st.link != nil && !n.Led
 	if follows && !st.primary() {
-		if err := s.drain(ctx); err != nil {
+		if err := s.drainDespiteLocks(ctx); err != nil {
+			return err
+		}
+	}
+	if !st.primary() && s.isLocked(ctx) {
+		if err := s.killClients(ctx); err != nil {
 			return err
 		}
 	}
@@ -67,6 +72,37 @@ func (s *server) preparePromotion(ctx context.Context, st state) error {
 		return nil
 	}
 	return s.skipNumbers(ctx, st)
+}
+
+// lockPatience is how long a promotion waits for the relay log before it suspects a client's lock.
+const lockPatience = 3 * time.Second
+
+// drainDespiteLocks is like drain, but ends the sessions of clients if it takes long. A backup would
+// otherwise keep the cluster without a primary until it has finished.
+func (s *server) drainDespiteLocks(ctx context.Context) error {
+	patient, cancel := context.WithTimeout(ctx, lockPatience)
+	defer cancel()
+	if err := s.drain(patient); err == nil || patient.Err() == nil || ctx.Err() != nil {
+		return err
+	}
+	if err := s.killClients(ctx); err != nil {
+		return err
+	}
+	return s.drain(ctx)
+}
+
+// isLocked reports whether a session may hold a table lock or a global lock that would block writes
+// after the promotion. The server does not tell a locked table from one that is being read.
+func (s *server) isLocked(ctx context.Context) bool {
+	ctx, cancel := share(ctx, time.Second)
+	defer cancel()
+	used, _ := first(ctx, s.db, "SHOW OPEN TABLES WHERE In_use > 0 AND `Database` NOT IN "+systemSchemas)
+	return used != nil || is(s.probeCommit(ctx), lockWaitTimeout)
+}
+
+// killClients ends all sessions except those of replication and of this agent.
+func (s *server) killClients(ctx context.Context) error {
+	return s.kill(ctx, clientSessions+" AND NOT IS_USED_LOCK(CONCAT("+agentLock+", ID)) <=> ID")
 }
 
 // drain stops the I/O thread, and waits until the relay log is applied. The SQL thread must keep

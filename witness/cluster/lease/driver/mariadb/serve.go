@@ -51,6 +51,7 @@ type commitProbe struct {
 	instance string
 	started  time.Time // It is zero while no probe is running.
 	failure  string    // The error of the last probe.
+	locked   time.Time // When the probes began to find the server locked. It is zero otherwise.
 }
 
 // startCommitProbe starts a test commit in the background, unless the previous one is still running.
@@ -73,6 +74,11 @@ func (s *server) startCommitProbe(st state) {
 			return
 		}
 		s.commit.started, s.commit.failure = time.Time{}, ""
+		if !is(err, lockWaitTimeout) {
+			s.commit.locked = time.Time{}
+		} else if s.commit.locked.IsZero() {
+			s.commit.locked = time.Now()
+		}
 		// Backups hold locks, and Demote kills sessions. Neither means that the server cannot commit.
 		harmless := is(err, lockWaitTimeout, deadlock, interrupted, databaseDenied, tableDenied)
 		if isServerError(err) && !harmless && !isLoginError(err) {
@@ -132,6 +138,17 @@ func (s *server) checkCommit(st state) string {
 		return "A test commit in mysql.quorate_probe failed: " + p.failure
 	}
 	return ""
+}
+
+// checkGlobalLock describes a lock that has blocked all commits for a long time, or returns "".
+func (s *server) checkGlobalLock(st state) string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if p := s.commit; p.instance != st.instance || p.locked.IsZero() || time.Since(p.locked) < commitTimeout {
+		return ""
+	}
+	return fmt.Sprintf("A global lock such as FLUSH TABLES WITH READ LOCK has blocked all commits for more than %s. "+
+		"Find its session with SHOW PROCESSLIST, and end it", commitTimeout)
 }
 
 // listenCheck is the result of the last attempt to log in at the member's configured addresses.

@@ -116,6 +116,7 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 	}
 	if st.primary() {
 		out.Role = driver.Primary
+		out.WritesBlocked = s.checkGlobalLock(st)
 		if filter := st.replicationFilter(); filter != "" {
 			out.Warnings = append(out.Warnings, "This server would skip changes as a replica. Remove "+filter)
 		}

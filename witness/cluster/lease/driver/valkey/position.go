@@ -186,10 +186,10 @@ func (s *server) testWrite(ctx context.Context, st *state, r *report) error {
 	case hasCode(reply, "READONLY"): // The server was demoted in the meantime.
 	case hasCode(reply, "NOREPLICAS"):
 		if !s.Synchronous {
-			r.warn("the primary rejects writes because of min-replicas-to-write. Set it to 0 (%v)", reply)
+			r.blockWrites("the primary rejects writes because of min-replicas-to-write. Set it to 0 (%v)", reply)
 		}
 	case hasCode(reply, "OOM"):
-		r.warn("the primary rejects writes at its memory limit, and a replica would be as full. "+
+		r.blockWrites("the primary rejects writes at its memory limit, and a replica would be as full. "+
 			"Raise maxmemory or delete keys (%v)", reply)
 	case isUnavailable(reply):
 		r.warn("the agent cannot test whether the primary accepts writes: %v", explain(write, reply))

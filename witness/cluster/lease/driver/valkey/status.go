@@ -17,6 +17,12 @@ func (r *report) warn(format string, args ...any) {
 	r.Warnings = append(r.Warnings, fmt.Sprintf(format, args...))
 }
 
+// blockWrites records that a primary rejects writes although it stays fit.
+func (r *report) blockWrites(format string, args ...any) {
+	r.WritesBlocked = fmt.Sprintf(format, args...)
+	r.warn(format, args...)
+}
+
 // reject marks the server as unfit. Any reason after the first becomes a warning.
 func (r *report) reject(format string, args ...any) {
 	if r.Unfit != "" {
