@@ -351,3 +351,13 @@ func TestForgottenGlobalLockIsReported(t *testing.T) {
 	must.NoError(t, locked("UNLOCK TABLES"))
 	a.reports(fit, func(st driver.Status) bool { return st.WritesBlocked == "" })
 }
+
+func TestPrimaryReportsAnUnreachableMember(t *testing.T) {
+	a, b := duo(t, "", "")
+	reachable := func(st driver.Status) bool { return len(st.Unreachable) == 0 }
+	a.keepsReporting(reachable)
+	b.do(b.Stop)
+	a.reports(fit, func(st driver.Status) bool { return len(st.Unreachable) == 1 && st.Unreachable[0] == b.Name })
+	b.do(b.Start)
+	a.reports(reachable)
+}

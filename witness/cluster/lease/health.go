@@ -49,6 +49,10 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	case !k.Fences(c.Spec) && !s.HasEvidence(c):
 		return of(health.CauseNoDevice, "%s has no guard that %s trusts: only a person could say that it has stopped", c.Holder, c.Name)
 	}
+	fit, _ := candidates(s, c)
+	if !slices.ContainsFunc(fit, func(member string) bool { return unreachableReason(c, member) == "" }) {
+		return of(health.CauseUnwell, "a failover may not restore service: %s", unreachableReason(c, fit[0]))
+	}
 	return withApplyLag(s, c, v.NextFailure(c))
 }
 

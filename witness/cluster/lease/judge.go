@@ -210,7 +210,9 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 	fit, others := candidates(s, c)
 	if to == "" && len(fit) > 0 {
 		slices.SortStableFunc(fit, func(a, b string) int { return cmp.Compare(ApplyLag(c, a), ApplyLag(c, b)) })
-		connected := slices.IndexFunc(fit, func(member string) bool { return !isDisconnected(c, member) })
+		connected := slices.IndexFunc(fit, func(member string) bool {
+			return !isDisconnected(c, member) && unreachableReason(c, member) == ""
+		})
 		to = fit[max(connected, 0)]
 	}
 	forced := q.Request.Overrides(cluster.BehindRule)
@@ -234,6 +236,8 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 	case !forced && isDisconnected(c, to):
 		refuse("switchover.target", "%s cannot take over, because it is not replicating from %s%s. Repair replication, "+
 			"and repeat the switchover", to, c.Holder, words.Because(Of(c).Copy(to).Report.LinkError))
+	case !forced && unreachableReason(c, to) != "":
+		refuse("switchover.target", "%s cannot take over: %s", to, unreachableReason(c, to))
 	case !forced && unfitForAll(s, c, c.Spec.Member(to).Host) != "" && behind(c, to) == "":
 		refuse("lease.group", "%s cannot take over: %s", to, unfitForAll(s, c, c.Spec.Member(to).Host))
 	default:

@@ -158,6 +158,15 @@ func isDisconnected(c *cluster.Cluster, member string) bool {
 	return isLinkDown && hasPrimary && behind(c, member) == ""
 }
 
+// unreachableReason explains why clients may be unable to connect to a member, or returns "".
+func unreachableReason(c *cluster.Cluster, member string) string {
+	if c.Holder == "" || c.Lost() || !slices.Contains(Of(c).Copy(c.Holder).Report.Unreachable, member) {
+		return ""
+	}
+	return fmt.Sprintf("%s cannot connect to the address and port of %s, so clients may be unable to connect as well. "+
+		"Check the firewall of %s", c.Holder, member, c.Spec.Member(member).Host)
+}
+
 // ApplyLag returns how long the changes that a member has received have been waiting to be applied.
 // A promotion has to apply them first.
 func ApplyLag(c *cluster.Cluster, member string) time.Duration {
@@ -173,6 +182,9 @@ func Warnings(c *cluster.Cluster, member string) []string {
 	warnings := slices.Clone(own.Report.Warnings)
 	if lag := ApplyLag(c, member); lag > 0 {
 		warnings = append(warnings, fmt.Sprintf("it applies changes at least %s after receiving them, which delays a failover", lag))
+	}
+	if reason := unreachableReason(c, member); reason != "" && own.Report.Ready {
+		warnings = append(warnings, reason)
 	}
 	if own.Report.LinkError != "" {
 		warnings = append(warnings, "its replication link is down: "+own.Report.LinkError)

@@ -209,3 +209,16 @@ func TestAPrimaryThatRejectsWritesIsSuspectAndStays(t *testing.T) {
 	w.stands("db", "a", "OOM command not allowed")
 	w.stands("db", "a", "suspect")
 }
+
+func TestAnUnreachableReplicaIsOnlyPromotedInAFailover(t *testing.T) {
+	w := database(t, "ab", "")
+	primary := writing(10, "", 2)
+	primary.Unreachable = []string{"b"}
+	w.renews("db/a", primary, lease.Serve)
+	w.stands("db", "a", "Check the firewall of b")
+	if r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"}); r.Status != cluster.StatusRefused {
+		t.Errorf("the switchover is %s: %s", r.Status, r.Msg)
+	}
+	w.loses("db/a")
+	w.asks("db/b", at(10, 0, 1), "holds")
+}

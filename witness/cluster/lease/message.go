@@ -42,6 +42,8 @@ type Report struct {
 
 	WritesBlocked string `json:"writes_blocked,omitempty" maxLength:"500" doc:"why the primary accepts no writes for a reason that a failover would not remove. It affects only the status"`
 
+	Unreachable []string `json:"unreachable,omitempty" maxItems:"8" doc:"the members whose service the primary cannot connect to. A switchover to them is refused, and a failover is not"`
+
 	Maintenance bool `json:"maintenance,omitempty" doc:"the member knows that the cluster is in maintenance mode"`
 
 	MayBePrimary bool `json:"may_be_primary,omitempty" doc:"the member has no lease, and its service accepts writes or has not been checked. No other member gets the first lease meanwhile"`
@@ -69,10 +71,11 @@ type Report struct {
 
 // Limits of a [Report].
 const (
-	MaxWarnings = 8
-	MaxText     = 500      // The length of each text, in bytes.
-	MaxApplyLag = 31536000 // One year, in seconds.
-	maxHistory  = 128
+	MaxWarnings    = 8
+	MaxUnreachable = 8
+	MaxText        = 500      // The length of each text, in bytes.
+	MaxApplyLag    = 31536000 // One year, in seconds.
+	maxHistory     = 128
 )
 
 // Validate refuses what the bounds in the tags cannot.
@@ -80,6 +83,11 @@ func (r *Report) Validate() *entry.Error {
 	for _, warning := range r.Warnings {
 		if len(warning) > MaxText {
 			return entry.Errorf(entry.CodeInvalid, "a warning has %d bytes; the limit is %d", len(warning), MaxText)
+		}
+	}
+	for _, member := range r.Unreachable {
+		if len(member) > MaxText {
+			return entry.Errorf(entry.CodeInvalid, "a member's name has %d bytes; the limit is %d", len(member), MaxText)
 		}
 	}
 	for history := range r.Position {

@@ -94,6 +94,9 @@ type Status struct {
 	// WritesBlocked says why a primary accepts no writes, if a failover is not the remedy, as with a
 	// memory limit or a backup lock. It lowers the status of the cluster, and never moves the primary.
 	WritesBlocked string
+	// Unreachable lists the members to whose address and port a primary has failed to connect several
+	// times in a row. A member cannot detect its own host's firewall, which may block clients too.
+	Unreachable []string
 	// Warnings name questionable settings. They are shown to the operator, and never move the primary
 	// or block a failover.
 	Warnings []string

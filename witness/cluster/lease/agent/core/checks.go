@@ -105,6 +105,7 @@ func (c *Core) addDetails(r *lease.Report) {
 	if t := c.term; t != nil {
 		r.Unchecked = cut(c.unchecked)
 		r.WritesBlocked = cut(s.WritesBlocked)
+		r.Unreachable = s.Unreachable[:min(len(s.Unreachable), lease.MaxUnreachable)]
 		r.Failure = cut(t.failure)
 		return
 	}

@@ -40,6 +40,8 @@ type server struct {
 	unfiltered lease.Position // What the replica had applied when it was last seen without a filter.
 	audit      *auditPoint    // It is newer than the one in the note.
 
+	reachability driver.Reachability
+
 	gate    gate
 	linking sync.Mutex // It keeps Tend from interfering with Follow.
 	noting  sync.Mutex // It serializes updateNote.
@@ -116,6 +118,7 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 	}
 	if st.primary() {
 		out.Role = driver.Primary
+		out.Unreachable = s.reachability.Unreachable()
 		out.WritesBlocked = s.checkGlobalLock(st)
 		if filter := st.replicationFilter(); filter != "" {
 			out.Warnings = append(out.Warnings, "This server would skip changes as a replica. Remove "+filter)

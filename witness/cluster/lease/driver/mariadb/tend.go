@@ -27,6 +27,9 @@ func (s *server) Tend(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	if st.primary() {
+		defer s.connectToPeers(ctx, st, n) // It comes last, because it waits for members that are down.
+	}
 	if n.Led {
 		err = s.tendHistory(ctx, st, n)
 	} else if !st.primary() {
@@ -36,6 +39,16 @@ func (s *server) Tend(ctx context.Context) error {
 		return err
 	}
 	return errors.Join(err, s.finishPromotion(ctx), s.allowPurge(ctx, st))
+}
+
+// connectToPeers records which members accept no connection at their configured address.
+func (s *server) connectToPeers(ctx context.Context, st state, n note) {
+	for _, peer := range s.cluster().Peers {
+		attempt, cancel := share(ctx, time.Second)
+		_, err := s.peer(attempt, endpointAddress(peer), st, n)
+		cancel()
+		s.reachability.Record(peer.Member, isDialError(err))
+	}
 }
 
 // rememberEarlierPrimaries records the last GTIDs of former primaries. They are only in the binary log

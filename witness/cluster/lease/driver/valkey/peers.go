@@ -40,7 +40,8 @@ func (s *server) refreshPeers(ctx context.Context, local state) {
 		paused := time.Now().Before(s.peersPaused)
 		s.mu.Unlock()
 		if !paused {
-			_, _ = s.queryPeer(ctx, local, e) // The agent of an unreachable member reports that itself.
+			_, err := s.queryPeer(ctx, local, e) // The member's own agent reports any other error.
+			s.reachability.Record(e.Member, errors.Is(err, errUnreachable))
 		}
 	}
 }

@@ -144,6 +144,7 @@ func (s *server) describe(ctx context.Context, st state, r *report) {
 	if st.isPrimary() {
 		r.Role = driver.Primary
 		r.Position = st.durablePosition()
+		r.Unreachable = s.reachability.Unreachable()
 		s.warnOfOtherReplicas(st, r)
 	} else {
 		r.Role = driver.Replica

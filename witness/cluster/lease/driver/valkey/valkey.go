@@ -79,6 +79,8 @@ type server struct {
 	// own, because CLIENT PAUSE WRITE blocks a connection from its first write on.
 	control, writer *client
 
+	reachability driver.Reachability
+
 	mu      sync.Mutex      // Guards the fields below. It is never held while waiting for a server.
 	cluster *driver.Cluster // Nil until the witnesses have answered.
 	last    *state          // The latest observation by Status, or nil if the server is stopped.
