@@ -91,12 +91,6 @@ type Status struct {
 	// or clients cannot reach it. An unfit replica is never promoted. An unfit primary hands over if
 	// another member can take over, and keeps running otherwise.
 	Unfit string
-	// WritesBlocked says why a primary accepts no writes, if a failover is not the remedy, as with a
-	// memory limit or a backup lock. It lowers the status of the cluster, and never moves the primary.
-	WritesBlocked string
-	// Unreachable lists the members to whose address and port a primary has failed to connect several
-	// times in a row. A member cannot detect its own host's firewall, which may block clients too.
-	Unreachable []string
 	// Warnings name questionable settings. They are shown to the operator, and never move the primary
 	// or block a failover.
 	Warnings []string
@@ -119,6 +113,13 @@ type Status struct {
 	// Unreplicated says why a primary may have writes that its replicas lack although their positions
 	// do not show it, as after a reset of its log. No other member is promoted while it is set.
 	Unreplicated string
+
+	// WritesBlocked says why a primary accepts no writes, if a failover is not the remedy, as with a
+	// memory limit or a backup lock. It lowers the status of the cluster, and never moves the primary.
+	WritesBlocked string
+	// Unreachable lists the members to whose address and port a primary has failed to connect several
+	// times in a row. A member cannot detect its own host's firewall, which may block clients too.
+	Unreachable []string
 
 	// Idle reports that another program chooses where the service runs, and has not chosen this
 	// machine. A primary then releases the lease, and a replica does not try to acquire it.
