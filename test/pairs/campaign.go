@@ -50,6 +50,9 @@ func Campaign(t *testing.T, variants ...Variant) {
 	if Full() {
 		faults, count = 100*len(variants), 4
 	}
+	if repeatsWithNewerServer := os.Getenv("QUORATE_PEERS") != ""; repeatsWithNewerServer {
+		faults = min(faults, 40)
+	}
 	faults = cmp.Or(number("QUORATE_FAULTS"), faults)
 	count = cmp.Or(number("QUORATE_SIDE"), count)
 	seed := cmp.Or(number("SEED"), 1+rand.N(1_000_000))
