@@ -224,6 +224,21 @@ func TestReplicationWithoutGTIDsIsCorrected(t *testing.T) {
 	b.keepsReporting(fit, linked)
 }
 
+// The witnesses promote no member that lacks a position which a replica has reported.
+func TestRebuiltReplicaCoversItsFormerPosition(t *testing.T) {
+	a, b := duo(t, "", "")
+	a.do(a.Demote)
+	a.follows(b.promote(2))
+	b.write(2)
+	a.has(1, 2)
+	a.sql("INSERT INTO t VALUES (9)")
+	a.reports(unfit("written directly on this replica"))
+	before := a.status().Position
+	a.rebuild(b)
+	a.follows(b.holder(2))
+	a.reports(fit, linked, func(st driver.Status) bool { return st.Position.Covers(before) })
+}
+
 func TestWriteOnAReplicaIsFoundWithoutStrictMode(t *testing.T) {
 	a, b := duo(t, "gtid_strict_mode = OFF", "")
 	b.sql("INSERT INTO t VALUES (9)")

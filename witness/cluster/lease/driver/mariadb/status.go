@@ -164,6 +164,11 @@ func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver
 				"To allow failover, run STOP SLAVE; CHANGE MASTER TO master_delay = 0; START SLAVE"
 		}
 	}
+	// The witnesses require a replica to regain the highest position that it has reported. A rebuild
+	// removes errant transactions, so the position must not count them.
+	if own := st.ownHistory(); linked && n.Own > 0 && errantTransaction(st) != "" {
+		out.Position[own] = max(n.Own, position(st.vars["gtid_slave_pos"], st.link["Gtid_IO_Pos"])[own])
+	}
 	if problem := cmp.Or(n.Broken, skipProblem(st, n)); problem != "" || n.Led {
 		return problem
 	}
