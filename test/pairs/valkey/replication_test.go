@@ -4,6 +4,7 @@ package valkey
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"strings"
 	"syscall"
@@ -191,6 +192,23 @@ func TestLinkErrorNamesTheCause(t *testing.T) {
 			a.do("CLIENT", "KILL", "TYPE", "replica")
 			b.linkError(want)
 		})
+	}
+}
+
+func TestWaitingForAFullCopyIsNoLinkError(t *testing.T) {
+	a, b := nodes(t, "", valkey.Config{})
+	a.do("CONFIG", "SET", "repl-diskless-sync", "yes", "repl-diskless-sync-delay", "3")
+	primary := a.promote(1)
+	b.status(fit)
+	lab.Await(t, lab.Bound, "b to follow", func(ctx context.Context) (string, error) { return b.Follow(ctx, primary) })
+	b.status(func(s driver.Status) bool {
+		if strings.Contains(s.LinkError, "PSYNC") {
+			t.Errorf("the link error is %q", s.LinkError)
+		}
+		return s.Source != ""
+	})
+	if copies := a.info("sync_full"); copies != "1" {
+		t.Errorf("the primary has made %s full copies", copies)
 	}
 }
 

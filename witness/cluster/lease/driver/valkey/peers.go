@@ -235,16 +235,19 @@ func (s *server) diagnoseLink(ctx context.Context, st state) error {
 	}
 	// The offset is not a number, so the primary checks the permission but starts no synchronization.
 	handshake = append(handshake, command{"PING"}, command{"REPLCONF"}, command{"PSYNC", "?", "quorate-probe"})
-	replies, err := conn.roundTrip(ctx, &Config{}, handshake...) // A replica never uses renamed commands.
-	for i, reply := range replies {
-		if err := explainHandshake(handshake[i], reply); err != nil {
+	// The commands are not pipelined, because a primary rejects PSYNC while it has unsent replies.
+	for _, c := range handshake {
+		replies, err := conn.roundTrip(ctx, &Config{}, c) // A replica never uses renamed commands.
+		if errors.Is(err, errClosed) {
+			return fmt.Errorf("%w. Check tls-replication and the certificates", err)
+		} else if err != nil {
+			return err
+		}
+		if err := explainHandshake(c, replies[0]); err != nil {
 			return err
 		}
 	}
-	if errors.Is(err, errClosed) {
-		return fmt.Errorf("%w. Check tls-replication and the certificates", err)
-	}
-	return err
+	return nil
 }
 
 // explainHandshake returns an error if a reply would make a replica's handshake fail.
