@@ -50,7 +50,7 @@ Exit codes:
 			witnesses, err := client.New(config.Client)
 			tasks, more := parseTasks(raw)
 			if err := errors.Join(faults, more, err); err != nil {
-				return fmt.Errorf("%s has faults:\n%w", path, err)
+				return fmt.Errorf("%s has errors:\n%w", path, err)
 			} else if check {
 				return nil
 			}

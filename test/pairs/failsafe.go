@@ -59,7 +59,7 @@ func Failsafe(t testing.TB, o Options) {
 	r := &failsafeRun{Pair: Open(t, o), failures: failures}
 	r.primary = r.Heal(t)
 	r.awaitFailsafe(t)
-	r.Witnesses.WaitSays(t, lab.Bound, "each is on another member", "cluster", "show", Lease)
+	r.Witnesses.WaitSays(t, lab.Bound, "a replica receives each write", "cluster", "show", Lease)
 	r.epoch = must.Get(r.View(t.Context()))(t).Epoch
 	failures.take(r.primary)
 

@@ -236,7 +236,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 
 func (v View) checked(e *Execution, s *Step, c *cluster.Cluster) Outcome {
 	if !c.SpeaksEtcd() || s.Target == c.Holder {
-		return Outcome{OK: true, Text: "nothing speaks against a move of " + c.Name}
+		return Outcome{OK: true, Text: c.Name + " is ready for the change of primary"}
 	}
 	expected := v.Standby(c, s.Target)
 	return Outcome{OK: true, Expected: &expected, Text: c.Name + " can move to " + expected.String()}

@@ -139,7 +139,7 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 }
 
 func nobodyAnswers(failures []error) error {
-	return fmt.Errorf("no witness answers; is --server right, and do they run?\n  %w", errors.Join(failures...))
+	return fmt.Errorf("no witness answers; check --server, and that the witnesses are running"+strings.Repeat("\n  %w", len(failures)), each(failures, func(err error) any { return err })...)
 }
 
 func decode(raw []byte, out any) error {

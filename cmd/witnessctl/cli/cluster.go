@@ -191,7 +191,7 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 		fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "on"), cmp.Or(p.OnUnproven, "hold"))
 	}
 	if c.Mode != "" {
-		fmt.Fprintf(w, "writes      %s\n", words.Either(c.Mode == lease.Sync, "each is on another member before it is acknowledged", "acknowledged by the holder alone: no other member can take over"))
+		fmt.Fprintf(w, "writes      %s\n", words.Either(c.Mode == lease.Sync, "synchronous: a replica receives each write before it is acknowledged", "acknowledged without a replica, so no other member can take over"))
 	}
 	if f := c.Failsafe; f != nil && f.Available {
 		fmt.Fprintf(w, "failsafe    available: %s\n", f.Why)

@@ -139,6 +139,6 @@ func writeHistory(w io.Writer, h *httpapi.History) {
 	}
 	t.write(w)
 	if unseen {
-		fmt.Fprintln(w, "Outage -: not known. Witnesses see writes by Patroni's REST API, if they reach it, and none of corosync clusters.")
+		fmt.Fprintln(w, "A dash under Outage means that the write outage was not measured.")
 	}
 }

@@ -125,7 +125,7 @@ func tellingUsage(check cobra.PositionalArgs) cobra.PositionalArgs {
 		case strings.HasPrefix(err.Error(), "unknown command"):
 			return fmt.Errorf("%q is not understood here; usage: %s", args[0], c.UseLine())
 		case len(args) == 0:
-			return errors.New("something is missing; usage: " + c.UseLine())
+			return errors.New("an argument is missing; usage: " + c.UseLine())
 		}
 		return errors.New("too few or too many arguments; usage: " + c.UseLine())
 	}

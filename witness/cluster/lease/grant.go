@@ -103,7 +103,7 @@ func behind(c *cluster.Cluster, member string) string {
 	case replacesPrimary && m.Report.NoFailover != "":
 		return m.Report.NoFailover
 	case m.Line < d.Epoch:
-		return fmt.Sprintf("its copy is older: it has not followed %s, who wrote in epoch %d%s",
+		return fmt.Sprintf("it has not yet replicated from %s, the primary of epoch %d%s",
 			d.Member, d.Epoch, words.Because(m.Report.LinkError))
 	case replacesPrimary && staleReason(c, m) != "":
 		return staleReason(c, m)
@@ -120,8 +120,10 @@ func behind(c *cluster.Cluster, member string) string {
 		case d.Epoch == 0 || o != m && o.Member == d.Member: // what only the holder had is what asynchronous means
 		case o != m && d.Unreplicated != "": // The position of a replica no longer compares with the primary's.
 		case o != m && d.Mode == "" && o.Report.NoFailover != "": // Waiting for it would block the failover forever.
-		case o.Line >= d.Epoch && (o == m || c.Lost()) && !at.Covers(o.High):
-			return fmt.Sprintf("it has %s, and %s had %s", at, words.Either(o == m, "itself", o.Member), o.High)
+		case o.Line >= d.Epoch && o == m && !at.Covers(o.High):
+			return fmt.Sprintf("its position went back to %s from %s", at, o.High)
+		case o.Line >= d.Epoch && c.Lost() && !at.Covers(o.High):
+			return fmt.Sprintf("it has %s, and %s had %s", at, o.Member, o.High)
 		case confirms && (len(has) == 0 || o.Session == 0 && (!c.Lost() || o.Report.After != c.Epoch)):
 			return o.Member + " does not say how far it is, and may be the only other one with a write that was acknowledged"
 		case confirms && c.Lost() && has.Covers(at) && !at.Covers(has):
@@ -150,7 +152,7 @@ func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 			return fmt.Sprintf("%s may be running as the primary (%s). If this lasts, repair its service or run `witnessctl fence off %s`",
 				spec.Name, words.OrName(o.Report.Why, "its agent has not checked yet"), spec.Host)
 		case len(own.Position) > 0 && len(o.Report.Position) == 0:
-			return spec.Name + " has not said what data it has" + words.Either(o.Report.Why == "", "", ": "+o.Report.Why)
+			return spec.Name + " has not reported its position" + words.Either(o.Report.Why == "", "", ": "+o.Report.Why)
 		case !own.Position.Covers(o.Report.Position) && !(own.Primary && sameHistories(own.Position, o.Report.Position)):
 			return fmt.Sprintf("it has %s, and %s has %s", own.Position, spec.Name, o.Report.Position)
 		}

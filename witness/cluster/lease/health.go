@@ -73,7 +73,7 @@ func withApplyLag(s *cluster.Registry, c *cluster.Cluster, h health.Health) heal
 
 func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	if !Of(c).hasHadSession() && c.Epoch == 0 {
-		return health.Of(c.Name, health.CauseNeverHeld, "start witness-agent on its members", "nobody has asked for %s yet", c.Name)
+		return health.Of(c.Name, health.CauseNeverHeld, "start witness-agent on its members", "%s has no primary, because no agent has connected yet", c.Name)
 	}
 	var may, not []string
 	for _, m := range c.Spec.Members {
@@ -123,7 +123,7 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		}
 	}
 	if c.Settings.Pause {
-		w.Add("the agents start no service in maintenance mode. When the maintenance is finished, run:", "", resumeCommand(c))
+		w.Add("in maintenance mode, you must start stopped servers yourself. When the maintenance is finished, run:", "", resumeCommand(c))
 	}
 	var lacking []string
 	for i := range c.Spec.Members {
@@ -136,10 +136,10 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		case spec.Name == c.Holder || w.Off(spec):
 		case Of(c).Copy(spec.Name).Session == 0:
 			w.Miss(spec, "does not report")
-			w.Add("if "+spec.Name+" does not come by itself, start its `witness-agent exec --wait`, or its unit:", spec.Host, restartAgent)
+			w.Add("the agent of "+spec.Name+" is not connected. Start it, or the unit that runs `witness-agent exec --wait`:", spec.Host, restartAgent)
 		case why != "":
 			w.Miss(spec, "is not ready: "+why)
-			w.Add("mend what "+spec.Name+" says; its log has more:", spec.Host, "journalctl -u witness-agent -e")
+			w.Add(spec.Name+" is not ready. `witnessctl cluster show "+c.Name+"` gives the cause, and the agent's log has the details:", spec.Host, "journalctl -u witness-agent -e")
 		case behind(c, spec.Name) != "" || c.Holder == "" && unheard(s, c, spec.Name) != "":
 			lacking = append(lacking, spec.Name)
 		}

@@ -153,7 +153,7 @@ func TestTheOverrideNamesTheNewestData(t *testing.T) {
 		w.crashes()
 		snapshot := at(restored, 0, 1)
 		snapshot.Seq = 10
-		w.asks("db/a", snapshot, "itself had h:1000")
+		w.asks("db/a", snapshot, "from h:1000")
 		w.asks("db/b", at(10, 0, 1), "by itself")
 		w.wait(3 * ttl)
 		w.stands("db", "", want)

@@ -137,7 +137,7 @@ func TestWhoHasReceivedMost(t *testing.T) {
 	w.renews("db/c", at(12, 0, 1), lease.Acquire)
 	w.asks("db/b", at(11, 0, 1), "it has h:11, and c had h:12")
 	w.silent("db/c") // its server starts again, and has forgotten what it had not applied
-	w.asks("db/c", at(11, 0, 1), "had h:12")
+	w.asks("db/c", at(11, 0, 1), "from h:12")
 	w.wait(time.Hour)
 	w.stands("db", "", "--override lease.behind")
 	if r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b"}); r.Status != cluster.StatusRefused {
@@ -159,7 +159,7 @@ func TestAnOlderCopyThatComesBackAlone(t *testing.T) {
 	w.Must(gone)
 	forked := at(99, 0, 2)
 	forked.Lost = "rows 11 to 99"
-	w.asks("db/a", forked, "it has not followed b, who wrote in epoch 2")
+	w.asks("db/a", forked, "it has not yet replicated from b, the primary of epoch 2")
 	w.Says("lease-loss", "rows 11 to 99")
 }
 

@@ -31,7 +31,7 @@ func TestAMemberOnAnotherHostIsAnotherCopy(t *testing.T) {
 	w.silent("db/a")
 	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
 	w.Must(witness.Configure{Config: config(spec("db", "ab", func(c *cluster.ClusterSpec) { c.Members[0].Host = "c" }))})
-	w.asks("db/a", at(5, 0, 1), "its copy is older")
+	w.asks("db/a", at(5, 0, 1), "it has not yet replicated from")
 	w.asks("db/b", at(10, 0, 1), "by itself")
 }
 

@@ -138,7 +138,7 @@ func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
 	for _, address := range []string{addressB, addressC, gateway} {
 		w.RefusedAs(entry.CodeForbidden, cluster.RuleAddress, w.acquireFrom("job/a", originAt(address), ready))
 	}
-	w.stands("job", "", "nobody has asked")
+	w.stands("job", "", "no agent has connected")
 }
 
 func TestACopyCannotSucceedTheOriginalAsMember(t *testing.T) {

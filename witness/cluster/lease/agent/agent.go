@@ -42,9 +42,9 @@ func Open(ctx context.Context, c *Config, witnesses *client.Client, command *exe
 	if a.guard, err = guard.Start(command, locked, c.raw); err != nil {
 		return nil, err
 	}
-	log.Info("the guard runs", "guard", a.guard.Guard, "within", time.Duration(a.guard.Within)*time.Second, "reset", c.Guard.Reset)
+	log.Info("self-fencing is active", "guard", a.guard.Guard, "within", time.Duration(a.guard.Within)*time.Second, "reset", c.Guard.Reset)
 	for _, lack := range a.guard.Lacks {
-		log.Warn("on a starved machine the guard may be late, since it has no " + lack)
+		log.Warn("self-fencing may be late on an overloaded machine, because the guard process has no " + lack)
 	}
 	a.socket = listenFailsafe(c.Failsafe, log)
 	for _, l := range c.Leases {

@@ -95,9 +95,9 @@ func (c *Core) unready(now time.Duration) string {
 	t := c.term
 	switch {
 	case c.leaving:
-		return "its agent ends"
+		return "its agent is stopping"
 	case !c.joined: // nothing is granted to a session that is not on disk
-		return "its agent has just begun"
+		return "its agent has just started"
 	case t != nil && t.phase >= closing:
 		return "it steps down: " + cmp.Or(t.why, "its session is over")
 	case t != nil && t.epoch == 0 && t.armed == 0:
@@ -113,7 +113,7 @@ func (c *Core) unready(now time.Duration) string {
 	case c.trouble != "":
 		return c.trouble
 	case c.status.Role != driver.Replica:
-		return "its service is " + cmp.Or(string(c.status.Role), "not looked at yet")
+		return "its service is " + cmp.Or(string(c.status.Role), "not checked yet")
 	case now < c.cool:
 		return "it has just failed: " + c.cooling
 	}
