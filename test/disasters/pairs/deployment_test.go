@@ -134,7 +134,7 @@ func (d *deployment) readManifest(t *testing.T) string {
 		text = regexp.MustCompile(`(?m)^- \{name: `+name+`,.*$`).ReplaceAllLiteralString(text, m.BMC.Device(name))
 		text = strings.Replace(text, fmt.Sprintf("[10.0.%d.21]", i+1), "["+m.Host.IP()+"]", 1)
 	}
-	return strings.NewReplacer("north", sites[0], "south", sites[1], "east", sites[2]).Replace(text)
+	return strings.NewReplacer("north", sites[0], "south", sites[1], "west", sites[2]).Replace(text)
 }
 
 // configureAgent takes the watchdog setting from the guide. The agent asks the witness at its own
