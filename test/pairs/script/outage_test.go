@@ -35,13 +35,15 @@ func TestAReleaseOutlivesItsAgent(t *testing.T) {
 	})
 	g.Start(t, g.Nodes...)
 	ends(t, container, 124)
-	for _, name := range []string{"command", "service", "container"} {
+	// Only the service was stopped on purpose. The commands were stopped because their leases ran out.
+	const expired = "it stepped down after a failure: the lease could not be renewed in time"
+	for name, cause := range map[string]string{"command": expired, "service": "clean", "container": expired} {
 		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
 			events, err := g.events(ctx, name, "released")
 			if len(events) == 0 {
 				return "", err
 			}
 			return events[0].Text, err
-		}, name+": clean")
+		}, name+": "+cause)
 	}
 }
