@@ -86,7 +86,7 @@ parts() {
 		sid./test/pacemaker) rank=2 ;;
 		*/test/moving) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
 		*/test/image | */test/trust | */test/api) rank=4 ;;
-		*/test/patroni | */test/fencing) rank=5 ;;
+		*/test/patroni | */test/fencing | here./test/pairs/mariadb | here./test/pairs/valkey) rank=5 ;;
 		*/test/* | */pid1 | */etcdapi) rank=6 ;;
 		*) rank=7 ;;
 		esac
