@@ -95,7 +95,9 @@ func newCampaign(t testing.TB, o Options, fencing string, dice *rand.Rand) *camp
 	o.SmallDisks = isDatabase
 	c := &campaign{Pair: Open(t, o), fencing: fencing, dice: dice}
 	faults := slices.DeleteFunc(slices.Clone(Faults), func(f Fault) bool {
-		return f.NeedsDatabase && !isDatabase || f.NeedsPowerOff && fencing == cluster.FencingSelf
+		lacksDatabase := f.NeedsDatabase && !isDatabase
+		lacksPowerOff := f.NeedsPowerOff && fencing == cluster.FencingSelf
+		return lacksDatabase || lacksPowerOff
 	})
 	c.faults.all = selectByName("QUORATE_FAULT", faults, func(f Fault) string { return f.Name })
 	if len(c.faults.all) == 0 {

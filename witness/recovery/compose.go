@@ -151,7 +151,9 @@ func (b *Book) freeze(e *Execution, gates, steps []StepSpec) {
 		if n := len(gates); len(s.Needs) == 0 && n > 0 && i >= n {
 			s.Needs = []string{gates[n-1].ID}
 		}
-		if own := b.config.Recovery().EndpointsOf(s.Cluster, clientDrivers...); len(own) > 0 && s.Endpoint == "" && !s.asksAgent() && (s.Kind == StepCheck || s.Kind == StepVerify) {
+		isClientStep := s.Kind == StepCheck || s.Kind == StepVerify
+		needsEndpoint := isClientStep && s.Endpoint == "" && !s.asksAgent()
+		if own := b.config.Recovery().EndpointsOf(s.Cluster, clientDrivers...); needsEndpoint && len(own) > 0 {
 			s.Endpoint = own[0].Name
 		}
 		if s.is(StepDNS, DNSLower) {

@@ -39,7 +39,9 @@ func TestOnlyThePrimaryAcceptsClients(t *testing.T) {
 		for _, user := range []string{"dba", "web"} {
 			row++
 			_, err := n.overTCP(user).Exec(fmt.Sprintf("CALL put(%d)", row))
-			if want && err != nil || !want && !errors.Is(err, syscall.ECONNREFUSED) {
+			wronglyRejected := want && err != nil
+			wronglyAdmitted := !want && !errors.Is(err, syscall.ECONNREFUSED)
+			if wronglyRejected || wronglyAdmitted {
 				t.Fatalf("%s at %s: %v", user, n.Name, err)
 			}
 		}

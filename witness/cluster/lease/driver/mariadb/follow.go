@@ -43,7 +43,8 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 		// Without an epoch the member reports no source, so Follow is called again later.
 		return "", s.updateNote(func(n *note) { n.Epoch = 0 })
 	}
-	if running := st.fetching() && st.applying() && st.usesGTID(); running && checked && n.Broken == "" {
+	isReplicating := st.fetching() && st.applying() && st.usesGTID()
+	if isReplicating && checked && n.Broken == "" {
 		return "", nil
 	}
 

@@ -30,7 +30,8 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	targetsHolder := s.targetsMember(st, holder)
 	diverged := s.divergence
 	s.mu.Unlock()
-	if maintenance && !targetsHolder && (redirected || diverged.reason != "") {
+	changedByAdministrator := redirected || diverged.reason != ""
+	if maintenance && !targetsHolder && changedByAdministrator {
 		return "", nil
 	}
 	if targetsHolder && st.isSyncing() {
