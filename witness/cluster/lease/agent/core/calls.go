@@ -35,6 +35,8 @@ func (c *Core) nextWord(now time.Duration) *Call {
 	case c.mayRelease():
 		call.Verb, call.Body.Epoch, call.Body.Unused, call.Body.Leave = "release", t.epoch, t.acceptedNoWrite(), t.leave
 		news = !t.released
+	case t.otherBoot:
+		return nil // The witnesses would report a renewal as the call of a copy of this machine.
 	case t.epoch != 0 || t.phase >= closing:
 		call.Verb = "renew"
 	}

@@ -1,12 +1,14 @@
 package core_test
 
 import (
+	"crypto/rand"
 	"fmt"
 	"strings"
 	"testing"
 
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/lease"
+	"quorate/witness/cluster/lease/agent/core"
 	"quorate/witness/cluster/lease/driver"
 	"quorate/witness/health"
 )
@@ -180,4 +182,17 @@ func TestMaintenanceModeAllowsASwitchoverButNoFailover(t *testing.T) {
 		w.pass(ttl)
 		w.wants(first, 3)
 	})
+}
+
+// The witnesses take a renewal from another boot for the call of a copy, and raise an alert.
+func TestARebootedAgentDoesNotRenewItsOldSession(t *testing.T) {
+	before := core.Record{Session: "of the last boot", Epoch: 1, Open: true}
+	c := core.New(0, core.Setup{Before: before, Rebooted: true, NewSession: rand.Text})
+	if step := c.Next(0); step.Call != nil || step.Job == nil {
+		t.Fatalf("the agent must check its service before it calls the witnesses: %+v", step)
+	}
+	c.Done(0, core.Result{Status: driver.Status{Role: driver.Stopped}})
+	if call := c.Next(0).Call; call == nil || call.Verb != "release" {
+		t.Fatalf("the first call is %+v, want a release", call)
+	}
 }

@@ -117,6 +117,8 @@ type term struct {
 	instance string // The run of the service that was promoted.
 	readOnly bool   // An administrator has made the primary read-only in maintenance mode.
 	stopped  bool   // An administrator has stopped the primary in maintenance mode.
+	// otherBoot means that the session began before the machine restarted, and can only be released.
+	otherBoot bool
 	// aloneUntil is how long a request to stop waiting for replicas may still take effect after it failed.
 	aloneUntil time.Duration
 }
@@ -139,7 +141,7 @@ func New(now time.Duration, s Setup) *Core {
 	if s.Before.Open && !s.Rebooted {
 		c.stray(now, "an earlier agent may have left it open")
 	} else if c.joined {
-		c.begin(term{phase: closed, used: s.Before.Open})
+		c.begin(term{phase: closed, used: s.Before.Open, otherBoot: s.Rebooted})
 		if s.Before.Open {
 			c.term.failure = "its host restarted"
 		}
