@@ -3,6 +3,7 @@
 package valkey
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"os"
@@ -49,6 +50,52 @@ func TestRestartDuringMaintenance(t *testing.T) {
 				t.Errorf("no write was lost, but the witnesses report %q", loss.Printed)
 			}
 		})
+	}
+}
+
+// After a restart, both servers know only the last mark. The witnesses know a later offset of the
+// replica, which the primary has on its disk if it syncs every write.
+func TestBothHostsLosePower(t *testing.T) {
+	s := &service{settings: "appendonly yes\nappendfsync always", synchronous: true}
+	p := pairs.Open(t, pairs.Options{Service: s, Port: port, Lease: "fencing: self, guard: software"})
+	primary := p.Heal(t)
+	p.Witnesses.Ctl(t, "cluster", "pause", pairs.Lease, "--reason", "the replica must not take over")
+	p.PowerLoss(t, primary)
+	lab.Wait(t, lab.Bound, "the lease to end", func(ctx context.Context) error {
+		view, err := p.View(ctx)
+		return cmp.Or(err, lab.Unless(view.Holder == "", view))
+	})
+	p.PowerLoss(t, primary.Peer)
+	lab.Wait(t, lab.Bound, "the session of the replica to end", func(ctx context.Context) error {
+		_, err := p.Witnesses.Try(ctx, "cluster", "resume", pairs.Lease, "--timeout", "0s", "--reason", "both are down")
+		view, _ := p.View(ctx)
+		return cmp.Or(err, lab.Unless(len(view.Members) > 0 && !view.Members[0].Ready && !view.Members[1].Ready, view))
+	})
+	must.Equal(t, p.Heal(t).Name, primary.Name, "as the primary")
+	if loss := p.Check(t); len(loss.Printed) > 0 {
+		t.Errorf("no write was lost, but the witnesses report %q", loss.Printed)
+	}
+}
+
+// The witnesses refuse a member whose position goes back.
+func TestRestartedPrimaryKeepsItsPosition(t *testing.T) {
+	a, b := pair(t, "appendonly yes\nappendfsync always")
+	a.check()
+	a.do("SET", "k", "after the last mark")
+	b.waitFor(a)
+	restart := func(n *node) driver.Status {
+		n.signal(syscall.SIGKILL)
+		n.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+		must.NoError(t, n.Start(t.Context()))
+		n.status(fit)
+		return n.check()
+	}
+	b.waitForInfo("aof_rewrite_in_progress", "0")
+	before := restart(a)
+	restart(b)
+	a.status(fit) // This also queries the replica.
+	if after := a.check(); !after.Position.Covers(before.Position) {
+		t.Errorf("the position went back to %s from %s", after.Position, before.Position)
 	}
 }
 

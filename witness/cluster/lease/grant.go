@@ -112,25 +112,60 @@ func behind(c *cluster.Cluster, member string) string {
 	case c.Spec.MaxLag > 0 && at.Lag(last.High) > c.Spec.MaxLag:
 		return fmt.Sprintf("it is %d behind %s, and max_lag is %d", at.Lag(last.High), d.Member, c.Spec.MaxLag)
 	}
+	if d.Epoch == 0 {
+		return ""
+	}
 	for i := range r.Copies {
-		o := &r.Copies[i]
-		// Any replica may be the one that has confirmed a write, even before its word that it follows has come.
-		confirms := d.Mode == Sync && o != m && member != d.Member && o.Met >= d.Epoch && !(d.Orderly && r.complete(m))
-		switch has := o.Report.Position; {
-		case d.Epoch == 0 || o != m && o.Member == d.Member: // what only the holder had is what asynchronous means
-		case o != m && d.Unreplicated != "": // The position of a replica no longer compares with the primary's.
-		case o != m && d.Mode == "" && o.Report.NoFailover != "": // Waiting for it would block the failover forever.
-		case o.Line >= d.Epoch && o == m && !at.Covers(o.High):
-			return fmt.Sprintf("its position went back to %s from %s", at, o.High)
-		case o.Line >= d.Epoch && c.Lost() && !at.Covers(o.High):
-			return fmt.Sprintf("it has %s, and %s had %s", at, o.Member, o.High)
-		case confirms && (len(has) == 0 || o.Session == 0 && (!c.Lost() || o.Report.After != c.Epoch)):
-			return o.Member + " does not say how far it is, and may be the only other one with a write that was acknowledged"
-		case confirms && c.Lost() && has.Covers(at) && !at.Covers(has):
-			return fmt.Sprintf("it has %s, and %s has %s", at, o.Member, has)
+		if why := behindCopy(c, m, &r.Copies[i]); why != "" {
+			return why
 		}
 	}
 	return ""
+}
+
+// behindCopy returns why the member m may lack writes that another copy has or had, or "". If both
+// are the same, it checks that m has lost nothing.
+func behindCopy(c *cluster.Cluster, m, other *Copy) string {
+	r := Of(c)
+	d, at, theirs := r.Data, m.Report.Position, other.Report.Position
+	hadMore := other.Line >= d.Epoch && !at.Covers(other.High)
+	switch {
+	case other == m && hadMore:
+		return fmt.Sprintf("its position went back to %s from %s", at, m.High)
+	case other == m:
+		return ""
+	case other.Member == d.Member: // Asynchronous replication may lose what only the primary had.
+		return ""
+	case d.Unreplicated != "": // The position of a replica no longer compares with the primary's.
+		return ""
+	case d.Mode == "" && other.Report.NoFailover != "": // Waiting for it would block the failover forever.
+		return ""
+	case hadMore && c.Lost() && !r.hasSentAllOf(m, other):
+		return fmt.Sprintf("it has %s, and %s had %s", at, other.Member, other.High)
+	}
+
+	// Any replica may have acknowledged a write, even before it has reported that it replicates.
+	mayHaveAcknowledged := d.Mode == Sync && other.Met >= d.Epoch
+	hasEverything := m.Member == d.Member || d.Orderly && r.complete(m)
+	reportedAfterLoss := c.Lost() && other.Report.After == c.Epoch
+	isPositionKnown := len(theirs) > 0 && (other.Session != 0 || reportedAfterLoss)
+	switch {
+	case !mayHaveAcknowledged || hasEverything:
+	case !isPositionKnown:
+		return other.Member + " does not say how far it is, and may be the only other one with a write that was acknowledged"
+	case c.Lost() && theirs.Covers(at) && !at.Covers(theirs):
+		return fmt.Sprintf("it has %s, and %s has %s", at, other.Member, theirs)
+	}
+	return ""
+}
+
+// hasSentAllOf reports whether m is the last primary and still has everything that a replica ever
+// received, even if both have forgotten their exact positions in a restart. The replica's current
+// position must be covered, because the primary cannot tell if its files were replaced by a backup.
+func (r *Record) hasSentAllOf(m, replica *Copy) bool {
+	isDurablePrimary := m.Member == r.Data.Member && m.Report.HasAllWrites
+	isReporting := replica.Session != 0 && len(replica.Report.Position) > 0
+	return isDurablePrimary && isReporting && m.Report.Position.Covers(replica.Report.Position)
 }
 
 // unheard says whose word is missing while the witnesses do not know who wrote last: before the first grant, and after a restore.

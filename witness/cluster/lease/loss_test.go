@@ -103,3 +103,22 @@ func TestLossesHaveABudget(t *testing.T) {
 		t.Errorf("%d events", n)
 	}
 }
+
+// Both servers restart, and report lower positions than the replica had before.
+func TestARestartedPrimaryThatHasAllWrites(t *testing.T) {
+	w := database(t, "ab", lease.Sync)
+	w.renews("db/b", at(15, 1, 0), lease.Follow)
+	w.loses("db/a")
+	w.silent("db/b")
+	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
+	durable := func(n uint64) lease.Report {
+		r := at(n, 0, 1)
+		r.HasAllWrites = true
+		return r
+	}
+	w.asks("db/a", durable(12), "b had h:15") // Its files may have been restored from a recent backup.
+	w.asks("db/b", durable(13), "went back")
+	w.asks("db/a", durable(12), "b had h:15")
+	w.asks("db/a", at(13, 0, 1), "b had h:15")
+	w.asks("db/a", durable(13), "holds")
+}

@@ -58,6 +58,8 @@ type Report struct {
 	NoFailover   string `json:"no_failover,omitempty" maxLength:"500" doc:"why this member must not replace another one without an operator's override"`
 	Unreplicated string `json:"unreplicated,omitempty" maxLength:"500" doc:"why the primary may have writes that its replicas lack whatever their positions are. No other member is promoted meanwhile"`
 
+	HasAllWrites bool `json:"has_all_writes,omitempty" doc:"a restarted primary has on disk every write that it has replicated, although its position is only a lower bound. It may then be promoted again if it covers the current positions of its replicas"`
+
 	Failsafe FailsafeReport `json:"failsafe,omitzero" doc:"used by witness-agent. A client that leaves it out gives no failsafe promise"`
 
 	Mode Mode   `json:"mode,omitempty" enum:"sync,alone" doc:"of the holder. sync: each acknowledged write is on another member. alone: not so, and no other member may take over; say it, and wait for the answer, before you stop waiting for them. None: asynchronous"`

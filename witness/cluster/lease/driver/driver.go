@@ -113,6 +113,9 @@ type Status struct {
 	// Unreplicated says why a primary may have writes that its replicas lack although their positions
 	// do not show it, as after a reset of its log. No other member is promoted while it is set.
 	Unreplicated string
+	// HasAllWrites is set by a restarted primary that has on disk every write that it has replicated,
+	// although its position is only a lower bound.
+	HasAllWrites bool
 
 	// WritesBlocked says why a primary accepts no writes, if a failover is not the remedy, as with a
 	// memory limit or a backup lock. It lowers the status of the cluster, and never moves the primary.

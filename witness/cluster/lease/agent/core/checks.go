@@ -99,6 +99,7 @@ func (c *Core) addDetails(r *lease.Report) {
 	r.Maintenance = c.answer.Maintenance
 	r.NoFailover = cut(s.NoFailover)
 	r.Unreplicated = cut(s.Unreplicated)
+	r.HasAllWrites = s.HasAllWrites
 	for _, warning := range s.Warnings[:min(len(s.Warnings), lease.MaxWarnings)] {
 		r.Warnings = append(r.Warnings, cut(warning))
 	}

@@ -126,17 +126,17 @@ func (st state) position() lease.Position {
 }
 
 // replicaPosition returns the position of a replica. After a manual REPLICAOF NO ONE, that includes
-// the point at which the server left the primary's history.
-func (s *server) replicaPosition(st state) lease.Position {
+// the point at which the server left the primary's history. hasAllWrites is [driver.Status.HasAllWrites].
+func (s *server) replicaPosition(st state) (at lease.Position, hasAllWrites bool) {
 	self := s.members().Self.Member
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	at := st.position()
-	s.raiseAfterRestart(st, at, self)
+	at = st.position()
+	hasAllWrites = s.raiseAfterRestart(st, at, self)
 	if from := st.previous(); at != nil && from.offset > 0 && st.live().history == s.strayHistory {
 		at[from.history] = max(at[from.history], from.offset)
 	}
-	return at
+	return at, hasAllWrites
 }
 
 // durablePosition returns the position that a primary will still know after a clean restart.

@@ -2,6 +2,7 @@ package valkey
 
 import (
 	"io"
+	"maps"
 	"os"
 	"regexp"
 	"strings"
@@ -19,14 +20,19 @@ const maxLogTail = 256 << 10
 // A primary that synced every write or was shut down cleanly has on disk all that it ever sent, and
 // therefore has reached the offset of each replica. Comparing the marks rules out that an older file
 // was put in its place.
-// The caller holds s.mu.
-func (s *server) raiseAfterRestart(st state, at lease.Position, self string) {
+//
+// The result reports whether the server is such a primary. The caller holds s.mu.
+func (s *server) raiseAfterRestart(st state, at lease.Position, self string) (hasAllWrites bool) {
 	isFromMark := at[st.beyond()] > 0 && st.hasAOF()
 	if !isFromMark || st.mark.By != self {
-		return
+		return false
 	}
 	if !st.mark.Synced && !wasShutDownAsPrimary(readLogTail(st), st.info["process_id"]) {
-		return
+		return false
+	}
+	// A replica that restarts forgets its offset, but a position must never go back.
+	if s.raised.Covers(at) {
+		maps.Copy(at, s.raised)
 	}
 	for _, p := range s.peers {
 		if p.state.isPrimary() || p.state.mark.By != self || !at.Covers(p.state.mark.Position) {
@@ -39,6 +45,10 @@ func (s *server) raiseAfterRestart(st state, at lease.Position, self string) {
 			at[p.state.beyond()] = 1
 		}
 	}
+	if len(at) <= maxHistories {
+		s.raised = maps.Clone(at)
+	}
+	return true
 }
 
 // readLogTail returns the end of the server's log file, or "" if there is none.

@@ -26,7 +26,8 @@ func (s *server) Promote(ctx context.Context, h driver.Holder) error {
 		return s.notPromoted(err)
 	}
 	s.recordPromotion(st)
-	first := mark{By: h.Member, Position: s.replicaPosition(st)}
+	at, _ := s.replicaPosition(st)
+	first := mark{By: h.Member, Position: at}
 	replies, sent, err := s.control.send(ctx, st.run(), promote, first.set())
 	if err != nil && sent {
 		return err
@@ -93,14 +94,15 @@ func (s *server) prepareReplica(ctx context.Context, st state, h driver.Holder) 
 		st, err = s.look(ctx)
 		return !st.isApplyBlocked(), err
 	})
-	switch {
-	case err != nil:
+	if err != nil {
 		return st, err
-	case st.run() != run:
+	}
+	if st.run() != run {
 		return st, errRestarted
-	case st.isLoading(), !s.replicaPosition(st).Covers(h.Base):
+	}
+	if at, _ := s.replicaPosition(st); st.isLoading() || !at.Covers(h.Base) {
 		return st, fmt.Errorf("the server no longer has the data for which it was chosen: it is at %s, and was at %s",
-			s.replicaPosition(st), h.Base)
+			at, h.Base)
 	}
 	return st, nil
 }

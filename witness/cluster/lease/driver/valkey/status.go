@@ -148,7 +148,7 @@ func (s *server) describe(ctx context.Context, st state, r *report) {
 		s.warnOfOtherReplicas(st, r)
 	} else {
 		r.Role = driver.Replica
-		r.Position = s.replicaPosition(st)
+		r.Position, r.HasAllWrites = s.replicaPosition(st)
 		s.describeReplica(st, r)
 	}
 	if cmp.Or(st.info["slave_priority"], st.settings["replica-priority"]) == "0" {

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"quorate/witness/cluster/lease"
 	"quorate/witness/cluster/lease/driver"
 )
 
@@ -93,6 +94,9 @@ type server struct {
 	replicaRun      string
 	startsAsPrimary bool // Start has launched a server that came up as a primary.
 	promoted        bool // Promote has been called, and Demote has not been called since.
+
+	// raised is the last result of raiseAfterRestart. It names the run_id to which it applies.
+	raised lease.Position
 
 	upstream      upstream
 	divergence    divergence
