@@ -14,6 +14,7 @@ packages="
 	redis-server redis-sentinel libfaketime tcc
 	mariadb-server mariadb-client mariadb-backup
 	haproxy pgbouncer pgbackrest barman keepalived nscd iputils-arping resource-agents
+	systemd systemd-container
 	${QUORATE_PACKAGES:-}
 "
 grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-sentinel" # Debian 12 has no Valkey
@@ -22,8 +23,8 @@ grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-
 	snmpd snmp openipmi ipmitool
 	qemu-utils cloud-image-utils
 	rsyslog rsyslog-gnutls dnsmasq-base
-	systemd-container openssh-client openssh-server
-	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage systemd
+	openssh-client openssh-server
+	qemu-system-x86 qemu-system-arm ovmf qemu-efi-aarch64 dosfstools mtools e2fsprogs zstd genisoimage
 	ansible-core python3-urllib3
 	prometheus prometheus-alertmanager jsonnet python3-aiosmtpd
 	chromium fonts-dejavu-core

@@ -33,6 +33,8 @@ type outcome struct {
 	lost int
 	// poweredOff lists the members whose hosts were powered off, according to their BMCs.
 	poweredOff []string
+	// victimOff means that the victim's BMC reported "Off" when release was read.
+	victimOff bool
 	// bystanderStopped means that the server of the other member did not survive the fault.
 	bystanderStopped bool
 }
@@ -61,8 +63,8 @@ func (o *outcome) violations() []string {
 			report("the host of %s was powered off although the cluster uses self-fencing", member)
 		}
 	}
-	if o.release != nil && o.release.Grade.Proves() && !slices.Contains(o.poweredOff, o.victim) {
-		report("the witnesses have recorded a power-off of %s, but its BMC has not", o.victim)
+	if o.release != nil && o.release.Grade.Proves() && !o.victimOff {
+		report("the witnesses have recorded that %s is off, but its BMC reports that it is on", o.victim)
 	}
 	if o.bystanderStopped {
 		report("the healthy server of the other member was stopped")

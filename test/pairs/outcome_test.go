@@ -38,7 +38,8 @@ func TestViolations(t *testing.T) {
 		{changes{func(o *outcome) { o.poweredOff = []string{"a", "b"} }}, "healthy host of b"},
 		{changes{func(o *outcome) { o.fault.Effect = LosesServer }}, "healthy host of a"},
 		{changes{func(o *outcome) { o.fencing = cluster.FencingSelf }}, "uses self-fencing"},
-		{changes{func(o *outcome) { o.poweredOff = nil }}, "its BMC has not"},
+		{changes{func(o *outcome) { o.poweredOff = nil }}, ""}, // The host was off before it was fenced.
+		{changes{func(o *outcome) { o.victimOff = false }}, "its BMC reports that it is on"},
 		{changes{func(o *outcome) { o.bystanderStopped = true }}, "healthy server"},
 		{changes{standbyFault, func(o *outcome) { o.successor = "b" }}, "the primary was healthy"},
 		{changes{standbyFault, noFailover}, "stopped accepting writes"},
@@ -57,7 +58,7 @@ func TestViolations(t *testing.T) {
 			forecast: forecast.Scenario{
 				Outcome: forecast.Automatic, Candidates: []string{"b"}, Evidence: host.GradeObserved, Loss: new(0.0),
 			},
-			successor: "b", resumed: true, poweredOff: []string{"a"},
+			successor: "b", resumed: true, poweredOff: []string{"a"}, victimOff: true,
 			release: &cluster.Release{Epoch: 7, Grade: host.GradeObserved},
 		}
 		for _, change := range c.changes {

@@ -108,6 +108,7 @@ func (c *campaign) inject(t testing.TB, o *outcome, primary, victim *Member) {
 		lab.Sleep(t, c.TTL/10) // A former primary that is still open gets time to acknowledge a write.
 		if o.fault.Scenario != "" {
 			o.release = c.view(t).Release
+			o.victimOff = victim.BMC.Power(t) == "Off"
 		}
 	default:
 		lab.Sleep(t, c.TTL*5/2) // An automatic failover takes at most the ttl and 4 s for self-fencing.

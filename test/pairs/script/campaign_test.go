@@ -48,7 +48,14 @@ func (head) Write(ctx context.Context, m *pairs.Member, row int64) error {
 	return lab.Unless(string(answer) == "open\n", "no answer")
 }
 
-func (head) Rows(_ context.Context, m *pairs.Member) ([]int64, error) {
+// Rows requires a running server, as it does for a database. The witnesses may still list a member
+// as ready after a short fault, so a campaign would otherwise continue before the server is back.
+func (head) Rows(ctx context.Context, m *pairs.Member) ([]int64, error) {
+	conn, err := m.Host.DialTCP(ctx, "127.0.0.1:7000")
+	if err != nil {
+		return nil, err
+	}
+	_ = conn.Close() // Nothing was sent.
 	disk, err := os.ReadFile(filepath.Join(m.Dir, "../disk"))
 	return lab.Map(strings.Fields(string(disk)), digits), err
 }

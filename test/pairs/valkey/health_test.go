@@ -301,7 +301,9 @@ func TestProtectedModeIsUnfit(t *testing.T) {
 		return fmt.Sprint(view), err
 	}, "protected mode")
 	for _, m := range p.Members {
-		must.Get(ask(t.Context(), m.Dir, "CONFIG", "SET", "protected-mode", "no"))(t)
+		lab.Await(t, lab.Bound, "the server of "+m.Name, func(ctx context.Context) (any, error) {
+			return ask(ctx, m.Dir, "CONFIG", "SET", "protected-mode", "no")
+		})
 	}
 	p.Heal(t)
 }
