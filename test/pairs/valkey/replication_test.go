@@ -239,9 +239,23 @@ func TestMaintenanceLeavesReplicationAlone(t *testing.T) {
 			}
 			b.status(func(s driver.Status) bool { return s.LinkError != "" })
 			b.setMaintenance(false)
+			if name == "stopped" {
+				must.Get(b.Follow(t.Context(), a.holder()))(t)
+				b.linkError("An administrator stopped replication")
+				b.do("REPLICAOF", a.ip, port)
+			}
 			b.follow(a.holder())
 		})
 	}
+}
+
+// The agent parks the server itself here, which must not count as the decision of an administrator.
+func TestReplicaFollowsAgainAfterAManualPromotion(t *testing.T) {
+	a, b := pair(t, "")
+	b.do("REPLICAOF", "NO", "ONE")
+	b.check()
+	must.NoError(t, b.Demote(t.Context()))
+	b.follow(a.holder())
 }
 
 func TestPositionSurvivesACleanRestart(t *testing.T) {

@@ -28,10 +28,12 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	s.mu.Lock()
 	redirected := s.wasRedirected(st)
 	targetsHolder := s.targetsMember(st, holder)
+	stopped := s.wasStoppedByAdministrator(st)
 	diverged := s.divergence
 	s.mu.Unlock()
 	changedByAdministrator := redirected || diverged.reason != ""
-	if maintenance && !targetsHolder && changedByAdministrator {
+	mayRepair := !maintenance || targetsHolder || !changedByAdministrator
+	if stopped || !mayRepair {
 		return "", nil
 	}
 	if targetsHolder && st.isSyncing() {
@@ -52,6 +54,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 		return "", fmt.Errorf("%s is not a primary yet", h.Member)
 	}
 	if err := releaseOf(st.info).checkCanReplicate(releaseOf(primary.state.info)); err != nil {
+		s.recordParking()
 		return "", errors.Join(err, s.control.do(ctx, st.run(), park))
 	}
 	to, routeErr := primary.replicationRoute(st)
@@ -113,6 +116,7 @@ func (s *server) recordUpstream(run, target string, fullCopy bool) {
 	defer s.mu.Unlock()
 	s.upstream.run = run
 	s.upstream.target = target
+	s.upstream.parkedByAgent = false
 	s.snapshot = snapshot{}
 	if fullCopy && s.divergence.reason != "" {
 		s.divergence.resyncing = true

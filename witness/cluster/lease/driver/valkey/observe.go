@@ -14,6 +14,8 @@ type upstream struct {
 	run     string // The run_id of the local server at that time.
 	target  string // Host and port, as given to REPLICAOF.
 	history string // The replication ID that the replica last had from that source.
+	// parkedByAgent means that the agent has ended the replication from that source.
+	parkedByAgent bool
 }
 
 // divergence records that a replica's data may differ from the primary's although its offset does
@@ -131,6 +133,20 @@ func (s *server) wasRedirected(st state) bool {
 		return s.upstream.target != st.target()
 	}
 	return s.hasForeignTarget(st)
+}
+
+// wasStoppedByAdministrator reports whether somebody other than the agent has parked a healthy
+// replica. It requires s.mu.
+func (s *server) wasStoppedByAdministrator(st state) bool {
+	needsRepair := s.upstream.parkedByAgent || s.divergence.reason != ""
+	return st.isParked() && s.wasRedirected(st) && !needsRepair
+}
+
+// recordParking is called before the agent parks the server.
+func (s *server) recordParking() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.upstream.parkedByAgent = true
 }
 
 // disconnectStaleReplicas makes replicas adopt the primary's new replication ID. Until they do,

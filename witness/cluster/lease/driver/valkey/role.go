@@ -133,6 +133,7 @@ func (s *server) Demote(ctx context.Context) error {
 	}
 	commands := []command{setReadOnly}
 	if st.isPrimary() {
+		s.recordParking()
 		commands = append(commands, park)
 	}
 	// Most clients keep a connection on which they get READONLY, and so never find the new primary.

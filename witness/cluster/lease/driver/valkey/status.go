@@ -190,6 +190,8 @@ func (s *server) describeReplica(st state, r *report) {
 		r.NoFailover = r.LinkError
 	case st.isLinkUp():
 		r.Source = st.sourceAddress()
+	case s.wasStoppedByAdministrator(st):
+		r.LinkError = "An administrator stopped replication. To resume it, run REPLICAOF with the primary's address and port"
 	case st.isParked() && s.wasRedirected(st):
 		r.LinkError = "replication was stopped with REPLICAOF"
 	case s.linkCheck.target == st.target():
