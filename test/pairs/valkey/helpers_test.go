@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -46,6 +47,16 @@ func (n *node) syncIs(want driver.Sync) driver.Status {
 // holder describes a running primary to its replica.
 func (n *node) holder() driver.Holder {
 	return driver.Holder{Member: n.name, Epoch: 1, Address: n.ip, Port: n.cluster.Self.Port}
+}
+
+// restart ends the server with a signal, starts it again and returns its status.
+func (n *node) restart(signal syscall.Signal) driver.Status {
+	n.t.Helper()
+	n.signal(signal)
+	n.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	must.NoError(n.t, n.Start(n.t.Context()))
+	n.status(fit)
+	return n.check()
 }
 
 // check returns the result of a single call of Status.

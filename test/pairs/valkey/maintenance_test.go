@@ -83,19 +83,26 @@ func TestRestartedPrimaryKeepsItsPosition(t *testing.T) {
 	a.check()
 	a.do("SET", "k", "after the last mark")
 	b.waitFor(a)
-	restart := func(n *node) driver.Status {
-		n.signal(syscall.SIGKILL)
-		n.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
-		must.NoError(t, n.Start(t.Context()))
-		n.status(fit)
-		return n.check()
-	}
 	b.waitForInfo("aof_rewrite_in_progress", "0")
-	before := restart(a)
-	restart(b)
+	before := a.restart(syscall.SIGKILL)
+	b.restart(syscall.SIGKILL)
 	a.status(fit) // This also queries the replica.
 	if after := a.check(); !after.Position.Covers(before.Position) {
 		t.Errorf("the position went back to %s from %s", after.Position, before.Position)
+	}
+}
+
+// The primary is restarted and promoted again before the replica's agent learns of the new epoch.
+func TestOutdatedEpochCausesNoLossReport(t *testing.T) {
+	a, b := pair(t, "appendonly yes")
+	a.check()
+	b.waitFor(a)
+	b.waitForInfo("aof_rewrite_in_progress", "0")
+	b.restart(syscall.SIGTERM)
+	a.restart(syscall.SIGTERM)
+	a.promote(2)
+	if lost := b.follow(a.holder()); lost != "" {
+		t.Errorf("no write was lost, but the replica reports %q", lost)
 	}
 }
 

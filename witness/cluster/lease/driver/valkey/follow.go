@@ -210,6 +210,11 @@ func (st state) describeLoss(primary state, h driver.Holder) string {
 	}
 	has := lease.Position{}
 	maps.Copy(has, h.Base)
+	// The primary may have been promoted again since the witnesses reported its base. Its mark lists
+	// what it had at that promotion.
+	for history, offset := range primary.mark.Position {
+		has[history] = max(has[history], offset)
+	}
 	if from := primary.previous(); from.offset > 0 { // This includes what arrived after its last report.
 		has[from.history] = max(has[from.history], from.offset)
 	}
