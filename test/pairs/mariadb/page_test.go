@@ -30,14 +30,18 @@ func TestThePage(t *testing.T) {
 clusters: [{name: shop, kind: lease, fencing: self, guard: software, members: [{name: a, host: a, port: 3306}, {name: b, host: b, port: 3306}]}]`, a.IP(), b.IP()))
 	for i, h := range []*lab.Host{a, b} {
 		h.BootSystemd(t, filepath.Dir(agent)+":/opt", "/etc/mysql:/srv")
-		sh(h, `useradd -r -U mysql; cp -rL /srv /etc/mysql; mariadb-install-db --user=mysql --skip-test-db`) // as the package does
+		// These commands do the work of the package's installation script.
+		sh(h, `useradd -r -U mysql; install -d -o mysql /run/mysqld; cp -rL /srv /etc/mysql`)
+		sh(h, `mariadb-install-db --user=mysql --skip-test-db`)
 		lab.Write(t, h.Root(), "etc/mysql/mariadb.conf.d/90-pair.cnf",
 			strings.Replace(lab.PageBlock(t, page, "## The option file", "ini"), "server_id = 1", fmt.Sprint("server_id = ", i+1), 1)+small)
 		lab.Write(t, h.Root(), "etc/quorate/replica.password", "SECRET\n")
 		lab.Write(t, h.Root(), "etc/quorate/agent.yaml", "witnesses: ["+tr.URLs()+"]\nreset: none\n"+
 			strings.NewReplacer("member: a", "member: "+h.Name(), "watchdog: /dev/watchdog0\n", ""). // a container has none
 															Replace(lab.PageBlock(t, page, "## The agent", "yaml")))
-		sh(h, `systemctl restart mariadb; mariadb -e "$0"; systemd-run --unit witness-agent /opt/witness-agent run`, lab.PageBlock(t, page, "## The account", "sql"))
+		lab.Write(t, h.Root(), "etc/systemd/system/witness-agent.service", "[Service]\nExecStart=/opt/witness-agent run\n")
+		sh(h, `systemctl restart mariadb || { journalctl --no-pager -n 30 -u mariadb >&2; exit 1; }`)
+		sh(h, `mariadb -e "$0"; systemctl start witness-agent`, lab.PageBlock(t, page, "## The account", "sql"))
 	}
 	whole := func() (holder, other *lab.Host) {
 		t.Helper()
@@ -68,8 +72,8 @@ clusters: [{name: shop, kind: lease, fencing: self, guard: software, members: [{
 	// The rebuild, with a file where the page has ssh.
 	sh(second, "mariadb-backup --backup --user=root --stream=xbstream >/root/backup")
 	lab.Local(t).Run(t, "mv", second.Root()+"/root/backup", first.Root()+"/root/backup")
-	sh(first, strings.NewReplacer("ssh root@db2 mariadb-backup --backup --user=root --stream=xbstream", "cat /root/backup",
-		"systemctl start witness-agent", "systemd-run --unit witness-agent /opt/witness-agent run").Replace(lab.PageBlock(t, page, "## Rebuild a replica", "sh")))
+	const fetch = "ssh root@db2 mariadb-backup --backup --user=root --stream=xbstream"
+	sh(first, strings.Replace(lab.PageBlock(t, page, "## Rebuild a replica", "sh"), fetch, "cat /root/backup", 1))
 	sh(second, `mariadb -e "INSERT INTO shop.t VALUES (43)"`)
 	says(first, "SELECT GROUP_CONCAT(n) FROM shop.t", "41,42,43")
 	whole()
