@@ -72,7 +72,7 @@ var logLine = regexp.MustCompile(`(?m)^(\d+):([MS]) (.*)$`)
 // wasShutDownAsPrimary reports whether the process before the running one was a primary that wrote
 // its whole append-only file and then exited. Only the log records that.
 func wasShutDownAsPrimary(log, runningPID string) bool {
-	var flushed, exited, failing bool
+	var flushed, exited, failing, repairing bool
 	lastPID := ""
 	for _, line := range logLine.FindAllStringSubmatch(log, -1) {
 		pid, role, text := line[1], line[2], line[3]
@@ -81,13 +81,19 @@ func wasShutDownAsPrimary(log, runningPID string) bool {
 		case strings.Contains(text, " # WARNING"): // Valkey logs warnings about the system before it daemonizes.
 		case pid != lastPID: // The first line of a process is about its start.
 			lastPID = pid
-			flushed, exited, failing = false, false, false
+			flushed, exited, failing, repairing = false, false, false, false
 		case strings.Contains(text, "Calling fsync() on the AOF file"):
 			flushed = role == "M"
 		case strings.Contains(text, "AOF write error looks solved"):
 			failing = false
 		case strings.Contains(text, "writing to the AOF file"), strings.Contains(text, "fsync the AOF file"):
 			failing = true
+			repairing = false
+		// If the log is on the disk that was full, it may lack the line about the solved error.
+		case strings.Contains(text, "append only file rewriting started"):
+			repairing = true
+		case strings.Contains(text, "AOF rewrite finished successfully") && repairing:
+			failing = false
 		case strings.Contains(text, "is now ready to exit"):
 			exited = true
 		}

@@ -58,3 +58,30 @@ func TestUnsupportedServersAreNamed(t *testing.T) {
 		}
 	}
 }
+
+// A log on the full disk lacks the line which reports that the server can write again.
+func TestCleanShutdownAfterAFullDisk(t *testing.T) {
+	const (
+		full     = "Short write while writing to the AOF file: (nwritten=23, expected=34)"
+		started  = "Background append only file rewriting started by pid 9"
+		finished = "Background AOF rewrite finished successfully"
+	)
+	for _, c := range []struct {
+		events  []string
+		isClean bool
+	}{
+		{nil, true},
+		{[]string{full}, false},
+		{[]string{full, started}, false},
+		{[]string{started, full, finished}, false},
+		{[]string{full, started, finished}, true},
+	} {
+		log := "7:M Server initialized\n"
+		for _, text := range append(c.events, "Calling fsync() on the AOF file.", "Redis is now ready to exit") {
+			log += "7:M " + text + "\n"
+		}
+		if wasShutDownAsPrimary(log, "8") != c.isClean {
+			t.Errorf("want %t for %q", c.isClean, c.events)
+		}
+	}
+}
