@@ -16,6 +16,11 @@ import (
 )
 
 func TestServerRestartsAfterAFullDisk(t *testing.T) {
+	t.Run("seen by the agent", func(t *testing.T) { restartAfterAFullDisk(t, true) })
+	t.Run("between two checks", func(t *testing.T) { restartAfterAFullDisk(t, false) })
+}
+
+func restartAfterAFullDisk(t *testing.T, isChecked bool) {
 	data := t.TempDir()
 	lab.SmallDisk(t, data)
 	a := newNode(t, lab.Loopback(t), 1, "appendonly yes\ndir "+data, valkey.Config{})
@@ -27,8 +32,12 @@ func TestServerRestartsAfterAFullDisk(t *testing.T) {
 
 	lab.Fill(t, data+"/filler")
 	a.do("SET", "second", strings.Repeat("v", 9000))
-	a.unfit("MISCONF")
+	a.waitForInfo("aof_last_write_status", "err")
+	if isChecked {
+		a.unfit("MISCONF")
+	}
 	must.NoError(t, os.Remove(data+"/filler"))
+	a.waitForInfo("aof_last_write_status", "ok")
 	a.status(fit)
 	a.waitForInfo("aof_rewrite_in_progress", "0")
 

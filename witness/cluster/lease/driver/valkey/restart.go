@@ -6,12 +6,17 @@ import (
 	"os"
 	"regexp"
 	"strings"
+	"syscall"
 
 	"quorate/witness/cluster/lease"
 )
 
-// maxLogTail is how much of the server's log is searched for its last shutdown.
-const maxLogTail = 256 << 10
+const (
+	// maxLogTail is how much of the server's log is searched.
+	maxLogTail = 256 << 10
+	// rewriteStarted is logged when a rewrite of the append-only file begins.
+	rewriteStarted = "append only file rewriting started"
+)
 
 // raiseAfterRestart raises the position of a former primary that has restarted from its
 // append-only file. Its mark is up to a second older than its data, so its replicas would appear to
@@ -53,7 +58,7 @@ func (s *server) raiseAfterRestart(st state, at lease.Position, self string) (ha
 
 // readLogTail returns the end of the server's log file, or "" if there is none.
 func readLogTail(st state) string {
-	f, err := os.Open(st.path(st.settings["logfile"]))
+	f, err := os.OpenFile(st.path(st.settings["logfile"]), os.O_RDONLY|syscall.O_NONBLOCK, 0) // It may be a FIFO.
 	if err != nil {
 		return ""
 	}
@@ -90,7 +95,7 @@ func wasShutDownAsPrimary(log, runningPID string) bool {
 			failing = true
 			repairing = false
 		// If the log is on the disk that was full, it may lack the line about the solved error.
-		case strings.Contains(text, "append only file rewriting started"):
+		case strings.Contains(text, rewriteStarted):
 			repairing = true
 		case strings.Contains(text, "AOF rewrite finished successfully") && repairing:
 			failing = false

@@ -3,6 +3,7 @@ package valkey
 import (
 	"cmp"
 	"context"
+	"strings"
 )
 
 // rewriteAfterFullDisk has the server rewrite its append-only file when it can write again. After a
@@ -15,10 +16,14 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st state, r *report) 
 		return
 	}
 	isFailing := st.info["aof_last_write_status"] == "err" || isFull(st.settings["dir"])
+	solved := unrepairedWriteError(readLogTail(st))
 	s.mu.Lock()
-	if isFailing {
+	// The disk may have been full only between two checks, or while the agent was not running.
+	isNewInLog := solved != "" && solved != s.solvedLine
+	if isFailing || isNewInLog {
 		s.damagedRun = st.run()
 	}
+	s.solvedLine = solved
 	isDamaged := s.damagedRun == st.run()
 	s.mu.Unlock()
 	// A rewrite that is already running may have started before the damage.
@@ -36,4 +41,19 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st state, r *report) 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.damagedRun = ""
+}
+
+// unrepairedWriteError returns the last line of a log in which the server reports that it can write
+// its append-only file again. It returns "" if a rewrite or a successful start has followed.
+func unrepairedWriteError(log string) string {
+	at := strings.LastIndex(log, "AOF write error looks solved")
+	if at < 0 {
+		return ""
+	}
+	if rest := log[at:]; strings.Contains(rest, rewriteStarted) || strings.Contains(rest, "Ready to accept connections") {
+		return ""
+	}
+	start := strings.LastIndexByte(log[:at], '\n') + 1
+	line, _, _ := strings.Cut(log[start:], "\n")
+	return strings.Clone(line)
 }

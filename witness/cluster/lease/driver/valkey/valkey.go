@@ -104,6 +104,7 @@ type server struct {
 	staleReplicas bool      // The replicas still use a replication ID that the primary has replaced.
 	blockedSince  time.Time // When a replica was first seen not to apply what it receives.
 	damagedRun    string    // The run_id of a process whose disk was full since its last BGREWRITEAOF.
+	solvedLine    string    // The last result of unrepairedWriteError, so that it causes one rewrite.
 	snapshot      snapshot
 	sync          syncTracker
 	commands      commandCheck
