@@ -4,6 +4,8 @@ package valkey
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
 	"strings"
 	"syscall"
@@ -50,4 +52,36 @@ func restartAfterAFullDisk(t *testing.T, isChecked bool) {
 	if found := a.do("EXISTS", "first", "second"); found != int64(2) {
 		t.Errorf("%d of 2 keys exist after the restart", found)
 	}
+}
+
+// A replica exits if it cannot write a command, and the file may then be too damaged for a restart.
+func TestServerWithAFullDiskDoesNotStartToReplicate(t *testing.T) {
+	data, l := t.TempDir(), lab.Loopback(t)
+	lab.SmallDisk(t, data)
+	a, b := newNode(t, l, 1, "", valkey.Config{}), newNode(t, l, 2, "appendonly yes\ndir "+data, valkey.Config{})
+	join(a, b, port)
+	must.NoError(t, errors.Join(a.Start(t.Context()), b.Start(t.Context())))
+	holder := a.promote(1)
+	spare := lab.Write(t, data, "spare", "one page")
+	lab.Fill(t, data+"/filler")
+	must.NoError(t, os.Remove(spare))
+	if _, err := b.Follow(t.Context(), holder); err == nil || !strings.Contains(err.Error(), "disk") {
+		t.Errorf("Follow returns %v", err)
+	}
+	must.NoError(t, os.Remove(data+"/filler"))
+	b.follow(holder)
+}
+
+func TestStartQuotesWhyTheDataCannotBeLoaded(t *testing.T) {
+	const slow = "appendonly yes\nkey-load-delay 100"
+	a := newNode(t, lab.Loopback(t), 1, slow, valkey.Config{})
+	must.NoError(t, a.Start(t.Context()))
+	a.promote(1)
+	a.signal(syscall.SIGTERM)
+	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	const file = "appendonlydir/appendonly.aof.1.incr.aof"
+	lab.Write(t, a.dir, file, strings.Repeat("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$1\r\nv\r\n", 5000)+"not a command\r\n")
+	_ = a.Start(t.Context()) // The first attempt returns while the server is still loading.
+	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
+	must.NoError(t, lab.Has(fmt.Sprint(a.Start(t.Context())), "Bad file format"))
 }

@@ -112,9 +112,17 @@ func checkPersistence(st state, r *report) {
 	}
 }
 
+// minFreeSpace is in bytes. A full disk gains a few blocks whenever any program removes a file.
+const minFreeSpace = 256 << 10
+
 func isFull(dir string) bool {
 	var fs unix.Statfs_t
-	return unix.Statfs(dir, &fs) == nil && fs.Blocks > 0 && fs.Bavail == 0
+	return unix.Statfs(dir, &fs) == nil && fs.Blocks > 0 && fs.Bavail*uint64(fs.Bsize) < minFreeSpace
+}
+
+// cannotAppend reports whether writes to the server's append-only file fail, or are about to.
+func (st state) cannotAppend() bool {
+	return st.hasAOF() && (st.info["aof_last_write_status"] == "err" || isFull(st.settings["dir"]))
 }
 
 // checkSettings warns of settings and limits that may cause trouble later.

@@ -66,6 +66,10 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	if routeErr != nil {
 		return "", routeErr
 	}
+	// A replica exits when it cannot write a command, before the agent can repair its file.
+	if st.cannotAppend() {
+		return "", errors.New("replication starts only when the server can write to its disk. Check the free space")
+	}
 
 	if lost = st.describeLoss(primary.state, h); diverged.ownWrites && !diverged.resyncing {
 		lost = "any writes that it did not receive from the primary, because " + diverged.reason

@@ -88,7 +88,31 @@ func (s *server) Start(ctx context.Context) error {
 		s.observe(st)
 		return s.control.do(ctx, st.run(), setReadOnly)
 	}
+	if st.isLoading() && lastLoadFailure(readLogTail(st)) != "" {
+		return s.waitForRepeatedLoad(ctx, st)
+	}
 	return nil
+}
+
+// waitForRepeatedLoad returns an error if a server fails to load its data once more. Without it, a
+// server with a damaged file would be restarted again and again, and appear to be loading forever.
+func (s *server) waitForRepeatedLoad(ctx context.Context, st state) error {
+	var failure string
+	_ = waitUntil(ctx, "", func() (bool, error) { // A server that is still loading has not failed.
+		if now, err := s.readState(ctx); err == nil {
+			return !now.isLoading(), nil
+		}
+		if pid, err := s.pid(ctx); err != nil || pid != 0 {
+			return false, nil
+		}
+		failure = lastLoadFailure(readLogTail(st))
+		return true, nil
+	})
+	if failure == "" {
+		return nil
+	}
+	return fmt.Errorf("the server cannot load its data. Repair the file, or remove it if another member is "+
+		"the primary (%s)", failure)
 }
 
 // waitForStart returns the first state of a started server, or the reason why it rejects the agent.

@@ -16,6 +16,8 @@ const (
 	maxLogTail = 256 << 10
 	// rewriteStarted is logged when a rewrite of the append-only file begins.
 	rewriteStarted = "append only file rewriting started"
+	// startSucceeded is logged when a server has loaded its data.
+	startSucceeded = "Ready to accept connections"
 )
 
 // raiseAfterRestart raises the position of a former primary that has restarted from its
@@ -105,3 +107,17 @@ func wasShutDownAsPrimary(log, runningPID string) bool {
 	}
 	return flushed && exited && !failing
 }
+
+// lastLoadFailure returns the last error with which the server has refused to load its data, or ""
+// if it has started successfully since.
+func lastLoadFailure(log string) string {
+	sinceLastStart := log[max(0, strings.LastIndex(log, startSucceeded)):]
+	failures := loadFailure.FindAllString(sinceLastStart, -1)
+	if len(failures) == 0 {
+		return ""
+	}
+	return failures[len(failures)-1]
+}
+
+var loadFailure = regexp.MustCompile(`(Bad file format|Unrecoverable error|Unexpected end of file|Unknown command '.*') ` +
+	`reading the append only file.*|Fatal error loading the DB.*`)

@@ -15,7 +15,7 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st state, r *report) 
 	if !st.hasAOF() {
 		return
 	}
-	isFailing := st.info["aof_last_write_status"] == "err" || isFull(st.settings["dir"])
+	isFailing := st.cannotAppend()
 	solved := unrepairedWriteError(readLogTail(st))
 	s.mu.Lock()
 	// The disk may have been full only between two checks, or while the agent was not running.
@@ -50,7 +50,7 @@ func unrepairedWriteError(log string) string {
 	if at < 0 {
 		return ""
 	}
-	if rest := log[at:]; strings.Contains(rest, rewriteStarted) || strings.Contains(rest, "Ready to accept connections") {
+	if rest := log[at:]; strings.Contains(rest, rewriteStarted) || strings.Contains(rest, startSucceeded) {
 		return ""
 	}
 	start := strings.LastIndexByte(log[:at], '\n') + 1
