@@ -69,9 +69,9 @@ others) found=$others ;;
 *) found=$(packages "test/$suite") ;;
 esac
 
-# This one takes all the processors there are and asks whether a primary keeps its lease all the same. Beside other
-# parts it would measure those. So it is a part of its own, and runs when the others have ended.
-alone=TestNeighboursCostNoFailover
+# These tests use all CPU cores and check that no lease expires. Each is a part of its own, and runs after all other
+# parts, because their load would make it fail.
+alone='TestNeighboursCostNoFailover|TestManyLeases'
 
 # Prints the parts for some peers, a pattern and some packages, each after its rank. Only the tests that need the real peers
 # are in them: `make test` has run the others of these packages.
@@ -79,8 +79,8 @@ parts() {
 	for package in $3; do
 		names=$(grep -l '^//go:build integration' "$package"/*_test.go | xargs grep -hoE '^func (Test|Fuzz|Example)[A-Za-z0-9_]*' |
 			sed 's/^func //; /^TestMain$/d' | grep -xE "${TESTS:-$2}" || true)
-		if echo "$names" | grep -qx $alone; then echo "8 $1 $package $alone"; fi
-		names=$(echo "$names" | grep -vx $alone | paste -sd '|')
+		for name in $(echo "$names" | grep -xE "$alone"); do echo "8 $1 $package $name"; done
+		names=$(echo "$names" | grep -vxE "$alone" | paste -sd '|')
 		case $1$package in
 		sid./test/patroni) rank=1 ;;
 		sid./test/pacemaker) rank=2 ;;
@@ -144,8 +144,8 @@ for peers in $(echo "$list" | cut -d' ' -f1 | sort -u); do prepare "$peers"; don
 printf '%5d s  to install and compile\n' $(($(date +%s) - began)) >"$QUORATE_PROGRAMS/times"
 
 failed=0
-echo "$list" | grep -v " $alone\$" | xargs -r -L1 -P "${AT_A_TIME:-$(($(nproc) + 1))}" test/integration.sh --part || failed=1
-echo "$list" | grep " $alone\$" | xargs -r -L1 test/integration.sh --part || failed=1
+echo "$list" | grep -vE " ($alone)\$" | xargs -r -L1 -P "${AT_A_TIME:-$(($(nproc) + 1))}" test/integration.sh --part || failed=1
+echo "$list" | grep -E " ($alone)\$" | xargs -r -L1 test/integration.sh --part || failed=1
 wait
 echo "== $suite took $(($(date +%s) - began)) s"
 sort -rn "$QUORATE_PROGRAMS/times"
