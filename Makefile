@@ -12,19 +12,8 @@ EPOCH      ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 0)
 # With the time of its commit, by which versions compare.
 DATED      := $(or $(shell image/version.sh $(VERSION)),$(VERSION))
 LDFLAGS    := -s -w -X main.version=$(DATED)
-# Without grpc's web page for traces, and the templates that it needs, the linker can leave out
-# what nobody calls: witnessd is a quarter smaller.
-TAGS       := grpcnotrace
 
 QUICK      := -gcflags='all=-l -dwarf=false'
-
-# In the appliance, where each byte is unpacked at each start, calls are inlined only on the way of a write, a DNS answer and
-# a TLS record. The last pattern that matches counts.
-HOT        := runtime/... internal/... sync/... crypto/... vendor/golang.org/x/crypto/... hash/... math/... bufio bytes cmp maps \
-              slices sort strconv strings time unicode/... reflect encoding/binary encoding/base64 encoding/json net net/netip \
-              golang.org/x/net/http2/hpack github.com/miekg/dns quorate/dnsfailover quorate/witness \
-              $(addprefix quorate/witness/,entry kv raft/... etcdapi)
-SMALL      := -gcflags=all=-l $(foreach p,$(HOT),-gcflags=$(p)=)
 
 .PHONY: help build test race lint check sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
 
@@ -33,7 +22,7 @@ help: ## this list
 
 build: ## static binaries in bin/
 	@mkdir -p $(BIN)
-	CGO_ENABLED=0 $(GO) build -tags $(TAGS) -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/...
+	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/...
 
 # Built to run once, not fast: without inlining and debug information the compiler needs half the time. Many tests wait,
 # so there are more at a time than processors; `make check` vets.
@@ -43,11 +32,10 @@ test: ## all tests that need no root and no network
 race: ## the same under the race detector; PKGS=./witness/raft limits it
 	$(GO) test -race -vet=off -timeout 60m -p $$((2 * $$(nproc))) $(PKGS)
 
-check: lint ## vet, staticcheck, gofumpt, import rules, what the linker keeps
+check: lint ## vet, staticcheck, gofumpt, import rules
 	$(GO) vet -tags integration $(PKGS)
 	$(GO) tool staticcheck $(PKGS)
 	$(GO) test ./test/house
-	GO=$(GO) image/linker-check.sh -tags $(TAGS) ./cmd/witnessd
 
 lint: ## formatting
 	@out=$$($(GO) tool gofumpt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofumpt-formatted:"; echo "$$out"; exit 1; fi
@@ -103,7 +91,7 @@ endif
 image: ## disk image of the appliance for ARCH=amd64|arm64, or BOARD=rpi; reproducible. FORMAT=qcow2|ova|vhdx for virtual machines
 	@mkdir -p out/bin-$(ARCH)
 	$(if $(BOARD),GO=$(GO) image/$(BOARD).sh out/$(BOARD),image/debian.sh $(ARCH) out/debian-$(ARCH))
-	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags $(TAGS),appliance -trimpath -buildvcs=false $(SMALL) -ldflags '$(LDFLAGS) -buildid= -X main.built=$(EPOCH)' -o out/bin-$(ARCH)/ ./cmd/witness-init ./cmd/witnessd
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS) -buildid= -X main.built=$(EPOCH)' -o out/bin-$(ARCH)/ ./cmd/witness-init ./cmd/witnessd
 	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(DATED) $(if $(BOARD),-board $(BOARD)) $(if $(FORMAT),-format $(FORMAT)) $(if $(LEVEL),-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
 
 image-test: ## starts the appliance in QEMU: cluster, updates, watchdog (root; needs no KVM)
@@ -115,7 +103,7 @@ image-test: ## starts the appliance in QEMU: cluster, updates, watchdog (root; n
 
 oci: ## OCI image from scratch for ARCH, reproducible
 	@mkdir -p out/bin-$(ARCH)
-	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -tags $(TAGS) -trimpath -ldflags '$(LDFLAGS)' -o out/bin-$(ARCH)/ ./cmd/witnessd ./cmd/witnessctl
+	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o out/bin-$(ARCH)/ ./cmd/witnessd ./cmd/witnessctl
 	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage -arch $(ARCH) -bin out/bin-$(ARCH) -version $(VERSION)
 
 release: ## everything that a release ships, in out/release: archives, deb, rpm, OCI images, SBOMs, checksums

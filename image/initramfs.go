@@ -2,14 +2,11 @@ package image
 
 import (
 	"bytes"
-	"debug/elf"
 	"fmt"
 	"maps"
 	"path"
 	"slices"
 	"strings"
-
-	"quorate/image/bcj"
 )
 
 // Types of files in a mode, inode(7).
@@ -74,7 +71,7 @@ func (r *Initramfs) Bytes() ([]byte, error) {
 // root returns everything that the machine runs besides its kernel, as an initramfs.
 func (a *Appliance) root(modules []File) ([]byte, error) {
 	archive, err := (&Initramfs{
-		Files: append(modules, filtered(a.Programs)...),
+		Files: append(modules, a.Programs...),
 		Dirs:  []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/boot", "/data", "/var/lib"},
 		Links: map[string]string{
 			"/etc/quorate": "/data/quorate", "/var/lib/quorate": "/data/witness", "/etc/resolv.conf": "/run/resolv.conf", "/bin/witnessctl": "witnessd",
@@ -85,22 +82,6 @@ func (a *Appliance) root(modules []File) ([]byte, error) {
 		return nil, err
 	}
 	return zstd(archive, a.Level)
-}
-
-// filtered returns the programs with the witness, if it is one for amd64, in a form that
-// compresses better. The first process undoes that.
-func filtered(programs []File) []File {
-	out := slices.Clone(programs)
-	for i, p := range out {
-		f, err := elf.NewFile(bytes.NewReader(p.Data))
-		if p.Path != "/bin/witnessd" || err != nil || f.Machine != elf.EM_X86_64 {
-			continue
-		}
-		if text := f.Section(".text"); text != nil {
-			out[i].Path, out[i].Data = p.Path+bcj.Suffix, bcj.Encode(p.Data, int(text.Offset+text.FileSize))
-		}
-	}
-	return out
 }
 
 func writeCPIO(b *bytes.Buffer, inode int, name string, mode int64, data []byte) {

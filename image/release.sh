@@ -39,7 +39,7 @@ done
 build() { # ARCH
 	local a=$1 bin=$stage/$1/bin name=quorate-${VERSION#v}-linux-$1 list=()
 	mkdir -p "$bin"
-	GOCACHE=$BUILD_CACHE GOOS=linux GOARCH=$a GOARM=7 $GO build -tags grpcnotrace -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=$dated" -o "$bin/" $(printf './cmd/%s ' $programs)
+	GOCACHE=$BUILD_CACHE GOOS=linux GOARCH=$a GOARM=7 $GO build -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=$dated" -o "$bin/" $(printf './cmd/%s ' $programs)
 	for p in $programs; do list+=("$bin/$p"); done
 	"$stage/tool/mksbom" -version "$VERSION" "${list[@]}" >"$stage/$a/sbom.cdx.json"
 	cp "$stage/$a/sbom.cdx.json" "$OUT/$name.sbom.cdx.json"

@@ -35,7 +35,7 @@ func disk(args []string) error {
 	f.StringVar(&a.Version, "version", "dev", "version, by which the boot loader finds the newest")
 	f.StringVar(&a.Debian, "debian", "", "folder that image/debian.sh made; default out/debian-ARCH")
 	f.StringVar(&a.Options, "options", "", "more options for the kernel's command line")
-	f.IntVar(&a.Level, "level", hardest, "how hard zstd compresses, 1 to 22")
+	f.IntVar(&a.Level, "level", maxZstdLevel, "how hard zstd compresses, 1 to 22")
 	bin := f.String("bin", "", "folder with the static binaries of that architecture; default out/bin-ARCH")
 	out := f.String("out", "", "file to write; default out/quorate-ARCH.img")
 	key := f.String("key", "", "private key that signs updates; the image takes only those of this key. Without it, it takes none over the network")
@@ -92,9 +92,6 @@ func disk(args []string) error {
 		return card(a, *board, *out, signer, more)
 	}
 	uki, err := a.UKI()
-	if err == nil {
-		err = fits(a, len(uki))
-	}
 	if err != nil {
 		return err
 	}
@@ -120,19 +117,8 @@ func disk(args []string) error {
 	return nil
 }
 
-const (
-	hardest = 22         // level of zstd
-	largest = 20_000_000 // bytes of the EFI file for amd64
-)
-
-// fits refuses an EFI file for amd64 that has outgrown what is promised. With Secure Boot the
-// drivers have to stay as Debian has signed them, so that promise is not for such a file.
-func fits(a *image.Appliance, size int) error {
-	if a.Arch != "amd64" || a.Level < hardest || a.Owner != nil || size <= largest {
-		return nil
-	}
-	return fmt.Errorf("the EFI file has %d bytes, %d more than it may have, so no image is made: take a library or a driver out; with LEVEL=19 (-level 19) there is no limit", size, size-largest)
-}
+// maxZstdLevel is the highest compression level of zstd.
+const maxZstdLevel = 22
 
 // folder returns the files of a folder with their paths in it.
 func folder(dir string) ([]image.File, error) {

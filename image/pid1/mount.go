@@ -50,9 +50,6 @@ func mountKernel() error {
 			return fmt.Errorf("mount %s: %w", m.dir, err)
 		}
 	}
-	if err := unfilter("/bin/witnessd"); err != nil {
-		return fmt.Errorf("the witness cannot be unpacked: %w", err)
-	}
 	return unix.Mount("", "/", "", unix.MS_REMOUNT|unix.MS_RDONLY, "")
 }
 

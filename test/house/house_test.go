@@ -51,7 +51,7 @@ var doors = map[string][]string{
 // tools know the standard library and nothing else, and every shell may use them.
 var tools = []string{
 	"witness/agenda", "witness/connlimit", "witness/epoch", "witness/escape", "witness/member/pki", "witness/cluster/corosync/wire",
-	"image/bcj", "test/ports",
+	"test/ports",
 }
 
 // uses has what the packages in and below a folder may import beside that. Shells of witness/ may import all doors and

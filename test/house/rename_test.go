@@ -16,7 +16,6 @@ var renameCall = regexp.MustCompile(`(\w+)\.Rename(at2?)?\b`)
 // or that need a different order of syncs, each with the reason.
 var allowedRenames = map[string]string{
 	"image/pid1/upgrade.go":                              "on FAT, the file must be synced before its directory",
-	"image/pid1/unfilter.go":                             "the root file system is in RAM",
 	"witness/cluster/lease/agent/state.go":               "it changes with every renewal, and is ignored after a reboot",
 	"witness/metrics/profiler.go":                        "it moves a socket",
 	"witness/cluster/lease/driver/pacemaker/resource.go": "it moves a marker that must not outlive the boot",

@@ -35,7 +35,7 @@ func build(t *testing.T, arch, version, to string, args ...string) {
 		built = built.AddDate(-3, 0, 0)
 	}
 	command(t, []string{"CGO_ENABLED=0", "GOARCH=" + arch}, "go", append([]string{
-		"build", "-tags", "grpcnotrace,appliance", "-trimpath", "-buildvcs=false",
+		"build", "-trimpath", "-buildvcs=false",
 		"-ldflags", fmt.Sprintf("-s -w -X main.version=%s -X main.built=%d", version, built.Unix()), "-o", to,
 	}, args...)...)
 }

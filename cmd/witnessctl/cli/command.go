@@ -14,7 +14,6 @@ import (
 )
 
 // command is one row: what is typed, its help, and what does it. It has run or flags, or only rows below it.
-// Rows stand in functions, not in variables, so that the linker leaves out what an appliance does not call.
 type command struct {
 	use         string // the verb and its arguments
 	short, long string

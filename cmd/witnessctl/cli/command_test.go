@@ -3,8 +3,6 @@ package cli
 import (
 	"fmt"
 	"net/http"
-	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -84,25 +82,6 @@ func TestExitCodeOfEveryWord(t *testing.T) {
 			t.Errorf("want %q at the end of\n%s", want, out)
 		}
 		t.Log(word, want)
-	}
-}
-
-// TestCommandsOfAnAppliance: what the first process calls has to be in the image, which
-// has a few commands only.
-func TestCommandsOfAnAppliance(t *testing.T) {
-	files := must.Get(filepath.Glob("../../../image/pid1/*.go"))(t)
-	called := []string{"init"} // by the set-up page
-	for _, file := range files {
-		raw := must.Read(t, file)
-		for _, m := range regexp.MustCompile(`"/bin/witnessctl", "([a-z-]+)"`).FindAllSubmatch(raw, -1) {
-			called = append(called, string(m[1]))
-		}
-	}
-	there := each(machineCommands(new(app)), func(c command) string { return strings.Fields(c.use)[0] })
-	slices.Sort(called)
-	slices.Sort(there)
-	if !slices.Equal(called, there) {
-		t.Errorf("called: %v, in the image: %v", called, there)
 	}
 }
 

@@ -1,5 +1,3 @@
-//go:build !appliance
-
 package cli
 
 // commands has a row for each first word of a command line.

@@ -173,12 +173,6 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// machineCommands are those that the first process of an appliance calls, and its set-up
-// page. The linker leaves out all others there.
-func machineCommands(a *app) []command {
-	return []command{a.initCommand(), a.joinCommand(), a.consoleCommand()}
-}
-
 // signs takes from the flags in whose name a command is. Whoever is known to the
 // witnesses is named only if they say so: user and host of this machine add nothing.
 func (a *app) signs(c *cobra.Command) {

@@ -1,5 +1,3 @@
-//go:build !appliance
-
 package cli
 
 import (
