@@ -55,7 +55,7 @@ func (receivers) Test(_ context.Context, name string) (map[string]string, error)
 
 func (receivers) Probe(_ context.Context, r *alert.Receiver) (faults, doubts []string) {
 	if r.Settings["user"] != "" {
-		return []string{"mx:587 refused the login by PLAIN with 535; its log may say why"}, nil
+		return []string{"mx:587 rejected the login with PLAIN: 535 wrong password"}, nil
 	}
 	return nil, []string{"mx:587 did not answer: no route to host"}
 }

@@ -127,7 +127,16 @@ func (c *Courier) follow(ctx context.Context, lanes *panics.Jobs, declared []ale
 		}
 		var rctx context.Context
 		rctx, r.stop = context.WithCancel(ctx)
-		for i := range r.targets {
+		for i, target := range r.targets {
+			if mail, ok := target.(*mailer); ok {
+				failures := c.Metrics.failed.WithLabelValues(name)
+				lanes.Loop(rctx, func() {
+					mail.retryQueued(rctx, func(err error) {
+						failures.Inc()
+						c.Log.Warn("a mail recipient does not receive alerts", "receiver", name, "err", err)
+					})
+				})
+			}
 			for _, lone := range []bool{false, true} {
 				l := &lane{
 					Courier: c, to: r, target: i, lone: lone, box: words.Either(lone, c.Lone, c.Logged), notes: map[uint64]note{},
@@ -158,6 +167,11 @@ func (c *Courier) Conditions(witness.View) (out []alert.Condition) {
 		for _, l := range all[name].lanes {
 			if fault := l.fault.Load(); fault != nil && !slices.Contains(faults, *fault) {
 				faults = append(faults, *fault)
+			}
+		}
+		for _, target := range all[name].targets {
+			if mail, ok := target.(*mailer); ok {
+				faults = append(faults, mail.queue.failures()...)
 			}
 		}
 		if len(faults) > 0 {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"quorate/internal/panics"
 	"quorate/witness/agenda"
 	"quorate/witness/alert"
 	"quorate/witness/entry"
@@ -89,7 +90,9 @@ func (l *lane) step(ctx context.Context) time.Duration {
 		l.rest(board)
 		return every
 	}
+	stopReporting := l.reportDelay()
 	taken, err := l.deliver(ctx, o, board)
+	stopReporting()
 	if err != nil {
 		return l.fail(ctx, o, board, err)
 	}
@@ -102,6 +105,17 @@ func (l *lane) step(ctx context.Context) time.Duration {
 		l.record(ctx, d)
 	}
 	return words.Either(l.to.Driver == alert.DriverSlack, time.Second, every/25) // Slack takes one a second
+}
+
+// reportDelay reports a delivery that takes long, until stop is called. A mail server may take
+// minutes to reply, and operators should learn of the delay through another receiver.
+func (l *lane) reportDelay() (stop func()) {
+	text := "a delivery has taken more than " + maxPause.String() + ", and the witness is still waiting for the reply"
+	timer := panics.AfterFunc(maxPause, func() { l.fault.CompareAndSwap(nil, &text) })
+	return func() {
+		timer.Stop()
+		l.fault.CompareAndSwap(&text, nil)
+	}
 }
 
 // next returns what is to be sent: what is open comes before what has ended.

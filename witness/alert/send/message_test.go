@@ -58,7 +58,9 @@ func formats(t *testing.T, m *message) map[string][]byte {
 	for _, r := range examples {
 		switch target := must.Get(open(r.Driver, r.Settings, nil))(t)[0].(type) {
 		case *mailer:
-			out[r.Driver] = target.compose(m, time.UnixMilli(noon))
+			var text bytes.Buffer
+			must.Get(target.compose(m, time.UnixMilli(noon)).WriteTo(&text))(t)
+			out[r.Driver] = text.Bytes()
 		case *pagerDuty:
 			out[r.Driver] = target.format(m)[0].Body
 		case *poster:
@@ -169,7 +171,7 @@ func TestAllFaultsOfSettingsAtOnce(t *testing.T) {
 		{0, to("", alert.DriverNtfy, "secret", entry.SealedPrefix+"1:x")},
 		{2, to("", alert.DriverNtfy, "url", "https://ntfy/ops", "secret", "https://ntfy/hush/x")},
 		{3, to("", alert.DriverWebhook, "token", "hush\n", "colour", "red")},
-		{4, to("", alert.DriverEmail, "url", "mx:25", "user", "q", "password", "hush", "cleartext", "true")},
+		{5, to("", alert.DriverEmail, "url", "mx:25", "ehlo", "a b", "user", "q", "password", "hush", "cleartext", "true")},
 	} {
 		text := ""
 		if err := Check(&c.Receiver, "***"); err != nil {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"time"
 
 	"quorate/witness/alert"
 	"quorate/witness/entry"
@@ -83,7 +84,11 @@ func (c *Courier) carry(ctx context.Context, s sender, to *receiver, o order, al
 	if to.err != nil {
 		return nil, fmt.Errorf("%s cannot use its settings: %w", s.witness, to.err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+	limit := attemptTime
+	if to.Driver == alert.DriverEmail {
+		limit = smtpSessionTimeout
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	var named, due []*alert.Alert
 	for _, a := range all {
@@ -113,9 +118,22 @@ func (c *Courier) carry(ctx context.Context, s sender, to *receiver, o order, al
 	return taken, target.send(ctx, m)
 }
 
+// callTime limits an attempt for which another witness or an operator is waiting. Calls between
+// witnesses end after 30 s, so a mail server gets as much of that time as possible.
+func callTime(spec *alert.Receiver) time.Duration {
+	if spec.Driver == alert.DriverEmail {
+		return 25 * time.Second
+	}
+	return attemptTime
+}
+
 // ask has another witness carry out an order.
 func (c *Courier) ask(ctx context.Context, name string, o order) ([]alert.Delivered, error) {
-	ctx, cancel := context.WithTimeout(ctx, attemptTime+2*logTime)
+	limit := attemptTime
+	if spec, err := c.declared(o.Receiver); err == nil {
+		limit = callTime(spec)
+	}
+	ctx, cancel := context.WithTimeout(ctx, limit+2*logTime)
 	defer cancel()
 	request, _ := json.Marshal(o) // of texts and numbers
 	answer, err := c.Node.Call(ctx, name, Method, request)

@@ -181,18 +181,23 @@ func TestMailServer(t *testing.T) {
 	key := must.Get(x509.MarshalPKCS8PrivateKey(lender.TLS.Certificates[0].PrivateKey))(t)
 	file := must.Write(t, dir+"/pem", append(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: lender.Certificate().Raw}), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})...))
 	serve(t, fmt.Sprint("127.0.0.1:", implicit), "/usr/bin/python3", "testdata/smtpd.py", file, dir+"/mails", fmt.Sprint(starttls), fmt.Sprint(implicit))
-	for _, url := range []string{fmt.Sprint("smtp://127.0.0.1:", starttls), fmt.Sprint("smtps://127.0.0.1:", implicit)} {
+	for mechanism, url := range map[string]string{
+		"PLAIN": fmt.Sprint("smtp://127.0.0.1:", starttls),
+		"LOGIN": fmt.Sprint("smtps://127.0.0.1:", implicit),
+	} {
 		with := func(more ...string) alert.Receiver {
 			return to("", alert.DriverEmail, append([]string{"url", url, "from", "q@a.org", "to", "o@a.org", "user", "q", "password", "right", "ca_file", file}, more...)...)
 		}
 		must.Equal(t, probe(t, with()), "faults [] doubts []")
-		must.Contain(t, probe(t, with("password", "wrong")), "refused the login by PLAIN with 535; its log may say why] doubts []")
+		must.Contain(t, probe(t, with("password", "wrong")), "rejected the login with "+mechanism+": 535 5.7.8", "doubts []")
+		must.Contain(t, probe(t, with("ehlo", "a.org")), "550 you are not a.org")
 		must.Contain(t, probe(t, with("ca_file", "")), "is not trusted", "doubts []")
-		must.Contain(t, probe(t, with("to", "o@a.org, gone@a.org")), "refused the recipient gone@a.org with 550")
+		must.Contain(t, probe(t, with("to", "o@a.org, gone@a.org, gone@b.org")),
+			"rejected the recipient gone@a.org: 550 no such user", "gone@b.org: 550")
 		must.NoError(t, must.Get(open(alert.DriverEmail, with("to", "gone@a.org, o@a.org").Settings, loopback))(t)[0].send(t.Context(), hostile("ü")))
 	}
 	mails := string(must.Read(t, dir+"/mails"))
-	must.Equal(t, strings.Count(mails, "['o@a.org'] None <"), 2, mails)
+	must.Equal(t, strings.Count(mails, "[127.0.0.1] ['o@a.org'] None <"), 2, mails)
 	must.Contain(t, mails, "[critical] a cluster is down: <!channel>", "üü", "Runbook: https://w1:7443/v1/runbooks/cluster-down")
 }
 

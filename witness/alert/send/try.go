@@ -68,7 +68,7 @@ func (c *Courier) each(ctx context.Context, spec *alert.Receiver, do func(target
 	if r.err != nil {
 		return []error{r.err}
 	}
-	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+	ctx, cancel := context.WithTimeout(ctx, callTime(spec))
 	defer cancel()
 	return atOnce(r.targets, func(t target) error { return do(t, ctx) })
 }

@@ -10,6 +10,8 @@ tls.load_cert_chain(pem)
 
 class Mailbox:
     async def handle_RCPT(self, server, session, envelope, address, options):
+        if session.host_name == "a.org":
+            return "550 you are not a.org"
         if address.startswith("gone@"):
             return "550 no such user"
         envelope.rcpt_tos.append(address)
@@ -18,7 +20,7 @@ class Mailbox:
     async def handle_DATA(self, server, session, envelope):
         m = email.message_from_bytes(envelope.content, policy=email.policy.strict)
         with open(out, "a", encoding="utf-8") as f:
-            print(envelope.rcpt_tos, m["Bcc"], m["References"], m["Subject"], m.get_content(), file=f)
+            print(session.host_name, envelope.rcpt_tos, m["Bcc"], m["References"], m["Subject"], m.get_content(), file=f)
         return "250 OK"
 
 
@@ -28,5 +30,5 @@ def login(server, session, envelope, mechanism, data):
 
 common = dict(hostname="127.0.0.1", authenticator=login, ready_timeout=60)
 Controller(Mailbox(), port=int(starttls), tls_context=tls, require_starttls=True, auth_required=True, **common).start()
-Controller(Mailbox(), port=int(implicit), ssl_context=tls, auth_require_tls=False, **common).start()
+Controller(Mailbox(), port=int(implicit), ssl_context=tls, auth_require_tls=False, auth_exclude_mechanism=["PLAIN"], **common).start()
 signal.pause()

@@ -1,0 +1,114 @@
+package send
+
+import (
+	"context"
+	"encoding/base64"
+	"net"
+	"net/textproto"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"quorate/test/must"
+	"quorate/witness/alert"
+)
+
+// slowRelay is an SMTP server for tests of delays that are too long for a real clock.
+// TestMailServer covers the protocol with a real server.
+type slowRelay struct {
+	greetAfter time.Duration
+
+	mu       sync.Mutex
+	replies  map[string]string // The reply to RCPT TO by recipient. The default is 250.
+	received []string          // The recipients of all accepted mails, in order.
+}
+
+func (r *slowRelay) dial(context.Context, string, string) (net.Conn, error) {
+	near, far := net.Pipe()
+	go r.serve(textproto.NewConn(far))
+	return near, nil
+}
+
+func (r *slowRelay) serve(c *textproto.Conn) {
+	defer func() { _ = c.Close() }()
+	time.Sleep(r.greetAfter)
+	var recipients []string
+	for reply := "220 relay"; c.PrintfLine("%s", reply) == nil; {
+		line, err := c.ReadLine()
+		if err != nil {
+			return
+		}
+		reply = "250 OK"
+		r.mu.Lock()
+		if to, ok := strings.CutPrefix(line, "RCPT TO:"); ok && r.replies[to] != "" {
+			reply = r.replies[to]
+		} else if ok {
+			recipients = append(recipients, to)
+		} else if line == "DATA" {
+			_ = c.PrintfLine("354 continue")
+			_, _ = c.ReadDotBytes()
+			r.received = append(r.received, recipients...)
+		}
+		r.mu.Unlock()
+	}
+}
+
+func (r *slowRelay) recipients() string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return strings.Join(r.received, "")
+}
+
+func startWithRelay(t *testing.T, r *slowRelay, recipients string) *trio {
+	return start(t, r.dial,
+		to("mail", alert.DriverEmail, "url", "smtp://mx", "cleartext", "true", "from", "q@a.org", "to", recipients))
+}
+
+func deliveryErrors(x *trio) (text string) {
+	for _, c := range x.couriers["w1"].Conditions(x.View()) {
+		text += c.Sentence()
+	}
+	return text
+}
+
+func TestMailWaitsForASlowGreeting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		relay := &slowRelay{greetAfter: 4 * time.Minute}
+		x := startWithRelay(t, relay, "a@a.org")
+		x.see(3*time.Minute, gone("shop"))
+		must.Contain(t, deliveryErrors(x), "still waiting")
+		time.Sleep(2 * time.Minute)
+		must.Equal(t, relay.recipients(), "<a@a.org>")
+		for _, stop := range x.stop {
+			stop()
+		}
+		time.Sleep(relay.greetAfter) // The goroutines of the relay must end before the test does.
+	})
+}
+
+func TestMailIsRetriedForEachRecipient(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		relay := &slowRelay{replies: map[string]string{"<b@a.org>": "450 greylisted", "<c@a.org>": "550 no such user"}}
+		x := startWithRelay(t, relay, "a@a.org, b@a.org, c@a.org")
+		x.see(15*time.Second, gone("shop"))
+		must.Equal(t, relay.recipients(), "<a@a.org>")
+		must.Contain(t, deliveryErrors(x), "b@a.org: 450 greylisted", "c@a.org: 550 no such user")
+
+		relay.mu.Lock()
+		delete(relay.replies, "<b@a.org>")
+		relay.mu.Unlock()
+		time.Sleep(12 * time.Second)
+		must.Equal(t, relay.recipients(), "<a@a.org><b@a.org>")
+		must.Equal(t, strings.Contains(deliveryErrors(x), "b@a.org"), false)
+		must.Contain(t, deliveryErrors(x), "c@a.org: 550")
+	})
+}
+
+func TestQuotedReplyHasNoPassword(t *testing.T) {
+	s := must.Get(open(alert.DriverEmail, examples[len(examples)-1].Settings, nil))(t)[0].(*mailer)
+	encode := base64.StdEncoding.EncodeToString
+	reply := "bad\nlogin hush " + encode([]byte("hush")) + " " + encode([]byte("\x00q\x00hush"))
+	must.Equal(t, s.quote(reply), "bad login *** ***== ***==")
+}
