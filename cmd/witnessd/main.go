@@ -24,6 +24,7 @@ import (
 	"quorate/cmd/witnessctl/cli"
 	"quorate/witness/doctor"
 	"quorate/witness/escape"
+	"quorate/witness/recovery/calendar"
 )
 
 // version is set by the build.
@@ -45,13 +46,14 @@ func main() {
 
 func command() *cobra.Command {
 	var path string
+	tzVersion, tzOrigin := calendar.ZoneData()
 	root := &cobra.Command{
 		Use:   "witnessd --config FILE",
 		Short: "One node of a Quorate failover witness",
 		Long: `witnessd is one node of a failover witness. Three of them, at three sites, hold
 the votes of databases, power off whoever lost, and answer DNS for whoever won.`,
 		Example:       "  witnessd --config /etc/quorate/witnessd.yaml\n  witnessd demo",
-		Version:       version,
+		Version:       fmt.Sprintf("%s\ntzdata %s (%s)", version, tzVersion, tzOrigin),
 		SilenceUsage:  true,
 		SilenceErrors: true,
 		Args:          cobra.NoArgs,

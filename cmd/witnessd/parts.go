@@ -31,6 +31,7 @@ import (
 	"quorate/witness/host/probe"
 	"quorate/witness/member/enrol"
 	"quorate/witness/metrics"
+	"quorate/witness/recovery/calendar"
 	"quorate/witness/recovery/drill/away"
 	"quorate/witness/recovery/report"
 	"quorate/witness/recovery/runner"
@@ -147,6 +148,7 @@ func (p *parts) openRecords() (err error) {
 	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, Self: func() drift.Self {
 		self := p.self()
 		self.Site, self.Version, self.Level, self.Settings, self.Rights = cfg.Site, version, entry.Level, cfg.common(), cfg.rights()
+		self.TZData, _ = calendar.ZoneData()
 		return self
 	}}
 	node.Handle(drift.Method, p.drift.Answer)

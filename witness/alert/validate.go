@@ -53,29 +53,21 @@ func Validate(v *host.Validator, d Declared) {
 	validateChecks(v, d.Checks)
 }
 
-// Unknown returns the kinds and time zones that this version does not know. [Validate] cannot: its verdict is part of the state,
-// and both lists grow.
+// Unknown returns the alert kinds that this version does not know. [Validate] cannot check them,
+// because its result is part of the state and later versions add kinds.
 func Unknown(d Declared) (out []host.Fault) {
-	look := func(at string, kinds, times []string) {
+	look := func(at string, kinds []string) {
 		for j, id := range kinds {
 			if kindsByID[id] == nil {
 				out = append(out, host.Fault{Path: fmt.Sprintf("%s.kinds[%d]", at, j), Msg: fmt.Sprintf("%q is no kind of condition: `witnessctl alert kinds` lists them", id)})
 			}
 		}
-		for j, text := range times {
-			if w, err := calendar.Parse(text); err == nil && !w.Known() {
-				out = append(out, host.Fault{Path: fmt.Sprintf("%s.during[%d]", at, j), Msg: calendar.Check(text).Error()})
-			}
-		}
 	}
 	for i, r := range d.Policy.Severities {
-		look(fmt.Sprintf("alerts.severities[%d]", i), r.Kinds, r.During)
+		look(fmt.Sprintf("alerts.severities[%d]", i), r.Kinds)
 	}
 	for i, w := range d.Policy.Windows {
-		look(fmt.Sprintf("alerts.windows[%d]", i), w.Kinds, w.During)
-	}
-	for i, r := range d.Receivers {
-		look(fmt.Sprintf("receivers[%d]", i), nil, r.During)
+		look(fmt.Sprintf("alerts.windows[%d]", i), w.Kinds)
 	}
 	return out
 }
@@ -84,7 +76,7 @@ func matcher(v *host.Validator, at string, tiers, clusters, times []string) {
 	declared(v, at+".tiers", "tier", tiers)
 	declared(v, at+".clusters", "cluster", clusters)
 	for j, text := range times {
-		if _, err := calendar.Parse(text); err != nil {
+		if err := calendar.Validate(text); err != nil {
 			v.Add(fmt.Sprintf("%s.during[%d]", at, j), "%v", err)
 		}
 	}

@@ -22,6 +22,7 @@ type Self struct {
 	Node         string            `json:"node"`
 	Site         string            `json:"site,omitempty"`
 	Version      string            `json:"version"`
+	TZData       string            `json:"tzdata,omitempty"`       // IANA release of its time zone data
 	Level        int               `json:"level"`                  // newest feature level that it knows
 	Settings     map[string]string `json:"settings"`               // that should be the same on all
 	Certificates []Expiry          `json:"certificates,omitempty"` // that it serves or shows
@@ -89,6 +90,8 @@ func Compare(all []Heard, now time.Time) []Difference {
 	}
 	slices.SortFunc(heard, func(a, b Heard) int { return cmp.Compare(a.Node, b.Node) })
 	odd(heard, "drift.version", false, "version", func([]string) []health.Remedy { return finish(heard) }, func(r *Self) string { return r.Version }, add)
+	updateZones := each("update the package tzdata, and then restart the witness:", "systemctl restart witnessd")
+	odd(heard, "drift.version", false, "time zone data", updateZones, func(r *Self) string { return r.TZData }, add)
 	settings(heard, add)
 	sockets(heard, add)
 	odd(heard, "drift.firewall", false, "firewall", each("compare its rules with those of another:", "nft list ruleset"), func(r *Self) string { return r.Firewall }, add)

@@ -112,7 +112,7 @@ func (c checker) freeze(at string, f *FreezeSpec) {
 		c.Add(at, "freeze %q does not say when: write during: [\"2027-12-20..2028-01-05\"]", f.Name)
 	}
 	for i, text := range f.During {
-		if _, err := calendar.Parse(text); err != nil {
+		if err := calendar.Validate(text); err != nil {
 			c.Add(fmt.Sprintf("%s.during[%d]", at, i), "%v", err)
 		}
 	}

@@ -25,7 +25,6 @@ import (
 	"quorate/witness/host/fence"
 	"quorate/witness/manifest"
 	"quorate/witness/recovery/calendar"
-	"quorate/witness/recovery/drill"
 	"quorate/witness/recovery/runner"
 	"quorate/witness/zone/view"
 )
@@ -79,17 +78,38 @@ func Checks(device func(host.Device) error) manifest.Checks {
 				out = append(out, faults("checks", "check", i, c.Name, check.Validate(&c))...)
 			}
 			out = append(out, alert.Unknown(cfg.Alerting())...)
-			out = append(out, drill.UnknownZones(cfg.Drills)...)
-			for i, f := range cfg.Freezes {
-				for j, text := range f.During {
-					if _, bad := calendar.Parse(text); bad == nil && calendar.Check(text) != nil {
-						out = append(out, host.Fault{Path: fmt.Sprintf("freezes[%d].during[%d]", i, j), Msg: calendar.Check(text).Error()})
-					}
-				}
-			}
-			return out
+			return append(out, unknownZones(cfg)...)
 		},
 	}
+}
+
+// unknownZones returns an error for each window whose time zone this process does not know. The
+// state machine cannot check that, because witnesses can have different time zone data.
+func unknownZones(cfg *witness.Config) (out []host.Fault) {
+	check := func(pathFormat string, index int, windows []string) {
+		for i, text := range windows {
+			if err := calendar.CheckZone(text); err != nil {
+				out = append(out, host.Fault{Path: fmt.Sprintf(pathFormat+"[%d]", index, i), Msg: err.Error()})
+			}
+		}
+	}
+	for i, rule := range cfg.Alerts.Severities {
+		check("alerts.severities[%d].during", i, rule.During)
+	}
+	for i, window := range cfg.Alerts.Windows {
+		check("alerts.windows[%d].during", i, window.During)
+	}
+	for i, receiver := range cfg.Receivers {
+		check("receivers[%d].during", i, receiver.During)
+	}
+	for i, drill := range cfg.Drills {
+		check("drills[%d].windows", i, drill.Windows)
+		check("drills[%d].blocked", i, drill.Blocked)
+	}
+	for i, freeze := range cfg.Freezes {
+		check("freezes[%d].during", i, freeze.During)
+	}
+	return out
 }
 
 // Offline returns every fault in the settings of a device that can be found without a witness. Files

@@ -257,7 +257,7 @@ func (k *Keeper) renew(context.Context) error {
 			return nil
 		}
 		k.refusedRenewal = now
-		return fmt.Errorf("the certificate of this witness cannot be renewed, and ends on %s: %w", m.Leaf.NotAfter.Format(time.DateTime), err)
+		return fmt.Errorf("the certificate of this witness cannot be renewed, and ends on %s: %w", m.Leaf.NotAfter.UTC().Format("2006-01-02 15:04:05 UTC"), err)
 	}
 	k.Log.Info("the certificate of this witness is renewed", "until", cert.NotAfter)
 	return nil

@@ -4,12 +4,14 @@
 //	2026-12-20..2027-01-05
 //	Sat 22:00-04:00 +01:00
 //
-// It reads no file and no clock, so each witness gives the same answers.
+// Witnesses can have different time zone data. The state machine may therefore call only
+// [Validate]. The leader evaluates windows, and writes the results to the Raft log.
 package calendar
 
 import (
 	"errors"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -21,6 +23,7 @@ type Window struct {
 	first, last int64 // dates, in days since 1970; both are in it. 0, 0 = any
 	weekdays    uint8 // bit 0 is Sunday; 0 = any
 	from, to    time.Duration
+	zoneName    string         // The IANA name, if the window has one.
 	zone        *time.Location // nil if it is not known
 }
 
@@ -36,8 +39,23 @@ const Horizon = 5 * 366 * day
 //   - hours: 09:00-16:00, without its end; 22:00-04:00 belongs to the day on which it begins
 //   - a zone: UTC (the default), +01:00 or Europe/Dublin
 //
-// Of a zone's name it judges only the form: its verdict is part of the state, and the list of zones changes. See [Check].
+// An unknown zone is not an error. See [Window.Known] and [CheckZone].
 func Parse(text string) (Window, error) {
+	w, err := parseSyntax(text)
+	if w.zoneName != "" {
+		w.zone = zones().load(w.zoneName)
+	}
+	return w, err
+}
+
+// Validate returns the errors of [Parse] without looking up a zone, so its result is the same on
+// every witness.
+func Validate(text string) error {
+	_, err := parseSyntax(text)
+	return err
+}
+
+func parseSyntax(text string) (Window, error) {
 	w := Window{to: day, zone: time.UTC}
 	var faults []string
 	seen := map[string]bool{}
@@ -67,16 +85,38 @@ func Parse(text string) (Window, error) {
 	return w, nil
 }
 
-// Check is [Parse] for the door: it also refuses a zone that this version does not know.
-func Check(text string) error {
-	w, err := Parse(text)
-	if err == nil && !w.Known() {
-		return errors.New("its zone is not known: name a city as in Europe/Dublin, or write an offset as in +01:00")
+// CheckZone returns an error if a valid window names a zone that this process does not know.
+func CheckZone(text string) error {
+	if w, err := Parse(text); err == nil && !w.Known() {
+		return fmt.Errorf("the time zone %s is not in tzdata %s: use a name such as Europe/Dublin, or an offset such as +01:00",
+			w.zoneName, zones().version)
 	}
-	return err
+	return nil
 }
 
 // The readers return what they wanted, if the word is not that.
+
+func (w *Window) readZone(word string) (want string) {
+	switch {
+	case word == "UTC":
+	case word[0] == '+' || word[0] == '-':
+		offset := clock(word[1:])
+		if offset < 0 || offset > 14*time.Hour {
+			return "an offset as in +01:00"
+		}
+		if word[0] == '-' {
+			offset = -offset
+		}
+		w.zone = time.FixedZone(word, int(offset/time.Second))
+	case len(word) > 64 || !zoneNameForm.MatchString(word):
+		return "a zone as in Europe/Dublin"
+	default:
+		w.zoneName = word
+	}
+	return ""
+}
+
+var zoneNameForm = regexp.MustCompile(`^[\w+-]+(/[\w+-]+)*$`)
 
 func (w *Window) readDates(word string) (want string) {
 	a, b, span := strings.Cut(word, "..")
@@ -136,7 +176,7 @@ func sinceMidnight(t time.Time) time.Duration {
 	return time.Duration(h*3600+m*60+s)*time.Second + time.Duration(t.Nanosecond())
 }
 
-// Known says whether this version knows the window's zone.
+// Known reports whether the window's zone is in the time zone data of this process.
 func (w Window) Known() bool { return w.zone != nil }
 
 // Contains says whether t is in the window. One that is not [Window.Known] contains everything, so that a freeze holds; who

@@ -17,6 +17,9 @@ func TestWindows(t *testing.T) {
 		{"Sun 02:00-03:00 Europe/Berlin", "2027-03-27 00:00", "2027-04-04 00:00", "2027-04-04 01:00"}, // left out on March 28
 		{"Sun 02:30-04:00 Europe/Berlin", "2027-03-27 00:00", "2027-03-28 01:00", "2027-03-28 02:00"},
 		{"Sun 02:00-03:00 Europe/Berlin", "2027-10-30 00:00", "2027-10-31 00:00", "2027-10-31 02:00"}, // twice
+		// These two zones have kept their summer time since IANA's releases 2026b and 2026c.
+		{"02:00-04:00 America/Vancouver", "2027-01-20 00:00", "2027-01-20 09:00", "2027-01-20 11:00"},
+		{"02:00-04:00 America/Edmonton", "2027-01-20 00:00", "2027-01-20 08:00", "2027-01-20 10:00"},
 	} {
 		w, err := Parse(c.text)
 		at, _ := time.Parse("2006-01-02 15:04", c.at)
@@ -41,7 +44,7 @@ func TestFaults(t *testing.T) {
 func TestUnknownZoneFailsClosed(t *testing.T) {
 	const text = "2001-01-01 Europe/Atlantis"
 	w, err := Parse(text)
-	if now := time.Unix(18e8, 0); err != nil || Check(text) == nil || !w.Contains(now) || w.End(now) != now.Add(Horizon) {
+	if now := time.Unix(18e8, 0); err != nil || CheckZone(text) == nil || !w.Contains(now) || w.End(now) != now.Add(Horizon) {
 		t.Error(w, err)
 	}
 }

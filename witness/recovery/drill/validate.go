@@ -61,7 +61,7 @@ func (s *Spec) validateTimes(v *host.Validator, at string) {
 		v.Add(at, "drill %q has more than %d windows, or blocked ones", s.Name, maxWindows)
 	}
 	s.eachWindow(at, func(at, text string) {
-		if _, err := calendar.Parse(text); err != nil {
+		if err := calendar.Validate(text); err != nil {
 			v.Add(at, "%v", err)
 		}
 	})
@@ -74,18 +74,6 @@ func (s *Spec) eachWindow(at string, f func(at, text string)) {
 	for i, text := range s.Blocked {
 		f(fmt.Sprintf("%s.blocked[%d]", at, i), text)
 	}
-}
-
-// UnknownZones returns the faults that only the door may find: versions know different zones.
-func UnknownZones(all []Spec) (out []host.Fault) {
-	for i := range all {
-		all[i].eachWindow(fmt.Sprintf("drills[%d]", i), func(at, text string) {
-			if w, err := calendar.Parse(text); err == nil && !w.Known() {
-				out = append(out, host.Fault{Path: at, Msg: calendar.Check(text).Error()})
-			}
-		})
-	}
-	return out
 }
 
 func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config) {
