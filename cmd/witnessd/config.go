@@ -18,6 +18,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"quorate/hw/supervise"
+	"quorate/internal/httpclient"
 	"quorate/witness/audit/trail"
 	"quorate/witness/cluster/corosync/qnetd"
 	"quorate/witness/host/probe"
@@ -45,6 +46,7 @@ type Config struct {
 	Log     LogConfig         `yaml:"log"`
 	Access  AccessConfig      `yaml:"access"`
 	Backup  BackupConfig      `yaml:"backup"`
+	Proxy   httpclient.Proxy  `yaml:"proxy"`
 
 	Hardware supervise.Config `yaml:"hardware"`
 
@@ -212,7 +214,7 @@ func (c *Config) Validate() error {
 	faults = append(faults, c.portFaults()...)
 	_, keys := c.DNS.signingKeys()
 	_, secure := c.DNS.TLS.load()
-	for _, err := range []error{keys, secure, c.Access.validate(), c.Hardware.Validate()} {
+	for _, err := range []error{keys, secure, c.Access.validate(), c.Hardware.Validate(), c.Proxy.Validate()} {
 		if err != nil {
 			add("%w", err)
 		}

@@ -51,7 +51,8 @@ func (c *Config) rights() []drift.Right {
 // secretFiles returns the files that hold a secret, some of which may not be there.
 func (c *Config) secretFiles() []string {
 	files, folders := []string{c.Etcd.Auth, c.DNS.TLS.Key, c.Qnetd.Key}, []string{c.Data}
-	if len(c.DNS.Update.Keys)+len(c.DNS.Transfer.Keys) > 0 || c.Access.OIDC != nil && c.Access.OIDC.Secret != "" {
+	hasClientSecret := c.Access.OIDC != nil && c.Access.OIDC.Secret != ""
+	if len(c.DNS.Update.Keys)+len(c.DNS.Transfer.Keys) > 0 || hasClientSecret || c.Proxy.HasPassword() {
 		files = append(files, c.file)
 	}
 	if c.Etcd.TLS != nil {

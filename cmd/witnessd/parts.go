@@ -113,6 +113,7 @@ func (p *parts) openTrust() (err error) {
 		return err
 	}
 	p.certs = &enrol.Keeper{Node: node, Sealer: p.secrets, Members: candidates{node}, Identity: cfg.identity, Servers: node.servers, Refused: p.rejected.NoteJoin, Log: p.log}
+	setProxy(cfg.Proxy)
 	oidc, err := cfg.Access.provider()
 	if err != nil {
 		return err

@@ -3,10 +3,12 @@ package main
 import (
 	"context"
 	"net"
+	"net/netip"
 	"time"
 
 	"quorate/dnsfailover/provider"
 	"quorate/fencing"
+	"quorate/internal/httpclient"
 	"quorate/witness"
 	"quorate/witness/entry"
 	"quorate/witness/etcdapi"
@@ -32,6 +34,11 @@ func (p *parts) leaderRows() []leader.Row {
 			}
 		}},
 	}
+}
+
+// setProxy routes outbound HTTP through the proxy. The proxy itself may run on this machine.
+func setProxy(proxy httpclient.Proxy) {
+	httpclient.SetProxy(proxy, dialProviders(true), func(ip netip.Addr) bool { return fencing.CheckRemote(ip) != nil })
 }
 
 // dialProviders reaches providers and endpoints where fence devices may be: not at this machine and at

@@ -9,11 +9,12 @@ import (
 	"fmt"
 	"maps"
 	"net"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 	"time"
+
+	"quorate/internal/httpclient"
 )
 
 // Dial opens a connection, as net.Dialer.DialContext does.
@@ -91,10 +92,6 @@ func (o *options) api(name, address, secret string) *api {
 	case err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http":
 		o.fault("url: %q is no address such as https://dns.example:8081", address)
 	}
-	transport := &http.Transport{DialContext: o.dial, TLSClientConfig: config, ForceAttemptHTTP2: true, IdleConnTimeout: 10 * time.Second}
-	return &api{
-		name: name, base: strings.TrimSuffix(address, "/"), secret: secret,
-		// A redirect would carry the credentials elsewhere.
-		client: &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
-	}
+	client := httpclient.New(httpclient.Options{Dial: o.dial, TLS: config, KeepAlive: true})
+	return &api{name: name, base: strings.TrimSuffix(address, "/"), secret: secret, client: client}
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/internal/httpclient"
 	"quorate/internal/panics"
 )
 
@@ -85,7 +86,17 @@ func (d *Device) run(ctx context.Context, action, plug string, limit time.Durati
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s took longer than %v", d.config.Agent, limit))
 	defer cancel()
-	return execute(ctx, d.path, input.String())
+	return execute(ctx, d.path, input.String(), proxyEnvironment(d.config.Agent)...)
+}
+
+// proxyEnvironment returns the proxy variables for the agent of a public cloud. Other agents reach
+// their devices directly, so that fencing does not depend on the proxy.
+func proxyEnvironment(agent string) []string {
+	publicClouds := []string{"fence_aws", "fence_azure_arm", "fence_gce", "fence_ibm_vpc", "fence_aliyun"}
+	if slices.Contains(publicClouds, agent) {
+		return httpclient.ProxyEnvironment()
+	}
+	return nil
 }
 
 // each runs f for every plug, or once without one.

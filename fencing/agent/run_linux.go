@@ -17,7 +17,7 @@ const killWait = 500 * time.Millisecond
 
 // execute runs a program with input on its standard input and nothing in its arguments, where everybody could read it. At
 // the end of ctx, and when it exits, its whole process group is killed. The error is nil if it ran to an exit code.
-func execute(ctx context.Context, path, input string) (code int, output string, err error) {
+func execute(ctx context.Context, path, input string, env ...string) (code int, output string, err error) {
 	if ctx.Err() != nil {
 		return 0, "", context.Cause(ctx)
 	}
@@ -25,6 +25,7 @@ func execute(ctx context.Context, path, input string) (code int, output string, 
 	cmd := exec.Command(path)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(input), &out, &out
 	cmd.Env = []string{"PATH=/usr/sbin:/usr/bin:/sbin:/bin", "LANG=C", "HOME=/"} // not ours: it may hold secrets, and PCMK_ variables
+	cmd.Env = append(cmd.Env, env...)
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	cmd.WaitDelay = killWait

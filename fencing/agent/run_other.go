@@ -7,6 +7,6 @@ import (
 	"errors"
 )
 
-func execute(context.Context, string, string) (int, string, error) {
+func execute(context.Context, string, string, ...string) (int, string, error) {
 	return 0, "", errors.New("fence agents are run on Linux only")
 }

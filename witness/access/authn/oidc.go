@@ -16,6 +16,7 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 
+	"quorate/internal/httpclient"
 	"quorate/witness/access"
 )
 
@@ -67,7 +68,11 @@ func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
 		return nil, errors.New("oidc: issuer has to be an https URL, and audience the client id that tokens are made for")
 	}
 	cfg.Groups = cmp.Or(cfg.Groups, "groups")
-	p := &Provider{cfg: cfg, client: cmp.Or(client, &http.Client{Timeout: keyTime})}
+	if client == nil {
+		// Unlike httpclient.New, this client follows redirects, which providers use for their keys.
+		client = &http.Client{Timeout: keyTime, Transport: httpclient.NewTransport(httpclient.Options{KeepAlive: true})}
+	}
+	p := &Provider{cfg: cfg, client: client}
 	names := make([]string, len(algorithms))
 	for i, a := range algorithms {
 		names[i] = string(a)

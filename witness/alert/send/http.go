@@ -8,7 +8,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -25,7 +24,6 @@ import (
 // poster is the one sender for all that take a POST for each message.
 type poster struct {
 	client *webhook.Client
-	dial   Dial
 	url    *url.URL
 	format func(*message) []webhook.Request
 }
@@ -33,7 +31,7 @@ type poster struct {
 type object = map[string]any
 
 func (o *opening) poster(u *url.URL, format func(*message) []webhook.Request) *poster {
-	return &poster{&o.client, o.dial, u, format}
+	return &poster{&o.client, u, format}
 }
 
 func (p *poster) send(ctx context.Context, m *message) error { return p.do(ctx, p.format(m)) }
@@ -48,20 +46,7 @@ func (p *poster) do(ctx context.Context, requests []webhook.Request) error {
 }
 
 // probe makes no request: any may start something.
-func (p *poster) probe(ctx context.Context) error {
-	secure := p.url.Scheme == "https"
-	conn, err := p.dial(ctx, "tcp", net.JoinHostPort(p.url.Hostname(), cmp.Or(p.url.Port(), words.Either(secure, "443", "80"))))
-	if err == nil {
-		if secure {
-			err = tls.Client(conn, tlsFor(p.client, p.url.Hostname())).HandshakeContext(ctx)
-		}
-		_ = conn.Close()
-	}
-	if err != nil {
-		return webhook.Unreached(p.url.Host, err)
-	}
-	return nil
-}
+func (p *poster) probe(ctx context.Context) error { return p.client.Probe(ctx, p.url) }
 
 func tlsFor(c *webhook.Client, host string) *tls.Config {
 	config := c.TLS.Clone()

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"quorate/fencing"
+	"quorate/internal/httpclient"
 	"quorate/witness/recovery/drain"
 )
 
@@ -43,10 +44,15 @@ func (c *Client) Read(faults *fencing.Faults, dial drain.Dial, settings map[stri
 		faults.Add("token: has a line break or another character that no header can carry")
 	}
 	c.TLS = trust.TLS(faults, errPin)
-	c.http = &http.Client{
-		Transport:     &http.Transport{DialContext: dial, TLSClientConfig: c.TLS, TLSHandshakeTimeout: 10 * time.Second, DisableKeepAlives: true},
-		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }, // it would carry the token elsewhere
+	c.http = httpclient.New(httpclient.Options{Dial: dial, TLS: c.TLS})
+}
+
+// Probe connects to a URL and verifies its certificate, but sends no request.
+func (c *Client) Probe(ctx context.Context, target *url.URL) error {
+	if err := c.http.Transport.(*httpclient.Transport).Probe(ctx, target); err != nil {
+		return Unreached(target.Host, err)
 	}
+	return nil
 }
 
 // Address reads the value of a setting as a URL, which is empty if it cannot be read.
