@@ -5,6 +5,7 @@ package drivers
 
 import (
 	"fmt"
+	"maps"
 	"strings"
 
 	"quorate/dnsfailover/provider"
@@ -21,6 +22,7 @@ import (
 	"quorate/witness/alert"
 	"quorate/witness/alert/check"
 	"quorate/witness/alert/send"
+	"quorate/witness/entry"
 	"quorate/witness/host"
 	"quorate/witness/host/fence"
 	"quorate/witness/manifest"
@@ -67,7 +69,7 @@ func Checks(device func(host.Device) error) manifest.Checks {
 			}
 			for i, e := range cfg.Endpoints {
 				if open := runner.Drivers[e.Driver]; open != nil { // else that is told already
-					_, err := open(runner.Env{}, &e, e.Settings)
+					_, err := open(runner.Env{}, &e, sealMasked(e.Settings))
 					out = append(out, faults("endpoints", "endpoint", i, e.Name, err)...)
 				}
 			}
@@ -81,6 +83,15 @@ func Checks(device func(host.Device) error) manifest.Checks {
 			return append(out, unknownZones(cfg)...)
 		},
 	}
+}
+
+// sealMasked makes a masked secret look sealed, so that a driver does not check its format.
+func sealMasked(settings map[string]string) map[string]string {
+	if settings["secret"] == manifest.Mask {
+		settings = maps.Clone(settings)
+		settings["secret"] = entry.SealedPrefix
+	}
+	return settings
 }
 
 // unknownZones returns an error for each window whose time zone this process does not know. The

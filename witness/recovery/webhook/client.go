@@ -3,10 +3,7 @@ package webhook
 import (
 	"bytes"
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
 	"crypto/tls"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -17,8 +14,11 @@ import (
 	"strings"
 	"time"
 
+	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
+
 	"quorate/fencing"
 	"quorate/internal/httpclient"
+	"quorate/witness/entry"
 	"quorate/witness/recovery/drain"
 )
 
@@ -27,10 +27,11 @@ import (
 type Client struct {
 	Token          string // RFC 6750
 	User, Password string // RFC 7617
-	Secret         string // signs as standardwebhooks.com says, version 1
+	Secret         string // The signing secret of Standard Webhooks: whsec_ and a key in base64.
 	TLS            *tls.Config
 
-	http *http.Client
+	http   *http.Client
+	signer *standardwebhooks.Webhook // It is nil without a secret.
 }
 
 var errPin = errors.New("its certificate is not the pinned one")
@@ -42,6 +43,12 @@ func (c *Client) Read(faults *fencing.Faults, dial drain.Dial, settings map[stri
 	faults.Read(settings, fields)
 	if strings.ContainsFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) {
 		faults.Add("token: has a line break or another character that no header can carry")
+	}
+	if c.Secret != "" && !entry.Sealed(c.Secret) {
+		var err error
+		if c.signer, err = standardwebhooks.NewWebhook(c.Secret); err != nil {
+			faults.Add("secret: must be whsec_ followed by a key in base64. Create one with: echo whsec_$(openssl rand -base64 32)")
+		}
 	}
 	c.TLS = trust.TLS(faults, errPin)
 	c.http = httpclient.New(httpclient.Options{Dial: dial, TLS: c.TLS})
@@ -152,12 +159,11 @@ func (c *Client) label(request *http.Request, r Request) {
 	} else if c.User != "" {
 		request.SetBasicAuth(c.User, c.Password)
 	}
-	if c.Secret != "" {
-		now := strconv.FormatInt(time.Now().Unix(), 10)
-		mac := hmac.New(sha256.New, []byte(c.Secret))
-		fmt.Fprintf(mac, "%s.%s.%s", r.Key, now, r.Body)
-		request.Header.Set("Webhook-Id", r.Key)
-		request.Header.Set("Webhook-Timestamp", now)
-		request.Header.Set("Webhook-Signature", "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)))
+	if c.signer != nil {
+		now := time.Now()
+		signature, _ := c.signer.Sign(r.Key, now, r.Body) // Computing an HMAC cannot fail.
+		request.Header.Set(standardwebhooks.HeaderWebhookID, r.Key)
+		request.Header.Set(standardwebhooks.HeaderWebhookTimestamp, strconv.FormatInt(now.Unix(), 10))
+		request.Header.Set(standardwebhooks.HeaderWebhookSignature, signature)
 	}
 }

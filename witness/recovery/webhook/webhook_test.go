@@ -2,9 +2,7 @@ package webhook
 
 import (
 	"context"
-	"crypto/hmac"
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -15,13 +13,24 @@ import (
 	"sync/atomic"
 	"testing"
 
+	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
+
 	"quorate/test/must"
 	"quorate/witness/recovery"
 )
 
 var work = recovery.Work{Key: "1-2-call", Plan: "site", Step: recovery.StepSpec{ID: "call", Kind: recovery.StepHook}, Epoch: 7}
 
+const secret = "whsec_hushKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw=="
+
+func TestSecretThatNoVerifierAcceptsIsRejected(t *testing.T) {
+	_, err := Open(nil, map[string]string{"url": "https://example.org", "secret": "hush, a random text"})
+	must.Contain(t, fmt.Sprint(err), "secret: must be whsec_")
+	must.Equal(t, strings.Contains(err.Error(), "hush"), false)
+}
+
 func TestAnswers(t *testing.T) {
+	verifier := must.Get(standardwebhooks.NewWebhook(secret))(t)
 	for _, c := range []struct {
 		answers []int // 0 = the step's time is up
 		ok      bool
@@ -38,15 +47,19 @@ func TestAnswers(t *testing.T) {
 		var calls atomic.Int32
 		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			body, _ := io.ReadAll(r.Body)
-			mac := hmac.New(sha256.New, []byte("hush2"))
-			mac.Write([]byte(r.Header.Get("Webhook-Id") + "." + r.Header.Get("Webhook-Timestamp") + "." + string(body)))
+			if err := verifier.Verify(body, r.Header); err != nil {
+				t.Errorf("the official verifier rejects the request: %v", err)
+			}
 			var event struct {
 				ID, Type string
-				Data     recovery.Work
+				Data     map[string]any
 			}
-			if json.Unmarshal(body, &event) != nil || event.ID != work.Key || event.Type != "quorate.step.hook" || event.Data.Epoch != 7 ||
-				r.Header.Get("Idempotency-Key") != work.Key || r.Header.Get("Authorization") != "Bearer hush1" ||
-				r.Header.Get("Webhook-Signature") != "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)) {
+			if err := json.Unmarshal(body, &event); err != nil {
+				t.Error(err)
+			}
+			got := fmt.Sprintln(event.ID, event.Type, event.Data["epoch"], event.Data["plan"],
+				r.Header.Get("Idempotency-Key"), r.Header.Get("Authorization"))
+			if got != "1-2-call quorate.step.hook 7 site 1-2-call Bearer hush1\n" {
 				t.Errorf("%v %s", r.Header, body)
 			}
 			status := c.answers[min(int(calls.Add(1)), len(c.answers))-1]
@@ -58,7 +71,7 @@ func TestAnswers(t *testing.T) {
 			w.Header().Set("Location", "/elsewhere")
 			http.Error(w, "hush4", status)
 		}))
-		settings := map[string]string{"url": server.URL + "/hush3", "token": "hush1", "secret": "hush2"}
+		settings := map[string]string{"url": server.URL + "/hush3", "token": "hush1", "secret": secret}
 		if got := must.Get(Open(new(net.Dialer).DialContext, settings))(t).Do(ctx, work); got.OK || !strings.Contains(got.Text, "is not trusted") {
 			t.Errorf("an unknown certificate: %+v", got)
 		}
