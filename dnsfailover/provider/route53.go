@@ -2,112 +2,105 @@ package provider
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"encoding/xml"
+	"errors"
+	"io"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
-	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	r53 "github.com/aws/aws-sdk-go-v2/service/route53"
+	"github.com/aws/aws-sdk-go-v2/service/route53/types"
 	"github.com/libdns/libdns"
 )
 
-// route53 speaks the API of https://docs.aws.amazon.com/Route53/latest/APIReference/. A change is one
-// transaction, and fails as a whole if a set that it deletes is not there exactly so, or one that
-// it creates is there. The service's whole SDK would add more to a witness than these three calls.
+// route53 updates Amazon Route 53. A change is one transaction. It fails as a whole if a record set
+// that it deletes has other values, or if a record set that it creates already exists.
 type route53 struct {
 	*api
+	sdk   *r53.Client
 	zones zoneIDs
 }
 
-const route53Version = "/2013-04-01/"
+const route53PageSize = 100
 
 func openRoute53(o *options) Provider {
-	who := aws.Credentials{AccessKeyID: o.need("access_key", "the id of an access key"), SecretAccessKey: o.need("secret", "the secret access key")}
-	region := o.may("region", "us-east-1") // of the signature; the service is global
-	p := &route53{zones: zoneIDs{set: o.may("zone_id", ""), known: map[string]string{}}}
-	p.api = o.api("Route 53", o.may("url", "https://route53.amazonaws.com"), who.SecretAccessKey)
-	p.explain = explainRoute53
-	p.sign = func(r *http.Request, body []byte) error {
-		r.Header.Set("Content-Type", "text/xml")
-		hash := sha256.Sum256(body)
-		return v4.NewSigner().SignHTTP(r.Context(), who, r, hex.EncodeToString(hash[:]), "route53", region, time.Now())
+	credentials := aws.Credentials{
+		AccessKeyID:     o.need("access_key", "the id of an access key"),
+		SecretAccessKey: o.need("secret", "the secret access key"),
 	}
+	const defaultURL = "https://route53.amazonaws.com"
+	p := &route53{zones: zoneIDs{set: o.may("zone_id", ""), known: map[string]string{}}}
+	p.api = o.api("Route 53", o.may("url", defaultURL), credentials.SecretAccessKey)
+	p.explain = explainRoute53
+	// These options are complete, so the SDK reads no AWS_ variables and no profile files.
+	options := r53.Options{
+		Region:      o.may("region", "us-east-1"),
+		Credentials: aws.CredentialsProviderFunc(func(context.Context) (aws.Credentials, error) { return credentials, nil }),
+		HTTPClient:  route53HTTP{p.api},
+		Retryer:     aws.NopRetryer{}, // The caller retries, after it has checked that it is still the leader.
+	}
+	if p.base != defaultURL { // Otherwise the SDK chooses the endpoint for the region's partition.
+		options.BaseEndpoint = &p.base
+	}
+	p.sdk = r53.New(options)
 	return p
 }
 
-type (
-	awsSet struct {
-		Name     string
-		Type     string
-		ID       string `xml:"SetIdentifier,omitempty"`
-		TTL      int
-		Records  []string   `xml:"ResourceRecords>ResourceRecord>Value,omitempty"`
-		Alias    *awsString `xml:"AliasTarget,omitempty"`
-		Location *awsString `xml:"CidrRoutingConfig,omitempty"`
+// route53HTTP sends the requests of the SDK. It classifies error responses in the same way as for
+// the other providers, including those that come from a proxy and are not XML.
+type route53HTTP struct{ api *api }
+
+// responseError carries a classified error response through the SDK.
+type responseError struct{ error }
+
+func (h route53HTTP) Do(r *http.Request) (*http.Response, error) {
+	response, err := h.api.client.Do(r)
+	if err != nil {
+		return nil, err
 	}
-	awsString struct {
-		Text string `xml:",innerxml"`
+	response.Body = http.MaxBytesReader(nil, response.Body, maxAnswer)
+	if response.StatusCode/100 == 2 {
+		return response, nil
 	}
-	awsChange struct {
-		Action string
-		Set    awsSet `xml:"ResourceRecordSet"`
+	defer func() { _ = response.Body.Close() }()
+	body, _ := io.ReadAll(response.Body) // The status is enough if the body is incomplete.
+	return nil, responseError{h.api.judge(response, body)}
+}
+
+func (p *route53) translate(err error) error {
+	if response, ok := errors.AsType[responseError](err); ok {
+		return response.error
 	}
-	awsBatch struct {
-		XMLName xml.Name    `xml:"https://route53.amazonaws.com/doc/2013-04-01/ ChangeResourceRecordSetsRequest"`
-		Changes []awsChange `xml:"ChangeBatch>Changes>Change"`
-	}
-	awsList struct {
-		Sets      []awsSet `xml:"ResourceRecordSets>ResourceRecordSet"`
-		Truncated bool     `xml:"IsTruncated"`
-		NextName  string   `xml:"NextRecordName"`
-		NextType  string   `xml:"NextRecordType"`
-		NextID    string   `xml:"NextRecordIdentifier"`
-	}
-	awsZones struct {
-		Zones []struct {
-			ID      string `xml:"Id"`
-			Name    string
-			Private bool `xml:"Config>PrivateZone"`
-		} `xml:"HostedZones>HostedZone"`
-	}
-)
+	return p.failed("%v", err)
+}
 
 func explainRoute53(body []byte) (string, bool) {
-	var answer struct { // ErrorResponse, or InvalidChangeBatch
+	var response struct { // It is either an ErrorResponse or an InvalidChangeBatch.
 		Code     string   `xml:"Error>Code"`
 		Text     string   `xml:"Error>Message"`
 		Messages []string `xml:"Messages>Message"`
 	}
-	_ = xml.Unmarshal(body, &answer) // what is no XML is shown as it is
-	busy := slices.Contains([]string{"Throttling", "ThrottlingException", "PriorRequestNotComplete"}, answer.Code)
-	return strings.TrimSpace(strings.Join(append([]string{answer.Code, answer.Text}, answer.Messages...), " ")), busy
+	_ = xml.Unmarshal(body, &response) // The caller shows a body that is not XML unchanged.
+	busy := slices.Contains([]string{"Throttling", "ThrottlingException", "PriorRequestNotComplete"}, response.Code)
+	return strings.TrimSpace(strings.Join(append([]string{response.Code, response.Text}, response.Messages...), " ")), busy
 }
 
-func (p *route53) read(ctx context.Context, path string, query url.Values, out any) error {
-	raw, err := p.call(ctx, "GET", route53Version+path+"?"+query.Encode(), nil)
+// findZone returns the ID of the only public hosted zone with a name.
+func (p *route53) findZone(ctx context.Context, name string) (string, error) {
+	list, err := p.sdk.ListHostedZonesByName(ctx, &r53.ListHostedZonesByNameInput{
+		DNSName: aws.String(name + "."), MaxItems: aws.Int32(route53PageSize),
+	})
 	if err != nil {
-		return err
-	}
-	if err := xml.Unmarshal(raw, out); err != nil {
-		return p.failed("its answer cannot be read: %v", err)
-	}
-	return nil
-}
-
-func (p *route53) find(ctx context.Context, name string) (string, error) {
-	var answer awsZones
-	if err := p.read(ctx, "hostedzonesbyname", url.Values{"dnsname": {name + "."}, "maxitems": {"100"}}, &answer); err != nil {
-		return "", err
+		return "", p.translate(err)
 	}
 	var ids []string
-	for _, z := range answer.Zones { // those that follow by name are in the list as well
-		if z.Name == name+"." && !z.Private {
-			ids = append(ids, strings.TrimPrefix(z.ID, "/hostedzone/"))
+	for _, zone := range list.HostedZones { // The list continues with the names that sort after it.
+		private := zone.Config != nil && zone.Config.PrivateZone
+		if aws.ToString(zone.Name) == name+"." && !private {
+			ids = append(ids, strings.TrimPrefix(aws.ToString(zone.Id), "/hostedzone/"))
 		}
 	}
 	if len(ids) != 1 {
@@ -116,39 +109,52 @@ func (p *route53) find(ctx context.Context, name string) (string, error) {
 	return ids[0], nil
 }
 
+// listSets returns all record sets of a fully qualified name.
+func (p *route53) listSets(ctx context.Context, zoneID, name string) (sets []types.ResourceRecordSet, err error) {
+	query := &r53.ListResourceRecordSetsInput{
+		HostedZoneId: &zoneID, StartRecordName: &name, MaxItems: aws.Int32(route53PageSize),
+	}
+	for range maxPages {
+		page, err := p.sdk.ListResourceRecordSets(ctx, query)
+		if err != nil {
+			return nil, p.translate(err)
+		}
+		for _, set := range page.ResourceRecordSets {
+			if aws.ToString(set.Name) == name {
+				sets = append(sets, set)
+			}
+		}
+		if !page.IsTruncated || aws.ToString(page.NextRecordName) != name {
+			return sets, nil
+		}
+		query.StartRecordType = page.NextRecordType
+		query.StartRecordIdentifier = page.NextRecordIdentifier
+	}
+	return nil, p.failed("%s has more than %d pages of record sets", name, maxPages)
+}
+
 // Find implements Provider.
 func (p *route53) Find(ctx context.Context, zone string, names ...string) ([]libdns.Record, error) {
-	id, err := p.zones.id(ctx, zone, p.find)
+	id, err := p.zones.id(ctx, zone, p.findZone)
 	if err != nil {
 		return nil, err
 	}
 	var out []libdns.Record
 	for _, name := range names {
-		whole := absolute(name, zone) + "."
-		query := url.Values{"name": {whole}, "maxitems": {"100"}}
-		for range maxPages {
-			var answer awsList
-			if err := p.read(ctx, "hostedzone/"+url.PathEscape(id)+"/rrset", query, &answer); err != nil {
-				return nil, err
+		sets, err := p.listSets(ctx, id, absolute(name, zone)+".")
+		if err != nil {
+			return nil, err
+		}
+		for _, set := range sets {
+			if !wanted(string(set.Type)) {
+				continue
 			}
-			for _, s := range answer.Sets { // from that name on
-				if s.Name != whole || !wanted(s.Type) {
-					continue
-				}
-				if s.ID != "" || s.Alias != nil || s.Location != nil {
-					return nil, p.failed("%s %s has a routing policy or is an alias, which the witnesses do not replace: take it away", whole, s.Type)
-				}
-				for _, value := range s.Records {
-					out = append(out, record(name, s.Type, value, s.TTL, nil))
-				}
+			if set.SetIdentifier != nil || set.AliasTarget != nil {
+				return nil, p.failed("%s %s has a routing policy or is an alias, which the witnesses do not replace: delete it",
+					*set.Name, set.Type)
 			}
-			if !answer.Truncated || answer.NextName != whole {
-				break
-			}
-			query.Set("type", answer.NextType)
-			query.Del("identifier")
-			if answer.NextID != "" {
-				query.Set("identifier", answer.NextID)
+			for _, r := range set.ResourceRecords {
+				out = append(out, record(name, string(set.Type), aws.ToString(r.Value), int(aws.ToInt64(set.TTL)), nil))
 			}
 		}
 	}
@@ -157,26 +163,36 @@ func (p *route53) Find(ctx context.Context, zone string, names ...string) ([]lib
 
 // Swap implements Provider.
 func (p *route53) Swap(ctx context.Context, zone string, old, next []libdns.Record) error {
-	id, err := p.zones.id(ctx, zone, p.find)
+	id, err := p.zones.id(ctx, zone, p.findZone)
 	if err != nil {
 		return err
 	}
-	var batch awsBatch
-	add := func(action string, records []libdns.Record, usual time.Duration) {
-		for _, s := range setsOf(records) {
-			change := awsChange{Action: action, Set: awsSet{Name: absolute(s.name, zone) + ".", Type: s.typ, TTL: ttlOr(s.ttl, usual)}}
-			for _, value := range s.values {
-				change.Set.Records = append(change.Set.Records, quoted(s.typ, value))
-			}
-			batch.Changes = append(batch.Changes, change)
+	changes := slices.Concat(
+		route53Changes(types.ChangeActionDelete, zone, old, 0), // A deletion must state the current TTL.
+		route53Changes(types.ChangeActionCreate, zone, next, usualTTL),
+	)
+	_, err = p.sdk.ChangeResourceRecordSets(ctx, &r53.ChangeResourceRecordSetsInput{
+		HostedZoneId: &id, ChangeBatch: &types.ChangeBatch{Changes: changes},
+	})
+	if err != nil {
+		return p.translate(err)
+	}
+	return nil
+}
+
+func route53Changes(
+	action types.ChangeAction, zone string, records []libdns.Record, defaultTTL time.Duration,
+) (changes []types.Change) {
+	for _, s := range setsOf(records) {
+		set := &types.ResourceRecordSet{
+			Name: aws.String(absolute(s.name, zone) + "."),
+			Type: types.RRType(s.typ),
+			TTL:  aws.Int64(int64(ttlOr(s.ttl, defaultTTL))),
 		}
+		for _, value := range s.values {
+			set.ResourceRecords = append(set.ResourceRecords, types.ResourceRecord{Value: aws.String(quoted(s.typ, value))})
+		}
+		changes = append(changes, types.Change{Action: action, ResourceRecordSet: set})
 	}
-	add("DELETE", old, 0) // with the TTL that it has
-	add("CREATE", next, usualTTL)
-	body, err := xml.Marshal(batch)
-	if err != nil {
-		return err
-	}
-	_, err = p.call(ctx, "POST", route53Version+"hostedzone/"+url.PathEscape(id)+"/rrset/", append([]byte(xml.Header), body...))
-	return err
+	return changes
 }

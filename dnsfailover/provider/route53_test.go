@@ -20,7 +20,33 @@ import (
 // fakeRoute53 keeps one zone by the rules of Route 53's API, as its reference has them.
 type fakeRoute53 struct {
 	t    *testing.T
-	sets []awsSet
+	sets []fakeAWSSet
+}
+
+// fakeAWSSet is a ResourceRecordSet as the API reference defines it.
+type fakeAWSSet struct {
+	Name    string
+	Type    string
+	ID      string `xml:"SetIdentifier,omitempty"`
+	TTL     int
+	Records []fakeAWSRecord `xml:"ResourceRecords>ResourceRecord"`
+}
+
+// fakeAWSRecord is a ResourceRecord. The API allows exactly one Value, which the fake checks.
+type fakeAWSRecord struct{ Value []string }
+
+func awsRecords(values ...string) (records []fakeAWSRecord) {
+	for _, value := range values {
+		records = append(records, fakeAWSRecord{[]string{value}})
+	}
+	return records
+}
+
+func (s fakeAWSSet) values() (values []string) {
+	for _, r := range s.Records {
+		values = append(values, r.Value...)
+	}
+	return values
 }
 
 const awsName = `xmlns="https://route53.amazonaws.com/doc/2013-04-01/"`
@@ -36,7 +62,13 @@ func (f *fakeRoute53) signed(r *http.Request, body []byte) bool {
 		f.t.Error(err)
 		return false
 	}
-	again.Header.Set("Content-Type", r.Header.Get("Content-Type"))
+	_, signedHeaders, _ := strings.Cut(r.Header.Get("Authorization"), "SignedHeaders=")
+	signedHeaders, _, _ = strings.Cut(signedHeaders, ",")
+	for name := range strings.SplitSeq(signedHeaders, ";") {
+		if name != "host" && name != "content-length" {
+			again.Header.Set(name, r.Header.Get(name))
+		}
+	}
 	hash := sha256.Sum256(body)
 	who := aws.Credentials{AccessKeyID: "AKIDEXAMPLE", SecretAccessKey: secret}
 	if err := v4.NewSigner().SignHTTP(r.Context(), who, again, hex.EncodeToString(hash[:]), "route53", "us-east-1", when); err != nil {
@@ -63,7 +95,7 @@ func (f *fakeRoute53) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 </HostedZones><DNSName>corp.example.</DNSName><IsTruncated>false</IsTruncated><MaxItems>100</MaxItems></ListHostedZonesByNameResponse>`))
 	case r.Method == "GET" && r.URL.Path == "/2013-04-01/hostedzone/ZPUBLIC/rrset":
 		f.list(w, query.Get("name"), query.Get("type"))
-	case r.Method == "POST" && r.URL.Path == "/2013-04-01/hostedzone/ZPUBLIC/rrset/":
+	case r.Method == "POST" && strings.TrimSuffix(r.URL.Path, "/") == "/2013-04-01/hostedzone/ZPUBLIC/rrset":
 		f.change(w, body)
 	default:
 		f.t.Errorf("%s %s", r.Method, r.URL)
@@ -78,8 +110,8 @@ func order(name, typ string) string {
 }
 
 func (f *fakeRoute53) list(w http.ResponseWriter, name, typ string) {
-	slices.SortFunc(f.sets, func(a, b awsSet) int { return strings.Compare(order(a.Name, a.Type), order(b.Name, b.Type)) })
-	from := slices.IndexFunc(f.sets, func(s awsSet) bool { return order(s.Name, s.Type) >= order(name, typ) })
+	slices.SortFunc(f.sets, func(a, b fakeAWSSet) int { return strings.Compare(order(a.Name, a.Type), order(b.Name, b.Type)) })
+	from := slices.IndexFunc(f.sets, func(s fakeAWSSet) bool { return order(s.Name, s.Type) >= order(name, typ) })
 	if from < 0 {
 		from = len(f.sets)
 	}
@@ -97,18 +129,26 @@ func (f *fakeRoute53) list(w http.ResponseWriter, name, typ string) {
 }
 
 func (f *fakeRoute53) change(w http.ResponseWriter, body []byte) {
-	var in awsBatch
+	var in struct {
+		XMLName xml.Name `xml:"https://route53.amazonaws.com/doc/2013-04-01/ ChangeResourceRecordSetsRequest"`
+		Changes []struct {
+			Action string
+			Set    fakeAWSSet `xml:"ResourceRecordSet"`
+		} `xml:"ChangeBatch>Changes>Change"`
+	}
 	if err := xml.Unmarshal(body, &in); err != nil || len(in.Changes) == 0 {
 		f.t.Errorf("%v: %s", err, body)
 	}
 	now := slices.Clone(f.sets)
 	for _, c := range in.Changes {
-		at := slices.IndexFunc(now, func(s awsSet) bool { return s.Name == c.Set.Name && s.Type == c.Set.Type })
+		at := slices.IndexFunc(now, func(s fakeAWSSet) bool { return s.Name == c.Set.Name && s.Type == c.Set.Type })
 		fault := ""
 		switch {
+		case slices.ContainsFunc(c.Set.Records, func(r fakeAWSRecord) bool { return len(r.Value) != 1 }):
+			fault = "Invalid XML in [name='%s', type='%s']: a ResourceRecord must have exactly one Value"
 		case c.Action == "DELETE" && at < 0:
 			fault = "Tried to delete resource record set [name='%s', type='%s'] but it was not found"
-		case c.Action == "DELETE" && (now[at].TTL != c.Set.TTL || !slices.Equal(now[at].Records, c.Set.Records)):
+		case c.Action == "DELETE" && (now[at].TTL != c.Set.TTL || !slices.Equal(now[at].values(), c.Set.values())):
 			fault = "Tried to delete resource record set [name='%s', type='%s'] but the values provided do not match the current values"
 		case c.Action == "DELETE":
 			now = slices.Delete(now, at, at+1)
@@ -132,7 +172,7 @@ func (f *fakeRoute53) change(w http.ResponseWriter, body []byte) {
 func (f *fakeRoute53) addresses() (out []string) {
 	for _, s := range f.sets {
 		if s.Name == "db.corp.example." && (s.Type == "A" || s.Type == "AAAA") {
-			out = append(out, s.Records...)
+			out = append(out, s.values()...)
 		}
 	}
 	slices.Sort(out)
@@ -140,17 +180,17 @@ func (f *fakeRoute53) addresses() (out []string) {
 }
 
 func TestRoute53(t *testing.T) {
-	fake := &fakeRoute53{t: t, sets: []awsSet{
-		{Name: "db.corp.example.", Type: "A", TTL: 0, Records: []string{"203.0.113.2", "203.0.113.1"}},
-		{Name: "db.corp.example.", Type: "MX", TTL: 300, Records: []string{"10 mail.corp.example."}},
-		{Name: "_other.db.corp.example.", Type: "TXT", TTL: 300, Records: []string{`"x"`}},
+	fake := &fakeRoute53{t: t, sets: []fakeAWSSet{
+		{Name: "db.corp.example.", Type: "A", TTL: 0, Records: awsRecords("203.0.113.2", "203.0.113.1")},
+		{Name: "db.corp.example.", Type: "MX", TTL: 300, Records: awsRecords("10 mail.corp.example.")},
+		{Name: "_other.db.corp.example.", Type: "TXT", TTL: 300, Records: awsRecords(`"x"`)},
 	}}
 	p := open(t, "route53", fake, map[string]string{"access_key": "AKIDEXAMPLE", "secret": secret})
 	conform(t, p, true, fake.addresses)
-	if !slices.ContainsFunc(fake.sets, func(s awsSet) bool { return s.Type == "MX" }) || !slices.ContainsFunc(fake.sets, func(s awsSet) bool { return s.Name == "_other.db.corp.example." }) {
+	if !slices.ContainsFunc(fake.sets, func(s fakeAWSSet) bool { return s.Type == "MX" }) || !slices.ContainsFunc(fake.sets, func(s fakeAWSSet) bool { return s.Name == "_other.db.corp.example." }) {
 		t.Errorf("others' records are gone: %+v", fake.sets)
 	}
-	fake.sets = []awsSet{{Name: "db.corp.example.", Type: "A", ID: "weighted"}}
+	fake.sets = []fakeAWSSet{{Name: "db.corp.example.", Type: "A", ID: "weighted"}}
 	target := Target{Provider: p, Zone: "corp.example", Record: "db", Lead: leads}
 	if _, err := target.Write(t.Context(), 30, []string{"192.0.2.1"}); err == nil || !strings.Contains(err.Error(), "routing policy") {
 		t.Errorf("a set with a routing policy: %v", err)
