@@ -16,9 +16,19 @@ import (
 // fakeCloudflare keeps one zone by the rules of Cloudflare's API, as its documentation has them.
 type fakeCloudflare struct {
 	t       *testing.T
-	records []cloudflareRecord
+	records []fakeCloudflareRecord
 	last    int
 	least   int // TTL
+}
+
+// fakeCloudflareRecord is a DNS record as the API reference defines it.
+type fakeCloudflareRecord struct {
+	ID      string `json:"id"`
+	Type    string `json:"type"`
+	Name    string `json:"name"`
+	Content string `json:"content"`
+	TTL     int    `json:"ttl"`
+	Proxied bool   `json:"proxied"`
 }
 
 func (f *fakeCloudflare) refuse(w http.ResponseWriter, status, code int, message string) {
@@ -40,7 +50,7 @@ func (f *fakeCloudflare) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		_, _ = w.Write([]byte(`{"success":true,"result":[{"id":"023e105f","name":"corp.example","status":"active"}],"result_info":{"page":1,"per_page":20,"total_pages":1}}`))
 	case "GET /zones/023e105f/dns_records":
-		found := slices.DeleteFunc(slices.Clone(f.records), func(r cloudflareRecord) bool { return r.Name != query.Get("name") })
+		found := slices.DeleteFunc(slices.Clone(f.records), func(r fakeCloudflareRecord) bool { return r.Name != query.Get("name") })
 		page, _ := strconv.Atoi(query.Get("page"))
 		const each = 1 // less than was asked for, so that there are several pages
 		pages := (len(found) + each - 1) / each
@@ -55,11 +65,16 @@ func (f *fakeCloudflare) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (f *fakeCloudflare) batch(w http.ResponseWriter, r *http.Request) {
-	var in struct{ Deletes, Posts []cloudflareRecord }
+	var in struct {
+		Deletes []struct {
+			ID string `json:"id"`
+		} `json:"deletes"`
+		Posts []fakeCloudflareRecord `json:"posts"`
+	}
 	decode(f.t, r, &in)
 	now := slices.Clone(f.records)
 	for _, gone := range in.Deletes {
-		at := slices.IndexFunc(now, func(r cloudflareRecord) bool { return r.ID == gone.ID })
+		at := slices.IndexFunc(now, func(r fakeCloudflareRecord) bool { return r.ID == gone.ID })
 		if at < 0 {
 			f.refuse(w, 404, 81044, "Record does not exist.")
 			return
@@ -67,14 +82,14 @@ func (f *fakeCloudflare) batch(w http.ResponseWriter, r *http.Request) {
 		now = slices.Delete(now, at, at+1)
 	}
 	for _, post := range in.Posts {
-		if post.TTL != cloudflareAuto && (post.TTL < f.least || post.TTL > 86400) {
+		if post.TTL != 1 && (post.TTL < f.least || post.TTL > 86400) {
 			f.refuse(w, 400, 9021, fmt.Sprintf("TTL must be between %d and 86400 seconds, or 1 for Automatic.", f.least))
 			return
 		}
 		if post.Type == "TXT" && !strings.HasPrefix(post.Content, `"`) {
 			f.t.Errorf("a TXT record without quotes: %s", post.Content)
 		}
-		if slices.ContainsFunc(now, func(r cloudflareRecord) bool {
+		if slices.ContainsFunc(now, func(r fakeCloudflareRecord) bool {
 			return r.Name == post.Name && r.Type == post.Type && r.Content == post.Content
 		}) {
 			f.refuse(w, 400, 81058, "An identical record already exists.")
@@ -99,7 +114,7 @@ func (f *fakeCloudflare) addresses() (out []string) {
 }
 
 func TestCloudflare(t *testing.T) {
-	fake := &fakeCloudflare{t: t, least: 60, records: []cloudflareRecord{
+	fake := &fakeCloudflare{t: t, least: 60, records: []fakeCloudflareRecord{
 		{ID: "a", Type: "A", Name: "db.corp.example", Content: "203.0.113.1", TTL: 300}, {ID: "b", Type: "MX", Name: "db.corp.example", Content: "mail.corp.example", TTL: 300},
 	}}
 	conform(t, open(t, "cloudflare", fake, map[string]string{"token": secret}), true, fake.addresses)
@@ -109,7 +124,7 @@ func TestCloudflare(t *testing.T) {
 }
 
 func TestCloudflareExplains(t *testing.T) {
-	fake := &fakeCloudflare{t: t, least: 60, records: []cloudflareRecord{{ID: "a", Type: "A", Name: "db.corp.example", Content: "203.0.113.1", TTL: 1, Proxied: true}}}
+	fake := &fakeCloudflare{t: t, least: 60, records: []fakeCloudflareRecord{{ID: "a", Type: "A", Name: "db.corp.example", Content: "203.0.113.1", TTL: 1, Proxied: true}}}
 	write := func(settings map[string]string, zone string, ttl time.Duration) error {
 		settings["token"] = secret
 		target := Target{Provider: open(t, "cloudflare", fake, settings), Zone: zone, Record: "db", TTL: ttl, Lead: leads}
@@ -126,7 +141,7 @@ func TestCloudflareExplains(t *testing.T) {
 		}
 	}
 	must.NoError(t, write(map[string]string{"proxied": "true"}, "corp.example", 0))
-	if at := slices.IndexFunc(fake.records, func(r cloudflareRecord) bool { return r.Type == "A" }); !fake.records[at].Proxied || fake.records[at].Content != "192.0.2.1" {
+	if at := slices.IndexFunc(fake.records, func(r fakeCloudflareRecord) bool { return r.Type == "A" }); !fake.records[at].Proxied || fake.records[at].Content != "192.0.2.1" {
 		t.Errorf("%+v", fake.records)
 	}
 }

@@ -31,8 +31,8 @@ func TestWriteThroughFaults(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(50) {
 		rnd := rand.New(rand.NewPCG(seed, 1))
-		ocean := &fakeOcean{t: t, last: 9, records: []oceanRecord{{1, "MX", "db", "mail", 1800}, {2, "A", "db", "203.0.113.1", 1800}}}
-		hetzner := &fakeHetzner{t: t, sets: []hetznerSet{{"db", "A", 300, []hetznerValue{{"203.0.113.1"}}}, {"db", "MX", 300, []hetznerValue{{"10 mail"}}}}}
+		ocean := &fakeOcean{t: t, last: 9, records: []fakeOceanRecord{{1, "MX", "db", "mail", 1800}, {2, "A", "db", "203.0.113.1", 1800}}}
+		hetzner := &fakeHetzner{t: t, sets: []fakeHetznerSet{{"db", "A", 300, []fakeHetznerValue{{"203.0.113.1"}}}, {"db", "MX", 300, []fakeHetznerValue{{"10 mail"}}}}}
 		for driver, api := range map[string]http.Handler{"digitalocean": ocean, "hetzner": hetzner} {
 			if driver == "hetzner" && seed%50 != 0 { // its actions take their time
 				continue

@@ -22,8 +22,17 @@ func sameAddress(t *testing.T, p Provider) {
 // fakeOcean keeps one zone by the rules of DigitalOcean's API, as its documentation has them.
 type fakeOcean struct {
 	t       *testing.T
-	records []oceanRecord
+	records []fakeOceanRecord
 	last    int
+}
+
+// fakeOceanRecord is a domain record as the API reference defines it.
+type fakeOceanRecord struct {
+	ID   int    `json:"id"`
+	Type string `json:"type"`
+	Name string `json:"name"`
+	Data string `json:"data"`
+	TTL  int    `json:"ttl"`
 }
 
 func (f *fakeOcean) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -45,7 +54,7 @@ func (f *fakeOcean) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		raw, _ := json.Marshal(map[string]any{"domain_records": found, "links": map[string]any{}, "meta": map[string]int{"total": len(f.records)}})
 		_, _ = w.Write(raw)
 	case r.Method == "POST" && r.URL.Path == path:
-		var in oceanRecord
+		var in fakeOceanRecord
 		if decode(f.t, r, &in); in.TTL < 30 || strings.Contains(in.Data, `"`) {
 			f.t.Errorf("%+v", in)
 		}
@@ -55,12 +64,12 @@ func (f *fakeOcean) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusCreated)
 		_, _ = w.Write([]byte(`{"domain_record":{}}`))
 	case r.Method == "PUT" && id > 0:
-		at := slices.IndexFunc(f.records, func(r oceanRecord) bool { return r.ID == id })
+		at := slices.IndexFunc(f.records, func(r fakeOceanRecord) bool { return r.ID == id })
 		decode(f.t, r, &f.records[at])
 		f.records[at].ID = id
 		_, _ = w.Write([]byte(`{"domain_record":{}}`))
 	case r.Method == "DELETE" && id > 0:
-		at := slices.IndexFunc(f.records, func(r oceanRecord) bool { return r.ID == id })
+		at := slices.IndexFunc(f.records, func(r fakeOceanRecord) bool { return r.ID == id })
 		if at < 0 {
 			fail(http.StatusNotFound, "not_found")
 			return
@@ -73,12 +82,12 @@ func (f *fakeOcean) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func TestDigitalOcean(t *testing.T) {
-	fake := &fakeOcean{t: t, last: 100, records: []oceanRecord{
+	fake := &fakeOcean{t: t, last: 100, records: []fakeOceanRecord{
 		{1, "NS", "@", "ns1.digitalocean.com", 1800}, {2, "A", "db", "203.0.113.1", 1800}, {3, "MX", "db", "mail", 1800}, {4, "A", "www", "203.0.113.1", 1800},
 	}}
 	p := open(t, "digitalocean", fake, map[string]string{"token": secret})
 	sameAddress(t, p)
-	if at := slices.IndexFunc(fake.records, func(r oceanRecord) bool { return r.Type == "A" && r.Name == "db" }); fake.records[at].TTL != 30 {
+	if at := slices.IndexFunc(fake.records, func(r fakeOceanRecord) bool { return r.Type == "A" && r.Name == "db" }); fake.records[at].TTL != 30 {
 		t.Errorf("an address that was there keeps its TTL: %+v", fake.records)
 	}
 	conform(t, p, true, found(t, p))
@@ -91,8 +100,20 @@ func TestDigitalOcean(t *testing.T) {
 // takes a while.
 type fakeHetzner struct {
 	t       *testing.T
-	sets    []hetznerSet
+	sets    []fakeHetznerSet
 	actions int
+}
+
+// fakeHetznerSet is an RRSet as the API reference defines it.
+type fakeHetznerSet struct {
+	Name    string             `json:"name"`
+	Type    string             `json:"type"`
+	TTL     int                `json:"ttl,omitempty"`
+	Records []fakeHetznerValue `json:"records"`
+}
+
+type fakeHetznerValue struct {
+	Value string `json:"value"`
 }
 
 func (f *fakeHetzner) fail(w http.ResponseWriter, status int, code string) {
@@ -101,7 +122,7 @@ func (f *fakeHetzner) fail(w http.ResponseWriter, status int, code string) {
 }
 
 func (f *fakeHetzner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	var in hetznerSet
+	var in fakeHetznerSet
 	if r.Header.Get("Authorization") != "Bearer "+secret {
 		f.fail(w, http.StatusUnauthorized, "unauthorized")
 		return
@@ -136,12 +157,12 @@ func (f *fakeHetzner) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 }
 
 func (f *fakeHetzner) at(name, typ string) int {
-	return slices.IndexFunc(f.sets, func(s hetznerSet) bool { return s.Name == name && s.Type == typ })
+	return slices.IndexFunc(f.sets, func(s fakeHetznerSet) bool { return s.Name == name && s.Type == typ })
 }
 
 func (f *fakeHetzner) list(w http.ResponseWriter, r *http.Request) {
 	query := r.URL.Query()
-	found := slices.DeleteFunc(slices.Clone(f.sets), func(s hetznerSet) bool {
+	found := slices.DeleteFunc(slices.Clone(f.sets), func(s fakeHetznerSet) bool {
 		return query.Has("name") && s.Name != query.Get("name") || query.Has("type") && s.Type != query.Get("type")
 	})
 	page, _ := strconv.Atoi(query.Get("page"))
@@ -153,7 +174,7 @@ func (f *fakeHetzner) list(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintf(w, `{"rrsets":%s,"meta":{"pagination":{"page":%d,"next_page":%s}}}`, raw, page, next)
 }
 
-func (f *fakeHetzner) act(w http.ResponseWriter, at int, action string, in hetznerSet) bool {
+func (f *fakeHetzner) act(w http.ResponseWriter, at int, action string, in fakeHetznerSet) bool {
 	if at < 0 {
 		f.fail(w, http.StatusNotFound, "not_found")
 		return false
@@ -168,7 +189,7 @@ func (f *fakeHetzner) act(w http.ResponseWriter, at int, action string, in hetzn
 	case "add_records":
 		s.Records = append(s.Records, in.Records...)
 	case "remove_records":
-		left := slices.DeleteFunc(slices.Clone(s.Records), func(v hetznerValue) bool { return slices.Contains(in.Records, v) })
+		left := slices.DeleteFunc(slices.Clone(s.Records), func(v fakeHetznerValue) bool { return slices.Contains(in.Records, v) })
 		if len(left) == len(s.Records) {
 			f.fail(w, http.StatusUnprocessableEntity, "invalid_input")
 			return false
@@ -184,8 +205,8 @@ func (f *fakeHetzner) act(w http.ResponseWriter, at int, action string, in hetzn
 
 func TestHetzner(t *testing.T) {
 	t.Parallel()
-	fake := &fakeHetzner{t: t, sets: []hetznerSet{
-		{"@", "NS", 0, []hetznerValue{{"hydrogen.ns.hetzner.com."}}}, {"db", "A", 300, []hetznerValue{{"203.0.113.1"}}}, {"db", "MX", 300, []hetznerValue{{"10 mail"}}},
+	fake := &fakeHetzner{t: t, sets: []fakeHetznerSet{
+		{"@", "NS", 0, []fakeHetznerValue{{"hydrogen.ns.hetzner.com."}}}, {"db", "A", 300, []fakeHetznerValue{{"203.0.113.1"}}}, {"db", "MX", 300, []fakeHetznerValue{{"10 mail"}}},
 	}}
 	p := open(t, "hetzner", fake, map[string]string{"token": secret})
 	sameAddress(t, p)

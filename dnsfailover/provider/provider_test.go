@@ -1,13 +1,16 @@
 package provider
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
+	"io"
 	"maps"
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -36,14 +39,21 @@ func mustOpen(t *testing.T, driver string, settings map[string]string) Provider 
 	return must.Get(Open(driver, settings, new(net.Dialer).DialContext))(t)
 }
 
-// decode reads the body of a request as strictly as an API does.
+// decode reads the body of a request as strictly as an API does. The type must be the fake's own,
+// so that the fake cannot share a mistake with the client. Field names are case-sensitive.
 func decode(t *testing.T, r *http.Request, in any) {
-	decoder := json.NewDecoder(r.Body)
+	body, _ := io.ReadAll(r.Body)
+	decoder := json.NewDecoder(bytes.NewReader(body))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(in); err != nil {
 		t.Error(err)
 	}
+	if name := fieldWithCapital.Find(body); name != nil {
+		t.Errorf("these APIs have only lower-case field names, but the request has %s", name)
+	}
 }
+
+var fieldWithCapital = regexp.MustCompile(`"\w*[A-Z]\w*":`)
 
 // interrupted lets somebody else do something right before the nth change.
 type interrupted struct {
