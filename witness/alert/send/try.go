@@ -49,9 +49,14 @@ func (c *Courier) test(ctx context.Context, name string) error {
 	return errors.Join(c.each(ctx, spec, func(t target, ctx context.Context) error { return t.send(ctx, m) })...)
 }
 
+// probeTime is shorter than the time for which witnessctl waits for a validation.
+const probeTime = 15 * time.Second
+
 // Probe finds out from here what it can about a receiver, which need not be declared yet, and tells nobody anything. It
 // returns what can only be wrong, and what may be, such as that no answer comes.
 func (c *Courier) Probe(ctx context.Context, spec *alert.Receiver) (faults, doubts []string) {
+	ctx, cancel := context.WithTimeout(ctx, probeTime)
+	defer cancel()
 	for _, err := range c.each(ctx, spec, target.probe) {
 		if f, ok := errors.AsType[*webhook.Failure](err); ok && !f.Final {
 			doubts = append(doubts, f.Text)
