@@ -17,7 +17,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Prometheus does not reach a witness that is well.
-          description: "{{ $labels.instance }} is not scraped: while it leads, no condition is seen here. Look at the network and at the certificate of Prometheus."
+          description: "{{ $labels.instance }} is not scraped, so conditions that only this witness detects are missing. Check the network and the certificate of Prometheus."
           runbook_url: https://witness.example.com:8443/v1/runbooks/reach
       - alert: QuorateNotificationsFailing
         expr: sum by (job, receiver) (rate(quorate_notifications_failed_total[5m])) > 0

@@ -12,7 +12,8 @@ groups:
           description: Nothing is decided, so nothing fails over. `witnessctl status` names the witnesses that are missing.
           runbook_url: https://witness.example.com:8443/v1/runbooks/no-quorum
       - alert: QuorateCritical
-        expr: kind:quorate_condition:leader{severity="critical"}
+        # QuorateNoQuorum reports a lost quorum.
+        expr: kind:quorate_condition:current{severity="critical", kind!="no-quorum"}
         for: 30s
         keep_firing_for: 1m # an election ends nothing
         labels: {severity: critical}
@@ -21,7 +22,7 @@ groups:
           description: "The condition {{ $labels.kind }} holds{{ with $labels.cluster }} for cluster {{ . }}{{ end }}. `witnessctl status` says what to do."
           runbook_url: https://witness.example.com:8443/v1/runbooks/{{ $labels.kind }}
       - alert: QuorateWarning
-        expr: kind:quorate_condition:leader{severity="warning"} unless on (job) kind:quorate_condition:leader{kind="site-lost"}
+        expr: kind:quorate_condition:current{severity="warning"} unless on (job) kind:quorate_condition:current{kind=~"site-lost|no-quorum"}
         for: 2m
         keep_firing_for: 1m
         labels: {severity: warning}

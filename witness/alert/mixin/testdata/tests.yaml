@@ -15,10 +15,10 @@ tests:
       - {series: 'quorate_check_success{job="quorate", instance="w1", check="sql"}', values: 1}
       - {series: 'quorate_check_success{job="quorate", instance="w2", check="sql"}', values: 0}
     promql_expr_test:
-      - expr: kind:quorate_condition:leader
-        exp_samples: [{labels: 'kind:quorate_condition:leader{job="quorate", kind="failover", severity="warning", cluster="shop"}', value: 1}]
-      - expr: cluster:quorate_cluster_health:leader
-        exp_samples: [{labels: 'cluster:quorate_cluster_health:leader{job="quorate", cluster="shop"}', value: 3}]
+      - expr: kind:quorate_condition:current
+        exp_samples: [{labels: 'kind:quorate_condition:current{job="quorate", kind="failover", severity="warning", cluster="shop"}', value: 1}]
+      - expr: cluster:quorate_cluster_health:current
+        exp_samples: [{labels: 'cluster:quorate_cluster_health:current{job="quorate", cluster="shop"}', value: 3}]
       - expr: check:quorate_check_success:avg
         exp_samples: [{labels: 'check:quorate_check_success:avg{job="quorate", check="sql"}', value: 0.5}]
   - name: one witness goes, then the last
@@ -53,7 +53,7 @@ tests:
           - exp_labels: {job: quorate, instance: w2, severity: warning}
             exp_annotations:
               summary: "Prometheus does not reach a witness that is well."
-              description: "w2 is not scraped: while it leads, no condition is seen here. Look at the network and at the certificate of Prometheus."
+              description: "w2 is not scraped, so conditions that only this witness detects are missing. Check the network and the certificate of Prometheus."
               runbook_url: "https://witness.example.com:8443/v1/runbooks/reach"
       - {eval_time: 30m, alertname: QuorateNotScraped}
   - name: one receiver fails once, another all the time
@@ -139,3 +139,37 @@ tests:
               description: "The condition witness-lost holds. `witnessctl status` says what to do."
               runbook_url: "https://witness.example.com:8443/v1/runbooks/witness-lost"
       - {eval_time: 8m, alertname: QuorateWarning}
+  - name: the leader is not scraped, and then the quorum is lost
+    interval: 1m
+    input_series:
+      - {series: 'quorate_node_leader{job="quorate", instance="w1"}', values: 0x10}
+      - {series: 'quorate_node_leader{job="quorate", instance="w2"}', values: 0x10}
+      - {series: 'quorate_health{job="quorate", instance="w1"}', values: 3 3 7x8}
+      - {series: 'quorate_health{job="quorate", instance="w2"}', values: 7x10}
+      - {series: 'quorate_node_applied_index{job="quorate", instance="w1"}', values: 8 8 9x8}
+      - {series: 'quorate_node_applied_index{job="quorate", instance="w2"}', values: 8x10}
+      - {series: 'quorate_cluster_health{job="quorate", instance="w1", cluster="shop"}', values: 0x10}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="no-quorum", severity="critical", held="false"}', values: _ _ 1x8}
+      - {series: 'quorate_condition{job="quorate", instance="w2", kind="no-quorum", severity="critical", held="false"}', values: 1x10}
+    promql_expr_test:
+      - eval_time: 1m
+        expr: instance:quorate_node_leader:source
+        exp_samples: [{labels: 'instance:quorate_node_leader:source{job="quorate", instance="w1"}', value: 1}]
+      - {eval_time: 1m, expr: "kind:quorate_condition:current"}
+      - eval_time: 1m
+        expr: cluster:quorate_cluster_health:current
+        exp_samples: [{labels: 'cluster:quorate_cluster_health:current{job="quorate", cluster="shop"}', value: 0}]
+      - eval_time: 5m
+        expr: job:quorate_health:quorum
+        exp_samples: [{labels: 'job:quorate_health:quorum{job="quorate"}', value: 0}]
+      - eval_time: 5m
+        expr: instance:quorate_node_leader:source
+        exp_samples: [{labels: 'instance:quorate_node_leader:source{job="quorate", instance="w1"}', value: 1}]
+      - eval_time: 5m
+        expr: kind:quorate_condition:current
+        exp_samples: [{labels: 'kind:quorate_condition:current{job="quorate", kind="no-quorum", severity="critical"}', value: 1}]
+      - eval_time: 5m
+        expr: cluster:quorate_cluster_health:current
+        exp_samples: [{labels: 'cluster:quorate_cluster_health:current{job="quorate", cluster="shop"}', value: 8}]
+    alert_rule_test:
+      - {eval_time: 5m, alertname: QuorateCritical}
