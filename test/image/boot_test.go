@@ -47,6 +47,7 @@ func TestAppliance(t *testing.T) {
 	t.Run("api", func(t *testing.T) { m.checkAPI(ctx, t, who) })
 	t.Run("dns", func(t *testing.T) { m.checkDNS(ctx, t, who) })
 	t.Run("etcd", func(t *testing.T) { m.checkEtcd(ctx, t, who) })
+	t.Run("memory", func(t *testing.T) { m.checkMemory(ctx, t, who) })
 	t.Run("settings", func(t *testing.T) { m.checkSettings(ctx, t, who) })
 	t.Run("ports", func(t *testing.T) {
 		want := []int{53, 2379, 5403, 7400, 7401, 8080}
@@ -75,20 +76,45 @@ func (m *vm) checkAPI(ctx context.Context, t *testing.T, who *tls.Config) {
 	if err != nil || !strings.Contains(status, `"w1"`) {
 		t.Fatalf("status: %s, %v", status, err)
 	}
-	text := must.Get(m.ask(ctx, who, "GET", "/metrics", ""))(t)
-	if found := resident.FindStringSubmatch(text); found != nil {
-		bytes, _ := strconv.ParseFloat(found[1], 64) // 0 is shown as such
-		t.Logf("witnessd has %.0f MiB of memory", bytes/(1<<20))
-	}
 	hardware, err := m.ask(ctx, who, "GET", "/v1/hardware", "")
 	if err != nil || !strings.Contains(strings.ReplaceAll(hardware, " ", ""), `"protected":true`) {
 		t.Errorf("no watchdog protects it: %s, %v", hardware, err)
 	}
 }
 
+// checkMemory verifies that the appliance runs in machineMiB of RAM, which also holds the kernel
+// and the root file system. The witness applies a configuration with many hosts and clusters.
+func (m *vm) checkMemory(ctx context.Context, t *testing.T, who *tls.Config) {
+	const clusters = 100
+	var hosts, specs []string
+	for i := range clusters {
+		hosts = append(hosts, fmt.Sprintf("{name: h%d, addresses: [192.0.2.%d]}", i, i+1))
+		specs = append(specs, fmt.Sprintf("{name: c%d, kind: lease, fencing: self, members: [{name: a, host: h%[1]d}]}", i))
+	}
+	config := fmt.Sprintf("%shosts: [%s]\nclusters: [%s]\n", testZone, strings.Join(hosts, ", "), strings.Join(specs, ", "))
+	must.Get(m.ask(ctx, who, "PUT", "/v1/config?by=test", config))(t)
+	must.Contain(t, must.Get(m.ask(ctx, who, "GET", "/v1/status", ""))(t), `"c99"`)
+
+	found := resident.FindStringSubmatch(must.Get(m.ask(ctx, who, "GET", "/metrics", ""))(t))
+	if found == nil {
+		t.Fatal("the witness does not export its resident memory")
+	}
+	used := must.Get(strconv.ParseFloat(found[1], 64))(t) / (1 << 20)
+	t.Logf("with %d clusters, witnessd uses %.0f MiB of the machine's %d MiB", clusters, used, machineMiB)
+	if used > machineMiB/2 {
+		t.Error("witnessd uses more than half of the memory, which leaves too little for an update")
+	}
+	for _, line := range m.console() {
+		if strings.Contains(strings.ToLower(line), "out of memory") {
+			t.Errorf("the console reports: %s", line)
+		}
+	}
+}
+
+const testZone = "zones:\n- name: box.test\n  ns: [{name: ns, address: " + slirp + "}]\n  records: |\n    www A 192.0.2.7\n"
+
 func (m *vm) checkDNS(ctx context.Context, t *testing.T, who *tls.Config) {
-	const zone = "zones:\n- name: box.test\n  ns: [{name: ns, address: " + slirp + "}]\n  records: |\n    www A 192.0.2.7\n"
-	must.Get(m.ask(ctx, who, "PUT", "/v1/config?by=test", zone))(t)
+	must.Get(m.ask(ctx, who, "PUT", "/v1/config?by=test", testZone))(t)
 	q := new(dns.Msg)
 	q.SetQuestion("www.box.test.", dns.TypeA)
 	check := func(network string, r *dns.Msg) {

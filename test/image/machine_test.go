@@ -39,6 +39,9 @@ var (
 // A start takes some ten seconds on an idle machine.
 const bootBound = 5 * time.Minute
 
+// machineMiB is the amount of RAM in which the appliance must run.
+const machineMiB = 256
+
 // gently is how often an emulated machine is asked: it has other things to do.
 const gently = time.Second
 
@@ -179,7 +182,7 @@ func (m *vm) run(disk string, mac net.HardwareAddr, options []string) {
 	if m.log != "" {
 		drive = []string{"-blockdev", "driver=blklogwrites,node-name=disk,log-append=off,file.driver=file,file.filename=" + disk + ",log.driver=file,log.filename=" + m.log, "-device", "virtio-blk-pci,drive=disk"}
 	}
-	devices := append(drive, "-m", "256", "-device", "virtio-net-pci,netdev=card,romfile=,mac="+mac.String(), "-device", "i6300esb")
+	devices := append(drive, "-m", strconv.Itoa(machineMiB), "-device", "virtio-net-pci,netdev=card,romfile=,mac="+mac.String(), "-device", "i6300esb")
 	if slices.Contains(options, "-nodefaults") { // the options have all devices
 		devices = nil
 	}
