@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -118,7 +119,7 @@ func usedAt(ms int64) string {
 	if ms == 0 {
 		return "never"
 	}
-	return when(ms)[:13] + "h" // that is how exactly it is known
+	return time.UnixMilli(ms).Format("2006-01-02 15h MST") // Only the hour is recorded.
 }
 
 func writeWho(w io.Writer, body *httpapi.WhoBody) {

@@ -155,7 +155,7 @@ func (w *onlooker) screen(ctx context.Context) error {
 			}
 			return p.lines()
 		}
-		parts, log, clock := each(w.parts(), draw), draw(w.writeEvents), time.Now().Format(time.TimeOnly)
+		parts, log, clock := each(w.parts(), draw), draw(w.writeEvents), time.Now().Format("15:04:05 MST")
 		if err != nil {
 			parts, log = [][]string{draw(func(p io.Writer) { fmt.Fprintln(p, "witnessctl:", err) })}, nil
 		}
