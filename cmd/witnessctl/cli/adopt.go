@@ -30,11 +30,14 @@ type adoptOptions struct {
 	sources   []string          // of Patroni: files and folders, or the URL of a REST API
 	bmcs      map[string]string // URL with a user, by host
 	sites     map[string]string // by host
+	addresses map[string]string // IP address, by host
 	namespace string
 	dry       bool
 
 	siteFailover string // of Patroni
 	fencing      string // of Patroni and of pairs
+
+	patroniAPI patroniAPIOptions
 
 	corosync, algorithm string
 
@@ -51,6 +54,8 @@ func (a *app) adopt(c *cobra.Command) action {
 	c.Flags().BoolVar(&o.dry, "dry-run", false, "print the configuration and the planned changes, and change nothing")
 	c.Flags().StringVar(&o.corosync, "corosync", "", "corosync.conf of a node; - reads standard input")
 	c.Flags().StringVar(&o.algorithm, "algorithm", "ffsplit", "of the quorum device: ffsplit, or lms if more than half of the nodes may fail")
+	c.Flags().StringToStringVar(&o.addresses, "host-address", nil, "Patroni: HOST=IP, instead of resolving its name")
+	o.patroniAPI.addFlags(c)
 	o.pair.addFlags(c)
 	c.Args = func(c *cobra.Command, args []string) error {
 		if o.corosync != "" || o.pair.isSelected() {

@@ -6,19 +6,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
-	"os"
-	"path/filepath"
 	"slices"
-	"strings"
 
 	"quorate/witness/access"
 	"quorate/witness/cluster"
 	"quorate/witness/cluster/adopt"
-	"quorate/witness/escape"
 	"quorate/witness/host"
 	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
 	"quorate/witness/member/pki"
 )
 
@@ -32,6 +26,9 @@ type adoptedPatroni struct {
 	Notes        []string           `json:"notes,omitempty"`
 }
 
+const citusAdvice = "adopt cannot move a Citus cluster, because its groups read each other's keys. " +
+	"Use --dry-run to print the configuration of each group, and follow docs/patroni.md#citus"
+
 // adoptPatroni configures a Patroni cluster with its sites and BMCs, and writes the script that
 // makes its hosts use the witnesses.
 func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
@@ -42,13 +39,16 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 	if err != nil {
 		return err
 	}
-	if err := applySites(found, o.sites); err != nil {
+	if err := errors.Join(resolveHosts(ctx, found, o.addresses), applySites(found, o.sites)); err != nil {
 		return err
 	}
 	spec := &found.Config.Clusters[0]
 	spec.Fencing = o.fencing
 	if o.dry {
 		return a.previewPatroni(found, o)
+	}
+	if found.IsCitus {
+		return errors.New("nothing was changed: " + citusAdvice)
 	}
 	for _, m := range spec.Members {
 		if err := pki.CheckName("principal", patroniPrincipal(spec.Name, m.Name)); err != nil {
@@ -75,6 +75,9 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 
 func (a *app) previewPatroni(found *adopt.Cluster, o *adoptOptions) error {
 	found.Choose(adopt.SiteFailover(o.siteFailover))
+	if found.IsCitus {
+		found.Notes = append(found.Notes, citusAdvice)
+	}
 	if found.SiteFailover == "" {
 		found.Notes = append(found.Notes, "no synchronous_mode and no watchdog were found: choose with --site-failover")
 	}
@@ -162,7 +165,13 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
 	fmt.Fprintf(w, "%s is configured on the witnesses. Its hosts do not use them until you run the script.\n", o.Cluster)
 	fmt.Fprintf(w, "Site failover will be %s.\n\n", siteFailoverOutcomes[o.SiteFailover])
-	fmt.Fprintln(w, "1. If Patroni is running, pause it: patronictl pause --wait")
+	fmt.Fprintln(w, "Programs that read the old DCS stop working when Patroni leaves it. The script moves")
+	fmt.Fprintln(w, "vip-manager on the database hosts, and refuses to run if it finds another reader there.")
+	fmt.Fprintln(w, "Stop readers on other hosts first, such as confd on a load balancer.")
+	fmt.Fprintln(w)
+	fmt.Fprintln(w, "1. If Patroni is running, check each host and then pause the cluster:")
+	fmt.Fprintf(w, "     ssh root@HOST python3 - --check < %s\n", o.Script)
+	fmt.Fprintln(w, "     patronictl pause --wait")
 	fmt.Fprintln(w, "2. Run the script on each host, the primary first:")
 	for _, h := range hosts {
 		fmt.Fprintf(w, "     ssh root@%s python3 - < %s\n", h.Addresses[0], o.Script)
@@ -178,50 +187,6 @@ func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
 	for _, note := range o.Notes {
 		fmt.Fprintf(w, "Note: %s.\n", note)
 	}
-}
-
-// read finds out what the cluster says of itself.
-func (o *adoptOptions) read(ctx context.Context) (*adopt.Cluster, error) {
-	if u := o.sources[0]; len(o.sources) == 1 && strings.Contains(u, "://") {
-		return o.ask(ctx, strings.TrimRight(u, "/"))
-	}
-	var files []adopt.Source
-	for _, name := range o.sources {
-		names := []string{name}
-		if info, err := os.Stat(name); err != nil {
-			return nil, err
-		} else if info.IsDir() {
-			names, _ = filepath.Glob(filepath.Join(name, "*.y*ml"))
-		}
-		for _, name := range names {
-			raw, err := os.ReadFile(name)
-			if err != nil {
-				return nil, err
-			}
-			files = append(files, adopt.Source{Name: name, Data: raw})
-		}
-	}
-	return adopt.PatroniFiles(files)
-}
-
-// ask reads the REST API of any member.
-func (o *adoptOptions) ask(ctx context.Context, base string) (*adopt.Cluster, error) {
-	var answers [3][]byte
-	for i, path := range []string{"/cluster", "/patroni", "/config"} {
-		req, err := http.NewRequestWithContext(ctx, http.MethodGet, base+path, nil)
-		if err != nil {
-			return nil, err
-		}
-		res, err := (&http.Client{Timeout: attemptTime}).Do(req)
-		if err != nil {
-			return nil, fmt.Errorf("ask Patroni: %w", err)
-		}
-		answers[i], err = io.ReadAll(io.LimitReader(res.Body, manifest.MaxBytes))
-		if err = errors.Join(err, res.Body.Close()); err != nil {
-			return nil, fmt.Errorf("ask Patroni: %w", err)
-		}
-	}
-	return adopt.PatroniAnswers(escape.Strings(answers[0]), escape.Strings(answers[1]), escape.Strings(answers[2]), o.namespace)
 }
 
 // openKeys gives a program the role of one member of a cluster. Where nobody is declared it needs none.

@@ -130,3 +130,22 @@ func TestPromptSiteFailoverHasNoDefault(t *testing.T) {
 		t.Errorf("an empty answer chose %q", choice)
 	}
 }
+
+func TestAdoptPatroniResolvesHostNames(t *testing.T) {
+	w := newAdoptWalker(t)
+	must.Write(t, "s1.yml", "scope: shop\nname: s1\npostgresql: {connect_address: 'localhost:5432'}\n")
+	must.Contain(t, w.command("cluster adopt s1.yml --dry-run"), "Add --host-address localhost=IP")
+	must.Contain(t, w.command("cluster adopt s1.yml --dry-run --host-address localhost=10.4.1.21"), "- 10.4.1.21")
+	out := w.command("cluster adopt s1.yml --dry-run --host-address localhost=db1,db2=10.4.2.21")
+	must.Contain(t, out, `"db1" is not an IP address`)
+	must.Contain(t, out, "the cluster has no host db2")
+}
+
+func TestAdoptPatroniRefusesCitus(t *testing.T) {
+	w := newAdoptWalker(t)
+	writeShop(t, "citus: {group: 1, database: citus}", "citus: {group: 1, database: citus}")
+	before := w.mem.State().Index
+	must.Contain(t, w.command(adoptShop+"--dry-run"), "namespace: service/shop")
+	must.Contain(t, w.command(adoptShop+"--site-failover sync"+shopBMCs), "cannot move a Citus cluster")
+	must.Equal(t, w.mem.State().Index, before, "as the index after a refusal")
+}

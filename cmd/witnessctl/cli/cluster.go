@@ -75,14 +75,15 @@ when its time is over, or with --clear.
 			{
 				use: "adopt [FILE...|URL]", changes: recorded, flags: a.adopt,
 				short: "Take over a running Patroni, corosync, MariaDB or Redis cluster",
-				long: `adopt reads the configuration of a Patroni cluster: one file for each member, a
-directory of such files, or the REST API of any member. It asks for the site and the
-BMC of each host, configures the cluster with fast failover, and checks that the
-witnesses can log in to the BMCs. Without a terminal, it reads the BMC passwords
-from standard input, one line for each host.
+				long: `adopt reads the configuration of a Patroni cluster: one file or directory for each
+member, or the REST API of any member. Use the REST API if PATRONI_* variables set
+names or addresses. adopt asks for the site and the BMC of each host, configures the
+cluster with fast failover, and checks that the witnesses can log in to the BMCs.
+Without a terminal, it reads the BMC passwords from standard input, one per line.
 
-It then writes a script to run on each host. The script points Patroni at the
-witnesses, and verifies and arms the hardware watchdog if there is one.
+It then writes a script to run on each host. The script points Patroni and
+vip-manager at the witnesses, confirms the result there, and rolls back on failure.
+It also verifies and arms the hardware watchdog if there is one.
 
 A BMC is lost with its site, so a site failover needs other evidence that the old
 primary cannot commit. If the cluster has neither synchronous_mode nor a watchdog,

@@ -20,8 +20,8 @@ type Cluster struct {
 	Config witness.Config `json:"config"`
 	// Notes say what could not be taken over as it is, and what to do about it.
 	Notes []string `json:"notes,omitempty"`
-	// APIs are the URLs of Patroni's REST API, by member.
-	APIs map[string]string `json:"apis,omitempty"`
+	// IsCitus is set for one group of a Citus cluster, which the script cannot move.
+	IsCitus bool `json:"citus,omitempty"`
 	// SiteFailover is the evidence that a Patroni cluster is set up for, until Choose replaces it.
 	// It is empty if an operator has to choose.
 	SiteFailover SiteFailover `json:"site_failover,omitempty"`
@@ -29,6 +29,8 @@ type Cluster struct {
 	// isChosen is set if an operator chose SiteFailover. Only then may the script turn on
 	// synchronous_mode: a bootstrap section may be older than the settings of the running cluster.
 	isChosen bool
+	// patroniScope is the scope as Patroni has it. Unlike the witnesses' scope, it may contain slashes.
+	patroniScope string
 }
 
 // Host returns the host with the given name, or nil.

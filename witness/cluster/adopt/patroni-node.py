@@ -2,11 +2,13 @@
 
 Run it as root on one host after the other, the primary first. It is safe to run it again.
 Pause a running cluster first, so that PostgreSQL keeps running while Patroni restarts.
+If the witnesses do not confirm the member, the script restores the previous configuration.
 The script contains the private keys of all members. Delete it when all hosts are done.
 
 Exit codes: 0 done, 1 failed (the message says whether anything was changed), 2 wrong usage."""
-import argparse, collections, fcntl, glob, json, os, pwd, re, shutil, signal, ssl, stat, struct
-import subprocess, sys, textwrap, time, urllib.request
+import argparse, base64, collections, contextlib, copy, fcntl, functools, glob, http.client, http.server, ipaddress
+import itertools, json, os, pwd, re, shlex, shutil, signal, socket, socketserver, ssl, stat, struct, subprocess, sys
+import tempfile, textwrap, threading, time
 
 try:
     import yaml
@@ -14,86 +16,128 @@ except ImportError:
     sys.exit("Nothing was changed: this Python has no PyYAML. Run the script with the Python that runs Patroni.")
 
 H = json.loads(@HANDOUT@)
-# Of several stores, Patroni silently uses the first in alphabetical order.
-STORES = "consul|etcd3?|exhibitor|kubernetes|raft|zookeeper"
 
-# unit is Patroni's systemd service, or "" with --no-restart.
-Member = collections.namedtuple("Member", "name path text config unit user")
-
-@WATCHDOG@
-
-def stop(text):
-    sys.exit("%s: nothing was changed: %s" % (os.uname()[1], text))
+# These are the errors of a server that is unreachable or sends an invalid response.
+REQUEST_ERRORS = (OSError, ValueError, http.client.HTTPException)
 
 
-def systemctl_show(name, *unit):
-    command = ["systemctl", "show", "--value", "-p", name] + list(unit)
-    return subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout.decode().strip()
+class Failure(Exception):
+    """A step has failed. The message has the cause."""
 
 
-def find_member(args):
-    """Finds the configuration file of the member that runs on this host."""
-    paths = args.files or sorted(glob.glob("/etc/patroni/*.y*ml"))
-    for path in paths:
-        with open(path) as f:
-            text = f.read()
+class Pending(Failure):
+    """An expected result has not been observed yet."""
+
+
+@PARTS@
+
+def stop(*errors):
+    separator = "\n- " if len(errors) > 1 else " "
+    sys.exit("%s: nothing was changed:%s" % (os.uname()[1], "".join(separator + error + "." for error in errors)))
+
+
+def wait_for(seconds, check):
+    """Calls a function until it no longer raises Pending, and returns its result."""
+    deadline = time.monotonic() + seconds
+    while True:
         try:
-            config = yaml.safe_load(text)
-            is_member = str(config["scope"]) == H["scope"] and str(config["name"]) in H["members"]
-        except (yaml.YAMLError, KeyError, TypeError):
-            continue
-        if is_member:
-            path = os.path.abspath(path)
-            unit = "" if args.no_restart else find_unit(path)
-            user = (systemctl_show("User", unit) or "root") if unit else args.user
-            return Member(str(config["name"]), path, text, config, unit, user)
-    stop("no member of %s is configured in %s. Name its configuration file: `python3 - FILE < %s.py`"
-         % (H["scope"], ", ".join(paths) or "/etc/patroni", H["scope"]))
+            return check()
+        except Pending:
+            if time.monotonic() > deadline:
+                raise
+        time.sleep(0.3)
 
 
-def find_unit(path):
-    instance = os.path.basename(path).rsplit(".", 1)[0]
-    unit = "patroni" if instance == "config" else "patroni@" + instance
-    if not shutil.which("systemctl") or systemctl_show("LoadState", unit) != "loaded":
-        stop("there is no systemd service %s for %s. Use --no-restart and restart Patroni yourself" % (unit, path))
-    variables = overriding(systemctl_show("Environment", unit), systemctl_show("EnvironmentFiles", unit))
-    if variables:
-        stop("Patroni's environment names the old store and overrides its file. Remove %s (for the unit: "
-             "`systemctl edit --full %s`), run `systemctl daemon-reload` and try again" % (", ".join(variables), unit))
-    return unit
+def rest_address(member):
+    host, _, port = str(setting(member.config, "restapi", "listen")).rpartition(":")
+    return host.strip("[]*") or "0.0.0.0", int(port)
 
 
-def without_sections(text, pattern):
-    """Removes the top-level keys that match a regular expression, and keeps all other lines."""
-    out, inside = [], False
-    for line in text.splitlines(True):
-        if re.match(r"[^\s#-]", line):
-            inside = bool(re.match(r"(%s)\s*:" % pattern, line))
-        if not inside or line.startswith("#"):
-            out.append(line)
-    text = "".join(out)
-    return text if text.endswith("\n") else text + "\n"
+def load_certificate(context, member, section):
+    certfile, keyfile = (setting(member.config, section, key) for key in ("certfile", "keyfile"))
+    context.load_cert_chain(os.path.join(member.program.cwd, certfile),
+                            keyfile and os.path.join(member.program.cwd, keyfile),
+                            str(setting(member.config, section, "keyfile_password", "")))
 
 
-def overriding(environment, files):
-    """Returns the environment variables that name a store to Patroni, each with its place."""
-    texts = [("the unit", environment.replace(" ", "\n"))]
-    for path in re.findall(r"(?m)^-?(/\S+)", files):
-        if os.path.exists(path):
-            with open(path) as f:
-                texts.append((path, f.read()))
-    variable = r"(?m)^\s*(?:export\s+)?[\"']?(PATRONI_(?:%s)_\w+)=" % STORES.upper()
-    return ["%s in %s" % (v, place) for place, text in texts for v in re.findall(variable, text)]
+def request_patroni(member, path):
+    """Sends a GET request to the member's own REST API, and returns the status and the body."""
+    host, port = rest_address(member)
+    family, kind, _, _, address = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0]
+    with contextlib.closing(http.client.HTTPConnection(host, port)) as connection:
+        connection.sock = socket.socket(family, kind)
+        with contextlib.suppress(PermissionError):  # Without this permission, there is no responder to bypass.
+            connection.sock.setsockopt(socket.SOL_SOCKET, SO_MARK, BYPASS_MARK)
+        connection.sock.settimeout(10)
+        connection.sock.connect(address)
+        if setting(member.config, "restapi", "certfile"):
+            context = ssl._create_unverified_context()  # The server is this host, and no secret is sent.
+            if setting(member.config, "restapi", "verify_client") == "required":
+                load_certificate(context, member, "ctl" if setting(member.config, "ctl", "certfile") else "restapi")
+            connection.sock = context.wrap_socket(connection.sock)
+        connection.request("GET", path)
+        response = connection.getresponse()
+        return response.status, response.read()
 
 
 def query_patroni(member, path):
-    """Queries the member's own REST API."""
-    trust = ssl._create_unverified_context()  # The server is this host, and no secret is sent.
-    direct = urllib.request.build_opener(urllib.request.ProxyHandler({}), urllib.request.HTTPSHandler(context=trust))
-    try:
-        return json.loads(direct.open(H["members"][member.name] + path, timeout=5).read().decode())
-    except urllib.error.HTTPError as err:  # A standby reports its state with status 503.
-        return json.loads(err.read().decode())
+    return json.loads(request_patroni(member, path)[1].decode())
+
+
+class Witnesses:
+    """A client of the witnesses' etcd API that uses the member's certificate."""
+
+    Key = collections.namedtuple("Key", "value revision lease")
+
+    def __init__(self, member):
+        files = H["files"][member.name]
+        self.tls = ssl.create_default_context(cadata=files["ca.pem"])
+        with tempfile.NamedTemporaryFile("w") as f:
+            f.write(files["patroni.pem"] + files["patroni.key"])
+            f.flush()
+            self.tls.load_cert_chain(f.name)
+        self.endpoints = list(H["endpoints"])
+
+    def call(self, method, request):
+        errors = []
+        for endpoint in list(self.endpoints):
+            try:
+                with contextlib.closing(http.client.HTTPSConnection(endpoint, timeout=5, context=self.tls)) as c:
+                    c.request("POST", "/v3/kv/" + method, json.dumps(request), {"Content-Type": "application/json"})
+                    response = c.getresponse()
+                    body = response.read().decode()
+                if response.status == 200:
+                    return json.loads(body)
+                errors.append("%s: %s" % (endpoint, body.strip()))
+            except REQUEST_ERRORS as err:
+                errors.append("%s: %s" % (endpoint, err))
+            self.endpoints.append(self.endpoints.pop(0))
+        raise Pending("no witness accepts requests from this host (%s)" % "; ".join(errors))
+
+    def keys(self):
+        """Returns the cluster's keys by their names without the prefix."""
+        response = self.call("range", {"key": encode(H["prefix"]), "range_end": encode(H["prefix"][:-1] + "0")})
+        return {decode(kv["key"])[len(H["prefix"]):]:
+                self.Key(decode(kv.get("value", "")), int(kv["mod_revision"]), kv.get("lease"))
+                for kv in response.get("kvs", [])}
+
+    def replace_settings(self, keys, settings):
+        """Writes Patroni's dynamic configuration, unless it has changed since keys were read."""
+        key = encode(H["prefix"] + "config")
+        revision = keys["config"].revision if "config" in keys else 0
+        response = self.call("txn", {
+            "compare": [{"key": key, "target": "MOD", "mod_revision": revision}],
+            "success": [{"request_put": {"key": key, "value": encode(json.dumps(settings))}}]})
+        if not response.get("succeeded"):
+            raise Pending("another client has changed Patroni's dynamic configuration")
+
+
+def encode(text):
+    return base64.b64encode(text.encode()).decode()
+
+
+def decode(text):
+    return base64.b64decode(text).decode()
 
 
 def write(path, text, mode, owner, group=None):
@@ -101,39 +145,58 @@ def write(path, text, mode, owner, group=None):
     if os.path.lexists(path + ".new"):
         os.remove(path + ".new")
     # The directory may belong to the database user, whose symbolic link must not redirect root.
-    with os.fdopen(os.open(path + ".new", os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "w") as f:
+    fd = os.open(path + ".new", os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+    with os.fdopen(fd, "w", encoding="utf-8", errors="surrogateescape") as f:
         f.write(text)
         shutil.chown(f.fileno(), owner, group)
+        os.fchmod(f.fileno(), mode)
         f.flush()
         os.fsync(f.fileno())
     os.replace(path + ".new", path)
 
 
-def require_paused(member):
-    """Returns the start time of PostgreSQL if Patroni is running, which it may only do while paused."""
-    try:
-        state = query_patroni(member, "/patroni")
-    except OSError as err:
-        if member.unit and systemctl_show("ActiveState", member.unit) == "active":
-            stop("Patroni is running but does not respond at %s: %s" % (H["members"][member.name], err))
-        return None
-    if not state.get("pause"):
-        stop("pause the cluster first, or PostgreSQL stops with Patroni: `patronictl -c %s pause --wait`" % member.path)
-    return state.get("postmaster_start_time")
+class Changes:
+    """Makes changes on this host, and remembers how to undo each of them."""
+
+    def __init__(self):
+        self.undo_steps = []
+
+    def write(self, path, text, mode, owner, group=None):
+        if os.path.isfile(path) and not os.path.islink(path):
+            before = os.stat(path)
+            undo = functools.partial(write, path, read_text(path), before.st_mode & 0o777, before.st_uid, before.st_gid)
+        else:
+            undo = functools.partial(os.remove, path)
+        write(path, text, mode, owner, group)
+        self.undo_steps.append(undo)
+
+    def make_directory(self, path, mode):
+        if not os.path.lexists(path):
+            os.mkdir(path, mode)
+            self.undo_steps.append(functools.partial(os.rmdir, path))
+
+    def write_drop_in(self, unit, name, purpose, lines):
+        directory = "/etc/systemd/system/%s.d" % unit
+        self.make_directory(directory, 0o755)
+        header = ["# Written by `witnessctl cluster adopt`. " + purpose, "[Service]"]
+        self.write(os.path.join(directory, name), "\n".join(header + lines) + "\n", 0o644, 0, 0)
+
+    def undo(self):
+        while self.undo_steps:
+            self.undo_steps.pop()()
 
 
 def dynamic_settings(member):
     """Returns Patroni's dynamic configuration: from a running Patroni, from the copy that Patroni
     keeps in the data directory, or, for a new cluster, from the bootstrap section."""
+    if member.program.pid:
+        with contextlib.suppress(*REQUEST_ERRORS):
+            return query_patroni(member, "/config")
     try:
-        return query_patroni(member, "/config")
-    except (OSError, ValueError):
-        pass
-    try:
-        with open(os.path.join(member.config["postgresql"]["data_dir"], "patroni.dynamic.json")) as f:
-            return json.load(f)
+        data_dir = os.path.join(member.program.cwd, member.config["postgresql"]["data_dir"])
+        return json.loads(read_text(os.path.join(data_dir, "patroni.dynamic.json")))
     except (OSError, ValueError, KeyError):
-        return (member.config.get("bootstrap") or {}).get("dcs") or {}
+        return setting(member.config, "bootstrap", "dcs") or {}
 
 
 def choose_watchdog(member):
@@ -146,70 +209,307 @@ def choose_watchdog(member):
     except Unusable as err:
         if needed:
             stop("site failover needs a watchdog, and this host has no usable one.\n%s.\n"
-                 "Or run `witnessctl cluster adopt` again with another --site-failover." % err)
+                 "Or run `witnessctl cluster adopt` again with another --site-failover" % err)
         print("%s: the watchdog will not be used as evidence: %s." % (member.name, err))
         return None
 
 
 def certificate_directory(member):
-    return os.path.join(os.path.dirname(member.path), "witnesses-" + H["scope"])
+    return os.path.join(os.path.dirname(os.path.realpath(member.path)), "witnesses-" + H["cluster"])
+
+
+def without_sections(text, pattern):
+    """Removes the top-level keys that match a regular expression, and keeps all other lines. It also
+    removes the marker for the end of the document, so that sections can be appended."""
+    out, inside = [], False
+    for line in text.splitlines(True):
+        if re.match(r"[^\s#-]", line):
+            inside = bool(re.match(r"[\"']?(%s)[\"']?\s*:|\.\.\.\s*$" % pattern, line))
+        if not inside or line.startswith("#"):
+            out.append(line)
+    text = "".join(out)
+    return text if text.endswith("\n") else text + "\n"
 
 
 def render_config(member, watchdog):
-    """Returns the new configuration file. The file is edited as text to keep its comments, so the
-    result is parsed again to make sure that only the intended sections have changed."""
+    """Returns the new text of each configuration file. The files are edited as text to keep their
+    comments, so the result is parsed again to make sure that only the intended sections differ."""
     def untouched(config):
-        return {key: value for key, value in config.items() if not re.fullmatch(STORES + "|watchdog|tags", str(key))}
+        others = {k: v for k, v in config.items() if not re.fullmatch(DCS_SECTIONS + "|watchdog|tags", str(k))}
+        return others, {k: v for k, v in (config.get("tags") or {}).items() if k != TAG}
 
-    try:
-        section = H["section"].replace("@FOLDER@", certificate_directory(member))
-        text = without_sections(member.text, STORES) + section
-        text = with_watchdog(text, watchdog)
-        if untouched(yaml.safe_load(text)) == untouched(member.config):
-            return text
-    except yaml.YAMLError:
-        pass
+    section = H["section"].replace("@FOLDER@", certificate_directory(member))
+    replaced = DCS_SECTIONS + "|watchdog" if watchdog else DCS_SECTIONS
+    files = collections.OrderedDict()
+    with contextlib.suppress(yaml.YAMLError):
+        for path, text in member.files.items():
+            if path == member.path:
+                text = with_watchdog(without_sections(text, replaced) + section, watchdog)
+            elif re.search(replaced + "|" + TAG, text):
+                text = with_watchdog(without_sections(text, replaced), None)
+            files[path] = text if yaml.safe_load(text) else text + "{}\n"  # Patroni rejects an empty file.
+        config = merge_files(files)
+        has_only_witnesses = {name: config[name] for name in dcs_names(config)} == yaml.safe_load(section)
+        if has_only_witnesses and untouched(config) == untouched(merge_files(member.files)):
+            return files
     stop("%s cannot be edited safely. Write its top-level keys in block style, without anchors in the sections "
-         "for the store, watchdog and tags" % member.path)
+         "for the DCS, watchdog and tags" % member.source)
 
 
-def write_certificates(member):
+def write_certificates(changes, member):
     directory = certificate_directory(member)
-    if not os.path.lexists(directory):
-        os.mkdir(directory, 0o700)
+    changes.make_directory(directory, 0o700)
     fd = os.open(directory, os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW)
     shutil.chown(fd, member.user)
     os.close(fd)
     for name, text in H["files"][member.name].items():
-        write(os.path.join(directory, name), text, 0o600, member.user)
+        changes.write(os.path.join(directory, name), text, 0o600, member.user)
 
 
-def write_config(member, text):
-    before = os.stat(member.path)
-    for path, content in ((member.path + ".before-witnesses", member.text), (member.path, text)):
-        if path == member.path or not os.path.lexists(path):
-            write(path, content, before.st_mode & 0o777, before.st_uid, before.st_gid)
-
-
-def restart_patroni(member):
-    """Restarts Patroni and waits until it has joined. Returns its state and the list of members."""
-    subprocess.run(["systemctl", "enable", "--quiet", member.unit], check=True)
-    subprocess.run(["systemctl", "restart", member.unit], check=True)
-    for _ in range(300):
-        time.sleep(1)
-        try:
-            state = query_patroni(member, "/patroni")
-            if state.get("watchdog_failed"):
-                return state, []
-            members = query_patroni(member, "/cluster")["members"]
-            query_patroni(member, "/config")  # The primary publishes it shortly after the leader key.
-        except (OSError, ValueError, KeyError):
+def write_config(changes, member, files):
+    for link, text in files.items():
+        if text == member.files[link]:
             continue
-        has_leader = any(m["role"].endswith("leader") for m in members)
-        if state.get("state") == "running" and has_leader and any(m["name"] == member.name for m in members):
-            return state, members
-    sys.exit("%s has not joined the cluster. See `journalctl -u %s`. The old configuration is %s.before-witnesses"
-             % (member.name, member.unit, member.path))
+        path = os.path.realpath(link)
+        before = os.stat(path)
+        ownership = (before.st_mode & 0o777, before.st_uid, before.st_gid)
+        if not os.path.lexists(path + ".before-witnesses"):
+            changes.write(path + ".before-witnesses", member.files[link], *ownership)
+        changes.write(path, text, *ownership)
+
+
+def is_configured(member):
+    """Reports whether the member's configuration already names the witnesses."""
+    hosts = str(setting(member.config, "etcd3", "hosts"))
+    return dcs_names(member.config) == ["etcd3"] and any(endpoint in hosts for endpoint in H["endpoints"])
+
+
+def has_primary_role(state):
+    return state.get("role") in ("master", "primary", "standby_leader")
+
+
+class Adoption:
+    """Moves one member and its vip-managers to the witnesses."""
+
+    def __init__(self, member, args):
+        self.member = member
+        self.args = args
+        self.changes = Changes()
+        self.witnesses = None  # It stays None if the script only writes files for a stopped Patroni.
+        self.keys = {}  # These are the cluster's keys at the witnesses before any change.
+        self.state = {}  # This is the response to GET /patroni before any change, if Patroni runs.
+        self.roles = []  # These are the status codes of ROLE_PATHS before any change.
+        self.virtual_ips = []
+        self.restarted_ips = []
+        self.is_restarted = False
+
+    def check(self):
+        """Stops the script with all the reasons why the member cannot be adopted."""
+        member, args = self.member, self.args
+        errors = config_errors(member) + service_errors(member, args.no_restart)
+        if member.program.pid:
+            errors += self.check_patroni()
+        if member.program.pid or member.unit:
+            errors += self.check_witnesses()
+        if not is_configured(member):
+            errors += reader_errors(member, args.ignore_reader)
+        managers, unreadable = find_vip_managers(args.ignore_reader)
+        errors += unreadable
+        for manager in managers:
+            errors += vip_manager_errors(member, manager)
+        if self.needs_responder():
+            errors += health_check_errors(member)
+        if errors:
+            stop(*errors)
+        self.virtual_ips = [VirtualIP(manager) for manager in managers]
+
+    def check_patroni(self):
+        try:
+            self.state = query_patroni(self.member, "/patroni")
+            self.roles = self.query_roles()
+        except REQUEST_ERRORS as err:
+            return ["Patroni is running, but its REST API does not respond (%s). If the API requires a client "
+                    "certificate, set ctl.certfile and ctl.keyfile" % err]
+        if self.state.get("pause") or self.args.check:
+            return []
+        return ["pause the cluster first, or PostgreSQL stops with Patroni: `patronictl -c %s pause --wait`"
+                % self.member.source]
+
+    def check_witnesses(self):
+        self.witnesses = Witnesses(self.member)
+        try:
+            self.keys = wait_for(5, self.witnesses.keys)
+        except Pending as err:
+            return ["%s. Check the network and `witnessctl status`" % err]
+        if not self.state or self.args.check:
+            return []
+        leader = self.keys["leader"].value if "leader" in self.keys else ""
+        if has_primary_role(self.state) and leader not in ("", self.member.name):
+            return ["this member runs as a primary, but the leader at the witnesses is %s. Find out which one is "
+                    "the real primary" % leader]
+        if not has_primary_role(self.state) and not leader:
+            return ["this member is a standby, and the witnesses have no leader. Run the script on the primary first"]
+        return []
+
+    def query_roles(self):
+        return [request_patroni(self.member, path)[0] for path in ROLE_PATHS]
+
+    def needs_responder(self):
+        is_serving = self.state.get("state") == "running"
+        return is_serving and self.member.unit and not self.args.allow_failed_health_checks
+
+    def write_files(self, files, watchdog):
+        member = self.member
+        write_certificates(self.changes, member)
+        write_config(self.changes, member, files)
+        if not member.unit:
+            return
+        if watchdog and watchdog.device.numbers:
+            grant_device(self.changes, member, watchdog.device)
+        variables = dcs_variables(unit_environment(member.unit))
+        if variables:
+            unset = systemctl_show("UnsetEnvironment", member.unit).split() + variables
+            self.changes.write_drop_in(member.unit, DROP_IN, "These variables name the old DCS.",
+                                       ["UnsetEnvironment=" + " ".join(unset)])
+        for vip in self.virtual_ips:
+            if vip.manager.reads_dcs:
+                write_vip_manager_drop_in(self.changes, member, vip.manager.program.unit)
+        systemctl("daemon-reload")
+
+    def copy_settings(self):
+        """Gives the witnesses the dynamic configuration before the primary arrives. It includes the
+        pause, so the witnesses do not fence a primary that returns to the old DCS in a rollback."""
+        if has_primary_role(self.state) and not is_configured(self.member):
+            self.witnesses.replace_settings(self.keys, dict(dynamic_settings(self.member), pause=True))
+
+    def check_responding(self):
+        """Returns Patroni's state if it runs and reports the same role as before."""
+        unit = self.member.unit
+        if systemctl_show("ActiveState", unit) in ("failed", "inactive"):
+            raise Failure("Patroni has exited. See `journalctl -u %s`" % unit)
+        try:
+            state = query_patroni(self.member, "/patroni")
+            roles = self.query_roles()
+        except REQUEST_ERRORS as err:
+            raise Pending("Patroni's REST API does not respond (%s). See `journalctl -u %s`" % (err, unit))
+        if state.get("watchdog_failed"):
+            raise Failure("Patroni cannot open its watchdog. Check the permissions of the device")
+        if any(before == 200 and now != 200 for before, now in zip(self.roles, roles)):
+            raise Pending("Patroni does not report its previous role. See `journalctl -u %s`" % unit)
+        return state
+
+    def check_registered(self):
+        """Returns Patroni's state and the cluster's keys if the restarted Patroni has written them."""
+        name = self.member.name
+        state = self.check_responding()
+        keys = self.witnesses.keys()
+        own = keys.get("members/" + name)
+        previous = self.keys.get("members/" + name)
+        if not own or (previous and own.lease == previous.lease):
+            raise Pending("%s has not registered at the witnesses. See `journalctl -u %s`" % (name, self.member.unit))
+        expects_running = self.state.get("state", "running") == "running"
+        if expects_running and json.loads(own.value).get("state") not in ("running", "creating replica"):
+            raise Pending("PostgreSQL is not running. See `journalctl -u %s`" % self.member.unit)
+        if "leader" not in keys or "config" not in keys:
+            raise Pending("the witnesses have no leader. See `witnessctl cluster explain %s`" % H["cluster"])
+        if has_primary_role(state) and keys["leader"].lease != own.lease:
+            raise Pending("%s is a primary, but has not acquired the leader key at the witnesses" % name)
+        return state, keys
+
+    def restart(self):
+        """Restarts Patroni and then vip-manager, and waits until each is seen to use the witnesses."""
+        unit = self.member.unit
+        if not self.member.program.pid and not is_enabled(unit):
+            systemctl("enable", unit)
+            self.changes.undo_steps.append(functools.partial(systemctl, "disable", unit))
+        self.is_restarted = True
+        systemctl("restart", unit)
+        result = wait_for(self.args.timeout, self.check_registered)
+        for vip in self.virtual_ips:
+            if vip.manager.reads_dcs and vip.manager.program.pid:
+                self.restarted_ips.append(vip)
+                vip.restart_manager()
+                wait_for(self.args.timeout, vip.check_moved)
+            wait_for(self.args.timeout, vip.check_assigned)
+        return result
+
+    def roll_back(self):
+        """Restores the files and the services, and returns a description of the result."""
+        unit = self.member.unit
+        self.changes.undo()
+        if unit:
+            systemctl("daemon-reload")
+        if not self.is_restarted:
+            return "The previous configuration was restored, and Patroni was not restarted."
+        if not self.member.program.pid:
+            systemctl("stop", unit)
+            return "The previous configuration was restored, and Patroni is stopped again."
+        with contextlib.suppress(Failure):  # A service that crashed repeatedly has hit its start limit.
+            systemctl("reset-failed", unit, *(vip.manager.program.unit for vip in self.restarted_ips))
+        systemctl("restart", unit)
+        for vip in self.restarted_ips:
+            vip.restart_manager()
+        wait_for(self.args.timeout, self.check_returned)
+        return ("The previous configuration was restored, and Patroni runs with it again. The cluster is still paused, "
+                "so there is no failover. Fix the cause and run the script again. Resume the cluster only while all "
+                "members use the same DCS.")
+
+    def check_returned(self):
+        if not self.check_responding().get("dcs_last_seen"):
+            raise Pending("Patroni has not reached its previous DCS")
+        for vip in self.virtual_ips:
+            vip.check_assigned()
+
+    def run(self, files, watchdog):
+        """Makes all changes or none. Returns Patroni's state and the keys, which are empty with --no-restart."""
+        with contextlib.ExitStack() as protections:
+            try:
+                self.protect_clients(protections)
+                self.copy_settings()
+                self.write_files(files, watchdog)
+                return self.restart() if self.member.unit else ({}, {})
+            except (Exception, KeyboardInterrupt) as err:
+                cause = str(err) or "the script was interrupted"
+            try:
+                outcome = self.roll_back()
+            except (Failure, OSError, subprocess.CalledProcessError) as err:
+                outcome = "THE ROLLBACK FAILED TOO: %s. Keep the cluster paused until Patroni runs again." % err
+        sys.exit("%s was not moved to the witnesses: %s.\n%s" % (self.member.name, cause, outcome))
+
+    def protect_clients(self, protections):
+        for vip in self.virtual_ips if self.member.unit else []:
+            vip.hold(4 * self.args.timeout + 120)  # This outlasts the waits of a failed run and its rollback.
+            protections.callback(vip.release)
+        if self.needs_responder():
+            protections.enter_context(HealthResponder(self.member))
+
+    def report(self, state, keys):
+        started = self.state.get("postmaster_start_time")
+        kept_running = started and started == state.get("postmaster_start_time")
+        members = sorted(key[len("members/"):] for key in keys if key.startswith("members/"))
+        print("%s uses the witnesses%s. Leader: %s. Members: %s." % (
+            self.member.name, ", and PostgreSQL kept running" if kept_running else "", keys["leader"].value,
+            ", ".join(members)))
+        if started and not kept_running:
+            print("Warning: PostgreSQL was restarted together with %s." % self.member.unit)
+        for vip in self.virtual_ips:
+            if vip in self.restarted_ips:
+                kept = ", and this host kept %s" % vip.manager.ip if vip.entry else ""
+                print("%s uses the witnesses%s." % (vip.manager.program.unit, kept))
+            elif vip.manager.reads_dcs:
+                print("%s is stopped. It is configured for the witnesses." % vip.manager.program.unit)
+        remaining = [name for name in H["members"] if name not in members]
+        if remaining:
+            print("Next, run the script on the hosts of: %s." % ", ".join(remaining))
+
+    def report_check(self):
+        member = self.member
+        if is_configured(member) and "members/" + member.name in self.keys:
+            print("%s is registered at the witnesses. Nothing was changed." % member.name)
+            return
+        units = [member.unit] + [vip.manager.program.unit for vip in self.virtual_ips if vip.manager.reads_dcs]
+        print("%s passed the checks. Nothing was changed. The script will edit %s and restart %s."
+              % (member.name, member.source, " and ".join(units) or "no service"))
 
 
 def is_true(value):
@@ -237,60 +537,78 @@ def missing_settings(member, settings):
     return missing
 
 
-def enable_settings(member):
-    missing = missing_settings(member, dynamic_settings(member))
+def enable_settings(member, witnesses, keys):
+    """Turns on the missing settings at the witnesses. With --no-restart, it prints the command."""
+    settings = json.loads(keys["config"].value) if keys else dynamic_settings(member)
+    missing = missing_settings(member, settings)
     if not missing:
         return
-    command = ["patronictl", "-c", member.path, "edit-config", "--force", "--quiet"]
-    for name in missing:
-        command += ["-s", name + "=true"]
+    command = "patronictl -c %s edit-config --force --quiet" % member.source
+    command += "".join(" -s %s=true" % name for name in missing)
     if not member.unit:
-        print("When Patroni is running, run: %s" % " ".join(command))
+        print("When Patroni is running, run: %s" % command)
         return
-    command[0] = shutil.which("patronictl") or os.path.join(os.path.dirname(sys.executable), "patronictl")
+
+    def update():
+        current = witnesses.keys()
+        updated = json.loads(current["config"].value)
+        for name in missing:
+            section, _, key = name.rpartition(".")
+            merge(updated, {section: {key: True}} if section else {key: True})
+        witnesses.replace_settings(current, updated)
+
     try:
-        subprocess.run(command, stdin=subprocess.DEVNULL, stdout=subprocess.DEVNULL, check=True)
-    except (OSError, subprocess.CalledProcessError):
-        sys.exit("%s uses the witnesses, but Patroni's settings are incomplete. Run: %s"
-                 % (member.name, " ".join(command)))
+        wait_for(15, update)
+    except Pending as err:
+        sys.exit("%s uses the witnesses, but Patroni's settings are incomplete: %s. Run: %s"
+                 % (member.name, err, command))
     print("Turned on for the cluster: %s." % ", ".join(missing))
 
 
 def parse_arguments():
-    parser = argparse.ArgumentParser(prog="python3 %s.py" % H["scope"], description=__doc__,
+    parser = argparse.ArgumentParser(prog="python3 %s.py" % H["cluster"], description=__doc__,
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("files", nargs="*", metavar="FILE", help="Patroni's configuration (default: /etc/patroni/*.yml)")
-    parser.add_argument("--no-restart", action="store_true", help="only write the files, for hosts without systemd")
-    parser.add_argument("--user", default="postgres", help="with --no-restart, Patroni's user (default: postgres)")
+    add = parser.add_argument
+    add("files", nargs="*", metavar="PATH", help="Patroni's configuration file or directory (default: detected)")
+    add("--check", action="store_true", help="only check whether this host can be moved; needs no pause")
+    add("--no-restart", action="store_true", help="only write the files, for hosts without systemd")
+    add("--user", default="postgres", help="with --no-restart, the user of a stopped Patroni (default: postgres)")
+    add("--ignore-reader", action="append", default=[], metavar="NAME",
+        help="continue although this program or address reads the old DCS; can be repeated")
+    add("--allow-failed-health-checks", action="store_true",
+        help="do not answer the health checks of load balancers while Patroni restarts")
+    add("--timeout", type=int, default=90, metavar="SECONDS",
+        help="how long to wait for each restarted service before rolling back (default: 90)")
     return parser.parse_args()
 
 
 def main():
-    member = find_member(parse_arguments())
-    started = require_paused(member)
-    watchdog = choose_watchdog(member)
-    text = render_config(member, watchdog)
+    args = parse_arguments()
+    try:
+        member = find_member(args)
+        adoption = Adoption(member, args)
+        adoption.check()
+        # Patroni may have its watchdog open until it is paused, so --check cannot test the device.
+        watchdog = None if args.check else choose_watchdog(member)
+        files = render_config(member, watchdog)
+    except (Failure, OSError) as err:
+        stop(str(err))
+    if args.check:
+        adoption.report_check()
+        return
 
-    write_certificates(member)
-    if watchdog and watchdog.device.numbers and member.unit:
-        grant_device(member, watchdog.device)
-    write_config(member, text)
+    signal.signal(signal.SIGHUP, signal.SIG_IGN)  # A broken SSH connection must not leave the work half done.
+    signal.signal(signal.SIGTERM, signal.default_int_handler)
+    state, keys = adoption.run(files, watchdog)
     if member.unit:
-        state, members = restart_patroni(member)
-        if state.get("watchdog_failed"):
-            write_config(member, render_config(member, None))
-            subprocess.run(["systemctl", "restart", member.unit], check=True)
-            sys.exit("%s: Patroni cannot open its watchdog, so the previous watchdog settings were restored. "
-                     "Check the permissions of the device and `journalctl -u %s`." % (member.name, member.unit))
-        ran_on = ", and PostgreSQL kept running" if started and started == state.get("postmaster_start_time") else ""
-        print("%s uses the witnesses%s. Members: %s."
-              % (member.name, ran_on, ", ".join("%s (%s)" % (m["name"], m["role"]) for m in members)))
+        adoption.report(state, keys)
     else:
-        print("%s is configured for the witnesses. Restart Patroni now." % member.name)
+        print("%s is configured for the witnesses. Restart Patroni now, and confirm the result with "
+              "`witnessctl cluster show %s`." % (member.name, H["cluster"]))
     if watchdog:
         print("The watchdog is verified and required: %s (%s), timeout %d s."
               % (watchdog.device.path, watchdog.device.identity, watchdog.timeout))
-    enable_settings(member)
+    enable_settings(member, adoption.witnesses, keys)
 
 
 if __name__ == "__main__":

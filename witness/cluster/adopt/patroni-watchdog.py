@@ -264,23 +264,19 @@ def verify_watchdog(member, settings, needed):
     return Watchdog(section, device, timeout)
 
 
-def grant_device(member, device):
+def grant_device(changes, member, device):
     """Makes systemd load the driver and give the device to Patroni's user at every start."""
-    lines = ["# Written by `witnessctl cluster adopt`. Patroni cannot become primary without its watchdog.", "[Service]"]
-    for module in device.modules:
-        # Unlike modules-load.d, modprobe also loads a driver that the distribution has blacklisted.
-        lines.append("ExecStartPre=-+%s %s" % (shutil.which("modprobe") or "/sbin/modprobe", module))
+    # Unlike modules-load.d, modprobe also loads a driver that the distribution has blacklisted.
+    lines = ["ExecStartPre=-+%s %s" % (shutil.which("modprobe") or "/sbin/modprobe", m) for m in device.modules]
     lines.append("ExecStartPre=-+%s %s %s" % (shutil.which("chown"), member.user, device.path))
-    directory = "/etc/systemd/system/%s.service.d" % member.unit
-    os.makedirs(directory, exist_ok=True)
-    write(os.path.join(directory, "quorate-watchdog.conf"), "\n".join(lines) + "\n", 0o644, 0, 0)
-    subprocess.run(["systemctl", "daemon-reload"], check=True)
+    purpose = "Patroni cannot become primary without its watchdog."
+    changes.write_drop_in(member.unit, "quorate-watchdog.conf", purpose, lines)
 
 
 def with_watchdog(text, watchdog):
     """Returns the configuration with the verified watchdog and its tag. Without a watchdog it only
     removes the tag. The tag is a YAML alias, so it follows every later edit of the section."""
-    tags = dict(yaml.safe_load(text).get("tags") or {})
+    tags = dict((yaml.safe_load(text) or {}).get("tags") or {})
     if watchdog is None and TAG not in tags:
         return text
     tags.pop(TAG, None)

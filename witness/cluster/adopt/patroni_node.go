@@ -4,14 +4,24 @@ import (
 	_ "embed"
 	"encoding/json"
 	"net"
+	"strconv"
 	"strings"
 )
 
 //go:embed patroni-node.py
 var patroniScript string
 
-//go:embed patroni-watchdog.py
-var watchdogScript string
+// These parts are inserted into patroniScript.
+var (
+	//go:embed patroni-find.py
+	findScript string
+	//go:embed patroni-readers.py
+	readersScript string
+	//go:embed patroni-health.py
+	healthScript string
+	//go:embed patroni-watchdog.py
+	watchdogScript string
+)
 
 // Store is the witnesses as the store of one Patroni cluster.
 type Store struct {
@@ -24,16 +34,25 @@ type Store struct {
 // Credential is a client certificate and its private key, in PEM.
 type Credential struct{ Certificate, Key string }
 
+// endpoints returns the host and port of each witness's etcd API.
+func (s *Store) endpoints() []string {
+	var endpoints []string
+	for _, address := range s.Addresses {
+		endpoints = append(endpoints, net.JoinHostPort(address, "2379"))
+	}
+	return endpoints
+}
+
 // section returns the part of Patroni's configuration that names the witnesses.
 //
 // It leaves use_proxies off, so that Patroni discovers new witnesses and can start with any of them.
 // The witnesses themselves keep a standby away from the witness at its primary's site.
 func (s *Store) section() string {
-	var addresses []string
-	for _, address := range s.Addresses {
-		addresses = append(addresses, net.JoinHostPort(address, "2379"))
+	hosts := strings.Join(s.endpoints(), ",")
+	if strings.HasPrefix(hosts, "[") { // YAML would read an IPv6 address as the start of a list.
+		hosts = strconv.Quote(hosts)
 	}
-	return "etcd3:\n  hosts: " + strings.Join(addresses, ",") + "\n" + `  protocol: https
+	return "etcd3:\n  hosts: " + hosts + "\n" + `  protocol: https
   cacert: @FOLDER@/ca.pem
   cert: @FOLDER@/patroni.pem
   key: @FOLDER@/patroni.key
@@ -43,14 +62,23 @@ func (s *Store) section() string {
 // PatroniScript returns the program that each host of an adopted cluster runs once. It
 // is in Python, since Patroni is.
 func (c *Cluster) PatroniScript(s *Store) ([]byte, error) {
+	spec := &c.Config.Clusters[0]
 	files := map[string]map[string]string{}
-	for _, m := range c.Config.Clusters[0].Members {
+	var members, addresses []string
+	for _, m := range spec.Members {
+		members = append(members, m.Name)
+		addresses = append(addresses, c.Host(m.Host).Addresses...)
 		own := s.Credentials[m.Name]
 		files[m.Name] = map[string]string{"ca.pem": s.Authority, "patroni.pem": own.Certificate, "patroni.key": own.Key}
 	}
 	raw, err := json.Marshal(map[string]any{
-		"scope":         c.Config.Clusters[0].Scope,
-		"members":       c.APIs,
+		"cluster":       spec.Name,
+		"scope":         c.patroniScope,
+		"prefix":        spec.Prefix(),
+		"members":       members,
+		"addresses":     addresses,
+		"witnesses":     s.Addresses,
+		"endpoints":     s.endpoints(),
 		"section":       s.section(),
 		"files":         files,
 		"site_failover": c.SiteFailover,
@@ -60,5 +88,6 @@ func (c *Cluster) PatroniScript(s *Store) ([]byte, error) {
 		return nil, err
 	}
 	quoted, err := json.Marshal(string(raw)) // a JSON string is one of Python, too
-	return []byte(strings.NewReplacer("@HANDOUT@", string(quoted), "@WATCHDOG@", watchdogScript).Replace(patroniScript)), err
+	parts := strings.Join([]string{findScript, readersScript, healthScript, watchdogScript}, "\n\n")
+	return []byte(strings.NewReplacer("@HANDOUT@", string(quoted), "@PARTS@", parts).Replace(patroniScript)), err
 }

@@ -144,19 +144,37 @@ func TestPatroniScriptFollowsNoLink(t *testing.T) {
 	must.Equal(t, string(must.Read(t, h.path("ca.pem"))), "new", "the written file")
 }
 
-// Environment variables override Patroni's file, so a store that they name would stay in use.
-func TestPatroniScriptSeesTheEnvironment(t *testing.T) {
-	h := newScriptHost(t, FailoverSync, "")
-	file := h.path("patroni.env")
-	must.Write(t, file, "PATRONI_NAME=pg1\n# PATRONI_RAFT_SELF_ADDR=x\nexport PATRONI_ETCD3_HOSTS='10.0.0.1:2379'\n")
-	for _, c := range []struct{ environment, files, want string }{
-		{"", "", "[]"},
-		{"LANG=C PATRONI_SCOPE=demo", "/nowhere/patroni.env (ignore_errors=yes)", "[]"},
-		{"LANG=C PATRONI_CONSUL_HOST=c1", file + " (ignore_errors=no)", "['PATRONI_CONSUL_HOST in the unit', 'PATRONI_ETCD3_HOSTS in " + file + "']"},
-	} {
-		got, err := h.python("-c", "import demo, sys; print(demo.overriding(*sys.argv[1:]))", c.environment, c.files)
-		if err != nil || got != c.want {
-			t.Errorf("%q, %q: %s, want %s (%v)", c.environment, c.files, got, c.want, err)
-		}
+// Patroni merges the files of a directory, so a DCS section in any of them would stay in use.
+func TestPatroniScriptEditsADirectory(t *testing.T) {
+	h := newScriptHost(t, FailoverWatchdog, "")
+	h.readPipe()
+	must.NoError(t, os.Mkdir(h.path("conf.d"), 0o755))
+	must.NoError(t, os.Symlink(h.path("config.yml"), h.path("conf.d/10-member.yml")))
+	must.Write(t, h.path("conf.d/20-dcs.yaml"), "---\nconsul: {host: c1}\ntags: {nosync: true}\n...\n")
+	must.Write(t, h.path("conf.d/30-watchdog.yml"), "watchdog: {mode: off, driver: testing, device: "+h.path("pipe")+"}\n")
+	if out, err := h.python("demo.py", "--no-restart", "--user", "root", "conf.d"); err != nil {
+		t.Fatalf("%v\n%s", err, out)
 	}
+	const readAsPatroni = `from patroni.config import Config
+c = Config("conf.d")
+print([key for key in ("consul", "etcd", "etcd3") if c.get(key)], c["watchdog"]["mode"], sorted(c["tags"]))`
+	patroni := exec.CommandContext(t.Context(), "/usr/bin/python3", "-c", readAsPatroni)
+	patroni.Dir = h.dir
+	out, _ := patroni.CombinedOutput()
+	must.Equal(t, string(out), "['etcd3'] required ['nosync', 'quorate_watchdog']\n", "Patroni's view")
+	must.Equal(t, must.Get(os.Readlink(h.path("conf.d/10-member.yml")))(t), h.path("config.yml"), "the link")
+}
+
+func TestPatroniScriptReportsAllUnsupportedSettings(t *testing.T) {
+	h := newScriptHost(t, FailoverSync,
+		"namespace: /db\ncitus: {group: 0, database: c}\nconsul: {register_service: true}\nkubernetes: {}\n")
+	before := string(must.Read(t, h.path("config.yml")))
+	out, err := h.run()
+	if err == nil {
+		t.Error("the script succeeded")
+	}
+	for _, want := range []string{"nothing was changed", "--namespace /db", "Citus", "Consul service", "Kubernetes"} {
+		must.Contain(t, out, want)
+	}
+	must.Equal(t, string(must.Read(t, h.path("config.yml"))), before, "the file after a refusal")
 }

@@ -40,8 +40,8 @@ def verify(name, ttl=20):
     return watchdog
 
 
-define_patroni()
 member = demo.find_member(argparse.Namespace(files=[], no_restart=False))
+define_patroni()
 verify("no device")
 shell("modprobe softdog")
 verify("softdog")
@@ -50,7 +50,8 @@ shell("rmmod softdog")
 # A test that left the watchdog running would reset the VM within five seconds.
 shell("modprobe i6300esb heartbeat=5")
 verify("timeout too long", 5000)
-demo.grant_device(member, verify("hardware").device)
+demo.grant_device(demo.Changes(), member, verify("hardware").device)
+shell("systemctl daemon-reload")
 time.sleep(7)
 report("after the test", demo.read_attribute("/sys/class/watchdog/watchdog0/state"))
 shell("rmmod i6300esb")
@@ -62,7 +63,7 @@ with open("/dev/watchdog0", "wb", buffering=0) as device:
 set_systemd_watchdog(600)
 verify("systemd")
 set_systemd_watchdog(0)
-write("/etc/patroni/other.yml", member.text.replace("scope: demo", "scope: other"))
+write("/etc/patroni/other.yml", member.files[member.path].replace("scope: demo", "scope: other"))
 verify("second Patroni")
 os.remove("/etc/patroni/other.yml")
 shell("rmmod i6300esb")

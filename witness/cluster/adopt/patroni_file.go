@@ -1,0 +1,207 @@
+package adopt
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// Source is a configuration file that was read.
+type Source struct {
+	Name string // Name identifies the file in errors.
+	Data []byte
+}
+
+// patroniFile is the part of a member's configuration that describes the cluster.
+type patroniFile struct {
+	Scope      string `yaml:"scope"`
+	Namespace  string `yaml:"namespace"`
+	Name       string `yaml:"name"`
+	PostgreSQL struct {
+		Name           string `yaml:"name"`
+		Listen         string `yaml:"listen"`
+		ConnectAddress string `yaml:"connect_address"`
+	} `yaml:"postgresql"`
+	Citus struct {
+		Group *int `yaml:"group"`
+	} `yaml:"citus"`
+	Bootstrap struct {
+		DCS yaml.Node `yaml:"dcs"`
+	} `yaml:"bootstrap"`
+	Watchdog watchdogSection `yaml:"watchdog"`
+}
+
+const environmentAdvice = "If PATRONI_* variables set it, pass the URL of Patroni's REST API instead of files"
+
+func (p *patroniFile) memberName() string { return cmp.Or(p.Name, p.PostgreSQL.Name) }
+
+func (p *patroniFile) location() keyLocation {
+	location := keyLocation{namespace: p.Namespace, scope: p.Scope}
+	if p.Citus.Group != nil {
+		location.citusGroup = strconv.Itoa(*p.Citus.Group)
+	}
+	return location
+}
+
+// node returns the member that a file configures, or all errors of the file.
+func (p *patroniFile) node() (node, []error) {
+	var errs []error
+	if p.Scope == "" {
+		errs = append(errs, errors.New("scope is missing. "+environmentAdvice))
+	}
+	if p.memberName() == "" {
+		errs = append(errs, errors.New("name is missing. "+environmentAdvice))
+	}
+	host, port, err := p.address()
+	if err != nil {
+		errs = append(errs, err)
+	}
+	return node{name: p.memberName(), host: host, port: port, watchdog: p.Watchdog}, errs
+}
+
+// address returns where other hosts reach PostgreSQL. Without connect_address, Patroni publishes
+// the first address in listen.
+func (p *patroniFile) address() (string, uint16, error) {
+	text := cmp.Or(p.PostgreSQL.ConnectAddress, p.PostgreSQL.Listen)
+	hosts, port := text, "5432"
+	if i := strings.LastIndex(text, ":"); i > strings.LastIndex(text, "]") {
+		hosts, port = text[:i], text[i+1:]
+	}
+	number, err := strconv.ParseUint(port, 10, 16)
+	if err != nil {
+		return "", 0, fmt.Errorf("the PostgreSQL address %q has an invalid port", text)
+	}
+	host, _, _ := strings.Cut(hosts, ",")
+	host = strings.Trim(host, " []")
+	if strings.Trim(host, "*") == "" || net.ParseIP(host).IsUnspecified() {
+		return "", 0, errors.New("postgresql.connect_address is missing. " + environmentAdvice)
+	}
+	return host, standard(number), nil
+}
+
+// PatroniFiles reads the configuration of one cluster from one source for each member. It reports
+// all errors at once. Host names are left in the addresses for the caller to resolve.
+func PatroniFiles(files []Source) (*Cluster, error) { return PatroniFilesInNamespace(files, "") }
+
+// PatroniFilesInNamespace is like PatroniFiles, but a namespace that is not empty overrides the
+// files, as PATRONI_NAMESPACE does.
+func PatroniFilesInNamespace(files []Source, namespace string) (*Cluster, error) {
+	if len(files) == 0 {
+		return nil, errors.New("no Patroni configuration was found: the files must end in .yml or .yaml")
+	}
+	var nodes []node
+	var errs []error
+	var location keyLocation
+	config := defaultDynamicConfig()
+	for _, f := range files {
+		var p patroniFile
+		if err := unmarshalPatroni(f.Data, &p); err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", f.Name, err))
+			continue
+		}
+		p.Namespace = cmp.Or(namespace, p.Namespace)
+		n, fileErrs := p.node()
+		if location.scope == "" {
+			location = p.location()
+		}
+		if p.Scope != "" && p.location().path() != location.path() {
+			fileErrs = append(fileErrs, fmt.Errorf("this member belongs to /%s, and the first one to /%s. "+
+				"Adopt one cluster at a time", p.location().path(), location.path()))
+		}
+		for _, err := range fileErrs {
+			errs = append(errs, fmt.Errorf("%s: %w", f.Name, err))
+		}
+		nodes = append(nodes, n)
+		_ = p.Bootstrap.DCS.Decode(&config) // A value of an unexpected type keeps its default.
+	}
+	if err := errors.Join(errs...); err != nil {
+		return nil, err
+	}
+	return newPatroniCluster(location, nodes, &config)
+}
+
+// PatroniDirectory returns one source for each member in the files of a directory, which must be in
+// alphabetical order. If every file configures a different member, the files are returned as they
+// are. Otherwise they are merged, as Patroni does when it is started with a directory.
+func PatroniDirectory(name string, files []Source) ([]Source, error) {
+	merged := map[string]any{}
+	members := map[string]bool{}
+	for _, f := range files {
+		var p patroniFile
+		var settings map[string]any
+		if err := cmp.Or(unmarshalPatroni(f.Data, &p), unmarshalPatroni(f.Data, &settings)); err != nil {
+			return nil, fmt.Errorf("%s: %w", f.Name, err)
+		}
+		if p.Scope != "" && p.memberName() != "" {
+			members[p.Scope+"/"+p.memberName()] = true
+		}
+		mergeSettings(merged, settings)
+	}
+	if len(members) == len(files) {
+		return files, nil
+	}
+	if len(members) > 1 {
+		return nil, fmt.Errorf("%s contains the files of several members and other files. "+
+			"Pass one file or directory for each member", name)
+	}
+	data, err := yaml.Marshal(merged)
+	return []Source{{Name: name, Data: data}}, err
+}
+
+// mergeSettings merges mappings recursively. A null value removes its key.
+func mergeSettings(settings, patch map[string]any) {
+	for key, value := range patch {
+		section, isSection := settings[key].(map[string]any)
+		sectionPatch, isPatch := value.(map[string]any)
+		switch {
+		case value == nil:
+			delete(settings, key)
+		case isSection && isPatch:
+			mergeSettings(section, sectionPatch)
+		default:
+			settings[key] = value
+		}
+	}
+}
+
+// unmarshalPatroni decodes YAML as Patroni's parser does, which accepts a repeated key and uses the
+// last value. Files that are generated from templates often repeat keys.
+func unmarshalPatroni(data []byte, out any) error {
+	var document yaml.Node
+	if err := yaml.Unmarshal(data, &document); err != nil {
+		return err
+	}
+	removeRepeatedKeys(&document)
+	return document.Decode(out)
+}
+
+func removeRepeatedKeys(n *yaml.Node) {
+	for _, child := range n.Content {
+		removeRepeatedKeys(child)
+	}
+	if n.Kind != yaml.MappingNode {
+		return
+	}
+	last := map[string]int{}
+	for i := 0; i < len(n.Content); i += 2 {
+		last[n.Content[i].Value] = i
+	}
+	var kept []*yaml.Node
+	for i := 0; i < len(n.Content); i += 2 {
+		if last[n.Content[i].Value] == i {
+			kept = append(kept, n.Content[i], n.Content[i+1])
+		}
+	}
+	n.Content = kept
+}
+
+func isIP(text string) bool {
+	_, err := netip.ParseAddr(text)
+	return err == nil
+}
