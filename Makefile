@@ -68,7 +68,7 @@ run: ## the same trio, left running, with commands to play with
 	@GO=$(GO) cmd/witnessd/demo/build.sh $(BIN)
 	$(BIN)/witnessd demo --stay
 
-integration: ## real peers in network namespaces; RUN=patroni|disasters|etcd|pacemaker|fencing|dns|trust|api|neighbours|moving|pairs|recovery|alerts|page|peers|sample|all (root)
+integration: ## real peers in network namespaces; RUN=patroni|disasters|etcd|pacemaker|fencing|dns|trust|api|neighbours|moving|stacks|pairs|recovery|alerts|page|peers|sample|all (root)
 	test/integration.sh $(RUN)
 
 bench: ## us and the peer in one run; AGAINST=rev: another commit is the peer; SHORT=1; results in out/bench.jsonl (root)

@@ -18,6 +18,9 @@ packages="
 	${QUORATE_PACKAGES:-}
 "
 grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-sentinel" # Debian 12 has no Valkey
+vip_manager=vip-manager2
+! grep -q '^12\.' /etc/debian_version || vip_manager=vip-manager
+packages="$packages $vip_manager"
 [ "${1:-all}" = peers ] || packages="$packages
 	fence-agents python3-requests python3-pexpect python3-pycurl
 	snmpd snmp openipmi ipmitool
@@ -31,6 +34,27 @@ grep -q '^12\.' /etc/debian_version || packages="$packages valkey-server valkey-
 "
 # Who has Node.js from elsewhere keeps it: Debian's packages would conflict with it.
 [ "${1:-all}" = peers ] || command -v npm >/dev/null || packages="$packages nodejs npm"
+
+# The vip-manager of Debian 12 supports only the etcd v2 API. The package of Debian 13 is unpacked alongside it, with
+# package lists of its own, so that this machine's apt sources do not change.
+vip_manager2=/usr/local/lib/quorate-test/vip-manager2
+unpack_vip_manager2() (
+	work=$(mktemp -d)
+	trap 'rm -rf "$work"' EXIT
+	cd "$work"
+	mkdir -p lists/partial cache "$vip_manager2"
+	# shellcheck disable=SC2016 # apt expands the field
+	mirror=$(apt-get indextargets --no-release-info --format '$(REPO_URI)' 'Release: bookworm' | grep '/debian/$' | head -n 1)
+	echo "deb $mirror trixie main" >sources.list
+	set -- -qq -o Dir::Etc::sourcelist="$work/sources.list" -o Dir::Etc::sourceparts=- -o Dir::State::lists="$work/lists" \
+		-o Dir::Cache="$work/cache" -o APT::Sandbox::User=root
+	apt-get "$@" update
+	apt-get "$@" download vip-manager2
+	dpkg -x vip-manager2_*.deb "$vip_manager2"
+)
+if [ "${1:-all}" != peers ] && [ "$(id -u)" -eq 0 ] && [ $vip_manager = vip-manager ]; then
+	[ -x "$vip_manager2/usr/bin/vip-manager" ] || unpack_vip_manager2
+fi
 
 missing=""
 for p in $packages; do
@@ -88,11 +112,14 @@ if [ -d /run/systemd/system ]; then
 		*" $unit"*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
 	done
-	for unit in pgbouncer keepalived nscd mariadb redis-server redis-sentinel valkey-server valkey-sentinel prometheus prometheus-alertmanager; do
+	for unit in vip-manager pgbouncer keepalived nscd mariadb redis-server redis-sentinel valkey-server valkey-sentinel prometheus prometheus-alertmanager; do
 		case " $missing " in
 		*" $unit "*) systemctl disable --now "$unit" >/dev/null 2>&1 || true ;;
 		esac
 	done
+	case " $missing " in
+	*" vip-manager2 "*) systemctl disable --now vip-manager >/dev/null 2>&1 || true ;;
+	esac
 	case " $missing " in
 	*" bind9 "*) systemctl disable --now named >/dev/null 2>&1 || true ;;
 	esac

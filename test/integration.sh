@@ -58,6 +58,7 @@ api) found=./test/api && export QUORATE_API=full GOFLAGS="${GOFLAGS:-} -v" ;;
 pairs) found=$(packages test/pairs witness/cluster/lease) && export QUORATE_PAIRS=${QUORATE_PAIRS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_RECOVERY=${QUORATE_RECOVERY:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 alerts) found=$(packages test/alerts witness/alert) && export QUORATE_ALERTS=${QUORATE_ALERTS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
+stacks) found=./test/stacks && export QUORATE_STACKS="${QUORATE_STACKS:-full}" GOFLAGS="${GOFLAGS:-} -v" ;;
 page) found=./test/page && export QUORATE_PAGE=${QUORATE_PAGE:-full} GOFLAGS="${GOFLAGS:-} -v" ;;
 disasters)
 	found=$(packages test/disasters)
@@ -84,7 +85,7 @@ parts() {
 		case $1$package in
 		sid./test/patroni) rank=1 ;;
 		sid./test/pacemaker) rank=2 ;;
-		*/test/moving) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
+		*/test/moving | */test/stacks) rank=3 ;; # before those that compute: Patroni's suite begins with the case that compares times
 		*/test/image | */test/trust | */test/api) rank=4 ;;
 		*/test/patroni | */test/fencing | here./test/pairs/mariadb | here./test/pairs/valkey) rank=5 ;;
 		*/test/* | */pid1 | */etcdapi) rank=6 ;;

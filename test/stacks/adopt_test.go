@@ -1,0 +1,172 @@
+//go:build integration
+
+package stacks
+
+import (
+	"cmp"
+	"context"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+)
+
+// startAllClients starts a client on each path to the primary.
+func (s *stack) startAllClients(t *testing.T) []*client {
+	return []*client{
+		s.startEntryClient(t),
+		s.startClient(t, "{PROXY}:6432", "shop"),
+		s.startClient(t, "{VIP}:5432", "postgres"),
+	}
+}
+
+// watchVirtualIP returns a function that fails the test if the host has been without the virtual IP
+// at any moment. It follows the kernel's events, because polling would miss a short gap.
+func (s *stack) watchVirtualIP(t *testing.T, m *member) (check func()) {
+	monitor := m.Spawn(t, lab.Command{Name: "addresses", Argv: []string{"ip", "-o", "monitor", "address"}})
+	sync := func(marker string) {
+		lab.Wait(t, lab.Bound, "the address monitor", func(ctx context.Context) error {
+			_, err := m.Try(ctx, "ip", "address", "replace", marker, "dev", "lo")
+			return cmp.Or(err, lab.Has(monitor.Output(), marker))
+		})
+	}
+	sync("127.0.0.2/32")
+	initial := m.Run(t, "ip", "-o", "address")
+	return func() {
+		sync("127.0.0.3/32")
+		assigned := map[string]bool{}
+		for line := range strings.Lines(initial + monitor.Output()) {
+			// A line is "[Deleted] INDEX: INTERFACE inet ADDRESS/LENGTH ...".
+			event, isDeleted := strings.CutPrefix(line, "Deleted ")
+			fields := strings.Fields(event)
+			if len(fields) < 4 || !strings.HasPrefix(fields[3], virtualIP+"/") {
+				continue
+			}
+			assigned[fields[1]+fields[3]] = true
+			if isDeleted {
+				delete(assigned, fields[1]+fields[3])
+			}
+			if len(assigned) == 0 {
+				t.Errorf("%s was without the virtual IP:\n%s", m.Name(), monitor.Output())
+				return
+			}
+		}
+		addresses := m.Run(t, "ip", "-o", "address")
+		must.Equal(t, strings.Count(addresses, " "+virtualIP+"/"), 1, "as the number of virtual IPs in", addresses)
+	}
+}
+
+// adoptUnderLoad moves the cluster to the witnesses, and requires that no client notices.
+func (s *stack) adoptUnderLoad(t *testing.T) {
+	primary := s.members[0]
+	clients := s.startAllClients(t)
+	checkVirtualIP := s.watchVirtualIP(t, primary)
+	s.configure(t)
+	for _, m := range s.members {
+		s.runScript(t, m, "--check", 0, m.name+" passed the checks", "restart "+s.layout.patroni+".service")
+	}
+	s.setPaused(t, true)
+	s.moveMembers(t)
+
+	// A program that still depended on etcd would react to this as it does when the keys expire.
+	s.etcd.Run(t, "env", "ETCDCTL_API=3", "etcdctl", "--endpoints", etcdIP+":2379", "del", "--prefix", "/")
+	lab.Wait(t, lab.Bound, "all clients to leave etcd", func(ctx context.Context) error {
+		out, err := s.etcd.Try(ctx, "ss", "-Htn", "state", "established", "not", "dst", etcdIP)
+		return cmp.Or(err, lab.Unless(out == "", out))
+	})
+	for _, c := range clients {
+		c.requireNoErrors(t, "the adoption")
+	}
+	checkVirtualIP()
+	s.requireNoLoss(t, primary, clients...)
+}
+
+// snapshot returns a listing with checksums of everything that the script may change on a host.
+func snapshot(t *testing.T, m *member) string {
+	const paths = "/etc/patroni /etc/systemd/system"
+	return shell(t, m.Host, "find "+paths+" -printf '%p %u %m\n' | sort; find "+paths+" -type f | sort | xargs cksum")
+}
+
+// TestAdoptionFailures checks that a script that cannot finish leaves the host as it found it, and
+// that the clients notice nothing.
+func TestAdoptionFailures(t *testing.T) {
+	s := newStack(t, autobase)
+	primary := s.members[0]
+	clients := s.startAllClients(t)
+	checkVirtualIP := s.watchVirtualIP(t, primary)
+	s.configure(t)
+	fails := func(t *testing.T, m *member, args string, want ...string) {
+		t.Helper()
+		before := snapshot(t, m)
+		s.runScript(t, m, args, 1, want...)
+		must.Equal(t, snapshot(t, m), before, "as the files after the failure")
+	}
+	dropIn := func(t *testing.T, unit, setting string) {
+		path := "/etc/systemd/system/" + unit + ".service.d/test.conf"
+		lab.Write(t, primary.Root(), path, "[Service]\n"+setting+"\n")
+		shell(t, primary.Host, "systemctl daemon-reload")
+		t.Cleanup(func() { s.undo(t, primary, "rm "+path+"; systemctl daemon-reload") })
+	}
+	block := func(t *testing.T, match string) {
+		shell(t, primary.Host, "nft 'table ip test { chain out { type filter hook output priority 0; "+match+
+			" ip daddr != "+etcdIP+" tcp dport 2379 reject with tcp reset; }; }'")
+		t.Cleanup(func() { s.undo(t, primary, "nft delete table ip test") })
+	}
+
+	t.Run("all obstacles are reported at once", func(t *testing.T) {
+		dropIn(t, "patroni", "KillMode=mixed")
+		block(t, "")
+		watcher := primary.Spawn(t, lab.Command{
+			Dir: "/", Argv: []string{"etcdctl", "--endpoints", etcdIP + ":2379", "watch", "/service/shop/leader"},
+		})
+		defer watcher.Kill()
+		sockets := func(ctx context.Context) (string, error) { return primary.Try(ctx, "ss", "-tp") }
+		lab.WaitText(t, lab.Bound, sockets, "etcdctl")
+		lab.Write(t, primary.Root(), "etc/systemd/system/templates.service",
+			"[Service]\nExecStart=/opt/confd -watch\n[Install]\nWantedBy=multi-user.target\n")
+		shell(t, primary.Host, "systemctl enable templates")
+		defer shell(t, primary.Host, "systemctl disable templates")
+		fails(t, primary, "", "nothing was changed", "pause the cluster first", "KillMode=process",
+			"no witness accepts requests", "--ignore-reader etcdctl", "confd (templates.service)")
+	})
+	s.setPaused(t, true)
+	t.Run("a standby does not go first", func(t *testing.T) {
+		fails(t, s.members[1], "", "nothing was changed", "on the primary first")
+	})
+	t.Run("vip-manager 1 is refused", func(t *testing.T) {
+		if vipManager() == "/usr/bin/vip-manager" {
+			t.Skip("only Debian 12 has both versions of vip-manager")
+		}
+		dropIn(t, "vip-manager", "ExecStart=\nExecStart=/usr/bin/vip-manager --config=/etc/patroni/vip-manager.yml")
+		fails(t, primary, "", "nothing was changed", "would remove the virtual IP "+virtualIP, "etcd v2")
+	})
+	t.Run("Patroni cannot reach the witnesses", func(t *testing.T) {
+		block(t, "meta skuid postgres")
+		fails(t, primary, "--timeout 30", "was not moved", "Patroni runs with it again")
+	})
+	t.Run("vip-manager fails after Patroni has moved", func(t *testing.T) {
+		dropIn(t, "vip-manager", "ExecStartPre=/usr/bin/test ! -e /etc/patroni/witnesses-shop")
+		fails(t, primary, "", "was not moved", "vip-manager.service", "Patroni runs with it again")
+		leader := s.etcd.Run(t, "etcdctl", "--endpoints", etcdIP+":2379", "get", "/service/shop/leader")
+		must.Contain(t, leader, primary.name)
+	})
+
+	// The script succeeds after the rollbacks, and a second run renews the certificates.
+	s.moveMembers(t)
+	s.configure(t)
+	s.setPaused(t, true)
+	s.moveMembers(t)
+	for _, c := range clients {
+		c.requireNoErrors(t, "the failed and repeated adoptions")
+	}
+	checkVirtualIP()
+	s.requireNoLoss(t, primary, clients...)
+}
+
+// undo runs a command in the cleanup of a test, when its context is already canceled.
+func (s *stack) undo(t *testing.T, m *member, line string) {
+	if out, err := tryShell(context.WithoutCancel(t.Context()), m.Host, line, ""); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}

@@ -1,0 +1,313 @@
+//go:build integration
+
+package stacks
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+)
+
+const (
+	virtualIP = "10.0.5.100"
+	etcdIP    = "10.0.6.11"
+	proxyIP   = "10.0.5.30"
+)
+
+// isFull is set by `make integration RUN=stacks`.
+var isFull = os.Getenv("QUORATE_STACKS") == "full"
+
+// stack is a Patroni cluster of two members that runs on etcd, and three witnesses that do not know
+// it yet. The host proxy runs the applications' PgBouncer, which connects to the layout's entry.
+type stack struct {
+	*lab.Trio
+	layout  *layout
+	etcd    *lab.Host
+	proxy   *lab.Host
+	members []*member
+	primary *member
+}
+
+type member struct {
+	*lab.Host
+	name string // This is Patroni's name for the member.
+	bmc  *lab.BMC
+}
+
+func newStack(t *testing.T, l *layout) *stack {
+	env := lab.Open(t)
+	s := &stack{Trio: env.Init(t, lab.Setup{}), layout: l}
+	s.etcd = env.AddRouted(t, "etcd", etcdIP)
+	s.etcd.Spawn(t, lab.Command{Argv: []string{
+		"etcd", "--data-dir", "etcd", "--listen-client-urls", "http://" + etcdIP + ":2379",
+		"--advertise-client-urls", "http://" + etcdIP + ":2379",
+	}})
+	s.proxy = env.AddRouted(t, "proxy", proxyIP)
+	for i := 1; i <= 2; i++ {
+		m := &member{Host: env.AddRouted(t, fmt.Sprint("db", i), fmt.Sprint("10.0.5.2", i)), name: fmt.Sprint("pg", i)}
+		bmcHost := env.AddRouted(t, fmt.Sprint("bmc", i), fmt.Sprint("10.0.7.2", i))
+		m.bmc = bmcHost.ServeBMC(t, m.Host, "-user", "fence", "-password", "secret")
+		s.members = append(s.members, m)
+	}
+	s.install(t)
+	s.start(t)
+	return s
+}
+
+// vipManager returns the path of a vip-manager that supports the etcd v3 API. See test/install.sh.
+func vipManager() string {
+	const unpacked = "/usr/local/lib/quorate-test/vip-manager2/usr/bin/vip-manager"
+	if _, err := os.Stat(unpacked); err == nil {
+		return unpacked
+	}
+	return "/usr/bin/vip-manager"
+}
+
+// expand replaces the placeholders of a layout. m may be nil if the text is not for one member.
+func (s *stack) expand(m *member, text string) string {
+	m = cmp.Or(m, s.members[0])
+	return strings.NewReplacer(
+		"{NAME}", m.name, "{IP}", m.IP(), "{HOST}", m.Name(), "{VIP}", virtualIP, "{ETCD}", etcdIP, "{PROXY}", proxyIP,
+		"{IP1}", s.members[0].IP(), "{IP2}", s.members[1].IP(),
+		"{ROOT1}", s.members[0].Root(), "{ROOT2}", s.members[1].Root(),
+	).Replace(text)
+}
+
+func (s *stack) install(t *testing.T) {
+	programs := t.TempDir()
+	s.Client.Run(t, "cp", vipManager(), programs)
+	for _, h := range []*lab.Host{s.members[0].Host, s.members[1].Host, s.proxy} {
+		h.BootSystemd(t, programs+":/usr/local/bin")
+		shell(t, h, "mkdir -p /var/log/journal && journalctl --flush")
+		t.Cleanup(func() { s.saveJournal(t, h) })
+		shell(t, h, "useradd --system --home-dir /var/lib/postgresql --create-home postgres")
+		lab.Write(t, h.Root(), "etc/hosts",
+			s.expand(nil, "127.0.0.1 localhost\n{IP1} db1.example.test\n{IP2} db2.example.test\n"))
+		lab.Write(t, h.Root(), "etc/systemd/system/pgbouncer@.service", pgbouncerUnit)
+		lab.Write(t, h.Root(), "etc/pgbouncer/users", pgbouncerUsers)
+	}
+	s.writeCertificates(t)
+	for _, m := range s.members {
+		for path, text := range s.layout.files {
+			text = strings.ReplaceAll(text, "{BIN}", lab.PostgreSQL(t))
+			lab.Write(t, m.Root(), s.expand(m, path), s.expand(m, text))
+		}
+		shell(t, m.Host, s.expand(m, s.layout.setup)+"\nsystemctl daemon-reload")
+	}
+	host, port, _ := strings.Cut(s.expand(nil, s.layout.entry), ":")
+	server := "host=" + host + " port=" + port + " dbname=" + s.layout.entryDatabase()
+	lab.Write(t, s.proxy.Root(), "etc/pgbouncer/1.ini", pgbouncerConfig("1", server, ""))
+	lab.Write(t, s.proxy.Root(), "etc/haproxy/haproxy.cfg", s.expand(nil, s.layout.haproxy))
+}
+
+// saveJournal adds the journal of a host to the logs of the test. The host may be off.
+func (s *stack) saveJournal(t *testing.T, h *lab.Host) {
+	argv := []string{"journalctl", "--no-pager", "--output=short-precise", "--directory", h.Root() + "/var/log/journal"}
+	out, _ := s.Client.Try(context.WithoutCancel(t.Context()), argv...)
+	lab.Write(t, s.Lab.LogDir(), h.Name()+"-journal.log", out)
+}
+
+func (s *stack) start(t *testing.T) {
+	primary := s.members[0]
+	s.primary = primary
+	shell(t, primary.Host, "systemctl start "+s.layout.patroni)
+	s.waitREST(t, primary, "/primary")
+	shell(t, s.members[1].Host, "systemctl start "+s.layout.patroni)
+	s.sql(t, primary, "CREATE ROLE app LOGIN PASSWORD 'secret'; CREATE TABLE orders (id bigserial PRIMARY KEY);"+
+		"GRANT ALL ON orders, orders_id_seq TO app")
+	s.waitStreaming(t, primary, "async")
+	for _, m := range s.members {
+		shell(t, m.Host, "systemctl start "+strings.Join(s.layout.services, " "))
+	}
+	if !s.layout.hasMemberPoolers() {
+		shell(t, s.proxy, "systemctl start haproxy")
+	}
+	shell(t, s.proxy, "systemctl start pgbouncer@1")
+	s.waitRouted(t, primary)
+}
+
+func tryShell(ctx context.Context, h *lab.Host, line, stdin string) (string, error) {
+	return h.Exec(ctx, lab.Command{Dir: "/", Argv: []string{"sh", "-ec", line}, Stdin: stdin, Combined: true})
+}
+
+func shell(t *testing.T, h *lab.Host, line string) string {
+	t.Helper()
+	out, err := tryShell(t.Context(), h, line, "")
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", h.Name(), err, out)
+	}
+	return out
+}
+
+func psql(t *testing.T) string {
+	return lab.PostgreSQL(t) + "/psql -XAtq -v ON_ERROR_STOP=1 -h /var/lib/postgresql -U postgres"
+}
+
+// sql runs statements on a member as the superuser.
+func (s *stack) sql(t *testing.T, m *member, statements string) string {
+	t.Helper()
+	out, err := tryShell(t.Context(), m.Host, psql(t), statements)
+	if err != nil {
+		t.Fatalf("%s: %v\n%s", m.name, err, out)
+	}
+	return strings.TrimSpace(out)
+}
+
+// rest sends a request to the REST API of a member, and fails unless the status is 200.
+func (s *stack) rest(ctx context.Context, m *member, path, options string) (string, error) {
+	const curl = "curl -sSf -m 10 -u patroni:secret --cacert /pg/cert/ca.pem --cert /pg/cert/both.pem "
+	return tryShell(ctx, m.Host, curl+options+" "+s.expand(m, s.layout.restURL)+path, "")
+}
+
+func (s *stack) waitREST(t *testing.T, m *member, path string, want ...string) {
+	t.Helper()
+	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) { return s.rest(ctx, m, path, "") }, want...)
+}
+
+// setPaused does what `patronictl pause --wait` and `patronictl resume --wait` do.
+func (s *stack) setPaused(t *testing.T, paused bool) {
+	t.Helper()
+	must.Get(s.rest(t.Context(), s.members[0], "/config", fmt.Sprintf(`-X PATCH -d '{"pause": %t}'`, paused)))(t)
+	for _, m := range s.members {
+		lab.Wait(t, lab.Bound, m.name+" to notice the pause", func(ctx context.Context) error {
+			out, err := s.rest(ctx, m, "/health", "")
+			return cmp.Or(err, lab.Unless(strings.Contains(out, `"pause": true`) == paused, out))
+		})
+	}
+}
+
+// waitStreaming waits until the primary has a standby with the given sync_state.
+func (s *stack) waitStreaming(t *testing.T, primary *member, syncState string) {
+	t.Helper()
+	const query = "SELECT '<' || sync_state || '>' FROM pg_stat_replication " +
+		"WHERE state = 'streaming' AND application_name IN ('pg1', 'pg2')"
+	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+		return tryShell(ctx, primary.Host, psql(t), query)
+	}, "<"+syncState+">")
+}
+
+func hasVirtualIP(ctx context.Context, m *member) (bool, error) {
+	out, err := m.Try(ctx, "ip", "-o", "address")
+	return strings.Contains(out, " "+virtualIP+"/"), err
+}
+
+// waitRouted waits until the virtual IP and every HAProxy lead only to the primary.
+func (s *stack) waitRouted(t *testing.T, primary *member) {
+	t.Helper()
+	for _, m := range s.members {
+		lab.Wait(t, lab.Bound, "the virtual IP on "+primary.name, func(ctx context.Context) error {
+			has, err := hasVirtualIP(ctx, m)
+			return cmp.Or(err, lab.Unless(has == (m == primary), m.name))
+		})
+	}
+	for _, address := range s.addresses(9999) {
+		lab.Wait(t, lab.Bound, "HAProxy at "+address, func(ctx context.Context) error {
+			up, err := s.serversUp(ctx, address)
+			return cmp.Or(err, lab.Unless(up == primary.name, up))
+		})
+	}
+}
+
+// addresses returns a port on each host that runs HAProxy.
+func (s *stack) addresses(port int) []string {
+	ips := []string{proxyIP}
+	if s.layout.hasMemberPoolers() {
+		ips = lab.Map(s.members, (*member).IP)
+	}
+	return lab.Map(ips, func(ip string) string { return fmt.Sprint(ip, ":", port) })
+}
+
+// serversUp returns the names of the servers to which an HAProxy sends new connections.
+func (s *stack) serversUp(ctx context.Context, address string) (string, error) {
+	conn, err := s.Client.DialTCP(ctx, address)
+	if err != nil {
+		return "", err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	if _, err := fmt.Fprintln(conn, "show stat primary 4 -1"); err != nil {
+		return "", err
+	}
+	stats, err := io.ReadAll(conn)
+	const nameColumn, statusColumn = 1, 17
+	var up []string
+	for line := range strings.Lines(string(stats)) {
+		columns := strings.Split(line, ",")
+		if len(columns) > statusColumn && strings.HasPrefix(columns[statusColumn], "UP") {
+			up = append(up, columns[nameColumn])
+		}
+	}
+	return strings.Join(up, ","), err
+}
+
+// configure runs `witnessctl cluster adopt`, which writes the script.
+func (s *stack) configure(t *testing.T) {
+	t.Helper()
+	hosts := lab.Map(s.members, func(m *member) string { return m.name })
+	if s.layout == percona { // Its hosts are named after their host names.
+		hosts = lab.Map(s.members, (*member).Name)
+	}
+	args := []string{"cluster", "adopt", "--site-failover", "sync"}
+	for i, site := range []string{"north", "south"} {
+		args = append(args, "--site", hosts[i]+"="+site, "--bmc", hosts[i]+"=https://fence@"+s.members[i].bmc.Host.IP())
+	}
+	for _, arg := range s.layout.adoptSources {
+		args = append(args, s.expand(nil, arg))
+	}
+	out, code := s.Type(t, "secret\nsecret\n", args...)
+	if code != 0 {
+		t.Fatalf("cluster adopt exited with %d:\n%s", code, out)
+	}
+	must.Contain(t, out, "vip-manager", "confd")
+}
+
+// runScript runs the adoption script on a member, and requires an exit code and some output.
+func (s *stack) runScript(t *testing.T, m *member, args string, code int, want ...string) {
+	t.Helper()
+	out, err := tryShell(t.Context(), m.Host, "python3 - "+args, lab.Read(t, s.Lab.DataDir(), "shop.py"))
+	t.Logf("%s# python3 - %s\n%s", m.Name(), args, out)
+	must.Equal(t, lab.ExitCode(err), code, "as the exit code")
+	must.Contain(t, out, want...)
+	if t.Failed() {
+		t.FailNow()
+	}
+}
+
+// moveMembers runs the script on both members of the paused cluster, and resumes it.
+func (s *stack) moveMembers(t *testing.T) {
+	t.Helper()
+	for _, m := range s.members {
+		s.runScript(t, m, "", 0, m.name+" uses the witnesses, and PostgreSQL kept running")
+	}
+	s.setPaused(t, false)
+	s.waitHealthy(t, s.members[0])
+}
+
+// waitHealthy waits until the witnesses know the primary, and it has a synchronous standby.
+func (s *stack) waitHealthy(t *testing.T, primary *member) {
+	t.Helper()
+	s.waitStreaming(t, primary, "sync")
+	s.waitREST(t, s.other(primary), "/sync")
+	lab.Wait(t, lab.Bound, primary.name+" as the primary at the witnesses", func(ctx context.Context) error {
+		var body struct {
+			Cluster struct{ State, Holder string }
+		}
+		err := s.Get(ctx, "/v1/clusters/shop?consistent=true", &body)
+		return cmp.Or(err, lab.Unless(body.Cluster.State == "ok" && body.Cluster.Holder == primary.name, body))
+	})
+	s.waitRouted(t, primary)
+}
+
+func (s *stack) other(m *member) *member {
+	if m == s.members[0] {
+		return s.members[1]
+	}
+	return s.members[0]
+}
