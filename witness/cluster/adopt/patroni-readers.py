@@ -219,5 +219,7 @@ def write_vip_manager_drop_in(changes, member, unit):
              "--etcd-ca-file=%s/ca.pem" % directory, "--etcd-cert-file=%s/patroni.pem" % directory,
              "--etcd-key-file=%s/patroni.key" % directory, "--etcd-user=", "--etcd-password="]
     command = " \\\n  ".join([exec_start_line(unit)] + [shlex.quote(flag) for flag in flags])
+    # vip-manager exits if a deprecated variable differs from its flag. Debian's unit uses them.
+    unset = "UnsetEnvironment=VIP_ENDPOINT VIP_ENDPOINTS VIP_TYPE VIP_ENDPOINT_TYPE VIP_ETCD_USER VIP_ETCD_PASSWORD"
     changes.write_drop_in(unit, DROP_IN, "These flags make vip-manager use the witnesses.",
-                          ["ExecStart=", "ExecStart=" + command])
+                          [unset, "ExecStart=", "ExecStart=" + command])
