@@ -244,9 +244,9 @@ def render_config(member, watchdog):
     with contextlib.suppress(yaml.YAMLError):
         for path, text in member.files.items():
             if path == member.path:
-                text = with_watchdog(without_sections(text, replaced) + section, watchdog)
+                text = with_watchdog(without_sections(text, DCS_SECTIONS) + section, watchdog)
             elif re.search(replaced + "|" + TAG, text):
-                text = with_watchdog(without_sections(text, replaced), None)
+                text = without_sections(with_watchdog(text, None), replaced)
             files[path] = text if yaml.safe_load(text) else text + "{}\n"  # Patroni rejects an empty file.
         config = merge_files(files)
         has_only_witnesses = {name: config[name] for name in dcs_names(config)} == yaml.safe_load(section)
