@@ -234,6 +234,9 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was Report) {
 		})
 	}
 	r.Data.Promoted = r.Data.Promoted || now.Primary
+	if now.Primary && now.Ready && !now.Maintenance {
+		r.ResumedAt = 0 // The primary has survived the maintenance, so any later failure is a real one.
+	}
 	trackUnreplicated(tx, c)
 	markStaleReplicas(c, tx.State.Now)
 	if now.Primary && now.Guard.rank() < r.Guard.rank() {

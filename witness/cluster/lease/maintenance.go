@@ -84,7 +84,7 @@ func setMaintenance(tx cluster.Tx, m SetMaintenance) {
 }
 
 // keepsPrimary reports whether maintenance mode reserves the lease for the last primary. That lasts
-// for one more TTL after a resume, because its agent may not have seen the restarted service yet.
+// for up to one TTL after a resume, until its agent has confirmed that the service runs as the primary.
 func keepsPrimary(c *cluster.Cluster, now entry.Time) bool {
 	r := Of(c)
 	justResumed := r.ResumedAt != 0 && now < r.ResumedAt+TTL(c.Spec)

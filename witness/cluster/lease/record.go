@@ -26,6 +26,7 @@ type Record struct {
 	Reboot       Reboot `json:"reboot,omitempty"`
 
 	// Maintenance is set while the cluster is in maintenance mode, and ResumedAt is when that last ended.
+	// ResumedAt is reset when the primary has confirmed the end.
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
 	ResumedAt   entry.Time   `json:"resumed_at,omitempty"`
 

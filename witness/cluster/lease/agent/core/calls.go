@@ -64,7 +64,7 @@ func (c *Core) report(now time.Duration) lease.Report {
 	r.StartsReadOnly = c.status.StartsReadOnly
 	r.Why = cut(c.unready(now))
 	r.Ready = r.Why == ""
-	c.addDetails(&r)
+	c.addDetails(now, &r)
 	r.Failsafe = c.failsafeReport()
 	if t := c.term; t != nil {
 		r.Primary, r.Mode = t.phase == serving, t.mode

@@ -94,7 +94,7 @@ func (c *Core) losePrimaryRole(now time.Duration, t *term) {
 }
 
 // addDetails adds what the last check has found to a report.
-func (c *Core) addDetails(r *lease.Report) {
+func (c *Core) addDetails(now time.Duration, r *lease.Report) {
 	s := c.status
 	r.Maintenance = c.answer.Maintenance
 	r.NoFailover = cut(s.NoFailover)
@@ -104,6 +104,8 @@ func (c *Core) addDetails(r *lease.Report) {
 		r.Warnings = append(r.Warnings, cut(warning))
 	}
 	if t := c.term; t != nil {
+		// A primary confirms the end of maintenance mode only when it has checked its service again.
+		r.Maintenance = r.Maintenance || now < c.maintenanceUntil
 		r.Unchecked = cut(c.unchecked)
 		r.WritesBlocked = cut(s.WritesBlocked)
 		r.Unreachable = s.Unreachable[:min(len(s.Unreachable), lease.MaxUnreachable)]

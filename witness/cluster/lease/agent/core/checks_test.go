@@ -196,3 +196,21 @@ func TestARebootedAgentDoesNotRenewItsOldSession(t *testing.T) {
 		t.Fatalf("the first call is %+v, want a release", call)
 	}
 }
+
+// The forecast promises a failover as soon as the members have confirmed the end of maintenance mode.
+func TestACrashSoonAfterMaintenanceFailsOver(t *testing.T) {
+	play(t, 1, func(w *world, _, _ *machine) {
+		primary, replica := w.whole()
+		w.setMaintenance(true)
+		w.pass(ttl)
+		w.setMaintenance(false)
+		for range 100 {
+			if lease.Of(w.State().Cluster("db")).Copy(primary.name).Report.Maintenance {
+				w.pass(ttl / 100)
+			}
+		}
+		primary.role = driver.Stopped
+		w.pass(2 * ttl)
+		w.wants(replica, 2)
+	})
+}

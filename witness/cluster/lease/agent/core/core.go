@@ -85,7 +85,8 @@ type Core struct {
 	busySince time.Duration // When the service was first found busy; 0 if it is not.
 	contacted bool          // A call has ended, so maintenance mode is known if the witnesses are reachable.
 	// maintenanceUntil is one TTL after the last response in maintenance mode. A check may show the
-	// effect of an administrator's work only after the cluster has been resumed.
+	// effect of an administrator's work only after the cluster has been resumed. The first check that
+	// begins after that and finds a primary resets the field.
 	maintenanceUntil time.Duration
 
 	followed  uint64        // the epoch for which Follow has succeeded

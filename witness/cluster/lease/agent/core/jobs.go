@@ -37,6 +37,8 @@ type Job struct {
 	Stopped bool
 	over    uint64
 	used    bool // the term, before Promote
+	// inMaintenance means that the job began before the agent had learned of the end of maintenance mode.
+	inMaintenance bool
 }
 
 // Result is what came of a job.
@@ -50,7 +52,7 @@ type Result struct {
 
 func (c *Core) nextWork(now time.Duration) *Job {
 	t, a := c.term, c.answer
-	j := &Job{Limit: c.Timeout, over: c.over}
+	j := &Job{Limit: c.Timeout, over: c.over, inMaintenance: a.Maintenance}
 	j.Holder = driver.Holder{Lease: c.Lease, Member: a.Holder, Epoch: a.Epoch, Port: a.Port, Base: a.Base}
 	if len(a.Addresses) > 0 {
 		j.Holder.Address = a.Addresses[0]
@@ -214,6 +216,10 @@ func (c *Core) saw(now time.Duration, j *Job, r Result) {
 	}
 	if t := c.term; t != nil && (t.phase == promoted || t.phase == serving) {
 		c.serve(now, t, r.Err == nil)
+		isResumed := !j.inMaintenance && !c.answer.Maintenance
+		if isResumed && r.Err == nil && t.phase == serving {
+			c.maintenanceUntil = 0
+		}
 	} else if t != nil && t.phase == closed && t.used && c.status.Role == driver.Primary { // nothing is released on a driver's word alone
 		c.stray(now, "it still takes writes")
 		again := c.term
