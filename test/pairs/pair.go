@@ -154,8 +154,14 @@ func (p *Pair) Heal(t testing.TB) *Member {
 // mend takes one step to bring a member back, and says which.
 func (p *Pair) mend(ctx context.Context, t testing.TB, m, holder *Member, fenced bool, why string) error {
 	forking, forks := p.Service.(Forking)
+	power := m.BMC.Power(t)
+	_, notPoweredOff := m.BMC.OffSince(time.Now().Add(-p.TTL))
 	switch {
-	case fenced || m.BMC.Power(t) == "Off":
+	case !fenced && (power == "PoweringOff" || power == "Off" && notPoweredOff == nil):
+		// A host of this lab boots at once. If it answered while its power-off is being confirmed, the
+		// witnesses would conclude that the BMC belongs to another machine.
+		return errors.New(m.Name + " is being fenced")
+	case fenced || power == "Off":
 		m.Host.KillAll(t) // an agent that was started as the power went
 		m.clearFirewall(t)
 		if !fenced {
