@@ -19,6 +19,7 @@ import (
 
 	"quorate/hw/supervise"
 	"quorate/internal/httpclient"
+	"quorate/internal/settings"
 	"quorate/witness/audit/trail"
 	"quorate/witness/cluster/corosync/qnetd"
 	"quorate/witness/host/probe"
@@ -130,7 +131,7 @@ func readConfig(path string, cfg *Config) (*Config, error) {
 	}
 	cfg.file = path
 	cfg.setDefaults()
-	faults := errors.Join(misread, cfg.loadIdentity(filepath.Dir(path)), cfg.Validate(), cfg.Etcd.load(),
+	faults := errors.Join(misread, settings.CheckZeros(raw, cfg), cfg.loadIdentity(filepath.Dir(path)), cfg.Validate(), cfg.Etcd.load(),
 		cfg.Qnetd.load(filepath.Dir(path), (cfg.identity != nil || cfg.restoring) && cfg.TLS == (pki.Files{}))) // a backup has an authority
 	if faults != nil {
 		return nil, fmt.Errorf("%s:\n%w", path, faults)

@@ -26,7 +26,7 @@ import (
 type Config struct {
 	// Watchdog arms the machine's watchdog with this timeout. Default: it is left to
 	// others, such as systemd or the appliance's first process.
-	Watchdog time.Duration `yaml:"watchdog"`
+	Watchdog time.Duration `yaml:"watchdog" zero:"ok"`
 	LED      string        `yaml:"led"` // that shows the state of the witness: a name below /sys/class/leds, or auto
 	// IgnoreGeneration is for a virtual machine without a generation ID, or whose ID changes without a restore.
 	IgnoreGeneration bool `yaml:"ignore_generation"`

@@ -23,9 +23,9 @@ import (
 
 // Config is how much of the history this witness keeps.
 type Config struct {
-	MaxMiB     int64         `yaml:"max_mib"`    // size of the archive; default 1024, or a quarter of the disk
-	MaxAge     time.Duration `yaml:"max_age"`    // default: as long as there is room
-	Checkpoint uint64        `yaml:"checkpoint"` // events between two signatures; default 256
+	MaxMiB     int64         `yaml:"max_mib"`           // size of the archive; default 1024, or a quarter of the disk
+	MaxAge     time.Duration `yaml:"max_age" zero:"ok"` // default: as long as there is room
+	Checkpoint uint64        `yaml:"checkpoint"`        // events between two signatures; default 256
 }
 
 // maxBytes leaves room for the log on a small disk, such as that of an appliance;

@@ -12,6 +12,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"quorate/internal/settings"
 	"quorate/witness/cluster/lease/client"
 	"quorate/witness/cluster/lease/driver"
 	"quorate/witness/cluster/lease/guard"
@@ -87,10 +88,10 @@ func Decode(raw []byte, into any) error {
 	err := d.Decode(into)
 	if e, ok := errors.AsType[*yaml.TypeError](err); ok {
 		return errors.New(unknown.ReplaceAllString(strings.Join(e.Errors, "\n"), "there is no setting $1"))
-	} else if errors.Is(err, io.EOF) {
-		return nil
+	} else if err != nil && !errors.Is(err, io.EOF) {
+		return err
 	}
-	return err
+	return settings.CheckZeros(raw, into)
 }
 
 // Parse reads a configuration and makes its drivers. It touches nothing, and returns all faults at once.
