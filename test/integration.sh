@@ -118,7 +118,7 @@ else
 			parts sid '.*' ./test/pairs/valkey
 			parts trixie '.*' ./test/pairs/mariadb
 		fi
-		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != recovery ] || for peers in trixie sid; do parts $peers '.*' ./test/recovery/traps; done
+		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != recovery ] || for peers in trixie sid; do parts $peers '.*' './test/recovery/traps ./test/recovery/drain'; done
 		# Patroni 4 runs everything but the hour on a bad WAN.
 		[ "$suite${PEERS:-}${QUORATE_PEERS:-}" != disasters ] || parts sid 'Test(Bench|WANCuts|Failsafe|Returning|Quorum).*' ./test/disasters
 	)

@@ -21,7 +21,7 @@ func (c *Config) Recovery() recovery.Declared {
 // Objectives returns what the tier of a cluster promises.
 func (c *Config) Objectives(spec *cluster.ClusterSpec) recovery.Objectives {
 	t := cmp.Or(c.Tier(spec.Tier), &Tier{})
-	return recovery.Objectives{Tier: t.Name, RTO: entry.Time(t.RTO), RPO: entry.Time(t.RPO)}
+	return recovery.Objectives{Tier: t.Name, RTO: entry.Time(t.RTO), RPO: (*time.Duration)(t.RPO)}
 }
 
 // StaleFor returns by how much the usual TTL of a cluster's primary is longer than that for bad days.

@@ -16,7 +16,8 @@ import (
 type Tier struct {
 	Name string         `json:"name" yaml:"name"`
 	RTO  entry.Duration `json:"rto,omitempty" yaml:"rto,omitempty"` // how long a failover may take
-	RPO  entry.Duration `json:"rpo,omitempty" yaml:"rpo,omitempty"` // how much time of writes may be lost
+	// RPO is the span of writes that may be lost. 0 allows no loss, and nil sets no objective.
+	RPO *entry.Duration `json:"rpo,omitempty" yaml:"rpo,omitempty"`
 
 	Approval     string         `json:"approval,omitempty" yaml:"approval,omitempty"`           // of its clusters, unless they say otherwise
 	ApprovalTime entry.Duration `json:"approval_time,omitempty" yaml:"approval_time,omitempty"` // as of a cluster
@@ -89,9 +90,9 @@ func validateTiers(v *host.Validator, cfg *Config) {
 		v.OneOf(p+".approval", t.Approval, "", cluster.ApprovalNone, cluster.ApprovalOverrides, cluster.ApprovalTwoPerson)
 		for _, d := range [...]struct {
 			name string
-			n    entry.Duration
-		}{{"rto", t.RTO}, {"rpo", t.RPO}, {"approval_time", t.ApprovalTime}} {
-			if d.n < 0 {
+			n    *entry.Duration
+		}{{"rto", &t.RTO}, {"rpo", t.RPO}, {"approval_time", &t.ApprovalTime}} {
+			if d.n != nil && *d.n < 0 {
 				v.Add(p+"."+d.name, "%s of tier %q is negative", d.name, t.Name)
 			}
 		}

@@ -1,4 +1,4 @@
-// Package clienttls parses the settings tls, ca and server_name, which all database endpoints share.
+// Package clienttls parses the TLS settings that all database endpoints share.
 package clienttls
 
 import (
@@ -6,54 +6,89 @@ import (
 	"crypto/x509"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 )
+
+// Keys are the names of the settings that [Parse] reads.
+var Keys = []string{"tls", "ca", "server_name", "client_cert", "client_key"}
 
 // Policy describes how a client secures its connection to a database.
 type Policy struct {
 	Config   *tls.Config // Config is nil if TLS is off.
 	Required bool        // Required forbids plaintext if the server offers no TLS.
-	Verified bool        // Verified reports that both the certificate chain and the name are checked.
+
+	hasCA bool
+	names []string // If there are any, a certificate must be valid for one of them.
 }
 
-// Parse returns the policy for a mode (off, prefer or require), a CA certificate in PEM and a
-// server name. Each of them may be empty.
-func Parse(mode, ca, name string) (Policy, error) {
-	switch mode {
-	case "", "require":
-	case "off", "prefer":
-		if ca != "" {
-			return Policy{}, fmt.Errorf("tls: %s contradicts ca, which demands TLS: leave one out", mode)
+// Parse returns the policy for the settings of an endpoint, or all errors in them. Each is optional:
+//
+//   - tls is off, prefer or require.
+//   - ca holds the certificates, in PEM, of which one must have signed the server's.
+//   - server_name lists names, of which the server's certificate must have one.
+//   - client_cert and client_key, in PEM, identify the client.
+func Parse(settings map[string]string) (Policy, error) {
+	mode, ca := settings["tls"], settings["ca"]
+	cert, key := settings["client_cert"], settings["client_key"]
+	p := Policy{hasCA: ca != "", names: strings.Fields(strings.ReplaceAll(settings["server_name"], ",", " "))}
+	needsTLS := p.hasCA || cert != ""
+	p.Required = mode == "require" || needsTLS
+
+	var errs []error
+	if !slices.Contains([]string{"", "off", "prefer", "require"}, mode) {
+		errs = append(errs, fmt.Errorf("tls: %q is not valid. Use off, prefer or require", mode))
+	} else if needsTLS && (mode == "off" || mode == "prefer") {
+		errs = append(errs, fmt.Errorf("tls: %s contradicts ca and client_cert, which require TLS. Remove one", mode))
+	}
+	if !p.hasCA && len(p.names) > 0 {
+		errs = append(errs, errors.New("server_name cannot be verified without ca. Set both"))
+	}
+	// Members are reached by address, which their certificates seldom contain. Like libpq's verify-ca,
+	// verify therefore checks the chain, and the name only if one is configured.
+	config := &tls.Config{InsecureSkipVerify: true}
+	if len(p.names) == 1 {
+		config.ServerName = p.names[0]
+	}
+	if p.hasCA {
+		roots := x509.NewCertPool()
+		if !roots.AppendCertsFromPEM([]byte(ca)) {
+			errs = append(errs, errors.New("ca contains no certificate in PEM format"))
 		}
-	default:
-		return Policy{}, fmt.Errorf("tls: %q is none of off, prefer, require", mode)
+		config.VerifyConnection = func(s tls.ConnectionState) error { return verify(s, roots, p.names) }
 	}
-	if ca == "" && name != "" {
-		return Policy{}, errors.New("server_name proves nothing without ca")
-	}
-	if mode == "off" {
-		return Policy{}, nil
-	}
-	// Members are reached by address, which their certificates seldom contain. The chain is
-	// therefore verified below, like libpq's verify-ca, and the name only if one is configured.
-	policy := Policy{
-		Config:   &tls.Config{InsecureSkipVerify: true, ServerName: name},
-		Required: mode == "require" || ca != "",
-		Verified: name != "",
-	}
-	if ca == "" {
-		return policy, nil
-	}
-	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM([]byte(ca)) {
-		return Policy{}, errors.New("ca has no certificate in PEM")
-	}
-	policy.Config.VerifyConnection = func(s tls.ConnectionState) error {
-		intermediates := x509.NewCertPool()
-		for _, c := range s.PeerCertificates[1:] {
-			intermediates.AddCert(c)
+	if cert != "" || key != "" {
+		pair, err := tls.X509KeyPair([]byte(cert), []byte(key))
+		if err != nil {
+			errs = append(errs, fmt.Errorf("client_cert and client_key must be a matching pair in PEM format: %w", err))
 		}
-		_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, Intermediates: intermediates, DNSName: name})
+		config.Certificates = []tls.Certificate{pair}
+	}
+	if len(errs) > 0 || mode == "off" {
+		return Policy{}, errors.Join(errs...)
+	}
+	p.Config = config
+	return p, nil
+}
+
+func verify(s tls.ConnectionState, roots *x509.CertPool, names []string) error {
+	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, c := range s.PeerCertificates[1:] {
+		options.Intermediates.AddCert(c)
+	}
+	leaf := s.PeerCertificates[0]
+	if _, err := leaf.Verify(options); err != nil || len(names) == 0 || isValidFor(leaf, names) {
 		return err
 	}
-	return policy, nil
+	return leaf.VerifyHostname(names[0])
+}
+
+func isValidFor(c *x509.Certificate, names []string) bool {
+	return slices.ContainsFunc(names, func(name string) bool { return c.VerifyHostname(name) == nil })
+}
+
+// Identifies reports whether a handshake under this policy has proved which server answered, so that
+// the server may be sent a password. dialed lists the address and the names of the intended server.
+func (p Policy) Identifies(s tls.ConnectionState, dialed ...string) bool {
+	return p.hasCA && s.HandshakeComplete && isValidFor(s.PeerCertificates[0], slices.Concat(p.names, dialed))
 }

@@ -65,8 +65,8 @@ type Receiver struct {
 	Severity string         `json:"severity,omitempty" yaml:"severity,omitempty"` // at least; default warning
 	Tiers    []string       `json:"tiers,omitempty" yaml:"tiers,omitempty"`
 	Clusters []string       `json:"clusters,omitempty" yaml:"clusters,omitempty"`
-	During   []string       `json:"during,omitempty" yaml:"during,omitempty"` // what is raised at other times waits for these
-	After    entry.Duration `json:"after,omitempty" yaml:"after,omitempty"`   // the next in line: only if nobody has acknowledged by then
+	During   []string       `json:"during,omitempty" yaml:"during,omitempty"`         // what is raised at other times waits for these
+	After    entry.Duration `json:"after,omitempty" yaml:"after,omitempty" zero:"ok"` // the next in line: only if nobody has acknowledged by then
 }
 
 // Place returns what its secrets are sealed for.

@@ -59,13 +59,13 @@ type ClusterSpec struct {
 	ReplicaAnswers host.AnswerPolicy `json:"replica_answers,omitzero" yaml:"replica_answers,omitempty"`
 
 	// Of leases only; from feature level 2 on.
-	TTL     entry.Duration `json:"ttl,omitempty" yaml:"ttl,omitempty"`         // of a member's session; default 10s
-	Grace   entry.Duration `json:"grace,omitempty" yaml:"grace,omitempty"`     // from the end of the lease to the power-off
-	Guard   string         `json:"guard,omitempty" yaml:"guard,omitempty"`     // the weakest self-fencing that is accepted: watchdog, or software as an assumption
-	Prefer  string         `json:"prefer,omitempty" yaml:"prefer,omitempty"`   // site whose members have a head start
-	Group   string         `json:"group,omitempty" yaml:"group,omitempty"`     // leases of one group are never held on different hosts
-	MaxLag  uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"` // that a successor may have, in the unit of positions; 0 = any
-	Service string         `json:"service,omitempty" yaml:"service,omitempty"` // in the names of its SRV records
+	TTL     entry.Duration `json:"ttl,omitempty" yaml:"ttl,omitempty"`               // of a member's session; default 10s
+	Grace   entry.Duration `json:"grace,omitempty" yaml:"grace,omitempty" zero:"ok"` // from the end of the lease to the power-off
+	Guard   string         `json:"guard,omitempty" yaml:"guard,omitempty"`           // the weakest self-fencing that is accepted: watchdog, or software as an assumption
+	Prefer  string         `json:"prefer,omitempty" yaml:"prefer,omitempty"`         // site whose members have a head start
+	Group   string         `json:"group,omitempty" yaml:"group,omitempty"`           // leases of one group are never held on different hosts
+	MaxLag  uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"`       // that a successor may have, in the unit of positions; 0 = any
+	Service string         `json:"service,omitempty" yaml:"service,omitempty"`       // in the names of its SRV records
 
 	// MaxLagTime is how long a replica may be disconnected or behind and still be promoted.
 	MaxLagTime entry.Duration `json:"max_lag_time,omitempty" yaml:"max_lag_time,omitempty"`

@@ -32,7 +32,10 @@ func SealedVersion(value string) uint64 {
 }
 
 // secretSetting names the device settings that are never shown.
-var secretSetting = map[string]bool{"password": true, "token": true, "secret": true, "community": true, "auth_password": true, "priv_password": true}
+var secretSetting = map[string]bool{
+	"password": true, "token": true, "secret": true, "community": true, "auth_password": true, "priv_password": true,
+	"client_key": true,
+}
 
 // secretWords mark a fence agent's own option (option.NAME) as a secret: there are too many agents to list theirs.
 var secretWords = []string{"pass", "secret", "token", "key", "community", "priv", "credential"}

@@ -53,7 +53,7 @@ type Service struct {
 	Why     string         `json:"why" doc:"the reason in one sentence"`
 	Outlook health.Outlook `json:"scenarios,omitzero" doc:"while it runs: whether its failover would be automatic in each scenario"`
 	RTO     float64        `json:"rto,omitempty" doc:"seconds that its tier allows a failover to take"`
-	RPO     float64        `json:"rpo,omitempty" doc:"seconds of writes that its tier allows a failover to lose"`
+	RPO     *float64       `json:"rpo,omitempty" doc:"seconds of writes that its tier allows a failover to lose; 0 allows no loss"`
 	Drill   *LastDrill     `json:"drill,omitempty" doc:"the last that was held; one that has passed and measured nothing hides none that has measured"`
 }
 
@@ -62,7 +62,7 @@ type LastDrill struct {
 	Name      string   `json:"name"`
 	Execution uint64   `json:"execution,omitempty" doc:"while that is kept"`
 	Wall      int64    `json:"wall" doc:"Unix milliseconds at which it began"`
-	Result    string   `json:"result" enum:"passed,failed,aborted" doc:"one that has passed has missed no objective of its time"`
+	Result    string   `json:"result" enum:"passed,not-measured,failed,aborted" doc:"passed means that the objectives of that time were measured and met"`
 	RTO       *float64 `json:"rto,omitempty" doc:"seconds for which a client could not write; absent if none has looked"`
 	RPO       *float64 `json:"rpo,omitempty" doc:"seconds of writes that were lost; absent if nobody has counted"`
 }
@@ -132,7 +132,10 @@ func only[T any](all []T, wanted func(T) bool) []T {
 func service(s *witness.State, h health.Health, last *drill.Result, sees func(cluster, host string) bool) Service {
 	c := s.Cluster(h.Cluster)
 	aim := s.Config.Objectives(c.Spec)
-	out := Service{Name: c.Name, Kind: c.Spec.Kind, Tier: c.Spec.Tier, Holder: c.Holder, Word: h.Word, Why: h.Why, RTO: seconds(aim.RTO), RPO: seconds(aim.RPO)}
+	out := Service{Name: c.Name, Kind: c.Spec.Kind, Tier: c.Spec.Tier, Holder: c.Holder, Word: h.Word, Why: h.Why, RTO: seconds(aim.RTO)}
+	if aim.RPO != nil {
+		out.RPO = new(seconds(*aim.RPO))
+	}
 	out.Outlook = h.Outlook
 	if last == nil || !sees("", "") && !seesAll(sees, last.Clusters) {
 		return out

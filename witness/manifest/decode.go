@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"quorate/internal/settings"
 	"quorate/witness"
 )
 
@@ -135,6 +136,10 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 	if !d.fits(n, path) {
 		return
 	}
+	if v.Kind() == reflect.Pointer { // A pointer tells zero from a key that is left out.
+		v.Set(reflect.New(v.Type().Elem()))
+		v = v.Elem()
+	}
 	if _, ok := v.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		d.text(n, v, path)
 		return
@@ -249,7 +254,19 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string) {
 			return
 		}
 		d.value(val, v.Field(i), at)
+		isWritten := val.ShortTag() != "!!null" && !d.bad[at] && !d.stopped()
+		if isWritten && isAmbiguousZero(v.Type().Field(i), v.Field(i)) {
+			d.bad[at] = true
+			d.fault(val, at, "%v", settings.ZeroError(key.Value, val.Value))
+		}
 	})
+}
+
+// isAmbiguousZero reports whether a number is 0 although the field uses 0 for "not set". The author
+// would get the default instead of what the file says.
+func isAmbiguousZero(f reflect.StructField, v reflect.Value) bool {
+	isOptional := strings.Contains(f.Tag.Get("yaml"), "omitempty")
+	return isOptional && v.IsZero() && !settings.AllowsZero(f)
 }
 
 // pairs visits the keys of a mapping, each once, and notes their lines.

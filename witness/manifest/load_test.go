@@ -194,3 +194,18 @@ clusters: [{name: db, kind: lease, fencing: self, ttl: 4s, guard: software, pref
 		t.Errorf("%+v, %v", cfg, faults)
 	}
 }
+
+func TestZeroIsNeverDropped(t *testing.T) {
+	cfg, faults := manifest.Load("t.yaml", []byte("tiers: [{name: gold, rpo: 0s}, {name: none}]"), nil)
+	if len(faults) > 0 || cfg.Tiers[0].RPO == nil || cfg.Tiers[1].RPO != nil {
+		t.Fatalf("%+v: %v", cfg, faults)
+	}
+	must.Contain(t, string(must.Get(manifest.Render(cfg))(t)), "rpo: 0s")
+
+	const zeros = "tiers: [{name: gold, rto: 0s}]\nclusters: [{name: c, kind: lease, max_lag: 0, fence_limit: 0, grace: 0s}]"
+	_, faults = manifest.Load("t.yaml", []byte(zeros), nil)
+	must.Contain(t, faults.Error(), "rto cannot be 0s", "max_lag cannot be 0", "fence_limit cannot be 0")
+	if strings.Contains(faults.Error(), "grace cannot") {
+		t.Errorf("0 is the default of grace: %v", faults)
+	}
+}

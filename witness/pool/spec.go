@@ -21,7 +21,7 @@ type PoolSpec struct {
 
 	Failback      string         `json:"failback,omitempty" yaml:"failback,omitempty"`             // to a better level that is healthy again
 	FailbackAfter entry.Duration `json:"failback_after,omitempty" yaml:"failback_after,omitempty"` // of delayed; default 5m
-	HoldDown      entry.Duration `json:"hold_down,omitempty" yaml:"hold_down,omitempty"`           // how long a target that fell stays down at least
+	HoldDown      entry.Duration `json:"hold_down,omitempty" yaml:"hold_down,omitempty" zero:"ok"` // how long a target that fell stays down at least
 	Unknown       string         `json:"unknown,omitempty" yaml:"unknown,omitempty"`               // what a target is before anybody has looked: up (default), down
 	MinUp         int            `json:"min_up,omitempty" yaml:"min_up,omitempty"`                 // targets that people must leave on; default 1
 	BelowMinUp    string         `json:"below_min_up,omitempty" yaml:"below_min_up,omitempty"`     // what is answered when checks leave fewer: healthy (default), all
@@ -54,7 +54,7 @@ type TargetSpec struct {
 	Name      string   `json:"name" yaml:"name"`
 	Addresses []string `json:"addresses,omitempty" yaml:"addresses,omitempty"`
 	Host      string   `json:"host,omitempty" yaml:"host,omitempty"` // a declared host: its addresses, and never while it is fenced
-	Level     int      `json:"level,omitempty" yaml:"level,omitempty"`
+	Level     int      `json:"level,omitempty" yaml:"level,omitempty" zero:"ok"`
 	Weight    int      `json:"weight,omitempty" yaml:"weight,omitempty"` // default 1
 	Networks  []string `json:"networks,omitempty" yaml:"networks,omitempty"`
 	// Data has further records that stand for the target, by type: "MX": "10 mail". A name

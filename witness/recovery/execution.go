@@ -3,6 +3,7 @@ package recovery
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
@@ -134,6 +135,10 @@ type Outcome struct {
 	Expected *Standby     `json:"expected,omitempty"` // of a check: how far behind the target is
 	Tables   []Table      `json:"tables,omitempty"`   // of a check or a verify
 	Measured *Measurement `json:"measured,omitempty"` // of a verify with CheckLoss
+
+	// TookEffect is how long after its start a drain step began to hold clients back, or let them
+	// through. It is 0 if the step changed nothing for them.
+	TookEffect time.Duration `json:"took_effect,omitempty"`
 }
 
 // Open says whether it is not over.

@@ -23,6 +23,7 @@ type Figures struct {
 // are made of both, so they are part of the state.
 func (e *Execution) Figures() (f Figures, missed []string) {
 	blind := false // at some move
+	hasCaveat := false
 	var waits [][2]time.Duration
 	for _, p := range e.Pauses {
 		waits = append(waits, [2]time.Duration{e.still(&p), p.Ended})
@@ -35,15 +36,17 @@ func (e *Execution) Figures() (f Figures, missed []string) {
 		if m == nil || aim == nil {
 			continue
 		}
-		f.Measured, f.RecoveryTime = true, max(f.RecoveryTime, m.RecoveryTime)
+		f.Measured = true
+		f.RecoveryTime = max(f.RecoveryTime, m.RecoveryTime)
+		hasCaveat = hasCaveat || m.Caveat != ""
 		if aim.RTO > 0 && m.RecoveryTime > aim.RTO {
 			missed = append(missed, fmt.Sprintf("%s was away for %s, and its RTO is %s", s.Cluster, m.RecoveryTime.Round(time.Millisecond), aim.RTO))
 		}
 		blind = blind || m.Loss == nil
 		if l := m.Loss; l != nil {
 			f.Counted, f.Lost, f.LostTime = true, f.Lost+l.Transactions, max(f.LostTime, l.Time)
-			if aim.RPO > 0 && l.Time > aim.RPO {
-				missed = append(missed, fmt.Sprintf("%s lost %s of writes, and its RPO is %s", s.Cluster, l.Time.Round(time.Millisecond), aim.RPO))
+			if aim.RPO != nil && l.Exceeds(*aim.RPO) {
+				missed = append(missed, fmt.Sprintf("%s lost %s of writes, and its RPO is %s", s.Cluster, l.Time.Round(time.Millisecond), *aim.RPO))
 			}
 		}
 	}
@@ -54,7 +57,52 @@ func (e *Execution) Figures() (f Figures, missed []string) {
 			f.People, counted = f.People+w[1]-max(w[0], counted), w[1]
 		}
 	}
+	if hasCaveat { // A lower bound would improve the trend.
+		f.Measured = false
+		f.RecoveryTime = 0
+	}
 	f.Counted = f.Counted && (!blind || f.Lost > 0)
 	f.Machine = e.Ended - e.Began - f.People
 	return f, missed
+}
+
+// Unmeasured returns one sentence for each cluster that has moved without a measurement from which
+// its objectives can be judged.
+func (e *Execution) Unmeasured() (reasons []string) {
+	for _, aim := range e.Aims {
+		hasMoved := e.Mode == ModeAfter || e.HasMoved(aim.Cluster)
+		if reason := e.unmeasured(aim); hasMoved && reason != "" {
+			reasons = append(reasons, reason)
+		}
+	}
+	return reasons
+}
+
+// HasMoved reports whether a step has given a cluster another primary.
+func (e *Execution) HasMoved(cluster string) bool {
+	return slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Cluster == cluster && s.hasMoved() })
+}
+
+func (s *Step) hasMoved() bool { return s.Moves() && s.State == Done && s.From != s.Target }
+
+func (e *Execution) unmeasured(aim Aim) string {
+	isMeasured := false
+	for _, s := range e.Steps {
+		m := s.Outcome.Measured
+		if m == nil || s.Cluster != aim.Cluster {
+			continue
+		}
+		isMeasured = true
+		if m.Caveat != "" {
+			return fmt.Sprintf("the RTO of %s was not measured, because %s", aim.Cluster, m.Caveat)
+		}
+		if aim.RPO != nil && (m.Loss == nil || !m.Loss.Within(*aim.RPO)) {
+			return fmt.Sprintf("the loss of %s is not proven to be within its RPO of %s", aim.Cluster, *aim.RPO)
+		}
+	}
+	if !isMeasured {
+		return fmt.Sprintf("the RTO and RPO of %s were not measured. That requires a database endpoint and a verify step "+
+			"(docs/measuring.md)", aim.Cluster)
+	}
+	return ""
 }

@@ -27,11 +27,13 @@ type Measurement struct {
 
 	RecoveryTime time.Duration `json:"recovery_time"` // from the last write that was confirmed to the first of those that followed without a gap
 	Phases       []Phase       `json:"phases,omitempty"`
+	// Caveat says why RecoveryTime is only a lower bound for applications. It is empty otherwise.
+	Caveat string `json:"caveat,omitempty"`
 
 	Loss *Loss `json:"loss,omitempty"` // nil if the client writes nothing
 }
 
-// Phase is one moment of a move: first sign, decided, off, granted, writable, names followed, last straggler.
+// Phase is one moment of a move: first sign, decided, off, granted, writable, clients let through, names followed, last straggler.
 type Phase struct {
 	Name string        `json:"name"`
 	At   time.Duration `json:"at"` // since the last write that was confirmed; negative before it
@@ -54,7 +56,14 @@ type Loss struct {
 	XIDs  uint64 `json:"xids,omitempty"`  // transaction ids: each transaction that writes takes one, and so does each savepoint that does
 }
 
-// Within says whether it is proven that no more than a span of writes is gone.
-func (l *Loss) Within(span time.Duration) bool {
-	return l.Time <= span && (!l.AtLeast || l.AtMost > 0 && l.AtMost <= span)
+// Exceeds reports whether more was lost than an RPO allows. A single lost write has no span.
+func (l *Loss) Exceeds(rpo time.Duration) bool {
+	return l.Time > rpo || rpo == 0 && l.Transactions > 0
+}
+
+// Within reports whether an RPO is proven to be met. A loss between its bounds neither exceeds the
+// RPO nor is within it.
+func (l *Loss) Within(rpo time.Duration) bool {
+	isBounded := !l.AtLeast || l.AtMost > 0 && l.AtMost <= rpo
+	return isBounded && !l.Exceeds(rpo)
 }

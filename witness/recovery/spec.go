@@ -159,9 +159,13 @@ const (
 // Objectives are what is promised of a cluster.
 type Objectives struct {
 	Tier string        `json:"tier,omitempty"`
-	RTO  time.Duration `json:"rto,omitempty"` // 0 = nothing is promised
-	RPO  time.Duration `json:"rpo,omitempty"`
+	RTO  time.Duration `json:"rto,omitempty"` // 0 sets no objective.
+	// RPO is nil if there is no objective. 0 allows no loss.
+	RPO *time.Duration `json:"rpo,omitempty"`
 }
+
+// IsSet reports whether there is any objective.
+func (o Objectives) IsSet() bool { return o.RTO > 0 || o.RPO != nil }
 
 // Declared is the part of the configuration that this room reads.
 type Declared struct {

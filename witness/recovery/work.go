@@ -1,9 +1,13 @@
 package recovery
 
 import (
+	"cmp"
 	"context"
+	"net/url"
+	"strconv"
 	"time"
 
+	"quorate/witness/cluster"
 	"quorate/witness/entry"
 )
 
@@ -19,6 +23,8 @@ type Work struct {
 	Holder    Place         `json:"holder,omitzero"` // now; of a corosync cluster: after its last move in this execution
 	Target    Place         `json:"target,omitzero"` // of a check, a switchover or a failover
 	Members   []Place       `json:"members,omitempty"`
+	// Former is the member that was the primary before the last move of this execution, or "".
+	Former string `json:"former,omitempty"`
 
 	DryRun *Execution `json:"-"` // of a check that only looks: the execution that nobody has started; Execution is 0
 }
@@ -31,6 +37,9 @@ type Place struct {
 	Address string `json:"address"` // the first of its host
 	Port    uint16 `json:"port,omitempty"`
 	Node    uint32 `json:"node,omitempty"` // corosync's nodeid
+
+	Addresses []string `json:"-"` // All addresses of its host.
+	Fenced    bool     `json:"-"` // Its host is confirmed off.
 }
 
 // Driver does the steps of one endpoint.
@@ -61,17 +70,56 @@ func (b *Book) Work(e *Execution, s *Step, elapsed entry.Time) Work {
 	if c := b.clusters.Cluster(s.Cluster); c != nil {
 		w.Holder, w.Target = b.Locate(c.Spec, b.holder(e, c)), b.Locate(c.Spec, s.Target)
 		for _, m := range c.Spec.Members {
-			w.Members = append(w.Members, b.Locate(c.Spec, m.Name))
+			place := b.Locate(c.Spec, m.Name)
+			place.Fenced = b.clusters.Host(m.Host).Fenced
+			place.Port = cmp.Or(place.Port, announcedPort(c, m.Name))
+			w.Members = append(w.Members, place)
+			if m.Name == w.Holder.Member {
+				w.Holder = place
+			}
+		}
+		if former := e.formerPrimary(c.Name); former != w.Holder.Member {
+			w.Former = former
 		}
 	}
 	return w
 }
 
+// formerPrimary returns the member that the last finished move of a cluster has replaced. Without
+// such a move, it returns the primary at the start of the execution.
+func (e *Execution) formerPrimary(name string) (former string) {
+	if aim := e.Aim(name); aim != nil {
+		former = aim.From
+	}
+	var last entry.Time
+	for _, s := range e.Steps {
+		if s.hasMoved() && s.Cluster == name && s.Ended >= last {
+			former = cmp.Or(s.Outcome.From, s.From, former)
+			last = s.Ended
+		}
+	}
+	return former
+}
+
+// announcedPort returns the port in the connection URL that a Patroni member has published, or 0.
+func announcedPort(c *cluster.Cluster, member string) uint16 {
+	m := c.MemberNamed(member)
+	if m == nil {
+		return 0
+	}
+	u, err := url.Parse(m.ConnURL)
+	if err != nil {
+		return 0
+	}
+	port, _ := strconv.ParseUint(u.Port(), 10, 16) // A URL without a port gives 0.
+	return uint16(port)
+}
+
 // Tasks returns the running steps of a cluster that are for the agent on a host, and still have time.
-func (b *Book) Tasks(cluster, host string, elapsed entry.Time) (out []Work) {
+func (b *Book) Tasks(name, host string, elapsed entry.Time) (out []Work) {
 	for _, e := range b.OpenExecutions() {
 		for _, s := range e.Steps {
-			if s.State == Running && s.Cluster == cluster && s.Agent == host && host != "" && elapsed < s.Began+s.Limit() {
+			if s.State == Running && s.Cluster == name && s.Agent == host && host != "" && elapsed < s.Began+s.Limit() {
 				out = append(out, b.Work(e, s, elapsed))
 			}
 		}

@@ -85,7 +85,9 @@ func (a *app) runDrill(c *cobra.Command) action {
 		if err := a.followExecution(ctx, o, &body, true); err != nil || body.Execution.Open() {
 			return err
 		}
-		if verdict, why := drill.Judge(body.Execution); verdict != drill.Passed {
+		if verdict, why := drill.Judge(body.Execution); verdict == drill.NotMeasured {
+			return fmt.Errorf("the drill was completed, but %s", why)
+		} else if verdict != drill.Passed {
 			return fmt.Errorf("the drill has %s: %s", verdict, why)
 		}
 		if a.format == formatTable {

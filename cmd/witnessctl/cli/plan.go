@@ -243,8 +243,12 @@ func writeForecast(w io.Writer, body *httpapi.ExecutionBody) {
 		fmt.Fprintf(w, "%s%s; downtime of previous executions: %s%s\n", f.Cluster, words.Either(aim.To == "", "", fmt.Sprintf(", from %s to %s", cmp.Or(aim.From, "where it runs"), aim.To)),
 			spans(f.Outages), words.Either(aim.RTO == 0, "", fmt.Sprintf(" (rto %s)", aim.RTO)))
 		if f.Expected != nil {
+			objective := ""
+			if aim.RPO != nil {
+				objective = fmt.Sprintf(" (rpo %s)", *aim.RPO)
+			}
 			fmt.Fprintf(w, "  %s%s: %s\n", words.Either(e.Mode == recovery.ModeFailover, "would be lost now", "could be lost now if the holder died before it has handed over"),
-				words.Either(aim.RPO == 0, "", fmt.Sprintf(" (rpo %s)", aim.RPO)), f.Expected.Behind())
+				objective, f.Expected.Behind())
 		}
 	}
 	fmt.Fprintln(w, words.Either(len(body.Before) == 0, "The duration is unknown, because this plan has not been completed before.", "The last executions took: "+spans(body.Before)))

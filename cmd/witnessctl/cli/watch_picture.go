@@ -90,7 +90,7 @@ func (v *picture) writeServices(w io.Writer) {
 		if d := s.Drill; d != nil {
 			drill = time.UnixMilli(d.Wall).Format(time.DateOnly) + " " + d.Result + words.Because(recoveryFigures(d.RTO, d.RPO))
 		}
-		aims := recoveryFigures(words.Either(s.RTO > 0, &s.RTO, nil), words.Either(s.RPO > 0, &s.RPO, nil))
+		aims := recoveryFigures(words.Either(s.RTO > 0, &s.RTO, nil), s.RPO)
 		t.add(s.Name, dash(s.Holder), string(s.Word), dash(aims), drill)
 	}
 	t.write(w)

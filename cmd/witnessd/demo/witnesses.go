@@ -98,7 +98,7 @@ func (a *api) ask(ctx context.Context, server, method, path string, in, out any)
 func config(hosts []*machine, nodes []Node) witness.Config {
 	cfg := witness.Config{
 		Zones:  []zone.ZoneSpec{{Name: demoZone, TTL: 5}},
-		Tiers:  []witness.Tier{{Name: "gold", RTO: entry.Duration(30 * time.Second), RPO: entry.Duration(time.Second)}},
+		Tiers:  []witness.Tier{{Name: "gold", RTO: entry.Duration(30 * time.Second), RPO: new(entry.Duration(time.Second))}},
 		Drills: []drill.Spec{{Name: "there-and-back", Kind: drill.Switchover, Cluster: "demo"}},
 	}
 	for i, n := range nodes {

@@ -61,20 +61,25 @@ func TestDrains(t *testing.T) {
 		do(t, balancer, w, true, "can follow")
 		do(t, pooler, w, true, "can hold")
 		do(t, r.balancer(t, 9998, "slow"), w, false, "level admin")
-		do(t, r.balancer(t, 9999, "nothing"), w, false, "no server of the backend nothing")
+		do(t, r.balancer(t, 9999, "nothing"), w, false, "no server in the backend nothing")
 		do(t, r.balancer(t, 9999, "blind"), w, false, "check of the role")
 		do(t, r.pooler(t, "named", "user=viewer"), w, false, "admin_users")
-		do(t, r.pooler(t, "named", "password=hush2"), w, false, "may not log in")
+		do(t, r.pooler(t, "named", "password=hush2"), w, false, "cannot log in")
 		do(t, r.pooler(t, "nothing"), w, false, "no database nothing")
 		do(t, r.pooler(t, "fixed"), w, false, "would stay there")
-		do(t, r.pooler(t, "session"), w, false, "pools by session")
+		do(t, r.pooler(t, "list"), w, false, "would send writes to a replica")
+		do(t, r.balancer(t, 9999, "once"), w, false, "only when it starts")
+		w.Left = lab.Bound / 60 // This error is retried until the step's time is over.
+		do(t, r.balancer(t, 9999, "port"), w, false, "must test the role")
 	})
+
+	t.Run("commands without effect", func(t *testing.T) { r.drainsWithoutEffect(t, first, second) })
 
 	t.Run("a long transaction", func(t *testing.T) {
 		conn := must.Get(r.connect(t.Context(), poolPort, "behind"))(t)
 		defer conn.Close(t.Context())
 		must.Get(conn.Exec(t.Context(), "BEGIN; "+insert))(t)
-		do(t, r.pooler(t, "behind", "wait=200ms"), r.work(begin, first), false, "still busy after 200ms: 1")
+		do(t, r.pooler(t, "behind", "wait=200ms"), r.work(begin, first), false, "1 transaction did not end within 200ms")
 		must.NoError(t, r.writes(t.Context(), poolPort, "behind", first))
 
 		// A leader is deposed while its PAUSE waits.
@@ -87,7 +92,7 @@ func TestDrains(t *testing.T) {
 			t.Fatalf("clients are held after %+v", got)
 		}
 
-		do(t, r.pooler(t, "behind", "wait=200ms", "busy=cut"), r.work(begin, first), true, "still busy: 1")
+		do(t, r.pooler(t, "behind", "wait=200ms", "busy=cut"), r.work(begin, first), true, "will end 1 busy connection")
 		if !r.paused(t, "behind") {
 			t.Error("the pause has ended with the connection that asked for it")
 		}

@@ -63,6 +63,13 @@ listen name
 listen blind
   bind :5005
   server one DB1:5432
+listen once
+  bind :5006
+  server s primary.demo.db.test:5432 init-addr DB1
+listen port
+  bind :5007
+  server one DB1:5432 check
+  server two DB2:5432 check backup
 `
 
 const pgbouncerFile = `
@@ -70,6 +77,7 @@ const pgbouncerFile = `
 named = host=primary.demo.db.test dbname=postgres
 behind = host=127.0.0.1 port=5001 dbname=postgres
 fixed = host=DB1 dbname=postgres
+list = host=DB1,DB2 dbname=postgres
 session = host=127.0.0.1 port=5001 dbname=postgres pool_mode=session
 [pgbouncer]
 listen_addr = APP
@@ -83,11 +91,12 @@ type rig struct {
 	cluster *patroni.Cluster
 	app     *lab.Host
 	bmcs    map[string]*lab.BMC
+	dir     string
 }
 
 func newRig(t *testing.T) *rig {
 	l := lab.Open(t)
-	r := &rig{Witnesses: patroni.NewWitnesses(t, l, nil), app: l.Add(t, "app", 70)}
+	r := &rig{Witnesses: patroni.NewWitnesses(t, l, nil), app: l.Add(t, "app", 70), dir: l.DataDir()}
 	r.cluster = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2})
 	r.bmcs = map[string]*lab.BMC{}
 	for i, m := range r.cluster.Members {
@@ -97,25 +106,32 @@ func newRig(t *testing.T) *rig {
 	r.cluster.Bootstrap(t)
 	r.cluster.Exec(t, "CREATE TABLE t (n serial)")
 
-	file := func(name, text string) string {
-		path := lab.Write(t, l.DataDir(), name, strings.NewReplacer("APP", r.app.IP(), "WITNESS", r.Nodes[0].Host.IP(),
-			"DB1", r.cluster.IPs()[0], "DB2", r.cluster.IPs()[1], "DIR", l.DataDir()).Replace(text))
-		r.app.Run(t, "chmod", "a+r", path)
-		return path
-	}
-	r.app.Boot(t, "mount --bind "+file("resolv.conf", "nameserver WITNESS\n")+" /etc/resolv.conf")
-	file("users", `"postgres" "hush"`+"\n"+`"quorate" "hush"`+"\n"+`"viewer" "hush"`+"\n")
+	r.app.Boot(t, "mount --bind "+r.file(t, "resolv.conf", "nameserver WITNESS\n")+" /etc/resolv.conf")
+	r.file(t, "users", `"postgres" "hush"`+"\n"+`"quorate" "hush"`+"\n"+`"viewer" "hush"`+"\n")
 	r.app.Spawn(t, lab.Command{Argv: []string{lab.Build(t, "cmd/witness-agent"), "agent-check", "--witness", r.URLs()}})
-	r.app.Spawn(t, lab.Command{Argv: []string{"haproxy", "-db", "-f", file("haproxy.cfg", haproxyFile)}})
-	r.app.Spawn(t, lab.Command{User: "postgres", Argv: []string{"pgbouncer", file("pgbouncer.ini", pgbouncerFile+lab.PageBlock(t, "draining.md", "## PgBouncer", "ini"))}})
+	r.app.Spawn(t, lab.Command{Argv: []string{"haproxy", "-db", "-f", r.file(t, "haproxy.cfg", haproxyFile)}})
+	r.app.Spawn(t, lab.Command{User: "postgres", Argv: []string{"pgbouncer", r.file(t, "pgbouncer.ini", pgbouncerFile+lab.PageBlock(t, "draining.md", "## PgBouncer", "ini"))}})
 	r.followed(t, r.cluster.Members[0], slowPort, quickPort, agentPort, namePort)
 	return r
+}
+
+// file writes a configuration file, with the addresses of the hosts filled in, and returns its path.
+func (r *rig) file(t *testing.T, name, text string) string {
+	values := strings.NewReplacer("APP", r.app.IP(), "WITNESS", r.Nodes[0].Host.IP(),
+		"DB1", r.cluster.IPs()[0], "DB2", r.cluster.IPs()[1], "DIR", r.dir)
+	path := lab.Write(t, r.dir, name, values.Replace(text))
+	r.app.Run(t, "chmod", "a+r", path)
+	return path
 }
 
 func (r *rig) at(port int) string { return fmt.Sprint(r.app.IP(), ":", port) }
 
 func (r *rig) connect(ctx context.Context, port int, database string) (*pgx.Conn, error) {
-	config, err := pgx.ParseConfig("postgres://postgres:hush@" + r.at(port) + "/" + database + "?sslmode=disable&default_query_exec_mode=simple_protocol")
+	return r.connectTo(ctx, r.at(port), database)
+}
+
+func (r *rig) connectTo(ctx context.Context, address, database string) (*pgx.Conn, error) {
+	config, err := pgx.ParseConfig("postgres://postgres:hush@" + address + "/" + database + "?sslmode=disable&default_query_exec_mode=simple_protocol")
 	if err != nil {
 		return nil, err
 	}
@@ -152,12 +168,16 @@ func (r *rig) followed(t *testing.T, m *patroni.Member, ports ...int) {
 // clients write through PgBouncer, each over one connection, and fail the test at their first error. stop returns when each has written
 // to a member.
 func (r *rig) clients(t *testing.T, databases ...string) (stop func(last *patroni.Member)) {
+	return r.clientsAt(t, poolPort, databases...)
+}
+
+func (r *rig) clientsAt(t *testing.T, port int, databases ...string) (stop func(last *patroni.Member)) {
 	var group sync.WaitGroup
 	var until atomic.Pointer[patroni.Member]
 	ctx, cancel := context.WithTimeout(t.Context(), 2*lab.Bound)
 	t.Cleanup(func() { cancel(); group.Wait() })
 	for _, database := range databases {
-		conn := must.Get(r.connect(ctx, poolPort, database))(t)
+		conn := must.Get(r.connect(ctx, port, database))(t)
 		group.Go(func() {
 			defer conn.Close(ctx)
 			var longest time.Duration

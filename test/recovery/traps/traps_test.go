@@ -34,7 +34,7 @@ func TestStandbyThatStandsStill(t *testing.T) {
 	g.check("pg2", "standby.receiving", "has no connection to pg1")
 
 	a.KillAll(t)
-	g.run.Mode, g.run.Aims[0].RPO = recovery.ModeFailover, time.Second
+	g.run.Mode, g.run.Aims[0].RPO = recovery.ModeFailover, new(time.Second)
 	g.publish()
 	g.check("pg2", "loss.expected", "that would be lost; the objective is 1s", "pg1 does not answer as primary")
 	g.run.Override = []string{"loss.expected"}
@@ -203,8 +203,22 @@ func TestLoginAndRights(t *testing.T) {
 	try("unknown authority", "ca", other)
 	try("not elsewhere", "ca", own, "server_name", "elsewhere")
 	a.sh("sed -i /quorate/s/scram-sha-256/password/ data/pg_hba.conf; pg_ctl reload")
-	try("give it to whoever answers", "tls", "off")
-	try("give it to whoever answers", "tls", "require")
-	try("give it to whoever answers", "ca", own)
+	try("could be an impostor", "tls", "off")
+	try("could be an impostor", "tls", "require")
+	try("could be an impostor", "ca", own)
 	try(in, "ca", own, "server_name", "db")
+	try(in, "ca", own, "server_name", "elsewhere, db")
+
+	// A certificate for the member's address identifies the server without a server_name.
+	const selfSigned = "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes "
+	byAddress := a.sh(selfSigned + "-subj /CN=db -addext subjectAltName=IP:" + a.IP() +
+		" -keyout data/server.key | tee data/server.crt")
+	a.sh("pg_ctl reload")
+	try(in, "ca", byAddress)
+
+	client := a.sh(selfSigned + "-subj /CN=quorate -keyout data/client.key | tee data/client.crt")
+	a.sh("sed -i '/quorate/{s/^host /hostssl /; s/password/cert/}' data/pg_hba.conf")
+	a.set("ssl_ca_file", "client.crt")
+	try("client certificate", "ca", byAddress)
+	try(in, "ca", byAddress, "password", "", "client_cert", client, "client_key", a.sh("cat data/client.key"))
 }

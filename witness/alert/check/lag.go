@@ -35,8 +35,9 @@ func (l lagLimits) orOwn(cfg *witness.Config, c *cluster.Cluster) lagLimits {
 	if l.bytes = cmp.Or(l.bytes, int64(c.Spec.MaxLag)); c.Spec.Kind == patroni.Name {
 		l.bytes = cmp.Or(l.bytes, c.Settings.MaxLag, eligibility.DefaultMaxLag)
 	}
-	if tier := cfg.Tier(c.Spec.Tier); tier != nil {
-		l.delay = cmp.Or(l.delay, time.Duration(tier.RPO))
+	if tier := cfg.Tier(c.Spec.Tier); tier != nil && tier.RPO != nil {
+		// A delay of 0 would mean no limit, and reported positions cannot show less than a second.
+		l.delay = cmp.Or(l.delay, time.Duration(*tier.RPO), time.Second)
 	}
 	return l
 }

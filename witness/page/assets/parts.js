@@ -10,7 +10,7 @@ export const html = htm.bind(h)
 const ring = 'M8 1.5a6.5 6.5 0 1 0 .01 0'
 const tones = {
   good: [ring + 'M5 8.2l2.2 2.2L11 6', 'protected automatic completed done passed proven met yes up ready alive resolved signed'],
-  warn: ['M8 1.8 15 14H1zM8 6.5v3M8 11.8v.01', 'partial manual assumed untested unprotected suspect warning warn unproven passive wait waiting paused overridden aborted rolled-back missed unfit disabled'],
+  warn: ['M8 1.8 15 14H1zM8 6.5v3M8 11.8v.01', 'partial manual assumed untested not-measured unprotected suspect warning warn unproven passive wait waiting paused overridden aborted rolled-back missed unfit disabled'],
   bad: ['M2 2h12v12H2zM5.5 5.5l5 5m0-5-5 5', 'failover down critical alert failed stopped held refused wrong unreachable none fenced lost'],
   busy: ['M3 2.5 13.5 8 3 13.5z', 'switchover running undoing'],
   idle: [ring, ''],

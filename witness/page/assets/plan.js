@@ -55,7 +55,7 @@ export const startPlan = (allowed, label, title, path, command, targets) => acti
 // A report is a file to keep: the browser saves its signed bytes as they are.
 export const report = id => html`<a href="/v1/reports/${id}?format=html" download="report-${id}.html">Signed report</a>`
 
-const held = r => ['passed', 'failed', 'aborted'].includes(r.verdict)
+const held = r => ['passed', 'not-measured', 'failed', 'aborted'].includes(r.verdict)
 const verdict = r => r && html`${held(r) ? link('#/executions/' + r.id, mark(r.verdict)) : mark(r.verdict)} ${r.why}`
 
 function drillActions({ name, kind, clusters, from, running }) {

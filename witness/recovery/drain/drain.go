@@ -1,13 +1,15 @@
-// Package drain has what the drivers of poolers and balancers share: several consoles side by side, attempts until one has an
-// answer, and which address is whose. docs/draining.md is the page.
+// Package drain has the code that the drivers for poolers and load balancers share. It runs a step on
+// several instances in parallel, and maps addresses to members. See docs/draining.md.
 package drain
 
 import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"time"
 
 	"quorate/fencing"
@@ -19,19 +21,23 @@ import (
 // Dial opens a connection from this witness.
 type Dial = func(ctx context.Context, network, address string) (net.Conn, error)
 
-// Refusal is an error that another attempt would meet again. Its text says what to do.
+// Refusal is an error that a retry would not resolve. Its text names the next step.
 type Refusal string
 
 func (r Refusal) Error() string { return string(r) }
 
-// Look is the time between two looks at a console.
-const Look = 50 * time.Millisecond
+const (
+	// PollInterval is the time between two queries of an instance.
+	PollInterval = 50 * time.Millisecond
+	// failedHostTimeout limits how long an instance on the host of a failed primary can delay a step.
+	failedHostTimeout = time.Second
+)
 
-// Addresses reads the setting "address": one or more of host:port.
+// Addresses parses the setting "address", which is a list of HOST:PORT.
 func Addresses(faults *fencing.Faults, setting string) []string {
 	list := fencing.List(setting)
 	if len(list) == 0 {
-		faults.Add("address: is needed, as HOST:PORT; separate several by commas")
+		faults.Add("address: is required, as HOST:PORT. Separate several with commas")
 	}
 	for _, a := range list {
 		host, port, _ := net.SplitHostPort(a)
@@ -42,77 +48,144 @@ func Addresses(faults *fencing.Faults, setting string) []string {
 	return list
 }
 
-// Names reads a setting with one or more names that will stand in commands.
+// Names parses a list of names that will be used in commands.
 func Names(faults *fencing.Faults, key, setting string) []string {
 	list := fencing.List(setting)
 	if len(list) == 0 {
-		faults.Add("%s: is needed; separate several by commas", key)
+		faults.Add("%s: is required. Separate several with commas", key)
 	}
 	for _, name := range list {
-		if !Plain(name) {
-			faults.Add("%s: %q may have only letters, digits and _ . : -", key, name)
+		if !IsPlain(name) {
+			faults.Add("%s: %q may contain only letters, digits and _ . : -", key, name)
 		}
 	}
 	return list
 }
 
-// Plain says whether a name can stand in a command without ending it.
-func Plain(name string) bool {
-	return name != "" && strings.Trim(name, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.:-") == ""
+// IsPlain reports whether a name can be used in a command without escaping.
+func IsPlain(name string) bool {
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_.:-"
+	return name != "" && strings.Trim(name, allowed) == ""
 }
 
-// Each calls do for all addresses side by side, and again after an error that is no [Refusal], until ctx ends. The outcome is
-// good if all are, and has the words of each after "WHAT at ADDRESS".
-func Each(ctx context.Context, what string, addresses []string, do func(ctx context.Context, address string) (string, error)) recovery.Outcome {
+// Step is one step of a plan, while a driver runs it.
+type Step struct {
+	recovery.Work
+	started time.Time
+
+	mu         sync.Mutex
+	tookEffect time.Duration
+}
+
+// NewStep must be called when the driver receives the work.
+func NewStep(w recovery.Work) *Step { return &Step{Work: w, started: time.Now()} }
+
+// RecordEffect records that an instance has just begun to hold clients back, or to let them through.
+// The outage starts with the first instance and ends with the last.
+func (s *Step) RecordEffect() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.tookEffect == 0 || s.Step.Action == recovery.DrainEnd {
+		s.tookEffect = max(s.Step.Limit()-s.Left, 0) + time.Since(s.started)
+	}
+}
+
+// Each calls do for all addresses in parallel. It retries after any error but a [Refusal], until the
+// context ends. The step succeeds if all calls do. Each text follows "PRODUCT at ADDRESS".
+func (s *Step) Each(
+	ctx context.Context, product string, addresses []string, do func(ctx context.Context, address string) (string, error),
+) recovery.Outcome {
 	texts, errs := make([]string, len(addresses)), make([]error, len(addresses))
 	var group panics.Group
 	for i, address := range addresses {
 		group.Go(func() {
-			for pause := Look; ; pause = min(2*pause, time.Second) {
-				text, err := do(ctx, address)
-				if err == nil || errs[i] == nil || ctx.Err() == nil { // the end of time says less than what came before it
-					errs[i] = err
-				}
-				if err == nil {
-					texts[i] = what + " at " + address + " " + text
-					return
-				}
-				if refused := errors.As(err, new(Refusal)); refused || !agenda.Sleep(ctx, pause) {
-					texts[i] = what + " at " + address + ": " + errs[i].Error()
-					return
-				}
+			texts[i], errs[i] = s.runAt(ctx, address, do)
+			if errs[i] != nil {
+				texts[i] = product + " at " + address + ": " + errs[i].Error()
+			} else {
+				texts[i] = product + " at " + address + " " + texts[i]
 			}
 		})
 	}
 	group.Wait()
-	return recovery.Outcome{OK: errors.Join(errs...) == nil, Text: strings.Join(texts, "; ")}
+	return recovery.Outcome{OK: errors.Join(errs...) == nil, Text: strings.Join(texts, "; "), TookEffect: s.tookEffect}
 }
 
-// Connect opens a connection that drops what it has not delivered when it is closed. Else the kernel would deliver an order to
-// hold clients back when a cut has healed, long after its sender gave up.
+// runAt does not wait for an instance that was lost with its host. That would keep the clients of the
+// other instances waiting for the later steps.
+func (s *Step) runAt(
+	ctx context.Context, address string, do func(context.Context, string) (string, error),
+) (string, error) {
+	host, _, _ := net.SplitHostPort(address)
+	owner := s.MemberAt(host, "")
+	if owner.Fenced {
+		return "was skipped, because " + owner.Host + " is fenced", nil
+	}
+	hasFailed := s.IsUnplanned() && owner.Member != "" && owner.Member == s.Former
+	if !hasFailed {
+		return retry(ctx, address, do)
+	}
+	ctx, cancel := context.WithTimeout(ctx, failedHostTimeout)
+	defer cancel()
+	text, err := retry(ctx, address, do)
+	if err != nil && !errors.As(err, new(Refusal)) {
+		return "was skipped, because it is on the host of the failed primary and has not confirmed the change", nil
+	}
+	return text, err
+}
+
+func retry(
+	ctx context.Context, address string, do func(context.Context, string) (string, error),
+) (text string, cause error) {
+	for pause := PollInterval; ; pause = min(2*pause, 250*time.Millisecond) {
+		text, err := do(ctx, address)
+		if err == nil {
+			return text, nil
+		}
+		if cause == nil || ctx.Err() == nil { // The error before a timeout explains more than the timeout.
+			cause = err
+		}
+		if errors.As(err, new(Refusal)) || !agenda.Sleep(ctx, pause) {
+			return "", cause
+		}
+	}
+}
+
+// IsUnplanned reports whether the step follows the loss of a primary.
+func (s *Step) IsUnplanned() bool {
+	return s.Mode == recovery.ModeFailover || s.Mode == recovery.ModeAfter
+}
+
+// Patience returns how long a drain waits for clients to finish. That is the configured time, but at
+// most half of the step's time limit, and 0 for a primary that has failed.
+func (s *Step) Patience(configured time.Duration) time.Duration {
+	if s.IsUnplanned() {
+		return 0
+	}
+	return min(configured, s.Left/2)
+}
+
+// MemberAt returns the member on a host, given as an address or a name, or the zero value. The port
+// matters only if several members share the host. A name matches by its first label.
+func (s *Step) MemberAt(host, port string) (found recovery.Place) {
+	label, _, _ := strings.Cut(host, ".")
+	for _, m := range s.Members {
+		hasAddress := m.Address == host || slices.Contains(m.Addresses, host)
+		hasName := m.Host == host || m.Host == label && net.ParseIP(host) == nil
+		isBest := found.Member == "" || strconv.Itoa(int(m.Port)) == port
+		if host != "" && (hasAddress || hasName) && isBest {
+			found = m
+		}
+	}
+	return found
+}
+
+// Connect opens a connection that discards unsent data when it is closed. The kernel would otherwise
+// deliver a command to hold clients back when a partition heals, long after its sender gave up.
 func Connect(ctx context.Context, dial Dial, address string) (net.Conn, error) {
 	conn, err := dial(ctx, "tcp", address)
 	if tcp, ok := conn.(*net.TCPConn); ok && err == nil {
-		_ = tcp.SetLinger(0) // it fails only for a connection that has ended
+		_ = tcp.SetLinger(0) // This fails only for a connection that has ended.
 	}
 	return conn, err
-}
-
-// Whose returns the member at an address and a port, or "". The port counts only among members that share an address.
-func Whose(w recovery.Work, address, port string) (member string) {
-	for _, m := range w.Members {
-		if m.Address == address && (member == "" || strconv.Itoa(int(m.Port)) == port) {
-			member = m.Member
-		}
-	}
-	return member
-}
-
-// Patience is how long a drain waits for clients to finish: as declared, but for half of the step's time at most, and not at
-// all for a holder that is given up.
-func Patience(w recovery.Work, declared time.Duration) time.Duration {
-	if w.Mode == recovery.ModeFailover || w.Mode == recovery.ModeAfter {
-		return 0
-	}
-	return min(declared, w.Left/2)
 }

@@ -171,7 +171,7 @@ func (tx Tx) close(c Close) {
 	e = cmp.Or(e, &recovery.Execution{Why: "its execution is kept no more", Wall: tx.State.clusters.Wall})
 	r := &Result{ID: run.Execution, Drill: run.Drill, Kind: run.Kind, Clusters: e.Clusters(), Subject: run.Subject, Planned: run.Planned, Wall: e.Wall}
 	r.Verdict, r.Why = Judge(e)
-	if r.Kind == Switchover && r.Verdict == Passed { // only those are tested
+	if r.Kind == Switchover && (r.Verdict == Passed || r.Verdict == NotMeasured) { // only those are tested
 		r.Clusters = moved(e)
 	}
 	r.Figures, _ = e.Figures()
@@ -181,11 +181,7 @@ func (tx Tx) close(c Close) {
 
 // moved returns the clusters that a step has handed to another member.
 func moved(e *recovery.Execution) []string {
-	return slices.DeleteFunc(e.Clusters(), func(name string) bool {
-		return !slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool {
-			return s.Moves() && s.Cluster == name && s.State == recovery.Done && s.From != s.Target
-		})
-	})
+	return slices.DeleteFunc(e.Clusters(), func(name string) bool { return !e.HasMoved(name) })
 }
 
 // Judge returns the verdict on an execution that has ended, and why unless it has passed.
@@ -195,11 +191,14 @@ func Judge(e *recovery.Execution) (verdict, why string) {
 	if e.Drill != "" && slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.Moves() }) && len(moved(e)) == 0 {
 		missed = append(missed, "no cluster has moved, so nothing was practised: look at the targets of its plan")
 	}
+	isComplete, unmeasured := e.State == recovery.Completed && !failed, e.Unmeasured()
 	switch {
-	case e.State == recovery.Completed && !failed && len(missed) == 0:
-		return Passed, ""
-	case e.State == recovery.Completed && !failed:
+	case isComplete && len(missed) > 0:
 		return Failed, strings.Join(missed, "; ")
+	case isComplete && len(unmeasured) > 0:
+		return NotMeasured, strings.Join(unmeasured, "; ")
+	case isComplete:
+		return Passed, ""
 	case (e.State == recovery.Aborted || e.State == recovery.RolledBack) && !failed && !strings.HasPrefix(e.Why, recovery.DeadMan):
 		return Aborted, e.Why
 	}

@@ -64,7 +64,7 @@ type Result struct {
 	Kind     string   `json:"kind"`
 	Clusters []string `json:"clusters,omitempty"`
 	Subject  string   `json:"subject,omitempty" doc:"the spare, the witness or the scratch host"`
-	Verdict  string   `json:"verdict" enum:"passed,failed,aborted,missed,refused,skipped"`
+	Verdict  string   `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
 	Why      string   `json:"why,omitempty"`
 	Planned  int64    `json:"planned,omitempty" doc:"Unix milliseconds; absent if somebody ran it by hand"`
 	Wall     int64    `json:"wall" doc:"Unix milliseconds at which it began, or was given up"`
@@ -72,9 +72,12 @@ type Result struct {
 	recovery.Figures
 }
 
-// The verdicts. The first three are of drills that were held.
+// The verdicts. The first four are of drills that were held.
 const (
-	Passed  = "passed"
+	Passed = "passed"
+	// NotMeasured means that all steps succeeded, but that RTO and RPO could not be judged.
+	NotMeasured = "not-measured"
+
 	Failed  = "failed"
 	Aborted = "aborted" // by a person, or for a real failure
 	Missed  = "missed"  // no leader came to it in its time, or it had none
@@ -84,7 +87,7 @@ const (
 
 // Held says whether the drill took place.
 func (r *Result) Held() bool {
-	return r.Verdict == Passed || r.Verdict == Failed || r.Verdict == Aborted
+	return slices.Contains([]string{Passed, NotMeasured, Failed, Aborted}, r.Verdict)
 }
 
 // Note is something about an execution or a result that only people know.
@@ -138,11 +141,24 @@ func (d *Diary) Troubles() (out []*Result) {
 	}
 	for _, name := range words.SortedKeys(last) {
 		r := last[name]
-		if r.Verdict != Passed && d.config.Drill(name) != nil && !slices.ContainsFunc(d.notes, func(n Note) bool { return n.Of == r.ID && n.Kind == NoteAccepted }) {
+		isAccepted := slices.ContainsFunc(d.notes, func(n Note) bool { return n.Of == r.ID && n.Kind == NoteAccepted })
+		if d.isBad(r) && d.config.Drill(name) != nil && !isAccepted {
 			out = append(out, r)
 		}
 	}
 	return out
+}
+
+// isBad reports whether a result needs attention. A missing measurement does only if there is an
+// objective to judge.
+func (d *Diary) isBad(r *Result) bool {
+	if r.Verdict != NotMeasured {
+		return r.Verdict != Passed
+	}
+	return slices.ContainsFunc(r.Clusters, func(name string) bool {
+		spec := d.config.Cluster(name)
+		return spec != nil && d.config.Objectives(spec).IsSet()
+	})
 }
 
 // Trend sums some results up. Few drills give no percentile, so it has the median, the worst and the count.
@@ -152,7 +168,7 @@ type Trend struct {
 	Count    int            `json:"count" doc:"of those that have the figure"`
 	Median   time.Duration  `json:"median" doc:"nanoseconds"`
 	Worst    time.Duration  `json:"worst" doc:"nanoseconds"`
-	Line     string         `json:"line" doc:"the last 24 as a sparkline from 0 to their worst; x did not pass, and . was not held"`
+	Line     string         `json:"line" doc:"the last 24 as a sparkline from 0 to their worst; x did not pass, ? was not measured, and . was not held"`
 }
 
 // TrendOf sums up results of one drill, the oldest first. Its figure is the recovery time where that was measured.
@@ -177,6 +193,8 @@ func TrendOf(results []*Result) Trend {
 		switch {
 		case !r.Held():
 			t.Line += "."
+		case r.Verdict == NotMeasured:
+			t.Line += "?"
 		case r.Verdict != Passed:
 			t.Line += "x"
 		case ok:

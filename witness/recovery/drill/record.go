@@ -45,7 +45,7 @@ func (tx Tx) record(r *Result) {
 		d.results = d.results.Delete(d.Results(most)[0].ID)
 	}
 	tx.forgetNotes()
-	level := cmp.Or(map[string]string{Passed: entry.LevelInfo, Skipped: entry.LevelWarn}[r.Verdict], entry.LevelAlert)
+	level := cmp.Or(map[string]string{Passed: entry.LevelInfo, NotMeasured: entry.LevelWarn, Skipped: entry.LevelWarn}[r.Verdict], entry.LevelAlert)
 	tx.say(r.Drill, "drill-"+r.Verdict, level, "%s", r.Sentence())
 }
 
@@ -54,6 +54,8 @@ func (r *Result) Sentence() string {
 	switch r.Verdict {
 	case Passed:
 		return fmt.Sprintf("has passed after %s, as execution %d", words.Span(r.Machine+r.People), r.ID)
+	case NotMeasured:
+		return fmt.Sprintf("was completed as execution %d, but %s", r.ID, r.Why)
 	case Failed:
 		return fmt.Sprintf("of %s has failed: %s", stamp(r.Wall), r.Why)
 	case Skipped:

@@ -1,9 +1,12 @@
 package haproxy
 
 import (
+	"bufio"
 	"context"
 	"fmt"
 	"io"
+	"net"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -11,104 +14,169 @@ import (
 	"quorate/witness/recovery/drain"
 )
 
-// api is the runtime API of one HAProxy. Its words are those of management.txt, section 9.3.
+// api is the runtime API of one HAProxy process. See management.txt, sections 9.3 and 9.4.
 type api struct {
 	dial    drain.Dial
 	address string
+	prefix  string // It selects a worker if the address is that of the master CLI.
 }
 
 // server is one line of "show servers state".
 type server struct {
 	backend, name, address, port string
+	fqdn                         string // The host name in the configuration, or "".
 
-	running      bool // its checks pass
-	drained      bool // by an order
-	maintained   bool // by an order, an agent, or "disabled"
-	usable       bool // it gets new sessions
-	checked      bool
-	agent        bool
-	followsNames bool // its address is from DNS
+	running    bool // Its health checks pass.
+	drained    bool // A command has drained it.
+	maintained bool // A command, an agent or "disabled" has put it into maintenance.
+	usable     bool // It gets new sessions.
+	checked    bool
+	agent      bool
+	// floating means that a resolver decides which member the server is.
+	floating bool
 }
 
 func (s server) String() string { return s.backend + "/" + s.name }
 
-// ask sends one command over a connection of its own.
-func (a api) ask(ctx context.Context, command string) (string, error) {
+// scan sends a command over a new connection, and passes each line of the response to visit.
+func (a api) scan(ctx context.Context, command string, limit int64, visit func(line string)) error {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	conn, err := drain.Connect(ctx, a.dial, a.address)
 	if err != nil {
-		return "", fmt.Errorf("%w; it needs `stats socket ipv4@%s level admin`, and the witnesses must reach that", err, a.address)
+		return fmt.Errorf("%w. It needs `stats socket ipv4@%s level admin`, reachable from the witnesses", err, a.address)
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if _, err := io.WriteString(conn, command+"\n"); err != nil {
-		return "", err
+	if _, err := io.WriteString(conn, a.prefix+command+"\n"); err != nil {
+		return err
 	}
-	answer, err := io.ReadAll(io.LimitReader(conn, 1<<20))
-	if err != nil {
-		return "", fmt.Errorf("no answer to %q: %w", command, err)
+	if half, ok := conn.(interface{ CloseWrite() error }); ok && (a.prefix != "" || command == listProcesses) {
+		_ = half.CloseWrite() // The master CLI keeps the connection open until then. A failure shows below.
 	}
-	return strings.TrimSpace(string(answer)), nil
+	lines := bufio.NewScanner(io.LimitReader(conn, limit))
+	for lines.Scan() {
+		visit(lines.Text())
+	}
+	if err := lines.Err(); err != nil {
+		return fmt.Errorf("no response to %q: %w", command, err)
+	}
+	return nil
 }
 
-// order sends commands whose answer is empty if they were obeyed.
-func (a api) order(ctx context.Context, commands ...string) error {
+func (a api) query(ctx context.Context, command string) (string, error) {
+	var response strings.Builder
+	err := a.scan(ctx, command, 1<<20, func(line string) { response.WriteString(line + "\n") })
+	return strings.TrimSpace(response.String()), err
+}
+
+// exec sends commands that respond only if they fail.
+func (a api) exec(ctx context.Context, commands ...string) error {
 	for _, command := range commands {
-		answer, err := a.ask(ctx, command)
+		response, err := a.query(ctx, command)
 		if err != nil {
 			return err
 		}
-		if answer != "" {
-			return drain.Refusal(fmt.Sprintf("%q is answered with %.100q; the socket needs `level admin`", command, answer))
+		if response != "" {
+			return drain.Refusal(fmt.Sprintf("%q has failed. The socket needs `level admin` (%.100q)", command, response))
 		}
 	}
 	return nil
 }
 
+const listProcesses = "show proc"
+
+// workers returns the current process, and those that a reload has replaced but that still have
+// sessions. Only the master CLI can reach the latter.
+func (a api) workers(ctx context.Context) (current api, old []api, err error) {
+	response, err := a.query(ctx, listProcesses)
+	if err != nil || !strings.HasPrefix(response, "#<PID>") {
+		return a, nil, err
+	}
+	section := ""
+	for line := range strings.Lines(response) {
+		fields := strings.Fields(line)
+		switch {
+		case strings.HasPrefix(line, "# "):
+			section = strings.TrimSpace(line[2:])
+		case len(fields) < 2 || fields[1] != "worker" || !drain.IsPlain(fields[0]):
+		case section == "workers":
+			current = api{a.dial, a.address, "@!" + fields[0] + " "}
+		case section == "old workers":
+			old = append(old, api{a.dial, a.address, "@!" + fields[0] + " "})
+		}
+	}
+	if current.prefix == "" {
+		return a, nil, fmt.Errorf("its master process has no worker: %.200q", response)
+	}
+	return current, old, nil
+}
+
 func (a api) servers(ctx context.Context, backends []string) (all []server, err error) {
 	for _, backend := range backends {
-		answer, err := a.ask(ctx, "show servers state "+backend)
+		response, err := a.query(ctx, "show servers state "+backend)
 		if err != nil {
 			return nil, err
 		}
-		rows := table(strings.TrimPrefix(answer, "1\n"), " ")
+		rows := table(strings.TrimPrefix(response, "1\n"), " ")
 		if len(rows) == 0 {
-			return nil, drain.Refusal(fmt.Sprintf("it shows no server of the backend %s, but %.60q; correct the setting backend", backend, answer))
+			return nil, drain.Refusal(fmt.Sprintf("it lists no server in the backend %s. Correct the setting backend (%.60q)",
+				backend, response))
 		}
 		for _, row := range rows {
-			if drain.Plain(row["srv_name"]) {
-				all = append(all, serverOf(backend, row))
+			if !drain.IsPlain(row["srv_name"]) {
+				continue
 			}
+			s := parseServer(backend, row)
+			if s.fqdn != "" && !s.floating {
+				if s.floating, err = a.hasResolver(ctx, s); err != nil {
+					return nil, err
+				}
+			}
+			all = append(all, s)
 		}
 	}
 	return all, nil
 }
 
-func serverOf(backend string, row map[string]string) server {
-	const forcedMaint, forcedDrain, configuredMaint = 0x01, 0x08, 0x04 // the last stays set when an order has lifted it
+func parseServer(backend string, row map[string]string) server {
+	const forcedMaint, forcedDrain = 0x01, 0x08
+	const configuredMaint = 0x04 // This flag stays set after a command has ended the maintenance.
 	const enabled, configured = 0x04, 0x02
 	number := func(column string) int {
-		n, _ := strconv.Atoi(row[column])
+		n, _ := strconv.Atoi(row[column]) // A missing column counts as 0.
 		return n
 	}
-	admin, running := number("srv_admin_state"), number("srv_op_state") != 0
-	return server{
-		backend: backend, name: row["srv_name"], address: row["srv_addr"], port: row["srv_port"],
-		running: running, drained: admin&forcedDrain != 0, maintained: admin&forcedMaint != 0, usable: running && admin&^configuredMaint == 0,
-		checked: number("srv_check_state")&enabled != 0, agent: number("srv_agent_state")&configured != 0,
-		followsNames: row["srv_fqdn"] != "-" || row["srvrecord"] != "-",
+	admin := number("srv_admin_state")
+	s := server{backend: backend, name: row["srv_name"], address: row["srv_addr"], port: row["srv_port"]}
+	s.running = number("srv_op_state") != 0
+	s.drained = admin&forcedDrain != 0
+	s.maintained = admin&forcedMaint != 0
+	s.usable = s.running && admin&^configuredMaint == 0
+	s.checked = number("srv_check_state")&enabled != 0
+	s.agent = number("srv_agent_state")&configured != 0
+	s.floating = row["srvrecord"] != "-"
+	if name := row["srv_fqdn"]; name != "-" && drain.IsPlain(name) {
+		s.fqdn = name
 	}
+	return s
 }
 
-// sessions counts those that are open at some servers.
-func (a api) sessions(ctx context.Context, servers []server) (n int, err error) {
+// hasResolver reports whether HAProxy resolves a server's name again after its start. No list shows
+// that, but setting the name that the server already has is rejected without a resolver.
+func (a api) hasResolver(ctx context.Context, s server) (bool, error) {
+	response, err := a.query(ctx, fmt.Sprintf("set server %s fqdn %s", s, s.fqdn))
+	return strings.Contains(response, "no need to change"), err
+}
+
+// countSessions returns the number of open sessions on some servers.
+func (a api) countSessions(ctx context.Context, servers []server) (n int, err error) {
 	for _, s := range servers {
-		answer, err := a.ask(ctx, "show stat "+s.backend+" 4 -1")
+		response, err := a.query(ctx, "show stat "+s.backend+" 4 -1")
 		if err != nil {
 			return 0, err
 		}
-		for _, row := range table(answer, ",") {
+		for _, row := range table(response, ",") {
 			if open, _ := strconv.Atoi(row["scur"]); row["svname"] == s.name {
 				n += open
 			}
@@ -117,7 +185,34 @@ func (a api) sessions(ctx context.Context, servers []server) (n int, err error) 
 	return n, nil
 }
 
-// table reads lines below a heading "# name name": versions add columns.
+// session is a client's connection to a server.
+type session struct{ id, backend, address, port string }
+
+var (
+	sessionStart   = regexp.MustCompile(`^(0x[0-9a-f]+): `)
+	sessionBackend = regexp.MustCompile(`^ +backend=(\S+)`)
+	sessionServer  = regexp.MustCompile(`^ +server=\S+ \(id=-?\d+\) addr=(\S+):(\d+)`)
+)
+
+// sessions returns the sessions with the addresses to which they are connected. A session keeps its
+// address when a resolver changes that of its server.
+func (a api) sessions(ctx context.Context) (all []session, err error) {
+	var s session
+	err = a.scan(ctx, "show sess all", 256<<20, func(line string) {
+		if m := sessionStart.FindStringSubmatch(line); m != nil {
+			s = session{id: m[1]}
+		} else if m := sessionBackend.FindStringSubmatch(line); m != nil {
+			s.backend = m[1]
+		} else if m := sessionServer.FindStringSubmatch(line); m != nil && net.ParseIP(m[1]) != nil {
+			s.address = m[1]
+			s.port = m[2]
+			all = append(all, s)
+		}
+	})
+	return all, err
+}
+
+// table parses the lines below a heading such as "# name name". New versions add columns.
 func table(text, separator string) (rows []map[string]string) {
 	heading, body, _ := strings.Cut(text, "\n")
 	heading, ok := strings.CutPrefix(heading, "# ")

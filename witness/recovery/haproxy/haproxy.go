@@ -1,22 +1,25 @@
-// Package haproxy drains the holder of a cluster at HAProxy, and makes that follow the next one at once, by its runtime API.
+// Package haproxy drains the primary in HAProxy before a switchover, and routes clients to the new
+// primary as soon as it is writable. It uses the runtime API. See docs/draining.md.
 //
-// It only brings forward what HAProxy's own checks would find a little later. So after a drain no server is in a state that
-// these would not end by themselves, and a failover without any plan is followed as before. docs/draining.md is the page.
+// The driver only anticipates what HAProxy's own checks would find a little later. It leaves no server
+// in a state that those checks would not end, so HAProxy still follows a failover without a plan.
 package haproxy
 
 import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"quorate/fencing"
 	"quorate/witness/agenda"
 	"quorate/witness/recovery"
 	"quorate/witness/recovery/drain"
+	"quorate/witness/words"
 )
 
-// Driver does the steps check and drain for one or more HAProxies with the same backends.
+// Driver runs the steps check and drain on one or more HAProxies that have the same backends.
 type Driver struct {
 	dial      drain.Dial
 	addresses []string
@@ -24,134 +27,291 @@ type Driver struct {
 	wait      time.Duration
 }
 
-// Open reads the settings address, backend and wait, and touches nothing. Its error has all their faults.
+// Open returns all errors in the settings at once, and connects to nothing.
 func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	d := &Driver{dial: dial, wait: time.Second}
 	var address, backend string
 	faults := &fencing.Faults{Driver: recovery.DriverHAProxy}
 	faults.Read(settings, fencing.Fields{"address": &address, "backend": &backend, "wait": &d.wait})
-	d.addresses, d.backends = drain.Addresses(faults, address), drain.Names(faults, "backend", backend)
+	d.addresses = drain.Addresses(faults, address)
+	d.backends = drain.Names(faults, "backend", backend)
 	return d, faults.Err()
 }
 
 // Do implements [recovery.Driver].
 func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
-	do := d.end
+	run := (*job).end
 	switch {
 	case w.Step.Kind == recovery.StepCheck:
-		do = d.check
+		run = (*job).check
 	case w.Step.Kind != recovery.StepDrain:
-		return recovery.Outcome{Text: "HAProxy does no step of the kind " + w.Step.Kind}
+		return recovery.Outcome{Text: "HAProxy does not support steps of the kind " + w.Step.Kind}
 	case w.Step.Action == recovery.DrainBegin:
-		do = d.begin
+		run = (*job).begin
 	}
-	return drain.Each(ctx, "HAProxy", d.addresses, func(ctx context.Context, address string) (string, error) {
-		a := api{d.dial, address}
-		servers, err := a.servers(ctx, d.backends)
-		if err != nil {
+	step := drain.NewStep(w)
+	return step.Each(ctx, "HAProxy", d.addresses, func(ctx context.Context, address string) (_ string, err error) {
+		j := &job{Driver: d, step: step}
+		if j.api, j.oldWorkers, err = (api{dial: d.dial, address: address}).workers(ctx); err != nil {
 			return "", err
 		}
-		return do(ctx, a, w, servers)
+		return run(j, ctx)
 	})
 }
 
-// whose returns the member that a server is, by its address or else by its name; "" if it is none.
-func whose(w recovery.Work, s server) string {
-	if member := drain.Whose(w, s.address, s.port); member != "" {
-		return member
+// job is one attempt to run a step on one HAProxy.
+type job struct {
+	*Driver
+	step       *drain.Step
+	api        api
+	oldWorkers []api
+}
+
+// servers lists the servers of a process. A name that a resolver looks up does not make a server
+// floating if it is the name of a member's own host.
+func (j *job) servers(ctx context.Context, a api) ([]server, error) {
+	servers, err := a.servers(ctx, j.backends)
+	for i, s := range servers {
+		hasSibling := slices.ContainsFunc(servers, func(other server) bool {
+			return other.backend == s.backend && j.memberOf(other) != "" && j.memberOf(other) != j.memberOf(s)
+		})
+		if j.step.MemberAt(s.fqdn, s.port).Member != "" || s.checked && hasSibling {
+			servers[i].floating = false
+		}
 	}
-	if slices.ContainsFunc(w.Members, func(m recovery.Place) bool { return m.Member == s.name }) {
+	return servers, err
+}
+
+// memberOf returns the member that a server connects to, by its address or else by its name, or "".
+func (j *job) memberOf(s server) string {
+	if m := j.step.MemberAt(s.address, s.port); m.Member != "" {
+		return m.Member
+	}
+	if slices.ContainsFunc(j.step.Members, func(m recovery.Place) bool { return m.Member == s.name }) {
 		return s.name
 	}
 	return ""
 }
 
-func of(w recovery.Work, member string, servers []server) []server {
-	return slices.DeleteFunc(slices.Clone(servers), func(s server) bool { return member == "" || whose(w, s) != member })
+// isOther reports whether a server connects to a member that is not the primary.
+func (j *job) isOther(s server) bool {
+	member, holder := j.memberOf(s), j.step.Holder.Member
+	return member != "" && holder != "" && member != holder
 }
 
-func (d *Driver) check(ctx context.Context, a api, w recovery.Work, servers []server) (string, error) {
-	level, err := a.ask(ctx, "show cli level")
+func (j *job) isHolder(s server) bool {
+	return j.step.Holder.Member != "" && j.memberOf(s) == j.step.Holder.Member
+}
+
+func filter(servers []server, keep func(server) bool) []server {
+	return slices.DeleteFunc(slices.Clone(servers), func(s server) bool { return !keep(s) })
+}
+
+// check refuses a configuration in which clients would not follow the primary.
+func (j *job) check(ctx context.Context) (string, error) {
+	level, err := j.api.query(ctx, "show cli level")
 	if err != nil {
 		return "", err
 	}
 	if level != "admin" {
-		return "", drain.Refusal(fmt.Sprintf("its socket has the level %.20q, and takes no orders; give it `level admin`", level))
+		return "", drain.Refusal(fmt.Sprintf("its socket has the level %.20q and accepts no changes. Set `level admin`", level))
 	}
-	for _, s := range servers {
-		switch member := whose(w, s); {
-		case member == "" || s.agent || s.followsNames:
-		case !s.checked:
-			return "", drain.Refusal(fmt.Sprintf("nothing tells it whether %s is the primary; give it a check of the role (docs/followers.md)", s))
-		case s.maintained && member == w.Target.Member:
-			return "", drain.Refusal(fmt.Sprintf("%s is in maintenance, and would get no client; say `set server %[1]s state ready`", s))
-		}
-	}
-	if to := w.Target.Member; to != "" && len(of(w, to, servers)) == 0 && !slices.ContainsFunc(servers, func(s server) bool { return s.followsNames }) {
-		return "", drain.Refusal(fmt.Sprintf("no server has the address %s or the name %s; add one", w.Target.Address, to))
-	}
-	return "can follow", nil
-}
-
-// begin gives the holder no new sessions, and those that it has a moment to end. Pools keep theirs, so it does not insist.
-func (d *Driver) begin(ctx context.Context, a api, w recovery.Work, servers []server) (string, error) {
-	// "drain" would lift a maintenance.
-	servers = slices.DeleteFunc(of(w, w.Holder.Member, servers), func(s server) bool { return s.maintained })
-	if len(servers) == 0 {
-		return "has no server to drain", nil
-	}
-	for _, s := range servers {
-		if err := a.order(ctx, "set server "+s.String()+" state drain"); err != nil {
-			return "", err
-		}
-	}
-	for until := time.Now().Add(drain.Patience(w, d.wait)); ; {
-		open, err := a.sessions(ctx, servers)
-		if err != nil || open == 0 || time.Now().After(until) || !agenda.Sleep(ctx, drain.Look) {
-			return fmt.Sprintf("gives %s no new sessions; still open: %d", w.Holder.Member, open), err
-		}
-	}
-}
-
-// end returns an error until the holder alone gets clients: agents and resolvers take their time.
-func (d *Driver) end(ctx context.Context, a api, w recovery.Work, servers []server) (string, error) {
-	if err := a.order(ctx, follow(w, servers)...); err != nil || w.Holder.Member == "" {
-		return "drains no server", err
-	}
-	servers, err := a.servers(ctx, d.backends)
+	servers, err := j.servers(ctx, j.api)
 	if err != nil {
 		return "", err
 	}
 	for _, s := range servers {
-		if member := whose(w, s); s.usable && member != "" && member != w.Holder.Member {
-			return "", fmt.Errorf("%s still gets clients, though %s is the holder; see what its check or its resolver says", s, w.Holder.Member)
+		if err := j.checkServer(s); err != nil {
+			return "", err
 		}
 	}
-	if !slices.ContainsFunc(of(w, w.Holder.Member, servers), func(s server) bool { return s.usable }) {
-		return "", fmt.Errorf("no server of %s gets clients; see `show servers state`", w.Holder.Member)
+	for _, backend := range j.backends {
+		if err := j.checkBackend(filter(servers, func(s server) bool { return s.backend == backend })); err != nil {
+			return "", err
+		}
 	}
-	return "sends clients to " + w.Holder.Member, nil
+	return "can follow the primary", nil
 }
 
-// follow returns the orders that end a drain. Others go down before the holder comes up, and before their drain is lifted.
-func follow(w recovery.Work, servers []server) (orders []string) {
-	var then []string
-	for _, s := range servers {
-		set, member := "set server "+s.String(), whose(w, s)
-		holds := member != "" && member == w.Holder.Member
-		if w.Holder.Member != "" && member != "" && !holds {
-			if s.checked && s.running && !s.followsNames {
-				orders = append(orders, set+" health down")
-			}
-			orders = append(orders, "shutdown sessions server "+s.String())
+func (j *job) checkServer(s server) error {
+	member := j.memberOf(s)
+	switch {
+	case member == "" || s.agent || s.floating:
+	case !s.checked && s.fqdn != "" && j.step.MemberAt(s.fqdn, s.port).Member == "":
+		return drain.Refusal(fmt.Sprintf("%s would stay on %s, because HAProxy resolves %s only when it starts. "+
+			"Add `resolvers` to the server (docs/followers.md)", s, member, s.fqdn))
+	case !s.checked:
+		return drain.Refusal(fmt.Sprintf("it cannot tell whether %s is the primary. "+
+			"Add a check of the role (docs/followers.md)", s))
+	case s.maintained && member == j.step.Target.Member:
+		return drain.Refusal(fmt.Sprintf("%s is in maintenance and would get no clients. Run `set server %[1]s state ready`", s))
+	case s.usable && j.isOther(s) && !j.step.IsUnplanned():
+		// This is retried, because all servers count as up between a reload and their first check.
+		return fmt.Errorf("%s is up although %s is not the primary. Its check must test the role, "+
+			"such as `option httpchk GET /primary`", s, member)
+	}
+	return nil
+}
+
+func (j *job) checkBackend(servers []server) error {
+	if slices.ContainsFunc(servers, func(s server) bool { return s.floating }) {
+		return nil
+	}
+	// Without a server for the primary, the driver could not end the sessions on it.
+	for _, m := range []recovery.Place{j.step.Target, j.step.Holder} {
+		if m.Member != "" && !slices.ContainsFunc(servers, func(s server) bool { return j.memberOf(s) == m.Member }) {
+			return drain.Refusal(fmt.Sprintf("no server has the address %s or the name %s. Add such a server, "+
+				"or add the server's address to the host %s", m.Address, m.Member, m.Host))
 		}
-		// A maintenance is the agent's word for "not the primary". Without an agent it is a person's.
-		if s.drained && (member != "" || s.followsNames) || holds && s.maintained && s.agent {
+	}
+	return nil
+}
+
+// begin stops new sessions to the primary, and gives the open ones a moment to end. It does not
+// require that they end, because connection pools keep theirs.
+func (j *job) begin(ctx context.Context) (string, error) {
+	isDrainable := func(s server) bool { return j.isHolder(s) && !s.maintained } // "drain" would end a maintenance.
+	servers, err := j.servers(ctx, j.api)
+	if servers = filter(servers, isDrainable); err != nil || len(servers) == 0 {
+		return "has no server to drain", err
+	}
+	for _, s := range servers {
+		if err := j.api.exec(ctx, "set server "+s.String()+" state drain"); err != nil {
+			return "", err
+		}
+	}
+	after, err := j.servers(ctx, j.api)
+	if err != nil {
+		return "", err
+	}
+	// An agent ends a drain with its next response.
+	if open := filter(after, func(s server) bool { return j.isHolder(s) && s.usable && !s.agent }); len(open) > 0 {
+		return "", fmt.Errorf("%s still gets new sessions after `set server %[1]s state drain`", open[0])
+	}
+	return j.waitForSessions(ctx, servers)
+}
+
+// waitForSessions waits only while sessions keep ending. New clients are rejected in the meantime,
+// so waiting for the idle sessions of a connection pool would prolong their outage for nothing.
+func (j *job) waitForSessions(ctx context.Context, servers []server) (string, error) {
+	const idle = 4 * drain.PollInterval
+	deadline := time.Now().Add(j.step.Patience(j.wait))
+	last, changed := -1, time.Now()
+	for {
+		open, err := j.api.countSessions(ctx, servers)
+		if err != nil {
+			return "", err
+		}
+		if open != last {
+			last = open
+			changed = time.Now()
+		}
+		isOver := open == 0 || time.Since(changed) > idle || time.Now().After(deadline)
+		if isOver || !agenda.Sleep(ctx, drain.PollInterval) {
+			return fmt.Sprintf("gives %s no new sessions, and has %s to it",
+				j.step.Holder.Member, words.Count(open, "open session")), nil
+		}
+	}
+}
+
+// end returns an error until only the primary has clients. Agents and resolvers need time for that.
+func (j *job) end(ctx context.Context) (string, error) {
+	servers, err := j.servers(ctx, j.api)
+	if err != nil {
+		return "", err
+	}
+	if err := j.api.exec(ctx, j.routingCommands(servers)...); err != nil {
+		return "", err
+	}
+	if servers, err = j.servers(ctx, j.api); err != nil {
+		return "", err
+	}
+	if drained := filter(servers, j.isDrainedMember); len(drained) > 0 {
+		return "", fmt.Errorf("%s is still drained after `set server %[1]s state ready`", drained[0])
+	}
+	holder := j.step.Holder.Member
+	if holder == "" {
+		return "drains no server", nil
+	}
+	if wrong := filter(servers, func(s server) bool { return s.usable && j.isOther(s) }); len(wrong) > 0 {
+		return "", fmt.Errorf("%s still gets clients although the primary is %s. Check its health check or resolver",
+			wrong[0], holder)
+	}
+	for _, backend := range j.backends {
+		if !slices.ContainsFunc(servers, func(s server) bool { return s.backend == backend && s.usable && j.isHolder(s) }) {
+			return "", fmt.Errorf("no server in %s sends clients to %s. Check `show servers state`", backend, holder)
+		}
+	}
+	j.step.RecordEffect()
+	if err := j.endOtherSessions(ctx, servers); err != nil {
+		return "", err
+	}
+	return "sends clients to " + holder, nil
+}
+
+func (j *job) isDrainedMember(s server) bool { return s.drained && (j.memberOf(s) != "" || s.floating) }
+
+// routingCommands returns the commands that end a drain. The other servers go down first, before
+// their drain ends and before the primary comes up.
+func (j *job) routingCommands(servers []server) []string {
+	var first, then []string
+	for _, s := range servers {
+		set := "set server " + s.String()
+		if j.isOther(s) {
+			if s.checked && s.running && !s.floating {
+				first = append(first, set+" health down")
+			}
+			first = append(first, "shutdown sessions server "+s.String())
+		}
+		// An agent uses maintenance to say "not the primary". Without an agent, an operator has set it.
+		isMaintainedByAgent := s.maintained && s.agent
+		if j.isDrainedMember(s) || j.isHolder(s) && isMaintainedByAgent {
 			then = append(then, set+" state ready")
 		}
-		if holds && s.checked && !s.running {
+		if j.isHolder(s) && s.checked && !s.running {
 			then = append(then, set+" health up")
 		}
 	}
-	return append(orders, then...)
+	return append(first, then...)
+}
+
+// endOtherSessions returns an error until no worker has a session on another member than the primary.
+func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
+	open, err := j.api.countSessions(ctx, filter(servers, j.isOther))
+	if err != nil {
+		return err
+	}
+	workers := j.oldWorkers
+	if slices.ContainsFunc(servers, func(s server) bool { return s.floating }) {
+		workers = append(slices.Clone(workers), j.api)
+	}
+	for _, worker := range workers {
+		n, err := j.shutDownByAddress(ctx, worker)
+		if err != nil {
+			return err
+		}
+		open += n
+	}
+	if open > 0 {
+		return fmt.Errorf("it still has %s on another member than the primary. Check `show sess`", words.Count(open, "session"))
+	}
+	return nil
+}
+
+// shutDownByAddress asks a worker to end its sessions on other members, and returns their number.
+func (j *job) shutDownByAddress(ctx context.Context, worker api) (int, error) {
+	sessions, err := worker.sessions(ctx)
+	var commands []string
+	for _, s := range sessions {
+		if slices.Contains(j.backends, s.backend) && j.isOther(server{address: s.address, port: s.port}) {
+			commands = append(commands, "shutdown session "+s.id)
+		}
+	}
+	const perConnection = 100 // A command line must fit into one buffer.
+	for batch := range slices.Chunk(commands, perConnection) {
+		if err == nil { // A session may have ended in the meantime, so the response is ignored.
+			_, err = worker.query(ctx, strings.Join(batch, "; "+worker.prefix))
+		}
+	}
+	return len(commands), err
 }

@@ -20,8 +20,8 @@ import (
 
 // Open returns all errors in the settings at once, and connects to nothing.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*synthetic.Counter, error) {
-	s, err := synthetic.ReadSettings(settings, "user", "password", "database", "tls", "ca", "server_name")
-	policy, tlsErr := clienttls.Parse(settings["tls"], settings["ca"], settings["server_name"])
+	s, err := synthetic.ReadSettings(settings, append([]string{"user", "password", "database"}, clienttls.Keys...)...)
+	policy, tlsErr := clienttls.Parse(settings)
 
 	config := mysql.NewConfig()
 	config.User = cmp.Or(settings["user"], "quorate")

@@ -2,89 +2,136 @@ package pgbouncer
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
+	"net"
+	"strconv"
 	"strings"
 	"time"
 
-	"quorate/fencing"
 	"quorate/witness/recovery/drain"
-	"quorate/witness/recovery/postgres/wire"
+	"quorate/witness/recovery/pgclient"
 )
 
-// promptly bounds the wait for an answer that PgBouncer gives at once.
-const promptly = 3 * time.Second
+// responseTimeout limits the wait for a response that PgBouncer sends at once.
+const responseTimeout = 3 * time.Second
 
-// login is the way into admin consoles.
-type login struct {
+// account logs in to PgBouncer.
+type account struct {
 	dial   drain.Dial
-	config wire.Config
+	config pgclient.Config
 }
 
-// console is a session at one. An order that is refused ends it.
+// console is a session on the admin console of one PgBouncer process.
 type console struct {
-	address string
-	conn    *wire.Conn
+	*pgclient.Conn
+	application string // The application_name, which is unique to the session.
+	localPort   string
+	remoteHost  string // The IP address of the pooler.
 }
 
-// row is one line of a list, by the names of its columns: versions add some in the middle.
+// row is one line of a SHOW command, by column name. New versions add columns in the middle.
 type row map[string]string
 
-// read reads the settings of a login, and more.
-func (l *login) read(faults *fencing.Faults, settings map[string]string, more fencing.Fields) {
-	l.config = wire.Config{User: "quorate", Database: "pgbouncer"}
-	var mode, ca, name string
-	more["user"], more["password"], more["tls"], more["ca"], more["server_name"] = &l.config.User, &l.config.Password, &mode, &ca, &name
-	faults.Read(settings, more)
-	if strings.ContainsFunc(l.config.User+l.config.Password, func(r rune) bool { return r < ' ' || r > '~' }) {
-		faults.Add("user and password may have printable ASCII only")
-	}
-	if err := l.config.Secure(mode, ca, name); err != nil {
-		faults.Add("%w", err)
-	}
+func (r row) number(column string) int {
+	n, _ := strconv.Atoi(r[column]) // A missing column counts as 0.
+	return n
 }
 
-func (l *login) connect(ctx context.Context, address string) (*console, error) {
-	ctx, cancel := context.WithTimeout(ctx, promptly)
+// connect logs in to a database of the pooler. The database "pgbouncer" is the admin console.
+func (a *account) connect(ctx context.Context, address, database string) (*console, error) {
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
 	defer cancel()
-	raw, err := drain.Connect(ctx, l.dial, address)
+	raw, err := drain.Connect(ctx, a.dial, address)
 	if err != nil {
-		return nil, fmt.Errorf("%w; the witnesses must reach its listen_addr", err)
+		return nil, fmt.Errorf("%w. The witnesses must be able to reach its listen_addr", err)
 	}
-	conn, err := wire.Open(ctx, raw, l.config)
-	if refusal, ok := errors.AsType[*wire.Error](err); ok && !strings.Contains(refusal.Message, "no more connections") {
-		return nil, drain.Refusal(fmt.Sprintf("%s may not log in: %s; see admin_users and auth_file there", l.config.User, refusal.Message))
+	c := &console{application: "quorate-" + rand.Text()[:10]}
+	_, c.localPort, _ = net.SplitHostPort(raw.LocalAddr().String())
+	c.remoteHost, _, _ = net.SplitHostPort(raw.RemoteAddr().String())
+
+	config := a.config
+	config.Database = database
+	config.Application = c.application
+	config.HostNames = func(string) []string {
+		host, _, _ := net.SplitHostPort(address)
+		return []string{host}
 	}
-	if err != nil {
+	if c.Conn, err = pgclient.Open(ctx, raw, config); err != nil {
 		return nil, err
 	}
-	return &console{address, conn}, nil
+	return c, nil
 }
 
-// once gives one order in a session of its own, and waits for the answer as long as ctx lasts.
-func (l *login) once(ctx context.Context, address, order string) error {
-	c, err := l.connect(ctx, address)
-	if err != nil {
-		return err
+func (a *account) connectConsole(ctx context.Context, address string) (*console, error) {
+	c, err := a.connect(ctx, address, "pgbouncer")
+	if rejection, ok := errors.AsType[*pgclient.Error](err); ok && isLoginRejected(rejection) {
+		return nil, drain.Refusal(fmt.Sprintf("%s cannot log in. Check admin_users and auth_file (%s)",
+			a.config.User, rejection.Message))
 	}
-	defer c.conn.Close()
-	_, err = c.conn.Query(ctx, order)
+	return c, err
+}
+
+// isLoginRejected tells a wrong account from a server that is down. PgBouncer sends both with the
+// SQLSTATE 08P01.
+func isLoginRejected(e *pgclient.Error) bool {
+	for _, text := range []string{
+		"authentication failed", "does not exist", "pg_hba.conf", "permission denied", "not allowed",
+		"no such user", "not permitted", "login failed", "login rejected", "wrong password type",
+	} {
+		if strings.Contains(e.Message, text) {
+			return true
+		}
+	}
+	return strings.HasPrefix(e.Code, "28")
+}
+
+// run sends a command and returns the rows for which keep returns true. Lists of clients can be long.
+func (c *console) run(ctx context.Context, command string, keep func(row) bool) (rows []row, err error) {
+	const maxRows = 20_000
+	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	defer cancel()
+	err = c.Scan(ctx, command, func(columns, values []string) error {
+		r := row{}
+		for i := range min(len(columns), len(values)) {
+			r[columns[i]] = values[i]
+		}
+		if keep == nil || keep(r) {
+			rows = append(rows, r)
+		}
+		if len(rows) > maxRows {
+			return errors.New("the response is too long")
+		}
+		return nil
+	})
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", command, err)
+	}
+	return rows, nil
+}
+
+// exec sends a command that returns no rows. The console rejects a command with the SQLSTATE 08P01,
+// which ends the session, so only commands that are expected to succeed may be sent.
+func (c *console) exec(ctx context.Context, format string, args ...any) error {
+	_, err := c.run(ctx, fmt.Sprintf(format, args...), nil)
 	return err
 }
 
-func (c *console) ask(ctx context.Context, order string) (rows []row, err error) {
-	ctx, cancel := context.WithTimeout(ctx, promptly)
-	defer cancel()
-	answer, err := c.conn.Query(ctx, order)
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", order, err)
+// setting returns a value of SHOW CONFIG.
+func (c *console) setting(ctx context.Context, key string) (string, error) {
+	rows, err := c.run(ctx, "SHOW CONFIG", func(r row) bool { return r["key"] == key })
+	if len(rows) == 0 {
+		return "", err
 	}
-	for _, values := range answer.Rows {
-		r := row{}
-		for i := range min(len(values), len(answer.Columns)) {
-			r[answer.Columns[i]] = values[i]
-		}
-		rows = append(rows, r)
+	return rows[0]["value"], nil
+}
+
+// isListed reports whether a row of SHOW CLIENTS is this session. Versions before 1.18 do not show
+// the application_name.
+func (c *console) isListed(client row) bool {
+	if name, ok := client["application_name"]; ok {
+		return name == c.application
 	}
-	return rows, nil
+	return client["port"] == c.localPort
 }

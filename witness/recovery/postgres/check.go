@@ -42,7 +42,7 @@ func (j *job) check(ctx context.Context) {
 	})
 	switch {
 	case v.primary == nil:
-		j.say(rulePrimary, words.Either(planned || j.move.Aim.RPO > 0, health.No, health.Wait), "the loss cannot be foreseen: %s has not seen the primary of this epoch (%v); `witnessctl cluster show %s` has the positions that the members reported",
+		j.say(rulePrimary, words.Either(planned || j.move.Aim.RPO != nil, health.No, health.Wait), "the loss cannot be foreseen: %s has not seen the primary of this epoch (%v); `witnessctl cluster show %s` has the positions that the members reported",
 			j.client.Node.Name(), cmp.Or(v.trouble, errNoPrimary), j.client.Cluster)
 		return
 	case !v.alive:
@@ -131,11 +131,18 @@ func (j *job) expect(b recovery.Standby, planned bool) {
 	}
 	text = append(text, words.Either(b.Sync, "synchronous: nothing confirmed would be lost",
 		words.Either(planned, "asynchronous: lost only if the primary dies in the middle", "not known to be synchronous: that would be lost")))
-	if rpo > 0 && !b.Sync && (b.Lag > rpo || !b.Timed && b.LagBytes > 0) {
-		j.say(ruleExpected, health.No, "%s; the objective is %s: wait for it, choose another member, or accept the loss with --override %s", strings.Join(text, ", "), rpo, ruleExpected)
-		return
+	summary := strings.Join(text, ", ")
+	switch {
+	case rpo == nil || b.Sync:
+		j.say(ruleExpected, health.Yes, "%s", summary)
+	case *rpo == 0 && planned: // The switchover itself loses nothing.
+		j.say(ruleExpected, health.Wait, "%s; the objective is 0s, which requires synchronous replication", summary)
+	case *rpo == 0, b.Lag > *rpo, !b.Timed && b.LagBytes > 0:
+		j.say(ruleExpected, health.No, "%s; the objective is %s: wait for it, choose another member, "+
+			"or accept the loss with --override %s", summary, *rpo, ruleExpected)
+	default:
+		j.say(ruleExpected, health.Yes, "%s", summary)
 	}
-	j.say(ruleExpected, health.Yes, "%s", strings.Join(text, ", "))
 }
 
 // archive lets a standby ask its archive for a file that is not there, as its promotion will.

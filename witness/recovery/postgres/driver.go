@@ -5,21 +5,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net"
 	"strings"
 	"sync"
 
+	"quorate/internal/clienttls"
 	"quorate/internal/panics"
 	"quorate/witness/health"
 	"quorate/witness/recovery"
-	"quorate/witness/recovery/postgres/wire"
+	"quorate/witness/recovery/pgclient"
 	"quorate/witness/recovery/synthetic"
 )
 
 // Driver is one witness's end of an endpoint.
 type Driver struct {
 	client *synthetic.Client
-	login  wire.Config
 	tables []string
+	// login is used for the members, and clientLogin for the address that applications use.
+	login, clientLogin pgclient.Config
 
 	mu        sync.Mutex
 	last      *survey            // of Run
@@ -28,18 +31,18 @@ type Driver struct {
 
 // Open returns all faults of the settings at once, and touches nothing.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*Driver, error) {
-	s, err := synthetic.ReadSettings(settings, "user", "password", "database", "tls", "ca", "server_name", "tables")
+	s, err := synthetic.ReadSettings(settings, append([]string{"user", "password", "database", "client_database", "tables"}, clienttls.Keys...)...)
 	faults := []error{err}
 	d := &Driver{primaries: map[uint64]*server{}, tables: strings.Fields(strings.ReplaceAll(settings["tables"], ",", " "))}
-	d.login = wire.Config{User: cmp.Or(settings["user"], "quorate"), Password: settings["password"], Database: settings["database"]}
+	d.login = pgclient.Config{User: cmp.Or(settings["user"], "quorate"), Password: settings["password"], Database: settings["database"]}
 	if d.login.Database == "" {
 		faults = append(faults, errors.New("database is missing: the one that has the schema quorate (docs/measuring.md)"))
 	}
-	if strings.ContainsFunc(d.login.Password, func(r rune) bool { return r < ' ' || r > '~' }) {
-		faults = append(faults, errors.New("password may have printable ASCII only"))
+	if settings["client_database"] != "" && s.Address == "" {
+		faults = append(faults, errors.New("client_database is the database's name at a pooler, and requires address"))
 	}
-	if strings.Contains(d.login.User+d.login.Database, "\x00") {
-		faults = append(faults, errors.New("user and database may have no zero byte"))
+	if strings.Contains(d.login.User+d.login.Password+d.login.Database+settings["client_database"], "\x00") {
+		faults = append(faults, errors.New("user, password and database must not contain a zero byte"))
 	}
 	if len(d.tables) > maxTables {
 		faults = append(faults, fmt.Errorf("tables has %d names; each is read in full at each move, so name %d at most", len(d.tables), maxTables))
@@ -49,9 +52,24 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 			faults = append(faults, fmt.Errorf("tables: %q needs its schema, such as public.%[1]s", name))
 		}
 	}
-	faults = append(faults, d.login.Secure(settings["tls"], settings["ca"], settings["server_name"]))
+	d.login.TLS, err = clienttls.Parse(settings)
+	faults = append(faults, err)
+	d.login.HostNames = d.hostNames
+	d.clientLogin = d.login
+	d.clientLogin.Database = cmp.Or(settings["client_database"], d.login.Database)
+	if host, _, err := net.SplitHostPort(s.Address); err == nil {
+		d.clientLogin.HostNames = func(address string) []string { return append(d.hostNames(address), host) }
+	}
 	d.client = synthetic.New(env, spec.Cluster, s, &marker{driver: d, known: unknown}, "updates its row")
 	return d, errors.Join(faults...)
+}
+
+// hostNames returns the name of the configured host that has an IP address.
+func (d *Driver) hostNames(address string) []string {
+	if name, ok := d.client.Node.State().HostAddr[address]; ok {
+		return []string{name}
+	}
+	return nil
 }
 
 // Run is the synthetic client, and looks at all members once an interval, until ctx ends.

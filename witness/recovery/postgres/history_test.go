@@ -74,7 +74,7 @@ func TestSyncStateAloneProvesNothing(t *testing.T) {
 }
 
 func TestAllFaultsAtOnce(t *testing.T) {
-	_, err := Open(synthetic.Env{}, &recovery.EndpointSpec{}, map[string]string{"password": "geheimnis€", "tls": "yes", "tables": "orders", "host": "x"})
+	_, err := Open(synthetic.Env{}, &recovery.EndpointSpec{}, map[string]string{"password": "geheimnis\x00", "tls": "yes", "tables": "orders", "host": "x"})
 	if err == nil || strings.Count(err.Error(), "\n") != 4 || strings.Contains(err.Error(), "geheimnis") {
 		t.Error(err)
 	}

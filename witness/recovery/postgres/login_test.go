@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/witness/recovery/postgres/wire"
+	"quorate/witness/recovery/pgclient"
 )
 
 // A proxy keeps silent on the connections that it took in the first 600 ms.
@@ -24,8 +24,8 @@ func TestSilentProxyDelaysNoLogin(t *testing.T) {
 				go func() { _, _ = io.WriteString(far, "R\x00\x00\x00\x08\x00\x00\x00\x00Z\x00\x00\x00\x05I") }()
 			}
 			return near, nil
-		}, wire.Config{}, true)
-		if err != nil || conn.Broken || time.Since(began) != 750*time.Millisecond { // The third connection after the first one.
+		}, pgclient.Config{}, true)
+		if err != nil || conn.IsClosed() || time.Since(began) != 750*time.Millisecond { // The third connection after the first one.
 			t.Fatal(err, time.Since(began))
 		}
 		conn.Close()

@@ -11,7 +11,7 @@ import (
 
 	"quorate/internal/panics"
 	"quorate/witness/recovery"
-	"quorate/witness/recovery/postgres/wire"
+	"quorate/witness/recovery/pgclient"
 	"quorate/witness/recovery/synthetic"
 )
 
@@ -69,14 +69,14 @@ FROM pg_is_in_recovery() standby, LATERAL (SELECT CASE WHEN standby THEN greates
 // sessions keeps a connection to each member. Each member may be asked by one goroutine at a time.
 type sessions struct {
 	*Driver
-	conns sync.Map // *wire.Conn by member and address
+	conns sync.Map // *pgclient.Conn by member and address
 }
 
 func (d *Driver) sessions() *sessions { return &sessions{Driver: d} }
 
 func (s *sessions) close() {
 	for _, conn := range s.conns.Range {
-		conn.(*wire.Conn).Close()
+		conn.(*pgclient.Conn).Close()
 	}
 }
 
@@ -89,15 +89,15 @@ func (s *sessions) ask(ctx context.Context, member, sql string) (string, error) 
 	}
 	address := s.client.AddressOf(state, c, c.Spec.Member(member))
 	kept, _ := s.conns.Load([2]string{member, address})
-	conn, _ := kept.(*wire.Conn)
-	if conn == nil || conn.Broken {
+	conn, _ := kept.(*pgclient.Conn)
+	if conn == nil || conn.IsClosed() {
 		ctx, cancel := context.WithTimeout(ctx, s.client.Timeout)
 		defer cancel()
 		raw, err := s.client.Dial(ctx, "tcp", address)
 		if err != nil {
 			return "", err
 		}
-		if conn, err = wire.Open(ctx, raw, s.login); err != nil {
+		if conn, err = pgclient.Open(ctx, raw, s.login); err != nil {
 			return "", err
 		}
 		s.conns.Store([2]string{member, address}, conn)
@@ -116,7 +116,7 @@ func (s *sessions) look(ctx context.Context, member string) *server {
 	ctx, cancel := context.WithTimeout(ctx, s.client.Timeout)
 	defer cancel()
 	out := &server{Member: member, At: s.client.Now()}
-	text, err := s.ask(ctx, member, fmt.Sprintf(lookSQL, wire.Quote(s.client.Node.Name())))
+	text, err := s.ask(ctx, member, fmt.Sprintf(lookSQL, pgclient.Quote(s.client.Node.Name())))
 	if out.Err = err; err == nil {
 		out.Err = json.Unmarshal([]byte(text), out)
 	}

@@ -8,14 +8,14 @@ import (
 	"slices"
 	"strconv"
 
-	"quorate/witness/recovery/postgres/wire"
+	"quorate/witness/recovery/pgclient"
 	"quorate/witness/recovery/synthetic"
 )
 
 // marker writes the row of this witness.
 type marker struct {
 	driver *Driver
-	conn   *wire.Conn
+	conn   *pgclient.Conn
 	known  int64 // the number that it last saw in the row
 }
 
@@ -44,16 +44,16 @@ func (m *marker) Close() {
 }
 
 func (m *marker) Write(ctx context.Context, connect func(context.Context) (net.Conn, error), a *synthetic.Attempt) error {
-	if m.conn == nil || m.conn.Broken {
+	if m.conn == nil || m.conn.IsClosed() {
 		var err error
-		if m.conn, err = login(ctx, connect, m.driver.login, m.driver.client.Address != ""); err != nil {
+		if m.conn, err = login(ctx, connect, m.driver.clientLogin, m.driver.client.Address != ""); err != nil {
 			return err
 		}
 	}
 	for range 3 {
-		answer, err := m.conn.Query(ctx, fmt.Sprintf(markSQL, wire.Quote(m.driver.client.Node.Name()), m.known))
+		answer, err := m.conn.Query(ctx, fmt.Sprintf(markSQL, pgclient.Quote(m.driver.client.Node.Name()), m.known))
 		if err != nil {
-			if m.conn.Broken && m.known != unknown {
+			if m.conn.IsClosed() && m.known != unknown {
 				a.Result, a.N = synthetic.InDoubt, m.known+1
 			}
 			return explained(err)
@@ -72,7 +72,7 @@ func (m *marker) Write(ctx context.Context, connect func(context.Context) (net.C
 		m.known++
 		a.N, a.Result = m.known, synthetic.Confirmed
 		// "canceling wait for synchronous replication": it has this code in every language.
-		if i := slices.IndexFunc(answer.Warnings, func(e *wire.Error) bool { return e.Code == "01000" }); i >= 0 && a.Sync {
+		if i := slices.IndexFunc(answer.Warnings, func(e *pgclient.Error) bool { return e.Code == "01000" }); i >= 0 && a.Sync {
 			a.Result = synthetic.Unsaved
 			return answer.Warnings[i]
 		}
@@ -97,6 +97,6 @@ func explained(err error) error {
 
 // missing says whether a schema, a table, a function or a right is not there.
 func missing(err error) bool {
-	var e *wire.Error
+	var e *pgclient.Error
 	return errors.As(err, &e) && slices.Contains([]string{"3F000", "42P01", "42883", "42501"}, e.Code)
 }

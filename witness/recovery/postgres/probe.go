@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"quorate/witness/recovery/postgres/wire"
+	"quorate/witness/recovery/pgclient"
 )
 
 // probeSQL has lock_timeout for the reason that markSQL has it. Its timeline is 0, which no standby is judged by.
@@ -23,16 +23,16 @@ func (d *Driver) WriteAndRead(ctx context.Context, row string) (through string, 
 	if err != nil {
 		return through, err
 	}
-	conn, err := wire.Open(ctx, raw, d.login)
+	conn, err := pgclient.Open(ctx, raw, d.clientLogin)
 	if err != nil {
 		return through, err
 	}
 	defer conn.Close()
 	n := strconv.FormatInt(rand.Int64(), 10)
-	if _, err := conn.Query(ctx, fmt.Sprintf(probeSQL, wire.Quote(row), n)); err != nil {
+	if _, err := conn.Query(ctx, fmt.Sprintf(probeSQL, pgclient.Quote(row), n)); err != nil {
 		return through, fmt.Errorf("the write: %w", explained(err))
 	}
-	answer, err := conn.Query(ctx, "SELECT n FROM quorate.marker WHERE witness = "+wire.Quote(row))
+	answer, err := conn.Query(ctx, "SELECT n FROM quorate.marker WHERE witness = "+pgclient.Quote(row))
 	if err == nil && (len(answer.Rows) != 1 || !slices.Equal(answer.Rows[0], []string{n})) {
 		err = errors.New("what was committed is not read back: does a proxy send reads to a standby?")
 	}
@@ -41,6 +41,6 @@ func (d *Driver) WriteAndRead(ctx context.Context, row string) (through string, 
 
 // Unprepared says whether an error is the server's word that the role, its password, the database, the table or a right is wrong.
 func Unprepared(err error) bool {
-	e, ok := errors.AsType[*wire.Error](err)
+	e, ok := errors.AsType[*pgclient.Error](err)
 	return missing(err) || ok && slices.Contains([]string{"28000", "28P01", "3D000"}, e.Code)
 }

@@ -8,7 +8,7 @@ import (
 
 	"quorate/witness/health"
 	"quorate/witness/recovery"
-	"quorate/witness/recovery/postgres/wire"
+	"quorate/witness/recovery/pgclient"
 	"quorate/witness/words"
 )
 
@@ -19,7 +19,7 @@ const (
 
 func (j *job) digest(ctx context.Context, member, table string) (recovery.Table, error) {
 	// The server must not read on for a step that is over.
-	text, err := j.sessions.ask(ctx, member, fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT quorate.digest(%s)", j.Left.Milliseconds(), wire.Quote(table)))
+	text, err := j.sessions.ask(ctx, member, fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT quorate.digest(%s)", j.Left.Milliseconds(), pgclient.Quote(table)))
 	rows, sum, _ := strings.Cut(text, " ")
 	return recovery.Table{Name: table, Rows: int64(number(rows)), Checksum: words.Clip(sum)}, err
 }

@@ -8,6 +8,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"maps"
 	"net"
 	"strconv"
 	"strings"
@@ -33,7 +34,7 @@ type account struct {
 
 // Open returns all errors in the settings at once, and connects to nothing.
 func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]string) (*synthetic.Counter, error) {
-	s, err := synthetic.ReadSettings(settings, "user", "password", "database", "tls", "ca", "server_name")
+	s, err := synthetic.ReadSettings(settings, append([]string{"user", "password", "database"}, clienttls.Keys...)...)
 	errs := []error{err}
 	a := account{user: cmp.Or(settings["user"], "quorate-client"), password: settings["password"], database: settings["database"]}
 	if _, err := strconv.ParseUint(cmp.Or(a.database, "0"), 10, 31); err != nil {
@@ -57,13 +58,16 @@ func parseTLS(settings map[string]string) (*tls.Config, error) {
 	if mode == "prefer" {
 		return nil, errors.New("tls: a Redis port either uses TLS or does not, so set require or off")
 	}
-	if mode == "" && settings["ca"] == "" {
+	if mode+settings["ca"]+settings["client_cert"] == "" {
 		if settings["password"] != "" {
 			return nil, errors.New("the password would be sent unencrypted: set ca to use TLS, or accept that with tls: off")
 		}
-		mode = "off"
+		plaintext := map[string]string{}
+		maps.Copy(plaintext, settings)
+		plaintext["tls"] = "off"
+		settings = plaintext
 	}
-	policy, err := clienttls.Parse(mode, settings["ca"], settings["server_name"])
+	policy, err := clienttls.Parse(settings)
 	return policy.Config, err
 }
 

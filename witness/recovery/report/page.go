@@ -123,7 +123,7 @@ func (s *Signed) HTML() ([]byte, error) {
 
 func (p *page) year(r *Report) {
 	verdicts := drill.TrendOf(r.Results).Verdicts
-	good := len(r.NotTested) == 0 && verdicts[drill.Failed]+verdicts[drill.Missed]+verdicts[drill.Refused] == 0
+	good := len(r.NotTested) == 0 && verdicts[drill.NotMeasured]+verdicts[drill.Failed]+verdicts[drill.Missed]+verdicts[drill.Refused] == 0
 	p.raw("<p class=\"verdict %s\"><b>%s.</b> Not tested this year: %s.</p>\n", words.Either(good, "passed", ""), Counts(verdicts), words.Count(len(r.NotTested), "subject"))
 	p.heading("Not tested this year")
 	var rows [][]string
@@ -149,7 +149,7 @@ func (p *page) year(r *Report) {
 // Counts words how many drills ended in each way.
 func Counts(verdicts map[string]int) string {
 	var out []string
-	for _, v := range []string{drill.Passed, drill.Failed, drill.Aborted, drill.Missed, drill.Refused, drill.Skipped} {
+	for _, v := range []string{drill.Passed, drill.NotMeasured, drill.Failed, drill.Aborted, drill.Missed, drill.Refused, drill.Skipped} {
 		if verdicts[v] > 0 {
 			out = append(out, fmt.Sprint(verdicts[v], " ", v))
 		}

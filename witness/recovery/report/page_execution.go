@@ -20,7 +20,7 @@ func (p *page) execution(r *Report) {
 	if res.Measured {
 		summary = fmt.Sprintf("Recovery time %s; %s. %s", took(res.RecoveryTime), lost(res), summary)
 	}
-	p.raw("<p class=\"verdict %s\"><b>%s.</b> %s%s</p>\n", words.Either(res.Verdict == drill.Passed, "passed", ""), strings.ToUpper(res.Verdict), words.Either(res.Why == "", "", res.Why+". "), summary)
+	p.raw("<p class=\"verdict %s\"><b>%s.</b> %s%s</p>\n", words.Either(res.Verdict == drill.Passed, "passed", ""), strings.ToUpper(strings.ReplaceAll(res.Verdict, "-", " ")), words.Either(res.Why == "", "", res.Why+". "), summary)
 	nature := map[string]string{recovery.ModeDrill: "a drill on the real systems", recovery.ModePlanned: "real, and planned", recovery.ModeFailover: "real: a failover that a person ordered"}[e.Mode]
 	gap := "no"
 	judged := slices.DeleteFunc(slices.Clone(r.Earlier), func(o *drill.Result) bool { return o.Verdict != drill.Passed && o.Verdict != drill.Failed })
@@ -61,20 +61,50 @@ func notes(r *Report, kind string) string {
 	return words.OrName(strings.Join(out, "; "), "none recorded")
 }
 
-func objective(d time.Duration) string { return words.Either(d == 0, "none", took(d)) }
+func objective(d *time.Duration) string {
+	if d == nil {
+		return "none"
+	}
+	return took(*d)
+}
+
+func rtoOf(aim *recovery.Aim) *time.Duration {
+	if aim.RTO == 0 {
+		return nil
+	}
+	return &aim.RTO
+}
 
 func (p *page) aims(r *Report) {
 	p.heading("Aims, fixed before the start")
 	p.facts("It passes if", r.Aim, "Further aims, for people to judge", notes(r, drill.NoteAim), "Policy", fmt.Sprint("configuration version ", r.Execution.Config))
 	var rows [][]string
 	for _, a := range r.Execution.Aims {
-		rows = append(rows, []string{a.Cluster, a.Tier, objective(a.RTO), objective(a.RPO), a.From + words.Either(a.To == "", "", " to "+a.To), strings.Join(r.Sites[a.Cluster], ", ")})
+		rows = append(rows, []string{a.Cluster, a.Tier, objective(rtoOf(&a)), objective(a.RPO), a.From + words.Either(a.To == "", "", " to "+a.To), strings.Join(r.Sites[a.Cluster], ", ")})
 	}
 	p.table("Cluster|Tier|RTO|RPO|Holder|Sites", rows, "")
 }
 
-func against(measured, promised time.Duration) string {
-	return took(measured) + words.Either(promised == 0, "", words.Either(measured <= promised, ", within ", ", MISSES ")+took(promised))
+// against describes a measured value and how it compares with an objective.
+func against(measured, objective time.Duration, isMissed, isMet bool) string {
+	switch {
+	case isMissed:
+		return took(measured) + ", MISSES " + took(objective)
+	case isMet:
+		return took(measured) + ", within " + took(objective)
+	}
+	return took(measured) + ", NOT PROVEN within " + took(objective)
+}
+
+func describeRecoveryTime(m *recovery.Measurement, rto time.Duration) string {
+	text := took(m.RecoveryTime)
+	if rto > 0 {
+		text = against(m.RecoveryTime, rto, m.RecoveryTime > rto, m.Caveat == "")
+	}
+	if m.Caveat != "" {
+		return "at least " + text + ", because " + m.Caveat
+	}
+	return text
 }
 
 func (p *page) measured(e *recovery.Execution) {
@@ -87,8 +117,9 @@ func (p *page) measured(e *recovery.Execution) {
 		}
 		loss, phases := "not measured", []string{}
 		if l := m.Loss; l != nil {
-			if loss = against(l.Time, aim.RPO); l.Time <= aim.RPO && aim.RPO > 0 && !l.Within(aim.RPO) {
-				loss = took(l.Time) + ", NOT PROVEN within " + took(aim.RPO)
+			loss = took(l.Time)
+			if aim.RPO != nil {
+				loss = against(l.Time, *aim.RPO, l.Exceeds(*aim.RPO), l.Within(*aim.RPO))
 			}
 			if l.AtLeast {
 				loss = "at least " + loss + words.Either(l.AtMost > 0, ", at most "+took(l.AtMost), "")
@@ -98,7 +129,7 @@ func (p *page) measured(e *recovery.Execution) {
 		for _, phase := range m.Phases {
 			phases = append(phases, phase.Name+" "+took(phase.At))
 		}
-		rows = append(rows, []string{s.ID, against(m.RecoveryTime, aim.RTO), loss, strings.Join(phases, ", ")})
+		rows = append(rows, []string{s.ID, describeRecoveryTime(m, aim.RTO), loss, strings.Join(phases, ", ")})
 		if line := []string{m.Witness, took(m.Resolution), m.Method}; !slices.ContainsFunc(how, func(o []string) bool { return slices.Equal(o, line) }) {
 			how = append(how, line)
 		}

@@ -106,7 +106,7 @@ func TestRecoveryPointOfAFailover(t *testing.T) {
 		all, from := story(text, true)
 		o, _ := Measure(all, from, from)
 		o.bound(5 * time.Second)
-		f := o.Against(recovery.Objectives{RPO: time.Second})[0]
+		f := o.Against(recovery.Objectives{RPO: new(time.Second)})[0]
 		if !strings.HasPrefix(f.Verdict+" "+f.Text, want) || strings.Contains(o.Sentence(), "nothing confirmed") != (f.Verdict == "yes") {
 			t.Errorf("%s: %v; %s", text, f, o.Sentence())
 		}

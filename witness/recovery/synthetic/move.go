@@ -123,6 +123,7 @@ func (c *Client) Measure(ctx context.Context, m Move) (Outage, error) {
 				}
 				o.bound(off)
 			}
+			c.includeDrains(now, &o)
 			return o, nil
 		case errors.Is(err, ErrNoBefore):
 			return o, fmt.Errorf("%w, so it cannot be measured here: `witnessctl cluster history %s` has the times of the log", err, c.Cluster)

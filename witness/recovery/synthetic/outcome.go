@@ -25,7 +25,10 @@ func Seconds(d time.Duration) string { return fmt.Sprintf("%.2f s", d.Seconds())
 
 // Sentence says what a move cost.
 func (o *Outage) Sentence() string {
-	text := fmt.Sprintf("recovery time %s (resolution %s)", Seconds(o.RecoveryTime), Seconds(o.Resolution))
+	text := fmt.Sprintf("%s (resolution %s)", o.recoveryTime(), Seconds(o.Resolution))
+	if o.Caveat != "" {
+		text += ", because " + o.Caveat
+	}
 	switch l := o.Loss; {
 	case l == nil:
 		return text
@@ -58,18 +61,30 @@ func (o *Outage) point() string {
 	return words.Either(l.AtLeast, "at least ", "") + Seconds(l.Time) + words.Either(l.AtMost > 0, ", at most "+Seconds(l.AtMost), "")
 }
 
-// Against holds it against what was promised. A promise that was missed is a result, and no reason to stop a plan.
+// Against compares the outage with the objectives. A missed objective is a result, and stops no plan.
+// An objective that lies between the bounds of the measurement gets the verdict "wait".
 func (o *Outage) Against(aim recovery.Objectives) (out []health.Finding) {
-	judge := func(rule, verdict, is string, want time.Duration) {
-		if want > 0 {
-			out = append(out, health.Finding{Rule: rule, Verdict: verdict, Text: fmt.Sprintf("%s, the objective is %s", is, want)})
+	add := func(rule, measured string, objective time.Duration, isMissed, isMet bool) {
+		f := health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf("%s, the objective is %s", measured, objective)}
+		if isMissed || isMet {
+			f.Verdict = health.YesOrNo(!isMissed)
 		}
+		out = append(out, f)
 	}
-	judge(RuleRTO, health.YesOrNo(o.RecoveryTime <= aim.RTO), "recovery time "+Seconds(o.RecoveryTime), aim.RTO)
-	if l := o.Loss; l != nil { // between its bounds it is neither met nor missed
-		judge(RuleRPO, words.Either(l.Time > aim.RPO, health.No, words.Either(l.Within(aim.RPO), health.Yes, health.Wait)), "recovery point "+o.point(), aim.RPO)
+	if aim.RTO > 0 {
+		add(RuleRTO, o.recoveryTime(), aim.RTO, o.RecoveryTime > aim.RTO, o.Caveat == "")
+	}
+	if l := o.Loss; l != nil && aim.RPO != nil {
+		add(RuleRPO, "recovery point "+o.point(), *aim.RPO, l.Exceeds(*aim.RPO), l.Within(*aim.RPO))
 	}
 	return out
+}
+
+func (o *Outage) recoveryTime() string {
+	if o.Caveat != "" {
+		return "recovery time at least " + Seconds(o.RecoveryTime)
+	}
+	return "recovery time " + Seconds(o.RecoveryTime)
 }
 
 // Violations returns a finding if the move lost writes that it must not lose, whatever the RPO is.

@@ -10,7 +10,8 @@ import (
 	"quorate/witness/recovery"
 )
 
-// TCP is the driver tcp: a client that only connects. It measures the recovery time of any service, and nothing about its data.
+// TCP is the driver tcp, a client that only connects. A server accepts connections before it accepts
+// writes, so the result is only a lower bound of the recovery time.
 type TCP struct{ *Client }
 
 // OpenTCP returns all faults of the settings at once, and touches nothing.
@@ -50,5 +51,6 @@ func (t *TCP) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	if o.Unseen {
 		return recovery.Outcome{OK: true, Text: "no outage seen in gaps of up to " + Seconds(o.RecoveryTime) + ", so nothing is measured: if " + t.Through() + " is a proxy, it answers without the service; name the service itself"}
 	}
-	return recovery.Outcome{OK: true, Text: o.Sentence() + "; data is not checked by a client that only connects", Findings: o.Against(m.Aim.Objectives), Measured: &o.Measurement}
+	o.Caveat = "the client only connects and writes nothing"
+	return recovery.Outcome{OK: true, Text: o.Sentence(), Findings: o.Against(m.Aim.Objectives), Measured: &o.Measurement}
 }

@@ -1,0 +1,157 @@
+package pgbouncer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+
+	"quorate/witness/recovery/drain"
+	"quorate/witness/words"
+)
+
+// check refuses a layout in which a switchover would leave clients on the former primary. It also
+// announces how many clients will have to reconnect.
+func (j *job) check(ctx context.Context) (string, error) {
+	if err := j.search(ctx, 0, 0); err != nil {
+		return "", err
+	}
+	var localClients, sessionClients int
+	pauses := false
+	for _, p := range j.processes {
+		databases, err := j.checkProcess(ctx, p)
+		if err != nil {
+			return "", err
+		}
+		pools, err := j.show(ctx, p, "POOLS", "database")
+		if err != nil {
+			return "", err
+		}
+		for _, db := range databases {
+			isLocal := j.isLocal(p, db)
+			pauses = pauses || !isLocal
+			for _, pool := range pools {
+				switch clients := pool.number("cl_active") + pool.number("cl_waiting"); {
+				case pool["database"] != db["name"]:
+				case isLocal && j.owner(p).Member == j.step.Holder.Member:
+					localClients += clients
+				case !isLocal && pool["pool_mode"] == "session":
+					sessionClients += clients
+				}
+			}
+		}
+	}
+	text := "can hold clients back"
+	if !pauses {
+		text = "serves only " + j.owner(j.processes[0]).Member + " and is not paused"
+	}
+	if n := len(j.processes); n > 1 {
+		text += fmt.Sprintf(" (%d processes)", n)
+	}
+	if localClients > 0 {
+		text += fmt.Sprintf(", and %s will have to reconnect to the new primary's pooler", words.Count(localClients, "client"))
+	}
+	if sessionClients > 0 {
+		text += fmt.Sprintf(", but %s in session pooling mode will have to reconnect", words.Count(sessionClients, "client"))
+	}
+	return text, nil
+}
+
+// checkProcess returns the configured databases as a process lists them.
+func (j *job) checkProcess(ctx context.Context, p *process) ([]row, error) {
+	admins, err := p.setting(ctx, "admin_users")
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(strings.Fields(strings.ReplaceAll(admins, ",", " ")), j.config.User) {
+		return nil, drain.Refusal("the user " + j.config.User + " cannot pause it. Add the user to admin_users")
+	}
+	databases, err := j.show(ctx, p, "DATABASES", "name")
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range j.databases {
+		if slices.ContainsFunc(databases, func(db row) bool { return db["name"] == name }) {
+			continue
+		}
+		if databases, err = j.registerDatabase(ctx, p, name); err != nil {
+			return nil, err
+		}
+	}
+	for _, db := range databases {
+		if err := j.checkDatabase(ctx, p, db); err != nil {
+			return nil, err
+		}
+	}
+	return databases, nil
+}
+
+// registerDatabase makes a process list a database of its fallback entry "*", which it otherwise
+// does only after a client has used it. It returns the new list.
+func (j *job) registerDatabase(ctx context.Context, p *process, name string) ([]row, error) {
+	// A client's login registers the database, in whichever process accepts the connection.
+	for range loginsToConfirm(len(j.processes)) {
+		c, err := j.connect(ctx, j.address, name)
+		if err == nil {
+			c.Close()
+		}
+		databases, listErr := j.show(ctx, p, "DATABASES", "name")
+		if listErr != nil || slices.ContainsFunc(databases, func(db row) bool { return db["name"] == name }) {
+			return databases, listErr
+		}
+		if len(j.processes) == 1 {
+			break
+		}
+	}
+	return nil, drain.Refusal("it has no database " + name + ". Add it to [databases], or correct the setting database")
+}
+
+func (j *job) checkDatabase(ctx context.Context, p *process, db row) error {
+	name := db["name"]
+	if db["disabled"] == "1" {
+		return drain.Refusal(fmt.Sprintf("%s accepts no new clients. Run ENABLE %[1]s", name))
+	}
+	if j.isLocal(p, db) {
+		if db["paused"] == "1" {
+			return drain.Refusal(fmt.Sprintf("%s is paused. Run RESUME %[1]s", name))
+		}
+		return nil
+	}
+	if j.isBehindFloatingAddress(ctx, p, db) {
+		return drain.Refusal(fmt.Sprintf("%s connects to the PostgreSQL on its own host, but %s is not the address of "+
+			"a member. Set address to the members' own addresses, not to a virtual IP", name, p.remoteHost))
+	}
+	hosts := hostsOf(db)
+	for _, host := range hosts {
+		member := j.serverAt(host, db["port"])
+		switch {
+		case member != "" && len(hosts) > 1:
+			return drain.Refusal(fmt.Sprintf("%s lists several hosts, including %s, and would send writes to a replica. "+
+				"Set its host to the primary's name or to a load balancer", name, member))
+		case member != "" && !j.reload:
+			return drain.Refusal(fmt.Sprintf("%s connects to %s, and would stay there after a switchover. Set its host "+
+				"to the primary's name or to a load balancer, or rewrite the file in a hook and set reload", name, member))
+		}
+	}
+	return nil
+}
+
+// isBehindFloatingAddress reports whether the endpoint reaches the pooler of a member through an
+// address that moves with the primary. PAUSE and RESUME would then go to different poolers.
+func (j *job) isBehindFloatingAddress(ctx context.Context, p *process, db row) bool {
+	if j.owner(p).Member != "" {
+		return false
+	}
+	mayBeLocal := isSocket(db["host"]) || isLoopback(db["host"]) && db["port"] == portOf(j.step.Holder)
+	if !mayBeLocal {
+		return false
+	}
+	// The socket or the port may also belong to a load balancer on an application's host.
+	server, err := j.probe(ctx, db["name"])
+	if errors.Is(err, errCannotProbe) {
+		return isSocket(db["host"])
+	}
+	return err == nil && (server.address == "" || net.ParseIP(server.address).IsLoopback())
+}

@@ -1,0 +1,285 @@
+package pgbouncer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"slices"
+	"strconv"
+	"time"
+
+	"quorate/fencing"
+	"quorate/witness/agenda"
+	"quorate/witness/recovery/drain"
+	"quorate/witness/recovery/pgclient"
+)
+
+// end lets clients through, whatever else fails, and then confirms that they reach the primary.
+func (j *job) end(ctx context.Context) (string, error) {
+	// The known processes come first, because a login can be blocked until they are resumed.
+	known := len(j.processes)
+	if err := j.release(ctx); err != nil {
+		return "", err
+	}
+	if err := j.search(ctx, searchValidity, 0); err != nil {
+		return "", err
+	}
+	if len(j.processes) > known {
+		if err := j.release(ctx); err != nil {
+			return "", err
+		}
+	}
+	holder := j.step.Holder.Member
+	if holder == "" {
+		return "lets clients through", nil
+	}
+	first := j.processes[0]
+	databases, err := j.show(ctx, first, "DATABASES", "name")
+	if err != nil {
+		return "", err
+	}
+	owner := j.owner(first).Member
+	toHolder := slices.DeleteFunc(databases, func(db row) bool { return j.isLocal(first, db) && owner != holder })
+	switch {
+	case len(toHolder) > 0:
+		return j.confirm(ctx, toHolder)
+	case owner == j.step.Former:
+		return "has disconnected the clients of the former primary " + owner, nil
+	}
+	return "is not paused", nil
+}
+
+// release resumes the known processes, after they have dropped what leads to the former primary.
+func (j *job) release(ctx context.Context) error {
+	return j.eachProcess(func(p *process) error {
+		var err error
+		if j.step.Holder.Member != "" {
+			err = j.leaveFormerPrimary(ctx, p)
+		}
+		return errors.Join(err, j.resume(ctx, p))
+	})
+}
+
+func (j *job) resumeAll(ctx context.Context) error {
+	return j.eachProcess(func(p *process) error { return j.resume(ctx, p) })
+}
+
+// resume also works after the context has ended. It succeeds only if no database is listed as paused.
+func (j *job) resume(ctx context.Context, p *process) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), responseTimeout)
+	defer cancel()
+	for attempt := 0; ; attempt++ {
+		databases, err := j.show(ctx, p, "DATABASES", "name")
+		paused := slices.DeleteFunc(databases, func(db row) bool { return !isPaused(db) })
+		if err == nil && len(paused) == 0 {
+			return nil
+		}
+		if attempt > 0 {
+			err = cmp.Or(err, errors.New("it is still paused after RESUME"))
+		}
+		for _, db := range paused {
+			if err == nil {
+				err = p.exec(ctx, "RESUME %q", db["name"])
+			}
+		}
+		if err != nil {
+			return fmt.Errorf("clients may still be waiting. Run RESUME %s in each of its processes (%w)", j.databases[0], err)
+		}
+	}
+}
+
+// leaveFormerPrimary returns when the next server connection of a process will go to the primary.
+func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
+	if j.reload {
+		if err := p.exec(withoutCancel(ctx), "RELOAD"); err != nil {
+			return err
+		}
+	}
+	databases, err := j.show(ctx, p, "DATABASES", "name")
+	if err != nil {
+		return err
+	}
+	var wait time.Duration
+	for _, db := range databases {
+		if !j.isLocal(p, db) {
+			expiry, err := j.cacheExpiry(ctx, p, db)
+			if err != nil {
+				return err
+			}
+			wait = max(wait, expiry)
+		} else if j.owner(p).Member == j.step.Former {
+			// The clients would otherwise stay connected, and get read-only errors from a replica. A load
+			// balancer cannot end the sessions of a process that a reload has replaced. KILL also pauses.
+			if err := p.exec(withoutCancel(ctx), "KILL %q", db["name"]); err != nil {
+				return err
+			}
+		}
+	}
+	agenda.Sleep(ctx, min(wait, j.step.Left*3/4))
+	return nil
+}
+
+// cacheExpiry returns how long a paused database may still resolve its host to another member than
+// the primary. No command empties PgBouncer's DNS cache, and it sends no queries while it is paused.
+func (j *job) cacheExpiry(ctx context.Context, p *process, db row) (wait time.Duration, err error) {
+	hosts := hostsOf(db)
+	for _, host := range hosts {
+		if member := j.otherServerAt(host, db["port"]); member != "" {
+			return 0, drain.Refusal(fmt.Sprintf("%s connects to %s, but the primary is %s. Correct its file and run RELOAD",
+				db["name"], member, j.step.Holder.Member))
+		}
+	}
+	if !isPaused(db) {
+		return 0, nil
+	}
+	names, err := p.run(withoutCancel(ctx), "SHOW DNS_HOSTS", func(r row) bool { return slices.Contains(hosts, r["hostname"]) })
+	for _, name := range names {
+		for _, address := range fencing.List(name["addrs"]) {
+			if ip, _, _ := net.SplitHostPort(address); j.otherServerAt(ip, db["port"]) != "" {
+				wait = max(wait, j.dnsWait, time.Duration(name.number("ttl")+1)*time.Second) // The TTL is rounded down.
+			}
+		}
+	}
+	return wait, err
+}
+
+// otherServerAt is like serverAt, but returns "" for the primary.
+func (j *job) otherServerAt(host, port string) string {
+	if member := j.serverAt(host, port); member != j.step.Holder.Member {
+		return member
+	}
+	return ""
+}
+
+// confirm returns an error unless the clients of the databases reach the primary.
+func (j *job) confirm(ctx context.Context, databases []row) (string, error) {
+	for _, p := range j.processes {
+		restore, err := shortenLoginRetry(ctx, p)
+		if err != nil {
+			return "", err
+		}
+		defer restore()
+	}
+	text := "lets clients through to " + j.step.Holder.Member
+	for _, db := range databases {
+		err := j.confirmDatabase(ctx, db["name"])
+		if errors.Is(err, errCannotProbe) {
+			text = fmt.Sprintf("lets clients through, and lists no connection to any member but %s; %v",
+				j.step.Holder.Member, err)
+		} else if err != nil {
+			return "", err
+		}
+	}
+	j.step.RecordEffect()
+	return text, nil
+}
+
+// shortenLoginRetry keeps clients from waiting for server_login_retry, 15 s by default. PgBouncer
+// opens no server connection for that long after one has failed, even if a new primary is ready.
+func shortenLoginRetry(ctx context.Context, p *process) (restore func(), err error) {
+	const setting, short = "server_login_retry", 0.1
+	value, err := p.setting(withoutCancel(ctx), setting)
+	if seconds, _ := strconv.ParseFloat(value, 64); err != nil || seconds <= short {
+		return func() {}, err
+	}
+	restore = func() {
+		// If this fails, the session has ended. The setting is then restored by the next RELOAD.
+		_ = p.exec(context.WithoutCancel(ctx), "SET %s = '%s'", setting, value)
+	}
+	return restore, p.exec(withoutCancel(ctx), "SET %s = '%v'", setting, short)
+}
+
+// confirmDatabase retries by itself, so that server_login_retry stays short in the meantime.
+func (j *job) confirmDatabase(ctx context.Context, name string) error {
+	var problem, cannotProbe error
+	for {
+		var err error
+		if cannotProbe == nil {
+			err = j.probePrimary(ctx, name)
+		}
+		if errors.Is(err, errCannotProbe) {
+			cannotProbe, err = err, nil
+		}
+		err = cmp.Or(err, j.eachProcess(func(p *process) error { return j.checkServers(ctx, p, name) }))
+		if err == nil {
+			return cannotProbe
+		}
+		if problem == nil || ctx.Err() == nil {
+			problem = err
+		}
+		if errors.Is(err, errWrongServer) {
+			_ = j.eachProcess(func(p *process) error { return p.exec(withoutCancel(ctx), "RECONNECT %q", name) })
+		}
+		isIntact := !slices.ContainsFunc(j.processes, (*process).IsClosed)
+		if !isIntact || !agenda.Sleep(ctx, drain.PollInterval) {
+			return problem
+		}
+	}
+}
+
+var errWrongServer = errors.New("check its host, SHOW DNS_HOSTS and any load balancer behind it")
+
+// checkServers returns an error if a process uses another server than the primary, or has clients
+// that are waiting for their pool's first connection.
+func (j *job) checkServers(ctx context.Context, p *process, name string) error {
+	servers, err := j.show(ctx, p, "SERVERS", "database")
+	if err != nil {
+		return err
+	}
+	for _, s := range servers {
+		isReused := s["database"] == name && s["close_needed"] != "1"
+		if member := j.otherServerAt(s["addr"], s["port"]); isReused && member != "" {
+			return fmt.Errorf("%s still connects to %s: %w", name, member, errWrongServer)
+		}
+	}
+	pools, err := j.show(ctx, p, "POOLS", "database")
+	for _, pool := range pools {
+		connected := pool.number("sv_active") + pool.number("sv_idle") + pool.number("sv_used")
+		if pool["database"] == name && pool.number("cl_waiting") > 0 && connected == 0 {
+			return fmt.Errorf("the clients of %s are waiting, because it has no server connection. Check its log", name)
+		}
+	}
+	return err
+}
+
+var errCannotProbe = errors.New("no test client has confirmed that")
+
+// server is what a test client has learned about the PostgreSQL behind a database.
+type server struct {
+	isReplica bool
+	address   string // Empty for a Unix socket.
+}
+
+// probe connects to a database as an application would.
+func (j *job) probe(ctx context.Context, database string) (server, error) {
+	c, err := j.connect(ctx, j.address, database)
+	var rows []row
+	if err == nil {
+		defer c.Close()
+		rows, err = c.run(ctx, "SELECT pg_is_in_recovery() AS replica, host(inet_server_addr()) AS address", nil)
+	}
+	if rejection, ok := errors.AsType[*pgclient.Error](err); ok && isLoginRejected(rejection) {
+		return server{}, fmt.Errorf("%w, because %s cannot log in to %s (%s)",
+			errCannotProbe, j.config.User, database, rejection.Message)
+	}
+	if err != nil || len(rows) != 1 {
+		return server{}, fmt.Errorf("a test client of %s gets no result: %w", database, cmp.Or(err, errors.New("no row")))
+	}
+	return server{isReplica: rows[0]["replica"] != "f", address: rows[0]["address"]}, nil
+}
+
+func (j *job) probePrimary(ctx context.Context, database string) error {
+	found, err := j.probe(ctx, database)
+	if err != nil {
+		return err
+	}
+	holder := j.step.Holder
+	member := j.step.MemberAt(found.address, portOf(holder)).Member
+	if found.isReplica || member != "" && member != holder.Member {
+		return fmt.Errorf("a test client of %s reaches %s, and not the primary: %w",
+			database, cmp.Or(member, "a replica"), errWrongServer)
+	}
+	return nil
+}

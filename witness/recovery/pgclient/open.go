@@ -1,0 +1,138 @@
+package pgclient
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"quorate/internal/clienttls"
+)
+
+// Config describes a login.
+type Config struct {
+	User, Password, Database string
+	// Application is the application_name. The default is "quorate".
+	Application string
+
+	TLS clienttls.Policy
+	// HostNames optionally returns the names of the server at an IP address. A certificate for one of
+	// them identifies the server, as does a certificate for the address.
+	HostNames func(address string) []string
+}
+
+// Open logs in over a connection. It closes the connection if the login fails.
+func Open(ctx context.Context, raw net.Conn, config Config) (*Conn, error) {
+	c := &Conn{raw: raw}
+	if err := c.login(ctx, config); err != nil {
+		_ = raw.Close()
+		return nil, explain(ctx, err, raw)
+	}
+	return c, nil
+}
+
+func (c *Conn) login(ctx context.Context, config Config) error {
+	stream, isIdentified, err := startTLS(ctx, c.raw, config)
+	if err != nil {
+		return err
+	}
+	// These options keep the environment variables of libpq from having an effect.
+	pg, err := pgconn.ParseConfig("host=127.0.0.1 port=1 user=quorate password=unused connect_timeout=0 " +
+		"sslmode=disable sslrootcert='' sslcert='' sslkey='' sslcertmode=allow sslnegotiation=postgres " +
+		"target_session_attrs=any min_protocol_version=3.0 max_protocol_version=3.0 channel_binding=prefer " +
+		"require_auth=''")
+	if err != nil {
+		return err
+	}
+	pg.User = config.User
+	pg.Password = config.Password
+	pg.Database = config.Database
+	pg.RuntimeParams = map[string]string{
+		"application_name": cmp.Or(config.Application, "quorate"),
+		"client_encoding":  "UTF8",
+	}
+	pg.MaxProtocolMessageBodyLen = maxResponse
+	pg.OnNotice = c.recordNotice
+	pg.DialFunc = dialOnce(stream)
+	if !isIdentified && config.Password != "" {
+		pg.RequireAuth = "scram-sha-256" // The other methods reveal the password, or prove nothing of the server.
+	}
+	c.pg, err = pgconn.ConnectConfig(ctx, pg)
+	if err != nil && strings.Contains(err.Error(), "require_auth check failed") {
+		return errors.New("the login was stopped, because the server does not ask for SCRAM and could be an impostor. " +
+			"Use scram-sha-256 on the server, or set ca so that its certificate is verified")
+	}
+	if connectErr, ok := errors.AsType[*pgconn.ConnectError](err); ok { // Its text names the unused address.
+		return fmt.Errorf("the login failed: %w", innermost(connectErr))
+	}
+	return err
+}
+
+func innermost(err error) error {
+	for {
+		next := errors.Unwrap(err)
+		if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // This walks the chain itself.
+			next = joined.Unwrap()[0]
+		}
+		if next == nil {
+			return err
+		}
+		err = next
+	}
+}
+
+// dialOnce refuses a second connection. pgconn would use it to cancel a query after a timeout, and a
+// cancelled wait for a synchronous standby makes the commit visible although no standby has it.
+func dialOnce(conn net.Conn) pgconn.DialFunc {
+	var used atomic.Bool
+	return func(context.Context, string, string) (net.Conn, error) {
+		if used.Swap(true) {
+			return nil, net.ErrClosed
+		}
+		return conn, nil
+	}
+}
+
+// startTLS negotiates TLS. pgconn would need a second connection to fall back to plaintext.
+func startTLS(ctx context.Context, raw net.Conn, config Config) (stream net.Conn, isIdentified bool, err error) {
+	if config.TLS.Config == nil {
+		return raw, false, nil
+	}
+	defer context.AfterFunc(ctx, func() { _ = raw.SetDeadline(time.Unix(1, 0)) })()
+	request, _ := new(pgproto3.SSLRequest).Encode(nil) // The message is a constant.
+	if _, err := raw.Write(request); err != nil {
+		return nil, false, err
+	}
+	// Exactly one byte is read, so that no plaintext can pass for a part of the encrypted stream.
+	reply := make([]byte, 1)
+	if _, err := io.ReadFull(raw, reply); err != nil {
+		return nil, false, err
+	}
+	switch {
+	case reply[0] == 'N' && config.TLS.Required:
+		return nil, false, errors.New("the server offers no TLS, which the endpoint requires. Set ssl = on")
+	case reply[0] == 'N':
+		return raw, false, nil
+	case reply[0] != 'S':
+		return nil, false, errors.New("the server does not use the PostgreSQL protocol. Check the address and port")
+	}
+	secure := tls.Client(raw, config.TLS.Config)
+	if err := secure.HandshakeContext(ctx); err != nil {
+		return nil, false, err
+	}
+	address, _, _ := net.SplitHostPort(raw.RemoteAddr().String())
+	dialed := []string{address}
+	if config.HostNames != nil {
+		dialed = append(dialed, config.HostNames(address)...)
+	}
+	return secure, config.TLS.Identifies(secure.ConnectionState(), dialed...), nil
+}

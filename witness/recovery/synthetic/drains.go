@@ -1,0 +1,69 @@
+package synthetic
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"quorate/witness/recovery"
+)
+
+// includeDrains extends an outage to what the clients behind the cluster's poolers and load balancers
+// saw. They wait from the moment a pooler is paused until the last endpoint sends them to the new
+// primary. If an endpoint has not confirmed that moment, the measurement becomes a lower bound.
+//
+// A client with an address of its own already goes the way of the applications. Only a paused pooler
+// is then added, in case that address bypasses it.
+func (c *Client) includeDrains(m Move, o *Outage) {
+	isDirect := c.Address == ""
+	from, until := o.Last.Ended, o.First.Ended
+	var bypassed, included []string
+	config := c.Node.State().Config.Recovery()
+	for _, e := range config.EndpointsOf(c.Cluster, recovery.DriverHAProxy, recovery.DriverPgBouncer) {
+		begin, end := m.drainOf(e.Name)
+		wasPaused := begin != nil && begin.Outcome.TookEffect > 0
+		if wasPaused {
+			from = min(from, c.local(begin.Began+begin.Outcome.TookEffect))
+		}
+		switch {
+		case !isDirect && !wasPaused:
+		case end == nil:
+			bypassed = append(bypassed, e.Name)
+		case end.Outcome.TookEffect > 0:
+			until = max(until, c.local(end.Began+end.Outcome.TookEffect))
+			included = append(included, e.Name)
+		}
+	}
+	o.RecoveryTime = until - from
+	if len(bypassed) > 0 {
+		o.Caveat = "the client did not go through the endpoint " + strings.Join(bypassed, " and ")
+	}
+	if len(included) > 0 {
+		o.Method += fmt.Sprintf("; extended to the time in which %s did not let clients through", strings.Join(included, " or "))
+		o.Phases = append(o.Phases, recovery.Phase{Name: "clients let through", At: (until - o.Last.Ended).Round(time.Millisecond)})
+		slices.SortStableFunc(o.Phases, func(a, b recovery.Phase) int { return cmp.Compare(a.At, b.At) })
+	}
+}
+
+// drainOf returns the finished steps that began and ended the drain of an endpoint around the move.
+// Each is nil if there is none.
+func (m Move) drainOf(endpoint string) (begin, end *recovery.Step) {
+	steps := slices.SortedStableFunc(slices.Values(m.Execution.Steps), func(a, b *recovery.Step) int {
+		return cmp.Compare(a.Began, b.Began)
+	})
+	for _, s := range steps {
+		switch {
+		case s.Kind != recovery.StepDrain || s.Endpoint != endpoint || s.State != recovery.Done:
+		case s.Action == recovery.DrainBegin && s.Began <= m.over:
+			begin = cmp.Or(begin, s)
+		case s.Action != recovery.DrainEnd:
+		case s.Began < m.begun: // It has ended an earlier drain.
+			begin = nil
+		default:
+			return begin, s
+		}
+	}
+	return begin, nil
+}
