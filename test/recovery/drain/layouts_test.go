@@ -9,7 +9,6 @@ import (
 	"io"
 	"net"
 	"strings"
-	"syscall"
 	"testing"
 
 	"quorate/test/lab"
@@ -83,7 +82,7 @@ func TestLayouts(t *testing.T) {
 		addresses = append(addresses, fmt.Sprint(m.Host.IP(), ":", poolPort))
 	}
 	local := r.pooler(t, "postgres", "address="+strings.Join(addresses, ","))
-	master := r.app.Spawn(t, lab.Command{Name: "haproxy-master", Argv: []string{
+	r.app.Spawn(t, lab.Command{Name: "haproxy-master", Argv: []string{
 		"haproxy", "-W", "-db", "-S", r.at(masterPort), "-f", r.file(t, "members.cfg", memberHAProxyFile),
 	}})
 	reloaded := r.balancer(t, masterPort, "members")
@@ -97,7 +96,7 @@ func TestLayouts(t *testing.T) {
 	}
 	idle(poolPort, "session")
 	ofOldWorker := idle(memberPort, "postgres")
-	master.Signal(syscall.SIGUSR2)
+	_, _ = r.runtime(t.Context(), masterPort, "reload") // The reload may end the connection.
 	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) { return r.runtime(ctx, masterPort, "show proc") }, "old workers")
 	direct := must.Get(r.connectTo(t.Context(), addresses[0], "postgres"))(t)
 	defer direct.Close(t.Context())
