@@ -101,7 +101,7 @@ func (j *job) registerDatabase(ctx context.Context, p *process, name string) ([]
 		if listErr != nil || slices.ContainsFunc(databases, func(db row) bool { return db["name"] == name }) {
 			return databases, listErr
 		}
-		if len(j.processes) == 1 {
+		if len(j.processes) == 1 || ctx.Err() != nil {
 			break
 		}
 	}

@@ -88,9 +88,11 @@ func isLoginRejected(e *pgclient.Error) bool {
 }
 
 // run sends a command and returns the rows for which keep returns true. Lists of clients can be long.
+// The end of the context does not interrupt it, because that would close a session that may be needed
+// to end a pause.
 func (c *console) run(ctx context.Context, command string, keep func(row) bool) (rows []row, err error) {
 	const maxRows = 20_000
-	ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), responseTimeout)
 	defer cancel()
 	err = c.Scan(ctx, command, func(columns, values []string) error {
 		r := row{}

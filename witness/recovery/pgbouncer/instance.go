@@ -49,8 +49,7 @@ func (in *instance) with(ctx context.Context, f func() error) error {
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	// A cancelled query would end a session that may be needed to end a pause.
-	_ = in.eachProcess(func(p *process) error { return p.exec(withoutCancel(ctx), "SHOW VERSION") })
+	_ = in.eachProcess(func(p *process) error { return p.exec(ctx, "SHOW VERSION") })
 	in.processes = slices.DeleteFunc(in.processes, func(p *process) bool {
 		if p.IsClosed() {
 			in.searched = time.Time{}
@@ -59,17 +58,6 @@ func (in *instance) with(ctx context.Context, f func() error) error {
 	})
 	defer in.closeSpares()
 	return f()
-}
-
-// withoutCancel returns a context that only its deadline ends.
-func withoutCancel(ctx context.Context) context.Context {
-	detached := context.WithoutCancel(ctx)
-	if deadline, ok := ctx.Deadline(); ok {
-		var cancel context.CancelFunc
-		detached, cancel = context.WithDeadline(detached, deadline)
-		time.AfterFunc(time.Until(deadline), cancel)
-	}
-	return detached
 }
 
 // eachProcess calls f for all known processes in parallel, and returns the first error.
@@ -162,7 +150,7 @@ func (in *instance) addSessions(ctx context.Context, count, spares int) error {
 			sessions = sessions[1:]
 		}
 		p := in.processes[i]
-		clients, err := p.run(withoutCancel(ctx), "SHOW CLIENTS", func(r row) bool { return r["database"] == "pgbouncer" })
+		clients, err := p.run(ctx, "SHOW CLIENTS", func(r row) bool { return r["database"] == "pgbouncer" })
 		if err == nil && !slices.ContainsFunc(clients, p.isListed) {
 			err = errUnlisted
 		}

@@ -114,7 +114,7 @@ type job struct {
 
 // show returns the rows of a SHOW command in which a column names one of the configured databases.
 func (j *job) show(ctx context.Context, p *process, list, column string) ([]row, error) {
-	return p.run(withoutCancel(ctx), "SHOW "+list, func(r row) bool { return slices.Contains(j.databases, r[column]) })
+	return p.run(ctx, "SHOW "+list, func(r row) bool { return slices.Contains(j.databases, r[column]) })
 }
 
 // owner returns the member on whose host a process runs, or the zero value.

@@ -68,8 +68,6 @@ func (j *job) resumeAll(ctx context.Context) error {
 
 // resume also works after the context has ended. It succeeds only if no database is listed as paused.
 func (j *job) resume(ctx context.Context, p *process) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), responseTimeout)
-	defer cancel()
 	for attempt := 0; ; attempt++ {
 		databases, err := j.show(ctx, p, "DATABASES", "name")
 		paused := slices.DeleteFunc(databases, func(db row) bool { return !isPaused(db) })
@@ -93,7 +91,7 @@ func (j *job) resume(ctx context.Context, p *process) error {
 // leaveFormerPrimary returns when the next server connection of a process will go to the primary.
 func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
 	if j.reload {
-		if err := p.exec(withoutCancel(ctx), "RELOAD"); err != nil {
+		if err := p.exec(ctx, "RELOAD"); err != nil {
 			return err
 		}
 	}
@@ -112,7 +110,7 @@ func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
 		} else if j.owner(p).Member == j.step.Former {
 			// The clients would otherwise stay connected, and get read-only errors from a replica. A load
 			// balancer cannot end the sessions of a process that a reload has replaced. KILL also pauses.
-			if err := p.exec(withoutCancel(ctx), "KILL %q", db["name"]); err != nil {
+			if err := p.exec(ctx, "KILL %q", db["name"]); err != nil {
 				return err
 			}
 		}
@@ -134,7 +132,7 @@ func (j *job) cacheExpiry(ctx context.Context, p *process, db row) (wait time.Du
 	if !isPaused(db) {
 		return 0, nil
 	}
-	names, err := p.run(withoutCancel(ctx), "SHOW DNS_HOSTS", func(r row) bool { return slices.Contains(hosts, r["hostname"]) })
+	names, err := p.run(ctx, "SHOW DNS_HOSTS", func(r row) bool { return slices.Contains(hosts, r["hostname"]) })
 	for _, name := range names {
 		for _, address := range fencing.List(name["addrs"]) {
 			if ip, _, _ := net.SplitHostPort(address); j.otherServerAt(ip, db["port"]) != "" {
@@ -180,15 +178,15 @@ func (j *job) confirm(ctx context.Context, databases []row) (string, error) {
 // opens no server connection for that long after one has failed, even if a new primary is ready.
 func shortenLoginRetry(ctx context.Context, p *process) (restore func(), err error) {
 	const setting, short = "server_login_retry", 0.1
-	value, err := p.setting(withoutCancel(ctx), setting)
+	value, err := p.setting(ctx, setting)
 	if seconds, _ := strconv.ParseFloat(value, 64); err != nil || seconds <= short {
 		return func() {}, err
 	}
 	restore = func() {
 		// If this fails, the session has ended. The setting is then restored by the next RELOAD.
-		_ = p.exec(context.WithoutCancel(ctx), "SET %s = '%s'", setting, value)
+		_ = p.exec(ctx, "SET %s = '%s'", setting, value)
 	}
-	return restore, p.exec(withoutCancel(ctx), "SET %s = '%v'", setting, short)
+	return restore, p.exec(ctx, "SET %s = '%v'", setting, short)
 }
 
 // confirmDatabase retries by itself, so that server_login_retry stays short in the meantime.
@@ -210,7 +208,7 @@ func (j *job) confirmDatabase(ctx context.Context, name string) error {
 			problem = err
 		}
 		if errors.Is(err, errWrongServer) {
-			_ = j.eachProcess(func(p *process) error { return p.exec(withoutCancel(ctx), "RECONNECT %q", name) })
+			_ = j.eachProcess(func(p *process) error { return p.exec(ctx, "RECONNECT %q", name) })
 		}
 		isIntact := !slices.ContainsFunc(j.processes, (*process).IsClosed)
 		if !isIntact || !agenda.Sleep(ctx, drain.PollInterval) {

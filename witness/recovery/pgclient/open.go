@@ -80,7 +80,7 @@ func (c *Conn) login(ctx context.Context, config Config) error {
 func innermost(err error) error {
 	for {
 		next := errors.Unwrap(err)
-		if joined, ok := err.(interface{ Unwrap() []error }); ok { //nolint:errorlint // This walks the chain itself.
+		if joined, ok := err.(interface{ Unwrap() []error }); ok {
 			next = joined.Unwrap()[0]
 		}
 		if next == nil {
