@@ -142,13 +142,20 @@ func retry(
 		if err == nil {
 			return text, nil
 		}
-		if cause == nil || ctx.Err() == nil { // The error before a timeout explains more than the timeout.
+		if cause == nil || !HasEnded(ctx) { // The error before a timeout explains more than the timeout.
 			cause = err
 		}
 		if errors.As(err, new(Refusal)) || !agenda.Sleep(ctx, pause) {
 			return "", cause
 		}
 	}
+}
+
+// HasEnded reports whether a context is done. A network call can fail at the deadline a moment before
+// the context itself reports it.
+func HasEnded(ctx context.Context) bool {
+	deadline, hasDeadline := ctx.Deadline()
+	return ctx.Err() != nil || hasDeadline && !time.Now().Before(deadline)
 }
 
 // IsUnplanned reports whether the step follows the loss of a primary.

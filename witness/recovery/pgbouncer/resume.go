@@ -204,7 +204,7 @@ func (j *job) confirmDatabase(ctx context.Context, name string) error {
 		if err == nil {
 			return cannotProbe
 		}
-		if problem == nil || ctx.Err() == nil {
+		if problem == nil || !drain.HasEnded(ctx) {
 			problem = err
 		}
 		if errors.Is(err, errWrongServer) {
