@@ -143,7 +143,7 @@ func (r *rig) round(t *testing.T, step string) {
 		slices.SortFunc(gaps, func(a, b probe.Outage) int { return a.From.Compare(b.From) })
 		for i, way := range []string{"cost-", "back-cost-"} {
 			s := way + strings.Replace(name, web, "web", 1)
-			m := regexp.MustCompile(`(?m)(?:^|\s)` + s + `\b.*(?:recovery time|no outage seen in gaps of up to) ([0-9.]+) s`).FindStringSubmatch(out)
+			m := regexp.MustCompile(`(?m)(?:^|\s)` + s + `\b.*(?:recovery time(?: at least)?|no outage seen in gaps of up to) ([0-9.]+) s`).FindStringSubmatch(out)
 			if m == nil {
 				t.Fatalf("no recovery time of %s in:\n%s", s, out)
 			}
