@@ -278,6 +278,10 @@ func cutPower(t *testing.T, kind string, seed uint64) (*acknowledged, error) {
 	// Stopped, not killed: a process that ends would sync nothing either, but
 	// the page cache is copied beside a writer that stands still.
 	must.NoError(t, w.cmd.Process.Signal(syscall.SIGSTOP))
+	// The signal takes effect later. Until all threads have stopped, the writer could acknowledge
+	// entries that the copy does not contain.
+	var status syscall.WaitStatus
+	must.Get(syscall.Wait4(w.cmd.Process.Pid, &status, syscall.WUNTRACED, nil))(t)
 	after := filepath.Join(t.TempDir(), "after")
 	command(t, "cp", "--sparse=always", image, after)
 	a := &acknowledged{generation: map[uint64]uint64{}}
