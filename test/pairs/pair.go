@@ -156,8 +156,9 @@ func (p *Pair) mend(ctx context.Context, t testing.TB, m, holder *Member, fenced
 	forking, forks := p.Service.(Forking)
 	power := m.BMC.Power(t)
 	_, notPoweredOff := m.BMC.OffSince(time.Now().Add(-p.TTL))
+	wasJustPoweredOff := power == "Off" && notPoweredOff == nil
 	switch {
-	case !fenced && (power == "PoweringOff" || power == "Off" && notPoweredOff == nil):
+	case !fenced && (power == "PoweringOff" || wasJustPoweredOff):
 		// A host of this lab boots at once. If it answered while its power-off is being confirmed, the
 		// witnesses would conclude that the BMC belongs to another machine.
 		return errors.New(m.Name + " is being fenced")

@@ -24,7 +24,7 @@ import (
 // Config is how much of the history this witness keeps.
 type Config struct {
 	MaxMiB     int64         `yaml:"max_mib"`           // size of the archive; default 1024, or a quarter of the disk
-	MaxAge     time.Duration `yaml:"max_age" zero:"ok"` // default: as long as there is room
+	MaxAge     time.Duration `yaml:"max_age" zero:"ok"` // By default, only the size is limited.
 	Checkpoint uint64        `yaml:"checkpoint"`        // events between two signatures; default 256
 }
 

@@ -180,7 +180,8 @@ func (s *Step) MemberAt(host, port string) (found recovery.Place) {
 		hasAddress := m.Address == host || slices.Contains(m.Addresses, host)
 		hasName := m.Host == host || m.Host == label && net.ParseIP(host) == nil
 		isBest := found.Member == "" || strconv.Itoa(int(m.Port)) == port
-		if host != "" && (hasAddress || hasName) && isBest {
+		isOnHost := host != "" && (hasAddress || hasName)
+		if isOnHost && isBest {
 			found = m
 		}
 	}

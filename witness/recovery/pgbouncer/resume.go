@@ -189,7 +189,7 @@ func shortenLoginRetry(ctx context.Context, p *process) (restore func(), err err
 	return restore, p.exec(ctx, "SET %s = '%v'", setting, short)
 }
 
-// confirmDatabase retries by itself, so that server_login_retry stays short in the meantime.
+// confirmDatabase has its own retry loop, so that server_login_retry stays short in the meantime.
 func (j *job) confirmDatabase(ctx context.Context, name string) error {
 	var problem, cannotProbe error
 	for {
