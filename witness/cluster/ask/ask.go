@@ -33,10 +33,14 @@ func (w *Witnesses) Race(ctx context.Context, method, path string, body []byte, 
 	return w.ask(ctx, method, path, body, wait, w.hedge)
 }
 
-// Heavy is Race for a request that takes longer by itself. Its losers are not broken off: a new connection each would
-// cost busy witnesses more than the request, and they would never catch up.
-func (w *Witnesses) Heavy(method, path string, body []byte, longer time.Duration) ([]byte, error) {
-	return w.race(context.Background(), method, path, body, 0, w.hedge+longer)
+// Heavy is Race for a request that takes a witness up to work to process. Overloaded witnesses
+// would never catch up if their clients added to the load. The time allowed for the work therefore
+// doubles with each repetition, and the slower requests are not cancelled, which would close their
+// connections.
+func (w *Witnesses) Heavy(method, path string, body []byte, work time.Duration) ([]byte, error) {
+	return w.race(context.Background(), method, path, body, 0, func(sent int) time.Duration {
+		return w.hedge + min(work<<(sent-1), attemptTime)
+	})
 }
 
 // InTurn is Race, but asks the next witness only when one has failed.
@@ -47,10 +51,14 @@ func (w *Witnesses) InTurn(ctx context.Context, method, path string, body []byte
 func (w *Witnesses) ask(ctx context.Context, method, path string, body []byte, wait, hedge time.Duration) ([]byte, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	return w.race(ctx, method, path, body, wait, hedge)
+	return w.race(ctx, method, path, body, wait, func(int) time.Duration { return hedge })
 }
 
-func (w *Witnesses) race(ctx context.Context, method, path string, body []byte, wait, hedge time.Duration) ([]byte, error) {
+// race sends the next request when hedgeAfter has passed, given the number of requests so far. If
+// hedgeAfter returns 0, only a failure causes another request.
+func (w *Witnesses) race(
+	ctx context.Context, method, path string, body []byte, wait time.Duration, hedgeAfter func(sent int) time.Duration,
+) ([]byte, error) {
 	type answer struct {
 		i   int
 		raw []byte
@@ -75,6 +83,7 @@ func (w *Witnesses) race(ctx context.Context, method, path string, body []byte, 
 	failed := make([]error, len(urls))
 	for {
 		var hurry <-chan time.Time
+		hedge := hedgeAfter(next)
 		if next < len(urls) && hedge > 0 {
 			hurry = time.After(hedge)
 		} else if hedge > 0 && w.again > 0 && next < rounds*len(urls) {

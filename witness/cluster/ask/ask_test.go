@@ -1,10 +1,14 @@
 package ask_test
 
 import (
+	"context"
+	"io"
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"quorate/test/must"
@@ -24,4 +28,23 @@ func TestASilentWitnessDoesNotHoldUpTheRace(t *testing.T) {
 	defer electing.Close()
 	w := must.Get(ask.New([]string{silent.URL, electing.URL}, ask.Identity{}, ask.Manner{Hedge: time.Millisecond, Again: 50 * time.Millisecond}))(t)
 	must.Get(w.Race(t.Context(), http.MethodGet, "/", nil, 0))(t)
+}
+
+// Overloaded witnesses respond late. Each repetition of a request makes that worse.
+func TestHeavyRequestsBackOff(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var requests atomic.Int32
+		dial := func(context.Context, string, string) (net.Conn, error) {
+			requests.Add(1)
+			client, server := net.Pipe()
+			go func() { _, _ = io.Copy(io.Discard, server) }()
+			time.AfterFunc(5*time.Second, func() { _, _ = io.WriteString(server, "HTTP/1.1 204 No Content\r\n\r\n") })
+			return client, nil
+		}
+		manner := ask.Manner{Hedge: 200 * time.Millisecond, Again: 400 * time.Millisecond, Dial: dial}
+		w := must.Get(ask.New([]string{"http://w1", "http://w2", "http://w3"}, ask.Identity{}, manner))(t)
+		must.Get(w.Heavy(http.MethodGet, "/", nil, time.Second))(t)
+		must.Equal(t, requests.Load(), 3, "as the number of requests")
+		time.Sleep(time.Minute) // The slower requests must end before the test does.
+	})
 }
