@@ -21,6 +21,11 @@ func (s *Directory) Authorize(who Who, p Permission, t Target) Permit {
 	if !needsAll && (t.Host == "" || t.Cluster != "") {
 		return s.authorizeOne(who, p, t)
 	}
+	return s.authorizeAffected(who, p, t, needsAll)
+}
+
+// authorizeAffected checks a permission for all clusters that an action affects, or for any of them.
+func (s *Directory) authorizeAffected(who Who, p Permission, t Target, needsAll bool) Permit {
 	var allowed, refused Permit
 	var refusedFor string
 	for name := range s.Scopes.AffectedNames(t.Cluster, t.Host) {
@@ -92,7 +97,7 @@ func (s *Directory) authorizeOne(who Who, p Permission, t Target) Permit {
 			return refused
 		}
 	}
-	return Permit{true, "access.role", fmt.Sprintf("%s may do %s to %s as %s", who.Name, p, t, grants[i])}
+	return Permit{true, "access.role", "a role of the caller allows it"}
 }
 
 // grants returns what somebody was given, and what their token narrows it to.

@@ -53,8 +53,10 @@ type callerKey struct{}
 // callerOf returns who sent the request of a context. Without one, nobody did,
 // and nobody may do anything.
 func callerOf(ctx context.Context) *caller {
-	c, _ := ctx.Value(callerKey{}).(*caller)
-	return cmp.Or(c, &caller{})
+	if c, ok := ctx.Value(callerKey{}).(*caller); ok {
+		return c
+	}
+	return &caller{}
 }
 
 // The headers by which every command says in whose name it is, and why. What an

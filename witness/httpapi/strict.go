@@ -9,9 +9,12 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/danielgtaylor/huma/v2"
+	"github.com/tidwall/gjson"
 )
 
 // The framework, like net/http and encoding/json below it, takes the first or the last of two, folds case, and passes over
@@ -76,7 +79,7 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 		raw, _ := io.ReadAll(r.Body) // it is in memory
 		r.Body = io.NopCloser(bytes.NewReader(raw))
 		if json.Valid(raw) {
-			a.inspect(json.NewDecoder(bytes.NewReader(raw)), op.RequestBody.Content["application/json"].Schema, "body", add)
+			a.inspect(gjson.ParseBytes(raw), op.RequestBody.Content["application/json"].Schema, "body", add)
 		}
 	}
 	return out
@@ -92,57 +95,67 @@ func notOnce(values []string) string {
 	return ""
 }
 
-// inspect reads one value of valid JSON beside its schema.
-func (a *API) inspect(d *json.Decoder, s *huma.Schema, where string, add func(where, what string)) {
+// inspect compares one value of valid JSON with its schema. It uses gjson, which reports repeated
+// keys as json.Decoder.Token does, at a fraction of the cost. Every lease renewal is inspected.
+func (a *API) inspect(value gjson.Result, s *huma.Schema, where string, add func(where, what string)) {
 	if s != nil && s.Ref != "" {
 		s = a.schemas.SchemaFromRef(s.Ref)
 	}
-	if s == nil {
-		_ = d.Decode(new(json.RawMessage))
-		return
-	}
-	token, _ := d.Token()
-	if text, ok := token.(string); ok {
-		add(where, textError(s, where, text))
-	}
-	switch token {
-	case nil:
-		if !s.Nullable {
-			add(where, "null is no value: leave it out")
+	switch {
+	case s == nil:
+	case value.Type == gjson.String:
+		add(where, textError(s, where, decodeString(value)))
+	case value.Type == gjson.Null && !s.Nullable:
+		add(where, "null is no value: leave it out")
+	case value.IsBool():
+		word := "off"
+		if value.Bool() {
+			word = "on"
 		}
-	case true, false:
-		if word := map[any]string{true: "on", false: "off"}[token]; slices.Contains(s.Enum, any(word)) {
-			add(where, fmt.Sprintf("YAML 1.1, as of Ansible, reads %s without quotes as %v: write %q", word, token, word))
+		if slices.Contains(s.Enum, any(word)) {
+			add(where, fmt.Sprintf("YAML 1.1, as of Ansible, reads %s without quotes as %s: write %[1]q", word, value.Raw))
 		}
-	case json.Delim('['):
+	case value.IsArray():
 		count := 0
-		for ; d.More(); count++ {
-			a.inspect(d, s.Items, fmt.Sprintf("%s[%d]", where, count), add)
+		for _, item := range value.ForEach {
+			a.inspect(item, s.Items, where+"["+strconv.Itoa(count)+"]", add)
+			count++
 		}
 		add(where, countError(s.MaxItems, count, defaultItems))
-		_, _ = d.Token()
-	case json.Delim('{'):
-		seen := map[string]bool{}
-		values, isMap := s.AdditionalProperties.(*huma.Schema)
-		for d.More() {
-			token, _ := d.Token()
-			name, _ := token.(string)
-			field := s.Properties[name]
-			if isMap {
-				field = values
-				add(where+" (a key)", lengthError(name, defaultItemBytes))
-			}
-			if seen[name] {
-				add(where+"."+name, "it is there more than once")
-			} else if field == nil && s.Type == huma.TypeObject {
-				add(where+"."+name, "unexpected property")
-			}
-			seen[name] = true
-			a.inspect(d, field, where+"."+name, add)
-		}
-		if isMap {
-			add(where, countError(s.MaxProperties, len(seen), defaultItems))
-		}
-		_, _ = d.Token()
+	case value.IsObject():
+		a.inspectObject(value, s, where, add)
 	}
+}
+
+func (a *API) inspectObject(object gjson.Result, s *huma.Schema, where string, add func(where, what string)) {
+	seen := map[string]bool{}
+	values, isMap := s.AdditionalProperties.(*huma.Schema)
+	for key, value := range object.ForEach {
+		name := decodeString(key)
+		field := s.Properties[name]
+		if isMap {
+			field = values
+			add(where+" (a key)", lengthError(name, defaultItemBytes))
+		}
+		if seen[name] {
+			add(where+"."+name, "it is there more than once")
+		} else if field == nil && s.Type == huma.TypeObject {
+			add(where+"."+name, "unexpected property")
+		}
+		seen[name] = true
+		a.inspect(value, field, where+"."+name, add)
+	}
+	if isMap {
+		add(where, countError(s.MaxProperties, len(seen), defaultItems))
+	}
+}
+
+// decodeString returns a string exactly as the handler will receive it from encoding/json.
+func decodeString(value gjson.Result) string {
+	if utf8.ValidString(value.Raw) && !strings.Contains(value.Raw, `\`) {
+		return value.Str
+	}
+	var text string
+	_ = json.Unmarshal([]byte(value.Raw), &text) // The body is known to be valid JSON.
+	return text
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"sort"
 
 	"quorate/witness/cluster"
 	"quorate/witness/entry"
@@ -104,7 +105,8 @@ func (r *Record) hasHadSession() bool {
 }
 
 func (r *Record) find(member string) (int, bool) {
-	return slices.BinarySearchFunc(r.Copies, member, func(m Copy, name string) int { return cmp.Compare(m.Member, name) })
+	// slices.BinarySearchFunc would copy each large element that it compares.
+	return sort.Find(len(r.Copies), func(i int) int { return cmp.Compare(member, r.Copies[i].Member) })
 }
 
 // edit gives a copied cluster a record that may be changed; positions are replaced, never written to.
