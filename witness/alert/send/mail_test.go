@@ -92,7 +92,7 @@ func TestMailIsRetriedForEachRecipient(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		relay := &slowRelay{replies: map[string]string{"<b@a.org>": "450 greylisted", "<c@a.org>": "550 no such user"}}
 		x := startWithRelay(t, relay, "a@a.org, b@a.org, c@a.org")
-		x.see(15*time.Second, gone("shop"))
+		x.see(10*time.Second, gone("shop")) // The retries are after 1, 3, 7, 15 and 31 seconds.
 		must.Equal(t, relay.recipients(), "<a@a.org>")
 		must.Contain(t, deliveryErrors(x), "b@a.org: 450 greylisted", "c@a.org: 550 no such user")
 
