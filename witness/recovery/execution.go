@@ -139,6 +139,8 @@ type Outcome struct {
 	// TookEffect is how long after its start a drain step began to hold clients back, or let them
 	// through. It is 0 if the step changed nothing for them.
 	TookEffect time.Duration `json:"took_effect,omitempty"`
+	// Unconfirmed reports that a drain has ended without evidence that all clients reach the primary.
+	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
 // Open says whether it is not over.

@@ -107,15 +107,14 @@ func byAgent(spec *cluster.ClusterSpec) bool { return spec.Kind == "corosync" }
 // follow leads clients to the new holder.
 func (w *writer) follow(name string) {
 	w.then(StepSpec{ID: "writable", Kind: StepWait, Cluster: name, Until: UntilWritable})
-	for _, end := range []StepSpec{
-		{ID: "resume", When: planned},
-		{ID: "follow", When: unplanned, OnFailure: FailContinue}, // one that is lost with its site keeps nothing else from being done
-	} {
-		end.Kind, end.Cluster, end.Action = StepDrain, name, DrainEnd
-		for _, drains := range inTurn(w.config, w.each(end)) {
-			w.then(drains...)
-		}
+	resume := StepSpec{ID: "resume", Kind: StepDrain, Cluster: name, Action: DrainEnd, When: planned}
+	for _, drains := range inTurn(w.config, w.each(resume)) {
+		w.then(drains...)
 	}
+	// Nothing is paused after a failover, so these steps run in parallel. An endpoint that was lost
+	// with its site must neither delay the others nor stop the plan.
+	follow := StepSpec{ID: "follow", Kind: StepDrain, Cluster: name, Action: DrainEnd, When: unplanned, OnFailure: FailContinue}
+	w.then(w.each(follow)...)
 }
 
 // inTurn splits beginnings, or ends, of drains into those that come first and the rest. A pooler may stand before a balancer, and

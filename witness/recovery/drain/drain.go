@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"quorate/fencing"
@@ -75,6 +76,8 @@ type Step struct {
 
 	mu         sync.Mutex
 	tookEffect time.Duration
+
+	unconfirmed atomic.Bool
 }
 
 // NewStep must be called when the driver receives the work.
@@ -89,6 +92,10 @@ func (s *Step) RecordEffect() {
 		s.tookEffect = max(s.Step.Limit()-s.Left, 0) + time.Since(s.started)
 	}
 }
+
+// MarkUnconfirmed records that the clients of an instance may not reach the primary, although the
+// step succeeds. The reported RTO is then a lower bound.
+func (s *Step) MarkUnconfirmed() { s.unconfirmed.Store(true) }
 
 // Each calls do for all addresses in parallel. It retries after any error but a [Refusal], until the
 // context ends. The step succeeds if all calls do. Each text follows "PRODUCT at ADDRESS".
@@ -108,7 +115,12 @@ func (s *Step) Each(
 		})
 	}
 	group.Wait()
-	return recovery.Outcome{OK: errors.Join(errs...) == nil, Text: strings.Join(texts, "; "), TookEffect: s.tookEffect}
+	return recovery.Outcome{
+		OK:          errors.Join(errs...) == nil,
+		Text:        strings.Join(texts, "; "),
+		TookEffect:  s.tookEffect,
+		Unconfirmed: s.unconfirmed.Load(),
+	}
 }
 
 // runAt does not wait for an instance that was lost with its host. That would keep the clients of the
@@ -129,6 +141,7 @@ func (s *Step) runAt(
 	defer cancel()
 	text, err := retry(ctx, address, do)
 	if err != nil && !errors.As(err, new(Refusal)) {
+		s.MarkUnconfirmed()
 		return "was skipped, because it is on the host of the failed primary and has not confirmed the change", nil
 	}
 	return text, err

@@ -5,7 +5,6 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"net"
 	"regexp"
 	"strconv"
 	"strings"
@@ -186,28 +185,49 @@ func (a api) countSessions(ctx context.Context, servers []server) (n int, err er
 }
 
 // session is a client's connection to a server.
-type session struct{ id, backend, address, port string }
+type session struct {
+	id     string
+	server server // Only the backend, the name, the address and the port are set.
+
+	isAbandoned  bool // The client has closed its side, and the server has not reacted yet.
+	isConnecting bool // The server has not accepted the connection yet.
+}
+
+// isInUse reports whether a client can send requests to the server. The other sessions can outlast
+// a command to shut them down. See findings/haproxy-shutdown-leaves-sessions.sh.
+func (s *session) isInUse() bool { return !s.isAbandoned && !s.isConnecting }
 
 var (
-	sessionStart   = regexp.MustCompile(`^(0x[0-9a-f]+): `)
-	sessionBackend = regexp.MustCompile(`^ +backend=(\S+)`)
-	sessionServer  = regexp.MustCompile(`^ +server=\S+ \(id=-?\d+\) addr=(\S+):(\d+)`)
+	sessionStart     = regexp.MustCompile(`^(0x[0-9a-f]+): `)
+	sessionBackend   = regexp.MustCompile(`^ +backend=(\S+)`)
+	sessionServer    = regexp.MustCompile(`^ +server=(\S+) \(id=-?\d+\)(?: addr=(\S+):(\d+))?`)
+	connectionFlags  = regexp.MustCompile(`^ +flags=0x([0-9a-f]+) fd=`)
+	serverConnecting = regexp.MustCompile(`^ +(scb|si\[1\])=.*\bstate=(REQ|QUE|TAR|ASS|CON|CER)\b`)
 )
 
 // sessions returns the sessions with the addresses to which they are connected. A session keeps its
 // address when a resolver changes that of its server.
-func (a api) sessions(ctx context.Context) (all []session, err error) {
-	var s session
+func (a api) sessions(ctx context.Context) (all []*session, err error) {
+	const readShutdown = 0x40000 // This is CO_FL_SOCK_RD_SH in HAProxy's connection-t.h.
+	s := &session{}
+	followsClientConnection := false
 	err = a.scan(ctx, "show sess all", 256<<20, func(line string) {
 		if m := sessionStart.FindStringSubmatch(line); m != nil {
-			s = session{id: m[1]}
-		} else if m := sessionBackend.FindStringSubmatch(line); m != nil {
-			s.backend = m[1]
-		} else if m := sessionServer.FindStringSubmatch(line); m != nil && net.ParseIP(m[1]) != nil {
-			s.address = m[1]
-			s.port = m[2]
+			s = &session{id: m[1]}
 			all = append(all, s)
+		} else if m := sessionBackend.FindStringSubmatch(line); m != nil {
+			s.server.backend = m[1]
+		} else if m := sessionServer.FindStringSubmatch(line); m != nil {
+			s.server.name = m[1]
+			s.server.address = m[2]
+			s.server.port = m[3]
+		} else if m := connectionFlags.FindStringSubmatch(line); m != nil && followsClientConnection {
+			flags, _ := strconv.ParseUint(m[1], 16, 64) // The pattern admits only hexadecimal digits.
+			s.isAbandoned = flags&readShutdown != 0
+		} else if serverConnecting.MatchString(line) {
+			s.isConnecting = true
 		}
+		followsClientConnection = strings.HasPrefix(strings.TrimSpace(line), "co0=")
 	})
 	return all, err
 }

@@ -277,7 +277,7 @@ func (j *job) routingCommands(servers []server) []string {
 
 // endOtherSessions returns an error until no worker has a session on another member than the primary.
 func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
-	open, err := j.api.countSessions(ctx, filter(servers, j.isOther))
+	open, err := j.countClients(ctx, filter(servers, j.isOther))
 	if err != nil {
 		return err
 	}
@@ -298,13 +298,32 @@ func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
 	return nil
 }
 
-// shutDownByAddress asks a worker to end its sessions on other members, and returns their number.
-func (j *job) shutDownByAddress(ctx context.Context, worker api) (int, error) {
+// countClients returns the number of sessions on some servers that are in use.
+func (j *job) countClients(ctx context.Context, servers []server) (int, error) {
+	open, err := j.api.countSessions(ctx, servers)
+	if err != nil || open == 0 {
+		return open, err
+	}
+	sessions, err := j.api.sessions(ctx)
+	for _, s := range sessions {
+		isItsServer := func(candidate server) bool { return candidate.String() == s.server.String() }
+		if !s.isInUse() && slices.ContainsFunc(servers, isItsServer) {
+			open--
+		}
+	}
+	return max(open, 0), err
+}
+
+// shutDownByAddress asks a worker to end its sessions on other members, and counts those in use.
+func (j *job) shutDownByAddress(ctx context.Context, worker api) (inUse int, err error) {
 	sessions, err := worker.sessions(ctx)
 	var commands []string
 	for _, s := range sessions {
-		if slices.Contains(j.backends, s.backend) && j.isOther(server{address: s.address, port: s.port}) {
+		if slices.Contains(j.backends, s.server.backend) && j.isOther(s.server) {
 			commands = append(commands, "shutdown session "+s.id)
+			if s.isInUse() {
+				inUse++
+			}
 		}
 	}
 	const perConnection = 100 // A command line must fit into one buffer.
@@ -313,5 +332,5 @@ func (j *job) shutDownByAddress(ctx context.Context, worker api) (int, error) {
 			_, err = worker.query(ctx, strings.Join(batch, "; "+worker.prefix))
 		}
 	}
-	return len(commands), err
+	return inUse, err
 }

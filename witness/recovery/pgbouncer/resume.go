@@ -102,6 +102,9 @@ func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
 	var wait time.Duration
 	for _, db := range databases {
 		if !j.isLocal(p, db) {
+			if err := j.endStaleSessions(ctx, p, db); err != nil {
+				return err
+			}
 			expiry, err := j.cacheExpiry(ctx, p, db)
 			if err != nil {
 				return err
@@ -117,6 +120,27 @@ func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
 	}
 	agenda.Sleep(ctx, min(wait, j.step.Left*3/4))
 	return nil
+}
+
+// endStaleSessions disconnects the clients in session pooling mode if a server connection has
+// outlasted the former primary. That happens when a virtual IP leaves a host before the connection is
+// closed, and the client would then wait forever. KILL affects all clients of a database, so it is not
+// used if some of them are in another pooling mode.
+func (j *job) endStaleSessions(ctx context.Context, p *process, db row) error {
+	hasStaleConnections := j.step.Former != "" && isPaused(db) && db.number("current_connections") > 0
+	if !hasStaleConnections {
+		return nil
+	}
+	pools, err := j.show(ctx, p, "POOLS", "database")
+	hasOtherClients := slices.ContainsFunc(pools, func(pool row) bool {
+		hasClients := pool.number("cl_active")+pool.number("cl_waiting") > 0
+		return pool["database"] == db["name"] && pool["pool_mode"] != "session" && hasClients
+	})
+	if err != nil || hasOtherClients {
+		j.step.MarkUnconfirmed()
+		return err
+	}
+	return p.exec(ctx, "KILL %q", db["name"])
 }
 
 // cacheExpiry returns how long a paused database may still resolve its host to another member than
@@ -162,8 +186,9 @@ func (j *job) confirm(ctx context.Context, databases []row) (string, error) {
 	}
 	text := "lets clients through to " + j.step.Holder.Member
 	for _, db := range databases {
-		err := j.confirmDatabase(ctx, db["name"])
+		err := j.confirmDatabase(ctx, db)
 		if errors.Is(err, errCannotProbe) {
+			j.step.MarkUnconfirmed()
 			text = fmt.Sprintf("lets clients through, and lists no connection to any member but %s; %v",
 				j.step.Holder.Member, err)
 		} else if err != nil {
@@ -189,8 +214,37 @@ func shortenLoginRetry(ctx context.Context, p *process) (restore func(), err err
 	return restore, p.exec(ctx, "SET %s = '%v'", setting, short)
 }
 
-// confirmDatabase has its own retry loop, so that server_login_retry stays short in the meantime.
-func (j *job) confirmDatabase(ctx context.Context, name string) error {
+// confirmDatabase returns when the clients of a database reach the primary.
+//
+// After a failover, the pools may have connections to a host that does not respond. PgBouncer opens
+// one connection at a time, so a single such login blocks a pool for server_connect_timeout, 15 s by
+// default. RECONNECT drops them. It is repeated, because a load balancer or a virtual IP behind the
+// pooler may follow the primary later. The interval doubles, so that a slow login can finish.
+func (j *job) confirmDatabase(ctx context.Context, db row) error {
+	name := db["name"]
+	if !j.step.IsUnplanned() || j.isLocal(j.processes[0], db) {
+		return j.waitForPrimary(ctx, name)
+	}
+	for interval := 250 * time.Millisecond; ; interval *= 2 {
+		if err := j.reconnect(ctx, name); err != nil {
+			return err
+		}
+		attempt, cancel := context.WithTimeout(ctx, interval)
+		err := j.waitForPrimary(attempt, name)
+		cancel()
+		if err == nil || errors.Is(err, errCannotProbe) || drain.HasEnded(ctx) {
+			return err
+		}
+	}
+}
+
+// reconnect closes the idle server connections of a database, and the others when they become idle.
+func (j *job) reconnect(ctx context.Context, name string) error {
+	return j.eachProcess(func(p *process) error { return p.exec(ctx, "RECONNECT %q", name) })
+}
+
+// waitForPrimary has its own retry loop, so that server_login_retry stays short in the meantime.
+func (j *job) waitForPrimary(ctx context.Context, name string) error {
 	var problem, cannotProbe error
 	for {
 		var err error
@@ -208,7 +262,7 @@ func (j *job) confirmDatabase(ctx context.Context, name string) error {
 			problem = err
 		}
 		if errors.Is(err, errWrongServer) {
-			_ = j.eachProcess(func(p *process) error { return p.exec(ctx, "RECONNECT %q", name) })
+			_ = j.reconnect(ctx, name) // A failure closes the session, which ends the loop below.
 		}
 		isIntact := !slices.ContainsFunc(j.processes, (*process).IsClosed)
 		if !isIntact || !agenda.Sleep(ctx, drain.PollInterval) {
@@ -234,12 +288,25 @@ func (j *job) checkServers(ctx context.Context, p *process, name string) error {
 	}
 	pools, err := j.show(ctx, p, "POOLS", "database")
 	for _, pool := range pools {
-		connected := pool.number("sv_active") + pool.number("sv_idle") + pool.number("sv_used")
-		if pool["database"] == name && pool.number("cl_waiting") > 0 && connected == 0 {
+		if pool["database"] == name && isBlocked(pool, servers) {
 			return fmt.Errorf("the clients of %s are waiting, because it has no server connection. Check its log", name)
 		}
 	}
 	return err
+}
+
+// isBlocked reports whether the clients of a pool are waiting for its first usable server connection.
+func isBlocked(pool row, servers []row) bool {
+	if pool.number("cl_waiting") == 0 {
+		return false
+	}
+	if pool.number("sv_login") == 0 {
+		return pool.number("sv_active")+pool.number("sv_idle")+pool.number("sv_used") == 0
+	}
+	return !slices.ContainsFunc(servers, func(s row) bool {
+		isInPool := s["database"] == pool["database"] && s["user"] == pool["user"]
+		return isInPool && s["state"] != "new" && s["close_needed"] != "1"
+	})
 }
 
 var errCannotProbe = errors.New("no test client has confirmed that")
@@ -253,19 +320,22 @@ type server struct {
 // probe connects to a database as an application would.
 func (j *job) probe(ctx context.Context, database string) (server, error) {
 	c, err := j.connect(ctx, j.address, database)
-	var rows []row
+	var result pgclient.Result
 	if err == nil {
 		defer c.Close()
-		rows, err = c.run(ctx, "SELECT pg_is_in_recovery() AS replica, host(inet_server_addr()) AS address", nil)
+		ctx, cancel := context.WithTimeout(ctx, responseTimeout)
+		defer cancel()
+		result, err = c.Query(ctx, "SELECT pg_is_in_recovery(), host(inet_server_addr())")
 	}
+	rows := result.Rows
 	if rejection, ok := errors.AsType[*pgclient.Error](err); ok && isLoginRejected(rejection) {
 		return server{}, fmt.Errorf("%w, because %s cannot log in to %s (%s)",
 			errCannotProbe, j.config.User, database, rejection.Message)
 	}
-	if err != nil || len(rows) != 1 {
+	if err != nil || len(rows) != 1 || len(rows[0]) != 2 {
 		return server{}, fmt.Errorf("a test client of %s gets no result: %w", database, cmp.Or(err, errors.New("no row")))
 	}
-	return server{isReplica: rows[0]["replica"] != "f", address: rows[0]["address"]}, nil
+	return server{isReplica: rows[0][0] != "f", address: rows[0][1]}, nil
 }
 
 func (j *job) probePrimary(ctx context.Context, database string) error {

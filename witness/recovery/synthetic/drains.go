@@ -27,11 +27,13 @@ func (c *Client) includeDrains(m Move, o *Outage) {
 		if wasPaused {
 			from = min(from, c.local(begin.Began+begin.Outcome.TookEffect))
 		}
-		switch {
-		case !isDirect && !wasPaused:
-		case end == nil:
+		if !isDirect && !wasPaused {
+			continue
+		}
+		if end == nil || isDirect && end.Outcome.Unconfirmed {
 			bypassed = append(bypassed, e.Name)
-		case end.Outcome.TookEffect > 0:
+		}
+		if end != nil && end.Outcome.TookEffect > 0 {
 			until = max(until, c.local(end.Began+end.Outcome.TookEffect))
 			included = append(included, e.Name)
 		}

@@ -28,6 +28,8 @@ func TestRecoveryTimeIncludesDrains(t *testing.T) {
 	}
 	pause, resume := step("pool", recovery.DrainBegin, 7*s, s), step("pool", recovery.DrainEnd, 28*s, s)
 	route := step("proxy", recovery.DrainEnd, 14*s, s)
+	unconfirmed := step("pool", recovery.DrainEnd, 15*s, s)
+	unconfirmed.Outcome.Unconfirmed = true
 	for name, c := range map[string]struct {
 		address string
 		steps   []*recovery.Step
@@ -37,6 +39,7 @@ func TestRecoveryTimeIncludesDrains(t *testing.T) {
 		"a paused pooler":                    {"", []*recovery.Step{pause, route, resume}, 21 * s, health.No},
 		"a paused pooler and an address":     {"10.0.0.9:5432", []*recovery.Step{pause, route, resume}, 21 * s, health.No},
 		"a pooler that was not paused":       {"", []*recovery.Step{route, step("pool", recovery.DrainEnd, 15*s, 0)}, 5 * s, health.Yes},
+		"an unconfirmed pooler":              {"", []*recovery.Step{route, unconfirmed}, 6 * s, health.Wait},
 		"a plan without drains":              {"", nil, 3 * s, health.Wait},
 		"an address and no drains":           {"10.0.0.9:5432", nil, 3 * s, health.Yes},
 		"a pause that has not ended":         {"10.0.0.9:5432", []*recovery.Step{pause, route}, 5 * s, health.Wait},
