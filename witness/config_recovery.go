@@ -24,13 +24,18 @@ func (c *Config) Objectives(spec *cluster.ClusterSpec) recovery.Objectives {
 	return recovery.Objectives{Tier: t.Name, RTO: entry.Time(t.RTO), RPO: (*time.Duration)(t.RPO)}
 }
 
-// StaleFor returns by how much the usual TTL of a cluster's primary is longer than that for bad days.
-func (c *Config) StaleFor(spec *cluster.ClusterSpec) time.Duration {
+// PrimaryTTLs returns the usual and the low TTL of a primary's name in seconds, or 0 without a zone.
+func (c *Config) PrimaryTTLs(spec *cluster.ClusterSpec) (usual, low uint32) {
 	i := slices.IndexFunc(c.Zones, func(z zone.ZoneSpec) bool { return words.FQDN(z.Name) == words.FQDN(spec.Zone) })
 	if i < 0 || spec.Zone == "" {
-		return 0
+		return 0, 0
 	}
-	usual, low := spec.PrimaryAnswers.TTLs(c.Zones[i].TTL)
+	return spec.PrimaryAnswers.TTLs(c.Zones[i].TTL)
+}
+
+// StaleFor returns the difference between the usual and the low TTL of a primary's name.
+func (c *Config) StaleFor(spec *cluster.ClusterSpec) time.Duration {
+	usual, low := c.PrimaryTTLs(spec)
 	return time.Duration(usual-min(usual, low)) * time.Second
 }
 

@@ -167,6 +167,9 @@ func (p *parts) openPlans() error {
 		env.Names = ownNames{p}
 	}
 	p.plans = &runner.Runner{Env: env, Drivers: runner.Drivers, Reveal: p.secrets.Reveal}
+	for _, secondary := range p.cfg.DNS.Transfer.Notify {
+		p.plans.Secondaries = append(p.plans.Secondaries, secondary.Address.AddrPort.String())
+	}
 	p.leaver = &away.Leaver{Node: p.node, Away: p.node.Away, Aborts: p.plans, Log: p.log}
 	p.notary = &report.Notary{Node: p.node, Version: version, Sign: p.trail.Signer.Sign}
 	p.node.Handle(away.Method, p.leaver.Answer)

@@ -199,6 +199,10 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		return say(false, "nobody has acknowledged the test alert; `witnessctl alert list` shows who was told")
 	case s.Kind == StepApprove:
 		return say(false, "%d of %d have agreed; `witnessctl execution approve %d --reason TEXT`", len(s.Approvals), max(s.Count, 1), e.ID)
+	case s.is(StepDNS, DNSLower) && c.Prepared == nil:
+		return Outcome{Text: "the TTL of " + c.Name + " was raised again before old answers had expired. Run the plan again"}, true
+	case v.ChecksSecondaries(s):
+		return say(false, "the TTL is low; the step waits for the secondaries, and %s for old answers to expire", time.Duration(s.For))
 	case s.For > 0:
 		passed := v.Elapsed-s.Began >= time.Duration(s.For)
 		return say(passed, "%s%s %s", words.Either(s.Kind == StepDNS, "the TTL is low; for old answers to expire it ", "it "), words.Either(passed, "has waited", "waits"), time.Duration(s.For))
@@ -219,6 +223,8 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		return say(false, "nobody has taken over; `witnessctl cluster explain %s` says why", c.Name)
 	case s.Kind == StepSwitchover && v.Book.holder(e, c) != s.Target:
 		return Outcome{Text: fmt.Sprintf("%s does not hold %s; `witnessctl cluster history %[2]s` says what happened", s.Target, c.Name)}, true
+	case s.Moves() && !e.waitsForWritesAfter(s) && v.checkWritable(e, c) != nil:
+		return say(false, "%v", v.checkWritable(e, c))
 	case s.Moves():
 		return say(true, "%s holds %s with epoch %d", c.Holder, c.Name, c.Epoch)
 	case s.Kind == StepCheck:
@@ -246,8 +252,10 @@ func (v View) until(e *Execution, s *Step, c *cluster.Cluster) (bool, string) {
 	holder := v.Book.holder(e, c)
 	switch s.Until {
 	case UntilWritable:
-		ok := !c.Leased() || holder != "" && v.writable(c)
-		return ok, words.Either(ok, cmp.Or(holder, c.Name)+" serves", fmt.Sprintf("nobody takes writes; `witnessctl cluster explain %s` says why", c.Name))
+		if err := v.checkWritable(e, c); err != nil {
+			return false, err.Error()
+		}
+		return true, cmp.Or(holder, c.Name) + " serves"
 	case UntilRejoined:
 		from := e.Aim(c.Name).From
 		if from == "" || from == holder || c.Spec.Member(from) == nil {
@@ -262,6 +270,28 @@ func (v View) until(e *Execution, s *Step, c *cluster.Cluster) (bool, string) {
 	}
 	h := v.clusters().Health(c.Name)
 	return h.Word.OK(), fmt.Sprintf("%s is %s: %s", c.Name, h.Word, h.Why)
+}
+
+// waitsForWritesAfter reports whether a later step confirms that the new primary accepts writes. A
+// step that changes the primary has to confirm that itself otherwise, because a member can acquire
+// the lease and then fail to promote its server.
+func (e *Execution) waitsForWritesAfter(move *Step) bool {
+	later := e.Steps[slices.Index(e.Steps, move)+1:]
+	return slices.ContainsFunc(later, func(s *Step) bool { return s.Cluster == move.Cluster && s.Until == UntilWritable })
+}
+
+// checkWritable returns an error unless the cluster has a primary that accepts writes.
+func (v View) checkWritable(e *Execution, c *cluster.Cluster) error {
+	primary := v.Book.holder(e, c)
+	switch {
+	case !c.Leased(): // The agent has confirmed that Pacemaker runs the resources.
+		return nil
+	case primary == "" || !v.writable(c):
+		return fmt.Errorf("%s does not accept writes. Run `witnessctl cluster explain %s`", cmp.Or(primary, c.Name), c.Name)
+	case v.IsReadOnly != nil && v.IsReadOnly(c.Name, primary):
+		return fmt.Errorf("%s does not accept writes, because default_transaction_read_only is on. Turn it off", primary)
+	}
+	return nil
 }
 
 // writable takes whichever says it first: a witness that has asked the holder, or the holder's own report.

@@ -21,6 +21,15 @@ type View struct {
 	Elapsed entry.Time // see entry.Log.Elapsed
 	// Standbys returns what the database itself says, or nil if that is not known now; it may be nil.
 	Standbys func(cluster string) []Standby
+	// IsReadOnly reports whether a member's PostgreSQL is configured to reject writes. It may be nil.
+	IsReadOnly func(cluster, member string) bool
+	// HasSecondaries reports whether this witness notifies DNS secondaries.
+	HasSecondaries bool
+}
+
+// ChecksSecondaries reports whether the outcome of a step comes from queries to the DNS secondaries.
+func (v View) ChecksSecondaries(s *Step) bool {
+	return v.HasSecondaries && s.is(StepDNS, DNSLower) && s.For > 0
 }
 
 func (v View) clusters() cluster.View {

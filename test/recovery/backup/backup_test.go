@@ -158,3 +158,15 @@ printf x | dd of=data/$file bs=1 seek=8188 conv=notrunc; pg_ctl -D data -l log s
 	s.does(s.Backup, false, "damaged")
 	s.does(s.Restore, false, "invalid page") // 2.45 restores it, and the copy cannot be read; 2.60 refuses
 }
+
+// A wrapper script may skip a backup and exit with 0, for example on a host that is not the primary.
+func TestBackupWithoutEffect(t *testing.T) {
+	s := open(t)
+	s.does(s.Backup, true)
+	// The job runs pgbackrest through setpriv, which resets PATH, so the wrapper replaces setpriv.
+	dir := t.TempDir()
+	const wrapper = "#!/bin/sh\ncase \"$*\" in *' backup '*) exit 0;; esac\nexec /usr/bin/setpriv \"$@\"\n"
+	must.NoError(t, os.Chmod(lab.Write(t, dir, "setpriv", wrapper), 0o755))
+	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	s.does(s.Backup, false, "no backup was taken")
+}

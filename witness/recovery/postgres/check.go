@@ -19,6 +19,7 @@ const (
 	ruleFit       = "standby.fit"
 	ruleReceiving = "standby.receiving"
 	ruleDelayed   = "standby.delayed"
+	ruleReadOnly  = "standby.read-only"
 	ruleArchive   = "standby.archive"
 	ruleSlots     = "standby.slots"
 	ruleExpected  = "loss.expected"
@@ -72,6 +73,10 @@ func (j *job) check(ctx context.Context) {
 	if s.Paused || s.Delay > 0 {
 		j.find(ruleDelayed, no, "%s %s: its promotion first replays %d bytes, mistakes too; to stop before one, start it with recovery_target_time and recovery_target_action = promote", s.Member,
 			words.Either(s.Paused, "has paused its replay", "replays "+words.Span(time.Duration(s.Delay)*time.Millisecond)+" late on purpose"), s.Position-min(s.Replayed, s.Position))
+	}
+	if s.ReadOnly {
+		j.find(ruleReadOnly, no, "%s would reject writes after its promotion, because default_transaction_read_only "+
+			"is on. Turn it off on that member", s.Member)
 	}
 	if risks := slotsAtRisk(v.primary, s); len(risks) > 0 {
 		j.find(ruleSlots, no, "failover slots are not ready on %s: %s", s.Member, words.Some(risks, 5))

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -30,6 +31,7 @@ type server struct {
 	Marker   int64 // of this witness
 	Delay    int64 // milliseconds: recovery_min_apply_delay
 	Paused   bool
+	ReadOnly bool // default_transaction_read_only is on. A promotion does not change that.
 	Restores bool // it has a restore_command
 	Senders  []sender
 	Slots    []slot
@@ -59,6 +61,7 @@ const lookSQL = `SELECT json_build_object('system', (SELECT system_identifier::t
   'marker', (SELECT n FROM quorate.marker WHERE witness = %s),
   'delay', (SELECT setting::bigint FROM pg_settings WHERE name = 'recovery_min_apply_delay'),
   'paused', CASE WHEN standby THEN pg_is_wal_replay_paused() END,
+  'readonly', current_setting('default_transaction_read_only')::bool,
   'restores', current_setting('restore_command') <> '',
   'senders', (SELECT json_agg(s) FROM quorate.senders() s),
   'slots', (SELECT json_agg(s) FROM pg_replication_slots s WHERE slot_type = 'logical'))
@@ -185,14 +188,36 @@ func (d *Driver) watch(ctx context.Context) {
 	}
 }
 
-// Standbys says how far each member beside the holder is behind. It never blocks. It is nil unless the members were asked
-// lately, in this epoch, and this witness has seen its primary.
-func (d *Driver) Standbys() (out []recovery.Standby) {
+// recentSurvey returns the last survey of Run, or nil if that is too old.
+func (d *Driver) recentSurvey() *survey {
 	d.mu.Lock()
-	v := d.last
-	d.mu.Unlock()
-	c := d.client.Node.State().Cluster(d.client.Cluster)
-	if v == nil || v.primary == nil || c == nil || c.Epoch != v.epoch || d.client.Now()-v.at > d.client.Interval+2*d.client.Timeout+synthetic.Fast {
+	defer d.mu.Unlock()
+	maxAge := d.client.Interval + 2*d.client.Timeout + synthetic.Fast
+	if d.last == nil || d.client.Now()-d.last.at > maxAge {
+		return nil
+	}
+	return d.last
+}
+
+// IsReadOnly reports whether a member was recently seen with default_transaction_read_only. It never
+// blocks, so what was seen before a promotion counts until the next survey.
+func (d *Driver) IsReadOnly(member string) bool {
+	v := d.recentSurvey()
+	if v == nil {
+		return false
+	}
+	s := cmp.Or(v.member(member), v.primary)
+	return s != nil && s.Member == member && s.ReadOnly
+}
+
+// Standbys returns the lag of each member other than the primary. It never blocks. It returns nil
+// unless the members were queried recently, in this epoch, and this witness has seen the primary.
+func (d *Driver) Standbys() (out []recovery.Standby) {
+	v := d.recentSurvey()
+	if v == nil || v.primary == nil {
+		return nil
+	}
+	if c := d.client.Node.State().Cluster(d.client.Cluster); c == nil || c.Epoch != v.epoch {
 		return nil
 	}
 	for _, s := range v.others {

@@ -14,6 +14,7 @@ import (
 	"quorate/witness/recovery/pgbouncer"
 	"quorate/witness/recovery/postgres"
 	"quorate/witness/recovery/redis"
+	"quorate/witness/recovery/secondary"
 	"quorate/witness/recovery/synthetic"
 	"quorate/witness/recovery/webhook"
 	"quorate/witness/words"
@@ -112,20 +113,47 @@ func (r *Runner) endpoint(name string) *endpoint {
 	return r.endpoints[name]
 }
 
-// Standbys returns what the database of a cluster says of its standbys, or nil: see [recovery.View].
-func (r *Runner) Standbys(cluster string) []recovery.Standby {
+// database returns the driver of a cluster's PostgreSQL endpoint, or nil.
+func (r *Runner) database(cluster string) *postgres.Driver {
 	for _, spec := range r.Node.State().Config.Recovery().EndpointsOf(cluster, recovery.DriverPostgres) {
 		if e := r.endpoint(spec.Name); e != nil && e.err == nil {
-			if db, ok := e.driver.(interface{ Standbys() []recovery.Standby }); ok {
-				return db.Standbys()
-			}
+			db, _ := e.driver.(*postgres.Driver)
+			return db
 		}
 	}
 	return nil
 }
 
+// Standbys implements the field of [recovery.View].
+func (r *Runner) Standbys(cluster string) []recovery.Standby {
+	if db := r.database(cluster); db != nil {
+		return db.Standbys()
+	}
+	return nil
+}
+
+func (r *Runner) isReadOnly(cluster, member string) bool {
+	db := r.database(cluster)
+	return db != nil && db.IsReadOnly(member)
+}
+
+// checkSecondaries runs a step that lowers the TTL of a cluster's names.
+func (r *Runner) checkSecondaries(ctx context.Context, w recovery.Work) recovery.Outcome {
+	config := r.Node.State().Config
+	spec := config.Cluster(w.Step.Cluster)
+	if spec == nil {
+		return recovery.Outcome{Text: w.Step.Cluster + " is no longer configured"}
+	}
+	_, low := config.PrimaryTTLs(spec)
+	name := "primary." + spec.Name + "." + words.FQDN(spec.Zone)
+	return secondary.Check{Secondaries: r.Secondaries, Name: name, LowTTL: low}.Do(ctx, w)
+}
+
 // do has the driver of its endpoint do some work.
 func (r *Runner) do(ctx context.Context, w recovery.Work) recovery.Outcome {
+	if w.Step.Kind == recovery.StepDNS {
+		return r.checkSecondaries(ctx, w)
+	}
 	e := r.endpoint(w.Step.Endpoint)
 	switch {
 	case e == nil || e.err == nil && e.driver == nil:

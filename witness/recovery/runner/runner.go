@@ -18,6 +18,8 @@ type Runner struct {
 	Drivers map[string]Opener
 	// Reveal returns settings with their secrets in clear.
 	Reveal func(place string, settings map[string]string) (map[string]string, error)
+	// Secondaries are the DNS servers that this witness notifies of changes, as IP:PORT.
+	Secondaries []string
 
 	config  *witness.Config // that the endpoints are of
 	seen    *witness.State  // up to which all moves are followed
@@ -48,6 +50,8 @@ const (
 func (r *Runner) View(v witness.View) recovery.View {
 	view := v.Recovery(time.Now())
 	view.Standbys = r.Standbys
+	view.IsReadOnly = r.isReadOnly
+	view.HasSecondaries = len(r.Secondaries) > 0
 	return view
 }
 
@@ -124,7 +128,8 @@ func (r *Runner) work(ctx context.Context, view recovery.View, leads bool) {
 	for _, e := range view.Book.OpenExecutions() {
 		for _, s := range e.Steps {
 			at := step{e.ID, s.ID}
-			if !leads || s.State != recovery.Running || s.Endpoint == "" || r.working[at] != nil {
+			needsDriver := s.State == recovery.Running && (s.Endpoint != "" || view.ChecksSecondaries(s))
+			if !leads || !needsDriver || r.working[at] != nil {
 				continue
 			}
 			if r.working == nil {

@@ -29,6 +29,9 @@ type Config struct {
 	Pacemaker  *pacemaker.Config   `yaml:"pacemaker"`
 	PgBackRest *pgbackrest.Config  `yaml:"pgbackrest"`
 	Barman     *Barman             `yaml:"barman"` // only asked how old its backups are
+
+	// Confirm has the programs that check the effect of Commands, under the same names.
+	Confirm map[string][]string `yaml:"confirm"`
 }
 
 // Check fills in the defaults, and returns all faults at once. It touches nothing.
@@ -60,6 +63,14 @@ func (c *Config) check(seen map[string]bool) (faults []string) {
 		}
 		if argv := c.Commands[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
 			faults = append(faults, "commands: "+name+" needs the whole path of a program, then its arguments: [/bin/sh, -c, 'a | b'] for a line of shell")
+		}
+	}
+	for _, name := range words.SortedKeys(c.Confirm) {
+		if c.Commands[name] == nil {
+			faults = append(faults, fmt.Sprintf("confirm: %q is not listed in commands", name))
+		}
+		if argv := c.Confirm[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
+			faults = append(faults, "confirm: "+name+" requires the absolute path of a program, followed by its arguments")
 		}
 	}
 	if c.Pacemaker != nil {
@@ -98,17 +109,31 @@ func (c *Config) jobs() map[string]job {
 			all[recovery.CommandRestore] = job{c.restore, p.Tidy}
 		}
 	}
-	for name, argv := range c.Commands {
-		all[name] = job{do: func(ctx context.Context, _ recovery.Work) (recovery.Outcome, error) {
-			// What it prints may have secrets, and an outcome is kept for years: only the exit code leaves this machine.
-			_, err := hook.Run(ctx, argv...)
-			if err != nil {
-				return recovery.Outcome{}, private{fmt.Sprintf("%s has failed with exit code %d; the log of witness-agent on %s has what it said", name, hook.Code(err), c.Host), err}
-			}
-			return recovery.Outcome{Text: name + " has run on " + c.Host}, nil
-		}}
+	for name := range c.Commands {
+		all[name] = job{do: c.runCommand}
 	}
 	return all
+}
+
+// runCommand runs one of Commands, and then its confirmation. Their output may contain secrets, and
+// an outcome is kept for years, so only the exit code leaves this machine.
+func (c *Config) runCommand(ctx context.Context, work recovery.Work) (recovery.Outcome, error) {
+	name := work.Step.Command
+	failure := func(subject string, err error) error {
+		const format = "%s has failed with exit code %d. Its error output is in the log of witness-agent on %s"
+		return private{fmt.Sprintf(format, subject, hook.Code(err), c.Host), err}
+	}
+	if _, err := hook.Run(ctx, c.Commands[name]...); err != nil {
+		return recovery.Outcome{}, failure(name, err)
+	}
+	text := name + " has run on " + c.Host
+	if c.Confirm[name] == nil {
+		return recovery.Outcome{Text: text + "; its effect was not checked, because it has no entry in confirm"}, nil
+	}
+	if _, err := hook.Run(ctx, c.Confirm[name]...); err != nil {
+		return recovery.Outcome{}, failure(name+" exited with 0, but the check of its effect", err)
+	}
+	return recovery.Outcome{Text: text + ", and its effect is confirmed"}, nil
 }
 
 func (c *Config) restore(ctx context.Context, work recovery.Work) (recovery.Outcome, error) {

@@ -32,6 +32,7 @@ type machine struct {
 	*testing.T
 	log      *memapi.Backend
 	url, dir string
+	confirm  map[string][]string
 }
 
 func newMachine(t *testing.T) *machine {
@@ -48,6 +49,7 @@ clusters:
 
 func (m *machine) worker(script string) *Worker {
 	c := &Config{Cluster: "web", Host: "n1", Commands: map[string][]string{"job": {"/bin/sh", "-c", "cd " + m.dir + "; echo $$ >>ran; " + script}}}
+	c.Confirm = m.confirm
 	return must.Get(Open(c, m.dir, must.Get(ask.New([]string{m.url}, ask.Identity{}, ask.Manner{}))(m), slog.New(slog.DiscardHandler)))(m)
 }
 
@@ -103,6 +105,16 @@ func TestCommands(t *testing.T) {
 	m.ends(m.hook("reboot", time.Hour), recovery.Failed, "has no reboot, only job")
 	must.Write(t, m.dir+"/fail", "")
 	m.ends(m.hook("job", time.Hour), recovery.Failed, "exit code 1")
+}
+
+func TestCommandWithoutEffect(t *testing.T) {
+	t.Parallel()
+	m := newMachine(t)
+	m.confirm = map[string][]string{"job": {"/bin/sh", "-c", "echo hunter2 >&2; test -e " + m.dir + "/$QUORATE_KEY"}}
+	m.start(`test -e ignore || touch $QUORATE_KEY`)
+	m.ends(m.hook("job", time.Hour), recovery.Done, "its effect is confirmed")
+	must.Write(t, m.dir+"/ignore", "")
+	m.ends(m.hook("job", time.Hour), recovery.Failed, "the check of its effect has failed with exit code 1")
 }
 
 func TestTimeLimit(t *testing.T) {

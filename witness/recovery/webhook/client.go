@@ -10,6 +10,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -102,6 +103,9 @@ type Request struct {
 	Body   []byte
 	Key    string // the same whenever it is repeated; may be ""
 	Answer any    // takes the JSON of the answer; may be nil
+
+	// Pending lists the statuses that mean "not finished yet". They are failures that are not final.
+	Pending []int
 }
 
 // Event returns the request for an event in the structured mode of CloudEvents 1.0. data is of texts and numbers.
@@ -130,6 +134,7 @@ func (c *Client) Do(ctx context.Context, r Request) (string, error) {
 	status := answer.StatusCode
 	f := &Failure{Text: fmt.Sprintf("%s answered %d %s", r.URL.Host, status, http.StatusText(status)), Status: status}
 	switch {
+	case slices.Contains(r.Pending, status):
 	case status/100 == 2 && r.Answer != nil && json.NewDecoder(io.LimitReader(answer.Body, maxAnswer)).Decode(r.Answer) != nil:
 		f.Text, f.Final = f.Text+", but not with the JSON of its API: is the URL right?", true
 	case status/100 == 2:

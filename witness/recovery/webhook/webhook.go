@@ -1,10 +1,12 @@
-// Package webhook does the steps hook and notify by a POST in the structured mode of CloudEvents 1.0. docs/draining.md is the page.
-// The receivers of alerts use its [Client] too.
+// Package webhook runs the steps hook and notify with a POST in the structured mode of CloudEvents
+// 1.0. Alert receivers use its [Client] too. See docs/draining.md.
 package webhook
 
 import (
 	"context"
 	"errors"
+	"fmt"
+	"net/http"
 	"net/url"
 	"time"
 
@@ -14,42 +16,72 @@ import (
 	"quorate/witness/recovery/drain"
 )
 
+const minPause, maxPause = 100 * time.Millisecond, 5 * time.Second
+
 // Driver calls one URL.
 type Driver struct {
-	url    *url.URL
-	client Client
+	url        *url.URL
+	confirmURL *url.URL // This is nil if the effect of a call is not checked.
+	client     Client
 }
 
-// Open reads the settings url, token, secret, ca_file, cert_sha256 and spki_sha256, and connects to nothing. Its error has all their faults.
+// Open returns all errors in the settings at once, and connects to nothing.
 func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	d := &Driver{}
-	var address string
+	var address, confirmAddress string
 	faults := &fencing.Faults{Driver: recovery.DriverWebhook}
-	d.client.Read(faults, dial, settings, fencing.Fields{"url": &address, "token": &d.client.Token, "secret": &d.client.Secret})
+	d.client.Read(faults, dial, settings, fencing.Fields{
+		"url": &address, "confirm_url": &confirmAddress, "token": &d.client.Token, "secret": &d.client.Secret,
+	})
 	d.url = Address(faults, "url", address)
+	if confirmAddress != "" {
+		d.confirmURL = Address(faults, "confirm_url", confirmAddress)
+		if d.confirmURL.Scheme != d.url.Scheme || d.confirmURL.Host != d.url.Host {
+			faults.Add("confirm_url: must have the scheme, host and port of url, because it receives the same token")
+		}
+	}
 	return d, faults.Err()
 }
 
-// Do implements [recovery.Driver]. It tries again after 5xx, 429, 408 and where no answer comes.
+// Do implements [recovery.Driver].
 func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	if w.Step.Kind != recovery.StepHook && w.Step.Kind != recovery.StepNotify {
-		return recovery.Outcome{Text: "a webhook does no step of the kind " + w.Step.Kind}
+		return recovery.Outcome{Text: "a webhook does not support steps of the kind " + w.Step.Kind}
 	}
 	event := Event(d.url, w.Key, "/quorate/plans/"+url.PathEscape(w.Plan), "quorate.step."+w.Step.Kind, w.Step.ID, w)
-	what := ""
-	for pause := 100 * time.Millisecond; ; pause = min(2*pause, 5*time.Second) {
-		answer, err := d.client.Do(ctx, event)
+	response, err := d.retry(ctx, event)
+	if err != nil {
+		return recovery.Outcome{Text: err.Error()}
+	}
+	if d.confirmURL == nil {
+		return recovery.Outcome{OK: true, Text: response + "; the effect was not checked, because confirm_url is not set"}
+	}
+	status := *d.confirmURL
+	query := status.Query()
+	query.Set("id", w.Key)
+	status.RawQuery = query.Encode()
+	pending := []int{http.StatusAccepted, http.StatusNotFound}
+	if _, err := d.retry(ctx, Request{Method: http.MethodGet, URL: &status, Key: w.Key, Pending: pending}); err != nil {
+		return recovery.Outcome{Text: "the request was accepted, but confirm_url has not confirmed its effect: " + err.Error()}
+	}
+	return recovery.Outcome{OK: true, Text: response + ", and confirm_url has confirmed the effect"}
+}
+
+// retry repeats a request until it succeeds, its failure is final, or the context ends.
+func (d *Driver) retry(ctx context.Context, request Request) (string, error) {
+	var cause error
+	for pause := minPause; ; pause = min(2*pause, maxPause) {
+		response, err := d.client.Do(ctx, request)
 		f, failed := errors.AsType[*Failure](err)
-		switch {
-		case !failed:
-			return recovery.Outcome{OK: true, Text: answer}
-		case f.Final:
-			return recovery.Outcome{Text: f.Text}
-		case f.Status != 0 || ctx.Err() == nil || what == "": // else what came before says more
-			what = f.Text
+		if !failed || f.Final {
+			return response, err
+		}
+		// The error before a timeout explains more than the timeout.
+		if isTimeout := f.Status == 0 && drain.HasEnded(ctx); cause == nil || !isTimeout {
+			cause = f
 		}
 		if !agenda.Sleep(ctx, max(pause, f.Wait)) {
-			return recovery.Outcome{Text: what + "; the time is up: look there whether it acted on the key " + w.Key}
+			return "", fmt.Errorf("%w; the time is up. Check whether the receiver has processed %s", cause, request.Key)
 		}
 	}
 }

@@ -64,8 +64,9 @@ func (c *Config) Backup(ctx context.Context, _ recovery.Work) (out recovery.Outc
 	if _, err := c.pgbackrest(ctx, "check"); err != nil {
 		return out, err
 	}
-	note := ""
+	var note, oldLabel string
 	if old, err := c.latest(ctx); err == nil {
+		oldLabel = old.Label
 		// Before the backup, which may expire the old one. Whatever is wrong with that must not stand in the way of a new one.
 		chain, _, err := c.chain(ctx, old)
 		if err != nil {
@@ -82,6 +83,10 @@ func (c *Config) Backup(ctx context.Context, _ recovery.Work) (out recovery.Outc
 	b, err := c.latest(ctx)
 	if err != nil {
 		return out, err
+	}
+	if b.Label == oldLabel {
+		return out, fmt.Errorf("no backup was taken: pgbackrest exited with 0, but the newest backup is still %s. "+
+			"Check its log, and any wrapper script", b.Label)
 	}
 	if b.Error {
 		return out, fmt.Errorf("the full backup %s was taken, but the database has damaged pages: `pgbackrest info --stanza=%s --set=%[1]s` names the files", b.Label, c.Stanza)

@@ -1,0 +1,3 @@
+// Package effects tests that a step of a plan fails if its endpoint claims success without effect.
+// See docs/testing.md.
+package effects

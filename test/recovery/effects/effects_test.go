@@ -1,0 +1,160 @@
+//go:build integration
+
+package effects
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/patroni"
+	"quorate/witness/recovery"
+)
+
+// TestClaimsWithoutEffect runs plans of one step, so that no later step can notice the failure.
+func TestClaimsWithoutEffect(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	t.Run("hook and notify", r.receiverDropsRequests)
+	t.Run("approve", r.authorApproves)
+	t.Run("dns", r.secondaryIgnoresNotify)
+	t.Run("check and verify", r.standbyIsFrozen)
+	t.Run("wait", r.serversAreReadOnly)
+	t.Run("switchover", r.promotionIsIgnored)
+}
+
+// TestBMCIgnoresRequests uses BMCs that respond with 204 No Content and leave the host running.
+func TestBMCIgnoresRequests(t *testing.T) {
+	t.Parallel()
+	r := newRig(t)
+	for _, bmc := range r.bmcs {
+		bmc.SetFaults(t, "lie")
+	}
+	r.requireFailure(t, `kind: fence, host: db2, action: "off"`, "the power-off of db2 is not confirmed")
+	r.requireFailure(t, "kind: failover, cluster: demo, timeout: 10s", "has not ended", "--failover", "--override", "fence.rate")
+	must.Equal(t, r.sql(t, r.standby, "SELECT pg_is_in_recovery()"), "t")
+}
+
+func (r *rig) receiverDropsRequests(t *testing.T) {
+	var drops atomic.Bool
+	var finished sync.Map
+	mux := http.NewServeMux()
+	mux.HandleFunc("POST /jobs", func(_ http.ResponseWriter, request *http.Request) {
+		if !drops.Load() {
+			finished.Store(request.Header.Get("Idempotency-Key"), true)
+		}
+	})
+	mux.HandleFunc("GET /status", func(w http.ResponseWriter, request *http.Request) {
+		if _, ok := finished.Load(request.URL.Query().Get("id")); !ok {
+			http.NotFound(w, request)
+		}
+	})
+	server := &http.Server{Handler: mux}
+	listener := must.Get(r.app.Listen(t.Context(), appIP+":80"))(t)
+	go func() { _ = server.Serve(listener) }()
+	defer server.Close()
+	r.Apply(t, fmt.Sprintf(`endpoints:
+- {name: confirmed, driver: webhook, settings: {url: "http://%s/jobs", confirm_url: "http://%[1]s/status"}}
+- {name: plain, driver: webhook, settings: {url: "http://%[1]s/jobs"}}`, appIP))
+
+	for _, kind := range []string{recovery.StepHook, recovery.StepNotify} {
+		step := "kind: " + kind + ", text: hello, endpoint: "
+		drops.Store(false)
+		r.requireSuccess(t, step+"confirmed", "has confirmed the effect")
+		drops.Store(true)
+		r.requireFailure(t, step+"confirmed, timeout: 4s", "404 Not Found")
+		r.requireSuccess(t, step+"plain", "the effect was not checked")
+	}
+}
+
+// An approval step has no endpoint. The nearest case is an approval that does not count.
+func (r *rig) authorApproves(t *testing.T) {
+	execution := r.start(t, "kind: approve, text: continue, approvers: [approver], timeout: 4s")
+	out, code := r.Type(t, "", "execution", "approve", execution, "--reason", "test")
+	must.Equal(t, code != 0, true, out)
+	r.requireEnd(t, execution, recovery.Failed, "0 of 1")
+}
+
+const nsdConfig = `server:
+  ip-address: ` + appIP + `
+  username: ""
+  database: ""
+  zonelistfile: "DIR/list"
+  xfrdfile: "DIR/xfrd"
+  xfrdir: "DIR"
+  pidfile: "DIR/pid"
+remote-control:
+  control-enable: no
+zone:
+  name: db.test
+  request-xfr: WITNESS NOKEY
+  allow-notify: 10.77.0.0/24 NOKEY
+`
+
+// The secondary acknowledges each NOTIFY, but a firewall blocks its zone transfers.
+func (r *rig) secondaryIgnoresNotify(t *testing.T) {
+	const step = "kind: dns, cluster: demo, action: lower"
+	r.requireSuccess(t, step, "was not checked")
+
+	dir := t.TempDir()
+	config := strings.NewReplacer("DIR", dir, "WITNESS", r.Nodes[0].Host.IP()).Replace(nsdConfig)
+	r.app.Spawn(t, lab.Command{Argv: []string{"nsd", "-d", "-c", lab.Write(t, dir, "nsd.conf", config)}})
+	waitForUsualTTL := func() {
+		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+			out, err := r.Client.Try(ctx, "dig", "+noall", "+answer", "@"+appIP, "primary.demo.db.test")
+			return strings.Join(strings.Fields(out), " "), err
+		}, " 3 IN A ")
+	}
+	waitForUsualTTL()
+	r.requireSuccess(t, step, appIP+":53 serves the low TTL")
+	waitForUsualTTL()
+	r.app.Run(t, "nft", "table ip test { chain out { type filter hook output priority 0; th dport 53 drop; }; }")
+	r.requireFailure(t, step+", timeout: 3s", "still serves the TTL 3")
+}
+
+// Patroni and pg_stat_replication still report the standby as streaming.
+func (r *rig) standbyIsFrozen(t *testing.T) {
+	const check, verify = "kind: check, cluster: demo", "kind: verify, cluster: demo, checks: [rejoin]"
+	r.requireSuccess(t, check, "")
+	r.requireSuccess(t, verify, "")
+	receiver := must.Get(strconv.Atoi(r.sql(t, r.standby, "SELECT pid FROM pg_stat_wal_receiver")))(t)
+	must.NoError(t, syscall.Kill(receiver, syscall.SIGSTOP))
+	defer func() { must.NoError(t, syscall.Kill(receiver, syscall.SIGCONT)) }()
+	must.Equal(t, r.sql(t, r.primary, "SELECT state FROM pg_stat_replication"), "streaming")
+	r.requireFailedCheck(t, "frozen or cut off")
+	r.requireFailure(t, verify+", timeout: 4s", r.standby.Name)
+}
+
+// Patroni reports a running primary, although PostgreSQL rejects every write.
+func (r *rig) serversAreReadOnly(t *testing.T) {
+	const setting, wait = "default_transaction_read_only", "kind: wait, cluster: demo, until: writable"
+	set := func(m *patroni.Member, value string) {
+		r.sql(t, m, "ALTER SYSTEM SET "+setting+" = "+value, "SELECT pg_reload_conf()")
+	}
+	set(r.standby, "on")
+	r.requireFailedCheck(t, setting)
+	set(r.standby, "off")
+
+	set(r.primary, "on")
+	// The check fails after several polls of the members, so the leader knows the setting afterwards.
+	r.requireFailedCheck(t, "read-only transaction")
+	r.requireFailure(t, wait+", timeout: 2s", setting)
+	set(r.primary, "off")
+	r.requireSuccess(t, wait, "")
+}
+
+// Patroni takes the leader key, but PostgreSQL stays a standby.
+func (r *rig) promotionIsIgnored(t *testing.T) {
+	r.WaitSays(t, lab.Bound, "", "switchover", "demo", "--dry-run")
+	lab.Write(t, r.Lab.DataDir(), ignorePromoteFile, "")
+	r.requireFailure(t, "kind: switchover, cluster: demo, timeout: 20s", "pg2 does not accept writes")
+	must.Equal(t, r.sql(t, r.standby, "SELECT pg_is_in_recovery()"), "t")
+}

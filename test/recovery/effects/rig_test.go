@@ -1,0 +1,117 @@
+//go:build integration
+
+package effects
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"quorate/test/lab"
+	"quorate/test/must"
+	"quorate/test/patroni"
+	"quorate/witness/recovery"
+)
+
+const appIP = "10.77.0.70"
+
+// rig is a Patroni cluster of two members, and a host for a webhook receiver and a DNS secondary.
+type rig struct {
+	*patroni.Witnesses
+	cluster          *patroni.Cluster
+	primary, standby *patroni.Member
+	bmcs             map[string]*lab.BMC
+	app              *lab.Host
+}
+
+func newRig(t *testing.T) *rig {
+	l := lab.Open(t)
+	const dns = `dns: {listen: "$IP:53", transfer: {allow: [10.77.0.0/24], notify: [{address: "` + appIP + `:53"}]}}`
+	r := &rig{app: l.Add(t, "app", 70), bmcs: map[string]*lab.BMC{}}
+	r.Witnesses = &patroni.Witnesses{Trio: l.Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeEtcd + dns})}
+	r.cluster = patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, Loop: 2})
+	r.primary = r.cluster.Members[0]
+	r.standby = r.cluster.Members[1]
+	for i, m := range r.cluster.Members {
+		r.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
+	}
+	r.wrapPgCtl(t, r.standby)
+	r.Declare(t, r.cluster, r.bmcs, patroni.Policy{Fast: "off", Cluster: "primary_answers: {ttl: 3, degraded_ttl: 1}"})
+	r.cluster.Bootstrap(t)
+	r.cluster.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql"))
+	r.Apply(t, "endpoints: [{name: sql, driver: postgres, cluster: demo, settings: {database: postgres, timeout: 1s}}]")
+	r.WaitSays(t, lab.Bound, "", "switchover", "demo", "--dry-run")
+	return r
+}
+
+// ignorePromoteFile is the file that makes `pg_ctl promote` succeed without doing anything.
+const ignorePromoteFile = "ignore-promote"
+
+// wrapPgCtl gives a member a pg_ctl that obeys ignorePromoteFile.
+func (r *rig) wrapPgCtl(t *testing.T, m *patroni.Member) {
+	stock, dir := lab.PostgreSQL(t), filepath.Join(r.Lab.DataDir(), "bin")
+	r.Client.Run(t, "sh", "-ec", fmt.Sprintf("mkdir %[1]s; ln -s %[2]s/* %[1]s; rm %[1]s/pg_ctl", dir, stock))
+	const script = "#!/bin/sh\n[ \"$1\" = promote ] && [ -e %s/%s ] || exec %s/pg_ctl \"$@\"\n"
+	path := lab.Write(t, dir, "pg_ctl", fmt.Sprintf(script, r.Lab.DataDir(), ignorePromoteFile, stock))
+	must.NoError(t, os.Chmod(path, 0o755))
+	config := strings.ReplaceAll(lab.Read(t, m.ConfigFile()), stock, dir)
+	must.NoError(t, os.WriteFile(m.ConfigFile(), []byte(config), 0o600))
+}
+
+// start starts a plan that has one step, given as the YAML keys other than its ID.
+func (r *rig) start(t *testing.T, step string, flags ...string) (execution string) {
+	t.Helper()
+	r.Apply(t, "plans: [{name: single, clusters: [demo], steps: [{id: step, "+step+"}]}]")
+	args := append([]string{"plan", "run", "single", "--reason", "test", "--yes", "--wait=false", "-o", "json"}, flags...)
+	var body struct{ Execution recovery.Execution }
+	must.NoError(t, json.Unmarshal([]byte(r.Ctl(t, args...)), &body))
+	return fmt.Sprint(body.Execution.ID)
+}
+
+// requireEnd waits for an execution, and checks the state and the text of its step.
+func (r *rig) requireEnd(t *testing.T, execution, state, text string) {
+	t.Helper()
+	var body struct{ Execution recovery.Execution }
+	lab.Wait(t, lab.Bound, "the end of the execution", func(ctx context.Context) error {
+		if err := r.Get(ctx, "/v1/executions/"+execution+"?consistent=true", &body); err != nil {
+			return err
+		}
+		return lab.Unless(!body.Execution.Open(), body.Execution.State)
+	})
+	step := body.Execution.Step("step")
+	t.Logf("%s: %s: %s", step.Kind, step.State, step.Outcome.Text)
+	must.Equal(t, step.State, state)
+	must.Equal(t, body.Execution.State == recovery.Completed, state == recovery.Done, body.Execution.State)
+	must.Contain(t, step.Outcome.Text, text)
+}
+
+func (r *rig) requireSuccess(t *testing.T, step, text string, flags ...string) {
+	t.Helper()
+	r.requireEnd(t, r.start(t, step, flags...), recovery.Done, text)
+}
+
+func (r *rig) requireFailure(t *testing.T, step, text string, flags ...string) {
+	t.Helper()
+	r.requireEnd(t, r.start(t, step, flags...), recovery.Failed, text)
+}
+
+// requireFailedCheck expects a refusal, because witnessctl runs a plan's check steps before it starts.
+func (r *rig) requireFailedCheck(t *testing.T, text string) {
+	t.Helper()
+	const refusedByRule = 2
+	r.Expect(t, refusedByRule, text, "", "switchover", "demo", "--reason", "test", "--yes")
+}
+
+// sql runs statements on a member as the superuser.
+func (r *rig) sql(t *testing.T, m *patroni.Member, statements ...string) string {
+	t.Helper()
+	argv := []string{lab.PostgreSQL(t) + "/psql", "-XAtq", "-v", "ON_ERROR_STOP=1", "-h", m.SocketDir(), "-U", "postgres"}
+	for _, statement := range statements {
+		argv = append(argv, "-c", statement)
+	}
+	return strings.TrimSpace(r.Client.Run(t, argv...))
+}

@@ -1,0 +1,110 @@
+// Package secondary confirms that DNS secondaries serve the low TTL that a plan has set. A secondary
+// acknowledges a NOTIFY before it transfers the zone (RFC 1996, section 4.7), so only its answers
+// show that the change has arrived.
+package secondary
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/miekg/dns"
+
+	"quorate/internal/panics"
+	"quorate/witness/agenda"
+	"quorate/witness/recovery"
+)
+
+const (
+	pollInterval = 250 * time.Millisecond
+	queryTimeout = time.Second
+	// maxAttempts is the number of failed queries after which a secondary counts as down.
+	maxAttempts = 3
+)
+
+// Check describes what the secondaries must serve.
+type Check struct {
+	Secondaries []string // Each is IP:PORT.
+	Name        string   // This is the fully qualified name of the primary.
+	LowTTL      uint32   // This is in seconds.
+}
+
+// Do runs a step that lowers the TTL. It returns when all answers with the old TTL have expired. A
+// secondary that is down is only reported, because it must not prevent the evacuation of its site.
+func (c Check) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
+	stepStart := time.Now().Add(w.Left - w.Step.Limit())
+	results := make([]result, len(c.Secondaries))
+	var group panics.Group
+	for i, address := range c.Secondaries {
+		group.Go(func() { results[i] = c.waitForLowTTL(ctx, address) })
+	}
+	group.Wait()
+
+	var texts []string
+	lastOldAnswer := stepStart
+	for _, r := range results {
+		texts = append(texts, r.text)
+		if r.lastOldAnswer.After(lastOldAnswer) {
+			lastOldAnswer = r.lastOldAnswer
+		}
+	}
+	text := strings.Join(texts, "; ")
+	if slices.ContainsFunc(results, func(r result) bool { return r.isStale }) {
+		return recovery.Outcome{Text: "clients would follow the primary late: " + text}
+	}
+	if !agenda.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(w.Step.For)))) {
+		return recovery.Outcome{Text: "old answers have not expired, because a secondary was late. Raise the step's timeout"}
+	}
+	return recovery.Outcome{OK: true, Text: "the TTL is low, and old answers have expired; " + text}
+}
+
+// result is what the queries to one secondary have shown.
+type result struct {
+	text          string
+	isStale       bool
+	lastOldAnswer time.Time // This is zero if no answer had the old TTL.
+}
+
+func (c Check) waitForLowTTL(ctx context.Context, address string) (r result) {
+	for attempt := 1; ; attempt++ {
+		ttl, err := c.queryTTL(ctx, address)
+		switch {
+		case err == nil && ttl <= c.LowTTL:
+			r.isStale = false
+			r.text = "the secondary " + address + " serves the low TTL"
+			return r
+		case err == nil:
+			r.isStale = true
+			r.lastOldAnswer = time.Now().Add(pollInterval)
+			r.text = fmt.Sprintf("the secondary %s still serves the TTL %d. Check its zone transfers", address, ttl)
+		case !r.isStale:
+			r.text = fmt.Sprintf("the secondary %s was not checked (%v)", address, err)
+			if attempt == maxAttempts {
+				return r
+			}
+		}
+		if !agenda.Sleep(ctx, pollInterval) {
+			return r
+		}
+	}
+}
+
+func (c Check) queryTTL(ctx context.Context, address string) (uint32, error) {
+	client := dns.Client{Timeout: queryTimeout}
+	for _, recordType := range []uint16{dns.TypeA, dns.TypeAAAA} {
+		query := new(dns.Msg).SetQuestion(c.Name, recordType)
+		query.RecursionDesired = false
+		response, _, err := client.ExchangeContext(ctx, query, address)
+		if err != nil {
+			return 0, err
+		}
+		// The TTL in an answer from a cache counts down, and says nothing about the zone.
+		if response.Authoritative && len(response.Answer) > 0 {
+			return response.Answer[0].Header().Ttl, nil
+		}
+	}
+	return 0, errors.New("it has no authoritative answer for " + c.Name)
+}
