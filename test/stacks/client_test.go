@@ -22,6 +22,8 @@ const (
 	writeInterval = 50 * time.Millisecond
 	// attemptTimeout is longer than any pause of a switchover, so a paused client sees no error.
 	attemptTimeout = 60 * time.Second
+	// reconnectTimeout is for clients whose server may disappear without closing the connection.
+	reconnectTimeout = time.Second
 )
 
 // client is an application that writes over one connection, and reconnects after an error.

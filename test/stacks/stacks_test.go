@@ -8,7 +8,14 @@ func TestAutobase(t *testing.T) { testLayout(t, autobase) }
 func TestPigsty(t *testing.T)   { testLayout(t, pigsty) }
 func TestPercona(t *testing.T)  { testLayout(t, percona) }
 
-// testLayout adopts a layout from etcd under load.
+// testLayout adopts a layout from etcd under load, and then changes its primary in every way.
 func testLayout(t *testing.T, l *layout) {
-	t.Run("adoption", newStack(t, l).adoptUnderLoad)
+	s := newStack(t, l)
+	if !t.Run("adoption", s.adoptUnderLoad) {
+		return
+	}
+	s.configureEndpoints(t)
+	if t.Run("switchovers", s.switchOverUnderLoad) && t.Run("session pooling", s.switchOverWithSessionPooling) {
+		t.Run("failover", s.failOver)
+	}
 }
