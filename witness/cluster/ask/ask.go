@@ -35,11 +35,11 @@ func (w *Witnesses) Race(ctx context.Context, method, path string, body []byte, 
 
 // Heavy is Race for a request that takes a witness up to work to process. Overloaded witnesses
 // would never catch up if their clients added to the load. The time allowed for the work therefore
-// doubles with each repetition, and the slower requests are not cancelled, which would close their
-// connections.
+// doubles with each pending request. The slower requests are not cancelled, because that would close
+// their connections.
 func (w *Witnesses) Heavy(method, path string, body []byte, work time.Duration) ([]byte, error) {
-	return w.race(context.Background(), method, path, body, 0, func(sent int) time.Duration {
-		return w.hedge + min(work<<(sent-1), attemptTime)
+	return w.race(context.Background(), method, path, body, 0, func(pending int) time.Duration {
+		return w.hedge + min(work<<(pending-1), attemptTime)
 	})
 }
 
@@ -54,10 +54,10 @@ func (w *Witnesses) ask(ctx context.Context, method, path string, body []byte, w
 	return w.race(ctx, method, path, body, wait, func(int) time.Duration { return hedge })
 }
 
-// race sends the next request when hedgeAfter has passed, given the number of requests so far. If
+// race sends the next request when hedgeAfter has passed, given the number of pending requests. If
 // hedgeAfter returns 0, only a failure causes another request.
 func (w *Witnesses) race(
-	ctx context.Context, method, path string, body []byte, wait time.Duration, hedgeAfter func(sent int) time.Duration,
+	ctx context.Context, method, path string, body []byte, wait time.Duration, hedgeAfter func(pending int) time.Duration,
 ) ([]byte, error) {
 	type answer struct {
 		i   int
@@ -83,7 +83,7 @@ func (w *Witnesses) race(
 	failed := make([]error, len(urls))
 	for {
 		var hurry <-chan time.Time
-		hedge := hedgeAfter(next)
+		hedge := hedgeAfter(open)
 		if next < len(urls) && hedge > 0 {
 			hurry = time.After(hedge)
 		} else if hedge > 0 && w.again > 0 && next < rounds*len(urls) {
