@@ -131,7 +131,8 @@ func (c *Courier) follow(ctx context.Context, lanes *panics.Jobs, declared []ale
 			if mail, ok := target.(*mailer); ok {
 				failures := c.Metrics.failed.WithLabelValues(name)
 				lanes.Loop(rctx, func() {
-					mail.retryQueued(rctx, func(err error) {
+					isOutdated := func(m *message) bool { return c.isOutdated(name, m) }
+					mail.retryQueued(rctx, isOutdated, func(err error) {
 						failures.Inc()
 						c.Log.Warn("a mail recipient does not receive alerts", "receiver", name, "err", err)
 					})

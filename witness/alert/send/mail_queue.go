@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"quorate/witness/agenda"
+	"quorate/witness/alert"
 	"quorate/witness/recovery/webhook"
 )
 
@@ -111,18 +112,31 @@ func (q *mailQueue) failures() (out []string) {
 }
 
 // retryQueued sends the queued mails until ctx ends. It calls failed after each failed attempt.
-func (s *mailer) retryQueued(ctx context.Context, failed func(error)) {
+func (s *mailer) retryQueued(ctx context.Context, isOutdated func(*message) bool, failed func(error)) {
 	for agenda.Sleep(ctx, every) {
 		for _, to := range s.to {
 			m := s.queue.due(to)
 			if m == nil {
 				continue
 			}
-			_, err := s.transact(ctx, m, []*mail.Address{to})
+			var err error
+			if !isOutdated(m) {
+				_, err = s.transact(ctx, m, []*mail.Address{to})
+			}
 			s.queue.finishRetry(to, m, err)
 			if err != nil && ctx.Err() == nil {
 				failed(err)
 			}
 		}
 	}
+}
+
+// isOutdated reports whether any witness has sent a later message about the same alert. A queued
+// mail must not announce a problem after its resolution.
+func (c *Courier) isOutdated(receiver string, m *message) bool {
+	if m.lone || m.brief || alert.KindOf(m.stage().Kind).Once { // The Raft log records no later mail for these.
+		return false
+	}
+	current := c.Node.State().Alerts.Alert(m.alert.ID)
+	return current != nil && current.Delivery(receiver).Told > m.alert.Notice
 }

@@ -106,6 +106,21 @@ func TestMailIsRetriedForEachRecipient(t *testing.T) {
 	})
 }
 
+func TestQueuedMailDoesNotFollowItsResolution(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		relay := &slowRelay{replies: map[string]string{"<b@a.org>": "550 mailbox disabled"}}
+		x := startWithRelay(t, relay, "a@a.org, b@a.org")
+		x.see(5*time.Second, gone("shop"))
+		relay.mu.Lock()
+		clear(relay.replies)
+		relay.mu.Unlock()
+		x.Lead("w2")
+		x.see(refusedFor + time.Minute)
+		// A retry goes to one recipient, and all other mails go to both.
+		must.Equal(t, strings.ReplaceAll(relay.recipients(), "<a@a.org><b@a.org>", ""), "<a@a.org>")
+	})
+}
+
 func TestQuotedReplyHasNoPassword(t *testing.T) {
 	s := must.Get(open(alert.DriverEmail, examples[len(examples)-1].Settings, nil))(t)[0].(*mailer)
 	encode := base64.StdEncoding.EncodeToString
