@@ -130,6 +130,17 @@ func TestAdoptionFailures(t *testing.T) {
 		fails(t, primary, "", "nothing was changed", "pause the cluster first", "KillMode=process",
 			"no witness accepts requests", "--ignore-reader etcdctl", "confd (templates.service)")
 	})
+	t.Run("a restart would affect other programs", func(t *testing.T) {
+		dropIn(t, "patroni", "ExecStopPost=/usr/bin/pg_ctlcluster 15 main stop")
+		dropIn(t, "haproxy", "[Unit]\nPartOf=patroni.service")
+		fails(t, primary, "--check", "runs pg_ctl", "would restart haproxy.service too")
+	})
+	t.Run("warnings", func(t *testing.T) {
+		dropIn(t, "patroni", "[Unit]\nPartOf=etcd.service")
+		must.Get(s.rest(t.Context(), primary, "/config", `-X PATCH -d '{"synchronous_mode": true}'`))(t)
+		s.waitStreaming(t, primary, "sync")
+		s.runScript(t, primary, "--check", 0, "stopping etcd.service would stop Patroni", "replication is asynchronous")
+	})
 	s.setPaused(t, true)
 	t.Run("a standby does not go first", func(t *testing.T) {
 		fails(t, s.members[1], "", "nothing was changed", "on the primary first")

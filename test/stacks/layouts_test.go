@@ -212,7 +212,7 @@ ExecStart=/usr/local/bin/vip-manager --ip={VIP} --netmask=32 --interface=eth0 \
 var percona = &layout{
 	name: "percona",
 	files: map[string]string{
-		"etc/patroni/conf.d/10-cluster.yml": "scope: shop\nnamespace: /db/\nrestapi:\n  listen: 0.0.0.0:8008\n" +
+		"etc/patroni/conf.d/10-cluster.yml": "scope: shop\nnamespace: /db/\nrestapi:\n  listen: '[::]:8008'\n" +
 			bootstrapSection + postgresqlSection,
 		"etc/patroni/conf.d/20-member.yaml": `restapi:
   connect_address: {HOST}.example.test:8008

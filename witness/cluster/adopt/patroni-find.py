@@ -280,8 +280,23 @@ def service_errors(member, no_restart):
         errors.append("the program that starts Patroni sets %s, which would override the new configuration. Move "
                       "these settings to %s, and restart Patroni while it is paused"
                       % (", ".join(variables), member.path))
-    is_running_service = member.unit and member.program.pid
-    if is_running_service and systemctl_show("KillMode", member.unit) != "process":
-        errors.append("restarting %s would stop PostgreSQL. Set KillMode=process with `systemctl edit %s`"
-                      % (member.unit, member.unit))
+    if member.unit and member.program.pid:
+        errors += restart_errors(member.unit)
+    return errors
+
+
+def restart_errors(unit):
+    """Returns the ways in which a restart of Patroni's service would disconnect clients."""
+    errors = []
+    if systemctl_show("KillMode", unit) != "process":
+        errors.append("restarting %s would stop PostgreSQL. Set KillMode=process with `systemctl edit %s`" % (unit, unit))
+    if "pg_ctl" in systemctl_show("ExecStop,ExecStopPost", unit):
+        errors.append("restarting %s would stop PostgreSQL, because ExecStop or ExecStopPost runs pg_ctl. Remove that "
+                      "command until the member has moved" % unit)
+    for other in sorted(set(systemctl_show("RequiredBy,BoundBy,ConsistsOf", unit).split())):
+        # The script keeps the virtual IP assigned while vip-manager restarts.
+        is_harmless = not other.endswith(".service") or "vip-manager" in systemctl_show("ExecStart", other)
+        if not is_harmless and systemctl_show("ActiveState", other) == "active":
+            errors.append("restarting %s would restart %s too. In that unit, replace Requires, BindsTo or PartOf with "
+                          "Wants until the member has moved" % (unit, other))
     return errors

@@ -32,13 +32,19 @@ def nft(*args, rules=""):
         raise Failure("nft failed: " + result.stdout.strip().split("\n")[0])
 
 
+def is_dual_stack(member):
+    """Reports whether Patroni accepts both IPv4 and IPv6 connections."""
+    host = str(setting(member.config, "restapi", "listen")).rpartition(":")[0].strip("[]")
+    return host in ("", "*", "::") and os.path.exists("/proc/net/if_inet6")
+
+
 def divert_rule(member, to):
     host, port = rest_address(member)
     ip = socket.getaddrinfo(host, port, type=socket.SOCK_STREAM)[0][4][0]
     family = "ip6" if ":" in ip else "ip"
     address = "" if ipaddress.ip_address(ip).is_unspecified else "%s daddr %s" % (family, ip)
     return DIVERT_RULE % {"table": "quorate_adopt_%d" % port, "mark": BYPASS_MARK, "address": address, "port": port,
-                          "family": family, "to": to}
+                          "family": "" if is_dual_stack(member) else family, "to": to}
 
 
 def health_check_errors(member):
@@ -91,10 +97,14 @@ class HealthResponder(socketserver.ThreadingTCPServer):
             load_certificate(self.tls, member, "restapi")
         host, self.port = rest_address(member)
         self.address_family = socket.getaddrinfo(host, self.port, type=socket.SOCK_STREAM)[0][0]
+        if is_dual_stack(member):
+            self.address_family = socket.AF_INET6
         super().__init__(("", 0), HealthHandler)
 
     def server_bind(self):
         self.socket.setsockopt(socket.SOL_IP, IP_TRANSPARENT, 1)
+        if is_dual_stack(self.member):
+            self.socket.setsockopt(socket.IPPROTO_IPV6, socket.IPV6_V6ONLY, 0)
         super().server_bind()
 
     def handle_error(self, request, client_address):

@@ -323,6 +323,20 @@ class Adoption:
             stop(*errors)
         self.virtual_ips = [VirtualIP(manager) for manager in managers]
 
+    def print_warnings(self):
+        member = self.member
+        dependencies = systemctl_show("Requires,BindsTo,PartOf", member.unit).split() if member.unit else []
+        for unit in sorted(set(dependencies)):
+            if re.search("etcd|consul|zookeeper", unit):
+                print("Warning: stopping %s would stop Patroni too. Remove that dependency from %s before you retire "
+                      "the old DCS." % (unit, member.unit))
+        if is_configured(member) or not has_primary_role(self.state):
+            return
+        settings = dynamic_settings(member)
+        if is_true(settings.get("synchronous_mode")) and not is_true(settings.get("synchronous_mode_strict")):
+            print("Warning: replication is asynchronous from when the primary moves until the first standby has moved. "
+                  "To prevent that, turn on synchronous_mode_strict first.")
+
     def check_patroni(self):
         try:
             self.state = query_patroni(self.member, "/patroni")
@@ -588,6 +602,7 @@ def main():
         member = find_member(args)
         adoption = Adoption(member, args)
         adoption.check()
+        adoption.print_warnings()
         # Patroni may have its watchdog open until it is paused, so --check cannot test the device.
         watchdog = None if args.check else choose_watchdog(member)
         files = render_config(member, watchdog)
