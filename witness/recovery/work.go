@@ -26,6 +26,11 @@ type Work struct {
 	// Former is the member that was the primary before the last move of this execution, or "".
 	Former string `json:"former,omitempty"`
 
+	// IsPatroni reports that every healthy member has a REST API, whatever its role is.
+	IsPatroni bool `json:"-"`
+	// Poolers has the setting "address" of each PgBouncer endpoint of the cluster.
+	Poolers []string `json:"-"`
+
 	DryRun *Execution `json:"-"` // of a check that only looks: the execution that nobody has started; Execution is 0
 }
 
@@ -77,6 +82,10 @@ func (b *Book) Work(e *Execution, s *Step, elapsed entry.Time) Work {
 			if m.Name == w.Holder.Member {
 				w.Holder = place
 			}
+		}
+		w.IsPatroni = c.SpeaksEtcd()
+		for _, pooler := range b.config.Recovery().EndpointsOf(c.Name, DriverPgBouncer) {
+			w.Poolers = append(w.Poolers, pooler.Settings["address"])
 		}
 		if former := e.formerPrimary(c.Name); former != w.Holder.Member {
 			w.Former = former

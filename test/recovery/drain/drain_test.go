@@ -69,11 +69,22 @@ func TestDrains(t *testing.T) {
 		do(t, r.pooler(t, "fixed"), w, false, "would stay there")
 		do(t, r.pooler(t, "list"), w, false, "would send writes to a replica")
 		do(t, r.balancer(t, 9999, "once"), w, false, "only when it starts")
+		do(t, r.balancer(t, 9999, "pooled"), w, false, "sessions from before a reload")
+		w.Poolers = []string{first.Host.IP() + ":6432"}
+		do(t, r.balancer(t, 9999, "pooled"), w, true, "can follow")
 		w.Left = lab.Bound / 60 // This error is retried until the step's time is over.
 		do(t, r.balancer(t, 9999, "port"), w, false, "must test the role")
+		do(t, r.balancer(t, 9999, "unreachable"), w, false, "health check fails to connect")
 	})
 
 	t.Run("commands without effect", func(t *testing.T) { r.drainsWithoutEffect(t, first, second) })
+
+	t.Run("a full session pool", func(t *testing.T) {
+		conn := must.Get(r.connect(t.Context(), poolPort, "full"))(t)
+		defer conn.Close(t.Context())
+		must.Get(conn.Exec(t.Context(), insert))(t)
+		do(t, r.pooler(t, "full"), r.work(end, first), true, "has reached max_db_connections")
+	})
 
 	t.Run("a long transaction", func(t *testing.T) {
 		conn := must.Get(r.connect(t.Context(), poolPort, "behind"))(t)

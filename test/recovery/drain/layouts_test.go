@@ -195,6 +195,10 @@ func (r *rig) drainsWithoutEffect(t *testing.T, primary, replica *patroni.Member
 	r.cluster.Exec(t, "CREATE ROLE quorate LOGIN PASSWORD 'hush'")
 	do(t, r.pooler(t, "behind"), brief(end, replica), false, "a test client of behind reaches "+primary.Name)
 
+	do(t, r.pooler(t, "nothing"), r.work(begin, primary), false, "no database nothing")
+	do(t, r.pooler(t, "nothing"), r.work(end, primary), false, "no database nothing")
+
+	do(t, r.balancer(t, 9999, "unreachable"), brief(end, replica), false, "health check fails to connect")
 	do(t, balancer("set server slow/one state drain"), brief(begin, primary), false, "still gets new sessions")
 	do(t, r.balancer(t, 9999, "slow"), r.work(begin, primary), true, "no new sessions")
 	do(t, balancer("set server slow/one state ready"), brief(end, primary), false, "still drained")

@@ -66,6 +66,16 @@ listen blind
 listen once
   bind :5006
   server s primary.demo.db.test:5432 init-addr DB1
+listen unreachable
+  bind :5008
+  option httpchk GET /primary
+  server one DB1:5432 check port 8008
+  server two DB2:5432 check port 8009
+listen pooled
+  bind :5009
+  option httpchk GET /primary
+  server one DB1:6432 check port 8008
+  server two DB2:6432 check port 8008
 listen port
   bind :5007
   server one DB1:5432 check
@@ -79,6 +89,7 @@ behind = host=127.0.0.1 port=5001 dbname=postgres
 fixed = host=DB1 dbname=postgres
 list = host=DB1,DB2 dbname=postgres
 session = host=127.0.0.1 port=5001 dbname=postgres pool_mode=session
+full = host=127.0.0.1 port=5001 dbname=postgres pool_mode=session max_db_connections=1
 [pgbouncer]
 listen_addr = APP
 unix_socket_dir =
@@ -202,8 +213,9 @@ func (r *rig) clientsAt(t *testing.T, port int, databases ...string) (stop func(
 // work is a check (no action) or a drain; holder may be nil.
 func (r *rig) work(action string, holder *patroni.Member) recovery.Work {
 	w := recovery.Work{Mode: recovery.ModePlanned, Left: time.Minute, Step: recovery.StepSpec{Kind: recovery.StepDrain, Action: action}}
+	w.IsPatroni = true
 	for _, m := range r.cluster.Members {
-		place := recovery.Place{Member: m.Name, Address: m.Host.IP()}
+		place := recovery.Place{Member: m.Name, Address: m.Host.IP(), Port: 5432}
 		if w.Members = append(w.Members, place); m == holder {
 			w.Holder = place
 		} else if action == "" {

@@ -188,6 +188,9 @@ func (s *Step) Patience(configured time.Duration) time.Duration {
 // MemberAt returns the member on a host, given as an address or a name, or the zero value. The port
 // matters only if several members share the host. A name matches by its first label.
 func (s *Step) MemberAt(host, port string) (found recovery.Place) {
+	if strings.HasPrefix(host, "primary."+s.Step.Cluster+".") { // This name follows the primary.
+		return found
+	}
 	label, _, _ := strings.Cut(host, ".")
 	for _, m := range s.Members {
 		hasAddress := m.Address == host || slices.Contains(m.Addresses, host)
@@ -199,6 +202,14 @@ func (s *Step) MemberAt(host, port string) (found recovery.Place) {
 		}
 	}
 	return found
+}
+
+// HasPooler reports whether a PgBouncer on a member's host is an endpoint of the cluster.
+func (s *Step) HasPooler(member recovery.Place) bool {
+	return slices.ContainsFunc(fencing.List(strings.Join(s.Poolers, ",")), func(address string) bool {
+		host, _, _ := net.SplitHostPort(address)
+		return s.MemberAt(host, "").Address == member.Address
+	})
 }
 
 // Connect opens a connection that discards unsent data when it is closed. The kernel would otherwise

@@ -168,18 +168,26 @@ func (a api) hasResolver(ctx context.Context, s server) (bool, error) {
 	return strings.Contains(response, "no need to change"), err
 }
 
+// statistic returns one column of "show stat" for a server.
+func (a api) statistic(ctx context.Context, s server, column string) (string, error) {
+	response, err := a.query(ctx, "show stat "+s.backend+" 4 -1")
+	for _, row := range table(response, ",") {
+		if row["svname"] == s.name {
+			return row[column], err
+		}
+	}
+	return "", err
+}
+
 // countSessions returns the number of open sessions on some servers.
 func (a api) countSessions(ctx context.Context, servers []server) (n int, err error) {
 	for _, s := range servers {
-		response, err := a.query(ctx, "show stat "+s.backend+" 4 -1")
+		text, err := a.statistic(ctx, s, "scur")
 		if err != nil {
 			return 0, err
 		}
-		for _, row := range table(response, ",") {
-			if open, _ := strconv.Atoi(row["scur"]); row["svname"] == s.name {
-				n += open
-			}
-		}
+		open, _ := strconv.Atoi(text) // A server that was just removed has no sessions.
+		n += open
 	}
 	return n, nil
 }

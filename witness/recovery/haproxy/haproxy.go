@@ -9,6 +9,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -126,11 +127,53 @@ func (j *job) check(ctx context.Context) (string, error) {
 		}
 	}
 	for _, backend := range j.backends {
-		if err := j.checkBackend(filter(servers, func(s server) bool { return s.backend == backend })); err != nil {
+		if err := j.checkBackend(backend, filter(servers, func(s server) bool { return s.backend == backend })); err != nil {
 			return "", err
 		}
 	}
-	return "can follow the primary", nil
+	if j.mayMissOldSessions(servers, j.step.Holder.Member) && !j.step.IsUnplanned() {
+		return "", drain.Refusal(oldSessionsWarning)
+	}
+	return "can follow the primary", j.checkReachable(ctx, servers, j.step.Target.Member)
+}
+
+const oldSessionsWarning = "sessions from before a reload can stay on the former primary, because the servers lead to " +
+	"a pooler. Add the members' poolers as a pgbouncer endpoint, or set address to the master CLI (docs/draining.md)"
+
+// mayMissOldSessions reports whether nothing would end the sessions of a replaced HAProxy process on
+// a member. PostgreSQL ends its own sessions when it is demoted, but a pooler keeps its clients.
+func (j *job) mayMissOldSessions(servers []server, member string) bool {
+	if isMasterCLI := j.api.prefix != ""; isMasterCLI || !j.step.IsPatroni {
+		return false
+	}
+	return slices.ContainsFunc(servers, func(s server) bool {
+		m := j.step.MemberAt(s.address, s.port)
+		// A server without a port uses the port to which the client has connected.
+		leadsToPooler := m.Port != 0 && s.port != "0" && s.port != strconv.Itoa(int(m.Port))
+		isCovered := m.Fenced || j.step.HasPooler(m)
+		return m.Member == member && leadsToPooler && !isCovered
+	})
+}
+
+// checkReachable returns an error if HAProxy's health check cannot connect to a member. HAProxy would
+// mark the server down again soon after `health up`. This applies only to Patroni, because other
+// services may close their port on a standby.
+func (j *job) checkReachable(ctx context.Context, servers []server, member string) error {
+	if !j.step.IsPatroni || member == "" {
+		return nil
+	}
+	connectionErrors := []string{"SOCKERR", "L4TOUT", "L4CON", "L6TOUT", "L6RSP"} // See management.txt, section 9.1.
+	for _, s := range filter(servers, func(s server) bool { return s.checked && !s.floating && j.memberOf(s) == member }) {
+		status, err := j.api.statistic(ctx, s, "check_status")
+		if err != nil {
+			return err
+		}
+		if status = strings.TrimPrefix(status, "* "); slices.Contains(connectionErrors, status) {
+			return fmt.Errorf("%s cannot serve clients, because its health check fails to connect (%s). "+
+				"Check the port, the TLS settings and any firewall between HAProxy and %s", s, status, member)
+		}
+	}
+	return nil
 }
 
 func (j *job) checkServer(s server) error {
@@ -153,15 +196,16 @@ func (j *job) checkServer(s server) error {
 	return nil
 }
 
-func (j *job) checkBackend(servers []server) error {
+func (j *job) checkBackend(backend string, servers []server) error {
 	if slices.ContainsFunc(servers, func(s server) bool { return s.floating }) {
 		return nil
 	}
 	// Without a server for the primary, the driver could not end the sessions on it.
 	for _, m := range []recovery.Place{j.step.Target, j.step.Holder} {
 		if m.Member != "" && !slices.ContainsFunc(servers, func(s server) bool { return j.memberOf(s) == m.Member }) {
-			return drain.Refusal(fmt.Sprintf("no server has the address %s or the name %s. Add such a server, "+
-				"or add the server's address to the host %s", m.Address, m.Member, m.Host))
+			return drain.Refusal(fmt.Sprintf("no server in %s has the address %s or the name %s. A drain requires one "+
+				"backend with a server for each member (docs/draining.md). If the server exists, add its address to the host %s",
+				backend, m.Address, m.Member, m.Host))
 		}
 	}
 	return nil
@@ -246,7 +290,12 @@ func (j *job) end(ctx context.Context) (string, error) {
 	if err := j.endOtherSessions(ctx, servers); err != nil {
 		return "", err
 	}
-	return "sends clients to " + holder, nil
+	text := "sends clients to " + holder
+	if j.mayMissOldSessions(servers, j.step.Former) {
+		j.step.MarkUnconfirmed()
+		text += ", but " + oldSessionsWarning
+	}
+	return text, j.checkReachable(ctx, servers, holder)
 }
 
 func (j *job) isDrainedMember(s server) bool { return s.drained && (j.memberOf(s) != "" || s.floating) }

@@ -68,17 +68,9 @@ func (j *job) checkProcess(ctx context.Context, p *process) ([]row, error) {
 	if !slices.Contains(strings.Fields(strings.ReplaceAll(admins, ",", " ")), j.config.User) {
 		return nil, drain.Refusal("the user " + j.config.User + " cannot pause it. Add the user to admin_users")
 	}
-	databases, err := j.show(ctx, p, "DATABASES", "name")
+	databases, err := j.requireDatabases(ctx, p)
 	if err != nil {
 		return nil, err
-	}
-	for _, name := range j.databases {
-		if slices.ContainsFunc(databases, func(db row) bool { return db["name"] == name }) {
-			continue
-		}
-		if databases, err = j.registerDatabase(ctx, p, name); err != nil {
-			return nil, err
-		}
 	}
 	for _, db := range databases {
 		if err := j.checkDatabase(ctx, p, db); err != nil {
@@ -86,6 +78,18 @@ func (j *job) checkProcess(ctx context.Context, p *process) ([]row, error) {
 		}
 	}
 	return databases, nil
+}
+
+// requireDatabases returns all configured databases as a process lists them, or an error.
+func (j *job) requireDatabases(ctx context.Context, p *process) ([]row, error) {
+	databases, err := j.show(ctx, p, "DATABASES", "name")
+	for _, name := range j.databases {
+		isListed := slices.ContainsFunc(databases, func(db row) bool { return db["name"] == name })
+		if err == nil && !isListed {
+			databases, err = j.registerDatabase(ctx, p, name)
+		}
+	}
+	return databases, err
 }
 
 // registerDatabase makes a process list a database of its fallback entry "*", which it otherwise

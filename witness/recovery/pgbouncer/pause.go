@@ -61,7 +61,7 @@ func isPaused(db row) bool { return db["paused"] == "1" }
 
 // pausable returns the databases of a process that follow the primary.
 func (j *job) pausable(ctx context.Context, p *process) ([]row, error) {
-	databases, err := j.show(ctx, p, "DATABASES", "name")
+	databases, err := j.requireDatabases(ctx, p)
 	return slices.DeleteFunc(databases, func(db row) bool { return j.isLocal(p, db) }), err
 }
 

@@ -23,6 +23,14 @@ func (j *job) end(ctx context.Context) (string, error) {
 	if err := j.release(ctx); err != nil {
 		return "", err
 	}
+	// After a failover, a login with auth_query is also blocked until the pool has been repaired.
+	var text string
+	if known > 0 && j.step.IsUnplanned() {
+		var err error
+		if text, err = j.confirmRouting(ctx); err != nil {
+			return "", err
+		}
+	}
 	if err := j.search(ctx, searchValidity, 0); err != nil {
 		return "", err
 	}
@@ -30,13 +38,20 @@ func (j *job) end(ctx context.Context) (string, error) {
 		if err := j.release(ctx); err != nil {
 			return "", err
 		}
+	} else if text != "" {
+		return text, nil
 	}
+	return j.confirmRouting(ctx)
+}
+
+// confirmRouting tests the databases that should lead to the primary, and describes the result.
+func (j *job) confirmRouting(ctx context.Context) (string, error) {
 	holder := j.step.Holder.Member
 	if holder == "" {
 		return "lets clients through", nil
 	}
 	first := j.processes[0]
-	databases, err := j.show(ctx, first, "DATABASES", "name")
+	databases, err := j.requireDatabases(ctx, first)
 	if err != nil {
 		return "", err
 	}
@@ -184,6 +199,7 @@ func (j *job) confirm(ctx context.Context, databases []row) (string, error) {
 		}
 		defer restore()
 	}
+	j.step.RecordEffect() // Without a test client, this is a lower bound for the end of the outage.
 	text := "lets clients through to " + j.step.Holder.Member
 	for _, db := range databases {
 		err := j.confirmDatabase(ctx, db)
@@ -191,11 +207,13 @@ func (j *job) confirm(ctx context.Context, databases []row) (string, error) {
 			j.step.MarkUnconfirmed()
 			text = fmt.Sprintf("lets clients through, and lists no connection to any member but %s; %v",
 				j.step.Holder.Member, err)
-		} else if err != nil {
+			continue
+		}
+		if err != nil {
 			return "", err
 		}
+		j.step.RecordEffect()
 	}
-	j.step.RecordEffect()
 	return text, nil
 }
 
@@ -340,6 +358,9 @@ func (j *job) probe(ctx context.Context, database string) (server, error) {
 
 func (j *job) probePrimary(ctx context.Context, database string) error {
 	found, err := j.probe(ctx, database)
+	if err != nil && j.isFull(ctx, database) {
+		return fmt.Errorf("%w, because %s has reached max_db_connections", errCannotProbe, database)
+	}
 	if err != nil {
 		return err
 	}
@@ -350,4 +371,17 @@ func (j *job) probePrimary(ctx context.Context, database string) error {
 			database, cmp.Or(member, "a replica"), errWrongServer)
 	}
 	return nil
+}
+
+// isFull reports whether clients use all the server connections that a process allows for a database.
+func (j *job) isFull(ctx context.Context, database string) bool {
+	return slices.ContainsFunc(j.processes, func(p *process) bool {
+		// An error gives empty lists, and the caller then reports its own error.
+		entries, _ := p.run(ctx, "SHOW DATABASES", func(db row) bool { return db["name"] == database })
+		active, _ := p.run(ctx, "SHOW SERVERS", func(s row) bool { return s["database"] == database && s["state"] == "active" })
+		return slices.ContainsFunc(entries, func(db row) bool {
+			limit := db.number("max_connections")
+			return limit > 0 && len(active) >= limit
+		})
+	})
 }

@@ -1,0 +1,17 @@
+package drain
+
+import (
+	"testing"
+
+	"quorate/test/must"
+	"quorate/witness/recovery"
+)
+
+func TestServiceNameIsNotAHostName(t *testing.T) {
+	step := NewStep(recovery.Work{
+		Step:    recovery.StepSpec{Cluster: "shop"},
+		Members: []recovery.Place{{Member: "pg1", Host: "primary", Address: "10.0.0.1"}},
+	})
+	must.Equal(t, step.MemberAt("primary.example.org", "5432").Member, "pg1")
+	must.Equal(t, step.MemberAt("primary.shop.db.example.org", "5432").Member, "")
+}
