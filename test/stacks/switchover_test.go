@@ -16,6 +16,7 @@ import (
 	"quorate/test/lab"
 	"quorate/test/must"
 	"quorate/witness/recovery"
+	"quorate/witness/words"
 )
 
 // rtoTolerance is the largest accepted difference between the reported RTO and a client's outage.
@@ -148,7 +149,10 @@ func (s *stack) switchOverWithSessionPooling(t *testing.T) {
 	sessions := []*client{s.startClient(t, "{PROXY}:6432", "shop_session"), s.startClient(t, "{PROXY}:6432", "shop_session")}
 	pooled := s.startClient(t, "{PROXY}:6432", "shop")
 	must.Contain(t, s.waitReadyForSwitchover(t), "2 clients in session pooling mode will have to reconnect")
-	s.switchOver(t)
+	reported := s.switchOver(t)
+	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
+		return s.Try(ctx, "switchover", "shop", "--dry-run")
+	}, "downtime of previous executions: "+words.Span(reported))
 	pooled.requireNoErrors(t, "the switchover")
 	for _, c := range sessions {
 		c.waitForWrite(t)

@@ -192,7 +192,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 	case s.Agent != "":
 		return say(false, "no word from the agent on %s yet", s.Agent)
 	case s.Endpoint != "":
-		return say(false, "no answer from endpoint %s", s.Endpoint)
+		return say(false, "endpoint %s has not finished the step", s.Endpoint)
 	case s.Kind == StepDrill:
 		return say(false, "%s", s.Text)
 	case s.ID == AlarmGate:

@@ -41,22 +41,51 @@ func (v View) Forecasts(e *Execution) (out []Forecast, took []time.Duration) {
 		if c.SpeaksEtcd() && a.To != "" && a.To != c.Holder {
 			f.Expected = new(v.Standby(c, a.To))
 		}
-		for _, run := range slices.Backward(c.Runs) {
-			if length, _, ok := run.Outage(); ok && run.Kind != cluster.RunInterruption && (run.Kind == cluster.RunFailover) == (e.Mode == ModeFailover) {
-				f.Outages = append(f.Outages, length)
-			}
-		}
-		for _, old := range before { // the witnesses see no writes of a corosync cluster, but its synthetic client does
-			for _, s := range slices.Backward(old.Steps) {
-				if m := s.Outcome.Measured; m != nil && s.Cluster == c.Name && !c.Leased() && sameKind(old.Mode) {
-					f.Outages = append(f.Outages, m.RecoveryTime)
-				}
-			}
+		// A measured RTO includes the poolers and load balancers. The cluster's history does not.
+		isFailover := e.Mode == ModeFailover
+		if f.Outages = measuredOutages(before, c, isFailover); len(f.Outages) == 0 {
+			f.Outages = recordedOutages(c, isFailover)
 		}
 		f.Outages = f.Outages[:min(len(f.Outages), lastTimes)]
 		out = append(out, f)
 	}
 	return out, took
+}
+
+// measuredOutages returns the RTOs that executions have measured for failovers, or for switchovers.
+func measuredOutages(executions []*Execution, c *cluster.Cluster, ofFailovers bool) (outages []time.Duration) {
+	for _, e := range executions {
+		if e.Aim(c.Name) == nil || e.coversFailover(c) != ofFailovers {
+			continue
+		}
+		for _, s := range slices.Backward(e.Steps) {
+			if m := s.Outcome.Measured; m != nil && s.Cluster == c.Name {
+				outages = append(outages, m.RecoveryTime)
+			}
+		}
+	}
+	return outages
+}
+
+// coversFailover reports whether an execution has made or followed a failover of one of its clusters.
+func (e *Execution) coversFailover(c *cluster.Cluster) bool {
+	if e.Mode != ModeAfter {
+		return e.Mode == ModeFailover
+	}
+	return slices.ContainsFunc(c.Runs, func(run *cluster.Run) bool {
+		return run.Epoch == e.Aim(c.Name).Epoch && run.Kind == cluster.RunFailover
+	})
+}
+
+// recordedOutages returns how long the primary accepted no writes in failovers, or in switchovers.
+func recordedOutages(c *cluster.Cluster, ofFailovers bool) (outages []time.Duration) {
+	for _, run := range slices.Backward(c.Runs) {
+		isWanted := run.Kind != cluster.RunInterruption && (run.Kind == cluster.RunFailover) == ofFailovers
+		if length, _, ok := run.Outage(); ok && isWanted {
+			outages = append(outages, length)
+		}
+	}
+	return outages
 }
 
 // Waiting says, by step, what those that run or could begin are waiting for.

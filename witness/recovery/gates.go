@@ -114,7 +114,7 @@ func (s Standby) Behind() string {
 	case s.Unfit != "":
 		return "unfit: " + s.Unfit
 	case !s.Timed:
-		return fmt.Sprintf("%s behind by its last report; time and sync state need a postgres endpoint", words.Count(s.LagBytes, "byte"))
+		return fmt.Sprintf("%s behind by its last report; time and sync state need a working postgres endpoint", words.Count(s.LagBytes, "byte"))
 	}
 	return fmt.Sprintf("%s, %s behind", words.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
 }

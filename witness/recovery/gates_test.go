@@ -92,7 +92,7 @@ func TestRules(t *testing.T) {
   - {name: db-first, clusters: [app], first: at-site, of: [db]}
   - {name: close, clusters: [db], first: lag, lag: 1s}
   - {name: spare, clusters: [db], always: standby}`)
-	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "need a postgres endpoint")
+	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "need a working postgres endpoint")
 	r.standbys = []recovery.Standby{{Member: "s", Timed: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
 	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
 	r.standbys[0].Lag = 0

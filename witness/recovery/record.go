@@ -107,7 +107,7 @@ func (s *Step) Describe() string {
 	case StepApprove:
 		return fmt.Sprintf("wait for %s%s%s", words.Count(max(s.Count, 1), "approval"), words.Either(len(s.Approvers) == 0, "", " by "+words.Some(s.Approvers, 5)), words.Because(s.Text))
 	case StepDrain:
-		return words.Either(s.Action == DrainBegin, "hold clients back at ", "lead clients to the holder at ") + s.Endpoint
+		return words.Either(s.Action == DrainBegin, "hold clients back at ", "route clients to the primary at ") + s.Endpoint
 	case StepSwitchover:
 		return "hand " + s.Cluster + " over to " + to
 	case StepFailover:
