@@ -59,7 +59,12 @@ func measuredOutages(executions []*Execution, c *cluster.Cluster, ofFailovers bo
 			continue
 		}
 		for _, s := range slices.Backward(e.Steps) {
-			if m := s.Outcome.Measured; m != nil && s.Cluster == c.Name {
+			m := s.Outcome.Measured
+			if m == nil || s.Cluster != c.Name {
+				continue
+			}
+			// A lower bound is the only figure for a corosync cluster, whose history records no writes.
+			if m.Caveat == "" || !c.Leased() {
 				outages = append(outages, m.RecoveryTime)
 			}
 		}

@@ -23,13 +23,9 @@ func (j *job) end(ctx context.Context) (string, error) {
 	if err := j.release(ctx); err != nil {
 		return "", err
 	}
-	// After a failover, a login with auth_query is also blocked until the pool has been repaired.
-	var text string
+	var repaired string
 	if known > 0 && j.step.IsUnplanned() {
-		var err error
-		if text, err = j.confirmRouting(ctx); err != nil {
-			return "", err
-		}
+		repaired = j.repairKnownPools(ctx)
 	}
 	if err := j.search(ctx, searchValidity, 0); err != nil {
 		return "", err
@@ -38,23 +34,39 @@ func (j *job) end(ctx context.Context) (string, error) {
 		if err := j.release(ctx); err != nil {
 			return "", err
 		}
-	} else if text != "" {
-		return text, nil
+	} else if repaired != "" {
+		return repaired, nil
 	}
-	return j.confirmRouting(ctx)
-}
-
-// confirmRouting tests the databases that should lead to the primary, and describes the result.
-func (j *job) confirmRouting(ctx context.Context) (string, error) {
-	holder := j.step.Holder.Member
-	if holder == "" {
+	if j.step.Holder.Member == "" {
 		return "lets clients through", nil
 	}
-	first := j.processes[0]
-	databases, err := j.requireDatabases(ctx, first)
+	databases, err := j.requireDatabases(ctx, j.processes[0])
 	if err != nil {
 		return "", err
 	}
+	return j.confirmRouting(ctx, databases)
+}
+
+// repairKnownPools runs after a failover and before any new console login, because a login with
+// auth_query needs a working pool. It returns the step's text if all databases reach the primary.
+// Otherwise it returns "", and leaves the caller enough time to try again and to report the error.
+func (j *job) repairKnownPools(ctx context.Context) string {
+	ctx, cancel := context.WithTimeout(ctx, j.step.Left/2)
+	defer cancel()
+	databases, err := j.show(ctx, j.processes[0], "DATABASES", "name")
+	if err != nil || j.step.Holder.Member == "" {
+		return ""
+	}
+	text, err := j.confirmRouting(ctx, databases)
+	if err != nil || len(databases) < len(j.databases) {
+		return ""
+	}
+	return text
+}
+
+// confirmRouting tests those databases that should lead to the primary, and describes the result.
+func (j *job) confirmRouting(ctx context.Context, databases []row) (string, error) {
+	holder, first := j.step.Holder.Member, j.processes[0]
 	owner := j.owner(first).Member
 	toHolder := slices.DeleteFunc(databases, func(db row) bool { return j.isLocal(first, db) && owner != holder })
 	switch {
@@ -306,7 +318,7 @@ func (j *job) checkServers(ctx context.Context, p *process, name string) error {
 	}
 	pools, err := j.show(ctx, p, "POOLS", "database")
 	for _, pool := range pools {
-		if pool["database"] == name && isBlocked(pool, servers) {
+		if pool["database"] == name && isBlocked(pool, servers) && !j.isFull(ctx, name) {
 			return fmt.Errorf("the clients of %s are waiting, because it has no server connection. Check its log", name)
 		}
 	}
@@ -378,7 +390,11 @@ func (j *job) isFull(ctx context.Context, database string) bool {
 	return slices.ContainsFunc(j.processes, func(p *process) bool {
 		// An error gives empty lists, and the caller then reports its own error.
 		entries, _ := p.run(ctx, "SHOW DATABASES", func(db row) bool { return db["name"] == database })
-		active, _ := p.run(ctx, "SHOW SERVERS", func(s row) bool { return s["database"] == database && s["state"] == "active" })
+		active, _ := p.run(ctx, "SHOW SERVERS", func(s row) bool {
+			// A connection from before RECONNECT may be waiting for the failed host.
+			isCurrent := s["close_needed"] != "1" || j.serverAt(s["addr"], s["port"]) == j.step.Holder.Member
+			return s["database"] == database && s["state"] == "active" && isCurrent
+		})
 		return slices.ContainsFunc(entries, func(db row) bool {
 			limit := db.number("max_connections")
 			return limit > 0 && len(active) >= limit
