@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -138,7 +139,9 @@ func (c *campaign) forecast(t testing.TB, f Fault) forecast.Scenario {
 		}
 		for _, s := range body.Forecast.Scenarios {
 			if s.ID == f.scenario() && s.Outcome != forecast.Unknown {
-				return s, nil
+				// All witnesses are running, but one that has just restarted still counts as down.
+				missesWitness := strings.Contains(s.Sentence, "not a majority")
+				return s, lab.Unless(!missesWitness, s.Sentence)
 			}
 		}
 		return forecast.Scenario{}, fmt.Errorf("the outcome of %s is unknown: %+v", f.scenario(), body.Forecast)
