@@ -35,7 +35,7 @@ race: ## the same under the race detector; PKGS=./witness/raft limits it
 check: lint ## vet, staticcheck, gofumpt, import rules
 	$(GO) vet -tags integration $(PKGS)
 	$(GO) tool staticcheck $(PKGS)
-	$(GO) test ./test/house
+	$(GO) test ./test/arch
 
 lint: ## formatting
 	@out=$$($(GO) tool gofumpt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofumpt-formatted:"; echo "$$out"; exit 1; fi
@@ -61,12 +61,12 @@ nightly: ## ten minutes for every fuzzer, a million hostile entries, a million p
 	$(MAKE) race sim sim-mutations
 
 demo: ## a site failure on loopback: three witnesses, a simulated database and BMCs
-	@GO=$(GO) cmd/witnessd/demo/build.sh $(BIN)
-	$(BIN)/witnessd demo
+	@GO=$(GO) cmd/witness-demo/build.sh $(BIN)
+	$(BIN)/witness-demo
 
 run: ## the same trio, left running, with commands to play with
-	@GO=$(GO) cmd/witnessd/demo/build.sh $(BIN)
-	$(BIN)/witnessd demo --stay
+	@GO=$(GO) cmd/witness-demo/build.sh $(BIN)
+	$(BIN)/witness-demo --stay
 
 integration: ## real peers in network namespaces; RUN=patroni|disasters|etcd|pacemaker|fencing|dns|trust|api|neighbours|moving|stacks|pairs|recovery|alerts|page|peers|sample|all (root)
 	test/integration.sh $(RUN)

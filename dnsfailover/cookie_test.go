@@ -9,7 +9,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func unhex(t *testing.T, s string) []byte {

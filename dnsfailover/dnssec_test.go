@@ -12,7 +12,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // testKeys are fixed, so that a test is the same each time.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // buildAt makes the view of a log index, of what has no faults.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Names that DNS allows and real zones have are read, answered, written as text and read again.

@@ -8,7 +8,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func recordZone() ZoneSpec {

@@ -9,8 +9,8 @@ import (
 	"net/netip"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 const (

@@ -14,7 +14,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // testCertificate is a certificate for localhost, and who believes it.

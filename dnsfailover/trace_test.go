@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestTrace(t *testing.T) {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 const transferSecret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"

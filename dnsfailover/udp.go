@@ -11,7 +11,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // clock is the time of one batch of packets.

@@ -11,7 +11,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // endingSource ends the server when the first batch is answered.

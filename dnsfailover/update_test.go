@@ -10,7 +10,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // updated packs an update and reads it again, as it comes from the wire: what makes a record

@@ -7,7 +7,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestWriteZoneRoundTrip reads the text back and compares it with what is served.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // During a site failure the fence device is unreachable and its settings are correct.

@@ -5,7 +5,7 @@ import (
 	"errors"
 	"slices"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // HostState is what all devices of a host say at one moment. It is for display and for monitoring; it takes one reading

@@ -6,8 +6,8 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/fencing"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestCAFileMustBeASmallRegularFile(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // starting is a BMC that has just restarted: for a while it says Off, although its machine runs.

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // server is what is really the case.

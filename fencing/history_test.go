@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Earlier Off readings count only if the power-off continues their series.

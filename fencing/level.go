@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // run is one device's part in a level.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // offReadings is how many consecutive Off readings prove it: power states lag and flicker.

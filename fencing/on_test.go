@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // onAfter is off until d after the first command.

@@ -5,7 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 func outlets(states ...fencing.PowerState) []fencing.Part {

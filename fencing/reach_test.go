@@ -11,13 +11,13 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/agent"
-	"quorate/fencing/ipmi"
-	"quorate/fencing/pdu"
-	"quorate/fencing/redfish"
-	"quorate/fencing/relay"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/agent"
+	"github.com/quorate/quorate/fencing/ipmi"
+	"github.com/quorate/quorate/fencing/pdu"
+	"github.com/quorate/quorate/fencing/redfish"
+	"github.com/quorate/quorate/fencing/relay"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestCheckAddress(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
 )
 
 // feed is one outlet that obeys after a delay, and remembers when it really was off and when it was told what.

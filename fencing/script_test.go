@@ -9,7 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // machine is a device whose behaviour a test writes down: what it reads as a function of the time since the first

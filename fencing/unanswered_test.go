@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // slowPDU carries orders out at once, and says nothing for a while after each: one more makes it longer.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // board makes the folders of a machine from testdata: "path = content" is a file,

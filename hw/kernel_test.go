@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // These tests are the first process of a virtual machine, which TestKernel in

@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestLED(t *testing.T) {

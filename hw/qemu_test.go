@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestKernel runs kernel_test.go on a real kernel with a real watchdog, GPIO chip and

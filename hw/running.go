@@ -7,7 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 
-	"quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/atomicfile"
 )
 
 // Ending says how the program, and the machine under it, came to their last end.

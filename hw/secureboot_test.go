@@ -5,7 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestSecureBoot(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/image/update"
+	"github.com/quorate/quorate/image/update"
 )
 
 // Appliance is a witness that is a whole machine: a kernel of Debian, and the

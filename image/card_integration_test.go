@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image/update"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/test/must"
 )
 
 // parts makes a folder as rpi.sh does, with small files.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // program is a 64-bit EFI program with one section, and symbols behind it.

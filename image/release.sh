@@ -27,7 +27,7 @@ mtime=$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)
 
 GOBIN=$stage/tool $GO install "$NFPM"
 $GO build -o "$stage/tool/" ./cmd/mkimage ./cmd/mksbom ./cmd/witnessctl
-$GO test -count=1 ./cmd/witnessd ./cmd/witnessctl/cli ./cmd/witness-agent ./witness/cluster/corosync/fenceagent -run '^TestManPages?$' -man "$stage/man" >/dev/null
+$GO test -count=1 ./cmd/witnessd/command ./cmd/witnessctl/cli ./cmd/witness-agent ./witness/agent/fenceagent -run '^TestManPages?$' -man "$stage/man" >/dev/null
 gzip -n9 "$stage"/man/*
 for shell in bash zsh fish; do "$stage/tool/witnessctl" completion $shell >"$stage/completion/witnessctl.$shell"; done
 gzip -n9c CHANGELOG.md >"$stage/changelog.gz"

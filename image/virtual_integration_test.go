@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // converted makes a file of a small disk, and returns a way to run commands beside it.

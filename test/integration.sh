@@ -44,18 +44,18 @@ packages() {
 	done | sort -u | sed 's#^#./#'
 }
 
-everything=$(packages test witness fencing dnsfailover cmd hw image)
-versioned=$(packages test/patroni test/recovery/traps test/pairs/valkey test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync dnsfailover cmd/fence_witness)
+everything=$(packages test witness fencing dnsfailover cmd hw image internal)
+versioned=$(packages test/patroni test/recovery/traps test/pairs/valkey test/etcd test/pacemaker test/qdevice test/dns witness/etcdapi witness/cluster/corosync witness/agent/qdevice witness/agent/fenceagent dnsfailover cmd/fence_witness)
 others=$(echo "$everything" | grep -vxF "$versioned")
 case $suite in
 all | sample) found=$everything ;;
 etcd) found=$(packages test/etcd witness/kv witness/etcdapi) ;;
 fencing) found=$(packages test/fencing fencing) ;;
 dns) found=$(packages test/dns dnsfailover) ;;
-pacemaker) found=$(packages test/pacemaker test/qdevice witness/cluster/corosync cmd/fence_witness) ;;
+pacemaker) found=$(packages test/pacemaker test/qdevice witness/cluster/corosync witness/agent/qdevice witness/agent/fenceagent cmd/fence_witness) ;;
 neighbours) found=./test/trust TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_NEIGHBOURS=each GOFLAGS="${GOFLAGS:-} -v" ;;
 api) found=./test/api && export QUORATE_API=full GOFLAGS="${GOFLAGS:-} -v" ;;
-pairs) found=$(packages test/pairs witness/cluster/lease) && export QUORATE_PAIRS=${QUORATE_PAIRS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
+pairs) found=$(packages test/pairs witness/cluster/lease witness/agent/driver witness/agent/guard) && export QUORATE_PAIRS=${QUORATE_PAIRS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_RECOVERY=${QUORATE_RECOVERY:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 alerts) found=$(packages test/alerts witness/alert) && export QUORATE_ALERTS=${QUORATE_ALERTS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
 stacks) found=./test/stacks && export QUORATE_STACKS="${QUORATE_STACKS:-full}" GOFLAGS="${GOFLAGS:-} -v" ;;
@@ -139,7 +139,7 @@ trap 'rm -rf "$QUORATE_PROGRAMS"' EXIT
 for peers in $(echo "$list" | cut -d' ' -f1 | sort -u); do prepare "$peers"; done &
 
 # Once for all parts, and before them: compilers would take the processors from laboratories that run.
-"$go" build -buildvcs=false -o "$QUORATE_PROGRAMS" ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness ./test/cmd/...
+"$go" build -buildvcs=false -o "$QUORATE_PROGRAMS" ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness ./cmd/witness-demo ./test/cmd/...
 # shellcheck disable=SC2046 # the list is meant to be split
 "$go" list -export -test -tags integration $(echo "$list" | cut -d' ' -f2 | sort -u) >/dev/null
 printf '%5d s  to install and compile\n' $(($(date +%s) - began)) >"$QUORATE_PROGRAMS/times"

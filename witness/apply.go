@@ -7,15 +7,15 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/member"
-	"quorate/witness/words"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Apply returns the state after e, the answer for whoever proposed it, and the
@@ -157,7 +157,7 @@ func (tx *applier) refusal() {
 	}
 	tx.Event(entry.Event{
 		Kind: "refused", Level: entry.LevelWarn, Rule: tx.Err.Rule,
-		Text: fmt.Sprintf("%s asked for %s, refused: %s", words.OrUnknown(words.Short(by)), words.Short(what), why),
+		Text: fmt.Sprintf("%s asked for %s, refused: %s", textutil.OrUnknown(textutil.Short(by)), textutil.Short(what), why),
 	})
 }
 
@@ -176,7 +176,7 @@ func (tx *applier) CausedBy(ev entry.Event) string {
 	}
 	switch c := tx.Entry.Cmd.(type) {
 	case zone.WriteRecords:
-		return "DNS key " + words.Short(c.Key)
+		return "DNS key " + textutil.Short(c.Key)
 	case cluster.RequestCmd:
 		return tx.State.Program(c.Request.Principal)
 	case cluster.PlanCmd:
@@ -195,7 +195,7 @@ func (tx *applier) CausedBy(ev entry.Event) string {
 	if ev.Kind == "undeclared" {
 		return "clusters that are not declared"
 	}
-	return words.Either(ev.Cluster == "", "", "cluster "+ev.Cluster)
+	return textutil.Either(ev.Cluster == "", "", "cluster "+ev.Cluster)
 }
 
 // mix folds this entry into the rolling fingerprint.

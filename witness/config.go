@@ -5,17 +5,17 @@ import (
 	"iter"
 	"slices"
 
-	"quorate/witness/alert"
-	"quorate/witness/audit"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/member"
-	"quorate/witness/pool"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/words"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Config is what operators declare: who is there and which policy holds. It is
@@ -62,7 +62,7 @@ func poolName(p *pool.PoolSpec) string { return p.Name }
 
 // HasZone says whether a zone is declared; its name is in lower case, with a final dot.
 func (c *Config) HasZone(name string) bool {
-	return slices.ContainsFunc(c.Zones, func(z zone.ZoneSpec) bool { return words.FQDN(z.Name) == name })
+	return slices.ContainsFunc(c.Zones, func(z zone.ZoneSpec) bool { return textutil.FQDN(z.Name) == name })
 }
 
 // HasNames says whether DNS answers for anything, here or elsewhere.

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/pool"
-	"quorate/witness/words"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // ConfigEdit makes the long lists of a configuration out of those of the one before, so that the
@@ -170,7 +170,7 @@ func (s *State) partsBefore(p *ConfigPart) (edits []ConfigEdit, err *entry.Error
 		}
 	}
 	switch {
-	case !words.GoodName(p.ID) || p.Number < 0 || p.Number >= maxParts:
+	case !textutil.GoodName(p.ID) || p.Number < 0 || p.Number >= maxParts:
 		return nil, entry.Errorf(entry.CodeInvalid, "a change of the configuration has an id and at most %d parts: apply fewer files at a time", maxParts)
 	case p.Base != s.ConfigVersion:
 		return nil, s.staleBase(p.Base)

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/words"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Recovery returns what is declared for plans.
@@ -26,7 +26,7 @@ func (c *Config) Objectives(spec *cluster.ClusterSpec) recovery.Objectives {
 
 // PrimaryTTLs returns the usual and the low TTL of a primary's name in seconds, or 0 without a zone.
 func (c *Config) PrimaryTTLs(spec *cluster.ClusterSpec) (usual, low uint32) {
-	i := slices.IndexFunc(c.Zones, func(z zone.ZoneSpec) bool { return words.FQDN(z.Name) == words.FQDN(spec.Zone) })
+	i := slices.IndexFunc(c.Zones, func(z zone.ZoneSpec) bool { return textutil.FQDN(z.Name) == textutil.FQDN(spec.Zone) })
 	if i < 0 || spec.Zone == "" {
 		return 0, 0
 	}

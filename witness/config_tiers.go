@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Tier says how much a kind of cluster matters: what is promised of it, and who

@@ -6,11 +6,11 @@ import (
 	"maps"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/secret"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/secret"
 )
 
 // Configure replaces the declared configuration. Base is the version that
@@ -29,7 +29,7 @@ type Configure struct {
 func (Configure) CommandName() string { return "configure" }
 
 func (c Configure) Requester() (by, what string) {
-	return c.By, fmt.Sprintf("a configuration with %s on %s", words.Count(len(c.Config.Clusters), "cluster"), words.Count(len(c.Config.Hosts), "host"))
+	return c.By, fmt.Sprintf("a configuration with %s on %s", textutil.Count(len(c.Config.Clusters), "cluster"), textutil.Count(len(c.Config.Hosts), "host"))
 }
 
 var (
@@ -77,7 +77,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	}
 	tx.ID = tx.Entry.Index
 	tx.Event(entry.Event{Kind: "configured", Text: fmt.Sprintf("configuration version %d: %s on %s, applied by %s%s",
-		tx.Entry.Index, tx.Count(len(cfg.Clusters), "cluster"), tx.Count(len(cfg.Hosts), "host"), words.OrUnknown(cmd.By), tx.Because(""))})
+		tx.Entry.Index, tx.Count(len(cfg.Clusters), "cluster"), tx.Count(len(cfg.Hosts), "host"), textutil.OrUnknown(cmd.By), tx.Because(""))})
 }
 
 // RuleConfirm refuses a configuration that takes something from what runs without a word that

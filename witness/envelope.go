@@ -6,7 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Kind returns the name under which a command stands in the log.

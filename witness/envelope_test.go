@@ -6,11 +6,11 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/member"
 )
 
 func putOf(size int) cluster.Txn {

@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // twins are two witnesses on one log. The second may come back from a snapshot, and nobody may see that it has.

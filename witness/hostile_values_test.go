@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // vocabulary has the values that fields of a name had in the scenarios.

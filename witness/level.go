@@ -3,11 +3,11 @@ package witness
 import (
 	"slices"
 
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // Needs returns the level that the state must have before this command may be

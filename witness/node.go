@@ -4,7 +4,7 @@ import (
 	"context"
 	"time"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Node is one witness's end of the replicated log: all that a shell knows of it. witnessd hands out

@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/entry"
-	"quorate/witness/pool"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 // The Raft log and the event history are shared by all clusters, and the events of an operator's
@@ -108,7 +108,7 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 	default: // The other commands need an admin.
 		return "", false
 	}
-	return words.Short(principal) + subject, true
+	return textutil.Short(principal) + subject, true
 }
 
 // isVoteRequest reports whether a cluster member asks to fence a peer. All nodes of a cluster share

@@ -4,16 +4,16 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/pool"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 func TestCommandsHaveAQuota(t *testing.T) {

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/secret"
-	"quorate/witness/words"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Restore turns the state of a witness cluster, as a backup or a single survivor
@@ -50,7 +50,7 @@ func (tx *applier) restore(c Restore) {
 	tx.State.ClusterID, tx.State.Level, tx.State.Incarnation = c.ClusterID, max(tx.State.Level, c.Level), tx.State.Incarnation+1
 	tx.Event(entry.Event{Kind: "reborn", Level: entry.LevelAlert, Text: fmt.Sprintf(
 		"witness cluster %016x goes on as %016x, life %d, from %s, by %s: every epoch goes on from %d, no cluster has a holder until one shows itself",
-		old, c.ClusterID, tx.State.Incarnation+1, c.From, words.OrUnknown(c.By), tx.Entry.Index)})
+		old, c.ClusterID, tx.State.Incarnation+1, c.From, textutil.OrUnknown(c.By), tx.Entry.Index)})
 	for _, s := range subjects {
 		if s.restore != nil {
 			s.restore(tx, &c)

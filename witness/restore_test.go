@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/scenario"
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Whichever backup is restored, and however often: a later life begins above everything that the lives before have

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/lab/scenario"
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // The scenarios in testdata/*.txt are the readable specification of Apply and

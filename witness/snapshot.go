@@ -7,20 +7,20 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"quorate/witness/access"
-	"quorate/witness/alert"
-	"quorate/witness/audit"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/member"
-	"quorate/witness/pool"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/secret"
-	"quorate/witness/words"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // snapshot is the stored form of a State. Its fields keep their order, and
@@ -92,7 +92,7 @@ func (s *State) Marshal() ([]byte, error) {
 		Format: snapshotFormat, Index: s.Index, Term: s.Term, Now: s.Now, Wall: s.Wall, ClusterID: s.ClusterID, Incarnation: s.Incarnation, Level: s.Level,
 		Digest: s.digest, ConfigVer: s.ConfigVersion, DNSIndex: s.DNSIndex, DNSWall: s.DNSWall, Config: s.Config, configChanges: s.changes,
 		Leaderless: s.Leaderless, Blackout: s.Blackout, Silent: s.Silent, Majority: s.Majority, Risky: s.Risky, Serials: s.Serials, KV: s.KV,
-		Hosts: words.Values(s.HostStates().All()), Pools: words.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.Forwards(),
+		Hosts: textutil.Values(s.HostStates().All()), Pools: textutil.Values(s.Pools()), DataKeys: s.DataKeys(), Signers: s.Signers(), Forwards: s.Forwards(),
 	}
 	snap.Executions, snap.Followed = s.Book.Save()
 	snap.Drills, snap.Alerts = s.Diary.Save(), s.Alerts.Save()

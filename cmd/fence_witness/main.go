@@ -1,4 +1,4 @@
-// Command fence_witness is a fence agent for Pacemaker: see witness/cluster/corosync/fenceagent.
+// Command fence_witness is a fence agent for Pacemaker: see witness/agent/fenceagent.
 package main
 
 import (
@@ -7,7 +7,7 @@ import (
 	"os/signal"
 	"syscall"
 
-	"quorate/witness/cluster/corosync/fenceagent"
+	"github.com/quorate/quorate/witness/agent/fenceagent"
 )
 
 // version is set at build time.

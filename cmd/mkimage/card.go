@@ -6,8 +6,8 @@ import (
 	"os"
 	"strings"
 
-	"quorate/image"
-	"quorate/image/update"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/image/update"
 )
 
 // card makes the card of a Raspberry Pi.

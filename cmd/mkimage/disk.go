@@ -12,10 +12,10 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/image"
-	"quorate/image/secureboot"
-	"quorate/image/settings"
-	"quorate/image/update"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/image/secureboot"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/image/update"
 )
 
 const diskUsage = `mkimage disk makes the disk image of an appliance, and beside it the EFI file that

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"quorate/image/secureboot"
+	"github.com/quorate/quorate/image/secureboot"
 )
 
 const keysUsage = `mkimage keys makes the keys with which machines of yours start nothing but what you

@@ -10,7 +10,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"quorate/image"
+	"github.com/quorate/quorate/image"
 )
 
 func main() {

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"os"
 
-	"quorate/image"
+	"github.com/quorate/quorate/image"
 )
 
 func main() {

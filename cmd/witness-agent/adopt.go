@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/cluster/adopt/pairhost"
+	"github.com/quorate/quorate/witness/agent/pairhost"
+	"github.com/quorate/quorate/witness/cluster/adopt"
 )
 
 // adoptCommand is the part of `witnessctl cluster adopt` that runs on a database host.

@@ -12,7 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster/agentcheck"
+	"github.com/quorate/quorate/witness/agent/agentcheck"
 )
 
 func agentCheckCommand() *cobra.Command {

@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster/lease/agent"
-	"quorate/witness/cluster/lease/client"
-	"quorate/witness/cluster/lease/drbd"
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/agent"
+	"github.com/quorate/quorate/witness/agent/drbd"
+	"github.com/quorate/quorate/witness/agent/leaseclient"
 )
 
 func drbdCommand() *cobra.Command {
@@ -72,7 +72,7 @@ func fencePeer(ctx context.Context, h drbd.Handler, path, name string) (drbd.Cod
 		return s.Epoch, nil
 	}
 	h.Other = func(ctx context.Context) (string, error) {
-		witnesses, err := client.New(config.Client)
+		witnesses, err := leaseclient.New(config.Client)
 		if err != nil || member == "" {
 			return "", err
 		}

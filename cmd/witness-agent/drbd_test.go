@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestFencePeerWithoutTheLease has the ways to be refused. DRBD would go on after 3, 4, 5 or 7.

@@ -12,10 +12,10 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sys/unix"
 
-	"quorate/witness/cluster/lease/agent"
-	"quorate/witness/cluster/lease/client"
-	"quorate/witness/cluster/lease/guard"
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/agent"
+	"github.com/quorate/quorate/witness/agent/guard"
+	"github.com/quorate/quorate/witness/agent/leaseclient"
 )
 
 // The exit codes of exec, which has to leave the low ones to its command: as those of timeout(1), and EX_TEMPFAIL.
@@ -28,7 +28,7 @@ const (
 
 func execCommand() *cobra.Command {
 	var e agent.Exec
-	var config client.Config
+	var config leaseclient.Config
 	var plain, verbose bool
 	c := &cobra.Command{
 		Use: "exec --lease NAME -- COMMAND [ARGUMENT...]", Short: "Run a command that may run only once, on whichever machine gets the lease",
@@ -58,7 +58,7 @@ Exit codes: that of the command, 128 + N if it died of signal N, or
 			e.Member, e.Namespace = cmp.Or(e.Member, strings.Split(host, ".")[0]), !plain
 			config.CA, config.Cert, config.Key = cmp.Or(config.CA, os.Getenv("QUORATE_CA")), cmp.Or(config.Cert, os.Getenv("QUORATE_CERT")), cmp.Or(config.Key, os.Getenv("QUORATE_KEY"))
 			config.Token = os.Getenv("QUORATE_TOKEN")
-			witnesses, err := client.New(config)
+			witnesses, err := leaseclient.New(config)
 			if e.Lease == "" || len(argv) == 0 {
 				err = errors.Join(err, errors.New("name a lease and a command: witness-agent exec --lease NAME -- COMMAND"))
 			}

@@ -14,7 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
 )
 
 // version is set at build time.

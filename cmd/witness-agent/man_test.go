@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"quorate/image"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/test/must"
 )
 
 var manDir = flag.String("man", "", "write the manual pages to this folder")

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster/lease/agent"
-	"quorate/witness/cluster/lease/driver/pacemaker"
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/agent"
+	"github.com/quorate/quorate/witness/agent/driver/pacemaker"
 )
 
 func ocfCommand() *cobra.Command {

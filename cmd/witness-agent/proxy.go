@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/sync/errgroup"
 
-	"quorate/witness/cluster/corosync/authority"
-	"quorate/witness/cluster/corosync/client"
-	"quorate/witness/cluster/corosync/proxy"
+	"github.com/quorate/quorate/witness/agent/qdevice/client"
+	"github.com/quorate/quorate/witness/agent/qdevice/proxy"
+	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 // proxyOptions are the flags of qdevice-proxy.

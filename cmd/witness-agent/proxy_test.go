@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/cluster/corosync/authority"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 // files makes an authority and a certificate of a cluster, in the current folder.

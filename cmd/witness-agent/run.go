@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/hw/supervise"
-	"quorate/witness/cluster/lease/agent"
-	"quorate/witness/cluster/lease/client"
+	"github.com/quorate/quorate/hw/supervise"
+	"github.com/quorate/quorate/witness/agent"
+	"github.com/quorate/quorate/witness/agent/leaseclient"
 )
 
 const defaultConfig = "/etc/quorate/agent.yaml"
@@ -47,7 +47,7 @@ Exit codes:
 				return err
 			}
 			config, faults := agent.Parse(raw)
-			witnesses, err := client.New(config.Client)
+			witnesses, err := leaseclient.New(config.Client)
 			tasks, more := parseTasks(raw)
 			if err := errors.Join(faults, more, err); err != nil {
 				return fmt.Errorf("%s has errors:\n%w", path, err)

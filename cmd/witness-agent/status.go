@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster/lease/agent"
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/agent"
 )
 
 var errNotHeld = errors.New("this machine does not hold")

@@ -9,8 +9,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster/corosync/takeover"
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/agent/qdevice/takeover"
 )
 
 var errStranded = errors.New("this node could not take over")

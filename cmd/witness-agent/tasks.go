@@ -9,9 +9,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/witness/cluster/ask"
-	"quorate/witness/cluster/lease/agent"
-	"quorate/witness/recovery/task"
+	"github.com/quorate/quorate/witness/agent"
+	"github.com/quorate/quorate/witness/agent/task"
+	"github.com/quorate/quorate/witness/cluster/ask"
 )
 
 // parseTasks reads the tasks of agent.yaml, with all their faults.

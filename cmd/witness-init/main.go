@@ -3,7 +3,7 @@
 // Command witness-init is the first process of the appliance: see image/pid1.
 package main
 
-import "quorate/image/pid1"
+import "github.com/quorate/quorate/image/pid1"
 
 // version and built are set by the build.
 var version, built = "dev", "0"

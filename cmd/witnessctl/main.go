@@ -1,7 +1,7 @@
 // Command witnessctl asks and commands the witnesses of Quorate.
 package main
 
-import "quorate/cmd/witnessctl/cli"
+import "github.com/quorate/quorate/cmd/witnessctl/cli"
 
 // version is set by the build.
 var version = "dev"

@@ -18,7 +18,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // Asker finds name servers and asks them, over TCP.

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // fakeCloudflare keeps one zone by the rules of Cloudflare's API, as its documentation has them.

@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/internal/httpclient"
+	"github.com/quorate/quorate/internal/httpclient"
 )
 
 // Dial opens a connection, as net.Dialer.DialContext does.

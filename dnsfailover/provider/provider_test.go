@@ -18,7 +18,7 @@ import (
 
 	"github.com/libdns/libdns"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 const secret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"

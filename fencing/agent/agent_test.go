@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/agent"
-	"quorate/fencing/fencetest"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/agent"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/test/must"
 )
 
 const password = fencetest.Secret + "/of the=agent"

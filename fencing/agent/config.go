@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Directory is where Debian and Pacemaker keep fence agents. Nothing else is run.

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
-	"quorate/internal/httpclient"
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/httpclient"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // Device is one machine as one agent knows it. It keeps nothing open between calls.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // risk is how far an agent's word can be trusted beyond what this package makes up for.

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/internal/httpclient"
-	"quorate/test/must"
+	"github.com/quorate/quorate/internal/httpclient"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestOnlyCloudAgentsUseTheProxy(t *testing.T) {

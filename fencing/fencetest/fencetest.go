@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Secret begins every password in these tests, so that one search finds it however the rest was escaped.

@@ -8,7 +8,7 @@ import (
 	"strconv"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Lines are the GPIO lines of this machine. hw.Lines in this module is one such.

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/test/must"
 )
 
 // wired is a board with a relay on line 17 and an optocoupler on line 27.

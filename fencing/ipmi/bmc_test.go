@@ -16,9 +16,9 @@ import (
 	"github.com/bougou/go-ipmi/pkg/transport/udp"
 	"github.com/bougou/go-ipmi/pkg/types"
 
-	"quorate/fencing/fencetest"
-	"quorate/fencing/ipmi"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/ipmi"
+	"github.com/quorate/quorate/test/must"
 )
 
 const password = fencetest.Secret + "-of-BMC"

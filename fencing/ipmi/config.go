@@ -12,7 +12,7 @@ import (
 
 	"github.com/bougou/go-ipmi/pkg/types"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Limits of IPMI 2.0: RAKP message 1 has 16 bytes for the name (13.20), a password has up to 20 (22.30).

@@ -13,7 +13,7 @@ import (
 	"github.com/bougou/go-ipmi/pkg/command/chassis"
 	"github.com/bougou/go-ipmi/pkg/types"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Device is the BMC of one machine. It connects at its first call. It is not safe for concurrent use.

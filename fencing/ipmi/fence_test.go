@@ -10,10 +10,10 @@ import (
 	"github.com/bougou/go-ipmi/pkg/bmc"
 	"github.com/bougou/go-ipmi/pkg/types"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/ipmi"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/ipmi"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestMain(m *testing.M) { fencetest.Main(m, 64) }

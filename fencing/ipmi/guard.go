@@ -12,7 +12,7 @@ import (
 	"github.com/bougou/go-ipmi/pkg/crypto"
 	"github.com/bougou/go-ipmi/pkg/types"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // suite is one cipher suite (IPMI 2.0, table 22-20) that authenticates and encrypts every message.

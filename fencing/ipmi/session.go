@@ -12,7 +12,7 @@ import (
 	"github.com/bougou/go-ipmi/pkg/rmcpplus"
 	"github.com/bougou/go-ipmi/pkg/types"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // errIgnored: the BMC does not answer to this cipher suite, or not at all.

@@ -8,7 +8,7 @@ import (
 	"time"
 	"unicode"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Limits of the texts: they become evidence in a replicated log.

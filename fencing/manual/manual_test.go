@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/manual"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/manual"
 )
 
 // TestNeverProves: off is refused with what to do, and nothing is unlocked.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Check identifies the PDU, reads every outlet, and asks what its owner calls them. Whether the user or community may write

@@ -9,7 +9,7 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Off switches all outlets off, at once and in one request. It never sends a delayed or a cycle command.

@@ -9,10 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 func TestOpenReportsEveryFault(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Of the system group (RFC 3418).

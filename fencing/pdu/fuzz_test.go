@@ -5,7 +5,7 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // FuzzReport: whatever packet comes, looking for a report in it does not panic.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // identify refuses every PDU that is not of the configured model: the same numbers mean other things there.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // enterprises is the root below which every OID of the table lies (SMI Network Management Private Enterprise Codes).

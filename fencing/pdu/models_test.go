@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // TestOnlyOffIsOff goes through every number that a status column could hold: one of them is off, one is on.

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/simulated/snmppdu"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestMain(m *testing.M) { fencetest.Main(m, 16) }

@@ -10,7 +10,7 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // column is one column that is read of every outlet: its state, something beside it, or whose row it is.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 var updateDocs = flag.Bool("update-docs", false, "rewrite the table of models in README.md")

@@ -14,9 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
 )
 
 var (

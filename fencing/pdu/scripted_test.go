@@ -10,10 +10,10 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/simulated/snmppdu"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/test/must"
 )
 
 // scripted is an APC Rack PDU whose answers a test changes, for what no real agent at hand does: real ones are in test/fencing.

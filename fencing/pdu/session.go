@@ -12,7 +12,7 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // retries of a reading within one call. A Set is sent once, and given three times as long, at least setTimeout: what is read

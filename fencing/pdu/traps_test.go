@@ -10,10 +10,10 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/simulated/snmppdu"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestUnitLeavesTheChain: the rows of four PDUs on one port move up when the first one leaves. The outlet is found where it is

@@ -9,7 +9,7 @@ import (
 
 	gofishsystem "github.com/stmcginnis/gofish/redfish"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // action returns the resource whose reset action switches the machine, and the target of that action, having made sure

@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/redfish"
-	"quorate/fencing/simulated"
-	"quorate/test/lab"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/redfish"
+	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // TestBenchOverhead measures what a fence costs above the machine's own time, ours and fence_redfish's, in turns.

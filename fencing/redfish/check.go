@@ -10,7 +10,7 @@ import (
 
 	gofishsystem "github.com/stmcginnis/gofish/redfish"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Check logs in, reads the state, compares the identity, looks for ForceOff and for the privilege to send it.

@@ -14,7 +14,7 @@ import (
 	"github.com/stmcginnis/gofish"
 	"github.com/stmcginnis/gofish/common"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // reply is what the BMC answered, whatever the status.

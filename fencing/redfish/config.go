@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Auth is the way to log in.

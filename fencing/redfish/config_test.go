@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/fencing/fencetest"
-	"quorate/fencing/redfish"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/redfish"
 )
 
 func TestOpenReportsEveryFault(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 	"github.com/stmcginnis/gofish"
 	gofishsystem "github.com/stmcginnis/gofish/redfish"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Device is one system behind one BMC. It connects at its first call. It is not safe for concurrent use.

@@ -6,7 +6,7 @@ import (
 	"regexp"
 	"slices"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // How BMCs and PDUs refuse to switch off what is off already: 409 "Server is already powered OFF." (iDRAC), 400 with

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/redfish"
-	"quorate/fencing/simulated"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/redfish"
+	"github.com/quorate/quorate/fencing/simulated"
 )
 
 // TestOffWhenOff: what BMCs answer to an order to switch off what is off, and what sounds like it.

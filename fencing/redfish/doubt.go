@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // settles is how long after its own restart a BMC may not know yet that its machine runs. It counts from the beginning of

@@ -1,6 +1,6 @@
 package redfish
 
-import "quorate/fencing/simulated"
+import "github.com/quorate/quorate/fencing/simulated"
 
 // Via lets a device reach a BMC that has no socket.
 func (d *Device) Via(bmc *simulated.BMC) *Device {

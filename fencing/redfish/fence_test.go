@@ -8,11 +8,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/redfish"
-	"quorate/fencing/simulated"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/redfish"
+	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/test/must"
 )
 
 const password = fencetest.Secret + "-of-the-BMC"

@@ -6,9 +6,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/simulated"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/test/must"
 )
 
 // The wait for a host that is already off is skipped only if the BMC shows that it has not

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // claim is one attribute that the settings demand of the system.

@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/redfish"
-	"quorate/fencing/simulated"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/redfish"
+	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestIdentity: of two blades behind one BMC, exactly the configured one is switched, or none.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Outlets are the outlets of one host on one PDU that speaks Redfish (DSP8010 PowerDistribution, Outlet, OutletGroup): listed

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // OutletConfig describes the outlets of one host on one PDU. The connection is that of Config, of which the fields about

@@ -5,7 +5,7 @@ import (
 	"path"
 	"strings"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // find looks the outlets up, following the links from the service root, and makes sure that the PDU is the right one.

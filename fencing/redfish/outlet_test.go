@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/redfish"
-	"quorate/fencing/simulated"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/redfish"
+	"github.com/quorate/quorate/fencing/simulated"
 )
 
 func rack(p simulated.PDU) simulated.Config { return simulated.Config{PDUs: []simulated.PDU{p}} }

@@ -5,9 +5,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/simulated"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/simulated"
 )
 
 // BenchmarkOverhead measures what fencing costs above the machine's own time: connecting, TLS, polling, confirming.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // system is what fencing needs of a ComputerSystem resource (DSP0268). It is parsed here and not by gofish, whose type

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestParseSystem(t *testing.T) {

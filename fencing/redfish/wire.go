@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // maxBody bounds what is read of one answer.

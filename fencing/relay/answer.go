@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"strings"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // find follows a path through an answer. It returns nil where the path leads nowhere, or to two places.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // FuzzJudge: no answer makes a panic, and none is off that does not hold the model's exact value for off.

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Config describes the outlets of one machine at one device.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Device is the outlets of one machine at one relay. It is not safe for concurrent use.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // evidence is what a device tells of an output beside its state. The zero value says nothing.

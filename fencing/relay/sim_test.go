@@ -17,7 +17,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/fencetest"
 )
 
 const (

@@ -13,7 +13,7 @@ import (
 
 	"github.com/icholy/digest"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 const maxBody = 256 << 10 // of an answer

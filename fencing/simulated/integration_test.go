@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/redfish"
-	"quorate/fencing/simulated"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/redfish"
+	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/test/must"
 )
 
 // These tests let foreign code judge the simulation: Debian's fence_redfish (package fence-agents). Run them with

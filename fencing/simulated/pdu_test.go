@@ -6,7 +6,7 @@ import (
 	"github.com/stmcginnis/gofish"
 	"github.com/stmcginnis/gofish/redfish"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestGofishDrivesPDU lets gofish, which is not ours, find the PDU and switch an outlet and a group by its own types.

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // ask sends a request with the right login; it returns status 0 if there was no answer.

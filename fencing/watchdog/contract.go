@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Kind of the watchdog in the machine.

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/fencing"
+	"github.com/quorate/quorate/fencing"
 )
 
 // Config is a contract with a name.

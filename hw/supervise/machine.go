@@ -17,8 +17,8 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
-	"quorate/hw"
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // Config says what the witness does with its machine. Looking at it needs

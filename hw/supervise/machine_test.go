@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/hw"
-	"quorate/test/must"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestTellsItsState: where another process has the lamp, the witness tells it what to

@@ -9,7 +9,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/daemon"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // Systemd tells systemd how this witness does, sd_notify(3), until ctx ends. It feeds the watchdog only while

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestSystemdIsTold: ready at the start, signs of life while the witness is

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // volume returns a file system with some files, new.tmp among them.

@@ -19,9 +19,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/hw"
-	"quorate/image/settings"
-	"quorate/image/update"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/image/update"
 )
 
 // version and built are those of the program: built is in seconds since 1970, and no

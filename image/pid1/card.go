@@ -12,7 +12,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"quorate/hw"
+	"github.com/quorate/quorate/hw"
 )
 
 const (

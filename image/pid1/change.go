@@ -18,9 +18,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/hw"
-	"quorate/image/settings"
-	"quorate/image/update"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/image/update"
 )
 
 const (

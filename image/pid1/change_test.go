@@ -14,11 +14,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/hw"
-	"quorate/image/settings"
-	"quorate/image/update"
-	"quorate/test/must"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/must"
 )
 
 // bench is a machine that has its address by DHCP, and writes down what it is told.

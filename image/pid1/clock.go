@@ -18,8 +18,8 @@ import (
 	"github.com/beevik/ntp"
 	"golang.org/x/sys/unix"
 
-	"quorate/hw"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/pki"
 )
 
 const (

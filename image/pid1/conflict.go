@@ -14,7 +14,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"quorate/hw"
+	"github.com/quorate/quorate/hw"
 )
 
 // Address conflict detection, RFC 5227 and RFC 4862. Their seconds between two probes are shortened,

@@ -16,8 +16,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"go.yaml.in/yaml/v3"
 
-	"quorate/hw"
-	"quorate/image/settings"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
 )
 
 // leaseFile has what DHCP gave last, for a start at which its server is silent: it may run

@@ -13,8 +13,8 @@ import (
 
 	"github.com/insomniacslk/dhcp/dhcpv4"
 
-	"quorate/test/must"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestLeaseIsRemembered: what a server says at each renewal is not written again.

@@ -13,7 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"go.yaml.in/yaml/v3"
 
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
 )
 
 // dynamic takes the address that the network gives. A witness has to get the one by which

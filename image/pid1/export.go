@@ -11,9 +11,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/hw"
-	"quorate/internal/atomicfile"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/pki"
 )
 
 // The folders of the witness are its own. Whoever takes the witness over could put a

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Only root can give files away.

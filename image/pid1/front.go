@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/hw"
+	"github.com/quorate/quorate/hw"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/hw"
-	"quorate/test/must"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/test/must"
 )
 
 // lampBoard is a board with a green lamp.

@@ -8,7 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/hw"
+	"github.com/quorate/quorate/hw"
 )
 
 const (

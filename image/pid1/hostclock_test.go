@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestHostClockIsNoCard(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/image/settings"
-	"quorate/image/update"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/image/update"
 )
 
 // What an owner puts on the boot partition. Each is taken once, and removed.

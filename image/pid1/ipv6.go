@@ -17,7 +17,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"quorate/image/settings"
+	"github.com/quorate/quorate/image/settings"
 )
 
 const (

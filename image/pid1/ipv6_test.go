@@ -20,7 +20,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // netns runs functions in a network of their own, below a folder of their own.

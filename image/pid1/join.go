@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/image/settings"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/pki"
 )
 
 // enroll joins by the token that the machine was given. If that cannot be, the page says why.

@@ -17,9 +17,9 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"quorate/hw"
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // lan is a switch, which is also the router and every other machine. The process of the test

@@ -13,7 +13,7 @@ import (
 
 	"github.com/vishvananda/netlink"
 
-	"quorate/hw"
+	"github.com/quorate/quorate/hw"
 )
 
 // link returns the interface to use: a bond, a VLAN, or a card.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
 )
 
 // kernelLog takes lines for the kernel's log, which is on every console of the

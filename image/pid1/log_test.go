@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness/escape/escapetest"
+	"github.com/quorate/quorate/internal/escape/escapetest"
 )
 
 func TestHostileTextOnTheConsole(t *testing.T) {

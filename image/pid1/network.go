@@ -16,8 +16,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
-	"quorate/hw"
-	"quorate/image/settings"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
 )
 
 // resolver is where /etc/resolv.conf points to.

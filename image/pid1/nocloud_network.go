@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/image/settings"
+	"github.com/quorate/quorate/image/settings"
 )
 
 // networkConfig is cloud-init's file network-config: https://cloudinit.readthedocs.io,

@@ -11,8 +11,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/hw"
-	"quorate/image/settings"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
 )
 
 // takeOrders answers the witness, one order at a time. It can only offer: what is installed, and

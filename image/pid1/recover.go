@@ -15,8 +15,8 @@ import (
 	"go.yaml.in/yaml/v3"
 	"golang.org/x/sys/unix"
 
-	"quorate/hw"
-	"quorate/image/settings"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
 )
 
 const (

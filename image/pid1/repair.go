@@ -7,7 +7,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/image/fatrepair"
+	"github.com/quorate/quorate/image/fatrepair"
 )
 
 // unfinished is a version that is being written to the boot partition.

@@ -12,7 +12,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/hw"
+	"github.com/quorate/quorate/hw"
 )
 
 // restartsFile counts how often in a row the machine was started again for its witness.

@@ -15,8 +15,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/hw"
-	"quorate/image/settings"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
 )
 
 const (

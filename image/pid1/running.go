@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/image/settings"
+	"github.com/quorate/quorate/image/settings"
 )
 
 // running is a machine that is a witness: its network, its clock and witnessd, with the

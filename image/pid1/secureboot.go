@@ -2,7 +2,7 @@
 
 package pid1
 
-import "quorate/hw"
+import "github.com/quorate/quorate/hw"
 
 // sayFirmware tells at the console what else could start on this machine.
 func sayFirmware() {

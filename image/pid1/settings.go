@@ -12,7 +12,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"go.yaml.in/yaml/v3"
 
-	"quorate/image/settings"
+	"github.com/quorate/quorate/image/settings"
 )
 
 // machineSettings is what the owner tells a new appliance.

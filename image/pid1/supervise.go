@@ -14,7 +14,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/hw"
+	"github.com/quorate/quorate/hw"
 )
 
 const (

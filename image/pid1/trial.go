@@ -12,7 +12,7 @@ import (
 	"time"
 	"unicode/utf16"
 
-	"quorate/image/update"
+	"github.com/quorate/quorate/image/update"
 )
 
 // trialTime is how long a new version may take to become well, until the machine

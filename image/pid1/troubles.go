@@ -7,8 +7,8 @@ import (
 	"slices"
 	"sync"
 
-	"quorate/hw"
-	"quorate/internal/atomicfile"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/atomicfile"
 )
 
 // troubles is what is wrong now, by subject. The witness shows it in `status` and `doctor`,

@@ -16,7 +16,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/image/update"
+	"github.com/quorate/quorate/image/update"
 )
 
 // The firmware of a Raspberry Pi starts the partition that autoboot.txt names. When

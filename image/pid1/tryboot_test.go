@@ -13,7 +13,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // card is the memory card of a simulated Raspberry Pi: two partitions, and every write

@@ -17,8 +17,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/hw"
-	"quorate/image/update"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/update"
 )
 
 const (

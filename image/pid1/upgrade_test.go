@@ -14,9 +14,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/image/settings"
-	"quorate/image/update"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/test/must"
 )
 
 // copied is a source that knows its text.

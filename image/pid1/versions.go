@@ -13,12 +13,12 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/image/update"
+	"github.com/quorate/quorate/image/update"
 )
 
 const (
 	pastFile   = dataDir + "/version.yaml"
-	newsFolder = "versions" // beside the log: cmd/witnessd reads it, and removes what is in the log
+	newsFolder = "versions" // beside the log: witnessd reads it, and removes what is in the log
 	mostNews   = 50         // that wait for a log that does not take them
 )
 

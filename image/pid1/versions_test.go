@@ -5,7 +5,7 @@ package pid1
 import (
 	"testing"
 
-	"quorate/image/update"
+	"github.com/quorate/quorate/image/update"
 )
 
 // TestNextVersion tells what became of a version, whatever ended the run before.

@@ -1,6 +1,6 @@
 // The parts of an image for a Raspberry Pi that are not our own: prebuilt, and pinned
 // here, so that no other build has to load them. image/rpi.sh brings them.
-module quorate/image/rpi
+module github.com/quorate/quorate/image/rpi
 
 go 1.26.0
 

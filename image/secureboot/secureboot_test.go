@@ -16,8 +16,8 @@ import (
 
 	"github.com/foxboron/go-uefi/authenticode"
 
-	"quorate/image/update"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/test/must"
 )
 
 // program is a 64-bit EFI program with one section, and some bytes behind it.

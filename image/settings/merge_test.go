@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestMerge: a file that named a time server took the fixed address away.

@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestOrders(t *testing.T) {

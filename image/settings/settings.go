@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
 )
 
 // Settings is what the owner tells a new appliance; docs/appliance.md explains it.

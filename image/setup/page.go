@@ -18,8 +18,8 @@ import (
 	"sync"
 	"time"
 
-	"quorate/image/settings"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/pki"
 )
 
 // Machine is the appliance as its first process lets the page have it.

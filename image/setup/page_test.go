@@ -23,9 +23,9 @@ import (
 	"time"
 	"unicode/utf8"
 
-	"quorate/image/settings"
-	"quorate/test/must"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/must"
 )
 
 // bench is a machine on a bench: it shows, and takes or refuses.

@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"quorate/image/settings"
-	"quorate/internal/atomicfile"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/atomicfile"
 )
 
 // codeHeader has the code of an upload, so that nothing is read of a stranger's.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/image/settings"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/test/must"
 )
 
 func (b *browser) upload(code, name, text string) int {

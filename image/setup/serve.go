@@ -22,7 +22,7 @@ import (
 
 	"golang.org/x/net/netutil"
 
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
 )
 
 const (

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestTreesHaveAnOrder lives with a repository, and asks for its version after each step.

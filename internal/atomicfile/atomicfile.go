@@ -1,7 +1,7 @@
 // Package atomicfile replaces files so that a crash or a power cut leaves either the old or the
 // new content. When a function of this package returns nil, its change is on the disk.
 //
-// A rename is only durable after its directory has been synced. A check in test/house therefore
+// A rename is only durable after its directory has been synced. A check in test/arch therefore
 // forbids renames outside this package.
 package atomicfile
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // observeSyncs calls observe in place of every sync until the test ends.

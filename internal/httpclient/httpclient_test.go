@@ -12,7 +12,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func refuseDirect(context.Context, string, string) (net.Conn, error) {

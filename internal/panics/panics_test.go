@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 func indexOutOfRange() {

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/pacemaker"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/pacemaker"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // openCorosync has a pair of Alertmanagers.

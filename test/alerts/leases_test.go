@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/pairs"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // member is a host with witness-agent, of the lease shop or mail, in the site of the first or the second witness.

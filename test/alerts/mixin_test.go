@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 func mixin(t *testing.T, pattern string) []string {
@@ -32,7 +32,7 @@ func TestRules(t *testing.T) {
 	for _, file := range mixin(t, "*.yaml") {
 		for _, m := range regexp.MustCompile(`- (alert|record): (\S+)`).FindAllStringSubmatch(lab.Read(t, file), -1) {
 			must.Contain(t, vendored, m[2])
-			must.Contain(t, lab.Read(t, tests), words.Either(m[1] == "alert", m[2]+"\n        exp_alerts:", "expr: "+m[2]))
+			must.Contain(t, lab.Read(t, tests), textutil.Either(m[1] == "alert", m[2]+"\n        exp_alerts:", "expr: "+m[2]))
 		}
 	}
 }

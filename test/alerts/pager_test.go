@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // pager is some Alertmanagers, and the webhook at which they page.
@@ -69,7 +69,7 @@ func newPager(t *testing.T, w *lab.Trio, managers int) *pager {
 			p.got = append(p.got, m)
 		}
 	})
-	config := lab.Write(t, l.DataDir(), "alertmanager.yml", fmt.Sprintf(managerConfig, words.Either(managers > 1, 10, 1), p.host.IP()))
+	config := lab.Write(t, l.DataDir(), "alertmanager.yml", fmt.Sprintf(managerConfig, textutil.Either(managers > 1, 10, 1), p.host.IP()))
 	for i := range managers {
 		h := beside(t, w, fmt.Sprint("am", i+1), 71+i)
 		m := &manager{host: h, argv: []string{

@@ -6,9 +6,9 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/patroni"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/patroni"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 func openPatroni(t *testing.T) (*rig, []fault) {

@@ -9,9 +9,9 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 const services = `

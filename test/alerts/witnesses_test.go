@@ -10,16 +10,16 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/alert"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 func openWitnesses(t *testing.T) (*rig, []fault) {
 	l := lab.Open(t)
 	// The sample runs beside other laboratories, whose load must not cost these witnesses their quorum: they would say so.
-	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites + words.Either(full, "", "timing: {heartbeat: 2s}")})
+	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites + textutil.Either(full, "", "timing: {heartbeat: 2s}")})
 	r := &rig{w, newPager(t, w, 1)}
 	kill := func(nodes ...*lab.Node) (mend func()) {
 		for _, n := range nodes {

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/access"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // The description as a witness serves it: validators have nothing to say, and clients that are generated from it work.

@@ -9,10 +9,10 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"quorate/test/crowd"
-	"quorate/test/lab"
-	"quorate/test/lab/etcdclient"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/etcdclient"
+	"github.com/quorate/quorate/test/must"
 )
 
 // held is a Patroni cluster of pg1 and pg2 that has its keys, on leases of an hour, and takes no turns.

@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // caller has a host rebooted through a library that repeats requests, at one witness, and then finds out what became of it

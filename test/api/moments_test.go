@@ -13,8 +13,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"quorate/test/lab"
-	"quorate/witness/access"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/witness/access"
 )
 
 const (

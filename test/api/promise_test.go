@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // breaks returns what could break a program of one description that meets a witness of another, as "check METHOD path: text".

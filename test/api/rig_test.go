@@ -11,11 +11,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing/simulated"
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/access"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // full says whether the campaigns run in full, as `make integration RUN=api` has it, or by a sample.

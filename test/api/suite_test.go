@@ -20,10 +20,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/access"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const suiteConfig = `

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // The generators, validators and clients are a module of their own, with pinned versions: testdata/tools. It is built in a copy

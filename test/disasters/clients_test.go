@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/patroni"
-	"quorate/test/probe"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/patroni"
+	"github.com/quorate/quorate/test/probe"
 )
 
 const (

@@ -15,11 +15,11 @@ import (
 	"github.com/jackc/pgx/v5"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"quorate/test/lab"
-	"quorate/test/lab/etcdclient"
-	"quorate/test/must"
-	"quorate/test/patroni"
-	"quorate/test/probe"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/etcdclient"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/patroni"
+	"github.com/quorate/quorate/test/probe"
 )
 
 const (

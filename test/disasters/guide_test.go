@@ -12,15 +12,15 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // adopt runs `witnessctl cluster adopt`, and then its script on each host, as the guide describes.

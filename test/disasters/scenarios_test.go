@@ -10,12 +10,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/patroni"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/patroni"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/host"
 )
 
 const (

@@ -14,9 +14,9 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 // sample is what one server did in one cell.

@@ -8,10 +8,10 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/dnsfailover"
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 // TestCatalog lets Knot find our zones in a catalog: one that is declared later comes by itself,

@@ -14,9 +14,9 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/dnsfailover"
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 var (

@@ -19,9 +19,9 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 // The two web servers that all name servers watch.

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/dnsfailover"
-	"quorate/test/must"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/test/must"
 )
 
 const (

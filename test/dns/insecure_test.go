@@ -12,9 +12,9 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/dnsfailover"
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 const child = "child." + Apex

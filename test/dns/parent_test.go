@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/dnsfailover"
-	"quorate/dnsfailover/parent"
-	"quorate/test/must"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/dnsfailover/parent"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestParents asks a parent zone that NSD and Knot serve whether it names a key.

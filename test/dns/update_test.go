@@ -13,13 +13,13 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/dnsfailover"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/zone"
-	"quorate/witness/zone/view"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/zone"
+	"github.com/quorate/quorate/witness/zone/view"
 )
 
 // logSource answers from a state machine in memory.

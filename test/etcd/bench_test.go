@@ -14,7 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 const (

@@ -11,9 +11,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"quorate/test/lab"
-	"quorate/test/lab/etcdclient"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/etcdclient"
+	"github.com/quorate/quorate/test/must"
 )
 
 // cluster is three servers of etcd's API, seen by etcd's own client.

@@ -16,7 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/client/v3/concurrency"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 const (

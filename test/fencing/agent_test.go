@@ -14,10 +14,10 @@ import (
 
 	"github.com/gosnmp/gosnmp"
 
-	"quorate/fencing/simulated/snmppdu"
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 // bound is how long anything may take that has to happen.

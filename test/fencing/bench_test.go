@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/simulated/snmppdu"
-	"quorate/test/lab"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // TestBenchPDU measures what a fence costs above the outlet's own time: ours and Debian's fence_apc_snmp in turns, on PDUs

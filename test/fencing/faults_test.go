@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/fencetest"
-	"quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/fencetest"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
 )
 
 // TestFaults: whatever a PDU does, a success is claimed only if both outlets are really off, and every attempt ends.

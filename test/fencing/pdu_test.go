@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	driver "quorate/fencing/pdu"
-	"quorate/fencing/simulated/snmppdu"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	driver "github.com/quorate/quorate/fencing/pdu"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/test/must"
 )
 
 // device opens our driver on a PDU, by SNMPv3 unless more says otherwise.

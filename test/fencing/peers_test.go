@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
 )
 
 // agent runs one of Debian's fence agents against a PDU, and returns its exit code and what it says.

@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	fenceagent "quorate/fencing/agent"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing"
+	fenceagent "github.com/quorate/quorate/fencing/agent"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestAgentDriverAndTheLie: fence_apc_snmp switches one of two outlets and reports success for both. Run by our driver it

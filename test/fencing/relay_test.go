@@ -7,7 +7,7 @@ import (
 	"sync"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // relay passes UDP packets on to a PDU, counts the Set requests of versions 1 and 2c, and can lose what answers them.

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // TestWitnessFencesByPDU goes the whole way: a declared host with feeds on two PDUs, checked, powered off by an order, proven

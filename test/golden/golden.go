@@ -6,7 +6,7 @@ import (
 	"os"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 var update = flag.Bool("update", false, "rewrite the golden files; commit the change only if you can explain it")

@@ -18,9 +18,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
-	"quorate/test/crowd"
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Patroni's defaults.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/crowd"
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // trio is three witnesses or three etcd on loopback, with default settings.

@@ -15,9 +15,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/crowd"
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestViewers measures what it costs a witness that ten people look at the first screen, beyond what it takes when nobody does, in

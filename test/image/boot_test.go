@@ -21,10 +21,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"quorate/hw"
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // slirp is the address that the DHCP server of QEMU gives to the first machine.

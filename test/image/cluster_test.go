@@ -11,10 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
-	"quorate/test/must"
-	"quorate/witness/cluster/corosync/authority"
-	qnetd "quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/image"
+	qnetd "github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 // TestCluster sets up three machines as an owner does: the first from the folder that

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 var dataCuts = flag.Int("data-cuts", 50, "after how many power cuts the witness starts on the data partition without its machine")

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
-	"quorate/image/update"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/test/must"
 )
 
 // appliance describes an image with the programs of a version.

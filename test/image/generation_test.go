@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestRestoredMachine puts the appliance w1 back while w2, which alone knows more, is off.

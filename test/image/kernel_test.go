@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestKernelWithoutFirmware starts the kernel of an EFI file as a hypervisor does, or a

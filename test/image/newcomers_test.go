@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/must"
 )
 
 // newcomers gives a fourth machine wrong settings in each way, while the third is off.

@@ -17,9 +17,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
-	"quorate/image/fatrepair"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/image/fatrepair"
+	"github.com/quorate/quorate/test/must"
 )
 
 var (

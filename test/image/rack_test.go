@@ -22,15 +22,15 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"quorate/image"
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/qdevice"
-	"quorate/witness/cluster/corosync/authority"
-	"quorate/witness/cluster/corosync/client"
-	qnetd "quorate/witness/cluster/corosync/wire"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/internal/pki"
+	qnetd "github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/qdevice"
+	"github.com/quorate/quorate/witness/agent/qdevice/client"
+	"github.com/quorate/quorate/witness/cluster/corosync/authority"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // rack is a network of machines, with a host beside them from which the test looks.

@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
-	"quorate/test/must"
-	"quorate/witness/backup"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/backup"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // disaster is a rack whose owner has a backup.

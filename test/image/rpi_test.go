@@ -15,8 +15,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/test/must"
 )
 
 // pi is a card in QEMU's model of a Raspberry Pi 3. That one has no firmware: the test

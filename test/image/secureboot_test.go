@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/image"
-	"quorate/image/secureboot"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/image/secureboot"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestSecureBoot starts a machine that has no keys yet from a signed disk: it learns

@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
+	"github.com/quorate/quorate/image"
 )
 
 // proxy lets witnessctl reach a machine by the address that it has in its network.

@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestVirtualMachines makes one cluster of the three files for hypervisors. Two of them learn

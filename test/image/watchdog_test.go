@@ -14,8 +14,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestWatchdog breaks machines in the ways in which a watchdog has to help, and leaves

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 // wire is a cable to the network of a machine: QEMU sends each Ethernet frame as a

@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
-	"quorate/image/settings"
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 var scenes = flag.String("scenes", "", "pattern for those of TestYear that follow the walk")

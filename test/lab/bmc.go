@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing/simulated"
-	"quorate/test/must"
+	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/test/must"
 )
 
 const (

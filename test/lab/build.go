@@ -9,7 +9,7 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Top is the folder of the module.

@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // SmallDisk moves a folder to a small disk of its own.

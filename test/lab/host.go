@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Host is one machine of a lab.

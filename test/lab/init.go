@@ -10,7 +10,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Identity is the certificate of a client, in the files that witnessctl has written.

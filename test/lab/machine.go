@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // bootBound is how long a machine's set-up may take.

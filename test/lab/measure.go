@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Runs says how often a benchmark measures each side, and skips it unless QUORATE_BENCH_RUNS is set.

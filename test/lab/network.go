@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // link is an unordered pair of bridge ports between which nothing passes. An

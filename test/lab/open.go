@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 // Write puts a file into a folder, makes the folders that it lacks, and returns its path.

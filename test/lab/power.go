@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // power is the state of a host that can crash and boot again.

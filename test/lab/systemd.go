@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // BootSystemd boots the host as a machine of its own with a real systemd, by

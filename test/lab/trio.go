@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Trio is three servers of one store, each on a host of its own: witnessd, or etcd to compare with.

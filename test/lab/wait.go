@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Bound is generous: what must happen has happened within it, on a loaded machine too.

@@ -9,7 +9,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Link describes the connection between two sites. The zero value is a perfect connection.

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // openEcho returns a connection to a process that sends everything back.

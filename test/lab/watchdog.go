@@ -13,7 +13,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // defaultWatchdogTimeout applies until a timeout is set, as with Linux's softdog.

@@ -16,8 +16,8 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // declaring is three witnesses on loopback with a cluster that is held all the time, and people who

@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // setup is machines with a real systemd, on which nothing runs at first, and the

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // TestFenceAgent runs the agent on nodes with real BMCs: metadata as the user

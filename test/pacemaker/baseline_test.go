@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // stock is a cluster over one stock corosync-qnetd, all votes present.

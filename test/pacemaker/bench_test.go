@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // watched is how long a vote that may never come is waited for.

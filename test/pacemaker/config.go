@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/cluster/adopt"
 )
 
 // clusterName is the name of the laboratory's cluster: with TLS it is also the

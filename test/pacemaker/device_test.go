@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // short makes every time of the quorum device shorter than corosync's default

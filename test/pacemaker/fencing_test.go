@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestPacemakerFencesTheLoser is the whole path: the ring is cut, one side gets

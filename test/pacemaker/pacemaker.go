@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // StartPacemaker starts Pacemaker on every node, waits until all are online, and sets it up with fence_witness and a

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestOverlaps: the probe must see two quorate sides, and nothing else.

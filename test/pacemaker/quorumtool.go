@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // parseQuorum reads the output of corosync-quorumtool -s -i on the given node.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // side is the nodes with the given numbers, 1 for the first.

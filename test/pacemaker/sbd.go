@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster/adopt"
 )
 
 // Both sbd and Pacemaker can reset the machine, and all lab hosts share the kernel of the machine

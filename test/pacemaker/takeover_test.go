@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // TestNodeThatCannotTakeOver: n1 wins every tie, and may not run the service. The status says so, the vote goes to n2

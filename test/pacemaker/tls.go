@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/witness/cluster/corosync/authority"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 // NewAuthority makes the authority of the quorum device, and certificates for the witnesses, with witnessctl. It returns

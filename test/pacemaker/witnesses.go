@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"testing"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // Declare declares the nodes' hosts, with their BMCs if there are any, and the cluster; policy is more lines of the cluster.

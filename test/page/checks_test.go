@@ -13,8 +13,8 @@ import (
 	"sync"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // axeSource is axe-core, as the lock file in testdata has it by version and checksum.

@@ -18,8 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // browser is one Chromium with one tab, driven by the DevTools protocol over a pair of pipes: JSON, each message ended by a

@@ -7,8 +7,8 @@ import (
 	"regexp"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestDemo opens the address that the demo prints, and does nothing more until the failover is over.
@@ -16,7 +16,7 @@ func TestDemo(t *testing.T) {
 	t.Parallel()
 	laptop := lab.Open(t).Add(t, "laptop", 1) // the demo has fixed addresses
 	b := browse(t, laptop, profile{})
-	demo := laptop.Spawn(t, lab.Command{Env: []string{"TMPDIR=" + t.TempDir()}, Argv: []string{lab.Build(t, "cmd/witnessd"), "demo", "--wait", "5m"}})
+	demo := laptop.Spawn(t, lab.Command{Env: []string{"TMPDIR=" + t.TempDir()}, Argv: []string{lab.Build(t, "cmd/witness-demo"), "--wait", "5m"}})
 	printed := func(context.Context) (string, error) { return demo.Output(), nil }
 	b.tolerate(`^a request to http://127\.77\.0\.12:`) // where that leads
 	b.open(regexp.MustCompile(`http://\S+`).FindString(lab.WaitText(t, lab.Bound, printed, "Open the web UI")))

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/crowd"
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 // hostile would be markup, end a quotation, turn a line around, colour a terminal and burst a column. It does nothing else.

@@ -16,8 +16,8 @@ import (
 	"path/filepath"
 	"slices"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 var update = flag.Bool("update", false, "write the screenshots of README and docs")

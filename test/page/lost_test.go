@@ -7,8 +7,8 @@ import (
 	"regexp"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestWitnessIsLost takes the quorum from the witness that somebody looks at, then its cable, then its life.

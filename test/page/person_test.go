@@ -10,8 +10,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // open goes to an address, and allows the page to ask that server.

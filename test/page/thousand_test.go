@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/crowd"
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // stopwatch runs before the page's own scripts. Its list is on the screen with the frame that follows its making.

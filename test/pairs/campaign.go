@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
 )
 
 // Full reports whether the tests run in full, as with `make integration RUN=pairs`, or as a sample.

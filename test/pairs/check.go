@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Check heals the pair, and fails the test unless all promises were kept: one writer at a time, two copies that are the same,

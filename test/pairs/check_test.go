@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 func TestUsurpers(t *testing.T) {

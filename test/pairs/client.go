@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/probe"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/probe"
 )
 
 // patience is how long the client waits for one answer.

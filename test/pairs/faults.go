@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // Fault is something that happens to a member or to the witnesses, and lasts until [Pair.Heal].

@@ -8,10 +8,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/alert"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Endpoint describes the synthetic client of the witnesses for one service.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
 )
 
 // outcome records one fault of a campaign: what was done, what was forecast and what was observed.

@@ -4,9 +4,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // TestViolations starts from a correct failover, and shows that each check of a campaign can fail.

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Lease is the name of the pair's lease.

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster/forecast"
 )
 
 // checkInterval is a little longer than the time between two checks of an agent.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Database is a service on which a campaign also performs routine administration. Its files are in

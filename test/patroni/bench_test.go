@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // TestBenchFailover measures write outages on both stores in turn: the same

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // TestBMCKillsItsHostOnly powers a host off that nothing else can reach.

@@ -14,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/probe"
-	"quorate/witness/cluster"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/probe"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // With QUORATE_DURATIONS=all every kind of failure is run, which takes half an

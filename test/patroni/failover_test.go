@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/probe"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/probe"
 )
 
 // TestPlannedSwitchover moves the primary there and back: what Patroni leaves

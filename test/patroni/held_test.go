@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 func TestUnreachableBMCHolds(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestBenchSwitchover measures the write outage of `witnessctl switchover` and of `patronictl switchover` over etcd in turn,

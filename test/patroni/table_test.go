@@ -12,9 +12,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 )
 
 var (

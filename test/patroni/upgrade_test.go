@@ -12,10 +12,10 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"quorate/test/lab"
-	"quorate/test/lab/etcdclient"
-	"quorate/test/qdevice"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/etcdclient"
+	"github.com/quorate/quorate/test/qdevice"
 )
 
 // TestRollingUpgrade replaces the witnesses of the previous release one after the

@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/lab/etcdclient"
-	"quorate/test/must"
-	"quorate/test/probe"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/etcdclient"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/probe"
 )
 
 // tolerated is the longest gap between writes that is no outage: these cases run

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/probe"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/probe"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // variant is how a case's cluster differs from the usual one.

@@ -7,7 +7,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // zone is the DNS zone that the witnesses serve, primaryName the name in it that

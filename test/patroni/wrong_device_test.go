@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // The BMC of a spare machine, which is off, is declared for the primary's host. That is told while all is well. When the

@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // The size of the benchmark.

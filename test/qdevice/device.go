@@ -10,8 +10,8 @@ import (
 	"syscall"
 	"time"
 
-	"quorate/witness/cluster/corosync/client"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/witness/agent/qdevice/client"
 )
 
 // Device is one node's quorum device. Its fields are set before [Device.Run] and

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/ports"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/ports"
 )
 
 // startAgent starts witness-agent for cluster c1 and returns its address.

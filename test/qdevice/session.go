@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster/corosync/client"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/witness/agent/qdevice/client"
 )
 
 // session is one connection.

@@ -14,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/ports"
-	"quorate/witness/cluster/corosync/authority"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 const bound = time.Minute

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
 // TestStrictAsStock sends thousands of options, well and badly formed, to the

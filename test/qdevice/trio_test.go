@@ -14,11 +14,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/corosync/authority"
-	"quorate/witness/cluster/corosync/client"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/agent/qdevice/client"
+	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 // trio is three witnessd processes on loopback, with clusters named c1, c2, …

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // layout describes how Patroni and the programs around it are installed. In its texts, {NAME}, {IP}

@@ -13,10 +13,10 @@ import (
 
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // rtoTolerance is the largest accepted difference between the reported RTO and a client's outage.
@@ -152,7 +152,7 @@ func (s *stack) switchOverWithSessionPooling(t *testing.T) {
 	reported := s.switchOver(t)
 	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
 		return s.Try(ctx, "switchover", "shop", "--dry-run")
-	}, "downtime of previous executions: "+words.Span(reported))
+	}, "downtime of previous executions: "+textutil.Span(reported))
 	pooled.requireNoErrors(t, "the switchover")
 	for _, c := range sessions {
 		c.waitForWrite(t)

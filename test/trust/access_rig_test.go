@@ -19,11 +19,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/access"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // accessRig is three witnessd on loopback addresses of their own, with TLS on all

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 var manyClusters = flag.Int("clusters", 1000, "how many clusters TestApplyMany declares; with more, a change of leader fails it")

@@ -19,10 +19,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // attacker sits on a machine of its own, and may have certificates.

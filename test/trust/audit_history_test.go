@@ -14,9 +14,9 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"quorate/test/lab"
-	"quorate/test/lab/etcdclient"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/etcdclient"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const auditDeclared = `

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // auditTrio is three witnessd on loopback with all ports in clear, and a folder for the files of a case.

@@ -16,9 +16,9 @@ import (
 	"google.golang.org/protobuf/reflect/protoregistry"
 	"google.golang.org/protobuf/types/dynamicpb"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/etcdapi"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
 )
 
 // etcdInputs has the requests of each call by what they are about; any other is tried empty. $LEASE is the owner's: fresh, a

@@ -10,9 +10,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/test/lab/memapi"
-	"quorate/test/must"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // httpInputs has the bodies, or from "?" on the queries, without which an operation would not come to ask who calls. Those

@@ -16,11 +16,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/access"
-	"quorate/witness/cluster/corosync/wire"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // All calls are about crm, or what belongs to it. Nothing with "pay" in its name is for crm to know.

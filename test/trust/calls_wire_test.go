@@ -15,10 +15,10 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/corosync/wire"
-	"quorate/witness/raft"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/raft"
 )
 
 func (r *callsRig) dial(port string) net.Conn {

@@ -13,14 +13,14 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing/simulated"
-	"quorate/test/crowd"
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/test/crowd"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Beside bad neighbours, primaries that have to reconnect for each turn keep their lease and their power, and those that

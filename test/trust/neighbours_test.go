@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"quorate/test/must"
-	"quorate/witness/access"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // A database gets its lease and its leader key, whatever a neighbour, a reader or a stranger does.

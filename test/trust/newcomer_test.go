@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // With one witness down, join says by its exit code whether to try again, and a

@@ -12,9 +12,9 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"golang.org/x/sync/errgroup"
 
-	"quorate/test/lab"
-	"quorate/test/lab/etcdclient"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/etcdclient"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestReplaceMember replaces a witness that was killed, with 1,000 leases of an

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Principal is somebody who may ask the witnesses for something: a person or a
@@ -210,7 +210,7 @@ func ParseGrant(text string) (Grant, error) {
 // RolesWith returns the roles that people can be given for a permission, admin first.
 func RolesWith(p Permission) []string {
 	out := []string{RoleAdmin}
-	for _, role := range words.SortedKeys(roles) {
+	for _, role := range textutil.SortedKeys(roles) {
 		if role != Machine && role != roleCluster && slices.Contains(roles[role], p) {
 			out = append(out, role)
 		}

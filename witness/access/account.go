@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // A person at an identity provider is the pair of issuer and subject (OpenID Connect Core 1.0,
@@ -69,8 +69,8 @@ func (s *Directory) PrincipalOfAccount(account string) *Principal {
 func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	old := tx.State.PrincipalOfLogin(c.Login)
 	switch {
-	case old == nil || !words.GoodName(c.Account):
-		return entry.Errorf(entry.CodeNotFound, "no principal has the login %q", words.Short(c.Login))
+	case old == nil || !textutil.GoodName(c.Account):
+		return entry.Errorf(entry.CodeNotFound, "no principal has the login %q", textutil.Short(c.Login))
 	case old.AccountOf(c.Login) == c.Account:
 		return nil
 	case old.AccountOf(c.Login) != "" || tx.State.PrincipalOfAccount(c.Account) != nil:
@@ -81,7 +81,7 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	tx.State.storePrincipal(p.Name, &p)
 	tx.Event(entry.Event{Kind: "login-linked", Text: fmt.Sprintf(
 		"the login %s of %s is now linked to subject %s of %s (account %s)",
-		c.Login, p.Name, words.Short(c.Subject), words.Short(c.Issuer), c.Account)})
+		c.Login, p.Name, textutil.Short(c.Subject), textutil.Short(c.Issuer), c.Account)})
 	return nil
 }
 

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Limits of what is kept about access.
@@ -54,7 +54,7 @@ func (tx Tx) setPrincipal(c SetPrincipal) *entry.Error {
 		return err
 	}
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "principal", Level: entry.LevelWarn, Text: fmt.Sprintf("%s %s has %s, by %s%s", p.Name, what, p.describe(), words.OrUnknown(c.By), tx.Because(c.Reason))})
+	tx.Event(entry.Event{Kind: "principal", Level: entry.LevelWarn, Text: fmt.Sprintf("%s %s has %s, by %s%s", p.Name, what, p.describe(), textutil.OrUnknown(c.By), tx.Because(c.Reason))})
 	if first {
 		tx.firstPrincipal()
 	}
@@ -68,7 +68,7 @@ func (tx Tx) firstPrincipal() {
 	tx.State.openClusters = open
 	if len(open) > 0 {
 		tx.Event(entry.Event{Kind: "access-open", Level: entry.LevelWarn, Text: fmt.Sprintf(
-			"from now on every request needs a principal, but for the programs of %s: give them theirs, then close each cluster with `witnessctl access close`", words.Some(open, 10))})
+			"from now on every request needs a principal, but for the programs of %s: give them theirs, then close each cluster with `witnessctl access close`", textutil.Some(open, 10))})
 	}
 }
 
@@ -99,7 +99,7 @@ func (tx Tx) dropPrincipal(c DropPrincipal) *entry.Error {
 	if err := tx.putPrincipal(c.Name, nil); err != nil {
 		return err
 	}
-	tx.Event(entry.Event{Kind: "principal-dropped", Level: entry.LevelWarn, Text: fmt.Sprintf("%s is no principal any more, by %s%s", c.Name, words.OrUnknown(c.By), tx.Because(c.Reason))})
+	tx.Event(entry.Event{Kind: "principal-dropped", Level: entry.LevelWarn, Text: fmt.Sprintf("%s is no principal any more, by %s%s", c.Name, textutil.OrUnknown(c.By), tx.Because(c.Reason))})
 	return nil
 }
 
@@ -121,7 +121,7 @@ func (tx Tx) addToken(c AddToken) *entry.Error {
 	if err := tx.putPrincipal(p.Name, &p); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("%s is given token %s by %s", p.Name, c.Token.ID, words.OrUnknown(c.Token.By))
+	text := fmt.Sprintf("%s is given token %s by %s", p.Name, c.Token.ID, textutil.OrUnknown(c.Token.By))
 	if len(c.Token.Roles) > 0 {
 		text += ", for " + listGrants(c.Token.Roles) + " only"
 	}
@@ -139,7 +139,7 @@ func (tx Tx) dropToken(c DropToken) *entry.Error {
 	if err := tx.putPrincipal(p.Name, &p); err != nil {
 		return err
 	}
-	tx.Event(entry.Event{Kind: "token-revoked", Level: entry.LevelWarn, Text: fmt.Sprintf("token %s of %s is revoked by %s%s", c.ID, p.Name, words.OrUnknown(c.By), tx.Because(c.Reason))})
+	tx.Event(entry.Event{Kind: "token-revoked", Level: entry.LevelWarn, Text: fmt.Sprintf("token %s of %s is revoked by %s%s", c.ID, p.Name, textutil.OrUnknown(c.By), tx.Because(c.Reason))})
 	return nil
 }
 
@@ -157,7 +157,7 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 		p.Reviewed, p.Reviewer = tx.State.Wall, c.By
 		tx.State.principals = tx.State.principals.Set(name, &p)
 	}
-	tx.Event(entry.Event{Kind: "access-review", Text: fmt.Sprintf("%s certifies what %s may do%s", c.By, words.Some(c.Principals, 10), tx.Because(c.Reason))})
+	tx.Event(entry.Event{Kind: "access-review", Text: fmt.Sprintf("%s certifies what %s may do%s", c.By, textutil.Some(c.Principals, 10), tx.Because(c.Reason))})
 	return nil
 }
 
@@ -167,7 +167,7 @@ func (tx Tx) closeCluster(c CloseCluster) *entry.Error {
 		return entry.Errorf(entry.CodeNotFound, "cluster %q is not open to programs without a principal", c.Cluster)
 	}
 	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
-	tx.Event(entry.Event{Kind: "access-closed", Level: entry.LevelWarn, Cluster: c.Cluster, Text: fmt.Sprintf("the programs of %s need a principal from now on, by %s%s", c.Cluster, words.OrUnknown(c.By), tx.Because(c.Reason))})
+	tx.Event(entry.Event{Kind: "access-closed", Level: entry.LevelWarn, Cluster: c.Cluster, Text: fmt.Sprintf("the programs of %s need a principal from now on, by %s%s", c.Cluster, textutil.OrUnknown(c.By), tx.Because(c.Reason))})
 	return nil
 }
 

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // Authorize reports whether a caller may do something to a target now. Every front end calls it,
@@ -230,7 +230,7 @@ func (t Target) String() string {
 	case t.Member == AnyMember:
 		return "other hosts of cluster " + t.Cluster
 	case t.Member != "":
-		return fmt.Sprintf("member %s of cluster %s", words.Short(t.Member), t.Cluster)
+		return fmt.Sprintf("member %s of cluster %s", textutil.Short(t.Member), t.Cluster)
 	case t.Cluster != "":
 		return "cluster " + t.Cluster
 	case t.Witness != "":

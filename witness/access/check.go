@@ -5,15 +5,15 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // checkPrincipal returns all faults of a principal at once.
 func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 	var faults []string
 	add := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
-	if !words.GoodName(p.Name) || p.Name == AnonymousName || p.Name == BreakGlassName {
+	if !textutil.GoodName(p.Name) || p.Name == AnonymousName || p.Name == BreakGlassName {
 		add("%q cannot be the name of a principal: use letters, digits, '-', '_' and '.', at most 63", p.Name)
 	}
 	if p.Kind != Person && p.Kind != Program {
@@ -56,7 +56,7 @@ func (g Grant) fault() string {
 	own, ofCluster := g.ClusterOf()
 	_, known := roles[g.Role]
 	switch {
-	case ofCluster && !words.GoodName(own):
+	case ofCluster && !textutil.GoodName(own):
 		return fmt.Sprintf("role %q names no cluster", g.Role)
 	case ofCluster && g != Grant{Role: g.Role, Member: g.Member}:
 		return fmt.Sprintf("role %s has its scope in its name", g.Role)
@@ -65,14 +65,14 @@ func (g Grant) fault() string {
 	case g.Role == RoleEtcdReader && (g.Cluster == "" || g.Site+g.Tier != ""):
 		return "the role etcd-reader is for exactly one cluster: give it the scope cluster=NAME and no other"
 	case g.Member != "" && !ofCluster:
-		return fmt.Sprintf("member=%s is for the role cluster:NAME only", words.Short(g.Member))
-	case g.Member != "" && !words.GoodName(g.Member):
-		return fmt.Sprintf("%q cannot be the name of a member", words.Short(g.Member))
+		return fmt.Sprintf("member=%s is for the role cluster:NAME only", textutil.Short(g.Member))
+	case g.Member != "" && !textutil.GoodName(g.Member):
+		return fmt.Sprintf("%q cannot be the name of a member", textutil.Short(g.Member))
 	case g.As != "" && g.Role != RoleFencer:
 		return fmt.Sprintf("as=%s is for the role fencer only", g.As)
 	}
 	for _, scope := range [...]string{g.Cluster, g.Site, g.Tier} {
-		if scope != "" && !words.GoodName(scope) {
+		if scope != "" && !textutil.GoodName(scope) {
 			return fmt.Sprintf("%q cannot be the name of a cluster, site or tier", scope)
 		}
 	}
@@ -83,7 +83,7 @@ func (g Grant) fault() string {
 }
 
 func (s *Directory) checkToken(t *Token) *entry.Error {
-	if !words.GoodName(t.ID) || len(t.Hash) != 64 || strings.Trim(t.Hash, "0123456789abcdef") != "" || len(t.By)+len(t.Text) > maxAccessText || t.Expires < 0 || len(t.Roles) > maxGrants {
+	if !textutil.GoodName(t.ID) || len(t.Hash) != 64 || strings.Trim(t.Hash, "0123456789abcdef") != "" || len(t.By)+len(t.Text) > maxAccessText || t.Expires < 0 || len(t.Roles) > maxGrants {
 		return entry.Errorf(entry.CodeInvalid, "that is no token")
 	}
 	for _, g := range t.Roles {
@@ -104,7 +104,7 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 func (tx Tx) setBreakGlass(c SetBreakGlass) *entry.Error {
 	seen := map[string]bool{}
 	for _, g := range c.Codes {
-		if !words.GoodName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
+		if !textutil.GoodName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
 			return entry.Errorf(entry.CodeInvalid, "that is no list of break-glass codes")
 		}
 		seen[g.ID] = true
@@ -119,7 +119,7 @@ func (tx Tx) setBreakGlass(c SetBreakGlass) *entry.Error {
 	for i := range tx.State.breakGlass {
 		tx.State.breakGlass[i].Accounts = tx.Accounts()
 	}
-	tx.Event(entry.Event{Kind: "break-glass-codes", Level: entry.LevelWarn, Text: fmt.Sprintf("%d break-glass codes take the place of all earlier ones, by %s", len(c.Codes), words.OrUnknown(c.By))})
+	tx.Event(entry.Event{Kind: "break-glass-codes", Level: entry.LevelWarn, Text: fmt.Sprintf("%d break-glass codes take the place of all earlier ones, by %s", len(c.Codes), textutil.OrUnknown(c.By))})
 	return nil
 }
 
@@ -146,6 +146,6 @@ func (tx Tx) useBreakGlass(c UseBreakGlass) *entry.Error {
 	p.Tokens, p.Version = append(slices.Clone(p.Tokens), c.Token), tx.Entry.Index
 	tx.State.storePrincipal(p.Name, &p)
 	tx.Event(entry.Event{Kind: "break-glass", Level: entry.LevelAlert, Text: fmt.Sprintf(
-		"%s breaks the glass at %s from %s and may do everything for a short time: %s; %s left", c.By, c.Witness, words.OrUnknown(c.Address), c.Reason, words.Count(len(tx.State.breakGlass), "code"))})
+		"%s breaks the glass at %s from %s and may do everything for a short time: %s; %s left", c.By, c.Witness, textutil.OrUnknown(c.Address), c.Reason, textutil.Count(len(tx.State.breakGlass), "code"))})
 	return nil
 }

@@ -1,6 +1,6 @@
 package access
 
-import "quorate/witness/entry"
+import "github.com/quorate/quorate/witness/entry"
 
 // The entries that change who may do what. By is the principal that asked, as
 // the front end has checked it.

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Directory is who may ask the witnesses for what.
@@ -70,7 +70,7 @@ func answered[C entry.Command](apply func(Tx, C) *entry.Error) entry.Row[Tx] {
 
 // Save returns what a snapshot keeps.
 func (s *Directory) Save() (_ []*Principal, _ []BreakGlassCode, open []string, _ []ReportMark, _ []SignOut) {
-	return words.Values(s.principals.All()), s.breakGlass, s.openClusters, words.Values(s.reports.All()), words.Values(s.signedOut.All())
+	return textutil.Values(s.principals.All()), s.breakGlass, s.openClusters, textutil.Values(s.reports.All()), textutil.Values(s.signedOut.All())
 }
 
 // Load takes back what Save returned.
@@ -286,9 +286,9 @@ func (s *Directory) RefusedKey(name, key string) Permit {
 		return deny(rule, "its role does not open the keys of cluster %s: `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
 	}
 	if parts := strings.SplitN(key, "/", 4); len(parts) == 4 && parts[0] == "" {
-		return deny(rule, "it asked for the keys /%s/%s/, and no such Patroni cluster is declared: `witnessctl cluster adopt` declares it, and makes its certificate and role", words.Short(parts[1]), words.Short(parts[2]))
+		return deny(rule, "it asked for the keys /%s/%s/, and no such Patroni cluster is declared: `witnessctl cluster adopt` declares it, and makes its certificate and role", textutil.Short(parts[1]), textutil.Short(parts[2]))
 	}
-	return deny(rule, "it asked for the key %s, which only an admin may use", words.Short(key))
+	return deny(rule, "it asked for the key %s, which only an admin may use", textutil.Short(key))
 }
 
 // opens says whether one of the grants is the role of a cluster.

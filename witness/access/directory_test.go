@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 func TestLastAdmin(t *testing.T) {

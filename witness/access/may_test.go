@@ -6,12 +6,12 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // crowded has more clusters beside crm and pay, every other one of the tier of pay.

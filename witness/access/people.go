@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // StillThere refuses an order of somebody whose access was taken away between

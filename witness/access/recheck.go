@@ -1,6 +1,6 @@
 package access
 
-import "quorate/witness/entry"
+import "github.com/quorate/quorate/witness/entry"
 
 // Credential returns what [Directory.Recheck] needs to authorize the caller again later.
 func (who Who) Credential() entry.Credential {

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // ReportMark is the last access report of a witness that was applied.
@@ -47,7 +47,7 @@ func (tx Tx) logins(c *AccessReport) {
 		if l.Token != "" {
 			name += " " + l.Token
 		}
-		names = append(names, name+" from "+words.OrUnknown(l.Address)+")")
+		names = append(names, name+" from "+textutil.OrUnknown(l.Address)+")")
 		if old := tx.State.Principal(l.Principal); old != nil {
 			p := *old
 			p.Used = max(p.Used, c.Hour)
@@ -59,7 +59,7 @@ func (tx Tx) logins(c *AccessReport) {
 		}
 	}
 	if len(names) > 0 {
-		tx.Event(entry.Event{Kind: "login", Text: fmt.Sprintf("at %s, for the first time within an hour: %s", c.Witness, words.Some(names, 10))})
+		tx.Event(entry.Event{Kind: "login", Text: fmt.Sprintf("at %s, for the first time within an hour: %s", c.Witness, textutil.Some(names, 10))})
 	}
 }
 
@@ -69,21 +69,21 @@ const RulePanic = "http.panic"
 func (tx Tx) turnedAway(at string, r *AccessRefusal) {
 	if r.Rule == RulePanic {
 		tx.Event(entry.Event{Kind: "api-panic", Level: entry.LevelAlert, Rule: r.Rule, Text: fmt.Sprintf(
-			"%s failed at %s of %s (%s): its log says where; report this as a fault of Quorate", at, words.Count(r.Count, "request"), words.OrUnknown(r.Who), r.Text)})
+			"%s failed at %s of %s (%s): its log says where; report this as a fault of Quorate", at, textutil.Count(r.Count, "request"), textutil.OrUnknown(r.Who), r.Text)})
 		return
 	}
 	var from []string
 	for _, f := range r.Addresses {
 		from = append(from, fmt.Sprintf("%s (%d)", f.Address, f.Count))
 	}
-	kind, text := "login-failed", fmt.Sprintf("%s refused %s", at, words.Count(r.Count, "login"))
+	kind, text := "login-failed", fmt.Sprintf("%s refused %s", at, textutil.Count(r.Count, "login"))
 	if r.Kind == RefusedAccess {
-		kind, text = "access-refused", fmt.Sprintf("%s refused %s of %s", at, words.Count(r.Count, "request"), words.OrUnknown(r.Who))
+		kind, text = "access-refused", fmt.Sprintf("%s refused %s of %s", at, textutil.Count(r.Count, "request"), textutil.OrUnknown(r.Who))
 	} else if r.Who != "" {
 		text += " as " + r.Who
 	}
 	if len(from) > 0 {
-		text += " from " + words.Some(from, 10)
+		text += " from " + textutil.Some(from, 10)
 	}
 	tx.Event(entry.Event{Kind: kind, Level: entry.LevelWarn, Rule: r.Rule, Text: strings.TrimSuffix(text+": "+r.Text, ": ")})
 }

@@ -6,7 +6,7 @@ import (
 	"encoding/hex"
 	"strings"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // The beginnings of secrets, by which people and secret scanners know them.
@@ -23,7 +23,7 @@ func Secret(prefix, id, random string) string { return prefix + id + "_" + rando
 func ParseSecret(prefix, text string) (id, hash string, ok bool) {
 	rest, ok := strings.CutPrefix(text, prefix)
 	id, random, found := strings.Cut(rest, "_")
-	if !ok || !found || !words.GoodName(id) || random == "" || len(text) > 200 {
+	if !ok || !found || !textutil.GoodName(id) || random == "" || len(text) > 200 {
 		return "", "", false
 	}
 	sum := sha256.Sum256([]byte(text))

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Revise is the leader's word on an alert: it raises, changes or ends one.
@@ -74,9 +74,9 @@ func (tx Tx) revise(c Revise) {
 	if tx.Err = err; err != nil || c.Why == "" {
 		return
 	}
-	level, text := words.Either(a.Severity == Info, entry.LevelInfo, entry.LevelWarn), a.Severity+": "+a.Lead().Sentence()
+	level, text := textutil.Either(a.Severity == Info, entry.LevelInfo, entry.LevelWarn), a.Severity+": "+a.Lead().Sentence()
 	if !a.Open() {
-		level, text = entry.LevelInfo, "after "+words.Span(time.Duration(a.Ended-a.Since)*time.Millisecond)
+		level, text = entry.LevelInfo, "after "+textutil.Span(time.Duration(a.Ended-a.Since)*time.Millisecond)
 	}
 	tx.say(a, c.Why, level, "%s, %s", c.Why, text)
 }
@@ -86,9 +86,9 @@ func (tx Tx) delivered(c Delivered) {
 	if tx.Err = err; err != nil {
 		return
 	}
-	tx.say(a, "delivered", entry.LevelInfo, "notice %d taken by %s, from %s", c.Notice, c.Receiver, words.Short(c.Via))
+	tx.say(a, "delivered", entry.LevelInfo, "notice %d taken by %s, from %s", c.Notice, c.Receiver, textutil.Short(c.Via))
 	if execution, ok := a.drill(); ok && a.Open() {
-		tx.Drills.Paged(execution, c.Receiver, words.Short(c.Via))
+		tx.Drills.Paged(execution, c.Receiver, textutil.Short(c.Via))
 	}
 }
 
@@ -102,8 +102,8 @@ func (tx Tx) acknowledge(c Acknowledge) {
 		a := *old
 		a.Version, a.Ack = tx.Entry.Index, &Ack{Who: c.Who.Clipped(), Wall: tx.State.Wall, Notice: a.Notice}
 		tx.Board.put(&a)
-		tx.say(&a, "acknowledged", entry.LevelInfo, "acknowledged by %s after %s%s", words.OrUnknown(a.Ack.Who.String()),
-			words.Span(time.Duration(a.Ack.Wall-a.Raised)*time.Millisecond), words.Because(a.Ack.Who.Reason))
+		tx.say(&a, "acknowledged", entry.LevelInfo, "acknowledged by %s after %s%s", textutil.OrUnknown(a.Ack.Who.String()),
+			textutil.Span(time.Duration(a.Ack.Wall-a.Raised)*time.Millisecond), textutil.Because(a.Ack.Who.Reason))
 		if execution, ok := a.drill(); ok {
 			for _, d := range a.Deliveries {
 				if d.Told == 0 {
@@ -167,10 +167,10 @@ func (b *Board) Delivered(c Delivered, wall int64) (*Alert, *entry.Error) {
 	a := *cmp.Or(b.Alert(c.Alert), &Alert{})
 	d := a.Delivery(c.Receiver)
 	if c.Notice <= d.Told || c.Notice > a.Notice || d.Owed == 0 {
-		return nil, entry.Errorf(entry.CodeConflict, "notice %d of alert %d is not owed to %s", c.Notice, c.Alert, words.Short(c.Receiver))
+		return nil, entry.Errorf(entry.CodeConflict, "notice %d of alert %d is not owed to %s", c.Notice, c.Alert, textutil.Short(c.Receiver))
 	}
 	d.From = cmp.Or(d.From, c.Notice)
-	d.Told, d.First, d.Last, d.Via = c.Notice, cmp.Or(d.First, wall), wall, words.Short(c.Via)
+	d.Told, d.First, d.Last, d.Via = c.Notice, cmp.Or(d.First, wall), wall, textutil.Short(c.Via)
 	a.setDelivery(d)
 	b.put(&a)
 	return &a, nil

@@ -7,9 +7,9 @@ import (
 	"strconv"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Alert is all that is wrong for one cause, from when it has proven itself until it has been well for a while. It is never
@@ -148,7 +148,7 @@ func (b *Board) All() iter.Seq2[uint64, *Alert] { return b.alerts.All() }
 func (b *Board) Open() iter.Seq2[string, *Alert] { return b.open.All() }
 
 // Save returns the stored form.
-func (b *Board) Save() []*Alert { return words.Values(b.alerts.All()) }
+func (b *Board) Save() []*Alert { return textutil.Values(b.alerts.All()) }
 
 // Load takes what Save has returned.
 func (b *Board) Load(stored []*Alert) error {
@@ -179,11 +179,11 @@ func (b *Board) put(a *Alert) {
 // have the most, so that an unstable cluster cannot push out the history of the others.
 func (b *Board) forget() {
 	for b.alerts.Len() > maxKept {
-		resolved := slices.DeleteFunc(words.Values(b.alerts.All()), (*Alert).Open)
+		resolved := slices.DeleteFunc(textutil.Values(b.alerts.All()), (*Alert).Open)
 		if len(resolved) == 0 {
 			return
 		}
-		a := words.OfLargestOwners(resolved, func(a *Alert) string { return strings.Join(a.Clusters, " ") })[0]
+		a := textutil.OfLargestOwners(resolved, func(a *Alert) string { return strings.Join(a.Clusters, " ") })[0]
 		b.alerts = b.alerts.Delete(a.ID)
 		if last, _ := b.last.Get(a.Root); last == a {
 			b.last = b.last.Delete(a.Root)

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // The severities, as the rules of a Prometheus mixin name them.
@@ -50,10 +50,10 @@ func (k *Kind) Runbook() string {
 	case k.Severity == Info:
 		told = "told only to those who ask for it"
 	case k.For > 0:
-		told = "told after " + words.Span(k.For)
+		told = "told after " + textutil.Span(k.For)
 	}
 	return fmt.Sprintf("## %s\n%s (%s, %s%s)\n\n- What it means: %s\n- If nobody acts: %s.\n- It ends %s.\n- What to do: %s\n",
-		k.ID, k.Title, k.Severity, told, words.Either(k.Louder, ", louder while it lasts", ""), k.Means, k.Next, k.Ends, k.Do)
+		k.ID, k.Title, k.Severity, told, textutil.Either(k.Louder, ", louder while it lasts", ""), k.Means, k.Next, k.Ends, k.Do)
 }
 
 // The weights of a kind.

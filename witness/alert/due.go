@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // watch is what a leader remembers of an open alert.
@@ -94,7 +94,7 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 	}
 	switch {
 	case r.Rank > a.Rank:
-		r.Why = words.Either(louder[r.Worst[0].Subject], Louder, Worse)
+		r.Why = textutil.Either(louder[r.Worst[0].Subject], Louder, Worse)
 	case a.Flapping && t.staysDown(v, a, g), v.Now-a.Begun >= stormWindow && (g.storm || !a.Flapping && spreads(a.Worst, r.Worst)):
 		r.Why = Worse
 	case !a.Flapping && (w.returns >= flaps || g.blinks):
@@ -170,7 +170,7 @@ func (g *group) verdict(before Verdict) Verdict {
 		g.proven[i] = &cause
 	}
 	slices.SortStableFunc(g.proven, func(a, b *Condition) int {
-		return cmp.Or(b.Rank()-a.Rank(), words.Either(a.Subject == out.Root, 0, 1)-words.Either(b.Subject == out.Root, 0, 1), cmp.Compare(a.Subject, b.Subject))
+		return cmp.Or(b.Rank()-a.Rank(), textutil.Either(a.Subject == out.Root, 0, 1)-textutil.Either(b.Subject == out.Root, 0, 1), cmp.Compare(a.Subject, b.Subject))
 	})
 	var clusters, tiers []string
 	out.Worst = nil

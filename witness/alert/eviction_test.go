@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestUnstableClusterDoesNotEvictTheAlertsOfOthers(t *testing.T) {

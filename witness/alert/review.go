@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Review is what came of the alerts that were raised in one month and sent to somebody. Drills and news do not count.
@@ -69,12 +69,12 @@ func (b *Board) Monthly(now time.Time) []Condition {
 	var count int
 	var names []string
 	for _, u := range r.Unheeded {
-		count, names = count+u.Count, append(names, words.Count(u.Count, "time")+" "+u.Root)
+		count, names = count+u.Count, append(names, textutil.Count(u.Count, "time")+" "+u.Root)
 	}
 	if count == 0 {
 		return nil
 	}
-	c := New(AlertsUnheeded, r.Month, "nobody has acknowledged %d of the %s of %s: %s", count, words.Count(r.Alerts, "alert"), r.Month, words.Some(names, 10))
+	c := New(AlertsUnheeded, r.Month, "nobody has acknowledged %d of the %s of %s: %s", count, textutil.Count(r.Alerts, "alert"), r.Month, textutil.Some(names, 10))
 	c.Do = []health.Remedy{{Text: "mend what comes again and again, and lower the severity of what needs nobody; this has the list:", Run: "witnessctl alert review " + r.Month}}
 	return []Condition{c}
 }

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Check declares a synthetic check, which every witness makes.

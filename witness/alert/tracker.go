@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // View is what alerts are concluded from.
@@ -65,7 +65,7 @@ func (t *Tracker) Look(v View, conditions []Condition) {
 			s.free, s.comings = v.Now, nil
 		}
 		if KindOf(c.Kind).Weight == Outage {
-			s.downSince, s.downLast, s.down = words.Either(s.down, s.downSince, v.Now), v.Now, true
+			s.downSince, s.downLast, s.down = textutil.Either(s.down, s.downSince, v.Now), v.Now, true
 		}
 		s.last, c.Since = v.Now, s.wall
 	}
@@ -151,7 +151,7 @@ func (t *Tracker) groups(v View) map[string]*group {
 	tellable := func(c *Condition) bool { return c.Held == "" && level(c.Severity) >= floor }
 	isProven := func(c *Condition) bool {
 		s, kind := t.seen[c.Subject], KindOf(c.Kind)
-		since := words.Either(kind.Weight == Outage, max(s.free, s.downSince), s.free) // what was wrong before proves no outage
+		since := textutil.Either(kind.Weight == Outage, max(s.free, s.downSince), s.free) // what was wrong before proves no outage
 		return tellable(c) && (v.Now-since >= kind.For || s.blinks(v))
 	}
 	for i := range t.present {
@@ -202,7 +202,7 @@ func (v View) mergeStorms(groups map[string]*group, owners map[string]*Alert) {
 	lately := map[string]int{}
 	for root, a := range v.Board.Open() {
 		if many := "many/" + a.Stages[0].Kind; v.Now-a.Begun < stormWindow {
-			lately[many] += words.Either(root == many, storm, 1)
+			lately[many] += textutil.Either(root == many, storm, 1)
 		}
 	}
 	for many, roots := range fresh {

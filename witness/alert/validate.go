@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/recovery/calendar"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
 const (

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Trail is how far the events have come outside the state: into the archives, under a signature, to the collectors.
@@ -34,7 +34,7 @@ var Commands = []entry.Row[Tx]{
 
 func (tx Tx) auditNote(c AuditNote) {
 	level, ok := auditNotes[c.Kind]
-	if !ok || c.Text == "" || len(c.Text) > words.MaxNote || len(c.Node) > words.MaxNamed {
+	if !ok || c.Text == "" || len(c.Text) > textutil.MaxNote || len(c.Node) > textutil.MaxNamed {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no note on an archive")
 		return
 	}

@@ -8,8 +8,8 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 type (
@@ -110,7 +110,7 @@ func (c *Checkpoint) SignedBy(public ed25519.PublicKey) bool {
 }
 
 // Signers returns the witnesses that have published a key to sign with.
-func (s *Trail) Signers() []*Signer { return words.Values(s.signers.All()) }
+func (s *Trail) Signers() []*Signer { return textutil.Values(s.signers.All()) }
 
 // Signer returns what is known of the signatures of a witness, or nil.
 func (s *Trail) Signer(node string) *Signer { g, _ := s.signers.Get(node); return g }
@@ -152,18 +152,18 @@ func (tx Tx) signKey(c SignKey) {
 	used := next.InUse()
 	if c.Retire {
 		if used == nil {
-			tx.Err = entry.Errorf(entry.CodeNotFound, "witness %s has no key in use", words.Short(c.Node))
+			tx.Err = entry.Errorf(entry.CodeNotFound, "witness %s has no key in use", textutil.Short(c.Node))
 			return
 		}
 		used.Until = tx.Entry.Index
 		tx.State.signers = tx.State.signers.Set(c.Node, &next)
-		tx.Event(entry.Event{Kind: "sign-key", Level: entry.LevelWarn, Text: fmt.Sprintf("witness %s signs no more with key %s: %s", c.Node, used.ID, words.Short(c.Reason))})
+		tx.Event(entry.Event{Kind: "sign-key", Level: entry.LevelWarn, Text: fmt.Sprintf("witness %s signs no more with key %s: %s", c.Node, used.ID, textutil.Short(c.Reason))})
 		tx.Forget()
 		return
 	}
 	public, err := ParsePublic(c.Public)
 	switch {
-	case err != nil || c.Node == "" || len(c.Node) > words.MaxNamed || old == nil && tx.State.signers.Len() >= maxSigners:
+	case err != nil || c.Node == "" || len(c.Node) > textutil.MaxNamed || old == nil && tx.State.signers.Len() >= maxSigners:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no key for a witness to sign with")
 		return
 	case used != nil && used.Public == c.Public:

@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Collector is a system outside that is sent every event: syslog over TLS, RFC
@@ -79,7 +79,7 @@ func (s *Trail) Forward(collector string) *Forward {
 }
 
 // Forwards returns that of all collectors, by name.
-func (s *Trail) Forwards() []*Forward { return words.Values(s.forwards.All()) }
+func (s *Trail) Forwards() []*Forward { return textutil.Values(s.forwards.All()) }
 
 // LateCollectors says of each that does not take the events how far it is, and why.
 func (s *Trail) LateCollectors() (out []string) {
@@ -110,7 +110,7 @@ func (tx Tx) forwarded(c Forwarded) {
 	old := tx.State.Forward(c.Collector)
 	switch {
 	case old == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "collector %q is not declared", words.Short(c.Collector))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "collector %q is not declared", textutil.Short(c.Collector))
 		return
 	case c.Seq < old.Seq || c.Seq > tx.State.LastEvent():
 		tx.Err = entry.Errorf(entry.CodeConflict, "collector %s has taken the events up to %d", c.Collector, old.Seq)
@@ -119,7 +119,7 @@ func (tx Tx) forwarded(c Forwarded) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "there is no stage %d", c.Stage)
 		return
 	}
-	c.Text = words.Short(c.Text)
+	c.Text = textutil.Short(c.Text)
 	tx.State.forwards = tx.State.forwards.Set(c.Collector, &c)
 	if c.Stage == old.Stage {
 		return

@@ -19,9 +19,9 @@ import (
 
 	"filippo.io/age"
 
-	"quorate/witness"
-	"quorate/witness/audit"
-	"quorate/witness/epoch"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/epoch"
 )
 
 const (

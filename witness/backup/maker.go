@@ -6,7 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"quorate/witness"
+	"github.com/quorate/quorate/witness"
 )
 
 // Maker makes backups of what one witness knows.

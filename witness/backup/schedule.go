@@ -13,9 +13,9 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/atomicfile"
-	"quorate/witness"
-	"quorate/witness/agenda"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
 )
 
 const (
@@ -69,7 +69,7 @@ func (s *Schedule) Status() Status {
 func (s *Schedule) Run(ctx context.Context) error {
 	for started := time.Now(); ; {
 		s.look(time.Now(), started)
-		if !agenda.Sleep(ctx, lookEvery) {
+		if !timerqueue.Sleep(ctx, lookEvery) {
 			return nil
 		}
 	}

@@ -10,11 +10,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 func TestSchedule(t *testing.T) {

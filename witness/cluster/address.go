@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"maps"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // The name of a member is only a claim: it comes from a file that can be copied or mistyped. The

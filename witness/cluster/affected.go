@@ -3,7 +3,7 @@ package cluster
 import (
 	"iter"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Affected returns every cluster that is affected by an action on a host or, if host is empty, by a

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"strings"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // SamePerson reports whether the approver may be the author of the request. The names that the two

@@ -3,9 +3,9 @@ package cluster
 import (
 	"fmt"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // RequesterHost returns the host on whose behalf a program asks. It may be
@@ -107,7 +107,7 @@ func (s *Registry) late(a *Action) string {
 		return absence + " after it was ordered, so nobody waits for it any more; ask again if it is still wanted"
 	}
 	if gap := s.Leaderless - a.Leaderless; a.Limit > 0 && gap > 0 && s.Now-a.Planned+gap > a.Limit {
-		return fmt.Sprintf("its time of %s was over before it could be begun; ask again if it is still wanted", words.Span(a.Limit))
+		return fmt.Sprintf("its time of %s was over before it could be begun; ask again if it is still wanted", textutil.Span(a.Limit))
 	}
 	return ""
 }

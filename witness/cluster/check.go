@@ -1,7 +1,7 @@
 package cluster
 
 import (
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Check refuses a plan that is stale or unsafe in state s. It runs inside

@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Cluster is what the witnesses know of one managed cluster. It is immutable.

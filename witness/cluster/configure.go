@@ -5,10 +5,10 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Declare makes the look-up tables for the clusters of a configuration.
@@ -90,16 +90,16 @@ func (tx Tx) mayGuard(specs []ClusterSpec) *entry.Error {
 		if !tx.State.guarded(spec) || leader == nil || len(leader.Value) == 0 {
 			continue
 		}
-		host := hostOf(spec, words.Text(leader.Value))
+		host := hostOf(spec, textutil.Text(leader.Value))
 		if host == "" {
-			return entry.Refusedf("config.unknown-holder", "cluster %s is led by %s, which is not one of its declared members: nobody could power it off", spec.Name, words.Text(leader.Value))
+			return entry.Refusedf("config.unknown-holder", "cluster %s is led by %s, which is not one of its declared members: nobody could power it off", spec.Name, textutil.Text(leader.Value))
 		}
 		c := tx.State.Cluster(spec.Name)
 		if lease, ok := tx.State.KV.Lease(leader.Lease); !ok || lease.Dead && (c == nil || c.PendingFence == nil) {
 			return entry.Refusedf("config.no-lease", "the leader key of cluster %s has no living lease, so it would never expire: let Patroni write it, or delete it, before fencing is required", spec.Name)
 		}
 		if tx.State.Host(host).Fenced && !tx.youngerThanProof(host, leader.Lease) {
-			return entry.Refusedf("config.fenced-holder", "the leader key of cluster %s names %s on %s, which was proven off: let that lease end before fencing is required", spec.Name, words.Text(leader.Value), host)
+			return entry.Refusedf("config.fenced-holder", "the leader key of cluster %s names %s on %s, which was proven off: let that lease end before fencing is required", spec.Name, textutil.Text(leader.Value), host)
 		}
 		if other, shared := leads[leader.Lease]; shared {
 			return entry.Refusedf("config.shared-lease", "the leader keys of clusters %s and %s hang on the same lease: the end of one would end the other", other, spec.Name)
@@ -186,7 +186,7 @@ func (tx Tx) endCluster(old *Cluster) {
 		}
 		r.Runs, r.Index, r.Wall, r.By = c.Runs, tx.Entry.Index, tx.State.Wall, tx.By()+tx.Because("")
 		tx.Event(entry.Event{Kind: "cluster-removed", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch, Text: fmt.Sprintf(
-			"cluster %s is declared no more, by %s: %s; its history and its epochs are kept", c.Name, words.OrUnknown(r.By), old.briefly())})
+			"cluster %s is declared no more, by %s: %s; its history and its epochs are kept", c.Name, textutil.OrUnknown(r.By), old.briefly())})
 	}
 	tx.State.retired = tx.State.retired.Set(old.Name, r)
 	tx.State.clusters = tx.State.clusters.Delete(old.Name)

@@ -6,9 +6,9 @@ import (
 	"sort"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // View is what a cluster is judged from: the agreed state, and what whoever looks knows of the witnesses.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // The failure scenarios for which every cluster is assessed.

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Health says how protected a cluster is now, from all that is known.
@@ -24,7 +24,7 @@ func (v View) Health(cluster string) health.Health {
 		h = c.kind.Health(v, c)
 	}
 	if v.Lost > 0 {
-		return health.Of(cluster, health.CauseCutOff, "ask another witness", "%s knows nothing newer than %s; then it was %s: %s", v.Self(), words.Span(v.Lost), h.Word, h.Why)
+		return health.Of(cluster, health.CauseCutOff, "ask another witness", "%s knows nothing newer than %s; then it was %s: %s", v.Self(), textutil.Span(v.Lost), h.Word, h.Why)
 	}
 	if h.Outlook == (health.Outlook{}) {
 		h.Outlook = v.defaultOutlook(c, &h)
@@ -72,7 +72,7 @@ func (v View) NextPowerOff(c *Cluster) health.Health {
 	case !rightHost:
 		return health.Of(c.Name, health.CauseWrongHost, "correct the hosts of the members", "%s", wrongHost.Text)
 	case !device:
-		return health.Of(c.Name, health.CauseNoDevice, "declare a fence device for "+words.OrName(name, c.Holder), "%s", noDevice.Text)
+		return health.Of(c.Name, health.CauseNoDevice, "declare a fence device for "+textutil.OrName(name, c.Holder), "%s", noDevice.Text)
 	case len(s.PathWitnesses(name)) == 0:
 		return health.Of(c.Name, health.CauseUnchecked, "witnessctl fence test "+name, "no witness has looked at the fence devices of %s yet", name)
 	case len(v.Hosts().AbleToFence(name)) == 0 && len(s.Misled(name)) > 0:

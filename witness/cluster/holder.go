@@ -3,9 +3,9 @@ package cluster
 import (
 	"fmt"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // leaseExpire ends leases whose time the leader has watched. One that was granted anew under the same id is another one,

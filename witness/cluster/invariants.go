@@ -3,8 +3,8 @@ package cluster
 import (
 	"fmt"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // assertStep panics when one entry would break a safety rule of DESIGN.md,

@@ -3,10 +3,10 @@ package cluster
 import (
 	"fmt"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Txn changes the key space through the etcd API.
@@ -104,7 +104,7 @@ func (tx Tx) keyChanged(name, rest string, ev *kv.Event, how Release) {
 		tx.leaderGone(name, Release{Grade: host.GradeUnguarded, Reason: "the leader key was emptied"})
 	default:
 		before := tx.State.Cluster(name)
-		tx.leaderPut(name, words.Text(ev.KV.Value), ev.KV.Lease)
+		tx.leaderPut(name, textutil.Text(ev.KV.Value), ev.KV.Lease)
 		kind, ok := before.kind.(SuccessionKind)
 		adopting := before.Version == tx.Entry.Index && before.Holder == ""
 		if ok && !adopting && before.HolderLease != ev.KV.Lease {
@@ -167,7 +167,7 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 		}
 		return nil
 	}
-	value := words.Text(ev.KV.Value)
+	value := textutil.Text(ev.KV.Value)
 	// The end of the lease is what starts a failover, so the key needs one, and one of its own.
 	lease, ok := ch.next.Lease(ev.KV.Lease)
 	if !ok || lease.Dead {
@@ -250,7 +250,7 @@ func (tx Tx) PayAnswers(name string, holder bool) *entry.Error {
 	if tx.State.Level < entry.RoomLevel || !tx.State.Config.HasNames() {
 		return nil
 	}
-	if budget, ok := tx.Pay(words.Either(holder, entry.HolderMoves, entry.OtherMoves), "cluster "+name); !ok {
+	if budget, ok := tx.Pay(textutil.Either(holder, entry.HolderMoves, entry.OtherMoves), "cluster "+name); !ok {
 		return &entry.Error{Code: entry.CodeGuarded, Rule: "budget.answers", Msg: fmt.Sprintf("too many %s: each makes DNS compute its answers anew, and one a second is taken; find out what writes them", budget)}
 	}
 	return nil

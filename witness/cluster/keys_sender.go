@@ -4,9 +4,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // RuleCredential refuses a change in the name of a member that the client's credential excludes.
@@ -18,11 +18,11 @@ func actingMember(c *Cluster, rest string, ev *kv.Event) string {
 	member, isMemberKey := strings.CutPrefix(rest, "members/")
 	switch {
 	case rest == "leader" && ev.Type == kv.Put:
-		return words.Text(ev.KV.Value)
+		return textutil.Text(ev.KV.Value)
 	case rest == "leader":
 		return c.Holder
 	case isMemberKey:
-		return words.Text([]byte(member))
+		return textutil.Text([]byte(member))
 	}
 	return ""
 }
@@ -36,7 +36,7 @@ func (s *Registry) checkSender(c *Cluster, txn *Txn, rest string, ev *kv.Event) 
 	if allowed, isLimited := txn.Members[c.Name]; isLimited && !slices.Contains(allowed, member) {
 		return entry.Refusedf(RuleCredential, "this client cannot act as member %s of %s. Its credential is for %s. "+
 			"Correct `name` in its Patroni configuration, or give it the credential of that member",
-			words.Short(member), c.Name, strings.Join(allowed, ", "))
+			textutil.Short(member), c.Name, strings.Join(allowed, ", "))
 	}
 	if rest != "leader" && ev.Type != kv.Put {
 		return nil // An operator may delete the key of a member from anywhere.

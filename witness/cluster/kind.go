@@ -3,10 +3,10 @@ package cluster
 import (
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Kind is all in which one kind of cluster differs from the next. What they share, they cannot change: an epoch rises by one

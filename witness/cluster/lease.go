@@ -4,8 +4,8 @@ import (
 	"encoding/binary"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // LeaseGrant creates a lease. TTL is in seconds.

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // leases returns a log in term 3 with the leases 1 and 2.

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Leased is the part of a [Keyed] kind that follows from the lease alone: a kind embeds it, and says the rest. The holder is the
@@ -35,7 +35,7 @@ func (Leased) Adopt(tx Tx, c *Cluster) {
 		panic(fmt.Sprintf("witness: range %s: %v", prefix, err))
 	}
 	if leader := tx.State.KV.Get(prefix + "leader"); leader != nil {
-		tx.SeenOn(hostOf(spec, words.Text(leader.Value)), leader.Lease)
+		tx.SeenOn(hostOf(spec, textutil.Text(leader.Value)), leader.Lease)
 	}
 	for _, kvp := range res.KVs {
 		tx.keyChanged(spec.Name, string(kvp.Key[len(prefix):]), &kv.Event{Type: kv.Put, KV: kvp}, Release{})
@@ -88,7 +88,7 @@ func (Leased) MayOff(q *RequestJudge, c *Cluster, member string) bool {
 	host, live := q.Request.Host, c.Holder == member && c.PendingFence == nil
 	return q.Gate(!live, health.Finding{
 		Rule: "fence.holder", Verdict: health.YesOrNo(!live),
-		Text: words.Either(live, fmt.Sprintf("%s runs %s, which holds %s with a live lease: powering it off would end a healthy service", host, member, c.Name),
+		Text: textutil.Either(live, fmt.Sprintf("%s runs %s, which holds %s with a live lease: powering it off would end a healthy service", host, member, c.Name),
 			fmt.Sprintf("%s runs %s, which does not hold %s with a live lease", host, member, c.Name)),
 	}) && q.Gate(RuleBlast(q.State, c, host, true))
 }
@@ -199,7 +199,7 @@ func (Leased) Faults(s *Registry, old, c *Cluster) (out []string) {
 	switch {
 	case leader == nil && c.Holder != "":
 		out = append(out, fmt.Sprintf("%s has holder %s, but no leader key", c.Name, c.Holder))
-	case leader != nil && words.Text(leader.Value) != c.Holder:
+	case leader != nil && textutil.Text(leader.Value) != c.Holder:
 		out = append(out, fmt.Sprintf("%s has holder %s, but its leader key says %s", c.Name, c.Holder, leader.Value))
 	case leader != nil && c.Holder != "" && leader.Lease != c.HolderLease:
 		out = append(out, fmt.Sprintf("%s has lease %d, but its leader key has %d", c.Name, c.HolderLease, leader.Lease))
@@ -217,7 +217,7 @@ func (Leased) Faults(s *Registry, old, c *Cluster) (out []string) {
 
 // Leads returns the holder while its lease is alive.
 func (Leased) Leads(_ *Registry, c *Cluster) string {
-	return words.Either(c.PendingFence == nil, c.Holder, "")
+	return textutil.Either(c.PendingFence == nil, c.Holder, "")
 }
 
 // Standby is never so.

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // How often one host may be powered off within a window, unless the policy of
@@ -45,7 +45,7 @@ func RuleRate(s *Registry, now entry.Time, host string, asked bool) (bool, healt
 	ok := n < limit
 	return ok, health.Finding{
 		Rule: "fence.rate", Verdict: health.YesOrNo(ok), Inputs: fmt.Sprintf("offs=%d limit=%d window=%s", n, limit, window),
-		Text: fmt.Sprintf("%s was powered off %s in %s; %d %s allowed", host, words.Count(n, "time"), window, limit, words.Is(limit)),
+		Text: fmt.Sprintf("%s was powered off %s in %s; %d %s allowed", host, textutil.Count(n, "time"), window, limit, textutil.Is(limit)),
 	}
 }
 
@@ -136,6 +136,6 @@ func RuleBlast(s *Registry, c *Cluster, host string, pending bool) (bool, health
 	return ok, health.Finding{
 		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok),
 		Inputs: fmt.Sprintf("off_now=%d members=%d", fenced, n),
-		Text:   fmt.Sprintf("%d of %d hosts of %s %s %s; more than half must never be", fenced, n, c.Name, words.Is(fenced), already),
+		Text:   fmt.Sprintf("%d of %d hosts of %s %s %s; more than half must never be", fenced, n, c.Name, textutil.Is(fenced), already),
 	}
 }

@@ -8,16 +8,16 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/lab/scenario"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // neighbours are pg, led by pg1, and b. The lease of pg2 is that of the program patroni.

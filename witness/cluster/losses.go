@@ -3,8 +3,8 @@ package cluster
 import (
 	"fmt"
 
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Losses adds what clusters that are in use would lose by the next configuration, which has these clusters.
@@ -91,7 +91,7 @@ func (l clusterLosses) renamed(specs []ClusterSpec) {
 
 func (l clusterLosses) names(spec *ClusterSpec) {
 	if spec.Zone != "" {
-		l.Add(host.LossNames, "the names below %s.%s end: clients that ask for them find nothing", spec.Name, words.FQDN(spec.Zone))
+		l.Add(host.LossNames, "the names below %s.%s end: clients that ask for them find nothing", spec.Name, textutil.FQDN(spec.Zone))
 	}
 }
 
@@ -108,13 +108,13 @@ func (l clusterLosses) changed(c *Cluster, spec *ClusterSpec) {
 		}
 		before, after := levels(l.s.HostSpec(old.Host)), levels(l.next.Host(m.Host))
 		if l.s.Kinds.Of(spec).Fences(spec) && after < before {
-			l.Add(host.LossProtection, "%s can be powered off in %s now, and in %d then", m.Host, words.Count(before, "way"), after)
+			l.Add(host.LossProtection, "%s can be powered off in %s now, and in %d then", m.Host, textutil.Count(before, "way"), after)
 		}
 	}
 	if l.s.Kinds.Of(c.Spec).Fences(c.Spec) && !l.s.Kinds.Of(spec).Fences(spec) {
 		l.Add(host.LossProtection, "none of its hosts is powered off any more when it loses")
 	}
-	if c.Spec.Zone != "" && (spec.Zone == "" || words.FQDN(spec.Zone) != words.FQDN(c.Spec.Zone)) {
+	if c.Spec.Zone != "" && (spec.Zone == "" || textutil.FQDN(spec.Zone) != textutil.FQDN(c.Spec.Zone)) {
 		l.names(c.Spec)
 	}
 }

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // The phases of a run that say when clients could write; docs/durations.md defines

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // This file assesses the failure scenarios without playing them, so that the health of 10,000

@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // plan takes a decision into the state, unless Check refuses it.
@@ -305,8 +305,8 @@ func (tx Tx) pruneActions() {
 		return
 	}
 	var oldest *Action // not the first: ids are ordered as text, and get longer with a restore
-	over := slices.DeleteFunc(words.Values(tx.State.actions.All()), func(act *Action) bool { return act.Outcome == Pending })
-	most := words.Crowding(over, func(act *Action) string { return act.Host })
+	over := slices.DeleteFunc(textutil.Values(tx.State.actions.All()), func(act *Action) bool { return act.Outcome == Pending })
+	most := textutil.Crowding(over, func(act *Action) string { return act.Host })
 	for _, act := range over {
 		if (act.Host == most || tx.State.Level < entry.RoomLevel) && (oldest == nil || act.Index < oldest.Index) {
 			oldest = act

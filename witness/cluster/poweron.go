@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // This file restores redundancy after a failover: a host that the witnesses fenced on their own
@@ -304,7 +304,7 @@ func (tx Tx) recordPowerOn(act *Action) {
 			*state = host.AutoPowerOn{Last: max(tx.State.Now, 1), KeepOff: state.KeepOff}
 			return
 		}
-		state.LastError = words.Clip(act.Reason)
+		state.LastError = textutil.Clip(act.Reason)
 		state.NotBefore = tx.State.Now + min(firstPowerOnBackoff<<min(state.Attempts, maxPowerOnAttempts), maxPowerOnBackoff)
 		state.Attempts++
 		if state.Attempts >= maxPowerOnAttempts {

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // PrepareCluster is the word of a person that a cluster will change hands: the names of its
@@ -51,7 +51,7 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 	if tx.Err != nil {
 		return
 	}
-	by, why := words.Short(c.By), words.Short(c.Reason)
+	by, why := textutil.Short(c.By), textutil.Short(c.Reason)
 	if c.State == entry.OverrideClear {
 		tx.setPrepared(old, nil, entry.LevelWarn, fmt.Sprintf("no change is prepared any more, says %s: %s", by, why))
 		return

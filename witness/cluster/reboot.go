@@ -3,10 +3,10 @@ package cluster
 import (
 	"fmt"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // A reboot is a sequence in the log: off, proven, on. Each step is an action of
@@ -28,7 +28,7 @@ func (q *RequestJudge) reboot() {
 	held := q.State.Host(name).Fenced
 	if !q.mayAsk() || q.joinReboot() || !q.Gate(!held, health.Finding{
 		Rule: "reboot.held-off", Verdict: health.YesOrNo(!held),
-		Text: words.Either(held, name+" is held off: a reboot would power on what somebody wants off; ask for `fence on`", name+" is not held off"),
+		Text: textutil.Either(held, name+" is held off: a reboot would power on what somebody wants off; ask for `fence on`", name+" is not held off"),
 	}) || !q.mayOff(name) {
 		return
 	}

@@ -3,10 +3,10 @@ package cluster
 import (
 	"iter"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Registry is what the witnesses know of all clusters, with the keys that these keep here and the orders about them.

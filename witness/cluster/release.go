@@ -3,8 +3,8 @@ package cluster
 import (
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // A Patroni primary releases its leader key with a compare-and-delete. If that request times out,

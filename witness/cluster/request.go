@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Request is what a person or a program asked for.
@@ -138,7 +138,7 @@ func (tx Tx) request(c RequestCmd) {
 	})
 	switch {
 	case underWay > entry.MaxForsaken: // it hung in a connection or in a stopped process, and its author was answered long ago
-		tx.endRequest(r.ID, StatusRefused, "request.late", fmt.Sprintf("it took %s to reach the leader, so nobody waits for it any more; ask again if it is still wanted", words.Span(underWay)))
+		tx.endRequest(r.ID, StatusRefused, "request.late", fmt.Sprintf("it took %s to reach the leader, so nobody waits for it any more; ask again if it is still wanted", textutil.Span(underWay)))
 	case r.Kind == RequestConfirmOff && tx.State.wantsApproval(&r):
 		if !tx.refuseContradicted(&r) { // Nobody is asked to approve what is known to be wrong.
 			tx.awaitApproval(r.ID)

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // An order has one moment from which on there is no way back: the entry [Begin], which its executor commits before the first
@@ -158,8 +158,8 @@ func (tx Tx) cancel(c Cancel) {
 	r := tx.State.Request(c.Request)
 	tx.ID = c.Request
 	switch gone := tx.State.People.StillThere(c.Principal); {
-	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || max(len(c.By), len(c.Reason)) > words.MaxNote:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "say who takes it back (--by) and why (--reason), in at most %d characters each", words.MaxNote)
+	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || max(len(c.By), len(c.Reason)) > textutil.MaxNote:
+		tx.Err = entry.Errorf(entry.CodeInvalid, "say who takes it back (--by) and why (--reason), in at most %d characters each", textutil.MaxNote)
 	case gone != nil:
 		tx.Err = gone
 	case r == nil:

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // A request with a key of its principal's own is kept for KeyTime, whatever others send. Each principal has room for KeyRoom.
@@ -50,7 +50,7 @@ func (s *Registry) kept(r *Request) bool {
 // roomForKey makes room for one more key of a principal, or says that there is none. Only an order that did nothing is
 // forgotten early: to repeat it cannot do anything twice, and a program that was refused in a loop is not shut out for a day.
 func (tx Tx) roomForKey(principal string) *entry.Error {
-	own := slices.DeleteFunc(words.Values(tx.State.requests.All()), func(r *Request) bool { return r.Principal != principal || !tx.State.kept(r) })
+	own := slices.DeleteFunc(textutil.Values(tx.State.requests.All()), func(r *Request) bool { return r.Principal != principal || !tx.State.kept(r) })
 	if len(own) < KeyRoom {
 		return nil
 	}
@@ -102,7 +102,7 @@ func (tx Tx) pruneRequests() {
 			over = append(over, r)
 		}
 	}
-	most := words.Crowding(over, func(r *Request) string { return r.Principal })
+	most := textutil.Crowding(over, func(r *Request) string { return r.Principal })
 	if i := slices.IndexFunc(over, func(r *Request) bool { return r.Principal == most }); i >= 0 && len(over) > keepRequests {
 		tx.State.requests = tx.State.requests.Delete(over[i].ID)
 	}

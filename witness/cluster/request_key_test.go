@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/lab/scenario"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 func TestOwnKeys(t *testing.T) {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 const (
@@ -55,7 +55,7 @@ func UnknownOverrides(overrides, known []string, subject string) (errs []string)
 	}
 	for _, rule := range overrides {
 		if !slices.Contains(known, rule) {
-			errs = append(errs, fmt.Sprintf("override: %s cannot override %q; %s", subject, words.Clip(rule), choices))
+			errs = append(errs, fmt.Sprintf("override: %s cannot override %q; %s", subject, textutil.Clip(rule), choices))
 		}
 	}
 	return errs

@@ -4,13 +4,13 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/lab/scenario"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 func TestKeyOfAnOrderIsItsClusters(t *testing.T) {

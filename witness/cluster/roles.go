@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // roles returns who says which member is named for what. Without keys a cluster has a holder and no replicas.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // The keys of a declared cluster have room of their own, outside the quota that all other keys share: whatever a neighbour

@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Run is the story of one failover or switchover.

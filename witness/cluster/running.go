@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // A fence device can belong to another machine, and an operator can confirm the wrong host. The

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // fencedDemo is the Patroni cluster "demo" after the lease of its primary pg1 on h1 has expired.

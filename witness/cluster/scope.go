@@ -3,7 +3,7 @@ package cluster
 import (
 	"slices"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // What the room of access asks, to know whether something lies within the scope of a role.
@@ -24,7 +24,7 @@ func (s *Registry) PrefixOf(name string) (prefix string, declared bool) {
 		return s.Kinds.Prefix(c), true
 	}
 	own := (&ClusterSpec{Name: name}).Prefix()
-	return words.Either(s.declaredBelow(own), "", own), false
+	return textutil.Either(s.declaredBelow(own), "", own), false
 }
 
 // Running returns the declared clusters by name, and after them the undeclared ones whose keys PrefixOf finds.

@@ -1,6 +1,6 @@
 package cluster
 
-import "quorate/witness/entry"
+import "github.com/quorate/quorate/witness/entry"
 
 // ActionSelfFenced records that the watchdog of a member's host must have reset it. Its effect is
 // in the Raft log only. The host is not marked as powered off, because it normally boots again.

@@ -3,8 +3,8 @@ package cluster
 import (
 	"fmt"
 
-	"quorate/witness/host"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // What follows writes the keys for members that do not speak etcd. Their kind has judged it: the guard is not asked.

@@ -5,7 +5,7 @@ import (
 	"iter"
 	"slices"
 
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // A host is in one cluster: a power-off for it would hit any other. Only leases share hosts, as the shards of one system do.

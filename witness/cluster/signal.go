@@ -1,8 +1,8 @@
 package cluster
 
 import (
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // ObserveRenewal notes that the leader misses, or got, the holder's renewal.

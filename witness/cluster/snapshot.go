@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // LeaseGrantedAt is the entry that granted a lease, as a snapshot has it.
@@ -27,7 +27,7 @@ func (s *Registry) Save() ([]*Cluster, []*Retired, []*Action, []*Request, []Leas
 		releasing, _ := s.releasing.Get(id)
 		births = append(births, LeaseGrantedAt{ID: id, Index: index, Releasing: releasing})
 	}
-	return words.Values(s.clusters.All()), words.Values(s.retired.All()), words.Values(s.actions.All()), words.Values(s.requests.All()), births, words.Values(s.remaining.All())
+	return textutil.Values(s.clusters.All()), textutil.Values(s.retired.All()), textutil.Values(s.actions.All()), textutil.Values(s.requests.All()), births, textutil.Values(s.remaining.All())
 }
 
 // Load takes back what Save returned. The hosts must be there.

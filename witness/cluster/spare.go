@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // A power-off for practice must never hit a holder. The log keeps the two apart: until the entry [Begin] a grant ends the order, and

@@ -3,9 +3,9 @@ package cluster
 import (
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // The values of the policies of a cluster.
@@ -80,7 +80,7 @@ type ClusterSpec struct {
 
 // OfLeases returns the settings that only leases have, for [Meaningless].
 func (c *ClusterSpec) OfLeases() map[string]string {
-	set := func(is bool) string { return words.Either(is, "set", "") }
+	set := func(is bool) string { return textutil.Either(is, "set", "") }
 	return map[string]string{
 		"ttl": set(c.TTL != 0), "grace": set(c.Grace != 0), "max_lag": set(c.MaxLag != 0),
 		"max_lag_time": set(c.MaxLagTime != 0), "promote_timeout": set(c.PromoteTimeout != 0),

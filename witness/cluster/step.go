@@ -3,8 +3,8 @@ package cluster
 import (
 	"fmt"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // What the steps of a recovery plan do here, within their own entry.
@@ -30,7 +30,7 @@ func (tx Tx) Withdraw(id uint64, why string) {
 func (tx Tx) PrepareFor(c *Cluster, by, reason string, low bool) {
 	switch {
 	case low && c.Prepared == nil:
-		f := entry.Override{State: entry.OverridePrepare, By: by, Reason: words.Short(reason), Wall: tx.State.Wall}
+		f := entry.Override{State: entry.OverridePrepare, By: by, Reason: textutil.Short(reason), Wall: tx.State.Wall}
 		tx.setPrepared(c, &f, entry.LevelInfo, fmt.Sprintf("a change is prepared by %s: %s", by, f.Reason))
 	case !low && c.Prepared != nil && c.Prepared.By == by:
 		tx.setPrepared(c, nil, entry.LevelInfo, "no change is prepared any more by "+by)

@@ -7,10 +7,10 @@ import (
 	"regexp"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Undeclared is a Patroni cluster that keeps its keys here and stands in no
@@ -76,13 +76,13 @@ func patroniAPI(member *kv.KeyValue) string {
 
 // Do is what ends it.
 func (u Undeclared) Do() []health.Remedy {
-	return []health.Remedy{{Text: "declare it; any member of it says the rest:", Run: "witnessctl cluster adopt " + words.OrName(u.API, "http://HOST:8008")}}
+	return []health.Remedy{{Text: "declare it; any member of it says the rest:", Run: "witnessctl cluster adopt " + textutil.OrName(u.API, "http://HOST:8008")}}
 }
 
 // undeclared reads a leader key and the parts of its name. Nobody has checked how
 // long they are.
 func undeclared(parts []string, leader *kv.KeyValue) Undeclared {
-	return Undeclared{Namespace: words.Short(parts[1]), Scope: words.Short(parts[2]), Leader: words.Short(string(leader.Value))}
+	return Undeclared{Namespace: textutil.Short(parts[1]), Scope: textutil.Short(parts[2]), Leader: textutil.Short(string(leader.Value))}
 }
 
 // unbound says whether no declared cluster has keys below prefix.

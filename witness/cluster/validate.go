@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Limits of a configuration.
@@ -60,7 +60,7 @@ func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
 	own := c.Prefix()
 	if above, group, ok := strings.Cut(strings.Trim(c.Scope, "/"), "/"); ok && above != "" && group != "" && !strings.Contains(group, "/") {
 		ns := strings.Trim(c.Namespace, "/")
-		v.Add(p+".scope", "cluster %q: a scope is one part without slashes; for a group of Citus write `namespace: %s/%s` and `scope: %q`", c.Name, words.Either(ns != "", ns, "service"), above, group)
+		v.Add(p+".scope", "cluster %q: a scope is one part without slashes; for a group of Citus write `namespace: %s/%s` and `scope: %q`", c.Name, textutil.Either(ns != "", ns, "service"), above, group)
 		return
 	}
 	if strings.Contains(c.Scope, "/") || strings.Contains(own, "//") || strings.HasPrefix(own, "/./") || strings.Contains(own, "/../") {
@@ -96,8 +96,8 @@ func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
 
 // ValidateMembers checks who is in a cluster, and the zone in which they are named. In a guarded one each needs a fence device.
 func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) {
-	if c.Zone != "" && !v.Declared("zone")[words.FQDN(c.Zone)] {
-		v.Missing("zone", words.FQDN(c.Zone), p+".zone", "cluster %q is named in zone %s, which is not declared", c.Name, words.FQDN(c.Zone))
+	if c.Zone != "" && !v.Declared("zone")[textutil.FQDN(c.Zone)] {
+		v.Missing("zone", textutil.FQDN(c.Zone), p+".zone", "cluster %q is named in zone %s, which is not declared", c.Name, textutil.FQDN(c.Zone))
 	}
 	if len(c.Members) == 0 {
 		v.Add(p+".members", "cluster %q has no members", c.Name)
@@ -121,7 +121,7 @@ func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) 
 
 // Meaningless reports settings that mean nothing for the kind of a cluster.
 func Meaningless(v *host.Validator, p string, c *ClusterSpec, set map[string]string) {
-	for _, key := range words.SortedKeys(set) {
+	for _, key := range textutil.SortedKeys(set) {
 		if set[key] != "" {
 			v.Add(p+"."+key, "%s means nothing for a cluster of kind %s", key, c.Kind)
 		}

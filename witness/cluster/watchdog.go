@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Watchdog is what the witnesses know about the watchdog of a Patroni primary. It is immutable.

@@ -15,10 +15,10 @@ import (
 	"io"
 	"slices"
 
-	"quorate/witness/alert"
-	"quorate/witness/escape"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Check looks at one thing of S. It is quick, changes nothing, and returns nil
@@ -69,10 +69,10 @@ func (r *Result) Write(w io.Writer) {
 		}
 	}
 	if len(r.Problems) == 0 {
-		fmt.Fprintf(w, "nothing is wrong: %s\n", words.Count(r.Checks, "check"))
+		fmt.Fprintf(w, "nothing is wrong: %s\n", textutil.Count(r.Checks, "check"))
 		return
 	}
-	fmt.Fprintf(w, "%s in %s\n", words.Count(len(r.Problems), "problem"), words.Count(r.Checks, "check"))
+	fmt.Fprintf(w, "%s in %s\n", textutil.Count(len(r.Problems), "problem"), textutil.Count(r.Checks, "check"))
 }
 
 // WriteSteps prints what ends a state: each command on a line of its own, behind a

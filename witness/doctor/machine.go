@@ -17,11 +17,11 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/hw"
-	"quorate/hw/supervise"
-	"quorate/witness/alert"
-	"quorate/witness/drift"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/hw/supervise"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Machine is a witness and its machine as the doctor looks at them, by what its configuration says.

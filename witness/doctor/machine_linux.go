@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // clockSynced asks the kernel, adjtimex(2): whoever keeps the clock tells it.

@@ -7,7 +7,7 @@ import (
 	"io"
 	"os"
 
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 func clockSynced() (synced, known bool) { return false, false }

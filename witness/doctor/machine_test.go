@@ -11,9 +11,9 @@ import (
 	"testing"
 	"testing/fstest"
 
-	"quorate/hw"
-	"quorate/hw/supervise"
-	"quorate/test/must"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/hw/supervise"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestDoctorOnGeneration(t *testing.T) {

@@ -7,10 +7,10 @@ import (
 	"net/url"
 	"slices"
 
-	"quorate/witness/alert"
-	"quorate/witness/health"
-	"quorate/witness/httpapi"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // Witnesses is what the witnesses have answered.

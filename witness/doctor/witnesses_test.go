@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness/alert"
-	"quorate/witness/health"
-	"quorate/witness/httpapi"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // What the transcripts cannot show, since their witnesses are one.

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/health"
 )
 
 const (

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // A reader who asks all the time does not make the witnesses run programs all the time.

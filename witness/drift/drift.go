@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/hw"
-	"quorate/image/update"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Self is what one witness says of itself. It holds no secret: files appear as

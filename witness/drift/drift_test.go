@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/hw"
-	"quorate/test/must"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/health"
 )
 
 func commands(steps []health.Remedy) string {

@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Refusal is a client that a witness turned away lately: one that goes on asking, and whose

@@ -3,7 +3,7 @@ package entry
 import (
 	"context"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // Attribution says in whose name a command is, as it was given. The principal is
@@ -34,7 +34,7 @@ func (w Attribution) String() string {
 // Clipped bounds what nobody has checked.
 func (w Attribution) Clipped() Attribution {
 	for _, text := range []*string{&w.Principal, &w.By, &w.Reason, &w.Ticket, &w.RequestID, &w.Trace} {
-		*text = words.Short(*text)
+		*text = textutil.Short(*text)
 	}
 	return w
 }

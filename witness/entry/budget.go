@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // Events and the answers of DNS are kept and computed for all together. What one owner causes of them has a budget, so
@@ -105,7 +105,7 @@ func (tx *Tx) Quoted(s string) string {
 	if len(s) <= maxQuoted || tx.State.Level < RoomLevel {
 		return s
 	}
-	return words.Text([]byte(s[:maxQuoted])) + "…"
+	return textutil.Text([]byte(s[:maxQuoted])) + "…"
 }
 
 // Pay takes one from a budget, if there is one, and returns the name of the budget.

@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // Elapsed is the time that has passed since the first entry, also while nobody
@@ -69,7 +69,7 @@ func (s *Log) Forsaken(before Time) (absence string, yes bool) {
 		return "all witnesses were off at once", true
 	}
 	gap := s.Leaderless - before
-	return fmt.Sprintf("the witnesses had no majority for %s", words.Span(gap)), gap > MaxForsaken
+	return fmt.Sprintf("the witnesses had no majority for %s", textutil.Span(gap)), gap > MaxForsaken
 }
 
 // BlackoutSince says whether all witnesses were off at once since the time without a leader was before.

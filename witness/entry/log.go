@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"iter"
 
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Log is what the entries so far have left behind, whatever they were about: the position, the clocks, the history.
@@ -38,7 +38,7 @@ const keepEvents = 2000
 
 // Save returns what a snapshot keeps beside the public fields.
 func (s *Log) Save() (events []*Event, seq uint64, head, base string, budgets []Budget) {
-	return words.Values(s.events.All()), s.eventSeq, s.head, s.base, words.Values(s.budgets.All())
+	return textutil.Values(s.events.All()), s.eventSeq, s.head, s.base, textutil.Values(s.budgets.All())
 }
 
 // Load takes back what Save returned.

@@ -3,7 +3,7 @@ package entry
 import (
 	"fmt"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // Skipped takes the place of an entry that crashed every witness. It is never proposed: the
@@ -18,5 +18,5 @@ func (Skipped) CommandName() string { return "skipped" }
 func (tx *Tx) skipped(c Skipped) {
 	tx.Event(Event{Kind: "entry-skipped", Level: LevelAlert, Text: fmt.Sprintf(
 		"log entry %d (%s, SHA-256 %.64s) had no effect: it crashed the witnesses, and an operator has skipped it",
-		tx.Entry.Index, words.Short(c.Kind), c.SHA256)})
+		tx.Entry.Index, textutil.Short(c.Kind), c.SHA256)})
 }

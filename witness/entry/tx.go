@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // Tx is one entry while it is applied; the transaction of each room embeds it. Functions of a transaction change its
@@ -43,7 +43,7 @@ func (tx *Tx) record(ev Event) {
 	if ev.Level == "" {
 		ev.Level = LevelInfo
 	}
-	ev.Text = words.Text([]byte(ev.Text))
+	ev.Text = textutil.Text([]byte(ev.Text))
 	tx.State.eventSeq++
 	ev.Seq, ev.Index, ev.At, ev.Wall = tx.State.eventSeq, tx.Entry.Index, tx.State.Now, tx.State.Wall
 	if tx.State.Level >= ChainLevel {
@@ -59,7 +59,7 @@ func (tx *Tx) record(ev Event) {
 func (tx *Tx) By() string {
 	if p, ok := tx.Entry.Cmd.(Attributable); ok {
 		by, _ := p.Requester()
-		return words.Short(by)
+		return textutil.Short(by)
 	}
 	return ""
 }
@@ -68,9 +68,9 @@ func (tx *Tx) By() string {
 // the command itself has.
 func (tx *Tx) Because(reason string) string {
 	if tx.Who == nil {
-		return words.Because(reason)
+		return textutil.Because(reason)
 	}
-	out := words.Because(cmp.Or(reason, tx.Who.Reason))
+	out := textutil.Because(cmp.Or(reason, tx.Who.Reason))
 	if tx.Who.Ticket != "" {
 		out += " [" + tx.Who.Ticket + "]"
 	}
@@ -83,5 +83,5 @@ func (tx *Tx) Count(n int, what string) string {
 	if tx.State.Level < ChainLevel {
 		return fmt.Sprintf("%d %ss", n, what)
 	}
-	return words.Count(n, what)
+	return textutil.Count(n, what)
 }

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/atomicfile"
 )
 
 // Receipt is a token together with when this machine asked for it.

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/access"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Access says who may do what. It is the same on all nodes of a cluster, or a client

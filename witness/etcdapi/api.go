@@ -10,9 +10,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc/peer"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
 )
 
 // api is what the services share.

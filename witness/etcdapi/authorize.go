@@ -7,7 +7,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // unary refuses calls that their client may not make.

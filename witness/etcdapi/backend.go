@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Backend is the replicated state behind the API. All methods are safe for

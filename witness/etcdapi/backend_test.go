@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/etcdapi"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // backend is one node without a log, with faults to switch on.

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"time"
 
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // bystanderWait bounds how long a watch is held back in one switchover: so much later a member steps in for a target that has died

@@ -4,9 +4,9 @@ import (
 	"net/netip"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/etcdapi"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // standingBy calls it early while the key "a" is there, and tells when it is asked then.

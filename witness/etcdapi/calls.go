@@ -9,7 +9,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
 )
 
 // audience is who may make a call. The zero value is nobody.

@@ -6,7 +6,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"google.golang.org/grpc"
 
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
 )
 
 func TestUndecidedCallIsRefused(t *testing.T) {

@@ -17,8 +17,8 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"quorate/test/must"
-	"quorate/witness/etcdapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
 )
 
 func TestKeyspaceOverGRPC(t *testing.T) {

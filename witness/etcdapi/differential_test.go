@@ -24,8 +24,8 @@ import (
 	"google.golang.org/protobuf/encoding/prototext"
 	"google.golang.org/protobuf/proto"
 
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 var seed = flag.Uint64("seed", 0, "seed of TestDifferential; 0 picks one and prints it")

@@ -12,8 +12,8 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"quorate/test/must"
-	"quorate/witness/etcdapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
 )
 
 // book is a directory that a test writes in.

@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/etcdapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
 )
 
 func b64(s string) string { return base64.StdEncoding.EncodeToString([]byte(s)) }

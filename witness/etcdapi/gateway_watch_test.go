@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // jsonWatch is a watch as Patroni reads it: a chunked body of JSON objects.

@@ -20,10 +20,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 
-	"quorate/test/must"
-	"quorate/witness/etcdapi"
-	"quorate/witness/kv"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // server is a running Server.

@@ -16,9 +16,9 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"quorate/test/must"
-	"quorate/witness/connlimit"
-	"quorate/witness/etcdapi"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
 )
 
 // What a client leaves unfinished or unread counts against its own memory, stops at the ceiling, and is given back.

@@ -21,7 +21,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
 )
 
 // watchPath is the one request of the gateway that may take for ever.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // maxStem bounds the prefixes by which watches are found, and so the look-ups for one key.

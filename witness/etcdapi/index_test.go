@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // A put wakes the watches that may want it, and a watch that slept through a compaction has missed nothing.

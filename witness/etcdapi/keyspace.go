@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // keyspace implements etcd's KV service.

@@ -10,7 +10,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // The server may hold a request for longer than the test runs, so a read that waits fails the test.

@@ -10,8 +10,8 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	"google.golang.org/grpc"
 
-	"quorate/internal/panics"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // leases implements etcd's Lease service.

@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // DefaultQuota is the size in bytes above which the key space takes no more puts.

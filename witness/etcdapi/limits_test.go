@@ -16,10 +16,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"quorate/test/must"
-	"quorate/witness/connlimit"
-	"quorate/witness/etcdapi"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 func limits(l etcdapi.Limits) option { return func(s *etcdapi.Server) { s.Limits = l } }

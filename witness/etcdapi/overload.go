@@ -9,9 +9,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 
-	"quorate/witness/cluster/patroni/eligibility"
-	"quorate/witness/connlimit"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // A witness that cannot keep up must not let calls run out of time: each breaks a connection, and the client comes back with

@@ -10,7 +10,7 @@ import (
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // owns says whether a lease is the account's own. One that was granted while nobody had a name is of all who may write

@@ -14,9 +14,9 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"quorate/test/must"
-	"quorate/witness/etcdapi"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // A Patroni that runs is given another principal, or its first one; its old one is still there, or not.

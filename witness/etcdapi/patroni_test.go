@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // patroni is Patroni's own code for etcd in a process of its own.

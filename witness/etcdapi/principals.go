@@ -5,9 +5,9 @@ import (
 	"crypto/x509"
 	"sync/atomic"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // Principals lets the principals of the state use the etcd API: cluster:NAME

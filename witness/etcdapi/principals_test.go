@@ -11,12 +11,12 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/access"
-	"quorate/witness/access/authn"
-	"quorate/witness/entry"
-	"quorate/witness/etcdapi"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/etcdapi"
 )
 
 // principals is a state with an admin and the configured cluster demo, behind the real gate.

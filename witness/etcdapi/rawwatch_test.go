@@ -9,7 +9,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/credentials/insecure"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // rawWatch is a watch stream without a client library that hides its messages.

@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 )
 
 // Patroni has no way to be told which server to use. It moves to the next one when a request fails.

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/etcdapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/etcdapi"
 )
 
 // redirecting wants every watcher to use another witness while the key "a" exists.

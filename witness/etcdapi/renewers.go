@@ -5,9 +5,9 @@ import (
 	"slices"
 	"sync"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // renewers remembers from which address each Patroni member has last renewed its lease at this

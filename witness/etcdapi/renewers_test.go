@@ -3,8 +3,8 @@ package etcdapi
 import (
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 func TestOnlyTheMemberRenewsItsLease(t *testing.T) {

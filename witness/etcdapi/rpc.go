@@ -19,7 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 	"google.golang.org/grpc/tap"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 const (

@@ -15,9 +15,9 @@ import (
 
 	"google.golang.org/grpc"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
 )
 
 const (

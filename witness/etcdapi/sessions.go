@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
 )
 
 // SessionInfo is what one client host has open. A host that holds a leader key and

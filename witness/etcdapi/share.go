@@ -12,9 +12,9 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
-	"quorate/witness/access"
-	"quorate/witness/connlimit"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // One share, see [User.Shares]. Each member of a Patroni cluster has a lease and a watch, and makes a few calls in a turn.

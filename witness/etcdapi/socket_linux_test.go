@@ -6,7 +6,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Accepted connections must notice a peer that has lost power within seconds.

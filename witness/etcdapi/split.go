@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // splitter gives each connection of a port to one of two servers: gRPC clients to

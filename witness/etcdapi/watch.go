@@ -13,7 +13,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // watches implements etcd's Watch service.

@@ -9,8 +9,8 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"quorate/internal/panics"
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // windows follows the flow control of a client's HTTP/2 connection from outside (RFC

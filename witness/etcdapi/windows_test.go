@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/net/http2"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // peers are a client and a server of HTTP/2 on both ends of a pipe; the server's end is

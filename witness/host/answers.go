@@ -6,7 +6,7 @@ import (
 	"net/netip"
 	"strings"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // AnswerPolicy says what a name that follows the state answers on a bad day.

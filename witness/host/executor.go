@@ -6,8 +6,8 @@ import (
 	"sort"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Presence is what one witness knows of the others at the moment at which it looks. It is no part of the state, and differs

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"sort"
 
-	"quorate/witness/entry"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Site is a place that can fail as a whole.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Two hosts cannot be fed by one outlet, or have one BMC, however that is written.

@@ -7,8 +7,8 @@ import (
 	"sort"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // FencePath is what one witness last reported of one device of a host: could it
@@ -49,7 +49,7 @@ func (tx Tx) ObservePath(from string, item Observation) {
 		p := &h.Paths[i]
 		return p.Device > item.Device || p.Device == item.Device && p.Witness >= from
 	})
-	p := FencePath{Device: item.Device, Witness: from, Ready: !item.Down, Since: tx.State.Now, Index: tx.Entry.Index, Detail: words.Clip(item.Detail), Tried: item.Tried && item.Down}
+	p := FencePath{Device: item.Device, Witness: from, Ready: !item.Down, Since: tx.State.Now, Index: tx.Entry.Index, Detail: textutil.Clip(item.Detail), Tried: item.Tried && item.Down}
 	known := i < len(h.Paths) && h.Paths[i].Device == item.Device && h.Paths[i].Witness == from
 	edge := item.Down
 	switch {

@@ -3,7 +3,7 @@ package host
 import (
 	"iter"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // AutoPowerOn is the state of the automatic power-on of a host. It is used from feature level 2 on.

@@ -6,8 +6,8 @@ import (
 	"sort"
 	"strings"
 
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // path returns what a witness reported of a device of a host.
@@ -164,5 +164,5 @@ func (v View) BrokenPaths(host string) string {
 	if len(could) > 0 {
 		return strings.Join(could, " and ") + " could, and does not answer"
 	}
-	return words.Some(out, 3)
+	return textutil.Some(out, 3)
 }

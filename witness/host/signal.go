@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Signal is what one witness last reported of one kind of sign of life.
@@ -112,7 +112,7 @@ func (tx Tx) Seen(item Observation) entry.Time {
 // SignalText words an edge for its event.
 func SignalText(from string, item Observation) string {
 	if item.Kind == SignalTurnedAway {
-		return from + words.Either(item.Down, " turns "+item.Host+" away ("+item.Detail+")", " has stopped turning "+item.Host+" away")
+		return from + textutil.Either(item.Down, " turns "+item.Host+" away ("+item.Detail+")", " has stopped turning "+item.Host+" away")
 	}
 	subject, verb := item.Host+item.Cluster, "up"
 	if item.Down {
@@ -192,7 +192,7 @@ func RuleSession(v View, host string) (bool, health.Finding) {
 	return ok, health.Finding{
 		Rule: "signal.session", Verdict: health.YesOrNo(ok),
 		Inputs: fmt.Sprintf("lost_by=%d kept_by=%d", down, up),
-		Text:   fmt.Sprintf("%s lost its connections to %s and keeps them to %d", host, words.Count(down, "witness"), up),
+		Text:   fmt.Sprintf("%s lost its connections to %s and keeps them to %d", host, textutil.Count(down, "witness"), up),
 	}
 }
 
@@ -239,6 +239,6 @@ func RuleHeard(v View, host string) (bool, health.Finding) {
 	f := health.Finding{Rule: HeardRule, Inputs: fmt.Sprintf("turned_away_by=%d listening=%d of=%d", len(refused), len(listening), len(v.Voters))}
 	ok := len(refused) == 0 && (len(deaf) == 0 || len(listening) > len(v.Voters)/2)
 	f.Verdict = health.YesOrNo(ok)
-	f.Text = words.Either(ok, host+" would have been heard", fmt.Sprintf("the silence of %s proves nothing: %s", host, strings.Join(append(refused, deaf...), ", ")))
+	f.Text = textutil.Either(ok, host+" would have been heard", fmt.Sprintf("the silence of %s proves nothing: %s", host, strings.Join(append(refused, deaf...), ", ")))
 	return ok, f
 }

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // SignalPower is the kind of observation by which a witness reports what a fence
@@ -79,7 +79,7 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	case item.Follows:
 		now.Alive, now.Follows, now.Wrong = true, true, ""
 	case item.Down:
-		now.Alive, now.Follows, now.Wrong = false, false, words.Clip(item.Detail)
+		now.Alive, now.Follows, now.Wrong = false, false, textutil.Clip(item.Detail)
 	default:
 		now.Alive, now.Wrong = true, ""
 	}
@@ -104,7 +104,7 @@ func (tx Tx) ObservePower(from string, item Observation) {
 		ev.Text = fmt.Sprintf("%s counts as off and is alive: two hosts may accept writes. Stop it by hand now, then mend %s: %s", item.Host, item.Device, now.Wrong)
 	case now.Wrong != "":
 		ev.Kind, ev.Level = "fence-device-wrong", entry.LevelAlert
-		ev.Text = fmt.Sprintf("%s is no proof for %s until it is mended: %s; %s", item.Device, item.Host, now.Wrong, words.Either(len(tx.State.Fencers(item.Host)) > 0, "it has another way", "it has no other way"))
+		ev.Text = fmt.Sprintf("%s is no proof for %s until it is mended: %s; %s", item.Device, item.Host, now.Wrong, textutil.Either(len(tx.State.Fencers(item.Host)) > 0, "it has another way", "it has no other way"))
 	case was.Wrong != "":
 		ev.Kind = "fence-device-mended"
 		ev.Text = fmt.Sprintf("%s says on while %s is alive, so its off counts again", item.Device, item.Host)

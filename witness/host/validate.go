@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // Fault is one thing that is wrong with a configuration. Path names the place,
@@ -74,7 +74,7 @@ func (v *Validator) Name(seen map[string]bool, path, name, what string) {
 	switch {
 	case name == "":
 		v.Add(path, "%s has no name", what)
-	case !words.GoodName(name):
+	case !textutil.GoodName(name):
 		v.Add(path, "%s name %q may only have letters, digits, '-', '_' and '.', at most 63", what, name)
 	case seen[name]:
 		v.Add(path, "%s %q is declared twice", what, name)
@@ -116,7 +116,7 @@ func (v *Validator) Devices(list []Device) {
 		if d.Driver == "" {
 			v.Add(p+".driver", "device %q has no driver", d.Name)
 		} else if v.Drivers != nil && !v.Drivers[d.Driver] {
-			v.Add(p+".driver", "there is no driver %q; this witness has %s", d.Driver, strings.Join(words.SortedKeys(v.Drivers), ", "))
+			v.Add(p+".driver", "there is no driver %q; this witness has %s", d.Driver, strings.Join(textutil.SortedKeys(v.Drivers), ", "))
 		}
 	}
 }

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // AccessBody is who may do what.

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // PrincipalBody is one principal.

@@ -5,10 +5,10 @@ import (
 	"context"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // AlertsBody are the alerts that the reader may see, the newest first.

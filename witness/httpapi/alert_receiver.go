@@ -6,12 +6,12 @@ import (
 	"slices"
 	"sync"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/host"
-	"quorate/witness/manifest"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // Receivers tries those who are told of alerts.
@@ -48,7 +48,7 @@ func (a *API) testReceiver(ctx context.Context, in *receiverInput) (ReceiverTest
 	}
 	defer release()
 	faults, err := a.opts.Receivers.Test(ctx, in.Name)
-	for _, name := range words.SortedKeys(faults) {
+	for _, name := range textutil.SortedKeys(faults) {
 		out.Messages = append(out.Messages, TestMessage{Witness: name, Taken: faults[name] == "", Fault: faults[name]})
 	}
 	return out, err

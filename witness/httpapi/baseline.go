@@ -3,7 +3,7 @@ package httpapi
 import (
 	"context"
 
-	"quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/alert/baseline"
 )
 
 // BaselinesBody is what is normal, as far as its reader may see it.

@@ -8,13 +8,13 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memapi"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // doorman knows whoever the header Who names, and remembers who was refused.

@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // Checker makes the synthetic checks of one witness.

@@ -6,13 +6,13 @@ import (
 	"encoding/base64"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/report"
-	"quorate/witness/entry"
-	"quorate/witness/epoch"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/report"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/epoch"
+	"github.com/quorate/quorate/witness/health"
 )
 
 type clusterInput struct {

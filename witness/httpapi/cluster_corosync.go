@@ -5,12 +5,12 @@ import (
 	"net/netip"
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // QnetdInfo is what a witness knows of its own qnetd port.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"errors"
 
-	"quorate/internal/panics"
-	"quorate/witness/access"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // MaxBatch is how many calls one request may have.

@@ -3,8 +3,8 @@ package httpapi
 import (
 	"sync"
 
-	"quorate/witness/cluster/lease"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // uptimes exposes a resumed memory snapshot that calls from the same address as its original. The

@@ -3,9 +3,9 @@ package httpapi
 import (
 	"context"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // MaintenanceRequest starts or ends the maintenance mode of a lease cluster.

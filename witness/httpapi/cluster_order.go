@@ -11,10 +11,10 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // The headers that make an order safe to repeat (draft-ietf-httpapi-idempotency-key-header), and say that it was.

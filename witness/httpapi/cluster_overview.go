@@ -10,12 +10,12 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // ClusterOverview is a cluster with what would happen to it now, and the means by which.
@@ -116,7 +116,7 @@ func viewPath(v witness.View, name string, step host.FenceStep) PathView {
 			faults = append(faults, p.Witness+" could, and cannot be relied on")
 		}
 	}
-	checked := words.Either(len(ready) > 0, "ready from "+strings.Join(ready, ", "), "no witness has checked it")
+	checked := textutil.Either(len(ready) > 0, "ready from "+strings.Join(ready, ", "), "no witness has checked it")
 	out := PathView{Host: name, Device: step.Device, Driver: v.State.Config.Device(step.Device).Driver, Level: step.Level, Proven: trust.Follows}
 	switch {
 	case trust.Wrong != "":
@@ -124,7 +124,7 @@ func viewPath(v witness.View, name string, step host.FenceStep) PathView {
 	case v.State.Config.Device(step.Device).Passive():
 		out.Word, out.Text = "passive", cmp.Or(append(faults, "no witness can switch it")...)
 	case len(ready) == 0 && len(faults) > 0:
-		out.Word, out.Text = "unreachable", words.Some(faults, 3)
+		out.Word, out.Text = "unreachable", textutil.Some(faults, 3)
 	case trust.Follows:
 		out.Word, out.Text = "proven", fmt.Sprintf("it has gone off together with %s; %s", name, checked)
 	default:
@@ -139,8 +139,8 @@ func (a *API) names(c *cluster.Cluster) []NameView {
 	if c.Spec.Zone == "" || a.opts.Trace == nil {
 		return out
 	}
-	for _, role := range words.Either(c.Leased(), []string{"primary", "replica"}, []string{"primary"}) {
-		name := words.FQDN(role + "." + c.Name + "." + c.Spec.Zone)
+	for _, role := range textutil.Either(c.Leased(), []string{"primary", "replica"}, []string{"primary"}) {
+		name := textutil.FQDN(role + "." + c.Name + "." + c.Spec.Zone)
 		four, six := a.ask(name, "A"), a.ask(name, "AAAA")
 		if len(four.Values) > 0 || len(six.Values) == 0 {
 			out = append(out, four)
@@ -159,7 +159,7 @@ func (a *API) ask(name, typ string) NameView {
 		out.Text = err.Error()
 		return out
 	}
-	out.Text = strings.TrimSpace(words.Either(t.Rcode == "NOERROR", "", t.Rcode) + " " + t.Notice)
+	out.Text = strings.TrimSpace(textutil.Either(t.Rcode == "NOERROR", "", t.Rcode) + " " + t.Notice)
 	for _, record := range t.Answer {
 		if f := strings.Fields(record); len(f) == 5 && f[3] == typ { // name, TTL, class, type, address
 			out.TTL, _ = strconv.Atoi(f[1]) // we have just written it
@@ -182,5 +182,5 @@ func (a *API) clusterLag(_ context.Context, s *witness.State, in *clusterInput) 
 	if c == nil {
 		return LagBody{}, noCluster(s, in.Cluster)
 	}
-	return LagBody{Unit: words.Either(c.SpeaksEtcd(), "bytes", "positions"), LagHistory: a.opts.Checker.LagHistory(c.Name)}, nil
+	return LagBody{Unit: textutil.Either(c.SpeaksEtcd(), "bytes", "positions"), LagHistory: a.opts.Checker.LagHistory(c.Name)}, nil
 }

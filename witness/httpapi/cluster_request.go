@@ -8,11 +8,11 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // RequestBody is what somebody asked for, and how far it is.

@@ -6,11 +6,11 @@ import (
 	"net/http"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // RoleInput asks who has a role.

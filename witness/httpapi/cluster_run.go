@@ -5,11 +5,11 @@ import (
 	"context"
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/report"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/report"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // RunBody is one failover, switchover or interruption.

@@ -6,13 +6,13 @@ import (
 	"slices"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 func (d *demo) run(id uint64) httpapi.RunBody {

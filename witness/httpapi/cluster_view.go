@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // The states of a cluster.
@@ -192,7 +192,7 @@ func unfit(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
 	case s.Host(m.Host).Fenced:
 		return "its host is fenced"
 	case !m.Healthy():
-		return cmp.Or(words.Either(c.SpeaksEtcd(), "", s.Unfit(c, m)), "state "+m.State)
+		return cmp.Or(textutil.Either(c.SpeaksEtcd(), "", s.Unfit(c, m)), "state "+m.State)
 	}
 	return ""
 }

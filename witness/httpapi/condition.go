@@ -5,14 +5,14 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/alert/condition"
-	"quorate/witness/cluster"
-	"quorate/witness/connlimit"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert/condition"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // ConditionsBody is all that is wrong now, as far as the reader may see it.
@@ -50,7 +50,7 @@ func (a *API) conditions(ctx context.Context, v witness.View, healths map[string
 
 // urgency is highest for what is grave, and lowest for advice.
 func urgency(c *alert.Condition) int {
-	return words.Either(c.Grave, 2, words.Either(c.Severity == alert.Info, 0, 1))
+	return textutil.Either(c.Grave, 2, textutil.Either(c.Severity == alert.Info, 0, 1))
 }
 
 // visible says whether a condition is for a reader who does not see everything. Each depends on the witnesses.

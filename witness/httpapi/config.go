@@ -5,12 +5,12 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/fencing"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // ConfigBody is the configuration that holds.

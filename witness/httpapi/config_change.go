@@ -10,11 +10,11 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/escape"
-	"quorate/witness/host"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // changeTries is how often a change is made anew because somebody else was faster: of several at once

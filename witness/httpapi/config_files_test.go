@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness/host/drivers"
-	"quorate/witness/host/fence"
-	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/host/drivers"
+	"github.com/quorate/quorate/witness/host/fence"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // The error about a missing file shows whether the witness tried to open it.

@@ -12,15 +12,15 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"quorate/test/lab/memapi"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
-	"quorate/witness/zone/view"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/zone/view"
 )
 
 // Several people declare things at once, and each finds theirs.

@@ -12,14 +12,14 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memapi"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // demo is a witness with one Patroni cluster of three members, and its API.

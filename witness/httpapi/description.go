@@ -14,7 +14,7 @@ import (
 	asyaml "github.com/danielgtaylor/huma/v2/yaml"
 	"go.yaml.in/yaml/v3"
 
-	"quorate/witness/access"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // The framework describes what it can see in the Go types, and checks requests by that. The rest of the truth is added here, to a

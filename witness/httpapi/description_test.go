@@ -11,7 +11,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 type field struct {

@@ -11,8 +11,8 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"quorate/fencing"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // goDuration is what time.ParseDuration takes, or nothing. It is not the format "duration", which is that of ISO 8601.

@@ -9,17 +9,17 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memapi"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 var (

@@ -13,12 +13,12 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/escape"
-	"quorate/witness/host"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // problems is the one table of codes: the status of HTTP, the title, and what to do.

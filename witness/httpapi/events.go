@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // EventsBody is a part of the history.

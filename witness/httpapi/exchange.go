@@ -9,9 +9,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/access"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // The headers by which a request is found again, here and in the systems of its sender (W3C Trace Context, section 3.2).

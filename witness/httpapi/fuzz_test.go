@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memapi"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // FuzzRequests sends any two requests to the whole API. None may panic, none may

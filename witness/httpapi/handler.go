@@ -10,8 +10,8 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/danielgtaylor/huma/v2/adapters/humago"
 
-	"quorate/witness"
-	"quorate/witness/access"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // targeted is an input that is about one cluster, host, witness or order.

@@ -4,11 +4,11 @@ import (
 	"context"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // HostView is a host as the API shows it.

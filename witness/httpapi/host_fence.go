@@ -6,10 +6,10 @@ import (
 	"net/http"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // FenceOrder asks for a host to be powered off or on, or off and on.

@@ -14,8 +14,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // pipeListener accepts the far ends of pipes, so that a real HTTP server with

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Place narrows a list to one host or cluster.

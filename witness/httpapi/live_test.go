@@ -9,10 +9,10 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/access/authn"
-	"quorate/witness/httpapi"
-	"quorate/witness/page"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/page"
 )
 
 // live opens the stream of some reads. next returns the body of the next answer to one of them, and its status.

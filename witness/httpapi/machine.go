@@ -5,10 +5,10 @@ import (
 	"context"
 	"time"
 
-	"quorate/hw"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // HardwareBody is the machine under the witness that answers.

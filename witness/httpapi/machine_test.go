@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/hw"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // box is a machine that finds no fault in any settings.

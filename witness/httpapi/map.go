@@ -3,9 +3,9 @@ package httpapi
 import (
 	"context"
 
-	"quorate/witness"
-	"quorate/witness/health"
-	"quorate/witness/topology"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/topology"
 )
 
 type mapInput struct {

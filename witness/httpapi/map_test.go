@@ -4,8 +4,8 @@ import (
 	"net/http"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func TestMapIsWhatItsReaderMaySee(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"context"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // Membership changes which witnesses there are. All methods return a

@@ -6,9 +6,9 @@ import (
 	"net"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/member"
-	"quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/member/enrol"
 )
 
 // Identity signs certificates of witnesses and of clients. All methods return a

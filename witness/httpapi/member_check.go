@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/drift"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // MemberCheck says how well the witnesses are placed.

@@ -8,10 +8,10 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab/memapi"
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // membership notes what it is asked for; a witness called "full" is refused.

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Meta says where an answer comes from and how old it may be.

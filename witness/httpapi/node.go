@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // NodeInfo describes a witness as it sees itself.

@@ -3,9 +3,9 @@ package httpapi
 import (
 	"strings"
 
-	"quorate/witness/access"
-	"quorate/witness/entry"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // operation is one call of the API: where it is, who may make it, and what answers it.

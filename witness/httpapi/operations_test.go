@@ -11,15 +11,15 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memapi"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
-	"quorate/witness/member"
-	"quorate/witness/recovery"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // ledger stands below the API wherever somebody can change something, and notes in

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/alert/condition"
-	"quorate/witness/health"
-	"quorate/witness/member"
-	"quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert/condition"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 // Overview is the first screen, as far as its reader may see it.

@@ -6,13 +6,13 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/escape"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // OpenAlert is an alert on one line.
@@ -24,14 +24,14 @@ type OpenAlert struct {
 }
 
 func openAlerts(s *witness.State, sees func(cluster, host string) bool) (out []OpenAlert, total int) {
-	all := slices.DeleteFunc(words.Values(s.Alerts.Open()), func(al *alert.Alert) bool { return !sees("", "") && !seesAll(sees, al.Scope()) })
+	all := slices.DeleteFunc(textutil.Values(s.Alerts.Open()), func(al *alert.Alert) bool { return !sees("", "") && !seesAll(sees, al.Scope()) })
 	slices.SortFunc(all, func(x, y *alert.Alert) int {
-		return cmp.Or(words.Either(x.Heeded(), 1, 0)-words.Either(y.Heeded(), 1, 0), y.Rank-x.Rank, cmp.Compare(y.ID, x.ID))
+		return cmp.Or(textutil.Either(x.Heeded(), 1, 0)-textutil.Either(y.Heeded(), 1, 0), y.Rank-x.Rank, cmp.Compare(y.ID, x.ID))
 	})
 	out = make([]OpenAlert, min(len(all), maxListed))
 	for i, al := range all[:len(out)] {
 		if out[i] = (OpenAlert{ID: al.ID, Text: al.Lead().Sentence(), Severity: al.Severity}); al.Heeded() {
-			out[i].AcknowledgedBy = words.OrUnknown(al.Ack.Who.String())
+			out[i].AcknowledgedBy = textutil.OrUnknown(al.Ack.Who.String())
 		}
 	}
 	return out, len(all)
@@ -58,7 +58,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 				continue
 			}
 			step := e.Step(id)
-			text := fmt.Sprintf("%s waits at gate %s%s%s", executionName(e), id, words.Either(step.Text == "", "", " ("+step.Text+")"), words.Because(e.Who.Reason))
+			text := fmt.Sprintf("%s waits at gate %s%s%s", executionName(e), id, textutil.Either(step.Text == "", "", " ("+step.Text+")"), textutil.Because(e.Who.Reason))
 			out = append(out, Gate{
 				Execution: e.ID, Step: id, Text: escape.Line(text), By: escape.Line(e.Who.String()), Clusters: list(e.Clusters()),
 				Left: seconds(max(step.Began+step.Limit()-v.Now-s.Leaderless, 0)), MayAgree: mayAgree(ctx, s, e, step),
@@ -69,7 +69,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 		if r.Status != cluster.StatusApproval || !sees(r.Cluster, r.Host) {
 			continue
 		}
-		text := fmt.Sprintf("%s of %s waits for a second person%s", r.Kind, r.Host+r.Cluster, words.Because(r.Reason))
+		text := fmt.Sprintf("%s of %s waits for a second person%s", r.Kind, r.Host+r.Cluster, textutil.Because(r.Reason))
 		g := Gate{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, Left: seconds(max(r.Expires-v.Now, 0))}
 		for name := range s.AffectedNames(r.Cluster, r.Host) {
 			if sees(name, "") {
@@ -83,7 +83,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 }
 
 func executionName(e *recovery.Execution) string {
-	return words.Either(e.Drill == "", "plan "+e.Plan, "drill "+e.Drill)
+	return textutil.Either(e.Drill == "", "plan "+e.Plan, "drill "+e.Drill)
 }
 
 // Activity is an execution, or a run of a cluster, that is under way.
@@ -103,7 +103,7 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 		}
 		if total++; total <= maxListed {
 			over := only(e.Steps, (*recovery.Step).Over)
-			out = append(out, Activity{Execution: e.ID, Paused: e.Paused != nil, Text: fmt.Sprintf("%s is %s: %d of %s over", executionName(e), words.Either(e.Paused == nil, e.State, "paused"), len(over), words.Count(len(e.Steps), "step"))})
+			out = append(out, Activity{Execution: e.ID, Paused: e.Paused != nil, Text: fmt.Sprintf("%s is %s: %d of %s over", executionName(e), textutil.Either(e.Paused == nil, e.State, "paused"), len(over), textutil.Count(len(e.Steps), "step"))})
 		}
 	}
 	for _, c := range changing {

@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 // survey is the part of an overview whose cost grows with the clusters. All readers share it, whatever they may see and ask for,

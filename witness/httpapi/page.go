@@ -3,7 +3,7 @@ package httpapi
 import (
 	"net/http"
 
-	"quorate/witness/page"
+	"github.com/quorate/quorate/witness/page"
 )
 
 // servePage gives the page to everybody: it has nothing in it that a release does not have. It is no part of the API's description.

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/access"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/connlimit"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // ruleEntryRate refuses a request because its sender adds Raft log entries too fast.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Time stands still in these tests, so no quota is refilled.

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/golden"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/golden"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func TestGolden(t *testing.T) {

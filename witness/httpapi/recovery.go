@@ -9,13 +9,13 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/manifest"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Plans is what this witness knows and does of plans beside the log.
@@ -49,7 +49,7 @@ func (a *API) checks(s *witness.State) manifest.Checks {
 
 // permitAll is permit for each of some clusters; for none, it is for everything.
 func (a *API) permitAll(ctx context.Context, s *witness.State, may access.Permission, clusters []string) error {
-	for _, name := range words.Either(len(clusters) == 0, []string{""}, clusters) {
+	for _, name := range textutil.Either(len(clusters) == 0, []string{""}, clusters) {
 		if err := a.permit(ctx, s, may, access.Target{Cluster: name}); err != nil {
 			return err
 		}
@@ -247,7 +247,7 @@ func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, 
 		defer cancel()
 		for i, o := range a.opts.Plans.Try(ctx, checks) {
 			s := e.Step(checks[i].Step.ID)
-			s.Outcome, s.State = o, words.Either(o.OK, recovery.Done, recovery.Failed)
+			s.Outcome, s.State = o, textutil.Either(o.OK, recovery.Done, recovery.Failed)
 		}
 	}
 	out := a.executionBody(s, e)

@@ -6,11 +6,11 @@ import (
 	"net/http"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // ExecutionBody is one execution, and how far it is.
@@ -126,7 +126,7 @@ func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (Execution
 		if open := e.OpenGates(); cmd.Step == "" && len(open) == 1 {
 			cmd.Step = open[0]
 		} else if cmd.Step == "" {
-			return ExecutionBody{}, errorf(entry.CodeConflict, "execution %d waits at %s", e.ID, words.Either(len(open) == 0, "no gate: it is "+e.State, words.Some(open, 5)+": name one as step"))
+			return ExecutionBody{}, errorf(entry.CodeConflict, "execution %d waits at %s", e.ID, textutil.Either(len(open) == 0, "no gate: it is "+e.State, textutil.Some(open, 5)+": name one as step"))
 		}
 		cmd.Approval = recovery.Approval{Deny: deny, Credential: callerOf(ctx).credential}
 		cmd.Approval.Who, cmd.Approval.For = attribution(ctx, in.Body.By, in.Body.Reason)
@@ -168,7 +168,7 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 		return nil, err
 	}
 	who, _ := attribution(ctx, in.Body.By, in.Body.Reason)
-	cmd := recovery.Abort{Execution: e.ID, Rollback: in.Body.Rollback, By: words.OrUnknown(who.String()), Reason: who.Reason}
+	cmd := recovery.Abort{Execution: e.ID, Rollback: in.Body.Rollback, By: textutil.OrUnknown(who.String()), Reason: who.Reason}
 	if cmd.Rollback && e.Drill == "" {
 		cmd.Operator = &recovery.Operator{Principal: who.Principal, Credential: callerOf(ctx).credential}
 	}
@@ -179,7 +179,7 @@ func (a *API) abortExecution(ctx context.Context, in *abortInput) (*executionOut
 	} else if err != nil {
 		return nil, err
 	}
-	out := &executionOutput{words.Either(kept, http.StatusAccepted, http.StatusOK), a.executionNow(e)}
+	out := &executionOutput{textutil.Either(kept, http.StatusAccepted, http.StatusOK), a.executionNow(e)}
 	out.Body.Kept = kept
 	return out, nil
 }

@@ -3,8 +3,8 @@ package httpapi
 import (
 	"context"
 
-	"quorate/witness/access"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // PauseOrder pauses an execution, or lets it go on.

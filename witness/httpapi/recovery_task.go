@@ -4,12 +4,12 @@ import (
 	"context"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 type tasksInput struct {
@@ -79,7 +79,7 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (TaskEnded, error) 
 	// One answer for all of it: the agent of one cluster learns nothing of the steps of another.
 	switch c := s.Cluster(in.Cluster); {
 	case c == nil || step == nil || step.Cluster != in.Cluster || step.Agent != o.Host:
-		return TaskEnded{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, words.Short(in.Step), in.Cluster, o.Host)
+		return TaskEnded{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.Short(in.Step), in.Cluster, o.Host)
 	case o.From != "" && c.Spec.Member(o.From) == nil:
 		return TaskEnded{}, errorf(entry.CodeInvalid, "from: %q is no member of %s", o.From, in.Cluster)
 	case step.Over():

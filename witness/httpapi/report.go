@@ -3,10 +3,10 @@ package httpapi
 import (
 	"context"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/recovery/report"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/recovery/report"
 )
 
 // ReportFormat chooses the file.

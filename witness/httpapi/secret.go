@@ -3,8 +3,8 @@ package httpapi
 import (
 	"context"
 
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Secrets seals the secrets of devices before they get into the log.

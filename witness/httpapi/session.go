@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/access"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Sessions signs browsers in and out, by cookies that it puts into h and that [Access.Identify] knows. Errors are *entry.Error.

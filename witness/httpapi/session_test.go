@@ -13,11 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/access/authn"
-	"quorate/witness/httpapi"
-	"quorate/witness/secret/seal"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/secret/seal"
 )
 
 // gated is guarded with the real gate, and a token of the operator.

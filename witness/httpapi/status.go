@@ -7,13 +7,13 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/connlimit"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // How much the witnesses can still lose, as version 0.1 words it.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/health"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // ClusterScenarios is the forecast of one cluster for the three failure scenarios.

@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/hw"
-	"quorate/witness/access"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func TestNothingIsIgnored(t *testing.T) {

@@ -16,8 +16,8 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // answer is what an operation has written. Its head says who answers and when; the rest stays the same while nothing changes.

@@ -10,12 +10,12 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memapi"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const orderOff = `{"op":"off","host":%q,"by":"anna@ops","reason":"smoke","key":%q,"wait":%q}`

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // ZoneKey is a key of a DNS zone without its private half.

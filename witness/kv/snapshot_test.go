@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // randomStore makes a store that has seen a bit of everything.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // fixture is a store under test with short ways to change it.

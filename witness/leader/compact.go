@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // How much key history is kept: both an hour and ten thousand revisions, unless

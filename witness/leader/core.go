@@ -3,11 +3,11 @@ package leader
 import (
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 const (
@@ -33,9 +33,9 @@ type Core struct {
 	// cluster triggers does not stop the failovers of the others. It may be nil.
 	Isolate func(func())
 
-	running map[string]bool       // actions in the hands of this process
-	seen    *witness.State        // when signals last looked
-	agenda  agenda.Agenda[string] // clusters, by cluster time
+	running map[string]bool           // actions in the hands of this process
+	seen    *witness.State            // when signals last looked
+	agenda  timerqueue.Agenda[string] // clusters, by cluster time
 }
 
 // Round is commands that the leader proposes side by side.

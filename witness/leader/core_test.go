@@ -4,12 +4,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/kv"
-	"quorate/witness/leader"
-	"quorate/witness/sim"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/leader"
+	"github.com/quorate/quorate/witness/sim"
 )
 
 // An entry makes the leader look at its own cluster, and a site that fails is decided in few rounds.

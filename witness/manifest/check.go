@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Checks are made by those who know more of a configuration than its form. Any may be nil.

@@ -10,8 +10,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/internal/settings"
-	"quorate/witness"
+	"github.com/quorate/quorate/internal/settings"
+	"github.com/quorate/quorate/witness"
 )
 
 // Limits bound the memory that reading a configuration takes. They apply to all documents together,

@@ -9,9 +9,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // The kinds of change.

@@ -6,14 +6,14 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/golden"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/manifest"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/golden"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 func TestDiff(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 func TestSizesAreLimited(t *testing.T) {

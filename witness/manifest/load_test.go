@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/golden"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/manifest"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/golden"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 func read(t testing.TB, name string) []byte { return must.Read(t, filepath.Join("testdata", name)) }

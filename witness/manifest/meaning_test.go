@@ -4,7 +4,7 @@ import (
 	"reflect"
 	"testing"
 
-	"quorate/witness"
+	"github.com/quorate/quorate/witness"
 )
 
 // Everything that can be declared has a meaning in words, so that a plan has no line without one.

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/golden"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/test/golden"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 func source(name, text string) manifest.Source {

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // renamed finds clusters that are declared under a new name beside their old one, and takes out of

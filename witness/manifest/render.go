@@ -6,7 +6,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/witness"
+	"github.com/quorate/quorate/witness"
 )
 
 // Render returns the canonical YAML form of a configuration: what is declared,

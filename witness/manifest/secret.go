@@ -5,10 +5,10 @@ import (
 	"maps"
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Mask stands for a secret wherever a configuration is shown.

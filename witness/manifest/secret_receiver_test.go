@@ -3,10 +3,10 @@ package manifest_test
 import (
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 func TestAMaskedTokenFollowsNoSecretAddress(t *testing.T) {

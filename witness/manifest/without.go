@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Kinds returns the words by which things of the configuration are named, such as "host".

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // MachineSettings records what became of a change of settings on a witness that is an
@@ -48,17 +48,17 @@ func (tx Tx) machineSettings(c MachineSettings) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no news about the settings of a witness")
 		return
 	}
-	cut := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), words.MaxNote)], "") }
+	cut := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), textutil.MaxNote)], "") }
 	switch r := tx.State.Risky; {
 	case c.Risk > 0 && r != nil && r.Node != c.Node && tx.State.Now < r.Until:
 		tx.Err = entry.Refusedf("settings.spare", "witness %s tries %s, and two cannot be spared: wait until that is kept or undone", r.Node, r.Change)
 		return
 	case c.Risk > 0:
-		tx.State.Risky = &RiskyChange{words.Short(c.Node), cut(c.Change), tx.State.Now + min(c.Risk, time.Hour)}
+		tx.State.Risky = &RiskyChange{textutil.Short(c.Node), cut(c.Change), tx.State.Now + min(c.Risk, time.Hour)}
 	case r != nil && r.Node == c.Node && r.Change == cut(c.Change):
 		tx.State.Risky = nil
 	}
-	text := "witness " + words.Short(c.Node) + " " + step.text + ": " + cmp.Or(cut(c.Change), "?")
+	text := "witness " + textutil.Short(c.Node) + " " + step.text + ": " + cmp.Or(cut(c.Change), "?")
 	if c.Reason != "" {
 		text += " (" + cut(c.Reason) + ")"
 	}
@@ -127,8 +127,8 @@ func (tx Tx) machineVersion(c MachineVersion) {
 		return
 	}
 	for _, s := range []*string{&c.Node, &c.Version, &c.Before, &c.Key} {
-		*s = cmp.Or(words.Short(*s), "?")
+		*s = cmp.Or(textutil.Short(*s), "?")
 	}
-	c.Reason = c.Reason[:min(len(c.Reason), words.MaxNote)]
+	c.Reason = c.Reason[:min(len(c.Reason), textutil.MaxNote)]
 	tx.Event(entry.Event{Kind: "version", Level: step.level, Text: step.text(&c)})
 }

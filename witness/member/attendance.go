@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Attendance is what a leader writes down about the witnesses themselves: one that has
@@ -52,9 +52,9 @@ func (tx Tx) attendance(c Attendance) {
 	}
 	if g := c.Without; g != nil && g.To > g.From && g.From >= tx.State.Majority && g.To <= tx.State.Elapsed()+time.Second {
 		tx.State.Majority = g.To
-		text := fmt.Sprintf("the witnesses had no majority for %s, from %s to %s: nothing was decided", words.Span(g.To-g.From), tx.clockAt(g.From), tx.clockAt(g.To))
+		text := fmt.Sprintf("the witnesses had no majority for %s, from %s to %s: nothing was decided", textutil.Span(g.To-g.From), tx.clockAt(g.From), tx.clockAt(g.To))
 		if b := tx.State.Blackout; b != nil && b.Gap == *g {
-			text = fmt.Sprintf("all witnesses were off at once, until %s; by their wall clocks, which nobody could check, the last entry before is %s older", tx.clockAt(g.To), words.Span(g.To-g.From))
+			text = fmt.Sprintf("all witnesses were off at once, until %s; by their wall clocks, which nobody could check, the last entry before is %s older", tx.clockAt(g.To), textutil.Span(g.To-g.From))
 		}
 		tx.Event(entry.Event{Kind: "no-majority", Level: entry.LevelAlert, Text: text})
 	}
@@ -91,9 +91,9 @@ func (c *Attendance) present() string {
 // age words how long ago a time was, as State.Elapsed counts.
 func (tx Tx) age(t entry.Time) string {
 	if tx.State.Blackout.Spans(t, tx.State.Elapsed()) {
-		return "about " + words.Span(tx.State.Elapsed()-t)
+		return "about " + textutil.Span(tx.State.Elapsed()-t)
 	}
-	return words.Span(tx.State.Elapsed() - t)
+	return textutil.Span(tx.State.Elapsed() - t)
 }
 
 // clockAt is the wall clock, for people, at a time as State.Elapsed counts.

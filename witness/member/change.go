@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // MaxVoters is how many witnesses may vote: with more of them every decision waits

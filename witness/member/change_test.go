@@ -9,12 +9,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/audit"
-	"quorate/witness/entry"
-	"quorate/witness/member"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // members reads "a b! c- d?": ! = the voter is dead, - = no vote, ? = neither.

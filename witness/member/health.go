@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Witnesses says how protected the witnesses themselves are.
@@ -19,7 +19,7 @@ func (v View) Witnesses() health.Health {
 		// One that was put back runs and is reached: nobody would guess why it makes no majority.
 		back := slices.DeleteFunc(impaired, func(i health.Impairment) bool { return !i.IsDeliberate() })
 		h := health.Of("", health.CauseNoQuorum, "ask the other witnesses; if none has a majority, start those that are away, or look at the network between them",
-			"%s has had no contact to a majority of the %d witnesses for %s, so nothing is decided here%s", v.Self(), voters, words.Span(v.Lost), reasons(back))
+			"%s has had no contact to a majority of the %d witnesses for %s, so nothing is decided here%s", v.Self(), voters, textutil.Span(v.Lost), reasons(back))
 		if len(back) > 0 {
 			h.Do = back[0].Do()
 		}
@@ -29,7 +29,7 @@ func (v View) Witnesses() health.Health {
 		h.Do = wayBack(silent, impaired)
 		return h
 	case spare == 0:
-		h := health.Of("", health.CauseNoSpare, "", "%s: %s%s", words.Either(len(impaired) > 0, "no other witness may fail", "one more failure stops all decisions"), reliable(alive, voters, impaired), reasons(impaired))
+		h := health.Of("", health.CauseNoSpare, "", "%s: %s%s", textutil.Either(len(impaired) > 0, "no other witness may fail", "one more failure stops all decisions"), reliable(alive, voters, impaired), reasons(impaired))
 		h.Do = append(wayBack(silent, impaired), v.promotions()...)
 		if len(h.Do) == 0 {
 			h.Do = []health.Remedy{{Text: "take another witness in; this prints what to run on it:", Run: "witnessctl member invite"}}
@@ -53,7 +53,7 @@ func (v View) promotions() []health.Remedy {
 // reliable counts the witnesses that can be relied on.
 func reliable(able, voters int, impaired []health.Impairment) string {
 	if len(impaired) == 0 {
-		return fmt.Sprintf("%d of %d witnesses %s alive", able, voters, words.Is(able))
+		return fmt.Sprintf("%d of %d witnesses %s alive", able, voters, textutil.Is(able))
 	}
 	return fmt.Sprintf("%d of %d witnesses can be relied on", able, voters)
 }

@@ -6,14 +6,14 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // The state holds who may become a witness and which certificates there are. The
 // key of the authority that signs them is sealed like the secrets of devices;
-// this package keeps texts, witness/member/pki has the cryptography.
+// this package keeps texts, internal/pki has the cryptography.
 
 type (
 	// Authority is the certificate authority of the witnesses. Proposed again with
@@ -138,7 +138,7 @@ func (s *Roster) Awaited() []Enrol {
 }
 
 // Certificates returns the certificates that are known, by serial number.
-func (s *Roster) Certificates() []*Certificate { return words.Values(s.certificates.All()) }
+func (s *Roster) Certificates() []*Certificate { return textutil.Values(s.certificates.All()) }
 
 // CertificateAccounts returns the accounts that could have requested a certificate.
 func (s *Roster) CertificateAccounts(serial string) entry.Accounts {
@@ -158,7 +158,7 @@ func (tx Tx) authority(c Authority) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the witnesses have an authority already")
 		return
 	case old == nil || old.Cert != c.Cert:
-		tx.Event(entry.Event{Kind: "authority", Level: entry.LevelWarn, Text: "the witnesses have a new certificate authority, by " + words.OrUnknown(c.By)})
+		tx.Event(entry.Event{Kind: "authority", Level: entry.LevelWarn, Text: "the witnesses have a new certificate authority, by " + textutil.OrUnknown(c.By)})
 	}
 	c.Replace = false
 	c.inheritHistory(old)
@@ -173,7 +173,7 @@ func (tx Tx) invite(c Invite) {
 		}
 	}
 	switch {
-	case len(c.Hash) != 64 || c.TTL <= 0 || c.TTL > maxInviteTTL || max(len(c.Name), len(c.Witness)) > 63 || len(c.By) > words.MaxNamed:
+	case len(c.Hash) != 64 || c.TTL <= 0 || c.TTL > maxInviteTTL || max(len(c.Name), len(c.Witness)) > 63 || len(c.By) > textutil.MaxNamed:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "an invitation is good for up to %s", maxInviteTTL)
 	case tx.State.authority == nil:
 		tx.Err = entry.Errorf(entry.CodeRefused, "the witnesses have no authority of their own: give the new one a certificate of yours, start it with `join: true`, and call `witnessctl member add`")
@@ -187,7 +187,7 @@ func (tx Tx) invite(c Invite) {
 		if c.Name != "" {
 			whom = "witness " + c.Name
 		}
-		tx.Event(entry.Event{Kind: "invited", Level: entry.LevelWarn, Text: fmt.Sprintf("%s may join within %s: invited by %s", whom, c.TTL, words.OrUnknown(c.By))})
+		tx.Event(entry.Event{Kind: "invited", Level: entry.LevelWarn, Text: fmt.Sprintf("%s may join within %s: invited by %s", whom, c.TTL, textutil.OrUnknown(c.By))})
 	}
 }
 
@@ -245,7 +245,7 @@ func (tx Tx) enrol(c Enrol) {
 	}
 	i.Used = &c
 	tx.State.invites = tx.State.invites.Set(c.Hash, &i)
-	tx.Event(entry.Event{Kind: "enrolled", Level: entry.LevelWarn, Text: fmt.Sprintf("witness %s at %s has used the invitation of %s; it is taken in when it answers", c.Name, c.Peer, words.OrUnknown(i.By))})
+	tx.Event(entry.Event{Kind: "enrolled", Level: entry.LevelWarn, Text: fmt.Sprintf("witness %s at %s has used the invitation of %s; it is taken in when it answers", c.Name, c.Peer, textutil.OrUnknown(i.By))})
 }
 
 func (tx Tx) enrolled(c Enrolled) {

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness/access"
-	"quorate/witness/entry"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // restarting returns a log whose witness comes back from a snapshot after each entry.

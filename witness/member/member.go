@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"fmt"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Roster is what the state keeps about the witnesses themselves. Who votes is not in here: Raft keeps that.
@@ -78,7 +78,7 @@ func (s *Roster) Save() (keys []NodeKey, _ []FormerAddress, removed []RemovedNam
 	for name, index := range s.removed.All() {
 		removed = append(removed, RemovedName{name, index})
 	}
-	return keys, s.former, removed, s.authority, words.Values(s.invites.All()), s.Certificates()
+	return keys, s.former, removed, s.authority, textutil.Values(s.invites.All()), s.Certificates()
 }
 
 // Load takes back what Save returned.

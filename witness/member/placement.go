@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // WitnessSpec says where a witness stands, what powers it and what it needs, as far
@@ -116,9 +116,9 @@ func shared(kind string, groups map[string][]string, voters int, impaired []stri
 			r.Fatal = false // they go on deciding
 			r.Text = fmt.Sprintf("%s depend on the same %s: %s", strings.Join(who, " and "), what, advice)
 		} else if r.Fatal {
-			r.Text = fmt.Sprintf("%s share %s: when it fails, %d of %d witnesses %s left, which is no majority; move one of them", strings.Join(who, " and "), what, left, voters, words.Is(left))
+			r.Text = fmt.Sprintf("%s share %s: when it fails, %d of %d witnesses %s left, which is no majority; move one of them", strings.Join(who, " and "), what, left, voters, textutil.Is(left))
 		} else {
-			r.Text = fmt.Sprintf("%s share %s: when it fails, %d of %d witnesses %s left", strings.Join(who, " and "), what, left, voters, words.Is(left))
+			r.Text = fmt.Sprintf("%s share %s: when it fails, %d of %d witnesses %s left", strings.Join(who, " and "), what, left, voters, textutil.Is(left))
 		}
 		out = append(out, r)
 	}

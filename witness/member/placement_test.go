@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/member"
 )
 
 func TestPlacement(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // MemberCmd records a change of membership, who wanted it and why. Raft keeps the
@@ -79,7 +79,7 @@ func (tx Tx) member(c MemberCmd) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%q is no change of membership", c.Op)
 		return
 	}
-	ev.Text += ", by " + words.OrUnknown(c.By) + tx.Because(c.Reason)
+	ev.Text += ", by " + textutil.OrUnknown(c.By) + tx.Because(c.Reason)
 	tx.Event(ev)
 }
 
@@ -173,7 +173,7 @@ func (tx Tx) leaveAddress(name, from, to string) string {
 	}
 	tx.State.former = append(list[max(0, len(list)+1-maxFormer):], left)
 	if zones := tx.Rooms.WitnessMoved(from, to); zones > 0 {
-		return fmt.Sprintf(", also as a name server of %s (configuration version %d: change `ns` in your file, and the glue at the parent)", words.Count(zones, "zone"), tx.Entry.Index)
+		return fmt.Sprintf(", also as a name server of %s (configuration version %d: change `ns` in your file, and the glue at the parent)", textutil.Count(zones, "zone"), tx.Entry.Index)
 	}
 	return ""
 }

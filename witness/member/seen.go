@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"time"
 
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // NodeMember is one witness as another one sees it.

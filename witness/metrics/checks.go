@@ -5,8 +5,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // Checker knows of the synthetic checks, and how far standbys are behind.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness/alert"
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // maxConditions bounds the series of single conditions: a lost site has one for each of its clusters.

@@ -6,8 +6,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/test/must"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 func TestConditionsAreBounded(t *testing.T) {

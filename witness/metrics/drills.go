@@ -1,8 +1,8 @@
 package metrics
 
 import (
-	"quorate/witness"
-	"quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 func putDrills(put sink, s *witness.State) {

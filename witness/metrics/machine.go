@@ -3,7 +3,7 @@ package metrics
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/hw"
+	"github.com/quorate/quorate/hw"
 )
 
 var machineMetrics = map[string]metric{

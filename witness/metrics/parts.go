@@ -5,10 +5,10 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness"
-	"quorate/witness/backup"
-	"quorate/witness/connlimit"
-	"quorate/witness/drift"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/backup"
+	"github.com/quorate/quorate/witness/drift"
 )
 
 // Audit shows how far the history is archived, signed and forwarded.

@@ -14,7 +14,7 @@ import (
 	"strconv"
 	"time"
 
-	"quorate/witness/agenda"
+	"github.com/quorate/quorate/internal/timerqueue"
 )
 
 const (
@@ -75,7 +75,7 @@ func profileProcessor(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	defer pprof.StopCPUProfile()
-	agenda.Sleep(r.Context(), time.Duration(seconds)*time.Second)
+	timerqueue.Sleep(r.Context(), time.Duration(seconds)*time.Second)
 }
 
 func profileNamed(w http.ResponseWriter, r *http.Request) {

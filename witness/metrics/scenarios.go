@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 const (

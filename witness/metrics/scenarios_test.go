@@ -7,9 +7,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // scrape returns one line for each series: the name, the label values and the value.

@@ -5,13 +5,13 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/cluster/report"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/cluster/report"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 var stateMetrics = map[string]metric{

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/page"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/page"
 )
 
 // A browser would find an import only when it has the file that names it: one round trip for each level.

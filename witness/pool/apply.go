@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // PoolOrder is the word of a person about a pool.
@@ -53,7 +53,7 @@ func (tx Tx) ObservePool(from string, item host.Observation) {
 	if !known {
 		t.Results = slices.Insert(t.Results, at, ProbeResult{})
 	}
-	t.Results[at] = ProbeResult{Witness: from, Down: item.Down, Since: tx.State.Now, Detail: words.Short(item.Detail)}
+	t.Results[at] = ProbeResult{Witness: from, Down: item.Down, Since: tx.State.Now, Detail: textutil.Short(item.Detail)}
 	p.Version = tx.Entry.Index
 	tx.Extra = fmt.Appendf(tx.Extra, "sight %s %s %s %t;", p.Name, t.Name, from, item.Down)
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
@@ -170,7 +170,7 @@ func (tx Tx) poolOrder(c PoolOrder) {
 		return f.Target == c.Target && (c.Target != "" || f.State == c.State) || c.State == entry.OverrideClear && c.Target == "" || c.State == entry.OverridePrimary && f.State == entry.OverridePrimary
 	})
 	if c.State != entry.OverrideClear && c.State != entry.OverrideRelease {
-		f := entry.Override{Target: c.Target, State: c.State, By: words.Short(c.By), Reason: words.Short(c.Reason), Wall: tx.State.Wall}
+		f := entry.Override{Target: c.Target, State: c.State, By: textutil.Short(c.By), Reason: textutil.Short(c.Reason), Wall: tx.State.Wall}
 		if c.For > 0 {
 			f.Expires = tx.State.Now + min(c.For, entry.Forever)
 		}
@@ -189,7 +189,7 @@ func (tx Tx) poolOrder(c PoolOrder) {
 	case entry.OverrideRelease:
 		span = "checks decide again"
 	}
-	tx.Event(entry.Event{Kind: "pool-order", Level: entry.LevelWarn, Text: fmt.Sprintf("pool %s: %s, %s, says %s: %s", p.Name, strings.TrimSpace(c.State+" "+c.Target), span, words.OrUnknown(words.Short(c.By)), words.Short(c.Reason))})
+	tx.Event(entry.Event{Kind: "pool-order", Level: entry.LevelWarn, Text: fmt.Sprintf("pool %s: %s, %s, says %s: %s", p.Name, strings.TrimSpace(c.State+" "+c.Target), span, textutil.OrUnknown(textutil.Short(c.By)), textutil.Short(c.Reason))})
 }
 
 func (tx Tx) checkOverride(p *Pool, c PoolOrder) *entry.Error {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // PoolVerdict is what the leader decided about a pool.

@@ -3,12 +3,12 @@ package pool_test
 import (
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/lab/scenario"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/pool"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/pool"
 )
 
 func TestPoolOrdersAreRefused(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Table is what the witnesses know of all pools.

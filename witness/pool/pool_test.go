@@ -8,12 +8,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/scenario"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/member"
-	"quorate/witness/pool"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/pool"
 )
 
 // few doubts the checks when they leave fewer than n targets.

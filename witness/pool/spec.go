@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // PoolSpec declares a name whose answers follow the health of its targets, not the
@@ -110,8 +110,8 @@ func Validate(v *host.Validator, list []PoolSpec) {
 		p := &list[i]
 		at := fmt.Sprintf("pools[%d]", i)
 		v.Name(seen, at+".name", p.Name, "pool")
-		if !v.Declared("zone")[words.FQDN(p.Zone)] {
-			v.Missing("zone", words.FQDN(p.Zone), at+".zone", "pool %q is named in zone %s, which is not declared", p.Name, words.FQDN(p.Zone))
+		if !v.Declared("zone")[textutil.FQDN(p.Zone)] {
+			v.Missing("zone", textutil.FQDN(p.Zone), at+".zone", "pool %q is named in zone %s, which is not declared", p.Name, textutil.FQDN(p.Zone))
 		}
 		v.OneOf(at+".choice", p.Choice, "", ChoiceOrdered, ChoiceAll, ChoiceWeighted, ChoiceNetwork)
 		v.OneOf(at+".failback", p.Failback, "", FailbackAuto, FailbackDelayed, FailbackManual)
@@ -198,7 +198,7 @@ func (p *PoolSpec) owner() string {
 		record = p.Name
 	}
 	if record == "@" {
-		return words.FQDN(p.Zone)
+		return textutil.FQDN(p.Zone)
 	}
-	return strings.ToLower(record) + "." + words.FQDN(p.Zone)
+	return strings.ToLower(record) + "." + textutil.FQDN(p.Zone)
 }

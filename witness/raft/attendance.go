@@ -4,9 +4,9 @@ import (
 	"context"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 const (

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/internal/atomicfile"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // A copy of a data directory contains the vote of its witness. If the copy and the original both
@@ -167,7 +167,7 @@ func (n *Node) checkMachine() (mayVote bool, err error) {
 		m.machineRecord = machineRecord{Machine: current, Binding: next}
 		// The original may have voted and stored entries after the copy was made.
 		n.guard.settled = false
-		m.note(&rollback{Has: last, Moved: true, Sign: "confirmed by " + words.OrUnknown(given.By)})
+		m.note(&rollback{Has: last, Moved: true, Sign: "confirmed by " + textutil.OrUnknown(given.By)})
 	case needed:
 		n.halt(health.ImpairedMachine, why)
 		return false, nil

@@ -11,8 +11,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/test/must"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // copies runs three witnesses, and a copy of witness c under the lab name "copy".

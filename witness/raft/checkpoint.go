@@ -6,8 +6,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness/cluster"
-	"quorate/witness/raft/lease"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/raft/lease"
 )
 
 // mark commits what is left of leases that nobody renews.

@@ -9,9 +9,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 func TestElectionAndApplyOnAllNodes(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness/raft/raftlog"
+	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
 // ReadOnly reports whether the data directory takes no writes any more, as ext4

@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/test/ports"
-	"quorate/witness/raft/raftlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
 // frozen is a file system of its own, whose writes can be made to hang.

@@ -12,9 +12,9 @@ import (
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
-	"quorate/test/must"
-	"quorate/witness/entry"
-	"quorate/witness/raft/raftlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
 func TestRestartOnDisk(t *testing.T) {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Witnesses that have applied the same entries must have the same state. They exchange two kinds of

@@ -6,11 +6,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // corruptions change the state of an idle witness as faulty memory or a bug would.

@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Nothing may change leaders while nothing is broken, however long it lasts and

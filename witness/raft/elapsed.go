@@ -4,8 +4,8 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // maxDrift is how much two clocks that nobody corrects may differ, per second.

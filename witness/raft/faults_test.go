@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 func TestIsolatedLeaderAcknowledgesNothing(t *testing.T) {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // trackFreshness watches whether the local state may be shown as the present one.

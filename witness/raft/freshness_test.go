@@ -5,9 +5,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/access"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Whoever says that it is in touch with a quorum shows nothing older than what was

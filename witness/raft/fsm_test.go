@@ -8,11 +8,11 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // FuzzReadSnapshot: any bytes give a state or an error, and a state that is given

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // FuzzStranger sends any bytes to the peer port, before and after a handshake. It

@@ -14,7 +14,7 @@ import (
 
 	"github.com/hashicorp/memberlist"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // gossip is a memberlist. What it says is shown to people and decides nothing:

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 func TestGossipIsAHint(t *testing.T) {

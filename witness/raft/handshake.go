@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"io"
 
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // The first byte of a connection to the peer port says what it is for.

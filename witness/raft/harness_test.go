@@ -24,14 +24,14 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/test/must"
-	"quorate/test/ports"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/kv"
-	"quorate/witness/raft/memnet"
-	"quorate/witness/raft/raftlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/raft/memnet"
+	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
 // The laboratory of this package. A simulated cluster costs some milliseconds of processor

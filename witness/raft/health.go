@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // aliveFile is read when the log has nothing to write.

@@ -6,8 +6,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // helloEvery is how often the members tell each other about themselves.

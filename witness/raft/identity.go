@@ -11,9 +11,9 @@ import (
 	"os"
 	"path/filepath"
 
-	"quorate/internal/atomicfile"
-	"quorate/witness/member/pki"
-	"quorate/witness/raft/raftlog"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
 const (

@@ -10,9 +10,9 @@ import (
 	"syscall"
 	"time"
 
-	"quorate/witness/health"
-	"quorate/witness/member/pki"
-	"quorate/witness/raft/raftlog"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
 // impairedAfter is for how long a witness may miss what it needs before it counts as one

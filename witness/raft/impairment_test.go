@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/health"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // impairments returns what one witness knows of the others, and of itself.

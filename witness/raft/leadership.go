@@ -10,9 +10,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/internal/panics"
-	"quorate/witness/entry"
-	"quorate/witness/raft/lease"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/raft/lease"
 )
 
 // leadership is one term in which this node leads. All that only a leader has,

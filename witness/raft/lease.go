@@ -8,10 +8,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/internal/panics"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/raft/lease"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/raft/lease"
 )
 
 // keepLeases ends leases whose deadline has passed, until the leadership ends.

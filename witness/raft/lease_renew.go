@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Renewals that come within renewGap share one message to the leader and one proof of its leadership: with thousands of

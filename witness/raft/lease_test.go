@@ -9,8 +9,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 func TestPauseIsNoticed(t *testing.T) {

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // levelHeard is how fresh the word of a witness must be that it knows a feature

@@ -10,7 +10,7 @@ import (
 	"slices"
 	"sync"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // links are the outgoing call connections, one per peer.

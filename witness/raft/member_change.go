@@ -11,10 +11,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // memberRequest asks the leader for a change of membership, for its verdict about

@@ -10,8 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Member is one witness of the cluster.

@@ -7,9 +7,9 @@ import (
 	"net"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/health"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // A witness that is started at another address stays the same witness: key and disk prove it.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness/entry"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // followMoves lets the membership follow the witnesses while this one leads, until ctx ends.

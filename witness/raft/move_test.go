@@ -9,8 +9,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/test/must"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // movers is a lab whose nodes publish their address, on a network that takes some time.

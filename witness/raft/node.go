@@ -15,9 +15,9 @@ import (
 	"github.com/hashicorp/memberlist"
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Node is one witness of a cluster. Its methods may be called from any

@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // DialFunc opens a connection to a peer address.

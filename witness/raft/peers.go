@@ -11,8 +11,8 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // peerInfo is what this node remembers of another one, also across restarts.

@@ -16,8 +16,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 // The tests of this file stop and kill real processes: in a bubble nobody can be paused.

@@ -9,10 +9,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 const (

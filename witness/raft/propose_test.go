@@ -9,10 +9,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // TestProposalsShareAWrite holds back the leader's disk while many clients

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Barrier makes a read linearizable: when it returns nil, [Node.State] holds

@@ -14,10 +14,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/internal/atomicfile"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/raft/raftlog"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
 // recoveryFile marks a data directory whose recovery is not complete.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // begin is the change with which a survivor, or a backup, goes on.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 const (

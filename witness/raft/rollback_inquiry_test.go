@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Who went back takes part again when the others have between them whatever was confirmed.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/atomicfile"
 )
 
 // When a majority went back and nobody noticed, the others have lost entries that this

@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/audit"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/audit"
 )
 
 // resolveRollback lets this witness take part again: in no term in which it may have voted, and

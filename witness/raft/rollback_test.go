@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/test/must"
-	"quorate/witness/audit"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/audit"
 )
 
 // image is a copy of all that a stopped or running witness has on its disk.

@@ -13,8 +13,8 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // A frame is a length, an id, a byte, and the rest. In a call the byte is the

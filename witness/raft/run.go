@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 const (

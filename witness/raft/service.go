@@ -6,7 +6,7 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // A witness can be taken out of service in two ways. In both it does not lead, has no leader, and

@@ -14,10 +14,10 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/internal/atomicfile"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // An entry that makes the state machine panic stops every witness, again at each restart. An

@@ -10,9 +10,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // crashingLab has witnesses whose state machine panics at one committed entry.

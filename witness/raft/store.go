@@ -12,7 +12,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness/raft/raftlog"
+	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
 // stores is what a node keeps on disk.

@@ -4,7 +4,7 @@ import (
 	"context"
 	"sync"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // tasks are goroutines that somebody waits for. Unlike a bare WaitGroup, one may

@@ -16,9 +16,9 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/witness/connlimit"
-	"quorate/witness/health"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // handshakeTimeout bounds TLS and the handshake together, and each write of an internal

@@ -11,8 +11,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Whatever arrives at the peer port, the witness goes on.

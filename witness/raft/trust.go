@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness"
 )
 
 const (

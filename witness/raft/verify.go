@@ -12,8 +12,8 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/internal/panics"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // never is the age of something that has not happened.

@@ -3,8 +3,8 @@ package raft
 import (
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // aliveWithin is how long a member may be silent before the leader gives its work to others.

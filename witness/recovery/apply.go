@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Tx is one entry while it is applied to the book.
@@ -67,8 +67,8 @@ func (tx Tx) Start(c StartCmd) uint64 {
 		e.Steps = append(e.Steps, &Step{StepSpec: s.StepSpec, State: Pending})
 	}
 	e.Expected = b.currentPrimaries(&e)
-	text := fmt.Sprintf("%s starts plan %s (%s%s, %s): %s", e.Who, e.Plan, e.Mode, words.Either(e.To == "", "", ", to "+e.To), words.Count(len(e.Steps), "step"), e.Who.Reason)
-	tx.event(&e, nil, "execution-started", entry.LevelInfo, "", text+words.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
+	text := fmt.Sprintf("%s starts plan %s (%s%s, %s): %s", e.Who, e.Plan, e.Mode, textutil.Either(e.To == "", "", ", to "+e.To), textutil.Count(len(e.Steps), "step"), e.Who.Reason)
+	tx.event(&e, nil, "execution-started", entry.LevelInfo, "", text+textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
 	e.FirstEvent = e.LastEvent
 	tx.overridden(&e, nil, e.Gates)
 	tx.settle(&e)
@@ -99,7 +99,7 @@ func (b *Book) mayStart(c *StartCmd) *entry.Error {
 		followed, _ := b.followed.Get(a.Cluster)
 		switch cl, other := b.clusters.Cluster(a.Cluster), b.Executing(a.Cluster); {
 		case cl == nil:
-			return entry.Errorf(entry.CodeNotFound, "there is no cluster %q", words.Short(a.Cluster))
+			return entry.Errorf(entry.CodeNotFound, "there is no cluster %q", textutil.Short(a.Cluster))
 		case e.Mode == ModeAfter && followed > a.Epoch:
 			return entry.Errorf(entry.CodeConflict, "that move of %s is followed already", a.Cluster)
 		case e.Mode == ModeAfter:
@@ -117,7 +117,7 @@ func (tx Tx) open(id uint64, step string, states ...string) (*Execution, *Step) 
 	e := tx.State.Execution(id)
 	switch {
 	case e == nil || e.Step(step) == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution %d with a step %q", id, words.Short(step))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution %d with a step %q", id, textutil.Short(step))
 	case !e.Open() || !slices.Contains(states, e.Step(step).State):
 		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d is %s", step, id, e.Step(step).State)
 	default:
@@ -141,12 +141,12 @@ func (tx Tx) begin(c BeginStep) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d was decided for another state", s.ID, e.ID)
 		return
 	}
-	s.State, s.Began, s.Epoch, s.Target, s.Agent, s.Gates = Running, tx.now(), c.Epoch, words.Short(c.Target), words.Short(c.Agent), clipped(c.Findings)
+	s.State, s.Began, s.Epoch, s.Target, s.Agent, s.Gates = Running, tx.now(), c.Epoch, textutil.Short(c.Target), textutil.Short(c.Agent), clipped(c.Findings)
 	if s.Begun = true; cl != nil {
-		s.From = cmp.Or(tx.State.holder(e, cl), words.Either(cl.Leased(), cmp.Or(cl.Holder, cl.Last), ""))
+		s.From = cmp.Or(tx.State.holder(e, cl), textutil.Either(cl.Leased(), cmp.Or(cl.Holder, cl.Last), ""))
 	}
 	if s.Kind == StepApprove {
-		tx.ask(e, s, words.Either(s.NextAfter > 0, 1, len(s.Approvers)))
+		tx.ask(e, s, textutil.Either(s.NextAfter > 0, 1, len(s.Approvers)))
 	} else {
 		tx.event(e, s, "step-began", entry.LevelInfo, "", "begins: "+s.Describe())
 	}
@@ -163,7 +163,7 @@ func (tx Tx) begin(c BeginStep) {
 // act does what a step does in the log itself.
 func (tx Tx) act(e *Execution, s *Step, c *cluster.Cluster, victim string) (err *entry.Error) {
 	if host := cmp.Or(victim, s.Host); s.Disrupts() && host != "" && !tx.State.clusters.Host(host).Fenced {
-		s.Off = words.Short(host)
+		s.Off = textutil.Short(host)
 	}
 	switch {
 	case s.Kind == StepDNS:
@@ -186,11 +186,11 @@ func (tx Tx) act(e *Execution, s *Step, c *cluster.Cluster, victim string) (err 
 
 // end takes the first outcome of a step. The leader may also refuse one that has not begun.
 func (tx Tx) end(c EndStep) {
-	e, s := tx.open(c.Execution, c.Step, Running, words.Either(c.Outcome.OK || c.Agent != "", Running, Pending))
+	e, s := tx.open(c.Execution, c.Step, Running, textutil.Either(c.Outcome.OK || c.Agent != "", Running, Pending))
 	switch {
 	case e == nil:
 	case c.Agent != s.Agent && (c.Agent != "" || c.Outcome.OK):
-		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d is not for the agent on %q", s.ID, e.ID, words.Short(c.Agent))
+		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d is not for the agent on %q", s.ID, e.ID, textutil.Short(c.Agent))
 	case s.Kind == StepApprove && c.Outcome.OK:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "only people open a gate")
 	default:
@@ -202,13 +202,13 @@ func (tx Tx) end(c EndStep) {
 
 // close ends a step, and draws the consequence of a failure.
 func (tx Tx) close(e *Execution, s *Step, o Outcome) {
-	o.Text, o.Rule, o.From, o.Findings, o.Tables = tx.Quoted(o.Text), words.Short(o.Rule), words.Short(o.From), clipped(o.Findings), o.Tables[:min(len(o.Tables), maxFindings)]
-	s.State, s.Began, s.Ended, s.Outcome = words.Either(o.OK, Done, Failed), words.Either(s.Begun, s.Began, tx.now()), tx.now(), o
+	o.Text, o.Rule, o.From, o.Findings, o.Tables = tx.Quoted(o.Text), textutil.Short(o.Rule), textutil.Short(o.From), clipped(o.Findings), o.Tables[:min(len(o.Tables), maxFindings)]
+	s.State, s.Began, s.Ended, s.Outcome = textutil.Either(o.OK, Done, Failed), textutil.Either(s.Begun, s.Began, tx.now()), tx.now(), o
 	if aim := e.Aim(s.Cluster); o.From != "" && s.Moves() && s.Agent != "" {
 		s.From, aim.From = o.From, cmp.Or(aim.From, o.From)
 	}
-	level := words.Either(o.Measured != nil, entry.LevelAlert, entry.LevelWarn) // measured, and failed: data is not as promised
-	tx.event(e, s, "step-"+s.State, words.Either(o.OK, entry.LevelInfo, level), o.Rule, fmt.Sprintf("%s after %s: %s", s.State, words.Span(s.Ended-s.Began), o.Text))
+	level := textutil.Either(o.Measured != nil, entry.LevelAlert, entry.LevelWarn) // measured, and failed: data is not as promised
+	tx.event(e, s, "step-"+s.State, textutil.Either(o.OK, entry.LevelInfo, level), o.Rule, fmt.Sprintf("%s after %s: %s", s.State, textutil.Span(s.Ended-s.Began), o.Text))
 	if !o.OK {
 		tx.Withdraw(s.Request, fmt.Sprintf("step %s of execution %d is over", s.ID, e.ID))
 	}
@@ -225,7 +225,7 @@ func (tx Tx) close(e *Execution, s *Step, o Outcome) {
 		tx.halt(e, Stopped, fmt.Sprintf("step %s failed: %s", s.ID, o.Text))
 	}
 	if s.OnFailure != FailContinue && e.State == Running {
-		tx.halt(e, words.Either(s.OnFailure == FailRollback, RolledBack, Stopped), fmt.Sprintf("step %s failed: %s", s.ID, o.Text))
+		tx.halt(e, textutil.Either(s.OnFailure == FailRollback, RolledBack, Stopped), fmt.Sprintf("step %s failed: %s", s.ID, o.Text))
 	}
 }
 
@@ -242,7 +242,7 @@ func (tx Tx) Abort(c Abort) {
 	default:
 		e = e.copy()
 		e.RollbackBy = c.Operator
-		tx.halt(e, words.Either(c.Rollback, RolledBack, Aborted), fmt.Sprintf("%s aborts it: %s", words.Short(c.By), words.Short(c.Reason)))
+		tx.halt(e, textutil.Either(c.Rollback, RolledBack, Aborted), fmt.Sprintf("%s aborts it: %s", textutil.Short(c.By), textutil.Short(c.Reason)))
 		tx.settle(e)
 		tx.ID = e.ID
 	}
@@ -255,7 +255,7 @@ func (tx Tx) Restore() {
 		for _, s := range e.Steps {
 			if !s.Over() {
 				s = e.edit(s.ID)
-				s.State, s.Ended = words.Either(s.State == Running, Failed, Skipped), tx.now()
+				s.State, s.Ended = textutil.Either(s.State == Running, Failed, Skipped), tx.now()
 			}
 		}
 		tx.halt(e, Stopped, "the witnesses were restored from an older state")

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // The roles that a gate can name, as package access calls them.
@@ -34,8 +34,8 @@ func (tx Tx) ask(e *Execution, s *Step, n int) {
 		return
 	}
 	tx.event(e, s, "approval-wanted", entry.LevelWarn, "gate.approval", fmt.Sprintf("waits for %s by %s%s: `witnessctl execution approve %d --reason TEXT` within %s",
-		words.Count(max(s.Count, 1)-len(s.Approvals), "approval"), words.OrName(words.Some(s.Approvers[:s.Asked], 10), "whoever may approve"),
-		words.Either(s.Text == "", "", " ("+s.Text+")"), e.ID, words.Span(s.Began+s.Limit()-tx.now())))
+		textutil.Count(max(s.Count, 1)-len(s.Approvals), "approval"), textutil.OrName(textutil.Some(s.Approvers[:s.Asked], 10), "whoever may approve"),
+		textutil.Either(s.Text == "", "", " ("+s.Text+")"), e.ID, textutil.Span(s.Began+s.Limit()-tx.now())))
 }
 
 func (tx Tx) askNext(c AskNext) {
@@ -59,11 +59,11 @@ func (tx Tx) answer(c Answer) {
 		return
 	}
 	a := c.Approval
-	a.Who, a.For, a.At, a.Hash = a.Who.Clipped(), words.Short(a.For), tx.now(), e.Hash
+	a.Who, a.For, a.At, a.Hash = a.Who.Clipped(), textutil.Short(a.For), tx.now(), e.Hash
 	s.Approvals = append(slices.Clip(s.Approvals), a)
-	text := fmt.Sprintf("%s %s: %s%s", a.Who, words.Either(a.Deny, "denies it", "agrees"), a.Who.Reason, words.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]"))
+	text := fmt.Sprintf("%s %s: %s%s", a.Who, textutil.Either(a.Deny, "denies it", "agrees"), a.Who.Reason, textutil.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]"))
 	if a.Deny || len(s.Approvals) >= s.Count {
-		tx.close(e, s, Outcome{OK: !a.Deny, Rule: words.Either(a.Deny, "approval.denied", ""), Text: text})
+		tx.close(e, s, Outcome{OK: !a.Deny, Rule: textutil.Either(a.Deny, "approval.denied", ""), Text: text})
 	} else {
 		tx.event(e, s, "approved", entry.LevelInfo, "gate.approval", fmt.Sprintf("has %d of %d approvals: %s", len(s.Approvals), s.Count, text))
 	}
@@ -96,9 +96,9 @@ func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry
 		return entry.Refusedf("approval.two-person", "%s started execution %d: another person has to agree%s",
 			e.Who, e.ID, people.WhySamePerson(author(e.Who, e.For), approver))
 	case slices.ContainsFunc(s.Approvals, func(o Approval) bool { return same(o.Who, o.For) }):
-		return entry.Refusedf("approval.two-person", "%s has agreed already: gate %s wants %d different people", words.Short(a.Who.String()), s.ID, s.Count)
+		return entry.Refusedf("approval.two-person", "%s has agreed already: gate %s wants %d different people", textutil.Short(a.Who.String()), s.ID, s.Count)
 	case !asks(s.Approvers[:s.Asked], cmp.Or(a.Who.Principal, a.Who.By), c.Roles):
-		return entry.Refusedf("approval.approver", "gate %s asks %s now, and %s is not among them", s.ID, words.Some(s.Approvers[:s.Asked], 10), words.Short(a.Who.String()))
+		return entry.Refusedf("approval.approver", "gate %s asks %s now, and %s is not among them", s.ID, textutil.Some(s.Approvers[:s.Asked], 10), textutil.Short(a.Who.String()))
 	}
 	return nil
 }
@@ -114,7 +114,7 @@ func (tx Tx) Acknowledged(id uint64, who entry.Attribution) {
 	}
 	e, s := tx.open(id, AlarmGate, Running)
 	s.Approvals = []Approval{{Who: who, At: tx.now(), Hash: e.Hash}}
-	tx.close(e, s, Outcome{OK: true, Text: words.OrUnknown(who.String()) + " has acknowledged the test alert" + words.Because(who.Reason)})
+	tx.close(e, s, Outcome{OK: true, Text: textutil.OrUnknown(who.String()) + " has acknowledged the test alert" + textutil.Because(who.Reason)})
 	tx.settle(e)
 }
 
@@ -140,8 +140,8 @@ func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
 		return nil
 	}
 	return []health.Finding{e.judged(no("gate.nobody", "gate %s could not be opened: it wants %s by %s, and %d who may approve for %s are declared%s; see `witnessctl access list`",
-		s.ID, words.Count(max(s.Count, 1), "approval"), words.OrName(words.Some(s.Approvers, 5), "anybody"), len(could), words.Some(b.AffectedBy(e), 5),
-		words.Either(e.Who.By == "", "", " beside whoever asks")))}
+		s.ID, textutil.Count(max(s.Count, 1), "approval"), textutil.OrName(textutil.Some(s.Approvers, 5), "anybody"), len(could), textutil.Some(b.AffectedBy(e), 5),
+		textutil.Either(e.Who.By == "", "", " beside whoever asks")))}
 }
 
 // Strangers returns the approvers in plans who are neither a role, nor a person that is declared, nor a login of an identity provider.

@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Book is the state of this room: the executions.
@@ -99,7 +99,7 @@ func (b *Book) MayReplace(next Config) *entry.Error {
 
 // Save returns what a snapshot keeps.
 func (b *Book) Save() ([]*Execution, map[string]uint64) {
-	return words.Values(b.executions.All()), maps.Collect(b.followed.All())
+	return textutil.Values(b.executions.All()), maps.Collect(b.followed.All())
 }
 
 // Load takes back what Save returned.

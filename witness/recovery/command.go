@@ -3,8 +3,8 @@ package recovery
 import (
 	"fmt"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // StartCmd begins an execution that [View.Compose] has made.

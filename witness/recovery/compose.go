@@ -8,10 +8,10 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Wish is what somebody asks to have executed. The fields are those of [Execution].
@@ -118,9 +118,9 @@ func (b *Book) places(spec *cluster.ClusterSpec) string {
 	var all []string
 	for _, m := range spec.Members {
 		site := b.Locate(spec, m.Name).Site
-		all = append(all, m.Name+words.Either(site == "", "", " at "+site))
+		all = append(all, m.Name+textutil.Either(site == "", "", " at "+site))
 	}
-	return words.Some(all, 9)
+	return textutil.Some(all, 9)
 }
 
 // entrance returns the gates before everything else: for a way back those of the way there, and one if the execution overrides a rule
@@ -160,7 +160,7 @@ func (b *Book) freeze(e *Execution, gates, steps []StepSpec) {
 			s.For = entry.Duration(b.config.StaleFor(b.config.Cluster(s.Cluster)))
 			s.Timeout += s.For
 		}
-		for _, name := range words.Either(s.Kind == StepFence, clustersOn(b.config, e.Clusters(), s.Host), []string{s.Cluster}) {
+		for _, name := range textutil.Either(s.Kind == StepFence, clustersOn(b.config, e.Clusters(), s.Host), []string{s.Cluster}) {
 			if s.Disrupts() && s.Kind != StepSwitchover { // its order may wait for a second person
 				if policy, wait := b.config.ApprovalOf(b.config.Cluster(name)); policy != cluster.ApprovalNone {
 					s.Timeout += entry.Duration(wait)
@@ -194,7 +194,7 @@ func (v View) gates(e *Execution) (out []health.Finding) {
 			continue
 		}
 		target, found := "", []health.Finding(nil)
-		for _, name := range words.Either(s.Moves(), []string{s.Cluster}, clustersOn(b.config, e.Clusters(), s.Host)) {
+		for _, name := range textutil.Either(s.Moves(), []string{s.Cluster}, clustersOn(b.config, e.Clusters(), s.Host)) {
 			c := b.clusters.Cluster(name)
 			if s.Moves() {
 				target = v.target(e, c, s.To)
@@ -231,10 +231,10 @@ func (e *Execution) validate() *entry.Error {
 	}
 	fault(strings.TrimSpace(e.Who.By) == "", "say who asks (--by)")
 	fault(strings.TrimSpace(e.Who.Reason) == "", "say why (--reason)")
-	fault(max(len(e.Who.By), len(e.Who.Reason), len(e.Who.Ticket), len(e.Key), len(e.To), len(e.Plan), len(strings.Join(e.Override, ""))) > words.MaxNote,
-		fmt.Sprintf("no text has more than %d characters", words.MaxNote))
+	fault(max(len(e.Who.By), len(e.Who.Reason), len(e.Who.Ticket), len(e.Key), len(e.To), len(e.Plan), len(strings.Join(e.Override, ""))) > textutil.MaxNote,
+		fmt.Sprintf("no text has more than %d characters", textutil.MaxNote))
 	fault(len(e.Override) > 19, "at most 19 rules are overridden")
-	fault(!slices.Contains([]string{ModePlanned, ModeFailover, ModeDrill, ModeAfter}, e.Mode), fmt.Sprintf("there is no mode %q", words.Short(e.Mode)))
+	fault(!slices.Contains([]string{ModePlanned, ModeFailover, ModeDrill, ModeAfter}, e.Mode), fmt.Sprintf("there is no mode %q", textutil.Short(e.Mode)))
 	if len(faults) > 0 {
 		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
 	}

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // DeadMan is who aborts an execution at its Deadline, or when its pause has lapsed.
@@ -26,7 +26,7 @@ func (v View) Due() (out []entry.Command) {
 	for _, e := range v.Book.OpenExecutions() {
 		if e.State == Running && e.Deadline != 0 && v.Elapsed > e.Deadline {
 			late := v.Elapsed-e.Deadline > patience+entry.MaxForsaken // no witness led: by now a move may meet a blocked time
-			out = append(out, Abort{Execution: e.ID, Rollback: !e.Aftercare() && !late, By: DeadMan, Reason: "it has not ended within " + words.Span(e.Deadline-e.Began)})
+			out = append(out, Abort{Execution: e.ID, Rollback: !e.Aftercare() && !late, By: DeadMan, Reason: "it has not ended within " + textutil.Span(e.Deadline-e.Began)})
 			continue
 		}
 		if why := v.Book.lapsed(e, v.Elapsed); why != "" { // a drill puts things back, unless a cluster has failed or no witness led
@@ -89,7 +89,7 @@ func (w *world) begin(s *Step, waited time.Duration) entry.Command {
 	case s.Cluster != "" && c == nil:
 		return fail(Outcome{Text: s.Cluster + " is declared no more"})
 	case s.Undoes == "" && waited > patience+entry.MaxForsaken && (s.Disrupts() || s.is(StepDrain, DrainBegin) || s.Kind == StepHook):
-		return fail(Outcome{Rule: "step.late", Text: fmt.Sprintf("no witness led for a long time, and %s later it would meet another situation than it was meant for", words.Span(waited))})
+		return fail(Outcome{Rule: "step.late", Text: fmt.Sprintf("no witness led for a long time, and %s later it would meet another situation than it was meant for", textutil.Span(waited))})
 	case c != nil:
 		cmd.Epoch = c.Epoch
 	}
@@ -135,7 +135,7 @@ func (e *Execution) moveOf(s *Step) *Step {
 		return later[i]
 	}
 	if s.Kind == StepCheck {
-		return &Step{StepSpec: StepSpec{ID: s.ID, Kind: words.Either(e.Mode == ModeFailover, StepFailover, StepSwitchover), Cluster: s.Cluster, To: s.To}}
+		return &Step{StepSpec: StepSpec{ID: s.ID, Kind: textutil.Either(e.Mode == ModeFailover, StepFailover, StepSwitchover), Cluster: s.Cluster, To: s.To}}
 	}
 	return nil
 }
@@ -168,9 +168,9 @@ func (v View) watch(e *Execution, s *Step) entry.Command {
 	switch age := v.Elapsed - s.Began; {
 	case over:
 	case age > s.Limit():
-		o = Outcome{Rule: "step.timeout", Text: fmt.Sprintf("it has not ended within %s: %s", words.Span(s.Limit()), o.Text)}
+		o = Outcome{Rule: "step.timeout", Text: fmt.Sprintf("it has not ended within %s: %s", textutil.Span(s.Limit()), o.Text)}
 		if s.Agent != "" { // one that listens speaks before the limit
-			o.Text = fmt.Sprintf("it has not ended within %s: no word from the agent on %s; does witness-agent run there, with a task for %s?", words.Span(s.Limit()), s.Agent, s.Cluster)
+			o.Text = fmt.Sprintf("it has not ended within %s: no word from the agent on %s; does witness-agent run there, with a task for %s?", textutil.Span(s.Limit()), s.Agent, s.Cluster)
 		}
 	case s.Kind == StepApprove && s.Asked < len(s.Approvers) && age >= time.Duration(s.NextAfter)*time.Duration(s.Asked):
 		return AskNext{Execution: e.ID, Step: s.ID, Asked: s.Asked + 1}
@@ -205,7 +205,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		return say(false, "the TTL is low; the step waits for the secondaries, and %s for old answers to expire", time.Duration(s.For))
 	case s.For > 0:
 		passed := v.Elapsed-s.Began >= time.Duration(s.For)
-		return say(passed, "%s%s %s", words.Either(s.Kind == StepDNS, "the TTL is low; for old answers to expire it ", "it "), words.Either(passed, "has waited", "waits"), time.Duration(s.For))
+		return say(passed, "%s%s %s", textutil.Either(s.Kind == StepDNS, "the TTL is low; for old answers to expire it ", "it "), textutil.Either(passed, "has waited", "waits"), time.Duration(s.For))
 	case r != nil && r.Status == cluster.StatusApproval:
 		return say(false, "order %d waits for a second person: `witnessctl fence approve %[1]d --reason TEXT`", r.ID)
 	case r != nil && r.Open():
@@ -235,7 +235,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		ok, text := v.until(e, s, c)
 		return say(ok, "%s", text)
 	case s.Kind == StepDNS:
-		return say(true, "the names of %s have their %s TTL", c.Name, words.Either(c.Prepared == nil, "usual", "low"))
+		return say(true, "the names of %s have their %s TTL", c.Name, textutil.Either(c.Prepared == nil, "usual", "low"))
 	}
 	return say(true, "%s", s.Text)
 }
@@ -264,7 +264,7 @@ func (v View) until(e *Execution, s *Step, c *cluster.Cluster) (bool, string) {
 		if why := v.Standby(c, from).Unfit; why != "" {
 			host := c.Spec.Member(from).Host
 			return false, fmt.Sprintf("%s is no standby yet: %s%s", from, why,
-				words.Either(v.Book.clusters.Host(host).Fenced, "; save what only it has, then `witnessctl fence on "+host+" --reason TEXT`", ""))
+				textutil.Either(v.Book.clusters.Host(host).Fenced, "; save what only it has, then `witnessctl fence on "+host+" --reason TEXT`", ""))
 		}
 		return true, from + " is a standby"
 	}
@@ -319,7 +319,7 @@ func (v View) After(name string) (StartCmd, bool) {
 	}
 	e := Execution{
 		Plan: name, Mode: ModeAfter, Config: b.clusters.ConfigVersion,
-		Who:  entry.Attribution{By: "the witnesses", Reason: words.Short(fmt.Sprintf("%s of %s from %s to %s", run.Kind, name, run.From, c.Holder))},
+		Who:  entry.Attribution{By: "the witnesses", Reason: textutil.Short(fmt.Sprintf("%s of %s from %s to %s", run.Kind, name, run.From, c.Holder))},
 		Aims: []Aim{{Cluster: name, Objectives: b.config.Objectives(c.Spec), From: run.From, To: c.Holder, Epoch: run.Epoch}},
 	}
 	b.freeze(&e, nil, aftermath(b.config, c.Spec))

@@ -6,12 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 const site = "plans: [{name: site, clusters: [app, db]}]\n"
@@ -104,7 +104,7 @@ func TestAFailoverThatIsCutShortIsFollowed(t *testing.T) {
 		for !r.State().Host("db-n").Fenced && r.State().Cluster("db").PendingFence == nil && r.turn() {
 		}
 		r.Must(recovery.Abort{Execution: id, Rollback: rollback, By: "bob", Reason: "no"})
-		must.Contain(t, r.ends(id, words.Either(rollback, recovery.Stopped, recovery.Aborted), "ns").WayOut, "witnessctl fence on db-n")
+		must.Contain(t, r.ends(id, textutil.Either(rollback, recovery.Stopped, recovery.Aborted), "ns").WayOut, "witnessctl fence on db-n")
 		for r.turn() {
 		}
 		must.Contain(t, strings.Join(r.told, ", "), "follow-pool end", "backup-db")
@@ -166,7 +166,7 @@ func TestPoolersStandBeforeBalancers(t *testing.T) {
 	for _, fails := range []string{"", "drain-proxy"} {
 		r := newRig(t, balancer+site)
 		r.fails = fails
-		e := r.ends(r.start(south), words.Either(fails == "", recovery.Completed, recovery.Stopped), words.Either(fails == "", "ss", "nn"))
+		e := r.ends(r.start(south), textutil.Either(fails == "", recovery.Completed, recovery.Stopped), textutil.Either(fails == "", "ss", "nn"))
 		var order []string
 		var before *recovery.Step
 		for _, s := range e.Steps {

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // Forecast is what a move of one cluster is likely to cost.

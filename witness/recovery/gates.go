@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/recovery/calendar"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
 // Frozen returns a refusal for each freeze that holds a cluster at a time.
@@ -18,8 +18,8 @@ func (d Declared) Frozen(name string, now time.Time) (out []health.Finding) {
 	for _, f := range d.Freezes {
 		for _, text := range f.During {
 			if w, err := calendar.Parse(text); err == nil && w.Contains(now) && (len(f.Clusters) == 0 || slices.Contains(f.Clusters, name)) {
-				until := words.Either(w.End(now).Sub(now) > 365*24*time.Hour, "for more than a year", "until "+w.End(now).UTC().Format("2006-01-02 15:04 UTC"))
-				out = append(out, no("freeze."+f.Name, "freeze %s (%s) holds %s %s%s", f.Name, text, name, until, words.Because(f.Reason)))
+				until := textutil.Either(w.End(now).Sub(now) > 365*24*time.Hour, "for more than a year", "until "+w.End(now).UTC().Format("2006-01-02 15:04 UTC"))
+				out = append(out, no("freeze."+f.Name, "freeze %s (%s) holds %s %s%s", f.Name, text, name, until, textutil.Because(f.Reason)))
 				break
 			}
 		}
@@ -45,8 +45,8 @@ func (w *world) rule(r *RuleSpec, s *StepSpec, target string) health.Finding {
 		site = w.Book.Locate(spec, target).Site
 	}
 	for _, name := range r.about() {
-		ok, figure := w.meets(r, w.Book.clusters.Cluster(name), site, words.Either(name == s.Cluster, target, ""))
-		met, figures = met+words.Either(ok, 1, 0), append(figures, name+" "+figure)
+		ok, figure := w.meets(r, w.Book.clusters.Cluster(name), site, textutil.Either(name == s.Cluster, target, ""))
+		met, figures = met+textutil.Either(ok, 1, 0), append(figures, name+" "+figure)
 	}
 	want := cmp.Or(r.AtLeast, len(r.about()))
 	what := map[string]string{
@@ -55,8 +55,8 @@ func (w *world) rule(r *RuleSpec, s *StepSpec, target string) health.Finding {
 	}[r.Always+r.First]
 	return health.Finding{
 		Rule: "rule." + r.Name, Verdict: health.YesOrNo(met >= want), Inputs: fmt.Sprintf("met=%d at_least=%d", met, want),
-		Text: fmt.Sprintf("rule %s wants %d of %s %s %s step %s, and finds %d: %s", r.Name, want, words.Count(len(figures), "cluster"), what,
-			words.Either(r.First != "", "before", "after"), s.ID, met, words.Some(figures, 5)),
+		Text: fmt.Sprintf("rule %s wants %d of %s %s %s step %s, and finds %d: %s", r.Name, want, textutil.Count(len(figures), "cluster"), what,
+			textutil.Either(r.First != "", "before", "after"), s.ID, met, textutil.Some(figures, 5)),
 	}
 }
 
@@ -90,7 +90,7 @@ func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (
 		h := w.clusters().Health(c.Name)
 		return h.Word.OK() || h.Word == health.Switchover && r.Always != "", "is " + string(h.Word)
 	case HasStandby:
-		return true, "with " + words.Count(len(standbys), "standby")
+		return true, "with " + textutil.Count(len(standbys), "standby")
 	}
 	var figures []string
 	for _, s := range standbys {
@@ -114,12 +114,12 @@ func (s Standby) Behind() string {
 	case s.Unfit != "":
 		return "unfit: " + s.Unfit
 	case !s.Timed:
-		return fmt.Sprintf("%s behind by its last report; time and sync state need a working postgres endpoint", words.Count(s.LagBytes, "byte"))
+		return fmt.Sprintf("%s behind by its last report; time and sync state need a working postgres endpoint", textutil.Count(s.LagBytes, "byte"))
 	}
-	return fmt.Sprintf("%s, %s behind", words.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
+	return fmt.Sprintf("%s, %s behind", textutil.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
 }
 
 func lagText(bytes uint64, span time.Duration, withBytes, withSpan bool) string {
-	parts := []string{words.Either(withBytes, fmt.Sprintf("%d bytes", bytes), ""), words.Either(withSpan, span.Round(time.Millisecond).String(), "")}
+	parts := []string{textutil.Either(withBytes, fmt.Sprintf("%d bytes", bytes), ""), textutil.Either(withSpan, span.Round(time.Millisecond).String(), "")}
 	return strings.Join(slices.DeleteFunc(parts, func(p string) bool { return p == "" }), " and ")
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // kind is what all steps of one kind share.

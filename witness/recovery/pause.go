@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Limits of the pauses of one execution. It keeps others from its clusters meanwhile, and what was checked and approved grows old.
@@ -40,7 +40,7 @@ type PauseCmd struct {
 func (PauseCmd) CommandName() string { return "execution-pause" }
 
 func (c PauseCmd) Requester() (by, what string) {
-	return c.Who.By, fmt.Sprintf("the %s of execution %d", words.Either(c.Resume, "resumption", "pause"), c.Execution)
+	return c.Who.By, fmt.Sprintf("the %s of execution %d", textutil.Either(c.Resume, "resumption", "pause"), c.Execution)
 }
 
 func (tx Tx) pause(c PauseCmd) {
@@ -80,7 +80,7 @@ func (tx Tx) hold(e *Execution, who entry.Attribution) {
 	case left <= 0 || len(e.Pauses) >= maxPauses:
 		tx.Err = entry.Refusedf("pause.limit", "execution %d has had all its time for pauses, or %d of them: %s", e.ID, maxPauses, abort)
 	default:
-		tx.event(e, nil, "execution-paused", entry.LevelWarn, "", fmt.Sprintf("%s pauses it: %s; it is aborted in %s, unless `witnessctl execution resume %d --reason TEXT`", who, who.Reason, words.Span(left), e.ID))
+		tx.event(e, nil, "execution-paused", entry.LevelWarn, "", fmt.Sprintf("%s pauses it: %s; it is aborted in %s, unless `witnessctl execution resume %d --reason TEXT`", who, who.Reason, textutil.Span(left), e.ID))
 		tx.put(e)
 		tx.ID = e.ID
 	}
@@ -95,7 +95,7 @@ func (tx Tx) resume(e *Execution, who entry.Attribution) {
 		tx.Err = entry.Refusedf("pause.lapsed", "execution %d cannot go on, and is about to be aborted: %s", e.ID, why)
 	default:
 		if tx.Err = cmp.Or(people.StillThere(who.Principal), people.StillThere(e.Who.Principal)); tx.Err == nil {
-			tx.event(e, nil, "execution-resumed", entry.LevelInfo, "", fmt.Sprintf("%s resumes it after %s: %s", who, words.Span(tx.now()-e.Paused.Began), who.Reason))
+			tx.event(e, nil, "execution-resumed", entry.LevelInfo, "", fmt.Sprintf("%s resumes it after %s: %s", who, textutil.Span(tx.now()-e.Paused.Began), who.Reason))
 			e.unpause(tx.now(), who.String())
 			tx.put(e)
 			tx.ID = e.ID
@@ -128,7 +128,7 @@ func (b *Book) lapsed(e *Execution, now entry.Time) string {
 			return fmt.Sprintf("after the %s of %s during its pause it would meet another situation than it was meant for", run.Kind, c.Name)
 		}
 	}
-	return words.Either(now > p.Until, fmt.Sprintf("nobody has resumed it within %s", words.Span(p.Until-p.Began)), "")
+	return textutil.Either(now > p.Until, fmt.Sprintf("nobody has resumed it within %s", textutil.Span(p.Until-p.Began)), "")
 }
 
 // held returns the ids of the steps that a pause keeps from beginning: all but those that finish what is begun, with all that

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 func pause(id uint64) recovery.PauseCmd { return recovery.PauseCmd{Execution: id, Who: anna} }

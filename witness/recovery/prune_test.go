@@ -3,9 +3,9 @@ package recovery_test
 import (
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 func TestExecutionsDoNotPushOutThoseOfOthers(t *testing.T) {

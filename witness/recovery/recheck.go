@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // An execution can wait for hours. It must stop when a permission that it rests on ends, or when a

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 func (tx Tx) now() entry.Time { return tx.State.clusters.Elapsed() }
@@ -39,9 +39,9 @@ func (tx Tx) put(e *Execution) {
 func (tx Tx) prune() {
 	b := tx.State
 	for b.executions.Len()-b.open.Len() > keepExecutions {
-		finished := slices.DeleteFunc(words.Values(b.executions.All()), (*Execution).Open)
-		finished = words.OfLargestOwners(finished, func(e *Execution) string { return strings.Join(e.Clusters(), " ") })
-		finished = words.OfLargestOwners(finished, func(e *Execution) string { return e.Who.Principal })
+		finished := slices.DeleteFunc(textutil.Values(b.executions.All()), (*Execution).Open)
+		finished = textutil.OfLargestOwners(finished, func(e *Execution) string { return strings.Join(e.Clusters(), " ") })
+		finished = textutil.OfLargestOwners(finished, func(e *Execution) string { return e.Who.Principal })
 		oldest := finished[max(0, slices.IndexFunc(finished, tx.isMinor))]
 		b.executions = b.executions.Delete(oldest.ID)
 	}
@@ -62,7 +62,7 @@ func (tx Tx) event(e *Execution, s *Step, kind, level, rule, text string) {
 	}
 	if s != nil {
 		ev.Text = fmt.Sprintf("execution %d, step %s %s", e.ID, s.ID, text)
-		ev.Cluster, ev.Epoch = words.OrName(s.Cluster, ev.Cluster), s.Epoch
+		ev.Cluster, ev.Epoch = textutil.OrName(s.Cluster, ev.Cluster), s.Epoch
 	}
 	tx.Event(ev)
 	e.LastEvent = tx.State.clusters.LastEvent()
@@ -73,7 +73,7 @@ func (tx Tx) overridden(e *Execution, s *Step, findings []health.Finding) {
 	for _, f := range findings {
 		told := s != nil && slices.ContainsFunc(e.Gates, func(g health.Finding) bool { return g.Rule == f.Rule && g.Verdict == f.Verdict })
 		if f.Verdict == health.Overridden && !told {
-			tx.event(e, nil, "rule-overridden", entry.LevelWarn, words.Short(f.Rule), tx.Quoted(f.Text))
+			tx.event(e, nil, "rule-overridden", entry.LevelWarn, textutil.Short(f.Rule), tx.Quoted(f.Text))
 		}
 	}
 }
@@ -82,7 +82,7 @@ const maxFindings = 100
 
 // Clipped returns the outcome with its texts cut to the lengths that the state keeps.
 func (o Outcome) Clipped() Outcome {
-	o.Text = words.Text([]byte(o.Text[:min(len(o.Text), maxOutcomeText)]))
+	o.Text = textutil.Text([]byte(o.Text[:min(len(o.Text), maxOutcomeText)]))
 	o.Findings = clipped(o.Findings)
 	return o
 }
@@ -93,21 +93,21 @@ const maxOutcomeText = 2000
 // clipped bounds what an endpoint or an agent has a say in.
 func clipped(all []health.Finding) (out []health.Finding) {
 	for _, f := range all[:min(len(all), maxFindings)] {
-		out = append(out, health.Finding{Rule: words.Short(f.Rule), Inputs: words.Short(f.Inputs), Verdict: words.Short(f.Verdict), Text: words.Text([]byte(f.Text[:min(len(f.Text), maxOutcomeText)]))})
+		out = append(out, health.Finding{Rule: textutil.Short(f.Rule), Inputs: textutil.Short(f.Inputs), Verdict: textutil.Short(f.Verdict), Text: textutil.Text([]byte(f.Text[:min(len(f.Text), maxOutcomeText)]))})
 	}
 	return out
 }
 
 // Describe says in a few words what a step does. It is part of events, and so of the state.
 func (s *Step) Describe() string {
-	to := words.OrName(s.Target, words.OrName(s.To, "its target"))
+	to := textutil.OrName(s.Target, textutil.OrName(s.To, "its target"))
 	switch s.Kind {
 	case StepCheck:
-		return "check " + s.Cluster + words.Either(s.Endpoint == "", "", " by "+s.Endpoint) + words.Either(s.asksAgent(), " by the agent of "+to, "")
+		return "check " + s.Cluster + textutil.Either(s.Endpoint == "", "", " by "+s.Endpoint) + textutil.Either(s.asksAgent(), " by the agent of "+to, "")
 	case StepApprove:
-		return fmt.Sprintf("wait for %s%s%s", words.Count(max(s.Count, 1), "approval"), words.Either(len(s.Approvers) == 0, "", " by "+words.Some(s.Approvers, 5)), words.Because(s.Text))
+		return fmt.Sprintf("wait for %s%s%s", textutil.Count(max(s.Count, 1), "approval"), textutil.Either(len(s.Approvers) == 0, "", " by "+textutil.Some(s.Approvers, 5)), textutil.Because(s.Text))
 	case StepDrain:
-		return words.Either(s.Action == DrainBegin, "hold clients back at ", "route clients to the primary at ") + s.Endpoint
+		return textutil.Either(s.Action == DrainBegin, "hold clients back at ", "route clients to the primary at ") + s.Endpoint
 	case StepSwitchover:
 		return "hand " + s.Cluster + " over to " + to
 	case StepFailover:
@@ -115,15 +115,15 @@ func (s *Step) Describe() string {
 	case StepFence:
 		return "power " + s.Host + " " + s.Action
 	case StepHook:
-		return words.Either(s.Command == "", "call "+s.Endpoint, "run "+s.Command+" on "+words.OrName(s.Agent, words.OrName(s.Host, "the holder of "+s.Cluster)))
+		return textutil.Either(s.Command == "", "call "+s.Endpoint, "run "+s.Command+" on "+textutil.OrName(s.Agent, textutil.OrName(s.Host, "the holder of "+s.Cluster)))
 	case StepDNS:
 		return s.Action + " the TTL of " + s.Cluster
 	case StepWait:
-		return words.Either(s.Until == "", "wait "+entry.Time(s.For).String(), "wait until "+s.Cluster+" is "+s.Until)
+		return textutil.Either(s.Until == "", "wait "+entry.Time(s.For).String(), "wait until "+s.Cluster+" is "+s.Until)
 	case StepDrill:
 		return s.Text
 	case StepVerify:
-		return "verify " + s.Cluster + ": " + words.Some(s.Checks, 5)
+		return "verify " + s.Cluster + ": " + textutil.Some(s.Checks, 5)
 	}
 	return "say: " + s.Text
 }

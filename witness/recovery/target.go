@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // View is what executions are composed and driven from. It is no part of the state.
@@ -40,7 +40,7 @@ func (v View) clusters() cluster.View {
 // in this execution.
 func (b *Book) holder(e *Execution, c *cluster.Cluster) string {
 	if c.Leased() {
-		return words.Either(c.Lost(), "", c.Holder)
+		return textutil.Either(c.Lost(), "", c.Holder)
 	}
 	for _, s := range slices.Backward(e.Steps) {
 		if s.Moves() && s.Cluster == c.Name && s.State == Done {
@@ -97,14 +97,14 @@ func (v View) Standby(c *cluster.Cluster, member string) Standby {
 func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
 	members, holder := v.Book.wanted(e, c, to), v.Book.holder(e, c)
 	if len(members) == 0 || slices.Contains(members, holder) {
-		return words.Either(len(members) == 0, "", holder)
+		return textutil.Either(len(members) == 0, "", holder)
 	}
 	if c.Leased() && cmp.Or(to, e.Aim(c.Name).Goal) == "" { // the cluster's own preferences, such as Patroni's failover_priority
 		if p := v.preview(e, c, "").Plan; p != nil && len(p.Actions) > 0 && v.Standby(c, p.Actions[0].To).Unfit == "" {
 			return p.Actions[0].To
 		}
 	}
-	rank := func(s Standby) int { return words.Either(s.Unfit != "", 2, words.Either(s.Sync, 0, 1)) }
+	rank := func(s Standby) int { return textutil.Either(s.Unfit != "", 2, textutil.Either(s.Sync, 0, 1)) }
 	return slices.MinFunc(members, func(a, b string) int {
 		x, y := v.Standby(c, a), v.Standby(c, b)
 		return cmp.Or(rank(x)-rank(y), cmp.Compare(x.LagBytes, y.LagBytes))
@@ -114,7 +114,7 @@ func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
 // order returns the order that an execution gives, but for its kind and what it is about.
 func (e *Execution) order() cluster.Request {
 	r := cluster.Request{
-		By: words.Short(e.Who.String()), Reason: e.Who.Reason, For: e.For, Execution: max(e.ID, 1),
+		By: textutil.Short(e.Who.String()), Reason: e.Who.Reason, For: e.For, Execution: max(e.ID, 1),
 		Principal: e.Who.Principal, Credential: e.Credential, Accounts: e.Who.Accounts,
 	}
 	if op := e.RollbackBy; op != nil {
@@ -140,7 +140,7 @@ func (e *Execution) switchover(c *cluster.Cluster, to string) cluster.Request {
 // fence returns the order of a fence step, or that of a failover, whose very purpose is to give a holder up.
 func (e *Execution) fence(s *StepSpec, host string) cluster.Request {
 	r := e.order()
-	r.Kind, r.Host = words.Either(s.Action == FenceOn, cluster.RequestFenceOn, cluster.RequestFenceOff), host
+	r.Kind, r.Host = textutil.Either(s.Action == FenceOn, cluster.RequestFenceOn, cluster.RequestFenceOff), host
 	if s.Action != FenceOn {
 		r.Override = e.overrides(cluster.Overridable...)
 	}
@@ -175,7 +175,7 @@ func (v View) refusal(r cluster.Request) []health.Finding {
 // victim returns the host that a failover powers off: "" if the holder is lost already, or where it is wanted.
 func (v View) victim(e *Execution, c *cluster.Cluster, s *StepSpec, target string) (host string, single bool) {
 	if holder := v.Book.holder(e, c); c.Leased() || holder != "" {
-		return words.Either(holder == target, "", v.Book.Locate(c.Spec, holder).Host), true
+		return textutil.Either(holder == target, "", v.Book.Locate(c.Spec, holder).Host), true
 	}
 	stay, hosts := v.Book.wanted(e, c, s.To), []string{}
 	for _, m := range c.Spec.Members {

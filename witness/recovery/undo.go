@@ -5,9 +5,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // halt begins the end of an execution that does not complete. Steps that have not begun never will, and those that run are ended,
@@ -24,7 +24,7 @@ func (tx Tx) halt(e *Execution, ending, why string) {
 		}
 		if s.State == Pending || s.State == Running && !s.Moves() && s.Kind != StepFence {
 			s = e.edit(s.ID)
-			s.Outcome.Text = words.Either(s.State == Running, "it was interrupted", "")
+			s.Outcome.Text = textutil.Either(s.State == Running, "it was interrupted", "")
 			s.State, s.Ended = Skipped, tx.now()
 		}
 	}
@@ -57,15 +57,15 @@ func (tx Tx) settle(e *Execution) {
 			failed = append(failed, fmt.Sprintf("step %s failed: %s", s.ID, s.Outcome.Text))
 		}
 	}
-	e.State, e.Ending, e.Ended = words.OrName(e.Ending, Completed), "", tx.now()
+	e.State, e.Ending, e.Ended = textutil.OrName(e.Ending, Completed), "", tx.now()
 	e.Expected = nil
 	if len(left) > 0 || e.State == RolledBack && slices.ContainsFunc(e.Aims, func(a Aim) bool { return tx.State.moved(e, a.Cluster) }) {
 		e.State = Stopped
 	}
-	e.Why = tx.Quoted(words.OrName(e.Why, strings.Join(append(failed, left...), "; ")))
+	e.Why = tx.Quoted(textutil.OrName(e.Why, strings.Join(append(failed, left...), "; ")))
 	e.WayOut = tx.Quoted(tx.wayOut(e, left))
-	level := words.Either(e.State == Stopped || len(failed) > 0, entry.LevelAlert, words.Either(e.State == Completed, entry.LevelInfo, entry.LevelWarn))
-	tx.event(e, nil, "execution-"+e.State, level, "", fmt.Sprintf("%s after %s%s%s", e.State, words.Span(e.Ended-e.Began), words.Because(e.Why), words.Either(e.WayOut == "", "", "; "+e.WayOut)))
+	level := textutil.Either(e.State == Stopped || len(failed) > 0, entry.LevelAlert, textutil.Either(e.State == Completed, entry.LevelInfo, entry.LevelWarn))
+	tx.event(e, nil, "execution-"+e.State, level, "", fmt.Sprintf("%s after %s%s%s", e.State, textutil.Span(e.Ended-e.Began), textutil.Because(e.Why), textutil.Either(e.WayOut == "", "", "; "+e.WayOut)))
 }
 
 // leave gives a move to an execution of ModeAfter if this one does not lead clients to the new holder, or ends before its backup.
@@ -205,7 +205,7 @@ func (tx Tx) wayOut(e *Execution, left []string) string {
 		}
 	}
 	if len(moved) > 0 && e.State != Completed {
-		out = append(out, fmt.Sprintf("%s; the way back is `witnessctl execution back %d --reason TEXT`", words.Some(moved, 5), e.ID))
+		out = append(out, fmt.Sprintf("%s; the way back is `witnessctl execution back %d --reason TEXT`", textutil.Some(moved, 5), e.ID))
 	}
 	switch {
 	case e.Why == "" || e.Mode == ModeAfter && e.State == Aborted:
@@ -217,7 +217,7 @@ func (tx Tx) wayOut(e *Execution, left []string) string {
 		out = append(out, fmt.Sprintf("to go on, mend the cause and `witnessctl execution back %d --reason TEXT` again", e.BackOf))
 	default:
 		if again := tx.again(e, len(moved) > 0); len(again) > 0 {
-			out = append(out, "to go on, mend the cause and "+words.Some(again, 5))
+			out = append(out, "to go on, mend the cause and "+textutil.Some(again, 5))
 		}
 	}
 	return strings.Join(out, "; ")
@@ -226,7 +226,7 @@ func (tx Tx) wayOut(e *Execution, left []string) string {
 // again returns the commands that do the rest. Without a target the plan itself would move on what has moved already.
 func (tx Tx) again(e *Execution, moved bool) (out []string) {
 	run := func(plan, to string) {
-		out = append(out, fmt.Sprintf("`witnessctl plan run %s%s%s --reason TEXT`", plan, words.Either(to == "", "", " --to "+to), words.Either(e.Mode == ModeFailover, " --failover", "")))
+		out = append(out, fmt.Sprintf("`witnessctl plan run %s%s%s --reason TEXT`", plan, textutil.Either(to == "", "", " --to "+to), textutil.Either(e.Mode == ModeFailover, " --failover", "")))
 	}
 	var rest []Aim
 	for _, a := range e.Aims {

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/host"
-	"quorate/witness/recovery/calendar"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
 // checker adds the faults of what this room declares.
@@ -130,9 +130,9 @@ func (c checker) rule(at string, r *RuleSpec) {
 		return
 	}
 	is := r.Always + r.First
-	c.choice(at+words.Either(r.First == "", ".always", ".first"), is, IsProtected, IsAtSite, HasStandby, HasLowLag, IsSynchronous)
+	c.choice(at+textutil.Either(r.First == "", ".always", ".first"), is, IsProtected, IsAtSite, HasStandby, HasLowLag, IsSynchronous)
 	if r.AtLeast < 0 || r.AtLeast > len(r.about()) {
-		c.Add(at+".at_least", "rule %q is about %s: at_least cannot be %d", r.Name, words.Count(len(r.about()), "cluster"), r.AtLeast)
+		c.Add(at+".at_least", "rule %q is about %s: at_least cannot be %d", r.Name, textutil.Count(len(r.about()), "cluster"), r.AtLeast)
 	}
 	switch {
 	case r.Site != "" && is != IsAtSite:
@@ -147,4 +147,4 @@ func (c checker) rule(at string, r *RuleSpec) {
 	}
 }
 
-func (r *RuleSpec) about() []string { return words.Either(len(r.Of) > 0, r.Of, r.Clusters) }
+func (r *RuleSpec) about() []string { return textutil.Either(len(r.Of) > 0, r.Of, r.Clusters) }

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // course is the steps of a plan in one mode, with what surely comes before each.
@@ -36,7 +36,7 @@ func (c checker) course(at string, p *PlanSpec) {
 			}
 			if !told[path+format] {
 				told[path+format] = true
-				c.Add(path, format+words.Either(mode == ModePlanned, "", " (in mode "+mode+")"), args...)
+				c.Add(path, format+textutil.Either(mode == ModePlanned, "", " (in mode "+mode+")"), args...)
 			}
 		}
 		for i, s := range w.steps {
@@ -78,7 +78,7 @@ func (w *course) longest(takes func(*StepSpec) time.Duration) (most time.Duratio
 // allowed is the time that the author of a plan gives a step: its wait, or the time limit that they wrote. A default is for
 // what hangs, and says nothing of how long a step takes.
 func (w *course) allowed(s *StepSpec) time.Duration {
-	return cmp.Or(time.Duration(s.For), words.Either(s.Kind == StepApprove, 0, w.limits[s.ID]))
+	return cmp.Or(time.Duration(s.For), textutil.Either(s.Kind == StepApprove, 0, w.limits[s.ID]))
 }
 
 func (w *course) length() {
@@ -146,7 +146,7 @@ func (w *course) majority(s *StepSpec) {
 			ons = append(ons, on)
 		}
 	}
-	for _, name := range words.Either(s.Kind == StepFailover, []string{s.Cluster}, clustersOn(w.config, w.plan.Clusters, s.Host)) {
+	for _, name := range textutil.Either(s.Kind == StepFailover, []string{s.Cluster}, clustersOn(w.config, w.plan.Clusters, s.Host)) {
 		spec, off := w.config.Cluster(name), map[string]bool{}
 		for i := 0; i < len(w.steps) && spec != nil; i++ {
 			o := &w.steps[i]
@@ -158,7 +158,7 @@ func (w *course) majority(s *StepSpec) {
 			}
 		}
 		if spec != nil && 2*len(off) > len(spec.Members) {
-			w.add(s, "step %q would take the majority of cluster %q away: %d of its %d hosts may be off then (%s)", s.ID, name, len(off), len(spec.Members), words.Some(words.SortedKeys(off), 5))
+			w.add(s, "step %q would take the majority of cluster %q away: %d of its %d hosts may be off then (%s)", s.ID, name, len(off), len(spec.Members), textutil.Some(textutil.SortedKeys(off), 5))
 		}
 	}
 }

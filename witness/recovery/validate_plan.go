@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Limits, which bound an entry and the state.
@@ -70,7 +70,7 @@ func (c checker) step(at string, p *PlanSpec, s *StepSpec) {
 		"checks": len(s.Checks) > 0, "for": s.For != 0, "until": s.Until != "", "text": s.Text != "", "approvers": len(s.Approvers) > 0, "count": s.Count != 0,
 		"next_after": s.NextAfter != 0,
 	}
-	for _, key := range words.SortedKeys(set) {
+	for _, key := range textutil.SortedKeys(set) {
 		if set[key] && !slices.Contains(k.settings, key) {
 			c.Add(at+"."+key, "%s means nothing for a step of kind %s", key, s.Kind)
 		}
@@ -85,8 +85,8 @@ func (c checker) step(at string, p *PlanSpec, s *StepSpec) {
 	if min(s.Timeout, s.For, s.NextAfter) < 0 || max(s.Timeout, s.For, s.NextAfter) > entry.Duration(maxTimeout) {
 		c.Add(at, "the times of step %q are not within 0s and %s", s.ID, maxTimeout)
 	}
-	if len(s.Text) > words.MaxNote {
-		c.Add(at+".text", "the text is longer than %d characters", words.MaxNote)
+	if len(s.Text) > textutil.MaxNote {
+		c.Add(at+".text", "the text is longer than %d characters", textutil.MaxNote)
 	}
 	spec := c.config.Cluster(s.Cluster)
 	if s.Cluster != "" && !slices.Contains(p.Clusters, s.Cluster) {
@@ -104,7 +104,7 @@ func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec
 	case e == nil:
 		c.Missing("endpoint", s.Endpoint, at+".endpoint", "endpoint %q is not declared", s.Endpoint)
 	case !slices.Contains(k.drivers, e.Driver):
-		c.Add(at+".endpoint", "endpoint %q is a %s; a step of kind %s speaks to %s", e.Name, e.Driver, s.Kind, words.Some(k.drivers, 5))
+		c.Add(at+".endpoint", "endpoint %q is a %s; a step of kind %s speaks to %s", e.Name, e.Driver, s.Kind, textutil.Some(k.drivers, 5))
 	case e.Driver != DriverWebhook && s.Cluster != "" && e.Cluster != s.Cluster:
 		c.Add(at+".endpoint", "endpoint %q belongs to cluster %q, not to %q", e.Name, e.Cluster, s.Cluster)
 	}
@@ -115,7 +115,7 @@ func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec
 		c.Add(at+".to", "%q is neither a member of cluster %q, nor the site of one, nor %q", s.To, spec.Name, Origin)
 	}
 	for i, check := range s.Checks {
-		c.choice(fmt.Sprintf("%s.checks[%d]", at, i), check, words.Either(s.Kind == StepCheck, []string{CheckAgent}, []string{CheckLoss, CheckTimeline, CheckRows, CheckChecksums, CheckRejoin})...)
+		c.choice(fmt.Sprintf("%s.checks[%d]", at, i), check, textutil.Either(s.Kind == StepCheck, []string{CheckAgent}, []string{CheckLoss, CheckTimeline, CheckRows, CheckChecksums, CheckRejoin})...)
 	}
 	c.OneOf(at+".until", s.Until, "", UntilWritable, UntilRejoined, UntilProtected)
 }
@@ -135,7 +135,7 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 		lacks(s.Host == "" || c.config.Host(s.Host) != nil && len(clustersOn(c.config, p.Clusters, s.Host)) == 0, "the host of a member of one of the plan's clusters")
 	case StepHook:
 		lacks((s.Endpoint == "") == (s.Command == "") || s.Host != "" && s.Command == "", "either an endpoint, or a command and perhaps its host")
-		lacks(s.Command != "" && !words.GoodName(s.Command), "as its command the name that it has in the agent's configuration, not a command line")
+		lacks(s.Command != "" && !textutil.GoodName(s.Command), "as its command the name that it has in the agent's configuration, not a command line")
 	case StepDNS:
 		lacks(spec != nil && spec.Zone == "", "a cluster that has names in a zone")
 	case StepWait:
@@ -167,7 +167,7 @@ func (c checker) gate(at string, s *StepSpec) {
 	}
 	people := len(s.Approvers) > 0 && !slices.Contains(s.Approvers, roleApprover) && !slices.Contains(s.Approvers, roleAdmin)
 	if s.Count < 0 || s.Count > maxApprovals || people && s.Count > len(s.Approvers) {
-		c.Add(at+".count", "gate %q could never be opened: it wants %d people, of %s", s.ID, s.Count, words.Either(people, words.Some(s.Approvers, 5), fmt.Sprint("at most ", maxApprovals)))
+		c.Add(at+".count", "gate %q could never be opened: it wants %d people, of %s", s.ID, s.Count, textutil.Either(people, textutil.Some(s.Approvers, 5), fmt.Sprint("at most ", maxApprovals)))
 	}
 	switch last := time.Duration(s.NextAfter) * time.Duration(len(s.Approvers)-1); {
 	case s.NextAfter > 0 && len(s.Approvers) < 2:

@@ -7,8 +7,8 @@ import (
 	"strconv"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Work is a running step in the hands of a [Driver] or an agent.

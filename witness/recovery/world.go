@@ -4,8 +4,8 @@ import (
 	"cmp"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // world is the state of the clusters as it will be when the work in progress has finished. Freezes

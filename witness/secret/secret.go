@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Keyring has the data keys that are in use, each sealed to every witness.
@@ -127,7 +127,7 @@ func (tx Tx) dataKey(c DataKey) {
 	}
 	tx.State.dataKeys = append(slices.Clone(tx.State.dataKeys), c)
 	tx.ID = c.Version
-	tx.Event(entry.Event{Kind: "data-key", Level: entry.LevelWarn, Text: fmt.Sprintf("data key %d for the secrets of devices, for %d witnesses, by %s", c.Version, len(c.Wrapped), words.OrUnknown(c.By))})
+	tx.Event(entry.Event{Kind: "data-key", Level: entry.LevelWarn, Text: fmt.Sprintf("data key %d for the secrets of devices, for %d witnesses, by %s", c.Version, len(c.Wrapped), textutil.OrUnknown(c.By))})
 }
 
 func (tx Tx) sealKey(c SealKey) {

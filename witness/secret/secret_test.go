@@ -3,13 +3,13 @@ package secret_test
 import (
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/member"
-	"quorate/witness/secret"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // TestRedacted: secrets of devices are masked, those of fence agents too, and nothing else is.

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/cluster/lease/agent/core"
-	"quorate/witness/cluster/lease/driver"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 const (

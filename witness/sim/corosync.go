@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Times of the quorum device in the simulator: shorter than in witness/cluster/corosync/qnetd, so

@@ -3,7 +3,7 @@ package sim
 import (
 	"time"
 
-	"quorate/witness"
+	"github.com/quorate/quorate/witness"
 )
 
 // followTags are what members may have in their patroni.yml, and whether they may lead.

@@ -5,8 +5,8 @@
 // be repeated bit for bit.
 //
 // The state machine is the real one: each committed entry goes through
-// [quorate/witness.State.Apply], each decision comes from
-// [quorate/witness/leader.Core], and deadlines are those of the real lessor. What
+// [github.com/quorate/quorate/witness.State.Apply], each decision comes from
+// [github.com/quorate/quorate/witness/leader.Core], and deadlines are those of the real lessor. What
 // surrounds them is modelled at the level of its guarantees: see
 // docs/simulator.md for what is modelled, how, and what not. Start at [Run].
 //

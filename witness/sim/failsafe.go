@@ -6,12 +6,12 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/cluster/lease/agent/core"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // This file carries the failsafe messages of the agents, and sets up Options.Failsafe: one lease

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // TestSimulateFailsafe combines outages of the witnesses with site failures, restarts, reboots,

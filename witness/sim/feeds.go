@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // feed is an outlet that powers a host. A host has two, each on a PDU of its

@@ -8,9 +8,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/cluster/forecast"
 )
 
 func (w *world) runUntil(limit time.Duration, done func() bool) (took time.Duration) {
@@ -87,7 +87,7 @@ func (w *world) failAsForecast() (f forecast.Forecast, kind string, heirs func()
 					out = append(out, fmt.Sprint("n", d.id))
 				}
 			}
-			if device := words.Either(c.alg == vote.FFSplit, 1, len(c.nodes)-1); out == nil || len(out) < len(c.nodes[out[0][1]-'1'].members) || 2*(len(out)+device) <= len(c.nodes)+device {
+			if device := textutil.Either(c.alg == vote.FFSplit, 1, len(c.nodes)-1); out == nil || len(out) < len(c.nodes[out[0][1]-'1'].members) || 2*(len(out)+device) <= len(c.nodes)+device {
 				return nil // no quorum
 			}
 			return out

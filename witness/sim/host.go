@@ -5,8 +5,8 @@ import (
 	"strconv"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // machine is a machine with a BMC. It runs one Patroni member, or the agents of several leases.

@@ -3,9 +3,9 @@ package sim
 import (
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/raft/lease"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/raft/lease"
 )
 
 // leases is what witness/raft does around the lessor of a leader: it gives it the time, proves

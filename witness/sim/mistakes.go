@@ -4,11 +4,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease/agent/core"
-	"quorate/witness/cluster/lease/driver"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // leaseFaults lists the faults and the requests of Options.Leases. An entry that is listed twice is

@@ -4,13 +4,13 @@ import (
 	"errors"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 const wild = "wild"

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/expiry"
-	"quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/corosync/expiry"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
 // owner is what a witness has in memory of its qdevice clients, and as a leader

@@ -3,8 +3,8 @@ package sim
 import (
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // electionTimeout is that of every witness.

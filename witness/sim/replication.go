@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster/patroni/eligibility"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // This file models the parts of Patroni that the evidence depends on, for Options.Sites:

@@ -7,7 +7,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"quorate/witness"
+	"github.com/quorate/quorate/witness"
 )
 
 // Options say what a run consists of. The zero value is a usual run.

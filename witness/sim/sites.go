@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // This file simulates site failures (Options.Sites). Each site has one witness and at most one

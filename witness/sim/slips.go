@@ -4,9 +4,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // slip is one mistake in an otherwise right declaration of fence devices.

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // Measures, in pixels.
@@ -26,7 +26,7 @@ const markWord = "single point"
 // draw lays the grid out. Each thing has its own column or line, so nothing has to be searched for and nothing overlaps.
 func (g *grid) draw(text string) Shape {
 	lanes, count := g.lanes()
-	left := gap + count*railStep + words.Either(count > 0, gap, 0)
+	left := gap + count*railStep + textutil.Either(count > 0, gap, 0)
 	tops := []int{gap + siteHead}
 	for _, c := range g.columns {
 		tops[0] = max(tops[0], gap+siteHead+len(c.rails)*lineHeight+gap/2)
@@ -76,7 +76,7 @@ func (r *row) drawLabel(p *pen, x, y int) {
 	}
 	if len(r.points) > 0 {
 		at += lineHeight
-		own.mark(x+gap, at, markWord+words.Either(len(r.points) > 1, "s", ""))
+		own.mark(x+gap, at, markWord+textutil.Either(len(r.points) > 1, "s", ""))
 	}
 	for _, t := range r.points {
 		at += lineHeight
@@ -107,7 +107,7 @@ func (g *grid) drawSite(p *pen, c *column, x int, tops []int) (width int) {
 	for i, t := range c.rails { // the last begins highest, so that no name crosses a rail
 		y, bad := gap+siteHead+(len(c.rails)-i)*lineHeight-gap/2, g.single(t)
 		p.rail(t.kind, bad, fmt.Sprintf("M%d %dH%dV%d", rail(i)-8, y-4, rail(i), bottom-gap))
-		p.text(words.Either(bad, "bad", "faint"), rail(i)-12, y, cardWidth-markWidth-4, small, t.String(), "text-anchor", "end")
+		p.text(textutil.Either(bad, "bad", "faint"), rail(i)-12, y, cardWidth-markWidth-4, small, t.String(), "text-anchor", "end")
 		if bad {
 			p.mark(max(x+gap, rail(i)-20-measure(t.String(), small)-markWidth), y, markWord)
 		}
@@ -126,7 +126,7 @@ func (g *grid) drawSite(p *pen, c *column, x int, tops []int) (width int) {
 						p.path("line", fmt.Sprintf("M%d %dH%d", x+gap+cardWidth, at, rail(n)))
 					}
 					wired = true
-					p.dot(words.Either(g.single(t), "bad", "ink"), rail(n), at)
+					p.dot(textutil.Either(g.single(t), "bad", "ink"), rail(n), at)
 				}
 			}
 			y += k.height() + gap
@@ -136,10 +136,10 @@ func (g *grid) drawSite(p *pen, c *column, x int, tops []int) (width int) {
 }
 
 func (g *grid) drawCard(p *pen, k *card, x, y int) {
-	p.rect("box", x, y, cardWidth, k.height(), "stroke-width", words.Either(k.holds, 2, 1), "stroke-dasharray", words.Either(k.away, "4 3", ""))
+	p.rect("box", x, y, cardWidth, k.height(), "stroke-width", textutil.Either(k.holds, 2, 1), "stroke-dasharray", textutil.Either(k.away, "4 3", ""))
 	end, role := x+cardWidth-gap, measure(k.role, small)
 	p.text("ink", x+gap, y+19, cardWidth-3*gap-role-gap, large, k.name)
-	p.text(words.Either(k.holds, "ink", "faint"), end, y+19, cardWidth, small, k.role, "text-anchor", "end", "font-weight", words.Either(k.holds, "600", ""))
+	p.text(textutil.Either(k.holds, "ink", "faint"), end, y+19, cardWidth, small, k.role, "text-anchor", "end", "font-weight", textutil.Either(k.holds, "600", ""))
 	for i, l := range k.lines {
 		at, room := y+19+(i+1)*lineHeight, cardWidth-2*gap
 		if g.single(l.is) {

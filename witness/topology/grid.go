@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/member"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // grid is what is drawn, without any measure: a column for each site, a row for each cluster, and cards where they meet.
@@ -65,7 +65,7 @@ func (sc *scene) grid(single func(thing) bool) *grid {
 	}
 	var counts *row
 	if len(sc.rows) < len(sc.clusters) {
-		counts = add(words.Count(len(sc.clusters), "cluster"), fmt.Sprintf("%d of them are drawn", len(sc.rows)))
+		counts = add(textutil.Count(len(sc.clusters), "cluster"), fmt.Sprintf("%d of them are drawn", len(sc.rows)))
 	}
 	first := len(g.rows)
 	for _, c := range sc.rows {
@@ -106,7 +106,7 @@ func (r *row) put(site string, k *card) { r.cards[site] = append(r.cards[site], 
 func (sc *scene) witnesses(r *row) {
 	for _, m := range slices.SortedFunc(slices.Values(sc.Witnesses), func(a, b member.NodeMember) int { return cmp.Compare(a.Name, b.Name) }) {
 		w := m.Spec(sc.Config.Witnesses)
-		k := &card{name: m.Name, away: !m.Alive, role: words.Either(m.Alive, words.Either(m.Voter, "", "no vote"), "silent")}
+		k := &card{name: m.Name, away: !m.Alive, role: textutil.Either(m.Alive, textutil.Either(m.Voter, "", "no vote"), "silent")}
 		k.lines = []line{{text: "witness", hangs: append(things("feed", w.Feed), things("uplink", w.Uplink)...)}}
 		if w.Hypervisor != "" {
 			k.lines = append(k.lines, line{text: "on " + w.Hypervisor, is: thing{"hypervisor", w.Hypervisor}})
@@ -121,7 +121,7 @@ func (sc *scene) witnesses(r *row) {
 // host returns the card of a host with its fence devices.
 func (sc *scene) host(title, name string) *card {
 	h, off := sc.Config.Host(name), sc.state.Host(name).Fenced
-	k := &card{name: title, away: off, role: words.Either(off, "off", ""), lines: []line{{text: "host " + name, is: thing{"host", name}}}}
+	k := &card{name: title, away: off, role: textutil.Either(off, "off", ""), lines: []line{{text: "host " + name, is: thing{"host", name}}}}
 	if !sc.sees("", name) {
 		return k
 	}
@@ -129,11 +129,11 @@ func (sc *scene) host(title, name string) *card {
 	k.lines[0].hangs = append(things("feed", h.Feeds...), things("uplink", h.Uplinks...)...)
 	for i, f := range h.Fence {
 		if i == maxDevices {
-			k.lines = append(k.lines, line{text: "and " + words.Count(len(h.Fence)-i, "more device")})
+			k.lines = append(k.lines, line{text: "and " + textutil.Count(len(h.Fence)-i, "more device")})
 			break
 		}
 		d := sc.Config.Device(f.Device)
-		via := words.Either(d.Site == "" || d.Site == h.Site, "", " via "+d.Site)
+		via := textutil.Either(d.Site == "" || d.Site == h.Site, "", " via "+d.Site)
 		k.lines = append(k.lines, line{fmt.Sprintf("fence %d: %s%s", f.Level, d.Name, via), thing{"device", d.Name}, things("feed", d.Feed)})
 	}
 	return k
@@ -166,10 +166,10 @@ func (sc *scene) columns(g *grid, counts *row) {
 		g.columns = append(g.columns, &column{site, note, g.rails(site)})
 	}
 	for _, site := range sc.Config.Sites {
-		add(site.Name, words.Either(len(site.Networks) == 0 || sc.Sees != nil, "", "clients in "+strings.Join(site.Networks, ", ")))
+		add(site.Name, textutil.Either(len(site.Networks) == 0 || sc.Sees != nil, "", "clients in "+strings.Join(site.Networks, ", ")))
 	}
 	add("", "")
-	for _, site := range words.SortedKeys(drawn) { // where witnesses say that they stand
+	for _, site := range textutil.SortedKeys(drawn) { // where witnesses say that they stand
 		add(site, "")
 	}
 }
@@ -184,7 +184,7 @@ func (g *grid) rails(site string) (out []thing) {
 		}
 	}
 	byName := func(a, b thing) int { return cmp.Compare(a.String(), b.String()) }
-	rank := func(t thing) int { return words.Either(g.single(t), 0, 1) }
+	rank := func(t thing) int { return textutil.Either(g.single(t), 0, 1) }
 	slices.SortFunc(out, func(a, b thing) int { return cmp.Or(rank(a)-rank(b), byName(a, b)) })
 	out = slices.Compact(out)
 	return slices.SortedFunc(slices.Values(out[:min(len(out), maxRails)]), byName)
@@ -200,16 +200,16 @@ func (sc *scene) count() map[string]*card {
 			site := sc.siteOf(m.Host)
 			n := sums[site]
 			n.members++
-			n.holders += words.Either(m.Name == c.Holder && c.PendingFence == nil, 1, 0)
-			n.off += words.Either(sc.state.Host(m.Host).Fenced, 1, 0)
-			n.alone += words.Either(i == 0 && !slices.ContainsFunc(spec.Members, func(o cluster.MemberSpec) bool { return sc.siteOf(o.Host) != site }), 1, 0)
+			n.holders += textutil.Either(m.Name == c.Holder && c.PendingFence == nil, 1, 0)
+			n.off += textutil.Either(sc.state.Host(m.Host).Fenced, 1, 0)
+			n.alone += textutil.Either(i == 0 && !slices.ContainsFunc(spec.Members, func(o cluster.MemberSpec) bool { return sc.siteOf(o.Host) != site }), 1, 0)
 			sums[site] = n
 		}
 	}
 	out := map[string]*card{}
 	for site, n := range sums {
-		out[site] = &card{name: words.Count(n.members, "member"), lines: []line{
-			{text: fmt.Sprintf("%s, %d off", words.Count(n.holders, "holder"), n.off)}, {text: words.Count(n.alone, "cluster") + " only here"},
+		out[site] = &card{name: textutil.Count(n.members, "member"), lines: []line{
+			{text: fmt.Sprintf("%s, %d off", textutil.Count(n.holders, "holder"), n.off)}, {text: textutil.Count(n.alone, "cluster") + " only here"},
 		}}
 	}
 	return out

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"sync"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
-	"quorate/witness/member"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // SinglePoint is one thing whose failure alone stops something.
@@ -162,16 +162,16 @@ func (sc *scene) word(p *SinglePoint, hosts []string) {
 	slices.Sort(p.Clusters)
 	p.Clusters = slices.Compact(p.Clusters)
 	if own := len(p.Clusters); p.Stops == StopsService {
-		p.Text = fmt.Sprintf("all members of %s hang on %s: when it fails, none is left to take over", words.Some(p.Clusters, 5), thing{p.Kind, p.Name})
+		p.Text = fmt.Sprintf("all members of %s hang on %s: when it fails, none is left to take over", textutil.Some(p.Clusters, 5), thing{p.Kind, p.Name})
 		if p.Clusters = sc.reach(p.Clusters, sc.neededBy); len(p.Clusters) > own {
-			p.Text += ", which also hits " + words.Some(p.Clusters[own:], 5)
+			p.Text += ", which also hits " + textutil.Some(p.Clusters[own:], 5)
 		}
-		p.Text += words.Either(p.Kind == "host" || p.Kind == "site", "; add a member elsewhere", "; give one of them another "+p.Kind)
+		p.Text += textutil.Either(p.Kind == "host" || p.Kind == "site", "; add a member elsewhere", "; give one of them another "+p.Kind)
 	}
 	first := hosts[0]
 	slices.Sort(hosts)
 	if others := slices.DeleteFunc(slices.Compact(hosts), func(h string) bool { return h == first }); len(others) > 0 {
-		p.Text += " (so it is with " + words.Some(others, 5) + ")"
+		p.Text += " (so it is with " + textutil.Some(others, 5) + ")"
 	}
 	p.Clusters = p.Clusters[:min(len(p.Clusters), maxNamed)]
 }

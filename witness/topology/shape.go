@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/escape"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // Shape is an element of SVG. Its colours are for paper; a page that wants others sets them by the classes ink, faint, area,
@@ -34,8 +34,8 @@ func (s *Shape) SVG() string {
 }
 
 func (s *Shape) write(b *strings.Builder) {
-	tag := words.Either(slices.Contains(tags, s.Tag), s.Tag, "g")
-	b.WriteString("<" + tag + words.Either(tag == "svg", ` xmlns="http://www.w3.org/2000/svg"`, ""))
+	tag := textutil.Either(slices.Contains(tags, s.Tag), s.Tag, "g")
+	b.WriteString("<" + tag + textutil.Either(tag == "svg", ` xmlns="http://www.w3.org/2000/svg"`, ""))
 	for _, name := range attrs {
 		if value, ok := s.Attrs[name]; ok && (name == "aria-label" || !strings.ContainsAny(value, `(\`)) {
 			fmt.Fprintf(b, ` %s="%s"`, name, markup(value))
@@ -45,7 +45,7 @@ func (s *Shape) write(b *strings.Builder) {
 	for i := range s.Children {
 		s.Children[i].write(b)
 	}
-	b.WriteString("</" + tag + words.Either(tag == "title", ">", ">\n"))
+	b.WriteString("</" + tag + textutil.Either(tag == "title", ">", ">\n"))
 }
 
 // noCharacters are those that XML 1.0 (section 2.2) does not take, beside the controls.
@@ -99,7 +99,7 @@ func (p *pen) dot(class string, x, y int) { p.add("circle", class, "cx", x, "cy"
 
 // rail draws a feed as a thick line, and an uplink as a dashed one.
 func (p *pen) rail(kind string, bad bool, d string) {
-	p.path(words.Either(bad, "bad-line", "line"), d, "stroke-width", words.Either(kind == "feed", "2.5", "1.5"), "stroke-dasharray", words.Either(kind == "uplink", "5 3", ""))
+	p.path(textutil.Either(bad, "bad-line", "line"), d, "stroke-width", textutil.Either(kind == "feed", "2.5", "1.5"), "stroke-dasharray", textutil.Either(kind == "uplink", "5 3", ""))
 }
 
 // mark draws a triangle with a hole like an exclamation mark, and a word, on the baseline y.
@@ -117,7 +117,7 @@ func (p *pen) text(class string, x, y, room, size int, text string, more ...any)
 		more = append(more, "font-size", size, "font-weight", 600)
 	}
 	s := p.add("text", class, append(more, "x", x, "y", y)...)
-	text = escape.Line(words.Short(text))
+	text = escape.Line(textutil.Short(text))
 	s.Text = text
 	for all, n := []rune(text), len([]rune(text))-1; n > 0 && measure(s.Text, size) > room; n-- {
 		s.Text = string(all[:n-n/3]) + "…" + string(all[len(all)-n/3:])
@@ -142,5 +142,5 @@ func measure(text string, size int) int {
 			sum += 62
 		}
 	}
-	return sum * size * words.Either(size == large, 113, 100) / 10000
+	return sum * size * textutil.Either(size == large, 113, 100) / 10000
 }

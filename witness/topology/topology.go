@@ -9,11 +9,11 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/member"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // Map is what a reader gets.
@@ -70,11 +70,11 @@ func (v *Survey) Map(s *witness.State, w Wish) (Map, error) {
 	m := Map{Sites: sc.sites()}
 	for _, name := range w.Clusters {
 		if v.Config.Cluster(name) == nil || !sc.sees(name, "") {
-			return m, entry.Errorf(entry.CodeNotFound, "there is no cluster %q; `witnessctl cluster list` names them", words.Short(name))
+			return m, entry.Errorf(entry.CodeNotFound, "there is no cluster %q; `witnessctl cluster list` names them", textutil.Short(name))
 		}
 	}
 	if w.Site != "" && !slices.Contains(m.Sites, w.Site) {
-		return m, entry.Errorf(entry.CodeNotFound, "there is no site %q; there are: %s", words.Short(w.Site), words.OrName(words.Some(m.Sites, 20), "none"))
+		return m, entry.Errorf(entry.CodeNotFound, "there is no site %q; there are: %s", textutil.Short(w.Site), textutil.OrName(textutil.Some(m.Sites, 20), "none"))
 	}
 	if kept := v.whole[w.Site]; w.Sees == nil && len(w.Clusters) == 0 {
 		sc = kept()
@@ -173,7 +173,7 @@ func (sc *scene) reach(from []string, next map[string][]string) (out []string) {
 // below what it needs, and next to those that it has to do with.
 func (sc *scene) choose() {
 	left := map[string]bool{}
-	limit := words.Either(len(sc.clusters) > maxRows, fewRows, maxRows)
+	limit := textutil.Either(len(sc.clusters) > maxRows, fewRows, maxRows)
 	for _, wanted := range []func(name string) bool{
 		func(name string) bool { return slices.Contains(sc.Clusters, name) },
 		func(name string) bool { return len(sc.ofCluster[name]) > 0 },
@@ -196,7 +196,7 @@ func (sc *scene) choose() {
 		}
 		sc.rows = append(sc.rows, sc.Config.Cluster(name))
 	}
-	for _, name := range words.SortedKeys(left) {
+	for _, name := range textutil.SortedKeys(left) {
 		from := len(sc.rows)
 		for place(name); from < len(sc.rows); from++ {
 			for _, user := range sc.neededBy[sc.rows[from].Name] {
@@ -207,23 +207,23 @@ func (sc *scene) choose() {
 }
 
 func (sc *scene) describe(g *grid, points int) string {
-	what := words.Count(len(sc.clusters), "cluster")
+	what := textutil.Count(len(sc.clusters), "cluster")
 	if sc.Site != "" {
 		what += " with a member at " + sc.Site
 	}
 	if len(sc.Witnesses) > 0 {
-		what += " and " + words.Count(len(sc.Witnesses), "witness")
+		what += " and " + textutil.Count(len(sc.Witnesses), "witness")
 	}
-	text := fmt.Sprintf("%s, with %s of failure.", what, words.Either(points == 0, "no known single point", words.Count(points, "single point")))
+	text := fmt.Sprintf("%s, with %s of failure.", what, textutil.Either(points == 0, "no known single point", textutil.Count(points, "single point")))
 	var out []string
 	if n := len(sc.clusters) - len(sc.rows); n > 0 {
-		out = append(out, words.Count(n, "cluster"))
+		out = append(out, textutil.Count(n, "cluster"))
 	}
 	if g.hidden > 0 {
-		out = append(out, words.Count(g.hidden, "site"))
+		out = append(out, textutil.Count(g.hidden, "site"))
 	}
 	if len(out) > 0 {
-		text += fmt.Sprintf(" Not drawn: %s; narrow the map to a cluster or a site.", words.Some(out, 2))
+		text += fmt.Sprintf(" Not drawn: %s; narrow the map to a cluster or a site.", textutil.Some(out, 2))
 	}
 	return text
 }
@@ -236,9 +236,9 @@ func (sc *scene) role(c *cluster.Cluster, m *cluster.MemberSpec) (word string, h
 	case at.Holds && c.PendingFence != nil:
 		return "lease ended", false
 	case at.Holds:
-		return words.Either(c.Leased(), "holder", "has the vote"), true
+		return textutil.Either(c.Leased(), "holder", "has the vote"), true
 	case at.InTouch:
-		return words.Either(c.Leased(), "standby", "no vote"), false
+		return textutil.Either(c.Leased(), "standby", "no vote"), false
 	}
 	return "silent", false
 }

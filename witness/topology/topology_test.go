@@ -10,15 +10,15 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/manifest"
-	"quorate/witness/member"
-	"quorate/witness/topology"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/topology"
 )
 
 var (

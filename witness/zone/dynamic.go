@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // WriteRecords replaces what a program has written into a zone by RFC 2136, beside the
@@ -40,12 +40,12 @@ func (w Written) Warning() string {
 	if len(w.Records) < MaxWritten*3/4 {
 		return ""
 	}
-	return fmt.Sprintf("key %s has used %d %% of its room for records in zone %s; when it is full, its updates are refused", words.OrUnknown(words.Short(w.Key)), 100*len(w.Records)/MaxWritten, w.Zone)
+	return fmt.Sprintf("key %s has used %d %% of its room for records in zone %s; when it is full, its updates are refused", textutil.OrUnknown(textutil.Short(w.Key)), 100*len(w.Records)/MaxWritten, w.Zone)
 }
 
 // WrittenByKey returns what each key has written into a zone, in the order of the keys. It must not be changed.
 func (s *Zones) WrittenByKey(zone string) []Written {
-	all, _ := s.written.Get(words.FQDN(zone))
+	all, _ := s.written.Get(textutil.FQDN(zone))
 	return all
 }
 
@@ -86,7 +86,7 @@ func (tx Tx) writeRecords(c WriteRecords) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the answers have changed since the update was checked")
 		return
 	case len(c.Records) > MaxWritten:
-		tx.Err = entry.Errorf(entry.CodeExhausted, "key %s has no room left in zone %s: each key may write %d bytes of records; delete some, declare those that stay, or share them among more keys", words.OrUnknown(words.Short(c.Key)), c.Zone, MaxWritten)
+		tx.Err = entry.Errorf(entry.CodeExhausted, "key %s has no room left in zone %s: each key may write %d bytes of records; delete some, declare those that stay, or share them among more keys", textutil.OrUnknown(textutil.Short(c.Key)), c.Zone, MaxWritten)
 		return
 	}
 	for _, w := range c.Others {
@@ -100,7 +100,7 @@ func (tx Tx) writeRecords(c WriteRecords) {
 	tx.State.DNSIndex = tx.Entry.Index
 	tx.ID = tx.Entry.Index
 	tx.Extra = append(tx.Extra, c.Records...)
-	tx.Event(entry.Event{Kind: "records", Text: fmt.Sprintf("zone %s: %s, by %s", c.Zone, words.Short(c.What), words.OrUnknown(words.Short(c.By)))})
+	tx.Event(entry.Event{Kind: "records", Text: fmt.Sprintf("zone %s: %s, by %s", c.Zone, textutil.Short(c.What), textutil.OrUnknown(textutil.Short(c.By)))})
 }
 
 // dropWritten forgets what was written into zones that are declared no more.

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // ExternalSpec declares a name in the zone of another name server that follows a cluster or a
@@ -74,13 +74,13 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 		if !dnsName(f.Zone) || f.Record != "@" && !dnsName(f.Record) {
 			v.Add(p, "external record %q needs a zone, and a record in it: a name relative to the zone, or @", f.Name)
 		}
-		whole := words.FQDN(f.Record) + words.FQDN(f.Zone)
+		whole := textutil.FQDN(f.Record) + textutil.FQDN(f.Zone)
 		if other := written[whole]; other != "" {
 			v.Add(p+".record", "external record %q is the same record as %q: they would overwrite each other", f.Name, other)
 		}
 		written[whole] = f.Name
-		if v.Declared("zone")[words.FQDN(f.Zone)] {
-			v.Add(p+".zone", "zone %s is the witnesses' own: use a static record that leads to the cluster", words.FQDN(f.Zone))
+		if v.Declared("zone")[textutil.FQDN(f.Zone)] {
+			v.Add(p+".zone", "zone %s is the witnesses' own: use a static record that leads to the cluster", textutil.FQDN(f.Zone))
 		}
 		if !v.Declared("provider")[f.Provider] {
 			v.Missing("provider", f.Provider, p+".provider", "external record %q is written by provider %q, which is not declared", f.Name, f.Provider)
@@ -99,7 +99,7 @@ func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 // dnsName says whether a text is a plain name of labels.
 func dnsName(s string) bool {
 	for label := range strings.SplitSeq(strings.TrimSuffix(s, "."), ".") {
-		if !words.GoodName(label) {
+		if !textutil.GoodName(label) {
 			return false
 		}
 	}
@@ -177,7 +177,7 @@ func (tx Tx) externalDone(c ExternalDone) {
 		return
 	}
 	f := *old
-	f.Done, f.Reason = c.OK, words.Short(c.Reason)
+	f.Done, f.Reason = c.OK, textutil.Short(c.Reason)
 	tx.State.external = tx.State.external.Set(f.Name, &f)
 	switch {
 	case c.OK:

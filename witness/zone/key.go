@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // ZoneKey signs a DNS zone (DNSSEC). Its private half is sealed like the secrets of devices;
@@ -90,7 +90,7 @@ var (
 )
 
 // ZoneName returns the name of a zone as keys have it.
-func ZoneName(zone string) string { return words.FQDN(zone) }
+func ZoneName(zone string) string { return textutil.FQDN(zone) }
 
 // ZoneKeys returns the keys of all zones, in the order in which they came. The slice must not
 // be changed.
@@ -153,7 +153,7 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 		if k.ZSK {
 			text = "zone %s shows the zone signing key %s, by %s; in %s it signs"
 		}
-		tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Text: fmt.Sprintf(text, k.Zone, k.ID, words.OrUnknown(words.Short(c.By)), settle)})
+		tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Text: fmt.Sprintf(text, k.Zone, k.ID, textutil.OrUnknown(textutil.Short(c.By)), settle)})
 	}
 }
 
@@ -185,7 +185,7 @@ func (tx Tx) moveZoneKey(c MoveZoneKey) {
 	case c.Stage == KeyReady && k.Stage == KeyIncoming && !k.ZSK:
 		text = fmt.Sprintf("key %s of zone %s is known everywhere: give the parent zone its DS record, where the witnesses look for it: %s", k.ID, k.Zone, k.DS)
 	case c.Stage == KeyActive && k.Stage == KeyReady:
-		text = fmt.Sprintf("the parent of zone %s names key %s, says %s", k.Zone, k.ID, words.OrUnknown(words.Short(c.By)))
+		text = fmt.Sprintf("the parent of zone %s names key %s, says %s", k.Zone, k.ID, textutil.OrUnknown(textutil.Short(c.By)))
 		retire(keys, k, tx.State.Now, dsTime(c))
 	case c.Stage == "" && k.Stage == KeyLeaving && k.ZSK:
 		text = fmt.Sprintf("key %s of zone %s is gone: what it has signed is forgotten", k.ID, k.Zone)

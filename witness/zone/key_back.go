@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // What has to be known again of the keys of a zone: the zone is back after it was declared no more, or the

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // A signed zone becomes an unsigned one (RFC 6781 section 4.4) in the order in which resolvers can follow. All
@@ -42,7 +42,7 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 		return
 	}
 	from, until := keys[last].Stage, keys[last].Until
-	by, text, settle := words.OrUnknown(words.Short(c.By)), "", max(KeySettle, tx.State.unsigned(c.Zone)-tx.State.Now)
+	by, text, settle := textutil.OrUnknown(textutil.Short(c.By)), "", max(KeySettle, tx.State.unsigned(c.Zone)-tx.State.Now)
 	switch {
 	case c.Stage == KeyEnding && leaves && from == KeyLeaving:
 		text = fmt.Sprintf("the parent of zone %s has a DS record for it again, says %s: the zone stays signed until that is deleted and forgotten", c.Zone, by)

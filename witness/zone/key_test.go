@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/scenario"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // keyed is a log with a zone, for its keys.

@@ -4,35 +4,35 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // ZoneLosses adds the zones and records that would end with the next configuration.
 func (s *Zones) ZoneLosses(l *host.Losses, now, next []ZoneSpec) {
 	for i := range now {
 		z := &now[i]
-		at := slices.IndexFunc(next, func(n ZoneSpec) bool { return words.FQDN(n.Name) == words.FQDN(z.Name) })
+		at := slices.IndexFunc(next, func(n ZoneSpec) bool { return textutil.FQDN(n.Name) == textutil.FQDN(z.Name) })
 		n := recordLines(z.Records)
-		l.Kind, l.Name, l.Now = "zone", strings.TrimSuffix(z.Name, "."), "it has "+words.Count(n, "line")+" of static records"
+		l.Kind, l.Name, l.Now = "zone", strings.TrimSuffix(z.Name, "."), "it has "+textutil.Count(n, "line")+" of static records"
 		written := s.Written(z.Name) != ""
 		if written {
 			l.Now += ", and records that programs wrote"
 		}
-		signed := slices.ContainsFunc(s.zoneKeys, func(k ZoneKey) bool { return k.Zone == words.FQDN(z.Name) })
+		signed := slices.ContainsFunc(s.zoneKeys, func(k ZoneKey) bool { return k.Zone == textutil.FQDN(z.Name) })
 		if signed {
 			l.Now += ", and is signed"
 		}
 		switch {
 		case at < 0 && (n > 0 || written || signed):
-			l.Add(host.LossNames, "the witnesses answer for %s no more", words.FQDN(z.Name))
+			l.Add(host.LossNames, "the witnesses answer for %s no more", textutil.FQDN(z.Name))
 		case at >= 0 && n > 0 && recordLines(next[at].Records) == 0:
 			l.Add(host.LossNames, "all of its static records end: `witnessctl dns export %s` prints them", z.Name)
 		case at >= 0 && z.Records != next[at].Records:
 			kept, _ := recordSets(z.Name, next[at].Records)
 			_, gone := recordSets(z.Name, z.Records)
 			if gone = slices.DeleteFunc(gone, func(set string) bool { return kept[set] }); len(gone) > 0 {
-				l.Add(host.LossNames, "these records end: %s", words.Some(gone, 5))
+				l.Add(host.LossNames, "these records end: %s", textutil.Some(gone, 5))
 			}
 		}
 	}
@@ -42,7 +42,7 @@ func (s *Zones) ZoneLosses(l *host.Losses, now, next []ZoneSpec) {
 // the order of the text. It need not understand them: the DNS server has checked each.
 func recordSets(zone, records string) (known map[string]bool, sets []string) {
 	known = map[string]bool{}
-	owner, depth, zone := "", 0, "."+strings.ToLower(words.FQDN(zone))
+	owner, depth, zone := "", 0, "."+strings.ToLower(textutil.FQDN(zone))
 	for line := range strings.Lines(records) {
 		var text string
 		for i, part := range strings.Split(line, `"`) {

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // ZoneSpec declares a DNS zone that the witnesses serve.
@@ -96,7 +96,7 @@ func (tx Tx) Restore() {
 
 // Save returns what a snapshot keeps beside the serials.
 func (s *Zones) Save() ([]ZoneKey, []Written, []*ExternalRecord) {
-	return s.zoneKeys, slices.Concat(words.Values(s.written.All())...), words.Values(s.external.All())
+	return s.zoneKeys, slices.Concat(textutil.Values(s.written.All())...), textutil.Values(s.external.All())
 }
 
 // Load takes back what Save returned, for the external records that are declared.
@@ -126,12 +126,12 @@ func (RefreshDNS) CommandName() string { return "refresh-dns" }
 func Validate(v *host.Validator, list []ZoneSpec) {
 	for i, z := range list {
 		p := fmt.Sprintf("zones[%d]", i)
-		name := words.FQDN(z.Name)
+		name := textutil.FQDN(z.Name)
 		if z.Name == "" || name == "." {
 			v.Add(p+".name", "zone has no name")
 			continue
 		}
-		for _, other := range words.SortedKeys(v.Declared("zone")) {
+		for _, other := range textutil.SortedKeys(v.Declared("zone")) {
 			if other == name {
 				v.Add(p+".name", "zone %s is declared twice", name)
 			} else if strings.HasSuffix(name, "."+other) || strings.HasSuffix(other, "."+name) {

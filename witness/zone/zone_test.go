@@ -4,11 +4,11 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/host"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // TestRecordsThatEnd: whoever takes a record away by a file has to say so, as for a whole zone;

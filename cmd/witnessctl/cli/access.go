@@ -12,8 +12,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/access"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) accessCommand() command {

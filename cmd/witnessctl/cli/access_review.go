@@ -12,14 +12,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/drift"
-	"quorate/witness/entry"
-	"quorate/witness/escape"
-	"quorate/witness/httpapi"
-	"quorate/witness/member"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // review is what a reviewer has to know of one principal, or of another way in.

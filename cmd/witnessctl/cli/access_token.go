@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/access"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) tokenCommand() command {

@@ -16,13 +16,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/escape"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // adoptOptions is what `witnessctl cluster adopt` is told.

@@ -10,9 +10,9 @@ import (
 
 	pkcs12 "software.sslmate.com/src/go-pkcs12"
 
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // deviceHost is the name by which the nodes of a corosync cluster find all witnesses.

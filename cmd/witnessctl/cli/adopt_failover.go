@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/adopt"
 )
 
 const siteFailoverChoices = `  sync          Turn on Patroni's synchronous_mode (recommended). The failover is

@@ -13,14 +13,14 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/entry"
-	"quorate/witness/escape"
-	"quorate/witness/health"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const adoptPairHelp = `With --mariadb, --redis or --valkey, adopt takes over a running primary and its

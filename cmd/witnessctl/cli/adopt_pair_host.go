@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/cluster/adopt"
 )
 
 // pairHost is a database host on which witnessctl runs the steps of an adoption through ssh.

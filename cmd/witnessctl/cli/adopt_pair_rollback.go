@@ -12,11 +12,11 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/escape"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // rollbackTimeout is long enough for a replica to restart.

@@ -9,11 +9,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/health"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const pairPollInterval = 250 * time.Millisecond

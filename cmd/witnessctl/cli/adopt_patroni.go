@@ -8,12 +8,12 @@ import (
 	"io"
 	"slices"
 
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // adoptedPatroni is what `cluster adopt` has done.

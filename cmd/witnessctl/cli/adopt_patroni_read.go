@@ -20,9 +20,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/escape"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // patroniAPIOptions are the TLS files for Patroni's REST API.

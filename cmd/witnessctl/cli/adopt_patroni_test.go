@@ -6,9 +6,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/adopt"
 )
 
 const (

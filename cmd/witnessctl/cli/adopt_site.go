@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // applySites records the sites that were given with --site.

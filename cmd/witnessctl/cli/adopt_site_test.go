@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // newAdoptWalker returns witnesses that can adopt a cluster, in an empty working directory.

@@ -7,11 +7,11 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster/adopt"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func TestAskBMCs(t *testing.T) {

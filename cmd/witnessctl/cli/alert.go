@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/alert"
-	"quorate/witness/doctor"
-	"quorate/witness/httpapi"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/doctor"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) alertCommand() command {
@@ -56,8 +56,8 @@ func (a *app) listAlerts(c *cobra.Command) action {
 			readOnlyNote(w, &body.Meta)
 			t := &table{head: []string{"No.", "Since", "Severity", "State", "Told", "What"}}
 			for _, al := range body.Alerts {
-				told := each(al.Deliveries, func(d alert.Delivery) string { return d.Receiver + words.Either(d.Told < d.Owed, " (not yet)", "") })
-				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), words.OrName(words.Some(told, 3), "nobody"), al.Lead().Sentence())
+				told := each(al.Deliveries, func(d alert.Delivery) string { return d.Receiver + textutil.Either(d.Told < d.Owed, " (not yet)", "") })
+				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), textutil.OrName(textutil.Some(told, 3), "nobody"), al.Lead().Sentence())
 			}
 			if len(body.Alerts) > 0 {
 				t.write(w)
@@ -66,7 +66,7 @@ func (a *app) listAlerts(c *cobra.Command) action {
 			case body.Receivers == 0:
 				fmt.Fprintln(w, "no receiver is declared, so nobody is told anything: see docs/alerts.md; `witnessctl status` shows what is wrong")
 			case len(body.Alerts) == 0:
-				fmt.Fprintln(w, words.Either(*all, "there was no alert", "no alert is open"))
+				fmt.Fprintln(w, textutil.Either(*all, "there was no alert", "no alert is open"))
 			}
 		})
 	}
@@ -79,7 +79,7 @@ func alertState(al *alert.Alert) string {
 	case al.Heeded():
 		return "acknowledged"
 	}
-	return words.Either(al.Flapping, "flapping", "open")
+	return textutil.Either(al.Flapping, "flapping", "open")
 }
 
 func writeAlert(w io.Writer, body *httpapi.AlertBody) {
@@ -87,7 +87,7 @@ func writeAlert(w io.Writer, body *httpapi.AlertBody) {
 	al := body.Alert
 	fmt.Fprintf(w, "Alert %d, %s, %s: %s\n", al.ID, al.Severity, alertState(al), alert.KindOf(al.Lead().Kind).Title)
 	if len(al.Clusters) > 0 {
-		fmt.Fprintf(w, "about %s\n", words.Some(al.Clusters, 20))
+		fmt.Fprintf(w, "about %s\n", textutil.Some(al.Clusters, 20))
 	}
 	for _, c := range al.Worst {
 		fmt.Fprintf(w, "%s (%s)\n", c.Sentence(), c.Kind)
@@ -102,7 +102,7 @@ func writeAlert(w io.Writer, body *httpapi.AlertBody) {
 	}
 	lines := []line{{al.Since, "first seen"}}
 	for i, s := range al.Stages {
-		lines = append(lines, line{s.Wall, fmt.Sprintf("%s as %s, %s", words.Either(i == 0, "raised", "raised again"), s.Kind, s.Severity)})
+		lines = append(lines, line{s.Wall, fmt.Sprintf("%s as %s, %s", textutil.Either(i == 0, "raised", "raised again"), s.Kind, s.Severity)})
 	}
 	for _, d := range al.Deliveries {
 		if d.Told > 0 {
@@ -113,7 +113,7 @@ func writeAlert(w io.Writer, body *httpapi.AlertBody) {
 		}
 	}
 	if al.Ack != nil {
-		lines = append(lines, line{al.Ack.Wall, "acknowledged by " + words.OrUnknown(al.Ack.Who.String()) + words.Because(al.Ack.Who.Reason)})
+		lines = append(lines, line{al.Ack.Wall, "acknowledged by " + textutil.OrUnknown(al.Ack.Who.String()) + textutil.Because(al.Ack.Who.Reason)})
 	}
 	if !al.Open() {
 		lines = append(lines, line{al.Ended, "resolved"})
@@ -135,7 +135,7 @@ func writeAlert(w io.Writer, body *httpapi.AlertBody) {
 func (a *app) acknowledge(ctx context.Context, args []string) error {
 	return do(ctx, a, post(path("alerts", args[0], "acknowledge"), httpapi.AcknowledgeOrder{By: a.by, Reason: a.reason}).repeatable(), func(w io.Writer, body *httpapi.AlertBody) {
 		if ack := body.Alert.Ack; ack != nil {
-			fmt.Fprintf(w, "alert %d is acknowledged by %s, %s\n", body.Alert.ID, words.OrUnknown(ack.Who.String()), when(ack.Wall))
+			fmt.Fprintf(w, "alert %d is acknowledged by %s, %s\n", body.Alert.ID, textutil.OrUnknown(ack.Who.String()), when(ack.Wall))
 		}
 	})
 }
@@ -146,9 +146,9 @@ func (a *app) reviewAlerts(ctx context.Context, args []string) error {
 		t, count := &table{head: []string{"Times", "Kind", "Of", "Severity", "Longest", "Last"}}, 0
 		for _, u := range body.Unheeded {
 			count += u.Count
-			t.add(fmt.Sprintf("%3d %s", u.Count, strings.Repeat("▇", min(u.Count, 20))), u.Kind, u.Root, u.Severity, words.Span(u.Longest.Round(time.Second)), fmt.Sprint(u.Last))
+			t.add(fmt.Sprintf("%3d %s", u.Count, strings.Repeat("▇", min(u.Count, 20))), u.Kind, u.Root, u.Severity, textutil.Span(u.Longest.Round(time.Second)), fmt.Sprint(u.Last))
 		}
-		fmt.Fprintf(w, "%s: %s sent, %d of them acknowledged by nobody\n", body.Month, words.Count(body.Alerts, "alert"), count)
+		fmt.Fprintf(w, "%s: %s sent, %d of them acknowledged by nobody\n", body.Month, textutil.Count(body.Alerts, "alert"), count)
 		if count > 0 {
 			t.write(w)
 		}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"io"
 
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 func (a *app) alertKindsCommand() command {

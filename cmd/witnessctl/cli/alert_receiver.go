@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/alert"
-	"quorate/witness/httpapi"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // receiverTestTime is longer than a witness needs to give up on a receiver.
@@ -39,7 +39,7 @@ func (a *app) testReceivers(ctx context.Context, names []string) (err error) {
 			return err
 		}
 		for _, m := range tests[i].Messages {
-			t.add(name, m.Witness, words.Either(m.Taken, "taken", strings.ReplaceAll(m.Fault, "\n", "; ")))
+			t.add(name, m.Witness, textutil.Either(m.Taken, "taken", strings.ReplaceAll(m.Fault, "\n", "; ")))
 			if !m.Taken {
 				failed = append(failed, name)
 			}

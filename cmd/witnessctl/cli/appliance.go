@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/hw"
-	"quorate/image/settings"
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // returnTime is how long a machine may take to answer again with its old settings.

@@ -17,11 +17,11 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // timePerMiB is what a small and busy witness is given to read and check a configuration.

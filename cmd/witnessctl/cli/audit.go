@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/audit"
-	"quorate/witness/audit/archive"
-	"quorate/witness/httpapi"
-	"quorate/witness/recovery/report"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/audit/archive"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/recovery/report"
 )
 
 func (a *app) auditCommand() command {

@@ -14,12 +14,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/internal/atomicfile"
-	"quorate/witness/backup"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/enrol"
-	"quorate/witness/member/pki"
-	"quorate/witness/secret/seal"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/backup"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness/secret/seal"
 )
 
 func (a *app) backupCommand() command {

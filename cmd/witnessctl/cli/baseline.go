@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/alert/baseline"
-	"quorate/witness/httpapi"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) baselineCommand() command {
@@ -34,8 +34,8 @@ would have lost its lease with that TTL.`,
 func writeBaselines(w io.Writer, body *httpapi.BaselinesBody) {
 	t := &table{head: []string{"Measure", "Of", "Latest", "Usual", "Limit", "Week"}}
 	for _, p := range body.Series {
-		value := func(v float64) string { return words.Either(v == 0, "-", baseline.Show(p.Unit, v)) }
-		t.add(p.Measure, p.Name, value(p.Latest)+words.Either(p.Abnormal, ", abnormal", ""), value(p.Median), words.Either(p.Limit == 0, "learning", value(p.Limit)), sparkline(p.Week))
+		value := func(v float64) string { return textutil.Either(v == 0, "-", baseline.Show(p.Unit, v)) }
+		t.add(p.Measure, p.Name, value(p.Latest)+textutil.Either(p.Abnormal, ", abnormal", ""), value(p.Median), textutil.Either(p.Limit == 0, "learning", value(p.Limit)), sparkline(p.Week))
 	}
 	if len(body.Series) == 0 {
 		fmt.Fprintf(w, "%s has measured nothing of that yet; it takes a sample each minute\n", body.Node)
@@ -59,11 +59,11 @@ func writeTimeouts(w io.Writer, t baseline.Timeouts) {
 		fmt.Fprintf(w, "\n%s: no renewal was seen yet\n", t.Cluster)
 		return
 	}
-	observed := words.Either(t.Observed < 2*day, since(t.Observed), fmt.Sprintf("%d days", int(t.Observed/day)))
-	fmt.Fprintf(w, "\n%s: a renewal was at most %.1f s late%s\n", t.Cluster, t.Latest, words.Either(t.Observed < 14*day, "; it is too early to shorten the TTL by this", ""))
+	observed := textutil.Either(t.Observed < 2*day, since(t.Observed), fmt.Sprintf("%d days", int(t.Observed/day)))
+	fmt.Fprintf(w, "\n%s: a renewal was at most %.1f s late%s\n", t.Cluster, t.Latest, textutil.Either(t.Observed < 14*day, "; it is too early to shorten the TTL by this", ""))
 	for _, c := range t.Candidates {
-		count := words.Either(c.Failovers == 0, "no needless failover", words.Either(c.More, "at least ", "")+words.Count(c.Failovers, "needless failover"))
-		fmt.Fprintf(w, "  ttl %2g s, renewed every %.3g s, would have caused %s in %s%s\n", c.TTL, c.Pause, count, observed, words.Either(c.Present, " (as it is)", ""))
+		count := textutil.Either(c.Failovers == 0, "no needless failover", textutil.Either(c.More, "at least ", "")+textutil.Count(c.Failovers, "needless failover"))
+		fmt.Fprintf(w, "  ttl %2g s, renewed every %.3g s, would have caused %s in %s%s\n", c.TTL, c.Pause, count, observed, textutil.Either(c.Present, " (as it is)", ""))
 	}
 }
 

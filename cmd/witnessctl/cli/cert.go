@@ -13,9 +13,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/httpapi"
-	"quorate/witness/member"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member"
 )
 
 func (a *app) certCommand() command {

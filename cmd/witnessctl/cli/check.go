@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/alert"
-	"quorate/witness/httpapi"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) checkCommand() command {
@@ -50,7 +50,7 @@ func (a *app) listChecks(ctx context.Context, args []string) error {
 					t.add(c.Name, c.Verdict, name, "none", "-", "-", "-")
 				} else {
 					r := c.Results[i]
-					t.add(c.Name, c.Verdict, name, words.Either(r.OK, "passes", "fails"), since(r.Age), exactly(r.Took), r.Text)
+					t.add(c.Name, c.Verdict, name, textutil.Either(r.OK, "passes", "fails"), since(r.Age), exactly(r.Took), r.Text)
 				}
 			}
 		}
@@ -61,5 +61,5 @@ func (a *app) listChecks(ctx context.Context, args []string) error {
 // exactly writes seconds that may be a small part of one.
 func exactly(seconds float64) string {
 	d := time.Duration(seconds * float64(time.Second))
-	return d.Round(words.Either(d < time.Second, 100*time.Microsecond, 100*time.Millisecond)).String()
+	return d.Round(textutil.Either(d < time.Second, 100*time.Microsecond, 100*time.Millisecond)).String()
 }

@@ -15,10 +15,10 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // attemptTime bounds one attempt at one witness, beside what it is told to wait; briefTime one of a brief call.
@@ -177,7 +177,7 @@ func reason(err error) error {
 }
 
 func (a *app) attempt(ctx context.Context, server string, c call) ([]byte, error) {
-	ctx, cancel := context.WithTimeout(ctx, words.Either(c.brief, briefTime, attemptTime)+c.wait)
+	ctx, cancel := context.WithTimeout(ctx, textutil.Either(c.brief, briefTime, attemptTime)+c.wait)
 	defer cancel()
 	res, err := a.request(ctx, server, c)
 	if err != nil {

@@ -10,15 +10,15 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
-	"quorate/witness/pool"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/pool"
 )
 
 func (a *app) clusterCommand() command {
@@ -162,7 +162,7 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 		m := &c.Members[i]
 		lag, tl, ready := "-", "-", yesNo(m.Ready)
 		if m.Lag != nil {
-			lag = words.Either(leased, fmt.Sprint(*m.Lag), size(*m.Lag))
+			lag = textutil.Either(leased, fmt.Sprint(*m.Lag), size(*m.Lag))
 		}
 		if m.Timeline > 0 {
 			tl = fmt.Sprint(m.Timeline)
@@ -187,12 +187,12 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 	p := c.Policy
 	fmt.Fprintf(w, "holder      %s, epoch %d\n", holder, c.Epoch)
 	if leased {
-		fmt.Fprintf(w, "policy      fencing %s, ttl %s%s\n", cmp.Or(p.Fencing, "required"), lease.TTL(&p), words.Either(p.Group == "", "", ", group "+p.Group))
+		fmt.Fprintf(w, "policy      fencing %s, ttl %s%s\n", cmp.Or(p.Fencing, "required"), lease.TTL(&p), textutil.Either(p.Group == "", "", ", group "+p.Group))
 	} else {
 		fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "on"), cmp.Or(p.OnUnproven, "hold"))
 	}
 	if c.Mode != "" {
-		fmt.Fprintf(w, "writes      %s\n", words.Either(c.Mode == lease.Sync, "synchronous: a replica receives each write before it is acknowledged", "acknowledged without a replica, so no other member can take over"))
+		fmt.Fprintf(w, "writes      %s\n", textutil.Either(c.Mode == lease.Sync, "synchronous: a replica receives each write before it is acknowledged", "acknowledged without a replica, so no other member can take over"))
 	}
 	if f := c.Failsafe; f != nil && f.Available {
 		fmt.Fprintf(w, "failsafe    available: %s\n", f.Why)
@@ -204,14 +204,14 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 		fmt.Fprintf(w, "released by %s; second person: %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))
 	}
 	if l := body.Lease; l != nil {
-		fmt.Fprintf(w, "lease       %d s%s\n", l.TTL, words.Either(c.PendingFence == nil, "", ", dead"))
+		fmt.Fprintf(w, "lease       %d s%s\n", l.TTL, textutil.Either(c.PendingFence == nil, "", ", dead"))
 	}
 	for _, p := range body.Paths {
-		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, words.Either(p.Device == "", "no device", fmt.Sprintf("%s (%s), %s: %s", p.Device, p.Driver, p.Word, p.Text)))
+		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, textutil.Either(p.Device == "", "no device", fmt.Sprintf("%s (%s), %s: %s", p.Device, p.Driver, p.Word, p.Text)))
 	}
 	for _, n := range body.Names {
-		answer := words.Either(len(n.Values) == 0, "nothing", fmt.Sprintf("%s %s, ttl %d s", n.Type, strings.Join(n.Values, " "), n.TTL))
-		fmt.Fprintf(w, "dns         %s %s%s\n", n.Name, answer, words.Because(n.Text))
+		answer := textutil.Either(len(n.Values) == 0, "nothing", fmt.Sprintf("%s %s, ttl %d s", n.Type, strings.Join(n.Values, " "), n.TTL))
+		fmt.Fprintf(w, "dns         %s %s%s\n", n.Name, answer, textutil.Because(n.Text))
 	}
 	if p := c.Prepared; p != nil {
 		until := "until it is taken back"

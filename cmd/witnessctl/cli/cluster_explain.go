@@ -10,12 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/report"
-	"quorate/witness/doctor"
-	"quorate/witness/health"
-	"quorate/witness/httpapi"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/report"
+	"github.com/quorate/quorate/witness/doctor"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func writeExplanation(w io.Writer, ex *httpapi.Explanation) {
@@ -36,7 +36,7 @@ func writeExplanation(w io.Writer, ex *httpapi.Explanation) {
 func writeFindings(w io.Writer, findings []health.Finding, decisive string) {
 	t := &table{head: []string{"Rule", "Verdict", "Inputs", "Text"}}
 	for _, f := range findings {
-		t.add(f.Rule+words.Either(f.Rule == decisive, " *", ""), f.Verdict, dash(f.Inputs), f.Text)
+		t.add(f.Rule+textutil.Either(f.Rule == decisive, " *", ""), f.Verdict, dash(f.Inputs), f.Text)
 	}
 	t.write(w)
 }

@@ -12,10 +12,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) testFencingCommand() command {

@@ -6,8 +6,8 @@ import (
 	"math"
 	"time"
 
-	"quorate/witness/httpapi"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const lagColumns = 60
@@ -25,7 +25,7 @@ func writeLag(w io.Writer, body *httpapi.LagBody) {
 		fmt.Fprintf(w, "no standby has reported a position since %s was started\n", body.Node)
 		return
 	}
-	amount := func(n int64) string { return words.Either(body.Unit == "bytes", size(n), fmt.Sprint(n)) }
+	amount := func(n int64) string { return textutil.Either(body.Unit == "bytes", size(n), fmt.Sprint(n)) }
 	width := max(body.Step, 1) * 1000
 	width *= (to-from)/width/lagColumns + 1
 	t := &table{head: []string{"Member", "Lag", "Last", "Highest"}}

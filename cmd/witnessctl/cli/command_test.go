@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/test/must"
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // looking are the commands that change nothing that the witnesses agree on.

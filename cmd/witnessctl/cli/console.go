@@ -20,8 +20,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/image/settings"
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/escape"
 )
 
 func (a *app) consoleCommand() command {

@@ -16,9 +16,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image/settings"
-	"quorate/test/must"
-	"quorate/test/ports"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
 )
 
 // kernel is a /dev/kmsg: each read returns one record, or an error between two.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/httpapi"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 func (a *app) dnsCommand() command {

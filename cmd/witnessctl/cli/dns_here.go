@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // testHere judges this machine: the look-up of its C library, and the connections that last as long as it watches. The witnesses

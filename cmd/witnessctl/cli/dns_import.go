@@ -9,12 +9,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/escape"
-	"quorate/witness/manifest"
-	"quorate/witness/zone"
-	"quorate/witness/zone/view"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/zone"
+	"github.com/quorate/quorate/witness/zone/view"
 )
 
 // declared reads the configuration and finds a zone in it.

@@ -9,9 +9,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/dnsfailover"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // dnsKeyCommand is about keys that the witnesses keep, sealed in their log; new and ds work on files and ask no witness.

@@ -10,8 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) showPools(ctx context.Context, args []string) error {

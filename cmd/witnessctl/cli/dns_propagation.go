@@ -12,7 +12,7 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // spreading is a change of an answer as all witnesses saw it.

@@ -7,7 +7,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // A resolver has the new answer when it has asked any witness. Those that keep the old one too long are often

@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/alert"
-	"quorate/witness/doctor"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/doctor"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) doctorCommand() command {

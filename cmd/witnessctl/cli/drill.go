@@ -10,10 +10,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/httpapi"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/recovery/report"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/recovery/report"
 )
 
 func (a *app) drillCommand() command {
@@ -53,14 +53,14 @@ func writeDrills(w io.Writer, body *httpapi.DrillsBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Drill", "Kind", "Of", "Every", "Next", "Last"}}
 	for _, d := range body.Drills {
-		next, last := words.Either(d.From == 0, "-", when(d.From)), "-"
+		next, last := textutil.Either(d.From == 0, "-", when(d.From)), "-"
 		if d.Running != 0 {
 			next = fmt.Sprint("runs as execution ", d.Running)
 		}
 		if r := d.Last; r != nil {
 			last = fmt.Sprintf("%s, %s (%d)", r.Verdict, when(r.Wall), r.ID)
 		}
-		t.add(d.Name, d.Kind, dash(words.Some(d.Clusters, 3)), dash(d.Every), next, last)
+		t.add(d.Name, d.Kind, dash(textutil.Some(d.Clusters, 3)), dash(d.Every), next, last)
 	}
 	t.write(w)
 	for _, d := range body.Drills {
@@ -133,10 +133,10 @@ func (a *app) drillHistory(c *cobra.Command) action {
 		return do(ctx, a, get("/v1/drills/history", query("drill", optional(args, 0), "year", fmt.Sprint(*year))), func(w io.Writer, body *httpapi.DrillHistoryBody) {
 			readOnlyNote(w, &body.Meta)
 			t := &table{head: []string{"No.", "When", "Drill", "Result", "Machine", "People", "Recovery", "Lost", "Why"}}
-			span := func(is bool, d time.Duration) string { return words.Either(is, words.Span(d), "-") }
+			span := func(is bool, d time.Duration) string { return textutil.Either(is, textutil.Span(d), "-") }
 			for _, r := range body.Results[max(0, len(body.Results)-max(*limit, 0)):] {
-				t.add(fmt.Sprint(r.ID), when(r.Wall), r.Drill, r.Verdict+words.Either(r.Again == 0, "", fmt.Sprintf(" %d times", r.Again+1)), span(r.Held(), r.Machine), span(r.People > 0, r.People),
-					span(r.Measured, r.RecoveryTime), words.Either(r.Counted, fmt.Sprint(r.Lost), "-"), dash(r.Why))
+				t.add(fmt.Sprint(r.ID), when(r.Wall), r.Drill, r.Verdict+textutil.Either(r.Again == 0, "", fmt.Sprintf(" %d times", r.Again+1)), span(r.Held(), r.Machine), span(r.People > 0, r.People),
+					span(r.Measured, r.RecoveryTime), textutil.Either(r.Counted, fmt.Sprint(r.Lost), "-"), dash(r.Why))
 			}
 			t.write(w)
 			t = &table{head: []string{"Drill", "Results", "Trend", "Of", "Median", "Worst", "Count"}}

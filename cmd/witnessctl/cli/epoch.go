@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/entry"
-	"quorate/witness/epoch"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/epoch"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // epochFlags say where a machine keeps what it knows of epochs.

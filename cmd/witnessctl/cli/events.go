@@ -16,9 +16,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/entry"
-	"quorate/witness/escape"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) eventsCommand() command {

@@ -12,11 +12,11 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/httpapi"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 func (a *app) executionCommand() command {
@@ -61,7 +61,7 @@ func (a *app) listExecutions(c *cobra.Command) action {
 		return do(ctx, a, get("/v1/executions", query("plan", *plan, "cluster", *name, "limit", fmt.Sprint(*limit))), func(w io.Writer, body *httpapi.ExecutionsBody) {
 			t := &table{head: []string{"Execution", "Plan", "Mode", "To", "State", "Began", "Took", "By", "Reason"}}
 			for _, e := range body.Executions {
-				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Wall), words.Either(e.Open(), "-", words.Span(e.Ended-e.Began)), e.Who.String(), e.Who.Reason)
+				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Wall), textutil.Either(e.Open(), "-", textutil.Span(e.Ended-e.Began)), e.Who.String(), e.Who.Reason)
 			}
 			t.write(w)
 			readOnlyNote(w, &body.Meta)
@@ -76,7 +76,7 @@ func stateOf(e *recovery.Execution) string {
 	if atGate(e) {
 		return "running, at a gate"
 	}
-	return e.State + words.Either(e.State == recovery.Completed && e.Why != "", " with failures", "")
+	return e.State + textutil.Either(e.State == recovery.Completed && e.Why != "", " with failures", "")
 }
 
 func (a *app) showExecution(c *cobra.Command) action {
@@ -95,10 +95,10 @@ func (a *app) showExecution(c *cobra.Command) action {
 
 func writeExecution(w io.Writer, body *httpapi.ExecutionBody) {
 	e := body.Execution
-	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s: %s%s\n", e.ID, e.Plan, e.Mode, stateOf(e), when(e.Wall), e.Who, e.Who.Reason, words.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
+	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s: %s%s\n", e.ID, e.Plan, e.Mode, stateOf(e), when(e.Wall), e.Who, e.Who.Reason, textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
 	t, notes := &table{head: []string{"Step", "State", "At", "Took", "What"}}, slices.Clone(e.Gates)
 	for _, s := range e.Steps {
-		t.add(s.ID, s.State, words.Either(s.Begun, "+"+words.Span(s.Began-e.Began), "-"), words.Either(s.Begun && s.Over(), words.Span(s.Ended-s.Began), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Describe()))
+		t.add(s.ID, s.State, textutil.Either(s.Begun, "+"+textutil.Span(s.Began-e.Began), "-"), textutil.Either(s.Begun && s.Over(), textutil.Span(s.Ended-s.Began), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Describe()))
 		notes = append(append(notes, s.Gates...), s.Outcome.Findings...)
 	}
 	t.write(w)
@@ -109,11 +109,11 @@ func writeExecution(w io.Writer, body *httpapi.ExecutionBody) {
 	}
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measured; m != nil && len(m.Phases) > 0 {
-			fmt.Fprintf(w, "Phases of %s (%s), since the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p recovery.Phase) string { return p.Name + " " + words.Span(p.At) }), ", "))
+			fmt.Fprintf(w, "Phases of %s (%s), since the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p recovery.Phase) string { return p.Name + " " + textutil.Span(p.At) }), ", "))
 		}
 	}
 	for _, p := range e.Pauses {
-		fmt.Fprintf(w, "Paused at +%s for %s by %s: %s\n", words.Span(p.Began-e.Began), words.Span(p.Ended-p.Began), p.By, p.Reason)
+		fmt.Fprintf(w, "Paused at +%s for %s by %s: %s\n", textutil.Span(p.Began-e.Began), textutil.Span(p.Ended-p.Began), p.By, p.Reason)
 	}
 	if p := e.Paused; p != nil {
 		fmt.Fprintf(w, "Paused by %s: %s\nIt is aborted at %s, unless `witnessctl execution resume %d --reason TEXT`\n", p.By, p.Reason, when(p.Wall+(p.Until-p.Began).Milliseconds()), e.ID)
@@ -189,7 +189,7 @@ const aftercare = 20 * time.Second
 // where only people can go on, or only aftercare is left.
 func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.ExecutionBody, patient bool) error {
 	id, until, cared := body.Execution.ID, time.Now().Add(o.timeout), false
-	out := news{words.Either(a.format == formatTable && o.wait, shown(a.out), io.Discard), map[string]time.Time{}}
+	out := news{textutil.Either(a.format == formatTable && o.wait, shown(a.out), io.Discard), map[string]time.Time{}}
 	fmt.Fprintf(out, "Execution %d:\n", id)
 	for {
 		e := body.Execution
@@ -201,7 +201,7 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.Ex
 			out.write(body, 0)
 			return a.concludeExecution(body, !o.wait || cared)
 		}
-		wait := min(time.Until(until), pollTime, words.Either(len(body.Waiting) > 0, lasting, pollTime))
+		wait := min(time.Until(until), pollTime, textutil.Either(len(body.Waiting) > 0, lasting, pollTime))
 		var next httpapi.ExecutionBody
 		err := a.send(ctx, call{
 			method: http.MethodGet, path: path("executions", fmt.Sprint(id)), again: true, wait: wait,
@@ -244,7 +244,7 @@ type news struct {
 // write prints the steps that have ended, and what others have waited for since some time.
 func (n news) write(body *httpapi.ExecutionBody, waited time.Duration) {
 	for _, s := range body.Execution.Steps {
-		line := fmt.Sprintf("  %-24s %s: %s\n", s.ID, words.Either(s.Over(), s.State, "waits"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text))
+		line := fmt.Sprintf("  %-24s %s: %s\n", s.ID, textutil.Either(s.Over(), s.State, "waits"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text))
 		if _, known := n.since[line]; !known && cmp.Or(body.Waiting[s.ID], s.Outcome.Text) != "" {
 			n.since[line] = time.Now()
 		}
@@ -263,7 +263,7 @@ func (a *app) concludeExecution(body *httpapi.ExecutionBody, left bool) error {
 		if e.Open() {
 			fmt.Fprintf(w, "execution %d goes on: `witnessctl execution show %[1]d --follow`\n", e.ID)
 		} else {
-			fmt.Fprintf(w, "execution %d: %s after %s%s\n", e.ID, stateOf(e), words.Span(e.Ended-e.Began), words.Either(e.WayOut == "", "", "\nway out: "+e.WayOut))
+			fmt.Fprintf(w, "execution %d: %s after %s%s\n", e.ID, stateOf(e), textutil.Span(e.Ended-e.Began), textutil.Either(e.WayOut == "", "", "\nway out: "+e.WayOut))
 		}
 	}); err != nil {
 		return err
@@ -276,7 +276,7 @@ func (a *app) concludeExecution(body *httpapi.ExecutionBody, left bool) error {
 	case atGate(e):
 		return &exitError{ExitApproval, fmt.Errorf("execution %d waits at a gate: `witnessctl execution approve %[1]d --reason TEXT`", e.ID)}
 	case e.Open() && (failed < 0 || !left):
-		return words.Either(left, nil, fmt.Errorf("execution %d is still %s", e.ID, e.State))
+		return textutil.Either(left, nil, fmt.Errorf("execution %d is still %s", e.ID, e.State))
 	case failed >= 0 && e.Steps[failed].Outcome.Rule != "" && e.Steps[failed].Outcome.Rule != "step.timeout" && e.State != recovery.Completed && !e.Open():
 		return &reported{&httpapi.Error{Meta: body.Meta, Code: entry.CodeRefused, Rule: e.Steps[failed].Outcome.Rule, Message: e.Why}}
 	case e.Why == "":

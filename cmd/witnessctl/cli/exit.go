@@ -8,12 +8,12 @@ import (
 	"io"
 	"net/http"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/escape"
-	"quorate/witness/health"
-	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/manifest"
 )
 
 // The exit codes. They are stable: scripts depend on them.

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) fenceCommand() command {

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // fenceTest is what one witness answers to a test.

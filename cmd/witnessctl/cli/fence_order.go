@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // power orders off, on or reboot.

@@ -13,22 +13,22 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memapi"
-	"quorate/test/lab/memlog"
-	"quorate/test/ports"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/alert/baseline"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/host/drivers"
-	"quorate/witness/httpapi"
-	"quorate/witness/kv"
-	"quorate/witness/member"
-	"quorate/witness/words"
-	"quorate/witness/zone"
-	"quorate/witness/zone/view"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/host/drivers"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/zone"
+	"github.com/quorate/quorate/witness/zone/view"
 )
 
 // trio is the real state machine behind the real API at two addresses, with a
@@ -149,7 +149,7 @@ func (checker) Try(_ context.Context, checks []alert.Check) map[string]alert.Che
 	out := map[string]alert.CheckResult{}
 	for _, c := range checks {
 		refused := c.Settings["password"] != ""
-		out[c.Name] = alert.CheckResult{Witness: "w1", Refused: refused, Text: words.Either(refused, "password authentication failed", "no answer within 2s")}
+		out[c.Name] = alert.CheckResult{Witness: "w1", Refused: refused, Text: textutil.Either(refused, "password authentication failed", "no answer within 2s")}
 	}
 	return out
 }
@@ -160,10 +160,10 @@ func baselines(context.Context, string, func(string, string) bool) baseline.Repo
 	var late baseline.Silences
 	m, now := &baseline.Measures[baseline.Check], time.Date(2027, 1, 4, 0, 0, 0, 0, time.UTC)
 	for left := 5*24*60 + 14*60; left > 0; left, now = left-1, now.Add(time.Minute) {
-		s.Add(m, now, 0, words.Either(left < 60, 1.5, words.Either(now.Hour() == 2, 0.3, 0.02)))
+		s.Add(m, now, 0, textutil.Either(left < 60, 1.5, textutil.Either(now.Hour() == 2, 0.3, 0.02)))
 	}
 	for i := range 80 * 24 {
-		late.Add(now.Add(-time.Duration(i)*time.Hour), time.Hour, time.Hour-words.Either(i == 100, 2500*time.Millisecond, 0))
+		late.Add(now.Add(-time.Duration(i)*time.Hour), time.Hour, time.Hour-textutil.Either(i == 100, 2500*time.Millisecond, 0))
 	}
 	p := s.Picture(m, now)
 	ttl := func(s time.Duration) baseline.Timing {

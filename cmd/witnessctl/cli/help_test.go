@@ -12,9 +12,9 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"quorate/image"
-	"quorate/test/golden"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/test/golden"
+	"github.com/quorate/quorate/test/must"
 )
 
 func walk(c *cobra.Command, f func(*cobra.Command)) {

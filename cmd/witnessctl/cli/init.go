@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
 )
 
 // initOptions is what `witnessctl init` is told.

@@ -19,10 +19,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/enrol"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member/enrol"
 )
 
 // joined is what `witnessctl join` has made.

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/alert"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // watcher collects output and lets a test wait for a piece of it.

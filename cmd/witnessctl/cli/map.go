@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) mapCommand() command {

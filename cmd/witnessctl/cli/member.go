@@ -12,9 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member"
 )
 
 func (a *app) memberCommand() command {

@@ -7,7 +7,7 @@ import (
 	"maps"
 	"slices"
 
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) checkMembers(ctx context.Context, _ []string) error {

@@ -13,9 +13,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/witness/escape"
-	"quorate/witness/httpapi"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // The output formats.
@@ -232,4 +232,4 @@ func readOnlyNote(w io.Writer, m *httpapi.Meta) {
 func sorted(names []string) []string { slices.Sort(names); return names }
 
 // count words a number of things.
-func count(n int, what string) string { return words.Count(n, what) }
+func count(n int, what string) string { return textutil.Count(n, what) }

@@ -12,11 +12,11 @@ import (
 	"testing"
 	"unicode/utf8"
 
-	"quorate/test/must"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/escape/escapetest"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/internal/escape/escapetest"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // Whoever asks for a power-off writes the reason. It must not be able to wipe the line

@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/term"
 
-	"quorate/witness/escape"
+	"github.com/quorate/quorate/internal/escape"
 )
 
 // page is what a command says to people. On a terminal it fits the width and has

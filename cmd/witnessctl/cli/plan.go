@@ -13,12 +13,12 @@ import (
 	"github.com/spf13/cobra"
 	"go.yaml.in/yaml/v3"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/httpapi"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 func (a *app) planCommand() command {
@@ -68,7 +68,7 @@ func (a *app) planNames(ctx context.Context) ([]string, error) {
 func writePlans(w io.Writer, body *httpapi.PlansBody) {
 	t := &table{head: []string{"Plan", "Clusters", "Steps", "Last execution"}}
 	for _, p := range body.Plans {
-		t.add(p.Name, strings.Join(p.Clusters, ", "), words.Either(p.Generated, "generated", "written"), words.Either(p.Last == 0, "-", fmt.Sprint(p.Last)))
+		t.add(p.Name, strings.Join(p.Clusters, ", "), textutil.Either(p.Generated, "generated", "written"), textutil.Either(p.Last == 0, "-", fmt.Sprint(p.Last)))
 	}
 	t.write(w)
 }
@@ -76,7 +76,7 @@ func writePlans(w io.Writer, body *httpapi.PlansBody) {
 func (a *app) showPlan(c *cobra.Command) action {
 	generated := c.Flags().Bool("generated", false, "the steps that would be generated for its clusters, also if it has its own")
 	return func(ctx context.Context, args []string) error {
-		return do(ctx, a, get(path("plans", args[0]), query("generated", words.Either(*generated, "true", ""))), func(w io.Writer, body *httpapi.PlanBody) {
+		return do(ctx, a, get(path("plans", args[0]), query("generated", textutil.Either(*generated, "true", ""))), func(w io.Writer, body *httpapi.PlanBody) {
 			p := body.Plan
 			if slices.Contains(p.Clusters, p.Name) {
 				fmt.Fprintf(w, "# The plan of cluster %s. To change it, declare it under a name of its own.\n", p.Name)
@@ -150,7 +150,7 @@ func (a *app) switchover(c *cobra.Command) action {
 // start says what an execution would do, asks, starts exactly that, and follows it.
 func (a *app) start(ctx context.Context, o *starting, target string) error {
 	order := o.StartOrder
-	order.By, order.Reason, order.Override, order.Mode, order.DryRun = a.by, a.reason, o.override, words.Either(o.failover, recovery.ModeFailover, ""), true
+	order.By, order.Reason, order.Override, order.Mode, order.DryRun = a.by, a.reason, o.override, textutil.Either(o.failover, recovery.ModeFailover, ""), true
 	if !o.DryRun && strings.TrimSpace(a.reason) == "" {
 		return errNoReason
 	}
@@ -190,7 +190,7 @@ func (a *app) foretell(o *starting, body *httpapi.ExecutionBody) error {
 	}
 	cuts := slices.ContainsFunc(body.Execution.Steps, func(s *recovery.Step) bool { return s.Disrupts() && s.Kind != recovery.StepSwitchover })
 	if !asks {
-		return words.Either(cuts && !o.yes, errors.New("this cuts the power of hosts; there is no terminal to ask for confirmation, so add --yes"), nil)
+		return textutil.Either(cuts && !o.yes, errors.New("this cuts the power of hosts; there is no terminal to ask for confirmation, so add --yes"), nil)
 	}
 	fmt.Fprint(a.err, "Go on? [y/N] ")
 	if line, _ := a.readLine(); !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))) {
@@ -226,30 +226,30 @@ func objection(body *httpapi.ExecutionBody) *httpapi.Error {
 
 func writeForecast(w io.Writer, body *httpapi.ExecutionBody) {
 	e, spans := body.Execution, func(all []time.Duration) string {
-		return cmp.Or(strings.Join(each(all, words.Span), ", "), "not known")
+		return cmp.Or(strings.Join(each(all, textutil.Span), ", "), "not known")
 	}
 	fmt.Fprintf(w, "Plan %s (%s) will:\n", e.Plan, e.Mode)
 	for _, s := range e.Steps {
 		if aim := e.Aim(s.Cluster); s.To == "" && aim != nil {
 			s = &recovery.Step{StepSpec: s.StepSpec, Target: aim.To, Outcome: s.Outcome}
 		}
-		fmt.Fprintf(w, "  %-24s %s%s\n", s.ID, s.Describe(), words.Either(s.Outcome.Text == "", "", " (now: "+s.Outcome.Text+")"))
+		fmt.Fprintf(w, "  %-24s %s%s\n", s.ID, s.Describe(), textutil.Either(s.Outcome.Text == "", "", " (now: "+s.Outcome.Text+")"))
 	}
 	for _, f := range e.Gates {
 		fmt.Fprintf(w, "Gate (%s): %s\n", f.Verdict, f.Text)
 	}
 	for _, f := range body.Forecasts {
 		aim := e.Aim(f.Cluster)
-		fmt.Fprintf(w, "%s%s; downtime of previous executions: %s%s\n", f.Cluster, words.Either(aim.To == "", "", fmt.Sprintf(", from %s to %s", cmp.Or(aim.From, "where it runs"), aim.To)),
-			spans(f.Outages), words.Either(aim.RTO == 0, "", fmt.Sprintf(" (rto %s)", aim.RTO)))
+		fmt.Fprintf(w, "%s%s; downtime of previous executions: %s%s\n", f.Cluster, textutil.Either(aim.To == "", "", fmt.Sprintf(", from %s to %s", cmp.Or(aim.From, "where it runs"), aim.To)),
+			spans(f.Outages), textutil.Either(aim.RTO == 0, "", fmt.Sprintf(" (rto %s)", aim.RTO)))
 		if f.Expected != nil {
 			objective := ""
 			if aim.RPO != nil {
 				objective = fmt.Sprintf(" (rpo %s)", *aim.RPO)
 			}
-			fmt.Fprintf(w, "  %s%s: %s\n", words.Either(e.Mode == recovery.ModeFailover, "would be lost now", "could be lost now if the holder died before it has handed over"),
+			fmt.Fprintf(w, "  %s%s: %s\n", textutil.Either(e.Mode == recovery.ModeFailover, "would be lost now", "could be lost now if the holder died before it has handed over"),
 				objective, f.Expected.Behind())
 		}
 	}
-	fmt.Fprintln(w, words.Either(len(body.Before) == 0, "The duration is unknown, because this plan has not been completed before.", "The last executions took: "+spans(body.Before)))
+	fmt.Fprintln(w, textutil.Either(len(body.Before) == 0, "The duration is unknown, because this plan has not been completed before.", "The last executions took: "+spans(body.Before)))
 }

@@ -14,9 +14,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/internal/atomicfile"
-	"quorate/witness/cluster/corosync/authority"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 // qdevice is what the commands on certificates share. They work on a folder of

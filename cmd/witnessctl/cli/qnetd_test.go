@@ -4,7 +4,7 @@ import (
 	"bytes"
 	"testing"
 
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // TestQnetdStatus: the words, the order and the tabs of corosync-qnetd-tool

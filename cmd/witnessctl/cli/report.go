@@ -11,10 +11,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/audit/archive"
-	"quorate/witness/httpapi"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/recovery/report"
+	"github.com/quorate/quorate/witness/audit/archive"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/recovery/report"
 )
 
 func (a *app) reportCommand() command {

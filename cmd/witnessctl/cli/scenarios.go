@@ -5,12 +5,12 @@ import (
 	"io"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/doctor"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/doctor"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // writeScenarios prints one table row for each failure scenario of each cluster.

@@ -13,7 +13,7 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
 )
 
 // TestMain is witnessctl too, when a script calls it so. That ends its errors with its exit code.

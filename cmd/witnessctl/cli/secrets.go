@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) secretsCommand() command {

@@ -11,8 +11,8 @@ import (
 	"slices"
 	"strings"
 
-	files "quorate/image/package"
-	"quorate/witness/member/pki"
+	files "github.com/quorate/quorate/image/package"
+	"github.com/quorate/quorate/internal/pki"
 )
 
 const (

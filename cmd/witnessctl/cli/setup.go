@@ -18,9 +18,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // The ports of a witness.

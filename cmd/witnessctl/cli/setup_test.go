@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/member/enrol"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/member/enrol"
 )
 
 func TestInit(t *testing.T) {

@@ -10,12 +10,12 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/alert"
-	"quorate/witness/connlimit"
-	"quorate/witness/doctor"
-	"quorate/witness/health"
-	"quorate/witness/httpapi"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/doctor"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) statusCommand() command {
@@ -169,9 +169,9 @@ func writeAttention(w io.Writer, at *alert.Condition) {
 		mark = "!"
 	}
 	ofCheck := at.Kind == alert.CheckFailing || at.Kind == alert.TLSExpiring
-	fmt.Fprintf(w, "%s %s: %s\n", mark, cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, at.Site, words.Either(ofCheck, "checks", "witnesses")), at.Text)
+	fmt.Fprintf(w, "%s %s: %s\n", mark, cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, at.Site, textutil.Either(ofCheck, "checks", "witnesses")), at.Text)
 	if at.Since != 0 && at.Severity != alert.Info {
-		fmt.Fprintf(w, "    (%s since %s; %s)\n", at.Severity, when(at.Since), words.Either(at.Held == "", at.Next, "nobody is told: "+at.Held))
+		fmt.Fprintf(w, "    (%s since %s; %s)\n", at.Severity, when(at.Since), textutil.Either(at.Held == "", at.Next, "nobody is told: "+at.Held))
 	}
 	doctor.WriteSteps(w, at.Do)
 }

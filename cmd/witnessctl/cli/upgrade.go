@@ -15,9 +15,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	release "quorate/image/update"
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
+	release "github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const (

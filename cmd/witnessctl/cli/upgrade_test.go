@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memapi"
-	"quorate/witness/entry"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // fleet is three witnesses behind the real API, whose machines take a version at once.

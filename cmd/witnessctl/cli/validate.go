@@ -15,13 +15,13 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/host/drivers"
-	"quorate/witness/httpapi"
-	"quorate/witness/manifest"
-	"quorate/witness/zone/view"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/host/drivers"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/manifest"
+	"github.com/quorate/quorate/witness/zone/view"
 )
 
 const stdinName = "-"

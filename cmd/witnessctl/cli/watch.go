@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 func (a *app) watchCommand() command {

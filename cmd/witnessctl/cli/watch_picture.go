@@ -7,11 +7,11 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/alert"
-	"quorate/witness/doctor"
-	"quorate/witness/health"
-	"quorate/witness/httpapi"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/doctor"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // picture is what watch shows.
@@ -47,17 +47,17 @@ func (v *picture) writeWitnesses(w io.Writer) {
 		case !m.Alive:
 			return m.Name + " AWAY"
 		}
-		return m.Name + words.Either(m.Name == v.Leader, " leads", "")
+		return m.Name + textutil.Either(m.Name == v.Leader, " leads", "")
 	})
 	trips := each(v.Trips, func(t httpapi.Trip) string { return fmt.Sprintf("%s-%s %.4g ms", t.From, t.To, 1000*t.RTT) })
-	fmt.Fprintf(w, "witnesses: %s%s%s\n", strings.Join(names, ", "), words.Either(len(trips) > 0, "; ", ""), strings.Join(trips, ", "))
+	fmt.Fprintf(w, "witnesses: %s%s%s\n", strings.Join(names, ", "), textutil.Either(len(trips) > 0, "; ", ""), strings.Join(trips, ", "))
 	fmt.Fprintf(w, "clusters: %s\n", wordCounts(v.Words))
 }
 
 func (v *picture) writeGates(w io.Writer) {
 	for _, g := range v.Gates {
-		approve := words.Either(g.Request != 0, fmt.Sprint("fence approve ", g.Request), fmt.Sprint("execution approve ", g.Execution, " --step ", g.Step))
-		fmt.Fprintf(w, "? %s (asked by %s; %s left)\n", g.Text, g.By, words.Span(time.Duration(g.Left)*time.Second))
+		approve := textutil.Either(g.Request != 0, fmt.Sprint("fence approve ", g.Request), fmt.Sprint("execution approve ", g.Execution, " --step ", g.Step))
+		fmt.Fprintf(w, "? %s (asked by %s; %s left)\n", g.Text, g.By, textutil.Span(time.Duration(g.Left)*time.Second))
 		doctor.WriteSteps(w, []health.Remedy{{Text: "somebody else agrees, or denies it:", Run: "witnessctl " + approve + " --reason 'I have seen it too'"}})
 	}
 }
@@ -68,7 +68,7 @@ func (v *picture) writeUnderWay(w io.Writer) {
 	}
 	writeMore(w, v.RunningTotal-len(v.Running), "witnessctl cluster list")
 	for _, al := range v.Alerts {
-		seen := words.Either(al.AcknowledgedBy == "", "not acknowledged", "acknowledged by "+al.AcknowledgedBy)
+		seen := textutil.Either(al.AcknowledgedBy == "", "not acknowledged", "acknowledged by "+al.AcknowledgedBy)
 		fmt.Fprintf(w, "alert %d (%s, %s): %s\n", al.ID, al.Severity, seen, al.Text)
 	}
 	writeMore(w, v.AlertsTotal-len(v.Alerts), "witnessctl alert list")
@@ -88,9 +88,9 @@ func (v *picture) writeServices(w io.Writer) {
 	for _, s := range v.Services {
 		drill := "-"
 		if d := s.Drill; d != nil {
-			drill = time.UnixMilli(d.Wall).Format(time.DateOnly) + " " + d.Result + words.Because(recoveryFigures(d.RTO, d.RPO))
+			drill = time.UnixMilli(d.Wall).Format(time.DateOnly) + " " + d.Result + textutil.Because(recoveryFigures(d.RTO, d.RPO))
 		}
-		aims := recoveryFigures(words.Either(s.RTO > 0, &s.RTO, nil), s.RPO)
+		aims := recoveryFigures(textutil.Either(s.RTO > 0, &s.RTO, nil), s.RPO)
 		t.add(s.Name, dash(s.Holder), string(s.Word), dash(aims), drill)
 	}
 	t.write(w)
@@ -121,7 +121,7 @@ func (v picture) same() string {
 	v.Attention, v.Gates = slices.Clone(v.Attention), slices.Clone(v.Gates)
 	for i := range v.Attention {
 		at := &v.Attention[i]
-		at.Since, at.Text = 0, words.Either(at.Cluster != "" || v.ReadOnly, at.Kind, at.Text)
+		at.Since, at.Text = 0, textutil.Either(at.Cluster != "" || v.ReadOnly, at.Kind, at.Text)
 	}
 	for i := range v.Gates {
 		v.Gates[i].Left = 0

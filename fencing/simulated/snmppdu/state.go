@@ -5,7 +5,7 @@ import (
 	"os"
 	"time"
 
-	"quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/atomicfile"
 )
 
 // Fault is a way in which the PDU misbehaves.

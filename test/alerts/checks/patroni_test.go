@@ -6,8 +6,8 @@ import (
 	"fmt"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/patroni"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/patroni"
 )
 
 // TestPatroni goes by the cluster's own name, through a real resolver, and by what a real Patroni reports.

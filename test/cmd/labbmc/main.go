@@ -18,8 +18,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
-	"quorate/fencing/simulated"
-	"quorate/test/lab"
+	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // killBound is how long a host's processes may take to die.

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"os"
 
-	"quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
 )
 
 func main() {

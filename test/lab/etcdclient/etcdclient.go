@@ -11,8 +11,8 @@ import (
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // New returns a client that connects from inside a host, notices servers that have fallen silent, and ends with the test.

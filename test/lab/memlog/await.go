@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
+	"github.com/quorate/quorate/witness"
 )
 
 // Await returns with the first state in which something holds, and fails the test after a minute without one.

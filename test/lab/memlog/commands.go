@@ -6,13 +6,13 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // TwoSites returns a log with the admin root and two clusters: crm on n1 to n3 in the north, of the tier tin, and pay

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Log is the log as a test of the state machine itself uses it: one witness, whose clocks stand still until the test

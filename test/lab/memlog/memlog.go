@@ -13,9 +13,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Node is one witness on a log. What is said to one about the log, such as [Node.Lead], holds for all.

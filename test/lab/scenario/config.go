@@ -5,13 +5,13 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/secret"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/secret"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // inConfig declares Patroni clusters in short form: `config pg=pg1@h1,pg2@h2 fast=on`.

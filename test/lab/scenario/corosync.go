@@ -7,10 +7,10 @@ import (
 	"strconv"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
 // inCorosync declares corosync clusters: `corosync lab=n1,n2 fencing=proactive`.

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // View is what the leader sees now.

@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/kv"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // inputs are what a line of a scenario can begin with.

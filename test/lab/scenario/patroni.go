@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 func (sc *Scenario) txn(req kv.TxnRequest) { sc.apply(cluster.Txn{Req: req}) }

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // TestNewRedisPairOnStockPackages follows docs/valkey.md, in the variant without BMCs.

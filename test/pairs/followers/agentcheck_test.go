@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestAgentCheck: HAProxy starts with no server, follows past a witness that is cut off, ends the sessions of the old holder,

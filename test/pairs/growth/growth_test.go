@@ -14,13 +14,13 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/cluster/lease/client"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/host"
 )
 
 const shards = 100 // on each pair of hosts
@@ -32,7 +32,7 @@ func TestManyLeases(t *testing.T) {
 		leases, span = 10_000, time.Minute
 	}
 	trio := lab.Open(t).Init(t, lab.Setup{Config: "access: {rate: 10000}"}) // all come from one address
-	config := client.Config{Witnesses: lab.Map(trio.Nodes, (*lab.Node).URL), Dial: trio.Client.DialContext}
+	config := leaseclient.Config{Witnesses: lab.Map(trio.Nodes, (*lab.Node).URL), Dial: trio.Client.DialContext}
 	config.CA, config.Cert, config.Key = trio.Admin.CA, trio.Admin.Cert, trio.Admin.Key
 	declare(t, trio, leases)
 	ctx, stop := context.WithCancel(t.Context())
@@ -43,7 +43,7 @@ func TestManyLeases(t *testing.T) {
 	for pair := range leases / shards {
 		for _, member := range []string{"a", "b"} {
 			config.Witnesses = slices.Concat(config.Witnesses[1:], config.Witnesses[:1])
-			api := must.Get(client.New(config))(t)
+			api := must.Get(leaseclient.New(config))(t)
 			for shard := range shards {
 				members.Go(func() { c.member(ctx, api, fmt.Sprint("l", pair*shards+shard), member) })
 			}
@@ -89,14 +89,14 @@ func declare(t *testing.T, trio *lab.Trio, leases int) {
 type counts struct{ calls, settled, ended atomic.Int64 }
 
 // member is an agent without a service.
-func (c *counts) member(ctx context.Context, api *client.Client, name, member string) {
+func (c *counts) member(ctx context.Context, api *leaseclient.Client, name, member string) {
 	call := lease.ReleaseCall{Call: lease.Call{Member: member, Session: rand.Text(), Report: lease.Report{Ready: true, Guard: lease.Watchdog, Within: 10}}}
 	r, verb, settled := &call.Report, "acquire", sync.OnceFunc(func() { c.settled.Add(1) })
 	for n := uint64(0); ctx.Err() == nil; {
 		sent := time.Now()
 		r.Position = lease.Position{"0-1": n}
 		a, err := api.Call(ctx, name, verb, call)
-		if c.calls.Add(1); client.Rule(err) == lease.RuleEnded {
+		if c.calls.Add(1); leaseclient.Rule(err) == lease.RuleEnded {
 			c.ended.Add(1)
 			settled()
 			return

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/pairs"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/pairs"
 )
 
 // beside lets a sample run with the other tests. A whole campaign needs the machine.

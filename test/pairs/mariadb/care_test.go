@@ -9,10 +9,10 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/pairs"
-	"quorate/witness/cluster/lease/driver"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/witness/agent/driver"
 )
 
 func (n *node) tend() {

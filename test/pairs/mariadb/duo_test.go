@@ -14,12 +14,12 @@ import (
 	"github.com/google/nftables"
 	"go.yaml.in/yaml/v3"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/pairs"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/cluster/lease/driver"
-	"quorate/witness/cluster/lease/driver/mariadb"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/driver/mariadb"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // node is a server with its driver, in a test that plays the agent itself.

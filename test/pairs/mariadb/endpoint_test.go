@@ -10,13 +10,13 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/test/pairs"
-	"quorate/witness/recovery"
-	endpoint "quorate/witness/recovery/mariadb"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/witness/recovery"
+	endpoint "github.com/quorate/quorate/witness/recovery/mariadb"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // prepareEndpoint runs the SQL of docs/measuring.md, and returns a function that reads a counter.

@@ -8,9 +8,9 @@ import (
 	"os"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/lease/driver"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/agent/driver"
 )
 
 func TestMemoryTableDoesNotBreakAReplica(t *testing.T) {

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/lease/driver"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/agent/driver"
 )
 
 const synchronous = "synchronous: true, patience: 300ms"

@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/witness/cluster/lease/driver"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/witness/agent/driver"
 )
 
 func TestResetOfTheBinaryLogBlocksFailover(t *testing.T) {

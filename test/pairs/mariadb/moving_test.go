@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/pairs"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
 )
 
 // TestRunningPairMovesIn goes by the page, from servers that have MariaDB's defaults.

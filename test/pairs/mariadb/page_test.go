@@ -9,9 +9,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/pairs"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
 )
 
 // TestThePage sets a pair up as a newcomer would: Debian's files, unit and user under a real systemd, and the driver's defaults.

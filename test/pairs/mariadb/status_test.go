@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/witness/cluster/lease/driver"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/witness/agent/driver"
 )
 
 // condition is a statement about a status.

@@ -14,9 +14,9 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/pairs"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
 )
 
 // administered adds the routine administration of a campaign to a service.

@@ -13,9 +13,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/pairs"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
 )
 
 // TestCampaign has a service that knows nothing of its peer: only the lease keeps two of it from writing to one disk.

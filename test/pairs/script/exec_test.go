@@ -12,8 +12,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // says runs a command, and wants an exit code and a part of what it prints.

@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // An agent that exits while the witnesses are down still releases its lease when they return. The

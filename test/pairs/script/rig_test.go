@@ -12,9 +12,9 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // guarded is two hosts without any fence device, whose leases count on guards and time alone.

@@ -18,10 +18,10 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/pairs"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // victim is the holder's agent with its second process, the guard or the keeper.

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // TestUnit has the unit of the package under a real systemd, with TLS and the least role.

@@ -5,8 +5,8 @@ package storage
 import (
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestDRBD9 has drbdadm read the examples, which is as much of DRBD 9 as runs without its module.

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // freeze is for agent and guard. A timer wakes a guard that has got SIGSTOP; nothing wakes one in a frozen cgroup.

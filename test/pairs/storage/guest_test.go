@@ -14,9 +14,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/image"
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 const (

@@ -8,7 +8,7 @@ import (
 	"fmt"
 	"testing"
 
-	"quorate/test/lab"
+	"github.com/quorate/quorate/test/lab"
 )
 
 // ttl leaves an emulated head 3 s to step down before its guard strikes.

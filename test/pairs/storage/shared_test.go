@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 // TestSharedDisk has two ZFS heads on one disk of an array, with nothing but its reservations to keep them apart: nobody is

@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/pacemaker"
-	"quorate/test/pairs"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/pacemaker"
+	"github.com/quorate/quorate/test/pairs"
 )
 
 //go:embed writer.sh

@@ -5,8 +5,8 @@ package tickets
 import (
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/pairs"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/pairs"
 )
 
 func (n *node) waitTicket(t *testing.T, granted string) {

@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/pairs"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/pairs"
 )
 
 func TestCampaign(t *testing.T) {

@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/lease/driver"
-	"quorate/witness/cluster/lease/driver/valkey"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/driver/valkey"
 )
 
 func TestServerRestartsAfterAFullDisk(t *testing.T) {

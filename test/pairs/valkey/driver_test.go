@@ -17,11 +17,11 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/cluster/lease/driver"
-	"quorate/witness/cluster/lease/driver/valkey"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/driver/valkey"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // node is a real server with its driver. The test takes the place of the agent.

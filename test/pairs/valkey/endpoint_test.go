@@ -12,13 +12,13 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"quorate/test/lab"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/test/pairs"
-	"quorate/witness/recovery"
-	endpoint "quorate/witness/recovery/redis"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/witness/recovery"
+	endpoint "github.com/quorate/quorate/witness/recovery/redis"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 func endpointUser(t *testing.T) string {

@@ -5,7 +5,7 @@ package valkey
 import (
 	"testing"
 
-	"quorate/test/pairs"
+	"github.com/quorate/quorate/test/pairs"
 )
 
 func TestFailsafe(t *testing.T) {

@@ -15,11 +15,11 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/pairs"
-	"quorate/witness/cluster/lease/driver"
-	"quorate/witness/cluster/lease/driver/valkey"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/driver/valkey"
 )
 
 func TestDemotedPrimaryAcceptsNoWrite(t *testing.T) {

@@ -14,10 +14,10 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/cluster/lease/driver"
-	"quorate/witness/cluster/lease/driver/valkey"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/driver/valkey"
 )
 
 // checkTimeout is the shortest time that the agent gives Status.

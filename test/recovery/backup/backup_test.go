@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/task/pgbackrest"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/agent/task/pgbackrest"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // site is a PostgreSQL that archives, with all that a careless restore would write to: a tablespace, a linked pg_wal, and a

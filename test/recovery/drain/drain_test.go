@@ -10,12 +10,12 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/patroni"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/haproxy"
-	"quorate/witness/recovery/pgbouncer"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/patroni"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/haproxy"
+	"github.com/quorate/quorate/witness/recovery/pgbouncer"
 )
 
 const check, begin, end = "", recovery.DrainBegin, recovery.DrainEnd

@@ -13,10 +13,10 @@ import (
 	"syscall"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/patroni"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/patroni"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // TestClaimsWithoutEffect runs plans of one step, so that no later step can notice the failure.

@@ -11,10 +11,10 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/patroni"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/patroni"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 const appIP = "10.77.0.70"

@@ -15,11 +15,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/patroni"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/patroni"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // ledger gets a row in each transaction, of the synthetic clients and of the case. The witnesses know nothing of it.
@@ -54,7 +54,7 @@ func TestPrintedLossIsTheRowsThatAreMissing(t *testing.T) {
 	p.cluster.Bootstrap(t)
 	p.cluster.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql")+ledger)
 
-	runs, exact := words.Either(os.Getenv("QUORATE_RECOVERY") == "full", 20, 1), 0
+	runs, exact := textutil.Either(os.Getenv("QUORATE_RECOVERY") == "full", 20, 1), 0
 	for i := range runs {
 		if p.lose(t, []string{planCutsPower, automatic, planFollows}[i%3], 1+i%4, i < runs-1) {
 			exact++

@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/probe"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/probe"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 const plan = "there-and-back"

@@ -10,10 +10,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/probe"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/probe"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // TestPacemaker moves a group and a promotable clone by the cluster's generated plan, and asks for what Pacemaker would not do.

@@ -14,10 +14,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/pacemaker"
-	"quorate/test/probe"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/pacemaker"
+	"github.com/quorate/quorate/test/probe"
 )
 
 const (

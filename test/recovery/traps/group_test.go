@@ -13,17 +13,17 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/postgres"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/postgres"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // server is one PostgreSQL.

@@ -5,8 +5,8 @@ import (
 	"log/slog"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
 )
 
 const (

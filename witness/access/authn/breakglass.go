@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/access"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 const (

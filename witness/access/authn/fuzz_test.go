@@ -7,12 +7,12 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/entry"
-	"quorate/witness/secret/seal"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/secret/seal"
 )
 
 // No cookie that somebody makes up lets them in, and no way back leads off the page.

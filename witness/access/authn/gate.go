@@ -22,11 +22,11 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/connlimit"
-	"quorate/witness/entry"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Options says how a gate works. Node and Log are required.

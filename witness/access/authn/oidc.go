@@ -16,8 +16,8 @@ import (
 	"github.com/coreos/go-oidc/v3/oidc"
 	"github.com/go-jose/go-jose/v4"
 
-	"quorate/internal/httpclient"
-	"quorate/witness/access"
+	"github.com/quorate/quorate/internal/httpclient"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // ProviderConfig describes an identity provider. It is part of a node's own

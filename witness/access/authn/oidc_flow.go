@@ -15,8 +15,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/access"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // A browser signs in by the authorization code flow (OpenID Connect Core 1.0, section 3.1) with PKCE (RFC 7636). The witness
@@ -88,7 +88,7 @@ func (g *Gate) FromProvider(h http.Header, r *http.Request) (location string, er
 	c, _ := r.Cookie(gone.Name)
 	secret, to, _ := strings.Cut(cmp.Or(c, gone).Value, ".")
 	if secret == "" || !access.SameHash(query.Get("state"), digest("state "+secret)) {
-		return "", g.unknown("access.provider-state", from, "", "this sign-in was not begun in this browser, or more than %s ago: begin again", words.Span(flowTime))
+		return "", g.unknown("access.provider-state", from, "", "this sign-in was not begun in this browser, or more than %s ago: begin again", textutil.Span(flowTime))
 	}
 	h.Add("Set-Cookie", gone.String())
 	if query.Has("error") {
@@ -106,7 +106,7 @@ func (g *Gate) FromProvider(h http.Header, r *http.Request) (location string, er
 
 // errorCode returns an error of RFC 6749, section 4.1.2.1 or 5.2, unless it is something else: it gets into events.
 func errorCode(code string) string {
-	return words.Either(words.GoodName(code), code, "it does not say why")
+	return textutil.Either(textutil.GoodName(code), code, "it does not say why")
 }
 
 // redeem trades a code for the person whom it stands for, and the end of their ID token.

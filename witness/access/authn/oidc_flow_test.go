@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/access"
-	"quorate/witness/access/authn"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/access/authn"
 )
 
 // The flow runs against a real provider in test/page. Here are the answers that no honest one gives.

@@ -14,10 +14,10 @@ import (
 
 	"github.com/go-jose/go-jose/v4"
 
-	"quorate/test/must"
-	"quorate/witness/access"
-	"quorate/witness/access/authn"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // issuer is a small identity provider.

@@ -3,8 +3,8 @@ package authn
 import (
 	"net/http"
 
-	"quorate/witness/access"
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // Placing gives the connection of whoever it recognises a place among the known.

@@ -5,7 +5,7 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"quorate/witness/access"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // proposeTime bounds one attempt to put something into the log.

@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/access"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Sealer seals with the key that all witnesses share, as seal.Keeper does.

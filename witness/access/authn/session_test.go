@@ -10,13 +10,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/access/authn"
-	"quorate/witness/entry"
-	"quorate/witness/secret/seal"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/secret/seal"
 )
 
 // pair is w1 and w2 of one log, with their data key, and anna's token.

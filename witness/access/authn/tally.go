@@ -6,8 +6,8 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/access"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // Bounds of what is remembered between two reports. Whatever does not fit is

@@ -5,7 +5,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
 )
 
 // How guessing is slowed down.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/access"
+	"github.com/quorate/quorate/witness/access"
 )
 
 // Bearer returns who shows a token, of ours or of the identity provider.

@@ -13,9 +13,9 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness/drift"
-	"quorate/witness/entry"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Connections has what one witness did not let in.

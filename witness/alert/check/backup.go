@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/fencing"
-	"quorate/witness/alert"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // agentSilence is three of the times between two reports of an agent.
@@ -26,7 +26,7 @@ type report struct {
 func (c *Checker) Report(cluster string, r alert.BackupReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r.Label, r.Fault = words.Clip(r.Label), words.Clip(r.Fault)
+	r.Label, r.Fault = textutil.Clip(r.Label), textutil.Clip(r.Fault)
 	c.keep(cluster, r, time.Now())
 }
 
@@ -79,9 +79,9 @@ func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.
 		silence := now.Sub(o.at)
 		if a := silence + span(o.Age); o.Label != "" && (r.BackedUp == 0 || a < age) && (!faulty || silence < agentSilence) {
 			age, r.BackedUp = a, now.Add(-a).Unix()
-			r.Text = fmt.Sprintf("the newest backup, %s, ended %s ago", o.Label, words.Span(a))
+			r.Text = fmt.Sprintf("the newest backup, %s, ended %s ago", o.Label, textutil.Span(a))
 			if silence >= agentSilence {
-				r.Text += fmt.Sprintf(", and the agent on %s is silent for %s", o.Host, words.Span(silence))
+				r.Text += fmt.Sprintf(", and the agent on %s is silent for %s", o.Host, textutil.Span(silence))
 			}
 		}
 	}
@@ -89,7 +89,7 @@ func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.
 	case r.BackedUp == 0:
 		return fault
 	case age > most:
-		return fmt.Errorf("%s; max_age is %s", r.Text, words.Span(most))
+		return fmt.Errorf("%s; max_age is %s", r.Text, textutil.Span(most))
 	}
 	return nil
 }

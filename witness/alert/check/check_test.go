@@ -16,13 +16,13 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/test/ports"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 func checker(n witness.Node, dial func(context.Context, string, string) (net.Conn, error)) *Checker {

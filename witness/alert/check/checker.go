@@ -18,13 +18,13 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/recovery/synthetic"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // A failure is tried again at once for some times, since it has seconds to prove itself, and then soon enough to see its end.
@@ -88,7 +88,7 @@ func (w *watch) doubt() {
 func (c *Checker) Run(ctx context.Context) error {
 	defer c.group.Wait()
 	return panics.Restart(ctx, func() error {
-		for version := uint64(0); ctx.Err() == nil; agenda.Sleep(ctx, time.Second) {
+		for version := uint64(0); ctx.Err() == nil; timerqueue.Sleep(ctx, time.Second) {
 			v := c.Node.View()
 			if v.State.ConfigVersion != version {
 				c.follow(ctx, v.State)
@@ -151,7 +151,7 @@ func (c *Checker) watch(ctx context.Context, w *watch) {
 			if failures++; failures == 1 {
 				failed = time.Now()
 			}
-			pause = min(pause, words.Either(failures <= quickTries, quickPause, slowPause))
+			pause = min(pause, textutil.Either(failures <= quickTries, quickPause, slowPause))
 		}
 		c.mu.Lock()
 		w.results[r.Witness] = result{r, began, failed}
@@ -184,7 +184,7 @@ func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.Check
 			r.Text = strings.ReplaceAll(r.Text, value, "********")
 		}
 	}
-	r.Text = words.Clip(r.Text)
+	r.Text = textutil.Clip(r.Text)
 	return r, !errors.Is(err, errNoVerdict) && ctx.Err() == nil
 }
 

@@ -13,10 +13,10 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/dnsfailover/parent"
-	"quorate/fencing"
-	"quorate/witness/alert"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/dnsfailover/parent"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 const maxResolvers = 5
@@ -51,7 +51,7 @@ func (c *Checker) dns(s *settings) probe {
 		} else if name == "" {
 			name = "primary." + cl.Name + "." + cl.Spec.Zone
 		}
-		name = words.FQDN(name)
+		name = textutil.FQDN(name)
 		if len(want) == 0 && c.Names != nil {
 			want = c.Names.Addresses(name)
 		}
@@ -64,7 +64,7 @@ func (c *Checker) dns(s *settings) probe {
 			}
 			dial = c.DialOwn
 		}
-		typ := words.Either(slices.ContainsFunc(want, func(ip string) bool { return !strings.Contains(ip, ":") }), dns.TypeA, dns.TypeAAAA)
+		typ := textutil.Either(slices.ContainsFunc(want, func(ip string) bool { return !strings.Contains(ip, ":") }), dns.TypeA, dns.TypeAAAA)
 		for _, resolver := range resolvers {
 			got, err := resolve(ctx, dial, resolver, name, typ)
 			if err != nil {
@@ -74,10 +74,10 @@ func (c *Checker) dns(s *settings) probe {
 			if wrong && len(expect) == 0 && c.mayBeCached(name) {
 				return errNoVerdict
 			} else if wrong {
-				return fmt.Errorf("resolver %s gives %s for %s, not %s", resolver, cmp.Or(words.Some(got, 3), "no address"), name, words.Some(want, 3))
+				return fmt.Errorf("resolver %s gives %s for %s, not %s", resolver, cmp.Or(textutil.Some(got, 3), "no address"), name, textutil.Some(want, 3))
 			}
 		}
-		r.Text = fmt.Sprintf("%s is %s at %s", name, words.Some(want, 3), words.Count(len(resolvers), "resolver"))
+		r.Text = fmt.Sprintf("%s is %s at %s", name, textutil.Some(want, 3), textutil.Count(len(resolvers), "resolver"))
 		return nil
 	}
 }
@@ -93,7 +93,7 @@ func list(to *[]string, fault string, parse func(string) (string, error)) func(s
 		for _, word := range strings.Fields(strings.ReplaceAll(text, ",", " ")) {
 			parsed, err := parse(word)
 			if err != nil {
-				return fmt.Errorf("%q %s", words.Short(word), fault)
+				return fmt.Errorf("%q %s", textutil.Short(word), fault)
 			}
 			*to = append(*to, parsed)
 		}

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // A history begins with fine steps, and doubles them whenever it is full, until it has the last hour.

@@ -5,8 +5,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
 )
 
 // The history gets coarser and then moves on; a peak of one second and a gap stay where they were.

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // The verdicts of [alert.CheckStatus].

@@ -9,14 +9,14 @@ import (
 	"slices"
 	"time"
 
-	"quorate/fencing"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/cluster/patroni/eligibility"
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // lagLimits are how far a standby may be behind; 0 = any.
@@ -84,7 +84,7 @@ func (t *trend) look(c *cluster.Cluster, now entry.Time, l lagLimits) (out []lag
 }
 
 func (s *standby) behind() string {
-	return words.Count(uint64(s.bytes.now), "byte") + words.Either(s.delay == 0, "", " and at least "+words.Span(s.delay))
+	return textutil.Count(uint64(s.bytes.now), "byte") + textutil.Either(s.delay == 0, "", " and at least "+textutil.Span(s.delay))
 }
 
 func (s *standby) judge(l lagLimits) (kind, text string) {
@@ -92,14 +92,14 @@ func (s *standby) judge(l lagLimits) (kind, text string) {
 		return alert.LagHigh, fmt.Sprintf("; the limit is %d bytes", l.bytes)
 	}
 	if l.delay > 0 && s.delay > l.delay {
-		return alert.LagHigh, "; the limit is " + words.Span(l.delay)
+		return alert.LagHigh, "; the limit is " + textutil.Span(l.delay)
 	}
 	if in, soon := s.bytes.reaches(float64(l.bytes)); soon {
-		return alert.LagRising, fmt.Sprintf("; at this pace it passes %d bytes in %s", l.bytes, words.Span(in))
+		return alert.LagRising, fmt.Sprintf("; at this pace it passes %d bytes in %s", l.bytes, textutil.Span(in))
 	}
 	// The delay is known only to a loop, too coarse for a pace of its own: it is taken to grow as the bytes do.
 	if in, soon := s.bytes.reaches(float64(s.bytes.now) * float64(l.delay) / float64(max(s.delay, 1))); soon {
-		return alert.LagRising, fmt.Sprintf("; at this pace it passes %s in %s", words.Span(l.delay), words.Span(in))
+		return alert.LagRising, fmt.Sprintf("; at this pace it passes %s in %s", textutil.Span(l.delay), textutil.Span(in))
 	}
 	return "", ""
 }

@@ -6,10 +6,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // play lets Patroni report for half an hour, each member at its own moment of a loop of 10 s. It returns when which kind began.

@@ -6,7 +6,7 @@ import (
 	"math"
 	"time"
 
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // Method is the call by which a witness fetches what another has found.

@@ -16,15 +16,15 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
-	"quorate/witness/alert"
-	target "quorate/witness/pool/check"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/mariadb"
-	"quorate/witness/recovery/postgres"
-	"quorate/witness/recovery/redis"
-	"quorate/witness/recovery/synthetic"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	target "github.com/quorate/quorate/witness/pool/check"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/mariadb"
+	"github.com/quorate/quorate/witness/recovery/postgres"
+	"github.com/quorate/quorate/witness/recovery/redis"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // probe makes one attempt, and returns soon after ctx ends. It fills in what it finds beside success or failure.
@@ -139,7 +139,7 @@ func (c *Checker) tls(s *settings) probe {
 		first := firstToEnd(conn.ConnectionState())
 		left := time.Until(first.NotAfter)
 		r.Expires, r.Expiring = first.NotAfter.Unix(), left < time.Duration(days)*24*time.Hour
-		r.Text = fmt.Sprintf("the certificate %q of %s ends on %s", words.Short(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
+		r.Text = fmt.Sprintf("the certificate %q of %s ends on %s", textutil.Short(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
 		if left < 0 {
 			return errors.New(r.Text + ", which is past")
 		}

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 const (

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
 )
 
 func processorTime() time.Duration {

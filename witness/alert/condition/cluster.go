@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 const (

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/pool"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/pool"
 )
 
 // ofDNS says which names have lost targets, or are not written where they should be.
@@ -52,7 +52,7 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 // ofPool is for one that has a target down.
 func ofPool(s *witness.State, p *pool.Pool) alert.Condition {
 	up := slices.ContainsFunc(p.Targets, func(t pool.TargetState) bool { return t.Up })
-	c := alert.New(words.Either(up, alert.PoolDegraded, alert.PoolDown), p.Name, "pool %s: %s", p.Name, p.Why)
+	c := alert.New(textutil.Either(up, alert.PoolDegraded, alert.PoolDown), p.Name, "pool %s: %s", p.Name, p.Why)
 	for i := range p.Targets {
 		if t := &p.Spec.Targets[i]; !p.Targets[i].Up {
 			c.Causes = slices.Insert(c.Causes, 0, lostSite(siteOf(s, t.Host))...)

@@ -3,11 +3,11 @@ package condition
 import (
 	"fmt"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // ofIdentity returns the conditions about machines that act, or could act, as another member.
@@ -36,7 +36,7 @@ func ofIdentity(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
 	}
 	if len(weaknesses) > 0 && c.Guarded() {
 		out = append(out, alert.New(alert.WeakIdentity, c.Name,
-			"a member of %s could be mistaken for another: %s", c.Name, words.Some(weaknesses, 4)))
+			"a member of %s could be mistaken for another: %s", c.Name, textutil.Some(weaknesses, 4)))
 	}
 	return out
 }

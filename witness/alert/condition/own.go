@@ -7,12 +7,12 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/connlimit"
-	"quorate/witness/drift"
-	"quorate/witness/health"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // Own is what only one witness knows of itself.

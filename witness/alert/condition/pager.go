@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // Pager is the source of what is told about the telling itself: the test alert of a drill, and the review of the last month.

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // ofRequests names the orders that wait for a second person.
@@ -35,7 +35,7 @@ func ofRequests(s *witness.State) (out []alert.Condition) {
 // ofExecutions names the gates that wait, and the plans whose last execution has left something to do within the last day.
 func ofExecutions(v witness.View) (out []alert.Condition) {
 	s, later := v.State, map[string]bool{}
-	for _, e := range slices.Backward(words.Values(s.Executions())) {
+	for _, e := range slices.Backward(textutil.Values(s.Executions())) {
 		show := func() string { return fmt.Sprint("witnessctl execution show ", e.ID) }
 		switch gates := e.OpenGates(); {
 		case e.Alarms(): // its gate is the acknowledgement of its test alert

@@ -3,10 +3,10 @@ package condition
 import (
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // ofProtection returns the conditions about the failure scenarios of a running cluster. known are

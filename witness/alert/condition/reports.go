@@ -9,9 +9,9 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // Method is the call between witnesses that [Reports.Answer] answers.

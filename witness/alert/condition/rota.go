@@ -6,12 +6,12 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni/eligibility"
-	"quorate/witness/health"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // How many clusters are judged at one look, beside those of which something has changed that counts. Judging one of Patroni

@@ -5,8 +5,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 var update = flag.Bool("update", false, "write docs/runbooks.md")

@@ -3,12 +3,12 @@ package condition
 import (
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/member"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // hostIndex sorts the hosts of one configuration.
@@ -98,7 +98,7 @@ func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Conditi
 			continue
 		}
 		clusters = distinct(clusters)
-		c := alert.New(alert.SiteLost, site.Name, "site %s is silent (%s); it has members of %s", site.Name, words.Some(names, 5), words.Some(clusters, 20))
+		c := alert.New(alert.SiteLost, site.Name, "site %s is silent (%s); it has members of %s", site.Name, textutil.Some(names, 5), textutil.Some(clusters, 20))
 		c.Site, c.Grave, c.Affects, c.AffectsTiers = site.Name, true, clusters, distinct(tiers)
 		c.Do = []health.Remedy{{Text: "find out whether it has lost its power or its network"}}
 		if planned {

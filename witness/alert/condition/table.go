@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/drift"
-	"quorate/witness/health"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // Observed is what a witness knows beside its view.

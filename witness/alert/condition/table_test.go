@@ -7,15 +7,15 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/drift"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // off lets the leader decide, and its power-offs end so.

@@ -5,13 +5,13 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/health"
-	"quorate/witness/member"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/words"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // theWitnesses is the one subject of all that keeps witnesses from their part: a link that flaps blames now one, now another.
@@ -42,7 +42,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 			c.Site, c.Held = m.SiteBy(s.Config.Witnesses), practised(v)
 			if c.Causes = lostSite(c.Site); !h.Word.OK() { // it is told of as the reason
 				if m.Voter {
-					kind, causes = words.Either(c.Kind == alert.WitnessLost, cmp.Or(kind, c.Kind), c.Kind), append(causes, c.Causes...)
+					kind, causes = textutil.Either(c.Kind == alert.WitnessLost, cmp.Or(kind, c.Kind), c.Kind), append(causes, c.Causes...)
 				}
 				continue
 			}
@@ -88,7 +88,7 @@ func practised(v witness.View) string {
 		spec := v.State.Config.Drill(run.Drill)
 		other = v.Self() != run.Subject || spec == nil || v.Lost > spec.Limit()
 	}
-	return words.Either(other, "", "drill "+run.Drill+" runs")
+	return textutil.Either(other, "", "drill "+run.Drill+" runs")
 }
 
 // remindFor is how long files are recalled that no witness can read.
@@ -116,7 +116,7 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 		c := with(alert.New(alert.NameServer, f.Peer, "its `ns` names %s: resolvers that ask there wait in vain", f),
 			health.Remedy{Text: "name a present witness in your file, and in the glue at the parent zone; then", Run: "witnessctl apply -f quorate.yaml"})
 		if c.DNS = zones[0]; len(zones) > 1 {
-			c.Text += "; likewise in " + words.Count(len(zones)-1, "other zone")
+			c.Text += "; likewise in " + textutil.Count(len(zones)-1, "other zone")
 		}
 		out = append(out, c)
 	}
@@ -134,7 +134,7 @@ func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
 	}
 	for _, c := range s.Certificates() {
 		if c.Left != 0 {
-			out = append(out, with(alert.New(alert.Certificate, words.Either(c.Kind == "witness", ownCertificates, c.Kind+"/"+c.Name), "%s", c.Ends()), c.Renewal()...))
+			out = append(out, with(alert.New(alert.Certificate, textutil.Either(c.Kind == "witness", ownCertificates, c.Kind+"/"+c.Name), "%s", c.Ends()), c.Renewal()...))
 		}
 	}
 	return out

@@ -7,14 +7,14 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // world has three witnesses at the sites s1 to s3, of which w3 leads, and Patroni clusters c0… whose members m1 to m3 stand there

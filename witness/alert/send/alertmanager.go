@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/fencing"
-	"quorate/witness/alert"
-	"quorate/witness/recovery/webhook"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
 // alertmanager is one instance, by its API v2. It forgets what is not sent again, and shares no alert with its peers: so it
@@ -78,7 +78,7 @@ func labels(m *message, s alert.Stage) map[string]string {
 	for word := range strings.FieldsFuncSeq(s.Kind, func(r rune) bool { return r == '-' }) {
 		name += strings.ToUpper(word[:1]) + word[1:]
 	}
-	out := map[string]string{"alertname": name, "severity": s.Severity, "kind": s.Kind, "subject": words.Short(m.alert.Root), "trio": m.trio}
+	out := map[string]string{"alertname": name, "severity": s.Severity, "kind": s.Kind, "subject": textutil.Short(m.alert.Root), "trio": m.trio}
 	if !m.lone {
 		maps.Copy(out, map[string]string{"cluster": s.Cluster, "site": s.Site, "tier": s.Tier, "alert_id": fmt.Sprint(m.alert.ID), "stage": fmt.Sprint(s.Notice)})
 	}

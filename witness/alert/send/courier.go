@@ -12,11 +12,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Courier is all that one witness sends. The fields are set before Run.
@@ -140,7 +140,7 @@ func (c *Courier) follow(ctx context.Context, lanes *panics.Jobs, declared []ale
 			}
 			for _, lone := range []bool{false, true} {
 				l := &lane{
-					Courier: c, to: r, target: i, lone: lone, box: words.Either(lone, c.Lone, c.Logged), notes: map[uint64]note{},
+					Courier: c, to: r, target: i, lone: lone, box: textutil.Either(lone, c.Lone, c.Logged), notes: map[uint64]note{},
 					sent: c.Metrics.sent.WithLabelValues(name), failed: c.Metrics.failed.WithLabelValues(name),
 				}
 				r.lanes = append(r.lanes, l)
@@ -163,7 +163,7 @@ func (c *Courier) opened() map[string]*receiver {
 // Conditions returns one for each receiver that has not taken what this witness has for it.
 func (c *Courier) Conditions(witness.View) (out []alert.Condition) {
 	all := c.opened()
-	for _, name := range words.SortedKeys(all) {
+	for _, name := range textutil.SortedKeys(all) {
 		var faults []string
 		for _, l := range all[name].lanes {
 			if fault := l.fault.Load(); fault != nil && !slices.Contains(faults, *fault) {

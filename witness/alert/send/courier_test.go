@@ -20,11 +20,11 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/alert/watch"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert/watch"
 )
 
 // trio is three couriers with their watchers on one log.

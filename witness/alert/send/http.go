@@ -14,11 +14,11 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/fencing"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/recovery/webhook"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
 // poster is the one sender for all that take a POST for each message.
@@ -72,7 +72,7 @@ func openWebhook(o *opening) []target {
 			kind = "test"
 		} else {
 			data["runbook"], data["alert"] = m.runbook, m.alert
-			kind = words.Either(m.brief, "missed", kind)
+			kind = textutil.Either(m.brief, "missed", kind)
 		}
 		return []webhook.Request{webhook.Event(u, m.id, "/quorate/"+url.PathEscape(m.trio), "quorate.alert."+kind, m.key, data)}
 	})}
@@ -111,7 +111,7 @@ func (m *message) lastPlace(s alert.Stage) bool {
 }
 
 func (p *pagerDuty) event(m *message, s alert.Stage, action string) object {
-	key := m.key + words.Either(m.lone, "", words.Either(m.lastPlace(s), "/last", fmt.Sprintf("/%d", s.Notice)))
+	key := m.key + textutil.Either(m.lone, "", textutil.Either(m.lastPlace(s), "/last", fmt.Sprintf("/%d", s.Notice)))
 	return object{"routing_key": p.routingKey, "event_action": action, "dedup_key": key}
 }
 
@@ -123,7 +123,7 @@ func (p *pagerDuty) trigger(m *message) webhook.Request {
 	}
 	event["client"], event["client_url"], event["links"] = "Quorate", m.link, links
 	event["payload"] = object{
-		"summary": clip(m.title, 1024), "source": m.trio, "severity": s.Severity, "class": s.Kind, "component": words.Short(m.alert.Root),
+		"summary": clip(m.title, 1024), "source": m.trio, "severity": s.Severity, "class": s.Kind, "component": textutil.Short(m.alert.Root),
 		"custom_details": object{"text": m.body, "witness": m.witness},
 	}
 	return postJSON(p.url, event)
@@ -190,7 +190,7 @@ var ntfyTopic = regexp.MustCompile(`^[-_A-Za-z0-9]{1,64}$`)
 func openNtfy(o *opening) []target {
 	var address, secret string
 	o.readLogin(fencing.Fields{"url": &address, "secret": &secret})
-	setting := words.Either(secret == "", "url", "secret")
+	setting := textutil.Either(secret == "", "url", "secret")
 	u := o.address(setting, cmp.Or(secret, address))
 	topic := strings.Trim(u.Path, "/")
 	if u.Host != "" && !ntfyTopic.MatchString(topic) {

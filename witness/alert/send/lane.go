@@ -11,12 +11,12 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/internal/panics"
-	"quorate/witness/agenda"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/recovery/webhook"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
 const (
@@ -57,7 +57,7 @@ type note struct {
 }
 
 func (l *lane) run(ctx context.Context) {
-	for wait := time.Duration(0); agenda.Sleep(ctx, wait); {
+	for wait := time.Duration(0); timerqueue.Sleep(ctx, wait); {
 		wait = l.step(ctx)
 	}
 }
@@ -104,7 +104,7 @@ func (l *lane) step(ctx context.Context) time.Duration {
 	for _, d := range taken {
 		l.record(ctx, d)
 	}
-	return words.Either(l.to.Driver == alert.DriverSlack, time.Second, every/25) // Slack takes one a second
+	return textutil.Either(l.to.Driver == alert.DriverSlack, time.Second, every/25) // Slack takes one a second
 }
 
 // reportDelay reports a delivery that takes long, until stop is called. A mail server may take
@@ -197,7 +197,7 @@ func (l *lane) fail(ctx context.Context, o order, board *alert.Board, err error)
 		return time.Second
 	}
 	l.pause = min(max(2*l.pause, time.Second), maxPause)
-	return max(words.Either(f.Final, maxPause, l.pause), min(f.Wait, time.Hour))
+	return max(textutil.Either(f.Final, maxPause, l.pause), min(f.Wait, time.Hour))
 }
 
 func failure(err error) *webhook.Failure {
@@ -221,7 +221,7 @@ func (l *lane) record(ctx context.Context, d alert.Delivered) {
 		if err == nil {
 			l.sent.Inc()
 		}
-		if err == nil || entry.ErrorCode(err) == entry.CodeConflict || !agenda.Sleep(ctx, every) {
+		if err == nil || entry.ErrorCode(err) == entry.CodeConflict || !timerqueue.Sleep(ctx, every) {
 			return
 		}
 	}

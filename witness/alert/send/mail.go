@@ -13,8 +13,8 @@ import (
 
 	gomail "github.com/wneessen/go-mail"
 
-	"quorate/fencing"
-	"quorate/witness/recovery/webhook"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
 // mailer sends alerts through an SMTP server.

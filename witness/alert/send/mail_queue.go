@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness/agenda"
-	"quorate/witness/alert"
-	"quorate/witness/recovery/webhook"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
 // maxQueuedMails is the number of mails kept for one recipient. The oldest are dropped first.
@@ -113,7 +113,7 @@ func (q *mailQueue) failures() (out []string) {
 
 // retryQueued sends the queued mails until ctx ends. It calls failed after each failed attempt.
 func (s *mailer) retryQueued(ctx context.Context, isOutdated func(*message) bool, failed func(error)) {
-	for agenda.Sleep(ctx, every) {
+	for timerqueue.Sleep(ctx, every) {
 		for _, to := range s.to {
 			m := s.queue.due(to)
 			if m == nil {

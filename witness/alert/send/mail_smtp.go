@@ -20,8 +20,8 @@ import (
 
 	"github.com/wneessen/go-mail/smtp"
 
-	"quorate/witness/escape"
-	"quorate/witness/recovery/webhook"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
 // Time limits of an SMTP session. The first two are from RFC 5321, section 4.5.3.2.

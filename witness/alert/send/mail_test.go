@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // slowRelay is an SMTP server for tests of delays that are too long for a real clock.

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/alert"
-	"quorate/witness/escape"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 // sender is the witness that words a message, with what it knows beside the alert.
@@ -55,9 +55,9 @@ func (s sender) word(a *alert.Alert, d alert.Delivery) *message {
 		what, name = alert.KindOf(told.Kind).Title, cmp.Or(told.Cluster, told.Site)
 	}
 	if strings.HasPrefix(a.Root, "many/") {
-		what += ": " + words.Short(name) + " and others"
+		what += ": " + textutil.Short(name) + " and others"
 	} else if name != "" && lead.Kind != alert.PagerDrill { // whose name is the number of its execution
-		what += ": " + words.Short(name)
+		what += ": " + textutil.Short(name)
 	}
 	marks := []string{a.Severity}
 	switch {
@@ -92,23 +92,23 @@ func (s sender) lines(a *alert.Alert) (out []string) {
 	}
 	lead, open := a.Lead(), a.Open()
 	add(a.Test(), "This is a TEST. Nothing is wrong.")
-	add(true, "%s%s", words.Either(open, "", "It was: "), words.Clip(lead.Sentence()))
+	add(true, "%s%s", textutil.Either(open, "", "It was: "), textutil.Clip(lead.Sentence()))
 	add(s.lone && open, "So says %s, which may only be cut off from the others.", s.witness)
-	add(len(a.Clusters) > 0, "Services: %s", words.Some(a.Clusters, 20))
+	add(len(a.Clusters) > 0, "Services: %s", textutil.Some(a.Clusters, 20))
 	add(true, "Since: %s", stamp(a.Since))
 	add(!open, "Ended: %s", stamp(a.Ended))
 	if open {
 		add(a.Flapping, "It is flapping: it comes and goes, and ends only when it has stayed away.")
 		add(lead.Next != "", "Next: %s", lead.Next)
 		if a.Heeded() {
-			add(true, "Acknowledged by %s at %s", words.OrUnknown(a.Ack.Who.String()), stamp(a.Ack.Wall))
+			add(true, "Acknowledged by %s at %s", textutil.OrUnknown(a.Ack.Who.String()), stamp(a.Ack.Wall))
 		} else {
 			add(!s.lone, "Acknowledge: witnessctl alert ack %d", a.ID)
 		}
 	}
 	advise := open // with the steps of the worst condition that has any
 	for i, c := range a.Worst {
-		add(i > 0, "Also: %s", words.Clip(c.Sentence()))
+		add(i > 0, "Also: %s", textutil.Clip(c.Sentence()))
 		for _, r := range c.Do {
 			add(advise, "Do: %s", strings.TrimSpace(r.Text+" "+r.Prompt()))
 		}
@@ -124,9 +124,9 @@ func (s sender) digest(all []*alert.Alert) *message {
 	m.key, m.id = m.key+"/missed", m.id+"/missed"
 	lines := []string{"They came and went while this receiver was not reached. witnessctl alert show ID says more. The newest:"}
 	for _, a := range slices.Backward(all[max(0, len(all)-20):]) {
-		lines = append(lines, fmt.Sprintf("%d %s %s, since %s", a.ID, a.Severity, words.Short(a.Root), stamp(a.Since)))
+		lines = append(lines, fmt.Sprintf("%d %s %s, since %s", a.ID, a.Severity, textutil.Short(a.Root), stamp(a.Since)))
 	}
-	m.say([]string{worst.Severity, "over already"}, words.Count(len(all), "alert")+" could not be delivered", lines)
+	m.say([]string{worst.Severity, "over already"}, textutil.Count(len(all), "alert")+" could not be delivered", lines)
 	return m
 }
 
@@ -165,7 +165,7 @@ func (m *message) ends() bool { return !m.alert.Open() && !m.brief }
 
 // links returns the lines for a format that has no place of its own for them.
 func (m *message) links() string {
-	return "Details: " + m.link + words.Either(m.runbook == "", "", "\nRunbook: "+m.runbook)
+	return "Details: " + m.link + textutil.Either(m.runbook == "", "", "\nRunbook: "+m.runbook)
 }
 
 func stamp(wall int64) string { return time.UnixMilli(wall).UTC().Format("2006-01-02 15:04:05 UTC") }

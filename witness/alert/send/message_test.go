@@ -15,10 +15,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 var update = flag.Bool("update", false, "write testdata/messages.txt anew")

@@ -6,10 +6,10 @@ import (
 	"net/url"
 	"strings"
 
-	"quorate/fencing"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/recovery/webhook"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
 // Dial opens a connection from this witness.

@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/recovery/webhook"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
 // Method is the call by which one witness has another send something: see [Courier.Answer].
@@ -41,7 +41,7 @@ func (c *Courier) barrier(ctx context.Context) bool {
 
 // owed returns the alerts of which a receiver is or was to be told, the oldest first.
 func owed(board *alert.Board, receiver string) []*alert.Alert {
-	return slices.DeleteFunc(words.Values(board.All()), func(a *alert.Alert) bool { return a.Delivery(receiver).Owed == 0 })
+	return slices.DeleteFunc(textutil.Values(board.All()), func(a *alert.Alert) bool { return a.Delivery(receiver).Owed == 0 })
 }
 
 func (c *Courier) sender(lone bool) sender {

@@ -20,10 +20,10 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/must"
-	"quorate/test/ports"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 var loopback = new(net.Dialer).DialContext

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/recovery/webhook"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
 func (c *Courier) declared(name string) (*alert.Receiver, error) {

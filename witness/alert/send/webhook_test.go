@@ -9,8 +9,8 @@ import (
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
-	"quorate/test/must"
-	"quorate/witness/alert"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/alert"
 )
 
 func TestWebhookPassesTheOfficialVerifier(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"reflect"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/secret"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/secret"
 )
 
 // Keep takes a snapshot whenever there is something new about whom to tell, until ctx ends. A witness that is started without a

@@ -8,11 +8,11 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Every is the time between two looks.
@@ -35,7 +35,7 @@ type Watcher struct {
 // Run looks until ctx ends.
 func (w *Watcher) Run(ctx context.Context) error {
 	w.started = time.Now()
-	for pause := time.Duration(0); agenda.Sleep(ctx, pause); pause = Every {
+	for pause := time.Duration(0); timerqueue.Sleep(ctx, pause); pause = Every {
 		_ = panics.Catch(func() { w.turn(ctx) }) // The next turn tries again.
 	}
 	return nil

@@ -7,13 +7,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/entry"
-	"quorate/witness/member"
-	"quorate/witness/secret"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/secret"
 )
 
 // An Alertmanager gets only the last of the lone alerts.

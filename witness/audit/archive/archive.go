@@ -14,7 +14,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness/audit"
+	"github.com/quorate/quorate/witness/audit"
 )
 
 // Options describes an archive.

@@ -5,7 +5,7 @@ import (
 	"encoding/json"
 	"fmt"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // chain follows the events of a file and says what is wrong with the next line.

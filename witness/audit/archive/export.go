@@ -12,7 +12,7 @@ import (
 	"os"
 	"time"
 
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Range says which events are wanted: all between two wall times, and those

@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/audit"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/audit"
 )
 
 const (
@@ -49,7 +49,7 @@ func (f *Follower) Run(ctx context.Context) error {
 			f.step(context.WithoutCancel(ctx)) // the last events of this process
 			return nil
 		case <-changed:
-			agenda.Sleep(ctx, together)
+			timerqueue.Sleep(ctx, together)
 		case <-time.After(wait):
 		}
 	}

@@ -4,8 +4,8 @@ import (
 	"regexp"
 	"testing"
 
-	"quorate/witness/entry"
-	"quorate/witness/escape/escapetest"
+	"github.com/quorate/quorate/internal/escape/escapetest"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 func TestHostileTextGetsNoField(t *testing.T) {

@@ -10,8 +10,8 @@ import (
 	"io"
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/audit"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/audit"
 )
 
 // Line is one line of an archive or of an export. One of its members is set;

@@ -12,8 +12,8 @@ import (
 	"io"
 	"slices"
 
-	"quorate/witness/audit"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // maxLine bounds a line; an event has at most some kilobytes.

@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"quorate/internal/atomicfile"
-	"quorate/witness"
-	"quorate/witness/audit"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // errElse says that the archive is of another history than the state.

@@ -10,8 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 
-	"quorate/internal/atomicfile"
-	"quorate/witness/audit"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/witness/audit"
 )
 
 // keyFile holds the seed of the private key of a witness, in base64.

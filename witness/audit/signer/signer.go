@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/audit"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Options is what a signer is made with. Only Dir and Node are required.
@@ -110,7 +110,7 @@ func (n *Signer) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-			agenda.Sleep(ctx, 200*time.Millisecond) // the state changes often, and there is seldom something to sign
+			timerqueue.Sleep(ctx, 200*time.Millisecond) // the state changes often, and there is seldom something to sign
 		case <-time.After(wait):
 		}
 	}

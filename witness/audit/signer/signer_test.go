@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/audit"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // cluster is witnesses on one log, of which the first leads.

@@ -7,11 +7,11 @@ import (
 	"log/slog"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/audit"
-	"quorate/witness/audit/archive"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/audit/archive"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Archive has the events that the state does not have any more.

@@ -14,15 +14,15 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/test/ports"
-	"quorate/witness"
-	"quorate/witness/audit"
-	"quorate/witness/audit/archive"
-	"quorate/witness/entry"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/audit/archive"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 func write(t *testing.T, l *memlog.Node, n int) {

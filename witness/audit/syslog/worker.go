@@ -10,10 +10,10 @@ import (
 	"net"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/agenda"
-	"quorate/witness/audit"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // worker sends to one collector.
@@ -35,7 +35,7 @@ func (w *worker) run(ctx context.Context) {
 			w.Log.Warn("a collector does not take events; they wait", "collector", w.spec.Name, "err", err)
 		}
 		w.complain(ctx, err)
-		agenda.Sleep(ctx, pause)
+		timerqueue.Sleep(ctx, pause)
 		pause = min(2*pause, maxRetry)
 	}
 }
@@ -141,7 +141,7 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 		case err := <-gone:
 			return moved, err
 		case <-changed: // which may be often, and seldom with an event
-			agenda.Sleep(ctx, w.timing.settle/10)
+			timerqueue.Sleep(ctx, w.timing.settle/10)
 		}
 	}
 }

@@ -13,12 +13,12 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/hw"
-	"quorate/witness"
-	"quorate/witness/audit/archive"
-	"quorate/witness/audit/signer"
-	"quorate/witness/audit/syslog"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/audit/archive"
+	"github.com/quorate/quorate/witness/audit/signer"
+	"github.com/quorate/quorate/witness/audit/syslog"
 )
 
 // Config is how much of the history this witness keeps.

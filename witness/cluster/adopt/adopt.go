@@ -9,8 +9,8 @@ package adopt
 import (
 	"slices"
 
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Cluster is one existing cluster as it describes itself.

@@ -9,9 +9,9 @@ import (
 	"strconv"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Corosync is a corosync cluster as its corosync.conf describes it.

@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/host"
 )
 
 //go:embed corosync-node.sh

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // SiteFailover says what allows a failover when the primary cannot be fenced, as after the loss of

@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 const memberConfig = `# This comment must survive.

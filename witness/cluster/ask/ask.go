@@ -13,9 +13,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/escape"
-	"quorate/witness/httpapi"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const (

@@ -11,8 +11,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster/ask"
 )
 
 // The leader has lost its power, and the other one has no quorum at first.

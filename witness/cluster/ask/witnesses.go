@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // connectTime bounds a connection, so that a witness that swallows packets does not eat the budget.
@@ -83,7 +83,7 @@ func New(urls []string, id Identity, m Manner) (*Witnesses, error) {
 	w.urls.Store(&bases)
 	// No proxy from the environment. HTTP/1.1 closes the connection of a call that is given up, so a dead one is not used twice.
 	w.http = &http.Client{Transport: &http.Transport{
-		DialContext:         words.Either(m.Dial != nil, m.Dial, (&net.Dialer{Timeout: connectTime}).DialContext),
+		DialContext:         textutil.Either(m.Dial != nil, m.Dial, (&net.Dialer{Timeout: connectTime}).DialContext),
 		TLSHandshakeTimeout: connectTime,
 		TLSClientConfig:     config,
 		DisableKeepAlives:   !m.Keep,

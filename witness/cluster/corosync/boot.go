@@ -1,6 +1,6 @@
 package corosync
 
-import "quorate/witness/cluster"
+import "github.com/quorate/quorate/witness/cluster"
 
 var _ cluster.Booter = Kind{}
 

@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Name is what `kind:` says in the configuration.
@@ -166,7 +166,7 @@ func (Kind) Leading(_ *cluster.Registry, c *cluster.Cluster, member string, _ en
 
 // ProofCost is a person's word, where no time ends an ACK.
 func (k Kind) ProofCost(c *cluster.Cluster) string {
-	return words.Either(k.Fences(c.Spec) && ackWithoutExpiry(c.Spec, Of(c).Algorithm), "a node that keeps the vote without the witnesses is taken for off by a person's word only", "")
+	return textutil.Either(k.Fences(c.Spec) && ackWithoutExpiry(c.Spec, Of(c).Algorithm), "a node that keeps the vote without the witnesses is taken for off by a person's word only", "")
 }
 
 // Validate checks the policies, and that nodes and clusters can be told apart on the wire.
@@ -182,7 +182,7 @@ func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	}
 	cluster.Meaningless(v, p, c, foreign)
 	cluster.Meaningless(v, p, c, c.OfLeases())
-	if c.Qnetd != "" && !words.GoodName(c.Qnetd) {
+	if c.Qnetd != "" && !textutil.GoodName(c.Qnetd) {
 		v.Add(p+".qnetd", "the cluster_name %q may only have letters, digits, '-', '_' and '.', at most 63", c.Qnetd)
 	} else if other, dup := names[c.QnetdName()]; dup {
 		v.Add(p+".qnetd", "cluster %q has the same cluster_name %q as cluster %q: the witnesses could not tell their nodes apart", c.Name, c.QnetdName(), other)

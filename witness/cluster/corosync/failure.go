@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
 // CheckSuccessor returns an error if the nodes that survive a failure would not become quorate.

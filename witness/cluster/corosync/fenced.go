@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // ruleSelfFenced is the rule by which a lost node counts as fenced without a power-off.
@@ -182,7 +182,7 @@ func judgeSelfFencing(j *cluster.Judge) {
 				m.Name+" has lost quorum, and SBD is armed there")
 		default:
 			why := fmt.Sprintf("%s has had no quorum for %s, so SBD has reset it; no power-off was confirmed",
-				m.Name, words.Span(n.SBD.Status.Wait()))
+				m.Name, textutil.Span(n.SBD.Status.Wait()))
 			j.Find(ruleSelfFenced, health.Yes, "", why)
 			j.Propose(ruleSelfFenced, why, cluster.PlanItem{Kind: cluster.ActionSelfFenced, Host: m.Host, Member: m.Name})
 			return

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Health is what the quorum device knows of a cluster, which may run by its own votes while the device is silent.

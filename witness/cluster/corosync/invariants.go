@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
 // Faults returns what is wrong with the vote. One entry may have many steps, each of which was asserted as it was made.

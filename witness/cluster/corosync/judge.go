@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // nodesToFence returns the nodes that proactive fencing powers off: those that lost the
@@ -146,7 +146,7 @@ func withdrawing(j *cluster.Judge) {
 		case n.Gone.NoExpiry: // the one wait that no time ends
 			rule = "vote.gate"
 			why = fmt.Sprintf("%s was given the ACK and keeps it without the witnesses (%s with wait_for_all): only a proof that it is off makes it safe to hand the vote over; power it off (`witnessctl fence off %s`), or declare `wait_for_all: no` if that is how corosync is configured",
-				name, q.Algorithm, words.OrName(NodeHost(c.Spec, n.ID), name))
+				name, q.Algorithm, textutil.OrName(NodeHost(c.Spec, n.ID), name))
 		default:
 			why = fmt.Sprintf("%s may count its ACK for up to %s after its session ended (%s)", name, n.Gone.Void().Round(100*time.Millisecond), goneText(n.Gone.Cause))
 		}
@@ -268,7 +268,7 @@ func ruleQuorumBlast(s *cluster.Registry, c *cluster.Cluster, host, replaces str
 	return ok, health.Finding{
 		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok),
 		Inputs: fmt.Sprintf("off_now=%d members=%d", off, n),
-		Text:   fmt.Sprintf("%d of %d hosts of %s %s off already, or being powered off; more than half must never be", off, n, c.Name, words.Is(off)),
+		Text:   fmt.Sprintf("%d of %d hosts of %s %s off already, or being powered off; more than half must never be", off, n, c.Name, textutil.Is(off)),
 	}
 }
 
@@ -306,7 +306,7 @@ func (Kind) MayOff(q *cluster.RequestJudge, c *cluster.Cluster, member string) b
 	allowed := fencingPolicy(c.Spec) != cluster.FencingOff
 	if !q.Gate(allowed, health.Finding{
 		Rule: "fence.policy", Verdict: health.YesOrNo(allowed), Inputs: "fencing=" + fencingPolicy(c.Spec),
-		Text: words.Either(allowed, "the policy of "+c.Name+" allows it", fmt.Sprintf("the policy of %s is fencing: off, the witnesses power none of its nodes off", c.Name)),
+		Text: textutil.Either(allowed, "the policy of "+c.Name+" allows it", fmt.Sprintf("the policy of %s is fencing: off, the witnesses power none of its nodes off", c.Name)),
 	}) {
 		return false
 	}

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // fencingProgress says whether somebody waits for a node to be fenced, and whether an attempt has
@@ -44,7 +44,7 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 		if err == nil {
 			return health.Of(c.Name, health.CauseSelfFencing, "",
 				"%s has lost quorum. Pacemaker recovers its resources after a confirmed power-off, or in %s, when SBD has reset it",
-				m.Name, words.Span(max(left, 0))), true
+				m.Name, textutil.Span(max(left, 0))), true
 		}
 		noSBD = err.Error()
 	}

@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
 // QnetdCmd has what clients of one witness said to the quorum device, in

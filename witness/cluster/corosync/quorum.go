@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Quorum is what the witnesses know of a corosync cluster: its sessions, and

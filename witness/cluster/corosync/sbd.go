@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // sbdLevel is the feature level from which on the witnesses track rings and SBD reports.
@@ -99,7 +99,7 @@ func NodeOn(s *cluster.Registry, hostName string) (*cluster.Cluster, *QuorumNode
 // judged returns the reported status, with a problem added if the timeouts do not fit together.
 func (r SBDReport) judged(n *QuorumNode) SBDStatus {
 	status := r.Status
-	status.Problem = words.Text([]byte(status.Problem[:min(len(status.Problem), 300)]))
+	status.Problem = textutil.Text([]byte(status.Problem[:min(len(status.Problem), 300)]))
 	var heartbeat uint32
 	if n.Session != nil {
 		heartbeat = n.Session.Heartbeat
@@ -169,7 +169,7 @@ func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Tim
 		return fmt.Errorf("%s does not fence itself: %s", name, n.SBD.Status.Problem)
 	case n.SBD.ageAt(s, at) > ReportLifetime:
 		return fmt.Errorf("the last SBD report of %s is older than %s: fence_witness is not monitored there, "+
-			"or Pacemaker is in maintenance mode", name, words.Span(ReportLifetime))
+			"or Pacemaker is in maintenance mode", name, textutil.Span(ReportLifetime))
 	case ackWithoutExpiry(c.Spec, Of(c).Algorithm):
 		return fmt.Errorf("%s would keep the vote without the witnesses (%s), so SBD would not reset it", name, Of(c).Algorithm)
 	}
@@ -196,7 +196,7 @@ func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now ent
 	return SelfFencing{
 		Armed:   true,
 		Seconds: wait.Seconds(),
-		Why:     fmt.Sprintf("SBD resets %s within %s after it has lost the vote", NodeName(c.Spec, id), words.Span(wait)),
+		Why:     fmt.Sprintf("SBD resets %s within %s after it has lost the vote", NodeName(c.Spec, id), textutil.Span(wait)),
 	}
 }
 

@@ -5,11 +5,11 @@ import (
 	"net/netip"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // qnetdInit takes a new session, in place of one that the same node had.
@@ -266,7 +266,7 @@ func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 	for _, item := range cmd.Items {
 		c := tx.State.Cluster(item.Cluster)
-		why := words.Text([]byte(item.Why))
+		why := textutil.Text([]byte(item.Why))
 		if c == nil || Of(c) == nil || Of(c).NotVoting == why {
 			continue
 		}

@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // unconfiguredNodes returns the IDs of the nodes that have a vote in corosync but are not members
@@ -38,7 +38,7 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 	}
 	h := health.Of(c.Name, health.CauseUnconfiguredNode, "",
 		"%s has corosync nodes that vote but are not configured, so the witnesses cannot fence them: %s",
-		c.Name, words.Some(names, 5))
+		c.Name, textutil.Some(names, 5))
 	h.Do = []health.Remedy{{
 		Text: fmt.Sprintf("add the host of each node, and a member such as {name: NAME, host: HOST, node: %d}, to the "+
 			"configuration of %s. If the node is retired, remove it from corosync.conf instead. Then apply the file:",

@@ -8,15 +8,15 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/example"
-	"quorate/witness/host"
-	"quorate/witness/httpapi"
-	"quorate/witness/leader"
-	"quorate/witness/zone"
-	"quorate/witness/zone/view"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/example"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/leader"
+	"github.com/quorate/quorate/witness/zone"
+	"github.com/quorate/quorate/witness/zone/view"
 )
 
 // The one row.

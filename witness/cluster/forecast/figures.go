@@ -7,13 +7,13 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/alert/baseline"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/host"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // lastRuns is of how many failovers the median is taken.
@@ -27,27 +27,27 @@ func (f *Forecast) time(t *trial) string {
 	case len(past) > 0:
 		var each []string
 		for _, d := range past {
-			each = append(each, words.Span(d))
+			each = append(each, textutil.Span(d))
 		}
 		slices.Sort(past)
 		took, from = past[len(past)/2], "as measured"
 		f.note("forecast.time", "took="+strings.Join(each, ","), "the median of its last failovers that went the same way%s",
-			words.Either(t.endsAtOnce(), "; a host that falls silent is missed later than one that resets its connections", ", each with the wait for the lease as it is set now"))
+			textutil.Either(t.endsAtOnce(), "; a host that falls silent is missed later than one that resets its connections", ", each with the wait for the lease as it is set now"))
 	case t.was.Leased():
 		promotion := promoteTime
 		if t.was.SpeaksEtcd() && !patroni.IsMarkedFenced(&t.State.Registry, t.was, t.member) {
 			promotion += raceTime
 		}
 		took += promotion
-		f.note("forecast.time", fmt.Sprintf("noticed=%s released=%s promotion=%s", words.Span(t.noticed()), words.Span(t.spent()), promotion),
-			"no failover that went this way is on record; a power-off is taken to last %s", words.Span(cmp.Or(t.before.State.Host(t.host).Baseline(), powerOffTime)))
+		f.note("forecast.time", fmt.Sprintf("noticed=%s released=%s promotion=%s", textutil.Span(t.noticed()), textutil.Span(t.spent()), promotion),
+			"no failover that went this way is on record; a power-off is taken to last %s", textutil.Span(cmp.Or(t.before.State.Host(t.host).Baseline(), powerOffTime)))
 	default:
 		f.note("forecast.time", "", "by the heartbeat of its quorum device; corosync may need longer for a new ring, and Pacemaker moves resources after that")
 	}
 	if backlog := t.applyLag(); backlog > 0 {
 		took += backlog
 		from += ", including its backlog of unapplied changes"
-		f.note("forecast.apply-lag", "lag="+words.Span(backlog), "applying the backlog is assumed to take as long as it has been waiting")
+		f.note("forecast.apply-lag", "lag="+textutil.Span(backlog), "applying the backlog is assumed to take as long as it has been waiting")
 	}
 	f.Seconds = took.Round(100 * time.Millisecond).Seconds()
 	return fmt.Sprintf("about %s (%s)", about(took), from)
@@ -163,12 +163,12 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 	switch {
 	case len(timed) > 0:
 		f.Loss, by = new(slices.Min(timed).Round(time.Millisecond).Seconds()), "the marker writes of this witness"
-		amount = words.Either(*f.Loss > 0, about(slices.Min(timed))+" of writes", "")
+		amount = textutil.Either(*f.Loss > 0, about(slices.Min(timed))+" of writes", "")
 	case f.Lag == nil:
 		f.note("forecast.loss", "", "no successor has reported its position")
 		return " and lose an unknown amount"
 	case *f.Lag > 0:
-		amount = words.Either(c.SpeaksEtcd(), baseline.Show("bytes", float64(*f.Lag))+" of WAL", words.Count(uint64(*f.Lag), "position"))
+		amount = textutil.Either(c.SpeaksEtcd(), baseline.Show("bytes", float64(*f.Lag))+" of WAL", textutil.Count(uint64(*f.Lag), "position"))
 	}
 	f.note("forecast.loss", "", "replication is asynchronous, so this is no bound: it is what the best successor lacked by %s", by)
 	if amount == "" {

@@ -9,14 +9,14 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Forecast is what would happen if the host of the holder stopped dead, and nothing else failed.
@@ -92,7 +92,7 @@ func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenari
 		f.Sentence = "The votes of its own nodes would decide: " + now.Why + "."
 	case now.Cause == health.CauseNoVote || now.Cause == health.CauseNoCandidate: // the nodes count the votes and run the service: no trial would show that they cannot
 		f.Outcome, f.Sentence = Down, "If one more node failed now, nobody might take over, because "+
-			words.Either(now.Cause == health.CauseNoVote, "the others would have no quorum.", "the heuristics of the others fail.")
+			textutil.Either(now.Cause == health.CauseNoVote, "the others would have no quorum.", "the heuristics of the others fail.")
 	default:
 		t = worst(v, c, scenario)
 	}
@@ -133,7 +133,7 @@ func worst(v witness.View, c *cluster.Cluster, scenario string) (first *trial) {
 // tell words a trial.
 func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 	f.Outcome, f.Fails = t.outcome, t.member
-	f.note("forecast.failure", "", "%s loses its power; its fence devices, the witnesses and the other members stay as they are", words.OrName(t.host, t.member))
+	f.note("forecast.failure", "", "%s loses its power; its fence devices, the witnesses and the other members stay as they are", textutil.OrName(t.host, t.member))
 	f.Findings = append(f.Findings, t.verdict.Findings...)
 	would := "it is not known what would follow"
 	switch t.outcome {
@@ -206,7 +206,7 @@ func (t *trial) unfitMembers() string {
 	if len(reasons) == 0 {
 		return ""
 	}
-	return " (" + words.Some(reasons, 3) + ")"
+	return " (" + textutil.Some(reasons, 3) + ")"
 }
 
 // way says what the successor waits for.
@@ -215,7 +215,7 @@ func (t *trial) way() string {
 		return "Pacemaker has to wait until SBD has reset " + t.member
 	}
 	lease := fmt.Sprintf("a lease of %.0f s", t.ttl.Seconds())
-	unchecked := words.Either(len(t.before.State.PathWitnesses(t.host)) == 0, ", by a device that no witness has checked", "")
+	unchecked := textutil.Either(len(t.before.State.PathWitnesses(t.host)) == 0, ", by a device that no witness has checked", "")
 	switch {
 	case t.rule == "" && !t.was.Leased():
 		return "the session of " + t.member + " has to time out first"

@@ -3,9 +3,9 @@ package forecast
 import (
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // awaitsSBD reports whether a lost corosync node cannot be powered off, and will fence itself later.

@@ -5,12 +5,12 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/host"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // place puts h1 to h3 and w1 to w3 at the sites a to c, one letter each. A dash means no site.

@@ -6,16 +6,16 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // These durations are assumed where nothing was measured.
@@ -323,7 +323,7 @@ func (t *trial) reportAnew(c *cluster.Cluster) {
 		if t.before.Now-m.At < 2*lease.TTL(c.Spec) && len(m.High) > 0 && t.before.State.Unfit(c, c.MemberNamed(m.Member)) == "" {
 			m.Report.Position = lease.Position{}
 			for _, o := range lease.Of(c).Copies {
-				for history, n := range words.Either(o.Line >= m.Line, o.High, nil) {
+				for history, n := range textutil.Either(o.Line >= m.Line, o.High, nil) {
 					m.Report.Position[history] = max(m.Report.Position[history], n)
 				}
 			}

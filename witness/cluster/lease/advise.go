@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Nothing here is part of the log: it says which calls need an entry, and what members are told.

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Said is a call of a member that changes something. A renewal by itself is no entry.
@@ -229,8 +229,8 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was Report) {
 	}
 	if r.Data.Mode != mode && r.Data.Mode != "" {
 		tx.Event(entry.Event{
-			Kind: "lease-" + string(now.Mode), Level: words.Either(now.Mode == Alone, entry.LevelWarn, entry.LevelInfo), Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
-			Text: c.Holder + words.Either(now.Mode == Alone, " acknowledges writes by itself: no other member can take over", " has each write on another member before it acknowledges it"),
+			Kind: "lease-" + string(now.Mode), Level: textutil.Either(now.Mode == Alone, entry.LevelWarn, entry.LevelInfo), Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+			Text: c.Holder + textutil.Either(now.Mode == Alone, " acknowledges writes by itself: no other member can take over", " has each write on another member before it acknowledges it"),
 		})
 	}
 	r.Data.Promoted = r.Data.Promoted || now.Primary
@@ -296,7 +296,7 @@ func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 	if accepted { // what others had is lost, also if this epoch stays unused
 		r.Data = Data{Epoch: min(r.Data.Epoch, 1) * c.Epoch, Member: m.Member, Mode: r.Data.Mode}
 	}
-	r.Before, r.Data = r.Data, Data{Member: m.Member, Mode: words.Either(r.Data.Mode == "", "", Alone)}
+	r.Before, r.Data = r.Data, Data{Member: m.Member, Mode: textutil.Either(r.Data.Mode == "", "", Alone)}
 	if r.Before.Member == m.Member {
 		r.Data.Unreplicated = r.Before.Unreplicated
 	}

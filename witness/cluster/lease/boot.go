@@ -3,7 +3,7 @@ package lease
 import (
 	"fmt"
 
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 var _ cluster.Booter = Kind{}

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // A shared host is powered on only if every lease on it starts read-only and has a new primary.

@@ -6,7 +6,7 @@ import (
 	"encoding/hex"
 	"fmt"
 
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // FailsafeReport is what a member reports about failsafe mode. It is empty for a client that does

@@ -6,9 +6,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 func withFailsafe(r lease.Report, f lease.FailsafeReport) lease.Report {

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"fmt"
 
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // CheckSuccessor returns an error if no member that survives a failure could acquire the lease.

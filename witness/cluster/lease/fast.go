@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Fast failover powers off the primary's host before its lease expires. Only a confirmed power-off

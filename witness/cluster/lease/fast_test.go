@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 func (w *world) reportDown(name, kind string, witnesses ...string) {

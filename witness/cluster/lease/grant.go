@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // All here runs inside Apply, and changes with a feature level only.
@@ -68,10 +68,10 @@ func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
 	case s.PoweringOff(spec.Host) != nil:
 		return "its host is being powered off"
 	case !m.Report.Ready:
-		return words.OrName(m.Report.Why, "it does not say that it is ready")
+		return textutil.OrName(m.Report.Why, "it does not say that it is ready")
 	case needsGuard(c.Spec) && !m.Report.Guard.trusted(c.Spec):
 		return fmt.Sprintf("it has %s guard, and %s trusts %s only: give its agent a watchdog, or declare `guard: software`",
-			words.Either(m.Report.Guard == "", "no", "a software"), c.Name, words.Either(c.Spec.Guard == string(Software), "one that has", "a hardware watchdog"))
+			textutil.Either(m.Report.Guard == "", "no", "a software"), c.Name, textutil.Either(c.Spec.Guard == string(Software), "one that has", "a hardware watchdog"))
 	}
 	if err := s.CheckFencedHosts(c, member); err != nil {
 		return err.Msg
@@ -104,7 +104,7 @@ func behind(c *cluster.Cluster, member string) string {
 		return m.Report.NoFailover
 	case m.Line < d.Epoch:
 		return fmt.Sprintf("it has not yet replicated from %s, the primary of epoch %d%s",
-			d.Member, d.Epoch, words.Because(m.Report.LinkError))
+			d.Member, d.Epoch, textutil.Because(m.Report.LinkError))
 	case replacesPrimary && staleReason(c, m) != "":
 		return staleReason(c, m)
 	case d.Mode == Alone && member != d.Member && !r.complete(m):
@@ -185,9 +185,9 @@ func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 		case accepts(c, member):
 		case o.Session != 0 && o.Report.MayBePrimary:
 			return fmt.Sprintf("%s may be running as the primary (%s). If this lasts, repair its service or run `witnessctl fence off %s`",
-				spec.Name, words.OrName(o.Report.Why, "its agent has not checked yet"), spec.Host)
+				spec.Name, textutil.OrName(o.Report.Why, "its agent has not checked yet"), spec.Host)
 		case len(own.Position) > 0 && len(o.Report.Position) == 0:
-			return spec.Name + " has not reported its position" + words.Either(o.Report.Why == "", "", ": "+o.Report.Why)
+			return spec.Name + " has not reported its position" + textutil.Either(o.Report.Why == "", "", ": "+o.Report.Why)
 		case !own.Position.Covers(o.Report.Position) && !(own.Primary && sameHistories(own.Position, o.Report.Position)):
 			return fmt.Sprintf("it has %s, and %s has %s", own.Position, spec.Name, o.Report.Position)
 		}
@@ -203,7 +203,7 @@ func surelyOff(s *cluster.Registry, c *cluster.Cluster, host string) bool {
 
 // sameHistories is all that can be asked of a primary that writes on: the report of its replica may be the later one.
 func sameHistories(primary, replica Position) bool {
-	return !slices.ContainsFunc(words.SortedKeys(replica), func(history string) bool { return replica[history] > 0 && primary[history] == 0 })
+	return !slices.ContainsFunc(textutil.SortedKeys(replica), func(history string) bool { return replica[history] > 0 && primary[history] == 0 })
 }
 
 // vacantFor returns how long ago the last lease of a group became free.
@@ -255,7 +255,7 @@ func apart(s *cluster.Registry, c *cluster.Cluster, member string) string {
 func unfitForAll(s *cluster.Registry, c *cluster.Cluster, host string) string {
 	for _, o := range s.Group(c) {
 		if why := unfit(s, o, o.Spec.MemberOn(host).Name); why != "" {
-			return words.Either(o == c, why, "it could not take "+o.Name+", of the same group: "+why)
+			return textutil.Either(o == c, why, "it could not take "+o.Name+", of the same group: "+why)
 		}
 	}
 	return ""
@@ -276,7 +276,7 @@ func headStart(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 	own := c.Spec.Member(member).Host
 	to, _ := wished(s, c)
 	first := func(host string) bool {
-		return words.Either(to != "", host == to, c.Spec.Prefer != "" && s.HostSpec(host).Site == c.Spec.Prefer)
+		return textutil.Either(to != "", host == to, c.Spec.Prefer != "" && s.HostSpec(host).Site == c.Spec.Prefer)
 	}
 	placed := to == "" && slices.ContainsFunc(s.Group(c), func(o *cluster.Cluster) bool { return o.Holder != "" })
 	if first(own) || placed || Of(c).Copy(member).Report.Primary || vacantFor(s, c, now) >= TTL(c.Spec) {

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Health judges a lease by the state, as if that were the present one.
@@ -39,7 +39,7 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	case own.Unchecked != "" && own.Ready:
 		return of(health.CauseUnwell, "%s is primary of %s and is alive, but its agent cannot check it: %s", c.Holder, c.Name, own.Unchecked)
 	case !own.Primary || !own.Ready:
-		return of(health.CauseUnwell, "%s holds %s, and says: %s", c.Holder, c.Name, words.OrName(own.Why, "it takes no writes yet"))
+		return of(health.CauseUnwell, "%s holds %s, and says: %s", c.Holder, c.Name, textutil.OrName(own.Why, "it takes no writes yet"))
 	case own.WritesBlocked != "":
 		return of(health.CauseUnwell, "%s is primary of %s, but accepts no writes: %s", c.Holder, c.Name, own.WritesBlocked)
 	case !candidate:
@@ -84,13 +84,13 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 		}
 	}
 	if c.Settings.Pause && len(may) == 0 {
-		return health.Of(c.Name, health.CauseNoSuccessor, "", "there is no primary, and %s; %s", describeMaintenance(c), words.Some(not, 5))
+		return health.Of(c.Name, health.CauseNoSuccessor, "", "there is no primary, and %s; %s", describeMaintenance(c), textutil.Some(not, 5))
 	}
 	fit, _ := candidates(v.State, c)
 	if len(may) > 0 || len(fit) > 0 && vacantFor(v.State, c, v.Now) < 2*TTL(c.Spec) {
-		return health.Of(c.Name, health.CauseElecting, "", "nobody holds %s; %s can take over", c.Name, strings.Join(words.Either(len(may) > 0, may, fit), " or "))
+		return health.Of(c.Name, health.CauseElecting, "", "nobody holds %s; %s can take over", c.Name, strings.Join(textutil.Either(len(may) > 0, may, fit), " or "))
 	}
-	return health.Of(c.Name, health.CauseNoSuccessor, "", "nobody holds %s, and no member can take over (%s)", c.Name, words.Some(not, 5))
+	return health.Of(c.Name, health.CauseNoSuccessor, "", "nobody holds %s, and no member can take over (%s)", c.Name, textutil.Some(not, 5))
 }
 
 // heldCause says whether what a dead lease waits for comes by itself.
@@ -100,7 +100,7 @@ func heldCause(v cluster.View, c *cluster.Cluster, rule string) string {
 	}
 	switch rule {
 	case "fence.pending", "guard.fence", "fence.unproven":
-		return words.Either(attempts(v.State, c.HolderHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseUnproven)
+		return textutil.Either(attempts(v.State, c.HolderHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseUnproven)
 	case cluster.SettleRule, cluster.RuleReturned, RuleDeferred, "lease.grace", "fence.proven":
 		return health.CauseFencing
 	case "fence.device", "lease.guard":

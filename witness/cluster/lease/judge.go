@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Dirty reports whether a witness cannot reach the primary's host, which may lead to a fast failover.
@@ -111,7 +111,7 @@ func byPower(j *cluster.Judge) {
 	case !proven && c.Kind().Leading(s, c, c.Holder, now) > 0:
 		wait(f.Rule, "%s is powered off when the time of its lease is over: %s", g.Host, f.Text)
 	case tries.Attempts > 0 && (tries != g || now < g.RetryAt):
-		wait("fence.unproven", "%s, the host of %s, is not proven off after %s, so nobody else is granted %s: %s", g.Host, c.Holder, words.Count(tries.Attempts, "attempt"), c.Name, tries.LastWhy)
+		wait("fence.unproven", "%s, the host of %s, is not proven off after %s, so nobody else is granted %s: %s", g.Host, c.Holder, textutil.Count(tries.Attempts, "attempt"), c.Name, tries.LastWhy)
 		hold(j)
 	default:
 		j.Settle("guard.fence", "the lease of %s has ended (%s); its host %s will be powered off, and then %s will be released", c.Holder, g.Cause, g.Host, c.Name)
@@ -172,7 +172,7 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 	fit, others := candidates(s, c)
 	text := fmt.Sprintf("%s can take over from %s", strings.Join(fit, " and "), c.Holder)
 	if len(fit) == 0 {
-		text = fmt.Sprintf("no member of %s could take over from %s (%s)", c.Name, c.Holder, words.OrName(words.Some(others, 5), "it has no other"))
+		text = fmt.Sprintf("no member of %s could take over from %s (%s)", c.Name, c.Holder, textutil.OrName(textutil.Some(others, 5), "it has no other"))
 	}
 	return len(fit) > 0, health.Finding{Rule: "candidate.exists", Verdict: health.YesOrNo(len(fit) > 0), Text: text}
 }
@@ -225,7 +225,7 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 	case !c.Lost() && (run != nil || moving != ""):
 		refuse("switchover.idle", "another change of the holder of %s is under way: wait for its end, `witnessctl cluster history %[1]s` shows it", c.Name)
 	case to == "":
-		refuse("candidate.exists", "%s can hand %s over to nobody: %s", c.Holder, c.Name, words.OrName(words.Some(others, 5), "it has no other member"))
+		refuse("candidate.exists", "%s can hand %s over to nobody: %s", c.Holder, c.Name, textutil.OrName(textutil.Some(others, 5), "it has no other member"))
 	case to == c.Holder:
 		refuse("switchover.target", "%s holds %s already", to, c.Name)
 	case unready(s, c, to) != "":
@@ -235,7 +235,7 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 			"caught up. Wait for that, and repeat the switchover", to, ApplyLag(c, to))
 	case !forced && isDisconnected(c, to):
 		refuse("switchover.target", "%s cannot take over, because it is not replicating from %s%s. Repair replication, "+
-			"and repeat the switchover", to, c.Holder, words.Because(Of(c).Copy(to).Report.LinkError))
+			"and repeat the switchover", to, c.Holder, textutil.Because(Of(c).Copy(to).Report.LinkError))
 	case !forced && unreachableReason(c, to) != "":
 		refuse("switchover.target", "%s cannot take over: %s", to, unreachableReason(c, to))
 	case !forced && unfitForAll(s, c, c.Spec.Member(to).Host) != "" && behind(c, to) == "":
@@ -245,7 +245,7 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		if c.Holder == "" {
 			why = cmp.Or(why, unheard(s, c, to), unsettled(s, c, to, q.View.Now))
 		}
-		if q.Gate(why == "", health.Finding{Rule: cluster.BehindRule, Verdict: health.YesOrNo(why == ""), Text: words.Either(why == "", to+" has the data", to+" may lack writes: "+why)}) && q.Approved() {
+		if q.Gate(why == "", health.Finding{Rule: cluster.BehindRule, Verdict: health.YesOrNo(why == ""), Text: textutil.Either(why == "", to+" has the data", to+" may lack writes: "+why)}) && q.Approved() {
 			q.Plan("switchover.request", fmt.Sprintf("%s asks to move %s to %s: %s", q.Request.By, c.Name, to, q.Request.Reason),
 				cluster.PlanItem{Kind: cluster.ActionSwitchover, Member: c.Holder, To: to})
 		}

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Lag is measured in time, because the unit of a position differs between services.
@@ -139,7 +139,7 @@ func (m *Said) reachesTarget(c *cluster.Cluster) bool {
 
 // staleReason returns why a replica is too far behind to be promoted automatically, or "".
 func staleReason(c *cluster.Cluster, replica *Copy) string {
-	limit, cause := MaxLagTime(c.Spec), words.Because(replica.Report.LinkError)
+	limit, cause := MaxLagTime(c.Spec), textutil.Because(replica.Report.LinkError)
 	switch {
 	case replica.Lag.Disconnected:
 		return fmt.Sprintf("its replication link has been down for more than %s (max_lag_time)%s", limit, cause)

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/forecast"
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // forecasts requires the outcome of the forecast for db.

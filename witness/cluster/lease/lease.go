@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Name is what `kind:` says in the configuration.
@@ -96,7 +96,7 @@ func validatePlaces(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	}
 	v.Name(map[string]bool{}, p+".group", c.Group, "group")
 	slices.Sort(hosts)
-	places, size, own := v.Taken("group places"), v.Taken("group size"), words.Some(hosts, len(hosts))+" prefer: "+c.Prefer
+	places, size, own := v.Taken("group places"), v.Taken("group size"), textutil.Some(hosts, len(hosts))+" prefer: "+c.Prefer
 	if other, ok := places[c.Group]; ok && other != own {
 		v.Add(p+".group", "the leases of group %q are held in one place, so all need the same hosts and the same prefer", c.Group)
 	}
@@ -159,7 +159,7 @@ func (Kind) Load(c *cluster.Cluster, own []byte) bool {
 
 // Leads returns the holder once it says that it takes writes.
 func (Kind) Leads(_ *cluster.Registry, c *cluster.Cluster) string {
-	return words.Either(!c.Lost() && Of(c).Copy(c.Holder).Report.Primary, c.Holder, "")
+	return textutil.Either(!c.Lost() && Of(c).Copy(c.Holder).Report.Primary, c.Holder, "")
 }
 
 // Answers knows the primary, and the replicas that follow it.

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // A lease cluster starts without keys. Only the witnesses write its keys, so an older key would
@@ -21,7 +21,7 @@ func (Kind) MayAdopt(s *cluster.Registry, spec *cluster.ClusterSpec) *entry.Erro
 		if rest := key[len(prefix):]; rest != "failover" && !strings.HasPrefix(rest, "members/") {
 			return entry.Refusedf("config.leftover-keys", "lease %s cannot be created, because the etcd key %s already "+
 				"exists. Choose another name, or stop the program that writes the key and run `etcdctl del --prefix %s`",
-				spec.Name, words.Short(key), prefix)
+				spec.Name, textutil.Short(key), prefix)
 		}
 	}
 	return nil

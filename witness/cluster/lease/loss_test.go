@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // Ways by which a copy that lacks writes might pass for complete, or nobody be granted ever again.

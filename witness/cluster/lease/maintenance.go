@@ -4,9 +4,9 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // In maintenance mode the primary does not move unless an operator requests a switchover. The lease
@@ -67,7 +67,7 @@ func setMaintenance(tx cluster.Tx, m SetMaintenance) {
 	}
 	c := tx.CopyOf(m.Cluster)
 	r := edit(c)
-	by, reason := words.Short(m.By), words.Short(m.Reason)
+	by, reason := textutil.Short(m.By), textutil.Short(m.Reason)
 	event := entry.Event{Kind: "maintenance", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch}
 	c.Settings.Pause = m.Enabled
 	if m.Enabled {

@@ -1,6 +1,6 @@
 package lease
 
-import "quorate/witness/entry"
+import "github.com/quorate/quorate/witness/entry"
 
 // Call is the body of acquire, renew and release.
 type Call struct {

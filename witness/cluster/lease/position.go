@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
 )
 
 // Position is how far a copy of the data is: a number for each history, such as a GTID domain or a replication ID. Numbers of
@@ -34,8 +34,8 @@ func (p Position) sum() uint64 { return Position{}.Lag(p) }
 // String writes history:number, with commas between.
 func (p Position) String() string {
 	var parts []string
-	for _, history := range words.SortedKeys(p) {
+	for _, history := range textutil.SortedKeys(p) {
 		parts = append(parts, fmt.Sprintf("%s:%d", history, p[history]))
 	}
-	return words.OrName(strings.Join(parts, ","), "nothing")
+	return textutil.OrName(strings.Join(parts, ","), "nothing")
 }

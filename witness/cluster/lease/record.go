@@ -6,9 +6,9 @@ import (
 	"slices"
 	"sort"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Record is what the witnesses keep of a lease beside its holder: Cluster.Own. It is immutable.
@@ -143,7 +143,7 @@ func show(c *cluster.Cluster) {
 			continue
 		}
 		out := cluster.Member{
-			Name: m.Member, Host: c.Spec.Member(m.Member).Host, Lease: m.Session, Role: "standby", State: words.Either(m.Report.Ready, "running", "not ready"),
+			Name: m.Member, Host: c.Spec.Member(m.Member).Host, Lease: m.Session, Role: "standby", State: textutil.Either(m.Report.Ready, "running", "not ready"),
 		}
 		if m.Line >= r.Data.Epoch && r.Data.Epoch > 0 {
 			out.Role, out.Position = "replica", c.Optime-int64(min(m.Report.Position.Lag(r.Copy(r.Data.Member).High), uint64(c.Optime)))

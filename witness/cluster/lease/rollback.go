@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // A promotion that does not finish is rolled back in three steps. The witnesses ask the target to

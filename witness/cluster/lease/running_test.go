@@ -3,7 +3,7 @@ package lease_test
 import (
 	"testing"
 
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // When one member shows that a fenced host is running, every lease that was held there is blocked

@@ -3,10 +3,10 @@ package lease_test
 import (
 	"testing"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // shards has one and two held on a, and standing by on b.

@@ -3,7 +3,7 @@ package lease_test
 import (
 	"testing"
 
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // DRBD counts nothing, so the position of a holder that has stepped down says nothing of what it wrote.

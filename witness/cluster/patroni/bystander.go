@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 )
 
 // Bystander says whether the client at an address is a member that should not hear of a switchover yet: it neither gives nor takes

@@ -4,9 +4,9 @@ import (
 	"net/netip"
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/lab/scenario"
-	"quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 )
 
 const three = "config pg=pg1@h1,pg2@h2,pg3@h3\nlease 1\nlease 2\nlease 3\nmember pg pg1 role=primary lease=1\n" +

@@ -3,7 +3,7 @@ package patroni
 import (
 	"errors"
 
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // CheckSuccessor applies Patroni's rules for the leader race to the members that survive a failure.

@@ -4,9 +4,9 @@ import (
 	"encoding/json"
 	"slices"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // The member key of a fenced primary.

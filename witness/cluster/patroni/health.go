@@ -5,11 +5,11 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Health judges a cluster by the state, as if that were the present one.
@@ -40,9 +40,9 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	case len(fit) == 0:
 		return health.Of(c.Name, health.CauseNoSuccessor, "", "nobody holds %s, and no member can take over: %s", c.Name, unfit)
 	case v.Now-since > electTime(c):
-		return health.Of(c.Name, health.CauseNoSuccessor, "look at the log of Patroni there", "nobody has taken %s over for %s, though %s could", c.Name, words.Span(v.Now-since), strings.Join(fit, " and "))
+		return health.Of(c.Name, health.CauseNoSuccessor, "look at the log of Patroni there", "nobody has taken %s over for %s, though %s could", c.Name, textutil.Span(v.Now-since), strings.Join(fit, " and "))
 	}
-	return health.Of(c.Name, health.CauseElecting, "", "%s is released (%s); %s can take over, and asks for the leader key of %s", words.OrName(c.Last, "its last holder"), how, strings.Join(fit, " or "), c.Name)
+	return health.Of(c.Name, health.CauseElecting, "", "%s is released (%s); %s can take over, and asks for the leader key of %s", textutil.OrName(c.Last, "its last holder"), how, strings.Join(fit, " or "), c.Name)
 }
 
 // electTime is how long healthy members may take to take over: each looks once a
@@ -69,11 +69,11 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	case "fence.pending", "guard.fence", "fence.unproven":
 		if tries(v, c) {
 			if g.Attempts > 0 {
-				why = fmt.Sprintf("%s is not proven off after %s (%s); the next witness tries", g.Host, words.Count(g.Attempts, "attempt"), g.LastWhy)
+				why = fmt.Sprintf("%s is not proven off after %s (%s); the next witness tries", g.Host, textutil.Count(g.Attempts, "attempt"), g.LastWhy)
 			}
 			return health.Of(c.Name, health.CauseFencing, "", "%s", why)
 		}
-		return health.Of(c.Name, health.CauseUnproven, "", "%s, the host of %s, is not proven off after %s, so nobody else is granted %s: %s", g.Host, c.Holder, words.Count(g.Attempts, "attempt"), c.Name, g.LastWhy)
+		return health.Of(c.Name, health.CauseUnproven, "", "%s, the host of %s, is not proven off after %s, so nobody else is granted %s: %s", g.Host, c.Holder, textutil.Count(g.Attempts, "attempt"), c.Name, g.LastWhy)
 	case cluster.EvidenceRule(host.GradeSync), cluster.EvidenceRule(host.GradeSelf), cluster.EvidenceRule(host.GradeAssumed),
 		"fence.proven", cluster.SettleRule, cluster.RuleReturned:
 		return health.Of(c.Name, health.CauseFencing, "", "%s", why)
@@ -120,7 +120,7 @@ func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 	case len(signs) > 0:
 		return health.Of(c.Name, health.CauseSilent, "", "%s holds %s with a live lease and may be gone: %s", c.Holder, c.Name, strings.Join(signs, "; ")), true
 	case m != nil && !m.Healthy():
-		return health.Of(c.Name, health.CauseUnwell, "look at the log of Patroni on "+words.OrName(m.Host, m.Name), "%s holds %s and says of its database: %s", c.Holder, c.Name, m.State), true
+		return health.Of(c.Name, health.CauseUnwell, "look at the log of Patroni on "+textutil.OrName(m.Host, m.Name), "%s holds %s and says of its database: %s", c.Holder, c.Name, m.State), true
 	}
 	return health.Health{}, false
 }
@@ -148,7 +148,7 @@ func whyUnfit(v cluster.View, c *cluster.Cluster) string {
 		if m := c.MemberNamed(spec.Name); spec.Name == c.Holder {
 			continue
 		} else if m == nil {
-			out = append(out, spec.Name+": "+words.Either(v.State.Host(spec.Host).Fenced, "its host is fenced", "does not report"))
+			out = append(out, spec.Name+": "+textutil.Either(v.State.Host(spec.Host).Fenced, "its host is fenced", "does not report"))
 		} else if why := race.unfit(m); why != "" {
 			out = append(out, m.Name+": "+why)
 		}
@@ -156,5 +156,5 @@ func whyUnfit(v cluster.View, c *cluster.Cluster) string {
 	if len(out) == 0 {
 		return "it has no other member"
 	}
-	return words.Some(out, 5)
+	return textutil.Some(out, 5)
 }

@@ -6,11 +6,11 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Judge has the rules for each state of a holder's life; docs/DESIGN.md draws them.
@@ -63,7 +63,7 @@ func judgeVacant(j *cluster.Judge) {
 	fit, unfit := racers(j.View, c)
 	race := "its healthy members race for the leader key"
 	if j.View.State.Level >= entry.PatroniLevel {
-		race = words.Either(len(fit) > 0, strings.Join(fit, " and ")+" may take the leader key, by Patroni's rules", "by Patroni's rules nobody may take the leader key: "+unfit)
+		race = textutil.Either(len(fit) > 0, strings.Join(fit, " and ")+" may take the leader key, by Patroni's rules", "by Patroni's rules nobody may take the leader key: "+unfit)
 	}
 	text := fmt.Sprintf("%s is released from %s (%s); %s", c.Last, c.Name, c.Release.Grade, race)
 	j.Find("holder.present", health.No, fmt.Sprintf("epoch=%d", c.Epoch), text)
@@ -71,8 +71,8 @@ func judgeVacant(j *cluster.Judge) {
 	if !unwon(j.View.State, c) || j.View.Now-c.Release.At < electTime(c) {
 		return
 	}
-	j.Find("race.won", health.No, fmt.Sprintf("fit=%s since=%s", strings.Join(fit, ","), words.Span(j.View.Now-c.Release.At)), "nobody has taken the leader key in the time that a race takes")
-	j.Settle("race.won", "nobody has taken %s over since %s was released (%s): %s", c.Name, c.Last, c.Release.Grade, words.Either(len(fit) > 0,
+	j.Find("race.won", health.No, fmt.Sprintf("fit=%s since=%s", strings.Join(fit, ","), textutil.Span(j.View.Now-c.Release.At)), "nobody has taken the leader key in the time that a race takes")
+	j.Settle("race.won", "nobody has taken %s over since %s was released (%s): %s", c.Name, c.Last, c.Release.Grade, textutil.Either(len(fit) > 0,
 		strings.Join(fit, " and ")+" could, and the log of Patroni there says why not", unfit))
 	if c.DryRunEntry == 0 { // recorded once, not at each look
 		why := j.Verdict.Sentence
@@ -297,7 +297,7 @@ func leading(j *cluster.Judge) bool {
 
 func unprovenSentence(j *cluster.Judge) string {
 	c, g := j.Cluster, j.Cluster.PendingFence
-	return fmt.Sprintf("%s, the host of %s, is not proven off after %s, so nobody else is granted %s", g.Host, c.Holder, words.Count(g.Attempts, "attempt"), c.Name)
+	return fmt.Sprintf("%s, the host of %s, is not proven off after %s, so nobody else is granted %s", g.Host, c.Holder, textutil.Count(g.Attempts, "attempt"), c.Name)
 }
 
 // hold keeps the guard because a gate said no.

@@ -8,11 +8,11 @@ import (
 	"strconv"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni/eligibility"
-	"quorate/witness/entry"
-	"quorate/witness/kv"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // KeyChanged follows Patroni's own keys: the members, their
@@ -21,7 +21,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 	if tx.State.Level >= entry.PatroniLevel && movesAnswers(rest, ev) {
 		tx.AnswersMove(name)
 	}
-	switch rest = words.Text([]byte(rest)); {
+	switch rest = textutil.Text([]byte(rest)); {
 	case strings.HasPrefix(rest, "members/"):
 		memberChanged(tx, name, rest[len("members/"):], ev)
 		clearStaleSync(tx, name)
@@ -194,7 +194,7 @@ func parseMember(name string, kvp *kv.KeyValue) cluster.Member {
 func failoverKey(tx cluster.Tx, name string, ev *kv.Event) {
 	c := tx.CopyOf(name)
 	if ev.Type == kv.Put && asksForSwitch(ev.KV.Value) {
-		c.Switch = words.Text(ev.KV.Value)
+		c.Switch = textutil.Text(ev.KV.Value)
 		tx.Put(c, true)
 		return
 	}

@@ -4,15 +4,15 @@ import (
 	"slices"
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/lab/scenario"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // TestPatroniSettingsAsPatroniReadsThem: Patroni takes "on", "yes" and 1 for true, and texts for numbers. A failsafe_mode or a

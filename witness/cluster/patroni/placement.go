@@ -3,7 +3,7 @@ package patroni
 import (
 	"net/netip"
 
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // WatchesFromOtherSite reports whether the client at an address is a standby that should use another

@@ -4,8 +4,8 @@ import (
 	"net/netip"
 	"testing"
 
-	"quorate/test/lab/scenario"
-	"quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 )
 
 func TestOnlyStandbysLeaveTheWitnessAtThePrimarysSite(t *testing.T) {

@@ -6,9 +6,9 @@ import (
 	"strconv"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/host"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // WayOut goes by the rule that holds a failover, or by the members that are missing.
@@ -98,7 +98,7 @@ func missingMembers(w *cluster.Guide) {
 			w.Add("", spec.Host, restartPatroni)
 		case m.State == "crashed" || strings.HasSuffix(m.State, " failed"):
 			w.Miss(spec, "cannot start ("+m.State+")")
-			w.Add(fmt.Sprintf("the log of PostgreSQL on %s says why. To copy its data anew from %s:", spec.Host, words.OrName(w.Cluster.Holder, "the primary")), spec.Host,
+			w.Add(fmt.Sprintf("the log of PostgreSQL on %s says why. To copy its data anew from %s:", spec.Host, textutil.OrName(w.Cluster.Holder, "the primary")), spec.Host,
 				patronictl(w.Cluster, "reinit", spec.Name))
 		}
 	}
@@ -116,7 +116,7 @@ func makeFit(w *cluster.Guide, r *race, spec *cluster.MemberSpec, m *cluster.Mem
 		w.Add("take "+tag+" out of the tags in patroni.yml of "+spec.Name+", and then:", spec.Host, "systemctl reload patroni")
 	case r.p.Forked(p) != "":
 		w.Miss(spec, "has a history of its own")
-		w.Add(fmt.Sprintf("what %s wrote by itself is in no other member: save it if it is needed. %s copy the data of the primary anew:", spec.Name, words.Either(r.p.Lost, "Once one leads,", "Then")), spec.Host,
+		w.Add(fmt.Sprintf("what %s wrote by itself is in no other member: save it if it is needed. %s copy the data of the primary anew:", spec.Name, textutil.Either(r.p.Lost, "Once one leads,", "Then")), spec.Host,
 			patronictl(w.Cluster, "reinit", spec.Name))
 	default:
 		w.Add("see whether it catches up:", spec.Host, patronictl(w.Cluster, "list"))

@@ -1,10 +1,10 @@
 package patroni
 
 import (
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni/eligibility"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // race is what Patroni's own rules say of a cluster: who may follow its holder, and what

@@ -3,15 +3,15 @@ package patroni
 import (
 	"fmt"
 
-	"quorate/witness/cluster"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Switchover lets a living holder hand over to a member that Patroni would accept.
 func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 	held := c.Holder != "" && c.PendingFence == nil
-	if !q.Gate(held, health.Finding{Rule: "switchover.holder", Verdict: health.YesOrNo(held), Text: words.Either(held, c.Holder+" holds "+c.Name+" with a live lease",
+	if !q.Gate(held, health.Finding{Rule: "switchover.holder", Verdict: health.YesOrNo(held), Text: textutil.Either(held, c.Holder+" holds "+c.Name+" with a live lease",
 		fmt.Sprintf("a switchover needs a living holder of %s; for a lost one the witnesses fail over by themselves (`witnessctl cluster explain %s`)", c.Name, c.Name))}) {
 		return
 	}
@@ -20,7 +20,7 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		return
 	}
 	idle := c.Current() == nil && c.Switch == ""
-	if !q.Gate(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: words.Either(idle, "no other change of the holder of "+c.Name+" is under way",
+	if !q.Gate(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: textutil.Either(idle, "no other change of the holder of "+c.Name+" is under way",
 		"another change of the holder of "+c.Name+" is under way: wait for its end, `witnessctl cluster history "+c.Name+"` shows it")}) ||
 		!q.Gate(rulePaused(c)) || !q.Gate(ruleHandover(q.State, c, q.Request.To)) {
 		return
@@ -52,7 +52,7 @@ func ruleHandover(s *cluster.Registry, c *cluster.Cluster, to string) (bool, hea
 				bad = append(bad, m.Name+": "+r.unfitNow(m))
 			}
 		}
-		return false, health.Finding{Rule: "candidate.exists", Verdict: health.No, Text: fmt.Sprintf("%s can hand %s over to nobody in good order: %s", c.Holder, c.Name, words.Some(bad, 5))}
+		return false, health.Finding{Rule: "candidate.exists", Verdict: health.No, Text: fmt.Sprintf("%s can hand %s over to nobody in good order: %s", c.Holder, c.Name, textutil.Some(bad, 5))}
 	}
 	why := ""
 	switch m := c.MemberNamed(to); {

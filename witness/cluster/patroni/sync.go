@@ -7,11 +7,11 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni/eligibility"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Synchronous replication as evidence.

@@ -5,11 +5,11 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni/eligibility"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Patroni's watchdog as evidence.

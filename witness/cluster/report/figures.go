@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // Record is a run together with its figures, as the HTTP API and witnessctl show it.

@@ -1,9 +1,9 @@
 package report
 
 import (
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Story is a run with why it was decided, and who did what meanwhile.

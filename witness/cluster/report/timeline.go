@@ -6,8 +6,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // barWidth is the width of the bars in columns: all of it is the whole run.

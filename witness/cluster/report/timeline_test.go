@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/golden"
-	"quorate/test/must"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/report"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/golden"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/report"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 func failover() *cluster.Run {

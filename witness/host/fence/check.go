@@ -7,11 +7,11 @@ import (
 	"sync"
 	"time"
 
-	"quorate/fencing"
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // HostCheck is what this witness found out about the fence devices of a host.

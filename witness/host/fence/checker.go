@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // CheckTiming says how often devices are looked at.
@@ -41,10 +41,10 @@ type Checker struct {
 	Log    *slog.Logger
 
 	mu     sync.Mutex
-	failed map[string]bool       // host and device → the last check failed
-	warned map[string][]string   // host → warnings of the latest check
-	heard  map[string]uint64     // each host with fence devices → the last report of another witness that was followed
-	turns  agenda.Agenda[string] // of those that are not busy
+	failed map[string]bool           // host and device → the last check failed
+	warned map[string][]string       // host → warnings of the latest check
+	heard  map[string]uint64         // each host with fence devices → the last report of another witness that was followed
+	turns  timerqueue.Agenda[string] // of those that are not busy
 	busy   map[string]bool
 	seen   *witness.State // at the last pick
 	wg     panics.Jobs

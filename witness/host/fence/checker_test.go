@@ -12,13 +12,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/fencing"
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/leader"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/leader"
 )
 
 // bmc is a device whose answers a test sets.

@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // deferral stops a retried power-off between the first answer of a device and the first command.

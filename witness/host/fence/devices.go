@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/fencing"
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // host builds the levels of a host. A device that cannot be opened stays in

@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/fencing"
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Life looks for signs of life of a host.

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/fencing"
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // anotherHost is the part of the fault of misnamed by which it is known in the reports of all witnesses.

@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness/cluster"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // A BMC that the check found to be another host's gets no order, as long as it is that.

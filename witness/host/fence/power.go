@@ -8,11 +8,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/fencing"
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Driver opens a device from its declared settings. It does no I/O, and

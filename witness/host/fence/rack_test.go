@@ -8,15 +8,15 @@ import (
 	"sync"
 	"testing"
 
-	"quorate/fencing"
-	"quorate/fencing/pdu"
-	"quorate/fencing/redfish"
-	"quorate/fencing/simulated"
-	"quorate/fencing/simulated/snmppdu"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/fencing/pdu"
+	"github.com/quorate/quorate/fencing/redfish"
+	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/fencing/simulated/snmppdu"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 var realDrivers = map[string]Driver{

@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
-	"quorate/witness/leader"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/leader"
 )
 
 // dying is an executor whose witness dies at a chosen moment: the deed may be

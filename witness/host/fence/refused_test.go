@@ -5,11 +5,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/entry"
-	"quorate/witness/health"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // A refused login is told by the witness that meets it first, at once, and the

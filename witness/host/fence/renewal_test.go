@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/test/lab/memlog"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // These hosts of other tests hold no lease.

@@ -14,12 +14,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/fencing"
-	"quorate/test/lab/memlog"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/leader"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/leader"
 )
 
 var (

@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/fencing"
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 const (

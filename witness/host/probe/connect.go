@@ -8,7 +8,7 @@ import (
 	"syscall"
 	"time"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 const (

@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strconv"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // What the watched says does not steer the watcher. A name or address in the key of a member may lead anywhere, and to

@@ -11,10 +11,10 @@ import (
 	"syscall"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // Hearing remembers when this witness was itself the reason for a silence. It keeps only what concerns declared hosts, so

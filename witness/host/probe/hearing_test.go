@@ -8,11 +8,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness/access"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 func TestSilenceWithAnotherCause(t *testing.T) {

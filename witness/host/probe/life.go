@@ -8,10 +8,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // LifeMethod is the internal call by which one witness asks another whether a host
@@ -142,7 +142,7 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 			if l.Renewals.last(host).at.After(after) {
 				say("it renews its lease")
 			}
-			if agenda.Sleep(ctx, socketPoll); ctx.Err() != nil {
+			if timerqueue.Sleep(ctx, socketPoll); ctx.Err() != nil {
 				return
 			}
 		}
@@ -176,7 +176,7 @@ func (l *Life) answers(ctx context.Context, to service) bool {
 		if taken(tcp) {
 			return true
 		}
-		agenda.Sleep(ctx, time.Millisecond)
+		timerqueue.Sleep(ctx, time.Millisecond)
 	}
 	return false
 }

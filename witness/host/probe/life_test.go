@@ -7,9 +7,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // lives makes witnesses w1 and w2 and a host at 127.0.0.7 whose keys name a database at

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // Timing of the reach probe. The names of the fields are settings in the configuration of a witness.
@@ -122,7 +122,7 @@ func (r *Reporter) visitor() visit {
 			if !undecided {
 				break
 			}
-			agenda.Sleep(ctx, r.Timing.Interval-time.Since(began))
+			timerqueue.Sleep(ctx, r.Timing.Interval-time.Since(began))
 		}
 		return c.Guarded() && (troubled || c.Overdue != nil || c.PendingFence != nil)
 	}

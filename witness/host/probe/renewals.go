@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/agenda"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // RenewalMethod is the internal call by which one witness asks another for the last renewal from a
@@ -99,7 +99,7 @@ func (l *Life) AwaitRenewal(ctx context.Context, host string, after time.Time) s
 		if asked.After(due) {
 			break
 		}
-		agenda.Sleep(ctx, renewalPoll)
+		timerqueue.Sleep(ctx, renewalPoll)
 	}
 	return ""
 }

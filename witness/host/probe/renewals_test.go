@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/lab/memlog"
 )
 
 func TestAwaitRenewal(t *testing.T) {

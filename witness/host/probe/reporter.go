@@ -8,10 +8,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Reporter probes all declared hosts and reports edges. The fields are set
@@ -32,11 +32,11 @@ type Reporter struct {
 	detection sync.Map // host name → time.Duration; see DetectionTime
 
 	seen      *witness.State
-	swept     time.Time             // when all hosts were last looked at
-	due       agenda.Agenda[string] // hosts of which there may be something to say
-	reach     map[string]finding    // by host, while the state may not know it
-	connected map[string]bool       // by IP address
-	lostAt    map[string]*loss      // by host
+	swept     time.Time                 // when all hosts were last looked at
+	due       timerqueue.Agenda[string] // hosts of which there may be something to say
+	reach     map[string]finding        // by host, while the state may not know it
+	connected map[string]bool           // by IP address
+	lostAt    map[string]*loss          // by host
 	downAt    map[host.Observation]time.Time
 	wake      chan struct{}
 	waiting   panics.Jobs
@@ -76,7 +76,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 				return nil
 			case <-ticker.C:
 			case <-r.wake:
-				agenda.Sleep(ctx, together)
+				timerqueue.Sleep(ctx, together)
 			}
 		}
 	})

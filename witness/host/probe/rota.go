@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // sweepTime is within which all clusters are visited when all of them give reason to: well within the shortest lease.
@@ -32,7 +32,7 @@ type rota struct {
 
 	seen     *witness.State
 	stops    map[string]*stop
-	due      agenda.Agenda[string]
+	due      timerqueue.Agenda[string]
 	troubled int
 	booked   time.Time // up to when visits out of turn are given away
 }

@@ -11,9 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness/host"
-	"quorate/witness/sim"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/sim"
 )
 
 // A thousand calm clusters cost the connections of two, and one whose renewal is late is probed at once, replica and all.

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Sessions tells which addresses keep connections to this witness.

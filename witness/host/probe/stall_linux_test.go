@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // A process that stood still for longer than a probe may take has most of that time left.

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // standby is a row of pg_stat_replication in the answer of a primary's Patroni.

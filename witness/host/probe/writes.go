@@ -15,11 +15,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 const (
@@ -364,7 +364,7 @@ func (w *Writes) report(ctx context.Context) {
 					break
 				}
 				w.Log.Debug("what was seen of writes is not recorded yet", "err", err)
-				agenda.Sleep(ctx, reportEvery)
+				timerqueue.Sleep(ctx, reportEvery)
 			}
 		}
 	}

@@ -13,12 +13,12 @@ import (
 	"strings"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/entry"
-	"quorate/witness/member"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // Sealer keeps secrets out of the log.
@@ -86,7 +86,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			case <-ctx.Done():
 				return nil
 			case <-changed:
-				if !agenda.Sleep(ctx, min(wait, 200*time.Millisecond)) { // a busy log changes all the time
+				if !timerqueue.Sleep(ctx, min(wait, 200*time.Millisecond)) { // a busy log changes all the time
 					return nil
 				}
 			case <-time.After(wait):
@@ -311,7 +311,7 @@ func (k *Keeper) warn(ctx context.Context) error {
 
 // takeIn takes in whoever has used an invitation and answers.
 func (k *Keeper) takeIn(ctx context.Context) {
-	for agenda.Sleep(ctx, time.Second) {
+	for timerqueue.Sleep(ctx, time.Second) {
 		if !k.Node.IsLeader() {
 			continue
 		}

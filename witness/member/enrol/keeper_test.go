@@ -13,12 +13,12 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/entry"
-	"quorate/witness/member"
-	"quorate/witness/member/pki"
-	"quorate/witness/secret"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/secret"
 )
 
 // single is a witness that stands alone.

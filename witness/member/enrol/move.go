@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/member"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // follow puts the new address of this witness into its certificate, in place of those that it

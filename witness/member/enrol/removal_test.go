@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/access"
-	"quorate/witness/access/authn"
-	"quorate/witness/member"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/member"
 )
 
 func TestRemovedWitnessCannotIssueUsableCertificates(t *testing.T) {

@@ -5,8 +5,8 @@ import (
 	"path/filepath"
 	"time"
 
-	"quorate/witness/member"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/member"
 )
 
 // OpenAuthority returns the authority of a state, with its key; open opens a

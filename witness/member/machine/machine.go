@@ -10,9 +10,9 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/hw"
-	"quorate/image/settings"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // FirstProcess is the machine, by the socket of its first process.

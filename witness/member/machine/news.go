@@ -10,12 +10,12 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/image/update"
-	"quorate/internal/atomicfile"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/entry"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
 )
 
 const (
@@ -34,7 +34,7 @@ type News struct {
 
 // Run looks for news until ctx ends.
 func (v *News) Run(ctx context.Context) error {
-	for wait := versionsEvery; agenda.Sleep(ctx, wait); {
+	for wait := versionsEvery; timerqueue.Sleep(ctx, wait); {
 		if wait = versionsEvery; !v.tell(ctx) {
 			wait = versionsAgain
 		}

@@ -8,10 +8,10 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"quorate/image/update"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // TestVersionNews keeps the news of the first process until the log has them, in order.

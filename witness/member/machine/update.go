@@ -7,10 +7,10 @@ import (
 	"path/filepath"
 	"time"
 
-	"quorate/hw"
-	"quorate/image/settings"
-	"quorate/witness/agenda"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 const (
@@ -37,7 +37,7 @@ func OpenUpdates(data string) Updates {
 // not any more: until then the one before it may come back.
 func Settle(ctx context.Context, settled func(), socket string, every time.Duration) error {
 	for !kept(ctx, socket) {
-		if !agenda.Sleep(ctx, every) {
+		if !timerqueue.Sleep(ctx, every) {
 			return nil
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // TestPiecesOfAnUpdate takes pieces in order only: one that is lost or doubled must

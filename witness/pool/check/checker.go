@@ -15,10 +15,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/host"
-	"quorate/witness/pool"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/pool"
 )
 
 const (

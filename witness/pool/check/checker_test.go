@@ -14,13 +14,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/pool"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 func pooled(check pool.CheckSpec, addresses ...string) witness.Config {

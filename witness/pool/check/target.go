@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/entry"
-	"quorate/witness/pool"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/pool"
 )
 
 // maxAnswer is how much of an answer is searched for the text of a check.

@@ -11,10 +11,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/cluster"
-	"quorate/witness/kv"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/kv"
 )
 
 // Tick is how often deadlines are looked at.
@@ -52,7 +52,7 @@ type Lessor struct {
 	timers   map[int64]*timer
 	granting map[int64]int // grants under way, by id
 	seen     *kv.Store
-	agenda   agenda.Agenda[int64] // never later than a deadline or a mark; renewals leave it alone
+	agenda   timerqueue.Agenda[int64] // never later than a deadline or a mark; renewals leave it alone
 }
 
 // New returns the lessor of a leadership; election is the election timeout of all witnesses.

@@ -3,8 +3,8 @@ package lease
 import (
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // A lease that nobody renews gets marks in the log: how long it has left. A new

@@ -10,7 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestCutHoldsAndHealDelivers(t *testing.T) {

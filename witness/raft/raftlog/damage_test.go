@@ -14,7 +14,7 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	"github.com/hashicorp/raft-wal/types"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // copyLog copies a data directory, also one that is open: what a process that

@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/raft-wal/metadb"
 	berrors "go.etcd.io/bbolt/errors"
 
-	"quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/atomicfile"
 )
 
 const (

@@ -21,7 +21,7 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 	"go.etcd.io/bbolt"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // The power goes: what was written but not synced is lost. The log is on an

@@ -6,7 +6,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Records are found wherever they lie, also across the pieces that are read,

@@ -15,7 +15,7 @@ import (
 	wal "github.com/hashicorp/raft-wal"
 	"go.etcd.io/bbolt"
 
-	"quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/atomicfile"
 )
 
 const (

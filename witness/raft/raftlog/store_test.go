@@ -13,7 +13,7 @@ import (
 	"github.com/hashicorp/go-hclog"
 	"github.com/hashicorp/raft"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // Small segments make the tests write fewer bytes, and begin new ones more often.

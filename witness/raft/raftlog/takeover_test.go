@@ -9,7 +9,7 @@ import (
 
 	"github.com/hashicorp/go-hclog"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // legacy makes a data directory as earlier versions did: entries 1..1000, with

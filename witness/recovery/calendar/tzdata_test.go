@@ -6,7 +6,7 @@ import (
 	"testing/fstest"
 	"time"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 func TestNewerZoneDataWins(t *testing.T) {

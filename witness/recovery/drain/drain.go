@@ -13,10 +13,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/fencing"
-	"quorate/internal/panics"
-	"quorate/witness/agenda"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Dial opens a connection from this witness.
@@ -158,7 +158,7 @@ func retry(
 		if cause == nil || !HasEnded(ctx) { // The error before a timeout explains more than the timeout.
 			cause = err
 		}
-		if errors.As(err, new(Refusal)) || !agenda.Sleep(ctx, pause) {
+		if errors.As(err, new(Refusal)) || !timerqueue.Sleep(ctx, pause) {
 			return "", cause
 		}
 	}

@@ -3,8 +3,8 @@ package drain
 import (
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 func TestServiceNameIsNotAHostName(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Tx is one entry while it is applied to the diary.
@@ -40,7 +40,7 @@ const (
 func (tx Tx) date(drill string, version uint64) (*Spec, *Date) {
 	spec, t := tx.State.config.Drill(drill), *cmp.Or(tx.State.Date(drill), &Date{Drill: drill})
 	if spec == nil || spec.Every == "" || t.Version != version {
-		tx.Err = entry.Errorf(entry.CodeConflict, "that was decided for another date of drill %q", words.Short(drill))
+		tx.Err = entry.Errorf(entry.CodeConflict, "that was decided for another date of drill %q", textutil.Short(drill))
 		return nil, nil
 	}
 	return spec, &t
@@ -65,7 +65,7 @@ func (tx Tx) schedule(c Schedule) {
 		return
 	}
 	if !slices.Contains([]string{"", Missed, Refused, Failed}, c.Verdict) {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that was not begun has not %s", words.Short(c.Verdict))
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that was not begun has not %s", textutil.Short(c.Verdict))
 		return
 	}
 	if c.Jump != 0 {
@@ -120,7 +120,7 @@ func (tx Tx) begin(c Begin) {
 	if tx.Err != nil || tx.Start(c.Start) == 0 {
 		return
 	}
-	d.Running = &Run{Execution: tx.ID, Drill: spec.Name, Kind: spec.Kind, Subject: words.Short(c.Subject), For: spec.lasts(), Planned: t.From, Since: d.clusters.Now}
+	d.Running = &Run{Execution: tx.ID, Drill: spec.Name, Kind: spec.Kind, Subject: textutil.Short(c.Subject), For: spec.lasts(), Planned: t.From, Since: d.clusters.Now}
 	if c.Version != 0 {
 		tx.pass(spec, t, c.Wall)
 	}
@@ -211,13 +211,13 @@ func (tx Tx) skip(c Skip) {
 	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "":
 		tx.Err = entry.Errorf(entry.CodeInvalid, "say who skips it (--by), and why (--reason)")
 	case spec == nil || t == nil || t.From == 0:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "no drill %q is planned; `witnessctl drill list` shows those that are", words.Short(c.Drill))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "no drill %q is planned; `witnessctl drill list` shows those that are", textutil.Short(c.Drill))
 	case c.From != 0 && c.From != t.From:
 		tx.Err = entry.Errorf(entry.CodeConflict, "drill %s is planned for %s by now, and nothing is skipped: look again", c.Drill, stamp(t.From))
 	case slices.ContainsFunc(tx.State.Results(c.Drill), func(r *Result) bool { return r.Verdict == Skipped && r.Planned > tx.State.clusters.Wall }):
 		tx.Err = entry.Errorf(entry.CodeConflict, "a date of drill %s that is still to come is skipped already: for a longer pause, declare blocked dates", c.Drill)
 	default:
-		tx.record(tx.unheld(spec, t, Skipped, words.Short(c.By)+tx.Because(c.Reason)))
+		tx.record(tx.unheld(spec, t, Skipped, textutil.Short(c.By)+tx.Because(c.Reason)))
 		tx.pass(spec, t, t.From)
 		tx.ID = tx.Entry.Index
 	}

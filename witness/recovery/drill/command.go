@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Schedule is the leader's word when a drill comes next, and what became of the date before if it was not kept.
@@ -57,7 +57,7 @@ func (Skip) CommandName() string     { return "drill-skip" }
 func (AddNote) CommandName() string  { return "report-note" }
 
 func (c Begin) Requester() (by, what string) {
-	return c.Start.Execution.Who.By, "drill " + words.Short(c.Start.Execution.Drill)
+	return c.Start.Execution.Who.By, "drill " + textutil.Short(c.Start.Execution.Drill)
 }
 
 func (c Skip) Requester() (by, what string) { return c.By, "leaving drill " + c.Drill + " out" }

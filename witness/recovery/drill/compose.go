@@ -6,9 +6,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // The rules that refuse a drill. None can be overridden: a drill can wait.
@@ -24,7 +24,7 @@ const (
 func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) {
 	spec := v.Diary.config.Drill(name)
 	if spec == nil {
-		return Begin{}, entry.Errorf(entry.CodeNotFound, "there is no drill %q; `witnessctl drill list` shows them", words.Short(name))
+		return Begin{}, entry.Errorf(entry.CodeNotFound, "there is no drill %q; `witnessctl drill list` shows them", textutil.Short(name))
 	}
 	if err := v.hindrance(spec); err != nil {
 		return Begin{}, err
@@ -87,7 +87,7 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 	s, fit, why := v.Diary.clusters, []string{}, ""
 	switch spec.Kind {
 	case FenceTest:
-		why = fmt.Sprintf("%s is no spare now, or the only one could not be powered off: a holder is never tried", words.OrName(spec.Host, "each host of "+spec.Cluster))
+		why = fmt.Sprintf("%s is no spare now, or the only one could not be powered off: a holder is never tried", textutil.OrName(spec.Host, "each host of "+spec.Cluster))
 		for _, m := range s.Cluster(spec.Cluster).Spec.Members {
 			if (spec.Host == "" || spec.Host == m.Host) && s.NoSpare(m.Host) == "" && len(s.Fencers(m.Host)) > 0 {
 				fit = append(fit, m.Host)
@@ -199,11 +199,11 @@ func (s *Spec) thereAndBack(cfg Config) []recovery.StepSpec {
 		return len(moves) == 0 || moves[len(moves)-1].To == recovery.Origin
 	})
 	for _, step := range recovery.Generate(cfg, goesOnly) {
-		leaveOut(&step, words.Either(generated, recovery.DNSLower, ""))
+		leaveOut(&step, textutil.Either(generated, recovery.DNSLower, ""))
 		needs := step.Needs
 		step.ID, step.Needs, step.OnFailure = "back:"+step.ID, nil, cmp.Or(step.OnFailure, recovery.FailRollback) // no declared id has a colon
 		for _, id := range needs {
-			step.Needs = append(step.Needs, words.Either(id == recovery.Start, there, []string{"back:" + id})...)
+			step.Needs = append(step.Needs, textutil.Either(id == recovery.Start, there, []string{"back:" + id})...)
 		}
 		if step.Moves() {
 			step.To = recovery.Origin

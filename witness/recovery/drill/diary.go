@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/kv"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Diary is the state of this room: when each drill comes next, the one that runs, and what came of those before.
@@ -123,7 +123,7 @@ func (d *Diary) Result(id uint64) *Result { r, _ := d.results.Get(id); return r 
 
 // Results returns those of one drill, or with "" of all, the oldest first.
 func (d *Diary) Results(drill string) []*Result {
-	return slices.DeleteFunc(words.Values(d.results.All()), func(r *Result) bool { return drill != "" && r.Drill != drill })
+	return slices.DeleteFunc(textutil.Values(d.results.All()), func(r *Result) bool { return drill != "" && r.Drill != drill })
 }
 
 // Notes returns those about an execution or a result, the oldest first.
@@ -139,7 +139,7 @@ func (d *Diary) Troubles() (out []*Result) {
 			last[r.Drill] = r
 		}
 	}
-	for _, name := range words.SortedKeys(last) {
+	for _, name := range textutil.SortedKeys(last) {
 		r := last[name]
 		isAccepted := slices.ContainsFunc(d.notes, func(n Note) bool { return n.Of == r.ID && n.Kind == NoteAccepted })
 		if d.isBad(r) && d.config.Drill(name) != nil && !isAccepted {
@@ -185,7 +185,7 @@ func TrendOf(results []*Result) Trend {
 	for i, r := range results {
 		t.Verdicts[r.Verdict] += 1 + r.Again
 		if d, ok := of(r); ok {
-			all, top = append(all, d), max(top, words.Either(i >= first, d, 0))
+			all, top = append(all, d), max(top, textutil.Either(i >= first, d, 0))
 		}
 	}
 	for _, r := range results[first:] {
@@ -222,7 +222,7 @@ func (d *Diary) Save() *Stored {
 	if d.Running == nil && d.dates.Len()+d.results.Len()+len(d.notes) == 0 {
 		return nil
 	}
-	return &Stored{d.Running, words.Values(d.dates.All()), d.Results(""), d.notes}
+	return &Stored{d.Running, textutil.Values(d.dates.All()), d.Results(""), d.notes}
 }
 
 // Load takes back what Save returned.

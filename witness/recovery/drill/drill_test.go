@@ -5,13 +5,13 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 const byHand = `

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Paged notes, for the report of the drill that runs as an execution, that a receiver has taken its test alert
@@ -15,8 +15,8 @@ func (tx Tx) Paged(execution uint64, receiver, via string) {
 	d := tx.State
 	if e := d.book.Execution(execution); e != nil && e.Open() {
 		d.notes = append(slices.Clip(d.notes), Note{
-			Of: execution, Kind: NoteObservation, Who: entry.Attribution{By: words.Either(via == "", "the witnesses", "witness "+via)}, Wall: d.clusters.Wall,
-			Text: fmt.Sprintf("receiver %s has %staken the test alert after %s", receiver, words.Either(via == "", "NOT ", ""), words.Span(time.Duration(d.clusters.Elapsed()-e.Began))),
+			Of: execution, Kind: NoteObservation, Who: entry.Attribution{By: textutil.Either(via == "", "the witnesses", "witness "+via)}, Wall: d.clusters.Wall,
+			Text: fmt.Sprintf("receiver %s has %staken the test alert after %s", receiver, textutil.Either(via == "", "NOT ", ""), textutil.Span(time.Duration(d.clusters.Elapsed()-e.Began))),
 		})
 	}
 }

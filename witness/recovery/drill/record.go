@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // What is kept: a result has some 250 bytes, so these are five years of ten weekly drills in under a megabyte.
@@ -19,7 +19,7 @@ const (
 	maxNotesOfPrincipal = 1000 // so that one principal cannot use up keepNotes
 )
 
-func clip(text string) string { return words.Text([]byte(text[:min(len(text), words.MaxNote)])) }
+func clip(text string) string { return textutil.Text([]byte(text[:min(len(text), textutil.MaxNote)])) }
 
 // unheld returns the result of a date that was not kept.
 func (tx Tx) unheld(spec *Spec, t *Date, verdict, why string) *Result {
@@ -41,7 +41,7 @@ func (tx Tx) record(r *Result) {
 		}
 	}
 	if d.results = d.results.Set(r.ID, r); d.results.Len() > keepResults {
-		most := words.Crowding(d.Results(""), func(r *Result) string { return r.Drill })
+		most := textutil.Crowding(d.Results(""), func(r *Result) string { return r.Drill })
 		d.results = d.results.Delete(d.Results(most)[0].ID)
 	}
 	tx.forgetNotes()
@@ -53,7 +53,7 @@ func (tx Tx) record(r *Result) {
 func (r *Result) Sentence() string {
 	switch r.Verdict {
 	case Passed:
-		return fmt.Sprintf("has passed after %s, as execution %d", words.Span(r.Machine+r.People), r.ID)
+		return fmt.Sprintf("has passed after %s, as execution %d", textutil.Span(r.Machine+r.People), r.ID)
 	case NotMeasured:
 		return fmt.Sprintf("was completed as execution %d, but %s", r.ID, r.Why)
 	case Failed:
@@ -95,7 +95,7 @@ func (tx Tx) note(c AddNote) {
 	kinds := []string{NoteScenario, NoteAssumption, NoteThirdParty, NoteObservation, NoteAction, NoteDone, NoteAccepted}
 	fault(!slices.Contains(kinds, n.Kind), "a note is one of "+strings.Join(kinds, ", ")+"; aims are declared before the start")
 	fault(strings.TrimSpace(n.Who.By) == "", "say who writes it (--by)")
-	fault(strings.TrimSpace(n.Text) == "" || len(n.Text) > words.MaxNote || len(n.Owner) > words.MaxNamed, fmt.Sprintf("its text has 1 to %d characters, an owner at most %d", words.MaxNote, words.MaxNamed))
+	fault(strings.TrimSpace(n.Text) == "" || len(n.Text) > textutil.MaxNote || len(n.Owner) > textutil.MaxNamed, fmt.Sprintf("its text has 1 to %d characters, an owner at most %d", textutil.MaxNote, textutil.MaxNamed))
 	fault(n.Kind == NoteAction && (strings.TrimSpace(n.Owner) == "" || err != nil), "an action has an owner (--owner) and a date (--due 2027-03-31)")
 	fault(n.Kind != NoteAction && n.Owner+n.Due != "", "only an action has an owner and a date")
 	switch e, gone := d.book.Execution(n.Of), d.clusters.People.StillThere(n.Who.Principal); {
@@ -122,5 +122,5 @@ func (tx Tx) note(c AddNote) {
 	n.Who, n.Wall, n.Fixed = n.Who.Clipped(), d.clusters.Wall, false
 	tx.forgetNotes()
 	d.notes, tx.ID = append(d.notes, n), tx.Entry.Index
-	tx.Event(entry.Event{Kind: "report-note", Text: fmt.Sprintf("%s adds to report %d, %s: %s%s", n.Who, n.Of, n.Kind, n.Text, words.Either(n.Owner == "", "", " ("+n.Owner+", until "+n.Due+")"))})
+	tx.Event(entry.Event{Kind: "report-note", Text: fmt.Sprintf("%s adds to report %d, %s: %s%s", n.Who, n.Of, n.Kind, n.Text, textutil.Either(n.Owner == "", "", " ("+n.Owner+", until "+n.Due+")"))})
 }

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/calendar"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
 // View is what the leader decides from.

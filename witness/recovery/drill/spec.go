@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Spec declares a drill. Each kind refuses the settings of the others.

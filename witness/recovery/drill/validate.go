@@ -5,10 +5,10 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/host"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/calendar"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
 // Limits, which bound the state and the leader's look.
@@ -39,8 +39,8 @@ func Validate(v *host.Validator, cfg Config, all []Spec, leased func(cluster str
 			v.Add(at+".cluster", "the witnesses do not know which node of %q runs its resources, so none is surely a spare", s.Cluster)
 		}
 		texts := slices.Concat([]string{s.Scenario}, s.Aims, s.Assumptions, s.ThirdParties)
-		if max(len(s.Aims), len(s.Assumptions), len(s.ThirdParties)) > maxTexts || slices.ContainsFunc(texts, func(t string) bool { return len(t) > words.MaxNote }) {
-			v.Add(at, "drill %q has a list of more than %d texts, or a text of more than %d characters", s.Name, maxTexts, words.MaxNote)
+		if max(len(s.Aims), len(s.Assumptions), len(s.ThirdParties)) > maxTexts || slices.ContainsFunc(texts, func(t string) bool { return len(t) > textutil.MaxNote }) {
+			v.Add(at, "drill %q has a list of more than %d texts, or a text of more than %d characters", s.Name, maxTexts, textutil.MaxNote)
 		}
 	}
 }
@@ -80,7 +80,7 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 	set := map[string]bool{
 		"cluster": s.Cluster != "", "plan": s.Plan != "", "to": s.To != "", "host": s.Host != "", "witness": s.Witness != "", "for": s.For != 0,
 	}
-	for _, key := range words.SortedKeys(set) {
+	for _, key := range textutil.SortedKeys(set) {
 		if set[key] && !slices.Contains(k.settings, key) {
 			v.Add(at+"."+key, "%s means nothing for a drill of kind %s", key, s.Kind)
 		}
@@ -99,7 +99,7 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 	declared("cluster", s.Cluster, spec != nil)
 	declared("plan", s.Plan, d.Plan(s.Plan) != nil)
 	declared("host", s.Host, cfg.Host(s.Host) != nil)
-	lacks(s.Kind != WitnessLoss && s.Kind != Alert && set["cluster"] == set["plan"], words.Either(slices.Contains(k.settings, "plan"), "either a cluster or a plan", "a cluster"))
+	lacks(s.Kind != WitnessLoss && s.Kind != Alert && set["cluster"] == set["plan"], textutil.Either(slices.Contains(k.settings, "plan"), "either a cluster or a plan", "a cluster"))
 	for _, name := range s.Clusters(d) {
 		if c := cfg.Cluster(name); c != nil && s.To != "" && len(recovery.MembersAt(cfg, c, s.To)) == 0 {
 			v.Add(at+".to", "%q is neither a member of cluster %q, nor the site of one", s.To, name)
@@ -116,7 +116,7 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 		lacks(spec != nil && (len(spec.Members) < 2 || s.Host != "" && spec.MemberOn(s.Host) == nil), "a cluster of two members or more, and as its host that of one of them")
 	case WitnessLoss:
 		lacks(s.lasts() < minAway || s.lasts() > time.Hour, fmt.Sprintf("a `for` of %s to 1h", minAway))
-		lacks(s.Witness != "" && !words.GoodName(s.Witness), "the name of a witness")
+		lacks(s.Witness != "" && !textutil.GoodName(s.Witness), "the name of a witness")
 	case Restore:
 		lacks(s.Host == "", "a host whose agent restores the backup in its scratch place")
 	case Alert:

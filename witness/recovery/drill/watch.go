@@ -5,11 +5,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // watch returns what the drill that runs needs beside the engine: its result, its abort for a real failure, the end of its own steps.
@@ -90,7 +90,7 @@ func (v View) served(e *recovery.Execution, s *recovery.Step, end func(*recovery
 	for range v.Diary.clusters.Clusters() {
 		count++
 	}
-	return end(s, true, "for %s the others have decided (entries %d to %d), and no holder of %s has changed", v.Diary.Running.For, e.ID, v.Diary.clusters.Index, words.Count(count, "cluster"))
+	return end(s, true, "for %s the others have decided (entries %d to %d), and no holder of %s has changed", v.Diary.Running.For, e.ID, v.Diary.clusters.Index, textutil.Count(count, "cluster"))
 }
 
 // failure says which cluster has got into trouble that is not of the drill's making, or "".

@@ -8,13 +8,13 @@ import (
 	"time"
 	_ "time/tzdata" // the oracle does not share package calendar's zones
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 var years, seed = flag.Uint64("years", 1, "how many to play"), flag.Uint64("seed", 0, "play only this one")

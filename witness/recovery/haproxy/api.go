@@ -10,7 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/recovery/drain"
+	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
 // api is the runtime API of one HAProxy process. See management.txt, sections 9.3 and 9.4.

@@ -13,11 +13,11 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
-	"quorate/witness/agenda"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drain"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
 // Driver runs the steps check and drain on one or more HAProxies that have the same backends.
@@ -251,9 +251,9 @@ func (j *job) waitForSessions(ctx context.Context, servers []server) (string, er
 			changed = time.Now()
 		}
 		isOver := open == 0 || time.Since(changed) > idle || time.Now().After(deadline)
-		if isOver || !agenda.Sleep(ctx, drain.PollInterval) {
+		if isOver || !timerqueue.Sleep(ctx, drain.PollInterval) {
 			return fmt.Sprintf("gives %s no new sessions, and has %s to it",
-				j.step.Holder.Member, words.Count(open, "open session")), nil
+				j.step.Holder.Member, textutil.Count(open, "open session")), nil
 		}
 	}
 }
@@ -342,7 +342,7 @@ func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
 		open += n
 	}
 	if open > 0 {
-		return fmt.Errorf("it still has %s on another member than the primary. Check `show sess`", words.Count(open, "session"))
+		return fmt.Errorf("it still has %s on another member than the primary. Check `show sess`", textutil.Count(open, "session"))
 	}
 	return nil
 }

@@ -13,9 +13,9 @@ import (
 
 	"github.com/go-sql-driver/mysql"
 
-	"quorate/internal/clienttls"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/internal/clienttls"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // Open returns all errors in the settings at once, and connects to nothing.

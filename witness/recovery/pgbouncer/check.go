@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/recovery/drain"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
 // check refuses a layout in which a switchover would leave clients on the former primary. It also
@@ -51,10 +51,10 @@ func (j *job) check(ctx context.Context) (string, error) {
 		text += fmt.Sprintf(" (%d processes)", n)
 	}
 	if localClients > 0 {
-		text += fmt.Sprintf(", and %s will have to reconnect to the new primary's pooler", words.Count(localClients, "client"))
+		text += fmt.Sprintf(", and %s will have to reconnect to the new primary's pooler", textutil.Count(localClients, "client"))
 	}
 	if sessionClients > 0 {
-		text += fmt.Sprintf(", but %s in session pooling mode will have to reconnect", words.Count(sessionClients, "client"))
+		text += fmt.Sprintf(", but %s in session pooling mode will have to reconnect", textutil.Count(sessionClients, "client"))
 	}
 	return text, nil
 }

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/recovery/drain"
-	"quorate/witness/recovery/pgclient"
+	"github.com/quorate/quorate/witness/recovery/drain"
+	"github.com/quorate/quorate/witness/recovery/pgclient"
 )
 
 // responseTimeout limits the wait for a response that PgBouncer sends at once.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/recovery/drain"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
 const (

@@ -8,10 +8,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/agenda"
-	"quorate/witness/recovery/drain"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
 // begin pauses the databases in all processes. If that fails, it resumes them, because no switchover
@@ -52,7 +52,7 @@ func (j *job) begin(ctx context.Context) (string, error) {
 		return "", errors.Join(err, j.resumeAll(ctx))
 	}
 	if n := int(busy.Load()); n > 0 {
-		return fmt.Sprintf("holds clients back, but the switchover will end %s", words.Count(n, "busy connection")), nil
+		return fmt.Sprintf("holds clients back, but the switchover will end %s", textutil.Count(n, "busy connection")), nil
 	}
 	return "holds clients back", nil
 }
@@ -89,7 +89,7 @@ func (j *job) pause(ctx context.Context, p *process) (busy int, err error) {
 		j.step.RecordEffect()
 	}
 	patience := j.step.Patience(j.wait)
-	for deadline := time.Now().Add(patience); agenda.Sleep(ctx, drain.PollInterval/5); {
+	for deadline := time.Now().Add(patience); timerqueue.Sleep(ctx, drain.PollInterval/5); {
 		allPaused, transactions, sessions, err := j.pauseProgress(ctx, p)
 		isLate := time.Now().After(deadline)
 		switch {
@@ -103,7 +103,7 @@ func (j *job) pause(ctx context.Context, p *process) (busy int, err error) {
 		default:
 			return 0, drain.Refusal(fmt.Sprintf("the pause was cancelled, because %s did not end within %s. "+
 				"Check SHOW SERVERS and try again, raise wait, or set busy to cut",
-				words.Count(transactions, "transaction"), patience))
+				textutil.Count(transactions, "transaction"), patience))
 		}
 	}
 	return 0, context.Cause(ctx)

@@ -12,13 +12,13 @@ import (
 	"strings"
 	"time"
 
-	"quorate/fencing"
-	"quorate/internal/clienttls"
-	"quorate/internal/panics"
-	"quorate/witness/agenda"
-	"quorate/witness/host"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drain"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/clienttls"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
 // Driver runs the steps check and drain on one or more PgBouncers that have the same databases.
@@ -71,7 +71,7 @@ func (d *Driver) Run(ctx context.Context) {
 	for _, in := range d.instances {
 		group.Loop(ctx, func() {
 			defer in.close()
-			for interval := time.Duration(0); agenda.Sleep(ctx, interval); {
+			for interval := time.Duration(0); timerqueue.Sleep(ctx, interval); {
 				interval = keepalive
 				// The next check reports any error.
 				if in.with(ctx, func() error { return in.search(ctx, math.MaxInt64, 0) }) != nil {

@@ -10,10 +10,10 @@ import (
 	"strconv"
 	"time"
 
-	"quorate/fencing"
-	"quorate/witness/agenda"
-	"quorate/witness/recovery/drain"
-	"quorate/witness/recovery/pgclient"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/recovery/drain"
+	"github.com/quorate/quorate/witness/recovery/pgclient"
 )
 
 // end lets clients through, whatever else fails, and then confirms that they reach the primary.
@@ -145,7 +145,7 @@ func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
 			}
 		}
 	}
-	agenda.Sleep(ctx, min(wait, j.step.Left*3/4))
+	timerqueue.Sleep(ctx, min(wait, j.step.Left*3/4))
 	return nil
 }
 
@@ -295,7 +295,7 @@ func (j *job) waitForPrimary(ctx context.Context, name string) error {
 			_ = j.reconnect(ctx, name) // A failure closes the session, which ends the loop below.
 		}
 		isIntact := !slices.ContainsFunc(j.processes, (*process).IsClosed)
-		if !isIntact || !agenda.Sleep(ctx, drain.PollInterval) {
+		if !isIntact || !timerqueue.Sleep(ctx, drain.PollInterval) {
 			return problem
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"quorate/internal/clienttls"
+	"github.com/quorate/quorate/internal/clienttls"
 )
 
 // Config describes a login.

@@ -9,7 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // The tests with real servers are in test/recovery/traps. These servers do not know the password.

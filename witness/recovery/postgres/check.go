@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/synthetic"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // The rules of a check; docs/measuring.md has a row for each.
@@ -33,7 +33,7 @@ const (
 // check says what a move to the target would lose, and what would make it slow.
 func (j *job) check(ctx context.Context) {
 	planned := j.Mode != recovery.ModeFailover
-	no := words.Either(planned, health.No, health.Wait) // of what only costs time: with a primary that is lost, waiting costs more
+	no := textutil.Either(planned, health.No, health.Wait) // of what only costs time: with a primary that is lost, waiting costs more
 	if planned {
 		j.findings = append(j.findings, j.client.Ready(ctx, j.Work))
 	}
@@ -43,7 +43,7 @@ func (j *job) check(ctx context.Context) {
 	})
 	switch {
 	case v.primary == nil:
-		j.say(rulePrimary, words.Either(planned || j.move.Aim.RPO != nil, health.No, health.Wait), "the loss cannot be foreseen: %s has not seen the primary of this epoch (%v); `witnessctl cluster show %s` has the positions that the members reported",
+		j.say(rulePrimary, textutil.Either(planned || j.move.Aim.RPO != nil, health.No, health.Wait), "the loss cannot be foreseen: %s has not seen the primary of this epoch (%v); `witnessctl cluster show %s` has the positions that the members reported",
 			j.client.Node.Name(), cmp.Or(v.trouble, errNoPrimary), j.client.Cluster)
 		return
 	case !v.alive:
@@ -56,7 +56,7 @@ func (j *job) check(ctx context.Context) {
 	}
 	b := v.standby(s)
 	if b.Unfit == "" && s.Err != nil {
-		b.Unfit = words.Clip("its PostgreSQL does not answer: " + s.Err.Error())
+		b.Unfit = textutil.Clip("its PostgreSQL does not answer: " + s.Err.Error())
 	}
 	if j.expected = &b; b.Unfit != "" {
 		j.say(ruleFit, health.No, "%s must not take over: %s; choose another member, or mend this one", s.Member, b.Unfit)
@@ -72,14 +72,14 @@ func (j *job) check(ctx context.Context) {
 	j.expect(b, planned)
 	if s.Paused || s.Delay > 0 {
 		j.find(ruleDelayed, no, "%s %s: its promotion first replays %d bytes, mistakes too; to stop before one, start it with recovery_target_time and recovery_target_action = promote", s.Member,
-			words.Either(s.Paused, "has paused its replay", "replays "+words.Span(time.Duration(s.Delay)*time.Millisecond)+" late on purpose"), s.Position-min(s.Replayed, s.Position))
+			textutil.Either(s.Paused, "has paused its replay", "replays "+textutil.Span(time.Duration(s.Delay)*time.Millisecond)+" late on purpose"), s.Position-min(s.Replayed, s.Position))
 	}
 	if s.ReadOnly {
 		j.find(ruleReadOnly, no, "%s would reject writes after its promotion, because default_transaction_read_only "+
 			"is on. Turn it off on that member", s.Member)
 	}
 	if risks := slotsAtRisk(v.primary, s); len(risks) > 0 {
-		j.find(ruleSlots, no, "failover slots are not ready on %s: %s", s.Member, words.Some(risks, 5))
+		j.find(ruleSlots, no, "failover slots are not ready on %s: %s", s.Member, textutil.Some(risks, 5))
 	}
 	if s.Restores {
 		j.archive(ctx, s.Member, no)
@@ -109,7 +109,7 @@ func (j *job) receiving(ctx context.Context, v *survey, s *server, no string) *s
 		now := v.member(s.Member)
 		return now != nil && now.Err == nil && now.Position > s.Position
 	}
-	within := words.Either(no == health.No, 3*j.client.Timeout, j.client.Timeout/2) // a warning is not worth much of an outage
+	within := textutil.Either(no == health.No, 3*j.client.Timeout, j.client.Timeout/2) // a warning is not worth much of an outage
 	later := j.await(ctx, within, moved)
 	switch {
 	case moved(later), s.Position >= want && v.primary.sender(s.Member) != nil && !j.writes():
@@ -117,7 +117,7 @@ func (j *job) receiving(ctx context.Context, v *survey, s *server, no string) *s
 	case v.primary.sender(s.Member) == nil:
 		j.find(ruleReceiving, no, "%s has no connection to %s, and stands still at %s: see its log, and the network between them", s.Member, v.primary.Member, lsn(s.Position))
 	default:
-		j.find(ruleReceiving, no, "%s has stood still at %s for %s, though %s calls it %s: it is frozen or cut off", s.Member, lsn(s.Position), words.Span(within), v.primary.Member, v.primary.sender(s.Member).State)
+		j.find(ruleReceiving, no, "%s has stood still at %s for %s, though %s calls it %s: it is frozen or cut off", s.Member, lsn(s.Position), textutil.Span(within), v.primary.Member, v.primary.sender(s.Member).State)
 	}
 	return later
 }
@@ -130,12 +130,12 @@ func (j *job) writes() bool {
 
 // expect holds the loss that a promotion would bring now against the objective.
 func (j *job) expect(b recovery.Standby, planned bool) {
-	text, rpo := []string{b.Member + " is " + words.Count(b.LagBytes, "byte") + " behind"}, j.move.Aim.RPO
+	text, rpo := []string{b.Member + " is " + textutil.Count(b.LagBytes, "byte") + " behind"}, j.move.Aim.RPO
 	if b.Timed {
 		text = append(text, "at most "+synthetic.Seconds(b.Lag)+" of writes")
 	}
-	text = append(text, words.Either(b.Sync, "synchronous: nothing confirmed would be lost",
-		words.Either(planned, "asynchronous: lost only if the primary dies in the middle", "not known to be synchronous: that would be lost")))
+	text = append(text, textutil.Either(b.Sync, "synchronous: nothing confirmed would be lost",
+		textutil.Either(planned, "asynchronous: lost only if the primary dies in the middle", "not known to be synchronous: that would be lost")))
 	summary := strings.Join(text, ", ")
 	switch {
 	case rpo == nil || b.Sync:
@@ -168,5 +168,5 @@ func (j *job) archive(ctx context.Context, member, no string) {
 		return
 	}
 	j.find(ruleArchive, no, "the restore_command of %s takes %s%s, so its promotion would wait about %s: the archive is out of reach; mend that, or take the command out",
-		member, words.Either(err != nil, "over ", ""), synthetic.Seconds(took), words.Span(archiveAsks*took))
+		member, textutil.Either(err != nil, "over ", ""), synthetic.Seconds(took), textutil.Span(archiveAsks*took))
 }

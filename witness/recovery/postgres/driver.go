@@ -9,12 +9,12 @@ import (
 	"strings"
 	"sync"
 
-	"quorate/internal/clienttls"
-	"quorate/internal/panics"
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/pgclient"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/internal/clienttls"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/pgclient"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // Driver is one witness's end of an endpoint.

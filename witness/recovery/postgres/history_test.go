@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 const (

@@ -4,8 +4,8 @@ import (
 	"context"
 	"net"
 
-	"quorate/witness/recovery/pgclient"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/witness/recovery/pgclient"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // login connects and logs in. See [synthetic.Login] for proxied.

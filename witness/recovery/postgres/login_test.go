@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/witness/recovery/pgclient"
+	"github.com/quorate/quorate/witness/recovery/pgclient"
 )
 
 // A proxy keeps silent on the connections that it took in the first 600 ms.

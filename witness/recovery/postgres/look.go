@@ -10,10 +10,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/pgclient"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/pgclient"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // server is what one member said of itself. Positions are bytes of WAL.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"strconv"
 
-	"quorate/witness/recovery/pgclient"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/witness/recovery/pgclient"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // marker writes the row of this witness.

@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strconv"
 
-	"quorate/witness/recovery/pgclient"
+	"github.com/quorate/quorate/witness/recovery/pgclient"
 )
 
 // probeSQL has lock_timeout for the reason that markSQL has it. Its timeline is 0, which no standby is judged by.

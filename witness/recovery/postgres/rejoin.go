@@ -4,9 +4,9 @@ import (
 	"context"
 	"fmt"
 
-	"quorate/witness/health"
-	"quorate/witness/recovery/synthetic"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // rejoin waits until each other member has the primary's history, and was seen to replay what the primary wrote after this step
@@ -39,13 +39,13 @@ func (j *job) rejoin(ctx context.Context, v *survey) {
 			synthetic.Pause(ctx)
 		}
 	}
-	for _, name := range words.SortedKeys(forks) {
+	for _, name := range textutil.SortedKeys(forks) {
 		if open[name] == "" {
 			j.say(ruleDiverged, health.Wait, "%s was %s; that is thrown away", name, forks[name])
 		}
 	}
-	for _, name := range words.SortedKeys(open) {
-		j.say(ruleRejoin, health.No, "%s has not rejoined: it %s; %s", name, open[name], words.Either(forks[name] != "",
+	for _, name := range textutil.SortedKeys(open) {
+		j.say(ruleRejoin, health.No, "%s has not rejoined: it %s; %s", name, open[name], textutil.Either(forks[name] != "",
 			fmt.Sprintf("save what only it has, then `patronictl reinit %s %s`", j.client.Cluster, name), "start it, or see the log of its Patroni"))
 	}
 	if len(open) == 0 {

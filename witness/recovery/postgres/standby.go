@@ -6,9 +6,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/synthetic"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // syncAge is for how long after the last sight of a primary its word counts that a standby is synchronous.
@@ -54,7 +54,7 @@ func (v *survey) standby(s *server) recovery.Standby {
 	default:
 		out.Unfit = fork(s, v.primary)
 	}
-	if out.Unfit = words.Clip(out.Unfit); out.Unfit != "" { // it has words of the server
+	if out.Unfit = textutil.Clip(out.Unfit); out.Unfit != "" { // it has words of the server
 		return out
 	}
 	want, seen := v.primary.Position, v.primary.At

@@ -6,10 +6,10 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/pgclient"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/pgclient"
 )
 
 const (
@@ -21,7 +21,7 @@ func (j *job) digest(ctx context.Context, member, table string) (recovery.Table,
 	// The server must not read on for a step that is over.
 	text, err := j.sessions.ask(ctx, member, fmt.Sprintf("SET LOCAL statement_timeout = %d; SELECT quorate.digest(%s)", j.Left.Milliseconds(), pgclient.Quote(table)))
 	rows, sum, _ := strings.Cut(text, " ")
-	return recovery.Table{Name: table, Rows: int64(number(rows)), Checksum: words.Clip(sum)}, err
+	return recovery.Table{Name: table, Rows: int64(number(rows)), Checksum: textutil.Clip(sum)}, err
 }
 
 // digestAll reads the named tables on the primary.
@@ -81,7 +81,7 @@ func (j *job) compare(ctx context.Context, v *survey, checksums bool) {
 		}
 	}
 	if len(j.tables) > 0 {
-		j.said = append(j.said, fmt.Sprintf("%d of %s as before the move", proven, words.Count(len(j.tables), "table")))
+		j.said = append(j.said, fmt.Sprintf("%d of %s as before the move", proven, textutil.Count(len(j.tables), "table")))
 	}
 }
 
@@ -116,5 +116,5 @@ func (j *job) againstStandby(ctx context.Context, first recovery.Table, same fun
 }
 
 func show(t recovery.Table) string {
-	return fmt.Sprintf("%s (checksum %s)", words.Count(int(t.Rows), "row"), t.Checksum)
+	return fmt.Sprintf("%s (checksum %s)", textutil.Count(int(t.Rows), "row"), t.Checksum)
 }

@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/synthetic"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 // The rules of a verify.
@@ -72,7 +72,7 @@ func (j *job) timeline(v *survey, last synthetic.Attempt) {
 		return
 	}
 	j.say(ruleTimeline, health.Yes, "timeline %d goes on from %d at %s", now.Timeline, old.Timeline, lsn(at))
-	had := max(old.Position, words.Either(last.Timeline == old.Timeline, last.Position, 0))
+	had := max(old.Position, textutil.Either(last.Timeline == old.Timeline, last.Position, 0))
 	list := fmt.Sprintf("before its Patroni starts and rewinds it, copy its data, or list that with `pg_waldump --path DATA/pg_wal --timeline %d --start %s`", old.Timeline, lsn(at))
 	switch {
 	case had > at:

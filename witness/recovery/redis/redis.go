@@ -15,9 +15,9 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"quorate/internal/clienttls"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/internal/clienttls"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 const (

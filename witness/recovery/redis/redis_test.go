@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
 func TestSettings(t *testing.T) {

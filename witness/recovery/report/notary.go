@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Method is the call by which one witness asks another for its signature.

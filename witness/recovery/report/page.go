@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/escape"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/topology"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/topology"
 )
 
 const style = `@page{size:A4;margin:18mm}
@@ -68,7 +68,7 @@ func (p *page) table(head string, rows [][]string, none string) {
 	for _, row := range rows {
 		p.raw("<tr>")
 		for _, cell := range row {
-			p.raw(words.Either(len(cell) <= 20, `<td class="s">%s</td>`, "<td>%s</td>"), cell)
+			p.raw(textutil.Either(len(cell) <= 20, `<td class="s">%s</td>`, "<td>%s</td>"), cell)
 		}
 		p.raw("</tr>\n")
 	}
@@ -106,7 +106,7 @@ func (s *Signed) HTML() ([]byte, error) {
 	p := new(page)
 	p.raw(htmlBegin+`<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">`+"\n"+
 		`<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">`+"\n<title>%s</title>\n", r.Title())
-	p.WriteString("<style>\n" + style + words.Either(r.Format >= 2, mapStyle, "") + "\n</style></head><body>\n")
+	p.WriteString("<style>\n" + style + textutil.Either(r.Format >= 2, mapStyle, "") + "\n</style></head><body>\n")
 	p.raw("<h1>%s</h1>\n<small>Quorate, witness cluster %s, as of %s. All times are UTC.</small>\n", r.Title(), r.Witnesses, when(r.Head.Wall))
 	if r.Execution != nil {
 		p.execution(&r)
@@ -124,7 +124,7 @@ func (s *Signed) HTML() ([]byte, error) {
 func (p *page) year(r *Report) {
 	verdicts := drill.TrendOf(r.Results).Verdicts
 	good := len(r.NotTested) == 0 && verdicts[drill.NotMeasured]+verdicts[drill.Failed]+verdicts[drill.Missed]+verdicts[drill.Refused] == 0
-	p.raw("<p class=\"verdict %s\"><b>%s.</b> Not tested this year: %s.</p>\n", words.Either(good, "passed", ""), Counts(verdicts), words.Count(len(r.NotTested), "subject"))
+	p.raw("<p class=\"verdict %s\"><b>%s.</b> Not tested this year: %s.</p>\n", textutil.Either(good, "passed", ""), Counts(verdicts), textutil.Count(len(r.NotTested), "subject"))
 	p.heading("Not tested this year")
 	var rows [][]string
 	for _, text := range r.NotTested {
@@ -137,7 +137,7 @@ func (p *page) year(r *Report) {
 	rows = nil
 	for _, d := range r.Drills {
 		t := d.Trend
-		rows = append(rows, []string{d.Drill, d.Kind, Counts(t.Verdicts), t.Line, words.Either(t.Count == 0, "", figure(&t))})
+		rows = append(rows, []string{d.Drill, d.Kind, Counts(t.Verdicts), t.Line, textutil.Either(t.Count == 0, "", figure(&t))})
 	}
 	p.table("Drill|Kind|Results|The last 24|Figure", rows, "No drill is declared.")
 	p.raw("<small>A bar is a drill that passed, from 0 to the worst; x was held and did not pass, . was not held. An aborted drill counts as held, not as passed.</small>\n")
@@ -154,7 +154,7 @@ func Counts(verdicts map[string]int) string {
 			out = append(out, fmt.Sprint(verdicts[v], " ", v))
 		}
 	}
-	return words.OrName(strings.Join(out, ", "), "No results")
+	return textutil.OrName(strings.Join(out, ", "), "No results")
 }
 
 func figure(t *drill.Trend) string {
@@ -162,7 +162,7 @@ func figure(t *drill.Trend) string {
 }
 
 func lost(r *drill.Result) string {
-	return words.Either(r.Counted, words.Count(int(r.Lost), "transaction")+" lost", "loss not measured")
+	return textutil.Either(r.Counted, textutil.Count(int(r.Lost), "transaction")+" lost", "loss not measured")
 }
 
 func (p *page) results(all []*drill.Result, none string) {
@@ -170,15 +170,15 @@ func (p *page) results(all []*drill.Result, none string) {
 	for _, r := range all {
 		var said []string
 		for _, text := range []string{
-			words.Either(r.Measured, "recovery time "+took(r.RecoveryTime)+", "+lost(r), ""),
-			words.Either(r.Held() && r.Machine > 0, "machine "+took(r.Machine), ""), words.Either(r.People > 0, "people "+took(r.People), ""),
-			r.Subject, words.Either(r.Again > 0, fmt.Sprintf("and %d before it in that month", r.Again), ""), r.Why,
+			textutil.Either(r.Measured, "recovery time "+took(r.RecoveryTime)+", "+lost(r), ""),
+			textutil.Either(r.Held() && r.Machine > 0, "machine "+took(r.Machine), ""), textutil.Either(r.People > 0, "people "+took(r.People), ""),
+			r.Subject, textutil.Either(r.Again > 0, fmt.Sprintf("and %d before it in that month", r.Again), ""), r.Why,
 		} {
 			if text != "" {
 				said = append(said, text)
 			}
 		}
-		rows = append(rows, []string{fmt.Sprint(r.ID), when(r.Wall)[:16], words.OrName(r.Drill, r.Kind), r.Verdict, strings.Join(said, "; ")})
+		rows = append(rows, []string{fmt.Sprint(r.ID), when(r.Wall)[:16], textutil.OrName(r.Drill, r.Kind), r.Verdict, strings.Join(said, "; ")})
 	}
 	p.table("No.|When|What|Result|Figures", rows, none)
 }
@@ -203,7 +203,7 @@ func (p *page) followUp(r *Report) {
 	var rows [][]string
 	for _, n := range r.Notes {
 		if slices.Contains([]string{drill.NoteObservation, drill.NoteAction, drill.NoteDone, drill.NoteAccepted}, n.Kind) {
-			rows = append(rows, []string{n.Kind + words.Either(r.Year == 0, "", fmt.Sprint(" of ", n.Of)), n.Text, n.Owner, n.Due, n.Who.String() + ", " + when(n.Wall)[:16]})
+			rows = append(rows, []string{n.Kind + textutil.Either(r.Year == 0, "", fmt.Sprint(" of ", n.Of)), n.Text, n.Owner, n.Due, n.Who.String() + ", " + when(n.Wall)[:16]})
 		}
 	}
 	p.table("Kind|Text|Owner|Due|Written by", rows, "No action is recorded.")

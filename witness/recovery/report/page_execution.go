@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 // execution has the fields that DORA, ISO 22301 and SOC 2 ask for; docs/reports.md says which is whose.
@@ -20,7 +20,7 @@ func (p *page) execution(r *Report) {
 	if res.Measured {
 		summary = fmt.Sprintf("Recovery time %s; %s. %s", took(res.RecoveryTime), lost(res), summary)
 	}
-	p.raw("<p class=\"verdict %s\"><b>%s.</b> %s%s</p>\n", words.Either(res.Verdict == drill.Passed, "passed", ""), strings.ToUpper(strings.ReplaceAll(res.Verdict, "-", " ")), words.Either(res.Why == "", "", res.Why+". "), summary)
+	p.raw("<p class=\"verdict %s\"><b>%s.</b> %s%s</p>\n", textutil.Either(res.Verdict == drill.Passed, "passed", ""), strings.ToUpper(strings.ReplaceAll(res.Verdict, "-", " ")), textutil.Either(res.Why == "", "", res.Why+". "), summary)
 	nature := map[string]string{recovery.ModeDrill: "a drill on the real systems", recovery.ModePlanned: "real, and planned", recovery.ModeFailover: "real: a failover that a person ordered"}[e.Mode]
 	gap := "no"
 	judged := slices.DeleteFunc(slices.Clone(r.Earlier), func(o *drill.Result) bool { return o.Verdict != drill.Passed && o.Verdict != drill.Failed })
@@ -28,11 +28,11 @@ func (p *page) execution(r *Report) {
 		gap = fmt.Sprintf("number %d has failed too: %s", judged[n-1].ID, judged[n-1].Why)
 	}
 	p.facts(
-		"Kind", strings.TrimSpace(res.Kind+words.Either(res.Subject == "", "", " ("+res.Subject+")")),
-		"Real or simulated", words.Either(res.Kind == drill.DryRun, "simulated: nothing was changed", cmp.Or(nature, "real: it follows a move that no plan has made")),
-		"Planned", words.Either(res.Planned == 0, "not on the calendar", when(res.Planned))+words.Either(e.Deadline == 0, "", ", to end within "+took(e.Deadline-e.Began)),
+		"Kind", strings.TrimSpace(res.Kind+textutil.Either(res.Subject == "", "", " ("+res.Subject+")")),
+		"Real or simulated", textutil.Either(res.Kind == drill.DryRun, "simulated: nothing was changed", cmp.Or(nature, "real: it follows a move that no plan has made")),
+		"Planned", textutil.Either(res.Planned == 0, "not on the calendar", when(res.Planned))+textutil.Either(e.Deadline == 0, "", ", to end within "+took(e.Deadline-e.Began)),
 		"Held", when(e.Wall)+" to "+when(e.Wall+(e.Ended-e.Began).Milliseconds()),
-		"Reason", e.Who.Reason+words.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"),
+		"Reason", e.Who.Reason+textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"),
 		"Scenario", notes(r, drill.NoteScenario), "Assumptions", notes(r, drill.NoteAssumption), "Third parties", notes(r, drill.NoteThirdParty),
 		"Repeats an earlier gap", gap,
 	)
@@ -55,10 +55,10 @@ func notes(r *Report, kind string) string {
 	var out []string
 	for _, n := range r.Notes {
 		if n.Kind == kind {
-			out = append(out, n.Text+words.Either(n.Fixed, "", fmt.Sprintf(" (added by %s, %s)", n.Who, when(n.Wall))))
+			out = append(out, n.Text+textutil.Either(n.Fixed, "", fmt.Sprintf(" (added by %s, %s)", n.Who, when(n.Wall))))
 		}
 	}
-	return words.OrName(strings.Join(out, "; "), "none recorded")
+	return textutil.OrName(strings.Join(out, "; "), "none recorded")
 }
 
 func objective(d *time.Duration) string {
@@ -80,7 +80,7 @@ func (p *page) aims(r *Report) {
 	p.facts("It passes if", r.Aim, "Further aims, for people to judge", notes(r, drill.NoteAim), "Policy", fmt.Sprint("configuration version ", r.Execution.Config))
 	var rows [][]string
 	for _, a := range r.Execution.Aims {
-		rows = append(rows, []string{a.Cluster, a.Tier, objective(rtoOf(&a)), objective(a.RPO), a.From + words.Either(a.To == "", "", " to "+a.To), strings.Join(r.Sites[a.Cluster], ", ")})
+		rows = append(rows, []string{a.Cluster, a.Tier, objective(rtoOf(&a)), objective(a.RPO), a.From + textutil.Either(a.To == "", "", " to "+a.To), strings.Join(r.Sites[a.Cluster], ", ")})
 	}
 	p.table("Cluster|Tier|RTO|RPO|Holder|Sites", rows, "")
 }
@@ -122,9 +122,9 @@ func (p *page) measured(e *recovery.Execution) {
 				loss = against(l.Time, *aim.RPO, l.Exceeds(*aim.RPO), l.Within(*aim.RPO))
 			}
 			if l.AtLeast {
-				loss = "at least " + loss + words.Either(l.AtMost > 0, ", at most "+took(l.AtMost), "")
+				loss = "at least " + loss + textutil.Either(l.AtMost > 0, ", at most "+took(l.AtMost), "")
 			}
-			loss = fmt.Sprintf("%s; %s lost, %d in doubt", loss, words.Count(int(l.Transactions), "transaction"), l.InDoubt)
+			loss = fmt.Sprintf("%s; %s lost, %d in doubt", loss, textutil.Count(int(l.Transactions), "transaction"), l.InDoubt)
 		}
 		for _, phase := range m.Phases {
 			phases = append(phases, phase.Name+" "+took(phase.At))
@@ -150,10 +150,10 @@ func (p *page) timeline(e *recovery.Execution) {
 			p.raw(`<path d="M%.1f 14v%d" stroke="#d0d7de"/><text x="%.1f" y="10" text-anchor="middle" fill="#57606a">%s</text>`+"\n", x(e.Began+at), row*len(part)+4, x(e.Began+at), took(at))
 		}
 		for i, s := range part {
-			colour := words.Either(s.State == recovery.Failed, "#b42318", words.Either(s.Kind == recovery.StepApprove, "#d4a017", "#2f6db5"))
+			colour := textutil.Either(s.State == recovery.Failed, "#b42318", textutil.Either(s.Kind == recovery.StepApprove, "#d4a017", "#2f6db5"))
 			y, long := 18+row*i, max(x(s.Ended)-x(s.Began), 1.5)
 			p.raw(`<text y="%d">%s</text><rect x="%.1f" y="%d" width="%.1f" height="10" fill="%s"/><text x="%.1f" y="%d">%s</text>`+"\n",
-				y+9, fmt.Sprintf("%.28s", s.ID), x(s.Began), y, long, colour, x(s.Began)+long+4, y+9, took(s.Ended-s.Began)+words.Either(s.State == recovery.Failed, " failed", ""))
+				y+9, fmt.Sprintf("%.28s", s.ID), x(s.Began), y, long, colour, x(s.Began)+long+4, y+9, took(s.Ended-s.Began)+textutil.Either(s.State == recovery.Failed, " failed", ""))
 		}
 		p.raw("</svg>\n")
 	}
@@ -163,20 +163,20 @@ func (p *page) timeline(e *recovery.Execution) {
 func (p *page) steps(e *recovery.Execution) {
 	var rows [][]string
 	for _, s := range e.Steps {
-		at := words.Either(!s.Begun, "", took(s.Began-e.Began))
-		rows = append(rows, []string{at, s.ID, s.Kind + words.Either(s.Undoes == "", "", ", undoes "+s.Undoes), s.State, s.Outcome.Text})
+		at := textutil.Either(!s.Begun, "", took(s.Began-e.Began))
+		rows = append(rows, []string{at, s.ID, s.Kind + textutil.Either(s.Undoes == "", "", ", undoes "+s.Undoes), s.State, s.Outcome.Text})
 	}
 	p.table("After|Step|Kind|State|Outcome", rows, "")
 }
 
 func (p *page) people(e *recovery.Execution, format int) {
 	p.heading("People")
-	who := func(name, person string) string { return name + words.Either(person == "", "", " for "+person) }
+	who := func(name, person string) string { return name + textutil.Either(person == "", "", " for "+person) }
 	rows := [][]string{{who(e.Who.String(), e.For), "asked for it", "", e.Who.Reason}}
 	for _, s := range e.Steps {
-		line := words.Either(len(s.Approvers) == 0, "", "; asked were "+strings.Join(s.Approvers[:max(0, min(s.Asked, len(s.Approvers)))], ", then "))
+		line := textutil.Either(len(s.Approvers) == 0, "", "; asked were "+strings.Join(s.Approvers[:max(0, min(s.Asked, len(s.Approvers)))], ", then "))
 		for _, a := range s.Approvals {
-			rows = append(rows, []string{who(a.Who.String(), a.For), words.Either(a.Deny, "denied at ", "agreed at ") + s.ID + line, took(a.At - s.Began), a.Who.Reason + words.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]")})
+			rows = append(rows, []string{who(a.Who.String(), a.For), textutil.Either(a.Deny, "denied at ", "agreed at ") + s.ID + line, took(a.At - s.Began), a.Who.Reason + textutil.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]")})
 		}
 		if s.Kind == recovery.StepApprove && s.Begun && len(s.Approvals) == 0 {
 			rows = append(rows, []string{"nobody", "answered at " + s.ID + line, took(s.Ended - s.Began), ""})
@@ -184,7 +184,7 @@ func (p *page) people(e *recovery.Execution, format int) {
 	}
 	for i := 0; format >= 2 && i < len(e.Pauses); i++ {
 		pause := &e.Pauses[i]
-		role := "paused it for " + took(pause.Ended-pause.Began) + words.Either(pause.ResumedBy == "", ", to its end", "; "+pause.ResumedBy+" resumed it")
+		role := "paused it for " + took(pause.Ended-pause.Began) + textutil.Either(pause.ResumedBy == "", ", to its end", "; "+pause.ResumedBy+" resumed it")
 		rows = append(rows, []string{pause.By, role, took(pause.Began - e.Began), pause.Reason})
 	}
 	p.table("Who|Role|After|Comment", rows, "")
@@ -195,7 +195,7 @@ func (p *page) findings(e *recovery.Execution) {
 	deviate := func(where string, all []health.Finding) {
 		for _, f := range all {
 			if f.Verdict == health.Overridden || f.Verdict == health.No {
-				deviations = append(deviations, []string{where, words.Either(f.Verdict == health.No, "refused by ", "overrides ") + f.Rule, f.Text})
+				deviations = append(deviations, []string{where, textutil.Either(f.Verdict == health.No, "refused by ", "overrides ") + f.Rule, f.Text})
 			}
 		}
 	}
@@ -209,11 +209,11 @@ func (p *page) findings(e *recovery.Execution) {
 			data = append(data, []string{s.ID, f.Rule, f.Verdict, f.Text})
 		}
 		for _, t := range s.Outcome.Tables {
-			data = append(data, []string{s.ID, "table " + t.Name, "", words.Count(int(t.Rows), "row") + words.Either(t.Checksum == "", "", ", checksum "+t.Checksum)})
+			data = append(data, []string{s.ID, "table " + t.Name, "", textutil.Count(int(t.Rows), "row") + textutil.Either(t.Checksum == "", "", ", checksum "+t.Checksum)})
 		}
 	}
 	if e.State != recovery.Completed {
-		deviations = append(deviations, []string{"the end", e.State, e.Why + words.Either(e.WayOut == "", "", "; "+e.WayOut)})
+		deviations = append(deviations, []string{"the end", e.State, e.Why + textutil.Either(e.WayOut == "", "", "; "+e.WayOut)})
 	}
 	p.heading("Checks of the data")
 	p.table("Step|Check|Holds|Finding", data, "None was made.")

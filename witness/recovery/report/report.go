@@ -10,13 +10,13 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/member"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/topology"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/topology"
 )
 
 // Format is that of the JSON and of the page. A page is verified by making it anew, so the page of a format never changes.
@@ -121,11 +121,11 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 		return nil, entry.Errorf(entry.CodeConflict, "execution %d is not over, so it has no report yet: `witnessctl execution show %[1]d`", e.ID)
 	}
 	r.Execution, r.Result, r.Notes, r.Sites = e, resultOf(s, e), s.Diary.Notes(e.ID), map[string][]string{}
-	r.Aim = words.OrName(drill.KindOf(r.Result.Kind).Aim, "each step ends well, and each cluster is within its objectives")
+	r.Aim = textutil.OrName(drill.KindOf(r.Result.Kind).Aim, "each step ends well, and each cluster is within its objectives")
 	for _, name := range e.Clusters() {
 		if spec := s.Config.Cluster(name); spec != nil {
 			for _, m := range spec.Members {
-				r.Sites[name] = append(r.Sites[name], m.Name+" at "+words.OrName(s.Book.Locate(spec, m.Name).Site, "no declared site"))
+				r.Sites[name] = append(r.Sites[name], m.Name+" at "+textutil.OrName(s.Book.Locate(spec, m.Name).Site, "no declared site"))
 			}
 		}
 	}
@@ -170,7 +170,7 @@ func Summaries(s *witness.State, results []*drill.Result) (out []Summary) {
 	for _, spec := range s.Config.Drills {
 		kinds[spec.Name] = spec.Kind
 	}
-	for _, name := range words.SortedKeys(kinds) {
+	for _, name := range textutil.SortedKeys(kinds) {
 		out = append(out, Summary{name, kinds[name], drill.TrendOf(own[name])})
 	}
 	return out
@@ -189,7 +189,7 @@ func NotTested(s *witness.State, results []*drill.Result) (out []string) {
 		var lacks []string
 		for _, kind := range kinds {
 			if key := [2]string{cluster, kind}; !passed[key] {
-				lacks = append(lacks, kind+words.Either(held[key], " (held, never passed)", ""))
+				lacks = append(lacks, kind+textutil.Either(held[key], " (held, never passed)", ""))
 			}
 		}
 		if len(lacks) > 0 {
@@ -197,7 +197,7 @@ func NotTested(s *witness.State, results []*drill.Result) (out []string) {
 		}
 	}
 	for name, c := range s.Clusters() {
-		look("cluster "+name, name, words.Either(c.Leased(), []string{drill.Switchover, drill.FenceTest, drill.Restore}, []string{drill.Switchover, drill.Restore})...)
+		look("cluster "+name, name, textutil.Either(c.Leased(), []string{drill.Switchover, drill.FenceTest, drill.Restore}, []string{drill.Switchover, drill.Restore})...)
 	}
 	look("the witnesses", "", drill.WitnessLoss)
 	look("the people on call", "", drill.Alert)

@@ -17,14 +17,14 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/audit"
-	"quorate/witness/entry"
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
-	"quorate/witness/recovery/report"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/recovery/report"
 )
 
 var update = flag.Bool("update", false, "write the pages of a new format")

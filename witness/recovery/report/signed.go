@@ -9,8 +9,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/witness/audit"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/audit"
 )
 
 // Signed is a report with its signatures.
@@ -118,7 +118,7 @@ func Verify(file []byte, trusted map[string]Key) (*Proof, error) {
 	for _, g := range s.Signatures {
 		key, known := trusted[g.Public]
 		switch name := key.Witness; {
-		case !words.GoodName(g.Witness):
+		case !textutil.GoodName(g.Witness):
 			return bad("%.64q is no name of a witness", g.Witness)
 		case !g.covers(s.Report):
 			return bad("the signature of %.64q does not cover it", g.Witness)

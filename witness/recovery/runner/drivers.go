@@ -6,18 +6,18 @@ import (
 	"fmt"
 	"maps"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/haproxy"
-	"quorate/witness/recovery/mariadb"
-	"quorate/witness/recovery/pgbouncer"
-	"quorate/witness/recovery/postgres"
-	"quorate/witness/recovery/redis"
-	"quorate/witness/recovery/secondary"
-	"quorate/witness/recovery/synthetic"
-	"quorate/witness/recovery/webhook"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/haproxy"
+	"github.com/quorate/quorate/witness/recovery/mariadb"
+	"github.com/quorate/quorate/witness/recovery/pgbouncer"
+	"github.com/quorate/quorate/witness/recovery/postgres"
+	"github.com/quorate/quorate/witness/recovery/redis"
+	"github.com/quorate/quorate/witness/recovery/secondary"
+	"github.com/quorate/quorate/witness/recovery/synthetic"
+	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
 // Env is what drivers need of their witness. It is zero where settings are only checked.
@@ -50,7 +50,7 @@ var Drivers = map[string]Opener{
 		return webhook.Open(env.Dial, settings)
 	},
 	recovery.DriverBackup: func(_ Env, _ *recovery.EndpointSpec, settings map[string]string) (_ recovery.Driver, faults error) { // agents do its steps
-		for _, name := range words.SortedKeys(settings) {
+		for _, name := range textutil.SortedKeys(settings) {
 			if name != "host" {
 				faults = errors.Join(faults, fmt.Errorf("there is no setting %q; there is host", name))
 			}
@@ -145,7 +145,7 @@ func (r *Runner) checkSecondaries(ctx context.Context, w recovery.Work) recovery
 		return recovery.Outcome{Text: w.Step.Cluster + " is no longer configured"}
 	}
 	_, low := config.PrimaryTTLs(spec)
-	name := "primary." + spec.Name + "." + words.FQDN(spec.Zone)
+	name := "primary." + spec.Name + "." + textutil.FQDN(spec.Zone)
 	return secondary.Check{Secondaries: r.Secondaries, Name: name, LowTTL: low}.Do(ctx, w)
 }
 

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // What a witness does without a leader. It only lets clients through, to wherever they went before: that is safe whatever has become

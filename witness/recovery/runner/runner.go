@@ -6,10 +6,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Runner is that of one witness. The public fields are set before the first look.

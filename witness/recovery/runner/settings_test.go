@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Names stand in the commands of consoles, so none may end one.

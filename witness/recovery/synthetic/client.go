@@ -12,10 +12,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
 )
 
 // Writer makes attempts, one at a time.
@@ -199,7 +199,7 @@ func (c *Client) record(a Attempt, err error) {
 // name is that of the cluster's primary, or "" if it has none.
 func (c *Client) name() string {
 	if cl := c.Node.State().Cluster(c.Cluster); cl != nil && cl.Spec.Zone != "" {
-		return "primary." + c.Cluster + "." + words.FQDN(cl.Spec.Zone)
+		return "primary." + c.Cluster + "." + textutil.FQDN(cl.Spec.Zone)
 	}
 	return ""
 }

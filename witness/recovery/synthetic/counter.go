@@ -7,8 +7,8 @@ import (
 	"net"
 	"slices"
 
-	"quorate/witness/health"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Session is a connection to a database that stores named counters. A session is closed after its

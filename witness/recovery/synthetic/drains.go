@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // includeDrains extends an outage to what the clients behind the cluster's poolers and load balancers

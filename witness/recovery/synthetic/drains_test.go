@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/health"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // fixedNode has a state, and a log whose time is that of the client.

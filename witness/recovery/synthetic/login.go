@@ -7,7 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/internal/panics"
+	"github.com/quorate/quorate/internal/panics"
 )
 
 // silence is how long a connection may stay silent before a second connection is tried.

@@ -4,7 +4,7 @@ import (
 	"errors"
 	"time"
 
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // Attempt is one try to write. Its times are of one monotonic clock, from any origin.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // story makes attempts, one for each 100 ms: + is confirmed, s the same with a synchronous standby, w has the warning, x fails,

@@ -5,9 +5,9 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness/health"
-	"quorate/witness/recovery"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // The rules of the findings about a measurement.
@@ -38,7 +38,7 @@ func (o *Outage) Sentence() string {
 		text += fmt.Sprintf("; nothing confirmed is lost: transaction %d of %s survived", l.Survived, o.Witness)
 	default:
 		text += fmt.Sprintf("; lost: %s of %s (%d was confirmed, %d survived), the writes of %s",
-			words.Count(int(l.Transactions), "transaction"), o.Witness, l.Confirmed, l.Survived, Seconds(l.Time))
+			textutil.Count(int(l.Transactions), "transaction"), o.Witness, l.Confirmed, l.Survived, Seconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
 			text += fmt.Sprintf("; of all clients at least %d bytes of WAL and %d transaction ids", l.Bytes, l.XIDs)
 		}
@@ -58,7 +58,7 @@ func (o *Outage) Sentence() string {
 // point is the recovery point, or what is known of it.
 func (o *Outage) point() string {
 	l := o.Loss
-	return words.Either(l.AtLeast, "at least ", "") + Seconds(l.Time) + words.Either(l.AtMost > 0, ", at most "+Seconds(l.AtMost), "")
+	return textutil.Either(l.AtLeast, "at least ", "") + Seconds(l.Time) + textutil.Either(l.AtMost > 0, ", at most "+Seconds(l.AtMost), "")
 }
 
 // Against compares the outage with the objectives. A missed objective is a result, and stops no plan.

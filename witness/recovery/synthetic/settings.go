@@ -11,8 +11,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
 )
 
 // Env is what a client needs of its witness. It is zero where settings are only checked.
@@ -47,7 +47,7 @@ func ReadSettings(settings map[string]string, own ...string) (Settings, error) {
 	s := Settings{Address: settings["address"], Interval: time.Second, Timeout: 2 * time.Second}
 	known := append([]string{"address", "port", "interval", "timeout"}, own...)
 	var faults []error
-	for _, name := range words.SortedKeys(settings) {
+	for _, name := range textutil.SortedKeys(settings) {
 		text, fault := settings[name], ""
 		switch name {
 		case "address":
@@ -65,7 +65,7 @@ func ReadSettings(settings map[string]string, own ...string) (Settings, error) {
 			if err != nil || d < Fast || d > time.Hour {
 				fault = "is no time from 100ms to 1h"
 			}
-			*words.Either(name == "interval", &s.Interval, &s.Timeout) = d
+			*textutil.Either(name == "interval", &s.Interval, &s.Timeout) = d
 		default:
 			if !slices.Contains(own, name) {
 				faults = append(faults, fmt.Errorf("there is no setting %q; there are %s", name, strings.Join(known, ", ")))
@@ -80,5 +80,5 @@ func ReadSettings(settings map[string]string, own ...string) (Settings, error) {
 
 func portOf(text string) uint16 {
 	n, err := strconv.ParseUint(text, 10, 16)
-	return words.Either(err == nil, uint16(n), 0)
+	return textutil.Either(err == nil, uint16(n), 0)
 }

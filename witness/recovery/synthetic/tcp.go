@@ -6,8 +6,8 @@ import (
 	"net"
 	"slices"
 
-	"quorate/witness/health"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 // TCP is the driver tcp, a client that only connects. A server accepts connections before it accepts

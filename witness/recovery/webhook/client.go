@@ -17,10 +17,10 @@ import (
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
-	"quorate/fencing"
-	"quorate/internal/httpclient"
-	"quorate/witness/entry"
-	"quorate/witness/recovery/drain"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/httpclient"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
 // Client makes the requests of whatever calls a URL that an operator has declared. Its errors have neither the path of the

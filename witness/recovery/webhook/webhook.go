@@ -10,10 +10,10 @@ import (
 	"net/url"
 	"time"
 
-	"quorate/fencing"
-	"quorate/witness/agenda"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drain"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
 const minPause, maxPause = 100 * time.Millisecond, 5 * time.Second
@@ -80,7 +80,7 @@ func (d *Driver) retry(ctx context.Context, request Request) (string, error) {
 		if isTimeout := f.Status == 0 && drain.HasEnded(ctx); cause == nil || !isTimeout {
 			cause = f
 		}
-		if !agenda.Sleep(ctx, max(pause, f.Wait)) {
+		if !timerqueue.Sleep(ctx, max(pause, f.Wait)) {
 			return "", fmt.Errorf("%w; the time is up. Check whether the receiver has processed %s", cause, request.Key)
 		}
 	}

@@ -15,8 +15,8 @@ import (
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
-	"quorate/test/must"
-	"quorate/witness/recovery"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/recovery"
 )
 
 var work = recovery.Work{Key: "1-2-call", Plan: "site", Step: recovery.StepSpec{ID: "call", Kind: recovery.StepHook}, Epoch: 7}

@@ -3,9 +3,9 @@ package seal
 import (
 	"fmt"
 
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/secret"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/secret"
 )
 
 // DataKeys returns all data keys in clear, for a backup that is encrypted to

@@ -9,11 +9,11 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/entry"
-	"quorate/witness/member"
-	"quorate/witness/secret"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/secret"
 )
 
 // Keeper seals and opens for one witness.
@@ -67,7 +67,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			k.log.Warn("the secrets of devices need attention", "err", err)
 		}
 		if err == nil && cmd == nil {
-			agenda.Sleep(ctx, idlePause)
+			timerqueue.Sleep(ctx, idlePause)
 		}
 		wait := lookAgain
 		if err != nil { // perhaps the leader changes: the state tells nothing of that

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/crypto/nacl/box"
 	"golang.org/x/crypto/nacl/secretbox"
 
-	"quorate/internal/atomicfile"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // keyFile holds the private key of a witness, in base64.

@@ -6,8 +6,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/member"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/member"
 )
 
 func TestRemovalReplacesTheDataKey(t *testing.T) {

@@ -12,13 +12,13 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/member"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // cluster is witnesses on one log, of which the first leads.

@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // secretsOf returns the names of the secret settings that have a value.

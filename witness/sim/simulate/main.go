@@ -14,8 +14,8 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/sim"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/sim"
 )
 
 // scenario is one kind of installation, with its share of the steps of a campaign.

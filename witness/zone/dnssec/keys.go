@@ -14,11 +14,11 @@ import (
 	"strings"
 	"time"
 
-	"quorate/dnsfailover"
-	"quorate/dnsfailover/parent"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/dnsfailover/parent"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Sealer seals and opens texts with the data key of the witnesses.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // A zone leaves DNSSEC when each server of its parent has forgotten its DS record, and a day later: until then it

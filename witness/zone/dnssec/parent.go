@@ -10,12 +10,12 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/dnsfailover"
-	"quorate/dnsfailover/parent"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/zone"
-	"quorate/witness/zone/view"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/dnsfailover/parent"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/zone"
+	"github.com/quorate/quorate/witness/zone/view"
 )
 
 const (

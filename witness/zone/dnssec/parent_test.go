@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // parentWith returns the address of a name server of the zone "test" with these DS records for a.test.

@@ -4,10 +4,10 @@ import (
 	"context"
 	"time"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // resignAfter is the age of the last DNS change at which the leader lets all

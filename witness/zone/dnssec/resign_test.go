@@ -5,9 +5,9 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness/entry"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // A quiet cluster signs anew long before the signatures end, and not more often.

@@ -7,11 +7,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/pool"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Names that fail again and again take no turn from one that has to change now, and another text of the

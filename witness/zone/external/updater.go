@@ -13,11 +13,11 @@ import (
 	"sync"
 	"time"
 
-	"quorate/dnsfailover/provider"
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/dnsfailover/provider"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Updater carries out the plans for external records, on the leader. Beside the addresses it

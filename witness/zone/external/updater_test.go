@@ -17,16 +17,16 @@ import (
 
 	"github.com/libdns/libdns"
 
-	"quorate/dnsfailover"
-	"quorate/dnsfailover/provider"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/leader"
-	"quorate/witness/pool"
-	"quorate/witness/zone"
-	"quorate/witness/zone/view"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/dnsfailover/provider"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/leader"
+	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/zone"
+	"github.com/quorate/quorate/witness/zone/view"
 )
 
 const secret = "c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0"

@@ -5,11 +5,11 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Check returns every fault of all zones, and in the records of zones and pools. The

@@ -4,10 +4,10 @@ import (
 	"fmt"
 	"strings"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/host"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // checkPools returns every fault in the records of pools, and names that two things claim. Thousands of pools

@@ -5,10 +5,10 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
 // TestNamesFollowTheVote: the names of a corosync cluster are those of the

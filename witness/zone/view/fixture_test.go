@@ -5,14 +5,14 @@ import (
 	"testing"
 	"time"
 
-	"quorate/dnsfailover"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/host"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // fixture is a state that a test applies entries to, and a builder that follows it.

@@ -4,10 +4,10 @@ import (
 	"net/netip"
 	"slices"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/pool"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/pool"
 )
 
 // follower tells an editor what changes from state to state, for as long as one configuration lasts.

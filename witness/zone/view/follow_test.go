@@ -8,16 +8,16 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/dnsfailover"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/pool"
-	"quorate/witness/sim"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/sim"
 )
 
 // In hostile schedules nothing that DNS shows of a cluster changes without ChangedAnswers and the serial telling of it.

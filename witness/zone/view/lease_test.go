@@ -4,8 +4,8 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/witness"
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // TestServiceOfALease: SRV records are there only if somebody says what runs, and have the port of the holder.

@@ -4,10 +4,10 @@ import (
 	"net/netip"
 	"slices"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/host"
-	"quorate/witness/pool"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/pool"
 )
 
 // nearBy gives targets without networks of their own the clients of their sites, and those of other sites in the

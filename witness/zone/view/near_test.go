@@ -5,11 +5,11 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/pool"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/pool"
 )
 
 // The clients of a site are sent to the targets there; when those are down, or the site has none, to others of its

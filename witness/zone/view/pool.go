@@ -6,11 +6,11 @@ import (
 	"slices"
 	"time"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/host"
-	"quorate/witness/pool"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/pool"
 )
 
 // poolView shows the targets that the witnesses agreed on. off are the addresses of hosts that are off.

@@ -7,9 +7,9 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/secret"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/secret"
 )
 
 // Source shows the DNS server the answers that follow from the state.

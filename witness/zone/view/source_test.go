@@ -5,12 +5,12 @@ import (
 	"log/slog"
 	"testing"
 
-	"quorate/dnsfailover"
-	"quorate/test/lab/memlog"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/member"
-	"quorate/witness/secret"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/secret"
 )
 
 // A witness that cannot open the key of a zone tries again when it may have been given the data key, not

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
 )
 
 // UpdateConfig has the keys with which programs may write records (RFC 2136). All

@@ -10,11 +10,11 @@ import (
 	"sync"
 	"time"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Builder makes views, and makes each of the one before and what has changed since. Its states

@@ -4,11 +4,11 @@ import (
 	"fmt"
 	"slices"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/host"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Warnings returns the static records of a configuration without faults that lead nowhere: to a name which

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"strings"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
 )
 
 // Why returns the decision behind the records that follow a cluster or a pool, and the log

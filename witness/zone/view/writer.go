@@ -12,10 +12,10 @@ import (
 	"github.com/miekg/dns"
 	"golang.org/x/time/rate"
 
-	"quorate/dnsfailover"
-	"quorate/witness"
-	"quorate/witness/entry"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // Writer writes the records of dynamic updates into the log.

@@ -12,15 +12,15 @@ import (
 
 	"github.com/miekg/dns"
 
-	"quorate/dnsfailover"
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/patroni"
-	"quorate/witness/host"
-	"quorate/witness/pool"
-	"quorate/witness/zone"
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/pool"
+	"github.com/quorate/quorate/witness/zone"
 )
 
 // writeRecords writes into db.test, as a program with the key "k" does.

@@ -9,8 +9,8 @@ import (
 	"io/fs"
 	"os"
 
-	"quorate/witness/alert/baseline"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/alert/baseline"
 )
 
 // The file is gzip, for its checksum too. After its first line come records: a byte for the measure or for ofSilences, a byte for

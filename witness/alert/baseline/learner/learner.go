@@ -13,12 +13,12 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/alert"
-	"quorate/witness/alert/baseline"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // saveEvery is long for the sake of SD cards: a loss of power loses that much of what was learned.
@@ -71,7 +71,7 @@ func (l *Learner) Run(ctx context.Context) error {
 	sampled, saved := started, started
 	l.note(l.Node.Name(), l.abnormal(started)) // a new start ends no alert
 	return panics.Restart(ctx, func() error {
-		for agenda.Sleep(ctx, time.Second) {
+		for timerqueue.Sleep(ctx, time.Second) {
 			v, now := l.Node.View(), time.Now()
 			l.watchRenewals(v.State, now)
 			if now.Unix()/60 != sampled.Unix()/60 {

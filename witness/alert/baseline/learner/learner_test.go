@@ -12,10 +12,10 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness/alert/baseline"
-	"quorate/witness/alert/check"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/alert/check"
 )
 
 // start runs the learner of a witness, whose round trip to w3 is trip.

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/alert"
-	"quorate/witness/alert/baseline"
-	"quorate/witness/alert/check"
-	"quorate/witness/health"
-	"quorate/witness/words"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/alert/check"
+	"github.com/quorate/quorate/witness/health"
 )
 
 // Method is the call by which a witness asks another what it finds abnormal, and for the silences of the clusters that it names.
@@ -156,7 +156,7 @@ func (l *Learner) Report(ctx context.Context, name string, sees func(cluster, ho
 	v, now := l.Node.View(), time.Now()
 	out := baseline.Report{Timeouts: []baseline.Timeouts{}}
 	out.Series, out.Omitted = l.pictures(v.State.Config, now, func(measure int, of, cluster string) bool {
-		return (name == "" || name == of || name == cluster) && sees(cluster, words.Either(measure == baseline.Connect, of, ""))
+		return (name == "" || name == of || name == cluster) && sees(cluster, textutil.Either(measure == baseline.Connect, of, ""))
 	})
 	var clusters []string
 	for of, c := range v.State.Clusters() {
@@ -194,7 +194,7 @@ func (l *Learner) pictures(cfg *witness.Config, now time.Time, wanted func(measu
 	for measure := range l.series {
 		for name, s := range l.series[measure] {
 			if cluster, declared := clusterOf(cfg, measure, name); declared && wanted(measure, name, cluster) {
-				all = append(all, one{words.Either(s.Alarming(now), 0, 1), measure, name, cluster})
+				all = append(all, one{textutil.Either(s.Alarming(now), 0, 1), measure, name, cluster})
 			}
 		}
 	}

@@ -5,10 +5,10 @@ import (
 	"maps"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/alert/baseline"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // holder is when the holder of a cluster has last renewed.

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
 )
 
 // Names of the files in an authority's directory.

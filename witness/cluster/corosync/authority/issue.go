@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"quorate/witness/cluster/corosync/wire"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
 // TakenError is a cluster name that is already in use with another key.

@@ -10,9 +10,9 @@ import (
 	"sync"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 const (

@@ -4,9 +4,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/scenario"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/test/lab/scenario"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/host"
 )
 
 func TestIdleWitnessesNoticeAnExpiredSBDReport(t *testing.T) {

@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
-	"quorate/witness"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/witness"
 )
 
 // A list that no cluster has is refused before it gets into an entry: many of them

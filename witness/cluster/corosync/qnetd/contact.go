@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // contact is when the newest report was sent that a leader acknowledged. The

@@ -4,8 +4,8 @@ import (
 	"errors"
 	"time"
 
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/witness/cluster/corosync"
 )
 
 const (

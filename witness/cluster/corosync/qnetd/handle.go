@@ -5,9 +5,9 @@ import (
 	"fmt"
 	"time"
 
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
 // serverError refuses a message. A client that gets it exits for good.

@@ -9,14 +9,14 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/lab/memlog"
-	"quorate/test/must"
-	"quorate/witness"
-	"quorate/witness/cluster"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/wire"
-	"quorate/witness/entry"
-	"quorate/witness/host"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // soleNode is a log of one witness.

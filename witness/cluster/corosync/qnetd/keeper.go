@@ -6,10 +6,10 @@ import (
 	"sync/atomic"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/cluster/corosync/expiry"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/corosync/expiry"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // keeper is what the leader does for all sessions: it gives an [expiry.Watch] the time, and the log what that finds.

@@ -7,11 +7,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/expiry"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/corosync/expiry"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // vigil is a keeper in virtual time over a log with two connected nodes, whose

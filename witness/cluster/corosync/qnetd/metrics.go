@@ -3,7 +3,7 @@ package qnetd
 import (
 	"github.com/prometheus/client_golang/prometheus"
 
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
 )
 
 // metrics of one witness's clients.

@@ -5,8 +5,8 @@ import (
 	"errors"
 	"time"
 
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/entry"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // Bounds of what waits for the log.

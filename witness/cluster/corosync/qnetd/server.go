@@ -14,10 +14,10 @@ import (
 	"sync"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/connlimit"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/corosync"
 )
 
 // AliveMethod is the internal call by which an owner tells the leader that it

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/cluster/corosync"
 )
 
 // TestErrorCodes has every answer that is an error, and whether the connection

@@ -7,7 +7,7 @@ import (
 	"net"
 	"sync/atomic"
 
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/qnetd/wire"
 )
 
 // The modes of TLS.

@@ -9,11 +9,11 @@ import (
 	"testing"
 	"time"
 
-	"quorate/test/must"
-	"quorate/witness/cluster/corosync/authority"
-	"quorate/witness/cluster/corosync/client"
-	"quorate/witness/cluster/corosync/wire"
-	"quorate/witness/member/pki"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/agent/qdevice/client"
+	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 // certificates is an authority with what it made for a server and for two clusters.

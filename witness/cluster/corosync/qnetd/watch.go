@@ -4,11 +4,11 @@ import (
 	"context"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/cluster/corosync"
-	"quorate/witness/cluster/corosync/vote"
-	"quorate/witness/cluster/corosync/wire"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 )
 
 const (

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"quorate/test/must"
+	"github.com/quorate/quorate/test/must"
 )
 
 // client reads "id ring members [pass|fail] [kap] [ack|nack]", members as "1,2",

@@ -11,12 +11,12 @@ import (
 	"strconv"
 	"time"
 
-	"quorate/internal/panics"
-	"quorate/witness"
-	"quorate/witness/agenda"
-	"quorate/witness/entry"
-	"quorate/witness/recovery"
-	"quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 // Method is the one call that a witness makes while it is away: is that still wanted?
@@ -80,7 +80,7 @@ func (l *Leaver) Run(ctx context.Context) error {
 				done = run.Execution
 				l.leave(ctx, run)
 			}
-			agenda.Sleep(ctx, every)
+			timerqueue.Sleep(ctx, every)
 			continue
 		}
 		select {
@@ -128,7 +128,7 @@ func (l *Leaver) leave(ctx context.Context, run *drill.Run) {
 	defer l.Away(Method)()
 	why, led, few := "", time.Now(), 0
 	for why == "" {
-		agenda.Sleep(ctx, every)
+		timerqueue.Sleep(ctx, every)
 		answers := l.ask(ctx, others, run.Execution)
 		if slices.Contains(answers, wanted) {
 			led = time.Now()

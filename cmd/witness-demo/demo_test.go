@@ -1,0 +1,136 @@
+package main
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"io"
+	"log/slog"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/cmd/witnessctl/cli"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/daemon"
+)
+
+// demoHosts is held by the demo that runs: its hosts have fixed addresses and ports.
+var demoHosts sync.Mutex
+
+// TestDemo runs the whole demo, which checks the evidence and the acknowledged commits itself.
+func TestDemo(t *testing.T) {
+	t.Parallel()
+	demoHosts.Lock()
+	defer demoHosts.Unlock()
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	var out, logs bytes.Buffer
+	err := Run(ctx, Options{Out: &out, Start: func(ctx context.Context, n Node) error {
+		log := slog.New(slog.DiscardHandler)
+		if n.Name == "w1" {
+			log = slog.New(slog.NewTextHandler(&logs, nil))
+		}
+		return daemon.Run(ctx, daemon.Options{Config: demoConfig(n), Log: log})
+	}})
+	if err != nil {
+		t.Errorf("%v\n%s\nlog of w1:\n%s", err, out.String(), logs.String())
+	}
+	if testing.Verbose() {
+		_, _ = os.Stdout.Write(out.Bytes())
+	}
+}
+
+// TestTroublesOfTheDemo breaks things in the demo that stays, by the commands that it
+// prints, and then does only what status says until all is well.
+func TestTroublesOfTheDemo(t *testing.T) {
+	t.Parallel()
+	demoHosts.Lock()
+	defer demoHosts.Unlock()
+	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
+	defer cancel()
+	r, w := io.Pipe()
+	ended := make(chan error, 1)
+	go func() {
+		err := Run(ctx, Options{Out: w, Stay: true, Start: func(ctx context.Context, n Node) error {
+			return daemon.Run(ctx, daemon.Options{Config: demoConfig(n), Log: slog.New(slog.DiscardHandler)})
+		}})
+		_ = w.CloseWithError(io.EOF)
+		ended <- err
+	}()
+	orders, servers := map[string]string{}, ""
+	lines := bufio.NewScanner(r)
+	for lines.Scan() && orders["return"] == "" {
+		if _, list, ok := strings.Cut(lines.Text(), "export QUORATE_SERVER="); ok {
+			servers = list
+		}
+		if _, order, ok := strings.Cut(lines.Text(), "curl -X POST "); ok {
+			url, _, _ := strings.Cut(order, " ")
+			orders[strings.Split(url, "/")[3]] = url
+		}
+	}
+	go func() { _, _ = io.Copy(io.Discard, r) }()
+	ctl := func(args string) string {
+		var out strings.Builder
+		cli.Run(ctx, strings.Fields(args+" --server "+servers), strings.NewReader(""), &out, &out)
+		return out.String()
+	}
+	until := func(what string) {
+		t.Helper()
+		var text string
+		for text = ctl("status"); !strings.Contains(text, what); text = ctl("status") {
+			if ctx.Err() != nil {
+				t.Fatalf("status never says %q:\n%s", what, text)
+			}
+			time.Sleep(200 * time.Millisecond)
+		}
+	}
+	do := func(what string) {
+		t.Helper()
+		res := must.Get(http.Post(orders[what], "", nil))(t)
+		defer res.Body.Close()
+		if body := must.Get(io.ReadAll(res.Body))(t); res.StatusCode != http.StatusOK {
+			t.Fatalf("%s: %s: %s", orders[what], res.Status, body)
+		}
+	}
+	until("protected: ")
+	do("lose")
+	until("w3$ systemctl restart witnessd")
+	do("return")
+	until("3 of 3 witnesses are alive")
+	do("kill")
+	for !strings.Contains(ctl("events"), "is powered on automatically") {
+		if ctx.Err() != nil {
+			t.Fatalf("the fenced host is never powered on:\n%s", ctl("status"))
+		}
+		time.Sleep(200 * time.Millisecond)
+	}
+	heal := func() {
+		t.Helper()
+		for ctx.Err() == nil {
+			text := ctl("status")
+			if strings.HasPrefix(text, "protected: ") {
+				return
+			}
+			if _, command, ok := strings.Cut(text, "$ witnessctl fence on "); ok {
+				t.Log(ctl("fence on " + strings.Fields(command)[0] + " --reason back"))
+			}
+			time.Sleep(200 * time.Millisecond)
+		}
+		t.Fatalf("not all is well:\n%s", ctl("status"))
+	}
+	heal()
+	do("freeze")
+	until("$ witnessctl fence test ")
+	do("thaw")
+	do("cut")
+	do("restore")
+	heal()
+	cancel()
+	if err := <-ended; err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,138 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+)
+
+// failSite cuts off the site of the primary, prints the timeline and checks the outcome.
+func (d *demo) failSite(ctx context.Context) error {
+	old, next := d.hosts[0], d.hosts[1]
+	if err := d.moveRaftLeader(ctx); err != nil {
+		return err
+	}
+	sleep(ctx, 2*time.Second) // The clients write for a while, and the witnesses see both hosts.
+	if d.opened.Load() {
+		next.member.isSlow.Store(true)
+		d.say("The promotion is slowed down by %s, so that you can follow it in the web UI.", slowPromotion)
+	}
+	d.say("One client finds the primary through DNS. Another runs on the primary's host.\n")
+
+	d.troubling.Lock()
+	cut := time.Now()
+	err := d.cutSite(0)
+	d.troubling.Unlock()
+	if err != nil {
+		return err
+	}
+	silentSince := time.Now()
+	local, stopLocal := context.WithCancel(ctx)
+	defer stopLocal()
+	tried := make(chan int, 1)
+	go func() { tried <- d.clients.runLocal(local, old.member) }()
+	d.sayAt(0, "site1 is cut off, with pg1, its BMC and its witness. pg1 keeps running as primary.")
+
+	run, err := d.awaitFailover(ctx, next.member.name)
+	if err != nil {
+		return err
+	}
+	after, err := d.cluster(ctx)
+	if err != nil {
+		return err
+	}
+	if after.Release == nil || after.Release.Grade != host.GradeSync {
+		return fmt.Errorf("the demo FAILED: the evidence was not %s: %+v", host.GradeSync, after.Release)
+	}
+	if err := d.printTimeline(run, cut, after.Release.Grade); err != nil {
+		return err
+	}
+	acks := d.clients.acks()
+	resumed := acks[slices.IndexFunc(acks, func(a ack) bool { return a.member == next.member.name && a.at.After(cut) })]
+	d.sayAt(resumed.at.Sub(cut), "DNS returns pg2, and the client writes again.")
+
+	sleep(ctx, time.Second) // The local client keeps trying while pg2 is primary too.
+	stopLocal()
+	return d.checkCommits(old.member, next.member, silentSince, <-tried)
+}
+
+// moveRaftLeader makes sure that the Raft leader is not at the site that fails. The demo stops that
+// witness, and a leader would hand over first, which it could not do in a real failure.
+func (d *demo) moveRaftLeader(ctx context.Context) error {
+	return d.until(ctx, 30*time.Second, "the Raft leader is not at site1", func(ctx context.Context) error {
+		var members httpapi.MembersBody
+		if err := d.api.do(ctx, "GET", "/v1/members?consistent=true", nil, &members); err != nil {
+			return err
+		}
+		if members.Leader != "" && members.Leader != d.nodes[0].Name {
+			return nil
+		}
+		err := d.api.do(ctx, "POST", "/v1/leader", map[string]string{"to": d.nodes[2].Name}, nil)
+		return errors.Join(fmt.Errorf("the leader is %q", members.Leader), err)
+	})
+}
+
+func (d *demo) sayAt(at time.Duration, text string) { d.say("%5.1f s  %s", at.Seconds(), text) }
+
+// awaitFailover waits until a member acknowledges commits, and returns the record of its promotion.
+func (d *demo) awaitFailover(ctx context.Context, member string) (run *cluster.Run, err error) {
+	err = d.until(ctx, time.Minute, member+" accepts writes", func(ctx context.Context) error {
+		if err := d.clients.checkWritesTo(member); err != nil {
+			return err
+		}
+		var doc struct {
+			Runs []*cluster.Run `json:"runs"`
+		}
+		if err := d.api.do(ctx, "GET", "/v1/clusters/demo/history?consistent=true", nil, &doc); err != nil {
+			return err
+		}
+		for _, run = range slices.Backward(doc.Runs) {
+			if run.Kind == cluster.RunFailover && run.Phase("granted") != nil {
+				return nil
+			}
+		}
+		return errors.New("the history has no failover")
+	})
+	return run, err
+}
+
+// printTimeline prints the main phases of a failover with the times that the witnesses recorded.
+func (d *demo) printTimeline(run *cluster.Run, cut time.Time, evidence host.Grade) error {
+	for _, step := range []struct{ phase, text string }{
+		{"decided", "The other two witnesses agree that pg1 is unreachable, and revoke its lease."},
+		{"released", fmt.Sprintf("The power-off is unconfirmed, but pg1 cannot commit without pg2. Evidence: %s.", evidence)},
+		{"granted", "pg2 is promoted."},
+	} {
+		phase := run.Phase(step.phase)
+		if phase == nil {
+			return fmt.Errorf("the demo FAILED: the failover has no phase %q: %+v", step.phase, run.Phases)
+		}
+		d.sayAt(time.UnixMilli(phase.Wall).Sub(cut), step.text)
+	}
+	return nil
+}
+
+// checkCommits compares what the clients were told with what the new primary has stored.
+func (d *demo) checkCommits(old, next *member, silentSince time.Time, tried int) error {
+	var rows []int64
+	stale := 0
+	for _, a := range d.clients.acks() {
+		rows = append(rows, a.row)
+		if a.member == old.name && a.sent.After(silentSince) {
+			stale++
+		}
+	}
+	if lost := next.storage.countMissing(rows); lost > 0 || stale > 0 {
+		return fmt.Errorf("the demo FAILED: %d acknowledged commits are lost, and %s acknowledged %d while it was cut off",
+			lost, old.name, stale)
+	}
+	d.say("\nNo data loss: %s has all %d acknowledged commits.", next.name, len(rows))
+	d.say("No split-brain: %s acknowledged none of the %d commits that its local client tried after the cut.", old.name, tried)
+	return nil
+}

@@ -1,0 +1,83 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/quorate/quorate/cmd/witnessctl/cli"
+	"github.com/quorate/quorate/witness/daemon"
+)
+
+func main() {
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	if err := command().ExecuteContext(ctx); err != nil && !errors.Is(err, context.Canceled) {
+		fmt.Fprintln(os.Stderr, "witness-demo:", err)
+		os.Exit(1)
+	}
+}
+
+func command() *cobra.Command {
+	var stay, verbose bool
+	var wait time.Duration
+	cmd := &cobra.Command{
+		Use:           "witness-demo",
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		Short:         "Show a site failure with three witnesses and a simulated database on loopback",
+		Long: `The demo starts three witnesses, a simulated primary with a synchronous standby, and
+their BMCs on loopback addresses. It then cuts off the primary's site and prints the
+timeline of the failover. It exits with 0 only if no acknowledged commit was lost.
+
+It also prints the address of the web UI. If you open that, the demo keeps running.`,
+		Example: "  witness-demo\n  witness-demo --stay",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			log := slog.New(slog.DiscardHandler)
+			if verbose {
+				log = daemon.LogConfig{}.NewLogger()
+			}
+			if !cmd.Flags().Changed("wait") && term.IsTerminal(int(os.Stdout.Fd())) {
+				wait = 15 * time.Second
+			}
+			return Run(cmd.Context(), Options{
+				Out: cli.Folded(cmd.OutOrStdout()), Stay: stay, Wait: wait,
+				Start: func(ctx context.Context, n Node) error {
+					return daemon.Run(ctx, daemon.Options{Config: demoConfig(n), Log: log})
+				},
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&stay, "stay", false, "leave everything running and print commands to play with")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for you to open the page (default 15s on a terminal, else not at all)")
+	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "log what the witnesses do")
+	return cmd
+}
+
+func demoConfig(n Node) daemon.Config {
+	cfg := daemon.Config{
+		Node:  n.Name,
+		Site:  n.Site,
+		Data:  n.Data,
+		Peers: n.Peers,
+		Clear: []string{"peer", "http", "etcd"}, // All traffic stays on loopback.
+	}
+	cfg.Peer.Listen = n.Peer
+	cfg.Etcd.Listen = n.Etcd
+	cfg.HTTP.Listen = n.HTTP
+	cfg.DNS.Listen = n.DNS
+	cfg.Fencing.AllowLocal = true        // The simulated BMCs are on loopback too.
+	cfg.Fencing.Check = 10 * time.Second // A frozen BMC should appear in the status quickly.
+	cfg.Timing.Heartbeat = 300 * time.Millisecond
+	cfg.SetDefaults()
+	return cfg
+}

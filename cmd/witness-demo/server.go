@@ -1,0 +1,107 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"time"
+)
+
+// serve opens the member's two ports: Patroni's REST API, and the database, which speaks HTTP.
+func (m *member) serve(ctx context.Context) (stop func(), err error) {
+	mux := http.NewServeMux()
+	handle(mux, "POST /commit", func(ctx context.Context, row int64) (string, error) {
+		return m.name, m.storage.commit(ctx, row)
+	})
+	handle(mux, "POST /replicate", func(ctx context.Context, standby position) (batch, error) {
+		m.lastPulled.Store(time.Now().UnixNano())
+		if _, isPrimary, syncStandby := m.storage.state(); isPrimary && syncStandby == "" {
+			m.wake()
+		}
+		return m.storage.send(ctx, standby)
+	})
+	mux.HandleFunc("GET /", func(w http.ResponseWriter, _ *http.Request) {
+		end, isPrimary, _ := m.storage.state()
+		_, _ = fmt.Fprintf(w, `{"state":"running","role":%q,"xlog":{"location":%d}}`, role(isPrimary), end.Length)
+	})
+	var servers []*http.Server
+	stop = func() {
+		for _, s := range servers {
+			_ = s.Close()
+		}
+	}
+	for _, port := range []string{apiPort, dbPort} {
+		l, err := new(net.ListenConfig).Listen(ctx, "tcp", net.JoinHostPort(m.addr, port))
+		if err != nil {
+			stop()
+			return nil, fmt.Errorf("%s cannot listen: %w", m.name, err)
+		}
+		srv := &http.Server{Handler: mux, ReadHeaderTimeout: 5 * time.Second}
+		servers = append(servers, srv)
+		go func() {
+			if err := srv.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+				panic(fmt.Sprintf("demo: %s stopped serving: %v", m.name, err))
+			}
+		}()
+	}
+	return stop, nil
+}
+
+// replicate fetches rows from the other member while this member is a standby. Each request
+// confirms the rows that were stored before it.
+func (m *member) replicate(ctx context.Context) {
+	web := &http.Client{Timeout: loopWait / 2, Transport: &http.Transport{DialContext: m.dial}}
+	defer web.CloseIdleConnections()
+	for ctx.Err() == nil {
+		var next batch
+		end, isPrimary, _ := m.storage.state()
+		if isPrimary || callDatabase(ctx, web, m.peer.addr, "/replicate", end, &next) != nil {
+			sleep(ctx, 50*time.Millisecond)
+			continue
+		}
+		m.storage.receive(next)
+	}
+}
+
+// handle serves a function whose argument and result are JSON.
+func handle[In, Out any](mux *http.ServeMux, pattern string, f func(context.Context, In) (Out, error)) {
+	mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
+		var in In
+		if err := json.NewDecoder(r.Body).Decode(&in); err != nil {
+			http.Error(w, err.Error(), http.StatusBadRequest)
+			return
+		}
+		out, err := f(r.Context(), in)
+		if err != nil {
+			http.Error(w, err.Error(), http.StatusServiceUnavailable)
+			return
+		}
+		_ = json.NewEncoder(w).Encode(out)
+	})
+}
+
+// callDatabase calls a function that handle serves.
+func callDatabase(ctx context.Context, web *http.Client, addr, path string, in, out any) error {
+	body, err := json.Marshal(in)
+	if err != nil {
+		return err
+	}
+	url := "http://" + net.JoinHostPort(addr, dbPort) + path
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader(body))
+	if err != nil {
+		return err
+	}
+	res, err := web.Do(req)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = res.Body.Close() }()
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s: %s", url, res.Status)
+	}
+	return json.NewDecoder(res.Body).Decode(out)
+}

@@ -1,0 +1,126 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"time"
+
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/recovery/drill"
+	"github.com/quorate/quorate/witness/zone"
+)
+
+// Node is what one witness of the demo is told.
+type Node struct {
+	Name, Site, Data      string
+	Peers                 map[string]string
+	Peer, Etcd, HTTP, DNS string // host:port to listen on
+}
+
+// plan makes three nodes on loopback addresses of their own, with free ports.
+func planNodes(ctx context.Context, dir string) ([]Node, error) {
+	peers := map[string]string{}
+	var nodes []Node
+	for i := 1; i <= 3; i++ {
+		n := Node{Name: fmt.Sprintf("w%d", i), Site: fmt.Sprintf("site%d", i), Data: fmt.Sprintf("%s/w%d", dir, i), Peers: peers}
+		for _, addr := range []*string{&n.Peer, &n.Etcd, &n.HTTP, &n.DNS} {
+			port, held, err := ports.Reserve()
+			if err != nil {
+				return nil, fmt.Errorf("the demo needs Linux, and free ports: %w", err)
+			}
+			context.AfterFunc(ctx, func() { _ = held.Close() })
+			*addr = fmt.Sprintf("127.77.0.1%d:%d", i, port)
+		}
+		peers[n.Name] = n.Peer
+		nodes = append(nodes, n)
+	}
+	return nodes, nil
+}
+
+// api speaks to the HTTP API of any witness that answers.
+type api struct{ servers []string }
+
+func (a *api) do(ctx context.Context, method, path string, in, out any) error {
+	var last error
+	for _, server := range a.servers {
+		if last = a.ask(ctx, "http://"+server, method, path, in, out); last == nil {
+			return nil
+		}
+	}
+	return last
+}
+
+func (a *api) ask(ctx context.Context, server, method, path string, in, out any) error {
+	var body io.Reader
+	if in != nil {
+		raw, err := json.Marshal(in)
+		if err != nil {
+			return err
+		}
+		body = bytes.NewReader(raw)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	req, err := http.NewRequestWithContext(ctx, method, server+path, body)
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Content-Type", "application/json")
+	res, err := http.DefaultClient.Do(req)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = res.Body.Close() }()
+	raw, err := io.ReadAll(io.LimitReader(res.Body, 16<<20))
+	if err != nil {
+		return err
+	}
+	if res.StatusCode >= 300 {
+		return fmt.Errorf("%s %s: %s: %s", method, path, res.Status, raw)
+	}
+	if out == nil {
+		return nil
+	}
+	return json.Unmarshal(raw, out)
+}
+
+// config declares the demo's hosts, BMCs, cluster and zone, with objectives and a drill.
+func config(hosts []*machine, nodes []Node) witness.Config {
+	cfg := witness.Config{
+		Zones:  []zone.ZoneSpec{{Name: demoZone, TTL: 5}},
+		Tiers:  []witness.Tier{{Name: "gold", RTO: entry.Duration(30 * time.Second), RPO: new(entry.Duration(time.Second))}},
+		Drills: []drill.Spec{{Name: "there-and-back", Kind: drill.Switchover, Cluster: "demo"}},
+	}
+	for i, n := range nodes {
+		ip, _, _ := net.SplitHostPort(n.DNS)
+		cfg.Sites = append(cfg.Sites, host.Site{Name: n.Site})
+		cfg.Zones[0].NS = append(cfg.Zones[0].NS, zone.NameServer{Name: fmt.Sprintf("ns%d.%s", i+1, demoZone), Address: ip})
+	}
+	c := cluster.ClusterSpec{
+		Name: "demo", Kind: patroni.Name, Tier: "gold", Zone: demoZone, Fencing: cluster.FencingRequired, Fast: cluster.FastOn,
+	}
+	for i, h := range hosts {
+		device := "bmc-" + h.name
+		cfg.Devices = append(cfg.Devices, host.Device{Name: device, Driver: "redfish", Settings: map[string]string{
+			"url": h.bmc.URL(), "username": "admin", "password": "password", "cert_sha256": h.bmc.Fingerprint(),
+		}})
+		cfg.Hosts = append(cfg.Hosts, host.Host{
+			Name: h.name, Site: nodes[i].Site, Addresses: []string{h.member.addr}, Fence: []host.FenceStep{{Level: 1, Device: device}},
+		})
+		c.Members = append(c.Members, cluster.MemberSpec{Name: h.member.name, Host: h.name})
+	}
+	cfg.Clusters = []cluster.ClusterSpec{c}
+	return cfg
+}
+
+const demoZone = "db.demo."

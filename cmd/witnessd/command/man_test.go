@@ -1,0 +1,26 @@
+package command
+
+import (
+	"cmp"
+	"flag"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/quorate/quorate/image"
+	"github.com/quorate/quorate/test/must"
+)
+
+var manDir = flag.String("man", "", "write the manual pages to this folder")
+
+// TestManPages makes the manual pages; `make release` keeps them.
+func TestManPages(t *testing.T) {
+	t.Setenv("QUORATE_SERVER", "")
+	t.Setenv("USER", "")
+	dir := cmp.Or(*manDir, t.TempDir())
+	must.NoError(t, image.ManPages(New("dev"), "8", dir))
+	page, err := os.ReadFile(filepath.Join(dir, "witnessd.8"))
+	if err != nil || len(page) < 500 {
+		t.Fatalf("%d bytes, %v", len(page), err)
+	}
+}

@@ -1,0 +1,113 @@
+package command
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/user"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate/quorate/witness/daemon"
+	"github.com/quorate/quorate/witness/raft"
+)
+
+// repairResult is what a repair command prints with -o json.
+type repairResult struct {
+	Witness string `json:"witness"`
+	Message string `json:"message"`
+}
+
+// asRepairCommand completes a command that leaves a request in the data directory of a witness.
+func asRepairCommand(c *cobra.Command, repair func(*daemon.Config) (message string, err error)) *cobra.Command {
+	path := c.Flags().StringP("config", "c", "/etc/quorate/witnessd.yaml", "node configuration (YAML)")
+	format := c.Flags().StringP("output", "o", "text", "text or json")
+	c.Args = cobra.NoArgs
+	c.RunE = func(c *cobra.Command, _ []string) error {
+		cfg, err := daemon.LoadConfig(*path)
+		if *format != "text" && *format != "json" {
+			err = errors.Join(err, fmt.Errorf("--output %q: choose text or json", *format))
+		}
+		if err != nil {
+			return err
+		}
+		message, err := repair(cfg)
+		if err != nil {
+			return err
+		}
+		if *format == "json" {
+			return json.NewEncoder(c.OutOrStdout()).Encode(repairResult{Witness: cfg.Node, Message: message})
+		}
+		_, err = fmt.Fprintln(c.OutOrStdout(), message)
+		return err
+	}
+	return c
+}
+
+func confirmMoveCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "confirm-move",
+		Short: "Confirm that this witness has moved to this machine",
+		Long: `A witness that starts on another machine, or from another directory, does not vote,
+because the original may still be running. Run confirm-move on the machine that is to
+keep the vote. The witness may be running.
+
+The witness votes again after the other witnesses have recorded the move. From then on
+they refuse the original and every other copy.`,
+		Example: "  witnessd confirm-move\n  witnessd confirm-move --config /etc/quorate/witnessd.yaml --by anna -o json",
+	}
+	by := c.Flags().String("by", "", "name of the operator, for the event log (default: the user's name)")
+	force := c.Flags().Bool("force", false, "confirm although the machine looks unchanged; takes effect at the next start")
+	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
+		operator := cmp.Or(*by, os.Getenv("SUDO_USER"), os.Getenv("USER"))
+		if account, err := user.Current(); err == nil {
+			operator = cmp.Or(operator, account.Username)
+		}
+		err := raft.ConfirmMove(cfg.RaftOptions(), operator, *force)
+		return "The move of " + cfg.Node + " is confirmed on this machine. It votes again after the other witnesses " +
+			"have recorded the move. Check that with `witnessctl status`.", err
+	})
+}
+
+func skipEntryCommand() *cobra.Command {
+	c := &cobra.Command{
+		Use:   "skip-entry --index INDEX --term TERM",
+		Short: "Skip a Raft log entry that crashes every witness",
+		Long: `Run skip-entry on every witness, with the index and the term from the crash message.
+Then start the witness, unless its supervisor does that.
+
+A witness that has not crashed needs --force. It then exits, and does not vote or serve
+clients until the entry is skipped or the request is cancelled.
+
+Each witness then waits for all the others. The entry is skipped only if none of them has
+ever applied it, so their states stay identical and no client has seen its result.`,
+		Example: "  witnessd skip-entry --index 18234 --term 7\n  witnessd skip-entry --cancel",
+	}
+	var request raft.SkipRequest
+	c.Flags().Uint64Var(&request.Index, "index", 0, "index of the entry")
+	c.Flags().Uint64Var(&request.Term, "term", 0, "term of the entry")
+	c.Flags().StringSliceVar(&request.Without, "i-have-lost", nil,
+		"witnesses that are lost for good and did not run another version; they are not waited for")
+	cancel := c.Flags().Bool("cancel", false, "withdraw a request that the witnesses have not agreed on yet")
+	force := c.Flags().Bool("force", false, "stop this witness although it has not crashed")
+	c.MarkFlagsMutuallyExclusive("cancel", "index")
+	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
+		if *cancel {
+			return cfg.Node + " now has no pending request to skip an entry.", raft.CancelSkip(cfg.Data)
+		}
+		if request.Index == 0 || request.Term == 0 {
+			return "", errors.New("nothing was changed: give --index and --term as they appear in the crash message")
+		}
+		if crashed, err := raft.HasCrashed(cfg.Data); err != nil {
+			return "", err
+		} else if !crashed && !*force {
+			return "", fmt.Errorf("nothing was changed, because %s has not crashed at a log entry, and this command would "+
+				"stop it. If other witnesses have crashed at entry %d and wait for this one, add --force", cfg.Node, request.Index)
+		}
+		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness, "+
+			"make sure that all of them are started, and check `witnessctl status`.", cfg.Node, request.Index)
+		return message, raft.RequestSkip(cfg.Data, request)
+	})
+}

@@ -1,0 +1,84 @@
+package command
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate/quorate/cmd/witnessctl/cli"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/witness/backup"
+	"github.com/quorate/quorate/witness/daemon"
+)
+
+// restoreHereCommand is `restore` for a machine that has no configuration yet.
+func restoreHereCommand() *cobra.Command {
+	var first cli.First
+	var from string
+	c := &cobra.Command{
+		Use: "restore --name NAME --address ADDRESS", Short: "Make the folder and the log of an appliance from a backup",
+		Example: "  witnessd setup restore --name w4 --address 10.0.1.11", Args: cobra.NoArgs,
+		RunE: func(c *cobra.Command, _ []string) error { return restoreHere(c.OutOrStdout(), first, from) },
+	}
+	c.Flags().StringVar(&first.Name, "name", "", "name of the witness")
+	c.Flags().StringVar(&first.Address, "address", "", "its IP address")
+	c.Flags().StringVar(&first.Site, "site", "", "where it stands")
+	c.Flags().StringVar(&first.Dir, "dir", settings.Founded, "new folder for its configuration")
+	c.Flags().StringVar(&first.Data, "data", "/var/lib/quorate", "folder of its log")
+	c.Flags().StringVar(&from, "from", settings.Restoring, "folder with the backup and its key")
+	return c
+}
+
+func restoreHere(w io.Writer, first cli.First, from string) error {
+	keys := filepath.Join(from, settings.KeysFile)
+	if _, err := os.Stat(keys); errors.Is(err, os.ErrNotExist) {
+		keys = ""
+	}
+	b, c, err := backup.OpenFile(filepath.Join(from, settings.BackupFile), filepath.Join(from, settings.KeyFile), keys)
+	if err != nil {
+		return err
+	}
+	if c.State.Authority() == nil {
+		return errors.New("the witnesses of this backup had no authority of their own, so this machine would have no certificate: restore it with `witnessd restore` on one that has a shell")
+	}
+	first.Cluster = b.Cluster
+	file, err := first.WriteConfig()
+	if err != nil {
+		return err
+	}
+	cfg, err := daemon.LoadRestoreConfig(file)
+	if err != nil {
+		return err
+	}
+	if err := daemon.Restore(w, cfg, b, c, "whoever set up "+first.Name, time.Now()); err != nil {
+		return err
+	}
+	if len(c.Files) > 0 {
+		fmt.Fprintln(w, "the old witnesses signed zones with key files of their own, which this one does not use: see docs/backup.md")
+	}
+	_, err = first.WriteConfig() // now with the hints between witnesses, whose key has come
+	return err
+}
+
+// withoutShell lets a command speak to the owner of an appliance, who starts nothing himself,
+// and gives the time in a file.
+func withoutShell(c *cobra.Command, clock string) *cobra.Command {
+	run, words := c.RunE, strings.NewReplacer("--clock", clock, "start witnessd here; ", "")
+	c.RunE = func(c *cobra.Command, args []string) error {
+		var said strings.Builder
+		out := c.OutOrStdout()
+		c.SetOut(&said)
+		if err := run(c, args); err != nil {
+			return errors.New(words.Replace(err.Error()))
+		}
+		_, err := words.WriteString(out, said.String())
+		return err
+	}
+	return c
+}

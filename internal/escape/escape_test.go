@@ -1,0 +1,66 @@
+package escape
+
+import (
+	"encoding/csv"
+	"encoding/json"
+	"html"
+	"regexp"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/internal/escape/escapetest"
+)
+
+// Whatever the text, it is one field by the grammar of each format.
+func FuzzOneField(f *testing.F) {
+	for _, text := range escapetest.Corpus {
+		f.Add(text)
+	}
+	grammars := map[*regexp.Regexp]func(string) string{
+		regexp.MustCompile(`^[^\t]*$`):                Line,
+		regexp.MustCompile(`^[^|]*$`):                 Cell,
+		regexp.MustCompile(`^([^|<\[\\]|\\[^|<])*$`):  Markdown,
+		regexp.MustCompile(`^([^"\]\\]|\\["\]\\])*$`): SyslogParam,
+		regexp.MustCompile(`^[!-~]{1,9}$`):            func(s string) string { return SyslogHeader(s, 9) },
+		regexp.MustCompile(`^([^|\\]|\\[|\\])*$`):     CEFHeader,
+		regexp.MustCompile(`^([^=\\]|\\[=\\nr])*$`):   CEFValue,
+		regexp.MustCompile(`^([^"\\]|\\.)*$`):         Label,
+	}
+	f.Fuzz(func(t *testing.T, text string) {
+		text = strings.ReplaceAll(text, "Q", "q") // no marks
+		want := func(out string, ok bool) {
+			t.Helper()
+			if err := escapetest.Check(out); err != nil || !ok || strings.Contains(out, "\n") {
+				t.Errorf("%q becomes %q: %v", text, out, err)
+			}
+		}
+		for grammar, escape := range grammars {
+			want(escape(text), grammar.MatchString(escape(text)))
+		}
+		line := Line(text)
+		want(line, Line(line) == line)
+		want(HTML(line), !strings.ContainsAny(HTML(line), `<>"`) && html.UnescapeString(HTML(line)) == line)
+		back, _ := strconv.Unquote(`"` + Label(text) + `"`)
+		want(Label(text), back == text)
+		row, _ := csv.NewReader(strings.NewReader(CSV(text, "b"))).Read()
+		want(CSV(text, "b"), len(row) == 2 && strings.HasSuffix(row[0], line) && strings.IndexAny(strings.TrimSpace(row[0]), "=+-@") != 0)
+		raw, _ := json.Marshal(text)
+		want(Quoted(string(raw)), json.Unmarshal([]byte(Quoted(string(raw))), &back) == nil && back == string([]rune(text)))
+		want(line, json.Unmarshal(Strings(raw), &back) == nil && Lines(back) == line)
+		for _, asJSON := range []bool{false, true} {
+			var log strings.Builder
+			Logger(&log, 0, asJSON).Info(text, "name", text)
+			want(strings.CutSuffix(log.String(), "\n"))
+		}
+	})
+}
+
+func TestHarmlessTextStays(t *testing.T) {
+	const text = "Zoë's db-1 (東京): 10.0.0.1/24"
+	for i, got := range []string{Line(text), Cell(text), Markdown(text), CSV(text), SyslogParam(text), CEFValue(text), Label(text), Quoted(text)} {
+		if got != text {
+			t.Errorf("%d: %q", i, got)
+		}
+	}
+}

@@ -1,0 +1,46 @@
+package pki
+
+import (
+	"crypto/x509"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/test/must"
+)
+
+// TestClustersAreNoPrincipals: one authority signs for people, programs, witnesses and
+// corosync clusters, and each certificate opens its own door only, whatever its name.
+func TestClustersAreNoPrincipals(t *testing.T) {
+	now := time.Now()
+	ca := must.Get(NewAuthority("quorate", time.Hour, now))(t)
+	key := must.Get(NewKey())(t)
+	cluster := must.Get(ca.SignQdevice("admin", key.Public(), time.Hour, now))(t)
+	if _, kind, name, ok := PrincipalOf(cluster); ok {
+		t.Errorf("a cluster named admin is the %s %s", kind, name)
+	}
+	if err := CheckQdevice([]*x509.Certificate{cluster}, "quorate"); err != nil {
+		t.Error(err)
+	}
+	if CheckQdevice([]*x509.Certificate{cluster}, "other") == nil {
+		t.Error("a cluster of other witnesses may vote here")
+	}
+	// Users of the etcd port may be known by a common name alone.
+	clients := witness(t, ca, "a", time.Hour, now).Server()
+	if s, _ := shake(t, clients, named(identity(t, ca, cluster, key).Client(), "127.0.0.1")); s == nil {
+		t.Error("a port for clients takes the certificate of a corosync cluster")
+	}
+	if s, c := shake(t, clients, named(principal(t, ca, "admin").Client(), "127.0.0.1")); s != nil || c != nil {
+		t.Errorf("a port for clients refuses an admin: %v, %v", s, c)
+	}
+	person := must.Get(ca.SignPrincipal("hacluster", key.Public(), time.Hour, now))(t)
+	node := must.Get(ca.SignWitness("hacluster", nil, key.Public(), time.Hour, now))(t)
+	server := must.Get(ca.SignQnetd("Qnetd Server", key.Public(), now))(t)
+	for _, c := range []*x509.Certificate{person, node, server} {
+		if CheckQdevice([]*x509.Certificate{c}, "quorate") == nil {
+			t.Errorf("%s %v may vote as a cluster", c.Subject, c.URIs)
+		}
+	}
+	if CheckQdevice(nil, "quorate") == nil {
+		t.Error("no certificate is enough")
+	}
+}

@@ -1,0 +1,93 @@
+// Package timerqueue keeps when each of many things is due, so that a loop looks at those alone, and lets it wait.
+package timerqueue
+
+import (
+	"container/heap"
+	"context"
+	"time"
+)
+
+// Agenda has one moment for each key. The zero value is empty; it is not safe for concurrent use.
+type Agenda[K comparable] struct {
+	byKey map[K]*item[K]
+	queue queue[K]
+}
+
+type item[K any] struct {
+	key   K
+	at    time.Time
+	index int
+}
+
+// By makes a key due at that moment, unless it is due earlier already.
+func (a *Agenda[K]) By(key K, at time.Time) {
+	if a.byKey == nil {
+		a.byKey = map[K]*item[K]{}
+	}
+	if it := a.byKey[key]; it == nil {
+		a.byKey[key] = &item[K]{key: key, at: at}
+		heap.Push(&a.queue, a.byKey[key])
+	} else if at.Before(it.at) {
+		it.at = at
+		heap.Fix(&a.queue, it.index)
+	}
+}
+
+// Drop forgets a key.
+func (a *Agenda[K]) Drop(key K) {
+	if it := a.byKey[key]; it != nil {
+		heap.Remove(&a.queue, it.index)
+		delete(a.byKey, key)
+	}
+}
+
+// Due takes out the keys whose moment has come, the earliest first.
+func (a *Agenda[K]) Due(now time.Time) []K { return a.Take(now, len(a.queue)) }
+
+// Take is Due for so many keys at most.
+func (a *Agenda[K]) Take(now time.Time, most int) (keys []K) {
+	for len(keys) < most && len(a.queue) > 0 && !a.queue[0].at.After(now) {
+		keys = append(keys, a.queue[0].key)
+		a.Drop(a.queue[0].key)
+	}
+	return keys
+}
+
+// Wait returns how long it is from now until the next key is due, or most if that is less.
+func (a *Agenda[K]) Wait(now time.Time, most time.Duration) time.Duration {
+	if len(a.queue) == 0 {
+		return most
+	}
+	return min(most, a.queue[0].at.Sub(now))
+}
+
+type queue[K any] []*item[K]
+
+func (q queue[K]) Len() int           { return len(q) }
+func (q queue[K]) Less(i, j int) bool { return q[i].at.Before(q[j].at) }
+
+func (q queue[K]) Swap(i, j int) {
+	q[i], q[j] = q[j], q[i]
+	q[i].index, q[j].index = i, j
+}
+
+func (q *queue[K]) Push(x any) {
+	it := x.(*item[K])
+	it.index, *q = len(*q), append(*q, it)
+}
+
+func (q *queue[K]) Pop() any {
+	last := (*q)[len(*q)-1]
+	*q = (*q)[:len(*q)-1]
+	return last
+}
+
+// Sleep waits for d, and says whether that passed before ctx ended.
+func Sleep(ctx context.Context, d time.Duration) bool {
+	select {
+	case <-ctx.Done():
+		return false
+	case <-time.After(d):
+		return true
+	}
+}

@@ -1,0 +1,234 @@
+// Package arch checks the rules of the house: who may import whom, and how
+// long a file may be.
+package arch
+
+import (
+	"bufio"
+	"go/parser"
+	"go/token"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+)
+
+const module = "github.com/quorate/quorate"
+
+// doors are the pure packages of the rooms, each with those that it stands on. What they stand on in turn is
+// allowed too, so a cycle or a step sideways cannot be written into this table unnoticed.
+var doors = map[string][]string{
+	"witness/kv":                          nil,
+	"witness/health":                      {"witness/entry"},
+	"internal/textutil":                   nil,
+	"witness/entry":                       {"witness/kv", "internal/textutil"},
+	"witness/host":                        {"witness/health"},
+	"witness/cluster":                     {"witness/host"},
+	"witness/cluster/patroni":             {"witness/cluster", "witness/cluster/patroni/eligibility"},
+	"witness/cluster/patroni/eligibility": nil,
+	"witness/cluster/corosync":            {"witness/cluster", "witness/cluster/corosync/vote"},
+	"witness/cluster/corosync/vote":       nil,
+	"witness/cluster/example":             {"witness/cluster"},
+	"witness/cluster/lease":               {"witness/cluster"},
+	"witness/pool":                        {"witness/host"},
+	"witness/zone":                        {"witness/host"},
+	"witness/access":                      {"witness/host"},
+	"witness/member":                      {"witness/host"},
+	"witness/secret":                      {"witness/host"},
+	"witness/audit":                       {"witness/host"},
+	"witness/recovery":                    {"witness/cluster", "witness/recovery/calendar"},
+	"witness/recovery/drill":              {"witness/recovery"},
+	"witness/recovery/calendar":           nil,
+	"witness/alert/baseline":              nil,
+	"witness/alert":                       {"witness/host", "witness/recovery/calendar"},
+	"witness": {
+		"witness/cluster/patroni", "witness/cluster/corosync", "witness/cluster/lease",
+		"witness/pool", "witness/zone", "witness/access", "witness/member", "witness/secret", "witness/audit", "witness/recovery/drill", "witness/alert",
+	},
+}
+
+// tools know the standard library and nothing else, and every shell may use them.
+var tools = []string{
+	"internal/timerqueue", "internal/connlimit", "witness/epoch", "internal/escape", "internal/pki", "internal/qnetd/wire",
+	"test/ports",
+}
+
+// uses has what the packages in and below a folder may import beside that. Shells of witness/ may import all doors and
+// tools, and the shells of their own room: no other, unless it stands here. The longest matching folder wins.
+var uses = map[string][]string{
+	"witness":                 nil,
+	"witness/host/fence":      {"fencing"},
+	"witness/sim":             {"witness/leader", "witness/raft/lease", "witness/cluster/corosync/expiry", "witness/agent/core", "witness/agent/driver"},
+	"witness/zone":            {"dnsfailover"},
+	"witness/alert/condition": {"witness/drift"},
+	"witness/drift":           {"image/update", "hw"},
+	"witness/httpapi":         {"witness/page", "witness/alert/condition", "witness/manifest", "witness/member/enrol", "witness/cluster/forecast", "witness/cluster/report", "witness/recovery/report", "witness/topology", "witness/drift", "hw", "fencing"},
+	"witness/doctor":          {"witness/drift", "witness/httpapi", "hw"},
+	"witness/metrics":         {"witness/backup", "witness/cluster/forecast", "witness/cluster/report", "witness/drift", "hw"},
+	"witness/audit/trail":     {"hw"},
+	"witness/access/rejected": {"witness/drift"},
+	"witness/member/machine":  {"image/settings", "image/update", "hw"},
+	"witness/host/drivers":    {"fencing", "dnsfailover/provider", "witness/manifest", "witness/zone/view", "witness/recovery/runner", "witness/alert/send", "witness/alert/check"},
+	"internal":                nil,
+	"fencing":                 nil,
+	"dnsfailover":             {"internal/connlimit", "dnsfailover"},
+	"hw/supervise":            {"hw"},
+	"hw":                      nil,
+	"image":                   {"image"},
+	"image/settings":          {"internal/pki"},
+	"image/setup":             {"image/settings", "internal/pki", "internal/escape"},
+	"image/pid1":              {"image", "hw", "internal/pki", "internal/escape"},
+	"cmd":                     {"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports"},
+	"test":                    {"witness", "fencing", "dnsfailover", "test", "cmd"},
+
+	"witness/agent/fenceagent":  {"witness/httpapi"}, // it runs on the nodes, as a client of the API
+	"witness/cluster/ask":       {"witness/httpapi"},
+	"witness/agent/leaseclient": {"witness/httpapi"},
+	"witness/agent/task":        {"witness/cluster/ask", "witness/agent/hook", "witness/agent/driver"}, // it runs in witness-agent
+	"witness/agent/guard":       {"hw"},
+	"witness/agent/pairhost":    {"hw"},
+
+	"witness/alert/check": {"fencing", "dnsfailover/parent", "witness/pool/check", "witness/recovery/postgres", "witness/recovery/mariadb", "witness/recovery/redis", "witness/recovery/synthetic"}, // it has no clients of its own
+
+	"witness/recovery/report": {"witness/topology"},
+
+	"witness/recovery/drain":     {"fencing"}, // endpoints read their settings as devices do
+	"witness/recovery/haproxy":   {"fencing"},
+	"witness/recovery/pgbouncer": {"fencing"},
+	"witness/recovery/webhook":   {"fencing"},
+	"witness/alert/send":         {"fencing", "witness/recovery/webhook", "witness/recovery/drain"}, // and receivers are called as webhooks are
+}
+
+func TestImports(t *testing.T) {
+	files := goFiles(t)
+	seen := 0
+	for _, file := range files {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		folder := filepath.ToSlash(filepath.Dir(file))
+		parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join("../..", file), nil, parser.ImportsOnly)
+		if err != nil {
+			t.Errorf("%s: %v", file, err)
+			continue
+		}
+		seen++
+		for _, imp := range parsed.Imports {
+			if why := refuses(folder, strings.Trim(imp.Path.Value, `"`)); why != "" {
+				t.Errorf("%s imports %s: %s", file, imp.Path.Value, why)
+			}
+		}
+	}
+	if seen < 50 {
+		t.Errorf("only %d files seen: this test looks in the wrong place", seen)
+	}
+}
+
+// TestRules shows that the rules refuse something.
+func TestRules(t *testing.T) {
+	for _, pair := range [][2]string{
+		{"witness/host", "github.com/quorate/quorate/witness/cluster"},
+		{"witness/pool", "github.com/quorate/quorate/witness/zone"},
+		{"witness/cluster", "github.com/quorate/quorate/witness/cluster/patroni"},
+		{"witness/cluster/patroni", "github.com/quorate/quorate/witness/cluster/corosync"},
+		{"witness/access", "github.com/quorate/quorate/witness"},
+		{"witness/access", "github.com/quorate/quorate/witness/access/authn"},
+		{"witness/entry", "github.com/miekg/dns"},
+		{"witness/access/authn", "github.com/quorate/quorate/witness/secret/seal"},
+		{"witness/httpapi", "github.com/hashicorp/raft"},
+		{"witness/leader", "github.com/quorate/quorate/cmd/witnessd"},
+		{"fencing/pdu", "github.com/quorate/quorate/witness"},
+		{"fencing/pdu", "github.com/quorate/quorate/fencing/redfish"},
+		{"witness/cluster", "github.com/quorate/quorate/internal/atomicfile"},
+		{"internal/atomicfile", "github.com/quorate/quorate/witness"},
+		{"attic", "os"},
+	} {
+		if refuses(pair[0], pair[1]) == "" {
+			t.Errorf("%s may import %s", pair[0], pair[1])
+		}
+	}
+}
+
+func within(path, folder string) bool { return strings.HasPrefix(path+"/", folder+"/") }
+
+func standsOn(door, other string) bool {
+	return slices.ContainsFunc(doors[door], func(below string) bool { return below == other || standsOn(below, other) })
+}
+
+// refuses says why the package in a folder may not import a path, or "".
+func refuses(folder, path string) string {
+	rule := ""
+	for f := range uses {
+		if within(folder, f) && len(f) > len(rule) {
+			rule = f
+		}
+	}
+	_, door := doors[folder]
+	pure := door || slices.Contains(tools, folder) || within(folder, "witness/sim") || folder == "witness/cluster/forecast"
+	own, ours := strings.CutPrefix(path, module+"/")
+	_, toDoor := doors[own]
+	parts := strings.Split(folder, "/")
+	switch {
+	case rule == "":
+		return "the top-level folders are fixed"
+	case !ours && pure && strings.Contains(strings.Split(path, "/")[0], "."):
+		return folder + " is pure: the standard library only"
+	case strings.HasPrefix(path, "github.com/hashicorp/raft") && !within(folder, "witness/raft") && rule != "test":
+		return "only witness/raft knows the Raft library"
+	case !ours, standsOn(folder, own):
+		return ""
+	case within(own, "internal") && !door: // Every package but the deterministic ones may use these.
+		return ""
+	case door || slices.Contains(tools, folder):
+		return "imports point down: kinds and subjects know neither each other, nor witness, nor a shell"
+	case parts[0] == "witness" && (toDoor || slices.Contains(tools, own) || within(own, "witness/"+parts[1])),
+		parts[0] == "fencing" && (own == "fencing" || len(parts) > 1 && within(own, "fencing/"+parts[1])),
+		slices.ContainsFunc(uses[rule], func(f string) bool { return within(own, f) }):
+		return ""
+	}
+	return "a shell knows the doors and its own room: what it needs of another shell is handed to it"
+}
+
+// TestFileLength keeps files short enough to be read in one go.
+func TestFileLength(t *testing.T) {
+	for _, file := range goFiles(t) {
+		if strings.HasSuffix(file, "_test.go") {
+			continue
+		}
+		f, err := os.Open(filepath.Join("../..", file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		lines := 0
+		for sc := bufio.NewScanner(f); sc.Scan(); {
+			lines++
+		}
+		_ = f.Close()
+		if lines > 500 {
+			t.Errorf("%s has %d lines; the limit is 500: there is a second thing in it", file, lines)
+		}
+	}
+}
+
+func goFiles(t *testing.T) []string {
+	t.Helper()
+	var out []string
+	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
+		if err != nil {
+			return err
+		}
+		rel, _ := filepath.Rel("../..", path)
+		if d.IsDir() && (strings.HasPrefix(d.Name(), ".") && rel != "." || rel == "out" || rel == "bin" || rel == "vendor") {
+			return filepath.SkipDir
+		}
+		if strings.HasSuffix(path, ".go") {
+			out = append(out, filepath.ToSlash(rel))
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}

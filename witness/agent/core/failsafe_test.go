@@ -1,0 +1,163 @@
+package core_test
+
+import (
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+const failsafeKey = "the key of b"
+
+// failsafeMember drives one core by hand.
+type failsafeMember struct {
+	*core.Core
+	status  driver.Status
+	pending *core.Call
+	disk    core.Promises
+	diskErr error
+	jobs    []core.Verb
+}
+
+func newFailsafeMember(name string) *failsafeMember {
+	setup := core.Setup{Lease: "db", Member: name, Within: 2, NewSession: func() string { return "session-1" }}
+	return &failsafeMember{Core: core.New(0, setup), status: driver.Status{Role: driver.Replica}}
+}
+
+func (m *failsafeMember) save(p core.Promises) error {
+	if m.diskErr == nil {
+		m.disk = p
+	}
+	return m.diskErr
+}
+
+// run steps through a span of time and returns the last failsafe request. The witnesses are
+// unreachable if answer is nil.
+func (m *failsafeMember) run(from, to time.Duration, answer *lease.Answer) (request core.Message) {
+	for now := from; now < to; now += 100 * time.Millisecond {
+		_ = m.SavePromises(now, m.save) // The tests observe the effect of an error.
+		step := m.Next(now)
+		if step.Arm != nil {
+			m.Armed(now, step.Arm, nil)
+		}
+		if job := step.Job; job != nil {
+			m.jobs = append(m.jobs, job.Verb)
+			if job.Verb == core.Promote {
+				m.status.Role = driver.Primary
+			}
+			m.Done(now, core.Result{Status: m.status})
+		}
+		if step.Call != nil {
+			m.pending = step.Call
+			if answer == nil {
+				m.Failed(now, "")
+			} else {
+				m.Answered(now, *answer)
+			}
+		}
+		for _, r := range step.Send {
+			request = r.Message
+		}
+	}
+	return request
+}
+
+// failsafePair returns a primary whose renewal is overdue at 8 s, its standby, and its request.
+func failsafePair(t *testing.T) (primary, standby *failsafeMember, request core.Message) {
+	t.Helper()
+	primary, standby = newFailsafeMember("a"), newFailsafeMember("b")
+	primary.run(0, time.Second, &lease.Answer{TTL: 10, Again: 0.1, Do: lease.Acquire})
+	peers := []lease.FailsafePeer{{Member: "b", Key: failsafeKey}}
+	primary.run(time.Second, 2*time.Second, &lease.Answer{
+		TTL: 10, Again: 0.1, Epoch: 1, Holds: true, Holder: "a", Do: lease.Serve,
+		Failsafe: &lease.FailsafeAnswer{Generation: 5, Peers: peers},
+	})
+	standby.run(0, time.Second, &lease.Answer{
+		TTL: 10, Epoch: 1, Holder: "a", Do: lease.Follow, Failsafe: &lease.FailsafeAnswer{Generation: 5, Key: failsafeKey},
+	})
+	if probe := primary.run(2*time.Second, 6*time.Second, nil); probe.Duration != 0 {
+		t.Fatalf("a promise is requested before the renewal is overdue: %+v", probe)
+	}
+	request = primary.run(6*time.Second, 8*time.Second, nil)
+	if request.Duration != 12*time.Second {
+		t.Fatalf("want a request for the ttl and the self-fencing time, got %+v", request)
+	}
+	return primary, standby, request
+}
+
+func TestOnlyAnAuthenticReplyExtendsTheDeadline(t *testing.T) {
+	primary, standby, request := failsafePair(t)
+	const now = 8 * time.Second
+	reply := *standby.Receive(now, request, standby.save)
+	reflected, longer, later := request, reply, reply
+	reflected.Reply = true
+	longer.Duration += time.Hour
+	later.Sent = now
+	before := primary.Record().End
+	for _, forged := range []core.Message{reflected, longer, later, {Lease: "db", Standby: "b", Reply: true, Sent: now}} {
+		if primary.Receive(now, forged, primary.save); primary.Record().End != before {
+			t.Fatalf("the deadline was extended by %+v", forged)
+		}
+	}
+	primary.Receive(now+time.Second, reply, primary.save)
+	if got, want := primary.Record().End, request.Sent+10*time.Second; got != want {
+		t.Errorf("the deadline is %s, want %s: one ttl after the request was sent", got, want)
+	}
+}
+
+func TestAPromiseIsOnDiskBeforeItIsGiven(t *testing.T) {
+	_, standby, request := failsafePair(t)
+	forged := request
+	forged.Duration += time.Hour
+	if standby.Receive(time.Minute, forged, standby.save) != nil || standby.disk.Until != 0 {
+		t.Errorf("a forged request was accepted: %+v", standby.disk)
+	}
+	standby.diskErr = errors.New("no space left on device")
+	if standby.Receive(time.Minute, request, standby.save) != nil {
+		t.Error("a promise was given although it could not be saved")
+	}
+	standby.diskErr = nil
+	if standby.Receive(time.Minute, request, standby.save) == nil || standby.disk.Until != time.Minute+request.Duration {
+		t.Errorf("the promise is not on disk: %+v", standby.disk)
+	}
+	if standby.Receive(time.Hour, request, standby.save); standby.disk.Until != 0 {
+		t.Errorf("a replayed request has renewed the promise: %+v", standby.disk)
+	}
+}
+
+func TestAStandbyReportsItsStopOnlyWhenTheKeyIsGone(t *testing.T) {
+	_, standby, request := failsafePair(t)
+	standby.Receive(8*time.Second, request, standby.save)
+	stop := &lease.Answer{TTL: 10, Epoch: 1, Holder: "a", Do: lease.Wait, Failsafe: &lease.FailsafeAnswer{Generation: 5, Stop: true}}
+	standby.diskErr = errors.New("read-only file system")
+	standby.run(10*time.Second, 11*time.Second, stop)
+	if got := standby.pending.Body.Report.Failsafe; got.Stopped != 0 {
+		t.Errorf("a restart would resume the promises, but the standby reports %+v", got)
+	}
+	standby.diskErr = nil
+	standby.run(11*time.Second, 12*time.Second, stop)
+	if got := standby.pending.Body.Report.Failsafe; got.Stopped != 5 || got.Remaining != 10_000 {
+		t.Errorf("want generation 5 and the 10 s that were left, got %+v", got)
+	}
+	if standby.Receive(12*time.Second, request, standby.save) != nil {
+		t.Error("the standby still answers")
+	}
+}
+
+// The witnesses would otherwise promote a standby that lacks acknowledged writes.
+func TestAPrimaryInFailsafeModeDoesNotGoAlone(t *testing.T) {
+	primary, standby, request := failsafePair(t)
+	primary.status.Sync = driver.Stuck
+	for now := 8 * time.Second; now < time.Minute; now += 2 * time.Second {
+		primary.Receive(now, *standby.Receive(now, request, standby.save), primary.save)
+		request = primary.run(now, now+2*time.Second, nil)
+	}
+	for _, verb := range primary.jobs {
+		if verb == core.Alone || verb == core.Down {
+			t.Fatalf("the primary ran the job %q", verb)
+		}
+	}
+}

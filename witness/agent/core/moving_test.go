@@ -1,0 +1,35 @@
+package core_test
+
+import (
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+// Its grant is followed by Promote, which leaves it alone: the witnesses must not have heard "sync" by then.
+func TestAPrimaryThatMovesInPromisesNothing(t *testing.T) {
+	c := core.New(0, core.Setup{Lease: "db", Member: "a", NewSession: func() string { return "session-1" }})
+	var last lease.Report
+	for now := time.Second; now < 5*time.Second; now += 100 * time.Millisecond {
+		s := c.Next(now)
+		if s.Arm != nil {
+			c.Armed(now, s.Arm, nil)
+		}
+		if s.Job != nil {
+			c.Done(now, core.Result{Status: driver.Status{Role: driver.Primary, Sync: driver.InSync}})
+		}
+		if s.Call != nil {
+			last = s.Call.Body.Report
+			if !last.Primary && !last.MayBePrimary {
+				t.Errorf("this report lets the replica get the first lease: %+v", last)
+			}
+			c.Answered(now, lease.Answer{TTL: 10, Again: 0.2, Do: lease.Acquire})
+		}
+	}
+	if !last.Primary || last.Mode != lease.Alone {
+		t.Errorf("it reports %+v", last)
+	}
+}

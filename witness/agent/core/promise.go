@@ -1,0 +1,133 @@
+package core
+
+import (
+	"crypto/hmac"
+	"crypto/sha256"
+	"fmt"
+	"time"
+
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+// This file is the standby's side of failsafe mode. A standby keeps its promises by reporting to the
+// witnesses how long they last. The witnesses promote no member on elapsed time before that.
+//
+// Invariant: a promise is on disk before the primary is told, and the key is gone from the disk
+// before the witnesses are told that there will be no more promises.
+
+// Message is a failsafe request of the primary, or a standby's reply that repeats the request.
+type Message struct {
+	Lease   string `json:"lease"`
+	Standby string `json:"standby"`
+	Reply   bool   `json:"reply,omitempty"`
+	// Sent is when the primary sent the request, by its own clock. It is also the nonce: a key is
+	// used by one agent process only, whose clock never goes back.
+	Sent time.Duration `json:"sent"`
+	// Duration is how long the standby must not take over: the ttl and the primary's self-fencing
+	// time. It is 0 in a request that only checks the connection.
+	Duration time.Duration `json:"duration,omitempty"`
+	MAC      []byte        `json:"mac"`
+}
+
+func (m Message) signed(key string) Message {
+	mac := hmac.New(sha256.New, []byte(key))
+	fmt.Fprintf(mac, "%q %q %t %d %d", m.Lease, m.Standby, m.Reply, m.Sent, m.Duration)
+	m.MAC = mac.Sum(nil)
+	return m
+}
+
+func (m Message) isSignedWith(key string) bool {
+	return key != "" && hmac.Equal(m.MAC, m.signed(key).MAC)
+}
+
+// Promises is the state that a standby keeps on disk.
+type Promises struct {
+	// Key authenticates the primary's requests. No promise is given while it is empty.
+	Key string `json:"key,omitempty"`
+	// Nonce is [Message.Sent] of the last request that was granted under Key.
+	Nonce time.Duration `json:"nonce,omitempty"`
+	// Until is when the last promise expires, and Duration is how long that promise was for. Both
+	// are 0 once it has expired.
+	Until    time.Duration `json:"until,omitempty"`
+	Duration time.Duration `json:"duration,omitempty"`
+}
+
+// promiser is the state of a standby.
+type promiser struct {
+	current   Promises
+	saved     Promises
+	stopped   uint64 // See [lease.FailsafeReport.Stopped].
+	remaining int64  // See [lease.FailsafeReport.Remaining].
+}
+
+// RestorePromises takes the state that an earlier agent has saved. The clock of another boot says
+// nothing about the present, so a promise from before a reboot starts again.
+func (c *Core) RestorePromises(now time.Duration, saved Promises, rebooted bool) {
+	c.promiser.saved = saved
+	c.promiser.current = saved
+	if rebooted && saved.Until != 0 {
+		c.promiser.current.Until = now + saved.Duration
+	}
+}
+
+// SavePromises calls save if the promises have changed. save must return only when they are on
+// stable storage. The shell calls SavePromises before each [Core.Next].
+func (c *Core) SavePromises(now time.Duration, save func(Promises) error) error {
+	p := &c.promiser
+	if now >= p.current.Until { // An old promise must not delay a failover after the next reboot.
+		p.current.Until = 0
+		p.current.Duration = 0
+	}
+	if p.current == p.saved {
+		return nil
+	}
+	if err := save(p.current); err != nil {
+		return err
+	}
+	p.saved = p.current
+	return nil
+}
+
+// Receive takes a failsafe message from the network, which may be forged. It returns the reply to
+// send, or nil. A promise is returned only after save has stored it.
+func (c *Core) Receive(now time.Duration, m Message, save func(Promises) error) *Message {
+	if m.Reply {
+		c.takeReply(now, m)
+		return nil
+	}
+	p := &c.promiser.current
+	if !m.isSignedWith(p.Key) || m.Sent < p.Nonce {
+		return nil
+	}
+	// A repeated request is answered again, but does not extend the promise.
+	if m.Duration > 0 && m.Sent > p.Nonce {
+		p.Nonce = m.Sent
+		p.Until = max(p.Until, now+m.Duration)
+		p.Duration = p.Until - now
+	}
+	if c.SavePromises(now, save) != nil {
+		return nil
+	}
+	m.Reply = true
+	reply := m.signed(p.Key)
+	return &reply
+}
+
+// learnPromiseTerms follows an answer of the witnesses. A standby that learns that the lease has
+// expired gives no more promises, so a primary that alone is cut off from the witnesses stops.
+func (c *Core) learnPromiseTerms(now time.Duration, terms lease.FailsafeAnswer) {
+	p := &c.promiser
+	if terms.Key != p.current.Key {
+		p.current.Key = terms.Key
+		p.current.Nonce = 0
+	}
+	switch {
+	case !terms.Stop:
+		p.stopped = 0
+		p.remaining = 0
+	case p.stopped != terms.Generation:
+		// The value is not updated later, because every change of a report is written to the Raft log.
+		p.stopped = terms.Generation
+		p.remaining = max(p.current.Until-now+time.Millisecond-1, 0).Milliseconds()
+	}
+}

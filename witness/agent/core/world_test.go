@@ -1,0 +1,276 @@
+package core_test
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/httpapi"
+)
+
+const (
+	ttl  = 4 * time.Second
+	tick = 50 * time.Millisecond
+)
+
+// world is two machines with the real core, and the real API and state machine, in virtual time. Nothing can power a host off.
+type world struct {
+	*testing.T
+	*rand.Rand
+	*memapi.Backend
+	api      http.Handler
+	now      time.Duration
+	machines [2]*machine
+	later    []func() bool // what is on its way; true when it has arrived
+	rough    bool          // calls are lost, late and doubled, jobs slow or failing
+	sync     bool
+	apart    time.Duration // until then nothing is replicated
+	acked    lease.Position
+}
+
+// machine is a database, its agent, and its guard.
+type machine struct {
+	name, address string
+	core          *core.Core // nil while no agent runs
+	disk          core.Record
+	frozen, cut   time.Duration // until
+	heard         time.Duration // when a call has last reached the witnesses
+	cancelled     bool
+
+	strike     time.Duration // 0 = not armed
+	spent      uint64        // the guard's last term that is over
+	role       driver.Role
+	rows       lease.Position // by epoch
+	epoch      uint64
+	source     *machine
+	waits      bool
+	rebooted   bool
+	boots      int
+	timid      bool // its agent does not get as far as Promote
+	deaf       bool // to Demote, which says that it is done
+	hung       bool
+	unfit      string
+	promotions int
+
+	checkErr error // What every check returns, for a service that is alive.
+	stalls   bool  // Promote waits for a backlog that is never applied.
+	starts   int   // How often the service has been started.
+}
+
+func (w *world) after(d time.Duration, do func()) {
+	at := w.now + d
+	w.later = append(w.later, func() bool {
+		if w.now >= at {
+			do()
+		}
+		return w.now >= at
+	})
+}
+
+// tell reaches this very agent, once it runs.
+func (w *world) tell(m *machine, c *core.Core, do func()) {
+	w.later = append(w.later, func() bool {
+		if m.core == c && w.now >= m.frozen {
+			do()
+		}
+		return m.core != c || w.now >= m.frozen
+	})
+}
+
+func (w *world) oneIn(n int) bool { return w.rough && w.IntN(n) == 0 }
+
+func (w *world) delay() time.Duration {
+	if w.oneIn(12) {
+		return time.Duration(w.Int64N(int64(ttl)))
+	}
+	return 0
+}
+
+func (w *world) start(m *machine) {
+	session := func() string { return fmt.Sprint("session-", w.Uint64()) }
+	m.spent, m.frozen = 0, 0
+	m.core = core.New(w.now, core.Setup{Lease: "db", Member: m.name, Guard: lease.Software, Within: 1, Timeout: time.Minute, BusyTimeout: 10 * ttl, NewSession: session, Before: m.disk, Rebooted: m.rebooted})
+	if m.rebooted {
+		m.boots++
+	}
+	m.rebooted = false
+}
+
+func (w *world) step(m *machine) {
+	if m.strike != 0 && (w.now >= m.strike || m.core == nil) {
+		m.role, m.hung, m.strike = driver.Stopped, false, 0
+	}
+	c := m.core
+	if c == nil || w.now < m.frozen {
+		return
+	}
+	s := c.Next(w.now)
+	if m.disk, m.cancelled = c.Record(), s.Cancel; s.Exit {
+		m.core = nil
+	}
+	if m.disk.End > m.heard+ttl {
+		w.Fatalf("%s: %s counts on its lease until %s, and was last heard at %s", w.now, m.name, m.disk.End, m.heard)
+	}
+	if a := s.Arm; a != nil {
+		err := errors.New("its time is over")
+		if a.Term > m.spent && (a.First || m.strike != 0) {
+			m.strike, err = a.Strike, nil
+		}
+		w.tell(m, c, func() { c.Armed(w.now, a, err) })
+	}
+	if j := s.Job; j != nil && j.Verb == core.Promote && m.stalls {
+		w.later = append(w.later, func() bool {
+			if m.cancelled {
+				c.Done(w.now, core.Result{Err: driver.ErrNotPromoted})
+			}
+			return m.cancelled
+		})
+	} else if j != nil {
+		// A look is as old as it can be, and an order takes effect as late.
+		seen, d := w.status(m), min(w.delay(), max(j.Limit, 0))
+		w.after(d, func() {
+			w.tell(m, c, func() {
+				if j.Verb != core.Look {
+					seen = w.work(m, j)
+				}
+				c.Done(w.now, seen)
+			})
+		})
+	}
+	if s.Call != nil {
+		w.call(m, c, s.Call)
+	}
+}
+
+func (w *world) call(m *machine, c *core.Core, call *core.Call) {
+	waiting := true
+	end := func(do func()) {
+		if waiting {
+			waiting = false
+			w.tell(m, c, do)
+		}
+	}
+	w.after(call.Limit, func() { end(func() { c.Failed(w.now, "") }) })
+	call.Body.Machine, call.Body.Boot = m.name, fmt.Sprint(m.boots)
+	call.Body.Uptime = w.now.Milliseconds()
+	var body any = call.Body.Call
+	if call.Verb == "release" {
+		body = call.Body
+	}
+	send := func() {
+		req, res := httptest.NewRequest("POST", "/v1/leases/db/"+call.Verb, bytes.NewReader(must.Get(json.Marshal(body))(w.T))), httptest.NewRecorder()
+		req.Header.Set("Content-Type", "application/json")
+		req.RemoteAddr = m.address + ":4000"
+		w.api.ServeHTTP(res, req)
+		m.heard = w.now
+		var a lease.Answer
+		var refusal httpapi.Error
+		_, _ = json.Unmarshal(res.Body.Bytes(), &a), json.Unmarshal(res.Body.Bytes(), &refusal)
+		w.Logf("%s %s %s %+v: %s%s", w.now, m.name, call.Verb, call.Body, a.Why, refusal.Message)
+		switch {
+		case res.Code != http.StatusOK && refusal.Rule == "":
+			w.Fatalf("%s: %s", call.Verb, res.Body)
+		case w.now < m.cut || w.oneIn(20):
+		case res.Code != http.StatusOK:
+			w.after(w.delay(), func() { end(func() { c.Failed(w.now, refusal.Rule) }) })
+		default:
+			w.after(w.delay(), func() { end(func() { c.Answered(w.now, a) }) })
+		}
+	}
+	for i := range time.Duration(5) { // the client asks anew while nobody answers
+		w.after(i*400*time.Millisecond, func() {
+			if waiting && m.core == c && (i == 0 || w.now >= m.frozen) && w.now >= m.cut && !w.oneIn(20) {
+				w.after(w.delay(), send)
+			}
+		})
+	}
+	if w.oneIn(20) { // the witness that was asked first
+		w.after(time.Duration(w.Int64N(int64(ttl))), send)
+	}
+}
+
+func (w *world) peer(m *machine) *machine {
+	return w.machines[map[bool]int{true: 1}[m == w.machines[0]]]
+}
+
+// copies says whether a replica receives now.
+func (w *world) copies(m *machine) bool {
+	from := m.source
+	return from != nil && from.role == driver.Primary && m.role == driver.Replica && !m.hung && !from.hung && w.now >= w.apart && from.rows.Covers(m.rows)
+}
+
+func (w *world) status(m *machine) core.Result {
+	if m.checkErr != nil {
+		return core.Result{Err: m.checkErr}
+	}
+	s := driver.Status{Role: m.role, Unfit: m.unfit, Instance: fmt.Sprint(m.starts)}
+	switch near := w.copies(w.peer(m)) && w.peer(m).rows.Covers(m.rows); {
+	case m.hung || w.oneIn(40):
+		return core.Result{Err: errors.New("no answer")}
+	case m.role == driver.Stopped:
+		return core.Result{Status: s}
+	case w.copies(m):
+		s.Source = m.source.address
+	case m.role == driver.Primary && w.sync:
+		s.Sync = map[[2]bool]driver.Sync{{true, true}: driver.InSync, {true, false}: driver.Stuck, {false, true}: driver.Joined, {false, false}: driver.Lonely}[[2]bool{m.waits, near}]
+	}
+	s.Position = maps.Clone(m.rows)
+	return core.Result{Status: s}
+}
+
+func (w *world) work(m *machine, j *core.Job) core.Result {
+	failed := core.Result{Err: errors.New("it has failed")}
+	switch {
+	case j.Verb == core.Down && w.oneIn(15):
+		return failed
+	case j.Verb == core.Down || j.Verb == core.Disarm:
+		if m.strike, m.spent = 0, j.Term; j.Verb == core.Down && (m.hung || j.Limit <= 0) {
+			m.role, m.hung = driver.Stopped, false
+		} else if j.Verb == core.Down && m.role == driver.Primary && !m.deaf {
+			m.role = driver.Replica
+		}
+		return core.Result{}
+	case m.hung || m.cancelled || m.role == driver.Stopped && j.Verb != core.Start:
+		return failed
+	case j.Verb == core.Start && m.role == driver.Stopped:
+		m.startService()
+	case j.Verb == core.Promote && m.timid:
+		return core.Result{Err: failed.Err, Untouched: true}
+	case j.Verb == core.Promote && w.now >= m.core.OpenUntil():
+		return failed
+	case j.Verb == core.Promote:
+		m.role, m.epoch, m.source, m.waits = driver.Primary, j.Holder.Epoch, nil, false
+		m.promotions++
+	case j.Verb == core.Follow:
+		m.source = w.peer(m)
+		for history, n := range m.rows {
+			m.rows[history] = min(n, m.source.rows[history])
+		}
+	case j.Verb == core.Alone || j.Verb == core.NotAlone:
+		m.waits = j.Verb == core.NotAlone
+	}
+	if w.oneIn(25) { // though it was done
+		return failed
+	}
+	return core.Result{}
+}
+
+func (w *world) cluster() *cluster.Cluster { return w.State().Cluster("db") }
+
+func (m *machine) startService() {
+	m.role, m.source = driver.Replica, nil
+	m.starts++
+}

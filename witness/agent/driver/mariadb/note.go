@@ -1,0 +1,117 @@
+package mariadb
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+// noteFile is stored in the data directory, so that it disappears when the member is rebuilt.
+const noteFile = "quorate.json"
+
+// note is what the driver knows about this copy of the data and the server does not record.
+type note struct {
+	// Epoch is the epoch whose primary this member was checked against, and Address its address.
+	Epoch   uint64 `json:"epoch,omitempty"`
+	Address string `json:"address,omitempty"`
+	// Owes is the position that the primary had then. The replica is not caught up before it.
+	Owes lease.Position `json:"owes,omitempty"`
+	// Own is the number of the last transaction that this server had written itself at that time.
+	Own uint64 `json:"own,omitempty"`
+	// Inherited is described at [inherited].
+	Inherited lease.Position `json:"inherited,omitempty"`
+	// Led reports that the member has been promoted since. A source that it still names is obsolete.
+	Led bool `json:"led,omitempty"`
+	// Broken says why the member cannot follow the primary. A successful Follow clears it.
+	Broken string `json:"broken,omitempty"`
+
+	// StartedIn and StoppedIn are the server instance in which the agent started replication, or
+	// stopped it. They distinguish a stop by an administrator from a restart and from the agent's own.
+	StartedIn string `json:"started_in,omitempty"`
+	StoppedIn string `json:"stopped_in,omitempty"`
+	// TLS holds the settings of a replication connection that has since been removed.
+	TLS *linkTLS `json:"tls,omitempty"`
+
+	// Filter is a replication filter that was set when the replica had applied FilteredAt.
+	Filter     string         `json:"filter,omitempty"`
+	FilteredAt lease.Position `json:"filtered_at,omitempty"`
+	// Skipped says why the replica may lack changes that its position counts. It is never cleared.
+	Skipped string `json:"skipped,omitempty"`
+	// Audit is the point up to which the replica is known not to have skipped a transaction.
+	Audit *auditPoint `json:"audit,omitempty"`
+
+	// Anchor identifies the binary log of a primary.
+	Anchor *anchor `json:"anchor,omitempty"`
+	// Break says why the binary log of a primary does not contain all of its writes. Marked reports
+	// that a history marker has been created since. Both are cleared when all replicas have the marker.
+	Break  string `json:"break,omitempty"`
+	Marked bool   `json:"marked,omitempty"`
+}
+
+func (s *server) readNote() (n note, err error) {
+	path := filepath.Join(s.DataDir, noteFile)
+	raw, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return n, nil
+	}
+	if err == nil {
+		err = json.Unmarshal(raw, &n)
+	}
+	if err != nil {
+		return n, fmt.Errorf("%s cannot be read (%w). Remove it to have the data checked again", path, err)
+	}
+	return n, nil
+}
+
+// updateNote applies a change to the note, and writes the file if its content differs. It follows no
+// symbolic link, because the directory belongs to the server's user and the agent is root.
+func (s *server) updateNote(change func(*note)) error {
+	s.noting.Lock()
+	defer s.noting.Unlock()
+	n, err := s.readNote()
+	if err != nil {
+		return err
+	}
+	before, _ := json.Marshal(n) // A note has no value that JSON cannot represent.
+	change(&n)
+	after, _ := json.Marshal(n)
+	if bytes.Equal(before, after) {
+		return nil
+	}
+	return atomicfile.Write(filepath.Join(s.DataDir, noteFile), append(after, '\n'), 0o644)
+}
+
+// withUnlogged adds the history [unlogged] to a position if the server has tables but no GTID.
+func (s *server) withUnlogged(ctx context.Context, st state, has lease.Position) (lease.Position, error) {
+	if heads(st.received()) != "" || s.backupPosition() != "" {
+		return has, nil
+	}
+	table, err := first(ctx, s.db,
+		"SELECT 1 FROM information_schema.TABLES WHERE TABLE_SCHEMA NOT IN "+systemSchemas+" LIMIT 1")
+	if table == nil {
+		return has, err
+	}
+	return merge(has, lease.Position{unlogged: 1}), nil
+}
+
+var lastChange = regexp.MustCompile(`GTID of the last change '([-,0-9]+)'`)
+
+// backupPosition returns the GTID position of the restored backup, or "". Its file was renamed in 11.1.
+func (s *server) backupPosition() string {
+	for _, name := range []string{"mariadb_backup_info", "xtrabackup_info"} {
+		raw, _ := os.ReadFile(filepath.Join(s.DataDir, name)) // most copies have none
+		if m := lastChange.FindSubmatch(raw); m != nil {
+			return string(m[1])
+		}
+	}
+	return ""
+}

@@ -1,0 +1,121 @@
+package mariadb
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/textutil"
+)
+
+const systemSchemas = "('mysql', 'sys', 'information_schema', 'performance_schema')"
+
+const memoryTables = "SELECT TABLE_SCHEMA AS db, TABLE_NAME AS name FROM information_schema.TABLES " +
+	"WHERE ENGINE = 'MEMORY' AND TABLE_SCHEMA NOT IN " + systemSchemas + " ORDER BY 1, 2"
+
+// readOnlyBypasses lists the accounts, routines and views that can write although read_only is set.
+// It is used only for a warning, and does not resolve roles.
+const readOnlyBypasses = `WITH admins AS (
+		SELECT REPLACE(GRANTEE, '''', '') AS account FROM information_schema.USER_PRIVILEGES
+		WHERE PRIVILEGE_TYPE = 'READ_ONLY ADMIN')
+	SELECT CONCAT(ROUTINE_SCHEMA, '.', ROUTINE_NAME) AS name FROM information_schema.ROUTINES
+		WHERE SECURITY_TYPE = 'DEFINER' AND ROUTINE_SCHEMA NOT IN ` + systemSchemas + `
+		AND DEFINER IN (SELECT account FROM admins)
+	UNION SELECT CONCAT(TABLE_SCHEMA, '.', TABLE_NAME) FROM information_schema.VIEWS
+		WHERE SECURITY_TYPE = 'DEFINER' AND TABLE_SCHEMA NOT IN ` + systemSchemas + `
+		AND DEFINER IN (SELECT account FROM admins)
+	UNION SELECT account FROM admins WHERE SUBSTRING_INDEX(account, '@', -1) NOT IN ('localhost', '127.0.0.1', '::1')
+	ORDER BY 1`
+
+// inspection is the state of the schema checks, which can be slow on a server with many tables.
+type inspection struct {
+	running  bool
+	due      time.Time
+	warnings []string
+}
+
+// schemaWarnings returns the latest results. It starts a new inspection in the background when one is
+// due, and waits only briefly for it.
+func (s *server) schemaWarnings(ctx context.Context) []string {
+	s.mu.Lock()
+	start := !s.inspection.running && time.Now().After(s.inspection.due)
+	s.inspection.running = s.inspection.running || start
+	s.mu.Unlock()
+	if start {
+		done := make(chan struct{})
+		panics.Go(func() {
+			defer close(done)
+			s.inspectSchema()
+		})
+		ctx, cancel := share(ctx, 500*time.Millisecond)
+		defer cancel()
+		select {
+		case <-done:
+		case <-ctx.Done():
+		}
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.inspection.warnings
+}
+
+func (s *server) inspectSchema() {
+	started := time.Now()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	warnings, err := s.findSchemaWarnings(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.inspection.running = false
+	s.inspection.due = time.Now().Add(max(5*time.Second, 20*time.Since(started)))
+	if err == nil {
+		s.inspection.warnings = warnings
+	}
+}
+
+func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err error) {
+	tables, err := query(ctx, s.db, memoryTables)
+	if err != nil {
+		return nil, err
+	}
+	var names []string
+	for _, table := range tables {
+		names = append(names, table["db"]+"."+table["name"])
+	}
+	if len(names) > 0 {
+		warnings = append(warnings, "MEMORY tables lose their rows when a member restarts, which can stop "+
+			"replication. Convert them to InnoDB on the primary: "+textutil.Some(names, 8))
+	}
+	failure := s.gateFailure()
+	if failure != "" {
+		warnings = append(warnings, "The agent cannot close a replica to clients, so only read_only prevents "+
+			"writes. Run the agent as root on a kernel with nftables. Cause: "+failure)
+	}
+	if failure == "" && len(s.replicaClients) == 0 {
+		return warnings, nil
+	}
+	bypasses, err := query(ctx, s.db, readOnlyBypasses)
+	names = nil
+	for _, bypass := range bypasses {
+		names = append(names, bypass["name"])
+	}
+	if len(names) > 0 {
+		warnings = append(warnings, "Clients that reach a replica can write to it through these privileged "+
+			"accounts, routines and views: "+textutil.Some(names, 8)+". On the primary only, revoke READ_ONLY ADMIN "+
+			"or change the definer")
+	}
+	return warnings, err
+}
+
+// openMemoryTables reads each MEMORY table in a session without binary logging. The first session that
+// opens such a table after a restart logs that it is empty, and that GTID would make a replica diverge.
+func (s *server) openMemoryTables(ctx context.Context) error {
+	tables, err := query(ctx, s.db, memoryTables)
+	for _, table := range tables {
+		text := "SELECT 1 FROM " + quote(table["db"]) + "." + quote(table["name"]) + " LIMIT 1"
+		if _, err := query(ctx, s.db, text); err != nil && !is(err, noSuchTable) {
+			return err
+		}
+	}
+	return err
+}

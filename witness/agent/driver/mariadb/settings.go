@@ -1,0 +1,151 @@
+package mariadb
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/witness/agent/driver"
+)
+
+// unsupportedError names a server that the driver does not manage. It wraps [driver.ErrRefused], so
+// that the agent leaves the server running.
+type unsupportedError string
+
+func (e unsupportedError) Error() string {
+	return string(e) + ", which is not supported. Nothing was changed. " +
+		"Use MariaDB 10.11 or later with standard replication"
+}
+
+func (unsupportedError) Unwrap() error { return driver.ErrRefused }
+
+const errGalera = unsupportedError("the server is a Galera node (wsrep_on)")
+
+func isOtherProduct(version string) bool {
+	return version != "" && !strings.Contains(version, "MariaDB")
+}
+
+func checkSupported(vars row) error {
+	switch version := vars["version"]; {
+	case isOtherProduct(version):
+		return unsupportedError("the server is Oracle MySQL or Percona Server " + version)
+	case older(version, 10, 11, 0):
+		return unsupportedError("the server is version " + version)
+	case vars["wsrep_on"] == "ON":
+		return errGalera
+	}
+	return nil
+}
+
+// recommended lists the settings that cause a warning if they have none of the given values.
+var recommended = []struct {
+	name   string
+	values []string // The first value is the recommended one.
+	risk   string
+}{
+	{"gtid_strict_mode", []string{"ON"}, "Diverged data can go unnoticed"},
+	{"sync_binlog", []string{"1"}, "A power loss can remove commits from the binary log"},
+	{"innodb_flush_log_at_trx_commit", []string{"3", "1"}, "A power loss can lose acknowledged commits"},
+}
+
+// parseOptions reads what my_print_defaults prints. Names get underscores, and switches the values ON and OFF.
+func parseOptions(out string) row {
+	file := row{}
+	for line := range strings.Lines(out) {
+		name, value, valued := strings.Cut(strings.TrimSpace(line), "=")
+		name = strings.TrimPrefix(strings.ReplaceAll(strings.TrimPrefix(name, "--"), "-", "_"), "loose_")
+		switch value = strings.ToUpper(value); {
+		case !valued && (name == "skip_read_only" || name == "disable_read_only"):
+			name, value = "read_only", "OFF"
+		case !valued, value == "1", value == "TRUE":
+			value = "ON"
+		case value == "0", value == "FALSE":
+			value = "OFF"
+		}
+		file[name] = value
+	}
+	return file
+}
+
+// truncates reports whether crash recovery removes uncommitted transactions from the binary log. Up to
+// 10.11.8, rpl_semi_sync_slave_enabled also had that effect.
+func truncates(file row, version string) bool {
+	return file["init_rpl_role"] == "SLAVE" || file["rpl_semi_sync_slave_enabled"] == "ON" && older(version, 10, 11, 9)
+}
+
+func older(version string, than ...int) bool {
+	v := make([]int, 3)
+	_, _ = fmt.Sscanf(version, "%d.%d.%d", &v[0], &v[1], &v[2]) // what is no version is old
+	return slices.Compare(v, than) < 0
+}
+
+// unsafeAtStart lists the options that would let the server write before the agent has promoted it.
+func unsafeAtStart(file row) (problems []string) {
+	if cmp.Or(file["read_only"], "OFF") == "OFF" {
+		problems = append(problems, "The server would start as a second primary. Add read_only=ON to its option file")
+	}
+	if scheduler := cmp.Or(file["event_scheduler"], "OFF"); scheduler != "OFF" && scheduler != "DISABLED" {
+		problems = append(problems, "Events would run on a replica. Remove event_scheduler from the option file, "+
+			"and set `events: true` in agent.yaml")
+	}
+	return problems
+}
+
+// unfitSettings lists the settings with which a server cannot be the primary.
+func unfitSettings(st state) (problems []string) {
+	for _, name := range []string{"log_bin", "log_slave_updates"} {
+		if st.vars[name] != "ON" {
+			problems = append(problems, "Other members cannot replicate all data from this server. Enable "+name+
+				" in its option file and restart it")
+		}
+	}
+	for _, name := range []string{"innodb_read_only", "tx_read_only"} {
+		if st.vars[name] == "ON" {
+			problems = append(problems, "The server cannot commit because "+name+" is ON. Turn it off")
+		}
+	}
+	if len(st.sources) > 1 {
+		problems = append(problems, errSeveralSources(st).Error())
+	}
+	return problems
+}
+
+func errSeveralSources(st state) error {
+	return fmt.Errorf("multi-source replication is not supported, and the server has the connections '%s'. "+
+		"Remove all but one with STOP SLAVE 'name'; RESET SLAVE 'name' ALL", strings.Join(st.sources, "', '"))
+}
+
+// settingWarnings lists questionable settings. file is nil if the option files cannot be read.
+func (c Config) settingWarnings(st state, file row) (warnings []string) {
+	if file != nil {
+		warnings = unsafeAtStart(file)
+		if file["skip_slave_start"] != "ON" {
+			warnings = append(warnings, "After a restart the server would replicate before its data is checked. "+
+				"Add skip_slave_start=ON to its option file")
+		}
+	}
+	for _, r := range recommended {
+		if value := st.vars[r.name]; !slices.Contains(r.values, value) {
+			warnings = append(warnings,
+				fmt.Sprintf("%s because %s is %s. Set %[2]s=%[4]s", r.risk, r.name, value, r.values[0]))
+		}
+	}
+	if truncates(file, st.vars["version"]) && st.vars["innodb_flush_log_at_trx_commit"] == "1" {
+		warnings = append(warnings, "Crash recovery with init_rpl_role=SLAVE can roll back acknowledged commits. "+
+			"Set innodb_flush_log_at_trx_commit=3")
+	}
+	if st.vars["event_scheduler"] == "ON" && !c.Events {
+		warnings = append(warnings, "The event scheduler is on, but would be off after a failover. "+
+			"Set `events: true` in agent.yaml")
+	}
+	if st.vars["event_scheduler"] == "DISABLED" && c.Events {
+		warnings = append(warnings, "Events cannot run on this server. Remove event_scheduler=DISABLED and restart it")
+	}
+	doesNotAcknowledge := st.fetching() && st.vars["rpl_semi_sync_slave_enabled"] == "OFF"
+	if c.Synchronous && doesNotAcknowledge {
+		warnings = append(warnings, "This replica does not acknowledge commits. "+
+			"Set rpl_semi_sync_slave_enabled=ON and restart the replication I/O thread")
+	}
+	return warnings
+}

@@ -1,0 +1,86 @@
+package script_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/driver/script"
+	"github.com/quorate/quorate/witness/agent/hook"
+)
+
+func open(t *testing.T, cases string) driver.Driver {
+	return must.Get(script.New(script.Config{Command: []string{"/bin/sh", "-c", "case $1 in " + cases + ";; *) exit 3;; esac", "sh"}}))(t)
+}
+
+func TestStatus(t *testing.T) {
+	for cases, want := range map[string]string{
+		"monitor) exit 7": "{stopped nothing   }",
+		"monitor) exit 8": "{primary nothing   }",
+		"monitor) echo source=10.0.0.1; echo unfit=its disk;; position) echo a:b:1; echo c:2": "{replica a:b:1,c:2 its disk 10.0.0.1 }",
+		"monitor) echo sync=stuck; exit 8":                "{primary nothing   stuck}",
+		"monitor) tail --pid $PPID -f /dev/null & exit 0": "{replica nothing   }",
+		"monitor) echo sync=yes; exit 8":                  `prints sync="yes"`,
+		"monitor) echo no socket >&2; exit 1":             "monitor: exit code 1: no socket",
+		"monitor) kill -9 $$":                             "signal: killed",
+		"monitor | position) ":                            "prints 0 histories",
+		"monitor) ;; position) echo 17":                   `prints "17"`,
+		"monitor) ;; position) echo h:1; false":           "position: exit code 1",
+	} {
+		status, err := open(t, cases).Status(t.Context())
+		got := fmt.Sprintf("{%s %s %s %s %s}", status.Role, status.Position, status.Unfit, status.Source, status.Sync)
+		if err != nil {
+			got = err.Error()
+		}
+		if !strings.Contains(got, want) {
+			t.Errorf("%s: %s, want %s", cases, got, want)
+		}
+	}
+}
+
+func TestOnlyTheScriptKnowsHowItsServiceStarts(t *testing.T) {
+	for cases, want := range map[string]bool{"monitor) exit 8": false, "monitor) echo starts=read-only; exit 8": true} {
+		must.Equal(t, must.Get(open(t, cases).Status(t.Context()))(t).StartsReadOnly, want, cases)
+	}
+}
+
+func TestFollow(t *testing.T) {
+	h := driver.Holder{Lease: "l", Member: "b", Epoch: 7, Address: "10.0.0.2", Port: 99}
+	d := open(t, `follow) echo "lost=$QUORATE_LEASE $QUORATE_MEMBER $QUORATE_EPOCH $QUORATE_HOLDER $QUORATE_HOLDER_ADDRESS:$QUORATE_HOLDER_PORT"; exit 1`)
+	if lost, err := d.Follow(hook.With(t.Context(), hook.Scope{Member: "a", Holder: h}), h); lost != "l a 7 b 10.0.0.2:99" || err == nil {
+		t.Errorf("%q, %v", lost, err)
+	}
+	must.Get(open(t, "start) ").Follow(t.Context(), h))(t)
+	if open(t, "start) ").Stop(t.Context()) == nil {
+		t.Error("a stop that is not implemented counts as done")
+	}
+}
+
+func TestALateVerbIsKilledWithItsChildren(t *testing.T) {
+	file := t.TempDir() + "/pid"
+	ctx, cancel := context.WithCancel(t.Context())
+	ended := make(chan error)
+	go func() { ended <- open(t, "promote) sleep 600 & echo $! >"+file+"; wait").Promote(ctx, driver.Holder{}) }()
+	pid := lab.WaitText(t, lab.Bound, func(context.Context) (string, error) { raw, err := os.ReadFile(file); return string(raw), err }, "\n")
+	if cancel(); <-ended == nil {
+		t.Error("it counts as done")
+	}
+	lab.WaitFor(t, lab.Bound, "the end of its child", func() bool {
+		raw, _ := os.ReadFile("/proc/" + strings.TrimSpace(pid) + "/cmdline")
+		return len(raw) == 0
+	})
+}
+
+func TestNothingRunsThatTheGuardRefuses(t *testing.T) {
+	file := t.TempDir() + "/ran"
+	ctx := hook.With(t.Context(), hook.Scope{Watch: func(context.Context, int) error { return os.ErrDeadlineExceeded }})
+	err := open(t, "promote) touch "+file).Promote(ctx, driver.Holder{})
+	if _, missing := os.Stat(file); err == nil || missing == nil {
+		t.Errorf("%v, %v", err, missing)
+	}
+}

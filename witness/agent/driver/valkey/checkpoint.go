@@ -1,0 +1,71 @@
+package valkey
+
+import (
+	"encoding/json"
+	"maps"
+	"os"
+
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+// CheckpointFile is the file that the driver keeps in the server's data directory.
+const CheckpointFile = "quorate-position.json"
+
+// checkpoint records the exact position of a server with an append-only file whose data no longer
+// changes, such as a demoted primary. Without it, the server would report the older position of its
+// mark after a restart, and the witnesses would conclude that it has lost writes.
+//
+// The checkpoint applies only while the mark and the size of the append-only file are unchanged.
+type checkpoint struct {
+	Mark     lease.Position `json:"mark"`
+	AOFSize  int64          `json:"aof_size"`
+	Position lease.Position `json:"position"`
+}
+
+// aofSize returns the size of all parts of the append-only file, or 0 if they cannot be read. The
+// value aof_current_size of INFO is not used, because Redis 7.0 counts the first base file only
+// after a restart.
+func (st state) aofSize() (size int64) {
+	entries, _ := os.ReadDir(st.path(st.settings["appenddirname"]))
+	for _, entry := range entries {
+		info, err := entry.Info()
+		if err != nil {
+			return 0
+		}
+		size += info.Size()
+	}
+	return size
+}
+
+// readCheckpoint returns the recorded position of the server's current data, or nil.
+func readCheckpoint(st state) lease.Position {
+	if !st.hasAOF() || len(st.mark.Position) == 0 || st.settings["dir"] == "" {
+		return nil
+	}
+	var c checkpoint
+	text, err := os.ReadFile(st.path(CheckpointFile))
+	if err != nil || json.Unmarshal(text, &c) != nil {
+		return nil
+	}
+	if c.AOFSize == 0 || c.AOFSize != st.aofSize() || !maps.Equal(c.Mark, st.mark.Position) {
+		return nil
+	}
+	return c.Position
+}
+
+// writeCheckpoint records the position of a disconnected replica, unless it is recorded already.
+func writeCheckpoint(st state) error {
+	receiving := st.isLinkUp() || st.isSyncing() || st.isLoading()
+	flushed := st.hasAOF() && st.info.number("aof_buffer_length") == 0
+	known := st.hasExactOffset() && len(st.mark.Position) > 0 && st.settings["dir"] != ""
+	if receiving || !flushed || !known {
+		return nil
+	}
+	c := checkpoint{Mark: st.mark.Position, AOFSize: st.aofSize(), Position: st.position()}
+	if c.AOFSize == 0 || maps.Equal(readCheckpoint(st), c.Position) {
+		return nil
+	}
+	text, _ := json.Marshal(c) // Strings and numbers cannot fail.
+	return atomicfile.Write(st.path(CheckpointFile), text, 0o644)
+}

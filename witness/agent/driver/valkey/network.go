@@ -1,0 +1,234 @@
+package valkey
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+const (
+	// networkTimeout limits one exchange with another member.
+	networkTimeout = time.Second
+	// addressTimeout limits the check of the server's own addresses, which is part of Status.
+	addressTimeout = 500 * time.Millisecond
+	// recheckInterval is the time between two checks that need a new TCP connection.
+	recheckInterval = 5 * time.Second
+	// maxAddressTimeouts is how many checks in a row must time out before an address counts as closed.
+	maxAddressTimeouts = 3
+)
+
+var (
+	errUnreachable = errors.New("the connection failed")
+	errTLS         = errors.New("TLS failed")
+)
+
+// route is one way to connect to a server over the network.
+type route struct {
+	host string
+	port uint16
+	tls  bool
+}
+
+func (r route) String() string { return net.JoinHostPort(r.host, strconv.Itoa(int(r.port))) }
+
+// dialer returns a function that connects along the route, with the certificates of a local server.
+func (r route) dialer(local state) func(context.Context) (net.Conn, error) {
+	return func(ctx context.Context) (net.Conn, error) {
+		raw, err := new(net.Dialer).DialContext(ctx, "tcp", r.String())
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", errUnreachable, withoutAddresses(err))
+		}
+		if !r.tls {
+			return raw, nil
+		}
+		config, err := local.tlsConfig()
+		if err == nil {
+			conn := tls.Client(raw, config)
+			if err = conn.HandshakeContext(ctx); err == nil {
+				return conn, nil
+			}
+		}
+		_ = raw.Close() // Nothing is left to send.
+		return nil, fmt.Errorf("%w: %w", errTLS, withoutAddresses(err))
+	}
+}
+
+// withoutAddresses removes the local port from an error, because it differs with every connection.
+func withoutAddresses(err error) error {
+	if op, ok := errors.AsType[*net.OpError](err); ok && op.Addr != nil {
+		return op.Err
+	}
+	return err
+}
+
+// tlsConfig returns the TLS settings with which the server itself connects to a primary. Like the
+// server, it verifies the certificate chain but not the host name.
+func (st state) tlsConfig() (*tls.Config, error) {
+	certFile := cmp.Or(st.settings["tls-client-cert-file"], st.settings["tls-cert-file"])
+	keyFile := cmp.Or(st.settings["tls-client-key-file"], st.settings["tls-key-file"])
+	certificate, err := tls.LoadX509KeyPair(st.path(certFile), st.path(keyFile))
+	if err != nil {
+		return nil, fmt.Errorf("the agent cannot load the server's certificate and key: %w", err)
+	}
+	files := []string{st.path(st.settings["tls-ca-cert-file"])}
+	if dir := st.path(st.settings["tls-ca-cert-dir"]); dir != "" {
+		more, _ := filepath.Glob(filepath.Join(dir, "*")) // Without them, the verification fails.
+		files = append(files, more...)
+	}
+	roots := x509.NewCertPool()
+	for _, file := range files {
+		text, _ := os.ReadFile(file) // As above.
+		roots.AppendCertsFromPEM(text)
+	}
+	return &tls.Config{
+		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &certificate, nil },
+		InsecureSkipVerify:   true, // VerifyConnection replaces the default check, which includes the host name.
+		VerifyConnection:     func(c tls.ConnectionState) error { return verifyChain(c.PeerCertificates, roots) },
+	}, nil
+}
+
+func verifyChain(chain []*x509.Certificate, roots *x509.CertPool) error {
+	options := x509.VerifyOptions{Roots: roots, Intermediates: x509.NewCertPool()}
+	for _, intermediate := range chain[1:] {
+		options.Intermediates.AddCert(intermediate)
+	}
+	_, err := chain[0].Verify(options)
+	if invalid, ok := errors.AsType[x509.CertificateInvalidError](err); ok {
+		invalid.Detail = "check its validity period and usage" // The original contains the current time.
+		return invalid
+	}
+	return err
+}
+
+// hostOf returns the host of an address with a port, or an empty string.
+func hostOf(address string) string {
+	host, _, _ := net.SplitHostPort(address)
+	return host
+}
+
+func hasAddress(e lease.Endpoint, host string) bool {
+	return slices.ContainsFunc(e.Addresses, func(address string) bool { return sameHost(address, host) })
+}
+
+func sameHost(a, b string) bool {
+	first, errA := netip.ParseAddr(a)
+	second, errB := netip.ParseAddr(b)
+	if errA != nil || errB != nil {
+		return a == b
+	}
+	return first.Unmap() == second.Unmap()
+}
+
+// isLocal reports whether an address belongs to this machine, as opposed to a NAT gateway.
+func isLocal(host string) bool {
+	conn, err := net.ListenPacket("udp", net.JoinHostPort(host, "0"))
+	return err == nil && conn.Close() == nil
+}
+
+// addressCheck is the result of the last connection to the member's own addresses.
+type addressCheck struct {
+	version  string // Identifies the settings for which the result is valid.
+	at       time.Time
+	timeouts int // The number of consecutive checks in which a connection timed out.
+	unfit    string
+	warnings []string
+}
+
+// checkAddress verifies that clients can reach the server at its configured addresses and port.
+func (s *server) checkAddress(ctx context.Context, st state, r *report) {
+	self := s.members().Self
+	if len(self.Addresses) == 0 || st.isLoading() {
+		return
+	}
+	version := fmt.Sprint(self, st.run(), st.settings, st.calls("acl|setuser"), st.calls("acl|load"))
+	s.mu.Lock()
+	check := s.address
+	s.mu.Unlock()
+	failing := check.unfit != "" || check.timeouts > 0
+	if failing || check.version != version || time.Since(check.at) > recheckInterval {
+		check = s.probeAddresses(ctx, st, self, check.timeouts)
+		check.version = version
+		s.mu.Lock()
+		s.address = check
+		s.mu.Unlock()
+	}
+	if check.unfit != "" {
+		r.reject("%s", check.unfit)
+	}
+	r.Warnings = append(r.Warnings, check.warnings...)
+}
+
+// probeAddresses finds the server unfit if all of its addresses are closed to clients.
+func (s *server) probeAddresses(ctx context.Context, st state, self lease.Endpoint, timeouts int) addressCheck {
+	check := addressCheck{at: time.Now()}
+	port := cmp.Or(self.Port, st.plainPort(), st.tlsPort())
+	if port == 0 {
+		check.unfit = "clients cannot reach the server, because it has port 0 and no tls-port. Set a port"
+		return check
+	}
+	var closed []string
+	for _, host := range self.Addresses {
+		to := route{host: host, port: port, tls: port == st.tlsPort()}
+		err := s.probeAddress(ctx, st, to, addressTimeout/time.Duration(len(self.Addresses)))
+		timedOut := errors.Is(err, context.DeadlineExceeded) || errors.Is(err, os.ErrDeadlineExceeded)
+		if timedOut {
+			check.timeouts = timeouts + 1
+		}
+		switch {
+		case err == nil, isMaxClients(err), errors.Is(err, driver.ErrBusy):
+		case timedOut && check.timeouts < maxAddressTimeouts:
+		case hasCode(err, "DENIED"):
+			closed = append(closed, fmt.Sprintf("clients cannot use the server at %s, because it is in protected mode. "+
+				"Set a password, or set protected-mode no (DENIED)", to))
+		case errors.Is(err, driver.ErrRefused), errors.Is(err, errTLS):
+			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot open a new connection to %s: %v", to, err))
+		case timedOut && !isLocal(host): // Many NAT gateways do not forward connections from the inside.
+			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot verify that clients reach %s, "+
+				"because the address is not on this host and does not answer", to))
+		default:
+			if timedOut {
+				err = errors.New("the connection timed out")
+			}
+			closed = append(closed, fmt.Sprintf("clients cannot reach the server at %s: %v. Check the firewall and "+
+				"the settings bind (%s) and port (%d)", to, err, st.settings["bind"], cmp.Or(st.plainPort(), st.tlsPort())))
+		}
+	}
+	if len(closed) == len(self.Addresses) {
+		check.unfit = closed[0]
+	} else {
+		check.warnings = append(check.warnings, closed...)
+	}
+	return check
+}
+
+// probeAddress connects to one of the member's addresses. The kernel uses the same address as the
+// source, so protected mode treats the connection like that of a remote client.
+func (s *server) probeAddress(ctx context.Context, st state, to route, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	c := newClient(&s.Config, to.dialer(st))
+	defer c.disconnect()
+	_, err := c.query(ctx, st.run(), command{"PING"})
+	switch {
+	case errors.Is(err, errRestarted):
+		return errors.New("another server answers there")
+	case errors.Is(err, errClosed) && to.tls: // TLS 1.3 rejects a client certificate after the handshake.
+		return fmt.Errorf("%w: %w", errTLS, err)
+	case errors.Is(err, errClosed) && st.isAtMaxClients():
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,257 @@
+package valkey
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/witness/agent/driver"
+)
+
+const (
+	startAdvice = "Start it with `--replicaof 127.0.0.1 0` (docs/valkey.md)"
+
+	pollInterval = 10 * time.Millisecond
+	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.
+	shutdownTimeout = 100 * time.Millisecond
+	// listenTimeout is the time that a started server gets to open its socket. It does that before it
+	// loads its data.
+	listenTimeout = 15 * time.Second
+)
+
+var errStartsAsPrimary = errors.New("the server starts as a primary, so it would accept writes without the lease " +
+	"and could empty its replica. " + startAdvice + ", then restart the agent")
+
+func (s *server) dialLocal(ctx context.Context) (net.Conn, error) {
+	if s.Socket == "" {
+		return new(net.Dialer).DialContext(ctx, "tcp", s.Address)
+	}
+	return new(net.Dialer).DialContext(ctx, "unix", s.Socket)
+}
+
+// waitUntil polls until done returns true or an error. If the context ends first, the error starts
+// with the given text.
+func waitUntil(ctx context.Context, text string, done func() (bool, error)) error {
+	for {
+		if ok, err := done(); ok || err != nil {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("%s: %w", text, ctx.Err())
+		case <-time.After(pollInterval):
+		}
+	}
+}
+
+// Start runs the start command. A server that comes up as a primary is stopped and not started
+// again, because its replica could copy it each time.
+func (s *server) Start(ctx context.Context) error {
+	s.mu.Lock()
+	startsAsPrimary := s.startsAsPrimary
+	s.mu.Unlock()
+	if startsAsPrimary {
+		return errStartsAsPrimary
+	}
+	if pid, err := s.pid(ctx); err != nil || pid != 0 {
+		return err
+	}
+	cmd := exec.CommandContext(ctx, s.Config.Start[0], s.Config.Start[1:]...)
+	cmd.WaitDelay = shutdownTimeout // The server may keep the output open.
+	if out, err := cmd.CombinedOutput(); err != nil && !errors.Is(err, exec.ErrWaitDelay) {
+		return fmt.Errorf("%s: %w: %s", strings.Join(s.Config.Start, " "), err, strings.TrimSpace(string(out)))
+	}
+	st, err := s.waitForStart(ctx)
+	if err != nil {
+		return err
+	}
+	s.mu.Lock()
+	s.startsAsPrimary = st.isPrimary()
+	if !st.isWritable() {
+		s.replicaRun = st.run()
+	}
+	s.mu.Unlock()
+	if st.isPrimary() {
+		return errors.Join(errStartsAsPrimary, s.Stop(ctx))
+	}
+	if st.isWritable() {
+		s.observe(st)
+		return s.control.do(ctx, st.run(), setReadOnly)
+	}
+	if st.isLoading() && lastLoadFailure(readLogTail(st)) != "" {
+		return s.waitForRepeatedLoad(ctx, st)
+	}
+	return nil
+}
+
+// waitForRepeatedLoad returns an error if a server fails to load its data once more. Without it, a
+// server with a damaged file would be restarted again and again, and appear to be loading forever.
+func (s *server) waitForRepeatedLoad(ctx context.Context, st state) error {
+	var failure string
+	_ = waitUntil(ctx, "", func() (bool, error) { // A server that is still loading has not failed.
+		if now, err := s.readState(ctx); err == nil {
+			return !now.isLoading(), nil
+		}
+		if pid, err := s.pid(ctx); err != nil || pid != 0 {
+			return false, nil
+		}
+		failure = lastLoadFailure(readLogTail(st))
+		return true, nil
+	})
+	if failure == "" {
+		return nil
+	}
+	return fmt.Errorf("the server cannot load its data. Repair the file, or remove it if another member is "+
+		"the primary (%s)", failure)
+}
+
+// waitForStart returns the first state of a started server, or the reason why it rejects the agent.
+func (s *server) waitForStart(ctx context.Context) (st state, err error) {
+	started := time.Now()
+	problem := "the server was started, but does not answer at " + cmp.Or(s.Socket, s.Address) + ". Check its log"
+	err = waitUntil(ctx, problem, func() (bool, error) {
+		st, err = s.readState(ctx)
+		if err == nil || errors.Is(err, driver.ErrRefused) {
+			return true, err
+		}
+		if time.Since(started) < listenTimeout {
+			return false, nil
+		}
+		if pid, err := s.pid(ctx); err == nil && pid == 0 {
+			return true, errors.New(problem)
+		}
+		return false, nil
+	})
+	return st, err
+}
+
+// Stop never waits for a snapshot or for systemd. With a full disk neither finishes, and the server
+// would accept writes in the meantime.
+func (s *server) Stop(ctx context.Context) error {
+	pid, err := s.pid(ctx)
+	if err != nil || pid == 0 {
+		return err
+	}
+	fd, err := unix.PidfdOpen(pid, 0) // From here on, the ID cannot be reused by another process.
+	if errors.Is(err, unix.ESRCH) {
+		return nil
+	} else if err != nil {
+		return fmt.Errorf("cannot open the server's process %d: %w", pid, err)
+	}
+	defer unix.Close(fd)
+	brief, cancel := context.WithTimeout(ctx, shutdownTimeout)
+	defer cancel()
+	_, _, _ = s.control.send(brief, anyRun, command{"SHUTDOWN", "NOSAVE", "NOW", "FORCE"}) // Success has no reply.
+	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
+		return fmt.Errorf("cannot kill the server's process %d: %w", pid, err)
+	}
+	return waitUntil(ctx, fmt.Sprintf("the server's process %d was killed but has not exited", pid), func() (bool, error) {
+		exited, _ := unix.Poll([]unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}, 0) // An interrupted poll is repeated.
+		return exited > 0, nil
+	})
+}
+
+// pid returns the process that listens on the socket, or 0 if there is certainly none. It asks the
+// kernel, so it also works for a hung server. A PID file could be stale.
+func (s *server) pid(ctx context.Context) (int, error) {
+	if s.Socket == "" {
+		return findTCPListener(s.Address)
+	}
+	conn, err := s.dialLocal(context.WithoutCancel(ctx)) // Connecting to a Unix socket never blocks.
+	if err != nil {
+		return s.findListener(err)
+	}
+	defer conn.Close()
+	pid, err := peerPID(conn)
+	if err != nil || pid == 0 {
+		hidden := fmt.Errorf("the process at %s is not visible to the agent. Run both outside of containers", s.Socket)
+		return 0, errors.Join(hidden, err)
+	}
+	return pid, nil
+}
+
+// peerPID returns the process at the other end of a Unix socket, and 0 for other connections.
+func peerPID(conn net.Conn) (int, error) {
+	socket, ok := conn.(*net.UnixConn)
+	if !ok {
+		return 0, nil
+	}
+	raw, err := socket.SyscallConn()
+	if err != nil {
+		return 0, err
+	}
+	var peer *unix.Ucred
+	controlErr := raw.Control(func(fd uintptr) {
+		peer, err = unix.GetsockoptUcred(int(fd), unix.SOL_SOCKET, unix.SO_PEERCRED)
+	})
+	if err := errors.Join(controlErr, err); err != nil {
+		return 0, err
+	}
+	return int(peer.Pid), nil
+}
+
+// findListener searches for the owner of a socket that accepts no connection. The server may still
+// be running, if its backlog is full or the socket file was removed.
+func (s *server) findListener(dialErr error) (int, error) {
+	table, err := os.ReadFile("/proc/net/unix")
+	if err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(table)) {
+		const listening = "00010000"
+		if f := strings.Fields(line); len(f) == 8 && f[3] == listening && f[7] == s.Socket {
+			files, _ := filepath.Glob("/proc/[0-9]*/fd/*") // The pattern is valid.
+			for _, file := range files {
+				if target, _ := os.Readlink(file); target == "socket:["+f[6]+"]" {
+					return strconv.Atoi(strings.Split(file, "/")[2])
+				}
+			}
+			return 0, fmt.Errorf("a process listens on %s, but the agent cannot find it: %w", s.Socket, dialErr)
+		}
+	}
+	if errors.Is(dialErr, unix.ENOENT) || errors.Is(dialErr, unix.ECONNREFUSED) {
+		return 0, nil
+	}
+	return 0, dialErr
+}
+
+// activity is a sample of the scheduler's data for the server's main thread.
+type activity struct {
+	state    string // As in ps: R is running, S is sleeping, D is waiting for I/O, and T is stopped.
+	switches string // How often the thread has gone to sleep.
+}
+
+// activity returns nil if the server's process is unknown or gone.
+func (c *client) activity() *activity {
+	conn := c.conn.Load()
+	if conn == nil {
+		return nil
+	}
+	text, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", conn.pid))
+	if err != nil {
+		return nil
+	}
+	status := parseFields(string(text), "\n", ":\t")
+	state, _, _ := strings.Cut(status["State"], " ")
+	return &activity{state: state, switches: status["voluntary_ctxt_switches"]}
+}
+
+// progressedSince tells a busy server from a hung one. A server that executes a slow command is
+// running. A paused server sleeps, but wakes up several times a second for its timers. A server
+// that is stopped, deadlocked or stuck on its disk does neither.
+func (a *activity) progressedSince(before *activity) bool {
+	if a == nil || strings.EqualFold(a.state, "T") {
+		return false
+	}
+	return a.state == "R" || before != nil && a.switches != before.switches
+}

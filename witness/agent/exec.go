@@ -1,0 +1,113 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/agent/guard"
+	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+// Why [Exec] has no exit code of its command.
+var (
+	ErrNotGranted = errors.New("the command was not run")
+	ErrLost       = errors.New("the command was ended, since the lease was lost or is moved")
+)
+
+const (
+	// lastResort is from when agent and keeper kill the command to when the kernel kills the agent.
+	lastResort = 500 * time.Millisecond
+	// execWithin is what the witnesses are told, in seconds: that, and time for processes to die.
+	execWithin = 2
+	// execPatience is how long an agent that is not to wait asks for a lease that nobody is known to hold.
+	execPatience = 30 * time.Second
+	// execLinger is how long an agent whose command has exited waits for the answer to its release.
+	execLinger = time.Second
+)
+
+// Exec is a command that may run only under a lease.
+type Exec struct {
+	Lease, Member string
+	Wait          time.Duration    // for the lease; 0 = not for one that somebody else holds
+	Keeper        func() *exec.Cmd // calls [guard.Keep] with the command
+	Namespace     bool             // of its own, where that is allowed
+
+	Client   leaseclient.Config // of the client that is passed to Run
+	StateDir string             // in which the session is kept until it is released
+	Releaser *exec.Cmd          // calls [ServeReleaser]
+	Started  func()             // is called once the command is running
+}
+
+// Run returns the command's exit code once the command has exited. It returns before the lease can
+// expire, and leaves a release that no witness has answered to the releaser. As the main process of
+// a container or a systemd unit, it waits for the releaser. The end of the context sends the command
+// SIGTERM.
+func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slog.Logger) (int, error) {
+	ctx, end := context.WithCancelCause(outer)
+	defer end(nil)
+	alarm, err := guard.NewAlarm(syscall.SIGKILL)
+	if err != nil {
+		return 0, err
+	}
+	store, err := openExecStore(&e, log)
+	if err != nil {
+		return 0, err
+	}
+	from, err := readOrigin(e.StateDir)
+	if err != nil {
+		return 0, err
+	}
+	limit := guard.Now() + cmp.Or(e.Wait, execPatience)
+	waiting, cancel := context.WithTimeout(ctx, limit-guard.Now())
+	defer cancel()
+	if err := store.releaseAbandoned(waiting, witnesses, from); err != nil {
+		return 0, err
+	}
+	c := &command{Exec: e, log: log, alarm: alarm, store: store, end: end, ended: ctx.Err}
+	h := &holder{Lease: &Lease{Name: e.Lease, Member: e.Member, Timeout: time.Minute, Driver: c}, witnesses: witnesses, guard: c, stopLimit: time.Second, log: log}
+	h.origin, h.store = from, store
+	h.heard = func(a lease.Answer, err error) {
+		taken, why := leaseclient.Rule(err) == lease.RuleTaken, a.Why
+		if err != nil {
+			why = err.Error()
+		}
+		switch {
+		case a.Holds || c.kept.Load() != nil:
+		case e.Wait == 0 && (taken || a.Holder != ""), guard.Now() >= limit:
+			end(fmt.Errorf("%w: %s", ErrNotGranted, why))
+		case leaseclient.Rule(err) == "" && ask.Final(err), ask.Everywhere(err, ask.Rejected):
+			end(err)
+		}
+	}
+	h.open(guard.Promise{Guard: lease.Software, Within: execWithin}, core.Setup{Linger: execLinger})
+	if err := h.run(ctx); err != nil {
+		return 0, err
+	}
+	job := releaseJob{Client: e.Client, Releases: h.unreleased(), ExecRecord: store.close()}
+	if len(job.Releases) > 0 {
+		job.start(e.Releaser, log)
+		if e.Releaser.Process != nil && releaserWouldBeKilled() {
+			log.Warn("the command has stopped; waiting for the release, because exiting would end this container or unit")
+			_ = e.Releaser.Wait() // The exit code to return is that of the command.
+		}
+	}
+	switch k := c.kept.Load(); {
+	case k == nil && errors.Is(context.Cause(ctx), context.Canceled):
+		return 0, fmt.Errorf("%w: interrupted", ErrNotGranted)
+	case k == nil:
+		return 0, context.Cause(ctx)
+	case c.lost.Load(), k.Code == 128+int(syscall.SIGKILL) && k.End >= time.Duration(c.strike.Load()) && outer.Err() == nil:
+		return 0, ErrLost
+	default:
+		return k.Code, nil
+	}
+}

@@ -1,0 +1,224 @@
+package agent
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+
+	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/epoch"
+)
+
+// execRecord is the file in which an [Exec] keeps its session. If the agent exits without a release,
+// the next agent for the same member finds the file and releases the session.
+type execRecord struct {
+	Witnesses []string `json:"witnesses"`
+	Lease     string   `json:"lease"`
+	Member    string   `json:"member"`
+	Session   string   `json:"session"`
+	Boot      string   `json:"boot"`
+
+	// MayRun reports that the command was started and has not been seen to exit.
+	MayRun bool `json:"may_run,omitempty"`
+	// Keeper is the first process of the command's PID namespace. It is nil without a namespace.
+	Keeper *process `json:"keeper,omitempty"`
+}
+
+// process identifies a process within one boot, even if its PID is used again.
+type process struct {
+	PID     int    `json:"pid"`
+	Started string `json:"started"`
+}
+
+// findProcess returns the running process with this PID, or nil.
+func findProcess(pid int) *process {
+	const stateField, startField = 0, 19 // of /proc/PID/stat, counted after the command's name
+	raw, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
+	fields := strings.Fields(string(raw[bytes.LastIndexByte(raw, ')')+1:]))
+	if len(fields) <= startField || fields[stateField] == "Z" {
+		return nil
+	}
+	return &process{PID: pid, Started: fields[startField]}
+}
+
+func (p *process) isRunning() bool {
+	now := findProcess(p.PID)
+	return now != nil && *now == *p
+}
+
+// execStore writes the record of one running [Exec]. It keeps the file locked, because several agents
+// may share the directory. A failure is logged and does not keep the command from running.
+type execStore struct {
+	dir string
+	log *slog.Logger
+
+	mu     sync.Mutex
+	record execRecord
+	file   *os.File // nil while there is no session
+	failed bool
+}
+
+func openExecStore(e *Exec, log *slog.Logger) (*execStore, error) {
+	boot, _, err := epoch.Clock()
+	s := &execStore{dir: e.StateDir, log: log}
+	s.record = execRecord{Witnesses: e.Client.Witnesses, Lease: e.Lease, Member: e.Member, Boot: boot}
+	if err := os.MkdirAll(s.dir, 0o755); err != nil {
+		s.fail(err)
+	}
+	return s, err
+}
+
+func (s *execStore) save(r core.Record) error {
+	s.update(func(record *execRecord) { record.Session = r.Session })
+	return nil
+}
+
+// update writes the record if change has changed it.
+func (s *execStore) update(change func(*execRecord)) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	before := s.record
+	change(&s.record)
+	isNewSession := before.Session != s.record.Session
+	isChanged := isNewSession || before.MayRun != s.record.MayRun || before.Keeper != s.record.Keeper
+	switch {
+	case s.failed || !isChanged:
+	case s.record.Session == "":
+		s.remove()
+	default:
+		if err := s.write(isNewSession); err != nil {
+			s.fail(err)
+		}
+	}
+}
+
+// write replaces the content in place, because a rename would lose the lock. Only a new session is
+// synced: the other fields mean nothing after a reboot.
+func (s *execStore) write(durable bool) (err error) {
+	if s.file == nil {
+		path := filepath.Join(s.dir, "exec-"+rand.Text()+".json")
+		if s.file, err = os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600); err != nil {
+			return err
+		}
+		if err := syscall.Flock(int(s.file.Fd()), syscall.LOCK_EX); err != nil {
+			return err
+		}
+	}
+	raw, err := json.Marshal(s.record)
+	if err != nil {
+		return err
+	}
+	// The rest of a longer record stays in the file. The reader stops after the first JSON value.
+	if _, err := s.file.WriteAt(raw, 0); err != nil || !durable {
+		return err
+	}
+	dir, err := os.Open(s.dir)
+	if err != nil {
+		return err
+	}
+	defer dir.Close()
+	return errors.Join(s.file.Sync(), dir.Sync())
+}
+
+// fail removes the file, which could otherwise say that a running command has not been started.
+func (s *execStore) fail(err error) {
+	s.failed = true
+	s.remove()
+	s.log.Warn("the session cannot be saved, so a later agent cannot release it. Set --state-dir", "err", err)
+}
+
+func (s *execStore) remove() {
+	if s.file != nil {
+		_ = os.Remove(s.file.Name())
+		_ = s.file.Close()
+		s.file = nil
+	}
+}
+
+// close unlocks the file and returns its path, or "" if there is none.
+func (s *execStore) close() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.file == nil {
+		return ""
+	}
+	_ = s.file.Close()
+	return s.file.Name()
+}
+
+// releaseAbandoned releases the sessions that earlier agents of the same member have left behind.
+func (s *execStore) releaseAbandoned(ctx context.Context, witnesses *leaseclient.Client, from origin) error {
+	entries, _ := os.ReadDir(s.dir)
+	for _, entry := range entries {
+		if !strings.HasPrefix(entry.Name(), "exec-") {
+			continue
+		}
+		if err := s.releaseFile(ctx, witnesses, from, filepath.Join(s.dir, entry.Name())); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Client, from origin, path string) error {
+	file, err := os.Open(path)
+	if err != nil {
+		return nil // It has just been removed, or belongs to another user.
+	}
+	defer file.Close()
+	old, ok := s.readAbandoned(file)
+	if !ok {
+		return nil
+	}
+	mayRun := old.MayRun && old.Boot == s.record.Boot
+	if mayRun && old.Keeper == nil {
+		// Without a PID namespace, children of the command may have survived. Only fencing stops them.
+		_ = os.Remove(path)
+		return nil
+	}
+	call := lease.ReleaseCall{Call: lease.Call{Member: old.Member, Session: old.Session}, Leave: true}
+	call.Report.Why = "its previous agent has exited"
+	pending := pendingRelease{Lease: old.Lease, Call: from.addTo(call)}
+	for ctx.Err() == nil {
+		if mayRun && old.Keeper.isRunning() {
+			err = errors.New("the command of the previous agent is still running")
+		} else if err = pending.send(ctx, witnesses); err == nil {
+			_ = os.Remove(path)
+			return nil
+		} else if ask.Everywhere(err, ask.Rejected) {
+			return err
+		}
+		timerqueue.Sleep(ctx, releasePause)
+	}
+	return fmt.Errorf("%w: the session of the previous agent is not released yet: %w", ErrNotGranted, errors.Join(err, ctx.Err()))
+}
+
+// readAbandoned locks and reads a record. It returns false if the record's agent is running, or if
+// the record is about another member.
+func (s *execStore) readAbandoned(file *os.File) (old execRecord, ok bool) {
+	if syscall.Flock(int(file.Fd()), syscall.LOCK_EX|syscall.LOCK_NB) != nil {
+		return old, false
+	}
+	if json.NewDecoder(io.LimitReader(file, 64<<10)).Decode(&old) != nil {
+		return old, false
+	}
+	sameWitnesses := slices.ContainsFunc(old.Witnesses, func(url string) bool {
+		return slices.Contains(s.record.Witnesses, url)
+	})
+	return old, sameWitnesses && old.Lease == s.record.Lease && old.Member == s.record.Member
+}

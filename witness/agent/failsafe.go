@@ -1,0 +1,206 @@
+package agent
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/netip"
+	"os"
+	"time"
+
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/agent/guard"
+)
+
+const (
+	defaultFailsafePort = 7402
+	maxDatagram         = 1024
+	inboxSize           = 16
+)
+
+// FailsafeConfig has the settings of failsafe mode in agent.yaml.
+type FailsafeConfig struct {
+	Mode string `yaml:"failsafe"`
+	Port uint16 `yaml:"failsafe_port"`
+}
+
+func (c FailsafeConfig) check() error {
+	if c.Mode != "" && c.Mode != "on" && c.Mode != "off" {
+		return fmt.Errorf("failsafe: must be on or off, not %q", c.Mode)
+	}
+	return nil
+}
+
+// failsafeSocket carries the failsafe messages of all leases. It uses UDP, so an unauthenticated
+// sender cannot make the agent keep any state. A nil socket means that failsafe mode is off.
+type failsafeSocket struct{ conn *net.UDPConn }
+
+// datagram is a failsafe message that has not been authenticated yet.
+type datagram struct {
+	core.Message
+	from netip.AddrPort
+}
+
+// listenFailsafe never fails the agent. If the port is in use, it takes a free one, which the other
+// members learn from the witnesses.
+func listenFailsafe(c FailsafeConfig, log *slog.Logger) *failsafeSocket {
+	if c.Mode == "off" {
+		return nil
+	}
+	port := int(c.Port)
+	if port == 0 {
+		port = defaultFailsafePort
+	}
+	conn, err := net.ListenUDP("udp", &net.UDPAddr{Port: port})
+	if err == nil {
+		return &failsafeSocket{conn}
+	}
+	conn, fallbackErr := net.ListenUDP("udp", &net.UDPAddr{})
+	if fallbackErr != nil {
+		log.Warn("failsafe mode is unavailable, because the agent cannot open a UDP port", "err", fallbackErr)
+		return nil
+	}
+	s := &failsafeSocket{conn}
+	log.Warn("failsafe mode uses a random UDP port, which a firewall may block; set failsafe_port to a free port",
+		"port", s.port(), "err", err)
+	return s
+}
+
+func (s *failsafeSocket) port() uint16 {
+	if s == nil {
+		return 0
+	}
+	return s.conn.LocalAddr().(*net.UDPAddr).AddrPort().Port()
+}
+
+// serve passes each message to the loop of its lease. The returned function closes the socket.
+func (s *failsafeSocket) serve(holders []*holder) (stop func()) {
+	if s == nil {
+		return func() {}
+	}
+	inboxes := map[string]chan datagram{}
+	for _, h := range holders {
+		inboxes[h.Name] = h.failsafe.inbox
+	}
+	go func() {
+		buffer := make([]byte, maxDatagram)
+		for {
+			n, from, err := s.conn.ReadFromUDPAddrPort(buffer)
+			if errors.Is(err, net.ErrClosed) {
+				return
+			}
+			d := datagram{from: from}
+			if err != nil || json.Unmarshal(buffer[:n], &d.Message) != nil {
+				continue
+			}
+			select {
+			case inboxes[d.Lease] <- d:
+			default: // The lease is unknown or its loop is busy. The primary repeats its request.
+			}
+		}
+	}()
+	return func() { _ = s.conn.Close() }
+}
+
+// send ignores errors, because the primary reports a standby that does not reply. The deadline keeps
+// a full socket buffer from blocking the loop of a lease.
+func (s *failsafeSocket) send(m core.Message, to netip.AddrPort) {
+	raw, err := json.Marshal(m)
+	if s == nil || err != nil {
+		return
+	}
+	_ = s.conn.SetWriteDeadline(time.Now().Add(10 * time.Millisecond))
+	_, _ = s.conn.WriteToUDPAddrPort(raw, to)
+}
+
+// failsafeLink connects the core of one lease to the socket and the disk. It is zero for `exec`,
+// which never receives a key.
+type failsafeLink struct {
+	socket *failsafeSocket
+	inbox  chan datagram
+	path   string
+	boot   string
+	active bool // The last value that was logged.
+}
+
+// promiseFile is the file LEASE.promise in the state directory. It contains a secret.
+type promiseFile struct {
+	core.Promises
+	Boot string `json:"boot"` // The boot whose clock the promise uses.
+}
+
+// openFailsafe restores the promises of an earlier agent. They also bind an agent with
+// `failsafe: off`.
+func (h *holder) openFailsafe(socket *failsafeSocket, store *disk) error {
+	link := failsafeLink{socket: socket, inbox: make(chan datagram, inboxSize), path: store.path(".promise"), boot: store.state.Boot}
+	var file promiseFile
+	raw, err := os.ReadFile(link.path)
+	if err == nil {
+		err = json.Unmarshal(raw, &file)
+	}
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("the agent cannot start, because it cannot read its failsafe promises. "+
+			"Wait for the ttl of %s and the primary's self-fencing time, then delete %s: %w", h.Name, link.path, err)
+	}
+	h.failsafe = link
+	h.core.FailsafePort = socket.port()
+	h.core.RestorePromises(guard.Now(), file.Promises, file.Boot != link.boot)
+	return nil
+}
+
+func (l *failsafeLink) save(p core.Promises) error {
+	if l.path == "" {
+		return nil
+	}
+	raw, err := json.Marshal(promiseFile{Promises: p, Boot: l.boot})
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(l.path, append(raw, '\n'), 0o600)
+}
+
+// savePromises returns an error while the standby cannot take part in failsafe mode.
+func (h *holder) savePromises() error {
+	err := h.core.SavePromises(guard.Now(), h.failsafe.save)
+	if err != nil {
+		err = fmt.Errorf("the agent cannot write %s: %w", h.failsafe.path, rootCause(err))
+	}
+	h.fault("promise", "failsafe mode is unavailable", err)
+	return err
+}
+
+// rootCause drops the name of a temporary file, which would make every error a new report.
+func rootCause(err error) error {
+	for errors.Unwrap(err) != nil {
+		err = errors.Unwrap(err)
+	}
+	return err
+}
+
+// sendRequests sends the primary's failsafe requests, and logs when failsafe mode begins and ends.
+func (h *holder) sendRequests(requests []core.Request) {
+	for _, r := range requests {
+		for _, text := range r.Addresses {
+			if address, err := netip.ParseAddr(text); err == nil {
+				h.failsafe.socket.send(r.Message, netip.AddrPortFrom(address, r.Port))
+			}
+		}
+	}
+	if active := h.core.InFailsafeMode(); active != h.failsafe.active {
+		h.failsafe.active = active
+		if active {
+			h.log.Warn("entering failsafe mode: the witnesses do not answer, and every standby has promised not to take over")
+		} else {
+			h.log.Info("failsafe mode has ended")
+		}
+	}
+}
+
+func (h *holder) receive(d datagram) {
+	if reply := h.core.Receive(guard.Now(), d.Message, h.failsafe.save); reply != nil {
+		h.failsafe.socket.send(*reply, d.from)
+	}
+}

@@ -1,0 +1,89 @@
+package fenceagent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/cluster/ask"
+)
+
+const (
+	// stagger is how long a witness may think before the next one is asked too.
+	stagger = 400 * time.Millisecond
+	// pause is how long the agent waits before it asks all witnesses again, when
+	// none could answer: perhaps they are electing a leader.
+	pause = 250 * time.Millisecond
+)
+
+// client asks the witnesses. Only an answer with a quorum behind it counts.
+type client struct{ *ask.Witnesses }
+
+func newClient(o options) (*client, error) {
+	// A new connection each time: one that was open when the network broke would cost an attempt.
+	w, err := ask.New(o.urls, ask.Identity{CA: o.caFile, Cert: o.certFile, Key: o.keyFile, TokenFile: o.tokenFile}, ask.Manner{Hedge: stagger})
+	return &client{w}, err
+}
+
+// errNobody wraps why no witness could answer.
+var errNobody = errors.New("no witness that has a quorum answers")
+
+// get reads from whichever witness answers first. It goes on until the context
+// ends, because witnesses that elect a leader answer soon.
+func (c *client) get(ctx context.Context, path string, query url.Values, wait time.Duration, out any) error {
+	if query == nil {
+		query = url.Values{}
+	}
+	// A witness that is cut off may still show a node as off that has been started since.
+	query.Set("consistent", "1")
+	return c.until(ctx, func(ctx context.Context) ([]byte, error) {
+		return c.Race(ctx, http.MethodGet, path+"?"+query.Encode(), nil, wait)
+	}, out)
+}
+
+// post sends an order to one witness after the other until one takes it. The
+// order's key makes that safe when an answer was lost on its way.
+func (c *client) post(ctx context.Context, path string, order, out any) error {
+	body, err := json.Marshal(order)
+	if err != nil {
+		return err
+	}
+	return c.until(ctx, func(ctx context.Context) ([]byte, error) {
+		// No race here: the read before has put a witness that answers in front.
+		return c.InTurn(ctx, http.MethodPost, path, body)
+	}, out)
+}
+
+// until repeats try until it succeeds, fails for good, or the time is over.
+func (c *client) until(ctx context.Context, try func(context.Context) ([]byte, error), out any) error {
+	var last error
+	for {
+		raw, err := try(ctx)
+		if last == nil || ctx.Err() == nil { // what our own end did says nothing
+			last = err
+		}
+		if err == nil {
+			// Names and messages end up in Pacemaker's log and on terminals.
+			if err := json.Unmarshal(escape.Strings(raw), out); err != nil {
+				return fmt.Errorf("the answer is no witness's, is the url right? %w", err)
+			}
+			return nil
+		}
+		if ask.Final(err) || ask.Everywhere(err, ask.Rejected) {
+			return err
+		}
+		select {
+		case <-ctx.Done():
+			if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
+				return fmt.Errorf("%w within the time limit: %w", errNobody, last)
+			}
+			return fmt.Errorf("interrupted; what was ordered goes on: %w", last)
+		case <-time.After(pause):
+		}
+	}
+}

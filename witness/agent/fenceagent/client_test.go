@@ -1,0 +1,153 @@
+package fenceagent
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"crypto/x509/pkix"
+	"io"
+	"log"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
+)
+
+// cutOff is a witness without its quorum, until it has one.
+type cutOff struct {
+	*memapi.Backend
+	elected atomic.Bool
+}
+
+func (c *cutOff) Node() httpapi.NodeInfo {
+	n := c.Backend.Node()
+	n.Quorum = c.elected.Load()
+	return n
+}
+
+func (c *cutOff) Barrier(ctx context.Context) error {
+	if !c.elected.Load() {
+		return entry.ErrNoQuorum
+	}
+	return c.Backend.Barrier(ctx)
+}
+
+// silent accepts connections and never answers.
+func silent(t *testing.T) string {
+	t.Helper()
+	l := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
+	t.Cleanup(func() { _ = l.Close() })
+	return "http://" + l.Addr().String()
+}
+
+func refused(t *testing.T) string {
+	t.Helper()
+	return "http://" + ports.Addr(t)
+}
+
+// unfriendly is a witness that does not know the agent. It counts who asks.
+func unfriendly(t *testing.T, asked *atomic.Int64) string {
+	t.Helper()
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		asked.Add(1)
+		w.WriteHeader(http.StatusUnauthorized)
+		_, _ = io.WriteString(w, `{"code":"unauthenticated","message":"nobody knows this token"}`)
+	}))
+	t.Cleanup(s.Close)
+	return s.URL
+}
+
+// TestNobodyLetsTheAgentIn: when all say so, asking them again does not help.
+func TestNobodyLetsTheAgentIn(t *testing.T) {
+	var asked atomic.Int64
+	code, _, errs := call(t, "action=off\nplug=pg2\nurl="+unfriendly(t, &asked)+","+unfriendly(t, &asked))
+	if code != exitFail || !strings.Contains(errs, "nobody knows this token") || asked.Load() != 2 {
+		t.Errorf("code %d after %d questions: %s", code, asked.Load(), errs)
+	}
+}
+
+func TestEveryWitnessIsTried(t *testing.T) {
+	w := newFixture(t)
+	alone := httptest.NewServer(httpapi.New(httpapi.Options{Backend: &cutOff{Backend: w.mem}}))
+	t.Cleanup(alone.Close)
+	wrong := httptest.NewServer(http.NotFoundHandler())
+	t.Cleanup(wrong.Close)
+	for name, first := range map[string]string{
+		"refused": refused(t), "silent": silent(t), "without a quorum": alone.URL, "no witness": wrong.URL, "lets nobody in yet": unfriendly(t, new(atomic.Int64)),
+	} {
+		code, out, errs := call(t, "action=off\nplug=pg2\nurl="+first+","+w.server.URL)
+		if code != exitOK || !strings.HasPrefix(out, "db2: ") {
+			t.Errorf("%s: code %d, %q, %q", name, code, out, errs)
+		}
+	}
+}
+
+func TestNobodyAnswers(t *testing.T) {
+	code, _, errs := call(t, "action=off\nplug=pg2\ntimeout=1\nurl="+refused(t)+","+silent(t))
+	if code != exitFail || !strings.Contains(errs, "no witness that has a quorum answers within the time limit") {
+		t.Errorf("code %d: %s", code, errs)
+	}
+}
+
+// Witnesses that elect a leader answer soon: the agent waits for it.
+func TestWaitsForALeader(t *testing.T) {
+	w := newFixture(t)
+	alone := &cutOff{Backend: w.mem}
+	asked := make(chan struct{}, 1)
+	api := httpapi.New(httpapi.Options{Backend: alone})
+	server := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
+		api.ServeHTTP(rw, r)
+		select {
+		case asked <- struct{}{}:
+		default:
+		}
+	}))
+	t.Cleanup(server.Close)
+	go func() {
+		<-asked // and was turned away
+		alone.elected.Store(true)
+	}()
+	if code, _, errs := call(t, "action=off\nplug=pg2\nurl="+server.URL); code != exitOK {
+		t.Errorf("code %d: %s", code, errs)
+	}
+}
+
+func TestTLS(t *testing.T) {
+	w, dir := newFixture(t), t.TempDir()
+	own, clients := must.Get(pki.NewIssuer(pkix.Name{CommonName: "cluster"}, nil, time.Hour, time.Now()))(t), x509.NewCertPool()
+	clients.AddCert(own.Cert)
+	cert := must.Write(t, filepath.Join(dir, "cluster.crt"), own.PEM())
+	key := must.Write(t, filepath.Join(dir, "cluster.key"), must.Get(own.KeyPEM())(t))
+	server := httptest.NewUnstartedServer(w.server.Config.Handler)
+	server.Config.ErrorLog = log.New(io.Discard, "", 0) // it is meant to turn clients away
+	server.TLS = &tls.Config{ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: clients}
+	server.StartTLS()
+	serverCert := must.Write(t, filepath.Join(dir, "witness.crt"), pki.EncodeCert(server.Certificate().Raw))
+	t.Cleanup(server.Close)
+	base := "action=list\ntimeout=2\nurl=" + server.URL
+	if code, out, errs := call(t, base+"\nca_file="+serverCert+"\ncert_file="+cert+"\nkey_file="+key); code != exitOK || out == "" {
+		t.Errorf("code %d, %q, %s", code, out, errs)
+	}
+	for name, options := range map[string]string{
+		"nobody vouches for the witness": "\ncert_file=" + cert + "\nkey_file=" + key,
+		"no certificate of ours":         "\nca_file=" + serverCert,
+	} {
+		if code, _, errs := call(t, base+options); code != exitFail || !strings.Contains(errs, "certificate") {
+			t.Errorf("%s: code %d: %s", name, code, errs)
+		}
+	}
+	if code, _, errs := call(t, base+"\nca_file="+key); code != exitFail || !strings.Contains(errs, "holds no certificate") {
+		t.Errorf("code %d: %s", code, errs)
+	}
+}

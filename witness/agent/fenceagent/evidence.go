@@ -1,0 +1,73 @@
+package fenceagent
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+)
+
+// evidencePoll is how often the agent looks for other evidence while it tries to power a node off.
+var evidencePoll = time.Second
+
+// replacesPowerOff reports whether evidence ends a fence action without any request to a device.
+// A reboot does not power such a node on: an operator wants it off, or it boots automatically.
+func replacesPowerOff(g host.Grade) bool { return g == host.GradePerson || g == host.GradeSelf }
+
+// fence performs the actions off and reboot. It requests a power-off and, in parallel, waits for
+// an operator's confirmation or for self-fencing. Whichever comes first ends the action.
+func (a *agent) fence(ctx context.Context, v *view, h *httpapi.HostView) error {
+	if replacesPowerOff(h.Evidence) {
+		return a.acceptEvidence(h.Name, h.Evidence)
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	found := make(chan host.Grade, 1)
+	go func() {
+		found <- a.awaitEvidence(ctx, h.Name)
+		cancel()
+	}()
+	err := a.power(ctx, v, h)
+	if err == nil {
+		return nil
+	}
+	// Without SBD there is nothing more to wait for, and Pacemaker may have another fencing level.
+	selfFences := h.SelfFencing != nil && h.SelfFencing.Armed
+	if a.byHand || !selfFences {
+		cancel()
+	}
+	if grade := <-found; grade != "" {
+		return a.acceptEvidence(h.Name, grade)
+	}
+	if selfFences {
+		return fmt.Errorf("%w; not self-fenced yet: %s", err, h.SelfFencing.Why)
+	}
+	return err
+}
+
+// awaitEvidence returns the first evidence that makes our own power-off unnecessary, or "" when
+// the context ends.
+func (a *agent) awaitEvidence(ctx context.Context, name string) host.Grade {
+	for {
+		select {
+		case <-ctx.Done():
+			return ""
+		case <-time.After(evidencePoll):
+		}
+		v, err := a.look(ctx)
+		if err != nil {
+			continue
+		}
+		h, err := a.find(v, name)
+		if err == nil && replacesPowerOff(h.Evidence) {
+			return h.Evidence
+		}
+	}
+}
+
+func (a *agent) acceptEvidence(name string, grade host.Grade) error {
+	_, err := fmt.Fprintf(a.out, "%s is fenced (%s); this call did not switch its power\n", name, grade)
+	return err
+}

@@ -1,0 +1,143 @@
+// Package guard ends a service whose agent cannot: it is stopped, starved or dead. The guard is a process of its own that knows
+// nothing but deadlines. [Start] is the agent's side, [Serve] the guard's. docs/agent.md says what it covers, and what not.
+package guard
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/quorate/quorate/witness/agent/hook"
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+// Promise is what a guard is good for, as the witnesses are told.
+type Promise struct {
+	Guard  lease.Guard
+	Within int64    // seconds
+	Lacks  []string // what it could not get from the kernel
+}
+
+// Order is what a guard is told about one term of a lease. A term that was struck or disarmed takes no more orders.
+type Order struct {
+	Lease  string
+	Term   uint64        // rises
+	Strike time.Duration `json:",omitempty"` // arms: when the service is stopped, by [Now]
+	Scope  *hook.Scope   `json:",omitempty"` // for the commands that do so
+	Group  *int          `json:",omitempty"` // a process group to kill before; 0 = none any more
+	Disarm bool          `json:",omitempty"` // the service is down. The answer waits for a strike that is under way
+}
+
+type request struct {
+	ID uint64
+	Order
+}
+
+type reply struct {
+	ID      uint64
+	Err     string   `json:",omitempty"`
+	Promise *Promise `json:",omitempty"`
+}
+
+// The files that a guard inherits.
+const (
+	ordersFile = 3 + iota
+	repliesFile
+	lockFile
+)
+
+// ErrGone means that the guard has ended.
+var ErrGone = errors.New("the guard has ended")
+
+// Guard is a running guard, as the agent sees it.
+type Guard struct {
+	Promise
+	process *os.Process
+	orders  *os.File
+	gone    chan struct{}
+
+	mu      sync.Mutex
+	last    uint64
+	waiting map[uint64]chan reply
+}
+
+// Start runs a command that calls [Serve], in a session of its own, and hands it its setup. The guard keeps the lock open, so
+// that a new agent begins only after the old guard has done its work.
+func Start(cmd *exec.Cmd, lock *os.File, setup []byte) (*Guard, error) {
+	theirOrders, orders, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	replies, theirReplies, err := os.Pipe()
+	if err != nil {
+		return nil, err
+	}
+	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{theirOrders, theirReplies, lock}, &syscall.SysProcAttr{Setsid: true}
+	if err := errors.Join(cmd.Start(), theirOrders.Close(), theirReplies.Close()); err != nil {
+		return nil, fmt.Errorf("the guard does not start: %w", err)
+	}
+	g := &Guard{process: cmd.Process, orders: orders, gone: make(chan struct{}), waiting: map[uint64]chan reply{}}
+	in, first := json.NewDecoder(replies), reply{Err: ErrGone.Error()}
+	if json.NewEncoder(orders).Encode(setup) != nil || in.Decode(&first) != nil || first.Promise == nil {
+		_, _, _ = orders.Close(), replies.Close(), cmd.Wait()
+		return nil, errors.New(first.Err)
+	}
+	g.Promise = *first.Promise
+	go func() {
+		for r := (reply{}); in.Decode(&r) == nil; r = (reply{}) {
+			g.mu.Lock()
+			if to := g.waiting[r.ID]; to != nil {
+				to <- r
+			}
+			g.mu.Unlock()
+		}
+		_, _ = replies.Close(), cmd.Wait()
+		close(g.gone)
+	}()
+	return g, nil
+}
+
+// Tell returns nil once the guard has confirmed an order.
+func (g *Guard) Tell(ctx context.Context, o Order) error {
+	answer := make(chan reply, 1)
+	g.mu.Lock()
+	g.last++
+	id := g.last
+	g.waiting[id] = answer
+	g.mu.Unlock()
+	defer func() {
+		g.mu.Lock()
+		defer g.mu.Unlock()
+		delete(g.waiting, id)
+	}()
+	go func() { _ = json.NewEncoder(g.orders).Encode(request{id, o}) }() // the pipe to a frozen guard may be full
+	select {
+	case r := <-answer:
+		if r.Err != "" {
+			return errors.New(r.Err)
+		}
+		return nil
+	case <-g.gone:
+		return ErrGone
+	case <-ctx.Done():
+		return fmt.Errorf("the guard is silent: %w", ctx.Err())
+	}
+}
+
+// Gone is closed when the guard has ended.
+func (g *Guard) Gone() <-chan struct{} { return g.gone }
+
+// Close tells the guard that its agent ends, and waits for it as long as the context lasts. It stops what is still armed.
+func (g *Guard) Close(ctx context.Context) {
+	_, _ = g.orders.Close(), g.process.Signal(syscall.SIGCONT)
+	select {
+	case <-g.gone:
+	case <-ctx.Done():
+	}
+}

@@ -1,0 +1,223 @@
+package agent
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log/slog"
+	"reflect"
+	"sync/atomic"
+	"time"
+
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/guard"
+	"github.com/quorate/quorate/witness/agent/hook"
+	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+// holder is the loop of one lease. It alone touches the core: what it has begun comes back as an event.
+type holder struct {
+	*Lease
+	witnesses *leaseclient.Client
+	guard     interface {
+		Tell(context.Context, guard.Order) error
+	}
+	stopLimit time.Duration
+	log       *slog.Logger
+	heard     func(lease.Answer, error) // may be nil
+
+	core      *core.Core
+	cluster   driver.Cluster // The value that the driver was given last.
+	origin    origin
+	failsafe  failsafeLink
+	store     interface{ save(core.Record) error }
+	events    chan func(now time.Duration)
+	ended     chan struct{}
+	openUntil atomic.Int64
+	token     atomic.Pointer[driver.Holder] // of the last promotion
+	said      map[string]string             // the last line of the log, by its subject
+}
+
+// open completes s with what `run` and `exec` have in common, and creates the core.
+func (h *holder) open(p guard.Promise, s core.Setup) {
+	s.Lease, s.Member, s.Timeout = h.Name, h.Member, h.Timeout
+	s.BusyTimeout = h.BusyTimeout
+	s.Guard, s.Within = p.Guard, p.Within
+	s.NewSession = rand.Text
+	h.core, h.said = core.New(guard.Now(), s), map[string]string{}
+	h.events, h.ended = make(chan func(time.Duration)), make(chan struct{})
+}
+
+// unreleased returns the release that no witness has answered when run has returned, if there is one.
+func (h *holder) unreleased() []pendingRelease {
+	call := h.core.Unreleased(guard.Now())
+	if call == nil {
+		return nil
+	}
+	return []pendingRelease{{Lease: h.Name, Call: h.origin.addTo(*call)}}
+}
+
+// run returns an error if it has to leave a service that may still write.
+func (h *holder) run(ctx context.Context) error {
+	defer close(h.ended)
+	go h.tend(ctx)
+	leave, cancel := ctx.Done(), func() {}
+	defer func() { cancel() }()
+	for {
+		unsavedPromises := h.savePromises()
+		now := guard.Now()
+		step := h.core.Next(now)
+		h.openUntil.Store(int64(h.core.OpenUntil()))
+		unsaved := h.save()
+		if h.core.Unable = cmp.Or(unsaved, unsavedPromises); step.Exit {
+			return h.core.Stuck()
+		}
+		if step.Cancel {
+			cancel()
+		}
+		if a := step.Arm; a != nil {
+			h.begin(func() func(time.Duration) {
+				err := h.arm(a)
+				return func(now time.Duration) { h.armed(now, a, err) }
+			})
+		}
+		if j := step.Job; j != nil {
+			job, stop := context.WithCancel(context.Background())
+			cancel = stop
+			h.begin(func() func(time.Duration) {
+				defer stop()
+				r := core.Result{Err: unsaved, Untouched: true}
+				if j.Verb != core.Promote || unsaved == nil {
+					r = h.work(job, j)
+				}
+				return func(now time.Duration) { h.done(now, j, r) }
+			})
+		}
+		if c := step.Call; c != nil {
+			h.begin(func() func(time.Duration) {
+				ctx, cancel := context.WithTimeout(context.Background(), c.Limit)
+				defer cancel()
+				a, err := h.witnesses.Call(ctx, h.Name, c.Verb, h.origin.addTo(c.Body))
+				return func(now time.Duration) { h.answered(now, c, a, err) }
+			})
+		}
+		h.sendRequests(step.Send)
+		select {
+		case event := <-h.events:
+			event(guard.Now())
+		case d := <-h.failsafe.inbox:
+			h.receive(d)
+		case <-leave:
+			leave = nil
+			h.core.Leave(guard.Now())
+		case <-time.After(step.Wake - guard.Now()):
+		}
+	}
+}
+
+func (h *holder) begin(do func() func(time.Duration)) {
+	go func() {
+		select {
+		case h.events <- do():
+		case <-h.ended:
+		}
+	}()
+}
+
+// save fails on a full disk. A holder goes on then, but nothing is promoted.
+func (h *holder) save() error {
+	err := h.store.save(h.core.Record())
+	if err != nil {
+		err = fmt.Errorf("the agent cannot write its state: %w", err)
+	}
+	h.fault("disk", "no lease is taken up", err)
+	return err
+}
+
+func (h *holder) scope(of driver.Holder) hook.Scope {
+	if last := h.token.Load(); last != nil && last.Epoch == of.Epoch && last.Member == of.Member {
+		of.Token = last.Token
+	}
+	return hook.Scope{Member: h.Member, Holder: of}
+}
+
+func (h *holder) arm(a *core.Arm) error {
+	ctx, cancel := context.WithTimeout(context.Background(), a.Strike-guard.Now())
+	defer cancel()
+	scope := h.scope(driver.Holder{Lease: h.Name, Member: h.Member, Epoch: a.Epoch})
+	o := guard.Order{Lease: h.Name, Term: a.Term, Strike: a.Strike}
+	if a.First {
+		o.Scope = &scope
+	}
+	return h.guard.Tell(ctx, o)
+}
+
+func (h *holder) armed(now time.Duration, a *core.Arm, err error) {
+	if h.core.OpenUntil() != 0 { // else the order to disarm may have been first
+		h.fault("guard", "the guard is not armed", err)
+	}
+	h.core.Armed(now, a, err)
+}
+
+func (h *holder) answered(now time.Duration, c *core.Call, a lease.Answer, err error) {
+	if h.fault("call", "the request to "+c.Verb+" the lease failed", err); err != nil {
+		h.core.Failed(now, leaseclient.Rule(err))
+	} else {
+		h.updateCluster(a)
+		h.core.Answered(now, a)
+		h.say("answer", slog.LevelInfo, a.Why)
+	}
+	if h.heard != nil {
+		h.heard(a, err)
+	}
+}
+
+// updateCluster passes the members of the cluster to a driver that needs them.
+func (h *holder) updateCluster(a lease.Answer) {
+	d, ok := h.Driver.(driver.ClusterAware)
+	if !ok || len(a.Members) == 0 {
+		return
+	}
+	next := driver.Cluster{Maintenance: a.Maintenance}
+	for _, endpoint := range a.Members {
+		if endpoint.Member == h.Member {
+			next.Self = endpoint
+		} else {
+			next.Peers = append(next.Peers, endpoint)
+		}
+	}
+	if !reflect.DeepEqual(next, h.cluster) {
+		h.cluster = next
+		d.SetCluster(next)
+	}
+}
+
+func (h *holder) done(now time.Duration, j *core.Job, r core.Result) {
+	if j.Verb != core.Look || !h.core.Cancelled() {
+		h.fault(string(j.Verb), string(j.Verb)+" has failed", r.Err)
+	}
+	if r.Lost != "" {
+		h.say("lost", slog.LevelError, "this copy had what the holder has not: "+r.Lost)
+	}
+	h.core.Done(now, r)
+}
+
+// fault logs an error when it begins, and not every time.
+func (h *holder) fault(subject, what string, err error) {
+	if err == nil {
+		delete(h.said, subject)
+	} else if h.said[subject] != what+leaseclient.Rule(err) {
+		h.said[subject] = what + leaseclient.Rule(err)
+		h.log.Warn(what, "err", err)
+	}
+}
+
+func (h *holder) say(subject string, level slog.Level, text string) {
+	if h.said[subject] != text {
+		h.said[subject] = text
+		h.log.Log(context.Background(), level, text)
+	}
+}

@@ -1,0 +1,126 @@
+// Package leaseclient calls the lease API. One [Client] serves all leases of a program.
+package leaseclient
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/httpapi"
+)
+
+// hedge is how long a witness may think before the next one is asked too: a small part of the shortest lease.
+const hedge = 200 * time.Millisecond
+
+// Config says where the witnesses are, and who asks.
+type Config struct {
+	Witnesses    []string `yaml:"witnesses"` // URLs
+	ask.Identity `yaml:",inline"`
+
+	Dial func(ctx context.Context, network, address string) (net.Conn, error) `yaml:"-" json:"-"` // nil = from this machine
+}
+
+// Client asks the witness that answered last, and the others if that one is slow. It may be used by many at once.
+type Client struct {
+	witnesses *ask.Witnesses
+	batcher   batcher
+}
+
+// New reads the files of the configuration, and returns all its faults at once. It calls nobody.
+func New(c Config) (*Client, error) {
+	var faults []error
+	if len(c.Witnesses) == 0 {
+		faults = append(faults, errors.New("witnesses: none is named; give the URL of each, such as https://10.0.1.11:8080"))
+	}
+	for _, w := range c.Witnesses {
+		if u, err := url.Parse(w); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+			faults = append(faults, fmt.Errorf("witnesses: %q is no URL such as https://10.0.1.11:8080", w))
+		}
+	}
+	w, err := ask.New(c.Witnesses, c.Identity, ask.Manner{Hedge: hedge, Again: 2 * hedge, Keep: true, Dial: c.Dial})
+	if err := errors.Join(append(faults, err)...); err != nil {
+		return nil, err
+	}
+	return &Client{witnesses: w}, nil
+}
+
+// Call sends acquire, renew or release. It may arrive more than once. [Rule] tells refusals apart.
+func (c *Client) Call(ctx context.Context, name, verb string, call lease.ReleaseCall) (a lease.Answer, err error) {
+	if since, many := c.batcher.many(name); many && verb != "release" {
+		return c.together(ctx, since, httpapi.BatchCall{Lease: name, Acquire: verb == "acquire", Call: call.Call})
+	}
+	var body any = call.Call
+	if verb == "release" {
+		body = call
+	}
+	raw, err := json.Marshal(body)
+	if err == nil {
+		err = c.do(ctx, http.MethodPost, "/v1/leases/"+url.PathEscape(name)+"/"+verb, raw, &a)
+	}
+	if err == nil && a.Lease != name {
+		return lease.Answer{}, fmt.Errorf("the answer is not about the lease %s: is the URL that of a witness?", name)
+	}
+	return a, err
+}
+
+// Token returns the signed token of the member, if that holds the lease in this epoch.
+func (c *Client) Token(ctx context.Context, name, member string, epoch uint64) (string, error) {
+	var body httpapi.EpochBody
+	query := url.Values{"member": {member}, "nonce": {rand.Text()}}
+	if err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"/token?"+query.Encode(), nil, &body); err != nil {
+		return "", err
+	}
+	if body.Epoch != epoch {
+		return "", fmt.Errorf("the token is of epoch %d, not %d", body.Epoch, epoch)
+	}
+	return body.Token, nil
+}
+
+// Alone returns the holder if a quorum knows that it acknowledges writes by itself, so that all other copies are behind; else "".
+func (c *Client) Alone(ctx context.Context, name string) (string, error) {
+	var body struct{ Cluster httpapi.ClusterView }
+	err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"?consistent=true", nil, &body)
+	if err != nil || body.Cluster.Mode != lease.Alone {
+		return "", err
+	}
+	return body.Cluster.Holder, nil
+}
+
+func (c *Client) do(ctx context.Context, method, path string, body []byte, out any) error {
+	raw, err := c.witnesses.Race(ctx, method, path, body, 0)
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(escape.Strings(raw), out)
+}
+
+// Rule returns the rule by which the witnesses refused a call, such as [lease.RuleEnded], or "".
+// A refusal of the caller's address counts only if every witness has given it, because the caller may
+// reach each witness from another address.
+func Rule(err error) string {
+	first, ok := errors.AsType[*httpapi.Error](err)
+	if !ok {
+		return ""
+	}
+	if ask.Final(err) {
+		return first.Rule
+	}
+	agrees := func(err error) bool {
+		e, ok := errors.AsType[*httpapi.Error](err)
+		return ok && e.Code == entry.CodeForbidden && e.Rule == first.Rule
+	}
+	if ask.Everywhere(err, agrees) {
+		return first.Rule
+	}
+	return ""
+}

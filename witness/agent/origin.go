@@ -1,0 +1,70 @@
+package agent
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"fmt"
+	"net"
+	"os"
+	"syscall"
+
+	"github.com/quorate/quorate/witness/agent/guard"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/epoch"
+)
+
+// origin is what the agent tells the witnesses about itself, so that they can tell a copy of its
+// state directory from the original.
+type origin struct{ machine, boot string }
+
+// machineFiles identify a machine. A copied disk has the same machine-id, but a hypervisor gives a
+// copied VM a new UUID. A file that cannot be read counts as empty.
+var machineFiles = []string{"/etc/machine-id", "/sys/class/dmi/id/product_uuid"}
+
+// readOrigin returns the origin of an agent that keeps its sessions in dir.
+//
+// The directory's inode number survives a reboot, but not a copy of the files. Its device number may
+// change at a reboot, so it is part of the boot only. It tells a file system snapshot from the
+// original when both are used on one kernel, as by two containers.
+func readOrigin(dir string) (origin, error) {
+	bootID, _, err := epoch.Clock()
+	if err != nil {
+		return origin{}, err
+	}
+	var stat syscall.Stat_t
+	_ = syscall.Stat(dir, &stat) // Without a directory, there is no session that could be copied.
+	machine := []string{fmt.Sprint(stat.Ino)}
+	for _, path := range machineFiles {
+		content, _ := os.ReadFile(path)
+		machine = append(machine, string(content))
+	}
+	return origin{machine: digest(machine...), boot: digest(bootID, fmt.Sprint(stat.Dev))}, nil
+}
+
+// digest hides its input, because the machine-id must not be sent over the network.
+func digest(parts ...string) string {
+	sum := sha256.Sum256(fmt.Appendf(nil, "witness-agent %q", parts))
+	return hex.EncodeToString(sum[:16])
+}
+
+// addTo returns a call with the origin, and with the machine's current uptime and addresses.
+func (o origin) addTo(call lease.ReleaseCall) lease.ReleaseCall {
+	call.Machine = o.machine
+	call.Boot = o.boot
+	call.Uptime = guard.Now().Milliseconds()
+	call.Addresses = localAddresses()
+	return call
+}
+
+// localAddresses includes interfaces without a carrier. The session may be bound to the address of
+// such an interface, and must survive while the witnesses are reachable through another one.
+func localAddresses() (out []string) {
+	addrs, _ := net.InterfaceAddrs() // Without them, the witnesses use the source address alone.
+	for _, addr := range addrs {
+		network, ok := addr.(*net.IPNet)
+		if ok && network.IP.IsGlobalUnicast() && len(out) < lease.MaxAddresses {
+			out = append(out, network.IP.String())
+		}
+	}
+	return out
+}

@@ -1,0 +1,228 @@
+package pairhost
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/witness/agent"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/guard"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+const (
+	agentUnit       = "witness-agent.service"
+	configDir       = "/etc/quorate"
+	agentConfigPath = configDir + "/agent.yaml"
+	agentStateDir   = "/var/lib/witness-agent"
+
+	// checkTimeout limits each request to a server, a Sentinel or a witness.
+	checkTimeout = 10 * time.Second
+)
+
+// agentConfig is the part of [agent.Config] that an adoption sets, in the order of the file.
+type agentConfig struct {
+	Witnesses []string     `yaml:"witnesses"`
+	CA        string       `yaml:"ca"`
+	Cert      string       `yaml:"cert"`
+	Key       string       `yaml:"key"`
+	Watchdog  string       `yaml:"watchdog,omitempty"`
+	Reset     string       `yaml:"reset,omitempty"`
+	Leases    []agentLease `yaml:"leases"`
+}
+
+type agentLease struct {
+	Name   string                    `yaml:"name"`
+	Member string                    `yaml:"member"`
+	Driver map[string]map[string]any `yaml:",inline"`
+}
+
+// clusterFile returns the path of a file that belongs to the cluster, such as its key.
+func clusterFile(r *adopt.Request, suffix string) string {
+	return filepath.Join(configDir, r.Cluster+suffix)
+}
+
+// addSecret adds a file that only root can read, and returns its path.
+func (p *plan) addSecret(path, content string) string {
+	p.files = append(p.files, file{Path: path, Content: []byte(content), Mode: 0o600})
+	return path
+}
+
+func planAgent(ctx context.Context, r *adopt.Request, server *unit, p *plan) error {
+	u, err := showUnit(ctx, agentUnit)
+	if err != nil {
+		return err
+	}
+	if !u.isLoaded {
+		p.Problemf("The systemd unit %s is missing or masked. Install the package quorate-agent.", agentUnit)
+	}
+	if _, err := os.Lstat(agentConfigPath); err == nil || u.isRunning() {
+		p.Problemf("The agent is already configured in %s, and restarting it would move its leases. "+
+			"Add this pair to that file by hand, or remove the file if it is not in use.", agentConfigPath)
+	}
+	config := agentConfig{
+		Witnesses: r.Witnesses,
+		CA:        p.addSecret(clusterFile(r, "-ca.pem"), r.Authority),
+		Cert:      p.addSecret(clusterFile(r, ".pem"), r.Credential.Certificate),
+		Key:       p.addSecret(clusterFile(r, ".key"), r.Credential.Key),
+		Watchdog:  planWatchdog(r, p),
+	}
+	if guard.InContainer() {
+		config.Reset = "none"
+		p.Warnf("This host is a container, so the agent cannot reset it with sysrq if the server does not stop.")
+	}
+	p.driver["start"] = []string{"systemctl", "start", server.name}
+	sections := map[string]map[string]any{string(r.Engine): p.driver}
+	config.Leases = []agentLease{{Name: r.Cluster, Member: r.Self.Name, Driver: sections}}
+	text := bytes.NewBufferString(fileHeader)
+	encoder := yaml.NewEncoder(text)
+	encoder.SetIndent(2)
+	if err := encoder.Encode(config); err != nil {
+		return err
+	}
+	// At a shutdown, the agent must hand over before the server stops.
+	order := dropIn(agentUnit, "[Unit]\nAfter="+server.name+"\n")
+	p.files = append(p.files, order)
+	p.addSecret(agentConfigPath, text.String()) // The names of renamed commands are secrets.
+	p.touched = append(p.touched, filepath.Join(agentStateDir, r.Cluster+".json"))
+	p.change(nil, "Write %s and the agent's credentials, and enable and start the agent.", agentConfigPath)
+	return nil
+}
+
+// planWatchdog returns the device that the agent will arm, or "".
+func planWatchdog(r *adopt.Request, p *plan) string {
+	device, err := findWatchdog(hw.Root("/"))
+	switch {
+	case err == nil:
+		p.change(nil, "Arm the watchdog %s. It resets the host if a primary without a lease cannot be stopped.", device)
+	case r.RequireWatchdog:
+		p.Problemf("--fencing self requires a hardware watchdog, but %s.", err)
+	default:
+		p.Warnf("A site failover will need an operator, because %s.", err)
+	}
+	return device
+}
+
+// findWatchdog returns a hardware watchdog that is free. It does not open the device, which would arm it.
+func findWatchdog(root hw.Root) (string, error) {
+	devices, _ := filepath.Glob(filepath.Join(string(root), "dev/watchdog[0-9]*")) // The pattern is valid.
+	known := map[string]hw.Watchdog{}
+	for _, w := range root.Watchdogs() {
+		known[w.Name] = w
+	}
+	obstacle := errors.New("the host has no watchdog device. Load its driver, such as iTCO_wdt or ipmi_watchdog")
+	for _, path := range devices {
+		name := filepath.Base(path)
+		nowayout, _ := os.ReadFile(filepath.Join(string(root), "sys/class/watchdog", name, "nowayout")) // Optional.
+		switch w := known[name]; {
+		case w.Soft:
+			obstacle = fmt.Errorf("/dev/%s is softdog, which does not fire when the kernel hangs", name)
+		case w.Active:
+			obstacle = fmt.Errorf("another program uses /dev/%s. Check RuntimeWatchdogSec of systemd", name)
+		case strings.TrimSpace(string(nowayout)) == "1":
+			obstacle = fmt.Errorf("/dev/%s has the option nowayout, so stopping the agent would reset the host", name)
+		default:
+			return "/dev/" + name, nil
+		}
+	}
+	return "", obstacle
+}
+
+// verify loads the new configuration as the agent will, and runs the driver's own checks.
+func (h *host) verify(ctx context.Context, e engine) error {
+	raw, err := os.ReadFile(agentConfigPath)
+	if err != nil {
+		return err
+	}
+	config, err := agent.Parse(raw)
+	if err != nil {
+		return fmt.Errorf("%s is invalid: %w", agentConfigPath, err)
+	}
+	f := &h.response.Findings
+	for _, witness := range config.Client.Witnesses {
+		if err := checkWitness(ctx, witness, config.Client.Identity, h.request.Cluster); err != nil {
+			f.Problemf("The agent cannot use the witness %s. Check the firewall. The error is: %s", witness, err)
+		}
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
+	defer cancel()
+	cluster := driver.Cluster{Self: endpointOf(&h.request.Self), Peers: []lease.Endpoint{endpointOf(&h.request.Peer)}}
+	status, err := e.inspect(ctx, config.Leases[0].Driver, cluster)
+	if err != nil {
+		return fmt.Errorf("the agent cannot query the server: %w", err)
+	}
+	if isPrimary := status.Role == driver.Primary; isPrimary != h.request.Self.IsPrimary() {
+		f.Problemf("The role of the server has changed to %s.", status.Role)
+	}
+	addStatus(f, status)
+	if err := e.checkPeer(ctx); err != nil {
+		f.Problemf("This host cannot log in to the server on %s, so it could not follow that server. "+
+			"Check the firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
+	}
+	return nil
+}
+
+func endpointOf(s *adopt.Server) lease.Endpoint {
+	return lease.Endpoint{Member: s.Name, Addresses: []string{s.Address}, Port: s.Port}
+}
+
+// addStatus adds the result of a driver's checks.
+func addStatus(f *adopt.Findings, status driver.Status) {
+	if status.Unfit != "" {
+		f.Problemf("The server cannot be a primary: %s.", strings.TrimSuffix(status.Unfit, "."))
+	}
+	if status.NoFailover != "" && status.Role == driver.Primary {
+		f.Warnf("After a failover, this server could not take over again: %s.", strings.TrimSuffix(status.NoFailover, "."))
+	} else if status.NoFailover != "" {
+		f.Problemf("The server would never be promoted: %s.", strings.TrimSuffix(status.NoFailover, "."))
+	}
+	for _, warning := range status.Warnings {
+		f.Warnf("The agent reports: %s.", strings.TrimSuffix(warning, "."))
+	}
+}
+
+func checkWitness(ctx context.Context, witness string, identity ask.Identity, cluster string) error {
+	client, err := ask.New([]string{witness}, identity, ask.Manner{})
+	if err != nil {
+		return err
+	}
+	_, err = client.Race(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(cluster), nil, checkTimeout)
+	return err
+}
+
+func startAgent(ctx context.Context, j *journal) error {
+	j.AgentStarted = true
+	if err := j.write(); err != nil {
+		return err
+	}
+	if err := systemctl(ctx, "enable", "--now", agentUnit); err != nil {
+		log, _ := exec.CommandContext(ctx, "journalctl", "--unit", agentUnit, "--lines=8", "--output=cat").Output()
+		return fmt.Errorf("%w\n%s", err, strings.TrimSpace(string(log))) // The log is only a hint.
+	}
+	return nil
+}
+
+func stopAgent(ctx context.Context, j *journal) error {
+	if !j.AgentStarted {
+		return nil
+	}
+	if err := systemctl(ctx, "disable", "--now", agentUnit); err != nil {
+		return err
+	}
+	_ = systemctl(ctx, "reset-failed", agentUnit) // This fails for a unit that stopped cleanly and was unloaded.
+	return nil
+}

@@ -1,0 +1,144 @@
+package pairhost
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"syscall"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+)
+
+const (
+	journalPath = "/var/lib/quorate-adopt.json"
+	lockPath    = "/run/quorate-adopt.lock"
+)
+
+// journal is the state of a host before its adoption. It contains passwords, so only root may read it.
+type journal struct {
+	Request adopt.Request `json:"request"`
+
+	Files          []file   `json:"files"`   // Files that existed, with their content.
+	Created        []string `json:"created"` // Files that did not exist.
+	UnitWasEnabled bool     `json:"unit_was_enabled"`
+
+	// Settings has the server's run-time settings.
+	Settings map[string]string `json:"settings"`
+	// Link has the replication settings of a MariaDB replica, as clauses of CHANGE MASTER.
+	Link map[string]string `json:"link,omitempty"`
+	// Sentinels is written before the pair is removed from the first of them.
+	Sentinels []sentinel `json:"sentinels,omitempty"`
+	// AgentStarted is written before the agent is started.
+	AgentStarted bool `json:"agent_started"`
+}
+
+type file struct {
+	Path    string      `json:"path"`
+	Content []byte      `json:"content"`
+	Mode    fs.FileMode `json:"mode"`
+	UID     int         `json:"uid"`
+	GID     int         `json:"gid"`
+}
+
+func (f file) write() error {
+	if err := atomicfile.MkdirAll(filepath.Dir(f.Path), 0o755); err != nil {
+		return err
+	}
+	return atomicfile.WriteWith(f.Path, f.Content, f.Mode, func(created *os.File) error {
+		return created.Chown(f.UID, f.GID)
+	})
+}
+
+// readFile does not follow a symbolic link. Some directories belong to the database's user, who
+// could otherwise have a rollback copy any file of root.
+func readFile(path string) (file, error) {
+	opened, err := os.OpenFile(path, os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
+	if err != nil {
+		return file{}, err
+	}
+	defer opened.Close()
+	info, err := opened.Stat()
+	if err != nil {
+		return file{}, err
+	}
+	owner := info.Sys().(*syscall.Stat_t)
+	f := file{Path: path, Mode: info.Mode().Perm(), UID: int(owner.Uid), GID: int(owner.Gid)}
+	f.Content, err = io.ReadAll(opened)
+	return f, err
+}
+
+// saveFiles records the present state of every file that a plan changes.
+func (j *journal) saveFiles(p *plan) error {
+	paths := p.touched
+	for _, f := range p.files {
+		paths = append(paths, f.Path)
+	}
+	for _, path := range paths {
+		f, err := readFile(path)
+		switch {
+		case errors.Is(err, fs.ErrNotExist):
+			j.Created = append(j.Created, path)
+		case err != nil:
+			return fmt.Errorf("save a file for the rollback: %w", err)
+		default:
+			j.Files = append(j.Files, f)
+		}
+	}
+	return nil
+}
+
+func (j *journal) restoreFiles() error {
+	var failures []error
+	for _, f := range j.Files {
+		failures = append(failures, f.write())
+	}
+	for _, path := range j.Created {
+		failures = append(failures, atomicfile.Remove(path))
+	}
+	return errors.Join(failures...)
+}
+
+func (j *journal) write() error {
+	raw, err := json.Marshal(j)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(journalPath, raw, 0o600)
+}
+
+// readJournal returns nil if no adoption is in progress.
+func readJournal() (*journal, error) {
+	raw, err := os.ReadFile(journalPath)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	var j journal
+	if err := json.Unmarshal(raw, &j); err != nil {
+		return nil, fmt.Errorf("read %s: %w", journalPath, err)
+	}
+	return &j, nil
+}
+
+func removeJournal() error { return atomicfile.Remove(journalPath) }
+
+// lockJournal waits until no other step that changes the host is running.
+func lockJournal() (unlock func(), err error) {
+	lock, err := os.OpenFile(lockPath, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
+		return nil, errors.Join(fmt.Errorf("lock %s: %w", lockPath, err), lock.Close())
+	}
+	return func() { _ = lock.Close() }, nil
+}

@@ -1,0 +1,422 @@
+package pairhost
+
+import (
+	"cmp"
+	"context"
+	"database/sql"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/go-sql-driver/mysql"
+
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/driver/mariadb"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+)
+
+// mariadbUnits includes the names of MySQL's units, so that MySQL is found and refused by its name.
+var mariadbUnits = []string{"mariadb.service", "mysql.service", "mysqld.service"}
+
+var usualSockets = []string{"/run/mysqld/mysqld.sock", "/var/lib/mysql/mysql.sock"}
+
+// mariadbServer is the MariaDB server of this host.
+type mariadbServer struct {
+	request *adopt.Request
+	unit    *unit
+	db      *sql.DB
+
+	socket       string
+	defaultsFile string // It is empty if the server reads the usual option files.
+
+	variables map[string]string
+	links     []map[string]string // One row for each replication source.
+}
+
+func openMariaDB(ctx context.Context, r *adopt.Request, u *unit) (engine, error) {
+	s := &mariadbServer{request: r, unit: u}
+	command := readCommandLine(u.pid)
+	s.defaultsFile = findOption(command, "defaults-file")
+	s.socket = s.findSocket(ctx, command)
+	config := mysql.NewConfig()
+	config.Net = "unix"
+	config.Addr = s.socket
+	config.User = cmp.Or(r.Login.User, "root")
+	config.Passwd = r.Login.Password
+	// A statement in the binary log of a replica would make its data diverge from the primary's.
+	config.Params = map[string]string{"sql_log_bin": "0", "autocommit": "1", "lock_wait_timeout": "10"}
+	var err error
+	if s.db, err = openDatabase(config); err != nil {
+		return nil, err
+	}
+	if err := s.db.PingContext(ctx); err != nil {
+		s.close()
+		if name := describeProgram(ctx, command); name != "" && !strings.Contains(name, "MariaDB") {
+			return nil, unsupportedServer(name)
+		}
+		return nil, unsupportedf("Cannot log in as %s at %s. Use --login to name an account that has all privileges. "+
+			"The error is: %s", config.User, s.socket, err)
+	}
+	return s, nil
+}
+
+func openDatabase(config *mysql.Config) (*sql.DB, error) {
+	config.Timeout = checkTimeout
+	config.Logger = &mysql.NopLogger{}
+	config.InterpolateParams = true // CHANGE MASTER and CREATE USER cannot be prepared.
+	connector, err := mysql.NewConnector(config)
+	if err != nil {
+		return nil, err
+	}
+	return sql.OpenDB(connector), nil
+}
+
+func (s *mariadbServer) close() { _ = s.db.Close() }
+
+// findOption returns the last value of an option, or "".
+func findOption(arguments []string, name string) (value string) {
+	for _, argument := range arguments {
+		if rest, ok := strings.CutPrefix(argument, "--"+name+"="); ok {
+			value = rest
+		}
+	}
+	return value
+}
+
+func (s *mariadbServer) findSocket(ctx context.Context, command []string) string {
+	arguments := []string{"--mysqld"}
+	if s.defaultsFile != "" {
+		arguments = []string{"--defaults-file=" + s.defaultsFile, "--mysqld"}
+	}
+	// Without this program, the usual paths are tried.
+	options, _ := exec.CommandContext(ctx, "my_print_defaults", arguments...).Output()
+	if socket := findOption(append(strings.Split(string(options), "\n"), command...), "socket"); socket != "" {
+		return socket
+	}
+	return cmp.Or(firstExisting(usualSockets), usualSockets[0])
+}
+
+func firstExisting(paths []string) string {
+	for _, path := range paths {
+		if _, err := os.Stat(path); err == nil {
+			return path
+		}
+	}
+	return ""
+}
+
+// describeProgram identifies a server that refuses the login by the version of its package.
+func describeProgram(ctx context.Context, command []string) string {
+	if len(command) == 0 || command[0] != "/usr/sbin/mysqld" {
+		return ""
+	}
+	out, _ := exec.CommandContext(ctx, command[0], "--version").Output() // No output means unknown.
+	_, version, _ := strings.Cut(strings.TrimSpace(string(out)), " Ver ")
+	return version
+}
+
+func unsupportedServer(version string) error {
+	return unsupportedf("This server is MySQL %s. Oracle MySQL and Percona Server are not supported, because their "+
+		"GTIDs differ from MariaDB's. Quorate requires MariaDB 10.11 or later.", version)
+}
+
+// query returns all rows, with their values by column name. NULL becomes "".
+func (s *mariadbServer) query(ctx context.Context, statement string, args ...any) ([]map[string]string, error) {
+	rows, err := s.db.QueryContext(ctx, statement, args...)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", statement, err)
+	}
+	defer rows.Close()
+	columns, err := rows.Columns()
+	if err != nil {
+		return nil, err
+	}
+	var all []map[string]string
+	for rows.Next() {
+		targets := make([]any, len(columns))
+		for i := range targets {
+			targets[i] = new(sql.NullString)
+		}
+		if err := rows.Scan(targets...); err != nil {
+			return nil, err
+		}
+		row := map[string]string{}
+		for i, column := range columns {
+			row[column] = targets[i].(*sql.NullString).String
+		}
+		all = append(all, row)
+	}
+	return all, rows.Err()
+}
+
+// exec runs a statement. Its error does not contain the arguments, which may be passwords.
+func (s *mariadbServer) exec(ctx context.Context, statement string, args ...any) error {
+	if _, err := s.db.ExecContext(ctx, statement, args...); err != nil {
+		return fmt.Errorf("%s: %w", statement, err)
+	}
+	return nil
+}
+
+func (s *mariadbServer) execAll(ctx context.Context, statements ...string) error {
+	for _, statement := range statements {
+		if err := s.exec(ctx, statement); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *mariadbServer) readVariables(ctx context.Context) error {
+	rows, err := s.query(ctx, "SHOW GLOBAL VARIABLES")
+	s.variables = map[string]string{}
+	for _, row := range rows {
+		s.variables[row["Variable_name"]] = row["Value"]
+	}
+	return err
+}
+
+func (s *mariadbServer) readLinks(ctx context.Context) (err error) {
+	s.links, err = s.query(ctx, "SHOW ALL SLAVES STATUS")
+	return err
+}
+
+func (s *mariadbServer) read(ctx context.Context) error {
+	if err := s.readVariables(ctx); err != nil {
+		return err
+	}
+	if err := checkMariaDBSupported(s.variables); err != nil {
+		return err
+	}
+	return s.readLinks(ctx)
+}
+
+func checkMariaDBSupported(variables map[string]string) error {
+	version := variables["version"]
+	switch {
+	case !strings.Contains(version, "MariaDB"):
+		return unsupportedServer(version + " (" + variables["version_comment"] + ")")
+	case isOlder(version, 10, 11):
+		return unsupportedf("MariaDB %s is not supported. Upgrade to 10.11 or later.", version)
+	case variables["wsrep_on"] == "ON":
+		return unsupportedf("This server is a Galera node (wsrep_on = ON). Galera has its own quorum and is not " +
+			"supported.")
+	}
+	return nil
+}
+
+func isOlder(version string, major, minor int) bool {
+	parsed := make([]int, 2)
+	_, _ = fmt.Sscanf(version, "%d.%d", &parsed[0], &parsed[1]) // An unknown format counts as old.
+	return slices.Compare(parsed, []int{major, minor}) < 0
+}
+
+func parsePort(text string) uint16 {
+	port, _ := strconv.ParseUint(text, 10, 16) // The server wrote this number.
+	return uint16(port)
+}
+
+func (s *mariadbServer) discover(ctx context.Context, _ *adopt.Findings) (*adopt.Server, error) {
+	if err := s.read(ctx); err != nil {
+		return nil, err
+	}
+	if len(s.links) > 1 {
+		return nil, unsupportedf("This server has %d replication sources. Multi-source replication is not supported.",
+			len(s.links))
+	}
+	number, _, _ := strings.Cut(s.variables["version"], "-")
+	server := &adopt.Server{
+		Version:     "MariaDB " + number,
+		Port:        parsePort(s.variables["port"]),
+		ID:          s.variables["server_id"],
+		Synchronous: s.variables["rpl_semi_sync_master_enabled"] == "ON",
+		Settings:    map[string]string{"event_scheduler": s.variables["event_scheduler"]},
+	}
+	if len(s.links) == 0 {
+		return server, nil
+	}
+	link := s.links[0]
+	server.Source = &adopt.Upstream{Host: link["Master_Host"], Port: parsePort(link["Master_Port"])}
+	if link["Slave_IO_Running"] == "Yes" {
+		server.Source.ID = link["Master_Server_Id"]
+	}
+	server.Settings["Master_SSL_Verify_Server_Cert"] = link["Master_SSL_Verify_Server_Cert"]
+	server.Settings["rpl_semi_sync_slave_enabled"] = s.variables["rpl_semi_sync_slave_enabled"]
+	return server, nil
+}
+
+// roles returns the primary and the replica.
+func roles(r *adopt.Request) (primary, replica *adopt.Server) {
+	if r.Self.IsPrimary() {
+		return &r.Self, &r.Peer
+	}
+	return &r.Peer, &r.Self
+}
+
+func (s *mariadbServer) inspect(ctx context.Context, d driver.Driver, cluster driver.Cluster) (driver.Status, error) {
+	d.(driver.ClusterAware).SetCluster(cluster)
+	return d.Status(ctx)
+}
+
+func (s *mariadbServer) checkPeer(ctx context.Context) error {
+	config := mysql.NewConfig()
+	config.Net = "tcp"
+	config.Addr = joinPort(s.request.Peer.Address, s.request.Peer.Port)
+	config.User = replicationUser
+	config.Passwd = s.request.ReplicationPassword
+	config.TLSConfig = "preferred"
+	peer, err := openDatabase(config)
+	if err != nil {
+		return err
+	}
+	defer peer.Close()
+	_, err = peer.ExecContext(ctx, "SHOW SLAVE STATUS")
+	return err
+}
+
+// save records every variable that can be set, because the agent changes some of them too.
+func (s *mariadbServer) save(ctx context.Context, j *journal) (err error) {
+	if j.Settings, err = s.readSettings(ctx); err != nil || len(s.links) == 0 {
+		return err
+	}
+	link := s.links[0]
+	password, err := s.readLinkPassword()
+	j.Link = map[string]string{
+		"master_host":                   link["Master_Host"],
+		"master_user":                   link["Master_User"],
+		"master_password":               password,
+		"master_ssl_ca":                 link["Master_SSL_CA_File"],
+		"master_ssl_cert":               link["Master_SSL_Cert"],
+		"master_ssl_key":                link["Master_SSL_Key"],
+		"master_connect_retry":          link["Connect_Retry"],
+		"master_heartbeat_period":       link["Slave_heartbeat_period"],
+		"master_ssl":                    sqlBool(link["Master_SSL_Allowed"]),
+		"master_ssl_verify_server_cert": sqlBool(link["Master_SSL_Verify_Server_Cert"]),
+	}
+	return err
+}
+
+func sqlBool(yesOrNo string) string {
+	if yesOrNo == "Yes" {
+		return "1"
+	}
+	return "0"
+}
+
+// readSettings leaves out the variables that describe the data rather than configure the server.
+func (s *mariadbServer) readSettings(ctx context.Context) (map[string]string, error) {
+	rows, err := s.query(ctx, `SELECT LOWER(VARIABLE_NAME) AS name, GLOBAL_VALUE AS value
+		FROM information_schema.SYSTEM_VARIABLES
+		WHERE READ_ONLY = 'NO' AND GLOBAL_VALUE IS NOT NULL
+		AND VARIABLE_NAME NOT IN ('GTID_SLAVE_POS', 'GTID_BINLOG_STATE')`)
+	settings := map[string]string{}
+	for _, row := range rows {
+		settings[row["name"]] = row["value"]
+	}
+	return settings, err
+}
+
+// readLinkPassword returns the replica's present password, which SQL does not reveal.
+func (s *mariadbServer) readLinkPassword() (string, error) {
+	const passwordLine = 5
+	path := cmp.Or(s.variables["master_info_file"], "master.info")
+	if !filepath.IsAbs(path) {
+		path = filepath.Join(s.variables["datadir"], path)
+	}
+	info, err := readFile(path)
+	if err != nil {
+		return "", err
+	}
+	lines := strings.Split(string(info.Content), "\n")
+	if len(lines) <= passwordLine {
+		return "", fmt.Errorf("%s is incomplete", path)
+	}
+	return lines[passwordLine], nil
+}
+
+func (s *mariadbServer) setGlobal(ctx context.Context, name, value string) error {
+	if _, err := strconv.ParseFloat(value, 64); err == nil { // A numeric variable rejects a quoted number.
+		return s.exec(ctx, "SET GLOBAL "+name+" = "+value)
+	}
+	return s.exec(ctx, "SET GLOBAL "+name+" = ?", value)
+}
+
+func (s *mariadbServer) restore(ctx context.Context, j *journal, _ *adopt.Findings) error {
+	now, err := s.readSettings(ctx)
+	if err = errors.Join(err, s.readVariables(ctx)); err != nil {
+		return err
+	}
+	var failures []error
+	for name, value := range j.Settings {
+		if now[name] != value {
+			failures = append(failures, s.setGlobal(ctx, name, value))
+		}
+	}
+	if j.AgentStarted {
+		failures = append(failures, mariadb.Release(ctx, s.driverConfig(), s.db))
+	}
+	if j.Link != nil {
+		failures = append(failures, s.restoreLink(ctx, j))
+	}
+	return errors.Join(append(failures, s.exec(ctx, "DROP USER IF EXISTS "+replicationAccount))...)
+}
+
+// restoreLink keeps the replica on GTIDs, so that no binary log position has to be guessed.
+func (s *mariadbServer) restoreLink(ctx context.Context, j *journal) error {
+	if err := s.readLinks(ctx); err != nil {
+		return err
+	}
+	if len(s.links) == 1 && s.links[0]["Master_User"] != replicationUser {
+		return s.startReplication(ctx)
+	}
+	clauses := []string{"master_use_gtid = slave_pos", fmt.Sprint("master_port = ", j.Request.Self.Source.Port)}
+	var args []any
+	for name, value := range j.Link {
+		if slices.Contains(numericClauses, name) {
+			clauses = append(clauses, name+" = "+value)
+			continue
+		}
+		clauses = append(clauses, name+" = ?")
+		args = append(args, value)
+	}
+	if err := s.exec(ctx, "STOP SLAVE"); err != nil {
+		return err
+	}
+	if err := s.exec(ctx, "CHANGE MASTER TO "+strings.Join(clauses, ", "), args...); err != nil {
+		return err
+	}
+	return s.startReplication(ctx)
+}
+
+var numericClauses = []string{
+	"master_connect_retry", "master_heartbeat_period", "master_ssl", "master_ssl_verify_server_cert",
+}
+
+// startReplication returns when both replication threads run.
+func (s *mariadbServer) startReplication(ctx context.Context) error {
+	if err := s.exec(ctx, "START SLAVE"); err != nil {
+		return err
+	}
+	return poll(ctx, 3*checkTimeout, func() error {
+		if err := s.readLinks(ctx); err != nil {
+			return err
+		}
+		if len(s.links) == 0 {
+			return errors.New("the replica has no source")
+		}
+		return checkLinkRunning(s.links[0])
+	})
+}
+
+func checkLinkRunning(link map[string]string) error {
+	if link["Slave_IO_Running"] == "Yes" && link["Slave_SQL_Running"] == "Yes" {
+		return nil
+	}
+	return fmt.Errorf("replication is not running (Slave_IO_Running: %s, Slave_SQL_Running: %s): %s",
+		link["Slave_IO_Running"], link["Slave_SQL_Running"],
+		cmp.Or(link["Last_IO_Error"], link["Last_SQL_Error"], "the server reports no error"))
+}

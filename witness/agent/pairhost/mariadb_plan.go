@@ -1,0 +1,319 @@
+package pairhost
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/driver/mariadb"
+)
+
+// The account with which each member logs in to the other. It has a random password.
+const (
+	replicationUser    = "quorate_replica"
+	replicationAccount = replicationUser + "@'%'"
+)
+
+var replicationGrants = []string{
+	"REPLICATION SLAVE, SLAVE MONITOR ON *.*",
+	"SELECT (db, name, definer, status) ON mysql.event",
+}
+
+// optionDirs are the directories that the option files of Debian and of Red Hat include.
+var optionDirs = []string{"/etc/mysql/mariadb.conf.d", "/etc/my.cnf.d"}
+
+// optionFileName sorts after the usual names, so that its settings override theirs.
+const optionFileName = "zz-quorate.cnf"
+
+// runtimeOptions are set at once, and in the option file.
+var runtimeOptions = map[string]string{
+	"gtid_strict_mode":               "ON",
+	"sync_binlog":                    "1",
+	"innodb_flush_log_at_trx_commit": "3",
+	"slave_net_timeout":              "4",
+}
+
+// startOptions are set only in the option file. docs/mariadb.md explains them.
+var startOptions = map[string]string{
+	"read_only":                    "ON",
+	"skip_slave_start":             "ON",
+	"log_slave_updates":            "ON",
+	"init_rpl_role":                "SLAVE",
+	"rpl_semi_sync_slave_enabled":  "ON",
+	"rpl_semi_sync_master_enabled": "OFF",
+	"event_scheduler":              "OFF",
+}
+
+func (s *mariadbServer) plan(ctx context.Context, p *plan) error {
+	if err := s.read(ctx); err != nil {
+		return err
+	}
+	options := maps.Clone(startOptions)
+	maps.Copy(options, runtimeOptions)
+	// planned has the variables as they will be when the agent starts.
+	planned := maps.Clone(runtimeOptions)
+	if s.request.Self.IsPrimary() {
+		s.planPrimary(p)
+	} else {
+		s.planReplica(p, options, planned)
+	}
+	s.planRuntimeOptions(p)
+	s.planOptionFile(p, options)
+	if err := s.planAccounts(ctx, p); err != nil {
+		return err
+	}
+	s.planDriver(p)
+	p.touched = append(p.touched, filepath.Join(s.variables["datadir"], "quorate.json"))
+	if err := s.checkSessions(ctx, p); err != nil {
+		return err
+	}
+
+	planned["rpl_semi_sync_slave_enabled"] = "ON" // The agent sets it when it starts replication.
+	problems, warnings, err := mariadb.Preview(ctx, s.driverConfig(), s.db, planned, options)
+	addStatus(&p.Findings, driver.Status{Warnings: warnings})
+	for _, problem := range problems {
+		addStatus(&p.Findings, driver.Status{Unfit: problem})
+	}
+	return err
+}
+
+// driverConfig returns the agent's settings for this server, without its accounts and its start command.
+func (s *mariadbServer) driverConfig() mariadb.Config {
+	primary, _ := roles(s.request)
+	return mariadb.Config{
+		Socket:         s.socket,
+		DataDir:        filepath.Clean(s.variables["datadir"]),
+		Synchronous:    s.request.Synchronous,
+		Events:         primary.Settings["event_scheduler"] == "ON",
+		ReplicaClients: s.request.ReplicaClients,
+	}
+}
+
+// checkSessions reports the other replicas of the primary, and the clients that the replica will reject.
+func (s *mariadbServer) checkSessions(ctx context.Context, p *plan) error {
+	sessions, err := s.query(ctx, "SELECT USER, HOST, COMMAND FROM information_schema.PROCESSLIST")
+	if err != nil {
+		return err
+	}
+	var replicas int
+	var clients []string
+	for _, session := range sessions {
+		colon := strings.LastIndexByte(session["HOST"], ':')
+		if session["COMMAND"] == "Binlog Dump" {
+			replicas++
+		} else if colon > 0 {
+			clients = append(clients, session["USER"]+"@"+session["HOST"][:colon])
+		}
+	}
+	if !s.request.Self.IsPrimary() {
+		planClosedReplica(p, s.request.ReplicaClients, clients)
+		return nil
+	}
+	if replicas <= 1 {
+		return nil
+	}
+	rows, err := s.query(ctx, "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_master_clients'")
+	if err != nil {
+		return err
+	}
+	acknowledging, _ := strconv.Atoi(rows[0]["Value"]) // The server wrote this number.
+	if s.request.Peer.Settings["rpl_semi_sync_slave_enabled"] == "ON" {
+		acknowledging--
+	}
+	p.reportOtherReplicas(s.request.Synchronous && acknowledging > 0)
+	return nil
+}
+
+func planClosedReplica(p *plan, admitted, connected []string) {
+	if len(admitted) > 0 {
+		p.change(nil, "Close the replica to all clients except %s.", strings.Join(admitted, ", "))
+		return
+	}
+	p.change(nil, "Close the replica to all clients. Use --replica-clients to admit readers, backups and monitoring.")
+	if len(connected) > 0 {
+		slices.Sort(connected)
+		p.Warnf("These clients of the replica will be disconnected: %s.", strings.Join(slices.Compact(connected), ", "))
+	}
+}
+
+func (s *mariadbServer) planPrimary(p *plan) {
+	if s.variables["read_only"] != "OFF" {
+		p.Problemf("The primary is read-only. Run SET GLOBAL read_only = OFF if it should accept writes.")
+	}
+}
+
+func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string) {
+	link := s.links[0]
+	if name := link["Connection_name"]; name != "" {
+		p.Problemf("The replica uses the named connection '%s'. Replace it with the default connection: run "+
+			"STOP SLAVE '%[1]s' and RESET SLAVE '%[1]s' ALL, and then CHANGE MASTER without a name.", name)
+	} else if _, err := s.readLinkPassword(); err != nil {
+		p.Problemf("A rollback could not restore the replication password: %s.", err)
+	}
+	if err := checkLinkRunning(link); err != nil {
+		p.Problemf("Repair the replica first, because %s.", err)
+	}
+	if link["SQL_Delay"] != "0" {
+		p.Problemf("The replica is delayed by %s s, so it could not take over in time. Set master_delay = 0.",
+			link["SQL_Delay"])
+	}
+	if s.variables["read_only"] == "OFF" {
+		p.change(func(ctx context.Context) error { return s.setGlobal(ctx, "read_only", "ON") }, "Set read_only = ON.")
+	}
+	if link["Using_Gtid"] == "No" {
+		p.change(s.switchToGTIDs, "Switch replication to GTIDs. A rollback does not undo this.")
+	}
+	s.planRestart(p, options, planned)
+	p.change(nil, "Replicate as %s instead of %s.", replicationUser, link["Master_User"])
+}
+
+// switchToGTIDs relies on gtid_slave_pos, which a replica maintains even while it does not use GTIDs.
+func (s *mariadbServer) switchToGTIDs(ctx context.Context) error {
+	if err := s.execAll(ctx, "STOP SLAVE", "CHANGE MASTER TO master_use_gtid = slave_pos"); err != nil {
+		return err
+	}
+	return s.startReplication(ctx)
+}
+
+// planRestart restarts a replica whose settings cannot be changed while it runs.
+func (s *mariadbServer) planRestart(p *plan, options, planned map[string]string) {
+	var reasons []string
+	if s.variables["log_bin"] != "ON" {
+		options["log_bin"] = "binlog"
+		planned["log_bin"] = "ON"
+		reasons = append(reasons, "log_bin")
+	}
+	if s.variables["log_slave_updates"] != "ON" {
+		planned["log_slave_updates"] = "ON"
+		reasons = append(reasons, "log_slave_updates")
+	}
+	if bound, own := s.variables["bind_address"], s.request.Self.Address; !listensOn(strings.Split(bound, ","), own) {
+		options["bind_address"] = bound + "," + own
+		planned["bind_address"] = options["bind_address"]
+		reasons = append(reasons, "listening on "+own)
+	}
+	if len(reasons) == 0 {
+		return
+	}
+	if s.request.Peer.Synchronous {
+		p.Warnf("Commits on the primary wait for up to rpl_semi_sync_master_timeout while the replica restarts.")
+	}
+	restart := func(ctx context.Context) error {
+		if err := systemctl(ctx, "restart", s.unit.name); err != nil {
+			return err
+		}
+		return s.startReplication(ctx)
+	}
+	p.change(restart, "Restart the replica to turn on %s. The primary keeps running.", strings.Join(reasons, ", "))
+}
+
+// listensOn reports whether a list of bind addresses covers an address. A host name might.
+func listensOn(bound []string, address string) bool {
+	return slices.ContainsFunc(bound, func(entry string) bool {
+		entry = strings.TrimPrefix(strings.TrimSpace(entry), "-")
+		if ip := net.ParseIP(entry); ip != nil {
+			return ip.IsUnspecified() || ip.Equal(net.ParseIP(address))
+		}
+		return entry != "localhost"
+	})
+}
+
+func (s *mariadbServer) planRuntimeOptions(p *plan) {
+	for _, name := range slices.Sorted(maps.Keys(runtimeOptions)) {
+		value := runtimeOptions[name]
+		if s.variables[name] != value {
+			p.change(func(ctx context.Context) error { return s.setGlobal(ctx, name, value) },
+				"Set %s = %s.", name, value)
+		}
+	}
+	if s.variables["sync_binlog"] != "1" || s.variables["innodb_flush_log_at_trx_commit"] != "3" {
+		p.Warnf("Commits will be slower, because each group of commits is synced to the disk more often.")
+	}
+}
+
+func (s *mariadbServer) planOptionFile(p *plan, options map[string]string) {
+	dir := firstExisting(optionDirs)
+	if dir == "" || s.defaultsFile != "" {
+		p.Problemf("The server does not read its options from %s. Configure the agent by hand (docs/mariadb.md).",
+			strings.Join(optionDirs, " or "))
+		return
+	}
+	text := fileHeader + "[mariadbd]\n"
+	for _, name := range slices.Sorted(maps.Keys(options)) {
+		text += fmt.Sprintf("%s = %s\n", name, options[name])
+	}
+	path := filepath.Join(dir, optionFileName)
+	p.files = append(p.files, file{Path: path, Content: []byte(text), Mode: 0o644})
+	p.change(nil, "Write %s, so that the server always starts read-only.", path)
+}
+
+// managerAccounts maps parts of account names to the failover managers that usually have them.
+var managerAccounts = map[string]string{
+	"orchestrator": "orchestrator",
+	"orc_":         "orchestrator",
+	"maxscale":     "MaxScale",
+	"mha":          "MHA",
+	"repman":       "replication-manager",
+}
+
+func (s *mariadbServer) planAccounts(ctx context.Context, p *plan) error {
+	accounts, err := s.query(ctx, "SELECT DISTINCT User FROM mysql.user ORDER BY User")
+	if err != nil {
+		return err
+	}
+	for _, account := range accounts {
+		user := account["User"]
+		if user == replicationUser {
+			p.Problemf("The account %s already exists. Drop it with sql_log_bin = 0.", user)
+		}
+		for prefix, product := range managerAccounts {
+			if strings.HasPrefix(strings.ToLower(user), prefix) {
+				p.Warnf("The account %s suggests that %s manages this pair. %s", user, product, otherManagerAdvice)
+			}
+		}
+	}
+	p.change(s.createAccount, "Create the account %s, without writing to the binary log.", replicationAccount)
+	return nil
+}
+
+func (s *mariadbServer) createAccount(ctx context.Context) error {
+	err := s.exec(ctx, "CREATE USER "+replicationAccount+" IDENTIFIED BY ?", s.request.ReplicationPassword)
+	for _, grant := range replicationGrants {
+		if err == nil {
+			err = s.exec(ctx, "GRANT "+grant+" TO "+replicationAccount)
+		}
+	}
+	return err
+}
+
+func (s *mariadbServer) planDriver(p *plan) {
+	r := s.request
+	config := s.driverConfig()
+	p.driver = map[string]any{
+		"socket":  config.Socket,
+		"datadir": config.DataDir,
+		"replication": map[string]string{
+			"user":          replicationUser,
+			"password_file": p.addSecret(clusterFile(r, "-replication.password"), r.ReplicationPassword+"\n"),
+		},
+		"synchronous": config.Synchronous,
+		"events":      config.Events,
+	}
+	if len(config.ReplicaClients) > 0 {
+		p.driver["replica_clients"] = config.ReplicaClients
+	}
+	if r.Self.IsPrimary() && r.Peer.Settings["Master_SSL_Verify_Server_Cert"] == "Yes" {
+		p.Warnf("The replica keeps its TLS settings, but this server will not verify its peer's certificate after a " +
+			"failover. To change that, set replication.ca in agent.yaml.")
+	}
+	if r.Login.User != "" {
+		p.driver["user"] = r.Login.User
+		p.driver["password_file"] = p.addSecret(clusterFile(r, ".password"), r.Login.Password+"\n")
+	}
+}

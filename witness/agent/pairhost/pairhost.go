@@ -1,0 +1,336 @@
+// Package pairhost is the part of `witnessctl cluster adopt` that runs on the hosts of a MariaDB or
+// Redis pair, inside witness-agent. Start at [Run]. docs/adopt-pair.md is the guide.
+//
+// Before the first change, the present state of the host is saved in a journal. A rollback restores
+// that state, so it works after a failure at any point and may be repeated.
+package pairhost
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strconv"
+
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+)
+
+// engine is the part of an adoption that depends on the database.
+type engine interface {
+	// discover describes the server. It returns nil, and records a problem, for an unsupported server.
+	discover(ctx context.Context, f *adopt.Findings) (*adopt.Server, error)
+	// plan adds the server's problems, warnings and changes. It changes nothing.
+	plan(ctx context.Context, p *plan) error
+	// save records the state of the server that the plan or the agent may change.
+	save(ctx context.Context, j *journal) error
+	// inspect runs the checks of the agent's driver. It changes nothing.
+	inspect(ctx context.Context, d driver.Driver, cluster driver.Cluster) (driver.Status, error)
+	// checkPeer logs in to the other server in the way that the agent will.
+	checkPeer(ctx context.Context) error
+	// restore returns the server to the saved state. The files have been restored by then.
+	restore(ctx context.Context, j *journal, f *adopt.Findings) error
+	close()
+}
+
+// plan is what the adoption will do on this host.
+type plan struct {
+	adopt.Findings
+	// files are written first, and then the actions run in order.
+	files   []file
+	actions []func(context.Context) error
+	// touched lists other files that the actions or the agent change. A rollback restores them too.
+	touched []string
+	// driver is the driver's section in agent.yaml.
+	driver map[string]any
+}
+
+// change adds a change that is shown to the operator. The action is nil if it only writes files.
+func (p *plan) change(action func(context.Context) error, format string, args ...any) {
+	p.Changes = append(p.Changes, fmt.Sprintf(format, args...))
+	if action != nil {
+		p.actions = append(p.actions, action)
+	}
+}
+
+// reportOtherReplicas reports that the primary has more replicas than the one that is adopted.
+func (p *plan) reportOtherReplicas(canAcknowledge bool) {
+	if canAcknowledge {
+		p.Problemf("Replication would not be synchronous, because a replica outside the pair can acknowledge " +
+			"writes. Disconnect that replica, or use --replication async.")
+		return
+	}
+	p.Warnf("The primary has replicas outside the pair. They are not moved to the new primary after a failover.")
+}
+
+// host is this machine during one step.
+type host struct {
+	request  *adopt.Request
+	response adopt.Response
+}
+
+// Run runs one step of an adoption.
+func Run(ctx context.Context, step adopt.Step, request *adopt.Request) *adopt.Response {
+	h := &host{request: request}
+	if err := h.run(ctx, step); err != nil {
+		h.response.Error = err.Error()
+	}
+	return &h.response
+}
+
+func (h *host) run(ctx context.Context, step adopt.Step) error {
+	switch {
+	case os.Geteuid() != 0:
+		return errors.New("witness-agent must run as root")
+	case step == adopt.StepDiscover:
+		return h.discover(ctx)
+	case step == adopt.StepPlan:
+		return h.withEngine(ctx, func(e engine, u *unit) error {
+			p, err := h.plan(ctx, e, u)
+			h.response.Findings = p.Findings
+			return err
+		})
+	}
+	// A step whose ssh connection was lost may still be running.
+	unlock, err := lockJournal()
+	if err != nil {
+		return err
+	}
+	defer unlock()
+	if step == adopt.StepPrepare {
+		return h.withEngine(ctx, func(e engine, u *unit) error { return h.prepare(ctx, e, u) })
+	}
+	j, err := readJournal()
+	if err != nil {
+		return err
+	}
+	if j == nil || j.Request.Cluster != h.request.Cluster {
+		if step == adopt.StepRestore {
+			return nil // The adoption failed before it changed anything here.
+		}
+		return fmt.Errorf("this host has no unfinished adoption of %s", h.request.Cluster)
+	}
+	h.request = &j.Request
+	return h.runPrepared(ctx, step, j)
+}
+
+// runPrepared runs the steps that need the journal.
+func (h *host) runPrepared(ctx context.Context, step adopt.Step, j *journal) error {
+	switch step {
+	case adopt.StepVerify:
+		return h.withEngine(ctx, func(e engine, _ *unit) error { return h.verify(ctx, e) })
+	case adopt.StepLeaveSentinels:
+		return h.withEngine(ctx, func(e engine, _ *unit) error {
+			if server, ok := e.(*redisServer); ok {
+				return server.leaveSentinels(ctx, j)
+			}
+			return nil
+		})
+	case adopt.StepStartAgent:
+		return startAgent(ctx, j)
+	case adopt.StepStopAgent:
+		return stopAgent(ctx, j)
+	case adopt.StepRestore:
+		return h.restore(ctx, j)
+	case adopt.StepFinish:
+		return removeJournal()
+	}
+	return fmt.Errorf("the step %q is unknown: witnessctl and witness-agent must have the same version", step)
+}
+
+// unsupportedError is a condition of the host that an operator has to change. It is reported as a
+// problem, together with those of the other host. Its text consists of full sentences.
+type unsupportedError string
+
+func (e unsupportedError) Error() string { return string(e) }
+
+func unsupportedf(format string, args ...any) error {
+	return unsupportedError(fmt.Sprintf(format, args...))
+}
+
+// withEngine finds the running server, logs in, and calls use.
+func (h *host) withEngine(ctx context.Context, use func(engine, *unit) error) error {
+	var open func(context.Context, *adopt.Request, *unit) (engine, error)
+	var units []string
+	switch h.request.Engine {
+	case adopt.MariaDB:
+		open, units = openMariaDB, mariadbUnits
+	case adopt.Redis:
+		open, units = openRedis, redisUnits
+	default:
+		return fmt.Errorf("the engine %q is unknown", h.request.Engine)
+	}
+	if h.request.Unit != "" {
+		units = []string{h.request.Unit}
+	}
+	u, err := findRunningUnit(ctx, units)
+	if err != nil {
+		return err
+	}
+	e, err := open(ctx, h.request, u)
+	if err != nil {
+		return err
+	}
+	defer e.close()
+	return use(e, u)
+}
+
+func (h *host) discover(ctx context.Context) error {
+	j, err := readJournal()
+	if err != nil {
+		return err
+	}
+	if j != nil {
+		h.response.Problemf("An adoption of %s was interrupted on this host. Undo it first: "+
+			"run this command with --name %[1]s --rollback.", j.Request.Cluster)
+		if self := &j.Request.Self; j.Request.Cluster == h.request.Cluster {
+			h.response.Unfinished = &adopt.Unfinished{
+				Member: self.Name, WasPrimary: self.IsPrimary(), AgentStarted: j.AgentStarted,
+			}
+		}
+		return nil
+	}
+	err = h.withEngine(ctx, func(e engine, _ *unit) error {
+		server, err := e.discover(ctx, &h.response.Findings)
+		if err != nil || server == nil {
+			return err
+		}
+		h.response.Server = server
+		return describeHost(ctx, server)
+	})
+	if problem, ok := errors.AsType[unsupportedError](err); ok {
+		h.response.Problemf("%s", problem)
+		return nil
+	}
+	return err
+}
+
+// describeHost adds the host's name and addresses, and resolves the name of the replication source.
+func describeHost(ctx context.Context, server *adopt.Server) (err error) {
+	if server.Name, err = os.Hostname(); err != nil {
+		return err
+	}
+	addresses, err := net.InterfaceAddrs()
+	if err != nil {
+		return err
+	}
+	for _, address := range addresses {
+		if network, ok := address.(*net.IPNet); ok && !network.IP.IsLoopback() {
+			server.Interfaces = append(server.Interfaces, network.IP.String())
+		}
+	}
+	if source := server.Source; source != nil {
+		if source.Addresses, err = net.DefaultResolver.LookupHost(ctx, source.Host); err != nil {
+			return fmt.Errorf("resolve the replication source: %w", err)
+		}
+	}
+	return nil
+}
+
+// findOwnAddress returns the source address of the route to the peer. It sends no packet.
+func (h *host) findOwnAddress() (string, error) {
+	peer := h.request.Peer.Address
+	if source := h.request.Self.Source; peer == "" && source != nil {
+		peer = source.AddressOf(&h.request.Peer)
+	}
+	conn, err := net.Dial("udp", joinPort(peer, h.request.Peer.Port))
+	if err != nil {
+		return "", fmt.Errorf("find the route to %s: %w", h.request.Peer.Name, err)
+	}
+	defer conn.Close()
+	address, _, err := net.SplitHostPort(conn.LocalAddr().String())
+	return address, err
+}
+
+func joinPort(address string, port uint16) string {
+	return net.JoinHostPort(address, strconv.Itoa(int(port)))
+}
+
+func (h *host) plan(ctx context.Context, e engine, u *unit) (*plan, error) {
+	p := &plan{}
+	if h.request.Self.Address == "" {
+		address, err := h.findOwnAddress()
+		if err != nil {
+			return p, err
+		}
+		h.request.Self.Address = address
+	}
+	h.response.Address = h.request.Self.Address
+	if err := e.plan(ctx, p); err != nil {
+		return p, err
+	}
+	if u.isEnabled {
+		p.change(func(ctx context.Context) error { return systemctl(ctx, "disable", u.name) },
+			"Disable the start of %s at boot. The agent starts the server.", u.name)
+	}
+	warnOfOtherManagers(p)
+	return p, planAgent(ctx, h.request, u, p)
+}
+
+func (h *host) prepare(ctx context.Context, e engine, u *unit) error {
+	if j, err := readJournal(); err != nil || j != nil {
+		return errors.Join(errors.New("another adoption is in progress on this host"), err)
+	}
+	now, err := e.discover(ctx, &h.response.Findings)
+	if err != nil {
+		return err
+	}
+	if now == nil || now.IsPrimary() != h.request.Self.IsPrimary() {
+		return errors.New("the role of the server has changed since it was checked")
+	}
+	p, err := h.plan(ctx, e, u)
+	if h.response.Add(p.Findings); err != nil || len(h.response.Problems) > 0 {
+		return err
+	}
+	j := &journal{Request: *h.request, UnitWasEnabled: u.isEnabled}
+	j.Request.Unit = u.name
+	if err := errors.Join(j.saveFiles(p), e.save(ctx, j)); err != nil {
+		return err
+	}
+	if err := j.write(); err != nil {
+		return err
+	}
+	for _, f := range p.files {
+		if err := f.write(); err != nil {
+			return err
+		}
+	}
+	if err := systemctl(ctx, "daemon-reload"); err != nil {
+		return err
+	}
+	for _, action := range p.actions {
+		if err := action(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (h *host) restore(ctx context.Context, j *journal) error {
+	if err := stopAgent(ctx, j); err != nil {
+		return err
+	}
+	if err := j.restoreFiles(); err != nil {
+		return err
+	}
+	if err := systemctl(ctx, "daemon-reload"); err != nil {
+		return err
+	}
+	if j.UnitWasEnabled {
+		if err := systemctl(ctx, "enable", j.Request.Unit); err != nil {
+			return err
+		}
+	}
+	// A replica that the adoption restarted may have failed to start with the new settings.
+	if !j.Request.Self.IsPrimary() {
+		if err := systemctl(ctx, "start", j.Request.Unit); err != nil {
+			return err
+		}
+	}
+	err := h.withEngine(ctx, func(e engine, _ *unit) error { return e.restore(ctx, j, &h.response.Findings) })
+	if err != nil {
+		return err
+	}
+	return removeJournal()
+}

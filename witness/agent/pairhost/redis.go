@@ -1,0 +1,312 @@
+package pairhost
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/gomodule/redigo/redis"
+
+	"github.com/quorate/quorate/witness/agent/driver/valkey"
+	"github.com/quorate/quorate/witness/cluster/adopt"
+)
+
+var redisUnits = []string{"redis-server.service", "valkey-server.service", "redis.service", "valkey.service"}
+
+// requiredCommands are the commands without which the adoption or the agent cannot work.
+var requiredCommands = []string{"INFO", "CONFIG", "CLIENT", "REPLICAOF"}
+
+// optionalCommands are the other commands that the agent runs.
+var optionalCommands = []string{"AUTH", "PING", "GET", "SET", "BGSAVE", "SHUTDOWN", "PUBSUB"}
+
+// redisServer is the Redis or Valkey server of this host.
+type redisServer struct {
+	request *adopt.Request
+	unit    *unit
+	conn    redis.Conn
+
+	network, address string // How this host reaches the server.
+	login            adopt.Login
+	renamed          map[string]string // The new names of commands, by their original names.
+
+	info     map[string]string
+	settings map[string]string
+}
+
+func openRedis(ctx context.Context, r *adopt.Request, u *unit) (engine, error) {
+	s := &redisServer{request: r, unit: u}
+	config, err := readRedisConfig(u.command)
+	if err != nil {
+		return nil, unsupportedf("The server's configuration cannot be read: %s.", err)
+	}
+	if s.renamed, err = config.renamedCommands(); err != nil {
+		return nil, err
+	}
+	if s.network, s.address, err = config.localAddress(); err != nil {
+		return nil, err
+	}
+	logins := []adopt.Login{
+		{},
+		{Password: config.value("requirepass")},
+		{User: config.value("masteruser"), Password: config.value("masterauth")},
+	}
+	if r.Login.User != "" {
+		logins = []adopt.Login{r.Login}
+	}
+	conn, login, err := dialWithAnyLogin(ctx, s.network, s.address, logins, s.renamed)
+	if err != nil {
+		return nil, unsupportedf("Cannot log in to the server at %s. Use --login to name a user that may run all "+
+			"commands. The error is: %s", s.address, err)
+	}
+	s.conn = conn
+	s.login = login
+	return s, nil
+}
+
+func (s *redisServer) close() { _ = s.conn.Close() }
+
+// renamingConn sends commands under the names that rename-command has given them.
+type renamingConn struct {
+	redis.ConnWithTimeout
+	renamed map[string]string
+}
+
+func (c renamingConn) Do(command string, args ...any) (any, error) {
+	return c.ConnWithTimeout.Do(cmp.Or(c.renamed[command], command), args...)
+}
+
+// dialWithAnyLogin returns a connection with the first login that the server accepts.
+func dialWithAnyLogin(
+	ctx context.Context, network, address string, logins []adopt.Login, renamed map[string]string,
+) (redis.Conn, adopt.Login, error) {
+	var failure error
+	for _, login := range slices.Compact(logins) {
+		conn, err := redis.DialContext(ctx, network, address,
+			redis.DialUsername(login.User), redis.DialPassword(login.Password), redis.DialConnectTimeout(checkTimeout),
+			redis.DialReadTimeout(checkTimeout), redis.DialWriteTimeout(checkTimeout))
+		if err == nil {
+			conn = renamingConn{conn.(redis.ConnWithTimeout), renamed}
+			if _, err = conn.Do("INFO", "server"); err == nil {
+				return conn, login, nil
+			}
+			_ = conn.Close()
+		}
+		if failure = err; !errors.As(err, new(redis.Error)) {
+			break // Another login does not help against a network error.
+		}
+	}
+	return nil, adopt.Login{}, failure
+}
+
+func (s *redisServer) dialLocal(ctx context.Context) (redis.Conn, error) {
+	conn, _, err := dialWithAnyLogin(ctx, s.network, s.address, []adopt.Login{s.login}, s.renamed)
+	return conn, err
+}
+
+// do runs a command. The error names the command and its first argument only, because later
+// arguments may be passwords.
+func (s *redisServer) do(command string, args ...any) (any, error) {
+	reply, err := s.conn.Do(command, args...)
+	if err != nil {
+		return nil, fmt.Errorf("%s %v: %w", command, args[0], err)
+	}
+	return reply, nil
+}
+
+func (s *redisServer) read() error {
+	info, err := redis.String(s.do("INFO", "default"))
+	if err != nil {
+		return err
+	}
+	s.info = parseFields(info, "\n", ":")
+	switch mode := cmp.Or(s.info["redis_mode"], s.info["server_mode"]); {
+	case mode == "cluster":
+		return unsupportedf("This server runs in cluster mode (cluster-enabled yes). Redis Cluster has its own " +
+			"failover and is not supported.")
+	case mode != "standalone":
+		return unsupportedf("%s runs in %s mode. Name the unit of the data server with --unit.", s.unit.name, mode)
+	case isOlder(s.info["redis_version"], 7, 0):
+		return unsupportedf("Redis %s is not supported. Upgrade to 7.0 or later.", s.info["redis_version"])
+	}
+	s.settings, err = redis.StringMap(s.do("CONFIG", "GET", "*"))
+	return err
+}
+
+func (s *redisServer) discover(_ context.Context, _ *adopt.Findings) (*adopt.Server, error) {
+	if err := s.read(); err != nil {
+		return nil, err
+	}
+	server := &adopt.Server{
+		Version:     "Redis " + s.info["redis_version"],
+		Port:        parsePort(s.info["tcp_port"]),
+		ID:          s.info["master_replid"],
+		Synchronous: s.settings["min-replicas-to-write"] != "0",
+		Settings:    map[string]string{"user": s.login.User, "password": s.login.Password},
+	}
+	server.Settings["rename-command"] = fmt.Sprint(s.renamed)
+	if version := s.info["valkey_version"]; version != "" {
+		server.Version = "Valkey " + version
+	}
+	for _, name := range []string{"protected-mode", "requirepass", "masteruser", "masterauth"} {
+		server.Settings[name] = s.settings[name]
+	}
+	if s.info["role"] == "master" {
+		return server, nil
+	}
+	server.Source = &adopt.Upstream{Host: s.info["master_host"], Port: parsePort(s.info["master_port"])}
+	if s.info["master_link_status"] == "up" {
+		server.Source.ID = s.info["master_replid"]
+	}
+	return server, nil
+}
+
+func (s *redisServer) checkPeer(ctx context.Context) error {
+	peer := &s.request.Peer
+	conn, _, err := dialWithAnyLogin(ctx, "tcp", joinPort(peer.Address, peer.Port), []adopt.Login{s.login}, s.renamed)
+	if err != nil {
+		return err
+	}
+	return conn.Close()
+}
+
+func (s *redisServer) save(_ context.Context, j *journal) error {
+	j.Settings = maps.Clone(s.settings)
+	// REPLICAOF restores the source.
+	delete(j.Settings, "replicaof")
+	delete(j.Settings, "slaveof")
+	return nil
+}
+
+func (s *redisServer) restore(ctx context.Context, j *journal, _ *adopt.Findings) error {
+	if err := s.read(); err != nil {
+		return err
+	}
+	source := []any{"NO", "ONE"}
+	if upstream := j.Request.Self.Source; upstream != nil {
+		source = []any{upstream.Host, upstream.Port}
+	}
+	var failures []error
+	for name, value := range j.Settings {
+		if s.settings[name] != value {
+			_, err := s.do("CONFIG", "SET", name, value)
+			failures = append(failures, err)
+		}
+	}
+	_, err := s.do("REPLICAOF", source...)
+	if j.AgentStarted && j.Request.Self.IsPrimary() {
+		_, _ = s.do("DEL", valkey.PositionKey) // The key is harmless if the server rejects this.
+	}
+	return errors.Join(append(failures, err, s.rejoinSentinels(ctx, j.Sentinels))...)
+}
+
+// redisConfig has the directives that are needed to reach a server.
+type redisConfig struct {
+	directives map[string][]string
+	renamed    map[string]string
+}
+
+// readRedisConfig reads the file that a command line names, and then the options on that line.
+func readRedisConfig(command []string) (*redisConfig, error) {
+	c := &redisConfig{directives: map[string][]string{}, renamed: map[string]string{}}
+	if len(command) < 2 || !filepath.IsAbs(command[1]) {
+		return nil, fmt.Errorf("the unit's command %q does not name a configuration file", strings.Join(command, " "))
+	}
+	if err := c.readFile(command[1], 0); err != nil {
+		return nil, err
+	}
+	return c, c.parse(strings.ReplaceAll(" "+strings.Join(command[2:], " "), " --", "\n"), 0)
+}
+
+func (c *redisConfig) readFile(path string, depth int) error {
+	const maxDepth = 8
+	if depth > maxDepth {
+		return fmt.Errorf("%s is included too deeply", path)
+	}
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	return c.parse(string(raw), depth)
+}
+
+// redisWord matches a word in double quotes, in single quotes, or without quotes.
+var redisWord = regexp.MustCompile(`"(\\.|[^"\\])*"|'(\\.|[^'\\])*'|\S+`)
+
+func (c *redisConfig) parse(text string, depth int) error {
+	for line := range strings.Lines(text) {
+		words := redisWord.FindAllString(line, -1)
+		if len(words) < 2 || strings.HasPrefix(words[0], "#") {
+			continue
+		}
+		for i, word := range words {
+			words[i] = unquote(word)
+		}
+		switch name := strings.ToLower(words[0]); name {
+		case "include":
+			paths, _ := filepath.Glob(words[1]) // The server would not have started with an invalid pattern.
+			for _, path := range paths {
+				if err := c.readFile(path, depth+1); err != nil {
+					return err
+				}
+			}
+		case "rename-command":
+			c.renamed[strings.ToUpper(words[1])] = words[len(words)-1]
+		default:
+			c.directives[strings.Replace(name, "primary", "master", 1)] = words[1:] // Valkey has both names.
+		}
+	}
+	return nil
+}
+
+func unquote(word string) string {
+	if len(word) > 1 && word[0] == '\'' {
+		return strings.ReplaceAll(word[1:len(word)-1], `\'`, "'")
+	}
+	if text, err := strconv.Unquote(word); err == nil && word[0] == '"' {
+		return text
+	}
+	return word
+}
+
+func (c *redisConfig) value(name string) string { return strings.Join(c.directives[name], " ") }
+
+// renamedCommands returns the new names of the commands that the agent runs.
+func (c *redisConfig) renamedCommands() (map[string]string, error) {
+	renamed := map[string]string{}
+	for _, command := range slices.Concat(requiredCommands, optionalCommands) {
+		name, isRenamed := c.renamed[command]
+		if name != "" {
+			renamed[command] = name
+		} else if isRenamed && slices.Contains(requiredCommands, command) {
+			return nil, unsupportedf("The agent needs the command %s, which is disabled with rename-command. "+
+				"Give it a secret name instead, and restart the server.", command)
+		}
+	}
+	return renamed, nil
+}
+
+// localAddress prefers the Unix socket, then the loopback address.
+func (c *redisConfig) localAddress() (network, address string, err error) {
+	port := cmp.Or(c.value("port"), "6379")
+	if port == "0" || c.value("tls-replication") == "yes" {
+		return "", "", unsupportedf("The servers replicate over TLS or have no plaintext port, which adopt does not " +
+			"support. Configure the agent by hand (docs/valkey.md).")
+	}
+	if socket := c.value("unixsocket"); socket != "" && firstExisting([]string{socket}) != "" {
+		return "unix", socket, nil
+	}
+	host := "127.0.0.1"
+	if bound := c.directives["bind"]; len(bound) > 0 && !listensOn(bound, host) {
+		host = strings.TrimPrefix(bound[0], "-")
+	}
+	return "tcp", net.JoinHostPort(host, port), nil
+}

@@ -1,0 +1,203 @@
+package pairhost
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/driver/valkey"
+)
+
+// redisSetting is a setting that the adoption changes while the server runs.
+type redisSetting struct {
+	name, value string
+	reason      string // It completes the sentence "Set NAME to VALUE, ...".
+}
+
+func (s *redisServer) plan(ctx context.Context, p *plan) error {
+	if err := s.read(); err != nil {
+		return err
+	}
+	s.checkLogins(p)
+	if s.request.Self.IsPrimary() {
+		if err := s.planSentinels(ctx, p); err != nil {
+			return err
+		}
+	} else if s.info["master_link_status"] != "up" {
+		p.Problemf("Repair the replica first, because it is not connected to its primary. Its log has the cause.")
+	}
+	if s.settings["appendonly"] != "yes" {
+		p.Warnf("appendonly is off. If both servers restart, the writes since the last snapshot are lost.")
+	}
+	if err := s.planSettings(p); err != nil {
+		return err
+	}
+	s.planUnit(p)
+	s.planDriver(p)
+	p.touched = append(p.touched, filepath.Join(s.settings["dir"], valkey.CheckpointFile))
+	s.checkOtherReplicas(p)
+	return s.preview(ctx, p)
+}
+
+// checkOtherReplicas reports the replicas of the primary that will not be members.
+func (s *redisServer) checkOtherReplicas(p *plan) {
+	replicas, _ := strconv.Atoi(s.info["connected_slaves"]) // The server wrote this number.
+	if s.request.Self.IsPrimary() && replicas > 1 {
+		p.reportOtherReplicas(s.request.Synchronous)
+	}
+}
+
+// preview runs the agent's checks, and leaves out what the plan corrects. The addresses are checked
+// only after the changes.
+func (s *redisServer) preview(ctx context.Context, p *plan) error {
+	status, err := s.inspect(ctx, nil, driver.Cluster{})
+	for _, setting := range s.listSettings() {
+		status.Warnings = slices.DeleteFunc(status.Warnings, func(warning string) bool {
+			return strings.Contains(warning, setting.name)
+		})
+	}
+	addStatus(&p.Findings, status)
+	return err
+}
+
+// inspect does not call the driver's Status, which would write a key. It leaves out the warning about
+// Sentinels, because the adoption removes them.
+func (s *redisServer) inspect(ctx context.Context, _ driver.Driver, cluster driver.Cluster) (driver.Status, error) {
+	config := valkey.Config{User: s.login.User, RenameCommands: s.renamed, Synchronous: s.request.Synchronous}
+	if s.network == "unix" {
+		config.Socket = s.address
+	} else {
+		config.Address = s.address
+	}
+	if s.login.Password != "" {
+		secret, err := memoryFile(s.login.Password)
+		if err != nil {
+			return driver.Status{}, err
+		}
+		defer secret.Close()
+		config.PasswordFile = secret.Name()
+	}
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	defer cancel()
+	status, err := valkey.Inspect(ctx, config, cluster)
+	status.Warnings = slices.DeleteFunc(status.Warnings, func(text string) bool { return text == valkey.SentinelWarning })
+	return status, err
+}
+
+// memoryFile returns a file that is on no disk, and that only this process can open by its name.
+func memoryFile(content string) (*os.File, error) {
+	fd, err := unix.MemfdCreate("password", unix.MFD_CLOEXEC)
+	if err != nil {
+		return nil, err
+	}
+	f := os.NewFile(uintptr(fd), fmt.Sprint("/proc/self/fd/", fd))
+	if _, err := f.WriteString(content); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// checkLogins requires one login for both servers. Clients need that after a failover, too.
+func (s *redisServer) checkLogins(p *plan) {
+	self, peer := s.request.Self.Settings, s.request.Peer.Settings
+	if self["user"] != peer["user"] || self["password"] != peer["password"] {
+		p.Problemf("The two servers require different passwords, so clients could not log in after a failover. " +
+			"Give both the same requirepass, or name a user that both accept with --login.")
+	}
+	if self["rename-command"] != peer["rename-command"] {
+		p.Problemf("The two servers have different rename-command settings. Use the same names on both.")
+	}
+}
+
+// listSettings returns the settings that this server needs to work in either role.
+func (s *redisServer) listSettings() []redisSetting {
+	primary, replica := roles(s.request)
+	const forRejoin = "so that the server can follow its peer after a failover"
+	settings := []redisSetting{
+		{"replica-read-only", "yes", "so that a replica accepts no writes"},
+		{"masteruser", replica.Settings["masteruser"], forRejoin},
+		{"masterauth", replica.Settings["masterauth"], forRejoin},
+	}
+	if s.request.Synchronous && s.settings["min-replicas-max-lag"] == "0" {
+		settings = append(settings, redisSetting{"min-replicas-max-lag", "2", "so that a lost replica is noticed"})
+	}
+	if !s.request.Synchronous {
+		settings = append(settings, redisSetting{"min-replicas-to-write", "0", "so that a new primary accepts writes"})
+	}
+	if bound, own := s.settings["bind"], s.request.Self.Address; bound != "" && !listensOn(strings.Fields(bound), own) {
+		settings = append(settings, redisSetting{"bind", bound + " " + own, "so that clients and the peer can connect"})
+	}
+	// Protected mode rejects remote clients only while the default user has no password.
+	if s.login.Password == "" && primary.Settings["protected-mode"] == "no" {
+		settings = append(settings, redisSetting{"protected-mode", "no", "as on the primary. Anyone who can reach " +
+			"the port can then use this server without a password"})
+	}
+	return slices.DeleteFunc(settings, func(setting redisSetting) bool {
+		return s.settings[setting.name] == setting.value
+	})
+}
+
+func (s *redisServer) planSettings(p *plan) error {
+	path, err := filepath.EvalSymlinks(s.info["config_file"])
+	if err != nil {
+		return err
+	}
+	settings := s.listSettings()
+	for _, setting := range settings {
+		shown := setting.value
+		if setting.name == "masterauth" {
+			shown = "the replica's value"
+		}
+		set := func(context.Context) error {
+			_, err := s.do("CONFIG", "SET", setting.name, setting.value)
+			return err
+		}
+		p.change(set, "Set %s to %s, %s.", setting.name, cmp.Or(shown, `""`), setting.reason)
+	}
+	if len(settings) > 0 {
+		rewrite := func(context.Context) error {
+			_, err := s.do("CONFIG", "REWRITE")
+			return err
+		}
+		p.touched = append(p.touched, path)
+		p.change(rewrite, "Save these settings in %s with CONFIG REWRITE.", path)
+	}
+	return nil
+}
+
+// planUnit makes every start that of a replica without a source. A primary that restarted empty
+// would otherwise erase its replica. The option is on the command line, because CONFIG REWRITE on a
+// primary would remove it from the configuration file.
+func (s *redisServer) planUnit(p *plan) {
+	command := strings.Join(s.unit.command, " ") + " --replicaof 127.0.0.1 0"
+	override := dropIn(s.unit.name, "[Service]\nExecStart=\nExecStart="+command+"\nRestart=no\n")
+	p.files = append(p.files, override)
+	p.change(nil, "Write %s, so that the server always starts as a replica.", override.Path)
+}
+
+func (s *redisServer) planDriver(p *plan) {
+	p.driver = map[string]any{"synchronous": s.request.Synchronous}
+	if s.network == "unix" {
+		p.driver["socket"] = s.address
+	} else {
+		p.driver["address"] = s.address
+	}
+	if len(s.renamed) > 0 {
+		p.driver["rename_commands"] = s.renamed
+	}
+	if s.login.User != "" {
+		p.driver["user"] = s.login.User
+	}
+	if s.login.Password != "" {
+		p.driver["password_file"] = p.addSecret(clusterFile(s.request, ".password"), s.login.Password+"\n")
+	}
+}

@@ -1,0 +1,110 @@
+package agent
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"syscall"
+	"time"
+
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/epoch"
+)
+
+// State is the file LEASE.json in the state's folder.
+type State struct {
+	Lease  string        `json:"lease"`
+	Member string        `json:"member"`
+	Epoch  uint64        `json:"epoch"`
+	Holds  bool          `json:"holds"`
+	End    time.Duration `json:"end"`  // of the lease: nanoseconds of CLOCK_BOOTTIME
+	Boot   string        `json:"boot"` // the id of the boot of that clock
+	Open   bool          `json:"open"` // the service may have taken writes in an epoch that is not released
+}
+
+// ReadState returns what the agent has last written of a lease, with Holds only if that is still so. left is for how long.
+func ReadState(dir, lease string) (s State, left time.Duration, err error) {
+	raw, err := os.ReadFile(filepath.Join(dir, lease+".json"))
+	if err == nil {
+		err = json.Unmarshal(raw, &s)
+	}
+	boot, now, unknown := epoch.Clock() // after the file, which may be read slowly
+	if err = errors.Join(err, unknown); err != nil || s.Boot != boot {
+		s.Open = true // the file is not synced, and may have said more
+	} else if s.Holds && now < s.End {
+		return s, s.End - now, nil
+	}
+	s.Holds = false
+	return s, 0, err
+}
+
+// disk keeps the record of a lease. The session is a secret, and has to outlive a power loss: it has a file of its own.
+type disk struct {
+	dir   string
+	state State
+	saved core.Record
+	begun bool
+}
+
+func (d *disk) path(ext string) string { return filepath.Join(d.dir, d.state.Lease+ext) }
+
+func (d *disk) load() (r core.Record, rebooted bool, err error) {
+	session, err := os.ReadFile(d.path(".session"))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
+		return r, false, err
+	}
+	s, _, unread := ReadState(d.dir, d.state.Lease)
+	d.saved = core.Record{Session: string(session), Epoch: s.Epoch, Open: s.Open && len(session) > 0}
+	d.state.Boot, _, err = epoch.Clock()
+	return d.saved, s.Boot != d.state.Boot && !errors.Is(unread, os.ErrNotExist), err
+}
+
+func (d *disk) save(r core.Record) error {
+	if d.begun && r == d.saved {
+		return nil
+	}
+	if r.Session != d.saved.Session {
+		if err := pki.Replace(d.path(".session"), []byte(r.Session), 0o600); err != nil {
+			return err
+		}
+	}
+	d.state.Epoch, d.state.Holds, d.state.End, d.state.Open = r.Epoch, r.Holds, r.End, r.Open
+	raw, err := json.Marshal(d.state)
+	if err == nil {
+		err = os.WriteFile(d.path(".next"), append(raw, '\n'), 0o644)
+	}
+	if err == nil {
+		err = os.Rename(d.path(".next"), d.path(".json"))
+	}
+	if err != nil {
+		_ = os.Remove(d.path(".json")) // none says "it does not hold, and may be open"
+		d.begun = false
+		return err
+	}
+	d.saved, d.begun = r, true
+	return nil
+}
+
+// lock waits until no other agent or guard has the folder.
+func lock(ctx context.Context, dir string, log *slog.Logger) (*os.File, error) {
+	if err := os.MkdirAll(dir, 0o755); err != nil {
+		return nil, fmt.Errorf("state_dir: %w", err)
+	}
+	f, err := os.OpenFile(filepath.Join(dir, "lock"), os.O_CREATE|os.O_RDWR, 0o600)
+	for tries := 0; err == nil; tries++ {
+		if err = syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); !errors.Is(err, syscall.EWOULDBLOCK) {
+			break
+		}
+		if tries == 20 {
+			log.Warn("waiting: another agent has this folder, or the guard of the last one still stops its services", "folder", dir)
+		}
+		time.Sleep(50 * time.Millisecond)
+		err = ctx.Err()
+	}
+	return f, err
+}

@@ -1,0 +1,85 @@
+package task
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"time"
+
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/agent/hook"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/cluster/ask"
+)
+
+const (
+	// reportEvery need not be short: the witnesses let a backup grow old by themselves.
+	reportEvery = 5 * time.Minute
+	lookTime    = 2 * time.Minute
+)
+
+// Barman says how Barman is asked on this machine. Called by root, it becomes its own user.
+type Barman struct {
+	Server string `yaml:"server"`
+	File   string `yaml:"config"` // default: Barman's own
+}
+
+func (b *Barman) faults() (faults []string) {
+	if !textutil.GoodName(b.Server) || b.Server[0] == '-' || b.Server == "all" {
+		faults = append(faults, "barman: server: needs the name of one server")
+	}
+	if b.File != "" && !filepath.IsAbs(b.File) {
+		faults = append(faults, "barman: config: needs a whole path")
+	}
+	return faults
+}
+
+// Newest returns the last backup that can be restored, and when it ended. One that still waits for its WAL cannot.
+func (b *Barman) Newest(ctx context.Context) (label string, ended time.Time, err error) {
+	argv := []string{"barman", "--format=json"}
+	if b.File != "" {
+		argv = append(argv, "--config="+b.File)
+	}
+	raw, err := hook.Output(ctx, append(argv, "list-backups", b.Server)...)
+	if err != nil {
+		return "", ended, fmt.Errorf("`barman list-backups %s` has failed with %w", b.Server, err)
+	}
+	var servers map[string]json.RawMessage // and its warnings
+	var backups []struct {
+		ID     string      `json:"backup_id"`
+		End    json.Number `json:"end_time_timestamp"`
+		Status string
+	}
+	if json.Unmarshal([]byte(raw), &servers) != nil || json.Unmarshal(servers[b.Server], &backups) != nil {
+		return "", ended, fmt.Errorf("`barman list-backups` does not tell of the server %s", b.Server)
+	}
+	for _, one := range backups {
+		if end, _ := one.End.Int64(); one.Status == "DONE" && time.Unix(end, 0).After(ended) {
+			label, ended = one.ID, time.Unix(end, 0)
+		}
+	}
+	if label == "" {
+		return "", ended, fmt.Errorf("the server %s has %s, and none that is DONE: see `barman check %[1]s`", b.Server, textutil.Count(len(backups), "backup"))
+	}
+	return label, ended, nil
+}
+
+// reportBackups tells the witnesses of the newest backup until ctx ends, for their checks. They keep that out of their log.
+func (w *Worker) reportBackups(ctx context.Context, newest func(context.Context) (string, time.Time, error)) {
+	for ctx.Err() == nil {
+		look, cancel := context.WithTimeout(ctx, lookTime)
+		label, ended, fault := newest(look)
+		cancel()
+		for next := time.Now().Add(reportEvery); ctx.Err() == nil && time.Now().Before(next); {
+			r := alert.BackupReport{Host: w.Host, Label: label, Age: max(0, time.Since(ended).Seconds())}
+			if fault != nil {
+				r = alert.BackupReport{Host: w.Host, Fault: textutil.Clip(fault.Error())}
+			}
+			body, _ := json.Marshal(r) // of texts and a number
+			_, err := w.witnesses.Race(ctx, http.MethodPost, "/v1/clusters/"+w.Cluster+"/backups", body, 0)
+			rest(ctx, textutil.Either(err == nil || ask.Final(err), time.Until(next), 10*time.Second))
+		}
+	}
+}

@@ -1,0 +1,160 @@
+// Package task does the steps of plans that happen on a machine: Pacemaker's move, a backup, a restore, an operator's command.
+//
+// Witnesses never run anything there. The agent dials in, is told a name, and runs what its own configuration has under that
+// name, once. Start at [Worker]; docs/tasks.md is the page.
+package task
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/agent/hook"
+	"github.com/quorate/quorate/witness/agent/task/pacemaker"
+	"github.com/quorate/quorate/witness/agent/task/pgbackrest"
+	"github.com/quorate/quorate/witness/recovery"
+)
+
+// Config is what this machine does for one cluster: one of the tasks of agent.yaml.
+type Config struct {
+	Cluster    string              `yaml:"cluster"`
+	Host       string              `yaml:"host"`     // this machine, as it is declared; default: its host name up to the first dot
+	Commands   map[string][]string `yaml:"commands"` // each a program with its arguments; they take the place of what is built in
+	Pacemaker  *pacemaker.Config   `yaml:"pacemaker"`
+	PgBackRest *pgbackrest.Config  `yaml:"pgbackrest"`
+	Barman     *Barman             `yaml:"barman"` // only asked how old its backups are
+
+	// Confirm has the programs that check the effect of Commands, under the same names.
+	Confirm map[string][]string `yaml:"confirm"`
+}
+
+// Check fills in the defaults, and returns all faults at once. It touches nothing.
+func Check(all []*Config) error {
+	var faults []error
+	seen := map[string]bool{}
+	for i, c := range all {
+		c = cmp.Or(c, &Config{})
+		for _, fault := range c.check(seen) {
+			faults = append(faults, fmt.Errorf("task %s: %s", cmp.Or(c.Cluster, fmt.Sprint(i+1)), fault))
+		}
+	}
+	return errors.Join(faults...)
+}
+
+func (c *Config) check(seen map[string]bool) (faults []string) {
+	if !textutil.GoodName(c.Cluster) || c.Cluster[0] == '.' || seen[c.Cluster] {
+		faults = append(faults, "cluster: needs the name of a declared cluster, once")
+	}
+	seen[c.Cluster] = true
+	name, _ := os.Hostname()
+	name, _, _ = strings.Cut(name, ".")
+	if c.Host = cmp.Or(c.Host, name); !textutil.GoodName(c.Host) {
+		faults = append(faults, "host: needs the name under which this machine is declared")
+	}
+	for _, name := range textutil.SortedKeys(c.Commands) {
+		if !textutil.GoodName(name) {
+			faults = append(faults, fmt.Sprintf("commands: %q is no name: use letters, digits, '-', '_' and '.'", name))
+		}
+		if argv := c.Commands[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
+			faults = append(faults, "commands: "+name+" needs the whole path of a program, then its arguments: [/bin/sh, -c, 'a | b'] for a line of shell")
+		}
+	}
+	for _, name := range textutil.SortedKeys(c.Confirm) {
+		if c.Commands[name] == nil {
+			faults = append(faults, fmt.Sprintf("confirm: %q is not listed in commands", name))
+		}
+		if argv := c.Confirm[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
+			faults = append(faults, "confirm: "+name+" requires the absolute path of a program, followed by its arguments")
+		}
+	}
+	if c.Pacemaker != nil {
+		faults = append(faults, c.Pacemaker.Faults()...)
+	}
+	if c.PgBackRest != nil {
+		faults = append(faults, c.PgBackRest.Faults()...)
+	}
+	if c.Barman != nil {
+		faults = append(faults, c.Barman.faults()...)
+	}
+	if c.Barman != nil && c.PgBackRest != nil {
+		faults = append(faults, "has both barman and pgbackrest: a host tells of the backups of one")
+	}
+	if len(c.jobs()) == 0 && c.Barman == nil {
+		faults = append(faults, "has none of commands, pacemaker, pgbackrest and barman, so there is nothing to do")
+	}
+	return faults
+}
+
+// job is something that an agent can do.
+type job struct {
+	do   func(context.Context, recovery.Work) (recovery.Outcome, error)
+	tidy func(context.Context) error // takes away what do has left, however that ended; may be nil
+}
+
+// jobs returns them by [recovery.Job].
+func (c *Config) jobs() map[string]job {
+	all := map[string]job{}
+	if p := c.Pacemaker; p != nil {
+		all[recovery.JobMove] = job{p.Move, p.Clear}
+	}
+	if p := c.PgBackRest; p != nil {
+		all[recovery.CommandBackup] = job{do: p.Backup}
+		if p.Scratch != "" {
+			all[recovery.CommandRestore] = job{c.restore, p.Tidy}
+		}
+	}
+	for name := range c.Commands {
+		all[name] = job{do: c.runCommand}
+	}
+	return all
+}
+
+// runCommand runs one of Commands, and then its confirmation. Their output may contain secrets, and
+// an outcome is kept for years, so only the exit code leaves this machine.
+func (c *Config) runCommand(ctx context.Context, work recovery.Work) (recovery.Outcome, error) {
+	name := work.Step.Command
+	failure := func(subject string, err error) error {
+		const format = "%s has failed with exit code %d. Its error output is in the log of witness-agent on %s"
+		return private{fmt.Sprintf(format, subject, hook.Code(err), c.Host), err}
+	}
+	if _, err := hook.Run(ctx, c.Commands[name]...); err != nil {
+		return recovery.Outcome{}, failure(name, err)
+	}
+	text := name + " has run on " + c.Host
+	if c.Confirm[name] == nil {
+		return recovery.Outcome{Text: text + "; its effect was not checked, because it has no entry in confirm"}, nil
+	}
+	if _, err := hook.Run(ctx, c.Confirm[name]...); err != nil {
+		return recovery.Outcome{}, failure(name+" exited with 0, but the check of its effect", err)
+	}
+	return recovery.Outcome{Text: text + ", and its effect is confirmed"}, nil
+}
+
+func (c *Config) restore(ctx context.Context, work recovery.Work) (recovery.Outcome, error) {
+	if !pgbackrest.Confined() && slices.ContainsFunc(work.Members, func(m recovery.Place) bool { return m.Host == c.Host }) {
+		return recovery.Outcome{}, errors.New("restore was not run, since only root can keep the copy out of a member's files: run the agent as root, or give the step another host")
+	}
+	return c.PgBackRest.Restore(ctx, work)
+}
+
+// secretive is an error whose cause is for the log of this machine alone.
+type secretive interface {
+	error
+	Private() error
+}
+
+type private struct {
+	public string
+	cause  error
+}
+
+func (p private) Error() string { return p.public }
+
+// Private is the cause.
+func (p private) Private() error { return p.cause }

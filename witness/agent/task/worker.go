@@ -1,0 +1,129 @@
+package task
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"net/http"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/recovery"
+)
+
+const (
+	// Hedge is for [ask.Manner]. After it the agent waits at the next witness too, and so at all: one that hangs delays no task.
+	Hedge = 300 * time.Millisecond
+	// waitTime is how long a witness is asked to wait for news.
+	waitTime = 15 * time.Second
+	// pause lies between a failed call and the next.
+	pause = 300 * time.Millisecond
+)
+
+// Worker does the steps that are given to one host for one cluster.
+type Worker struct {
+	*Config
+	witnesses *ask.Witnesses
+	journal   *journal
+	jobs      map[string]job
+	turns     map[string]*sync.Mutex
+	log       *slog.Logger
+}
+
+// Open takes the journal of a configuration that [Check] has seen. It fails if another agent has that.
+func Open(c *Config, stateDir string, witnesses *ask.Witnesses, log *slog.Logger) (*Worker, error) {
+	j, err := openJournal(filepath.Join(stateDir, "tasks", c.Cluster))
+	w := &Worker{Config: c, witnesses: witnesses, journal: j, jobs: c.jobs(), turns: map[string]*sync.Mutex{}, log: log.With("cluster", c.Cluster)}
+	for name := range w.jobs {
+		w.turns[name] = &sync.Mutex{}
+	}
+	return w, err
+}
+
+// Run works until the context ends. What runs then is killed, and reported as interrupted.
+func (w *Worker) Run(ctx context.Context) {
+	defer w.journal.lock.Close()
+	w.bury()
+	var all sync.WaitGroup
+	defer all.Wait()
+	if w.PgBackRest != nil {
+		all.Go(func() { w.reportBackups(ctx, w.PgBackRest.Newest) })
+	} else if w.Barman != nil {
+		all.Go(func() { w.reportBackups(ctx, w.Barman.Newest) })
+	}
+	running, said := map[string]context.CancelCauseFunc{}, ""
+	for ctx.Err() == nil {
+		// Only a quorum's word begins or kills anything: one witness may be behind.
+		index, works, err := w.list(ctx, "consistent=true", 0)
+		if err == nil {
+			for key, stop := range running {
+				if !slices.ContainsFunc(works, func(x recovery.Work) bool { return x.Key == key }) {
+					stop(errOver)
+					delete(running, key)
+				}
+			}
+			for _, work := range works {
+				if running[work.Key] == nil {
+					ctx, stop := context.WithCancelCause(ctx)
+					running[work.Key] = stop
+					all.Go(func() { w.report(ctx, work, w.once(ctx, work)) })
+				}
+			}
+			if said != "listening" {
+				said = "listening"
+				w.log.Info("listening for tasks", "host", w.Host)
+			}
+			_, _, err = w.list(ctx, fmt.Sprintf("index=%d&wait=%s", index, waitTime), waitTime)
+		}
+		if err != nil && ctx.Err() == nil {
+			if said != "trouble" {
+				w.log.Warn("no witness tells the tasks; asking on", "err", err)
+			}
+			said = "trouble"
+			rest(ctx, textutil.Either(ask.Final(err) || ask.Everywhere(err, ask.Rejected), 10*pause, pause))
+		}
+	}
+}
+
+func (w *Worker) list(ctx context.Context, how string, wait time.Duration) (index uint64, works []recovery.Work, err error) {
+	raw, err := w.witnesses.Race(ctx, http.MethodGet, "/v1/clusters/"+w.Cluster+"/tasks?host="+w.Host+"&"+how, nil, wait)
+	var body struct {
+		Index uint64
+		Tasks []recovery.Work
+	}
+	if err == nil {
+		err = json.Unmarshal(raw, &body)
+	}
+	return body.Index, body.Tasks, err
+}
+
+// report tells an outcome until the witnesses have it or the step is over. An agent that ends tries once; the next one has the journal.
+func (w *Worker) report(ctx context.Context, work recovery.Work, out recovery.Outcome) {
+	out = out.Clipped() // The API refuses longer texts.
+	body, _ := json.Marshal(map[string]any{"host": w.Host, "ok": out.OK, "text": out.Text, "from": out.From, "findings": out.Findings})
+	path := fmt.Sprintf("/v1/clusters/%s/tasks/%d/%s", w.Cluster, work.Execution, url.PathEscape(work.Step.ID))
+	for context.Cause(ctx) != errOver {
+		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
+		_, err := w.witnesses.Race(call, http.MethodPost, path, body, 0)
+		cancel()
+		if ask.Final(err) {
+			w.log.Warn("the witnesses do not take an outcome", "key", work.Key, "err", err)
+		}
+		if rest(ctx, textutil.Either(err == nil, 0, pause)); err == nil || ask.Final(err) || ctx.Err() != nil {
+			return
+		}
+	}
+}
+
+func rest(ctx context.Context, d time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(d):
+	}
+}

@@ -1,0 +1,29 @@
+package agent
+
+import (
+	"context"
+	"time"
+
+	"github.com/quorate/quorate/witness/agent/driver"
+)
+
+// tend gives a driver time for its chores. They run beside the jobs, which must never wait for them.
+func (h *holder) tend(ctx context.Context) {
+	d, ok := h.Driver.(driver.Tender)
+	for failed := false; ok; {
+		select {
+		case <-ctx.Done():
+			return
+		case <-h.ended:
+			return
+		case <-time.After(time.Second):
+		}
+		turn, cancel := context.WithTimeout(ctx, 10*time.Second)
+		err := d.Tend(turn)
+		cancel()
+		if err != nil && !failed && ctx.Err() == nil {
+			h.log.Warn("a chore of the driver has failed, and is tried again", "err", err)
+		}
+		failed = err != nil
+	}
+}

@@ -1,0 +1,118 @@
+package agent
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/agent/guard"
+	"github.com/quorate/quorate/witness/agent/hook"
+	"github.com/quorate/quorate/witness/cluster/ask"
+)
+
+// work does a job, beside the loop.
+func (h *holder) work(parent context.Context, j *core.Job) (r core.Result) {
+	parent = hook.With(parent, h.scope(j.Holder))
+	ctx, cancel := context.WithTimeout(parent, j.Limit)
+	defer cancel()
+	switch j.Verb {
+	case core.Look:
+		r.Status, r.Err = h.Driver.Status(ctx)
+	case core.Start:
+		r.Err = h.Driver.Start(ctx)
+	case core.Follow:
+		r.Lost, r.Err = h.Driver.Follow(ctx, j.Holder)
+	case core.Promote:
+		r.Untouched = true
+		r.Err = h.promote(ctx, j, &r.Untouched)
+	case core.Alone, core.NotAlone:
+		r.Err = errors.New("the driver cannot")
+		if d, ok := h.Driver.(driver.Synchronous); ok {
+			r.Err = d.SetAlone(ctx, j.Verb == core.Alone)
+		}
+	case core.Down:
+		// Beside the work: a log that blocks must not keep the service open.
+		go h.log.Log(ctx, textutil.Either(j.Why == core.Ends, slog.LevelInfo, slog.LevelWarn), "stepping down: "+j.Why)
+		if r.Killed, r.Err = h.down(parent, ctx, j); r.Err == nil {
+			h.disarm(j)
+		}
+	case core.Disarm:
+		h.disarm(j)
+	}
+	if r.Err == nil && j.Verb != core.Look && j.Verb != core.Disarm {
+		h.log.Info(string(j.Verb)+" is done", "epoch", j.Holder.Epoch)
+	}
+	return r
+}
+
+func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) error {
+	holder := j.Holder
+	for {
+		var err error
+		if holder.Token, err = h.witnesses.Token(ctx, h.Name, h.Member, holder.Epoch); err == nil {
+			break
+		} else if ask.Final(err) { // the lease does not depend on it
+			h.log.Warn("there is no epoch token for the hooks", "err", err)
+			break
+		}
+		select {
+		case <-ctx.Done():
+			return fmt.Errorf("no epoch token: %w", err)
+		case <-time.After(100 * time.Millisecond):
+		}
+	}
+	h.token.Store(&holder)
+	scope := h.scope(holder)
+	if err := h.guard.Tell(ctx, guard.Order{Lease: h.Name, Term: j.Term, Scope: new(scope)}); err != nil {
+		return err
+	}
+	scope.Watch = func(ctx context.Context, group int) error {
+		ctx, cancel := context.WithTimeout(ctx, h.stopLimit)
+		defer cancel()
+		return h.guard.Tell(ctx, guard.Order{Lease: h.Name, Term: j.Term, Group: &group})
+	}
+	ctx, cancel := guard.Until(hook.With(ctx, scope), func() time.Duration { return time.Duration(h.openUntil.Load()) })
+	defer cancel()
+	if err := ctx.Err(); err != nil {
+		return err
+	}
+	*untouched = false
+	if err := h.Driver.Promote(ctx, holder); err != nil {
+		return err
+	}
+	if err := hook.Shell(ctx, h.Hooks.Promoted); err != nil {
+		return fmt.Errorf("the hook `promoted`: %w", err)
+	}
+	return nil
+}
+
+// down demotes the service while inTime lasts, and stops it if that fails. killed reports the latter.
+func (h *holder) down(parent, inTime context.Context, j *core.Job) (killed bool, err error) {
+	if !j.Stopped {
+		if err = inTime.Err(); err == nil {
+			err = h.Driver.Demote(inTime)
+		}
+	}
+	ctx, cancel := context.WithTimeout(parent, h.stopLimit)
+	defer cancel()
+	if killed = err != nil; killed {
+		go h.log.Warn("the service is stopped, since it was not demoted", "err", err)
+		if err := h.Driver.Stop(ctx); err != nil {
+			return false, err
+		}
+	}
+	h.demoted(ctx, h.log)
+	return killed, nil
+}
+
+// disarm may fail: a guard that strikes all the same stops a service that takes no writes.
+func (h *holder) disarm(j *core.Job) {
+	ctx, cancel := context.WithTimeout(context.Background(), h.stopLimit)
+	defer cancel()
+	_ = h.guard.Tell(ctx, guard.Order{Lease: h.Name, Term: j.Term, Disarm: true})
+}

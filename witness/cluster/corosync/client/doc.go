@@ -1,6 +1,0 @@
-// Package client is the client's side of the qnetd protocol: the handshake with
-// TLS, and messages on a connection. What a client then does with a vote is not
-// in here; test/qdevice and witness/cluster/corosync/proxy have their own answers.
-//
-// Start with [Handshake], then [Conn.Init].
-package client

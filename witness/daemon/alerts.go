@@ -1,0 +1,100 @@
+package daemon
+
+import (
+	"context"
+	"path/filepath"
+	"time"
+
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/alert/baseline/learner"
+	"github.com/quorate/quorate/witness/alert/check"
+	"github.com/quorate/quorate/witness/alert/condition"
+	"github.com/quorate/quorate/witness/alert/send"
+	"github.com/quorate/quorate/witness/alert/watch"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/metrics"
+)
+
+// openAlerts connects what finds conditions with what tells of them.
+func (p *parts) openAlerts() error {
+	p.reports = &condition.Reports{Node: p.node, Own: p.own}
+	p.node.Handle(condition.Method, p.reports.Answer)
+	p.table = &condition.Table{Observe: func() condition.Observed {
+		n := httpBackend{p.node}.Node()
+		return condition.Observed{Members: n.Members, Heartbeat: n.Heartbeat, Asks: true, Drift: p.drift.Found(), Said: p.reports.Said()}
+	}}
+	p.table.Sources = append(p.table.Sources, condition.Pager)
+	p.openChecks()
+	p.watcher = &watch.Watcher{Node: p.node, Conditions: p.table.Conditions}
+	p.courier = &send.Courier{
+		Node: p.node, Logged: p.watcher.Logged(), Lone: p.watcher.Lone(), Trio: p.cfg.Cluster, API: p.cfg.HTTP.Advertise,
+		Dial: dialProviders(p.cfg.Fencing.AllowLocal), Reveal: p.secrets.Reveal, Metrics: send.NewMetrics(p.reg), Log: p.log,
+	}
+	p.node.Handle(send.Method, p.courier.Answer)
+	p.table.Sources = append(p.table.Sources, p.courier.Conditions)
+	return nil
+}
+
+// openChecks adds what the witnesses find by trying services themselves, and by measuring.
+func (p *parts) openChecks() {
+	p.checks = &check.Checker{Env: p.plans.Env, DialOwn: dialHosts, Reveal: p.secrets.Reveal}
+	p.node.Handle(check.Method, p.checks.Answer)
+	p.learner = &learner.Learner{Node: p.node, Checker: p.checks, Trips: p.trips, File: filepath.Join(p.cfg.Data, "baselines"), Log: p.log}
+	p.node.Handle(learner.Method, p.learner.Answer)
+	p.table.Sources = append(p.table.Sources, p.checks.Conditions, p.learner.Conditions)
+	p.reg.MustRegister(metrics.Checks(p.node, p.checks))
+}
+
+// panicAlertTime is how long the alert about a panic stays open.
+const panicAlertTime = 10 * time.Minute
+
+func (p *parts) own() condition.Own {
+	backups := p.backups.Status()
+	own := condition.Own{
+		Self: p.self(), Room: p.uses(), Audit: p.trail.Warnings(), BackupLate: backups.Late, BackupFault: backups.Fault,
+	}
+	for _, record := range panics.Recent(time.Now().Add(-panicAlertTime)) {
+		own.Panics = append(own.Panics, record.Function)
+	}
+	return own
+}
+
+// conditions is for people who ask: what this witness knows of itself is of this moment too.
+func (p *parts) conditions(ctx context.Context, v witness.View, healths map[string]health.Health) []alert.Condition {
+	p.reports.Ask(ctx, p.cfg.Node)
+	all := p.table.Fresh(v, healths)
+	p.watcher.Describe(v.State, all)
+	return all
+}
+
+// survey is for those who look on.
+func (p *parts) survey(v witness.View) ([]health.Health, []alert.Condition) {
+	healths, all := p.table.Survey(v)
+	p.watcher.Describe(v.State, all)
+	return healths, all
+}
+
+// lastConditions is for the metrics: a scrape judges nothing.
+func (p *parts) lastConditions() []alert.Condition {
+	all := p.table.Last()
+	p.watcher.Describe(p.node.State(), all)
+	return all
+}
+
+// trips returns the round trips from this witness to those that answer.
+func (p *parts) trips() (out map[string]time.Duration) {
+	members := p.node.Members()
+	for _, m := range members {
+		if m.Name == p.cfg.Node {
+			out = m.RTT
+		}
+	}
+	for _, m := range members {
+		if !m.Alive() {
+			delete(out, m.Name)
+		}
+	}
+	return out
+}

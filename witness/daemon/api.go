@@ -1,0 +1,149 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus/promhttp"
+
+	"github.com/quorate/quorate/hw/supervise"
+	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/backup"
+	"github.com/quorate/quorate/witness/host/drivers"
+	"github.com/quorate/quorate/witness/host/fence"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/member/machine"
+	"github.com/quorate/quorate/witness/zone/view"
+)
+
+// httpAPI hands the parts to the HTTP API, which knows none of them.
+func (p *parts) httpAPI(places *connlimit.Lobby) http.Handler {
+	o := httpapi.Options{
+		Backend: httpBackend{p.node}, Membership: p.node.Node, Replayed: p.node.Replayed, Serving: p.node.Serving, Log: p.log,
+		Access: authn.Placing{Gate: p.gate, Places: places}, ClosedRoles: p.cfg.Access.RoleChecks == "closed", Origins: p.cfg.HTTP.Origins,
+		Sessions: p.gate, Advertise: p.cfg.HTTP.Advertise,
+		Identity: p.certs, Secrets: p.secrets, TurnedAway: places.TurnedAway, Renewed: p.life.Renewals.Note,
+		Audit: p.trail, Sign: p.trail.Signer.Sign, Backups: backups{p.backups}, Plans: p.plans,
+		Conditions: p.conditions, Survey: p.survey, Drift: p.drift, Hardware: p.machine.Report, Room: p.uses, Qnetd: p.qnetdInfo(),
+		Metrics: promhttp.HandlerFor(p.reg, promhttp.HandlerOpts{}),
+
+		Checker: p.checks, Baselines: p.learner.Report, Checks: drivers.Checks(p.fencer.CheckSettings), FenceWarnings: p.checker.Warnings,
+		FenceTest: fenceTest(p.node, p.fencer, p.checker), DeclaredDevices: declaredDevices(p.cfg.Node, p.fencer),
+
+		Zone: p.zones.ZoneText, ZoneWarnings: view.Warnings, Trace: p.trace,
+		NewZoneKey: p.zoneKeys.Order, Propagation: p.propagation(),
+
+		Reports: p.notary.Issue, Receivers: p.courier, DeriveKey: p.secrets.DeriveKey,
+	}
+	if supervise.OnAppliance() {
+		o.Updates, o.Appliance = machine.OpenUpdates(p.cfg.Data), machine.FirstProcess{Socket: settings.WitnessSocket}
+	}
+	return httpapi.New(o)
+}
+
+// httpBackend is the node as the HTTP API sees it.
+type httpBackend struct{ *backend }
+
+// Changed tells of each entry: a client may wait for any.
+func (b httpBackend) Changed() <-chan struct{} { return b.backend.Node.Changed() }
+
+// Node is what the HTTP API tells of this witness.
+func (b httpBackend) Node() httpapi.NodeInfo {
+	s := b.State()
+	leader, _ := b.Leader()
+	info := httpapi.NodeInfo{
+		Name: b.Name(), Site: b.cfg.Site, Version: b.cfg.version, Role: "follower", Leader: leader,
+		Term: s.Term, Index: s.Index, Contact: b.Contact(), Heartbeat: b.cfg.Timing.Heartbeat,
+	}
+	switch {
+	case b.IsLeader():
+		info.Role = "leader"
+	case leader == "":
+		info.Role = "candidate"
+	}
+	info.Quorum = leader != "" && !b.Behind()
+	for _, m := range b.Members() {
+		info.Members = append(info.Members, httpapi.NodeMember{
+			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter, Appliance: m.Meta[metaAppliance] == "true",
+			Alive: m.Alive(), Site: m.Meta["site"], Trips: m.RTT, Impaired: m.Impaired,
+		})
+	}
+	return info
+}
+
+// backups is the schedule as the HTTP API sees it.
+type backups struct{ schedule *backup.Schedule }
+
+func (b backups) Make() ([]byte, error) { return b.schedule.Make() }
+
+func (b backups) Status() httpapi.BackupStatus {
+	st := b.schedule.Status()
+	out := httpapi.BackupStatus{Recipients: len(b.schedule.State().Config.Backup.Recipients), Dir: st.Dir, Copies: st.Copies, Late: st.Late, Fault: st.Fault}
+	if !st.Last.IsZero() {
+		out.Last, out.LastAge = st.Last.UnixMilli(), time.Since(st.Last).Seconds()
+	}
+	return out
+}
+
+// qnetdInfo returns what the HTTP API tells of the port, or nil without one.
+func (p *parts) qnetdInfo() func() httpapi.QnetdInfo {
+	q := p.qnetd
+	if q == nil {
+		return nil
+	}
+	return func() httpapi.QnetdInfo {
+		return httpapi.QnetdInfo{Address: q.Addr(), TLS: q.TLS.Mode, CertRequired: q.TLS.CertRequired, Clients: q.Clients(), Contact: q.Contact.Seconds()}
+	}
+}
+
+// fenceTest asks the fence devices of a host from here, as the API shows it.
+func fenceTest(b *backend, f *fence.Fencer, c *fence.Checker) func(context.Context, string) (httpapi.FenceTest, error) {
+	return func(ctx context.Context, host string) (httpapi.FenceTest, error) {
+		res, err := f.Check(ctx, b.State(), host)
+		if err != nil {
+			return httpapi.FenceTest{}, err
+		}
+		c.Tested(ctx, &res)
+		out := httpapi.FenceTest{Host: host, State: string(res.State), Devices: []httpapi.DeviceTest{}}
+		for i := range res.Devices {
+			d := &res.Devices[i]
+			trust := b.State().Trust(host, d.Device)
+			test := httpapi.DeviceTest{
+				Device: d.Device, Level: d.Level, Ready: d.Ready, State: string(d.State), Found: d.Found, Follows: trust.Follows,
+				Faults: append([]string{}, d.Faults...), Warnings: append([]string{}, d.Warnings...), Took: d.Took.Seconds(),
+			}
+			if wrong := cmp.Or(d.Wrong, trust.Wrong); wrong != "" {
+				test.Ready, test.Faults = false, append(test.Faults, wrong)
+			}
+			out.Devices = append(out.Devices, test)
+		}
+		return out, nil
+	}
+}
+
+// declaredTime bounds the look at all devices of a declaration.
+const declaredTime = 20 * time.Second
+
+// declaredDevices asks the fence devices of a configuration from here, before it holds. A relay on the board of another
+// witness is for that one to ask.
+func declaredDevices(node string, f *fence.Fencer) func(context.Context, *witness.Config, []string) map[string]httpapi.DeviceTest {
+	return func(ctx context.Context, cfg *witness.Config, names []string) map[string]httpapi.DeviceTest {
+		ctx, cancel := context.WithTimeout(ctx, declaredTime)
+		defer cancel()
+		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
+			d := cfg.Device(name)
+			return d == nil || d.Driver == "gpio" && d.Settings["witness"] != node
+		})
+		out := map[string]httpapi.DeviceTest{}
+		for name, d := range f.CheckDeclared(ctx, cfg, names) {
+			out[name] = httpapi.DeviceTest{Device: name, Ready: d.Ready, Certain: d.Certain, State: string(d.State), Found: d.Found, Faults: d.Faults, Warnings: d.Warnings}
+		}
+		return out
+	}
+}

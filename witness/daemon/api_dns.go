@@ -1,0 +1,77 @@
+package daemon
+
+import (
+	"net/netip"
+	"strings"
+	"time"
+
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/zone/view"
+)
+
+// trace explains the answer that this witness gives now, or would give if it served DNS.
+func (p *parts) trace(name, typ string, client netip.Addr) (*httpapi.Trace, error) {
+	s := p.zones.Node.State()
+	explain := func() (*dnsfailover.Trace, error) {
+		return p.zones.View().Trace(name, typ, p.zones.Contact(), client)
+	}
+	if p.dns != nil {
+		explain = func() (*dnsfailover.Trace, error) { return p.dns.Trace(name, typ, client) }
+	}
+	t, err := explain()
+	if err != nil {
+		return nil, err
+	}
+	out := &httpapi.Trace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, Notice: t.Notice, View: t.Index}
+	for _, st := range t.Steps {
+		step := httpapi.TraceStep{Name: st.Name, Zone: st.Zone, How: view.How(s, &st)}
+		if st.Cluster != "" {
+			step.Why, step.Entry = view.Why(s, st.Cluster, st.Role)
+		}
+		out.Steps = append(out.Steps, step)
+	}
+	return out, nil
+}
+
+// propagation returns what the API shows of how changes spread; nil without a DNS server.
+func (p *parts) propagation() func() []httpapi.Spread {
+	if p.dns == nil {
+		return nil
+	}
+	return func() []httpapi.Spread {
+		out := []httpapi.Spread{}
+		for _, sp := range p.dns.Propagation() {
+			change := httpapi.Spread{Name: sp.Name, Index: sp.Index, Wall: sp.At.UnixMilli(), TTL: sp.TTL, More: sp.More, Resolvers: []httpapi.Fetch{}}
+			for _, fetch := range sp.Resolvers {
+				change.Resolvers = append(change.Resolvers, httpapi.Fetch{Resolver: fetch.Resolver.String(), After: fetch.After.Seconds()})
+			}
+			out = append(out, change)
+		}
+		return out
+	}
+}
+
+// ownNames lets synthetic clients ask the DNS server of this witness, without a socket.
+type ownNames struct{ *parts }
+
+func (p ownNames) Addresses(name string) (out []string) {
+	for _, typ := range []string{"A", "AAAA"} {
+		if t, err := p.dns.Trace(name, typ, netip.Addr{}); err == nil {
+			for _, record := range t.Answer {
+				if fields := strings.Fields(record); len(fields) == 5 && fields[3] == typ {
+					out = append(out, fields[4])
+				}
+			}
+		}
+	}
+	return out
+}
+
+func (p ownNames) Changes(name string, each func(at time.Time, ttl time.Duration)) {
+	for _, sp := range p.dns.Propagation() {
+		if strings.EqualFold(sp.Name, name) {
+			each(sp.At, time.Duration(sp.TTL)*time.Second)
+		}
+	}
+}

@@ -1,0 +1,66 @@
+package daemon
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/access/authn"
+)
+
+// AccessConfig is how this witness finds out who asks. What they may do stands in
+// the log, the same on all witnesses.
+type AccessConfig struct {
+	// RoleChecks says who may ask for the role of a member, as load balancers do:
+	// everybody (open, the default), or principals only (closed).
+	RoleChecks string `yaml:"role_checks"`
+	// Rate is how many requests a second one principal may send to this witness;
+	// default 200.
+	Rate float64     `yaml:"rate"`
+	OIDC *OIDCConfig `yaml:"oidc"`
+}
+
+// OIDCConfig is an identity provider. Give all witnesses the same one.
+type OIDCConfig struct {
+	Issuer   string              `yaml:"issuer"`   // URL, as in its tokens
+	Audience string              `yaml:"audience"` // the client id that tokens are made for
+	Secret   string              `yaml:"secret"`   // of that client, if it has one: for signing in to the page
+	Name     string              `yaml:"name"`     // claim that names a person; default email; used only if verified
+	Groups   string              `yaml:"groups"`   // claim with their groups; default groups
+	Roles    map[string][]string `yaml:"roles"`    // group → roles, such as "operator site=north"
+}
+
+// provider returns nil if there is none.
+func (c *AccessConfig) provider() (*authn.Provider, error) {
+	if c.OIDC == nil {
+		return nil, nil
+	}
+	cfg := authn.ProviderConfig{Issuer: c.OIDC.Issuer, Audience: c.OIDC.Audience, Secret: c.OIDC.Secret, Name: c.OIDC.Name, Groups: c.OIDC.Groups, Roles: map[string][]access.Grant{}}
+	var faults []error
+	for group, roles := range c.OIDC.Roles {
+		for _, text := range roles {
+			g, err := access.ParseGrant(text)
+			if err != nil {
+				faults = append(faults, fmt.Errorf("access.oidc.roles.%s: %w", group, err))
+			}
+			cfg.Roles[group] = append(cfg.Roles[group], g)
+		}
+	}
+	p, err := authn.NewProvider(cfg, nil)
+	if err != nil {
+		faults = append(faults, fmt.Errorf("access.%w", err))
+	}
+	return p, errors.Join(faults...)
+}
+
+func (c *AccessConfig) validate() error {
+	var faults []error
+	if c.RoleChecks != "" && c.RoleChecks != "open" && c.RoleChecks != "closed" {
+		faults = append(faults, fmt.Errorf("access.role_checks: %q is neither open nor closed", c.RoleChecks))
+	}
+	if c.Rate < 0 {
+		faults = append(faults, errors.New("access.rate: it is negative"))
+	}
+	_, err := c.provider()
+	return errors.Join(append(faults, err)...)
+}

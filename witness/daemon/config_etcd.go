@@ -1,0 +1,74 @@
+package daemon
+
+import (
+	"crypto/tls"
+	"errors"
+	"fmt"
+
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/etcdapi"
+)
+
+// TLSConfig names the files of a TLS listener, in PEM form.
+type TLSConfig struct {
+	Cert string `yaml:"cert"` // certificate with its intermediates
+	Key  string `yaml:"key"`
+	// ClientCA verifies client certificates, which clients then must have.
+	ClientCA string `yaml:"client_ca"`
+	// ClientCert: "required" (default with client_ca) or "optional", for clients
+	// that log in with a password instead.
+	ClientCert string `yaml:"client_cert"`
+}
+
+// load reads the files. Every fault is reported at once.
+func (t *TLSConfig) load() (*tls.Config, error) {
+	var faults []error
+	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  etcd.tls."+format, args...)) }
+	out, err := pki.ServeFiles(t.Cert, t.Key)
+	if t.Cert == "" || t.Key == "" {
+		add("cert, key: TLS needs both files")
+	} else if err != nil {
+		add("cert, key: %w", err)
+	}
+	if t.ClientCA != "" {
+		if err := pki.RequireClients(out, t.ClientCA); err != nil {
+			add("client_ca: %w", err)
+		}
+	}
+	switch t.ClientCert {
+	case "":
+	case "required", "optional":
+		if t.ClientCA == "" {
+			add("client_cert: certificates cannot be verified without client_ca")
+		}
+		if t.ClientCert == "optional" {
+			out.ClientAuth = tls.VerifyClientCertIfGiven
+		}
+	default:
+		add("client_cert: %q is neither required nor optional", t.ClientCert)
+	}
+	return out, errors.Join(faults...)
+}
+
+// EtcdConfig is the port of the etcd API.
+type EtcdConfig struct {
+	ListenConfig `yaml:",inline"`
+	TLS          *TLSConfig `yaml:"tls"`         // nil = the certificate of this witness
+	Auth         string     `yaml:"auth"`        // access file; empty = everybody may do everything
+	Connections  int        `yaml:"connections"` // of known clients; default: by files and memory
+
+	tls    *tls.Config
+	access *etcdapi.Access
+}
+
+// load reads the files that the section names.
+func (e *EtcdConfig) load() error {
+	var secure, access error
+	if e.TLS != nil {
+		e.tls, secure = e.TLS.load()
+	}
+	if e.Auth != "" {
+		e.access, access = etcdapi.LoadAccess(e.Auth)
+	}
+	return errors.Join(secure, access)
+}

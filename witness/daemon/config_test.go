@@ -1,0 +1,117 @@
+package daemon
+
+import (
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/test/must"
+)
+
+func load(t *testing.T, text string) (*Config, error) {
+	t.Helper()
+	return loadIn(t, t.TempDir(), text)
+}
+
+func loadIn(t *testing.T, dir, text string) (*Config, error) {
+	t.Helper()
+	return LoadConfig(must.Write(t, filepath.Join(dir, "witnessd.yaml"), text))
+}
+
+func TestConfigDefaults(t *testing.T) {
+	cfg, err := load(t, `
+clear: [peer, http, etcd]
+node: w1
+data: state
+peers: {w1: 10.0.0.1:7400, w2: 10.0.0.2:7400, w3: 10.0.0.3:7400}
+peer: {listen: 0.0.0.0:7400}
+etcd: {listen: 10.0.0.1:2379}
+http: {listen: 10.0.0.1:8080}
+`)
+	must.NoError(t, err)
+	if cfg.Peer.Advertise != "10.0.0.1:7400" || cfg.Etcd.Advertise != "http://10.0.0.1:2379" || cfg.Cluster != "quorate" ||
+		!filepath.IsAbs(cfg.Data) || cfg.Timing.Election != cfg.Timing.Heartbeat {
+		t.Errorf("defaults: %+v", cfg)
+	}
+}
+
+func TestConfigFaultsAllAtOnce(t *testing.T) {
+	_, err := load(t, "peer: {listen: here}\netcd: {advertise: nowhere}\n")
+	wantFaults(t, err, "node:", "data:", "peers:", "peer.listen:", "http.listen:", "etcd.advertise:")
+}
+
+func TestConfigUnknownKeys(t *testing.T) {
+	_, err := load(t, "node: w1\nnodes: w2\npeer: {lisen: x}\n")
+	wantFaults(t, err, "line 2", "line 3")
+}
+
+func TestInstallPageExample(t *testing.T) {
+	raw := must.Read(t, "../../docs/install.md")
+	_, rest, _ := strings.Cut(string(raw), "```yaml\n")
+	example, _, ok := strings.Cut(rest, "```")
+	if !ok {
+		t.Fatal("docs/install.md has no example")
+	}
+	dir := t.TempDir()
+	identify(t, dir, "quorate", "w1")
+	if _, err := loadIn(t, dir, example); err != nil {
+		t.Errorf("the example in docs/install.md does not load: %v", err)
+	}
+}
+
+func TestDNSTransferConfig(t *testing.T) {
+	load := func(dns string) (*Config, error) {
+		return load(t, "clear: [peer, http]\nnode: w1\ndata: d\npeers: {w1: 127.0.0.1:1}\npeer: {listen: 127.0.0.1:1}\nhttp: {listen: 127.0.0.1:2}\ndns:\n  listen: 127.0.0.1:53\n"+dns)
+	}
+	cfg, err := load("  rate_limit: 0\n  transfer:\n    keys: [{name: xfr.test, secret: c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0}]\n    allow: [10.0.0.0/8]\n    notify: [{address: \"10.0.0.1:53\", key: xfr.test}]\n")
+	must.NoError(t, err)
+	if got := cfg.DNS.Transfer.transfer(); len(got.Keys) != 1 || len(got.Allow) != 1 || len(got.Notify) != 1 || cfg.DNS.rateLimit() != 0 {
+		t.Errorf("%+v, rate limit %d", got, cfg.DNS.rateLimit())
+	}
+	if cfg, err = load(""); err != nil || cfg.DNS.rateLimit() != defaultRateLimit {
+		t.Errorf("default: %v, %v", cfg, err)
+	}
+	_, err = load("  transfer:\n    keys: [{name: a, secret: xx}]\n    notify: [{address: \"10.0.0.1:53\", key: b}]\n")
+	wantFaults(t, err, "dns.transfer", `"b"`)
+}
+
+// A mistyped address was told alone, without its line, and what Go calls its types helps nobody.
+func TestConfigSaysWhereAValueIsWrong(t *testing.T) {
+	_, err := load(t, `clear: [peer, http]
+nod: w1
+data: d
+peers: {w1: "127.0.0.1:1", w2: 127.0.0.2}
+peer: {listen: "127.0.0.1:1"}
+http: {listen: "127.0.0.1:2"}
+hardware: {watchdog: 15}
+dns:
+  listen: 127.0.0.1:53
+  rate_limit: many
+  transfer:
+    allow: [10.0.9.0/33, 10.0.9.7]
+    notify: [{address: 10.0.9.53}, {address: nowhere}]
+  update:
+    keys: [{name: acme.test, secret: short}]
+`)
+	wantFaults(t, err,
+		"line 2: there is no setting nod here", "node: give this witness a name", `"127.0.0.2" of w2 is not host:port`, `line 7: "15" has to be a time with its unit`, `line 10: "many" has to be a number`,
+		`line 12: "10.0.9.0/33" is no network`, `line 13: "nowhere" is no address`, "dns.update: TSIG key acme.test.",
+	)
+}
+
+// TestPackagedExample loads the example that the packages bring.
+func TestPackagedExample(t *testing.T) {
+	must.Get(LoadConfig("../../image/package/witnessd.yaml"))(t)
+}
+
+// TestTrustPublic reads every certificate of the list.
+func TestTrustPublic(t *testing.T) {
+	trustPublic()
+	trustPublic() // a second time would panic without the Once
+}
+
+// TestRestoreNeedsNoCertificates: a machine that lost everything has none; its authority comes with the backup.
+func TestRestoreNeedsNoCertificates(t *testing.T) {
+	text := "node: w1\ndata: data\npeers: {w1: 127.0.0.1:7400}\npeer: {listen: 127.0.0.1:7400}\nqnetd: {listen: 127.0.0.1:5403}\nhttp: {listen: 127.0.0.1:8080}\n"
+	must.Get(readConfig(must.Write(t, filepath.Join(t.TempDir(), "witnessd.yaml"), text), &Config{restoring: true}))(t)
+}

@@ -1,0 +1,34 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"maps"
+
+	"github.com/quorate/quorate/witness/doctor"
+	"github.com/quorate/quorate/witness/raft"
+)
+
+// DescribeMachine returns the files, ports and peers that `witnessd doctor` checks.
+func (c *Config) DescribeMachine(ctx context.Context) *doctor.Machine {
+	peers, _ := raft.KnownPeers(c.Data) // the file has only the first witnesses, where they were then
+	if len(peers) == 0 {
+		peers = maps.Clone(c.Peers)
+	}
+	for name, addr := range peers {
+		peers[name] = cmp.Or(addr, c.Peers[name])
+	}
+	return &doctor.Machine{
+		Node: c.Node, Data: c.Data, Heartbeat: c.Timing.Heartbeat, Peers: peers, Ports: c.ports(), DNS: c.DNS.Listen,
+		Secrets: c.secretFiles(), Certificates: c.certificates(), Hardware: c.Hardware,
+		Running: doctor.Answers(ctx, c.Node, c.scheme(portHTTP), c.HTTP.Listen),
+		OpenLog: func() error {
+			n, err := openNode(c, nil, slog.New(slog.DiscardHandler), nil)
+			if err != nil {
+				return err
+			}
+			return n.Close()
+		},
+	}
+}

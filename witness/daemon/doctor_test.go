@@ -1,0 +1,67 @@
+package daemon
+
+import (
+	"encoding/json"
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness/doctor"
+)
+
+// askDoctor runs the command and returns the ids of what it found, but for the speed of
+// this disk and the clock of this machine.
+func askDoctor(t *testing.T, config string) string {
+	t.Helper()
+	out, err := run(t, "", "doctor", "-o", "json", "--config", config)
+	var r doctor.Result
+	if json.Unmarshal([]byte(out), &r) != nil || errors.Is(err, doctor.ErrUnwell) != (len(r.Problems) > 0) {
+		t.Fatalf("%v: %s", err, out)
+	}
+	var ids []string
+	for _, p := range r.Problems {
+		if p.Kind != "clock" && p.Kind != "data-write" && p.Kind != "data-space" && p.Kind != "hardware" {
+			ids = append(ids, p.Kind)
+			t.Log(p)
+		}
+	}
+	return strings.Join(ids, " ")
+}
+
+func TestDoctor(t *testing.T) {
+	dir := t.TempDir()
+	config, data := filepath.Join(dir, "witnessd.yaml"), filepath.Join(dir, "data")
+	peer := must.Get(net.Listen("tcp", "127.0.0.1:0"))(t)
+	defer peer.Close()
+	write := func(http, other string) {
+		t.Helper()
+		text := "node: w1\ndata: data\npeers: {w1: " + ports.Addr(t) + ", w2: '" + other + "'}\npeer: {listen: '127.0.0.1:0'}\nhttp: {listen: '" + http + "'}\nclear: [peer, http]\n"
+		must.Write(t, config, text)
+	}
+	want := func(when, ids string) {
+		t.Helper()
+		if got := askDoctor(t, config); got != ids {
+			t.Errorf("%s: %q, want %q", when, got, ids)
+		}
+	}
+	want("no file", "config")
+	write("127.0.0.1:0", peer.Addr().String())
+	want("before the first start", "")
+	write(peer.Addr().String(), ports.Addr(t))
+	want("a port that is taken, a peer that is away", "ports peers")
+
+	write("127.0.0.1:0", peer.Addr().String())
+	cfg := must.Get(LoadConfig(config))(t)
+	must.NoError(t, cfg.DescribeMachine(t.Context()).OpenLog()) // it makes the data directory as the witness does
+	want("after a run", "")
+	must.NoError(t, os.Chmod(data, 0o755))
+	want("others may read the keys", "data-owner")
+	must.NoError(t, os.Chmod(data, 0o700))
+	must.Write(t, filepath.Join(data, "raft", "stable.db"), "no database")
+	want("a damaged log", "log")
+}

@@ -1,0 +1,160 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"github.com/quorate/quorate/test/must"
+)
+
+// move gives leadership to the next node, by the etcd API of any node.
+func (c *trio) move() {
+	c.Helper()
+	to := (c.leader() + 1) % 3
+	c.eventually("leadership of "+name(to), func() error {
+		if _, err := c.conns[(to+1)%3].MoveLeader(c.ctx, c.nodes[to].node.MemberID()); err != nil && !c.nodes[to].node.IsLeader() {
+			return err
+		}
+		return nil
+	})
+}
+
+// Nodes at one revision agree on every key, whoever leads, also at a revision that is
+// past by now and after a compaction.
+func TestMoveLeaderAndHashOfAllNodes(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t)
+	var rev int64
+	for i := range 30 {
+		if i%10 == 5 {
+			c.move()
+		}
+		c.eventually("a put", func() error {
+			r, err := c.conns[i%3].Put(c.ctx, fmt.Sprint("k", i%7), fmt.Sprint(i))
+			if err == nil {
+				rev = r.Header.Revision
+			}
+			return err
+		})
+	}
+	same := func(rev int64) {
+		t.Helper()
+		var first *clientv3.HashKVResponse
+		for i, conn := range c.conns {
+			var h *clientv3.HashKVResponse
+			c.eventually(name(i)+" has the revision", func() (err error) { h, err = conn.HashKV(c.ctx, c.nodes[i].Etcd, rev); return err })
+			if first == nil {
+				first = h
+			}
+			if h.Hash != first.Hash || h.HashRevision != rev || h.Hash == 0 {
+				t.Errorf("%s at %d: %+v, but the first says %+v", name(i), rev, h, first)
+			}
+		}
+	}
+	same(rev)
+	same(rev - 5)
+	c.eventually("a compaction", func() error { _, err := c.conns[0].Compact(c.ctx, rev-3); return err })
+	same(rev - 2)
+	same(rev)
+}
+
+// etcd#17642: a change of leader made TimeToLive answer with nonsense. Here it is a
+// number that can be true, or an error.
+func TestTimeToLiveDuringLeaderChanges(t *testing.T) {
+	c := startTrio(t)
+	const ttl = 600
+	var l *clientv3.LeaseGrantResponse
+	c.eventually("a lease", func() (err error) { l, err = c.conns[0].Grant(c.ctx, ttl); return err })
+	ctx, cancel := context.WithCancel(c.ctx)
+	var wg sync.WaitGroup
+	var answers atomic.Int64
+	for i, conn := range c.conns {
+		wg.Go(func() {
+			for ctx.Err() == nil {
+				r, err := conn.TimeToLive(ctx, l.ID)
+				if err != nil {
+					continue
+				}
+				answers.Add(1)
+				if r.TTL <= ttl-200 || r.TTL > ttl || r.GrantedTTL != ttl {
+					t.Errorf("%s says that %d s are left of %d", name(i), r.TTL, r.GrantedTTL)
+					return
+				}
+			}
+		})
+	}
+	for range 4 {
+		before := answers.Load()
+		c.move()
+		waitFor(t, "answers", func() bool { return answers.Load() >= before+20 })
+	}
+	cancel()
+	wg.Wait()
+}
+
+// etcd#9496: a new leader was busy with its leases. Here all of them are renewed by it,
+// and none is lost.
+func TestPromotionWithManyLeases(t *testing.T) {
+	t.Parallel()
+	c := startTrio(t)
+	const leases, clients = 2000, 16
+	var wg sync.WaitGroup
+	for n := range clients {
+		wg.Go(func() {
+			for id := n + 1; id <= leases; id += clients {
+				c.eventually("a lease", func() error {
+					_, err := pb.NewLeaseClient(c.conns[n%3].ActiveConnection()).LeaseGrant(c.ctx, &pb.LeaseGrantRequest{ID: int64(id), TTL: 600})
+					if err != nil && c.nodes[0].node.State().KV != nil {
+						if _, ok := c.nodes[0].node.State().KV.Lease(int64(id)); ok {
+							return nil // an earlier try has made it
+						}
+					}
+					return err
+				})
+			}
+		})
+	}
+	wg.Wait()
+	c.move()
+	begin := time.Now()
+	c.eventually("a put", func() error { _, err := c.conns[0].Put(c.ctx, "a", ""); return err })
+	for n := range clients {
+		wg.Go(func() {
+			for id := n + 1; id <= leases; id += clients {
+				c.eventually("a renewal", func() error { _, err := c.conns[n%3].KeepAliveOnce(c.ctx, clientv3.LeaseID(id)); return err })
+			}
+		})
+	}
+	wg.Wait()
+	t.Logf("first write and %d renewals %s after the promotion", leases, time.Since(begin).Round(time.Millisecond))
+}
+
+// patroni#3420: the term of a member that was alone rose with each of its candidacies,
+// and Patroni then took all others for stale. Ours is that of the last applied entry.
+func TestTermOfAWitnessAlone(t *testing.T) {
+	t.Parallel() // it waits
+	c := startTrio(t)
+	last := (c.leader() + 1) % 3
+	before := c.nodes[last].node.Term()
+	for i := range 3 {
+		if i != last {
+			c.stop[i]()
+		}
+	}
+	waitFor(t, "the witness knows that it is alone", func() bool { return !c.nodes[last].node.etcd().Status().HasLeader })
+	// Many election timeouts, in each of which it would stand if it did not ask first.
+	for end := time.Now().Add(8 * time.Second); time.Now().Before(end); time.Sleep(100 * time.Millisecond) {
+		r := must.Get(c.conns[last].Status(c.ctx, c.conns[last].Endpoints()[0]))(t)
+		// A handing over of leadership by those that stopped counts; candidacies do not.
+		if r.Header.RaftTerm > before+2 {
+			t.Fatalf("term %d, it was %d with the others", r.Header.RaftTerm, before)
+		}
+	}
+}

@@ -1,0 +1,207 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/netip"
+	"time"
+
+	"github.com/quorate/quorate/dnsfailover"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/qnetd/wire"
+	"github.com/quorate/quorate/witness/cluster/corosync/qnetd"
+	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/etcdapi"
+	"github.com/quorate/quorate/witness/httpapi"
+)
+
+// fronts are the servers that clients talk to. One that is off is nil.
+type fronts struct {
+	etcd  *etcdapi.Server
+	qnetd *qnetd.Server
+	dns   *dnsfailover.Server
+	api   http.Handler
+
+	servers []worker                    // of those that are on
+	lobbies map[string]*connlimit.Lobby // by port
+
+	Etcd, HTTP, DNS, Qnetd string // addresses, with the ports that were chosen
+}
+
+func (p *parts) openEtcd() error {
+	cfg := &p.cfg.Etcd
+	if cfg.Listen == "" {
+		return nil
+	}
+	l, err := listenOn(cfg.Listen, "etcd API")
+	if err != nil {
+		return err
+	}
+	s := &etcdapi.Server{
+		Listener: p.life.Sockets.Listen(p.life.Hearing.Listen(l)), TLS: cfg.tls, Log: p.log,
+		Backend: p.node.etcd(), State: p.node.State, Replayed: p.node.Replayed, Behind: p.node.Behind,
+		InService: p.node.InService, Renewed: p.life.Renewals.Note,
+		Access: cfg.access, Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
+		Denied: p.gate.Denied(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
+	}
+	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
+	s.Lobby.Known = cmp.Or(cfg.Connections, placesFor(hw.Limits()))
+	s.Lobby.TurnedAway = p.life.Hearing.TurnedAway
+	p.openLobby(portEtcd, &s.Lobby)
+	if s.TLS == nil && !p.cfg.inClear(portEtcd) {
+		s.TLS = p.cfg.identity.Server("h2", "http/1.1")
+	}
+	p.etcd, p.Etcd, p.servers = s, l.Addr().String(), append(p.servers, s.Run)
+	if cfg.access != nil && s.TLS == nil {
+		p.log.Warn("the etcd API asks for passwords but has no TLS: whoever sees the network can read them", "addr", p.Etcd)
+	}
+	return nil
+}
+
+func (p *parts) openQnetd() error {
+	cfg := &p.cfg.Qnetd
+	if cfg.Listen == "" {
+		return nil
+	}
+	s := &qnetd.Server{
+		Listen: cfg.Listen, Node: p.node, Log: p.log, Track: p.life.Sockets.Track, Hearing: p.life.Hearing,
+		Renewed: p.life.Renewals.Note,
+		Contact: 5*p.cfg.Timing.Election + 2*time.Second, // longer than a change of leader takes on a busy machine
+		Denied:  p.gate.Denied(drift.PortQnetd),
+		Refused: func(cluster, remote, why string) { p.rejected.Keep(drift.PortQnetd, cluster, remote, why) },
+		TLS:     qnetd.TLS{Mode: cfg.TLS, CertRequired: cfg.TLS != qnetd.TLSOff && cfg.ClientCert == "required", Config: cfg.tls},
+	}
+	if cfg.own {
+		sign := func() (*tls.Certificate, error) { return p.certs.Qnetd(wire.ServerName) }
+		s.TLS.Config = p.cfg.identity.Qnetd(p.cfg.Cluster, sign, func() pki.Records { return p.node.State() })
+	}
+	if err := s.Open(); err != nil {
+		return err
+	}
+	if cfg.TLS != qnetd.TLSRequired {
+		p.log.Warn("the quorum device can be used without TLS: whoever reaches the port can claim to be any node", "tls", cfg.TLS)
+	}
+	p.node.Handle(qnetd.AliveMethod, s.Alive)
+	p.qnetd, p.Qnetd, p.servers = s, s.Addr(), append(p.servers, s.Run)
+	return p.reg.Register(s)
+}
+
+func (p *parts) openDNS() error {
+	cfg := &p.cfg.DNS
+	if cfg.Listen == "" {
+		return nil
+	}
+	secure, err := cfg.TLS.load()
+	if err != nil {
+		return err
+	}
+	var tlsAddrs []string
+	if secure != nil {
+		tlsAddrs = []string{cfg.TLS.Listen}
+	}
+	p.dns, err = dnsfailover.NewServer(dnsfailover.Config{
+		TLSAddrs: tlsAddrs, TLS: secure, Denied: p.gate.Denied(drift.PortDNS),
+		Addrs: []string{cfg.Listen}, Source: p.zones, Log: p.log, Registerer: p.reg, ID: p.cfg.Node, Version: p.cfg.version,
+		RateLimit: cfg.rateLimit(), Transfer: cfg.Transfer.transfer(),
+		Updates: cfg.Update.Updates(p.node, func(key, zone, client, why string) {
+			p.rejected.Keep(drift.PortDNS, key, client, "zone "+zone+": "+why)
+		}),
+	})
+	if err != nil {
+		return err
+	}
+	p.DNS, p.servers = cfg.Listen, append(p.servers, p.dns.Run)
+	return nil
+}
+
+// openHTTP comes last, since its API shows all others.
+func (p *parts) openHTTP() error {
+	l, err := listenOn(p.cfg.HTTP.Listen, "HTTP API")
+	if err != nil {
+		return err
+	}
+	places := &connlimit.Lobby{TurnedAway: p.life.Hearing.TurnedAwayFromHTTP}
+	p.openLobby(portHTTP, places)
+	p.api, p.HTTP = p.httpAPI(places), l.Addr().String()
+	l = places.Listen(p.life.Sockets.Listen(p.life.Hearing.Listen(l)))
+	if !p.cfg.inClear(portHTTP) {
+		l = pki.Listen(l, p.cfg.identity.Server("h2", "http/1.1"), func(from net.Addr, err error) { p.rejected.Note(portHTTP, from, err) })
+	}
+	p.servers = append(p.servers, func(ctx context.Context) error {
+		web, ended := httpapi.NewServer(ctx, places.Bodies(places.Answers(p.api)), p.log), make(chan error, 1)
+		panics.Go(func() { ended <- panics.Try(func() error { return web.Serve(l) }) })
+		select {
+		case err := <-ended:
+			return errors.Join(fmt.Errorf("HTTP API: %w", err), web.Close())
+		case <-ctx.Done():
+		}
+		defer func() { <-ended }()
+		sctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		defer cancel()
+		if err := web.Shutdown(sctx); err != nil {
+			return web.Close()
+		}
+		return nil
+	})
+	return nil
+}
+
+func listenOn(addr, what string) (net.Listener, error) {
+	l, err := net.Listen("tcp", addr)
+	if err != nil {
+		return nil, fmt.Errorf("%s cannot listen on %s: is the address on this machine, and is another program there? %w", what, addr, err)
+	}
+	return l, nil
+}
+
+// openLobby tells the lobby of a port for clients who is expected.
+func (p *parts) openLobby(port string, l *connlimit.Lobby) {
+	l.Closed = func() bool { return p.node.State().HasPrincipals() }
+	l.Expected = func(addr netip.Addr) bool {
+		_, declared := p.node.State().HostByAddress(addr.String())
+		return declared
+	}
+	p.lobbies[port] = l
+}
+
+// placesFor returns how many known clients the etcd port takes where nothing is set. A quarter of the files is left for
+// strangers and all else, and half of the memory; a connection with TLS and a watch takes up to 96 KiB.
+func placesFor(files, memory uint64) int { return int(min(files/4*3, memory/2/(96<<10))) }
+
+// uses says how full each port is, in the order of their names.
+func (p *parts) uses() (out []connlimit.Use) {
+	add := func(port string, uses []connlimit.Use) {
+		for _, u := range uses {
+			u.Port = port
+			out = append(out, u)
+		}
+	}
+	if p.dns != nil {
+		add(drift.PortDNS, p.dns.Uses())
+	}
+	if p.etcd != nil {
+		add(portEtcd, p.etcd.Uses())
+	}
+	add(portHTTP, p.lobbies[portHTTP].Uses())
+	add(portPeer, p.node.Uses())
+	if p.qnetd != nil {
+		add(drift.PortQnetd, p.qnetd.Uses())
+	}
+	return out
+}
+
+// SessionEdges implements probe.Sessions.
+func (f *fronts) SessionEdges() map[string]bool {
+	if f.etcd == nil {
+		return nil
+	}
+	return f.etcd.SessionEdges()
+}

@@ -1,0 +1,59 @@
+package daemon
+
+import (
+	"fmt"
+	"maps"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate/quorate/test/golden"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness/alert"
+)
+
+// exported returns the row of the page for each metric of ours that a witness with all its ports can have, by name.
+func exported(t *testing.T) map[string]string {
+	cfg := inClear(t, "w1", nil)
+	cfg.DNS.Listen, cfg.Qnetd.Listen, cfg.Qnetd.TLS = ports.Addr(t), ports.Addr(t), "off"
+	p, _ := serve(t, cfg, quietly)
+	descs := make(chan *prometheus.Desc, 1000)
+	p.reg.Describe(descs)
+	close(descs)
+	rows, parts := map[string]string{}, regexp.MustCompile(`fqName: "(quorate_\w+)", help: "(.*)", unit: .* variableLabels: \{(.*)\}\}`)
+	for d := range descs {
+		if m := parts.FindStringSubmatch(d.String()); m != nil {
+			rows[m[1]] = fmt.Sprintf("| `%s` | %s | %s |\n", m[1], strings.ReplaceAll(m[3], ",", ", "), m[2])
+		}
+	}
+	return rows
+}
+
+func TestMetricsPageAndMixin(t *testing.T) {
+	t.Parallel()
+	rows := exported(t)
+	const page, head = "../../docs/metrics.md", "| Metric | Labels | Meaning |\n|---|---|---|\n"
+	before, _, _ := strings.Cut(string(must.Read(t, page)), head)
+	golden.Equal(t, page, before+head+strings.Join(slices.Sorted(maps.Values(rows)), ""))
+
+	files := slices.Concat(must.Get(filepath.Glob("../../witness/alert/mixin/*.yaml"))(t), must.Get(filepath.Glob("../../witness/alert/mixin/*/*.*"))(t))
+	must.Equal(t, len(files) > 5, true, "this test looks in the wrong place")
+	for _, file := range files {
+		text := string(must.Read(t, file))
+		for _, name := range regexp.MustCompile(`quorate_\w+`).FindAllString(text, -1) {
+			if rows[strings.TrimSuffix(name, "_bucket")] == "" {
+				t.Errorf("%s asks for %s, which no witness exports", file, name)
+			}
+		}
+		for _, m := range regexp.MustCompile(`(?:runbooks/|kind=")([a-z-]+)`).FindAllStringSubmatch(text, -1) {
+			if !slices.ContainsFunc(alert.Kinds, func(k alert.Kind) bool { return k.ID == m[1] }) {
+				t.Errorf("%s names %s, which is no kind of condition", file, m[1])
+			}
+		}
+	}
+}

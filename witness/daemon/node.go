@@ -1,0 +1,163 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"log/slog"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/hw/supervise"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/doctor"
+	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/etcdapi"
+	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/raft"
+)
+
+// backend is the node as the workers see it, with what other rooms ask about its members in their own words.
+type backend struct {
+	*raft.Node
+	cfg *Config
+}
+
+// Changed wakes the loops of a witness. None of them cares for the routine of clients, which is nearly all of the log.
+func (b *backend) Changed() <-chan struct{} { return b.News() }
+
+// metaAppliance is what a witness says of itself to which nobody can log in.
+const metaAppliance = "appliance"
+
+// RaftOptions returns the identity of the witness and the location of its Raft log.
+func (c *Config) RaftOptions() raft.Options {
+	return raft.Options{
+		Name: c.Node, Cluster: c.Cluster, DataDir: c.Data, Listen: c.Peer.Listen, Advertise: c.Peer.Advertise, Peers: c.Peers,
+		Machine: cmp.Or(c.Hardware.Root, "/").Identity,
+	}
+}
+
+func openNode(cfg *Config, refused func(string, net.Addr, error), log *slog.Logger, reg prometheus.Registerer) (n *raft.Node, err error) {
+	o := cfg.RaftOptions()
+	if o.GossipKey, err = cfg.gossipKey(); err != nil {
+		return nil, err
+	}
+	if !cfg.inClear(portPeer) {
+		o.TLS = cfg.identity.Peer
+	}
+	o.Bootstrap, o.Join, o.GossipListen, o.Trial = !cfg.Join, cfg.Join, cfg.Peer.Gossip, supervise.OnAppliance()
+	o.HeartbeatTimeout, o.ElectionTimeout = cfg.Timing.Heartbeat, cfg.Timing.Election
+	o.Generation, o.IgnoreGeneration = generation(cfg.Hardware, log), cfg.Hardware.IgnoreGeneration
+	o.Refused, o.Log, o.Registerer = refused, log, reg
+	o.Meta = map[string]string{
+		"etcd": cfg.Etcd.Advertise, "http": cfg.HTTP.Advertise, "site": cfg.Site, raft.MetaVersion: cfg.version,
+		metaAppliance: strconv.FormatBool(supervise.OnAppliance()), raft.MetaGossip: cfg.Peer.Gossip,
+	}
+	return raft.Open(o)
+}
+
+// generation returns how the node asks for the generation ID of its machine. What it finds
+// goes into the log, since nobody can run the doctor on an appliance.
+func generation(c supervise.Config, log *slog.Logger) func() string {
+	read := func() string {
+		id, _ := cmp.Or(c.Root, "/").Generation() // the doctor tells why there is none
+		return id
+	}
+	if id := read(); id != "" {
+		log.Info("this machine has a generation ID", "id", id, "ignored", c.IgnoreGeneration)
+	}
+	for _, p := range doctor.Generation(c) {
+		log.Info(p.Text, "do", health.Told(p.Do))
+	}
+	return read
+}
+
+// etcd returns the node as the etcd API sees it.
+func (b *backend) etcd() *etcdapi.Replica {
+	voters := func() (out []etcdapi.Member) {
+		for _, m := range b.Members() {
+			if m.Voter {
+				out = append(out, etcdapi.Member{ID: m.ID, Name: m.Name, PeerURLs: []string{b.cfg.scheme(portPeer) + m.PeerAddr}, ClientURLs: strings.Fields(m.Meta["etcd"])})
+			}
+		}
+		return out
+	}
+	return &etcdapi.Replica{Node: b.Node, Voters: voters, Name: b.Name(), Site: b.cfg.Site, View: b.View}
+}
+
+func (b *backend) driftPeers() (out []drift.Peer) {
+	for _, m := range b.Members() {
+		out = append(out, drift.Peer{Name: m.Name, Heard: m.Heard, Appliance: m.Meta[metaAppliance] == "true"})
+	}
+	return out
+}
+
+// servers returns the URLs of the HTTP APIs of all witnesses.
+func (b *backend) servers() (out []string) {
+	for _, m := range b.Members() {
+		if url := m.Meta["http"]; url != "" {
+			out = append(out, url)
+		}
+	}
+	return out
+}
+
+// lamp is what the lamp shows.
+func (b *backend) lamp() hw.State {
+	if leader, _ := b.Leader(); leader == "" || b.Behind() {
+		return hw.NoQuorum
+	}
+	if slices.ContainsFunc(b.State().PendingActions(), func(a *cluster.Action) bool { return a.Kind == cluster.ActionFenceOff }) {
+		return hw.Fencing
+	}
+	if b.IsLeader() {
+		return hw.Leading
+	}
+	return hw.Voting
+}
+
+// candidates takes new witnesses in.
+type candidates struct{ *backend }
+
+// Voter says whether a witness of this name has a vote.
+func (c candidates) Voter(name string) bool {
+	return slices.Contains(c.View().Voters, name)
+}
+
+// Peers returns host:port of the members by name.
+func (c candidates) Peers() map[string]string {
+	out := map[string]string{}
+	for _, m := range c.Members() {
+		out[m.Name] = m.PeerAddr
+	}
+	return out
+}
+
+// AddMember takes a witness in that has used an invitation.
+func (c candidates) AddMember(ctx context.Context, name, peer string) error {
+	_, err := c.ChangeMember(ctx, member.MemberChange{Op: member.MemberAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "it has used an invitation"})
+	return err
+}
+
+// Answers says whether a witness of this name answers at a peer address.
+func (c candidates) Answers(ctx context.Context, name, peer string) error {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
+	conn, err := new(net.Dialer).DialContext(ctx, "tcp", peer)
+	if err == nil && !c.cfg.inClear(portPeer) {
+		secure := c.cfg.identity.Peer()
+		secure.ServerName = name
+		err = tls.Client(conn, secure).HandshakeContext(ctx)
+	}
+	if conn != nil {
+		_ = conn.Close()
+	}
+	return err
+}

@@ -1,0 +1,196 @@
+package daemon
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"net"
+	"path/filepath"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"github.com/prometheus/client_golang/prometheus/collectors"
+
+	"github.com/quorate/quorate/dnsfailover/parent"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/hw/supervise"
+	"github.com/quorate/quorate/internal/connlimit"
+	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/access/rejected"
+	"github.com/quorate/quorate/witness/alert/baseline/learner"
+	"github.com/quorate/quorate/witness/alert/check"
+	"github.com/quorate/quorate/witness/alert/condition"
+	"github.com/quorate/quorate/witness/alert/send"
+	"github.com/quorate/quorate/witness/alert/watch"
+	"github.com/quorate/quorate/witness/audit/trail"
+	"github.com/quorate/quorate/witness/backup"
+	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host/drivers"
+	"github.com/quorate/quorate/witness/host/fence"
+	"github.com/quorate/quorate/witness/host/probe"
+	"github.com/quorate/quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness/metrics"
+	"github.com/quorate/quorate/witness/recovery/calendar"
+	"github.com/quorate/quorate/witness/recovery/drill/away"
+	"github.com/quorate/quorate/witness/recovery/report"
+	"github.com/quorate/quorate/witness/recovery/runner"
+	"github.com/quorate/quorate/witness/secret/seal"
+	"github.com/quorate/quorate/witness/zone/dnssec"
+	"github.com/quorate/quorate/witness/zone/view"
+)
+
+// parts are those of one witness that others need. What only runs stands in [parts.workers].
+type parts struct {
+	cfg *Config
+	log *slog.Logger
+	reg *prometheus.Registry
+
+	machine  *supervise.Machine
+	node     *backend
+	rejected *rejected.Connections
+	gate     *authn.Gate
+	secrets  *seal.Keeper
+	certs    *enrol.Keeper
+	trail    *trail.Trail
+	backups  *backup.Schedule
+	drift    *drift.Detector
+	life     *probe.Life
+	fencer   *fence.Fencer
+	checker  *fence.Checker
+	zoneKeys *dnssec.Keys
+	zones    *view.Source
+	leaver   *away.Leaver
+	notary   *report.Notary
+	plans    *runner.Runner
+	checks   *check.Checker
+	learner  *learner.Learner
+	reports  *condition.Reports
+	table    *condition.Table
+	watcher  *watch.Watcher
+	courier  *send.Courier
+
+	fronts
+}
+
+// dialHosts connects to what is declared as a host or a target.
+var dialHosts = (&net.Dialer{ControlContext: fencing.NoSecrets}).DialContext
+
+// lines are held by this process, whichever witness in it uses them.
+var lines = hw.Root("/").Lines()
+
+// open takes the data directory and all ports. Nothing runs yet.
+func (p *parts) open() error {
+	p.rejected, p.lobbies = rejected.New(p.reg), map[string]*connlimit.Lobby{}
+	n, err := openNode(p.cfg, p.rejected.Note, p.log, p.reg)
+	if err != nil {
+		return err
+	}
+	p.node = &backend{n, p.cfg}
+	p.machine.Begin()
+	for _, step := range []func() error{p.openTrust, p.openRecords, p.openFencing, p.openZones, p.openPlans, p.openAlerts, p.openEtcd, p.openQnetd, p.openDNS, p.openHTTP} {
+		if err := step(); err != nil {
+			if p.etcd != nil {
+				_ = p.etcd.Listener.Close()
+			}
+			_ = n.Close()
+			return err
+		}
+	}
+	n.OnEvents(metrics.Events(p.log, p.reg))
+	p.reg.MustRegister(
+		collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}),
+		metrics.State(n.View), metrics.Machine(p.machine.Report), metrics.Ports(p.uses, p.lobbies),
+		metrics.Audit(n.State, p.trail.Archived, p.trail.Warnings), metrics.Backups(p.backups.Status), metrics.Drift(p.drift.Found),
+		metrics.Conditions(p.lastConditions),
+	)
+	return nil
+}
+
+func (p *parts) openTrust() (err error) {
+	cfg, node := p.cfg, p.node
+	if p.secrets, err = seal.Open(cfg.Data, node, p.log); err != nil {
+		return err
+	}
+	p.certs = &enrol.Keeper{Node: node, Sealer: p.secrets, Members: candidates{node}, Identity: cfg.identity, Servers: node.servers, Refused: p.rejected.NoteJoin, Log: p.log}
+	setProxy(cfg.Proxy)
+	oidc, err := cfg.Access.provider()
+	if err != nil {
+		return err
+	}
+	if oidc != nil {
+		trustPublic()
+	}
+	p.gate = authn.New(authn.Options{
+		Node: node, Behind: node.Behind, Waits: func() string { return node.View().Witnesses().Why },
+		Log: p.log, Cluster: cfg.Cluster, OIDC: oidc, Rate: cfg.Access.Rate, Burst: int(10 * cfg.Access.Rate),
+		Sealer: p.secrets, Advertise: cfg.HTTP.Advertise,
+	})
+	p.rejected.Record = p.gate.Rejected
+	return nil
+}
+
+func (p *parts) openRecords() (err error) {
+	cfg, node := p.cfg, p.node
+	if p.trail, err = trail.Open(trail.Options{Config: cfg.Audit, Node: node, Data: cfg.Data, Version: p.cfg.version, Identity: cfg.identity, Log: p.log}); err != nil {
+		return err
+	}
+	maker := &backup.Maker{Cluster: cfg.Cluster, Witness: cfg.Node, Version: p.cfg.version, State: node.State, DataKeys: p.secrets.DataKeys, Sign: p.trail.Signer.Sign}
+	for _, key := range cfg.DNS.Keys {
+		maker.DNSKeys = append(maker.DNSKeys, key.File)
+	}
+	makeBackup := func() ([]byte, error) {
+		if err := context.Cause(node.Serving()); err != nil { // A wrong state must not displace good backups.
+			return nil, err
+		}
+		return maker.Make()
+	}
+	p.backups = &backup.Schedule{Dir: cmp.Or(cfg.Backup.Dir, filepath.Join(cfg.Data, "backups")), Name: cfg.Cluster, State: node.State, Make: makeBackup, Log: p.log}
+	p.drift = &drift.Detector{Call: node.Call, Peers: node.driftPeers, Self: func() drift.Self {
+		self := p.self()
+		self.Site, self.Version, self.Level, self.Settings, self.Rights = cfg.Site, p.cfg.version, entry.Level, cfg.common(), cfg.rights()
+		self.TZData, _ = calendar.ZoneData()
+		return self
+	}}
+	node.Handle(drift.Method, p.drift.Answer)
+	return nil
+}
+
+// self is the part of its report that is judged by itself, and compared with nothing.
+func (p *parts) self() drift.Self {
+	return drift.Self{Node: p.cfg.Node, Certificates: p.cfg.certificates(), Stalls: p.node.Stalls(), Troubles: p.machine.Report().Troubles, Refused: p.rejected.Lately()}
+}
+
+func (p *parts) openPlans() error {
+	env := runner.Env{Node: p.node, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
+	if p.cfg.DNS.Listen != "" {
+		env.Names = ownNames{p}
+	}
+	p.plans = &runner.Runner{Env: env, Drivers: runner.Drivers, Reveal: p.secrets.Reveal}
+	for _, secondary := range p.cfg.DNS.Transfer.Notify {
+		p.plans.Secondaries = append(p.plans.Secondaries, secondary.Address.AddrPort.String())
+	}
+	p.leaver = &away.Leaver{Node: p.node, Away: p.node.Away, Aborts: p.plans, Log: p.log}
+	p.notary = &report.Notary{Node: p.node, Version: p.cfg.version, Sign: p.trail.Signer.Sign}
+	p.node.Handle(away.Method, p.leaver.Answer)
+	p.node.Handle(report.Method, p.notary.Answer)
+	return nil
+}
+
+func (p *parts) openFencing() error {
+	cfg, node := p.cfg, p.node
+	p.life = &probe.Life{Node: node, Sockets: &probe.Sockets{}, Hearing: &probe.Hearing{State: node.State}, Dial: dialHosts}
+	p.life.Renewals = &probe.Renewals{}
+	node.Handle(probe.LifeMethod, p.life.Answer)
+	node.Handle(probe.RenewalMethod, p.life.AnswerRenewal)
+	p.fencer = &fence.Fencer{Life: p.life, Short: p.life.Hearing.Short, Drivers: drivers.Fence(cfg.Node, lines), Reveal: p.secrets.Reveal, AllowLocal: cfg.Fencing.AllowLocal}
+	p.checker = &fence.Checker{Node: node, Fencer: p.fencer, Log: p.log, Timing: fence.CheckTiming{Interval: cfg.Fencing.Check}}
+	return nil
+}
+
+func (p *parts) openZones() error {
+	keys, err := p.cfg.DNS.signingKeys()
+	p.zoneKeys = &dnssec.Keys{Node: p.node, Sealer: p.secrets, Log: p.log, InFiles: len(p.cfg.DNS.Keys) > 0, Parent: parent.Asker{Resolvers: parent.System, Dial: new(net.Dialer).DialContext}}
+	p.zones = &view.Source{Node: p.node, Silence: p.node.Contact, InService: p.node.InService, Log: p.log, Builder: &view.Builder{Keys: keys, Open: p.zoneKeys.Open, Catalog: p.cfg.DNS.Transfer.Catalog}}
+	return err
+}

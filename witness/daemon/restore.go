@@ -1,0 +1,135 @@
+package daemon
+
+import (
+	"context"
+	"crypto/rand"
+	"crypto/x509"
+	"encoding/binary"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/backup"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/member/enrol"
+	"github.com/quorate/quorate/witness/raft"
+	"github.com/quorate/quorate/witness/secret/seal"
+)
+
+// rebirth makes the entry with which a state begins a new life, at the index of
+// [witness.State.Beginning].
+func rebirth(s *witness.State, index uint64, now time.Time, cmd witness.Restore) entry.Entry {
+	var id [8]byte
+	_, _ = rand.Read(id[:]) // never fails
+	cmd.ClusterID, cmd.Level = binary.BigEndian.Uint64(id[:])>>1|1, entry.Level
+	return entry.Entry{Index: index, Term: s.Term, Cmd: cmd, Stamp: entry.Stamp{Time: s.Now, Wall: now.UnixMilli()}}
+}
+
+// sayBegin says from where everything goes on, and that this was taken from a clock.
+func sayBegin(w io.Writer, who string, s *witness.State) {
+	fmt.Fprintf(w, "%s as cluster %016x, incarnation %d\n", who, s.ClusterID, s.Incarnation+1)
+	fmt.Fprintf(w, "epochs, revisions and serials go on from those of %s, the time now: if that is wrong, begin again with --clock, or a later restore begins below this one\n",
+		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
+}
+
+// Restore fills the empty data directory of the first witness of a new cluster from a backup. It records
+// by as the operator, and writes the result and the next steps to w.
+func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by string, now time.Time) error {
+	if b.Cluster != cfg.Cluster {
+		return fmt.Errorf("the backup is one of the witness cluster %q, this one is called %q: correct `cluster:`, by which the witnesses know each other", b.Cluster, cfg.Cluster)
+	}
+	if err := sameAuthority(cfg, c.State.Authority()); err != nil {
+		return err
+	}
+	index, err := c.State.Beginning(now, b.Wall)
+	if err != nil {
+		return err
+	}
+	if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
+		return fmt.Errorf("cannot create the data directory, check its path and owner: %w", err)
+	}
+	made := time.UnixMilli(b.Wall).UTC().Format("2006-01-02 15:04:05 UTC")
+	cmd := witness.Restore{From: "a backup of " + made + " by " + b.Witness, By: by, Node: cfg.Node}
+	if cmd.Public, cmd.Keys, err = seal.Adopt(cfg.Data, cfg.Node, c.State, c.Keys); err != nil {
+		return err
+	}
+	s, res, _ := c.State.Apply(rebirth(c.State, index, now, cmd))
+	if res.Err != nil {
+		return res.Err
+	}
+	if err := raft.Restore(cfg.RaftOptions(), s); err != nil {
+		return err
+	}
+	if err := certify(cfg, filepath.Join(filepath.Dir(cfg.file), identityFolder), s, c.Keys); err != nil {
+		return err
+	}
+	fmt.Fprintf(w, "restored state %s of %s\n", b.StateHash, made)
+	sayBegin(w, "it goes on", s)
+	others := "`witnessctl member invite` for each further witness, under a name that was never used"
+	if s.Authority() == nil {
+		others = "start the others with join: true and an empty data directory; witnessctl member add NAME ADDRESS"
+	}
+	fmt.Fprintln(w, "next: start witnessd here; "+others)
+	return nil
+}
+
+// sameAuthority refuses an identity with which the witness would put another authority in the
+// place of that of the backup, or not believe it. Who names files under `tls:` means to go by those.
+func sameAuthority(cfg *Config, ca *member.Authority) error {
+	if ca == nil || cfg.identity == nil {
+		return nil
+	}
+	folder := filepath.Dir(cfg.identity.Files().Cert)
+	same := cfg.TLS != (pki.Files{}) || slices.ContainsFunc(cfg.identity.Now().Authorities, func(c *x509.Certificate) bool {
+		return string(pki.EncodeCert(c.Raw)) == ca.Cert
+	})
+	if key, err := os.ReadFile(filepath.Join(folder, pki.AuthorityKeyFile)); same && err == nil {
+		_, err = pki.ParseAuthority([]byte(ca.Cert), key)
+		same = err == nil
+	}
+	if same {
+		return nil
+	}
+	return fmt.Errorf("%s is of another authority than the backup: with it no certificate of people and databases would be good any more. Nothing is changed; move that folder away, and restore makes a new one by the authority of the backup", folder)
+}
+
+// certify gives the witness a certificate, if it needs one and has none.
+func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byte) error {
+	cfg.restoring = false
+	ca := s.Authority()
+	if ca == nil || cfg.identity != nil || len(cfg.portFaults()) == 0 {
+		return nil
+	}
+	var addresses []string
+	for _, at := range []string{cfg.Peer.Advertise, cfg.Peer.Listen, cfg.HTTP.Listen, cfg.Etcd.Listen} {
+		if host, _, err := net.SplitHostPort(at); err == nil && host != "" && host != "0.0.0.0" && host != "::" && !slices.Contains(addresses, host) {
+			addresses = append(addresses, host)
+		}
+	}
+	open := func(place, text string) (string, error) { return seal.OpenText(keys, place, text) }
+	return enrol.Certify(ca, open, pki.NodeFiles(folder), cfg.Node, addresses, time.Now())
+}
+
+// Recover turns a stopped witness into a cluster of one. The list lost must name every other witness.
+// It records by as the operator, and writes the result and the next steps to w.
+func Recover(ctx context.Context, w io.Writer, cfg *Config, lost []string, by string, now time.Time) error {
+	s, err := raft.Recover(ctx, cfg.RaftOptions(), lost, func(s *witness.State) (entry.Entry, error) {
+		index, err := s.Beginning(now, 0)
+		from := "what " + cfg.Node + " knew when " + strings.Join(lost, " and ") + " were lost"
+		return rebirth(s, index, now, witness.Restore{From: from, By: by, Lost: lost}), err
+	})
+	if err != nil {
+		return err
+	}
+	sayBegin(w, cfg.Node+" goes on alone", s)
+	fmt.Fprintln(w, "next: start witnessd here; let new witnesses join under names that were never used; witnessctl secrets rotate")
+	return nil
+}

@@ -1,0 +1,85 @@
+package daemon
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/backup"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+)
+
+// TestRestoreAndRecover takes a backup of a witness with a sealed secret, begins a
+// new one with it, and lets that go on alone after it has lost another.
+func TestRestoreAndRecover(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	node := func(name, more string) (string, *Config) {
+		path := filepath.Join(dir, name+".yaml")
+		text := fmt.Sprintf("node: %s\ndata: %s\nclear: [peer, http, etcd]\npeer: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\nhttp: {listen: \"127.0.0.1:0\"}\ntiming: {heartbeat: 300ms}\n%s\n", name, name, more)
+		return path, must.Get(LoadConfig(must.Write(t, path, text)))(t)
+	}
+	private, public, err := backup.NewKey("test")
+	must.NoError(t, err)
+	key, file := filepath.Join(dir, "key"), filepath.Join(dir, "backup")
+	must.Write(t, key, private)
+	_, cfg := node("w1", "peers: {w1: \"127.0.0.1:1\"}")
+	s, stop := serve(t, cfg, quietly)
+	waitFor(t, "a leader with a data key", func() bool { return s.node.IsLeader() && s.node.State().KeyVersion() == 1 })
+	declared := witness.Config{
+		Backup:  witness.BackupSpec{Recipients: []string{public}},
+		Devices: []host.Device{{Name: "bmc", Driver: "manual", Settings: map[string]string{"password": "sesame"}}},
+	}
+	must.Get(s.node.Propose(t.Context(), witness.Configure{Config: declared}))(t)
+	waitFor(t, "the secret is sealed", func() bool {
+		return entry.Sealed(s.node.State().Config.Device("bmc").Settings["password"])
+	})
+	var copies []string
+	waitFor(t, "the first copy on its own disk", func() bool {
+		copies, _ = filepath.Glob(filepath.Join(cfg.Data, "backups", "*.backup"))
+		if len(copies) > 0 {
+			return true
+		}
+		raw, err := s.backups.Make() // the schedule looks once a minute
+		if err == nil {
+			err = os.WriteFile(file, raw, 0o600)
+		}
+		return err == nil
+	})
+	if len(copies) > 0 {
+		file = copies[0]
+	}
+	stop()
+
+	foreign := filepath.Join(dir, "keys.json")
+	must.Write(t, foreign, `{"keys":[{"witness":"w1","id":"00","public":""}]}`)
+	path, fresh := node("n1", "peers: {n1: \"127.0.0.1:1\"}")
+	if _, err := run(t, "", "restore", "--config", path, "--backup", file, "--key", key, "--keys", foreign); err == nil || !strings.Contains(err.Error(), "made it up") {
+		t.Errorf("a backup that no known witness signed: %v", err)
+	}
+	out, err := run(t, "", "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna")
+	if err != nil {
+		t.Fatal(out, err)
+	}
+	if _, err := run(t, "", "restore", "--config", path, "--backup", file, "--key", key); err == nil {
+		t.Error("restored over a witness")
+	}
+	s, stop = serve(t, fresh, quietly)
+	waitFor(t, "the restored witness leads", s.node.IsLeader)
+	settings, err := s.secrets.Reveal("bmc", s.node.State().Config.Device("bmc").Settings)
+	if err != nil || settings["password"] != "sesame" || s.node.State().Incarnation != 1 {
+		t.Errorf("the secret of a device after a restore: %v", err)
+	}
+	stop()
+
+	for input, want := range map[string]string{"": "nothing was typed", "other\n": "not called", "quorate\n": `"w9" is no other witness`} {
+		if out, err := run(t, input, "recover", "--config", path, "--i-have-lost", "w9"); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("input %q: %v\n%s", input, err, out)
+		}
+	}
+}

@@ -1,0 +1,70 @@
+package daemon
+
+import (
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/test/ports"
+	"github.com/quorate/quorate/witness/doctor"
+)
+
+// Each way in is listed before anybody has used it. A secret that lies open is named, and costs no vote.
+func TestRightsAreListed(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("QUORATE_CONFIG", "")
+	t.Setenv("XDG_CONFIG_HOME", t.TempDir())
+	ctl := func(line string) string { return witnessctl(t.Context(), "", line) }
+	want := func(text string, rows ...string) {
+		t.Helper()
+		for _, row := range rows {
+			if !regexp.MustCompile(row).MatchString(text) {
+				t.Errorf("no %q in\n%s", row, text)
+			}
+		}
+	}
+	api := ports.Addr(t)
+	ip, _, _ := strings.Cut(api, ":")
+	t.Log(ctl("init --name w1 --dir etc --address " + ip))
+	t.Setenv("QUORATE_SERVER", "https://"+api)
+	config := fmt.Sprintf("node: w1\ndata: data\npeers: {w1: %[1]q}\npeer: {listen: %[1]q}\nhttp: {listen: %q}\n", ports.Addr(t), api)
+	cfg, err := loadIn(t, "etc", config)
+	if err = errors.Join(err, os.Chmod("etc/witnessd.yaml", 0o644)); err != nil || len(doctor.ExposedSecrets(cfg.secretFiles())) > 0 {
+		t.Fatalf("a configuration without a secret may be read by all: %v", err)
+	}
+	cfg, err = loadIn(t, "etc", config+"dns: {update: {keys: [{name: dhcp, algorithm: hmac-sha256, secret: "+textSecret+"}]}}")
+	log, lerr := os.Create("log")
+	if err = errors.Join(err, lerr, os.Chmod("etc/identity/node.key", 0o640)); err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	s, stop := serve(t, cfg, escape.Logger(log, 0, false))
+	defer stop()
+	said, _ := os.ReadFile("log")
+	want(string(said), `ERROR.*witnessd.yaml holds a secret.*chmod`, `ERROR.*node.key holds a secret`)
+	want(askDoctor(t, "etc/witnessd.yaml"), "secret-files secret-files")
+
+	waitFor(t, "the authority is in the state", func() bool {
+		_, err := os.Stat("etc/identity/ca.key")
+		return err != nil && s.node.State().HasPrincipals()
+	})
+	var invited struct{ Token string }
+	_ = json.Unmarshal([]byte(ctl("member invite -o json")), &invited)
+	for _, line := range []string{
+		"join " + invited.Token + " --name w2 --dir etc2 --address 127.0.0.2", "member invite",
+		"cert issue eve --out eve", "cert issue bob --out bob", "access grant bob viewer --reason r", "token new bob", "break-glass new --count 2",
+	} {
+		t.Log(ctl(line))
+	}
+	entrants := []string{`w2 +\| certificate`, `\(anybody\) +\| invitation`}
+	want(ctl("member list"), entrants...)
+	want(ctl("cert list"), append(entrants, `principal +\| admin`, `w1 .*has come`, `w2 .*has not come yet`, `bob .*has not come yet`, `eve .*not declared`)...)
+	want(ctl("access review"), append(entrants, `bob .*token \w+ was never used.*certificate.*has not come yet`, `eve .*not declared`, `dhcp +\| DNS key.*w1`, `break-glass +\| 2 codes`)...)
+	t.Log(ctl("member remove w2 --reason r"))
+	want(ctl("cert list"), `w2 .*removed`)
+}

@@ -1,0 +1,55 @@
+package daemon
+
+import (
+	"context"
+	"net"
+	"net/netip"
+	"time"
+
+	"github.com/quorate/quorate/dnsfailover/provider"
+	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/httpclient"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/etcdapi"
+	"github.com/quorate/quorate/witness/leader"
+	"github.com/quorate/quorate/witness/recovery/runner"
+	"github.com/quorate/quorate/witness/zone/dnssec"
+	"github.com/quorate/quorate/witness/zone/external"
+)
+
+// leaderRows is what a leader sees to that needs memory or the network. What follows from the state alone is in witness.Duties.
+func (p *parts) leaderRows() []leader.Row {
+	updater := &external.Updater{Node: p.node, Reveal: p.secrets.Reveal, Dial: dialProviders(p.cfg.Fencing.AllowLocal), Log: p.log}
+	return []leader.Row{
+		leader.Compaction(p.node, etcdapi.DefaultQuota),
+		{Name: "zone keys", Every: time.Minute, Look: p.zoneKeys.Reseal},
+		{Name: "parent zones", Every: dnssec.ParentEvery, Look: p.zoneKeys.AskParents},
+		{Name: "signatures", Every: time.Minute, Look: p.zoneKeys.Resign},
+		{Name: "external records", Every: time.Second, News: true, Look: updater.Look, Wait: updater.Wait},
+		{Name: "executions", Every: runner.Every, News: true, Followers: true, Look: p.plans.Look, Wait: p.plans.Wait},
+		{Name: "drills", Every: runner.Every, Look: func(_ context.Context, v witness.View, propose func(entry.Command)) {
+			for _, cmd := range v.Drills(p.plans.View(v)).Due() {
+				propose(cmd)
+			}
+		}},
+	}
+}
+
+// setProxy routes outbound HTTP through the proxy. The proxy itself may run on this machine.
+func setProxy(proxy httpclient.Proxy) {
+	httpclient.SetProxy(proxy, dialProviders(true), func(ip netip.Addr) bool { return fencing.CheckRemote(ip) != nil })
+}
+
+// dialProviders reaches providers and endpoints where fence devices may be: not at this machine and at
+// addresses at which clouds give out secrets.
+func dialProviders(allowLocal bool) provider.Dial {
+	dialer := fencing.Dialer(5 * time.Second)
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		trustPublic()
+		if !allowLocal {
+			ctx = fencing.OnlyRemote(ctx)
+		}
+		return dialer.DialContext(ctx, network, address)
+	}
+}
