@@ -63,12 +63,10 @@ type ClusterView struct {
 	// LastReplicas is for PolicyLastGood.
 	LastReplicas []Target
 	// Members are all configured members: one that is left out gets NXDOMAIN.
-	Members   []Target
-	Service   string // of the SRV names; default _postgresql._tcp
-	NoService bool   // no SRV names: nobody says what runs there
-	Port      uint16 // default 5432
-	// First answers as version 0.1.0 did: SRV records have weight 0, and a role without a member has no records.
-	First         bool
+	Members       []Target
+	Service       string // of the SRV names; default _postgresql._tcp
+	NoService     bool   // no SRV names: nobody says what runs there
+	Port          uint16 // default 5432
 	TTL           uint32 // seconds; default that of the zone
 	PrimaryPolicy RolePolicy
 	ReplicaPolicy RolePolicy

@@ -97,7 +97,7 @@ func (b *clusterBuild) build() []RRset {
 func (b *clusterBuild) vacant(sets []RRset, from int, role string, p RolePolicy) []RRset {
 	owner := role + "." + b.origin
 	target := "none." + owner
-	if b.c.First || p.WhenStale == PolicyFixed || slices.ContainsFunc(sets[from:], func(rs RRset) bool {
+	if p.WhenStale == PolicyFixed || slices.ContainsFunc(sets[from:], func(rs RRset) bool {
 		address := rs.Type == dns.TypeA || rs.Type == dns.TypeAAAA
 		return rs.Name == target || rs.Name == owner && address && (len(rs.Values) > 0 || rs.WhenEmpty != PolicyNoData)
 	}) {
@@ -176,9 +176,6 @@ func (b *clusterBuild) role(role string, now, last []Target, p RolePolicy) []RRs
 	}
 	port := cmp.Or(b.c.Port, defaultPort)
 	weight := 1 // RFC 2782 gives 0 for a lone server, but HAProxy takes it for one that is drained
-	if b.c.First {
-		weight = 0
-	}
 	fixed := fmt.Sprintf("0 %d %d %s", weight, port, owner)
 	if p.WhenStale == PolicyFixed {
 		srv.Fallback = []string{fixed}

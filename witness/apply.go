@@ -142,7 +142,7 @@ func (tx *applier) observe(o host.Observe) {
 // refusal records a command of a person or a program that was refused and left no other trace.
 func (tx *applier) refusal() {
 	p, ok := tx.Entry.Cmd.(entry.Attributable)
-	if !ok || tx.Err == nil || len(tx.Events) > 0 || tx.State.Level < entry.ChainLevel {
+	if !ok || tx.Err == nil || len(tx.Events) > 0 {
 		return
 	}
 	if _, ok := tx.Entry.Cmd.(Configure); ok && tx.Err.Code == entry.CodeConflict {

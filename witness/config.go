@@ -28,7 +28,7 @@ type Config struct {
 	Tiers    []Tier                `json:"tiers,omitempty" yaml:"tiers,omitempty"`
 	Zones    []zone.ZoneSpec       `json:"zones,omitempty" yaml:"zones,omitempty"`
 	Pools    []pool.PoolSpec       `json:"pools,omitempty" yaml:"pools,omitempty"`
-	External []zone.ExternalSpec   `json:"foreign,omitempty" yaml:"external_records,omitempty"`
+	External []zone.ExternalSpec   `json:"external_records,omitempty" yaml:"external_records,omitempty"`
 
 	Providers []zone.Provider `json:"providers,omitempty" yaml:"providers,omitempty"` // who serve the zones of external records
 
@@ -242,19 +242,12 @@ func (c *Config) locatesClients() bool {
 // document, or nothing when it can be applied. drivers are the fence drivers
 // that this program has; nil accepts any.
 func (c *Config) Validate(drivers map[string]bool) []host.Fault {
-	return c.validate(drivers, entry.Level)
-}
-
-// validate is Validate as the versions of a feature level have it.
-func (c *Config) validate(drivers map[string]bool, level int) []host.Fault {
 	c = c.Indexed()
-	v := &host.Validator{Config: c, Drivers: drivers, Level: level}
+	v := &host.Validator{Config: c, Drivers: drivers}
 	v.Sites(c.Sites)
 	v.Devices(c.Devices)
 	v.Hosts(c.Hosts)
-	if v.Level >= entry.PowerLevel {
-		v.Outlets(c.Hosts)
-	}
+	v.Outlets(c.Hosts)
 	member.Validate(v, c.Witnesses)
 	validateBackup(v, &c.Backup)
 	zone.Validate(v, c.Zones)

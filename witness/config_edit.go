@@ -39,11 +39,8 @@ const (
 
 // ConfigEntries returns the commands that do what c does to this state, in their order; the last one
 // puts all of it into effect. They have only what differs, and each may be proposed again if its
-// answer was lost: id, which nobody has used, makes it count once. Below feature level 2 it is c alone.
+// answer was lost: id, which nobody has used, makes it count once.
 func (s *State) ConfigEntries(c Configure, id string) []entry.Command {
-	if s.Level < 2 {
-		return []entry.Command{c}
-	}
 	old, next, e := s.Config.Indexed(), &c.Config, &editor{}
 	at := old.lookup()
 	editList(e, &e.last.Devices, old.Devices, next.Devices, at.devices, deviceName)

@@ -54,7 +54,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		return
 	}
 	cfg := cmd.Config.Indexed()
-	if faults := cfg.validate(nil, tx.State.Level); len(faults) > 0 {
+	if faults := cfg.Validate(nil); len(faults) > 0 {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%s (and %d more faults)", faults[0], len(faults)-1)
 		return
 	}
@@ -62,7 +62,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		tx.Err = err
 		return
 	}
-	if names := host.Unconfirmed(tx.lossesOf(cfg), cmd.Confirmed); len(names) > 0 {
+	if names := host.Unconfirmed(tx.State.Losses(cfg), cmd.Confirmed); len(names) > 0 {
 		tx.Err = entry.Refusedf(RuleConfirm, "it takes something from %s while that runs, and nobody has confirmed it by that name", strings.Join(names, ", "))
 		return
 	}
@@ -77,19 +77,12 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	}
 	tx.ID = tx.Entry.Index
 	tx.Event(entry.Event{Kind: "configured", Text: fmt.Sprintf("configuration version %d: %s on %s, applied by %s%s",
-		tx.Entry.Index, tx.Count(len(cfg.Clusters), "cluster"), tx.Count(len(cfg.Hosts), "host"), textutil.OrUnknown(cmd.By), tx.Because(""))})
+		tx.Entry.Index, textutil.Count(len(cfg.Clusters), "cluster"), textutil.Count(len(cfg.Hosts), "host"), textutil.OrUnknown(cmd.By), tx.Because(""))})
 }
 
 // RuleConfirm refuses a configuration that takes something from what runs without a word that
 // says so. The API asks for that word before anything gets into the log.
 const RuleConfirm = "config.confirm"
-
-func (tx *applier) lossesOf(cfg *Config) []host.Loss {
-	if tx.State.Level < 2 { // witnesses of version 0.1.0 take everything
-		return nil
-	}
-	return tx.State.Losses(cfg)
-}
 
 // Losses returns what services that run now would lose by a configuration, clusters first. It
 // looks at nothing else that changes, nor at what [State.Apply] would refuse in any case.

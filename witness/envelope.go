@@ -117,11 +117,10 @@ type Attributed struct {
 
 func (Attributed) CommandName() string { return "attributed" }
 
-// Attribute puts a command into the name in which a context is, if it is one that
-// people give, and the feature level of the state allows for it.
-func Attribute(ctx context.Context, level int, c entry.Command) entry.Command {
+// Attribute adds the author in ctx to a command that an operator can give. It returns other commands unchanged.
+func Attribute(ctx context.Context, c entry.Command) entry.Command {
 	who := entry.AttributionOf(ctx)
-	if _, ok := c.(entry.Attributable); !ok || who == nil || *who == (entry.Attribution{}) || level < 2 {
+	if _, ok := c.(entry.Attributable); !ok || who == nil || *who == (entry.Attribution{}) {
 		return c
 	}
 	return Attributed{who.Clipped(), c}

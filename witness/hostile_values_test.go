@@ -97,7 +97,7 @@ func (h *hostile) attributed(c entry.Command) entry.Command {
 
 func inAnnasName(c entry.Command) entry.Command {
 	who := &entry.Attribution{Principal: "anna", By: "Ann\xff\nLee", Reason: "} because", Ticket: "4711"}
-	return witness.Attribute(entry.WithAttribution(context.Background(), who), entry.Level, c)
+	return witness.Attribute(entry.WithAttribution(context.Background(), who), c)
 }
 
 // kinds are the names of all commands but the one that wraps another.

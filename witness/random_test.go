@@ -153,7 +153,7 @@ func (g *nonsense) config() witness.Config {
 }
 
 func (g *nonsense) plan() cluster.Plan {
-	p := cluster.Plan{Cluster: g.cluster(), Rule: "x", Why: "y", Refuse: g.rng.IntN(9) == 0, Await: g.rng.IntN(9) == 0, Format: g.rng.IntN(2)}
+	p := cluster.Plan{Cluster: g.cluster(), Rule: "x", Why: "y", Refuse: g.rng.IntN(9) == 0, Await: g.rng.IntN(9) == 0}
 	if c := g.s.Cluster(p.Cluster); c != nil {
 		p.Parent, p.Epoch = c.Version, c.Epoch
 	}

@@ -43,10 +43,6 @@ func (tx *applier) restore(c Restore) {
 		return
 	}
 	old := tx.State.ClusterID
-	if tx.State.Level < entry.ChainLevel && c.Level >= entry.ChainLevel {
-		tx.State.Level = c.Level
-		tx.StartChain()
-	}
 	tx.State.ClusterID, tx.State.Level, tx.State.Incarnation = c.ClusterID, max(tx.State.Level, c.Level), tx.State.Incarnation+1
 	tx.Event(entry.Event{Kind: "reborn", Level: entry.LevelAlert, Text: fmt.Sprintf(
 		"witness cluster %016x goes on as %016x, life %d, from %s, by %s: every epoch goes on from %d, no cluster has a holder until one shows itself",

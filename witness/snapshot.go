@@ -44,19 +44,19 @@ type snapshot struct {
 	Actions     []*cluster.Action        `json:"actions,omitempty"`
 	Requests    []*cluster.Request       `json:"requests,omitempty"`
 	Events      []*entry.Event           `json:"events,omitempty"`
-	GrantedAt   []cluster.LeaseGrantedAt `json:"born,omitempty"`
-	Remaining   []cluster.RemainingTTL   `json:"rests,omitempty"`
+	GrantedAt   []cluster.LeaseGrantedAt `json:"granted_at,omitempty"`
+	Remaining   []cluster.RemainingTTL   `json:"remaining,omitempty"`
 	Retired     []*cluster.Retired       `json:"retired,omitempty"`
 	NodeKeys    []member.NodeKey         `json:"node_keys,omitempty"`
 	DataKeys    []secret.DataKey         `json:"data_keys,omitempty"`
 	Former      []member.FormerAddress   `json:"former,omitempty"`
 	Removed     []member.RemovedName     `json:"removed,omitempty"`
-	Incarnation int                      `json:"life,omitempty"`
+	Incarnation int                      `json:"incarnation,omitempty"`
 	Signers     []*audit.Signer          `json:"signers,omitempty"`
 	Pools       []*pool.Pool             `json:"pools,omitempty"`
 	ZoneKeys    []zone.ZoneKey           `json:"zone_keys,omitempty"`
 	Written     []zone.Written           `json:"written,omitempty"`
-	External    []*zone.ExternalRecord   `json:"foreign,omitempty"`
+	External    []*zone.ExternalRecord   `json:"external_records,omitempty"`
 	Head        string                   `json:"head,omitempty"`
 	Base        string                   `json:"base,omitempty"`
 	Forwards    []*audit.Forward         `json:"forwards,omitempty"`
@@ -66,7 +66,7 @@ type snapshot struct {
 	KV          *kv.Store                `json:"kv"`
 
 	Principals []*access.Principal     `json:"principals,omitempty"`
-	BreakGlass []access.BreakGlassCode `json:"glass,omitempty"`
+	BreakGlass []access.BreakGlassCode `json:"break_glass,omitempty"`
 	Open       []string                `json:"open_clusters,omitempty"`
 	Reports    []access.ReportMark     `json:"access_reports,omitempty"`
 	Leaderless entry.Time              `json:"leaderless,omitempty"`
@@ -84,7 +84,7 @@ type snapshot struct {
 	SignedOut  []access.SignOut      `json:"signed_out,omitempty"`
 }
 
-const snapshotFormat = 1
+const snapshotFormat = 2
 
 // Marshal returns the whole state as JSON: equal states give equal bytes.
 func (s *State) Marshal() ([]byte, error) {

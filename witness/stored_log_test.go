@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-const storedLogFile = "testdata/level-2.jsonl.gz"
+const storedLogFile = "testdata/stored-log.json.gz"
 
 // storedLog is a Raft log with a snapshot from its middle, and the hash of its final state.
 type storedLog struct {
@@ -47,7 +47,7 @@ func (l *storedLog) rewrite(t *testing.T) {
 
 // Renaming something in the code must not change a snapshot field or the text of an event by
 // accident. Until 1.0 is released, -update accepts a deliberate change of the format.
-func TestWhatLevelTwoWrote(t *testing.T) {
+func TestStoredFormatIsUnchanged(t *testing.T) {
 	var stored storedLog
 	plain := must.Get(gzip.NewReader(bytes.NewReader(must.Read(t, storedLogFile))))(t)
 	must.NoError(t, json.NewDecoder(plain).Decode(&stored))

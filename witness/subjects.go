@@ -95,12 +95,12 @@ var subjects = []subject{
 // commands has every command by its name in the log: those that reach into several rooms, and those of each room and kind.
 var commands = func() map[string]entry.Row[*applier] {
 	rows := []entry.Row[*applier]{
-		entry.On(0, (*applier).configure),
-		entry.On(2, (*applier).configPart),
-		entry.On(0, (*applier).reseal),
-		entry.On(0, (*applier).observe),
-		entry.On(2, (*applier).restore),
-		entry.On(2, func(*applier, Attributed) { panic("witness: a command is in the name of two") }), // Apply unwraps it
+		entry.On((*applier).configure),
+		entry.On((*applier).configPart),
+		entry.On((*applier).reseal),
+		entry.On((*applier).observe),
+		entry.On((*applier).restore),
+		entry.On(func(*applier, Attributed) { panic("witness: a command is in the name of two") }), // Apply unwraps it
 	}
 	for _, s := range subjects {
 		rows = append(rows, s.commands...)
@@ -122,7 +122,7 @@ var commands = func() map[string]entry.Row[*applier] {
 func within[T any](room func(*applier) T, rows []entry.Row[T]) (out []entry.Row[*applier]) {
 	for _, row := range rows {
 		apply := func(a *applier, c entry.Command) { row.Apply(room(a), c) }
-		out = append(out, entry.Row[*applier]{Name: row.Name, Level: row.Level, Decode: row.Decode, Apply: apply})
+		out = append(out, entry.Row[*applier]{Name: row.Name, Decode: row.Decode, Apply: apply})
 	}
 	return out
 }

@@ -30,6 +30,7 @@ import (
 	"github.com/quorate/quorate/test/qdevice"
 	"github.com/quorate/quorate/witness/agent/qdevice/client"
 	"github.com/quorate/quorate/witness/cluster/corosync/authority"
+	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -102,8 +103,8 @@ func (r *rack) votes(machines ...*vm) {
 			if err = errors.Join(err, json.Unmarshal([]byte(raw), &s)); err != nil {
 				return err
 			}
-			if s.Protection != httpapi.Protected || len(s.Members) != len(machines) {
-				return fmt.Errorf("%s: %+v", s.Text, s.Members)
+			if s.Witnesses.Word != health.Protected || len(s.Members) != len(machines) {
+				return fmt.Errorf("%s: %+v", s.Witnesses.Why, s.Members)
 			}
 			return nil
 		})

@@ -1,6 +1,7 @@
 package lab
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -64,13 +65,17 @@ func Of(t testing.TB, commit string) func(*Node) {
 	return func(n *Node) { n.Program = program }
 }
 
-// Previous prepares witnesses to be of the release that test/previous-release names. The
-// commit stands beside the tag, since a clone need not have tags.
-func Previous(t testing.TB) func(*Node) {
+// BuildNextRelease returns the path of a witnessd that is built from this tree with the next feature
+// level. It is the target of upgrade tests until there is a real release to upgrade from.
+func BuildNextRelease(t testing.TB) string {
 	t.Helper()
-	tag, commit, _ := strings.Cut(strings.TrimSpace(Read(t, Top(t), "test", "previous-release")), " ")
-	program := BuildAt(t, commit, tag, "cmd/witnessd")
-	return func(n *Node) { n.Program, n.First = program, true }
+	dir := t.TempDir()
+	source := filepath.Join(Top(t), "witness", "entry", "level.go")
+	raised := Write(t, dir, "level.go", strings.Replace(Read(t, source), "const Level = ", "const Level = 1 + ", 1))
+	overlay := Write(t, dir, "overlay.json", fmt.Sprintf(`{"Replace": {%q: %q}}`, source, raised))
+	program := filepath.Join(dir, "witnessd")
+	shell(t, `go build -buildvcs=false -overlay "$1" -ldflags "-X main.version=next" -o "$2" ./cmd/witnessd`, overlay, program)
+	return program
 }
 
 // lock has a folder until the file is closed: suites run side by side, and a binary that another one is writing cannot be started.

@@ -35,7 +35,6 @@ type Node struct {
 	Program  string
 	Under    []string // a command that runs the program
 	Join     bool     // it belongs to no cluster yet, and waits to be added
-	First    bool     // the program is of the first release, which has all ports in clear and no word for that
 
 	site  int
 	token string
@@ -108,7 +107,7 @@ func (tr *Trio) config(n *Node, s Setup) string {
 		peers := tr.list(func(p *Node) string { return fmt.Sprintf(" %s: %q", p.Name, p.Addr(PeerPort)) })
 		text += fmt.Sprintf("peers: {%s}\npeer: {listen: %q}\n", peers, n.Addr(PeerPort))
 	}
-	if !s.TLS && !n.First {
+	if !s.TLS {
 		text += "clear: [peer, http, etcd]\n"
 	}
 	return text + n.expand(s.Config)

@@ -15,15 +15,17 @@ import (
 	"github.com/quorate/quorate/internal/qnetd/wire"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/lab/etcdclient"
+	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/qdevice"
+	"github.com/quorate/quorate/witness/entry"
 )
 
-// TestRollingUpgrade replaces the witnesses of the previous release one after the
-// other by those of this tree, while a database is written to, a quorum device
-// is connected and a client writes keys. Nobody may notice. It runs alone: while one
-// witness is down, another that waits half a second for a processor costs the quorum.
+// TestRollingUpgrade replaces the witnesses one at a time with a build of the next feature level.
+// Database writes, quorum votes and etcd writes must continue. The test does not run in parallel with
+// others: while one witness is down, a delay of half a second on another one loses the quorum.
 func TestRollingUpgrade(t *testing.T) {
-	s := witnessStack(t, variant{prepare: lab.Previous(t), quorum: true, upgrade: true})
+	next := lab.BuildNextRelease(t)
+	s := witnessStack(t, variant{quorum: true})
 	var devices []*qdevice.Device
 	ctx, cancel := context.WithCancel(t.Context())
 	var running sync.WaitGroup
@@ -51,14 +53,16 @@ func TestRollingUpgrade(t *testing.T) {
 	start := time.Now()
 
 	for _, n := range s.leaderLast(t) {
+		must.Equal(t, must.Get(n.Status(ctx))(t).Level, entry.Level, "before the upgrade of", n.Name)
+		n.Program = next
 		s.restart(t, n)
 		s.waitSameDigest(t) // of both versions, and it has its vote
 		lab.Wait(t, bound, "both nodes have their vote again", voted)
 	}
 	for _, n := range s.witnesses.Nodes {
-		lab.Wait(t, bound, "the feature level of this release", func(ctx context.Context) error {
+		lab.Wait(t, bound, "the feature level of the next release", func(ctx context.Context) error {
 			status, err := n.Status(ctx)
-			return cmp.Or(err, lab.Unless(status.Level >= 2, status)) // more than the first release knew
+			return cmp.Or(err, lab.Unless(status.Level == entry.Level+1, status))
 		})
 	}
 	s.waitSameDigest(t)
@@ -81,11 +85,10 @@ func TestRollingUpgrade(t *testing.T) {
 	}
 }
 
-// restart ends a witness as its supervisor would, and starts the program of this tree on its data.
+// restart stops a witness as its supervisor would, and starts it again on the same data.
 func (s *stack) restart(t *testing.T, n *lab.Node) {
 	t.Helper()
 	n.Stop(t)
-	n.Program, n.First = lab.Build(t, "cmd/witnessd"), false
 	s.witnesses.Start(t, n)
 }
 

@@ -19,7 +19,6 @@ type variant struct {
 	fast     string // default off
 	failsafe bool
 	quorum   bool   // a corosync cluster besides
-	upgrade  bool   // the witnesses start with the previous release
 	commit   string // whose programs run, if not those of this tree
 	prepare  func(*lab.Node)
 }
@@ -43,7 +42,7 @@ func witnessStack(t *testing.T, v variant) *stack {
 	for i, m := range s.cluster.Members {
 		s.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
 	}
-	w.Declare(t, s.cluster, s.bmcs, Policy{Fast: cmp.Or(v.fast, "off"), Quorum: v.quorum, OldRelease: v.upgrade})
+	w.Declare(t, s.cluster, s.bmcs, Policy{Fast: cmp.Or(v.fast, "off"), Quorum: v.quorum})
 	s.cluster.Bootstrap(t)
 	s.finder = probe.DNS{Name: primaryName, Servers: w.Addrs(53), Dial: s.client.DialContext}
 	s.waitProtected(t)

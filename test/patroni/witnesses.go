@@ -53,8 +53,6 @@ type Policy struct {
 	Fast string // off, observe, on
 	// Quorum declares a corosync cluster of two nodes besides, named [QuorumCluster].
 	Quorum bool
-	// OldRelease leaves out the settings that the previous release does not know.
-	OldRelease bool
 	// Cluster is one more line of the database cluster, and More are further sections of the manifest.
 	Cluster, More string
 }
@@ -90,9 +88,7 @@ func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, 
 	add("  fencing: required")
 	add("  fast: %q", p.Fast)
 	add("  on_unproven: hold")
-	if !p.OldRelease {
-		add("  power_on: manual") // These tests inspect the fenced host and bring it back themselves.
-	}
+	add("  power_on: manual") // These tests inspect the fenced host and bring it back themselves.
 	add("  %s", p.Cluster)
 	add("  members:")
 	for _, m := range c.Members {

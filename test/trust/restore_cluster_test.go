@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -112,8 +113,8 @@ func TestRestoreCluster(t *testing.T) {
 	}
 	restore()
 	again, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
-	if err != nil || again.ClusterID == after.ClusterID || again.Index <= after.Index || again.Protection == httpapi.Protected {
+	if err != nil || again.ClusterID == after.ClusterID || again.Index <= after.Index || again.Witnesses.Word == health.Protected {
 		t.Errorf("the second restore: %+v, %v; the first one came to entry %d", again, err, after.Index)
 	}
-	t.Logf("restored twice: entry %d after %d; %s", again.Index, after.Index, again.Text)
+	t.Logf("restored twice: entry %d after %d; %s", again.Index, after.Index, again.Witnesses.Why)
 }

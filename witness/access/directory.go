@@ -60,12 +60,12 @@ var Commands = []entry.Row[Tx]{
 	answered(Tx.closeCluster),
 	answered(Tx.signOut),
 	answered(Tx.linkLogin),
-	entry.On(2, Tx.accessReport),
+	entry.On(Tx.accessReport),
 }
 
 // answered makes the row of a function that returns its refusal.
 func answered[C entry.Command](apply func(Tx, C) *entry.Error) entry.Row[Tx] {
-	return entry.On(2, func(a Tx, c C) { a.Err = apply(a, c) })
+	return entry.On(func(a Tx, c C) { a.Err = apply(a, c) })
 }
 
 // Save returns what a snapshot keeps.

@@ -57,9 +57,9 @@ type Drills interface {
 
 // Commands are those of this room.
 var Commands = []entry.Row[Tx]{
-	entry.On(Level, Tx.revise),
-	entry.On(Level, Tx.delivered),
-	entry.On(Level, Tx.acknowledge),
+	entry.On(Tx.revise),
+	entry.On(Tx.delivered),
+	entry.On(Tx.acknowledge),
 }
 
 // Moment is when something is done to a board.

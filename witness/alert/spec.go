@@ -9,9 +9,6 @@ import (
 	"github.com/quorate/quorate/witness/recovery/calendar"
 )
 
-// Level is the feature level of all that this room has in the log.
-const Level = 2
-
 // Policy declares how conditions become alerts.
 type Policy struct {
 	URL      string `json:"url,omitempty" yaml:"url,omitempty"`           // at which people reach the witnesses, for links; default that of the one that sends

@@ -26,10 +26,10 @@ type Tx struct {
 
 // Commands are those about the trail.
 var Commands = []entry.Row[Tx]{
-	entry.On(2, Tx.signKey),
-	entry.On(2, Tx.auditCheckpoint),
-	entry.On(2, Tx.auditNote),
-	entry.On(2, Tx.forwarded),
+	entry.On(Tx.signKey),
+	entry.On(Tx.auditCheckpoint),
+	entry.On(Tx.auditNote),
+	entry.On(Tx.forwarded),
 }
 
 func (tx Tx) auditNote(c AuditNote) {
@@ -65,7 +65,7 @@ func (s *Trail) Load(signers []*Signer, forwards []*Forward) error {
 // Behind tells once of each witness for whose archive half of what can be kept
 // is kept.
 func (tx Tx) Behind() {
-	if tx.State.Level < entry.ChainLevel || tx.State.LastEvent() < entry.KeepBehind/2 {
+	if tx.State.LastEvent() < entry.KeepBehind/2 {
 		return
 	}
 	for name, g := range tx.State.signers.All() {

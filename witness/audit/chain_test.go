@@ -17,10 +17,10 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// atLevel is a log at a feature level with a declared cluster.
-func atLevel(t *testing.T, level int) *scenario.Scenario {
+// configured returns a bootstrapped log with one cluster.
+func configured(t *testing.T) *scenario.Scenario {
 	sc := scenario.New(t)
-	sc.Must(entry.Bootstrap{ClusterID: 0xabc, Level: level})
+	sc.Must(entry.Bootstrap{ClusterID: 0xabc, Level: entry.Level})
 	sc.Run("config pg=pg1@h1,pg2@h2")
 	return sc
 }
@@ -49,7 +49,7 @@ func checkChain(t *testing.T, s *witness.State) {
 }
 
 func TestEventsAreChained(t *testing.T) {
-	sc := atLevel(t, 2)
+	sc := configured(t)
 	if before, _ := sc.State().Before(1); before != entry.ChainStart(0xabc) {
 		t.Errorf("the chain starts at %s", before)
 	}
@@ -66,24 +66,9 @@ func TestEventsAreChained(t *testing.T) {
 	checkChain(t, back)
 }
 
-// What an older version applies, this one applies in the same way.
-func TestNoChainBeforeItsLevel(t *testing.T) {
-	sc := atLevel(t, 1)
-	sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "nowhere", By: "anna", Reason: "x"}})
-	if raw := string(memlog.Snapshot(t, sc.State())); sc.State().Head() != "" || strings.Contains(raw, `"hash"`) || strings.Contains(raw, `"by":"anna"`) || strings.Contains(raw, `"refused"`) {
-		t.Errorf("level 1 has a chain: %s", raw)
-	}
-	kept := sc.State().LastEvent()
-	sc.Do(entry.LevelCmd{Level: 2})
-	checkChain(t, sc.State()) // what was still kept is part of it
-	if before, ok := sc.State().Before(1); !ok || before != entry.ChainStart(0xabc) || sc.State().LastEvent() != kept+1 {
-		t.Errorf("before event 1: %q", before)
-	}
-}
-
-// A refusal that left no trace is an event from level 2 on, one for each entry.
+// A refusal that left no trace is an event, one for each entry.
 func TestRefusalsAreEvents(t *testing.T) {
-	sc := atLevel(t, 2)
+	sc := configured(t)
 	long := strings.Repeat("x", 600)
 	for _, cmd := range []entry.Command{
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "nowhere", By: "anna", Reason: "x"}},
@@ -138,7 +123,7 @@ func (g signer) sign(s *witness.State) audit.Checkpoint {
 }
 
 func TestCheckpoints(t *testing.T) {
-	sc := atLevel(t, 2)
+	sc := configured(t)
 	w1, other := newSigner(t, "w1"), newSigner(t, "w1")
 	sc.Refused(w1.sign(sc.State())) // nobody knows its key
 	sc.Must(w1.announce())
@@ -167,7 +152,7 @@ func TestCheckpoints(t *testing.T) {
 
 // Events wait for the slowest archive, and not for ever.
 func TestEventsWaitForArchives(t *testing.T) {
-	sc := atLevel(t, 2)
+	sc := configured(t)
 	note := audit.AuditNote{Node: "w1", Kind: audit.NoteResumed, Text: "x"}
 	w1, w2 := newSigner(t, "w1"), newSigner(t, "w2")
 	sc.Must(w1.announce())
@@ -213,15 +198,11 @@ func TestEventsWaitForArchives(t *testing.T) {
 	}
 }
 
-// An entry without an event costs the chain nothing.
 func BenchmarkEvent(b *testing.B) {
-	for _, level := range []int{1, 2} {
-		b.Run(fmt.Sprintf("level%d", level), func(b *testing.B) {
-			s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Term: 1, Cmd: entry.Bootstrap{ClusterID: 1, Level: level}})
-			for b.Loop() {
-				s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: audit.AuditNote{Kind: audit.NoteResumed, Text: "the archive of w1 is written again"}})
-			}
-		})
+	s, _, _ := witness.New().Apply(entry.Entry{Index: 1, Term: 1, Cmd: entry.Bootstrap{ClusterID: 1, Level: entry.Level}})
+	note := audit.AuditNote{Kind: audit.NoteResumed, Text: "the archive of w1 is written again"}
+	for b.Loop() {
+		s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Term: 1, Cmd: note})
 	}
 }
 

@@ -42,7 +42,7 @@ type Manifest struct {
 	Format     int      `json:"format"`
 	Cluster    string   `json:"cluster"`    // name of the witness cluster
 	ClusterID  string   `json:"cluster_id"` // 16 hexadecimal digits
-	Life       int      `json:"life,omitempty"`
+	Life       int      `json:"incarnation,omitempty"`
 	Level      int      `json:"level"` // feature level: which versions can restore it
 	Index      uint64   `json:"index"` // log index of the state
 	StateHash  string   `json:"state_hash"`

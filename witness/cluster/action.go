@@ -72,7 +72,6 @@ type Plan struct {
 	Request uint64           `json:"request,omitempty"`
 	Refuse  bool             `json:"refuse,omitempty"` // the request is refused by Rule
 	Await   bool             `json:"await,omitempty"`  // the request waits for a second person
-	Format  int              `json:"v,omitempty"`      // see planFormat
 	Join    string           `json:"join,omitempty"`   // pending action that already does what the request asks
 }
 

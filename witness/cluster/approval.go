@@ -158,9 +158,6 @@ func (tx Tx) agree(id uint64, c Approve) {
 		Kind: "approved", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id, Rule: "approval.two-person",
 		Text: fmt.Sprintf("%s agrees to request %d of %s, %s of %s: %s", c.By, id, r.By, r.Kind, r.Host, c.Reason),
 	})
-	if r.Kind == RequestConfirmOff && tx.State.Level < entry.ConfirmLevel {
-		tx.confirmOff(r)
-	}
 }
 
 func (c *Approve) validate() *entry.Error {

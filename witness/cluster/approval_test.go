@@ -79,18 +79,15 @@ func TestRequesterIsNoWayAroundApproval(t *testing.T) {
 	}
 }
 
-// A mistyped approval of a corosync cluster meant none. Versions of before took
-// it, so a log of theirs must be applied as they did.
+// A mistyped approval policy must be refused, because it would otherwise mean no approval.
 func TestApprovalOfCorosyncClusters(t *testing.T) {
 	cfg := witness.Config{
 		Hosts:    []host.Host{{Name: "n1", Addresses: []string{"10.0.0.1"}}},
 		Clusters: []cluster.ClusterSpec{{Name: "ha", Kind: corosync.Name, Approval: "two-persons", Members: []cluster.MemberSpec{{Name: "n1", Host: "n1", Node: 1}}}},
 	}
 	memlog.OneFault(t, cfg, "clusters[0].approval: ")
-	old := memlog.Empty(t)
-	old.Must(entry.Bootstrap{ClusterID: 1, Level: 1}, witness.Configure{Config: cfg})
 	now := memlog.Empty(t)
-	now.Must(entry.Bootstrap{ClusterID: 1, Level: 2})
+	now.Must(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	now.Refused(witness.Configure{Config: cfg})
 }
 

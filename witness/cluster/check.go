@@ -124,7 +124,7 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 	case ActionSelfFenced:
 		return checkSelfFenced(s, c, p, item)
 	case RequestConfirmOff:
-		if s.Level < entry.ConfirmLevel || p.Request == 0 || !asked(s, p, item) || s.HostSpec(item.Host) == nil {
+		if p.Request == 0 || !asked(s, p, item) || s.HostSpec(item.Host) == nil {
 			return entry.Unsafe("nobody has confirmed that %s is off", item.Host)
 		}
 		return nil
@@ -180,19 +180,14 @@ func checkFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 	return c.kind.CheckFence(s, c, p, item)
 }
 
-// planFormat is what Decide writes into its plans. Check judges a plan by the
-// rules of its time: 0 are plans from before power-offs under way counted into
-// the blast radius, and before orders of people were checked for it again.
-const planFormat = 1
-
 // checkAsked looks once more at the caps on a power-off that somebody asked
 // for: between the decision and its entry another one may have been planned.
 func checkAsked(s *Registry, p *Plan, item *PlanItem) *entry.Error {
-	if p.Format == 0 || item.Replaces != "" {
+	if item.Replaces != "" {
 		return nil
 	}
 	for c := range s.Affected("", item.Host) {
-		if ok, f := RuleBlast(s, c, item.Host, true); !ok && !s.Request(p.Request).Overrides(f.Rule) {
+		if ok, f := RuleBlast(s, c, item.Host); !ok && !s.Request(p.Request).Overrides(f.Rule) {
 			return entry.Unsafe("%s", f.Text)
 		}
 	}

@@ -30,25 +30,25 @@ type Cluster struct {
 	// corosync node has called. It outlives the member's keys and sessions.
 	MemberAddresses map[string]string `json:"member_addresses,omitempty"`
 
-	Last         string        `json:"last,omitempty"`    // the holder before, while vacant
-	PendingFence *PendingFence `json:"guard,omitempty"`   // the holder's lease is dead, its key is kept
-	Release      *Release      `json:"release,omitempty"` // how the last epoch ended
+	Last         string        `json:"last,omitempty"`          // the holder before, while vacant
+	PendingFence *PendingFence `json:"pending_fence,omitempty"` // the holder's lease is dead, its key is kept
+	Release      *Release      `json:"release,omitempty"`       // how the last epoch ended
 
 	Members  []Member       `json:"members,omitempty"` // by name, as Patroni's own keys say
 	Settings PatroniSetting `json:"settings"`          // zero until a member has written them; each reader has Patroni's default then
 	Optime   int64          `json:"optime,omitempty"`  // the leader's WAL position in bytes
-	// The position before that one, and when it changed; from feature level 2 on.
+	// The position before that one, and when it changed.
 	OptimeBefore int64           `json:"optime_before,omitempty"`
 	OptimeAt     entry.Time      `json:"optime_at,omitempty"`
-	Switch       string          `json:"switch,omitempty"`   // the failover key while Patroni works on it
-	Overdue      *host.Signal    `json:"overdue,omitempty"`  // the holder's renewal is late
-	DryRunEntry  uint64          `json:"would,omitempty"`    // entry that recorded "observe: would have fenced", or that nobody took over
-	Runs         []*Run          `json:"runs,omitempty"`     // newest last
-	Own          any             `json:"quorum,omitempty"`   // what only its kind reads; stored under the name that the first such kind gave it
-	Settle       entry.Time      `json:"settle,omitempty"`   // after a restore, until somebody holds it: see maySettle
-	Unheld       bool            `json:"unheld,omitempty"`   // nobody has led it here since it was declared: see mayArrive
-	Prepared     *entry.Override `json:"prepared,omitempty"` // somebody says that a change is coming
-	Quiet        []WritesSeen    `json:"quiet,omitempty"`    // witnesses for which the holder takes no writes; of this epoch and the one before
+	Switch       string          `json:"switch,omitempty"`        // the failover key while Patroni works on it
+	Overdue      *host.Signal    `json:"overdue,omitempty"`       // the holder's renewal is late
+	DryRunEntry  uint64          `json:"dry_run_entry,omitempty"` // entry that recorded "observe: would have fenced", or that nobody took over
+	Runs         []*Run          `json:"runs,omitempty"`          // newest last
+	Own          any             `json:"kind_state,omitempty"`    // The state that only the cluster's kind reads.
+	Settle       entry.Time      `json:"settle,omitempty"`        // after a restore, until somebody holds it: see maySettle
+	Unheld       bool            `json:"unheld,omitempty"`        // nobody has led it here since it was declared: see mayArrive
+	Prepared     *entry.Override `json:"prepared,omitempty"`      // somebody says that a change is coming
+	Quiet        []WritesSeen    `json:"quiet,omitempty"`         // witnesses for which the holder takes no writes; of this epoch and the one before
 
 	// Unfenced lists the former primaries that were released without a confirmed power-off.
 	Unfenced []FormerPrimary `json:"unfenced,omitempty"`

@@ -161,7 +161,6 @@ type Retired struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch"`
 
-	// From feature level 2 on:
 	Runs  []*Run `json:"runs,omitempty"`  // newest last
 	Index uint64 `json:"index,omitempty"` // of the entry that took it away
 	Wall  int64  `json:"wall,omitempty"`  // Unix milliseconds of that
@@ -178,16 +177,14 @@ func (s *Registry) Retired(name string) *Retired { r, _ := s.retired.Get(name); 
 // Its keys stay, and behave as in etcd from here on.
 func (tx Tx) endCluster(old *Cluster) {
 	r := &Retired{Name: old.Name, Epoch: old.Epoch}
-	if tx.State.Level >= 2 {
-		c := *old
-		if c.Current() != nil {
-			tx.Phase(&c, "removed", "the cluster is declared no more")
-			tx.editRun(&c, func(run *Run) { run.State = RunFailed })
-		}
-		r.Runs, r.Index, r.Wall, r.By = c.Runs, tx.Entry.Index, tx.State.Wall, tx.By()+tx.Because("")
-		tx.Event(entry.Event{Kind: "cluster-removed", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch, Text: fmt.Sprintf(
-			"cluster %s is declared no more, by %s: %s; its history and its epochs are kept", c.Name, textutil.OrUnknown(r.By), old.briefly())})
+	c := *old
+	if c.Current() != nil {
+		tx.Phase(&c, "removed", "the cluster is declared no more")
+		tx.editRun(&c, func(run *Run) { run.State = RunFailed })
 	}
+	r.Runs, r.Index, r.Wall, r.By = c.Runs, tx.Entry.Index, tx.State.Wall, tx.By()+tx.Because("")
+	tx.Event(entry.Event{Kind: "cluster-removed", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch, Text: fmt.Sprintf(
+		"cluster %s is declared no more, by %s: %s; its history and its epochs are kept", c.Name, textutil.OrUnknown(r.By), old.briefly())})
 	tx.State.retired = tx.State.retired.Set(old.Name, r)
 	tx.State.clusters = tx.State.clusters.Delete(old.Name)
 	tx.State.dirty = tx.State.dirty.Delete(old.Name)

@@ -188,7 +188,7 @@ func (j *Judge) Veto(ok bool, f health.Finding) bool { return ok || j.Gate(ok, f
 func (j *Judge) Propose(rule, why string, items ...PlanItem) {
 	j.Verdict.Plan = &Plan{
 		Cluster: j.Cluster.Name, Parent: j.Cluster.Version, Epoch: j.Cluster.Epoch, Rule: rule, Why: why,
-		Rules: j.Verdict.Findings, Actions: items, Format: planFormat,
+		Rules: j.Verdict.Findings, Actions: items,
 	}
 }
 
@@ -233,7 +233,6 @@ func reassign(v View, a *Action) *Plan {
 	}
 	p := &Plan{
 		Cluster: a.Cluster, Epoch: a.Epoch, Request: a.Request, Rule: "fence.executor",
-		Format: planFormat,
 	}
 	next := host.BestExecutor(v.Hosts(), a.Host, a.Executor)
 	if a.Kind == ActionFenceOn {

@@ -52,7 +52,7 @@ func EvidenceRule(g host.Grade) string { return "evidence." + string(g) }
 // cluster has no primary or does not use fencing.
 func (s *Registry) Evidence(c *Cluster) []Evidence {
 	source, ok := c.kind.(EvidenceSource)
-	if !ok || s.Level < entry.EvidenceLevel {
+	if !ok {
 		return nil
 	}
 	if c.Leased() && (c.Holder == "" || !c.Guarded()) {
@@ -113,7 +113,7 @@ func (s *Registry) FastFailover(spec *ClusterSpec) bool {
 		return spec.Fast == FastOn
 	}
 	_, leased := s.Kinds.Of(spec).(Keyed)
-	return leased && s.guarded(spec) && s.Level >= entry.EvidenceLevel
+	return leased && s.guarded(spec)
 }
 
 // LeaseEnd returns the cluster time at which a full TTL has passed since the last renewal by a
@@ -136,7 +136,7 @@ func LeaseEnd(s *Registry, c *Cluster) entry.Time {
 // yet. The Raft leader keeps watching such a lease, because only the leader knows the last renewal.
 func (s *Registry) AwaitsExpiry(id int64) bool {
 	lease, ok := s.KV.Lease(id)
-	if !ok || !lease.Dead || s.Level < entry.EvidenceLevel {
+	if !ok || !lease.Dead {
 		return false
 	}
 	c := s.guardedBy(lease)

@@ -145,7 +145,7 @@ func (s *Registry) maySucceed(c *Cluster, member *MemberSpec) *entry.Error {
 	}
 	// The command may already have reached the device. An operator's request for a spare is
 	// withdrawn by a grant instead, until it has begun.
-	if a := s.PoweringOff(member.Host); a != nil && s.Level >= entry.EvidenceLevel {
+	if a := s.PoweringOff(member.Host); a != nil {
 		if a.Request == 0 || c.FormerPrimaryOn(member.Host) != nil {
 			return entry.Refusedf("grant.fenced", "%s runs on %s, which is being powered off", member.Name, member.Host)
 		}

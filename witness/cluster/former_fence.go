@@ -42,7 +42,7 @@ func (s *Registry) RetryCondition(pending *PendingFence) string {
 	// After SettleRule the primary has already had its time.
 	blockedByRule := pending.Held != "" && pending.Held != SettleRule
 	wasBlocked := pending.Attempts > 0 || blockedByRule
-	if s.Level >= entry.EvidenceLevel && wasBlocked && pending.ReturnedAt == 0 {
+	if wasBlocked && pending.ReturnedAt == 0 {
 		return DeferIfHostAnswers
 	}
 	return ""
@@ -164,7 +164,7 @@ func (v View) formerFenceObstacle(c *Cluster, f *FormerPrimary) string {
 		return fmt.Sprintf("the next attempt is in %s", (f.RetryAt - v.Now).Round(time.Second))
 	}
 	for other := range s.On(f.Host) {
-		if ok, finding := RuleBlast(s, other, f.Host, true); !ok {
+		if ok, finding := RuleBlast(s, other, f.Host); !ok {
 			return finding.Text
 		}
 	}
@@ -182,7 +182,7 @@ func checkFormerFence(s *Registry, c *Cluster, item *PlanItem) *entry.Error {
 	if item.Condemn {
 		return entry.Unsafe("the former primary on %s has no lease to revoke", item.Host)
 	}
-	if ok, finding := RuleBlast(s, c, item.Host, true); !ok && item.Replaces == "" {
+	if ok, finding := RuleBlast(s, c, item.Host); !ok && item.Replaces == "" {
 		return entry.Unsafe("%s", finding.Text)
 	}
 	return nil

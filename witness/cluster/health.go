@@ -65,7 +65,7 @@ func (v View) lostSite(c *Cluster) string {
 func (v View) NextPowerOff(c *Cluster) health.Health {
 	s, name := v.State, c.HolderHost
 	device, noDevice := s.RuleDevice(name)
-	blast, tooMany := RuleBlast(s, c, name, true)
+	blast, tooMany := RuleBlast(s, c, name)
 	rate, tooOften := RuleRate(s, v.Now, name, false)
 	rightHost, wrongHost := s.RuleHolderAddress(name)
 	switch {

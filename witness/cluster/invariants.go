@@ -3,7 +3,6 @@ package cluster
 import (
 	"fmt"
 
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -64,7 +63,7 @@ func stepFault(old, next *Cluster) string {
 
 // outgrows says whether a step has added to keys of a cluster that have no room left.
 func outgrows(prev, next *Registry, c *Cluster) bool {
-	if prev.Level < entry.RoomLevel || prev.KV == next.KV || next.KV.Size() <= ClusterRoom {
+	if prev.KV == next.KV || next.KV.Size() <= ClusterRoom {
 		return false
 	}
 	_, before := prev.RoomUsed(c)

@@ -88,7 +88,7 @@ func (q *RequestJudge) Plan(rule, why string, items ...PlanItem) *Plan {
 	if len(items) > 0 && len(q.overrode) > 0 {
 		why += " (overrides " + strings.Join(q.overrode, ", ") + ")"
 	}
-	p := &Plan{Rule: rule, Why: why, Rules: q.Verdict.Findings, Actions: items, Request: q.Request.ID, Cluster: q.Request.Cluster, Format: planFormat}
+	p := &Plan{Rule: rule, Why: why, Rules: q.Verdict.Findings, Actions: items, Request: q.Request.ID, Cluster: q.Request.Cluster}
 	if p.Cluster == "" {
 		if ref, ok := q.State.Placed[q.Request.Host]; ok {
 			p.Cluster = ref.Cluster

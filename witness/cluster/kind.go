@@ -18,8 +18,6 @@ import (
 type Kind interface {
 	// Name is what `kind:` says in the configuration.
 	Name() string
-	// Level is the feature level from which on it may be declared: an older witness would refuse what a newer one takes.
-	Level() int
 	// Commands returns the commands that only this kind has.
 	Commands() []entry.Row[Tx]
 

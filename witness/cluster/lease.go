@@ -37,7 +37,7 @@ type LeaseExpire struct {
 // again. What it says is void when Term is not the term of its entry, except
 // that marks may be taken back in any term. See docs/consensus.md.
 type LeaseCheckpoint struct {
-	Remaining []RemainingTTL `json:"rests"`
+	Remaining []RemainingTTL `json:"remaining"`
 	Term      uint64         `json:"term"`
 }
 

@@ -60,7 +60,7 @@ func (Leased) Load(_ *Cluster, own []byte) bool { return len(own) == 0 }
 func (Leased) CheckFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 	old := s.Action(item.Replaces)
 	again := old != nil && old.Outcome == Pending && old.Kind == item.Kind && old.Host == item.Host // judged when it was planned
-	if ok, f := RuleBlast(s, c, item.Host, p.Format > 0); !ok && !again {
+	if ok, f := RuleBlast(s, c, item.Host); !ok && !again {
 		return entry.Unsafe("%s", f.Text)
 	}
 	switch {
@@ -90,7 +90,7 @@ func (Leased) MayOff(q *RequestJudge, c *Cluster, member string) bool {
 		Rule: "fence.holder", Verdict: health.YesOrNo(!live),
 		Text: textutil.Either(live, fmt.Sprintf("%s runs %s, which holds %s with a live lease: powering it off would end a healthy service", host, member, c.Name),
 			fmt.Sprintf("%s runs %s, which does not hold %s with a live lease", host, member, c.Name)),
-	}) && q.Gate(RuleBlast(q.State, c, host, true))
+	}) && q.Gate(RuleBlast(q.State, c, host))
 }
 
 // ProvenOff ends the epoch, if the member was the holder.

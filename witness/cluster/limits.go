@@ -95,7 +95,7 @@ func (tx Tx) countOff(item *PlanItem) {
 func (tx Tx) uncountOff(act *Action) {
 	h := *tx.State.Host(act.Host)
 	i := slices.Index(h.Offs, act.Planned)
-	if act.Outcome != Refused || i < 0 || tx.State.Level < 2 {
+	if act.Outcome != Refused || i < 0 {
 		return
 	}
 	h.Offs = slices.Delete(slices.Clone(h.Offs), i, i+1)
@@ -114,14 +114,12 @@ func offPending(s *Registry, c *Cluster, host string) int {
 	return n
 }
 
-// RuleBlast: would this fence leave a majority of the cluster powered off?
-// pending counts those that are being powered off now too.
-// If so many look dead, the fault is more likely with the witnesses than with all of them. One is always allowed.
-func RuleBlast(s *Registry, c *Cluster, host string, pending bool) (bool, health.Finding) {
-	fenced := 0
-	if pending {
-		fenced = offPending(s, c, host)
-	}
+// RuleBlast reports whether a host can be fenced without leaving more than half of its cluster powered
+// off. Pending power-offs count, and one host may always be fenced. If more hosts appear to be down, the
+// witnesses are more likely at fault than all of those hosts.
+func RuleBlast(s *Registry, c *Cluster, host string) (bool, health.Finding) {
+	pending := offPending(s, c, host)
+	fenced := pending
 	for _, m := range c.Spec.Members {
 		if m.Host != host && s.Host(m.Host).Fenced {
 			fenced++
@@ -130,7 +128,7 @@ func RuleBlast(s *Registry, c *Cluster, host string, pending bool) (bool, health
 	n := len(c.Spec.Members)
 	ok := fenced+1 <= max(n/2, 1)
 	already := "off already"
-	if pending && offPending(s, c, host) > 0 {
+	if pending > 0 {
 		already = "off already or being powered off"
 	}
 	return ok, health.Finding{

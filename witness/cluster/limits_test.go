@@ -21,8 +21,8 @@ import (
 )
 
 // neighbours are pg, led by pg1, and b. The lease of pg2 is that of the program patroni.
-func neighbours(t *testing.T, level int) *scenario.Scenario {
-	sc := scenario.Play(t, fmt.Sprintf("level %d\nconfig pg=pg1@h1,pg2@h2 b=b1@h3 zone=db.test\nlease 1", level))
+func neighbours(t *testing.T) *scenario.Scenario {
+	sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2 b=b1@h3 zone=db.test\nlease 1")
 	sc.Do(sc.Principal("anna", access.Person, "admin"))
 	sc.Do(sc.Principal("patroni", access.Program, "cluster:pg"))
 	sc.Do(access.CloseCluster{Cluster: "pg", By: "anna"})
@@ -37,20 +37,18 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 		fill = append(fill, memlog.Write(fmt.Sprint(i), strings.Repeat("x", 1<<20), 0))
 	}
 	for name, c := range map[string]struct {
-		level int
 		cmds  []entry.Command
 		roles []string // "program role"
 		after time.Duration
 		held  bool
 	}{
-		"a full store before rooms":       {1, fill, nil, 0, true},
-		"a full store":                    {2, fill, nil, 0, false},
-		"its lease leads elsewhere":       {2, []entry.Command{memlog.Write("/service/b/leader", "b1", 2)}, nil, 0, true},
-		"its role was taken":              {2, nil, []string{"patroni viewer"}, 0, true},
-		"its lease lives on all the same": {2, nil, []string{"patroni viewer"}, time.Minute, false},
-		"another has its role":            {2, nil, []string{"patroni viewer", "new cluster:pg"}, 0, false},
+		"a full store":                    {fill, nil, 0, false},
+		"its lease leads elsewhere":       {[]entry.Command{memlog.Write("/service/b/leader", "b1", 2)}, nil, 0, true},
+		"its role was taken":              {nil, []string{"patroni viewer"}, 0, true},
+		"its lease lives on all the same": {nil, []string{"patroni viewer"}, time.Minute, false},
+		"another has its role":            {nil, []string{"patroni viewer", "new cluster:pg"}, 0, false},
 	} {
-		sc := neighbours(t, c.level)
+		sc := neighbours(t)
 		sc.Must(c.cmds...)
 		for _, text := range c.roles {
 			name, role, _ := strings.Cut(text, " ")
@@ -86,7 +84,7 @@ func TestFloodLeavesTheHistory(t *testing.T) {
 			return cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h2", By: "x", Reason: "x", Principal: "patroni"}}
 		},
 	} {
-		sc := neighbours(t, 2)
+		sc := neighbours(t)
 		asked := sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "b", By: "anna", Reason: "x"}}).ID
 		sc.Run("decide")
 		for i := range 2400 {
@@ -106,7 +104,7 @@ func TestFloodLeavesTheHistory(t *testing.T) {
 
 // A cluster that runs wild fills its own room, and not even the keys by which it is decided itself.
 func TestRoomOfACluster(t *testing.T) {
-	sc := scenario.Play(t, "level 2\nconfig pg=pg1@h1,pg2@h2")
+	sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2")
 	put := func(key string, size int) *entry.Error {
 		return sc.Do(memlog.Write("/service/pg/"+key, string(make([]byte, size)), 0)).Err
 	}

@@ -262,7 +262,7 @@ func (v View) fenceLostHosts(c *Cluster, f *Failure) (weakest PowerOff, possible
 }
 
 func (v View) withinFenceLimits(c *Cluster, name string) bool {
-	fewOff, _ := RuleBlast(v.State, c, name, true)
+	fewOff, _ := RuleBlast(v.State, c, name)
 	fewLately, _ := RuleRate(v.State, v.Now, name, false)
 	return fewOff && fewLately
 }
@@ -279,11 +279,7 @@ func (s *Registry) hasSwitchingDevice(c *Cluster, name string) bool {
 // fencingFix lists what would make a failover automatic when the fence devices are lost.
 func (f *Failure) fencingFix(c *Cluster, evidence []Evidence) []health.Remedy {
 	fix := EvidenceFixes(evidence)
-	switch {
-	case len(evidence) > 0:
-	case c.Leased():
-		fix = []health.Remedy{{Text: "upgrade all witnesses, so that evidence other than a power-off can be used"}}
-	default:
+	if len(evidence) == 0 && !c.Leased() {
 		fix = []health.Remedy{{Text: "set up SBD with a watchdog on every node, as described in docs/pacemaker.md"}}
 	}
 	switch f.Scenario {

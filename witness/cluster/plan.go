@@ -161,7 +161,7 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 // keys only a change of its settings wakes a holder (dcs/etcd3.py, KVCache): so these get a blank at their end, or lose it again.
 func (tx Tx) wakeHolder(c *Cluster) {
 	settings := tx.State.KV.Get(c.Spec.Prefix() + "config")
-	if settings == nil || !c.SpeaksEtcd() || tx.State.Level < entry.PatroniLevel {
+	if settings == nil || !c.SpeaksEtcd() {
 		return
 	}
 	value, had := bytes.CutSuffix(settings.Value, []byte(" "))
@@ -308,7 +308,7 @@ func (tx Tx) pruneActions() {
 	over := slices.DeleteFunc(textutil.Values(tx.State.actions.All()), func(act *Action) bool { return act.Outcome == Pending })
 	most := textutil.Crowding(over, func(act *Action) string { return act.Host })
 	for _, act := range over {
-		if (act.Host == most || tx.State.Level < entry.RoomLevel) && (oldest == nil || act.Index < oldest.Index) {
+		if act.Host == most && (oldest == nil || act.Index < oldest.Index) {
 			oldest = act
 		}
 	}

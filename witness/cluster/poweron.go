@@ -191,7 +191,7 @@ func (s *Registry) explainPowerOn(name string, now entry.Time) health.Finding {
 func (j *Judge) explainPowerOns() {
 	s := j.View.State
 	for _, m := range j.Cluster.Spec.Members {
-		if s.Level >= 2 && s.Host(m.Host).Fenced {
+		if s.Host(m.Host).Fenced {
 			// The plan shares the findings, so they are clipped before the append.
 			j.Verdict.Findings = append(slices.Clip(j.Verdict.Findings), s.explainPowerOn(m.Host, j.View.Now))
 		}
@@ -214,13 +214,12 @@ func (v View) planPowerOn(name string) *Plan {
 		Why:     finding.Text,
 		Rules:   []health.Finding{finding},
 		Actions: []PlanItem{{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(v.Hosts(), name, "")}},
-		Format:  planFormat,
 	}
 }
 
 // checkAutoPowerOn is the part of Check for a power-on that has no request.
 func checkAutoPowerOn(s *Registry, item *PlanItem) *entry.Error {
-	if s.Level < 2 || !s.Host(item.Host).Fenced {
+	if !s.Host(item.Host).Fenced {
 		return entry.Unsafe("a host is powered on only when somebody asks")
 	}
 	if blocker := s.checkPowerOnDue(item.Host, s.Now); blocker != nil {
@@ -242,9 +241,6 @@ func (s *Registry) whyPowerOnObsolete(a *Action) string {
 
 // advisePowerOn adds the advice for a fenced host. It returns false if an operator has to act.
 func (w *Guide) advisePowerOn(name string) bool {
-	if w.State.Level < 2 {
-		return false
-	}
 	blocker := w.State.checkPowerOnDue(name, w.State.Now)
 	switch {
 	case blocker == nil, blocker.rule == rulePowerOnBackoff && w.State.Host(name).PowerOn.Attempts == 0:
@@ -260,11 +256,8 @@ func (w *Guide) advisePowerOn(name string) bool {
 	return true
 }
 
-// editPowerOn changes the power-on state of a host. Below feature level 2 it does nothing.
+// editPowerOn changes the power-on state of a host.
 func (tx Tx) editPowerOn(name string, edit func(*host.AutoPowerOn)) {
-	if tx.State.Level < 2 {
-		return
-	}
 	old := tx.State.Host(name)
 	h := *old
 	edit(&h.PowerOn)

@@ -90,9 +90,7 @@ const provenRule = "fence.proven"
 func (s *Registry) Leading(host string, now entry.Time) time.Duration {
 	var longest time.Duration
 	for c, member := range s.On(host) {
-		if s.Level >= entry.PowerLevel {
-			longest = max(longest, c.kind.Leading(s, c, member, now))
-		}
+		longest = max(longest, c.kind.Leading(s, c, member, now))
 	}
 	return longest
 }
@@ -118,7 +116,7 @@ func (s *Registry) leads(host string) string {
 
 // RuleProven: are the devices that would power the host off surely its own?
 func (s *Registry) RuleProven(host string) (bool, health.Finding) {
-	ok := s.Level < entry.PowerLevel || s.Proven(host)
+	ok := s.Proven(host)
 	text := "the fence device of " + host + " has been tested"
 	if !ok {
 		text = fmt.Sprintf("the fence device of %[1]s is untested and may belong to another machine, so it is not trusted while %[1]s may %[2]s. "+
@@ -137,7 +135,7 @@ func proveBy(host string) string {
 // A replica is named first, as its power can be cut without a switchover.
 func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []health.Remedy) {
 	c := s.Cluster(cluster)
-	if c == nil || s.Level < entry.PowerLevel {
+	if c == nil {
 		return nil, "", nil
 	}
 	if cost = c.kind.ProofCost(c); cost == "" {

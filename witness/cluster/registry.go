@@ -95,23 +95,23 @@ type Tx struct {
 
 // Commands are those that all kinds of cluster share.
 var Commands = []entry.Row[Tx]{
-	entry.On(0, Tx.txn),
-	entry.On(0, Tx.releaseDone),
-	entry.On(0, Tx.compact),
-	entry.On(0, Tx.leaseGrant),
-	entry.On(0, Tx.leaseRevoke),
-	entry.On(0, Tx.leaseExpire),
-	entry.On(0, Tx.checkpoint),
-	entry.On(0, Tx.request),
-	entry.On(0, Tx.approve),
-	entry.On(0, Tx.plan),
-	entry.On(0, Tx.finished),
-	entry.On(2, Tx.begin),
-	entry.On(2, Tx.cancel),
-	entry.On(2, Tx.writesSeen),
-	entry.On(2, Tx.prepareCluster),
-	entry.On(entry.EvidenceLevel, Tx.confirmWatchdogs),
-	entry.On(entry.EvidenceLevel, Tx.memberProbe),
+	entry.On(Tx.txn),
+	entry.On(Tx.releaseDone),
+	entry.On(Tx.compact),
+	entry.On(Tx.leaseGrant),
+	entry.On(Tx.leaseRevoke),
+	entry.On(Tx.leaseExpire),
+	entry.On(Tx.checkpoint),
+	entry.On(Tx.request),
+	entry.On(Tx.approve),
+	entry.On(Tx.plan),
+	entry.On(Tx.finished),
+	entry.On(Tx.begin),
+	entry.On(Tx.cancel),
+	entry.On(Tx.writesSeen),
+	entry.On(Tx.prepareCluster),
+	entry.On(Tx.confirmWatchdogs),
+	entry.On(Tx.memberProbe),
 }
 
 // ClusterStates returns all clusters as a map, to be compared with that of another state.
@@ -182,7 +182,7 @@ func (tx Tx) Put(c *Cluster, decision bool) {
 	if decision {
 		c.Version = tx.Entry.Index
 	}
-	if tracker, ok := c.kind.(EvidenceTracker); ok && tx.State.Level >= entry.EvidenceLevel {
+	if tracker, ok := c.kind.(EvidenceTracker); ok {
 		tracker.TrackEvidence(tx, c)
 	}
 	assertStep(old, c)

@@ -87,8 +87,7 @@ func (c RequestCmd) Requester() (by, what string) {
 	return c.Request.By, c.Request.Kind + " of " + c.Request.Host + c.Request.Cluster
 }
 
-// request takes a wish into the state. It waits for the leader's plan. Up to feature
-// level 1 a confirmation by a person was carried out at once, however late it came.
+// request records an operator's request, which then waits for the leader's decision.
 func (tx Tx) request(c RequestCmd) {
 	r := c.Request
 	if err := r.validate(tx.State); err != nil {
@@ -143,8 +142,6 @@ func (tx Tx) request(c RequestCmd) {
 		if !tx.refuseContradicted(&r) { // Nobody is asked to approve what is known to be wrong.
 			tx.awaitApproval(r.ID)
 		}
-	case r.Kind == RequestConfirmOff && tx.State.Level < entry.ConfirmLevel:
-		tx.confirmOff(&r)
 	}
 }
 

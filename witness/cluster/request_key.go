@@ -29,7 +29,7 @@ func (s *Registry) Keyed(r *Request) *Request {
 	for _, old := range s.requests.All() {
 		switch {
 		case old.Key != r.Key || old.OwnKey != r.OwnKey:
-		case r.OwnKey && old.Principal == r.Principal, !r.OwnKey && (s.Level < entry.RoomLevel || cluster(old) == cluster(r)):
+		case r.OwnKey && old.Principal == r.Principal, !r.OwnKey && cluster(old) == cluster(r):
 			return old
 		}
 	}

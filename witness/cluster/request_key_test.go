@@ -58,7 +58,7 @@ func TestDeadlineAndApproval(t *testing.T) {
 		"age=0s\ndecide\nunled 16m\napprove":          cluster.StatusRefused,
 		"age=0s\ndecide\ncancel":                      cluster.StatusRefused,
 	} {
-		sc := scenario.Play(t, "level 2\nconfig pg=pg1@h1,pg2@h2 approval=two-person\nwait 1s\nrequest fence-off h2 "+then+"\ndecide")
+		sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2 approval=two-person\nwait 1s\nrequest fence-off h2 "+then+"\ndecide")
 		for _, r := range sc.State().Requests() {
 			if r.Status != want {
 				t.Errorf("%q: %s: %s", then, r.Status, r.Msg)

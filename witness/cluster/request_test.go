@@ -14,15 +14,13 @@ import (
 )
 
 func TestKeyOfAnOrderIsItsClusters(t *testing.T) {
-	for begin, apart := range map[string]bool{"": false, "level 2\n": true} {
-		sc := scenario.Play(t, begin+"config a=a1@h1,a2@h2 b=b1@h3,b2@h4")
-		order := func(name string) witness.Result {
-			return sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: "fence-on", Host: name, By: "test", Reason: "test", Key: "k"}})
-		}
-		first, neighbour := order("h1"), order("h3")
-		if (neighbour.Err == nil) != apart || order("h3").ID != neighbour.ID || order("h1").ID != first.ID || order("h2").Err == nil {
-			t.Errorf("%q: %v, and its neighbour: %v", begin, first.Err, neighbour.Err)
-		}
+	sc := scenario.Play(t, "config a=a1@h1,a2@h2 b=b1@h3,b2@h4")
+	order := func(name string) witness.Result {
+		return sc.Do(cluster.RequestCmd{Request: cluster.Request{Kind: "fence-on", Host: name, By: "test", Reason: "test", Key: "k"}})
+	}
+	first, neighbour := order("h1"), order("h3")
+	if neighbour.Err != nil || order("h3").ID != neighbour.ID || order("h1").ID != first.ID || order("h2").Err == nil {
+		t.Errorf("the first cluster: %v; the second cluster: %v", first.Err, neighbour.Err)
 	}
 }
 
@@ -74,7 +72,7 @@ func TestWalkThroughACluster(t *testing.T) {
 }
 
 func TestPrepareCluster(t *testing.T) {
-	sc := scenario.Play(t, "level 2\nconfig pg=pg1@h1 bare=x@h2 fencing=none zone=a.test")
+	sc := scenario.Play(t, "config pg=pg1@h1 bare=x@h2 fencing=none zone=a.test")
 	cfg := sc.Config()
 	cfg.Clusters[1].Zone = ""
 	sc.Must(witness.Configure{Config: cfg, Confirmed: []string{"bare"}})

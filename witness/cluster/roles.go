@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
 )
@@ -49,13 +48,7 @@ func (s *Registry) Writes(c *Cluster) string {
 
 // Reads says of each member whether it is a replica for load balancers.
 func (s *Registry) Reads(c *Cluster) func(member string) bool {
-	if s.Level >= entry.PatroniLevel {
-		return s.Answers(c, "replica")
-	}
-	return func(member string) bool {
-		m := c.MemberNamed(member)
-		return m != nil && m.Role == "replica" && m.Healthy()
-	}
+	return s.Answers(c, "replica")
 }
 
 // Answers says whether Patroni itself would answer a health check of load balancers, such

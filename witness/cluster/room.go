@@ -4,7 +4,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/kv"
 )
 
@@ -31,7 +30,7 @@ func (c *ClusterSpec) needsKey(rest string) bool {
 // OwnRoom says whether a key lies in the room of a declared cluster.
 func (s *Registry) OwnRoom(key []byte) bool {
 	name, _ := s.Bound(string(key))
-	return name != "" && s.Level >= entry.RoomLevel
+	return name != ""
 }
 
 // SpareLeases is how many leases an owner who might be any member gets although the shared quota is used up: a Patroni that
@@ -85,7 +84,7 @@ func (s *Registry) fits(next *kv.Store, evs []kv.Event) bool {
 
 // trimHistory keeps the history within its bound.
 func (tx Tx) trimHistory() {
-	if tx.State.Level >= entry.RoomLevel && tx.State.KV.HistorySize() > maxHistory {
+	if tx.State.KV.HistorySize() > maxHistory {
 		tx.State.KV = tx.State.KV.Trim(maxHistory / 2)
 	}
 }

@@ -49,7 +49,7 @@ type Phase struct {
 	Index  uint64     `json:"index"`            // of the entry that recorded it
 	Text   string     `json:"text"`
 
-	// Of a phase that a plan has caused; from feature level 2 on.
+	// Of a phase that a plan has caused.
 	Rule  string           `json:"rule,omitempty"`  // that led to it
 	Rules []health.Finding `json:"rules,omitempty"` // all that were evaluated; see Tx.planned for how long they are kept
 }
@@ -94,9 +94,6 @@ func (tx Tx) Phase(c *Cluster, name, text string) {
 // than all the rest of a run, so of each name only the last phase has them, and only in the latest runs.
 func (tx Tx) planned(c *Cluster, name string, p *Plan) {
 	tx.Phase(c, name, p.Why)
-	if tx.State.Level < entry.DurationLevel {
-		return
-	}
 	tx.editRun(c, func(r *Run) {
 		r.forgetRules(func(old *Phase) bool { return old.Name == name })
 		last := &r.Phases[len(r.Phases)-1]
@@ -118,40 +115,12 @@ func (r *Run) forgetRules(of func(*Phase) bool) {
 	}
 }
 
-// suspected puts the first sign of trouble at the beginning of a run, with the
-// time at which it was recorded.
-func (tx Tx) suspected(c *Cluster) {
-	if tx.State.Level >= entry.DurationLevel {
-		tx.firstSign(c)
-		return
-	}
-	var first *host.Signal
-	signals := tx.State.Host(c.HolderHost).Signals
-	for i := range signals {
-		if sig := &signals[i]; sig.Down && (first == nil || sig.Since < first.Since) {
-			first = sig
-		}
-	}
-	if c.Overdue != nil && (first == nil || c.Overdue.Since < first.Since) {
-		first = c.Overdue
-	}
-	if run := c.Current(); first == nil || run == nil || len(run.Phases) > 0 {
-		return
-	}
-	ago := (tx.State.Now - first.Since).Milliseconds()
-	tx.editRun(c, func(r *Run) {
-		r.Phases = append(r.Phases, Phase{
-			Name: "suspected", At: first.Since, Wall: tx.State.Wall - ago, Index: first.Index,
-			Text: fmt.Sprintf("first sign that %s is gone, seen by %s: %s (%s)", c.HolderHost, first.Witness, first.Kind, first.Detail),
-		})
-	})
-}
-
-// firstSign is suspected from feature level 2 on. A signal is a sign only if no
+// suspected starts the timeline of a failover with the first sign of trouble.
+// A signal is a sign only if no
 // other witness contradicts it and it came while this holder held: a program that
 // spoke to one witness for a moment leaves a lost session behind, and a broken link
 // between one witness and a host an unreachable host, perhaps for days.
-func (tx Tx) firstSign(c *Cluster) {
+func (tx Tx) suspected(c *Cluster) {
 	run := c.Current()
 	if run == nil || slices.ContainsFunc(run.Phases, func(p Phase) bool { return p.Name != PhaseLastWrite }) {
 		return

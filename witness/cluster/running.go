@@ -38,9 +38,6 @@ func (c *Cluster) mayBePrimary(member, hostName string) bool {
 
 // trackFenced records the clusters that rely on a host being off. It precedes their release.
 func (tx Tx) trackFenced(hostName string) {
-	if tx.State.Level < entry.EvidenceLevel {
-		return
-	}
 	for old, member := range tx.State.On(hostName) {
 		fenced := FencedPrimary{Member: member, Host: hostName}
 		if !old.mayBePrimary(member, hostName) || slices.Contains(old.FencedPrimaries, fenced) {
@@ -93,7 +90,7 @@ func (s *Registry) isPoweringOn(hostName string) bool {
 // noteRunning records a sign of life of a host that counts as off, and reports whether it is news.
 func (tx Tx) noteRunning(hostName, sign string) bool {
 	h := *tx.State.Host(hostName)
-	if !h.IsOff() || tx.State.isPoweringOn(hostName) || tx.State.Level < entry.EvidenceLevel {
+	if !h.IsOff() || tx.State.isPoweringOn(hostName) {
 		return false
 	}
 	h.Running = sign

@@ -58,7 +58,7 @@ type ClusterSpec struct {
 	PrimaryAnswers host.AnswerPolicy `json:"primary_answers,omitzero" yaml:"primary_answers,omitempty"`
 	ReplicaAnswers host.AnswerPolicy `json:"replica_answers,omitzero" yaml:"replica_answers,omitempty"`
 
-	// Of leases only; from feature level 2 on.
+	// Of leases only.
 	TTL     entry.Duration `json:"ttl,omitempty" yaml:"ttl,omitempty"`               // of a member's session; default 10s
 	Grace   entry.Duration `json:"grace,omitempty" yaml:"grace,omitempty" zero:"ok"` // from the end of the lease to the power-off
 	Guard   string         `json:"guard,omitempty" yaml:"guard,omitempty"`           // the weakest self-fencing that is accepted: watchdog, or software as an assumption
@@ -72,7 +72,7 @@ type ClusterSpec struct {
 	// PromoteTimeout is how long a promotion may take before it is rolled back.
 	PromoteTimeout entry.Duration `json:"promote_timeout,omitempty" yaml:"promote_timeout,omitempty"`
 
-	// PowerOn is PowerOnAuto (the default) or PowerOnManual; from feature level 2 on.
+	// PowerOn is PowerOnAuto (the default) or PowerOnManual.
 	PowerOn string `json:"power_on,omitempty" yaml:"power_on,omitempty"`
 
 	DependsOn []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"` // clusters that it needs: plans move those first

@@ -104,7 +104,7 @@ func (u Undeclared) String() string {
 // not declared. Renewals do not write it, so that is one event for each leader.
 func (tx Tx) undeclaredLeads(ev *kv.Event) {
 	parts := strings.Split(string(ev.KV.Key), "/")
-	if tx.State.Level < entry.ChainLevel || ev.Type != kv.Put || len(ev.KV.Value) == 0 || ev.KV.Lease == 0 ||
+	if ev.Type != kv.Put || len(ev.KV.Value) == 0 || ev.KV.Lease == 0 ||
 		len(parts) != 4 || parts[0] != "" || parts[3] != "leader" || ev.Prev != nil && string(ev.Prev.Value) == string(ev.KV.Value) {
 		return
 	}

@@ -54,7 +54,7 @@ func AttributionOf(ctx context.Context) *Attribution {
 }
 
 // Attributable is a command in the name of a person or a program. Its events carry
-// that name, and its refusal is an event too, from feature level 2 on.
+// that name, and its refusal is an event too.
 type Attributable interface {
 	Requester() (by, what string)
 }

@@ -77,7 +77,7 @@ func (tx *Tx) PruneBudgets() {
 // Event records something that happened, or counts it if its owner has caused too many; cluster, host and text are its own.
 func (tx *Tx) Event(ev Event) {
 	owner := tx.Rooms.CausedBy(ev)
-	if owner == "" || tx.State.Level < RoomLevel {
+	if owner == "" {
 		tx.record(ev)
 		return
 	}
@@ -102,7 +102,7 @@ func (tx *Tx) Event(ev Event) {
 
 // Quoted bounds a text in which an owner has a say.
 func (tx *Tx) Quoted(s string) string {
-	if len(s) <= maxQuoted || tx.State.Level < RoomLevel {
+	if len(s) <= maxQuoted {
 		return s
 	}
 	return textutil.Text([]byte(s[:maxQuoted])) + "…"

@@ -28,7 +28,7 @@ func (Touch) CommandName() string { return "touch" }
 // monotonic clocks of the witnesses that ran on. It only rises, so an entry that
 // is proposed twice counts once.
 func (tx *Tx) touch(c Touch) {
-	if tx.State.Level < DurationLevel || c.Leaderless <= tx.State.Leaderless {
+	if c.Leaderless <= tx.State.Leaderless {
 		return
 	}
 	before := tx.State.Elapsed()

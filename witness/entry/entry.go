@@ -55,16 +55,15 @@ const Forever = 10 * 365 * 24 * time.Hour
 // Row is all that is known of one kind of command. T is the transaction of its room.
 type Row[T any] struct {
 	Name   string // in the log
-	Level  int    // feature level that the state must have before it may be proposed; 0 = any
 	Decode func(raw []byte) (Command, error)
 	Apply  func(tx T, c Command) // c is what Decode returns
 }
 
 // On makes the row of the command that a function applies.
-func On[T any, C Command](level int, apply func(T, C)) Row[T] {
+func On[T any, C Command](apply func(T, C)) Row[T] {
 	var zero C
 	return Row[T]{
-		Name: zero.CommandName(), Level: level,
+		Name: zero.CommandName(),
 		Decode: func(raw []byte) (Command, error) {
 			var c C
 			err := json.Unmarshal(raw, &c)

@@ -23,7 +23,7 @@ type Event struct {
 	Request   uint64       `json:"request,omitempty"`   // that it is about
 	Execution uint64       `json:"execution,omitempty"` // of a plan, that it is about
 	Action    string       `json:"action,omitempty"`    // that it is about
-	By        string       `json:"by,omitempty"`        // in whose name; from feature level 2 on
+	By        string       `json:"by,omitempty"`        // in whose name
 	Who       *Attribution `json:"who,omitempty"`       // who gave the command behind it, as they said
 	Text      string       `json:"text"`
 	Hash      string       `json:"hash,omitempty"` // see Link
@@ -36,13 +36,6 @@ const (
 	LevelAlert = "alert"
 )
 
-// From feature level 2 on the events are a hash chain: nobody can change, take
-// out or add one without changing the hash of every later one. The hash of an
-// event is the SHA-256 of the hash before it, a line feed, and the event's JSON
-// without its hash; hashes are 64 hexadecimal digits. That needs none of our
-// programs to be checked.
-const ChainLevel = 2
-
 // KeepBehind is how many events are kept at most for a witness whose archive is
 // behind; see audit.Signer.
 const KeepBehind = 10000
@@ -54,8 +47,9 @@ func ChainStart(clusterID uint64) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// Link returns the hash of an event, given as [Event.Record] has it, after the
-// one with the hash before.
+// Link returns the hash of an event. The events form a hash chain, so changing, adding or removing an
+// event changes the hash of every later one. The hash is the SHA-256 of the previous hash (64 hexadecimal
+// digits), a line feed, and the result of [Event.Record]. Standard tools can therefore verify the chain.
 func Link(before string, record []byte) string {
 	h := sha256.New()
 	_, _ = io.WriteString(h, before) // a hash takes everything
@@ -74,7 +68,7 @@ func (e Event) Record() []byte {
 	return raw
 }
 
-// Head returns the hash of the newest event; "" below feature level 2.
+// Head returns the hash of the newest event.
 func (s *Log) Head() string { return s.head }
 
 // Before returns the hash of the event before seq, the first kept one or a
@@ -112,12 +106,10 @@ func (tx *Tx) Forget() {
 		return
 	}
 	upTo := tx.State.eventSeq - keepEvents
-	if tx.State.Level >= ChainLevel {
-		if tx.State.eventSeq > KeepBehind {
-			upTo = min(upTo, max(tx.Rooms.Archived(), tx.State.eventSeq-KeepBehind))
-		} else {
-			upTo = min(upTo, tx.Rooms.Archived())
-		}
+	if tx.State.eventSeq > KeepBehind {
+		upTo = min(upTo, max(tx.Rooms.Archived(), tx.State.eventSeq-KeepBehind))
+	} else {
+		upTo = min(upTo, tx.Rooms.Archived())
 	}
 	for seq, ev := range tx.State.events.All() {
 		if seq > upTo {

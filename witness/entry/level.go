@@ -2,42 +2,19 @@ package entry
 
 import "fmt"
 
-// Level is the highest feature level that this version knows. It rises by one in
-// each release that brings a new kind of entry, a new field of an entry or of the
-// configuration, or another way to apply one.
+// Level is the highest feature level that this version supports. A release increases it by one if it
+// adds a command, adds a field to a command or to the configuration, or changes how a command is applied.
 //
-// Versions next to each other run together: the state has a level of its own, and
-// nothing above it gets into the log. The leader raises it, by an entry, when all
-// witnesses know the next one. What an older witness would not understand, or
-// would apply in another way, is therefore never asked of it.
-//
-//	1  version 0.1.0
-//	2  identity, access, audit, durations
-const Level = 2
+// The state has its own level, and no command above that level enters the Raft log. The leader raises
+// the level of the state when every witness supports the new one. Two consecutive releases can therefore
+// run together during a rolling upgrade.
+const Level = 1
 
-// RoomLevel is the feature level from which on clusters have room and budgets of their own, and leases have owners.
-const RoomLevel = 2
-
-// DurationLevel is the feature level from which on time without a leader counts
-// into what reports say.
-const DurationLevel = 2
-
-// PowerLevel is the feature level from which on readings are compared with life.
-const PowerLevel = 2
-
-// PatroniLevel is the feature level from which on Patroni's own rules decide what names
-// answer, and a race that nobody wins is an event.
-const PatroniLevel = 2
-
-// ConfirmLevel is the feature level from which on a confirmation waits for the leader's
-// plan, as other orders do: the host may be on again when a majority comes back.
-const ConfirmLevel = 2
-
-// OrderLevel is the feature level from which on orders have a deadline, can be taken back, and have keys of their principal's own.
-const OrderLevel = 2
-
-// EvidenceLevel is the feature level from which a primary can be replaced without a confirmed power-off.
-const EvidenceLevel = 2
+// FeatureGated is implemented by a command that an older release would not understand.
+type FeatureGated interface {
+	// RequiredLevel returns the feature level that introduced the command, or the newest field that is set.
+	RequiredLevel() int
+}
 
 // MustKnow stops a witness that was replaced by an older version.
 func MustKnow(level int) {
@@ -67,12 +44,7 @@ func (tx *Tx) raiseLevel(c LevelCmd) {
 		return
 	}
 	MustKnow(c.Level)
-	before := tx.State.Level
 	tx.State.Level = c.Level
-	if before < ChainLevel && c.Level >= ChainLevel {
-		tx.StartChain()
-		tx.State.DNSIndex = tx.Entry.Index // it changes what names answer: see package view
-	}
 	tx.Event(Event{Kind: "level", Text: fmt.Sprintf("all witnesses know feature level %d, which is in use from here on; none of them can go back to a version before it", c.Level)})
 }
 
@@ -82,16 +54,14 @@ func (tx *Tx) bootstrap(c Bootstrap) {
 	}
 	MustKnow(c.Level)
 	tx.State.ClusterID, tx.State.Level = c.ClusterID, c.Level
-	if c.Level >= ChainLevel {
-		tx.StartChain()
-	}
+	tx.StartChain()
 	tx.Event(Event{Kind: "bootstrap", Text: fmt.Sprintf("witness cluster %016x is born", c.ClusterID)})
 }
 
 // Commands are those about the log itself.
 var Commands = []Row[*Tx]{
-	On(0, (*Tx).bootstrap),
-	On(0, (*Tx).raiseLevel),
-	On(0, (*Tx).touch),
-	On(0, (*Tx).skipped),
+	On((*Tx).bootstrap),
+	On((*Tx).raiseLevel),
+	On((*Tx).touch),
+	On((*Tx).skipped),
 }

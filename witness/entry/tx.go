@@ -2,7 +2,6 @@ package entry
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/quorate/quorate/internal/textutil"
 )
@@ -46,10 +45,8 @@ func (tx *Tx) record(ev Event) {
 	ev.Text = textutil.Text([]byte(ev.Text))
 	tx.State.eventSeq++
 	ev.Seq, ev.Index, ev.At, ev.Wall = tx.State.eventSeq, tx.Entry.Index, tx.State.Now, tx.State.Wall
-	if tx.State.Level >= ChainLevel {
-		ev.By, ev.Who = tx.By(), tx.Who
-		tx.link(&ev)
-	}
+	ev.By, ev.Who = tx.By(), tx.Who
+	tx.link(&ev)
 	tx.State.events = tx.State.events.Set(ev.Seq, &ev)
 	tx.Forget()
 	tx.Events = append(tx.Events, ev)
@@ -75,13 +72,4 @@ func (tx *Tx) Because(reason string) string {
 		out += " [" + tx.Who.Ticket + "]"
 	}
 	return out
-}
-
-// Count is Count for the texts of events that version 0.1.0 writes too: they are
-// state, and it writes "1 clusters".
-func (tx *Tx) Count(n int, what string) string {
-	if tx.State.Level < ChainLevel {
-		return fmt.Sprintf("%d %ss", n, what)
-	}
-	return textutil.Count(n, what)
 }

@@ -56,9 +56,9 @@ func TestBugTable(t *testing.T) {
 		"etcd13294-ttl-reset-by-crashes":       tested("../raft", "TestUnrenewedLeaseEndsAfterLeaderCrash"),
 		"etcd13491-checkpoint-shortens":        tested("../raft", "TestLateRenewalsOutliveLeaderChanges"),
 		"etcd17132-checkpoint-wrong-lease":     tested("../cluster", "TestLeaseCheckpoint"),
-		"etcd17642-ttl-garbage":                tested("../../cmd/witnessd", "TestTimeToLiveDuringLeaderChanges"),
-		"etcd9496-cost-of-promotion":           tested("../../cmd/witnessd", "TestPromotionWithManyLeases"),
-		"patroni3420-inflated-term":            tested("../../cmd/witnessd", "TestTermOfAWitnessAlone"),
+		"etcd17642-ttl-garbage":                tested("../daemon", "TestTimeToLiveDuringLeaderChanges"),
+		"etcd9496-cost-of-promotion":           tested("../daemon", "TestPromotionWithManyLeases"),
+		"patroni3420-inflated-term":            tested("../daemon", "TestTermOfAWitnessAlone"),
 	} {
 		t.Run(name, test)
 	}

@@ -93,9 +93,6 @@ func (e *Replica) Grant(ctx context.Context, id, ttl int64, owner string) (int64
 		id = newLeaseID()
 	}
 	grant := cluster.LeaseGrant{ID: id, TTL: ttl, Owner: owner}
-	if e.State().Level < witness.Needs(grant) {
-		grant.Owner = ""
-	}
 	if _, err := e.propose(ctx, grant); err != nil {
 		return 0, 0, err
 	}

@@ -48,7 +48,7 @@ type Host struct {
 	// or networks. They are never probed or published in DNS, and several hosts may share them.
 	Via []string `json:"via,omitempty" yaml:"via,omitempty"`
 
-	// For the map; from feature level 2 on. One of each list is enough for the host.
+	// For the map. One of each list is enough for the host.
 	Feeds   []string `json:"feeds,omitempty" yaml:"feeds,omitempty"`     // of power
 	Uplinks []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"` // switches, lines or providers through which it is reached
 }
@@ -85,7 +85,7 @@ type HostState struct {
 	Paths []FencePath  `json:"paths,omitempty"` // by device and witness
 	Took  []entry.Time `json:"took,omitempty"`  // how long the latest proven power-offs took
 
-	Trust []DeviceTrust `json:"trust,omitempty"` // by device; from feature level 2 on
+	Trust []DeviceTrust `json:"trust,omitempty"` // by device
 
 	// Running describes the first sign of life since the proof that Quorate did not cause by a
 	// power-on. It outlasts Fenced, and only the next proof clears it.

@@ -137,7 +137,7 @@ func (tx Tx) TookTime(host string, took entry.Time) {
 func (tx Tx) dropPaths(before Config) {
 	same := func(name string) bool {
 		old, now := before.Device(name), tx.State.Config.Device(name)
-		return tx.State.Level < 2 || old == nil || now == nil || old.Driver == now.Driver && maps.Equal(old.Settings, now.Settings)
+		return old == nil || now == nil || old.Driver == now.Driver && maps.Equal(old.Settings, now.Settings)
 	}
 	for name, h := range tx.State.hosts.All() {
 		spec := tx.State.hostSpec[name]

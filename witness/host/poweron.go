@@ -6,7 +6,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// AutoPowerOn is the state of the automatic power-on of a host. It is used from feature level 2 on.
+// AutoPowerOn is the state of the automatic power-on of a host.
 type AutoPowerOn struct {
 	// Proof is the HostState.ProofIdx of the power-off that will be undone automatically, or 0.
 	// A later confirmation of a power-off has another index, so it cancels the power-on.

@@ -22,7 +22,7 @@ type Signal struct {
 	At      entry.Time `json:"at"`    // last asserted
 	Term    uint64     `json:"term"`  // of the entry that last asserted it
 	Detail  string     `json:"detail,omitempty"`
-	Seen    entry.Time `json:"seen,omitempty"` // when its witness saw the edge, as State.Elapsed counts; from feature level 2 on
+	Seen    entry.Time `json:"seen,omitempty"` // when its witness saw the edge, as State.Elapsed counts
 }
 
 // The kinds of signal.
@@ -101,9 +101,7 @@ func (tx Tx) ObserveHost(from string, item Observation) (edge bool) {
 
 // Seen returns when an edge was seen, which may be some time before its entry.
 func (tx Tx) Seen(item Observation) entry.Time {
-	if now := tx.State.Elapsed(); tx.State.Level < entry.DurationLevel {
-		return 0
-	} else if item.Seen <= 0 || item.Seen > now {
+	if now := tx.State.Elapsed(); item.Seen <= 0 || item.Seen > now {
 		return now
 	}
 	return item.Seen

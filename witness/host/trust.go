@@ -69,7 +69,7 @@ func (s *Inventory) Misleads(host string, level int) bool {
 // ObservePower takes into the state what a device said beside the host's own signs.
 func (tx Tx) ObservePower(from string, item Observation) {
 	spec := tx.State.hostSpec[item.Host]
-	if tx.State.Level < entry.PowerLevel || !slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == item.Device }) {
+	if !slices.ContainsFunc(spec.Fence, func(f FenceStep) bool { return f.Device == item.Device }) {
 		return
 	}
 	old := tx.State.Host(item.Host)

@@ -32,7 +32,6 @@ const maxHosts = 50000
 type Validator struct {
 	Config  Config
 	Drivers map[string]bool // the fence drivers that there are; nil accepts any
-	Level   int             // feature level: all versions of one have to take the same configurations
 	Faults  []Fault
 	Located bool // some site says where its clients are
 

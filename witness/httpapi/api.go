@@ -226,11 +226,6 @@ func (a *API) describe() {
 		for _, op := range rows {
 			a.routes[op.route] = op
 			op.serve(a, h, &op, tag)
-			if old := op; op.formerly != "" {
-				old.route = op.formerly
-				a.routes[old.route] = old
-				old.serve(a, h, &old, tag)
-			}
 			if op.probe { // HAProxy's option httpchk asks with OPTIONS
 				options := "OPTIONS" + strings.TrimPrefix(op.route, "GET")
 				a.routes[options] = op

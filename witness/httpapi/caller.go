@@ -59,9 +59,8 @@ func callerOf(ctx context.Context) *caller {
 	return &caller{}
 }
 
-// The headers by which every command says in whose name it is, and why. What an
-// operation takes in its body or its query for the same is kept for clients of
-// version 0.1, and holds where the header is absent.
+// These headers name the author of a change and give the reason. They take precedence over the fields
+// and query parameters of the same meaning.
 const (
 	HeaderBy     = "Quorate-By"
 	HeaderReason = "Quorate-Reason"
@@ -189,16 +188,6 @@ func sign(ctx context.Context, by, reason string) signature {
 		return signature{by: named.String(), principal: who.Name, accounts: named.Accounts}
 	}
 	return signature{by: who.Name + " for " + named.By, principal: who.Name, person: named.By, accounts: named.Accounts}
-}
-
-// signed is the same for a command that has no place for a reason: below feature level
-// 2 the reason stands beside the name, or it would be lost.
-func (a *API) signed(ctx context.Context, by, reason string) string {
-	sig := sign(ctx, by, reason)
-	if named := entry.AttributionOf(ctx); a.b.State().Level < 2 && named != nil && named.Reason != "" {
-		return sig.by + " (" + named.Reason + ")"
-	}
-	return sig.by
 }
 
 // request returns a request as this caller makes it.

@@ -47,7 +47,6 @@ func guarded(t *testing.T) (*demo, *doorman) {
 	t.Helper()
 	d, door := newDemo(t), &doorman{}
 	d.serve(httpapi.Options{Access: door, Zone: func(string) (string, error) { return "", nil }})
-	d.apply(entry.LevelCmd{Level: entry.Level})
 	add := func(name, kind string, roles ...access.Grant) {
 		d.apply(access.SetPrincipal{Principal: access.Principal{Name: name, Kind: kind, Roles: roles}, By: "test"})
 	}
@@ -119,7 +118,6 @@ func TestClosedRoles(t *testing.T) {
 // The first principal comes with a token, and everybody else is out from then on.
 func TestFirstPrincipal(t *testing.T) {
 	d := newDemo(t)
-	d.apply(entry.LevelCmd{Level: entry.Level})
 	got := want[httpapi.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/anna", `{"kind":"person","roles":[{"role":"admin"}]}`)
 	p, _ := d.mem.State().PrincipalOfToken(got.Info.ID)
 	id, hash, ok := access.ParseSecret(access.TokenPrefix, got.Token)

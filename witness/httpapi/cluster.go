@@ -76,7 +76,6 @@ type clustersInput struct {
 	Host    string   `query:"host" maxLength:"63" doc:"only the cluster that has a member on this host"`
 	Cluster []string `query:"cluster" doc:"only those with these names"`
 	Kind    []string `query:"kind" doc:"only of these kinds, such as patroni or corosync"`
-	State   []string `query:"state" enum:"ok,guarded,held,vacant" doc:"only in such a state"`
 	Health  []string `query:"health" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only with such a word of health"`
 	Page
 	ReadInput
@@ -86,11 +85,11 @@ type clustersInput struct {
 func (a *API) listClusters(ctx context.Context, s *witness.State, in *clustersInput) (out ClusterList, _ error) {
 	v, sees := a.view(s), a.sees(ctx, s)
 	fares := func(c *cluster.Cluster) bool {
-		if len(in.State)+len(in.Health) == 0 {
+		if len(in.Health) == 0 {
 			return true
 		}
 		h := v.Health(c.Name)
-		return among(in.State, clusterState(c, h)) && among(in.Health, h.Word)
+		return among(in.Health, h.Word)
 	}
 	var all []*cluster.Cluster
 	for name, c := range s.Clusters() {

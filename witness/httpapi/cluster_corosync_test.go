@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
+	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -17,7 +18,7 @@ import (
 // TestQuorumDevice: a corosync cluster in the views of the API.
 func TestQuorumDevice(t *testing.T) {
 	d := newDemo(t)
-	d.apply(witness.Configure{Config: witness.Config{
+	d.apply(witness.Configure{Confirmed: []string{"demo", "db.example.org"}, Config: witness.Config{
 		Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
 		Clusters: []cluster.ClusterSpec{{Name: "files", Kind: corosync.Name, Qnetd: "labcluster", Members: []cluster.MemberSpec{
 			{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
@@ -46,7 +47,7 @@ func TestQuorumDevice(t *testing.T) {
 	if none := call[httpapi.QnetdBody](d, "/v1/qnetd?cluster=nosuch"); len(none.Clusters) != 0 {
 		t.Errorf("asked for no such cluster: %+v", none.Clusters)
 	}
-	if v := call[httpapi.ClusterBody](d, "/v1/clusters/files").Cluster; v.State != httpapi.StateOK || v.Protection != httpapi.ProtectionNoCandidate || v.Members[0].Role != httpapi.RolePrimary || v.Members[1].Role != httpapi.RoleAbsent {
+	if v := call[httpapi.ClusterBody](d, "/v1/clusters/files").Cluster; v.Health.Cause != health.CauseNoVote || v.Members[0].Role != httpapi.RolePrimary || v.Members[1].Role != httpapi.RoleAbsent {
 		t.Errorf("%+v", v)
 	}
 
@@ -70,7 +71,7 @@ func TestUnconfiguredCorosyncNodeIsReported(t *testing.T) {
 					member := cluster.MemberSpec{Name: h.Name, Host: h.Name, Node: id}
 					cfg.Clusters[0].Members = append(cfg.Clusters[0].Members, member)
 				}
-				d.apply(witness.Configure{Config: cfg})
+				d.apply(witness.Configure{Config: cfg, Confirmed: []string{"demo", "db.example.org"}})
 			}
 			configure(2)
 			for i, op := range []corosync.QnetdOp{

@@ -74,12 +74,10 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 	if bare, err := strconv.Unquote(in.IdempotencyKey); err == nil && bare != "" { // the draft has it in quotes, most clients do not
 		req.Key = bare
 	}
-	c.keyless, req.OwnKey = req.Key == "", in.IdempotencyKey != "" // which the log refuses below its level
+	c.keyless, req.OwnKey = req.Key == "", in.IdempotencyKey != ""
 	cmd := cluster.RequestCmd{Request: req}
-	if s.Level >= entry.OrderLevel {
-		cmd.Arrived = max(a.b.ElapsedAt(c.arrived), 1)
-		cmd.Request.Key = cmp.Or(req.Key, rand.Text()) // by which it is found if its answer is lost
-	}
+	cmd.Arrived = max(a.b.ElapsedAt(c.arrived), 1)
+	cmd.Request.Key = cmp.Or(req.Key, rand.Text()) // by which it is found if its answer is lost
 	proposed := false
 	got, err := a.waitFor(ctx, wait, func() (uint64, error) {
 		res, err := a.propose(ctx, cmd)

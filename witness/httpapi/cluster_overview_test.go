@@ -22,7 +22,7 @@ import (
 func TestClusterOverview(t *testing.T) {
 	const path = "/v1/clusters/demo/overview"
 	d := newDemo(t)
-	d.apply(entry.LevelCmd{Level: entry.Level}, host.Observe{Witness: "w1", Items: []host.Observation{
+	d.apply(host.Observe{Witness: "w1", Items: []host.Observation{
 		{Kind: host.SignalPower, Host: "db1", Device: "bmc1", Follows: true},
 		{Kind: host.SignalFence, Host: "db2", Device: "bmc2", Down: true, Detail: "no route"},
 		{Kind: host.SignalPower, Host: "db3", Device: "bmc3", Down: true, Detail: "off while it lived"},
@@ -44,7 +44,6 @@ func TestClusterOverview(t *testing.T) {
 // Patroni's members report at different moments, so a busy primary always seems ahead of what its replicas said last.
 func TestTheLagOfAMemberIsThatOfTheForecast(t *testing.T) {
 	d := newDemo(t)
-	d.apply(entry.LevelCmd{Level: entry.Level})
 	d.mem.Put(t, "status", `{"optime":900000}`, 0)
 	o := want[httpapi.ClusterOverview](d, http.StatusOK, "GET", "/v1/clusters/demo/overview", "")
 	must.Equal(t, min(*o.Cluster.Members[1].Lag, *o.Cluster.Members[2].Lag), *o.Forecast.Lag)

@@ -22,7 +22,6 @@ func (d *demo) run(id uint64) httpapi.RunBody {
 // The rules are those of the moment: after the failover nobody could evaluate them again.
 func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	d := newDemo(t)
-	d.apply(entry.LevelCmd{Level: entry.Level})
 	d.loseHolder()
 	id := d.mem.Demo().Current().ID
 	d.settle(cluster.Unknown, host.GradeUnknown, "no answer")

@@ -12,42 +12,20 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// The states of a cluster.
-const (
-	StateOK      = "ok"      // somebody holds it and the lease is alive
-	StateGuarded = "guarded" // the holder's lease is dead, and its host is being powered off
-	StateHeld    = "held"    // as guarded, but a rule keeps it from going on
-	StateVacant  = "vacant"  // nobody holds it
-)
-
-// The kinds of protection: what happens when the holder is lost now.
-const (
-	ProtectionFull        = "full"         // it is powered off and somebody takes over
-	ProtectionNoCandidate = "no-candidate" // nobody could take over
-	ProtectionNoDevice    = "no-device"    // only a person could prove it off
-	ProtectionNoPath      = "no-path"      // as far as the witnesses have looked, none of them could power it off now
-	ProtectionPaused      = "paused"       // Patroni is told not to fail over
-	ProtectionUnfenced    = "unfenced"     // fencing: none; its lease ends as in etcd
-	ProtectionNone        = "none"         // there is no living holder to protect
-)
-
 // ClusterView is a cluster as the API shows it.
 type ClusterView struct {
 	Name         string                `json:"name"`
 	Kind         string                `json:"kind"`
 	Health       health.Health         `json:"health" doc:"how protected it is now: the word that everything shows"`
-	State        string                `json:"state" enum:"ok,guarded,held,vacant" deprecated:"true" doc:"for clients of version 0.1; health says more"`
 	Text         string                `json:"text" doc:"as health.why"`
 	Epoch        uint64                `json:"epoch" doc:"rises with every grant; the fencing token"`
 	Holder       string                `json:"holder,omitempty" doc:"member that holds the leader key"`
 	HolderHost   string                `json:"holder_host,omitempty"`
 	HeldFor      float64               `json:"held_for,omitempty" doc:"seconds of cluster time since the grant"`
 	Last         string                `json:"last,omitempty" doc:"the holder before, while vacant"`
-	Protection   string                `json:"protection" enum:"full,no-candidate,no-device,no-path,paused,unfenced,none" deprecated:"true" doc:"for clients of version 0.1; health says more"`
 	Zone         string                `json:"zone,omitempty"`
 	Members      []MemberView          `json:"members"`
 	PendingFence *cluster.PendingFence `json:"pending_fence,omitempty" doc:"the holder's lease is dead, its key is kept"`
-	Guard        *cluster.PendingFence `json:"guard,omitempty" deprecated:"true" doc:"as pending_fence, for clients of version 0.1"`
 	Release      *cluster.Release      `json:"release,omitempty" doc:"how the last epoch ended"`
 	Run          *cluster.Run          `json:"run,omitempty" doc:"the failover or switchover under way"`
 	Prepared     *Preparation          `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
@@ -82,41 +60,12 @@ type MemberView struct {
 	Maintenance bool     `json:"maintenance,omitempty" doc:"the member's agent has confirmed maintenance mode"`
 }
 
-// clusterState words a health as version 0.1 did.
-func clusterState(c *cluster.Cluster, h health.Health) string {
-	switch {
-	case c.Holder == "":
-		return StateVacant
-	case h.Word == health.Down:
-		return StateHeld
-	case h.Word == health.Failover:
-		return StateGuarded
-	}
-	return StateOK
-}
-
-// protections words the cause of a health as version 0.1 did; others are none.
-var protections = map[string]string{
-	health.CauseReady:       ProtectionFull,
-	health.CauseSwitchover:  ProtectionFull,
-	health.CauseUnchecked:   ProtectionFull,
-	health.CauseUnfenced:    ProtectionUnfenced,
-	health.CausePaused:      ProtectionPaused,
-	health.CauseNoDevice:    ProtectionNoDevice,
-	health.CauseKeepsVote:   ProtectionNoDevice,
-	health.CauseNoPath:      ProtectionNoPath,
-	health.CauseWrongDevice: ProtectionNoPath,
-	health.CauseFenceLimit:  ProtectionNoPath,
-	health.CauseNoCandidate: ProtectionNoCandidate,
-	health.CauseNoVote:      ProtectionNoCandidate,
-}
-
 func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 	s, h := v.State, v.Health(c.Name)
 	out := ClusterView{
-		Name: c.Name, Kind: c.Spec.Kind, Health: h, State: clusterState(c, h), Text: h.Why, Epoch: c.Epoch,
+		Name: c.Name, Kind: c.Spec.Kind, Health: h, Text: h.Why, Epoch: c.Epoch,
 		Holder: c.Holder, HolderHost: c.HolderHost, Last: c.Last, Zone: c.Spec.Zone, Members: members(s, c),
-		PendingFence: c.PendingFence, Guard: c.PendingFence, Release: c.Release, Run: c.Current(), Policy: *c.Spec,
+		PendingFence: c.PendingFence, Release: c.Release, Run: c.Current(), Policy: *c.Spec,
 	}
 	if c.Holder != "" {
 		out.HeldFor = seconds(s.Now - c.HolderSince)
@@ -132,10 +81,6 @@ func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 			m.Maintenance = report.Maintenance
 			m.Warnings = lease.Warnings(c, m.Name)
 		}
-	}
-	out.Protection = cmp.Or(protections[h.Cause], ProtectionNone)
-	if h.Word == health.Partial { // This field has always described a host failure only.
-		out.Protection = ProtectionFull
 	}
 	out.Prepared = preparation(v, c)
 	return out

@@ -77,8 +77,8 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 	if names := host.Unconfirmed(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
 		return Applied{}, unconfirmed(&out, "nothing is applied: it takes something from what runs now, so each name has to be confirmed", names)
 	}
-	cmd := witness.Configure{Config: *cfg, Base: s.ConfigVersion, By: a.signed(ctx, in.By, "")}
-	if s.Level >= 2 && len(out.Losses) > 0 {
+	cmd := witness.Configure{Config: *cfg, Base: s.ConfigVersion, By: sign(ctx, in.By, "").by}
+	if len(out.Losses) > 0 {
 		cmd.Confirmed = in.Confirm
 	}
 	made, err := a.commit(ctx, s, cmd)
@@ -126,7 +126,7 @@ func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure)
 	var res witness.Result
 	var err error
 	entries := s.ConfigEntries(c, rand.Text())
-	patient := s.Level >= 2 && a.b.Node().Quorum // before that level, an entry that comes twice is not recognised
+	patient := a.b.Node().Quorum
 	for i, cmd := range entries {
 		if !patient {
 			res, err = a.propose(ctx, cmd)

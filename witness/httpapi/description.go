@@ -8,7 +8,6 @@ import (
 	"net/http"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 	asyaml "github.com/danielgtaylor/huma/v2/yaml"
@@ -25,9 +24,8 @@ var notesText []byte
 
 // notes is description.yaml.
 type notes struct {
-	Sunset, Deprecated string
-	Document           object
-	Errors             map[string]struct {
+	Document object
+	Errors   map[string]struct {
 		Name, Description string
 		Headers           []string
 	}
@@ -74,24 +72,6 @@ func (a *API) publish(h huma.API) {
 			})
 		}
 	}
-	dates := sync.OnceValues(func() (since, until time.Time) {
-		n := readNotes()
-		return day(n.Deprecated), day(n.Sunset)
-	})
-	h.UseMiddleware(func(ctx huma.Context, next func(huma.Context)) {
-		if op := callerOf(ctx.Context()).op; op.formerly != "" && op.route == op.formerly {
-			since, until := dates()
-			ctx.SetHeader("Deprecation", fmt.Sprint("@", since.Unix()))
-			ctx.SetHeader("Sunset", until.Format(http.TimeFormat))
-		}
-		next(ctx)
-	})
-}
-
-func day(text string) time.Time {
-	t, err := time.Parse(time.DateOnly, text)
-	sure(err)
-	return t
 }
 
 // description returns the whole document in a version of OpenAPI.
@@ -111,12 +91,6 @@ func (a *API) description(of *huma.OpenAPI, version string) object {
 		for _, op := range rows {
 			described := operationAt(doc, op.route)
 			n.complete(described, &op)
-			if op.formerly != "" {
-				old := operationAt(doc, op.formerly)
-				overlay(old, copyOf(described))
-				overlay(old, object{"operationId": op.id + "-formerly", "summary": "The former name of " + op.route, "deprecated": true, "x-sunset": n.Sunset})
-				withHeaders(at(old, "responses", "200"), "Deprecation", "Sunset")
-			}
 		}
 	}
 	letAnswersGrow(doc)

@@ -1,8 +1,6 @@
 # What the description of the API says beside the table of operations and the Go types: see description.go.
 # docs/api-stability.md says what may change here.
 
-sunset: "2027-12-31" # before which nothing goes that is deprecated now
-deprecated: "2026-12-25"
 
 # Laid over the document.
 document:
@@ -11,7 +9,7 @@ document:
       One replicated decision: who may run a service, what was powered off, what DNS says, and why.
 
       - Every answer has the headers Quorate-Node, Quorate-Index, Quorate-Age and X-Request-Id, errors too, and Traceparent if the request had one.
-        An operation that takes If-None-Match answers with an ETag, a deprecated one with Deprecation and Sunset. Errors are those of RFC 9457.
+        An operation that takes If-None-Match answers with an ETag. Errors are those of RFC 9457.
       - Below /v1 an unknown name in a query or a body is refused, and so is the same name twice.
       - An `enum` stays as it is within /v1. An `x-extensible-enum` names the words of today: expect others. Answers may get more fields.
       - The format `go-duration` is a number with a unit, such as 90s or 1h30m. Numbers that are times say in `x-unit` what they count.
@@ -105,8 +103,6 @@ document:
       Idempotent-Replayed: {schema: {type: boolean}, description: "The key was known: this is the first order as it is now, and nothing new was ordered."}
       Retry-After: {schema: {type: integer, x-unit: seconds}, description: Seconds after which to ask again.}
       WWW-Authenticate: {schema: *string, description: "Bearer"}
-      Deprecation: {schema: *string, description: "Since when it is deprecated (RFC 9745)."}
-      Sunset: {schema: *string, description: "From when on it may be gone (RFC 8594)."}
     schemas:
       Action:
         properties:

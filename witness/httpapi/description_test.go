@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"go.yaml.in/yaml/v3"
 
@@ -86,19 +85,5 @@ func TestTimesHaveUnits(t *testing.T) {
 		if f.Type == "string" && text.MatchString(f.Description) && f.Format != "go-duration" {
 			t.Errorf("%s is %q, and has no format", name, f.Description)
 		}
-	}
-}
-
-// A program learns from the answer itself that a route will go, at least a year ahead.
-func TestFormerRouteSaysWhenItGoes(t *testing.T) {
-	d := newDemo(t)
-	old, _ := d.call("GET", "/v1/foreign", "")
-	since, until := old.Header.Get("Deprecation"), old.Header.Get("Sunset")
-	seconds := must.Get(time.ParseDuration(strings.TrimPrefix(since, "@") + "s"))(t)
-	if since[0] != '@' || must.Get(http.ParseTime(until))(t).Before(time.Unix(0, 0).Add(seconds).AddDate(1, 0, 0)) {
-		t.Errorf("deprecated %s, gone %s", since, until)
-	}
-	if now, _ := d.call("GET", "/v1/external-records", ""); now.Header.Get("Deprecation") != "" {
-		t.Error("the present name is deprecated too")
 	}
 }

@@ -83,10 +83,6 @@ func (n *notes) types(schemas object, known huma.Registry) {
 			}
 		}
 	}
-	// A configuration is shown with the name that it has in the log.
-	config := at(schemas, "Config", "properties")
-	config["external_records"] = copyOf(config["foreign"])
-	overlay(config, object{"external_records": object{"writeOnly": true}, "foreign": object{"description": "external_records, as answers name them"}})
 }
 
 func (n *notes) field(s object, schema, name string, t reflect.Type) {
@@ -97,9 +93,6 @@ func (n *notes) field(s object, schema, name string, t reflect.Type) {
 		counts(s, "go-duration")
 	default:
 		n.unit(s, schema+"."+name, name)
-	}
-	if s["deprecated"] == true {
-		s["x-sunset"] = n.Sunset
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -124,8 +125,8 @@ func TestStreamsOfOnePrincipal(t *testing.T) {
 
 func TestEventList(t *testing.T) {
 	d := newDemo(t)
-	for i := range 2100 { // more than are kept
-		d.apply(host.Observe{Witness: "w1", Items: []host.Observation{{Host: "db3", Kind: host.SignalReach, Down: i%2 == 0, Detail: "x"}}})
+	for range 2100 { // This is more than the state keeps.
+		d.apply(audit.AuditNote{Kind: audit.NoteResumed, Text: "x"})
 	}
 
 	last := d.mem.State().LastEvent()

@@ -123,7 +123,6 @@ func (op *operation) describe(h huma.API, tag string) huma.Operation {
 	}
 	return huma.Operation{
 		OperationID: op.id, Method: method, Path: path, Summary: op.summary, Tags: []string{tag}, Parameters: params, MaxBodyBytes: cmp.Or(op.maxBody, maxBody),
-		Hidden:          op.route == op.formerly,
 		BodyReadTimeout: -1, // the body is here; a deadline would end the waiting requests
 		Responses: map[string]*huma.Response{"default": {
 			Description: "The code says what kind of failure it is.",

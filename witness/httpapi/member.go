@@ -130,10 +130,8 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (MembersBody, err
 		return MembersBody{}, err
 	}
 	led := member.MemberCmd{Op: member.MemberLead, Name: cmp.Or(in.Body.To, a.b.Node().Leader, "another one"), By: sign(ctx, "", "").by}
-	if a.b.State().Level >= witness.Needs(led) {
-		if _, err := a.propose(ctx, led); err != nil {
-			a.log.Warn("who moved the leadership is not recorded", "by", led.By, "err", err)
-		}
+	if _, err := a.propose(ctx, led); err != nil {
+		a.log.Warn("who moved the leadership is not recorded", "by", led.By, "err", err)
 	}
 	return a.changed(ctx, nil), nil
 }

@@ -12,10 +12,9 @@ import (
 // MemberCheck says how well the witnesses are placed.
 type MemberCheck struct {
 	Meta
-	Quorum   member.QuorumStatus           `json:"quorum"`
-	Strength member.QuorumStatus           `json:"strength" deprecated:"true" doc:"as quorum, under its former name"`
-	Trips    map[string]map[string]float64 `json:"round_trips" doc:"shortest round trips of the last half minute in milliseconds, by who measured and to whom"`
-	Risks    []member.PlacementRisk        `json:"risks"`
+	Quorum member.QuorumStatus           `json:"quorum"`
+	Trips  map[string]map[string]float64 `json:"round_trips" doc:"shortest round trips of the last half minute in milliseconds, by who measured and to whom"`
+	Risks  []member.PlacementRisk        `json:"risks"`
 }
 
 func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (MemberCheck, error) {
@@ -31,7 +30,6 @@ func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (M
 		out.Trips[m.Name] = row
 	}
 	out.Quorum = member.QuorumOf(seats)
-	out.Strength = out.Quorum
 	return out, nil
 }
 

@@ -12,7 +12,6 @@ import (
 type operation struct {
 	id, summary string // as the OpenAPI document has them
 	route       string // method and path
-	formerly    string // a route that answers too, and is deprecated: see docs/api-stability.md
 	// may is what a caller needs: for what the input is about if that is [targeted], else for everything there is.
 	may  access.Permission
 	part bool // may is needed for anything only: the answer leaves out what its reader may not see
@@ -182,7 +181,7 @@ func (a *API) operations() map[string][]operation {
 			{id: "propagation", route: "GET /v1/propagation", may: access.MayRead, serve: answers(a.propagation), absent: lacks(o.Propagation == nil, entry.CodeNotFound, noDNS), summary: "Which resolvers fetched a new DNS answer from this witness after a change, and when"},
 			{id: "list-zone-keys", route: "GET /v1/zone-keys", may: access.MayRead, part: true, serve: reads(a.zoneKeys), summary: "The keys that sign DNS zones, and how far a roll-over is"},
 			{id: "order-zone-key", route: "POST /v1/zone-keys/{zone}", may: access.MayConfigure, serve: answers(a.orderZoneKey), summary: "Sign a zone, replace its key, say that the parent zone names the new one, or end it"},
-			{id: "list-external-records", route: "GET /v1/external-records", formerly: "GET /v1/foreign", may: access.MayRead, part: true, serve: reads(a.listExternal), summary: "Names that the witnesses write into zones of other name servers"},
+			{id: "list-external-records", route: "GET /v1/external-records", may: access.MayRead, part: true, serve: reads(a.listExternal), summary: "Names that the witnesses write into zones of other name servers"},
 			{id: "list-pools", route: "GET /v1/pools", may: access.MayRead, serve: reads(a.listPools), summary: "Pools of DNS targets: who is healthy, what is answered, and why"},
 			{id: "order-pool", route: "POST /v1/pools/{pool}", may: access.MaySwitch, serve: answers(a.orderPool), summary: "Override the health of a target, choose it, prepare a change, or hold what is answered"},
 			{id: "prepare-cluster", route: "POST /v1/clusters/{cluster}/prepare", may: access.MaySwitch, serve: answers(a.prepareCluster), summary: "Lower the TTL of a cluster's names ahead of a planned change"},

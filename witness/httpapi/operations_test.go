@@ -326,13 +326,3 @@ func TestDocumentation(t *testing.T) {
 		has(t, text, fmt.Sprintf("| `%s` | %d |", code, httpapi.Status(code)))
 	}
 }
-
-func TestFormerNames(t *testing.T) {
-	d, _ := guarded(t)
-	get := func(path string) string { return d.expect(http.StatusOK, "GET", path, "", "Who", "viewer") }
-	has(t, get("/v1/foreign"), get("/v1/external-records"))
-	d.expect(http.StatusUnauthorized, "GET", "/v1/foreign", "")
-	has(t, get("/v1/members/check"), `"quorum":{"voters":3`, `"strength":{"voters":3`)
-	d.loseHolder()
-	has(t, get("/v1/clusters/demo"), `"pending_fence":{`, `"guard":{`)
-}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/test/golden"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -71,19 +72,19 @@ func TestHeadersTellTheAge(t *testing.T) {
 
 func TestProtectionLadder(t *testing.T) {
 	d := newDemo(t)
-	for alive, want := range []string{httpapi.Unprotected, httpapi.Unprotected, httpapi.OneMoreFailure, httpapi.Protected} {
+	for alive, want := range []health.Word{health.Down, health.Down, health.Unprotected, health.Protected} {
 		d.mem.Describe(func(n *httpapi.NodeInfo) {
 			for i := range n.Members {
 				n.Members[i].Alive = i < alive
 			}
 		})
 		got := call[httpapi.StatusBody](d, "/v1/status")
-		if got.Protection != want {
-			t.Errorf("%d of 3 alive: %s (%s), want %s", alive, got.Protection, got.Text, want)
+		if got.Witnesses.Word != want {
+			t.Errorf("%d of 3 alive: %s (%s), want %s", alive, got.Witnesses.Word, got.Witnesses.Why, want)
 		}
 	}
 	d.mem.Describe(func(n *httpapi.NodeInfo) { n.Quorum = false })
-	if got := call[httpapi.StatusBody](d, "/v1/status"); got.Protection != httpapi.Unprotected || !got.ReadOnly {
+	if got := call[httpapi.StatusBody](d, "/v1/status"); got.Witnesses.Word != health.Down || !got.ReadOnly {
 		t.Errorf("without quorum: %+v", got)
 	}
 }

@@ -188,9 +188,6 @@ func (a *API) start(ctx context.Context, w recovery.Wish, in Repeatable, o Start
 	if err != nil {
 		return nil, err
 	}
-	if s.Level < recovery.Level {
-		return nil, entry.Refusedf("upgrade.level", "plans need feature level %d, and the witnesses use %d: all of them have to be upgraded first", recovery.Level, s.Level)
-	}
 	w.Who, w.For = attribution(ctx, o.By, o.Reason)
 	w.Credential = callerOf(ctx).credential
 	w.To, w.Mode, w.Override, w.Key = o.To, cmp.Or(o.Mode, recovery.ModePlanned), o.Override, strings.Trim(in.IdempotencyKey, `"`)

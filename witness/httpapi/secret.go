@@ -36,7 +36,7 @@ type rotateInput struct {
 func (a *API) rotateSecrets(ctx context.Context, in *rotateInput) (SecretsBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
-	if _, err := a.opts.Secrets.Rotate(ctx, a.signed(ctx, in.Body.By, in.Body.Reason)); err != nil {
+	if _, err := a.opts.Secrets.Rotate(ctx, sign(ctx, in.Body.By, in.Body.Reason).by); err != nil {
 		return SecretsBody{}, err
 	}
 	return a.secrets(ctx, a.b.State(), nil)

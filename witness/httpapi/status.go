@@ -16,39 +16,29 @@ import (
 	"github.com/quorate/quorate/witness/member"
 )
 
-// How much the witnesses can still lose, as version 0.1 words it.
-const (
-	Protected      = "protected"        // at least one more may fail
-	OneMoreFailure = "one more failure" // the next failure stops decisions
-	Unprotected    = "unprotected"      // no majority: nothing is decided
-)
-
 // StatusBody is the witness cluster at a glance.
 type StatusBody struct {
 	Meta
-	Health     health.Health      `json:"health" doc:"the headline: the worst of the witnesses and the clusters"`
-	Witnesses  health.Health      `json:"witnesses" doc:"how protected the witnesses themselves are"`
-	Words      map[string]int     `json:"words" doc:"how many clusters are how protected"`
-	Forecasts  []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of the ten least protected clusters that are running; GET /v1/clusters has the outcomes of all"`
-	Protection string             `json:"protection" enum:"protected,one more failure,unprotected" deprecated:"true" doc:"of the witnesses, for clients of version 0.1"`
-	Text       string             `json:"text" deprecated:"true" doc:"protection in one sentence, for clients of version 0.1"`
-	Site       string             `json:"site,omitempty"`
-	Version    string             `json:"version"`
-	Role       string             `json:"role" doc:"of the witness that answers"`
-	Leader     string             `json:"leader,omitempty"`
-	Term       uint64             `json:"term"`
-	ClusterID  string             `json:"cluster_id" doc:"identity of the witness cluster"`
-	Digest     string             `json:"digest" doc:"fingerprint of the state: equal on witnesses with the same index"`
-	Level      int                `json:"level" doc:"feature level in use: that of the oldest version that took part when it was last raised"`
-	Config     uint64             `json:"config_version"`
-	LastEvent  uint64             `json:"last_event" doc:"sequence number of the newest event"`
-	Head       string             `json:"head,omitempty" doc:"hash of that event, which covers all before it"`
-	Machine    string             `json:"machine,omitempty" doc:"under the witness that answers, in one line; GET /v1/hardware has it all"`
-	Members    []NodeMember       `json:"members"`
-	Clusters   map[string]int     `json:"clusters" deprecated:"true" doc:"how many clusters are in which state, for clients of version 0.1"`
-	Attention  []alert.Condition  `json:"attention" doc:"what is not as it should be: of GET /v1/conditions the first hundred about clusters, hosts and names, and as many others"`
-	Room       []connlimit.Use    `json:"room,omitempty" doc:"how full the witness that answers is"`
-	Pending    []*cluster.Action  `json:"pending" doc:"actions that wait for an executor"`
+	Health    health.Health      `json:"health" doc:"the headline: the worst of the witnesses and the clusters"`
+	Witnesses health.Health      `json:"witnesses" doc:"how protected the witnesses themselves are"`
+	Words     map[string]int     `json:"words" doc:"how many clusters are how protected"`
+	Forecasts []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of the ten least protected clusters that are running; GET /v1/clusters has the outcomes of all"`
+	Site      string             `json:"site,omitempty"`
+	Version   string             `json:"version"`
+	Role      string             `json:"role" doc:"of the witness that answers"`
+	Leader    string             `json:"leader,omitempty"`
+	Term      uint64             `json:"term"`
+	ClusterID string             `json:"cluster_id" doc:"identity of the witness cluster"`
+	Digest    string             `json:"digest" doc:"fingerprint of the state: equal on witnesses with the same index"`
+	Level     int                `json:"level" doc:"feature level in use: that of the oldest version that took part when it was last raised"`
+	Config    uint64             `json:"config_version"`
+	LastEvent uint64             `json:"last_event" doc:"sequence number of the newest event"`
+	Head      string             `json:"head,omitempty" doc:"hash of that event, which covers all before it"`
+	Machine   string             `json:"machine,omitempty" doc:"under the witness that answers, in one line; GET /v1/hardware has it all"`
+	Members   []NodeMember       `json:"members"`
+	Attention []alert.Condition  `json:"attention" doc:"what is not as it should be: of GET /v1/conditions the first hundred about clusters, hosts and names, and as many others"`
+	Room      []connlimit.Use    `json:"room,omitempty" doc:"how full the witness that answers is"`
+	Pending   []*cluster.Action  `json:"pending" doc:"actions that wait for an executor"`
 
 	Former []member.FormerAddress `json:"former,omitempty" doc:"addresses that witnesses have left, and that none has now"`
 }
@@ -59,16 +49,12 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 		Meta: a.meta(s), Site: n.Site, Version: n.Version, Role: n.Role, Leader: n.Leader, Term: n.Term,
 		ClusterID: fmt.Sprintf("%016x", s.ClusterID), Digest: fmt.Sprintf("%016x", s.Digest()),
 		Level: s.Level, Config: s.ConfigVersion, LastEvent: s.LastEvent(), Head: s.Head(), Members: list(n.Members),
-		Clusters: map[string]int{StateOK: 0, StateGuarded: 0, StateHeld: 0, StateVacant: 0}, Words: map[string]int{},
+		Words:   map[string]int{},
 		Pending: slices.DeleteFunc(list(s.PendingActions()), func(act *cluster.Action) bool { return !sees(act.Cluster, act.Host) }),
 	}
 	v := a.view(s)
 	out.Witnesses = v.Witnesses()
 	out.Witnesses.Do = health.ForAppliances(out.Witnesses.Do, member.Appliances(n.Members))
-	out.Protection, out.Text = rung(out.Witnesses), out.Witnesses.Why
-	if out.Protection != OneMoreFailure { // the sentence begins with it
-		out.Text = out.Protection + ": " + out.Text
-	}
 	if sees("", "") {
 		out.Former = s.FormerAddresses(member.Peers(n.Members))
 		if a.opts.Hardware != nil {
@@ -77,13 +63,12 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 	}
 	var clusters []health.Health
 	judged := healths(v, sees)
-	for name, c := range s.Clusters() {
+	for name := range s.Clusters() {
 		if !sees(name, "") {
 			continue
 		}
 		h := judged[name]
 		clusters = append(clusters, h)
-		out.Clusters[clusterState(c, h)]++
 		out.Words[string(h.Word)]++
 	}
 	out.Health = health.Headline(out.Witnesses, clusters)
@@ -101,17 +86,6 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 
 // maxAttention bounds the list in the status: once what is about clusters, hosts and names, and once the rest, which they must not hide.
 const maxAttention = 100
-
-// rung words the health of the witnesses as version 0.1 did.
-func rung(h health.Health) string {
-	switch h.Word {
-	case health.Protected:
-		return Protected
-	case health.Unprotected:
-		return OneMoreFailure
-	}
-	return Unprotected
-}
 
 // healthz says that the process lives, whatever else is wrong.
 func healthz(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok: the process is alive") }

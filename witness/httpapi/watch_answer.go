@@ -76,11 +76,14 @@ func fingerprint(rest []byte) string {
 	if bytes.HasPrefix(rest, []byte(restBegins+"true")) {
 		moving = slices.Concat(clocks, sentences)
 	}
-	for field := range bytes.SplitSeq(rest, []byte(`,"`)) { // name":value, or name":{"first":value
-		if end := bytes.LastIndex(field, []byte(`":`)); end > 0 && slices.Contains(moving, string(field[bytes.LastIndexByte(field[:end], '"')+1:end])) {
-			field = field[:end]
+	// A field starts after a comma, or after the brace that opens its object.
+	for fields := range bytes.SplitSeq(rest, []byte(`,"`)) {
+		for field := range bytes.SplitSeq(fields, []byte(`{"`)) {
+			if name, _, ok := bytes.Cut(field, []byte(`":`)); ok && slices.Contains(moving, string(name)) {
+				field = name
+			}
+			_, _ = h.Write(field) // Writing to a hash cannot fail.
 		}
-		_, _ = h.Write(field) // a hash takes everything
 	}
 	return fmt.Sprintf("%x", h.Sum(nil)[:12])
 }

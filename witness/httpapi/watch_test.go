@@ -162,7 +162,7 @@ func TestFiltersAndPages(t *testing.T) {
 	}
 	second := time.UnixMilli(d.mem.State().Wall - 1500).UTC().Format(time.RFC3339Nano)
 	for path, n := range map[string]int{
-		"/v1/clusters?": 201, "/v1/clusters?host=db2": 1, "/v1/clusters?cluster=demo,c007": 2, "/v1/clusters?kind=corosync": 0, "/v1/clusters?health=partial": 1, "/v1/clusters?state=vacant": 200,
+		"/v1/clusters?": 201, "/v1/clusters?host=db2": 1, "/v1/clusters?cluster=demo,c007": 2, "/v1/clusters?kind=corosync": 0, "/v1/clusters?health=partial": 1, "/v1/clusters?health=down": 200,
 		"/v1/fences?": 203, "/v1/fences?cluster=demo": 3, "/v1/fences?state=fenced": 0,
 		"/v1/fences/history?": 2, "/v1/fences/history?kind=fence-on&state=confirmed": 1, "/v1/fences/history?from=" + second: 1, "/v1/fences/history?host=db1": 0,
 		"/v1/requests?": 3, "/v1/requests?cluster=demo": 2, "/v1/requests?state=refused": 1, "/v1/requests?to=" + second: 1,

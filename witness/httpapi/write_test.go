@@ -205,8 +205,8 @@ func (lostBackend) Propose(context.Context, entry.Command) (witness.Result, erro
 func TestUnknownFate(t *testing.T) {
 	d := newDemo(t)
 	d.serve(httpapi.Options{Backend: lostBackend{d.mem}})
-	got := want[httpapi.Error](d, 503, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", ""))
-	if got.Code != entry.CodeNoQuorum || !strings.Contains(got.Message, "may or may not be done") {
+	got := want[httpapi.Error](d, 424, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", ""))
+	if got.Code != entry.CodeInDoubt || got.Effect != cluster.EffectUnknown {
 		t.Errorf("got %+v", got)
 	}
 }

@@ -36,7 +36,6 @@ func TestNoCommandWithoutBegin(t *testing.T) {
 			time.Sleep(time.Second)
 			cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
 			cmd.Arrived = c.ElapsedAt(time.Now())
-			c.Must(t, entry.LevelCmd{Level: entry.OrderLevel})
 			res, _ := c.Apply(cmd)
 			time.Sleep(5 * time.Second)
 			tc.meanwhile(t, c, res.ID)
@@ -56,7 +55,6 @@ func TestBegunOrderGetsItsProof(t *testing.T) {
 		time.Sleep(time.Second)
 		cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
 		cmd.Arrived, cmd.Request.Timeout = c.ElapsedAt(time.Now()), 8*time.Second
-		c.Must(t, entry.LevelCmd{Level: entry.OrderLevel})
 		res, _ := c.Apply(cmd)
 		time.Sleep(21 * time.Second)
 		close(h.hold)
@@ -93,7 +91,6 @@ func TestLateOrderIsNotHandedOver(t *testing.T) {
 			time.Sleep(time.Second)
 			cmd := order(cluster.RequestFenceOff).(cluster.RequestCmd)
 			cmd.Arrived = c.ElapsedAt(time.Now())
-			c.Must(t, entry.LevelCmd{Level: entry.OrderLevel})
 			res, _ := c.Apply(cmd)
 			assign(t, c, "w2")
 			c.Must(t, cluster.Begin{Action: c.State().Request(res.ID).Action})

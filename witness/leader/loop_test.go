@@ -172,11 +172,12 @@ func TestRows(t *testing.T) {
 		if c.Demo().Holder != "" {
 			t.Error("the failover waits for a row")
 		}
+		time.Sleep(5 * time.Minute) // The leader records once that no member has taken over.
 		before := c.State().Index
-		time.Sleep(10 * time.Minute)
+		time.Sleep(5 * time.Minute)
 		got := [4]int32{looks[0][0].Load(), looks[0][1].Load(), looks[1][0].Load(), looks[1][1].Load()}
 		if got != [4]int32{11, 11, 0, 11} || c.State().Index != before {
-			t.Errorf("in ten idle minutes: %v looks, %d entries", got, c.State().Index-before)
+			t.Errorf("while idle: %v looks, %d entries", got, c.State().Index-before)
 		}
 	})
 }

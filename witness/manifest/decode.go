@@ -44,10 +44,6 @@ const (
 	maxKey      = 128      // bytes
 )
 
-// formerKeys are other names of lists, which are read and never written. The JSON of a configuration is
-// that of the log, so it has them for good.
-var formerKeys = map[string]string{"foreign": "external_records"}
-
 // written counts the nodes of a document without following its aliases.
 func written(n *yaml.Node) int {
 	count := 1
@@ -283,9 +279,6 @@ func (d *decoder) pairs(n *yaml.Node, path string, visit func(key, val *yaml.Nod
 		if len(key.Value) > maxKey {
 			d.fault(key, path, "a key has %d bytes, and the limit is %d", len(key.Value), maxKey)
 			continue
-		}
-		if now := formerKeys[key.Value]; now != "" && path == "" {
-			key = &yaml.Node{Kind: yaml.ScalarNode, Line: key.Line, Value: now}
 		}
 		at := key.Value
 		if path != "" {

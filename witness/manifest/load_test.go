@@ -166,23 +166,17 @@ func TestBackupIsPartOfTheFile(t *testing.T) {
 	}
 }
 
-func TestFormerNameOfExternalRecords(t *testing.T) {
-	const list = ": [{name: corp, zone: corp.example, record: db, provider: cf, cluster: demo}]\n"
-	for _, key := range []string{"external_records", "foreign"} {
-		cfg, faults := manifest.Read(source("f", "providers: [{name: cf, driver: cloudflare, settings: {token: x}}]\n"+key+list)).Over(demo(t), manifest.Checks{})
-		if len(faults) > 0 || !strings.Contains(string(must.Get(manifest.Render(cfg))(t)), "\nexternal_records:\n  - name: corp") {
-			t.Fatalf("%s: %+v, %v", key, cfg, faults)
-		}
-		if _, faults := manifest.Without(cfg, []string{manifest.Singular(key) + "/corp"}, manifest.Checks{}); len(faults) > 0 {
-			t.Errorf("%s: %v", key, faults)
-		}
-		if _, faults := manifest.Load("f", []byte("sites: []\n"+key+list), nil); !strings.Contains(faults.Error(), `f:2: external record "corp"`) {
-			t.Errorf("%s: a fault is not at its line: %v", key, faults)
-		}
-	}
-	if _, faults := manifest.Load("f", []byte("external_records: []\nforeign: []"), nil); !strings.Contains(faults.Error(), "is here twice") {
-		t.Errorf("both names: %v", faults)
-	}
+func TestExternalRecords(t *testing.T) {
+	const providers = "providers: [{name: cf, driver: cloudflare, settings: {token: x}}]\n"
+	const records = "external_records: [{name: corp, zone: corp.example, record: db, provider: cf, cluster: demo}]\n"
+	cfg, faults := manifest.Read(source("f", providers+records)).Over(demo(t), manifest.Checks{})
+	must.Equal(t, len(faults), 0, faults)
+	must.Contain(t, string(must.Get(manifest.Render(cfg))(t)), "\nexternal_records:\n  - name: corp")
+
+	_, faults = manifest.Without(cfg, []string{"external_record/corp"}, manifest.Checks{})
+	must.Equal(t, len(faults), 0, faults)
+	_, faults = manifest.Load("f", []byte("sites: []\n"+records), nil)
+	must.Contain(t, faults.Error(), `f:2: external record "corp"`)
 }
 
 func TestLoadReadsEachSettingOfALease(t *testing.T) {

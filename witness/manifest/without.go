@@ -1,7 +1,6 @@
 package manifest
 
 import (
-	"cmp"
 	"fmt"
 	"reflect"
 	"slices"
@@ -31,7 +30,6 @@ func Without(current *witness.Config, names []string, checks Checks) (*witness.C
 	var faults Faults
 	for _, whole := range names {
 		kind, name, _ := strings.Cut(whole, "/")
-		kind = cmp.Or(Singular(formerKeys[kind]), kind)
 		if !slices.Contains(Kinds(), kind) || name == "" {
 			faults = append(faults, Fault{File: whole, Msg: "write KIND/NAME, with one of these kinds: " + strings.Join(Kinds(), ", ")})
 		} else if !drop(v, kind, name) {

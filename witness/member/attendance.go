@@ -47,9 +47,6 @@ func (tx Tx) excuse(name string) {
 }
 
 func (tx Tx) attendance(c Attendance) {
-	if tx.State.Level < entry.DurationLevel {
-		return
-	}
 	if g := c.Without; g != nil && g.To > g.From && g.From >= tx.State.Majority && g.To <= tx.State.Elapsed()+time.Second {
 		tx.State.Majority = g.To
 		text := fmt.Sprintf("the witnesses had no majority for %s, from %s to %s: nothing was decided", textutil.Span(g.To-g.From), tx.clockAt(g.From), tx.clockAt(g.To))

@@ -208,7 +208,4 @@ func TestMachineVersion(t *testing.T) {
 	}
 	l.Refused(member.MachineVersion{Node: "w1", Step: "flashed"})
 	l.Refused(member.MachineVersion{Step: member.VersionKept})
-	if witness.Needs(c) != 2 {
-		t.Error("the previous release would not know it")
-	}
 }

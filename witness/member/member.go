@@ -35,16 +35,16 @@ type Tx struct {
 
 // Commands are those about the witnesses.
 var Commands = []entry.Row[Tx]{
-	entry.On(0, Tx.nodeKey),
-	entry.On(2, Tx.member),
-	entry.On(2, Tx.attendance),
-	entry.On(2, Tx.authority),
-	entry.On(2, Tx.invite),
-	entry.On(2, Tx.enrol),
-	entry.On(2, Tx.enrolled),
-	entry.On(2, Tx.certificate),
-	entry.On(2, Tx.machineSettings),
-	entry.On(2, Tx.machineVersion),
+	entry.On(Tx.nodeKey),
+	entry.On(Tx.member),
+	entry.On(Tx.attendance),
+	entry.On(Tx.authority),
+	entry.On(Tx.invite),
+	entry.On(Tx.enrol),
+	entry.On(Tx.enrolled),
+	entry.On(Tx.certificate),
+	entry.On(Tx.machineSettings),
+	entry.On(Tx.machineVersion),
 }
 
 // View is what the witnesses themselves are judged from.

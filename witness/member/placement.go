@@ -30,14 +30,6 @@ var dependence = map[string]string{
 	"ntp":      "certificates and DNSSEC signatures fail with a wrong clock, decisions do not; give them more than one source",
 }
 
-// Needs returns the feature level of what is declared.
-func (w *WitnessSpec) Needs() int {
-	if w.Uplink != "" || w.Hypervisor != "" || w.Feed != "" || len(w.DependsOn) > 0 {
-		return 2
-	}
-	return 0
-}
-
 // RoundTrips are measured round trips between witnesses, by both names.
 type RoundTrips map[string]map[string]time.Duration
 

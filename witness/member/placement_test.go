@@ -62,9 +62,6 @@ func TestPlacementOfAConfiguration(t *testing.T) {
 		t.Errorf("warnings %+v", w)
 	}
 	memlog.OneFault(t, cfg, "witnesses[1].depends_on[0]: ")
-	if witness.Needs(witness.Configure{Config: cfg}) != 2 {
-		t.Error("version 0.1.0 would drop what it does not know")
-	}
 }
 
 // Each cause has a row in the documentation, and a way out that names the witness.

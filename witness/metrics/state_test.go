@@ -10,7 +10,6 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -21,7 +20,7 @@ func TestMetricsOfFenceDevices(t *testing.T) {
 		cfg.Hosts[0].Fence = append(cfg.Hosts[0].Fence, host.FenceStep{Level: i + 1, Device: name})
 	}
 	l := memlog.New()
-	l.Must(t, entry.LevelCmd{Level: 2}, witness.Configure{Config: cfg}, host.Observe{Witness: "w1", Items: []host.Observation{
+	l.Must(t, witness.Configure{Config: cfg}, host.Observe{Witness: "w1", Items: []host.Observation{
 		{Host: "db1", Kind: host.SignalPower, Device: "own", Follows: true},
 		{Host: "db1", Kind: host.SignalPower, Device: "other", Down: true, Detail: "it answers"},
 		{Host: "db1", Kind: host.SignalFence, Device: "person", Down: true, Detail: host.PathPassive},

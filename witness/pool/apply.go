@@ -208,7 +208,7 @@ func (tx Tx) checkOverride(p *Pool, c PoolOrder) *entry.Error {
 	case c.State == entry.OverrideRelease && hold == nil:
 		return entry.Errorf(entry.CodeConflict, "nobody holds pool %s", p.Name)
 	case hold != nil && c.State != entry.OverrideHold && c.State != entry.OverrideRelease:
-		return entry.Refusedf("pool.held", "%s holds pool %s (%s): nothing is changed before `witnessctl dns force %s release`", hold.By, p.Name, hold.Reason, p.Name) // the former name: this becomes an event
+		return entry.Refusedf("pool.held", "%s holds pool %s (%s): nothing is changed before `witnessctl dns override %s release`", hold.By, p.Name, hold.Reason, p.Name)
 	case c.State == entry.OverridePrepare, c.State == entry.OverrideHold, c.State == entry.OverrideRelease, c.State == entry.OverrideClear && c.Target == "":
 		return nil
 	case t == nil:

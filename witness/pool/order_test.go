@@ -5,7 +5,6 @@ import (
 
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/lab/scenario"
-	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/pool"
@@ -72,8 +71,5 @@ func TestPoolFaults(t *testing.T) {
 	cfg = scenario.PoolConfig(nil)
 	if faults := cfg.Validate(nil); len(faults) > 0 {
 		t.Error(faults)
-	}
-	if witness.Needs(witness.Configure{Config: cfg}) != 2 || witness.Needs(host.Observe{Items: []host.Observation{{Kind: host.SignalCheck}}}) != 2 {
-		t.Error("an older version would be asked for a pool")
 	}
 }

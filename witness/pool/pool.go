@@ -28,8 +28,8 @@ type Tx struct {
 
 // Commands are the leader's verdict and the word of a person. What witnesses saw comes with their other observations.
 var Commands = []entry.Row[Tx]{
-	entry.On(2, Tx.poolVerdict),
-	entry.On(2, Tx.poolOrder),
+	entry.On(Tx.poolVerdict),
+	entry.On(Tx.poolOrder),
 }
 
 // View is what pools are judged from.
@@ -69,8 +69,8 @@ type Pool struct {
 	Index     uint64           `json:"index,omitempty"` // of the entry that chose; 0 = nobody has looked yet
 	Since     entry.Time       `json:"since,omitempty"`
 	Why       string           `json:"why,omitempty"`
-	Low       bool             `json:"low,omitempty"`    // the TTL for bad days holds
-	Overrides []entry.Override `json:"forces,omitempty"` // what people said, the latest last
+	Low       bool             `json:"low,omitempty"`       // the TTL for bad days holds
+	Overrides []entry.Override `json:"overrides,omitempty"` // what people said, the latest last
 }
 
 // TargetState is what is known of one target.
@@ -78,8 +78,8 @@ type TargetState struct {
 	Name    string        `json:"name"`
 	Up      bool          `json:"up"`
 	Since   entry.Time    `json:"since,omitempty"`
-	Judged  bool          `json:"judged,omitempty"` // Up is a verdict, not an assumption
-	Results []ProbeResult `json:"sights,omitempty"` // one for each witness that has looked, by name
+	Judged  bool          `json:"judged,omitempty"`  // Up is a verdict, not an assumption
+	Results []ProbeResult `json:"results,omitempty"` // one for each witness that has looked, by name
 }
 
 // ProbeResult is what one witness saw when it last changed its mind.

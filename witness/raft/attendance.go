@@ -42,7 +42,7 @@ func (n *Node) trackAttendance(ctx context.Context) {
 		}
 		last = now
 		n.handOverIfImpaired()
-		if l := n.inOffice(); l != nil && n.State().Level >= witness.Needs(member.Attendance{}) {
+		if l := n.inOffice(); l != nil {
 			n.reportAttendance(ctx, l)
 		}
 	}

@@ -10,11 +10,9 @@ import (
 	"testing"
 
 	"github.com/hashicorp/raft"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
 func TestRestartOnDisk(t *testing.T) {
@@ -263,46 +261,5 @@ func TestConflictingSuffixOnDisk(t *testing.T) {
 		if n.State().KV.Get("/kept/2/9") == nil {
 			t.Errorf("%s lacks an entry that a majority had", name)
 		}
-	}
-}
-
-// Witnesses of an earlier version kept log and vote in one raft-boltdb. They go
-// on from there, one after the other.
-func TestDirectoryOfAnEarlierVersion(t *testing.T) {
-	t.Parallel()
-	olds := map[string]*raftboltdb.BoltStore{}
-	r := newReal(t, func(o *Options) {
-		if olds[o.Name] == nil {
-			must.NoError(t, os.MkdirAll(o.DataDir, 0o700))
-			b := must.Get(raftboltdb.NewBoltStore(filepath.Join(o.DataDir, "raft.db")))(t)
-			olds[o.Name] = b
-			// As the earlier version: the identity, then this one file.
-			must.Get(createIdentity(filepath.Join(o.DataDir, identityFile), &Options{DataDir: t.TempDir(), Name: o.Name, Cluster: o.Cluster}))(t)
-			o.LogStore, o.StableStore = b, b
-		}
-	}, abc...)
-	for i := range 30 {
-		r.put(fmt.Sprintf("/k/%d", i), strings.Repeat("v", 1000))
-	}
-	cluster := r.leader().State().ClusterID
-	for name, b := range olds {
-		r.stop(name)
-		term, err := b.GetUint64([]byte("CurrentTerm"))
-		if err != nil || term == 0 {
-			t.Fatalf("term %d, %v", term, err)
-		}
-		must.NoError(t, b.Close())
-		n := r.start(name)
-		if _, ok := n.stores.log.LogStore.(*raftlog.Store); !ok {
-			t.Fatalf("the log of %s is a %T", name, n.stores.log.LogStore)
-		}
-		if now, err := n.stores.stable.GetUint64([]byte("CurrentTerm")); err != nil || now < term {
-			t.Errorf("%s is in term %d (%v) and was in %d", name, now, err, term)
-		}
-		r.put("/moved/"+name, "v")
-		r.settle()
-	}
-	if s := r.leader().State(); s.KV.Len() != 33 || s.ClusterID != cluster {
-		t.Errorf("%d keys, cluster %x (was %x)", s.KV.Len(), s.ClusterID, cluster)
 	}
 }

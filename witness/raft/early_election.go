@@ -209,7 +209,6 @@ func (w *earlyElection) trigger(gone bool, now time.Time) {
 	}
 	w.triggered = now
 	w.n.metrics.early.WithLabelValues(reason).Inc()
-	w.n.metrics.wakes.WithLabelValues(reason).Inc()
 	w.reload(c)
 }
 

@@ -167,13 +167,11 @@ func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
 	l.clock.start(s.Now)
 	// Raft's own no-op never reaches the state machine. This entry does, and gives the
 	// state the term by which it voids what earlier leaders still have under way.
-	first := entry.Command(entry.Touch{})
-	// The time without a leader needs a feature level that all witnesses know.
-	if s.Level > 1 {
-		first = n.firstTouch(s, time.Now())
-	}
+	var first entry.Command
 	if s.ClusterID == 0 {
 		first = entry.Bootstrap{ClusterID: randomID(), Level: *n.opts.level}
+	} else {
+		first = n.firstTouch(s, time.Now())
 	}
 	for {
 		sent := time.Now()

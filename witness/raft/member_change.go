@@ -24,29 +24,15 @@ import (
 // overlaps any majority after it, so there is no joint configuration. Each step looks at
 // the membership as it is, so a change that was interrupted can be repeated.
 type memberRequest struct {
-	Op     string               `json:"op"` // of the change, or one of the following
-	Name   string               `json:"name"`
-	Addr   string               `json:"addr,omitempty"`
-	Change *member.MemberChange `json:"change,omitempty"` // version 0.1.0 reads and sends only what is above
-	Who    *entry.Attribution   `json:"who,omitempty"`
+	Op     string              `json:"op"` // of the change, or one of the following
+	Change member.MemberChange `json:"change"`
+	Who    *entry.Attribution  `json:"who,omitempty"`
 }
 
 const (
 	opTransfer = "transfer" // let Name lead
 	opJudge    = "judge"    // say what the change would do
 )
-
-// requestFor fills both forms, for a leader that is not upgraded yet.
-func requestFor(c member.MemberChange) memberRequest {
-	return memberRequest{Op: c.Op, Name: c.Name, Addr: c.Peer, Change: &c}
-}
-
-func (r *memberRequest) change() member.MemberChange {
-	if r.Change != nil {
-		return *r.Change
-	}
-	return member.MemberChange{Op: r.Op, Name: r.Name, Peer: r.Addr}
-}
 
 // catchUpTime bounds how long a new member may take to copy the log.
 const catchUpTime = 20 * time.Second
@@ -63,8 +49,7 @@ func (n *Node) AddMember(ctx context.Context, name, addr string) error {
 // every witness whether it is there. Nothing is changed.
 func (n *Node) JudgeMember(ctx context.Context, c member.MemberChange) (member.MemberVerdict, error) {
 	var v member.MemberVerdict
-	req := requestFor(c)
-	req.Op = opJudge
+	req := memberRequest{Op: opJudge, Change: c}
 	err := n.askMember(ctx, req, &v)
 	return v, err
 }
@@ -88,7 +73,7 @@ func (n *Node) ChangeMember(ctx context.Context, c member.MemberChange) (member.
 			return v, err
 		}
 	}
-	err := n.askMember(ctx, requestFor(c), &v)
+	err := n.askMember(ctx, memberRequest{Op: c.Op, Change: c}, &v)
 	return v, err
 }
 
@@ -114,7 +99,7 @@ func (n *Node) askMember(ctx context.Context, req memberRequest, v *member.Membe
 		}
 		return err
 	}, func(resp []byte) error {
-		if v == nil || len(resp) == 0 { // version 0.1.0 says nothing
+		if v == nil {
 			return nil
 		}
 		return json.Unmarshal(resp, v)
@@ -138,7 +123,7 @@ func (n *Node) answerMember(ctx context.Context, _ string, raw []byte) ([]byte, 
 }
 
 func (n *Node) applyMember(ctx context.Context, l *leadership, req memberRequest) (member.MemberVerdict, error) {
-	r, c := n.rt(), req.change()
+	r, c := n.rt(), req.Change
 	if req.Op == opTransfer {
 		return member.MemberVerdict{}, n.transfer(ctx, r, c.Name)
 	}
@@ -241,8 +226,7 @@ func (n *Node) votes(name string) bool {
 	return slices.ContainsFunc(n.servers(), func(s raft.Server) bool { return string(s.ID) == name && s.Suffrage == raft.Voter })
 }
 
-// record writes a change of membership into the log: who wanted it, and why. A
-// log that older versions read does without.
+// record writes a change of membership into the log: who wanted it, and why.
 func (n *Node) record(ctx context.Context, l *leadership, op string, c member.MemberChange) error {
 	cmd := member.MemberCmd{Op: op, Name: c.Name, Peer: c.Peer, By: c.By, Reason: c.Reason}
 	if op == member.MemberUpdate || op == member.MemberRemove {
@@ -252,10 +236,7 @@ func (n *Node) record(ctx context.Context, l *leadership, op string, c member.Me
 	if len(c.Override) > 0 {
 		cmd.Rule = c.Override[0]
 	}
-	if n.State().Level < witness.Needs(cmd) {
-		return nil
-	}
-	return outcome(n.append(ctx, l, n.rt(), witness.Attribute(ctx, n.State().Level, cmd)))
+	return outcome(n.append(ctx, l, n.rt(), witness.Attribute(ctx, cmd)))
 }
 
 // addAndPromote adds a witness without a vote, waits until it has the log, and gives it

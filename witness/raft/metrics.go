@@ -10,7 +10,6 @@ type metrics struct {
 	forwards *prometheus.CounterVec
 	rounds   *prometheus.CounterVec
 	early    *prometheus.CounterVec
-	wakes    *prometheus.CounterVec // early under its name of 0.1.0, for one release
 	marks    prometheus.Counter
 	dropped  prometheus.Counter
 	pauses   prometheus.Counter
@@ -41,7 +40,6 @@ func newMetrics(n *Node) *metrics {
 		forwards: vec("forwards_total", "Requests sent on to the leader.", "call"),
 		rounds:   vec("verify_rounds_total", "Quorum rounds by which a leader proved its leadership.", "outcome"),
 		early:    vec("early_elections_total", "Times that this follower was made to stand for election before Raft's own timer.", "reason"),
-		wakes:    vec("wakes_total", "Former name of quorate_node_early_elections_total.", "reason"),
 		marks:    counter("lease_marks_total", "Leases about which the time left was written to the log, as nobody renewed them for a while."),
 		dropped:  counter("event_batches_dropped_total", "Event batches lost because their listener was too slow."),
 		pauses:   counter("pauses_total", "Pauses of this process after which all leases got their full time again."),
@@ -59,7 +57,7 @@ func newMetrics(n *Node) *metrics {
 }
 
 func (m *metrics) counters() []prometheus.Collector {
-	return []prometheus.Collector{m.apply, m.forwards, m.rounds, m.early, m.wakes, m.marks, m.dropped, m.pauses, m.stalls}
+	return []prometheus.Collector{m.apply, m.forwards, m.rounds, m.early, m.marks, m.dropped, m.pauses, m.stalls}
 }
 
 // Describe implements prometheus.Collector.

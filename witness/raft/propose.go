@@ -63,7 +63,7 @@ func (n *Node) ownHandlers() map[string]Handler {
 // unknown, and guards its command by a comparison if it wants to repeat it.
 func (n *Node) Propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	var res witness.Result
-	cmd = witness.Attribute(ctx, n.State().Level, cmd)
+	cmd = witness.Attribute(ctx, cmd)
 	// Without a stamp: only the leader's clock goes into the log.
 	raw, err := witness.EncodeCommand(cmd, entry.Stamp{})
 	if err != nil {

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/audit"
 )
 
@@ -74,21 +73,18 @@ func (n *Node) reportRollback(ctx context.Context) {
 		text := r.text(n.opts.Name)
 		note := audit.AuditNote{Node: n.opts.Name, Kind: audit.NoteRollback, Text: text[:min(len(text), maxNote)]}
 		n.guard.mu.Unlock()
-		// During a rolling upgrade the note waits until every witness can read it.
-		if n.State().Level >= witness.Needs(note) {
-			if _, err := n.Propose(ctx, note); err == nil {
-				n.guard.mu.Lock()
-				if m.Rollback == r { // else a new one has begun meanwhile
-					m.Rollback = nil
-				}
-				m.Untold = slices.DeleteFunc(m.Untold, func(u *rollback) bool { return u == r })
-				err = m.save()
-				n.guard.mu.Unlock()
-				if err != nil {
-					n.opts.Log.Warn("cannot write down that the others were told", "err", err)
-				}
-				continue
+		if _, err := n.Propose(ctx, note); err == nil {
+			n.guard.mu.Lock()
+			if m.Rollback == r { // else a new one has begun meanwhile
+				m.Rollback = nil
 			}
+			m.Untold = slices.DeleteFunc(m.Untold, func(u *rollback) bool { return u == r })
+			err = m.save()
+			n.guard.mu.Unlock()
+			if err != nil {
+				n.opts.Log.Warn("cannot write down that the others were told", "err", err)
+			}
+			continue
 		}
 		if !pause(ctx, askAgain) {
 			return

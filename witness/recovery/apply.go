@@ -16,19 +16,16 @@ type Tx struct {
 	State *Book
 }
 
-// Level is the feature level from which on there are plans.
-const Level = 2
-
 // Commands are those of this room.
 var Commands = []entry.Row[Tx]{
-	entry.On(Level, func(tx Tx, c StartCmd) { tx.Start(c) }),
-	entry.On(Level, Tx.begin),
-	entry.On(Level, Tx.end),
-	entry.On(Level, Tx.answer),
-	entry.On(Level, Tx.askNext),
-	entry.On(Level, Tx.Abort),
-	entry.On(Level, Tx.pause),
-	entry.On(Level, Tx.stop),
+	entry.On(func(tx Tx, c StartCmd) { tx.Start(c) }),
+	entry.On(Tx.begin),
+	entry.On(Tx.end),
+	entry.On(Tx.answer),
+	entry.On(Tx.askNext),
+	entry.On(Tx.Abort),
+	entry.On(Tx.pause),
+	entry.On(Tx.stop),
 }
 
 // keepExecutions bounds those that have ended. Their events stay in the archives.

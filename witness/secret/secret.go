@@ -29,8 +29,8 @@ type Tx struct {
 
 // Commands are those about data keys. A [Reseal] changes the configuration, and is applied with that.
 var Commands = []entry.Row[Tx]{
-	entry.On(0, Tx.dataKey),
-	entry.On(0, Tx.sealKey),
+	entry.On(Tx.dataKey),
+	entry.On(Tx.sealKey),
 }
 
 // Load replaces all keys: by those of a snapshot, or of a restore.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 )
 
 // scheduleFault lets something go wrong every few seconds.
@@ -239,11 +238,9 @@ func (w *world) ask(r cluster.Request) {
 		r.By, r.Reason = "anna", "simulated"
 		w.trace("anna asks for %s of %s%s %v", r.Kind, r.Host, r.Cluster, r.Override)
 		cmd := cluster.RequestCmd{Request: r}
-		if l.st.Level >= entry.OrderLevel {
-			cmd.Arrived = l.view().Now + l.st.Leaderless
-			if w.chance(3) {
-				w.after(w.between(0, 100*time.Millisecond), nil, w.cancel)
-			}
+		cmd.Arrived = l.view().Now + l.st.Leaderless
+		if w.chance(3) {
+			w.after(w.between(0, 100*time.Millisecond), nil, w.cancel)
 		}
 		l.propose(cmd, nil)
 	}

@@ -16,7 +16,7 @@ func TestNeighbour(t *testing.T) {
 }
 
 func TestTeethNeighbour(t *testing.T) {
-	for want, br := range map[string]Break{"has changed cluster": {NoOwners: true}, "was powered off": {HideRefusals: true}, "has caused": {NoRoom: true}} {
+	for want, br := range map[string]Break{"has changed cluster": {NoOwners: true}, "was powered off": {HideRefusals: true}} {
 		if got := fmt.Sprint(RunCrowd(1, Options{Break: br})); !strings.Contains(got, want) {
 			t.Errorf("want %q, got %s", want, got)
 		}

@@ -59,7 +59,6 @@ type Break struct {
 	ProveAnything   bool // every device counts as proven when something breaks, the wrong one too
 	BelieveOneFeed  bool // one of two outlets that is off proves the machine off
 
-	NoRoom       bool // the feature level is that before rooms and budgets
 	NoOwners     bool // anybody may end any lease
 	HideRefusals bool // witnesses do not say whom they turn away
 

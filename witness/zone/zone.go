@@ -67,12 +67,12 @@ type Tx struct {
 
 // Commands are those about zones.
 var Commands = []entry.Row[Tx]{
-	entry.On(0, func(a Tx, _ RefreshDNS) { a.State.DNSIndex = a.Entry.Index }),
-	entry.On(2, Tx.writeRecords),
-	entry.On(2, Tx.planExternal),
-	entry.On(2, Tx.externalDone),
-	entry.On(2, Tx.addZoneKey),
-	entry.On(2, Tx.moveZoneKey),
+	entry.On(func(a Tx, _ RefreshDNS) { a.State.DNSIndex = a.Entry.Index }),
+	entry.On(Tx.writeRecords),
+	entry.On(Tx.planExternal),
+	entry.On(Tx.externalDone),
+	entry.On(Tx.addZoneKey),
+	entry.On(Tx.moveZoneKey),
 }
 
 // Configure follows a new configuration, which has these external records.

@@ -67,7 +67,6 @@ func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
 
 func TestAdoptWithoutCAChangesNothing(t *testing.T) {
 	w := newWalker(t)
-	w.event("level 2")
 	t.Chdir(t.TempDir())
 	writeShop(t, "", "")
 	must.Write(t, "corosync.conf", corosyncConf)

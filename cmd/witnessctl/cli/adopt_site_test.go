@@ -15,7 +15,6 @@ import (
 // newAdoptWalker returns witnesses that can adopt a cluster, in an empty working directory.
 func newAdoptWalker(t *testing.T) *walker {
 	w := newWalker(t)
-	w.event("level 2")
 	w.found()
 	w.mem.Describe(func(n *httpapi.NodeInfo) {
 		for i := range n.Members {

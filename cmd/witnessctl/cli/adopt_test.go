@@ -79,7 +79,6 @@ quorum {
 // was there stays, and the node without one is named.
 func TestAdoptCorosync(t *testing.T) {
 	w := newWalker(t)
-	w.event("level 2")
 	w.found()
 	w.mem.Describe(func(n *httpapi.NodeInfo) {
 		for i := range n.Members {

@@ -131,8 +131,7 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 	c.path, c.again = "/v1/config", true
 	c.wait = httpapi.OutcomeTime + time.Duration(len(c.body)>>20)*timePerMiB
 	names := c.query
-	var send func(dry bool) (*httpapi.Applied, error)
-	send = func(dry bool) (*httpapi.Applied, error) {
+	send := func(dry bool) (*httpapi.Applied, error) {
 		q := query("by", a.by, "confirm", strings.Join(ch.yes, ","))
 		maps.Copy(q, names)
 		if ch.base != 0 {
@@ -144,14 +143,6 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 		c.query = q
 		var done httpapi.Applied
 		err := a.send(ctx, c, &done)
-
-		if c.method == http.MethodPatch && d != nil && codeOf(err) == entry.CodeNotFound {
-			if c.body, ch.base, err = a.whole(ctx, d, ch.base); err != nil {
-				return nil, err
-			}
-			c.method = http.MethodPut
-			return send(dry)
-		}
 		return &done, inFiles(err, d, c.body)
 	}
 	done, err := send(ch.dry)
@@ -195,21 +186,6 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 			fmt.Fprintf(w, "no differences: configuration version %d stays\n", done.Version)
 		}
 	})
-}
-
-// whole returns the whole configuration with what is declared in its place, and the version that it
-// is based on: witnesses of version 0.1.0, which are among others during an upgrade, take nothing less.
-func (a *app) whole(ctx context.Context, d *manifest.Declared, base uint64) ([]byte, uint64, error) {
-	now, err := a.config(ctx)
-	if err != nil {
-		return nil, 0, err
-	}
-	all, faults := d.Over(&now.Config, offline())
-	if len(faults) > 0 {
-		return nil, 0, invalid(faults)
-	}
-	raw, err := manifest.Render(all)
-	return raw, cmp.Or(base, now.Version), err
 }
 
 // askFor asks somebody to type a name.

@@ -10,7 +10,6 @@ import (
 
 func TestFencingTestNeedsConfirmation(t *testing.T) {
 	tr := newTrio(t)
-	tr.event("level 2")
 	before := tr.mem.State().Index
 	if out := tr.command("cluster test-fencing demo --dry-run"); !regexp.MustCompile(`(?s)db2.*db3.*db1`).MatchString(out) {
 		t.Errorf("the primary's host db1 must come last:\n%s", out)
@@ -29,7 +28,6 @@ func TestFencingTestNeedsConfirmation(t *testing.T) {
 // The BMCs of the fixture report "off", but no witness sees a host go down with its BMC.
 func TestFencingTestStopsAtAnUnconfirmedDevice(t *testing.T) {
 	tr := newTrio(t)
-	tr.event("level 2")
 	out := tr.command("cluster test-fencing demo --yes -o json")
 	if !strings.Contains(out, `"result": "failed"`) || !strings.HasSuffix(out, "[exit 5]\n") {
 		t.Error(out)
@@ -41,7 +39,6 @@ func TestFencingTestStopsAtAnUnconfirmedDevice(t *testing.T) {
 
 func TestFencingTestWaitsForTheRateLimit(t *testing.T) {
 	tr := newTrio(t)
-	tr.event("level 2")
 	for range 3 {
 		tr.command("fence reboot db2 --yes --reason test")
 	}

@@ -84,19 +84,3 @@ func TestExitCodeOfEveryWord(t *testing.T) {
 		t.Log(word, want)
 	}
 }
-
-func TestFormerNames(t *testing.T) {
-	newTrio(t).event("level 2")
-	for former, now := range map[string]string{"dns foreign": "dns external", "dns force web clear --reason r": "dns override web clear --reason r"} {
-		_, out, errs := run(t, splitWords(former)...)
-		if _, out2, errs2 := run(t, splitWords(now)...); out != out2 || errs != errs2 || strings.Contains(errs, "verb") {
-			t.Errorf("%s: %s%s\n%s: %s%s", former, out, errs, now, out2, errs2)
-		}
-	}
-	c, _, _ := newRoot(&app{}).Find([]string{"init"})
-	for _, of := range []string{"ca", "node", "client"} {
-		if err := c.ParseFlags([]string{"--" + of + "-life", "3d"}); err != nil || c.Flag(of+"-ttl").Value.String() != "3d" {
-			t.Errorf("--%s-life: %v", of, err)
-		}
-	}
-}

@@ -47,7 +47,7 @@ witnesses make themselves, such as the names of clusters, is in "dns show".`,
 				example: "  witnessctl dns pool\n  witnessctl dns pool web",
 			},
 			{
-				use: "override POOL [TARGET] up|down|primary|prepare|hold|release|clear", aliases: []string{"force"}, args: cobra.RangeArgs(2, 3), changes: asksReason, flags: a.overridePool, short: "Say what a target of a pool is, whatever the checks find",
+				use: "override POOL [TARGET] up|down|primary|prepare|hold|release|clear", args: cobra.RangeArgs(2, 3), changes: asksReason, flags: a.overridePool, short: "Say what a target of a pool is, whatever the checks find",
 				long: `An override counts more than any check, until its time is over or it is taken back with clear.
 primary answers one target alone, as long as it is healthy. prepare, for a whole pool,
 lowers the TTL ahead of a change: give it the old TTL as time, then make the change.
@@ -89,7 +89,7 @@ ask at all: one marked late had none, or keeps answers longer. "dns test" tells 
 Late ones are counted by network, too.`,
 				example: "  witnessctl dns propagation\n  witnessctl dns propagation primary.pg.db.example.org -o json",
 			},
-			{use: "external", aliases: []string{"foreign"}, run: show(a, "/v1/external-records", writeExternal), short: "External records: names that the witnesses write into zones of other name servers"},
+			{use: "external", run: show(a, "/v1/external-records", writeExternal), short: "External records: names that the witnesses write into zones of other name servers"},
 			a.dnsKeyCommand(),
 		},
 	}

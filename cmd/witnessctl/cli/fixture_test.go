@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"net/http"
 	"net/http/httptest"
 	"net/netip"
 	"strings"
@@ -105,16 +104,10 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	}
 	api := httpapi.New(opts)
 	up := httptest.NewServer(api)
-	old := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // version 0.1.0
-		if r.Method == http.MethodPatch {
-			r.URL.Path = "/v1/none"
-		}
-		api.ServeHTTP(w, r)
-	}))
 	opts.Backend = cutOff{tr.mem}
 	alone := httptest.NewServer(httpapi.New(opts))
-	t.Cleanup(func() { up.Close(); old.Close(); alone.Close() })
-	tr.urls = map[string]string{"UP": up.URL, "OLD": old.URL, "ALONE": alone.URL, "DOWN": "http://" + ports.Addr(t)}
+	t.Cleanup(func() { up.Close(); alone.Close() })
+	tr.urls = map[string]string{"UP": up.URL, "ALONE": alone.URL, "DOWN": "http://" + ports.Addr(t)}
 	tr.mem.Declare(t, "testdata/demo.yaml")
 	tr.mem.StartDemo(t, 5000000, 40000)
 	t.Setenv("QUORATE_SERVER", up.URL)
@@ -262,9 +255,8 @@ func (tr *trio) work() {
 		}})
 		tr.mem.Grant(tr.t, order.Member, tr.lease(order.Member))
 		for name, role := range map[string]string{order.Member: "primary", order.Leader: "replica"} {
-			if m := tr.mem.State().Cluster("demo").MemberNamed(name); tr.mem.State().Level > 1 { // plans wait for it
-				tr.apply(memlog.Put("members/"+name, fmt.Sprintf(`{"role":%q,"state":"running","xlog_location":%d}`, role, m.Position), m.Lease))
-			}
+			m := tr.mem.State().Cluster("demo").MemberNamed(name)
+			tr.apply(memlog.Put("members/"+name, fmt.Sprintf(`{"role":%q,"state":"running","xlog_location":%d}`, role, m.Position), m.Lease))
 		}
 	}
 	tr.mem.Delete(tr.t, "failover")

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/spf13/cobra"
-	"github.com/spf13/pflag"
 
 	"github.com/quorate/quorate/internal/pki"
 )
@@ -66,9 +65,6 @@ for the day on which all witnesses are lost.`,
 func (a *app) initialize(c *cobra.Command) action {
 	o := &initOptions{authorityLife: lifetime(pki.AuthorityLife), nodeLife: lifetime(pki.WitnessLife), clientLife: lifetime(pki.ClientLife)}
 	f := c.Flags()
-	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName { // --ca-life and the like, until the next release
-		return pflag.NormalizedName(strings.Replace(name, "-life", "-ttl", 1))
-	})
 	o.flags(a, c)
 	f.StringVar(&o.cluster, "cluster", "quorate", "name of the witness cluster")
 

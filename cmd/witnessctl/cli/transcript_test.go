@@ -15,7 +15,6 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -24,7 +23,7 @@ import (
 // TestTranscripts runs testdata/*.txt again and compares. In them
 //
 //	## …           is a comment
-//	$ witnessctl … is a command; $OLD is a witness of 0.1.0; $UP, $ALONE and $DOWN have a
+//	$ witnessctl … is a command; $UP, $ALONE and $DOWN have a
 //	               quorum, have none, or do not answer; < TEXT is its input
 //	@ …            makes something happen to the witnesses; see event below
 //
@@ -43,6 +42,9 @@ func TestTranscripts(t *testing.T) {
 }
 
 var volatile = regexp.MustCompile(`(state |"digest": "|digest: "?)[0-9a-f]{16}`)
+
+// retryAdvice matches a deadline and a random idempotency key.
+var retryAdvice = regexp.MustCompile(`until [\d :-]+ UTC; repeat it with --key \w+`)
 
 // minted matches tokens and codes, which are other ones each time.
 var minted = regexp.MustCompile(`(q[tg]_)([a-z2-7]{10})_[a-z2-7]{52}`)
@@ -107,6 +109,7 @@ func (tr *trio) command(line string) string {
 		fmt.Fprintf(&out, "[exit %d]\n", code)
 	}
 	text := tr.hide(volatile.ReplaceAllString(out.String(), "${1}…"))
+	text = retryAdvice.ReplaceAllString(text, "until TIME; repeat it with --key KEY")
 	for name, url := range tr.urls {
 		text = strings.ReplaceAll(text, url, "$"+name)
 		text = strings.ReplaceAll(text, strings.TrimPrefix(url, "http://"), "$"+name)
@@ -133,6 +136,8 @@ func (tr *trio) event(what string) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
 	switch what {
+	case "power-on is manual":
+		tr.mem.Configure(tr.t, func(c *witness.Config) { c.Clusters[0].PowerOn = cluster.PowerOnManual })
 	case "bmc silent":
 		tr.silent = true
 	case "bmc answers":
@@ -161,8 +166,6 @@ func (tr *trio) event(what string) {
 		for _, step := range tr.mem.State().DueZoneKeys(tr.mem.View().Now) {
 			tr.apply(step)
 		}
-	case "level 2":
-		tr.apply(entry.LevelCmd{Level: 2})
 	case "north falls", "north rises", "both fall":
 		for _, w := range []string{"w1", "w2", "w3"} {
 			tr.apply(host.Observe{Witness: w, Items: []host.Observation{

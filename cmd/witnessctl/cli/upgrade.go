@@ -17,6 +17,7 @@ import (
 
 	release "github.com/quorate/quorate/image/update"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -148,7 +149,7 @@ func (u *upgrade) outcome(s *httpapi.StatusBody, name string, ago time.Duration)
 		}
 		return false, fmt.Errorf("it has not taken version %s, or was not well with it and has gone back to %s: its console says why; the others are left as they are", u.version, m.Version)
 	}
-	return s.Members[i].Voter && (len(s.Members) == 1 && s.Leader != "" || s.Protection == httpapi.Protected), nil
+	return s.Members[i].Voter && (len(s.Members) == 1 && s.Leader != "" || s.Witnesses.Word == health.Protected), nil
 }
 
 // unanswered says that no witness has said no.
@@ -211,8 +212,8 @@ func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*h
 			turn = &m
 		}
 	}
-	if turn != nil && len(s.Members) > 1 && s.Protection != httpapi.Protected {
-		return nil, fmt.Errorf("%s is not upgraded now, since no witness can be spared: %s", turn.Name, s.Text)
+	if turn != nil && len(s.Members) > 1 && s.Witnesses.Word != health.Protected {
+		return nil, fmt.Errorf("%s is not upgraded now, since no witness can be spared: %s", turn.Name, s.Witnesses.Why)
 	}
 	return turn, nil
 }

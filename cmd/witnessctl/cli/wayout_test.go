@@ -49,9 +49,9 @@ func TestTheWayOutIsPrinted(t *testing.T) {
 		begin []string // events, or commands of witnessctl
 		first string   // the command that is named first
 	}{
-		{"a failed primary stays off", []string{"pg1 dies"}, "witnessctl fence on db1"},
+		{"a failed primary stays off", []string{"power-on is manual", "pg1 dies"}, "witnessctl fence on db1"},
 		{"held without a proof", []string{"bmc silent", "pg1 dies", "a minute passes", "a minute passes"}, "witnessctl fence confirm-off db1"},
-		{"held by the blast radius", []string{"witnessctl fence off db3 --yes --reason test", "pg2 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
+		{"held by the blast radius", []string{"power-on is manual", "witnessctl fence off db3 --yes --reason test", "pg2 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
 		{"held without a candidate", []string{"pg2 stops", "pg3 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
 		{"held by the rate", []string{"one power-off in an hour", "witnessctl fence off db1 --yes --reason test --override fence.holder", "witnessctl fence on db1 --reason test", "pg1 is back", "witnessctl switchover demo --to pg1 --reason test", "pg1 dies"}, "witnessctl fence off db1 --override fence.rate"},
 		{"held because all hosts are silent", []string{"all hosts are silent", "pg1 dies"}, "witnessctl fence off db1"},
@@ -65,12 +65,12 @@ func TestTheWayOutIsPrinted(t *testing.T) {
 		{"an older witness", []string{"w3 is older"}, "w3$ systemctl restart witnessd"},
 		{"a disk that fills", []string{"the disk of w2 fills"}, "w2$ du -xh /"},
 		{"a witness without a vote", []string{"w3 has no vote"}, "witnessctl member promote w3"},
-		{"a removed witness that stays", []string{"level 2", "w4 is removed, and stays"}, "witnessctl member remove w4"},
-		{"an expired certificate", []string{"level 2", "anna's certificate ends"}, "witnessctl cert issue anna"},
-		{"a corosync cluster without a vote", []string{"level 2", "a corosync cluster without its nodes"}, "n1$ systemctl restart corosync-qdevice"},
-		{"a corosync cluster without one node", []string{"level 2", "a corosync cluster without its nodes", "n1 connects"}, "n2$ systemctl restart corosync-qdevice"},
-		{"a forced name", []string{"level 2", "witnessctl apply -f testdata/pool.yaml", "witnessctl dns override web north down --reason test"}, "witnessctl dns override web north clear"},
-		{"a held pool", []string{"level 2", "witnessctl apply -f testdata/pool.yaml", "witnessctl dns override web hold --reason test"}, "witnessctl dns override web release"},
+		{"a removed witness that stays", []string{"w4 is removed, and stays"}, "witnessctl member remove w4"},
+		{"an expired certificate", []string{"anna's certificate ends"}, "witnessctl cert issue anna"},
+		{"a corosync cluster without a vote", []string{"a corosync cluster without its nodes"}, "n1$ systemctl restart corosync-qdevice"},
+		{"a corosync cluster without one node", []string{"a corosync cluster without its nodes", "n1 connects"}, "n2$ systemctl restart corosync-qdevice"},
+		{"a forced name", []string{"witnessctl apply -f testdata/pool.yaml", "witnessctl dns override web north down --reason test"}, "witnessctl dns override web north clear"},
+		{"a held pool", []string{"witnessctl apply -f testdata/pool.yaml", "witnessctl dns override web hold --reason test"}, "witnessctl dns override web release"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWalker(t)

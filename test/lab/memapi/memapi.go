@@ -179,16 +179,20 @@ func (b *Backend) Declare(t testing.TB, file string) {
 	if cfg == nil {
 		t.Fatal(faults)
 	}
-	b.Must(t, entry.Bootstrap{ClusterID: 0xabcdef}, witness.Configure{Config: *cfg, By: "anna"})
+	b.Must(t, entry.Bootstrap{ClusterID: 0xabcdef, Level: entry.Level}, witness.Configure{Config: *cfg, By: "anna"})
 }
 
-// Configure applies what edit makes of a copy of the configuration.
+// Configure edits a copy of the configuration and applies it, confirming any loss of protection.
 func (b *Backend) Configure(t testing.TB, edit func(*witness.Config)) {
 	t.Helper()
 	var cfg witness.Config
 	must.NoError(t, json.Unmarshal(must.Get(json.Marshal(b.State().Config))(t), &cfg))
 	edit(&cfg)
-	b.Must(t, witness.Configure{Config: cfg, By: "anna"})
+	cmd := witness.Configure{Config: cfg, By: "anna"}
+	for _, loss := range b.State().Losses(&cfg) {
+		cmd.Confirmed = append(cmd.Confirmed, loss.Name)
+	}
+	b.Must(t, cmd)
 }
 
 // StartDemo lets the Patroni cluster "demo" come up: pg1 holds it at a position of its WAL, and pg2 and pg3
@@ -201,10 +205,12 @@ func (b *Backend) StartDemo(t testing.TB, position, lag int64) {
 		role, state := "replica", "streaming"
 		if i == 0 {
 			role, state = "master", "running"
+		}
+		b.Put(t, fmt.Sprint("members/pg", i+1), fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%d,"timeline":1,"version":"3.0.2"}`, role, state, position-i*lag), i+1)
+		if i == 0 {
 			b.Grant(t, "pg1", 1)
 			b.Put(t, "status", fmt.Sprintf(`{"optime":%d}`, position), 0)
 		}
-		b.Put(t, fmt.Sprint("members/pg", i+1), fmt.Sprintf(`{"role":%q,"state":%q,"xlog_location":%d,"timeline":1,"version":"3.0.2"}`, role, state, position-i*lag), i+1)
 	}
 	b.Advance(90 * time.Second)
 	ready := host.Observe{Witness: "w1"}

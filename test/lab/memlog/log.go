@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // Log is the log as a test of the state machine itself uses it: one witness, whose clocks stand still until the test
@@ -181,4 +182,16 @@ func Seeds(t *testing.T, only, last uint64, play func(seed uint64)) {
 			return
 		}
 	}
+}
+
+// DevicesTested returns the command that marks every configured fence device as tested.
+func DevicesTested(s *witness.State) host.Observe {
+	cmd := host.Observe{Witness: "w1"}
+	for _, h := range s.Config.Hosts {
+		for _, step := range h.Fence {
+			tested := host.Observation{Kind: host.SignalPower, Host: h.Name, Device: step.Device, Follows: true}
+			cmd.Items = append(cmd.Items, tested)
+		}
+	}
+	return cmd
 }

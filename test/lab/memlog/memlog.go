@@ -268,7 +268,7 @@ func (n *Node) Propose(ctx context.Context, cmd entry.Command) (witness.Result, 
 	if err != nil {
 		return witness.Result{}, err
 	}
-	return n.Apply(witness.Attribute(ctx, n.State().Level, cmd))
+	return n.Apply(witness.Attribute(ctx, cmd))
 }
 
 func (n *Node) ProposeLocal(ctx context.Context, cmd entry.Command) (witness.Result, error) {

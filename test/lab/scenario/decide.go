@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
@@ -214,3 +215,6 @@ func inRun(sc *Scenario, in input) {
 		sc.say("  all witnesses were off meanwhile")
 	}
 }
+
+// inTestDevices marks every fence device as tested, as `witnessctl cluster test-fencing` does.
+func inTestDevices(sc *Scenario, _ input) { sc.Must(memlog.DevicesTested(sc.State())) }

@@ -17,10 +17,10 @@ import (
 
 // inputs are what a line of a scenario can begin with.
 var inputs = map[string]func(*Scenario, input){
-	"level":    func(sc *Scenario, in input) { sc.apply(entry.LevelCmd{Level: int(sc.number(in.at(0)))}) },
-	"config":   inConfig,
-	"validate": inValidate,
-	"wait":     func(sc *Scenario, in input) { sc.Advance(sc.duration(in.at(0))) },
+	"test-devices": inTestDevices,
+	"config":       inConfig,
+	"validate":     inValidate,
+	"wait":         func(sc *Scenario, in input) { sc.Advance(sc.duration(in.at(0))) },
 	// a new leader says how long nobody led
 	"unled": func(sc *Scenario, in input) {
 		sc.apply(entry.Touch{Leaderless: sc.duration(in.at(0)), Blackout: in.at(1) == "blackout"})
@@ -159,7 +159,7 @@ func (sc *Scenario) duration(v string) time.Duration {
 // `reborn lost=w2,w3` for a survivor.
 func inRestore(sc *Scenario, in input) {
 	if sc.State().ClusterID == 0 {
-		sc.apply(entry.Bootstrap{ClusterID: 1, Level: 2})
+		sc.apply(entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	}
 	before, cmd := sc.State(), sc.Restore("n1")
 	cmd.By, cmd.Lost = "anna", in.list("lost")

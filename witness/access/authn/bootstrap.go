@@ -30,7 +30,7 @@ func BootstrapAdmin(ctx context.Context, node witness.Node, secured bool, log *s
 			log.Warn("nobody is declared, so whoever reaches the ports of this witness may do everything, power off hosts too: declare an admin with `witnessctl access grant`")
 		}
 		var wait <-chan time.Time
-		if secured && node.IsLeader() && s.Level >= 2 {
+		if secured && node.IsLeader() && s.ClusterID != 0 {
 			_, err := node.Propose(ctx, access.SetPrincipal{
 				Principal: access.Principal{Name: firstAdmin, Kind: access.Person, Roles: []access.Grant{{Role: access.RoleAdmin}}},
 				By:        access.Machine + " " + node.Name(), Reason: "the first one, by its certificate",

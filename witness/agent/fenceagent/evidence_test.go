@@ -29,7 +29,6 @@ func newPair(t *testing.T, edits ...func(*witness.Config)) *pair {
 		p.mem.Configure(t, edit)
 	}
 	p.silent.Store(math.MaxInt64)
-	p.mem.Do(t, entry.LevelCmd{Level: 2})
 	for _, node := range []uint32{1, 2} {
 		p.send(node, corosync.QnetdOp{
 			Kind:       corosync.QnetdInit,
@@ -161,7 +160,6 @@ func TestConfirmationExpiresWithoutQuorumDevice(t *testing.T) {
 		"without a leader": func(w *fixture) { w.mem.Do(t, entry.Touch{Leaderless: time.Minute}) },
 	} {
 		w := newFixture(t)
-		w.mem.Do(t, entry.LevelCmd{Level: 2})
 		w.confirmOff("db3")
 		if result := w.startAgent("action=off\nplug=db3")(); !strings.HasPrefix(result, "exit 0") {
 			t.Errorf("a recent confirmation: %s", result)

@@ -11,7 +11,6 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
 	"github.com/quorate/quorate/witness/secret"
 )
@@ -34,7 +33,7 @@ func TestPanicInTheConditionsRaisesAnAlert(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, n *memlog.Node) {
 		cfg := *n.State().Config
 		cfg.Receivers = []alert.Receiver{{Name: "ops", Driver: alert.DriverNtfy}}
-		n.Must(t, entry.LevelCmd{Level: entry.Level}, witness.Configure{Config: cfg})
+		n.Must(t, witness.Configure{Config: cfg})
 		broken := func(witness.View) []alert.Condition { panic("bug") }
 		stop := memlog.Go(t, (&Watcher{Node: n, Conditions: broken}).Run)
 		time.Sleep(time.Minute)

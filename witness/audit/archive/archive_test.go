@@ -28,7 +28,7 @@ type history struct {
 
 func newHistory(t testing.TB, signers ...string) *history {
 	h := &history{t: t, s: witness.New()}
-	h.apply(entry.Bootstrap{ClusterID: 0xabc, Level: 2})
+	h.apply(entry.Bootstrap{ClusterID: 0xabc, Level: entry.Level})
 	for _, name := range signers {
 		h.apply(audit.SignKey{Node: name, Public: base64.StdEncoding.EncodeToString(private(name).Public().(ed25519.PublicKey))})
 	}

@@ -118,7 +118,7 @@ func (n *Signer) Run(ctx context.Context) error {
 
 // next returns what is to be done now, or nil.
 func (n *Signer) next(s *witness.State, now time.Time) (entry.Command, error) {
-	if witness.Needs(audit.SignKey{}) > s.Level {
+	if s.ClusterID == 0 {
 		return nil, nil
 	}
 	own, p := s.Signer(n.opts.Node.Name()), n.key()

@@ -22,7 +22,7 @@ type cluster struct {
 
 func newCluster(t *testing.T, members ...string) *cluster {
 	c := &cluster{memlog.New(members...), t}
-	c.Must(t, entry.Bootstrap{ClusterID: 7, Level: 2})
+	c.Must(t, entry.Bootstrap{ClusterID: 7, Level: entry.Level})
 	return c
 }
 

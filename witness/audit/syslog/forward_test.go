@@ -121,7 +121,7 @@ func (c *collector) count() int {
 func setup(t *testing.T, c *collector) (*memlog.Node, *archive.Archive) {
 	t.Helper()
 	l := memlog.New()
-	l.Must(t, entry.Bootstrap{ClusterID: 7, Level: 2})
+	l.Must(t, entry.Bootstrap{ClusterID: 7, Level: entry.Level})
 	cfg := witness.Config{Collectors: []audit.Collector{{Name: "siem", Address: c.addr, ServerName: "collector", CA: c.pem}}}
 	l.Must(t, witness.Configure{Config: cfg, By: "anna"})
 	a := must.Get(archive.Open(archive.Options{Dir: t.TempDir(), Witness: "w1", Log: slog.New(slog.DiscardHandler), Sign: func(*audit.Checkpoint) error { return nil }}))(t)

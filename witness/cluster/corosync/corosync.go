@@ -47,16 +47,13 @@ func Clusters(s *cluster.Registry) iter.Seq2[string, *cluster.Cluster] {
 // Name returns [Name].
 func (Kind) Name() string { return Name }
 
-// Level is none: the first release had it.
-func (Kind) Level() int { return 0 }
-
 // Commands are what clients said, and what the leader concludes from their silence.
 func (Kind) Commands() []entry.Row[cluster.Tx] {
 	return []entry.Row[cluster.Tx]{
-		entry.On(0, applyMessages),
-		entry.On(0, qnetdExpire),
-		entry.On(0, qnetdAlert),
-		entry.On(sbdLevel, applySBDReport),
+		entry.On(applyMessages),
+		entry.On(qnetdExpire),
+		entry.On(qnetdAlert),
+		entry.On(applySBDReport),
 	}
 }
 
@@ -203,9 +200,7 @@ func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 			v.Add(at+".host", "cluster %q has fencing: proactive, but host %q has no fence device", c.Name, m.Host)
 		}
 	}
-	if v.Level >= 2 { // before, a mistyped approval was taken, and meant none
-		cluster.ValidateOrders(v, p, c)
-	}
+	cluster.ValidateOrders(v, p, c)
 }
 
 // fencingPolicy returns the fencing policy of a corosync cluster.

@@ -29,7 +29,7 @@ type RingRecord struct {
 
 // noteRing keeps the record across sessions, so that a reconnection does not void any evidence.
 func (n *QuorumNode) noteRing(tx cluster.Tx, ring vote.Ring) {
-	if tx.State.Level >= sbdLevel && (n.LastRing == nil || n.LastRing.Ring != ring) {
+	if n.LastRing == nil || n.LastRing.Ring != ring {
 		n.LastRing = &RingRecord{Ring: ring, At: tx.State.Now, Index: tx.Entry.Index}
 	}
 }

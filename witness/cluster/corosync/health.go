@@ -6,7 +6,6 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -69,7 +68,7 @@ func keepsVote(v cluster.View, c *cluster.Cluster) bool {
 
 // offUnasked says whether policy and proof let the witnesses power off a node that keeps its ACK.
 func offUnasked(v cluster.View, c *cluster.Cluster, host string) bool {
-	return fencingPolicy(c.Spec) == cluster.FencingProactive && host != "" && (v.State.Level < entry.PowerLevel || v.State.Proven(host))
+	return fencingPolicy(c.Spec) == cluster.FencingProactive && host != "" && v.State.Proven(host)
 }
 
 // sparesNode reports whether the partition with the vote is quorate with one node less.
@@ -166,7 +165,7 @@ func (Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		case n != nil && Of(w.Cluster).stuck(n):
 			w.Miss(spec, "keeps the vote without the witnesses")
 			w.Add("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the vote'")
-			if w.State.Level >= entry.PowerLevel && !w.State.Proven(spec.Host) {
+			if !w.State.Proven(spec.Host) {
 				w.Add(fmt.Sprintf("its fence device was never seen to follow it, so see for yourself that %s is off, and say so:", spec.Host), "",
 					"witnessctl fence confirm-off "+spec.Host+" --reason 'I saw that it is off'")
 			}

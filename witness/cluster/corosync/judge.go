@@ -217,9 +217,7 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 	// The proof will end its ACK and hand the vote over, so it has to be about this very machine.
 	if n.MayCountACK {
 		ok, f := s.RuleProven(hostName)
-		if s.Level >= entry.PowerLevel {
-			j.Verdict.Findings = append(j.Verdict.Findings, f)
-		}
+		j.Verdict.Findings = append(j.Verdict.Findings, f)
 		if !ok {
 			return
 		}

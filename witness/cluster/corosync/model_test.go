@@ -261,7 +261,7 @@ func (g *game) step() {
 		g.expire(c)
 	case 10:
 		if c.off {
-			g.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h-n%d", c.id), By: "x", Reason: "y"}})
+			g.confirmOff(c)
 		}
 	case 11, 12, 13:
 		if c.conn == nil && !c.off && !c.killed {
@@ -377,7 +377,7 @@ func (g *game) check() {
 func (g *game) settle() {
 	for _, c := range g.clients {
 		if c.off {
-			g.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h-n%d", c.id), By: "x", Reason: "y"}})
+			g.confirmOff(c)
 			c.off, c.old = false, nil
 		}
 		c.group = 0
@@ -427,5 +427,15 @@ func TestNodeIDsOfThePast(t *testing.T) {
 	}
 	if n := len(corosync.Of(l.State().Cluster("cs")).Nodes); n > corosync.MaxQuorumNodes {
 		t.Errorf("the state has %d nodes", n)
+	}
+}
+
+// confirmOff has an operator confirm that a node is off, and applies the leader's decision.
+func (g *game) confirmOff(c *modelClient) {
+	request := cluster.Request{Kind: cluster.RequestConfirmOff, Host: fmt.Sprintf("h-n%d", c.id), By: "x", Reason: "y"}
+	g.apply(cluster.RequestCmd{Request: request})
+	presence := host.Presence{Now: g.State().Now, Voters: []string{"w1"}, Alive: []string{"w1"}}
+	if plan := witness.Decide(witness.View{State: g.State(), Presence: presence}); plan != nil {
+		g.apply(cluster.PlanCmd{Plan: *plan})
 	}
 }

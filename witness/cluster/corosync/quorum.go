@@ -56,7 +56,6 @@ type QuorumNode struct {
 	// start of an older one that gets here late, or twice, is void.
 	Past []QuorumPast `json:"past,omitempty"`
 
-	// The remaining fields are set from feature level 2 on.
 	LastRing        *RingRecord `json:"last_ring,omitempty"`
 	SBD             *SBDRecord  `json:"sbd,omitempty"`
 	SelfFencedIndex uint64      `json:"self_fenced,omitempty"` // entry that recorded its reset by SBD

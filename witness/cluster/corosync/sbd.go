@@ -12,9 +12,6 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// sbdLevel is the feature level from which on the witnesses track rings and SBD reports.
-const sbdLevel = 2
-
 const (
 	// ReportLifetime is how long an SBD report counts. It covers two missed monitor operations at
 	// the documented interval of 30 s, and the time until the other nodes notice a failure.
@@ -114,7 +111,7 @@ func (r SBDReport) judged(n *QuorumNode) SBDStatus {
 // report of a problem never expires, so it is not repeated.
 func (r SBDReport) IsNews(s *cluster.Registry, now entry.Time) bool {
 	_, n := NodeOn(s, r.Host)
-	if n == nil || s.Level < sbdLevel {
+	if n == nil {
 		return false
 	}
 	if n.SBD == nil || n.SBD.Status != r.judged(n) {

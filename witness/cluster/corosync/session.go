@@ -159,7 +159,7 @@ func endSession(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, cause string) 
 	if n.Left {
 		n.SBD = nil
 	}
-	n.Unreachable = tx.State.Level >= sbdLevel && !slices.Contains([]string{GoneClosed, GoneBroken, gonePower}, cause)
+	n.Unreachable = !slices.Contains([]string{GoneClosed, GoneBroken, gonePower}, cause)
 	g := &QuorumGone{Index: tx.Entry.Index, Cause: cause, Heartbeat: s.Heartbeat, NoExpiry: sticky}
 	switch {
 	case !n.MayCountACK: // it had no ACK, so there is nothing to wait for

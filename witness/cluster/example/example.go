@@ -17,9 +17,6 @@ type Kind struct{ cluster.Leased }
 // Name is what `kind:` says.
 func (Kind) Name() string { return "example" }
 
-// Level is that of the release that brings it.
-func (Kind) Level() int { return 2 }
-
 // Validate wants keys of its own, and a fence device for each member.
 func (Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec) {
 	v.OneOf(path+".fencing", spec.Fencing, "", cluster.FencingRequired)
@@ -55,7 +52,7 @@ func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
 func (k Kind) Judge(j *cluster.Judge) {
 	c := j.Cluster
 	j.Settle("lease.alive", "%s", k.Health(j.View, c).Why)
-	if !k.Resting(j.View, c) && j.Gate(cluster.RuleBlast(j.View.State, c, c.HolderHost, true)) {
+	if !k.Resting(j.View, c) && j.Gate(cluster.RuleBlast(j.View.State, c, c.HolderHost)) {
 		executor := cluster.ExecutorFor(j.View, c.HolderHost, c.PendingFence.Attempts)
 		j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: c.HolderHost, Executor: executor})
 	}

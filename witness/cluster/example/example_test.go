@@ -49,9 +49,6 @@ func TestAnotherKind(t *testing.T) {
 			Zones:    []zone.ZoneSpec{{Name: "a.test", NS: []zone.NameServer{{Name: "ns", Address: "10.0.0.53"}}}},
 			Clusters: []cluster.ClusterSpec{{Name: "demo", Kind: "example", Zone: "a.test", Members: []cluster.MemberSpec{{Name: "a", Host: "h1"}, {Name: "b", Host: "h2"}}}},
 		}}, cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30}, memlog.Put("leader", "a", 1))
-		if witness.Needs(witness.Configure{Config: *n.State().Config}) != 2 {
-			t.Error("it could be declared beside witnesses that do not know it")
-		}
 		memlog.Go(t, (&leader.Loop{Node: n, Executor: off, Log: slog.New(slog.DiscardHandler)}).Run)
 		api, names := httpapi.New(httpapi.Options{Backend: described{backend{n}}}), new(view.Builder)
 		shows := func(primary string, want ...string) {

@@ -48,7 +48,7 @@ func (Positions) CommandName() string { return "lease-positions" }
 
 // Commands returns the commands that lease clusters add to the Raft log.
 func (Kind) Commands() []entry.Row[cluster.Tx] {
-	return []entry.Row[cluster.Tx]{entry.On(2, said), entry.On(2, positions), entry.On(2, setMaintenance)}
+	return []entry.Row[cluster.Tx]{entry.On(said), entry.On(positions), entry.On(setMaintenance)}
 }
 
 // SessionID returns the id of a session's lease in the key space. Who reads it there does not learn the session from it.

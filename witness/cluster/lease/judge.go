@@ -180,7 +180,7 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 // ruleBlast: would that be too many hosts for any lease on it?
 func ruleBlast(s *cluster.Registry, name string) (ok bool, f health.Finding) {
 	for o := range s.On(name) {
-		if ok, f = cluster.RuleBlast(s, o, name, true); !ok {
+		if ok, f = cluster.RuleBlast(s, o, name); !ok {
 			break
 		}
 	}

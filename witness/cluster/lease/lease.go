@@ -30,9 +30,6 @@ const (
 // Name returns [Name].
 func (Kind) Name() string { return Name }
 
-// Level is that of the release that brought it.
-func (Kind) Level() int { return 2 }
-
 // SpeaksEtcd is not so.
 func (Kind) SpeaksEtcd() bool { return false }
 

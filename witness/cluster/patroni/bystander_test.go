@@ -13,7 +13,7 @@ const three = "config pg=pg1@h1,pg2@h2,pg3@h3\nlease 1\nlease 2\nlease 3\nmember
 	"create /service/pg/leader pg1 lease=1\nmember pg pg2 lease=2\nmember pg pg3 lease=3"
 
 func TestBystander(t *testing.T) {
-	sc := scenario.Play(t, "level 2\n"+three)
+	sc := scenario.Play(t, three)
 	for _, step := range [][2]string{
 		{"request switchover pg to=pg2", ""},
 		{"decide", ""},
@@ -38,7 +38,7 @@ func TestBystander(t *testing.T) {
 
 func TestNoBystanderBeforePatroni4(t *testing.T) {
 	for version, want := range map[string]bool{"3.0.2": false, "4.0.7": true} {
-		sc := scenario.Play(t, "level 2\n"+three+"\nrequest switchover pg to=pg2\ndecide\ngiveup /service/pg/leader pg1")
+		sc := scenario.Play(t, three+"\nrequest switchover pg to=pg2\ndecide\ngiveup /service/pg/leader pg1")
 		sc.Must(memlog.Write("/service/pg/members/pg2", `{"role":"replica","state":"running","version":"`+version+`"}`, 2))
 		if s := sc.State(); patroni.Bystander(&s.Registry, s.Cluster("pg"), netip.MustParseAddr(s.Config.Host("h3").Addresses[0])) != want {
 			t.Errorf("with %s: not %v", version, want)
@@ -46,15 +46,15 @@ func TestNoBystanderBeforePatroni4(t *testing.T) {
 	}
 }
 
-// Patroni wakes when the text of its settings changes. Logs of feature level 1 have no such change.
+// Patroni wakes when the text of its settings changes.
 func TestSwitchoverWakesTheHolder(t *testing.T) {
-	for _, c := range [][3]string{{"level 2\n", "{}", "{} "}, {"level 2\n", "{} ", "{}"}, {"", "{}", "{}"}} {
-		sc := scenario.Play(t, c[0]+three)
-		sc.Must(memlog.Write("/service/pg/config", c[1], 0))
+	for before, after := range map[string]string{"{}": "{} ", "{} ": "{}"} {
+		sc := scenario.Play(t, three)
+		sc.Must(memlog.Write("/service/pg/config", before, 0))
 		sc.Run("request switchover pg to=pg2")
 		sc.Run("decide")
-		if got := string(sc.State().KV.Get("/service/pg/config").Value); got != c[2] || sc.State().Cluster("pg").Switch == "" {
-			t.Errorf("%q: the settings are %q", c, got)
+		if got := string(sc.State().KV.Get("/service/pg/config").Value); got != after || sc.State().Cluster("pg").Switch == "" {
+			t.Errorf("%q: the settings are %q", before, got)
 		}
 	}
 }

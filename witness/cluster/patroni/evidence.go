@@ -52,7 +52,7 @@ func (Kind) RulesOut(s *cluster.Registry, c *cluster.Cluster, g host.Grade) erro
 		}
 	case host.GradeSelf:
 		hasWatchdog := func(m cluster.Member) bool { return m.WatchdogMargin != 0 }
-		if s.Level >= entry.EvidenceLevel && len(c.Members) > 0 && !slices.ContainsFunc(c.Members, hasWatchdog) {
+		if len(c.Members) > 0 && !slices.ContainsFunc(c.Members, hasWatchdog) {
 			return errors.New("no member reports a watchdog with mode: required. Set one up as described in docs/site-failures.md")
 		}
 	}
@@ -118,9 +118,6 @@ func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *c
 
 // followSettings updates the evidence in a copied cluster after a change of Patroni's /config key.
 func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
-	if tx.State.Level < entry.EvidenceLevel {
-		return
-	}
 	var old, next eligibility.Cluster
 	if ev.Prev != nil {
 		old.Set("config", ev.Prev.Value)
@@ -143,9 +140,6 @@ func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
 // followMember adds to a member what the evidence needs from its new member key. The copied cluster
 // still has the member's previous state.
 func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []byte) {
-	if tx.State.Level < entry.EvidenceLevel {
-		return
-	}
 	if bytes.Contains(value, []byte(eligibility.WatchdogTag)) {
 		var doc struct {
 			Tags  eligibility.Tags `json:"tags"`

@@ -8,7 +8,6 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -61,10 +60,7 @@ func judgeVacant(j *cluster.Judge) {
 		return
 	}
 	fit, unfit := racers(j.View, c)
-	race := "its healthy members race for the leader key"
-	if j.View.State.Level >= entry.PatroniLevel {
-		race = textutil.Either(len(fit) > 0, strings.Join(fit, " and ")+" may take the leader key, by Patroni's rules", "by Patroni's rules nobody may take the leader key: "+unfit)
-	}
+	race := textutil.Either(len(fit) > 0, strings.Join(fit, " and ")+" may take the leader key, by Patroni's rules", "by Patroni's rules nobody may take the leader key: "+unfit)
 	text := fmt.Sprintf("%s is released from %s (%s); %s", c.Last, c.Name, c.Release.Grade, race)
 	j.Find("holder.present", health.No, fmt.Sprintf("epoch=%d", c.Epoch), text)
 	j.Settle("holder.present", "%s", text)
@@ -119,7 +115,7 @@ func judgeLiving(j *cluster.Judge) {
 		return
 	}
 	proven, f := j.View.State.RuleProven(name)
-	if powerOff && j.View.State.Level >= entry.PowerLevel {
+	if powerOff {
 		j.Verdict.Findings = append(j.Verdict.Findings, f)
 	}
 	powerOff = powerOff && proven
@@ -174,7 +170,7 @@ func mayPowerOff(j *cluster.Judge, host string) bool {
 	if !j.Veto(s.RuleHolderAddress(host)) {
 		return false
 	}
-	if !j.Gate(s.RuleDevice(host)) || !j.Gate(cluster.RuleBlast(s, c, host, true)) {
+	if !j.Gate(s.RuleDevice(host)) || !j.Gate(cluster.RuleBlast(s, c, host)) {
 		return false
 	}
 	// A retry is not a new power-off for the rate limit.

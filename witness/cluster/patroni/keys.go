@@ -11,14 +11,13 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/kv"
 )
 
 // KeyChanged follows Patroni's own keys: the members, their
 // positions and the settings are read from what Patroni writes anyway.
 func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
-	if tx.State.Level >= entry.PatroniLevel && movesAnswers(rest, ev) {
+	if movesAnswers(rest, ev) {
 		tx.AnswersMove(name)
 	}
 	switch rest = textutil.Text([]byte(rest)); {
@@ -81,7 +80,7 @@ func movesAnswers(rest string, ev *kv.Event) bool {
 // setOptime keeps the position before, too: see written.
 func setOptime(tx cluster.Tx, name string, pos int64) {
 	c := tx.CopyOf(name)
-	if tx.State.Level >= entry.PatroniLevel && pos != c.Optime {
+	if pos != c.Optime {
 		c.OptimeBefore, c.OptimeAt = c.Optime, tx.State.Now
 	}
 	c.Optime = pos

@@ -18,9 +18,6 @@ type Kind struct{ cluster.Leased }
 // Name returns [Name].
 func (Kind) Name() string { return Name }
 
-// Level is none: the first release had it.
-func (Kind) Level() int { return 0 }
-
 // Validate checks the policies of fencing, and that the keys are those of no other cluster.
 func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	cluster.Meaningless(v, p, c, map[string]string{"qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS})
@@ -40,7 +37,7 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 
 // Adopt notes that nobody has led the cluster here yet: see mayArrive.
 func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
-	c.Unheld = tx.State.Level >= entry.ChainLevel
+	c.Unheld = true
 	k.Leased.Adopt(tx, c)
 	k.PrimaryLeaseChanged(tx, c.Name) // Restarts from before the cluster was configured are not known.
 }
@@ -115,7 +112,7 @@ func mayArrive(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Er
 // comes to nothing Patroni deletes the key, and all is as it was before.
 func bootstraps(tx cluster.Tx, name string, begins bool) {
 	c := tx.State.Cluster(name)
-	if c == nil || tx.State.Level < entry.ChainLevel || c.Unheld != begins || !begins && (c.Holder != "" || c.HolderSince != 0) {
+	if c == nil || c.Unheld != begins || !begins && (c.Holder != "" || c.HolderSince != 0) {
 		return
 	}
 	c = tx.CopyOf(name)

@@ -36,7 +36,7 @@ func TestPatroniSettingsAsPatroniReadsThem(t *testing.T) {
 
 // Answers are kept until DNSIndex changes, so who leads may not change without it.
 func TestNameInPauseChangesWithTheSerialOnly(t *testing.T) {
-	sc := scenario.Play(t, "level 2\nconfig pg=pg1@h1,pg2@h2\nsettings pg pause=true\nlease 1\nlease 2\nmember pg pg1 role=primary lease=1\n"+
+	sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2\nsettings pg pause=true\nlease 1\nlease 2\nmember pg pg1 role=primary lease=1\n"+
 		"create /service/pg/leader pg1 lease=1\nmember pg pg2 lease=2\nexpire 1")
 	for _, step := range []string{"request fence-off h1 override=fence.holder,patroni.managed", "decide", "finished h1 unknown unknown"} {
 		old := sc.State()

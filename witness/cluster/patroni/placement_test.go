@@ -9,7 +9,7 @@ import (
 )
 
 func TestOnlyStandbysLeaveTheWitnessAtThePrimarysSite(t *testing.T) {
-	sc := scenario.Play(t, "level 2\n"+three)
+	sc := scenario.Play(t, three)
 	sites := map[string]string{"h1": "north", "h2": "south", "h3": "north"}
 	listMoved := func(witnessSite string) (moved string) {
 		s := sc.State()

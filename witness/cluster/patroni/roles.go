@@ -3,7 +3,6 @@ package patroni
 import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -64,7 +63,7 @@ func (r *race) judge(m *cluster.Member, rule func(*eligibility.Member) string) s
 // unwon says whether a race for a cluster may end with no winner, which is then recorded.
 // Nobody races in Patroni's maintenance mode.
 func unwon(s *cluster.Registry, c *cluster.Cluster) bool {
-	return s.Level >= entry.PatroniLevel && c.Holder == "" && c.Last != "" && c.Release != nil && !c.Settings.Pause
+	return c.Holder == "" && c.Last != "" && c.Release != nil && !c.Settings.Pause
 }
 
 // racers returns the members that may take over from a holder that is gone, and why the
@@ -86,7 +85,7 @@ func (Kind) Leads(s *cluster.Registry, c *cluster.Cluster) string {
 	switch {
 	case c.Holder != "" && c.PendingFence == nil:
 		return c.Holder
-	case s.Level < entry.PatroniLevel || !c.Settings.Pause:
+	case !c.Settings.Pause:
 	case c.Holder != "" && !s.Host(c.HolderHost).Fenced:
 		return c.Holder
 	case c.Holder == "" && c.Release != nil && c.Release.Grade == host.GradeUnguarded:
@@ -99,7 +98,7 @@ func (Kind) Leads(s *cluster.Registry, c *cluster.Cluster) string {
 
 // Standby is so with Patroni's standby_cluster.
 func (Kind) Standby(s *cluster.Registry, c *cluster.Cluster) bool {
-	return s.Level >= entry.PatroniLevel && raceOf(s, c).p.Settings.Standby
+	return raceOf(s, c).p.Settings.Standby
 }
 
 // Unfit judges by the rules of the Patroni that runs.

@@ -181,7 +181,7 @@ func (Kind) GuardKey(c *cluster.Cluster, key string, value []byte) *entry.Error 
 func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
 	deleteFencedMarkers(tx, tx.State.Cluster(name))
 	c := tx.State.Cluster(name)
-	if tx.State.Level < entry.EvidenceLevel || !c.Guarded() || !namesStandbys(tx.State, c) {
+	if !c.Guarded() || !namesStandbys(tx.State, c) {
 		return
 	}
 	primary := c.MemberNamed(c.Holder)

@@ -8,7 +8,6 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -24,7 +23,6 @@ type powerLoss struct {
 }
 
 func newPowerLoss(t *testing.T, node *memlog.Node) *powerLoss {
-	node.Must(t, entry.LevelCmd{Level: 2})
 	p := &powerLoss{node: node, bmc: &bmc{state: fencing.PowerOn, booted: time.Now().Add(-time.Hour)}}
 	p.body = &body{alive: func() (on bool) {
 		p.bmc.set(func(b *bmc) { on = b.state == fencing.PowerOn })

@@ -51,8 +51,6 @@ func renewsAfterOff(ctx context.Context, life Life, host string, off time.Time) 
 	return life.AwaitRenewal(ctx, host, off.Add(coasting))
 }
 
-var power = []host.Observation{{Kind: host.SignalPower}}
-
 // compare holds what the devices of a host say against the host's own signs of life.
 // The witnesses look only if a device says off, or was not seen to say on yet.
 // stillOff reads the devices again and reports whether those that said off still do.
@@ -93,9 +91,6 @@ func (f *Fencer) compare(ctx context.Context, s *witness.State, res *HostCheck, 
 // device: a host that is silent beside an off may have been cut off before, and run on.
 func (c *Checker) power(res *HostCheck) (items []host.Observation, wrong bool) {
 	s := c.Node.State()
-	if s.Level < witness.Needs(host.Observe{Items: power}) {
-		return nil, false
-	}
 	for i := range res.Devices {
 		d := &res.Devices[i]
 		t := s.Trust(res.Host, d.Device)

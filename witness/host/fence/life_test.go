@@ -12,7 +12,6 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -54,7 +53,6 @@ func powerOff(t *testing.T, f *Fencer, s *witness.State) cluster.Finished {
 // needed; its off proves nothing until it is mended, and then it does again.
 func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, entry.LevelCmd{Level: 2})
 		b, h := &bmc{state: fencing.PowerOff}, &body{alive: func() bool { return true }} // an outlet that nobody uses
 		f := fencer(b)
 		f.Life = h
@@ -110,7 +108,6 @@ func TestPowerSupplyOutlastsTheOutlet(t *testing.T) {
 	for name, rest := range map[string]time.Duration{"a server": 80 * time.Millisecond, "a small machine with a large supply": 900 * time.Millisecond} {
 		t.Run(name, func(t *testing.T) {
 			memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-				c.Must(t, entry.LevelCmd{Level: 2})
 				b := &bmc{state: fencing.PowerOn}
 				f := fencer(b)
 				f.Life = &body{alive: func() bool {
@@ -139,7 +136,7 @@ func TestOneFeedFollows(t *testing.T) {
 			h.Fence = append(h.Fence, host.FenceStep{Level: 1, Device: name})
 		}
 		cfg.Hosts = []host.Host{h}
-		c.Must(t, entry.LevelCmd{Level: 2}, witness.Configure{Config: cfg})
+		c.Must(t, witness.Configure{Config: cfg})
 		for _, goesOn := range []bool{false, true} {
 			feeds["b"].set(func(b *bmc) { b.state = fencing.PowerOn })
 			f := &Fencer{
@@ -164,7 +161,6 @@ func TestOneFeedFollows(t *testing.T) {
 func TestOffAfterSilenceProvesNoDevice(t *testing.T) {
 	for _, ordered := range []bool{false, true} {
 		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-			c.Must(t, entry.LevelCmd{Level: 2})
 			b, h := &bmc{state: fencing.PowerOn}, &body{alive: func() bool { return true }}
 			f := fencer(b)
 			f.Life = h
@@ -216,7 +212,6 @@ func (d distantBody) Since(_ context.Context, host string, _ time.Time, look tim
 func TestOnlyTheRightDeviceOfADistantHostPassesItsTest(t *testing.T) {
 	for _, isRight := range []bool{true, false} {
 		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-			c.Must(t, entry.LevelCmd{Level: 2})
 			b := &bmc{state: fencing.PowerOn}
 			f := fencer(b)
 			runs := func() bool { return !isRight || b.runs() }

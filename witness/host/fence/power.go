@@ -85,7 +85,7 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 	if grade := host.Grade(res.Evidence.Grade); slices.Contains(byDevices, grade) {
 		out.Grade = grade
 	}
-	if a.Kind == cluster.ActionFenceOff && s.Level >= witness.Needs(cluster.Finished{Paths: tried}) && !errors.Is(ctx.Err(), context.Canceled) {
+	if a.Kind == cluster.ActionFenceOff && !errors.Is(ctx.Err(), context.Canceled) {
 		out.Paths = showed(spec, &h, res.Evidence.Devices)
 	}
 	if a.Kind == cluster.ActionFenceOff && res.Outcome == fencing.Confirmed {
@@ -93,8 +93,6 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 	}
 	return out
 }
-
-var tried = []host.Observation{{Tried: true}}
 
 // showed says which devices of a host did their part in a power-off, and which did
 // not. One that fails at or after the command fails at what no check tries.
@@ -204,7 +202,7 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 		out.Outcome, out.Grade = cluster.Unknown, host.GradeUnknown
 		out.Reason = fmt.Sprintf("%s; %s, so it says nothing about %s. Treat it as running; nothing was released", sign, wrong(s.Config, proved), spec.Name)
 	}
-	if s.Level < witness.Needs(host.Observe{Items: power}) || sign == "" && !follows {
+	if sign == "" && !follows {
 		return
 	}
 	if follows {

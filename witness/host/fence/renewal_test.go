@@ -9,7 +9,6 @@ import (
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -37,7 +36,6 @@ func alwaysRuns() bool { return true }
 
 func TestTheCheckHoldsARenewalAgainstOff(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, entry.LevelCmd{Level: 2})
 		b := &bmc{state: fencing.PowerOff}
 		f := fencer(b)
 		f.Life = renewer{alwaysRuns}
@@ -70,7 +68,7 @@ func TestAHostThatStartsDuringTheCheckDoesNotRefuteItsDevice(t *testing.T) {
 
 func TestAMemberThatJoinsBringsTheCheckOfAnOffDeviceForward(t *testing.T) {
 	memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
-		c.Must(t, entry.LevelCmd{Level: 2}, cluster.LeaseRevoke{ID: 2})
+		c.Must(t, cluster.LeaseRevoke{ID: 2})
 		f := fencer(&bmc{state: fencing.PowerOff})
 		f.Life = renewer{func() bool { return c.Demo().MemberNamed("pg2") != nil }}
 		check(t, c, f)
@@ -93,7 +91,6 @@ func TestARenewalAfterAPowerOffVoidsIt(t *testing.T) {
 		{"the right device", false, cluster.Confirmed},
 	} {
 		memlog.InBubble(t, func(t *testing.T, node *memlog.Node) {
-			node.Must(t, entry.LevelCmd{Level: 2})
 			f := fencer(&bmc{state: fencing.PowerOn})
 			f.Life = renewer{func() bool { return c.runs }}
 			got := powerOff(t, f, node.State())

@@ -17,7 +17,6 @@ import (
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/leader"
 )
@@ -88,7 +87,6 @@ func (s *slipped) Since(_ context.Context, host string, _ time.Time, _ time.Dura
 
 // find declares the rack, and says how the slip shows while all is well.
 func (s *slipped) find() string {
-	s.c.Must(s.T, entry.LevelCmd{Level: 2})
 	s.c.Patroni(s.T, cluster.FastOn)
 	if _, err := s.c.Apply(s.declare(*s.c.State().Config)); err != nil {
 		if !strings.Contains(err.Error(), "and so is host") {

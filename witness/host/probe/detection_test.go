@@ -17,7 +17,6 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -128,7 +127,6 @@ func overWAN(t *testing.T, test func(*testing.T, *wan)) {
 					usesOf:    map[string]string{primaryIP: "w1", standbyIP: "w3"},
 				}
 				w.log.Lead("w2")
-				w.log.Must(t, entry.LevelCmd{Level: entry.Level})
 				declare(t, w.log)
 				for _, name := range trio {
 					r := &Reporter{

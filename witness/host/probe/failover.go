@@ -187,7 +187,7 @@ func (f *Failover) probeMember(ctx context.Context, name, member string, watch *
 	}
 	// The repetition comes one interval early, so that it is never later than ProbeRefresh.
 	repeatedTooSoon := time.Since(watch.reportedAt) < cluster.ProbeRefresh-failoverInterval
-	if result.Finding == "" || repeatedTooSoon || witness.Needs(result) > s.Level {
+	if result.Finding == "" || repeatedTooSoon {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, reportMax)

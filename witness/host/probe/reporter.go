@@ -179,14 +179,9 @@ func (r *Reporter) about(items []host.Observation, s *witness.State, hostName st
 	}
 	items = r.edge(items, s, hostName, host.SignalReach, reach, now)
 	items = r.edge(items, s, hostName, host.SignalSession, session, now)
-	if s.Level < excuseLevel {
-		return items
-	}
 	items = r.edge(items, s, hostName, host.SignalTurnedAway, finding{known: true, down: turnedAway != "", detail: turnedAway}, now)
 	return r.edge(items, s, hostName, host.SignalDeaf, finding{known: true, down: deaf != "", detail: deaf}, now)
 }
-
-var excuseLevel = witness.Needs(host.Observe{Items: []host.Observation{{Kind: host.SignalDeaf}}})
 
 // edge adds an observation if the state knows otherwise, or if a "down" has to
 // be asserted again.
@@ -214,9 +209,6 @@ func (r *Reporter) edge(items []host.Observation, s *witness.State, name, kind s
 		obs.AfterProof = f.afterProof
 		if news && f.down && !f.since.IsZero() {
 			obs.Seen = r.Node.ElapsedAt(f.since)
-			if witness.Needs(host.Observe{Items: []host.Observation{obs}}) > s.Level {
-				obs.Seen = 0
-			}
 		}
 		items = append(items, obs)
 	}

@@ -112,7 +112,7 @@ func (r *rota) run(ctx context.Context) {
 
 func (r *rota) follow(s *witness.State, now time.Time) {
 	names := slices.Collect(s.ChangedClusters(r.seen))
-	if s.ConfigVersion != r.seen.ConfigVersion || s.Level != r.seen.Level { // covers may answer differently
+	if s.ConfigVersion != r.seen.ConfigVersion {
 		for i := range s.Config.Clusters {
 			names = append(names, s.Config.Clusters[i].Name)
 		}

@@ -31,8 +31,10 @@ func TestProbesOfAThousand(t *testing.T) {
 			return conn, nil
 		}}
 		go func() { _ = r.Run(t.Context()) }()
-		time.Sleep(100 * time.Second)
-		if each := dials.Load() / 100; each < 5 || each > 10 {
+		time.Sleep(100 * time.Second) // At startup, every host is probed once.
+		dials.Store(0)
+		time.Sleep(500 * time.Second)
+		if each := dials.Load() / 500; each < 5 || each > 10 {
 			t.Errorf("%d connections a second", each)
 		}
 		cut.Store(true)

@@ -356,7 +356,7 @@ func (w *Writes) report(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case seen := <-w.news:
-			for ctx.Err() == nil && witness.Needs(seen) <= w.Node.State().Level {
+			for ctx.Err() == nil {
 				pctx, cancel := context.WithTimeout(ctx, reportMax)
 				_, err := w.Node.Propose(pctx, seen)
 				cancel()

@@ -53,7 +53,6 @@ func (w rigWitness) View() witness.View {
 func withOutageRig(t *testing.T, test func(*outageRig)) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &outageRig{t: t, node: memlog.New("w1", "w2", "w3"), drops: dropsNothing}
-		r.node.Must(t, entry.LevelCmd{Level: 2})
 		r.node.Patroni(t, cluster.FastOff)
 		for i := 1; i <= 3; i++ {
 			key := fmt.Sprintf(`{"role":"replica","state":"running","api_url":"http://10.0.0.%d:8008/patroni",`+

@@ -58,7 +58,6 @@ func TestWritesEndAndBegin(t *testing.T) {
 			}()
 			return a, nil
 		}
-		s.Must(t, entry.LevelCmd{Level: 2})
 		s.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://192.0.2.7:8008/patroni","conn_url":"postgres://192.0.2.7:5432/postgres"}`)...)
 		s.Must(t, memlog.Put("leader", "pg1", 0))
 		must.Run(t, (&Writes{Node: s, Dial: dial, Log: slog.New(slog.DiscardHandler)}).Run)

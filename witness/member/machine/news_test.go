@@ -18,7 +18,7 @@ import (
 // Each step that it can name is one that the log knows.
 func TestVersionNews(t *testing.T) {
 	l := memlog.New()
-	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: 2})
+	l.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
 	before := l.State().LastEvent()
 	l.Lead("")
 	v := &News{l, t.TempDir(), slog.New(slog.DiscardHandler)}

@@ -14,10 +14,6 @@
 // checksum. This package assumes less. Every entry carries a checksum, and the
 // index up to which the log was synced when the entry was written; see record.go.
 //
-// A directory of an earlier version, with log and vote in one raft-boltdb
-// ("raft.db"), is taken over when it is opened: the new directory is built and
-// synced beside it, renamed into place, and only then raft.db is removed.
-//
 // It knows nothing of what entries mean, nor of snapshots. Start with store.go; open.go
 // and tail.go are what happens before the first write.
 package raftlog

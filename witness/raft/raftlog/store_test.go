@@ -240,7 +240,7 @@ func TestOneProcessAtATime(t *testing.T) {
 	mustClose(t, mustOpen(t, dir))
 }
 
-// BenchmarkAppend compares the log with the one of earlier versions.
+// BenchmarkAppend compares the log with raft-boltdb.
 // QUORATE_BENCH_DIR names a directory on the disk to measure.
 func BenchmarkAppend(b *testing.B) {
 	small := segmentSize
@@ -257,7 +257,7 @@ func BenchmarkAppend(b *testing.B) {
 					defer w.Close()
 					s = w
 				} else {
-					w := must.Get(openBolt(filepath.Join(dir, legacyFile)))(b)
+					w := must.Get(openBolt(filepath.Join(dir, "bolt.db")))(b)
 					defer w.Close()
 					s = w
 				}

@@ -20,12 +20,12 @@ type Tx struct {
 
 // Commands are those of this room.
 var Commands = []entry.Row[Tx]{
-	entry.On(recovery.Level, Tx.schedule),
-	entry.On(recovery.Level, Tx.announce),
-	entry.On(recovery.Level, Tx.begin),
-	entry.On(recovery.Level, Tx.close),
-	entry.On(recovery.Level, Tx.skip),
-	entry.On(recovery.Level, Tx.note),
+	entry.On(Tx.schedule),
+	entry.On(Tx.announce),
+	entry.On(Tx.begin),
+	entry.On(Tx.close),
+	entry.On(Tx.skip),
+	entry.On(Tx.note),
 }
 
 // The kinds of event that are no verdict; those of a verdict are "drill-" and it.

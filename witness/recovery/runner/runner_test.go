@@ -18,7 +18,6 @@ import (
 
 // held starts a plan that holds clients back while a hook hangs on w1, and returns the runners of w1 and w2 and who has told the endpoints what.
 func held(t *testing.T, n *memlog.Node) (id uint64, runners map[string]*Runner, told func() string) {
-	n.Must(t, entry.LevelCmd{Level: entry.Level})
 	cfg := *n.State().Config
 	cfg.Endpoints = []recovery.EndpointSpec{{Name: "pool", Driver: recovery.DriverPgBouncer, Cluster: "demo"}, {Name: "web", Driver: recovery.DriverWebhook}}
 	cfg.Plans = []recovery.PlanSpec{{Name: "p", Clusters: []string{"demo"}, Steps: []recovery.StepSpec{

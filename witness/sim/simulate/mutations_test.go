@@ -62,16 +62,16 @@ var mutations = []mutation{
 		{"cluster/lease/failsafe.go", "func promisesEnd(", "return 0"},
 	}},
 	{"failsafe-promise-lost-at-restart", "failsafe", "split-brain", []edit{
-		{"cluster/lease/agent/core/promise.go", ") RestorePromises(", "saved.Until = 0"},
+		{"agent/core/promise.go", ") RestorePromises(", "saved.Until = 0"},
 	}},
 	{"failsafe-promise-lost-at-reboot", "failsafe", "split-brain", []edit{
-		{"cluster/lease/agent/core/promise.go", ") RestorePromises(", "rebooted = false"},
+		{"agent/core/promise.go", ") RestorePromises(", "rebooted = false"},
 	}},
 	{"failsafe-deadline-from-response", "failsafe", "split-brain", []edit{
-		{"cluster/lease/agent/core/failsafe.go", ") promisedDeadline(", "reply.Sent = now"},
+		{"agent/core/failsafe.go", ") promisedDeadline(", "reply.Sent = now"},
 	}},
 	{"failsafe-one-promise-is-enough", "failsafe", "split-brain", []edit{
-		{"cluster/lease/agent/core/failsafe.go", ") commonDeadline(", "return c.failsafe.peers[0].promised"},
+		{"agent/core/failsafe.go", ") commonDeadline(", "return c.failsafe.peers[0].promised"},
 	}},
 	{"failsafe-new-member-counts", "failsafe", "split-brain", []edit{
 		{"cluster/lease/failsafe.go", ") trackPromises(", "f.Required = nil; for _, s := range f.Standbys { f.Required = append(f.Required, s.Member) }"},

@@ -26,8 +26,7 @@ func testConfig() witness.Config {
 	return cfg
 }
 
-// TestNamesFollowTheState goes through a failover and looks at the names at
-// each step: the holder is named, a guarded or fenced one never is.
+// During a failover, DNS returns the old primary until it is fenced, and the new one only after its promotion.
 func TestNamesFollowTheState(t *testing.T) {
 	st := memlog.New()
 	replica := `{"role":"replica","state":"running","conn_url":"postgres://10.0.1.2:5433/postgres"}`
@@ -45,10 +44,10 @@ func TestNamesFollowTheState(t *testing.T) {
 		}
 	}
 	primary := func(ip string) string { return "\nprimary.demo.db.test.\t5\tIN\tA\t" + ip }
-	has("granted", primary("10.0.1.1"), "\nreplica.demo.db.test.\t5\tIN\tA\t10.0.1.2", "epoch=1 holder=pg1", "0 0 5433 pg2.demo.db.test.")
+	has("granted", primary("10.0.1.1"), "\nreplica.demo.db.test.\t5\tIN\tA\t10.0.1.2", "epoch=1 holder=pg1", "0 1 5433 pg2.demo.db.test.")
 
-	st.Must(t, cluster.LeaseExpire{IDs: []int64{1}, Term: 1})
-	has("guarded", "no "+primary("10.0.1.1"), "no "+primary("10.0.1.2"))
+	st.Must(t, memlog.DevicesTested(st.State()), cluster.LeaseExpire{IDs: []int64{1}, Term: 1})
+	has("lease expired", primary("10.0.1.1"), "no "+primary("10.0.1.2"))
 
 	view := witness.View{State: st.State(), Presence: host.Presence{Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}}
 	plan := witness.Decide(view)

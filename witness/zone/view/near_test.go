@@ -31,9 +31,6 @@ func TestClientsOfASite(t *testing.T) {
 		p.Targets = append(p.Targets, pool.TargetSpec{Name: name, Host: name})
 	}
 	cfg.Pools = []pool.PoolSpec{p}
-	if got := witness.Needs(witness.Configure{Config: witness.Config{Sites: cfg.Sites}}); got != 2 {
-		t.Errorf("level %d", got)
-	}
 	f := newFixture(t, cfg)
 	for _, step := range []struct {
 		down string // from here on

@@ -118,7 +118,6 @@ func absolute(zone string) string { return strings.ToLower(strings.TrimSuffix(zo
 func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 	view := dnsfailover.ClusterView{
 		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: !c.Leased() || c.Spec.Kind == lease.Name,
-		First:         s.Level < 2, // witnesses of version 0.1.0 may answer beside this one: equal serials are equal answers
 		PrimaryPolicy: rolePolicy(s, c, &c.Spec.PrimaryAnswers, c.Spec.NoHolder),
 		ReplicaPolicy: rolePolicy(s, c, &c.Spec.ReplicaAnswers, ""),
 	}
@@ -126,7 +125,7 @@ func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 		view.NoService, view.Service, view.Port = false, "_"+c.Spec.Service+"._tcp", c.Spec.Members[0].Port
 	}
 	writes, reads := s.Writes(c), s.Reads(c)
-	if s.Level >= 2 && view.PrimaryPolicy.WhenEmpty == "" {
+	if view.PrimaryPolicy.WhenEmpty == "" {
 		view.PrimaryPolicy.WhenEmpty = dnsfailover.PolicyLastGood // docs/followers.md has what each answer costs
 	}
 	for _, m := range c.Spec.Members {

@@ -10,7 +10,7 @@ import (
 )
 
 func TestIdleWitnessesNoticeAnExpiredSBDReport(t *testing.T) {
-	sc := scenario.Play(t, "level 2\ncorosync lab=n1,n2\nqconnect lab 1,2 1.9\nsbd h-n1\nsbd h-n2")
+	sc := scenario.Play(t, "corosync lab=n1,n2\nqconnect lab 1,2 1.9\nsbd h-n1\nsbd h-n2")
 	var w Watch
 	now := time.Now()
 	alertAfter := func(d time.Duration) bool {

@@ -13,7 +13,6 @@ type metrics struct {
 	accepted, received, sent prometheus.Counter
 	batch, commit            prometheus.Histogram
 	clients, unauthenticated prometheus.GaugeFunc
-	strangers                prometheus.GaugeFunc // unauthenticated, as release 0.1.0 named it
 	contact                  prometheus.GaugeFunc
 }
 
@@ -37,7 +36,6 @@ func newMetrics(s *Server) metrics {
 		}),
 		clients:         gauge("clients", "Clients with a session on this witness.", func() float64 { return float64(s.Clients()) }),
 		unauthenticated: gauge("unauthenticated_connections", "Connections without a session.", waiting),
-		strangers:       gauge("strangers", "Former name of quorate_qnetd_unauthenticated_connections; the next release drops it.", waiting),
 		contact: gauge("contact_age_seconds", "Age of the last confirmed contact with the leader; -1 = never.", func() float64 {
 			age, ok := s.contact.age()
 			if !ok {
@@ -63,7 +61,7 @@ func (s *Server) Collect(ch chan<- prometheus.Metric) {
 }
 
 func (m *metrics) all() []prometheus.Collector {
-	return []prometheus.Collector{m.accepted, m.received, m.sent, m.batch, m.commit, m.clients, m.unauthenticated, m.strangers, m.contact}
+	return []prometheus.Collector{m.accepted, m.received, m.sent, m.batch, m.commit, m.clients, m.unauthenticated, m.contact}
 }
 
 // Uses says how many places are taken.

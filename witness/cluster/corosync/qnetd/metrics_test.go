@@ -12,7 +12,7 @@ func TestFormerNameOfAMetric(t *testing.T) {
 	for _, c := range new(newMetrics(&Server{})).all() {
 		names += c.(prometheus.Metric).Desc().String()
 	}
-	for _, name := range []string{"quorate_qnetd_unauthenticated_connections", "quorate_qnetd_strangers"} {
+	for _, name := range []string{"quorate_qnetd_unauthenticated_connections"} {
 		if !strings.Contains(names, `fqName: "`+name+`"`) {
 			t.Errorf("no %s in %s", name, names)
 		}
