@@ -80,8 +80,7 @@ func (s *Directory) RolesFor(who Who, p Permission, clusters []string) (roles []
 	return roles
 }
 
-// ShutOut says whether a principal has lost the keys of a cluster, and no other was given them in its place. Of the users
-// of an etcd.auth file nothing is known here.
+// ShutOut says whether a principal has lost the keys of a cluster, and no other was given them in its place.
 func (s *Directory) ShutOut(owner, cluster string) bool {
 	if s.Principal(owner) == nil || slices.Contains(s.openClusters, cluster) {
 		return false

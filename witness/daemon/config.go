@@ -149,7 +149,7 @@ func readConfig(path string, cfg *Config) (*Config, error) {
 
 // paths are the settings that name files, relative to the configuration.
 func (c *Config) paths() []*string {
-	out := []*string{&c.Backup.Dir, &c.TLS.CA, &c.TLS.Cert, &c.TLS.Key, &c.Data, &c.Etcd.Auth, &c.DNS.TLS.Cert, &c.DNS.TLS.Key, &c.Qnetd.Cert, &c.Qnetd.Key, &c.Qnetd.ClientCA}
+	out := []*string{&c.Backup.Dir, &c.TLS.CA, &c.TLS.Cert, &c.TLS.Key, &c.Data, &c.DNS.TLS.Cert, &c.DNS.TLS.Key, &c.Qnetd.Cert, &c.Qnetd.Key, &c.Qnetd.ClientCA}
 	for i := range c.DNS.Keys {
 		out = append(out, &c.DNS.Keys[i].File)
 	}

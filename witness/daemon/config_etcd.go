@@ -6,7 +6,6 @@ import (
 	"fmt"
 
 	"github.com/quorate/quorate/internal/pki"
-	"github.com/quorate/quorate/witness/etcdapi"
 )
 
 // TLSConfig names the files of a TLS listener, in PEM form.
@@ -54,21 +53,15 @@ func (t *TLSConfig) load() (*tls.Config, error) {
 type EtcdConfig struct {
 	ListenConfig `yaml:",inline"`
 	TLS          *TLSConfig `yaml:"tls"`         // nil = the certificate of this witness
-	Auth         string     `yaml:"auth"`        // access file; empty = everybody may do everything
 	Connections  int        `yaml:"connections"` // of known clients; default: by files and memory
 
-	tls    *tls.Config
-	access *etcdapi.Access
+	tls *tls.Config
 }
 
 // load reads the files that the section names.
-func (e *EtcdConfig) load() error {
-	var secure, access error
+func (e *EtcdConfig) load() (err error) {
 	if e.TLS != nil {
-		e.tls, secure = e.TLS.load()
+		e.tls, err = e.TLS.load()
 	}
-	if e.Auth != "" {
-		e.access, access = etcdapi.LoadAccess(e.Auth)
-	}
-	return errors.Join(secure, access)
+	return err
 }

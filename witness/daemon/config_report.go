@@ -28,18 +28,6 @@ func (c *Config) rights() []drift.Right {
 	for _, n := range c.DNS.Transfer.Allow {
 		add(n.String(), "network", "takes all zones")
 	}
-	if a := c.Etcd.access; a != nil {
-		for _, name := range slices.Sorted(maps.Keys(a.Users)) {
-			var prefixes []string
-			for _, r := range a.Users[name].Rules {
-				prefixes = append(prefixes, r.Prefix+"*")
-			}
-			if a.Users[name].Admin {
-				prefixes = []string{"*"}
-			}
-			add(name, "etcd user", "keys "+cmp.Or(strings.Join(prefixes, ", "), "-"))
-		}
-	}
 	if o := c.Access.OIDC; o != nil {
 		for _, group := range slices.Sorted(maps.Keys(o.Roles)) {
 			add(group, "group at "+o.Issuer, strings.Join(o.Roles[group], "; "))
@@ -50,7 +38,7 @@ func (c *Config) rights() []drift.Right {
 
 // secretFiles returns the files that hold a secret, some of which may not be there.
 func (c *Config) secretFiles() []string {
-	files, folders := []string{c.Etcd.Auth, c.DNS.TLS.Key, c.Qnetd.Key}, []string{c.Data}
+	files, folders := []string{c.DNS.TLS.Key, c.Qnetd.Key}, []string{c.Data}
 	hasClientSecret := c.Access.OIDC != nil && c.Access.OIDC.Secret != ""
 	if len(c.DNS.Update.Keys)+len(c.DNS.Transfer.Keys) > 0 || hasClientSecret || c.Proxy.HasPassword() {
 		files = append(files, c.file)
@@ -88,7 +76,6 @@ func (c *Config) common() map[string]string {
 		"timing.election":  c.Timing.Election.String(),
 		"etcd":             on(c.Etcd.Listen != ""),
 		"clear":            strings.Join(slices.Sorted(slices.Values(c.Clear)), "+"),
-		"etcd.auth":        drift.FileFingerprint(c.Etcd.Auth),
 		"dns":              on(c.DNS.Listen != ""),
 		"dns.tls":          on(c.DNS.TLS.Listen != ""),
 		"dns.rate_limit":   strconv.FormatUint(uint64(c.DNS.rateLimit()), 10),

@@ -49,8 +49,8 @@ func (p *parts) openEtcd() error {
 		Listener: p.life.Sockets.Listen(p.life.Hearing.Listen(l)), TLS: cfg.tls, Log: p.log,
 		Backend: p.node.etcd(), State: p.node.State, Replayed: p.node.Replayed, Behind: p.node.Behind,
 		InService: p.node.InService, Renewed: p.life.Renewals.Note,
-		Access: cfg.access, Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
-		Denied: p.gate.Denied(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
+		Directory: &etcdapi.Principals{Gate: p.gate, State: p.node.State},
+		Denied:    p.gate.Denied(portEtcd), Refused: func(from net.Addr, err error) { p.rejected.Note(portEtcd, from, err) },
 	}
 	s.Lobby.Strangers = 2048 // all clients of a witness that dies come at once
 	s.Lobby.Known = cmp.Or(cfg.Connections, placesFor(hw.Limits()))
@@ -60,9 +60,6 @@ func (p *parts) openEtcd() error {
 		s.TLS = p.cfg.identity.Server("h2", "http/1.1")
 	}
 	p.etcd, p.Etcd, p.servers = s, l.Addr().String(), append(p.servers, s.Run)
-	if cfg.access != nil && s.TLS == nil {
-		p.log.Warn("the etcd API asks for passwords but has no TLS: whoever sees the network can read them", "addr", p.Etcd)
-	}
 	return nil
 }
 

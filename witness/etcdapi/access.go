@@ -3,29 +3,13 @@ package etcdapi
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Access says who may do what. It is the same on all nodes of a cluster, or a client
-// would be refused by some of them.
-type Access struct {
-	// Secrets sign tokens: the first signs, all of them verify, so that a secret can
-	// be changed without throwing anybody out.
-	Secrets [][]byte
-	// TokenTTL is how long a token is good for; default 1 h. Clients fetch a new one
-	// by themselves.
-	TokenTTL time.Duration
-	Users    map[string]User
-}
-
-// User is a client that is known by its password, or by a certificate whose common
-// name is the user's name.
+// User describes the permissions of a principal at the etcd API.
 type User struct {
-	// PasswordHash is of bcrypt. Without one only the certificate opens the door.
-	PasswordHash []byte
 	// Admin may do everything, maintenance included.
 	Admin bool
 	Rules []Rule
@@ -46,9 +30,8 @@ type Rule struct {
 type account struct {
 	name        string
 	admin       bool
-	hash        []byte
 	read, write spans
-	token       string // that it came with, if a directory knows it
+	token       string // The token that the client presented, if any.
 	anonymous   bool
 	shares      int
 	members     map[string][]string
@@ -66,7 +49,7 @@ func (acc *account) owner() string {
 }
 
 func newAccount(name string, u User) *account {
-	a := &account{name: name, admin: u.Admin, hash: u.PasswordHash, shares: u.Shares, members: u.Members}
+	a := &account{name: name, admin: u.Admin, shares: u.Shares, members: u.Members}
 	for _, r := range u.Rules {
 		s := span{lo: r.Prefix, hi: kv.PrefixEnd(r.Prefix)}
 		if r.Read {

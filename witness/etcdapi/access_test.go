@@ -4,7 +4,6 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"errors"
-	"maps"
 	"net/http"
 	"strings"
 	"testing"
@@ -13,7 +12,6 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"golang.org/x/crypto/bcrypt"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 
@@ -21,27 +19,23 @@ import (
 	"github.com/quorate/quorate/witness/etcdapi"
 )
 
-var testSecret = []byte("a secret that is long enough for a test")
-
 // guarded has a user for the cluster "demo", one for another cluster, one that only
 // reads, one without password, and an administrator.
-func guarded(t *testing.T) *etcdapi.Access {
-	hash := func(password string) []byte {
-		return must.Get(bcrypt.GenerateFromPassword([]byte(password), bcrypt.MinCost))(t)
-	}
+func guarded() option {
 	rule := func(prefix string, write bool) []etcdapi.Rule {
 		return []etcdapi.Rule{{Prefix: prefix, Read: true, Write: write}}
 	}
-	return &etcdapi.Access{Secrets: [][]byte{testSecret}, Users: map[string]etcdapi.User{
-		"patroni": {PasswordHash: hash("secret"), Rules: rule("/service/demo/", true)},
-		"other":   {PasswordHash: hash("secret2"), Rules: rule("/service/other/", true)},
-		"viewer":  {PasswordHash: hash("look"), Rules: rule("/service/", false)},
-		"pg1":     {Rules: rule("/service/demo/", true)},
-		"root":    {PasswordHash: hash("toor"), Admin: true},
-	}}
+	return directory(&book{
+		tokens: map[string]string{"secret": "patroni", "secret2": "other", "look": "viewer", "toor": "root"},
+		users: map[string]etcdapi.User{
+			"patroni": {Rules: rule("/service/demo/", true)},
+			"other":   {Rules: rule("/service/other/", true)},
+			"viewer":  {Rules: rule("/service/", false)},
+			"pg1":     {Rules: rule("/service/demo/", true)},
+			"root":    {Admin: true},
+		},
+	})
 }
-
-func withAccess(a *etcdapi.Access) option { return func(s *etcdapi.Server) { s.Access = a } }
 
 func as(name, password string) func(*clientv3.Config) {
 	return func(c *clientv3.Config) { c.Username, c.Password = name, password }
@@ -58,7 +52,7 @@ func (s *server) token(name, password string) string {
 }
 
 func TestPasswordsAndTokensInJSON(t *testing.T) {
-	s := start(t, withAccess(guarded(t)))
+	s := start(t, guarded())
 	for _, c := range []struct{ name, password string }{{"patroni", "wrong"}, {"nobody", "secret"}, {"pg1", ""}, {"", ""}} {
 		s.want("/v3/auth/authenticate", `{"name":"`+c.name+`","password":"`+c.password+`"}`, 400,
 			`{"code":3,"message":"etcdserver: authentication failed, invalid user ID or password","error":"etcdserver: authentication failed, invalid user ID or password"}`)
@@ -103,7 +97,7 @@ func TestPasswordsAndTokensInJSON(t *testing.T) {
 
 // A transaction needs the rights of everything in it, in both branches and below.
 func TestRightsOfTransactions(t *testing.T) {
-	s, ctx := start(t, withAccess(guarded(t))), ctxOf(t)
+	s, ctx := start(t, guarded()), ctxOf(t)
 	c, viewer := s.client(as("patroni", "secret")), s.client(as("viewer", "look"))
 	mine, theirs := "/service/demo/x", "/service/other/x"
 	must.Get(c.Txn(ctx).If(clientv3.Compare(clientv3.Version(mine), "=", 0)).
@@ -133,7 +127,7 @@ func TestRightsOfTransactions(t *testing.T) {
 
 // To end, to prolong or to burden somebody else's lease is to meddle with a failover.
 func TestForeignLeasesAreOutOfReach(t *testing.T) {
-	s, ctx := start(t, withAccess(guarded(t))), ctxOf(t)
+	s, ctx := start(t, guarded()), ctxOf(t)
 	mine, other, viewer := s.client(as("patroni", "secret")), s.client(as("other", "secret2")), s.client(as("viewer", "look"))
 	l := must.Get(mine.Grant(ctx, 600))(t)
 	must.Get(mine.Put(ctx, "/service/demo/leader", "pg1", clientv3.WithLease(l.ID)))(t)
@@ -147,7 +141,7 @@ func TestForeignLeasesAreOutOfReach(t *testing.T) {
 }
 
 func TestWatchNeedsTheRightToRead(t *testing.T) {
-	s, ctx := start(t, withAccess(guarded(t))), ctxOf(t)
+	s, ctx := start(t, guarded()), ctxOf(t)
 	c := s.client(as("patroni", "secret"))
 	ok := c.Watch(ctx, "/service/demo/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	next(t, ok)
@@ -165,71 +159,10 @@ func TestWatchNeedsTheRightToRead(t *testing.T) {
 	}
 }
 
-// Every node takes the tokens of every other; a new secret or password does not break
-// renewals, which old Patronis do not repeat with a new token.
-func TestTokensAcrossNodesAndTime(t *testing.T) {
-	first := guarded(t)
-	first.TokenTTL = time.Nanosecond // expires with the second
-	old := guarded(t)
-	rotated := guarded(t)
-	rotated.Secrets = [][]byte{[]byte("the new secret, which signs from now on"), testSecret}
-	foreign := guarded(t)
-	foreign.Secrets = [][]byte{[]byte("a secret of another cluster altogether")}
-	hash := old.Users["patroni"].PasswordHash
-	for _, a := range []*etcdapi.Access{first, rotated, foreign} {
-		u := a.Users["patroni"]
-		u.PasswordHash = hash // as in the one file of a cluster
-		a.Users["patroni"] = u
-	}
-	s1, s2, s3, s4 := start(t, withAccess(first)), start(t, withAccess(old)), start(t, withAccess(rotated)), start(t, withAccess(foreign))
-	key := `{"key":"` + b64("/service/demo/leader") + `"}`
-	token := s2.token("patroni", "secret")
-	changed := guarded(t) // another salt: as if the password had been changed
-	removed := &etcdapi.Access{Secrets: changed.Secrets, Users: maps.Clone(changed.Users)}
-	delete(removed.Users, "patroni")
-	s5, s6, short := start(t, withAccess(changed)), start(t, withAccess(removed)), s1.token("patroni", "secret")
-	eventually(t, "the token has expired", func() bool { code, _ := s1.call(short, "/v3/kv/range", key); return code == 401 })
-	read, renew := [2]string{"/v3/kv/range", key}, [2]string{"/v3/lease/keepalive", `{"ID":"1"}`}
-	for name, c := range map[string]struct {
-		at    *server
-		token string
-		call  [2]string
-		want  int
-	}{
-		"at another node":               {s1, token, read, 200},
-		"at its own":                    {s2, token, read, 200},
-		"of the secret before":          {s3, token, read, 200},
-		"of another cluster":            {s4, token, read, 401},
-		"of a secret that is not there": {s2, s3.token("patroni", "secret"), read, 401},
-		"expired, for a renewal":        {s1, short, renew, 200},
-		"of the old password":           {s5, token, read, 401},
-		"the same, for a renewal":       {s5, token, renew, 200},
-		"of a user who was removed":     {s6, token, renew, 401},
-	} {
-		if code, text := c.at.call(c.token, c.call[0], c.call[1]); code != c.want {
-			t.Errorf("a token %s: %d %s, want %d", name, code, text, c.want)
-		}
-	}
-}
-
-// The common name of a certificate is the user, for gRPC and for JSON clients, and
-// nothing that a client writes into its request can pretend to be one.
-func TestRevokedCertificateIsNoFileUser(t *testing.T) {
-	p := newAuthority(t)
-	s := start(t, withAccess(guarded(t)), directory(&book{revoked: "root"}), withTLS(p.server(tls.RequireAndVerifyClientCert)))
-	as := func(name string) *clientv3.Client {
-		return s.client(func(cfg *clientv3.Config) {
-			cfg.TLS = &tls.Config{RootCAs: p.pool, Certificates: []tls.Certificate{p.issue(name)}}
-			cfg.Endpoints = []string{"https://" + s.addr}
-		})
-	}
-	must.Get(as("pg1").Put(ctxOf(t), "/service/demo/x", ""))(t)
-	refused(as("root").Put(ctxOf(t), "/service/demo/x", ""))(t, rpctypes.ErrPermissionDenied)
-}
-
+// The common name of a certificate identifies the user, and no request header can replace it.
 func TestCertificatesAreUsers(t *testing.T) {
 	p := newAuthority(t)
-	s, ctx := start(t, withAccess(guarded(t)), withTLS(p.server(tls.VerifyClientCertIfGiven))), ctxOf(t)
+	s, ctx := start(t, guarded(), withTLS(p.server(tls.VerifyClientCertIfGiven))), ctxOf(t)
 	conf := func(certs ...tls.Certificate) *tls.Config { return &tls.Config{RootCAs: p.pool, Certificates: certs} }
 	client := func(c *tls.Config) *clientv3.Client {
 		return s.client(func(cfg *clientv3.Config) { cfg.TLS, cfg.Endpoints = c, []string{"https://" + s.addr} })
@@ -268,9 +201,9 @@ func TestCertificatesAreUsers(t *testing.T) {
 	}
 }
 
-// A wrong password costs time in one place only, and gives nothing away.
+// A wrong password does not reveal whether the user exists.
 func TestManyWrongPasswords(t *testing.T) {
-	s := start(t, withAccess(guarded(t)), timeout(20*time.Second))
+	s := start(t, guarded(), timeout(20*time.Second))
 	ctx := ctxOf(t)
 	auth := pb.NewAuthClient(s.dial())
 	errs := make(chan error, 40)

@@ -22,7 +22,7 @@ func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, ne
 		}
 		return next(ctx, req)
 	}
-	acc, err := a.caller(ctx, false)
+	acc, err := a.caller(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -47,19 +47,19 @@ func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, ne
 }
 
 // caller is recognise for a call that can tell of keys: that nobody is declared holds only once the log is read.
-func (a *api) caller(ctx context.Context, late bool) (*account, error) {
+func (a *api) caller(ctx context.Context) (*account, error) {
 	if !a.authority.on() && a.replayed != nil && a.replayed(ctx) != nil {
 		return nil, rpctypes.ErrGRPCNoLeader
 	}
-	return a.recognise(ctx, late)
+	return a.recognise(ctx)
 }
 
 // recognise returns the account behind a call, nil without access control, and gives its connection a place among the
-// known. For late see authority.identify.
-func (a *api) recognise(ctx context.Context, late bool) (acc *account, err error) {
+// known.
+func (a *api) recognise(ctx context.Context) (acc *account, err error) {
 	name, shares := "", 0
 	if a.authority.on() {
-		if acc, err = a.authority.identify(ctx, late); err != nil {
+		if acc, err = a.authority.identify(ctx); err != nil {
 			return nil, err
 		}
 		name, shares = acc.name, acc.shares
@@ -172,7 +172,7 @@ func (a *api) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo,
 	case pb.Watch_Watch_FullMethodName:
 		return next(srv, ss)
 	case pb.Lease_LeaseKeepAlive_FullMethodName:
-		acc, err := a.recognise(ss.Context(), true)
+		acc, err := a.recognise(ss.Context())
 		if err != nil {
 			return err
 		}
@@ -181,7 +181,7 @@ func (a *api) stream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo,
 	if audienceOf(info.FullMethod) != admins {
 		return rpctypes.ErrGRPCPermissionDenied
 	}
-	acc, err := a.recognise(ss.Context(), false)
+	acc, err := a.recognise(ss.Context())
 	if err != nil {
 		return err
 	}
@@ -197,12 +197,9 @@ func (a *api) mayRenew(ctx context.Context, id *int64) error {
 	if !a.authority.on() {
 		return nil
 	}
-	acc := accountOf(ctx)
-	if acc == nil || a.authority.live != nil { // what it may do can have changed since the stream began
-		var err error
-		if acc, err = a.authority.identify(ctx, true); err != nil {
-			return err
-		}
+	acc, err := a.authority.identify(ctx) // The permissions may have changed since the stream started.
+	if err != nil {
+		return err
 	}
 	if err := a.settle(ctx, id); err != nil {
 		return err
@@ -214,10 +211,9 @@ func (a *api) mayRenew(ctx context.Context, id *int64) error {
 	return nil
 }
 
-// mayWatch says whether the client may watch a range, of which lo is not empty. Late
-// is for a watch that runs: the token that it began with may have expired.
-func (a *api) mayWatch(ctx context.Context, lo, hi string, late bool) (*account, error) {
-	acc, err := a.caller(ctx, late)
+// mayWatch says whether the client may watch a range, of which lo is not empty.
+func (a *api) mayWatch(ctx context.Context, lo, hi string) (*account, error) {
+	acc, err := a.caller(ctx)
 	if acc != nil && !acc.read.cover([]byte(lo), []byte(hi)) {
 		return nil, a.refuse(ctx, acc, lo)
 	}

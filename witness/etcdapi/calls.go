@@ -56,8 +56,8 @@ func Calls() (methods, pages []string) {
 func (a *api) refuse(ctx context.Context, acc *account, key string) error {
 	switch {
 	case acc.anonymous: // who is nobody yet may fetch a token
-	case key != "" && a.authority.live != nil && !acc.write.cover([]byte(key), nil):
-		a.authority.live.Refused(acc.name, key, remoteOf(ctx))
+	case key != "" && !acc.write.cover([]byte(key), nil):
+		a.authority.directory.Refused(acc.name, key, remoteOf(ctx))
 	default:
 		a.denied(acc.name, "permission denied", remoteOf(ctx))
 	}

@@ -26,8 +26,6 @@ type Directory interface {
 	Token(ctx context.Context, token, from string) (name string, u User, err error)
 	// Certificate returns whose verified certificate this is.
 	Certificate(cert *x509.Certificate, from string) (name string, u User, err error)
-	// IsRevoked reports whether a verified certificate may have been signed by a removed witness.
-	IsRevoked(cert *x509.Certificate) bool
 	// Anonymous returns what a client without credentials may do.
 	Anonymous() (User, bool)
 	// Refused is told which key somebody wanted who may not use it.
@@ -35,15 +33,12 @@ type Directory interface {
 }
 
 // on says whether clients have to say who they are.
-func (a *authority) on() bool { return a != nil && (a.users != nil || a.live.On()) }
+func (a *authority) on() bool { return a.directory != nil && a.directory.On() }
 
 // declared returns the account of a token by the directory. A token there is a
 // password too: it is its own token, and good on every node.
 func (a *authority) declared(ctx context.Context, name, token string) (*account, error) {
-	if a.live == nil {
-		return nil, rpctypes.ErrGRPCAuthFailed
-	}
-	who, u, err := a.live.Token(ctx, token, remoteOf(ctx))
+	who, u, err := a.directory.Token(ctx, token, remoteOf(ctx))
 	if err != nil || name != "" && who != name {
 		return nil, unlessBehind(err, rpctypes.ErrGRPCAuthFailed)
 	}
@@ -52,26 +47,17 @@ func (a *authority) declared(ctx context.Context, name, token string) (*account,
 	return acc, nil
 }
 
-// certified returns the account of whoever has no token.
+// certified returns the account of a client that has no token.
 func (a *authority) certified(ctx context.Context) (*account, error) {
-	cert := certificateOf(ctx)
-	if cert != nil {
-		if acc := a.users[cert.Subject.CommonName]; acc != nil && (a.live == nil || !a.live.IsRevoked(cert)) {
-			return acc, nil
+	if cert := certificateOf(ctx); cert != nil {
+		name, u, err := a.directory.Certificate(cert, remoteOf(ctx))
+		if err != nil {
+			return nil, unlessBehind(err, rpctypes.ErrGRPCPermissionDenied)
 		}
-		if a.live != nil {
-			name, u, err := a.live.Certificate(cert, remoteOf(ctx))
-			if err != nil {
-				return nil, unlessBehind(err, rpctypes.ErrGRPCPermissionDenied)
-			}
-			return newAccount(name, u), nil
-		}
-		return nil, rpctypes.ErrGRPCPermissionDenied
+		return newAccount(name, u), nil
 	}
-	if a.live != nil && a.users == nil {
-		if u, ok := a.live.Anonymous(); ok {
-			return a.anonymous(u), nil
-		}
+	if u, ok := a.directory.Anonymous(); ok {
+		return a.anonymous(u), nil
 	}
 	return nil, rpctypes.ErrGRPCUserEmpty
 }

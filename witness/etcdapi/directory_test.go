@@ -18,7 +18,6 @@ import (
 
 // book is a directory that a test writes in.
 type book struct {
-	revoked   string // common name
 	mu        sync.Mutex
 	tokens    map[string]string // token → name
 	users     map[string]etcdapi.User
@@ -58,12 +57,6 @@ func (b *book) Certificate(cert *x509.Certificate, from string) (string, etcdapi
 		return "", u, errors.New("nobody")
 	}
 	return cert.Subject.CommonName, u, nil
-}
-
-func (b *book) IsRevoked(cert *x509.Certificate) bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return cert.Subject.CommonName == b.revoked
 }
 
 func (b *book) Anonymous() (etcdapi.User, bool) {

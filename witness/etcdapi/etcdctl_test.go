@@ -153,7 +153,7 @@ func TestEtcdctlDatascale(t *testing.T) {
 }
 
 func TestEtcdctlWithPassword(t *testing.T) {
-	s := start(t, withAccess(guarded(t)))
+	s := start(t, guarded())
 	ctl := newEtcdctl(t, "--endpoints", s.addr, "--user", "patroni:secret")
 	ctl.prints("OK", "put", "/service/demo/x", "1")
 	ctl.prints("/service/demo/x\n1", "get", "--prefix", "/service/demo/")
@@ -175,7 +175,7 @@ func TestEtcdctlWithPassword(t *testing.T) {
 
 func TestEtcdctlWithCertificate(t *testing.T) {
 	p, dir := newAuthority(t), t.TempDir()
-	s := start(t, withAccess(guarded(t)), withTLS(p.server(tls.RequireAndVerifyClientCert)))
+	s := start(t, guarded(), withTLS(p.server(tls.RequireAndVerifyClientCert)))
 	write := func(name string, data []byte) string { return must.Write(t, filepath.Join(dir, name), data) }
 	as := func(name string) *etcdctl {
 		cert := p.issue(name)

@@ -134,7 +134,7 @@ func (a *api) welcome(ctx context.Context) *connlimit.Guest {
 	if !g.Known() {
 		ctx, cancel := a.limit(ctx)
 		defer cancel()
-		_, _ = a.recognise(ctx, true)
+		_, _ = a.recognise(ctx)
 	}
 	return g
 }

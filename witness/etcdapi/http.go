@@ -189,7 +189,7 @@ func (a *api) readBody(w http.ResponseWriter, r *http.Request) ([]byte, error) {
 	in := http.MaxBytesReader(w, r.Body, maxBodyBytes)
 	body, err := io.ReadAll(io.LimitReader(in, strangerBytes))
 	if len(body) == strangerBytes {
-		if _, err := a.recognise(asCall(r), false); err != nil {
+		if _, err := a.recognise(asCall(r)); err != nil {
 			_, _ = io.Copy(io.Discard, in) // or the client may never read that it needs a new token
 			return nil, err
 		}

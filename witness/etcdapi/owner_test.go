@@ -78,7 +78,7 @@ func TestLeaseThatThisWitnessHasNotHeardOf(t *testing.T) {
 		want          int
 	}{{"other", "secret2", false, 404}, {"other", "secret2", true, 403}, {"patroni", "secret", true, 200}} {
 		l := &lagging{wakes: c.wakes}
-		s := start(t, withAccess(guarded(t)), func(s *etcdapi.Server) { l.Backend, s.Backend = s.Backend, l })
+		s := start(t, guarded(), func(s *etcdapi.Server) { l.Backend, s.Backend = s.Backend, l })
 		l.old.Store(s.b.Store())
 		s.call(s.token("patroni", "secret"), "/v3/lease/grant", `{"ID":7,"TTL":600}`)
 		if code, text := s.call(s.token(c.who, c.password), "/v3/lease/revoke", `{"ID":7}`); code != c.want {

@@ -10,7 +10,6 @@ import (
 	"os"
 	"os/exec"
 	"testing"
-	"time"
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/kv"
@@ -192,26 +191,12 @@ func TestPatroniLeavesALeaderlessNode(t *testing.T) {
 	}
 }
 
-// Patroni finds out by itself that it needs a token, and fetches another when the
-// token is not good any more, without losing its leadership.
+// Patroni detects that it needs a token, and can then use only the keys of its own cluster.
 func TestPatroniWithPassword(t *testing.T) {
-	access := guarded(t)
-	access.TokenTTL = time.Nanosecond // every token is stale within a second
-	s := start(t, withAccess(access))
+	s := start(t, guarded())
 	p := leading(t, s, 10, "patroni", "secret")
-	token := p.do("token").Result
-	rev := s.b.Store().Get(leaderKey).ModRevision
-	for range 3 {
-		time.Sleep(2 * time.Second)
-		p.want("update", true)
-		p.want("touch", true)
-	}
-	if p.do("token").Result == token {
-		t.Error("the token is still the first")
-	}
-	if s.b.Store().Get(leaderKey).ModRevision != rev {
-		t.Error("a stale token has cost the lease")
-	}
+	p.want("update", true)
+	p.want("touch", true)
 	if o := startPatroni(t, "pg1", s.addr, 10, "other", "secret2").do("acquire"); o.Result == true {
 		t.Errorf("the user of another cluster: %+v", o)
 	}

@@ -5,7 +5,6 @@ import (
 	"crypto/x509"
 	"sync/atomic"
 
-	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 )
@@ -45,11 +44,6 @@ func (d *Principals) Token(ctx context.Context, token, from string) (string, Use
 func (d *Principals) Certificate(cert *x509.Certificate, from string) (string, User, error) {
 	who, err := d.Gate.Certificate(cert, from)
 	return who.Name, userOf(d.State(), who), err
-}
-
-// IsRevoked implements [Directory].
-func (d *Principals) IsRevoked(cert *x509.Certificate) bool {
-	return pki.CheckRecorded(cert, d.State()) != nil
 }
 
 // Anonymous returns what the programs of clusters may do that ran before anybody

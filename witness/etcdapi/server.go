@@ -49,9 +49,6 @@ type Server struct {
 	// Timeout bounds one request, an election included; default 2 s. Patroni with
 	// two nodes gives each 2.5 s.
 	Timeout time.Duration
-	// Access says who may do what; nil = everybody everything. TLS must ask for client
-	// certificates if users are to be known by them.
-	Access *Access
 	// Directory has the clients that the cluster's own state declares; nil = none.
 	Directory Directory
 	// State tells which keys have room of their own, outside the quota; nil = none.
@@ -94,10 +91,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	a.inService = s.InService
 	a.reports.door = make(chan struct{}, reportsAtOnce)
-	var err error
-	if a.authority, err = newAuthority(s.Access, s.Directory); err != nil {
-		return err
-	}
+	a.authority = &authority{directory: s.Directory}
 	s.running.Store(a)
 	rpc, inner := newRPC(a, &s.sessions, a.forClients()...), newRPC(a, &s.sessions, grpc.MaxConcurrentStreams(math.MaxUint32))
 	gateway, err := newGateway(ctx, a)

@@ -161,7 +161,7 @@ func (ws *watchStream) create(r *pb.WatchCreateRequest) error {
 	}
 	var acc *account
 	if err == nil {
-		if acc, err = ws.mayWatch(ws.out.Context(), w.lo, w.hi, false); err != nil && ws.json || errors.Is(err, rpctypes.ErrGRPCNoLeader) {
+		if acc, err = ws.mayWatch(ws.out.Context(), w.lo, w.hi); err != nil && ws.json || errors.Is(err, rpctypes.ErrGRPCNoLeader) {
 			return err // by the HTTP status Patroni sees that it needs a token; a watch that is cancelled would not come again
 		}
 	}
@@ -264,7 +264,7 @@ func (ws *watchStream) flush(w *watch, b *batch, rev int64) error {
 	if len(b.events) == 0 {
 		return nil
 	}
-	acc, err := ws.mayWatch(ws.out.Context(), w.lo, w.hi, true)
+	acc, err := ws.mayWatch(ws.out.Context(), w.lo, w.hi)
 	if err != nil {
 		return err // it was taken away since the watch began
 	}

@@ -2,14 +2,10 @@
 package command
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
-	"io"
-	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/crypto/bcrypt"
 
 	"github.com/quorate/quorate/witness/daemon"
 	"github.com/quorate/quorate/witness/recovery/calendar"
@@ -41,33 +37,7 @@ the votes of databases, power off whoever lost, and answer DNS for whoever won.`
 		},
 	}
 	root.Flags().StringVarP(&path, "config", "c", "", "node configuration (YAML)")
-	root.AddCommand(hashCommand(), restoreCommand(), recoverCommand(), doctorCommand(), setupCommand())
+	root.AddCommand(restoreCommand(), recoverCommand(), doctorCommand(), setupCommand())
 	root.AddCommand(confirmMoveCommand(), skipEntryCommand())
 	return root
-}
-
-func hashCommand() *cobra.Command {
-	return &cobra.Command{
-		Use:   "hash-password",
-		Short: "Hash a password, one line from standard input, for the access file",
-		Example: "  witnessd hash-password <password.txt\n" +
-			"  systemd-ask-password | witnessd hash-password",
-		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			line, err := bufio.NewReader(cmd.InOrStdin()).ReadString('\n')
-			if err != nil && !errors.Is(err, io.EOF) {
-				return err
-			}
-			password := strings.TrimRight(line, "\r\n")
-			if password == "" {
-				return errors.New("no password: give one line on standard input")
-			}
-			hash, err := bcrypt.GenerateFromPassword([]byte(password), bcrypt.DefaultCost)
-			if err != nil {
-				return fmt.Errorf("hash the password: %w", err)
-			}
-			_, err = fmt.Fprintln(cmd.OutOrStdout(), string(hash))
-			return err
-		},
-	}
 }
