@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/pem"
 	"errors"
 	"fmt"
 	"log/slog"
+	"os"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -14,7 +16,6 @@ import (
 
 	"github.com/quorate/quorate/witness/agent/qdevice/client"
 	"github.com/quorate/quorate/witness/agent/qdevice/proxy"
-	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 // proxyOptions are the flags of qdevice-proxy.
@@ -44,8 +45,8 @@ The proxy votes for nobody: it passes on what the witnesses decide. When none ha
 confirmed the session within the lease, it closes the connection of qdevice.
 Connections from users other than root are refused.
 
-The certificate's common name is the cluster_name of corosync.conf; make one with
-"witnessctl qdevice issue CLUSTER". It is read anew for every connection.
+The certificate's common name is the cluster_name of corosync.conf. Export it from the
+NSS database of corosync-qdevice. The file is read again for every connection.
 
 ` + exitHelp,
 		Example: "  witness-agent qdevice-proxy --witness 10.0.1.11:5403,10.0.2.11:5403,10.0.3.11:5403 --ca ca.crt --cert hacluster.crt --key hacluster.key\n" +
@@ -91,9 +92,9 @@ func (o *proxyOptions) identify(p *proxy.Proxy) error {
 	case o.plaintext:
 		return nil
 	case o.ca == "" || o.cert == "" || o.key == "":
-		return errors.New("name --ca, --cert and --key; `witnessctl qdevice issue CLUSTER` makes the last two")
+		return errors.New("name --ca, --cert and --key; docs/qdevice-proxy.md shows how to export them on a node")
 	}
-	ca, caErr := authority.ReadCert(o.ca)
+	ca, caErr := readCert(o.ca)
 	pair, err := tls.LoadX509KeyPair(o.cert, o.key)
 	if err = errors.Join(caErr, err); err != nil {
 		return err
@@ -119,15 +120,17 @@ func (o *proxyOptions) identify(p *proxy.Proxy) error {
 	return nil
 }
 
-// watchExpiry warns once a day of a certificate that ends.
+const expiryWarning = 90 * 24 * time.Hour
+
+// watchExpiry logs a daily warning if the certificate expires within expiryWarning.
 func (o *proxyOptions) watchExpiry(ctx context.Context, log *slog.Logger) {
 	tick := time.NewTicker(24 * time.Hour)
 	defer tick.Stop()
 	for o.cert != "" {
-		if cert, err := authority.ReadCert(o.cert); err != nil {
+		if cert, err := readCert(o.cert); err != nil {
 			log.Warn("the certificate cannot be read any more", "err", err)
-		} else if why := authority.Expiry(cert, time.Now()); why != "" {
-			log.Warn(why, "file", o.cert)
+		} else if time.Until(cert.NotAfter) < expiryWarning {
+			log.Warn("the certificate has expired or expires soon; replace it", "file", o.cert, "expires", cert.NotAfter)
 		}
 		select {
 		case <-ctx.Done():
@@ -135,4 +138,24 @@ func (o *proxyOptions) watchExpiry(ctx context.Context, log *slog.Logger) {
 		case <-tick.C:
 		}
 	}
+}
+
+// readCert reads a certificate in PEM or DER.
+func readCert(path string) (*x509.Certificate, error) {
+	raw, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	// NSS exports DER. OpenSSL exports PEM, with text and keys around the certificate.
+	for block, rest := pem.Decode(raw); block != nil; block, rest = pem.Decode(rest) {
+		if block.Type == "CERTIFICATE" {
+			raw = block.Bytes
+			break
+		}
+	}
+	cert, err := x509.ParseCertificate(raw)
+	if err != nil {
+		return nil, fmt.Errorf("%s holds no certificate: %w", path, err)
+	}
+	return cert, nil
 }

@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"encoding/pem"
 	"net"
 	"path/filepath"
 	"strings"
@@ -14,19 +13,15 @@ import (
 
 	"github.com/quorate/quorate/internal/qnetd/wire"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/cluster/corosync/authority"
+	"github.com/quorate/quorate/test/qnetdca"
 )
 
 // files makes an authority and a certificate of a cluster, in the current folder.
 func files(t *testing.T, cluster string) {
 	t.Helper()
-	ca := must.Get(authority.Create(cluster+"-ca", time.Now()))(t)
-	key, request, err := authority.NewKey(cluster)
-	must.NoError(t, err)
-	cert := must.Get(ca.Sign(request, false, time.Now()))(t)
-	for name, data := range map[string][]byte{".key": key, ".crt": pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})} {
-		must.Write(t, cluster+name, data)
-	}
+	cert, key := qnetdca.New(t, cluster+"-ca").KeyPair(t, cluster)
+	must.Write(t, cluster+".crt", cert)
+	must.Write(t, cluster+".key", key)
 }
 
 func TestRefusals(t *testing.T) {
@@ -34,7 +29,7 @@ func TestRefusals(t *testing.T) {
 	files(t, "one")
 	files(t, "two")
 	with := func(ca, cert, key string) []string {
-		return []string{"--witness", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--ca", filepath.Join(ca, authority.CertFile), "--cert", cert, "--key", key}
+		return []string{"--witness", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--ca", filepath.Join(ca, qnetdca.CertFile), "--cert", cert, "--key", key}
 	}
 	for want, args := range map[string][]string{
 		"no witness":        {"--plaintext", "--cluster", "x"},

@@ -12,8 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// qnetdFolder on the boot partition has the certificates of the quorum device for
-// corosync, which `witnessctl qdevice ca` makes: with them this witness is one.
+// qnetdFolder on the boot partition holds quorum device certificates from an external CA.
 const qnetdFolder = "qnetd"
 
 // qnetdFiles are those that a witness needs. The key of the authority is not one.
@@ -30,7 +29,7 @@ func copyQnetd(from string) error {
 		files[name], faults = raw, append(faults, err)
 	}
 	if err := errors.Join(faults...); err != nil {
-		return fmt.Errorf("folder %s: copy %v there out of the folder that `witnessctl qdevice ca` has made: %w", qnetdFolder, qnetdFiles, err)
+		return fmt.Errorf("the directory %s must contain %v; see docs/pacemaker.md: %w", qnetdFolder, qnetdFiles, err)
 	}
 	for _, name := range qnetdFiles {
 		faults = append(faults, export(configDir, filepath.Join(qnetdFolder, name), files[name]))

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/image"
 	qnetd "github.com/quorate/quorate/internal/qnetd/wire"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/cluster/corosync/authority"
+	"github.com/quorate/quorate/test/qnetdca"
 )
 
 // TestCluster sets up three machines as an owner does: the first from the folder that
@@ -82,14 +82,11 @@ func TestCluster(t *testing.T) {
 }
 
 // certificates makes those of the quorum device, and the folder for the boot partition.
-func certificates(t *testing.T) (ca *authority.Authority, files []image.File) {
+func certificates(t *testing.T) (ca *qnetdca.CA, files []image.File) {
 	t.Helper()
 	dir := t.TempDir()
-	ca, err := authority.Create(dir, time.Now())
-	must.NoError(t, err)
-	_, err = ca.Server(time.Now())
-	must.NoError(t, err)
-	for _, name := range []string{authority.CertFile, authority.ServerCertFile, authority.ServerKeyFile} {
+	ca = qnetdca.New(t, dir)
+	for _, name := range []string{qnetdca.CertFile, qnetdca.ServerCertFile, qnetdca.ServerKeyFile} {
 		files = append(files, image.File{Path: "/qnetd/" + name, Data: must.Read(t, filepath.Join(dir, name))})
 	}
 	return ca, files

@@ -23,13 +23,12 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/quorate/quorate/image"
-	"github.com/quorate/quorate/internal/pki"
 	qnetd "github.com/quorate/quorate/internal/qnetd/wire"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/qdevice"
+	"github.com/quorate/quorate/test/qnetdca"
 	"github.com/quorate/quorate/witness/agent/qdevice/client"
-	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -128,12 +127,9 @@ func (r *rack) declare(m *vm) {
 }
 
 // nodes are two of corosync, each with a witness of its own, and waits for their votes.
-func (r *rack) nodes(ca *authority.Authority, machines []*vm) []*qdevice.Device {
+func (r *rack) nodes(ca *qnetdca.CA, machines []*vm) []*qdevice.Device {
 	r.t.Helper()
-	key, request, err := authority.NewKey("files")
-	must.NoError(r.t, err)
-	signed := must.Get(ca.Sign(request, false, time.Now()))(r.t)
-	cert := must.Get(tls.X509KeyPair(pki.EncodeCert(signed.Raw), key))(r.t)
+	cert := must.Get(tls.X509KeyPair(ca.KeyPair(r.t, "files")))(r.t)
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
 	var out []*qdevice.Device

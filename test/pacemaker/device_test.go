@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/qnetdca"
 )
 
 // short makes every time of the quorum device shorter than corosync's default
@@ -29,7 +30,8 @@ type variant struct {
 func device(t *testing.T, v variant) (*Cluster, *lab.Trio) {
 	t.Helper()
 	l := lab.Open(t)
-	authority, serve := "", lab.ServeQnetd
+	var authority *qnetdca.CA
+	serve := lab.ServeQnetd
 	if v.TLS == "required" {
 		authority, serve = NewAuthority(t)
 	}
@@ -42,7 +44,7 @@ func device(t *testing.T, v variant) (*Cluster, *lab.Trio) {
 		v.Addresses = lab.Map(w.Hosts(), (*lab.Host).IP)
 	}
 	c := NewCluster(t, l, v.Settings)
-	if authority != "" {
+	if authority != nil {
 		c.Certify(t, authority)
 	}
 	for _, n := range c.Nodes {

@@ -5,20 +5,24 @@ package qdevice
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"fmt"
-	"os"
+	"io"
+	"net"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/internal/qnetd/wire"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/ports"
-	"github.com/quorate/quorate/witness/cluster/corosync/authority"
+	"github.com/quorate/quorate/witness/agent/qdevice/client"
 )
 
 const bound = time.Minute
@@ -86,35 +90,41 @@ func TestStockTLS(t *testing.T) {
 	}
 }
 
-// TestNodeTools takes a cluster's certificate through the tool that nodes have,
-// as docs/pacemaker.md tells a user to: import our authority, make a request,
-// sign it here, import it, carry it to another node.
+// TestNodeTools creates certificates with the tools of corosync, and exports them with the commands in
+// the guides. A proxy with the exported node certificate must get a TLS session with a witness that has
+// the exported server certificate.
 func TestNodeTools(t *testing.T) {
+	exportCommands := func(guide string) string {
+		return regexp.MustCompile("(?s)db=/etc/corosync.*?\n```").FindString(lab.Read(t, lab.Top(t), "docs", guide))
+	}
 	dir := t.TempDir()
-	run(t, fmt.Sprintf("cd %s && ln -s %s . && mkdir -p {n1,n2}/qdevice/net", dir, lab.Build(t, "cmd/witnessctl")))
-	on := func(node, script string) string {
-		return run(t, fmt.Sprintf("cd %s && unshare -m --propagation private sh -ec 'mount --bind %s/%s /etc/corosync; %s'", dir, dir, node, script))
-	}
-	const tool, db = "corosync-qdevice-net-certutil", "/etc/corosync/qdevice/net/nssdb"
-	run(t, fmt.Sprintf("cd %s && ./witnessctl qdevice ca > qnetd-cacert.crt", dir))
-	on("n1", tool+" -i -c qnetd-cacert.crt; "+tool+" -r -n labcluster; cp "+db+"/qdevice-net-node.crq .")
-	out := run(t, fmt.Sprintf("cd %s && ./witnessctl qdevice sign qdevice-net-node.crq --cluster labcluster", dir))
-	if !strings.HasPrefix(out, "cluster-labcluster.crt: cluster labcluster, until ") {
-		t.Errorf("sign prints %q", out)
-	}
-	on("n1", tool+" -M -c cluster-labcluster.crt; cp "+db+"/qdevice-net-node.p12 .")
-	on("n2", tool+" -i -c qnetd-cacert.crt; "+tool+" -m -c qdevice-net-node.p12")
-	for _, node := range []string{"n1", "n2"} {
-		valid := on(node, `certutil -V -u C -n "Cluster Cert" -d `+db+" && certutil -K -f "+db+"/pwdfile.txt -d "+db)
-		if !strings.Contains(valid, "certificate is valid") || !strings.Contains(valid, "Cluster Cert") {
-			t.Errorf("%s: %s", node, valid)
-		}
-	}
-	// The key that the nodes have is the one that a proxy would use.
-	run(t, fmt.Sprintf("cd %s && openssl pkcs12 -in qdevice-net-node.p12 -passin pass: -clcerts -nodes -out both.pem", dir))
-	if _, err := tls.LoadX509KeyPair(filepath.Join(dir, "both.pem"), filepath.Join(dir, "both.pem")); err != nil {
-		t.Error(err)
-	}
+	script := `mkdir -p etc/qnetd etc/qdevice/net
+mount --bind etc /etc/corosync
+corosync-qnetd-certutil -i
+corosync-qdevice-net-certutil -i -c /etc/corosync/qnetd/nssdb/qnetd-cacert.crt
+corosync-qdevice-net-certutil -r -n hacluster
+corosync-qnetd-certutil -s -c /etc/corosync/qdevice/net/nssdb/qdevice-net-node.crq -n hacluster
+corosync-qdevice-net-certutil -M -c /etc/corosync/qnetd/nssdb/cluster-hacluster.crt
+` + exportCommands("pacemaker.md") + exportCommands("qdevice-proxy.md")
+	lab.Write(t, dir, "export.sh", strings.ReplaceAll(script, "```", ""))
+	run(t, "cd "+dir+" && unshare -m --propagation private sh -e export.sh")
+
+	in := func(name string) string { return filepath.Join(dir, name) }
+	serverConfig := must.Get(pki.ServeFiles(in("qnetd/server.crt"), in("qnetd/server.key")))(t)
+	must.NoError(t, pki.RequireClients(serverConfig, in("qnetd/ca.crt")))
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(must.Read(t, in("ca.crt")))
+	pair := must.Get(tls.LoadX509KeyPair(in("hacluster.crt"), in("hacluster.key")))(t)
+
+	clientEnd, serverEnd := net.Pipe()
+	defer serverEnd.Close()
+	go func() {
+		_, _ = io.Copy(io.Discard, tls.Client(clientEnd, client.TLSConfig(roots, pair, func(string) {})))
+	}()
+	must.NoError(t, serverEnd.SetDeadline(time.Now().Add(lab.Bound)))
+	server := tls.Server(serverEnd, serverConfig)
+	must.NoError(t, server.Handshake())
+	must.Equal(t, server.ConnectionState().PeerCertificates[0].Subject.CommonName, "hacluster")
 }
 
 func run(t *testing.T, script string) string {
@@ -126,29 +136,4 @@ func run(t *testing.T, script string) string {
 		t.Fatalf("%s\n%v\n%s", script, err, out)
 	}
 	return string(out)
-}
-
-// TestStockAuthority goes on with the authority of a corosync-qnetd, as
-// docs/pacemaker.md tells a user to: its key and certificate as PEM.
-func TestStockAuthority(t *testing.T) {
-	dir := t.TempDir()
-	must.NoError(t, os.MkdirAll(filepath.Join(dir, "etc/qnetd"), 0o755))
-	run(t, fmt.Sprintf(`cd %s && mkdir quorate-ca && unshare -m --propagation private sh -ec 'mount --bind %s/etc /etc/corosync
-corosync-qnetd-certutil -i
-cd /etc/corosync/qnetd/nssdb
-pk12util -o ca.p12 -d . -k pwdfile.txt -W "" -n "QNet CA"'
-openssl pkcs12 -in etc/qnetd/nssdb/ca.p12 -passin pass: -nodes -nocerts -out quorate-ca/ca.key
-openssl pkcs12 -in etc/qnetd/nssdb/ca.p12 -passin pass: -nokeys -out quorate-ca/ca.crt
-chmod 600 quorate-ca/ca.key`, dir, dir))
-	ca := must.Get(authority.Open(filepath.Join(dir, "quorate-ca")))(t)
-	if _, err := ca.Server(time.Now()); err != nil {
-		t.Fatal(err)
-	}
-	// The nodes have the stock authority in their databases: NSS must take what
-	// it signs now for a server's.
-	out := run(t, fmt.Sprintf(`cd %s/etc/qnetd/nssdb && certutil -A -d . -f pwdfile.txt -n ours -t ,, -i ../../../quorate-ca/server.crt
-certutil -V -u V -n ours -d . -f pwdfile.txt`, dir))
-	if !strings.Contains(out, "certificate is valid") {
-		t.Error(out)
-	}
 }

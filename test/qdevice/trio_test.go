@@ -5,20 +5,18 @@ package qdevice
 import (
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/pem"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/quorate/quorate/internal/qnetd/wire"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/qnetdca"
 	"github.com/quorate/quorate/witness/agent/qdevice/client"
-	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 // trio is three witnessd processes on loopback, with clusters named c1, c2, …
@@ -27,7 +25,7 @@ type trio struct {
 	*lab.Trio
 	t   *testing.T
 	dir string
-	ca  *authority.Authority
+	ca  *qnetdca.CA
 }
 
 func newTrio(t *testing.T, clusters int) *trio {
@@ -41,13 +39,9 @@ func newTrio(t *testing.T, clusters int) *trio {
 }
 
 // newAuthority makes one in the folder ca, with a certificate for servers.
-func newAuthority(t *testing.T, dir string) *authority.Authority {
+func newAuthority(t *testing.T, dir string) *qnetdca.CA {
 	t.Helper()
-	ca, err := authority.Create(filepath.Join(dir, "ca"), time.Now())
-	must.NoError(t, err)
-	_, err = ca.Server(time.Now())
-	must.NoError(t, err)
-	return ca
+	return qnetdca.New(t, filepath.Join(dir, "ca"))
 }
 
 func (tr *trio) declare(clusters int) {
@@ -67,13 +61,11 @@ func (tr *trio) declare(clusters int) {
 }
 
 // identity makes the TLS of a cluster's nodes, and the files for it in a folder.
-func identity(t *testing.T, ca *authority.Authority, dir, cluster string) *tls.Config {
+func identity(t *testing.T, ca *qnetdca.CA, dir, cluster string) *tls.Config {
 	t.Helper()
-	key, request, err := authority.NewKey(cluster)
-	must.NoError(t, err)
-	cert := must.Get(ca.Sign(request, false, time.Now()))(t)
+	cert, key := ca.KeyPair(t, cluster)
 	certFile, keyFile := filepath.Join(dir, cluster+".crt"), filepath.Join(dir, cluster+".key")
-	must.NoError(t, os.WriteFile(certFile, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw}), 0o600))
+	must.NoError(t, os.WriteFile(certFile, cert, 0o600))
 	must.NoError(t, os.WriteFile(keyFile, key, 0o600))
 	pair := must.Get(tls.LoadX509KeyPair(certFile, keyFile))(t)
 	pool := x509.NewCertPool()

@@ -8,7 +8,6 @@ import (
 	"path/filepath"
 
 	"github.com/quorate/quorate/internal/pki"
-	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 	"github.com/quorate/quorate/witness/cluster/corosync/qnetd"
 )
 
@@ -33,8 +32,7 @@ type QnetdConfig struct {
 	own bool // the authority of the witnesses signs for both sides
 }
 
-// qnetdFolder has certificates of an authority for corosync alone, by the names that
-// `witnessctl qdevice` gives them.
+// qnetdFolder holds quorum device certificates from an external CA, such as that of a corosync-qnetd.
 const qnetdFolder = "qnetd"
 
 // load reads the files. Every fault is reported at once. dir is the folder of the
@@ -45,8 +43,8 @@ func (q *QnetdConfig) load(dir string, signs bool) error {
 	}
 	if q.Cert == "" && q.Key == "" && q.ClientCA == "" && q.TLS != qnetd.TLSOff && q.ClientCert == "required" {
 		in := func(name string) string { return filepath.Join(dir, qnetdFolder, name) }
-		if _, err := os.Stat(in(authority.ServerKeyFile)); err == nil {
-			q.Cert, q.Key, q.ClientCA = in(authority.ServerCertFile), in(authority.ServerKeyFile), in(authority.CertFile)
+		if _, err := os.Stat(in("server.key")); err == nil {
+			q.Cert, q.Key, q.ClientCA = in("server.crt"), in("server.key"), in("ca.crt")
 		} else if signs {
 			q.own = true
 			return nil
@@ -64,7 +62,7 @@ func (q *QnetdConfig) load(dir string, signs bool) error {
 	var err error
 	q.tls, err = pki.ServeFiles(q.Cert, q.Key)
 	if q.Cert == "" || q.Key == "" {
-		add("cert, key: TLS needs both files; `witnessctl qdevice --help` tells how to make them, `tls: off` goes without")
+		add("cert, key: TLS needs both files; see docs/pacemaker.md, or set `tls: off`")
 	} else if err != nil {
 		add("cert, key: %w", err)
 	}

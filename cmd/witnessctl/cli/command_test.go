@@ -22,8 +22,8 @@ var looking = []string{
 	"dns external", "dns key", "dns key ds", "dns key list", "dns key new", "dns pool", "dns propagation", "dns show", "dns test", "dns trace",
 	"doctor", "epoch", "epoch admit", "epoch get", "epoch verify", "events", "explain", "fence", "fence history", "fence status", "fence test", "help",
 	"baseline", "check", "check list", "execution", "execution list", "execution show", "plan", "plan list", "plan show",
-	"init", "join", "map", "member", "member check", "member list", "qdevice", "qdevice ca", "qdevice issue", "qdevice list", "qdevice server",
-	"qdevice sign", "qnetd", "qnetd status", "secrets", "secrets status", "status", "token", "token list", "token verify", "validate", "watch",
+	"init", "join", "map", "member", "member check", "member list",
+	"qnetd", "qnetd status", "secrets", "secrets status", "status", "token", "token list", "token verify", "validate", "watch",
 	"drill", "drill history", "drill list", "report",
 	"alert", "alert kinds", "alert list", "alert review", "alert show", "alert test",
 }

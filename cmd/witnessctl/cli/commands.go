@@ -6,7 +6,7 @@ func commands(a *app) []command {
 		a.initCommand(), a.joinCommand(), a.certCommand(),
 		a.auditCommand(), a.epochCommand(),
 		a.statusCommand(), a.wordsCommand(), a.doctorCommand(), a.watchCommand(), a.clusterCommand(), a.switchoverCommand(), a.planCommand(), a.executionCommand(), a.fenceCommand(), a.dnsCommand(), a.eventsCommand(),
-		a.validateCommand(), a.applyCommand(), a.configCommand(), a.secretsCommand(), a.memberCommand(), a.backupCommand(), a.qnetdCommand(), a.qdeviceCommand(), completionCommand(),
+		a.validateCommand(), a.applyCommand(), a.configCommand(), a.secretsCommand(), a.memberCommand(), a.backupCommand(), a.qnetdCommand(), completionCommand(),
 		a.applianceCommand(), a.upgradeCommand(), a.consoleCommand(), a.accessCommand(), a.tokenCommand(), a.breakGlassCommand(),
 		a.drillCommand(), a.reportCommand(), a.alertCommand(), a.checkCommand(), a.baselineCommand(), a.mapCommand(),
 	}

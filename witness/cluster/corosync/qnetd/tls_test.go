@@ -9,11 +9,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/internal/qnetd/wire"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/test/qnetdca"
 	"github.com/quorate/quorate/witness/agent/qdevice/client"
-	"github.com/quorate/quorate/witness/cluster/corosync/authority"
 )
 
 // certificates is an authority with what it made for a server and for two clusters.
@@ -25,18 +24,14 @@ type certificates struct {
 
 func newCertificates(t *testing.T) *certificates {
 	t.Helper()
-	dir, now := t.TempDir(), time.Now()
-	ca := must.Get(authority.Create(dir, now))(t)
-	must.Get(ca.Server(now))(t)
-	pair := must.Get(tls.LoadX509KeyPair(filepath.Join(dir, authority.ServerCertFile), filepath.Join(dir, authority.ServerKeyFile)))(t)
+	dir := t.TempDir()
+	ca := qnetdca.New(t, dir)
+	pair := must.Get(tls.LoadX509KeyPair(filepath.Join(dir, qnetdca.ServerCertFile), filepath.Join(dir, qnetdca.ServerKeyFile)))(t)
 	p := &certificates{roots: x509.NewCertPool(), clusters: map[string]tls.Certificate{}}
 	p.roots.AppendCertsFromPEM(ca.PEM())
 	p.server = &tls.Config{Certificates: []tls.Certificate{pair}, ClientAuth: tls.RequireAndVerifyClientCert, ClientCAs: p.roots}
 	for _, name := range []string{"labcluster", "other"} {
-		key, request, err := authority.NewKey(name)
-		must.NoError(t, err)
-		cert := must.Get(ca.Sign(request, false, now))(t)
-		p.clusters[name] = must.Get(tls.X509KeyPair(pki.EncodeCert(cert.Raw), key))(t)
+		p.clusters[name] = must.Get(tls.X509KeyPair(ca.KeyPair(t, name)))(t)
 	}
 	return p
 }
