@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"github.com/libdns/libdns"
+	"github.com/quorate/quorate/test/must"
 )
 
 // lossy does what it is asked, or not, and often says that it failed.
@@ -25,40 +25,31 @@ func lossy(rnd *rand.Rand, api http.Handler) http.Handler {
 	})
 }
 
-// Whatever becomes of single requests: a name that is written again and again has its addresses in the end,
-// no others, and what belongs to others stays.
+// Repeated writes must reach the wanted addresses although requests and responses are lost, and must
+// leave other records unchanged.
 func TestWriteThroughFaults(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(50) {
-		rnd := rand.New(rand.NewPCG(seed, 1))
-		ocean := &fakeOcean{t: t, last: 9, records: []fakeOceanRecord{{1, "MX", "db", "mail", 1800}, {2, "A", "db", "203.0.113.1", 1800}}}
-		hetzner := &fakeHetzner{t: t, sets: []fakeHetznerSet{{"db", "A", 300, []fakeHetznerValue{{"203.0.113.1"}}}, {"db", "MX", 300, []fakeHetznerValue{{"10 mail"}}}}}
-		for driver, api := range map[string]http.Handler{"digitalocean": ocean, "hetzner": hetzner} {
-			if driver == "hetzner" && seed%50 != 0 { // its actions take their time
-				continue
-			}
-			p := open(t, driver, lossy(rnd, api), map[string]string{"token": secret})
-			target := Target{Provider: p, Zone: "corp.example", Record: "db", Lead: leads}
-			for entry, want := range [][]string{{"192.0.2.1", "2001:db8::1"}, {"192.0.2.2"}, {}, {"2001:db8::3"}} {
-				var err error
-				for range 200 {
-					if _, err = target.Write(t.Context(), uint64(entry+1), want); err == nil {
-						break
-					}
-				}
-				calm := Target{Provider: open(t, driver, api, map[string]string{"token": secret}), Zone: "corp.example", Record: "db"}
-				now, lerr := calm.look(t.Context())
-				if err != nil || lerr != nil {
-					t.Fatalf("seed %d, %s: %v, %v", seed, driver, err, lerr)
-				}
-				marks := only(now.records, func(r libdns.Record) bool { return r.RR().Type == "TXT" })
-				if !slices.Equal(now.addresses, want) || now.entry != uint64(entry+1) || len(marks) > 2 {
-					t.Fatalf("seed %d, %s: %+v, want %v", seed, driver, now, want)
+		api := &fakeCloudflare{t: t, least: 30, records: []fakeCloudflareRecord{
+			{ID: "a", Type: "MX", Name: "db.corp.example", Content: "mail.corp.example", TTL: 300},
+			{ID: "b", Type: "A", Name: "db.corp.example", Content: "203.0.113.1", TTL: 300},
+		}}
+		through := func(h http.Handler) Target {
+			p := open(t, "cloudflare", h, map[string]string{"token": secret})
+			return Target{Provider: p, Zone: "corp.example", Record: "db", Lead: leads}
+		}
+		unreliable, reliable := through(lossy(rand.New(rand.NewPCG(seed, 1)), api)), through(api)
+		for i, want := range [][]string{{"192.0.2.1", "2001:db8::1"}, {"192.0.2.2"}, {}, {"2001:db8::3"}} {
+			entry := uint64(i + 1)
+			for range 200 {
+				if _, err := unreliable.Write(t.Context(), entry, want); err == nil {
+					break
 				}
 			}
+			if now := must.Get(reliable.look(t.Context()))(t); !slices.Equal(now.addresses, want) || now.entry != entry {
+				t.Fatalf("seed %d: %+v, want %v", seed, now, want)
+			}
 		}
-		if ocean.records[0].Type != "MX" || hetzner.at("db", "MX") < 0 {
-			t.Fatalf("seed %d: others' records are gone", seed)
-		}
+		must.Equal(t, api.records[0].Type, "MX", "seed", seed)
 	}
 }

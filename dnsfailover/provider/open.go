@@ -25,12 +25,10 @@ var drivers = map[string]struct {
 	open func(*options) Provider
 	look time.Duration // see LookAgain
 }{
-	"cloudflare":   {open: openCloudflare},
-	"digitalocean": {open: openDigitalOcean, look: 5 * time.Minute}, // their APIs take some 5,000 requests an hour
-	"hetzner":      {open: openHetzner, look: 5 * time.Minute},
-	"powerdns":     {open: openPowerDNS, look: time.Minute},
-	"rfc2136":      {open: openUpdates},
-	"route53":      {open: openRoute53},
+	"cloudflare": {open: openCloudflare},
+	"powerdns":   {open: openPowerDNS, look: time.Minute},
+	"rfc2136":    {open: openUpdates},
+	"route53":    {open: openRoute53},
 }
 
 // LookAgain returns how long after a Write there should be another one of the same, for providers

@@ -133,10 +133,9 @@ func TestOpenFindsAllFaults(t *testing.T) {
 		settings map[string]string
 		faults   []string
 	}{
-		"cloudflare": {map[string]string{"proxied": "maybe", "tokn": "x"}, []string{"token is missing", "proxied: it is", "tokn: there is no such setting"}},
+		"cloudflare": {map[string]string{"proxied": "maybe", "tokn": "x", "url": "https://me:hush@api.example"}, []string{"url: a user and a password", "token is missing", "proxied: it is", "tokn: there is no such setting"}},
 		"powerdns":   {map[string]string{"url": "dns.example", "ca": "x"}, []string{"token is missing", `url: "dns.example"`, "ca: there is no certificate"}},
 		"rfc2136":    {map[string]string{"server": "dns.example"}, []string{"key is missing", "secret is missing", "server: "}},
-		"hetzner":    {map[string]string{"token": "x", "url": "https://me:hush@api.example"}, []string{"url: a user and a password do not belong into it"}},
 		"route53":    {map[string]string{}, []string{"access_key is missing", "secret is missing"}},
 		"godaddy":    {nil, []string{"this witness has cloudflare, "}},
 	} {
@@ -168,7 +167,7 @@ func TestErrors(t *testing.T) {
 		"powerdns": `{"error":"` + x + `"}`, "aws": "<ErrorResponse><Error><Message>" + x + "</Message></Error></ErrorResponse>",
 	}
 	for driver, settings := range map[string]map[string]string{
-		"cloudflare": {"token": secret}, "powerdns": {"token": secret}, "digitalocean": {"token": secret}, "hetzner": {"token": secret}, "route53": {"access_key": "AKID", "secret": secret},
+		"cloudflare": {"token": secret}, "powerdns": {"token": secret}, "route53": {"access_key": "AKID", "secret": secret},
 	} {
 		target := Target{Provider: open(t, driver, api, settings), Zone: "corp.example", Record: "db", Lead: leads}
 		for _, c := range []struct {
