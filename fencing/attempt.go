@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"time"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // Limits of one attempt.
@@ -104,8 +106,8 @@ func (a *attempt) prove(ctx, long context.Context, r Reading) error {
 		if a.effect != none && a.row > 0 { // in between it is only seen whether the device answers
 			wait = min(a.t.PollSlow, a.remains(time.Now()))
 		}
-		if err := sleep(ctx, a.pause(wait)); err != nil {
-			return a.gaveUp(err)
+		if !retry.Sleep(ctx, a.pause(wait)) {
+			return a.gaveUp(context.Cause(ctx))
 		}
 		if r, err = a.read(ctx); err != nil {
 			return err
@@ -139,8 +141,8 @@ func (a *attempt) firstContact(ctx context.Context) (Reading, error) {
 		if errors.Is(err, ErrPermanent) || try == contactTries || ctx.Err() != nil {
 			return r, withCause(ctx, err)
 		}
-		if err := sleep(ctx, a.t.Retry); err != nil {
-			return r, err
+		if !retry.Sleep(ctx, a.t.Retry) {
+			return r, context.Cause(ctx)
 		}
 	}
 }
@@ -274,18 +276,4 @@ var errPaused = errors.New("this process was stopped for longer than the operati
 func overdue(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ok && !time.Now().Before(deadline)
-}
-
-func sleep(ctx context.Context, d time.Duration) error {
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
-	}
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-timer.C:
-		return nil
-	}
 }

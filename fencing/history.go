@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -90,7 +92,7 @@ func Watch(ctx context.Context, dev Device, t Timing, report func(offSince, offU
 			until = asked
 		}
 		report(since, until)
-		if errors.Is(err, ErrPermanent) || sleep(ctx, t.PollSlow) != nil {
+		if errors.Is(err, ErrPermanent) || !retry.Sleep(ctx, t.PollSlow) {
 			return
 		}
 	}

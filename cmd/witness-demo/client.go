@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/miekg/dns"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -39,7 +41,7 @@ type ack struct {
 func (c *clients) runRemote(ctx context.Context) {
 	web := &http.Client{Timeout: writeTimeout, Transport: &http.Transport{}}
 	defer web.CloseIdleConnections()
-	for server := 0; ctx.Err() == nil; sleep(ctx, writeInterval) {
+	for server := 0; ctx.Err() == nil; retry.Sleep(ctx, writeInterval) {
 		addr, err := lookup(ctx, c.servers[server%len(c.servers)], c.name)
 		if err != nil {
 			server++
@@ -57,7 +59,7 @@ func (c *clients) runRemote(ctx context.Context) {
 // runLocal writes to one member without a network, as an application on the same host would. It
 // returns the number of commits that it has tried.
 func (c *clients) runLocal(ctx context.Context, m *member) (tried int) {
-	for ; ctx.Err() == nil; sleep(ctx, writeInterval) {
+	for ; ctx.Err() == nil; retry.Sleep(ctx, writeInterval) {
 		commit := ack{row: c.nextRow.Add(1), member: m.name, sent: time.Now()}
 		attempt, cancel := context.WithTimeout(ctx, writeTimeout)
 		if m.storage.commit(attempt, commit.row) == nil {

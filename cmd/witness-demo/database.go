@@ -16,6 +16,8 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // The settings of the simulated cluster, with Patroni's names.
@@ -63,7 +65,7 @@ func (m *member) run(ctx context.Context) error {
 		if err := m.useWitness(ctx, m.endpoints[i%len(m.endpoints)]); err != nil {
 			return err
 		}
-		sleep(ctx, 100*time.Millisecond)
+		retry.Sleep(ctx, 100*time.Millisecond)
 	}
 	return nil
 }
@@ -196,7 +198,7 @@ func (m *member) runLoop(ctx context.Context, cli *clientv3.Client) error {
 		m.wake()
 	case leader == "" && isWanted && hasAllCommits:
 		if m.isSlow.Swap(false) {
-			sleep(ctx, slowPromotion)
+			retry.Sleep(ctx, slowPromotion)
 		}
 		if keys.swap(ctx, cli, "leader", clientv3.OpPut(scopePrefix+"leader", m.name, clientv3.WithLease(m.lease))) {
 			m.wake()
@@ -289,11 +291,4 @@ func (m *member) report(ctx context.Context, cli *clientv3.Client) error {
 	}
 	_, err = cli.Put(ctx, scopePrefix+"members/"+m.name, string(doc), clientv3.WithLease(m.lease))
 	return err
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
 }

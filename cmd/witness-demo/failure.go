@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -18,7 +19,7 @@ func (d *demo) failSite(ctx context.Context) error {
 	if err := d.moveRaftLeader(ctx); err != nil {
 		return err
 	}
-	sleep(ctx, 2*time.Second) // The clients write for a while, and the witnesses see both hosts.
+	retry.Sleep(ctx, 2*time.Second) // The clients write for a while, and the witnesses see both hosts.
 	if d.opened.Load() {
 		next.member.isSlow.Store(true)
 		d.say("The promotion is slowed down by %s, so that you can follow it in the web UI.", slowPromotion)
@@ -57,7 +58,7 @@ func (d *demo) failSite(ctx context.Context) error {
 	resumed := acks[slices.IndexFunc(acks, func(a ack) bool { return a.member == next.member.name && a.at.After(cut) })]
 	d.sayAt(resumed.at.Sub(cut), "DNS returns pg2, and the client writes again.")
 
-	sleep(ctx, time.Second) // The local client keeps trying while pg2 is primary too.
+	retry.Sleep(ctx, time.Second) // The local client keeps trying while pg2 is primary too.
 	stopLocal()
 	return d.checkCommits(old.member, next.member, silentSince, <-tried)
 }

@@ -9,6 +9,8 @@ import (
 	"net"
 	"net/http"
 	"time"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // serve opens the member's two ports: Patroni's REST API, and the database, which speaks HTTP.
@@ -60,7 +62,7 @@ func (m *member) replicate(ctx context.Context) {
 		var next batch
 		end, isPrimary, _ := m.storage.state()
 		if isPrimary || callDatabase(ctx, web, m.peer.addr, "/replicate", end, &next) != nil {
-			sleep(ctx, 50*time.Millisecond)
+			retry.Sleep(ctx, 50*time.Millisecond)
 			continue
 		}
 		m.storage.receive(next)

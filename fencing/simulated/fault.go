@@ -1,7 +1,6 @@
 package simulated
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -10,6 +9,8 @@ import (
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // Fault is a way in which the BMC misbehaves.
@@ -144,23 +145,13 @@ func (b *BMC) stalls(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		b.hold(r.Context().Done(), func() bool { return b.faults[StallTLS] || b.silent })
 		if b.has(SlowAnswers) {
-			sleep(r.Context(), b.config.AnswerDelay)
+			retry.Sleep(r.Context(), b.config.AnswerDelay)
 		}
 		if b.vanished() || r.Context().Err() != nil {
 			panic(http.ErrAbortHandler) // drops a connection that was open already
 		}
 		next.ServeHTTP(w, r)
 	})
-}
-
-// sleep reports whether the time went by before ctx ended.
-func sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // is asks a condition that needs b.mu.

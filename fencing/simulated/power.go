@@ -8,6 +8,8 @@ import (
 	"net/http"
 	"slices"
 	"time"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // machine is a System at run time. BMC.mu guards it.
@@ -79,7 +81,7 @@ func (b *BMC) Cycle(system string, pause time.Duration) error {
 		ctx = context.Background()
 	}
 	b.work.Go(func() {
-		if sleep(ctx, pause) {
+		if retry.Sleep(ctx, pause) {
 			b.mu.Lock()
 			defer b.mu.Unlock()
 			m.set(true)
@@ -165,7 +167,7 @@ func (b *BMC) begin(m *machine, on bool) {
 }
 
 func (b *BMC) settle(ctx context.Context, m *machine, order int, on bool, delay time.Duration) {
-	if !sleep(ctx, delay) || b.is(func() bool { return m.order != order }) {
+	if !retry.Sleep(ctx, delay) || b.is(func() bool { return m.order != order }) {
 		return
 	}
 	hook := b.config.OnOff

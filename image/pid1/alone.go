@@ -12,6 +12,8 @@ import (
 
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const alone = 15 * time.Second // without DHCP, until a card gives itself an address
@@ -50,7 +52,7 @@ func clearNetwork() error {
 func helpYourself(ctx context.Context) {
 	const every = alone / 5
 	lonely := map[string]time.Duration{}
-	for pause(ctx, every) {
+	for retry.Sleep(ctx, every) {
 		cards, err := wired()
 		if err != nil {
 			continue

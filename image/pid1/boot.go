@@ -22,6 +22,7 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // version and built are those of the program: built is in seconds since 1970, and no
@@ -140,7 +141,7 @@ func (g *guard) rest(ctx context.Context, drivers *drivers) {
 	grantRelays("/dev")
 	defer grantRelays("/dev") // some come late
 	for range restTime / time.Second {
-		if !pause(ctx, time.Second) {
+		if !retry.Sleep(ctx, time.Second) {
 			return
 		}
 		if g.well.Load() != 0 {

@@ -13,6 +13,7 @@ import (
 	"github.com/vishvananda/netlink"
 
 	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -49,14 +50,14 @@ func (s *machineSettings) attend(ctx context.Context, d *drivers, cutOff func() 
 		}
 		say("%v: the network is set up again", context.Cause(round))
 		sayFault("network", clearNetwork())
-		pause(ctx, cardEvery)
+		retry.Sleep(ctx, cardEvery)
 	}
 }
 
 // watch returns why the network has to be set up again, or when ctx ends.
 func (s *machineSettings) watch(ctx context.Context, cutOff func() bool) error {
 	defer resolve("cut off")
-	for first, alone := s.uplink.Load(), time.Duration(0); pause(ctx, cardEvery); {
+	for first, alone := s.uplink.Load(), time.Duration(0); retry.Sleep(ctx, cardEvery); {
 		now := s.uplink.Load()
 		if !slices.Equal(first.Address, now.Address) {
 			return fmt.Errorf("DHCP has replaced %s", first.Address[0])

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -145,14 +146,14 @@ func (c *changes) begin(ctx context.Context, order hw.Change) (*hw.Trial, error)
 }
 
 func (c *changes) try(ctx context.Context, t *change, to netip.Addr, limit time.Duration) {
-	if !pause(ctx, answerTime) {
+	if !retry.Sleep(ctx, answerTime) {
 		return
 	}
 	c.mu.Lock()
 	c.machine.use(&t.After, to)
 	t.used = time.Now()
 	c.mu.Unlock()
-	if !pause(ctx, limit) {
+	if !retry.Sleep(ctx, limit) {
 		return
 	}
 	c.mu.Lock()

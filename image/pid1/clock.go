@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -100,13 +101,13 @@ func (c *clock) first(ctx context.Context) {
 	sayFault("clock", setClock(floor))
 	wait, cancel := context.WithTimeout(ctx, firstWait)
 	defer cancel()
-	for !c.ask(ctx) && pause(wait, time.Second) {
+	for !c.ask(ctx) && retry.Sleep(wait, time.Second) {
 	}
 }
 
 // run corrects the clock until ctx ends.
 func (c *clock) run(ctx context.Context) {
-	for next, began := time.Duration(0), time.Now(); pause(ctx, next); {
+	for next, began := time.Duration(0), time.Now(); retry.Sleep(ctx, next); {
 		switch {
 		case c.ask(ctx):
 			next = askEvery

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // leaseFile has what DHCP gave last, for a start at which its server is silent: it may run
@@ -165,7 +166,7 @@ func (s *machineSettings) renew(ctx context.Context, link netlink.Link, got *ncl
 			wait = max(got.ACK.IPAddressLeaseTime(time.Hour)/2, 10*time.Second)
 		}
 		for ; wait > 0 && !s.renewNow.Swap(false); wait -= time.Second {
-			if !pause(ctx, time.Second) {
+			if !retry.Sleep(ctx, time.Second) {
 				return
 			}
 		}

@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const againTime = 10 * time.Second
@@ -15,7 +17,7 @@ const againTime = 10 * time.Second
 // forward has the kernel's log, in which all our lines are, sent to a syslog server until ctx
 // ends. A process of its own does it, which can neither hold this one up nor take it down.
 func (s *machineSettings) forward(ctx context.Context, log *os.File) {
-	for wait := time.Duration(0); s.Syslog != "" && pause(ctx, wait); wait = againTime {
+	for wait := time.Duration(0); s.Syslog != "" && retry.Sleep(ctx, wait); wait = againTime {
 		pid, ended, err := launch(log, nil, func(out *os.File) { relay(out, writeLine) }, "/bin/witnessctl", "console-log", s.Syslog)
 		if err != nil {
 			say("syslog: %v", err)

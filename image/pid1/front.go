@@ -12,6 +12,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -93,7 +94,7 @@ func wantedLED(folder string) string {
 // watchButtons listens to the buttons of the machine, those whose drivers come late, too.
 func (g *guard) watchButtons(ctx context.Context, restart func()) {
 	watched := map[string]bool{}
-	for again := true; again; again = pause(ctx, lookTime) {
+	for again := true; again; again = retry.Sleep(ctx, lookTime) {
 		for _, button := range g.lamp.root.Buttons() {
 			if !watched[button] {
 				watched[button] = true

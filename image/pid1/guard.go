@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -93,7 +94,7 @@ func (g *guard) hopeless() bool {
 
 func (g *guard) run(ctx context.Context) {
 	every := time.Duration(max(g.dog.Timeout, 3)) * time.Second / 3
-	for pause(context.WithoutCancel(ctx), every) {
+	for retry.Sleep(context.WithoutCancel(ctx), every) {
 		if g.givesUp(restartsFile) {
 			continue
 		}

@@ -18,6 +18,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -119,7 +120,7 @@ func follow(ctx context.Context, link netlink.Link, r *router, known netip.Addr)
 			got.address = a
 			return got, nil
 		}
-		if !pause(ctx, 100*time.Millisecond) {
+		if !retry.Sleep(ctx, 100*time.Millisecond) {
 			if known.IsValid() { // the kernel asks only once whether somebody else has it
 				_ = netlink.AddrDel(link, &netlink.Addr{IPNet: ipNet(own)}) // so that it asks again
 				return got, fmt.Errorf("somebody else has the address %s, by which the others know this witness", known)
@@ -236,9 +237,9 @@ func (s *machineSettings) hold6(ctx context.Context, conn *routers, link netlink
 		}
 		r, err := conn.hear(holdAddress)
 		if err != nil && !errors.Is(err, os.ErrDeadlineExceeded) {
-			pause(ctx, holdAddress) // the next one may come at once, too
+			retry.Sleep(ctx, holdAddress) // the next one may come at once, too
 		}
-		pause(ctx, time.Second) // whoever sends a flood of them is heard once a second
+		retry.Sleep(ctx, time.Second) // whoever sends a flood of them is heard once a second
 		if err != nil || len(s.DNS) > 0 || len(r.dns) == 0 || slices.Equal(r.dns, dns) {
 			continue
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/sys/unix"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/test/must"
 )
 
@@ -255,7 +256,7 @@ func linkLocal(ctx context.Context, card string) error {
 				return nil
 			}
 		}
-		if !pause(ctx, 50*time.Millisecond) {
+		if !retry.Sleep(ctx, 50*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // enroll joins by the token that the machine was given. If that cannot be, the page says why.
@@ -64,14 +65,14 @@ func (s *machineSettings) enroll(ctx context.Context, d *drivers) error {
 		}))
 	})()
 	<-up.Done()
-	for wait := time.Second; ctx.Err() == nil; wait = min(2*wait, 20*time.Second) {
+	for wait := time.Second; ctx.Err() == nil; wait = retry.Backoff(wait, 20*time.Second) {
 		say("joins the cluster as %s", s.Name)
 		err := s.join(ctx, s.uplink.Load().Address[0].Addr())
 		if err == nil || refused(err) != "" {
 			return err
 		}
 		say("it has not joined, and tries again in %s: %v", wait, err)
-		pause(ctx, wait)
+		retry.Sleep(ctx, wait)
 	}
 	return context.Cause(ctx)
 }
@@ -97,7 +98,7 @@ func (s *machineSettings) tryToJoin(ctx context.Context, address netip.Addr) err
 		var ended *exit
 		if errors.As(err, &ended) {
 			last = errors.New(strings.TrimPrefix(ended.said, "witnessctl: "))
-			if refused(err) == "" && pause(ctx, joinWait) {
+			if refused(err) == "" && retry.Sleep(ctx, joinWait) {
 				continue
 			}
 		}
@@ -116,7 +117,7 @@ func (s *machineSettings) reaches(ctx context.Context, address netip.Addr) error
 		return err
 	}
 	from := net.Dialer{Timeout: askTime, LocalAddr: &net.TCPAddr{IP: address.AsSlice()}}
-	for wait := time.Duration(0); pause(ctx, wait); wait = time.Second {
+	for wait := time.Duration(0); retry.Sleep(ctx, wait); wait = time.Second {
 		for _, server := range t.Servers {
 			if c, err := from.DialContext(ctx, "tcp", strings.TrimPrefix(server, "https://")); err == nil {
 				return c.Close()

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // The folders of the appliance. /etc/quorate and /var/lib/quorate are links into
@@ -104,7 +106,7 @@ func mountDisk(ctx context.Context, d *drivers) error {
 		return data != ""
 	}
 	for d.probe(found); !found(); d.probe(found) {
-		if !pause(ctx, 50*time.Millisecond) {
+		if !retry.Sleep(ctx, 50*time.Millisecond) {
 			return fmt.Errorf("no disk with a partition %q has appeared in %s: is the image on the disk, and does the kernel know its controller?", dataName, diskWait)
 		}
 	}
@@ -122,16 +124,6 @@ func mountDisk(ctx context.Context, d *drivers) error {
 		}
 	}
 	return nil
-}
-
-// pause waits, and returns false if ctx ends before.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
 }
 
 // mountBoot mounts the boot partition, which is read-only but for moments.

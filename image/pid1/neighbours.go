@@ -16,6 +16,8 @@ import (
 	"github.com/vishvananda/netlink"
 	"golang.org/x/net/bpf"
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // neighbours asks and hears who has an address: ARP, RFC 826, or Neighbor Discovery, RFC 4861.
@@ -142,7 +144,7 @@ func (n *neighbours) hear(ctx context.Context, long time.Duration, enough func(c
 	for buf := make([]byte, 128); ctx.Err() == nil; {
 		size, from, err := n.ReadFrom(buf)
 		if err != nil {
-			pause(ctx, time.Until(end)) // a card that is down answers at once
+			retry.Sleep(ctx, time.Until(end)) // a card that is down answers at once
 			break
 		}
 		c := parseClaim(buf[:size], from.(*packet.Addr).HardwareAddr)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // resolver is where /etc/resolv.conf points to.
@@ -75,7 +76,7 @@ func (s *machineSettings) network(ctx context.Context, d *drivers) (netip.Addr, 
 			say("no network yet, it keeps trying: %v", err)
 		}
 		d.probe(carded)
-		if !pause(ctx, wait) {
+		if !retry.Sleep(ctx, wait) {
 			return netip.Addr{}, fmt.Errorf("%w: %w", context.Cause(ctx), err)
 		}
 	}

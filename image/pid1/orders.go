@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // takeOrders answers the witness, one order at a time. It can only offer: what is installed, and
@@ -38,7 +39,7 @@ func (g *guard) takeOrders(ctx context.Context, socket string, restart func()) e
 				return answer, err
 			})
 			if installed {
-				pause(ctx, answerTime)
+				retry.Sleep(ctx, answerTime)
 				restart()
 			}
 		}

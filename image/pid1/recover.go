@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -73,7 +74,7 @@ func recoverAlone(ctx context.Context) {
 	err := tryRecovery(ctx)
 	for ; err != nil && there(halfWay); err = tryRecovery(ctx) {
 		say("the recovery has begun, and the witness does not start without it; it is tried again in %s: %v", recoverWait, err)
-		if !pause(ctx, recoverWait) {
+		if !retry.Sleep(ctx, recoverWait) {
 			return
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // restartsFile counts how often in a row the machine was started again for its witness.
@@ -28,7 +29,7 @@ const longestWait = 4 * time.Hour
 // long after each.
 func longer(patience time.Duration, starts int) time.Duration {
 	for ; starts > 0 && patience < longestWait; starts-- {
-		patience = min(2*patience, longestWait)
+		patience = retry.Backoff(patience, longestWait)
 	}
 	return patience
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -193,7 +194,7 @@ func trustClock(ctx context.Context, given, where string) error {
 		if state, err := unix.Adjtimex(&unix.Timex{}); err == nil && state != unix.TIME_ERROR {
 			return nil
 		}
-		if !pause(ctx, look) {
+		if !retry.Sleep(ctx, look) {
 			return context.Cause(ctx)
 		}
 	}

@@ -20,6 +20,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -85,7 +86,7 @@ func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.Kno
 			return s, ctx.Err()
 		} else if n.taken.Load() == nil {
 			say("the set-up page has ended, and starts again: %v", err)
-			pause(ctx, joinWait)
+			retry.Sleep(ctx, joinWait)
 		}
 	}
 	s = n.taken.Load()

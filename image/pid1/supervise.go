@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -40,7 +41,7 @@ func (g *guard) supervise(ctx context.Context) error {
 	recoverAlone(ctx)
 	runRepairRequests(ctx)
 	sayFault("corosync is not served", serveQnetd())
-	for wait := time.Second; ctx.Err() == nil; wait = min(2*wait, 30*time.Second) {
+	for wait := time.Second; ctx.Err() == nil; wait = retry.Backoff(wait, 30*time.Second) {
 		sayFault("firewall", openFirewall())
 		began := time.Now()
 		err := watch(ctx, well)
@@ -56,7 +57,7 @@ func (g *guard) supervise(ctx context.Context) error {
 		if time.Since(began) > startTime {
 			wait = time.Second
 		}
-		pause(ctx, wait)
+		retry.Sleep(ctx, wait)
 	}
 	return ctx.Err()
 }

@@ -13,6 +13,7 @@ import (
 	"unicode/utf16"
 
 	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // trialTime is how long a new version may take to become well, until the machine
@@ -53,7 +54,7 @@ func (g *guard) trial(ctx context.Context, file string, restart func()) {
 	g.trying.Store(true)
 	defer g.trying.Store(false)
 	say("this version is on trial: %s", path.Base(file))
-	for pause(ctx, time.Second) {
+	for retry.Sleep(ctx, time.Second) {
 		if g.proven.Load() {
 			if err := g.loader.keep(); err != nil {
 				say("this version is well, but cannot be kept for good: %v", err)

@@ -3,6 +3,8 @@ package connlimit
 import (
 	"context"
 	"time"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // What connections may make a witness hold, in bytes: requests that are unfinished or at work, answers that are not taken.
@@ -66,7 +68,7 @@ func (g *Guest) Take(n int) bool {
 
 // Await is Take that waits for room, at most for patience.
 func (g *Guest) Await(ctx context.Context, n int, patience time.Duration) bool {
-	for pause := time.Millisecond; !g.Take(n); pause = min(2*pause, 200*time.Millisecond) {
+	for pause := time.Millisecond; !g.Take(n); pause = retry.Backoff(pause, 200*time.Millisecond) {
 		if patience -= pause; patience < 0 {
 			return false
 		}

@@ -19,6 +19,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -148,7 +150,7 @@ func AfterFunc(delay time.Duration, f func()) *time.Timer {
 // A job must not wait in a deferred call for goroutines that run until ctx ends, because the panic
 // would never arrive here. Such a job calls Restart itself, around its loop.
 func Restart(ctx context.Context, job func() error) error {
-	for backoff := firstBackoff; ; backoff = min(2*backoff, maxBackoff) {
+	for backoff := firstBackoff; ; backoff = retry.Backoff(backoff, maxBackoff) {
 		var err error
 		started := time.Now()
 		if Catch(func() { err = job() }) == nil {

@@ -90,26 +90,15 @@ func OrName(host, name string) string {
 // checked.
 const MaxNamed = 200
 
-// Short bounds a text that nobody has checked to MaxNamed bytes, and makes it valid UTF-8.
-func Short(s string) string {
-	if len(s) > MaxNamed {
-		return Text([]byte(s[:MaxNamed])) + "…"
-	}
-	return Text([]byte(s))
-}
+// Short truncates a name from untrusted input after MaxNamed bytes.
+func Short(s string) string { return Truncate(s, MaxNamed+len(ellipsis)) }
 
 // Text returns what clients wrote as text. Other bytes must not get into the
 // state: JSON would change them, and a restored witness would differ.
 func Text(raw []byte) string { return strings.ToValidUTF8(string(raw), "\uFFFD") }
 
-// Clip bounds what a device said.
-func Clip(detail string) string {
-	detail = Text([]byte(detail))
-	if r := []rune(detail); len(r) > 300 {
-		return string(r[:300]) + "…"
-	}
-	return detail
-}
+// Clip truncates a message from a device or a server after 300 bytes.
+func Clip(detail string) string { return Truncate(detail, 300+len(ellipsis)) }
 
 // GoodName says whether a name has 1 to 63 letters, digits, '-', '_' and '.'.
 func GoodName(s string) bool {
@@ -183,3 +172,15 @@ func OfLargestOwners[T any](all []T, owner func(T) string) (items []T) {
 
 // MaxNote bounds a reason or a note of several sentences, in bytes.
 const MaxNote = 500
+
+const ellipsis = "…"
+
+// Truncate returns s as valid UTF-8 of at most limit bytes. A shortened text ends with an ellipsis, for
+// which limit must be at least 3.
+func Truncate(s string, limit int) string {
+	s = strings.ToValidUTF8(s, "\uFFFD")
+	if len(s) <= limit {
+		return s
+	}
+	return strings.ToValidUTF8(s[:limit-len(ellipsis)], "") + ellipsis
+}

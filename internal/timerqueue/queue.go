@@ -3,7 +3,6 @@ package timerqueue
 
 import (
 	"container/heap"
-	"context"
 	"time"
 )
 
@@ -80,14 +79,4 @@ func (q *queue[K]) Pop() any {
 	last := (*q)[len(*q)-1]
 	*q = (*q)[:len(*q)-1]
 	return last
-}
-
-// Sleep waits for d, and says whether that passed before ctx ended.
-func Sleep(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(d):
-		return true
-	}
 }

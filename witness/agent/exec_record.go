@@ -16,7 +16,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 	"github.com/quorate/quorate/witness/cluster/ask"
@@ -203,7 +203,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		} else if ask.Everywhere(err, ask.Rejected) {
 			return err
 		}
-		timerqueue.Sleep(ctx, releasePause)
+		retry.Sleep(ctx, releasePause)
 	}
 	return fmt.Errorf("%w: the session of the previous agent is not released yet: %w", ErrNotGranted, errors.Join(err, ctx.Err()))
 }

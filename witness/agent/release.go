@@ -20,7 +20,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/hook"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
@@ -145,7 +145,7 @@ func ServeReleaser(ctx context.Context, input io.Reader) error {
 		attempt = func() { job.releaseServices(ctx, witnesses, config) }
 	}
 	for attempt(); len(job.Releases) > 0 && ctx.Err() == nil; attempt() {
-		timerqueue.Sleep(ctx, releasePause)
+		retry.Sleep(ctx, releasePause)
 	}
 	return ctx.Err()
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/atomicfile"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 )
 
@@ -69,7 +69,7 @@ func (s *Schedule) Status() Status {
 func (s *Schedule) Run(ctx context.Context) error {
 	for started := time.Now(); ; {
 		s.look(time.Now(), started)
-		if !timerqueue.Sleep(ctx, lookEvery) {
+		if !retry.Sleep(ctx, lookEvery) {
 			return nil
 		}
 	}

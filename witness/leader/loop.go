@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -165,7 +166,7 @@ func (l *Loop) start(ctx context.Context) {
 			executed := false
 			_ = panics.Catch(func() { executed = l.execute(ctx, a) })
 			if !executed {
-				pause(ctx, retryPause) // or a leader without a quorum would ask without end
+				retry.Sleep(ctx, retryPause) // or a leader without a quorum would ask without end
 			}
 			l.done <- a.ID
 		})
@@ -199,7 +200,7 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 	if execute, instead := l.core.Admit(s, a); !execute {
 		if instead != nil {
 			if r := s.Request(a.Request); r != nil && r.Begun { // whoever told the device may be back too, and knows more
-				pause(ctx, proposeMax)
+				retry.Sleep(ctx, proposeMax)
 			}
 			l.report(ctx, *instead)
 		}
@@ -281,14 +282,6 @@ func (l *Loop) left(ctx context.Context, a *cluster.Action) (time.Duration, erro
 	return left(), err
 }
 
-// pause waits, but not longer than ctx lasts.
-func pause(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
-	}
-}
-
 // entitled confirms that this witness may touch a device now.
 func (l *Loop) entitled(ctx context.Context, a *cluster.Action) error {
 	if a.Executor == "" {
@@ -308,7 +301,7 @@ func (l *Loop) report(ctx context.Context, f cluster.Finished) {
 			return
 		}
 		l.Log.Warn("outcome not recorded yet", "action", f.Action, "outcome", f.Outcome, "err", err)
-		pause(ctx, tick)
+		retry.Sleep(ctx, tick)
 		if !Pending(l.Node.State(), f.Action) {
 			return
 		}

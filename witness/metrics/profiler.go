@@ -1,29 +1,21 @@
 package metrics
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"log/slog"
 	"net"
 	"net/http"
+	"net/http/pprof"
 	"os"
 	"path/filepath"
-	"runtime"
-	"runtime/pprof"
-	"strconv"
 	"time"
-
-	"github.com/quorate/quorate/internal/timerqueue"
 )
 
-const (
-	profilerSocket    = "pprof.sock" // in the data folder
-	maxProfileSeconds = 600
-)
+const profilerSocket = "pprof.sock" // It is in the data directory.
 
-// ServeProfiler offers Go's profiler to the owner of the data folder until ctx ends. A witness does
-// without it, so it has no error. The paths are those of net/http/pprof, which is not used for its size.
+// ServeProfiler serves net/http/pprof until ctx is done, on a Unix socket that only the owner of the data
+// directory can open. It only logs errors, because a witness works without the profiler.
 func ServeProfiler(ctx context.Context, data string, log *slog.Logger) {
 	path := filepath.Join(data, profilerSocket)
 	l, err := listenPrivate(path)
@@ -33,8 +25,9 @@ func ServeProfiler(ctx context.Context, data string, log *slog.Logger) {
 	}
 	defer func() { _ = os.Remove(path) }() // or the next start replaces it
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET /debug/pprof/profile", profileProcessor)
-	mux.HandleFunc("GET /debug/pprof/{name}", profileNamed)
+	mux.HandleFunc("GET /debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("GET /debug/pprof/trace", pprof.Trace)
+	mux.HandleFunc("GET /debug/pprof/", pprof.Index)
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
 	defer context.AfterFunc(ctx, func() { _ = server.Close() })()
 	if err := server.Serve(l); !errors.Is(err, http.ErrServerClosed) {
@@ -62,31 +55,4 @@ func listenPrivate(path string) (net.Listener, error) {
 		return nil, errors.Join(err, l.Close())
 	}
 	return l, nil
-}
-
-func profileProcessor(w http.ResponseWriter, r *http.Request) {
-	seconds, err := strconv.Atoi(cmp.Or(r.FormValue("seconds"), "30"))
-	if err != nil || seconds < 1 || seconds > maxProfileSeconds {
-		http.Error(w, "seconds is a number from 1 to "+strconv.Itoa(maxProfileSeconds), http.StatusBadRequest)
-		return
-	}
-	if err := pprof.StartCPUProfile(w); err != nil {
-		http.Error(w, "another profile is being taken: wait for its end", http.StatusConflict)
-		return
-	}
-	defer pprof.StopCPUProfile()
-	timerqueue.Sleep(r.Context(), time.Duration(seconds)*time.Second)
-}
-
-func profileNamed(w http.ResponseWriter, r *http.Request) {
-	p := pprof.Lookup(r.PathValue("name"))
-	if p == nil {
-		http.Error(w, "there is no such profile: ask for profile, heap, allocs or goroutine", http.StatusNotFound)
-		return
-	}
-	if r.FormValue("gc") == "1" {
-		runtime.GC()
-	}
-	debug, _ := strconv.Atoi(r.FormValue("debug")) // without it, the form that `go tool pprof` reads
-	_ = p.WriteTo(w, debug)                        // the client has left
 }

@@ -25,7 +25,7 @@ func TestProfiler(t *testing.T) {
 		return err == nil && info.Mode() == os.ModeSocket|0o600
 	})
 	client := &http.Client{Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) { return net.Dial("unix", socket) }}}
-	for path, want := range map[string]int{"profile?seconds=1": 200, "heap": 200, "goroutine?debug=1": 200, "profile?seconds=0": 400, "other": 404} {
+	for path, want := range map[string]int{"profile?seconds=1": 200, "heap": 200, "goroutine?debug=1": 200, "other": 404} {
 		res := must.Get(client.Get("http://witness/debug/pprof/" + path))(t)
 		body, _ := io.ReadAll(res.Body)
 		if _ = res.Body.Close(); res.StatusCode != want || len(body) == 0 {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
@@ -26,7 +27,7 @@ const (
 // nothing changes nothing is written.
 func (n *Node) trackAttendance(ctx context.Context) {
 	var last time.Time // last contact with a majority; zero: none since the start
-	for pause(ctx, attendEvery) {
+	for retry.Sleep(ctx, attendEvery) {
 		leader, _ := n.Leader()
 		contact := n.Contact()
 		if leader == "" || contact > 2*n.opts.ElectionTimeout {

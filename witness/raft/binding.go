@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/health"
 )
@@ -182,7 +183,7 @@ func (n *Node) checkMachine() (mayVote bool, err error) {
 // awaitMachineConfirmation returns when the witness may vote on this machine.
 func (n *Node) awaitMachineConfirmation(ctx context.Context) error {
 	for n.haltReason() != nil {
-		if !pause(ctx, askAgain) {
+		if !retry.Sleep(ctx, askAgain) {
 			return ctx.Err()
 		}
 		if n.guard.isDiverged() {

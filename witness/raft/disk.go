@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/raft/raftlog"
 )
 
@@ -57,7 +58,7 @@ func (n *Node) watchDisk(ctx context.Context) error {
 	var slow time.Duration // slowest write that was not reported yet
 	var reported time.Time
 	// This loop is what Run waits in, so the other reasons to end are looked at here, too.
-	for pause(ctx, max(limit/10, time.Millisecond)) {
+	for retry.Sleep(ctx, max(limit/10, time.Millisecond)) {
 		if err := n.checkGeneration(); err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/health"
 )
@@ -239,7 +240,7 @@ func (n *Node) hashStates(ctx context.Context) {
 	own := &n.fsm.fingerprints
 	var cost time.Duration
 	var hashedAt time.Time
-	for previous := n.State(); pause(ctx, helloEvery); previous = n.State() {
+	for previous := n.State(); retry.Sleep(ctx, helloEvery); previous = n.State() {
 		if n.disputed.Load() || n.peerDisputed.Swap(false) {
 			cost = 0 // A witness is waiting for the next hash, so its cost does not matter.
 		}
@@ -267,7 +268,7 @@ func (n *Node) hashStates(ctx context.Context) {
 // watchDivergence suspends, resumes or halts this witness according to the comparisons.
 func (n *Node) watchDivergence(ctx context.Context, r *raft.Raft) {
 	confirmedAt := time.Now()
-	for pause(ctx, helloEvery/2) && n.haltReason() == nil {
+	for retry.Sleep(ctx, helloEvery/2) && n.haltReason() == nil {
 		v := n.currentVerdict(r)
 		names := strings.Join(v.differing, " and ")
 		n.disputed.Store(!v.confirmed)

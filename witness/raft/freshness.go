@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/entry"
@@ -24,7 +25,7 @@ import (
 func (n *Node) trackFreshness(ctx context.Context) {
 	every := n.currentTick()
 	caught := false
-	for last := time.Now(); pause(ctx, every); last = time.Now() {
+	for last := time.Now(); retry.Sleep(ctx, every); last = time.Now() {
 		if n.IsLeader() {
 			// A leader lacks nothing as of its last proof. That has to outlast the office: Raft
 			// counts it as a contact when a leader steps down, however long it was cut off or paused.

@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // gossip is a memberlist. What it says is shown to people and decides nothing:
@@ -116,7 +117,7 @@ const (
 
 // follow finds the gossip of witnesses that join later.
 func (g *gossip) follow(ctx context.Context) {
-	for pause(ctx, gossipEvery) {
+	for retry.Sleep(ctx, gossipEvery) {
 		for _, m := range g.node.Members() {
 			if addr := m.Meta[MetaGossip]; addr != "" && !m.Gossip {
 				_, _ = g.list.Join([]string{addr}) // it stays unknown, as a hint may

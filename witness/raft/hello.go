@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 )
@@ -77,7 +78,7 @@ func (n *Node) exchangeHellos(ctx context.Context) {
 		}
 		n.forgetRemoved()
 		n.raiseLevel(ctx)
-		if !pause(ctx, helloEvery) {
+		if !retry.Sleep(ctx, helloEvery) {
 			return
 		}
 	}

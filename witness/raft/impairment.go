@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/raft/raftlog"
 )
@@ -90,7 +91,7 @@ func (n *Node) impairment(name, addr string) *health.Impairment {
 	p, now := n.peers.get(name), time.Now()
 	i := &health.Impairment{Witness: name}
 	if halted, ok := errors.AsType[haltedError](p.err); ok {
-		i.Cause, i.Why = short(halted.reason.Cause), short(halted.reason.Why)
+		i.Cause, i.Why = textutil.Clip(halted.reason.Cause), textutil.Clip(halted.reason.Why)
 		return i
 	}
 	if now.Sub(p.heard) > impairedAfter {
@@ -103,7 +104,7 @@ func (n *Node) impairment(name, addr string) *health.Impairment {
 	// Of its own disk a witness knows best; why it is not reached is seen better from
 	// here.
 	case p.impaired != nil && p.impaired.Cause != health.ImpairedUnreachable:
-		i.Cause, i.Why, i.Detail = p.impaired.Cause, short(p.impaired.Why), short(p.impaired.Detail)
+		i.Cause, i.Why, i.Detail = p.impaired.Cause, textutil.Clip(p.impaired.Why), textutil.Clip(p.impaired.Detail)
 	case p.impaired != nil || now.Sub(p.stored) > impairedAfter:
 		i.Cause, i.Why = health.ImpairedBehind, "answers, and stores nothing new of the log"
 		if p.err != nil {
@@ -150,7 +151,7 @@ func whySilent(i *health.Impairment, p *peerInfo, addr string) *health.Impairmen
 	case errors.Is(p.err, errWithoutLog):
 		i.Cause, i.Why = health.ImpairedWiped, "has come back without its log, and is refused: it may have voted before"
 	case errors.As(p.err, &refused):
-		i.Cause, i.Why = health.ImpairedRefused, "refuses to talk to the others: "+short(string(refused))
+		i.Cause, i.Why = health.ImpairedRefused, "refuses to talk to the others: "+textutil.Clip(string(refused))
 	case reason == "expired certificate":
 		i.Cause, i.Why = health.ImpairedCertificate, "is not believed: its certificate has expired, or the clocks differ"
 	case reason == "another authority" || reason == "another name" || reason == "wrong certificate":
@@ -164,11 +165,6 @@ func whySilent(i *health.Impairment, p *peerInfo, addr string) *health.Impairmen
 	}
 	return i
 }
-
-// short bounds what another witness says.
-//
-// It ends up in the log and in answers of the API.
-func short(s string) string { return s[:min(len(s), 300)] }
 
 var errWithoutLog = errors.New("has come back without its log")
 

@@ -11,6 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/raft/lease"
 )
@@ -156,7 +157,7 @@ func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
 	// A new leader has all committed entries, but learns which they are only by
 	// committing one of its own term (thesis 6.4).
 	for n.await(l.ctx, r.Barrier(0)) != nil {
-		if !pause(l.ctx, 50*time.Millisecond) {
+		if !retry.Sleep(l.ctx, 50*time.Millisecond) {
 			return
 		}
 	}
@@ -183,7 +184,7 @@ func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
 			break
 		}
 		n.opts.Log.Warn("first entry of the term was not committed", "term", l.term, "err", err)
-		if !pause(l.ctx, 50*time.Millisecond) {
+		if !retry.Sleep(l.ctx, 50*time.Millisecond) {
 			return
 		}
 	}
@@ -235,16 +236,6 @@ func endWith(f raft.Future, ended chan struct{}) {
 	}
 	if field := v.FieldByName("ShutdownCh"); field.CanSet() && field.IsNil() && field.Type() == reflect.TypeOf(ended) {
 		field.Set(reflect.ValueOf(ended))
-	}
-}
-
-// pause waits and reports whether ctx is still alive.
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }
 

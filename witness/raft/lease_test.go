@@ -9,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 )
@@ -152,7 +153,7 @@ func watchLease(t *testing.T, l *lab, id, ttl int64) *leaseWatch {
 	w := &leaseWatch{id: id}
 	w.acked.Store(time.Now().UnixNano())
 	done, stop := background(t.Context(), func(renewing context.Context) {
-		for i := 0; pause(renewing, time.Duration(ttl)*time.Second/4); i++ {
+		for i := 0; retry.Sleep(renewing, time.Duration(ttl)*time.Second/4); i++ {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 			got, err := l.live[abc[i%3]].KeepAlive(ctx, id)
 			cancel()

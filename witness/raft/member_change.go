@@ -12,6 +12,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
@@ -286,7 +287,7 @@ func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c m
 		if err == nil && h.Index >= target {
 			return nil
 		}
-		if !pause(wait, 100*time.Millisecond) || l.ctx.Err() != nil {
+		if !retry.Sleep(wait, 100*time.Millisecond) || l.ctx.Err() != nil {
 			return &entry.Error{Code: entry.CodeNoQuorum, Msg: fmt.Sprintf("witness %q at %s is a member without a vote; it did not get the log in time (%v): check that it runs and is reachable, then repeat", c.Name, c.Peer, err)}
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
@@ -51,7 +52,7 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 					if err == nil {
 						renewed.Add(1)
 					}
-					if !pause(renewing, ttl*time.Second/3) {
+					if !retry.Sleep(renewing, ttl*time.Second/3) {
 						return
 					}
 				}

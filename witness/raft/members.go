@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/member"
@@ -108,7 +109,7 @@ func (n *Node) TransferLeadership(ctx context.Context, name string) error {
 		if now != "" && (now == name || name == "" && now != before) {
 			return nil
 		}
-		if entry.ErrorCode(err) != entry.CodeNoQuorum || !pause(ctx, retryPause) {
+		if entry.ErrorCode(err) != entry.CodeNoQuorum || !retry.Sleep(ctx, retryPause) {
 			break
 		}
 	}

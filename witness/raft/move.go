@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/member"
 )
@@ -163,5 +164,5 @@ func (n *Node) ownMoveRefused() *health.Impairment {
 }
 
 func refusedMove(name, to, why string) *health.Impairment {
-	return &health.Impairment{Witness: name, Cause: health.ImpairedMove, Peer: to, Why: short("cannot move to " + to + ": " + why)}
+	return &health.Impairment{Witness: name, Cause: health.ImpairedMove, Peer: to, Why: textutil.Clip("cannot move to " + to + ": " + why)}
 }

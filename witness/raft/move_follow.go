@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
 )
@@ -17,7 +18,7 @@ import (
 func (n *Node) followMoves(ctx context.Context) {
 	// A refusal lasts until somebody acts: it is logged when its reason changes.
 	said := map[string]string{}
-	for pause(ctx, helloEvery/2) {
+	for retry.Sleep(ctx, helloEvery/2) {
 		l := n.inOffice()
 		for _, s := range n.servers() {
 			var err error

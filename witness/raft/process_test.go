@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/ports"
 )
@@ -156,7 +157,7 @@ func slow(t *testing.T) {
 
 // keepRenewing keeps lease 1 alive and reports if it is ever gone.
 func keepRenewing(renewing context.Context, t *testing.T, n *Node) {
-	for pause(renewing, 200*time.Millisecond) {
+	for retry.Sleep(renewing, 200*time.Millisecond) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		ttl, err := n.KeepAlive(ctx, 1)
 		cancel()

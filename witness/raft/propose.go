@@ -9,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
@@ -134,7 +135,7 @@ func (n *Node) seekLeader(ctx context.Context, again repeat, method string, req 
 		if !errors.Is(err, errNotTaken) && (again == once || !errors.Is(err, entry.ErrNoQuorum)) {
 			return err
 		}
-		if time.Now().After(giveUp) || !pause(ctx, retryPause) {
+		if time.Now().After(giveUp) || !retry.Sleep(ctx, retryPause) {
 			return entry.ErrNoQuorum
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 const (
@@ -230,7 +231,7 @@ func (n *Node) checkRollback(ctx context.Context) error {
 		if news {
 			n.opts.Log.Error("this witness went back to an earlier state and does not vote: " + why)
 		}
-		if !pause(ctx, askAgain) {
+		if !retry.Sleep(ctx, askAgain) {
 			return ctx.Err()
 		}
 		q = n.inquire(ctx)

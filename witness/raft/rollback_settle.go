@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/audit"
 )
 
@@ -86,7 +87,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 			}
 			continue
 		}
-		if !pause(ctx, askAgain) {
+		if !retry.Sleep(ctx, askAgain) {
 			return
 		}
 	}

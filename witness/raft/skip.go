@@ -15,6 +15,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/quorate/quorate/internal/atomicfile"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -250,7 +251,7 @@ func (n *Node) awaitSkipAgreement(ctx context.Context) error {
 		default:
 			n.suspend(health.ImpairedSkipping, fmt.Sprintf("waits to skip log entry %d (term %d) together with %s",
 				request.Index, request.Term, strings.Join(missing, " and ")))
-			if !pause(ctx, askAgain) {
+			if !retry.Sleep(ctx, askAgain) {
 				err = ctx.Err()
 			}
 		}

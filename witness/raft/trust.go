@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 )
 
@@ -127,7 +128,7 @@ func (n *Node) enforceTrust(ctx context.Context) {
 			checked = nil
 			wait = 0
 		}
-		if !pause(ctx, trustPause) {
+		if !retry.Sleep(ctx, trustPause) {
 			return
 		}
 		select {

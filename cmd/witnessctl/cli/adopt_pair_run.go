@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/cluster/adopt"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/health"
@@ -134,7 +135,7 @@ func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*
 		if time.Now().After(deadline) {
 			return fmt.Errorf("after %s, %w. `journalctl -u witness-agent` on the hosts has more", timeout, err)
 		}
-		if !pause(ctx, pairPollInterval) {
+		if !retry.Sleep(ctx, pairPollInterval) {
 			return errors.New("the command was interrupted")
 		}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -160,7 +161,7 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (httpap
 	ctx, cancel := context.WithTimeout(ctx, time.Duration(t.Limit)*time.Second+returnTime)
 	defer cancel()
 	for began, said := time.Now(), ""; ; {
-		if !pause(ctx, time.Second) {
+		if !retry.Sleep(ctx, time.Second) {
 			return httpapi.TrialBody{}, fmt.Errorf("the change was not confirmed, so the machine goes back by itself; `witnessctl events` and its console say more: %w", ctx.Err())
 		}
 		var body httpapi.TrialBody

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/entry"
@@ -373,7 +374,7 @@ func (t *fencingTest) await(ctx context.Context, what string, check func() (obst
 		if isFirst {
 			t.app.say("Waiting for %s: %s.", what, obstacle)
 		}
-		if time.Now().After(deadline) || !pause(ctx, min(time.Second, t.timeout)) {
+		if time.Now().After(deadline) || !retry.Sleep(ctx, min(time.Second, t.timeout)) {
 			return fmt.Errorf("the fencing test stopped while waiting for %s: %s. Run the command again to resume",
 				what, obstacle)
 		}

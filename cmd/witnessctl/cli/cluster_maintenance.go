@@ -9,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -88,7 +89,7 @@ func (a *app) waitForAgents(ctx context.Context, change *httpapi.MaintenanceResp
 		if attempt == 0 {
 			a.say("waiting for the agents of %s to confirm", names)
 		}
-		if time.Now().After(deadline) || !pause(ctx, maintenancePoll) {
+		if time.Now().After(deadline) || !retry.Sleep(ctx, maintenancePoll) {
 			return fmt.Errorf("the witnesses have changed the mode of %s, but the agents of %s have not confirmed it. "+
 				"Check that those agents run, and repeat the command", change.Cluster, names)
 		}

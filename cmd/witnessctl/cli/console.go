@@ -22,6 +22,7 @@ import (
 
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 func (a *app) consoleCommand() command {
@@ -171,7 +172,7 @@ func (l *consoleLog) send(ctx context.Context, message string) error {
 	if l.to.Protocol != "udp" { // RFC 5425, section 4.3, and RFC 6587, section 3.4.1
 		message = fmt.Sprintf("%d %s", len(message), message)
 	}
-	for wait := firstRetry; ; wait = min(2*wait, lastRetry) {
+	for wait := firstRetry; ; wait = retry.Backoff(wait, lastRetry) {
 		err := l.try(ctx, message)
 		if err == nil {
 			if wait > firstRetry {
@@ -183,7 +184,7 @@ func (l *consoleLog) send(ctx context.Context, message string) error {
 		if wait == firstRetry {
 			l.log.Warn("the syslog server does not take lines; they wait", "address", l.to.Address, "err", err)
 		}
-		if !pause(ctx, wait) {
+		if !retry.Sleep(ctx, wait) {
 			return nil
 		}
 	}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -28,7 +29,7 @@ func (a *app) testHere(ctx context.Context, own ownAnswer, watch time.Duration) 
 		return nil, err
 	}
 	lookUpHere(ctx, own) // a cache that is empty hides nothing, and one that is stale may begin to ask
-	pause(ctx, watch)
+	retry.Sleep(ctx, watch)
 	after, err := connectionsWith(ctx, former)
 	stayed := slices.DeleteFunc(after, func(c string) bool { return !slices.Contains(before, c) })
 	connections := resolverReport{Resolver: "connections here", Honours: len(stayed) == 0, Says: fmt.Sprintf("none stays with %v", former), Old: stayed}

@@ -15,6 +15,7 @@ import (
 	"github.com/miekg/dns"
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -149,7 +150,7 @@ func testResolver(ctx context.Context, own ownAnswer, resolver string, watch tim
 				}
 			}
 		}
-		pause(ctx, 500*time.Millisecond)
+		retry.Sleep(ctx, 500*time.Millisecond)
 	}
 	if len(samples) < 3 {
 		return resolverReport{Resolver: resolver, Says: fmt.Sprintf("no verdict: %v", last)}

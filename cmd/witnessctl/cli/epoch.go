@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/epoch"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -142,7 +143,7 @@ func (a *app) fetchToken(ctx context.Context, cluster, member string, wait time.
 		if !again || time.Now().Add(askPause).After(until) {
 			return nil, err
 		}
-		if !pause(ctx, askPause) {
+		if !retry.Sleep(ctx, askPause) {
 			return nil, ctx.Err()
 		}
 	}

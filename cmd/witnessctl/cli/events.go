@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -81,7 +82,7 @@ func (a *app) followEvents(ctx context.Context, from int64) error {
 		if failures++; failures > 3*len(a.servers) {
 			return fmt.Errorf("no witness streams events: %w", reason(err))
 		}
-		if !pause(ctx, 500*time.Millisecond) {
+		if !retry.Sleep(ctx, 500*time.Millisecond) {
 			return nil
 		}
 	}

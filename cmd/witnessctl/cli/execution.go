@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -215,7 +216,7 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.Ex
 		case codeOf(err) != "" && codeOf(err) != entry.CodeNoQuorum && codeOf(err) != entry.CodeExhausted:
 			return err
 		default: // perhaps the leader is changing
-			pause(ctx, time.Second)
+			retry.Sleep(ctx, time.Second)
 		}
 	}
 }

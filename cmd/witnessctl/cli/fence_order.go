@@ -15,6 +15,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -210,7 +211,7 @@ func (a *app) follow(ctx context.Context, timeout time.Duration, body *httpapi.R
 		case ctx.Err() != nil:
 			return fmt.Errorf("interrupted; request %d goes on without you: `witnessctl fence cancel %[1]d` takes it back if it is not begun, and `witnessctl events` tells how it ends", id)
 		default: // perhaps the leader is changing: look again soon
-			pause(ctx, min(left, time.Second))
+			retry.Sleep(ctx, min(left, time.Second))
 		}
 	}
 	return nil

@@ -12,6 +12,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
@@ -140,7 +141,7 @@ func (a *app) replaceMember(c *cobra.Command) action {
 				return err
 			}
 			fmt.Fprintln(a.err, "not done yet:", err)
-			if !pause(ctx, 2*time.Second) {
+			if !retry.Sleep(ctx, 2*time.Second) {
 				return err
 			}
 		}

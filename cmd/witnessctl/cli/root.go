@@ -13,7 +13,6 @@ import (
 	"os/user"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
@@ -163,15 +162,6 @@ func (a *app) confirm(question string) bool {
 
 // say tells of progress where it does not get into the output.
 func (a *app) say(format string, args ...any) { fmt.Fprintf(a.err, format+"\n", args...) }
-
-func pause(ctx context.Context, d time.Duration) bool {
-	select {
-	case <-time.After(d):
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 // signs takes from the flags in whose name a command is. Whoever is known to the
 // witnesses is named only if they say so: user and host of this machine add nothing.

@@ -19,6 +19,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -185,7 +186,7 @@ func (a *app) begin(ctx context.Context, w *newWitness, limit time.Duration, cli
 			told = now
 			a.say("  %s: %v", now.Sub(began).Round(time.Second), err)
 		}
-		if !pause(ctx, 500*time.Millisecond) {
+		if !retry.Sleep(ctx, 500*time.Millisecond) {
 			return ctx.Err()
 		}
 	}

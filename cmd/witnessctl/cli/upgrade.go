@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	release "github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -130,7 +131,7 @@ func (u *upgrade) wait(ctx context.Context, name string) error {
 				return err
 			}
 		}
-		if !pause(ctx, u.every) {
+		if !retry.Sleep(ctx, u.every) {
 			return fmt.Errorf("it does not vote with version %s after %s: its console says why; the others are left as they are", u.version, u.limit)
 		}
 	}
@@ -177,7 +178,7 @@ func (u *upgrade) persist(ctx context.Context, step func() error) error {
 			said = err.Error()
 			fmt.Fprintf(u.err, "waiting: %s\n", said)
 		}
-		if !pause(ctx, u.every) {
+		if !retry.Sleep(ctx, u.every) {
 			return ctx.Err()
 		}
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -95,7 +96,7 @@ func (w *onlooker) follow(ctx context.Context, show func(error) bool) error {
 		if err != nil {
 			w.Index = 0 // whoever answers first does so at once
 		}
-		if !show(err) || !pause(ctx, min(w.interval, 500*time.Millisecond)-time.Since(began)) {
+		if !show(err) || !retry.Sleep(ctx, min(w.interval, 500*time.Millisecond)-time.Since(began)) {
 			return nil
 		}
 	}

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"reflect"
 	"slices"
-	"strings"
 	"time"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
@@ -81,12 +81,8 @@ func (c *Core) report(now time.Duration) lease.Report {
 	return r
 }
 
-func cut(text string) string {
-	if len(text) > lease.MaxText {
-		text = text[:lease.MaxText-3] + "..."
-	}
-	return strings.ToValidUTF8(text, "")
-}
+// cut truncates a text to the length that the lease API accepts.
+func cut(text string) string { return textutil.Truncate(text, lease.MaxText) }
 
 func (c *Core) follows() bool {
 	return c.followed != 0 && c.followed == c.answer.Epoch && c.status.Role == driver.Replica && slices.Contains(c.answer.Addresses, c.status.Source)

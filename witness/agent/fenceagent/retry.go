@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -56,7 +57,7 @@ func (e *endedError) passing() bool { return !slices.Contains(settled, e.request
 // power carries out off, on and reboot. It goes on trying as long as it has time and that may help.
 func (a *agent) power(ctx context.Context, v *view, h *httpapi.HostView) error {
 	var before error
-	for pause := firstPause; ; pause = min(2*pause, lastPause) {
+	for pause := firstPause; ; pause = retry.Backoff(pause, lastPause) {
 		err := a.carryOut(ctx, v, h)
 		var ended *endedError
 		switch {

@@ -8,6 +8,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/hook"
 	"github.com/quorate/quorate/witness/alert"
@@ -79,7 +80,7 @@ func (w *Worker) reportBackups(ctx context.Context, newest func(context.Context)
 			}
 			body, _ := json.Marshal(r) // of texts and a number
 			_, err := w.witnesses.Race(ctx, http.MethodPost, "/v1/clusters/"+w.Cluster+"/backups", body, 0)
-			rest(ctx, textutil.Either(err == nil || ask.Final(err), time.Until(next), 10*time.Second))
+			retry.Sleep(ctx, textutil.Either(err == nil || ask.Final(err), time.Until(next), 10*time.Second))
 		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster/ask"
 	"github.com/quorate/quorate/witness/recovery"
@@ -86,7 +87,7 @@ func (w *Worker) Run(ctx context.Context) {
 				w.log.Warn("no witness tells the tasks; asking on", "err", err)
 			}
 			said = "trouble"
-			rest(ctx, textutil.Either(ask.Final(err) || ask.Everywhere(err, ask.Rejected), 10*pause, pause))
+			retry.Sleep(ctx, textutil.Either(ask.Final(err) || ask.Everywhere(err, ask.Rejected), 10*pause, pause))
 		}
 	}
 }
@@ -115,15 +116,8 @@ func (w *Worker) report(ctx context.Context, work recovery.Work, out recovery.Ou
 		if ask.Final(err) {
 			w.log.Warn("the witnesses do not take an outcome", "key", work.Key, "err", err)
 		}
-		if rest(ctx, textutil.Either(err == nil, 0, pause)); err == nil || ask.Final(err) || ctx.Err() != nil {
+		if retry.Sleep(ctx, textutil.Either(err == nil, 0, pause)); err == nil || ask.Final(err) || ctx.Err() != nil {
 			return
 		}
-	}
-}
-
-func rest(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
 	}
 }

@@ -19,8 +19,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/entry"
@@ -88,7 +88,7 @@ func (w *watch) doubt() {
 func (c *Checker) Run(ctx context.Context) error {
 	defer c.group.Wait()
 	return panics.Restart(ctx, func() error {
-		for version := uint64(0); ctx.Err() == nil; timerqueue.Sleep(ctx, time.Second) {
+		for version := uint64(0); ctx.Err() == nil; retry.Sleep(ctx, time.Second) {
 			v := c.Node.View()
 			if v.State.ConfigVersion != version {
 				c.follow(ctx, v.State)

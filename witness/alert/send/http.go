@@ -123,7 +123,7 @@ func (p *pagerDuty) trigger(m *message) webhook.Request {
 	}
 	event["client"], event["client_url"], event["links"] = "Quorate", m.link, links
 	event["payload"] = object{
-		"summary": clip(m.title, 1024), "source": m.trio, "severity": s.Severity, "class": s.Kind, "component": textutil.Short(m.alert.Root),
+		"summary": textutil.Truncate(m.title, 1024), "source": m.trio, "severity": s.Severity, "class": s.Kind, "component": textutil.Short(m.alert.Root),
 		"custom_details": object{"text": m.body, "witness": m.witness},
 	}
 	return postJSON(p.url, event)
@@ -154,7 +154,7 @@ var slackEscape = strings.NewReplacer("&", "&amp;", "<", "&lt;", ">", "&gt;")
 // slack words a message for an incoming webhook. In plain_text nothing is markup, and no name can call a channel.
 func slack(m *message) object {
 	plain := func(text string, most int) object {
-		return object{"type": "plain_text", "text": clip(slackEscape.Replace(text), most), "emoji": false}
+		return object{"type": "plain_text", "text": textutil.Truncate(slackEscape.Replace(text), most), "emoji": false}
 	}
 	links := "<" + slackEscape.Replace(m.link) + "|Details>"
 	if m.runbook != "" {
@@ -173,7 +173,7 @@ func teams(m *message) object {
 		return object{"type": "RichTextBlock", "spacing": "Small", "inlines": []object{{"type": "TextRun", "text": text, "weight": weight}}}
 	}
 	body, actions := []object{line(m.title, "Bolder")}, []object{{"type": "Action.OpenUrl", "title": "Details", "url": m.link}}
-	for text := range strings.SplitSeq(clip(m.body, 6000), "\n") {
+	for text := range strings.SplitSeq(textutil.Truncate(m.body, 6000), "\n") {
 		body = append(body, line(text, "Default"))
 	}
 	if m.runbook != "" {
@@ -205,7 +205,7 @@ func openNtfy(o *opening) []target {
 		if !m.alert.Open() {
 			priority = min(priority, 3)
 		}
-		body := object{"topic": topic, "title": clip(m.title, 250), "message": clip(m.body, 3000), "priority": priority, "click": m.link}
+		body := object{"topic": topic, "title": textutil.Truncate(m.title, 250), "message": textutil.Truncate(m.body, 3000), "priority": priority, "click": m.link}
 		if m.runbook != "" {
 			body["actions"] = []object{{"action": "view", "label": "Runbook", "url": m.runbook}}
 		}

@@ -12,8 +12,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery/webhook"
@@ -57,7 +57,7 @@ type note struct {
 }
 
 func (l *lane) run(ctx context.Context) {
-	for wait := time.Duration(0); timerqueue.Sleep(ctx, wait); {
+	for wait := time.Duration(0); retry.Sleep(ctx, wait); {
 		wait = l.step(ctx)
 	}
 }
@@ -221,7 +221,7 @@ func (l *lane) record(ctx context.Context, d alert.Delivered) {
 		if err == nil {
 			l.sent.Inc()
 		}
-		if err == nil || entry.ErrorCode(err) == entry.CodeConflict || !timerqueue.Sleep(ctx, every) {
+		if err == nil || entry.ErrorCode(err) == entry.CodeConflict || !retry.Sleep(ctx, every) {
 			return
 		}
 	}

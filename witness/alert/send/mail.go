@@ -14,6 +14,7 @@ import (
 	gomail "github.com/wneessen/go-mail"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
@@ -99,7 +100,7 @@ func (s *mailer) compose(m *message, now time.Time) *gomail.Msg {
 	msg.FromMailAddress(s.from)
 	msg.ToMailAddress(s.to...)
 	// A name in the title must not be decoded as an encoded word (RFC 2047).
-	msg.Subject(strings.ReplaceAll(clip(m.title, 250), "=?", "= ?"))
+	msg.Subject(strings.ReplaceAll(textutil.Truncate(m.title, 250), "=?", "= ?"))
 	msg.SetDateWithValue(now.UTC())
 	msg.SetGenHeader(gomail.HeaderMessageID, id("notice "+m.id))
 	msg.SetGenHeader(gomail.HeaderInReplyTo, id(m.key))

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/recovery/webhook"
 )
@@ -113,7 +113,7 @@ func (q *mailQueue) failures() (out []string) {
 
 // retryQueued sends the queued mails until ctx ends. It calls failed after each failed attempt.
 func (s *mailer) retryQueued(ctx context.Context, isOutdated func(*message) bool, failed func(error)) {
-	for timerqueue.Sleep(ctx, every) {
+	for retry.Sleep(ctx, every) {
 		for _, to := range s.to {
 			m := s.queue.due(to)
 			if m == nil {

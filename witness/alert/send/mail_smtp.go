@@ -21,6 +21,7 @@ import (
 	"github.com/wneessen/go-mail/smtp"
 
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/recovery/webhook"
 )
 
@@ -192,7 +193,7 @@ func (s *mailer) quote(text string) string {
 		text = strings.NewReplacer(encode([]byte(plain)), "***", encode([]byte(password)), "***", password, "***").
 			Replace(text)
 	}
-	return clip(escape.Line(strings.Join(strings.Fields(text), " ")), 300)
+	return textutil.Truncate(escape.Line(strings.Join(strings.Fields(text), " ")), 300)
 }
 
 // joinFailures returns one failure, which is final only if all of its parts are.

@@ -169,11 +169,3 @@ func (m *message) links() string {
 }
 
 func stamp(wall int64) string { return time.UnixMilli(wall).UTC().Format("2006-01-02 15:04:05 UTC") }
-
-// clip bounds a text to some bytes, which no receiver counts as more characters.
-func clip(text string, most int) string {
-	if len(text) <= most {
-		return text
-	}
-	return strings.ToValidUTF8(text[:most-len("…")], "") + "…"
-}

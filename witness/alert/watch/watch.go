@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/entry"
@@ -35,7 +35,7 @@ type Watcher struct {
 // Run looks until ctx ends.
 func (w *Watcher) Run(ctx context.Context) error {
 	w.started = time.Now()
-	for pause := time.Duration(0); timerqueue.Sleep(ctx, pause); pause = Every {
+	for pause := time.Duration(0); retry.Sleep(ctx, pause); pause = Every {
 		_ = panics.Catch(func() { w.turn(ctx) }) // The next turn tries again.
 	}
 	return nil

@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/audit"
 )
@@ -49,7 +49,7 @@ func (f *Follower) Run(ctx context.Context) error {
 			f.step(context.WithoutCancel(ctx)) // the last events of this process
 			return nil
 		case <-changed:
-			timerqueue.Sleep(ctx, together)
+			retry.Sleep(ctx, together)
 		case <-time.After(wait):
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/entry"
@@ -110,7 +110,7 @@ func (n *Signer) Run(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-			timerqueue.Sleep(ctx, 200*time.Millisecond) // the state changes often, and there is seldom something to sign
+			retry.Sleep(ctx, 200*time.Millisecond) // the state changes often, and there is seldom something to sign
 		case <-time.After(wait):
 		}
 	}

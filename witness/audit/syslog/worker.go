@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -35,8 +35,8 @@ func (w *worker) run(ctx context.Context) {
 			w.Log.Warn("a collector does not take events; they wait", "collector", w.spec.Name, "err", err)
 		}
 		w.complain(ctx, err)
-		timerqueue.Sleep(ctx, pause)
-		pause = min(2*pause, maxRetry)
+		retry.Sleep(ctx, pause)
+		pause = retry.Backoff(pause, maxRetry)
 	}
 }
 
@@ -141,7 +141,7 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 		case err := <-gone:
 			return moved, err
 		case <-changed: // which may be often, and seldom with an event
-			timerqueue.Sleep(ctx, w.timing.settle/10)
+			retry.Sleep(ctx, w.timing.settle/10)
 		}
 	}
 }

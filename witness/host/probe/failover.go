@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 )
@@ -70,7 +70,7 @@ func (f *Failover) Run(ctx context.Context) error {
 	watches := map[string]map[string]*memberWatch{}
 	seen := witness.New()
 	return panics.Restart(ctx, func() error {
-		for ; ctx.Err() == nil; timerqueue.Sleep(ctx, failoverInterval) {
+		for ; ctx.Err() == nil; retry.Sleep(ctx, failoverInterval) {
 			s := f.Node.State()
 			followFailovers(watches, seen, s)
 			seen = s

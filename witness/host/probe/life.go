@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -142,7 +142,7 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 			if l.Renewals.last(host).at.After(after) {
 				say("it renews its lease")
 			}
-			if timerqueue.Sleep(ctx, socketPoll); ctx.Err() != nil {
+			if retry.Sleep(ctx, socketPoll); ctx.Err() != nil {
 				return
 			}
 		}
@@ -176,7 +176,7 @@ func (l *Life) answers(ctx context.Context, to service) bool {
 		if taken(tcp) {
 			return true
 		}
-		timerqueue.Sleep(ctx, time.Millisecond)
+		retry.Sleep(ctx, time.Millisecond)
 	}
 	return false
 }

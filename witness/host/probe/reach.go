@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 )
@@ -122,7 +122,7 @@ func (r *Reporter) visitor() visit {
 			if !undecided {
 				break
 			}
-			timerqueue.Sleep(ctx, r.Timing.Interval-time.Since(began))
+			retry.Sleep(ctx, r.Timing.Interval-time.Since(began))
 		}
 		return c.Guarded() && (troubled || c.Overdue != nil || c.PendingFence != nil)
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -99,7 +99,7 @@ func (l *Life) AwaitRenewal(ctx context.Context, host string, after time.Time) s
 		if asked.After(due) {
 			break
 		}
-		timerqueue.Sleep(ctx, renewalPoll)
+		retry.Sleep(ctx, renewalPoll)
 	}
 	return ""
 }

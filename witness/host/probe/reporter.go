@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/host"
@@ -76,7 +77,7 @@ func (r *Reporter) Run(ctx context.Context) error {
 				return nil
 			case <-ticker.C:
 			case <-r.wake:
-				timerqueue.Sleep(ctx, together)
+				retry.Sleep(ctx, together)
 			}
 		}
 	})

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -364,7 +364,7 @@ func (w *Writes) report(ctx context.Context) {
 					break
 				}
 				w.Log.Debug("what was seen of writes is not recorded yet", "err", err)
-				timerqueue.Sleep(ctx, reportEvery)
+				retry.Sleep(ctx, reportEvery)
 			}
 		}
 	}

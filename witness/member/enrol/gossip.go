@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/pki"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // GossipKeyring is the set of keys with which a witness encrypts and decrypts gossip.
@@ -25,7 +25,7 @@ const gossipStep = time.Second
 // removed, the gossip key is derived from the newest data key, which only members have.
 func (k *Keeper) RotateGossipKey(ctx context.Context, keyring GossipKeyring, derive func(purpose string) ([]byte, error)) error {
 	var current []byte
-	for timerqueue.Sleep(ctx, gossipStep) {
+	for retry.Sleep(ctx, gossipStep) {
 		if len(k.Node.State().RemovedNames()) == 0 {
 			continue
 		}
@@ -46,7 +46,7 @@ func (k *Keeper) changeGossipKey(ctx context.Context, keyring GossipKeyring, key
 		return err
 	}
 	for _, exclusive := range []bool{false, true} {
-		if !timerqueue.Sleep(ctx, 2*gossipStep) {
+		if !retry.Sleep(ctx, 2*gossipStep) {
 			return nil
 		}
 		if err := keyring.UseGossipKey(key, exclusive); err != nil {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/pki"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
@@ -86,7 +86,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			case <-ctx.Done():
 				return nil
 			case <-changed:
-				if !timerqueue.Sleep(ctx, min(wait, 200*time.Millisecond)) { // a busy log changes all the time
+				if !retry.Sleep(ctx, min(wait, 200*time.Millisecond)) { // a busy log changes all the time
 					return nil
 				}
 			case <-time.After(wait):
@@ -311,7 +311,7 @@ func (k *Keeper) warn(ctx context.Context) error {
 
 // takeIn takes in whoever has used an invitation and answers.
 func (k *Keeper) takeIn(ctx context.Context) {
-	for timerqueue.Sleep(ctx, time.Second) {
+	for retry.Sleep(ctx, time.Second) {
 		if !k.Node.IsLeader() {
 			continue
 		}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorate/quorate/image/update"
 	"github.com/quorate/quorate/internal/atomicfile"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
@@ -34,7 +34,7 @@ type News struct {
 
 // Run looks for news until ctx ends.
 func (v *News) Run(ctx context.Context) error {
-	for wait := versionsEvery; timerqueue.Sleep(ctx, wait); {
+	for wait := versionsEvery; retry.Sleep(ctx, wait); {
 		if wait = versionsEvery; !v.tell(ctx) {
 			wait = versionsAgain
 		}

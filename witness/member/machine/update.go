@@ -9,7 +9,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -37,7 +37,7 @@ func OpenUpdates(data string) Updates {
 // not any more: until then the one before it may come back.
 func Settle(ctx context.Context, settled func(), socket string, every time.Duration) error {
 	for !kept(ctx, socket) {
-		if !timerqueue.Sleep(ctx, every) {
+		if !retry.Sleep(ctx, every) {
 			return nil
 		}
 	}

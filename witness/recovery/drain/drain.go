@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -135,11 +135,11 @@ func (s *Step) runAt(
 	}
 	hasFailed := s.IsUnplanned() && owner.Member != "" && owner.Member == s.Former
 	if !hasFailed {
-		return retry(ctx, address, do)
+		return repeat(ctx, address, do)
 	}
 	ctx, cancel := context.WithTimeout(ctx, failedHostTimeout)
 	defer cancel()
-	text, err := retry(ctx, address, do)
+	text, err := repeat(ctx, address, do)
 	if err != nil && !errors.As(err, new(Refusal)) {
 		s.MarkUnconfirmed()
 		return "was skipped, because it is on the host of the failed primary and has not confirmed the change", nil
@@ -147,10 +147,10 @@ func (s *Step) runAt(
 	return text, err
 }
 
-func retry(
+func repeat(
 	ctx context.Context, address string, do func(context.Context, string) (string, error),
 ) (text string, cause error) {
-	for pause := PollInterval; ; pause = min(2*pause, 250*time.Millisecond) {
+	for pause := PollInterval; ; pause = retry.Backoff(pause, 250*time.Millisecond) {
 		text, err := do(ctx, address)
 		if err == nil {
 			return text, nil
@@ -158,7 +158,7 @@ func retry(
 		if cause == nil || !HasEnded(ctx) { // The error before a timeout explains more than the timeout.
 			cause = err
 		}
-		if errors.As(err, new(Refusal)) || !timerqueue.Sleep(ctx, pause) {
+		if errors.As(err, new(Refusal)) || !retry.Sleep(ctx, pause) {
 			return "", cause
 		}
 	}

@@ -19,7 +19,7 @@ const (
 	maxNotesOfPrincipal = 1000 // so that one principal cannot use up keepNotes
 )
 
-func clip(text string) string { return textutil.Text([]byte(text[:min(len(text), textutil.MaxNote)])) }
+func clip(text string) string { return textutil.Truncate(text, textutil.MaxNote) }
 
 // unheld returns the result of a date that was not kept.
 func (tx Tx) unheld(spec *Spec, t *Date, verdict, why string) *Result {

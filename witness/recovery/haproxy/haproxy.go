@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drain"
 )
@@ -251,7 +251,7 @@ func (j *job) waitForSessions(ctx context.Context, servers []server) (string, er
 			changed = time.Now()
 		}
 		isOver := open == 0 || time.Since(changed) > idle || time.Now().After(deadline)
-		if isOver || !timerqueue.Sleep(ctx, drain.PollInterval) {
+		if isOver || !retry.Sleep(ctx, drain.PollInterval) {
 			return fmt.Sprintf("gives %s no new sessions, and has %s to it",
 				j.step.Holder.Member, textutil.Count(open, "open session")), nil
 		}

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness/recovery/drain"
 )
 
@@ -89,7 +89,7 @@ func (j *job) pause(ctx context.Context, p *process) (busy int, err error) {
 		j.step.RecordEffect()
 	}
 	patience := j.step.Patience(j.wait)
-	for deadline := time.Now().Add(patience); timerqueue.Sleep(ctx, drain.PollInterval/5); {
+	for deadline := time.Now().Add(patience); retry.Sleep(ctx, drain.PollInterval/5); {
 		allPaused, transactions, sessions, err := j.pauseProgress(ctx, p)
 		isLate := time.Now().After(deadline)
 		switch {

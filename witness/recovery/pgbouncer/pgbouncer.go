@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/clienttls"
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drain"
@@ -66,16 +66,16 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 // Run keeps a session on every process until the context ends. Every witness does that, because any
 // of them may have to end a pause.
 func (d *Driver) Run(ctx context.Context) {
-	const keepalive, retry = 5 * time.Second, 30 * time.Second
+	const keepalive, retryDelay = 5 * time.Second, 30 * time.Second
 	var group panics.Jobs
 	for _, in := range d.instances {
 		group.Loop(ctx, func() {
 			defer in.close()
-			for interval := time.Duration(0); timerqueue.Sleep(ctx, interval); {
+			for interval := time.Duration(0); retry.Sleep(ctx, interval); {
 				interval = keepalive
 				// The next check reports any error.
 				if in.with(ctx, func() error { return in.search(ctx, math.MaxInt64, 0) }) != nil {
-					interval = retry
+					interval = retryDelay
 				}
 			}
 		})

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/recovery/drain"
 	"github.com/quorate/quorate/witness/recovery/pgclient"
 )
@@ -145,7 +145,7 @@ func (j *job) leaveFormerPrimary(ctx context.Context, p *process) error {
 			}
 		}
 	}
-	timerqueue.Sleep(ctx, min(wait, j.step.Left*3/4))
+	retry.Sleep(ctx, min(wait, j.step.Left*3/4))
 	return nil
 }
 
@@ -295,7 +295,7 @@ func (j *job) waitForPrimary(ctx context.Context, name string) error {
 			_ = j.reconnect(ctx, name) // A failure closes the session, which ends the loop below.
 		}
 		isIntact := !slices.ContainsFunc(j.processes, (*process).IsClosed)
-		if !isIntact || !timerqueue.Sleep(ctx, drain.PollInterval) {
+		if !isIntact || !retry.Sleep(ctx, drain.PollInterval) {
 			return problem
 		}
 	}

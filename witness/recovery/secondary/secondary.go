@@ -14,7 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -55,7 +55,7 @@ func (c Check) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	if slices.ContainsFunc(results, func(r result) bool { return r.isStale }) {
 		return recovery.Outcome{Text: "clients would follow the primary late: " + text}
 	}
-	if !timerqueue.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(w.Step.For)))) {
+	if !retry.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(w.Step.For)))) {
 		return recovery.Outcome{Text: "old answers have not expired, because a secondary was late. Raise the step's timeout"}
 	}
 	return recovery.Outcome{OK: true, Text: "the TTL is low, and old answers have expired; " + text}
@@ -86,7 +86,7 @@ func (c Check) waitForLowTTL(ctx context.Context, address string) (r result) {
 				return r
 			}
 		}
-		if !timerqueue.Sleep(ctx, pollInterval) {
+		if !retry.Sleep(ctx, pollInterval) {
 			return r
 		}
 	}

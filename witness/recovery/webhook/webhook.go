@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drain"
 )
@@ -70,7 +70,7 @@ func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 // retry repeats a request until it succeeds, its failure is final, or the context ends.
 func (d *Driver) retry(ctx context.Context, request Request) (string, error) {
 	var cause error
-	for pause := minPause; ; pause = min(2*pause, maxPause) {
+	for pause := minPause; ; pause = retry.Backoff(pause, maxPause) {
 		response, err := d.client.Do(ctx, request)
 		f, failed := errors.AsType[*Failure](err)
 		if !failed || f.Final {
@@ -80,7 +80,7 @@ func (d *Driver) retry(ctx context.Context, request Request) (string, error) {
 		if isTimeout := f.Status == 0 && drain.HasEnded(ctx); cause == nil || !isTimeout {
 			cause = f
 		}
-		if !timerqueue.Sleep(ctx, max(pause, f.Wait)) {
+		if !retry.Sleep(ctx, max(pause, f.Wait)) {
 			return "", fmt.Errorf("%w; the time is up. Check whether the receiver has processed %s", cause, request.Key)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
@@ -67,7 +67,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			k.log.Warn("the secrets of devices need attention", "err", err)
 		}
 		if err == nil && cmd == nil {
-			timerqueue.Sleep(ctx, idlePause)
+			retry.Sleep(ctx, idlePause)
 		}
 		wait := lookAgain
 		if err != nil { // perhaps the leader changes: the state tells nothing of that

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/go-sql-driver/mysql"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // row is one row of an answer, by the names of its columns; NULL is "".
@@ -190,7 +192,7 @@ func (s *server) run(ctx context.Context, statements ...string) error {
 
 // until asks again and again until the answer is yes or an error, or the context ends.
 func until(ctx context.Context, done func() (bool, error)) error {
-	for pause := 2 * time.Millisecond; ; pause = min(2*pause, 100*time.Millisecond) {
+	for pause := 2 * time.Millisecond; ; pause = retry.Backoff(pause, 100*time.Millisecond) {
 		if ok, err := done(); ok || err != nil {
 			return err
 		}

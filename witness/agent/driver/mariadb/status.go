@@ -13,6 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/cluster/lease"
 )
@@ -256,8 +257,5 @@ func (b *backlog) update(st state, now time.Time) time.Duration {
 
 // clip shortens a text to the length that a report accepts.
 func clip(text string) string {
-	if len(text) <= 490 {
-		return text
-	}
-	return strings.ToValidUTF8(text[:487], "") + "..."
+	return textutil.Truncate(text, 490)
 }

@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/baseline"
@@ -71,7 +71,7 @@ func (l *Learner) Run(ctx context.Context) error {
 	sampled, saved := started, started
 	l.note(l.Node.Name(), l.abnormal(started)) // a new start ends no alert
 	return panics.Restart(ctx, func() error {
-		for timerqueue.Sleep(ctx, time.Second) {
+		for retry.Sleep(ctx, time.Second) {
 			v, now := l.Node.View(), time.Now()
 			l.watchRenewals(v.State, now)
 			if now.Unix()/60 != sampled.Unix()/60 {

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/internal/timerqueue"
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery"
@@ -80,7 +80,7 @@ func (l *Leaver) Run(ctx context.Context) error {
 				done = run.Execution
 				l.leave(ctx, run)
 			}
-			timerqueue.Sleep(ctx, every)
+			retry.Sleep(ctx, every)
 			continue
 		}
 		select {
@@ -128,7 +128,7 @@ func (l *Leaver) leave(ctx context.Context, run *drill.Run) {
 	defer l.Away(Method)()
 	why, led, few := "", time.Now(), 0
 	for why == "" {
-		timerqueue.Sleep(ctx, every)
+		retry.Sleep(ctx, every)
 		answers := l.ask(ctx, others, run.Execution)
 		if slices.Contains(answers, wanted) {
 			led = time.Now()
