@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/url"
 	"strings"
 	"sync"
 	"time"
@@ -186,14 +185,14 @@ func (p *Provider) discovery(ctx context.Context) (discovery, error) {
 func (p *Provider) fetch(ctx context.Context) (about discovery, _ []jose.JSONWebKey, _ error) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), keyTime) // others wait for it too
 	defer cancel()
-	if err := p.ask(ctx, strings.TrimSuffix(p.cfg.Issuer, "/")+"/.well-known/openid-configuration", "", nil, &about); err != nil {
+	if err := p.ask(ctx, strings.TrimSuffix(p.cfg.Issuer, "/")+"/.well-known/openid-configuration", "", &about); err != nil {
 		return about, nil, err
 	}
 	if about.Issuer != p.cfg.Issuer {
 		return about, nil, fmt.Errorf("it calls itself %q", about.Issuer)
 	}
 	var set jose.JSONWebKeySet
-	if err := p.ask(ctx, about.Keys, "", nil, &set); err != nil {
+	if err := p.ask(ctx, about.Keys, "", &set); err != nil {
 		return about, nil, err
 	}
 	if len(set.Keys) == 0 {
@@ -202,15 +201,11 @@ func (p *Provider) fetch(ctx context.Context) (about discovery, _ []jose.JSONWeb
 	return about, set.Keys, nil
 }
 
-// ask gets JSON from the provider, or posts a form for it.
-func (p *Provider) ask(ctx context.Context, at, authorization string, form url.Values, out any) error {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at, strings.NewReader(form.Encode()))
+// ask gets JSON from the provider.
+func (p *Provider) ask(ctx context.Context, at, authorization string, out any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at, nil)
 	if err != nil {
 		return err
-	}
-	if form != nil {
-		req.Method = http.MethodPost
-		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	}
 	if authorization != "" {
 		req.Header.Set("Authorization", authorization)

@@ -15,6 +15,8 @@ import (
 	"strings"
 	"time"
 
+	"golang.org/x/oauth2"
+
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/access"
 )
@@ -115,21 +117,12 @@ func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l
 	if err != nil {
 		return l, until, err
 	}
-	form := url.Values{"grant_type": {"authorization_code"}, "code": {code}, "code_verifier": {secret}, "redirect_uri": {callback}}
-	basic := ""
-	if p.cfg.Secret == "" {
-		form.Set("client_id", p.cfg.Audience)
-	} else { // RFC 6749, section 2.3.1
-		basic = "Basic " + base64.StdEncoding.EncodeToString([]byte(url.QueryEscape(p.cfg.Audience)+":"+url.QueryEscape(p.cfg.Secret)))
-	}
-	var got struct {
-		ID     string `json:"id_token"`
-		Access string `json:"access_token"`
-	}
-	if err := p.ask(ctx, about.Token, basic, form, &got); err != nil {
+	tokens, err := p.exchange(ctx, about.Token, code, secret, callback)
+	if err != nil {
 		return l, until, err
 	}
-	token, claims, err := p.claims(ctx, got.ID)
+	idToken, _ := tokens.Extra("id_token").(string)
+	token, claims, err := p.claims(ctx, idToken)
 	if err != nil {
 		return l, until, err
 	}
@@ -139,7 +132,7 @@ func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l
 	// In this flow a provider may keep all but the subject out of the ID token (OpenID Connect Core 1.0, section 5.4).
 	if about.UserInfo != "" && (claims[cmp.Or(p.cfg.Name, "email")] == nil || claims[p.cfg.Groups] == nil && len(p.cfg.Roles) > 0) {
 		more := map[string]any{}
-		if err := p.ask(ctx, about.UserInfo, "Bearer "+got.Access, nil, &more); err != nil {
+		if err := p.ask(ctx, about.UserInfo, "Bearer "+tokens.AccessToken, &more); err != nil {
 			return l, until, err
 		}
 		if more["sub"] != token.Subject {
@@ -162,4 +155,25 @@ func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l
 	}
 	l, err = p.login(claims)
 	return l, token.Expiry, err
+}
+
+// exchange sends an authorization code and its PKCE verifier to the token endpoint (RFC 6749, section 4.1.3).
+func (p *Provider) exchange(ctx context.Context, endpoint, code, verifier, callback string) (*oauth2.Token, error) {
+	// Without an explicit style, the library would send the single-use code twice after an error.
+	style := oauth2.AuthStyleInHeader
+	if p.cfg.Secret == "" {
+		style = oauth2.AuthStyleInParams
+	}
+	config := oauth2.Config{
+		ClientID:     p.cfg.Audience,
+		ClientSecret: p.cfg.Secret,
+		RedirectURL:  callback,
+		Endpoint:     oauth2.Endpoint{TokenURL: endpoint, AuthStyle: style},
+	}
+	tokens, err := config.Exchange(context.WithValue(ctx, oauth2.HTTPClient, p.client), code, oauth2.VerifierOption(verifier))
+	// The library's error quotes the response body, which must not reach the event log.
+	if refused, ok := errors.AsType[*oauth2.RetrieveError](err); ok {
+		return nil, fmt.Errorf("%s returned %s: %s", endpoint, refused.Response.Status, errorCode(refused.ErrorCode))
+	}
+	return tokens, err
 }
