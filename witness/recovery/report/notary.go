@@ -2,7 +2,6 @@ package report
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -36,7 +35,7 @@ func (n *Notary) make(s *witness.State, w Wish) (report []byte, digest string, e
 	if err == nil {
 		report, err = json.Marshal(r)
 	}
-	return report, fmt.Sprintf("%x", sha256.Sum256(report)), err
+	return report, hexDigest(report), err
 }
 
 // Answer answers [Method].
@@ -66,10 +65,10 @@ func (n *Notary) Answer(ctx context.Context, _ string, req []byte) ([]byte, erro
 	return json.Marshal(g)
 }
 
-// Issue returns a report that all witnesses have signed which answer, two at least unless there is only one. It is of the
-// newest format that so many make alike: during an upgrade that may be the first, which every version makes.
+// Issue returns a report that every reachable witness has signed. It needs two signatures, unless there
+// is only one witness. During an upgrade, only witnesses that produce the same HTML sign together.
 func (n *Notary) Issue(ctx context.Context, w Wish) (out *Signed, err error) {
-	for _, w.Format = range []int{Format, Format, Format, 1, 1} { // a note or a result may come between two looks
+	for range 3 { // The state can change between two witnesses' reads.
 		if err := n.Node.Barrier(ctx); err != nil {
 			return nil, err
 		}

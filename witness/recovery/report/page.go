@@ -2,11 +2,13 @@ package report
 
 import (
 	"bytes"
+	_ "embed" // for page.html
 	"encoding/json"
-	"errors"
 	"fmt"
+	"html/template"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
@@ -15,64 +17,62 @@ import (
 	"github.com/quorate/quorate/witness/topology"
 )
 
-const style = `@page{size:A4;margin:18mm}
-body{font:10pt/1.4 system-ui,sans-serif;color:#1b1f24;background:#fff;max-width:174mm;margin:2em auto;padding:0 1em;overflow-wrap:anywhere;print-color-adjust:exact}
-h1{font-size:18pt;margin:0}h2{font-size:12pt;margin:1.4em 0 .4em;break-after:avoid}p{margin:.4em 0}
-table{border-collapse:collapse;width:100%;font-size:9pt;margin:.4em 0}tr,svg,pre{break-inside:avoid}
-th,td{text-align:left;vertical-align:top;padding:.25em .8em .25em 0;border-top:1px solid #d0d7de}thead th{border:0;color:#57606a;overflow-wrap:normal}
-tbody th{width:25%}.s{white-space:nowrap}
-.verdict{font-size:11pt;border-left:6px solid #b42318;background:#fdf0ef;padding:.5em .8em;margin:.8em 0}.passed{border-color:#1a7f37;background:#edf8f0}
-pre{font-size:7pt;white-space:pre-wrap;background:#f6f8fa;padding:.5em;margin:.3em 0}small{color:#57606a}
-svg{display:block;width:100%;font-size:10px}@media print{body{margin:0;padding:0}}`
+//go:embed page.html
+var pageSource string
 
-// mapStyle keeps the map on one sheet.
-const mapStyle = "\nsvg[role=group]{height:auto;max-height:230mm;font-size:11px}"
+// pageTemplate escapes all markup. Its function "text" also makes control characters visible.
+var pageTemplate = sync.OnceValue(func() *template.Template {
+	return template.Must(template.New("report").Funcs(template.FuncMap{"text": escape.Line}).Parse(pageSource))
+})
 
-// page writes HTML. All that it takes is text, but for the formats of raw.
-type page struct{ bytes.Buffer }
-
-// raw writes markup. Its arguments are numbers, or texts that are shown as they are, with control characters made visible.
-func (p *page) raw(format string, args ...any) {
-	for i, arg := range args {
-		if text, ok := arg.(string); ok {
-			args[i] = escape.HTML(escape.Line(text))
-		}
-	}
-	fmt.Fprintf(p, format, args...)
+// page is the input of page.html.
+type page struct {
+	Title  string
+	Blocks []block
 }
 
-func (p *page) heading(text string) { p.raw("<h2>%s</h2>\n", text) }
-
-// facts writes pairs of a name and a value.
-func (p *page) facts(pairs ...string) {
-	p.raw("<table><tbody>\n")
-	for pair := range slices.Chunk(pairs, 2) {
-		p.raw("<tr><th>%s</th><td>%s</td></tr>\n", pair[0], pair[1])
-	}
-	p.raw("</tbody></table>\n")
+// block is one element of a page. Exactly one field is set.
+type block struct {
+	Heading   string
+	Paragraph string
+	Note      string
+	Verdict   *verdict
+	Facts     [][]string // Each row is a name and a value.
+	Table     *table
+	Timeline  *chart
+	Map       template.HTML // Package topology has already escaped the texts in this SVG.
 }
 
-// table writes rows below a head whose cells are separated by |, or else a sentence.
-func (p *page) table(head string, rows [][]string, none string) {
+type verdict struct {
+	Passed         bool
+	Result, Detail string
+}
+
+type table struct {
+	Head []string
+	Rows [][]string
+}
+
+func (p *page) add(b block) { p.Blocks = append(p.Blocks, b) }
+
+func (p *page) heading(text string) { p.add(block{Heading: text}) }
+
+func (p *page) paragraph(format string, args ...any) {
+	p.add(block{Paragraph: fmt.Sprintf(format, args...)})
+}
+
+func (p *page) note(format string, args ...any) { p.add(block{Note: fmt.Sprintf(format, args...)}) }
+
+// facts adds a table from alternating names and values.
+func (p *page) facts(pairs ...string) { p.add(block{Facts: slices.Collect(slices.Chunk(pairs, 2))}) }
+
+// table adds a table whose column names are separated by "|". Without rows, it adds the text ifEmpty.
+func (p *page) table(head string, rows [][]string, ifEmpty string) {
 	if len(rows) == 0 {
-		if none != "" {
-			p.raw("<p>%s</p>\n", none)
-		}
+		p.add(block{Paragraph: ifEmpty})
 		return
 	}
-	p.raw("<table><thead><tr>")
-	for cell := range strings.SplitSeq(head, "|") {
-		p.raw("<th>%s</th>", cell)
-	}
-	p.raw("</tr></thead><tbody>\n")
-	for _, row := range rows {
-		p.raw("<tr>")
-		for _, cell := range row {
-			p.raw(textutil.Either(len(cell) <= 20, `<td class="s">%s</td>`, "<td>%s</td>"), cell)
-		}
-		p.raw("</tr>\n")
-	}
-	p.raw("</tbody></table>\n")
+	p.add(block{Table: &table{Head: strings.Split(head, "|"), Rows: rows}})
 }
 
 func when(ms int64) string { return time.UnixMilli(ms).UTC().Format(time.DateTime) }
@@ -96,35 +96,38 @@ func (r *Report) Title() string {
 	}
 }
 
-// HTML returns the page: one file, which loads nothing and runs nothing.
-func (s *Signed) HTML() ([]byte, error) {
+// render returns the HTML of a report, up to its signatures. It takes the JSON form, so that the page
+// can show only what is signed.
+func render(report []byte) ([]byte, error) {
 	var r Report
-	if json.Unmarshal(s.Report, &r) != nil || (r.Execution == nil) != (r.Result == nil) || r.Execution != nil && slices.Contains(r.Execution.Steps, nil) ||
-		slices.Contains(r.Earlier, nil) || slices.Contains(r.Results, nil) {
-		return nil, errors.New("that is no report of a witness")
+	if err := json.Unmarshal(report, &r); err != nil {
+		return nil, err
 	}
-	p := new(page)
-	p.raw(htmlBegin+`<html lang="en"><head><meta charset="utf-8"><meta name="viewport" content="width=device-width">`+"\n"+
-		`<meta http-equiv="Content-Security-Policy" content="default-src 'none'; style-src 'unsafe-inline'">`+"\n<title>%s</title>\n", r.Title())
-	p.WriteString("<style>\n" + style + textutil.Either(r.Format >= 2, mapStyle, "") + "\n</style></head><body>\n")
-	p.raw("<h1>%s</h1>\n<small>Quorate, witness cluster %s, as of %s. All times are UTC.</small>\n", r.Title(), r.Witnesses, when(r.Head.Wall))
+	p := &page{Title: r.Title()}
+	p.note("Quorate, witness cluster %s, as of %s. All times are UTC.", r.Witnesses, when(r.Head.Wall))
 	if r.Execution != nil {
 		p.execution(&r)
 	} else {
 		p.year(&r)
 	}
-	if r.Format >= 2 && r.Map != nil {
-		p.topology(r.Map)
-	}
-	p.proof(&r, s.Signatures)
-	p.WriteString(dataBegin + string(s.JSON()) + "</script>\n</body></html>\n")
-	return p.Bytes(), nil
+	p.topology(r.Map)
+	p.proof(&r)
+	var out bytes.Buffer
+	err := pageTemplate().Execute(&out, p)
+	return out.Bytes(), err
+}
+
+// HTML returns a report that this witness has just issued as one file without scripts or external resources.
+func (s *Signed) HTML() ([]byte, error) {
+	body, err := render(s.Report)
+	return append(body, s.trailer()...), err
 }
 
 func (p *page) year(r *Report) {
 	verdicts := drill.TrendOf(r.Results).Verdicts
 	good := len(r.NotTested) == 0 && verdicts[drill.NotMeasured]+verdicts[drill.Failed]+verdicts[drill.Missed]+verdicts[drill.Refused] == 0
-	p.raw("<p class=\"verdict %s\"><b>%s.</b> Not tested this year: %s.</p>\n", textutil.Either(good, "passed", ""), Counts(verdicts), textutil.Count(len(r.NotTested), "subject"))
+	detail := "Not tested this year: " + textutil.Count(len(r.NotTested), "subject") + "."
+	p.add(block{Verdict: &verdict{Passed: good, Result: Counts(verdicts), Detail: detail}})
 	p.heading("Not tested this year")
 	var rows [][]string
 	for _, text := range r.NotTested {
@@ -132,7 +135,7 @@ func (p *page) year(r *Report) {
 		rows = append(rows, []string{what, kinds})
 	}
 	p.table("What|No drill of this kind has passed", rows, "Each kind of drill has passed for each cluster.")
-	p.raw("<small>The clusters are those that are declared when the report is made, also for a past year.</small>\n")
+	p.note("The clusters are those that are declared when the report is made, also for a past year.")
 	p.heading("Trend")
 	rows = nil
 	for _, d := range r.Drills {
@@ -140,7 +143,7 @@ func (p *page) year(r *Report) {
 		rows = append(rows, []string{d.Drill, d.Kind, Counts(t.Verdicts), t.Line, textutil.Either(t.Count == 0, "", figure(&t))})
 	}
 	p.table("Drill|Kind|Results|The last 24|Figure", rows, "No drill is declared.")
-	p.raw("<small>A bar is a drill that passed, from 0 to the worst; x was held and did not pass, . was not held. An aborted drill counts as held, not as passed.</small>\n")
+	p.note("A bar is a drill that passed, from 0 to the worst; x was held and did not pass, . was not held. An aborted drill counts as held, not as passed.")
 	p.followUp(r)
 	p.heading("History")
 	p.results(r.Results, "No drill has a result in this year.")
@@ -185,15 +188,15 @@ func (p *page) results(all []*drill.Result, none string) {
 
 func (p *page) topology(m *topology.Map) {
 	p.heading("Map and single points of failure")
-	p.raw("<p>As declared when the report was made: %s</p>\n", m.Text)
-	p.WriteString(m.Drawing.SVG())
+	p.paragraph("As declared when the report was made: %s", m.Text)
+	p.add(block{Map: template.HTML(m.Drawing.SVG())})
 	var rows [][]string
 	for _, point := range m.SinglePoints {
 		rows = append(rows, []string{point.Kind + " " + point.Name, point.Stops, point.Text})
 	}
 	p.table("Single point|Stops|Why, and what to do", rows, "")
 	if more := m.Total - len(rows); more > 0 {
-		p.raw("<p>And %d more.</p>\n", more)
+		p.paragraph("And %d more.", more)
 	}
 }
 
@@ -208,25 +211,19 @@ func (p *page) followUp(r *Report) {
 	}
 	p.table("Kind|Text|Owner|Due|Written by", rows, "No action is recorded.")
 	if r.Year == 0 && !slices.ContainsFunc(r.Notes, func(n drill.Note) bool { return n.Kind == drill.NoteAccepted }) {
-		p.raw("<p>Nobody has accepted this result yet.</p>\n")
+		p.paragraph("Nobody has accepted this result yet.")
 	}
 }
 
-func (p *page) proof(r *Report, signatures []Signature) {
+func (p *page) proof(r *Report) {
 	p.heading("Proof")
 	var facts []string
 	if e := r.Execution; e != nil {
 		facts = []string{"Hash of aims and steps", e.Hash, "Range of the audit chain", fmt.Sprintf("events %d to %d", e.FirstEvent, e.LastEvent)}
 	}
 	p.facts(append(facts, "Head of the audit chain", fmt.Sprintf("event %d, %s", r.Head.Seq, r.Head.Hash))...)
-	var rows [][]string
-	for _, g := range signatures {
-		rows = append(rows, []string{g.Witness, fmt.Sprintf("%s, level %d", g.Version, r.Level), g.Key, g.Public})
-	}
-	p.table("Signed by|Quorate|Key|Ed25519", rows, "Nobody has signed it.")
-	p.raw("<p>Each of them has made this report from its own state. <code>witnessctl audit verify FILE --keys keys.json</code> checks the signatures and this page, without any witness. " +
-		"OpenSSL 3 checks the JSON in this file, not the page; put the file's name into <code>F</code>, and compare the keys with those that you have kept:</p>\n")
-	for _, g := range signatures {
-		p.raw("<pre>%s</pre>\n", g.OpenSSL())
-	}
+	p.paragraph("Each witness below has created this report from its own state. To verify the signatures and this page " +
+		"offline, run: witnessctl audit verify FILE --keys keys.json")
+	p.paragraph("The OpenSSL 3 commands below verify only the JSON in this file. Set F to the name of the file, " +
+		"and compare the keys with the ones that you have kept.")
 }

@@ -20,7 +20,11 @@ func (p *page) execution(r *Report) {
 	if res.Measured {
 		summary = fmt.Sprintf("Recovery time %s; %s. %s", took(res.RecoveryTime), lost(res), summary)
 	}
-	p.raw("<p class=\"verdict %s\"><b>%s.</b> %s%s</p>\n", textutil.Either(res.Verdict == drill.Passed, "passed", ""), strings.ToUpper(strings.ReplaceAll(res.Verdict, "-", " ")), textutil.Either(res.Why == "", "", res.Why+". "), summary)
+	if res.Why != "" {
+		summary = res.Why + ". " + summary
+	}
+	result := strings.ToUpper(strings.ReplaceAll(res.Verdict, "-", " "))
+	p.add(block{Verdict: &verdict{Passed: res.Verdict == drill.Passed, Result: result, Detail: summary}})
 	nature := map[string]string{recovery.ModeDrill: "a drill on the real systems", recovery.ModePlanned: "real, and planned", recovery.ModeFailover: "real: a failover that a person ordered"}[e.Mode]
 	gap := "no"
 	judged := slices.DeleteFunc(slices.Clone(r.Earlier), func(o *drill.Result) bool { return o.Verdict != drill.Passed && o.Verdict != drill.Failed })
@@ -41,11 +45,11 @@ func (p *page) execution(r *Report) {
 	p.heading("Timeline")
 	p.timeline(e)
 	p.steps(e)
-	p.people(e, r.Format)
+	p.people(e)
 	p.findings(e)
 	p.heading("The last ones before it")
 	if r.Trend != nil && r.Trend.Count > 0 {
-		p.raw("<p>%s %s</p>\n", r.Trend.Line, figure(r.Trend))
+		p.paragraph("%s %s", r.Trend.Line, figure(r.Trend))
 	}
 	p.results(r.Earlier, "None is kept.")
 	p.followUp(r)
@@ -138,26 +142,57 @@ func (p *page) measured(e *recovery.Execution) {
 	p.table("From witness|Resolution|Method", how, "")
 }
 
-// timeline draws a bar for each step that began, in pictures that fit a page.
+// chart is a timeline with one bar for each step. All coordinates are in SVG units.
+type chart struct {
+	Height int
+	Ticks  []tick
+	Bars   []bar
+}
+
+type tick struct {
+	X     int
+	Label string
+}
+
+type bar struct {
+	X, Y, Width, LabelX int
+	Step, Label, Colour string
+}
+
+// timeline adds the steps that started, in charts that each fit on a printed page.
 func (p *page) timeline(e *recovery.Execution) {
-	const left, width, row = 170.0, 410.0, 14
-	whole := max(e.Ended-e.Began, time.Millisecond)
-	x := func(at time.Duration) float64 { return left + width*float64(at-e.Began)/float64(whole) }
-	for part := range slices.Chunk(slices.DeleteFunc(slices.Clone(e.Steps), func(s *recovery.Step) bool { return !s.Begun }), 30) {
-		p.raw("<svg viewBox=\"0 0 660 %d\" role=\"img\" aria-label=\"The steps over time; the table below has the same\">\n", row*len(part)+20)
+	const left, width, rowHeight, rowsPerChart = 170, 410, 14, 30
+	total := max(e.Ended-e.Began, time.Millisecond)
+	// Integer arithmetic gives the same HTML, and therefore the same hash, on every CPU architecture.
+	x := func(at time.Duration) int { return left + int(width*(at-e.Began).Milliseconds()/total.Milliseconds()) }
+	started := slices.DeleteFunc(slices.Clone(e.Steps), func(s *recovery.Step) bool { return !s.Begun })
+	for steps := range slices.Chunk(started, rowsPerChart) {
+		c := &chart{Height: rowHeight*len(steps) + 20}
 		for i := range 5 {
-			at := whole * time.Duration(i) / 4
-			p.raw(`<path d="M%.1f 14v%d" stroke="#d0d7de"/><text x="%.1f" y="10" text-anchor="middle" fill="#57606a">%s</text>`+"\n", x(e.Began+at), row*len(part)+4, x(e.Began+at), took(at))
+			at := total * time.Duration(i) / 4
+			c.Ticks = append(c.Ticks, tick{X: x(e.Began + at), Label: took(at)})
 		}
-		for i, s := range part {
-			colour := textutil.Either(s.State == recovery.Failed, "#b42318", textutil.Either(s.Kind == recovery.StepApprove, "#d4a017", "#2f6db5"))
-			y, long := 18+row*i, max(x(s.Ended)-x(s.Began), 1.5)
-			p.raw(`<text y="%d">%s</text><rect x="%.1f" y="%d" width="%.1f" height="10" fill="%s"/><text x="%.1f" y="%d">%s</text>`+"\n",
-				y+9, fmt.Sprintf("%.28s", s.ID), x(s.Began), y, long, colour, x(s.Began)+long+4, y+9, took(s.Ended-s.Began)+textutil.Either(s.State == recovery.Failed, " failed", ""))
+		for i, s := range steps {
+			b := bar{
+				X:      x(s.Began),
+				Y:      18 + rowHeight*i,
+				Width:  max(x(s.Ended)-x(s.Began), 2),
+				Step:   textutil.Truncate(s.ID, 30),
+				Label:  took(s.Ended - s.Began),
+				Colour: "#2f6db5",
+			}
+			b.LabelX = b.X + b.Width + 4
+			if s.State == recovery.Failed {
+				b.Colour = "#b42318"
+				b.Label += " failed"
+			} else if s.Kind == recovery.StepApprove {
+				b.Colour = "#d4a017"
+			}
+			c.Bars = append(c.Bars, b)
 		}
-		p.raw("</svg>\n")
+		p.add(block{Timeline: c})
 	}
-	p.raw("<small>Blue is the machine's time, yellow that of people, red a step that failed.</small>\n")
+	p.note("Blue is the machine's time, yellow that of people, red a step that failed.")
 }
 
 func (p *page) steps(e *recovery.Execution) {
@@ -169,7 +204,7 @@ func (p *page) steps(e *recovery.Execution) {
 	p.table("After|Step|Kind|State|Outcome", rows, "")
 }
 
-func (p *page) people(e *recovery.Execution, format int) {
+func (p *page) people(e *recovery.Execution) {
 	p.heading("People")
 	who := func(name, person string) string { return name + textutil.Either(person == "", "", " for "+person) }
 	rows := [][]string{{who(e.Who.String(), e.For), "asked for it", "", e.Who.Reason}}
@@ -182,8 +217,7 @@ func (p *page) people(e *recovery.Execution, format int) {
 			rows = append(rows, []string{"nobody", "answered at " + s.ID + line, took(s.Ended - s.Began), ""})
 		}
 	}
-	for i := 0; format >= 2 && i < len(e.Pauses); i++ {
-		pause := &e.Pauses[i]
+	for _, pause := range e.Pauses {
 		role := "paused it for " + took(pause.Ended-pause.Began) + textutil.Either(pause.ResumedBy == "", ", to its end", "; "+pause.ResumedBy+" resumed it")
 		rows = append(rows, []string{pause.By, role, took(pause.Began - e.Began), pause.Reason})
 	}

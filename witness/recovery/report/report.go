@@ -5,6 +5,8 @@
 package report
 
 import (
+	"crypto/sha256"
+	"encoding/json"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,11 +21,8 @@ import (
 	"github.com/quorate/quorate/witness/topology"
 )
 
-// Format is that of the JSON and of the page. A page is verified by making it anew, so the page of a format never changes.
-//
-//	1  the first
-//	2  the map, and the pauses of an execution
-const Format = 2
+// Format is the version of the JSON and of the signature block. The rest of the HTML can change freely.
+const Format = 1
 
 // Report is what is signed. It has one of Execution and Year.
 type Report struct {
@@ -31,6 +30,9 @@ type Report struct {
 	Witnesses string `json:"witness_cluster"`
 	Level     int    `json:"feature_level"`
 	Head      Head   `json:"head"`
+
+	// HTMLHash is the hexadecimal SHA-256 of the HTML file up to its signature block.
+	HTMLHash string `json:"html_sha256"`
 
 	Result    *drill.Result       `json:"result,omitempty"` // of an execution that is no drill too
 	Execution *recovery.Execution `json:"execution,omitempty"`
@@ -46,7 +48,7 @@ type Report struct {
 
 	Notes []drill.Note `json:"notes,omitempty"`
 
-	// Map is of the moment at which the report is made. It has the drawing itself, so a better layout needs no new format.
+	// Map is of the moment at which the report is made.
 	Map *topology.Map `json:"map,omitempty"`
 }
 
@@ -69,8 +71,7 @@ type Summary struct {
 type Wish struct {
 	Execution uint64 `json:"execution,omitempty"`
 	Year      int    `json:"year,omitempty"`
-	Head      uint64 `json:"head"`             // see Head
-	Format    int    `json:"format,omitempty"` // 0 = 1, as a witness asks that knows no other
+	Head      uint64 `json:"head"` // see Head
 }
 
 const earlier = 10
@@ -78,7 +79,7 @@ const earlier = 10
 // Make returns a report. It follows from the state alone, so witnesses that agree make the same bytes.
 func Make(s *witness.State, w Wish) (*Report, error) {
 	r, err := facts(s, w)
-	if err != nil || w.Format < 2 {
+	if err != nil {
 		return r, err
 	}
 	var wish topology.Wish
@@ -91,13 +92,22 @@ func Make(s *witness.State, w Wish) (*Report, error) {
 		}
 	}
 	m, err := topology.NewSurvey(s.Config).Map(s, wish)
-	r.Format, r.Map = Format, &m
+	if err != nil {
+		return nil, err
+	}
+	r.Map = &m
+	encoded, err := json.Marshal(r)
+	if err != nil {
+		return nil, err
+	}
+	body, err := render(encoded)
+	r.HTMLHash = hexDigest(body)
 	return r, err
 }
 
-// facts returns a report of format 1.
+// facts returns a report without its map and its HTML hash.
 func facts(s *witness.State, w Wish) (*Report, error) {
-	r := &Report{Format: 1, Witnesses: fmt.Sprintf("%016x", s.ClusterID), Level: s.Level, Year: w.Year}
+	r := &Report{Format: Format, Witnesses: fmt.Sprintf("%016x", s.ClusterID), Level: s.Level, Year: w.Year}
 	for _, ev := range s.Events(w.Head) {
 		r.Head = Head{ev.Seq, ev.Index, ev.Hash, ev.Wall}
 		break
@@ -203,3 +213,5 @@ func NotTested(s *witness.State, results []*drill.Result) (out []string) {
 	look("the people on call", "", drill.Alert)
 	return out
 }
+
+func hexDigest(data []byte) string { return fmt.Sprintf("%x", sha256.Sum256(data)) }

@@ -89,7 +89,7 @@ func TestPage(t *testing.T) {
 		must.Equal(t, report.Is(file[:report.Sniff]) && len(must.Get(report.Verify(file, r.trusted))(t).Signed) == 3, true, name)
 		must.Equal(t, must.Get(report.Verify(file, nil))(t).Proven(), false, "without keys")
 		// The line as a reader of the page sees it.
-		line := html.UnescapeString(regexp.MustCompile(`<pre>(.*)</pre>`).FindStringSubmatch(string(page))[1])
+		line := html.UnescapeString(regexp.MustCompile(`(?s)<pre>(.*?)</pre>`).FindStringSubmatch(string(page))[1])
 		for text, want := range map[string]string{string(file): "Verified Successfully", strings.ReplaceAll(string(file), `"lost":2`, `"lost":0`): "Failure"} {
 			sh := exec.Command("sh", "-c", "F="+name+"; "+line)
 			sh.Dir = filepath.Dir(must.Write(t, filepath.Join(t.TempDir(), name), text))
@@ -99,7 +99,7 @@ func TestPage(t *testing.T) {
 	}
 }
 
-// Pages that were handed out have to verify for ever: a change of their looks needs a new Format, beside the old one.
+// Reports that were handed out must stay verifiable. Do not rewrite these files when the template changes.
 func TestOldPagesVerify(t *testing.T) {
 	r := newRig(t)
 	for name, w := range map[string]report.Wish{"execution": {Execution: r.id}, "year": {Year: 2027}} {
@@ -110,18 +110,6 @@ func TestOldPagesVerify(t *testing.T) {
 			file := fmt.Sprintf("testdata/%d-%s.html", format+1, name)
 			must.Equal(t, must.Get(report.Verify(must.Read(t, file), r.trusted))(t).Bad, "", file)
 		}
-	}
-}
-
-// A witness that knows only the first format does not see which one is asked for.
-func TestMixedVersions(t *testing.T) {
-	r := newRig(t)
-	for i, want := range []string{`{"quorate_report":2 2`, `{"quorate_report":1 3`} {
-		r.Witness(fmt.Sprint("w", i+2)).Handle(func(ctx context.Context, _ string, req []byte) ([]byte, error) {
-			return r.notaries[i+1].Answer(ctx, "", bytes.Replace(req, []byte(`"format"`), []byte(`"unknown"`), 1))
-		})
-		_, page := r.issue(t, report.Wish{Execution: r.id})
-		must.Equal(t, fmt.Sprintf("%s %d", regexp.MustCompile(`\n(\{"quorate_report":\d)`).FindSubmatch(page)[1], len(must.Get(report.Verify(page, r.trusted))(t).Signed)), want)
 	}
 }
 
@@ -184,4 +172,21 @@ func TestNoReportIsDatedBack(t *testing.T) {
 	digest := sha256.Sum256(must.Get(json.Marshal(must.Get(report.Make(r.State(), w))(t)))(t))
 	_, err := r.notaries[0].Answer(t.Context(), "", must.Get(json.Marshal(map[string]any{"wish": w, "sha256": fmt.Sprintf("%x", digest)}))(t))
 	must.Contain(t, fmt.Sprint(err), "not the head")
+}
+
+// A report from a version with other wording must verify, so verification must not render the page again.
+func TestReportWithOtherWordingVerifies(t *testing.T) {
+	r := newRig(t)
+	signed, page := r.issue(t, report.Wish{Execution: r.id})
+	body, _, _ := bytes.Cut(page, []byte("<pre>"))
+	reworded := bytes.Replace(body, []byte("Timeline"), []byte("Steps"), 1)
+	hash := func(data []byte) []byte { return fmt.Appendf(nil, "%x", sha256.Sum256(data)) }
+	signed.Report = bytes.Replace(signed.Report, hash(body), hash(reworded), 1)
+	for i := range signed.Signatures {
+		g := &signed.Signatures[i]
+		_, g.Sig = r.notaries[i].Sign(func(string) []byte { return report.Text(g.Version, signed.Report) })
+	}
+	current := must.Get(signed.HTML())(t)
+	must.Equal(t, must.Get(report.Verify(current, r.trusted))(t).Proven(), false, "the current wording")
+	must.Equal(t, must.Get(report.Verify(bytes.Replace(current, body, reworded, 1), r.trusted))(t).Proven(), true)
 }

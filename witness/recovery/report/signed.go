@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/audit"
 )
@@ -57,7 +58,6 @@ func (g *Signature) OpenSSL() string {
 
 const (
 	jsonBegin = "{\"report\":\n"
-	htmlBegin = "<!DOCTYPE html>\n"
 	dataBegin = "<script type=\"application/json\" id=\"report\">\n"
 )
 
@@ -65,6 +65,17 @@ const (
 func (s *Signed) JSON() []byte {
 	signatures, _ := json.Marshal(s.Signatures) // texts
 	return fmt.Appendf(nil, "%s%s\n,\"signatures\":%s}\n", jsonBegin, s.Report, signatures)
+}
+
+// trailer returns the end of the HTML file: the signatures and the embedded JSON. The signed hash cannot
+// cover the signatures, so these bytes are fixed by [Format] and contain no prose.
+func (s *Signed) trailer() []byte {
+	var out []byte
+	for _, g := range s.Signatures {
+		text := fmt.Sprintf("# %s %s %s %s\n%s", g.Witness, g.Version, g.Key, g.Public, g.OpenSSL())
+		out = fmt.Appendf(out, "<pre>%s</pre>\n", escape.HTML(text))
+	}
+	return fmt.Appendf(out, "%s%s</script>\n</body></html>\n", dataBegin, s.JSON())
 }
 
 // Sniff is how many bytes [Is] needs.
@@ -130,16 +141,11 @@ func Verify(file []byte, trusted map[string]Key) (*Proof, error) {
 			p.Signed = append(p.Signed, name)
 		}
 	}
-	anew, err := s.HTML()
-	switch {
-	case err != nil:
-		return bad("%v", err)
-	case page && !bytes.Equal(file, anew):
-		same := 0
-		for same < min(len(file), len(anew)) && file[same] == anew[same] {
-			same++
+	if page {
+		body, ok := bytes.CutSuffix(file, s.trailer())
+		if !ok || hexDigest(body) != r.HTMLHash {
+			return bad("the page does not show what is signed")
 		}
-		return bad("from line %d on the page does not show what is signed", 1+bytes.Count(file[:same], []byte("\n")))
 	}
 	p.Title, p.Witnesses, p.Head = r.Title(), r.Witnesses, r.Head
 	return p, nil
