@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -63,7 +64,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		return
 	}
 	if names := host.Unconfirmed(tx.State.Losses(cfg), cmd.Confirmed); len(names) > 0 {
-		tx.Err = entry.Refusedf(RuleConfirm, "it takes something from %s while that runs, and nobody has confirmed it by that name", strings.Join(names, ", "))
+		tx.Err = entry.Refusedf(api.RuleConfirm, "it takes something from %s while that runs, and nobody has confirmed it by that name", strings.Join(names, ", "))
 		return
 	}
 	before := tx.State.Config
@@ -79,10 +80,6 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	tx.Event(entry.Event{Kind: "configured", Text: fmt.Sprintf("configuration version %d: %s on %s, applied by %s%s",
 		tx.Entry.Index, textutil.Count(len(cfg.Clusters), "cluster"), textutil.Count(len(cfg.Hosts), "host"), textutil.OrUnknown(cmd.By), tx.Because(""))})
 }
-
-// RuleConfirm refuses a configuration that takes something from what runs without a word that
-// says so. The API asks for that word before anything gets into the log.
-const RuleConfirm = "config.confirm"
 
 // Losses returns what services that run now would lose by a configuration, clusters first. It
 // looks at nothing else that changes, nor at what [State.Apply] would refuse in any case.

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
@@ -126,7 +127,7 @@ func orders() []entry.Entry {
 	grant := []access.Grant{{Role: "admin"}, {Role: "fencer", Cluster: "pg", As: "h1"}}
 	bmc := []host.FenceStep{{Level: 1, Device: "bmc"}}
 	public := base64.StdEncoding.EncodeToString(make([]byte, ed25519.PublicKeySize))
-	pair, copied := []cluster.MemberSpec{{Name: "a", Host: "h3"}, {Name: "b", Host: "h4"}}, lease.Position{"h": 1}
+	pair, copied := []cluster.MemberSpec{{Name: "a", Host: "h3"}, {Name: "b", Host: "h4"}}, api.Position{"h": 1}
 	var log []entry.Entry
 	for i, cmd := range []entry.Command{
 		witness.Configure{Config: witness.Config{
@@ -176,12 +177,12 @@ func orders() []entry.Entry {
 		member.MachineSettings{Node: "w1", Step: "returned", Change: "vlan 2 instead of 1", By: "anna", Reason: "x"},
 		member.MachineVersion{Node: "w1", Step: member.VersionReturned, Version: "2", Before: "1", By: "anna", Key: "k", Reason: "x"},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "h2", By: "anna", Reason: "x", Principal: "anna", Key: "k", OwnKey: true}, Arrived: 30 * time.Second},
-		lease.Said{Lease: "db", Member: "b", Session: 8, Acquire: true, Report: lease.Report{Position: copied}},
-		lease.Said{Lease: "db", Member: "a", Session: 7, Acquire: true, Report: lease.Report{Ready: true, Position: copied, Guard: lease.Watchdog, Within: 2}},
-		lease.Said{Lease: "db2", Member: "a", Session: 9, Acquire: true, Report: lease.Report{Ready: true, Primary: true, Mode: lease.Sync, Seq: 1, Lost: "x"}},
-		lease.Positions{Items: []lease.Said{{Lease: "db", Member: "b", Session: 8, Report: lease.Report{Position: lease.Position{"h": 2}, Follows: 1}}}},
+		lease.Said{Lease: "db", Member: "b", Session: 8, Acquire: true, Report: api.MemberReport{Position: copied}},
+		lease.Said{Lease: "db", Member: "a", Session: 7, Acquire: true, Report: api.MemberReport{Ready: true, Position: copied, Guard: api.GuardWatchdog, Within: 2}},
+		lease.Said{Lease: "db2", Member: "a", Session: 9, Acquire: true, Report: api.MemberReport{Ready: true, Primary: true, Mode: api.ModeSync, Seq: 1, Lost: "x"}},
+		lease.Positions{Items: []lease.Said{{Lease: "db", Member: "b", Session: 8, Report: api.MemberReport{Position: api.Position{"h": 2}, Follows: 1}}}},
 		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}, By: "anna", Reason: "x", Principal: "anna"}},
-		lease.Said{Lease: "db", Member: "a", Session: 7, Release: true, Epoch: 1, Unused: true, Leave: true, Report: lease.Report{Ready: true, Position: copied, After: 1}},
+		lease.Said{Lease: "db", Member: "a", Session: 7, Release: true, Epoch: 1, Unused: true, Leave: true, Report: api.MemberReport{Ready: true, Position: copied, After: 1}},
 		recovery.StartCmd{Within: time.Hour, Execution: recovery.Execution{
 			Plan: "p", Mode: recovery.ModePlanned, Config: 1, Hash: hash, Who: entry.Attribution{By: "eve", Reason: "x"}, Aims: []recovery.Aim{{Cluster: "pg", From: "pg1"}},
 			Steps: []*recovery.Step{

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -76,7 +77,7 @@ func (s *State) quotaOwner(principal string, cmd entry.Command) (owner string, l
 		subject = s.requestSubject(s.Request(c.Request))
 	case cluster.Cancel:
 		r := s.Request(c.Request)
-		if r != nil && r.Effect() == cluster.EffectPending && r.Requester == "" {
+		if r != nil && r.Effect() == api.EffectPending && r.Requester == "" {
 			return "", false
 		}
 		subject = s.requestSubject(r)

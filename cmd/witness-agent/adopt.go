@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/witness/agent/pairhost"
-	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
 // adoptCommand is the part of `witnessctl cluster adopt` that runs on a database host.
@@ -20,13 +20,13 @@ func adoptCommand() *cobra.Command {
 		RunE: func(c *cobra.Command, args []string) error {
 			// A lost SSH connection must not end a step halfway.
 			signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP, syscall.SIGPIPE)
-			var request adopt.Request
+			var request pairproto.Request
 			decoder := json.NewDecoder(c.InOrStdin())
 			decoder.DisallowUnknownFields()
 			if err := decoder.Decode(&request); err != nil {
 				return fmt.Errorf("witnessctl and witness-agent must have the same version: %w", err)
 			}
-			return json.NewEncoder(c.OutOrStdout()).Encode(pairhost.Run(c.Context(), adopt.Step(args[0]), &request))
+			return json.NewEncoder(c.OutOrStdout()).Encode(pairhost.Run(c.Context(), pairproto.Step(args[0]), &request))
 		},
 	}
 }

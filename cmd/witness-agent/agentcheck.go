@@ -1,18 +1,15 @@
 package main
 
 import (
-	"crypto/tls"
-	"crypto/x509"
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/url"
-	"os"
 
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/witness/agent/agentcheck"
+	"github.com/quorate/quorate/witness/client"
 )
 
 func agentCheckCommand() *cobra.Command {
@@ -40,27 +37,14 @@ One line for each member in haproxy.cfg, here for the member a of the cluster sh
 					faults = append(faults, fmt.Errorf("--witness %q is no URL: write https://ADDRESS:PORT", w))
 				}
 			}
-			secure := &tls.Config{MinVersion: tls.VersionTLS12}
-			if ca != "" {
-				secure.RootCAs = x509.NewCertPool()
-				if pem, err := os.ReadFile(ca); err != nil {
-					faults = append(faults, fmt.Errorf("--ca: %w", err))
-				} else if !secure.RootCAs.AppendCertsFromPEM(pem) {
-					faults = append(faults, fmt.Errorf("--ca: %s has no certificate in PEM", ca))
-				}
-			}
-			if err := errors.Join(faults...); err != nil {
+			s.Client, err = client.New(s.Witnesses, client.Identity{CA: ca}, client.Options{KeepAlive: true})
+			if err := errors.Join(append(faults, err)...); err != nil {
 				return err
 			}
 			l, err := net.Listen("tcp", listen)
 			if err != nil {
 				return err
 			}
-			// HTTP/1.1: a question that is not answered in time ends its connection, so none stays with a witness that has died.
-			s.Client = &http.Client{Transport: &http.Transport{
-				TLSClientConfig: secure, MaxIdleConnsPerHost: 16,
-				DialContext: (&net.Dialer{Timeout: 5 * agentcheck.Limit}).DialContext, TLSHandshakeTimeout: 5 * agentcheck.Limit,
-			}}
 			s.Log = log
 			s.Log.Info("waiting for HAProxy", "listen", l.Addr(), "witnesses", s.Witnesses)
 			return s.Serve(c.Context(), l)

@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorate/quorate/witness/agent"
 	"github.com/quorate/quorate/witness/agent/task"
-	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/client"
 )
 
 // parseTasks reads the tasks of agent.yaml, with all their faults.
@@ -37,7 +37,7 @@ func startTasks(ctx context.Context, c *agent.Config, tasks []*task.Config, log 
 	}
 	for _, t := range tasks {
 		// Connections of its own: those that wait must not be in the way of a renewal.
-		witnesses, err := ask.New(c.Client.Witnesses, c.Client.Identity, ask.Manner{Hedge: task.Hedge, Keep: true})
+		witnesses, err := client.New(c.Client.Witnesses, c.Client.Identity, client.Options{Hedge: task.Hedge, KeepAlive: true})
 		var w *task.Worker
 		if err == nil {
 			w, err = task.Open(t, c.StateDir, witnesses, log)

@@ -15,6 +15,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -33,7 +34,7 @@ type demo struct {
 	opts    Options
 	nodes   []Node
 	hosts   []*machine
-	api     *api
+	api     *witnessAPI
 	clients *clients
 
 	witnesses []*running
@@ -81,7 +82,7 @@ func (d *demo) say(format string, args ...any) { fmt.Fprintf(d.opts.Out, format+
 
 // scene sets everything up and runs the site failure.
 func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
-	d.api = &api{}
+	d.api = &witnessAPI{}
 	d.clients = &clients{name: "primary.demo." + demoZone}
 	for i, n := range d.nodes {
 		// The witness at the site that fails comes last, so that requests do not wait for it.
@@ -190,7 +191,7 @@ func (d *demo) awaitPair(ctx context.Context, primary *machine) error {
 func (d *demo) testFencing(ctx context.Context) error {
 	for _, pair := range [][2]*machine{{d.hosts[0], d.hosts[1]}, {d.hosts[1], d.hosts[0]}} {
 		primary, standby := pair[0], pair[1]
-		reboot := httpapi.FenceOrder{Op: "reboot", Host: standby.name, By: "demo", Reason: "fencing test"}
+		reboot := api.FenceRequest{Op: "reboot", Host: standby.name, By: "demo", Reason: "fencing test"}
 		if err := d.request(ctx, "/v1/fences", reboot); err != nil {
 			return err
 		}
@@ -233,7 +234,8 @@ func (d *demo) request(ctx context.Context, path string, order any) error {
 
 func (d *demo) ready(ctx context.Context) error {
 	for _, n := range d.nodes {
-		if err := d.api.ask(ctx, "http://"+n.HTTP, "GET", "/readyz", nil, nil); err != nil {
+		one := witnessAPI{servers: []string{n.HTTP}}
+		if err := one.do(ctx, "GET", "/readyz", nil, nil); err != nil {
 			return err
 		}
 	}

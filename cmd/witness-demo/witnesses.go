@@ -1,17 +1,15 @@
 package main
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"net"
-	"net/http"
 	"time"
 
 	"github.com/quorate/quorate/test/ports"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/client"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
@@ -47,51 +45,29 @@ func planNodes(ctx context.Context, dir string) ([]Node, error) {
 	return nodes, nil
 }
 
-// api speaks to the HTTP API of any witness that answers.
-type api struct{ servers []string }
+// witnessAPI calls the HTTP API of the first witness that has a quorum.
+type witnessAPI struct{ servers []string }
 
-func (a *api) do(ctx context.Context, method, path string, in, out any) error {
-	var last error
+func (a *witnessAPI) do(ctx context.Context, method, path string, in, out any) error {
+	var urls []string
 	for _, server := range a.servers {
-		if last = a.ask(ctx, "http://"+server, method, path, in, out); last == nil {
-			return nil
-		}
+		urls = append(urls, "http://"+server)
 	}
-	return last
-}
-
-func (a *api) ask(ctx context.Context, server, method, path string, in, out any) error {
-	var body io.Reader
+	witnesses, err := client.New(urls, client.Identity{}, client.Options{})
+	if err != nil {
+		return err
+	}
+	var body []byte
 	if in != nil {
-		raw, err := json.Marshal(in)
-		if err != nil {
+		if body, err = json.Marshal(in); err != nil {
 			return err
 		}
-		body = bytes.NewReader(raw)
 	}
-	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
-	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, method, server+path, body)
-	if err != nil {
+	response, err := witnesses.InTurn(ctx, method, path, body)
+	if err != nil || out == nil {
 		return err
 	}
-	req.Header.Set("Content-Type", "application/json")
-	res, err := http.DefaultClient.Do(req)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = res.Body.Close() }()
-	raw, err := io.ReadAll(io.LimitReader(res.Body, 16<<20))
-	if err != nil {
-		return err
-	}
-	if res.StatusCode >= 300 {
-		return fmt.Errorf("%s %s: %s: %s", method, path, res.Status, raw)
-	}
-	if out == nil {
-		return nil
-	}
-	return json.Unmarshal(raw, out)
+	return json.Unmarshal(response, out)
 }
 
 // config declares the demo's hosts, BMCs, cluster and zone, with objectives and a drill.

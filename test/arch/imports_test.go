@@ -1,5 +1,4 @@
-// Package arch checks the rules of the house: who may import whom, and how
-// long a file may be.
+// Package arch checks the architecture rules in docs/dev/architecture.md.
 package arch
 
 import (
@@ -16,13 +15,14 @@ import (
 
 const module = "github.com/quorate/quorate"
 
-// doors are the pure packages of the rooms, each with those that it stands on. What they stand on in turn is
-// allowed too, so a cycle or a step sideways cannot be written into this table unnoticed.
-var doors = map[string][]string{
+// corePackages maps each deterministic package to the packages that it may import. It may also import
+// whatever those may import.
+var corePackages = map[string][]string{
 	"witness/kv":                          nil,
 	"witness/health":                      {"witness/entry"},
 	"internal/textutil":                   nil,
-	"witness/entry":                       {"witness/kv", "internal/textutil"},
+	"witness/api":                         {"internal/escape"},
+	"witness/entry":                       {"witness/api", "witness/kv", "internal/textutil"},
 	"witness/host":                        {"witness/health"},
 	"witness/cluster":                     {"witness/host"},
 	"witness/cluster/patroni":             {"witness/cluster", "witness/cluster/patroni/eligibility"},
@@ -48,14 +48,14 @@ var doors = map[string][]string{
 	},
 }
 
-// tools know the standard library and nothing else, and every shell may use them.
+// tools use only the standard library, and every adapter may import them.
 var tools = []string{
 	"internal/timerqueue", "internal/connlimit", "witness/epoch", "internal/escape", "internal/pki", "internal/qnetd/wire",
 	"test/ports",
 }
 
-// uses has what the packages in and below a folder may import beside that. Shells of witness/ may import all doors and
-// tools, and the shells of their own room: no other, unless it stands here. The longest matching folder wins.
+// uses lists further imports for the packages in and below a directory. The longest match applies. An
+// adapter below witness/ may always import core packages, tools and the adapters of its own feature.
 var uses = map[string][]string{
 	"witness":                 nil,
 	"witness/host/fence":      {"fencing"},
@@ -82,12 +82,10 @@ var uses = map[string][]string{
 	"cmd":                     {"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports"},
 	"test":                    {"witness", "fencing", "dnsfailover", "test", "cmd"},
 
-	"witness/agent/fenceagent":  {"witness/httpapi"}, // it runs on the nodes, as a client of the API
-	"witness/cluster/ask":       {"witness/httpapi"},
-	"witness/agent/leaseclient": {"witness/httpapi"},
-	"witness/agent/task":        {"witness/cluster/ask", "witness/agent/hook", "witness/agent/driver"}, // it runs in witness-agent
-	"witness/agent/guard":       {"hw"},
-	"witness/agent/pairhost":    {"hw"},
+	"witness/agent":         {"witness/client", "hw"},
+	"witness/cluster/adopt": {"witness/agent/pairproto"},
+	"witness/daemon":        {"witness", "fencing", "dnsfailover", "hw", "image"},
+	"examples":              {"witness/api", "witness/client"},
 
 	"witness/alert/check": {"fencing", "dnsfailover/parent", "witness/pool/check", "witness/recovery/postgres", "witness/recovery/mariadb", "witness/recovery/redis", "witness/recovery/synthetic"}, // it has no clients of its own
 
@@ -107,7 +105,7 @@ func TestImports(t *testing.T) {
 		if strings.HasSuffix(file, "_test.go") {
 			continue
 		}
-		folder := filepath.ToSlash(filepath.Dir(file))
+		dir := filepath.ToSlash(filepath.Dir(file))
 		parsed, err := parser.ParseFile(token.NewFileSet(), filepath.Join("../..", file), nil, parser.ImportsOnly)
 		if err != nil {
 			t.Errorf("%s: %v", file, err)
@@ -115,7 +113,7 @@ func TestImports(t *testing.T) {
 		}
 		seen++
 		for _, imp := range parsed.Imports {
-			if why := refuses(folder, strings.Trim(imp.Path.Value, `"`)); why != "" {
+			if why := refuses(dir, strings.Trim(imp.Path.Value, `"`)); why != "" {
 				t.Errorf("%s imports %s: %s", file, imp.Path.Value, why)
 			}
 		}
@@ -150,44 +148,44 @@ func TestRules(t *testing.T) {
 	}
 }
 
-func within(path, folder string) bool { return strings.HasPrefix(path+"/", folder+"/") }
+func within(path, dir string) bool { return strings.HasPrefix(path+"/", dir+"/") }
 
-func standsOn(door, other string) bool {
-	return slices.ContainsFunc(doors[door], func(below string) bool { return below == other || standsOn(below, other) })
+func dependsOn(core, other string) bool {
+	return slices.ContainsFunc(corePackages[core], func(below string) bool { return below == other || dependsOn(below, other) })
 }
 
-// refuses says why the package in a folder may not import a path, or "".
-func refuses(folder, path string) string {
+// refuses says why the package in a dir may not import a path, or "".
+func refuses(dir, path string) string {
 	rule := ""
 	for f := range uses {
-		if within(folder, f) && len(f) > len(rule) {
+		if within(dir, f) && len(f) > len(rule) {
 			rule = f
 		}
 	}
-	_, door := doors[folder]
-	pure := door || slices.Contains(tools, folder) || within(folder, "witness/sim") || folder == "witness/cluster/forecast"
+	_, core := corePackages[dir]
+	pure := core || slices.Contains(tools, dir) || within(dir, "witness/sim") || dir == "witness/cluster/forecast"
 	own, ours := strings.CutPrefix(path, module+"/")
-	_, toDoor := doors[own]
-	parts := strings.Split(folder, "/")
+	_, toCore := corePackages[own]
+	parts := strings.Split(dir, "/")
 	switch {
 	case rule == "":
 		return "the top-level folders are fixed"
 	case !ours && pure && strings.Contains(strings.Split(path, "/")[0], "."):
-		return folder + " is pure: the standard library only"
-	case strings.HasPrefix(path, "github.com/hashicorp/raft") && !within(folder, "witness/raft") && rule != "test":
+		return dir + " is pure: the standard library only"
+	case strings.HasPrefix(path, "github.com/hashicorp/raft") && !within(dir, "witness/raft") && rule != "test":
 		return "only witness/raft knows the Raft library"
-	case !ours, standsOn(folder, own):
+	case !ours, dependsOn(dir, own):
 		return ""
-	case within(own, "internal") && !door: // Every package but the deterministic ones may use these.
+	case within(own, "internal") && !core: // Every package but the deterministic ones may use these.
 		return ""
-	case door || slices.Contains(tools, folder):
-		return "imports point down: kinds and subjects know neither each other, nor witness, nor a shell"
-	case parts[0] == "witness" && (toDoor || slices.Contains(tools, own) || within(own, "witness/"+parts[1])),
+	case core || slices.Contains(tools, dir):
+		return "a core package may import only the packages that corePackages lists for it"
+	case parts[0] == "witness" && (toCore || slices.Contains(tools, own) || within(own, "witness/"+parts[1])),
 		parts[0] == "fencing" && (own == "fencing" || len(parts) > 1 && within(own, "fencing/"+parts[1])),
 		slices.ContainsFunc(uses[rule], func(f string) bool { return within(own, f) }):
 		return ""
 	}
-	return "a shell knows the doors and its own room: what it needs of another shell is handed to it"
+	return "an adapter may not import an adapter of another feature; pass an interface instead"
 }
 
 // TestFileLength keeps files short enough to be read in one go.

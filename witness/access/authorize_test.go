@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
@@ -184,7 +185,7 @@ func TestDeclaredByAnotherName(t *testing.T) {
 	l.Must(memlog.Create("/service/demo/leader", "pg1", 1))
 	cfg := l.Config()
 	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "shop", Scope: "demo", Kind: patroni.Name, Members: []cluster.MemberSpec{{Name: "pg1", Host: "lone"}}})
-	l.RefusedAs(entry.CodeRefused, witness.RuleConfirm, witness.Configure{Config: cfg})
+	l.RefusedAs(entry.CodeRefused, api.RuleConfirm, witness.Configure{Config: cfg})
 	l.Must(l.Principal("patroni", access.Program, "cluster:demo", "cluster:shop"))
 	l.Must(witness.Configure{Config: cfg})
 	if got, _ := l.State().KeysOf(access.Who{Name: "patroni", Kind: access.Program}); !slices.Equal(got, []string{"/service/demo/"}) {

@@ -13,8 +13,8 @@ import (
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
-	"github.com/quorate/quorate/witness/cluster/ask"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/client"
 )
 
 // Why [Exec] has no exit code of its command.
@@ -75,8 +75,8 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	c := &command{Exec: e, log: log, alarm: alarm, store: store, end: end, ended: ctx.Err}
 	h := &holder{Lease: &Lease{Name: e.Lease, Member: e.Member, Timeout: time.Minute, Driver: c}, witnesses: witnesses, guard: c, stopLimit: time.Second, log: log}
 	h.origin, h.store = from, store
-	h.heard = func(a lease.Answer, err error) {
-		taken, why := leaseclient.Rule(err) == lease.RuleTaken, a.Why
+	h.heard = func(a api.LeaseResponse, err error) {
+		taken, why := leaseclient.Rule(err) == api.RuleTaken, a.Why
 		if err != nil {
 			why = err.Error()
 		}
@@ -84,11 +84,11 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 		case a.Holds || c.kept.Load() != nil:
 		case e.Wait == 0 && (taken || a.Holder != ""), guard.Now() >= limit:
 			end(fmt.Errorf("%w: %s", ErrNotGranted, why))
-		case leaseclient.Rule(err) == "" && ask.Final(err), ask.Everywhere(err, ask.Rejected):
+		case leaseclient.Rule(err) == "" && client.Final(err), client.Everywhere(err, client.Rejected):
 			end(err)
 		}
 	}
-	h.open(guard.Promise{Guard: lease.Software, Within: execWithin}, core.Setup{Linger: execLinger})
+	h.open(guard.Promise{Guard: api.GuardSoftware, Within: execWithin}, core.Setup{Linger: execLinger})
 	if err := h.run(ctx); err != nil {
 		return 0, err
 	}

@@ -19,8 +19,8 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
-	"github.com/quorate/quorate/witness/cluster/ask"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/client"
 	"github.com/quorate/quorate/witness/epoch"
 )
 
@@ -191,7 +191,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		_ = os.Remove(path)
 		return nil
 	}
-	call := lease.ReleaseCall{Call: lease.Call{Member: old.Member, Session: old.Session}, Leave: true}
+	call := api.ReleaseCall{LeaseCall: api.LeaseCall{Member: old.Member, Session: old.Session}, Leave: true}
 	call.Report.Why = "its previous agent has exited"
 	pending := pendingRelease{Lease: old.Lease, Call: from.addTo(call)}
 	for ctx.Err() == nil {
@@ -200,7 +200,7 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		} else if err = pending.send(ctx, witnesses); err == nil {
 			_ = os.Remove(path)
 			return nil
-		} else if ask.Everywhere(err, ask.Rejected) {
+		} else if client.Everywhere(err, client.Rejected) {
 			return err
 		}
 		retry.Sleep(ctx, releasePause)

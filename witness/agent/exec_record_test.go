@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // flakyWitness has no quorum for its first calls, and then counts the releases that it accepts.
@@ -84,7 +84,7 @@ func TestTheReleaserChecksTheServiceFirst(t *testing.T) {
 		for name, content := range map[string]string{"service": script, "lock": "", "job.session": "0123456789"} {
 			must.NoError(t, os.WriteFile(filepath.Join(dir, name), []byte(content), 0o700))
 		}
-		call := lease.ReleaseCall{Call: lease.Call{Member: "a", Session: "0123456789"}, Leave: true}
+		call := api.ReleaseCall{LeaseCall: api.LeaseCall{Member: "a", Session: "0123456789"}, Leave: true}
 		job := releaseJob{Client: config, Releases: []pendingRelease{{Lease: "job", Call: call}}}
 		job.AgentConfig = fmt.Appendf(nil,
 			"state_dir: %s\nreset: none\nleases: [{name: job, member: a, script: {command: [%[1]s/service]}}]", dir)

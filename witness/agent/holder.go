@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/hook"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // holder is the loop of one lease. It alone touches the core: what it has begun comes back as an event.
@@ -27,7 +27,7 @@ type holder struct {
 	}
 	stopLimit time.Duration
 	log       *slog.Logger
-	heard     func(lease.Answer, error) // may be nil
+	heard     func(api.LeaseResponse, error) // may be nil
 
 	core      *core.Core
 	cluster   driver.Cluster // The value that the driver was given last.
@@ -162,7 +162,7 @@ func (h *holder) armed(now time.Duration, a *core.Arm, err error) {
 	h.core.Armed(now, a, err)
 }
 
-func (h *holder) answered(now time.Duration, c *core.Call, a lease.Answer, err error) {
+func (h *holder) answered(now time.Duration, c *core.Call, a api.LeaseResponse, err error) {
 	if h.fault("call", "the request to "+c.Verb+" the lease failed", err); err != nil {
 		h.core.Failed(now, leaseclient.Rule(err))
 	} else {
@@ -176,7 +176,7 @@ func (h *holder) answered(now time.Duration, c *core.Call, a lease.Answer, err e
 }
 
 // updateCluster passes the members of the cluster to a driver that needs them.
-func (h *holder) updateCluster(a lease.Answer) {
+func (h *holder) updateCluster(a api.LeaseResponse) {
 	d, ok := h.Driver.(driver.ClusterAware)
 	if !ok || len(a.Members) == 0 {
 		return

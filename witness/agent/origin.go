@@ -9,7 +9,7 @@ import (
 	"syscall"
 
 	"github.com/quorate/quorate/witness/agent/guard"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/epoch"
 )
 
@@ -48,7 +48,7 @@ func digest(parts ...string) string {
 }
 
 // addTo returns a call with the origin, and with the machine's current uptime and addresses.
-func (o origin) addTo(call lease.ReleaseCall) lease.ReleaseCall {
+func (o origin) addTo(call api.ReleaseCall) api.ReleaseCall {
 	call.Machine = o.machine
 	call.Boot = o.boot
 	call.Uptime = guard.Now().Milliseconds()
@@ -62,7 +62,7 @@ func localAddresses() (out []string) {
 	addrs, _ := net.InterfaceAddrs() // Without them, the witnesses use the source address alone.
 	for _, addr := range addrs {
 		network, ok := addr.(*net.IPNet)
-		if ok && network.IP.IsGlobalUnicast() && len(out) < lease.MaxAddresses {
+		if ok && network.IP.IsGlobalUnicast() && len(out) < api.MaxAddresses {
 			out = append(out, network.IP.String())
 		}
 	}

@@ -24,8 +24,8 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/hook"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
-	"github.com/quorate/quorate/witness/cluster/ask"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/client"
 )
 
 // An agent may have to exit while the witnesses are unreachable. When they return, they would take
@@ -41,8 +41,8 @@ const (
 
 // pendingRelease is a release that no witness has answered.
 type pendingRelease struct {
-	Lease string            `json:"lease"`
-	Call  lease.ReleaseCall `json:"call"`
+	Lease string          `json:"lease"`
+	Call  api.ReleaseCall `json:"call"`
 }
 
 // send makes one attempt. It returns nil if the session needs no further release.
@@ -52,7 +52,7 @@ func (p *pendingRelease) send(ctx context.Context, witnesses *leaseclient.Client
 	from := origin{machine: p.Call.Machine, boot: p.Call.Boot}
 	_, err := witnesses.Call(ctx, p.Lease, "release", from.addTo(p.Call))
 	rule := leaseclient.Rule(err)
-	if rule == lease.RuleEnded || ask.Final(err) && rule != lease.RuleDeferred {
+	if rule == api.RuleEnded || client.Final(err) && rule != api.RuleDeferred {
 		return nil
 	}
 	return err
@@ -160,7 +160,7 @@ func (j *releaseJob) releaseCommand(ctx context.Context, witnesses *leaseclient.
 	if err == nil {
 		_ = os.Remove(j.ExecRecord)
 	}
-	if err == nil || ask.Everywhere(err, ask.Rejected) {
+	if err == nil || client.Everywhere(err, client.Rejected) {
 		j.Releases = nil
 	}
 }
@@ -208,5 +208,5 @@ func releaseService(ctx context.Context, witnesses *leaseclient.Client, config *
 	p.Call.Report.Position = status.Position
 	p.Call.Report.Ready = p.Call.Report.Ready && status.Role == driver.Replica
 	err = p.send(ctx, witnesses)
-	return err == nil || ask.Everywhere(err, ask.Rejected)
+	return err == nil || client.Everywhere(err, client.Rejected)
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/agent/hook"
-	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/client"
 )
 
 // work does a job, beside the loop.
@@ -56,7 +56,7 @@ func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) erro
 		var err error
 		if holder.Token, err = h.witnesses.Token(ctx, h.Name, h.Member, holder.Epoch); err == nil {
 			break
-		} else if ask.Final(err) { // the lease does not depend on it
+		} else if client.Final(err) { // the lease does not depend on it
 			h.log.Warn("there is no epoch token for the hooks", "err", err)
 			break
 		}

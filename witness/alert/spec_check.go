@@ -109,11 +109,3 @@ type LagSeries struct {
 	Member string     `json:"member"`
 	Points [][2]int64 `json:"points" doc:"when a step began, in Unix milliseconds, and the highest lag in it, to 1 %; oldest first. None while it was no standby that runs"`
 }
-
-// BackupReport is what an agent says of the backups of a cluster. It is never in the log.
-type BackupReport struct {
-	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"whose agent reports"`
-	Label string  `json:"label,omitempty" maxLength:"100" doc:"of the newest backup that is complete; none if there is a fault"`
-	Age   float64 `json:"age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since it ended, by the clock of that host"`
-	Fault string  `json:"fault,omitempty" maxLength:"2000" doc:"why it knows of none"`
-}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
@@ -12,9 +13,6 @@ import (
 // The name of a member is only a claim: it comes from a file that can be copied or mistyped. The
 // rules in this file compare that claim with the source address of the call, so that the host that
 // is fenced is the one on which the member runs. An empty address is not checked.
-
-// RuleAddress is the rule that refuses a call from an address that is not the member's.
-const RuleAddress = "member.address"
 
 // OtherHostAt returns the host, other than name, from which a call with this source address comes.
 // It returns "" if the address is that of the host called name, or is unknown.
@@ -39,7 +37,7 @@ func (s *Registry) CheckNotOtherHost(c *Cluster, member, address string) *entry.
 	if own == "" || other == "" {
 		return nil
 	}
-	return entry.Refusedf(RuleAddress, "%[1]s cannot act as member %[2]s of %[3]s. That member runs on %[4]s, "+
+	return entry.Refusedf(api.RuleAddress, "%[1]s cannot act as member %[2]s of %[3]s. That member runs on %[4]s, "+
 		"but the call comes from %[5]s, an address of %[1]s. Correct the member name on %[1]s, or the configuration "+
 		"of the cluster. If %[1]s is a proxy for %[4]s, add %[5]s to `via` of host %[4]s",
 		other, member, c.Name, own, address)
@@ -53,7 +51,7 @@ func (s *Registry) CheckNotMoved(c *Cluster, member, before, address string) *en
 	if !canCompare || before == address || s.SourceOf(own, address).IsConfigured() {
 		return nil
 	}
-	return entry.Refusedf(RuleAddress, "the machine at %[1]s cannot act as member %[2]s of %[3]s. That member "+
+	return entry.Refusedf(api.RuleAddress, "the machine at %[1]s cannot act as member %[2]s of %[3]s. That member "+
 		"has called from %[4]s before, so this may be a copy of its machine. Stop the copy. "+
 		"If %[5]s does call from %[1]s, add that address to `addresses` or `via` of host %[5]s",
 		address, member, c.Name, before, own)
@@ -70,7 +68,7 @@ func (s *Registry) RuleHolderAddress(name string) (bool, health.Finding) {
 		if other := s.OtherHostAt(c, name, c.HolderAddress); other != "" {
 			text := fmt.Sprintf("powering %[1]s off would not stop %[2]s, the primary of %[3]s, which calls from "+
 				"%[4]s, an address of %[5]s", name, member, c.Name, c.HolderAddress, other)
-			return false, health.Finding{Rule: RuleAddress, Verdict: health.No, Text: text}
+			return false, health.Finding{Rule: api.RuleAddress, Verdict: health.No, Text: text}
 		}
 	}
 	return true, health.Finding{}
@@ -98,7 +96,7 @@ func (s *Registry) checkActualHostOff(c *Cluster, name string) *entry.Error {
 	if actual == "" || c.HolderHost != name {
 		return nil
 	}
-	return entry.Refusedf(RuleAddress, "%[1]s is not recorded as off, because that would release %[2]s while its primary "+
+	return entry.Refusedf(api.RuleAddress, "%[1]s is not recorded as off, because that would release %[2]s while its primary "+
 		"may still run. The primary called from %[3]s, an address of %[4]s. Power %[4]s off, or confirm that it is off, "+
 		"and then confirm %[1]s again", name, c.Name, c.HolderAddress, actual)
 }

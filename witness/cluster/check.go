@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -70,7 +71,7 @@ func checkRequest(s *Registry, p *Plan) *entry.Error {
 	r := s.Request(p.Request)
 	rule, why := s.tooLate(r, s.Now)
 	late := rule != "" && (r.Deadline != 0 || s.recheck(r) != nil)
-	withdraws := p.Refuse && r.Effect() == EffectPending
+	withdraws := p.Refuse && r.Effect() == api.EffectPending
 	switch {
 	case late && !p.Refuse && !replaces: // the leader has stalled since it decided
 		return entry.Errorf(entry.CodeConflict, "request %d: %s", r.ID, why)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -16,18 +17,6 @@ import (
 // command to a device. The log puts it before or after a [Cancel], and before or after the deadline, so all witnesses and
 // whoever gave the order agree on which came first.
 
-// Effect is what an order has done to the world, and what it may still do.
-type Effect string
-
-// The effects.
-const (
-	EffectNone    Effect = "none"    // nothing was done, and nothing will be
-	EffectPending Effect = "pending" // nothing was done yet; it may be begun until its deadline, and can be taken back
-	EffectBegun   Effect = "begun"   // a device was told; the outcome follows
-	EffectDone    Effect = "done"
-	EffectUnknown Effect = "unknown" // something may have been done, and there is no proof of all of it
-)
-
 // DefaultLimit is how long an order without a timeout may take to be begun, beside the wait for a second person.
 const DefaultLimit = 30 * time.Second
 
@@ -35,20 +24,20 @@ const DefaultLimit = 30 * time.Second
 const RuleCancelled = "request.cancelled"
 
 // Effect says what the request has done so far.
-func (r *Request) Effect() Effect {
+func (r *Request) Effect() api.Effect {
 	// Without a deadline no entry says when a device is told: any plan may have.
 	begun := r.Begun || r.Deadline == 0 && (r.Status == StatusRunning || r.Status == StatusFailed || r.Off != "")
 	switch {
 	case r.Status == StatusDone:
-		return EffectDone
+		return api.EffectDone
 	case r.Open() && begun:
-		return EffectBegun
+		return api.EffectBegun
 	case r.Open():
-		return EffectPending
+		return api.EffectPending
 	case begun:
-		return EffectUnknown
+		return api.EffectUnknown
 	}
-	return EffectNone
+	return api.EffectNone
 }
 
 // Limit returns for how long after its arrival at a witness a request may be begun.
@@ -69,7 +58,7 @@ func (s *Registry) tooLate(r *Request, now entry.Time) (rule, why string) {
 	}
 	stale := s.recheck(r)
 	switch absence, forsaken := s.Forsaken(r.Leaderless); {
-	case r.Effect() != EffectPending: // This includes the power-on of a reboot, which must follow.
+	case r.Effect() != api.EffectPending: // This includes the power-on of a reboot, which must follow.
 	case r.Spare && s.NoSpare(r.Host) != "":
 		return RuleSpare, s.NoSpare(r.Host)
 	case stale != nil:
@@ -164,9 +153,9 @@ func (tx Tx) cancel(c Cancel) {
 		tx.Err = gone
 	case r == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no request %d, or not any more", c.Request)
-	case r.Effect() == EffectPending:
+	case r.Effect() == api.EffectPending:
 		tx.withdraw(r, RuleCancelled, fmt.Sprintf("%s takes it back: %s", c.By, c.Reason))
-	case r.Effect() != EffectNone:
+	case r.Effect() != api.EffectNone:
 		tx.Err = entry.Errorf(entry.CodeConflict, "request %d was begun, so it cannot be taken back: what it does or did can only be undone by another order", r.ID)
 	}
 }

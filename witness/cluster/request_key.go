@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -54,7 +55,7 @@ func (tx Tx) roomForKey(principal string) *entry.Error {
 	if len(own) < KeyRoom {
 		return nil
 	}
-	i := slices.IndexFunc(own, func(r *Request) bool { return r.Effect() == EffectNone })
+	i := slices.IndexFunc(own, func(r *Request) bool { return r.Effect() == api.EffectNone })
 	if i < 0 {
 		return &entry.Error{Code: entry.CodeExhausted, Rule: RuleKeys, Msg: "too many orders with an Idempotency-Key within a day, and none of them may be forgotten yet: nothing is done; ask later, or with the field key instead"}
 	}

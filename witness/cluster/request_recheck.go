@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 )
@@ -59,7 +60,7 @@ func (s *Registry) preconditions(r *Request) (all []Precondition) {
 // recheck returns a refusal if a request that has not started must not start any more.
 func (s *Registry) recheck(r *Request) *entry.Error {
 	isDryRun := r.ID == 0
-	if isDryRun || r.Effect() != EffectPending {
+	if isDryRun || r.Effect() != api.EffectPending {
 		return nil
 	}
 	if err := s.recheckPermissions(r); err != nil {
@@ -231,7 +232,7 @@ func (q *RequestJudge) passesPolicy() bool {
 // frozenWhileWaiting reports whether a freeze began after a power-off was planned, but before its
 // device received a command.
 func (v View) frozenWhileWaiting(r *Request) bool {
-	if r.Status != StatusRunning || r.Effect() != EffectPending {
+	if r.Status != StatusRunning || r.Effect() != api.EffectPending {
 		return false
 	}
 	return slices.ContainsFunc(v.policyRefusals(r), func(f health.Finding) bool { return !r.Overrides(f.Rule) })

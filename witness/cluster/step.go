@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -21,7 +22,7 @@ func (tx Tx) Order(r Request, who entry.Attribution) (id uint64, err *entry.Erro
 
 // Withdraw takes a request back, unless it is begun or over.
 func (tx Tx) Withdraw(id uint64, why string) {
-	if r := tx.State.Request(id); r != nil && r.Effect() == EffectPending {
+	if r := tx.State.Request(id); r != nil && r.Effect() == api.EffectPending {
 		tx.withdraw(r, RuleCancelled, why)
 	}
 }

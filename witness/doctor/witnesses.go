@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
@@ -34,8 +35,8 @@ func checkReach(_ context.Context, c *Witnesses) (out []alert.Condition) {
 		if _, left := c.former(server); left {
 			continue // see checkFormer
 		}
-		if api, ok := errors.AsType[*httpapi.Error](c.Errs[server]); ok {
-			out = append(out, one(c.Best == nil, "it runs: do what it says", "%s gives no status: %v", server, api)...)
+		if apiErr, ok := errors.AsType[*api.Error](c.Errs[server]); ok {
+			out = append(out, one(c.Best == nil, "it runs: do what it says", "%s gives no status: %v", server, apiErr)...)
 			continue
 		}
 		out = append(out, one(c.Best == nil, c.howToStart(server)+", or correct --server", "%s does not answer: %v", server, c.Errs[server])...)

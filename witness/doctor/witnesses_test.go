@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
@@ -30,9 +31,9 @@ func TestClusterChecks(t *testing.T) {
 		{"all is well", Witnesses{Best: m("a", "b", "c")}, ""},
 		{"a witness has left", Witnesses{Best: left}, ""},
 		{"and is still asked", Witnesses{Best: left, Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "former"},
-		{"a stranger", Witnesses{Best: m("a", "b", "c"), Status: map[string]*httpapi.StatusBody{"u": {Meta: httpapi.Meta{Node: "d"}}}}, "member"},
+		{"a stranger", Witnesses{Best: m("a", "b", "c"), Status: map[string]*httpapi.StatusBody{"u": {Meta: api.Meta{Node: "d"}}}}, "member"},
 		{"two states", Witnesses{Best: m("a", "b", "c"), Status: map[string]*httpapi.StatusBody{
-			"u": {Meta: httpapi.Meta{Node: "a", Index: 7}, Digest: "1"}, "v": {Meta: httpapi.Meta{Node: "b", Index: 7}, Digest: "2"},
+			"u": {Meta: api.Meta{Node: "a", Index: 7}, Digest: "1"}, "v": {Meta: api.Meta{Node: "b", Index: 7}, Digest: "2"},
 		}}, "state"},
 	} {
 		var got []string

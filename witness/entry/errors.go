@@ -3,27 +3,29 @@ package entry
 import (
 	"errors"
 	"fmt"
+
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Code says what kind of failure an [Error] is. Frontends map it to HTTP, gRPC
 // and exit codes in one table each.
-type Code string
+type Code = api.Code
 
-// The codes.
+// The codes are those of the HTTP API.
 const (
-	CodeInvalid   Code = "invalid"         // the input is wrong; nothing changed
-	CodeNotFound  Code = "not-found"       // what it names does not exist
-	CodeConflict  Code = "conflict"        // the state moved on; look again
-	CodeRefused   Code = "refused"         // a rule forbids it; Rule names it
-	CodeForbidden Code = "forbidden"       // whoever asks may not do it; Rule says why
-	CodeUnknown   Code = "unauthenticated" // nobody knows who asks
-	CodeGuarded   Code = "guarded"         // the key belongs to a holder that is not released
-	CodeNoQuorum  Code = "no-quorum"       // there is no leader, or it cannot be reached
-	CodeUnproven  Code = "unproven"        // a fence ended without proof
-	CodeInDoubt   Code = "in-doubt"        // an order may have been taken, and has no key by which it could be repeated
-	CodeKV        Code = "kv"              // an etcd error; Msg is etcd's own text
-	CodeExhausted Code = "exhausted"       // a limit is reached
-	CodeInternal  Code = "internal"        // a fault of ours
+	CodeInvalid   = api.CodeInvalid
+	CodeNotFound  = api.CodeNotFound
+	CodeConflict  = api.CodeConflict
+	CodeRefused   = api.CodeRefused
+	CodeForbidden = api.CodeForbidden
+	CodeUnknown   = api.CodeUnknown
+	CodeGuarded   = api.CodeGuarded
+	CodeNoQuorum  = api.CodeNoQuorum
+	CodeUnproven  = api.CodeUnproven
+	CodeInDoubt   = api.CodeInDoubt
+	CodeKV        = api.CodeKV
+	CodeExhausted = api.CodeExhausted
+	CodeInternal  = api.CodeInternal
 )
 
 // Error is a failure that crosses the edge of the program.

@@ -9,12 +9,13 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
 // AccessBody is who may do what.
 type AccessBody struct {
-	Meta
+	api.Meta
 	Now        int64           `json:"now" doc:"Unix milliseconds of the last log entry"`
 	Open       bool            `json:"open" doc:"nobody is declared: on a port in clear everybody may do everything"`
 	Principals []PrincipalView `json:"principals"`
@@ -73,7 +74,7 @@ type TokenOrder struct {
 
 // TokenBody has a new token. It is shown once and kept nowhere.
 type TokenBody struct {
-	Meta
+	api.Meta
 	Principal string    `json:"principal"`
 	Token     string    `json:"token,omitempty" doc:"the secret: it is shown once"`
 	Info      TokenView `json:"info"`
@@ -99,7 +100,7 @@ type BreakGlassCodesOrder struct {
 
 // BreakGlassCodesBody has new break-glass codes. They are shown once and kept nowhere.
 type BreakGlassCodesBody struct {
-	Meta
+	api.Meta
 	Codes []string `json:"codes"`
 }
 
@@ -119,7 +120,7 @@ type BreakGlassSession struct {
 
 // WhoBody says who asks.
 type WhoBody struct {
-	Meta
+	api.Meta
 	Who access.Who `json:"who"`
 }
 

@@ -8,12 +8,13 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
 // PrincipalBody is one principal.
 type PrincipalBody struct {
-	Meta
+	api.Meta
 	Principal PrincipalView `json:"principal"`
 }
 

@@ -8,12 +8,13 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
 // AlertsBody are the alerts that the reader may see, the newest first.
 type AlertsBody struct {
-	Meta
+	api.Meta
 	More
 	Alerts    []*alert.Alert `json:"alerts"`
 	Receivers int            `json:"receivers" doc:"how many are declared; without one no alert is raised"`
@@ -21,13 +22,13 @@ type AlertsBody struct {
 
 // AlertBody is one alert.
 type AlertBody struct {
-	Meta
+	api.Meta
 	Alert *alert.Alert `json:"alert"`
 }
 
 // AlertReviewBody is what came of the alerts of a month.
 type AlertReviewBody struct {
-	Meta
+	api.Meta
 	alert.Review
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
 )
@@ -24,7 +25,7 @@ type Receivers interface {
 
 // ReceiverTestBody says what has become of the test messages to a receiver.
 type ReceiverTestBody struct {
-	Meta
+	api.Meta
 	Receiver string        `json:"receiver"`
 	Messages []TestMessage `json:"messages" doc:"one for each witness"`
 }
@@ -55,7 +56,7 @@ func (a *API) testReceiver(ctx context.Context, in *receiverInput) (ReceiverTest
 }
 
 // askReceivers is [API.askDevices] for the receivers that are declared.
-func (a *API) askReceivers(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings manifest.Faults) {
+func (a *API) askReceivers(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
 	var mu sync.Mutex
 	var all panics.Group
 	wrong, doubtful := map[string][]string{}, map[string][]string{}
@@ -70,7 +71,7 @@ func (a *API) askReceivers(ctx context.Context, d *manifest.Declared, cfg, besid
 		}
 	}
 	all.Wait()
-	tell := func(texts map[string][]string) manifest.Faults {
+	tell := func(texts map[string][]string) api.ConfigErrors {
 		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
 			for i, r := range view.Receivers {
 				for _, text := range texts[r.Name] {

@@ -244,7 +244,7 @@ func (a *API) describe() {
 // which log index, and how many seconds ago it had contact with a quorum.
 func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.route()
-	a.meta(a.b.State()).toHeader(w.Header())
+	setMetaHeaders(w.Header(), a.meta(a.b.State()))
 	w.Header().Set("Cache-Control", "no-store")
 	dw := &deadlineWriter{ResponseWriter: w, ctl: http.NewResponseController(w)}
 	r, c := withCaller(w, followEvents(r))

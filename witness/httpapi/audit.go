@@ -11,6 +11,7 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -29,7 +30,7 @@ type Audit interface {
 
 // AuditBody tells how far the history is archived and signed.
 type AuditBody struct {
-	Meta
+	api.Meta
 	Last     uint64       `json:"last" doc:"sequence number of the newest event"`
 	Head     string       `json:"head" doc:"its hash, which covers all events before; equal on all witnesses"`
 	First    uint64       `json:"first" doc:"oldest event in the archive of the witness that answers"`
@@ -50,7 +51,7 @@ type AuditProof struct {
 
 // KeysBody has every public key with which a witness signs or has signed.
 type KeysBody struct {
-	Meta
+	api.Meta
 	Cluster string     `json:"cluster" doc:"identity of the witness cluster"`
 	Keys    []AuditKey `json:"keys"`
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -28,7 +29,7 @@ type BackupStatus struct {
 
 // BackupBody is the answer of GET /v1/backup.
 type BackupBody struct {
-	Meta
+	api.Meta
 	BackupStatus
 }
 

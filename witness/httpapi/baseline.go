@@ -4,11 +4,12 @@ import (
 	"context"
 
 	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // BaselinesBody is what is normal, as far as its reader may see it.
 type BaselinesBody struct {
-	Meta
+	api.Meta
 	baseline.Report
 }
 

@@ -7,6 +7,8 @@ import (
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
+
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Every string, list and map of a request has a size limit, which [API.faults] checks before the
@@ -55,7 +57,7 @@ func countError(tag *int, count, limit int) string {
 
 // checkParameterSizes reports the path, query and header parameters that are too large.
 func checkParameterSizes(op *huma.Operation, r *http.Request, add func(where, what string)) {
-	for _, name := range []string{HeaderBy, HeaderReason, HeaderTicket} {
+	for _, name := range []string{api.HeaderBy, api.HeaderReason, api.HeaderTicket} {
 		add("header."+name, lengthError(r.Header.Get(name), defaultTextBytes))
 	}
 	query := r.URL.Query()

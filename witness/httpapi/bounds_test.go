@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -114,7 +115,7 @@ func TestEveryInputIsBounded(t *testing.T) {
 				refused(location, route[1], "", p.Name, tooLong)
 			}
 		}
-		for _, name := range []string{httpapi.HeaderBy, httpapi.HeaderReason, httpapi.HeaderTicket} {
+		for _, name := range []string{api.HeaderBy, api.HeaderReason, api.HeaderTicket} {
 			refused("header."+name+":", route[1], "", name, tooLong)
 		}
 		// Configuration files are limited by package manifest, and an update never enters the log.

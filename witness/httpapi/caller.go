@@ -59,14 +59,6 @@ func callerOf(ctx context.Context) *caller {
 	return &caller{}
 }
 
-// These headers name the author of a change and give the reason. They take precedence over the fields
-// and query parameters of the same meaning.
-const (
-	HeaderBy     = "Quorate-By"
-	HeaderReason = "Quorate-Reason"
-	HeaderTicket = "Quorate-Ticket"
-)
-
 func header(r *http.Request, name string) string {
 	return strings.TrimSpace(strings.ToValidUTF8(r.Header.Get(name), "?"))
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
@@ -23,12 +24,12 @@ type Checker interface {
 	// LagHistory returns what this witness has seen of the lag in a cluster.
 	LagHistory(cluster string) alert.LagHistory
 	// Report takes what an agent says of the backups of a cluster.
-	Report(cluster string, r alert.BackupReport)
+	Report(cluster string, r api.BackupReport)
 }
 
 // ChecksBody is the checks that its reader may see.
 type ChecksBody struct {
-	Meta
+	api.Meta
 	Witnesses []string            `json:"witnesses" doc:"those whose results count; one that a check has none of is silent, or has not tried yet"`
 	Checks    []alert.CheckStatus `json:"checks"`
 }
@@ -42,7 +43,7 @@ func (a *API) listChecks(ctx context.Context, _ *struct{}) (ChecksBody, error) {
 
 type reportBackupInput struct {
 	Cluster string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
-	Body    alert.BackupReport
+	Body    api.BackupReport
 }
 
 func (in *reportBackupInput) target(s *witness.State) access.Target {
@@ -51,7 +52,7 @@ func (in *reportBackupInput) target(s *witness.State) access.Target {
 
 // BackupReported is the answer to an agent's report, which is kept in memory only.
 type BackupReported struct {
-	Meta
+	api.Meta
 }
 
 func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (BackupReported, error) {
@@ -71,13 +72,13 @@ const checksTime = 4 * time.Second
 
 // tryChecks makes the checks of a declaration once. Credentials that a service refuses are a fault. Any other failure is a
 // warning: it may be the very thing that the check is for.
-func (a *API) tryChecks(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings manifest.Faults) {
+func (a *API) tryChecks(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
 	ctx, cancel := context.WithTimeout(ctx, checksTime)
 	defer cancel()
 	found := a.opts.Checker.Try(ctx, slices.DeleteFunc(slices.Clone(cfg.Checks), func(c alert.Check) bool {
 		return !slices.ContainsFunc(d.Config.Checks, func(own alert.Check) bool { return own.Name == c.Name })
 	}))
-	tell := func(refused bool) manifest.Faults {
+	tell := func(refused bool) api.ConfigErrors {
 		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
 			for i, c := range view.Checks {
 				if r, tried := found[c.Name]; tried && (!r.OK || r.Expiring) && r.Refused == refused {

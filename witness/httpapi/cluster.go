@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/report"
 	"github.com/quorate/quorate/witness/entry"
@@ -26,20 +27,20 @@ func (in *clusterInput) target(*witness.State) access.Target {
 
 // ClusterList has the clusters that its reader may see.
 type ClusterList struct {
-	Meta
+	api.Meta
 	More
 	Clusters []ClusterView `json:"clusters"`
 }
 
 // ClusterBody is one cluster.
 type ClusterBody struct {
-	Meta
+	api.Meta
 	Cluster ClusterView `json:"cluster"`
 }
 
 // Explanation is why a cluster is as it is, and why nothing else happens.
 type Explanation struct {
-	Meta
+	api.Meta
 	Cluster  string           `json:"cluster"`
 	Sentence string           `json:"sentence" doc:"the outcome in one sentence"`
 	Decisive string           `json:"decisive" doc:"the rule that settled it"`
@@ -51,7 +52,7 @@ type Explanation struct {
 
 // History is what happened to a cluster.
 type History struct {
-	Meta
+	api.Meta
 	Cluster string          `json:"cluster"`
 	Now     entry.Time      `json:"now" doc:"nanoseconds since the first entry of the log, as the times of the phases"`
 	Runs    []report.Record `json:"runs" doc:"newest last; times of phases are nanoseconds, wall is Unix milliseconds; docs/durations.md has the meaning of each phase"`
@@ -175,15 +176,7 @@ func (in *epochInput) target(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster, Member: in.Member}
 }
 
-// EpochBody is an epoch token with what it says.
-type EpochBody struct {
-	Meta
-	Token string `json:"token" doc:"signed; see docs/epoch-tokens.md"`
-	Epoch uint64 `json:"epoch"`
-	Valid int64  `json:"valid" doc:"milliseconds for which it is good, from before it was asked for"`
-}
-
-func (a *API) epochToken(ctx context.Context, in *epochInput) (out EpochBody, err error) {
+func (a *API) epochToken(ctx context.Context, in *epochInput) (out api.EpochBody, err error) {
 	s, err := a.read(ctx, true) // it held when it asked, not some time before
 	if err != nil {
 		return out, err
@@ -205,5 +198,5 @@ func (a *API) epochToken(ctx context.Context, in *epochInput) (out EpochBody, er
 		return payload
 	})
 	signature, undecoded := base64.StdEncoding.DecodeString(sig)
-	return EpochBody{a.meta(s), epoch.Join(payload, signature), t.Epoch, t.Valid}, cmp.Or(err, undecoded)
+	return api.EpochBody{a.meta(s), epoch.Join(payload, signature), t.Epoch, t.Valid}, cmp.Or(err, undecoded)
 }

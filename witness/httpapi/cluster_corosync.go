@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
@@ -24,7 +25,7 @@ type QnetdInfo struct {
 
 // QnetdBody is the quorum device as corosync-qnetd-tool shows it, and more.
 type QnetdBody struct {
-	Meta
+	api.Meta
 	Info     QnetdInfo      `json:"info"`
 	Clients  int            `json:"clients" doc:"connected to all witnesses"`
 	Active   int            `json:"active_clusters" doc:"clusters with a connected client"`
@@ -139,7 +140,7 @@ func mapped(addr string) string {
 
 type sbdInput struct {
 	Host string `path:"host" maxLength:"63"`
-	Body corosync.SBDStatus
+	Body api.SBDStatus
 }
 
 // target names the host as the requester too, so that a principal tied to one node reports only for it.
@@ -147,32 +148,26 @@ func (in *sbdInput) target(*witness.State) access.Target {
 	return access.Target{Host: in.Host, Requester: in.Host}
 }
 
-// SBDBody is how the witnesses assess a node after its report.
-type SBDBody struct {
-	Meta
-	SelfFencing corosync.SelfFencing `json:"self_fencing"`
-}
-
-func (a *API) reportSBD(ctx context.Context, in *sbdInput) (SBDBody, error) {
+func (a *API) reportSBD(ctx context.Context, in *sbdInput) (api.SBDBody, error) {
 	if err := checkNotOtherHost(ctx, a.b.State(), in.Host); err != nil {
-		return SBDBody{}, err
+		return api.SBDBody{}, err
 	}
-	report := corosync.SBDReport{Host: in.Host, Status: in.Body}
+	report := corosync.SBDReport{Host: in.Host, Status: corosync.SBDStatus(in.Body)}
 	// An outdated state could hide that the report is news.
 	limited, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
 	if err := a.b.Barrier(limited); err != nil {
-		return SBDBody{}, err
+		return api.SBDBody{}, err
 	}
 	if v := a.b.View(); report.IsNews(&v.State.Registry, v.Now) {
 		if _, err := a.propose(ctx, report); err != nil {
-			return SBDBody{}, err
+			return api.SBDBody{}, err
 		}
 	}
 	v := a.b.View()
 	c, n := corosync.NodeOn(&v.State.Registry, in.Host)
 	if n == nil {
-		return SBDBody{}, errorf(entry.CodeNotFound, "%q is not a corosync node that uses the quorum device", in.Host)
+		return api.SBDBody{}, errorf(entry.CodeNotFound, "%q is not a corosync node that uses the quorum device", in.Host)
 	}
-	return SBDBody{SelfFencing: corosync.NodeSelfFencing(&v.State.Registry, c, n.ID, v.Now)}, nil
+	return api.SBDBody{SelfFencing: corosync.NodeSelfFencing(&v.State.Registry, c, n.ID, v.Now)}, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -27,12 +28,12 @@ func (in *leaseInput[B]) target(*witness.State) access.Target {
 
 // LeaseAnswer is what a member of a lease is told.
 type LeaseAnswer struct {
-	Meta
-	lease.Answer
+	api.Meta
+	api.LeaseResponse
 }
 
 // said returns a call as the state machine takes it, with what this witness knows about its sender.
-func (a *API) said(ctx context.Context, name string, c *lease.Call) lease.Said {
+func (a *API) said(ctx context.Context, name string, c *api.LeaseCall) lease.Said {
 	s, sender := a.b.State(), callerOf(ctx)
 	m := lease.Said{Lease: name, Member: c.Member, Session: lease.SessionID(name, c), Report: c.Report}
 	m.Origin = lease.Origin{Machine: c.Machine, Boot: c.Boot}
@@ -49,18 +50,18 @@ func (a *API) said(ctx context.Context, name string, c *lease.Call) lease.Said {
 	return m
 }
 
-func (a *API) acquire(ctx context.Context, in *leaseInput[lease.Call]) (LeaseAnswer, error) {
+func (a *API) acquire(ctx context.Context, in *leaseInput[api.LeaseCall]) (LeaseAnswer, error) {
 	m := a.said(ctx, in.Lease, &in.Body)
 	m.Acquire = true
 	return a.answer(ctx, m)
 }
 
-func (a *API) renew(ctx context.Context, in *leaseInput[lease.Call]) (LeaseAnswer, error) {
+func (a *API) renew(ctx context.Context, in *leaseInput[api.LeaseCall]) (LeaseAnswer, error) {
 	return a.answer(ctx, a.said(ctx, in.Lease, &in.Body))
 }
 
-func (a *API) release(ctx context.Context, in *leaseInput[lease.ReleaseCall]) (LeaseAnswer, error) {
-	m, b := a.said(ctx, in.Lease, &in.Body.Call), &in.Body
+func (a *API) release(ctx context.Context, in *leaseInput[api.ReleaseCall]) (LeaseAnswer, error) {
+	m, b := a.said(ctx, in.Lease, &in.Body.LeaseCall), &in.Body
 	if b.Epoch == 0 && !b.Leave {
 		return LeaseAnswer{}, errorf(entry.CodeInvalid, "say which epoch is given up, or leave: a release that comes late must not end a later one")
 	}
@@ -70,24 +71,24 @@ func (a *API) release(ctx context.Context, in *leaseInput[lease.ReleaseCall]) (L
 
 func (a *API) answer(ctx context.Context, m lease.Said) (LeaseAnswer, error) {
 	answer, err := a.hear(ctx, m)
-	return LeaseAnswer{Answer: answer}, err
+	return LeaseAnswer{LeaseResponse: answer}, err
 }
 
 // hear renews a session first, so that a slow disk does not cost it; then the log gets what is new.
-func (a *API) hear(ctx context.Context, m lease.Said) (lease.Answer, error) {
-	if err := m.Report.Validate(); err != nil {
-		return lease.Answer{}, err
+func (a *API) hear(ctx context.Context, m lease.Said) (api.LeaseResponse, error) {
+	if err := lease.ValidateReport(&m.Report); err != nil {
+		return api.LeaseResponse{}, err
 	}
 	if err := a.checkOrigin(ctx, m); err != nil {
-		return lease.Answer{}, err
+		return api.LeaseResponse{}, err
 	}
 	if err := a.checkUptime(&m); err != nil {
-		return lease.Answer{}, err
+		return api.LeaseResponse{}, err
 	}
 	a.noteRenewal(&m)
 	ttl, err := a.b.Renew(ctx, m.Session)
 	if err != nil {
-		return lease.Answer{}, err
+		return api.LeaseResponse{}, err
 	}
 	s := a.b.State()
 	now := a.clusterTime(s)
@@ -102,7 +103,7 @@ func (a *API) hear(ctx context.Context, m lease.Said) (lease.Answer, error) {
 		}
 	}
 	if refusal != nil {
-		return lease.Answer{}, refusal
+		return api.LeaseResponse{}, refusal
 	}
 	switch m.Needs(&s.Registry, c, now) {
 	case lease.Later:
@@ -115,21 +116,21 @@ func (a *API) hear(ctx context.Context, m lease.Said) (lease.Answer, error) {
 		ttl, err = a.b.Renew(ctx, m.Session)
 	}
 	if err != nil {
-		return lease.Answer{}, err
+		return api.LeaseResponse{}, err
 	}
 	s = a.b.State()
 	if c, refusal = m.Find(&s.Registry); refusal != nil {
-		return lease.Answer{}, refusal
+		return api.LeaseResponse{}, refusal
 	}
 	if begins {
 		a.noteRenewal(&m)
 	}
 	out := m.Answer(&s.Registry, c, max(now, s.Now), ttl)
 	if out.TTL == 0 && !m.Release {
-		return lease.Answer{}, m.Ended()
+		return api.LeaseResponse{}, m.Ended()
 	}
 	if out.Failsafe != nil {
-		out.AddFailsafeKeys(a.failsafeSecret())
+		lease.AddFailsafeKeys(&out, a.failsafeSecret())
 	}
 	return out, nil
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -41,8 +42,8 @@ func (b twin) Renew(ctx context.Context, id int64) (int64, error) {
 func TestAcquireAtTwoWitnesses(t *testing.T) {
 	d, door := guarded(t)
 	declareLeases(t, d.mem, "job")
-	session := lease.SessionID("job", &lease.Call{Member: "a", Session: "0123456789"})
-	call := lease.Said{Lease: "job", Member: "a", Session: session, Acquire: true, Report: lease.Report{Ready: true}}
+	session := lease.SessionID("job", &api.LeaseCall{Member: "a", Session: "0123456789"})
+	call := lease.Said{Lease: "job", Member: "a", Session: session, Acquire: true, Report: api.MemberReport{Ready: true}}
 	call.Origin.Address = "192.0.2.1" // that of every httptest request
 	d.serve(httpapi.Options{Access: door, Backend: twin{d.mem, call}})
 	if _, body := d.call("POST", "/v1/leases/job/acquire", "{"+readyCall+"}", "Who", "admin"); !strings.Contains(string(body), `"holds":true`) {

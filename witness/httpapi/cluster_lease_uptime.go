@@ -3,6 +3,7 @@ package httpapi
 import (
 	"sync"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -33,7 +34,7 @@ func (u *uptimes) check(m *lease.Said) *entry.Error {
 	key := leaseMember{m.Lease, m.Member}
 	last := u.latest[key]
 	if last.session == m.Session && last.boot == m.Origin.Boot && m.Uptime < last.uptime {
-		return entry.Refusedf(lease.RuleEnded, "the caller cannot use the session of %s on %s. A later call has "+
+		return entry.Refusedf(api.RuleEnded, "the caller cannot use the session of %s on %s. A later call has "+
 			"used it already, so the caller may be a resumed snapshot of that machine. Stop the copy", m.Member, m.Lease)
 	}
 	if u.latest == nil {

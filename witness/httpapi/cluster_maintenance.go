@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
@@ -16,7 +17,7 @@ type MaintenanceRequest struct {
 
 // MaintenanceResponse confirms a [MaintenanceRequest]. The agents learn of it with their next renewal.
 type MaintenanceResponse struct {
-	Meta
+	api.Meta
 	Cluster     string `json:"cluster"`
 	Maintenance bool   `json:"maintenance" doc:"whether the cluster is now in maintenance mode"`
 }

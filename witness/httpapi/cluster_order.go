@@ -13,13 +13,13 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
 
 // The headers that make an order safe to repeat (draft-ietf-httpapi-idempotency-key-header), and say that it was.
 const (
-	HeaderKey      = "Idempotency-Key"
 	HeaderReplayed = "Idempotent-Replayed"
 )
 
@@ -28,20 +28,14 @@ type Repeatable struct {
 	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"a new random text for each order, and the same one for each repetition, at any witness; kept for a day"`
 }
 
-// Fate is what an order has done, and may still do.
-type Fate struct {
-	Effect   cluster.Effect `json:"effect,omitempty" enum:"none,pending,begun,done,unknown" doc:"none: nothing was done, and nothing will be; pending: no device was told yet, and it can be taken back; begun: the outcome follows; unknown: something may have been done, or may be until the deadline. Absent: the order was not looked at"`
-	Deadline time.Time      `json:"deadline,omitzero" doc:"it is not begun after this time; absent if it cannot be begun any more"`
-}
-
 // fate says what a request has done in a state. That nothing is done yet only a witness with a quorum can know.
-func fate(s *witness.State, r *cluster.Request, readOnly bool) Fate {
-	out := Fate{Effect: r.Effect()}
-	if out.Effect == cluster.EffectPending && r.Deadline != 0 {
+func fate(s *witness.State, r *cluster.Request, readOnly bool) api.Fate {
+	out := api.Fate{Effect: r.Effect()}
+	if out.Effect == api.EffectPending && r.Deadline != 0 {
 		out.Deadline = wallAt(s, r.Deadline)
 	}
-	if out.Effect == cluster.EffectPending && readOnly {
-		out.Effect = cluster.EffectUnknown
+	if out.Effect == api.EffectPending && readOnly {
+		out.Effect = api.EffectUnknown
 	}
 	return out
 }
@@ -60,7 +54,7 @@ func parseTimeout(text string) (time.Duration, error) {
 // success is an error: refused by a rule, or unproven.
 func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster.Request) (*requestOutput, error) {
 	if in.IdempotencyKey != "" && req.Key != "" {
-		return nil, errorf(entry.CodeInvalid, "an order has the header %s or the field key, not both", HeaderKey)
+		return nil, errorf(entry.CodeInvalid, "an order has the header %s or the field key, not both", api.HeaderKey)
 	}
 	c, s := callerOf(ctx), a.b.State()
 	if err := a.permitNeeds(ctx, s, s.RequestNeeds(&req)); err != nil {
@@ -96,15 +90,15 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 	out := a.fail(err, cmp.Or(req.Cluster, a.clusterOn(req.Host)))
 	switch {
 	case out.Code == entry.CodeConflict || out.Rule == cluster.RuleKeys: // the log has looked for the key
-		out.Effect = cluster.EffectNone
+		out.Effect = api.EffectNone
 	case out.passing() && (proposed || !c.keyless):
-		out.Effect, out.Key = cluster.EffectUnknown, cmd.Request.Key
+		out.Effect, out.Key = api.EffectUnknown, cmd.Request.Key
 		if cmd.Arrived != 0 {
 			out.Deadline = c.arrived.Add(s.Limit(&req)).UTC().Round(time.Millisecond)
 		}
 		if c.keyless && out.Key != "" { // libraries repeat a 503 by themselves
 			out.Code = entry.CodeInDoubt
-			out.Message = "the order may have been taken, and no majority of the witnesses says whether: do not repeat it, but ask GET /v1/requests?consistent=1&key=" + out.Key + "; with an " + HeaderKey + " it could simply be repeated"
+			out.Message = "the order may have been taken, and no majority of the witnesses says whether: do not repeat it, but ask GET /v1/requests?consistent=1&key=" + out.Key + "; with an " + api.HeaderKey + " it could simply be repeated"
 		}
 	}
 	return nil, out
@@ -197,7 +191,7 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (RequestBody, error) 
 	_, err = a.propose(ctx, cluster.Cancel{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Principal: sig.principal})
 	if entry.ErrorCode(err) == entry.CodeConflict {
 		late := a.fail(err, "")
-		late.Request, late.Effect = in.ID, cluster.EffectBegun
+		late.Request, late.Effect = in.ID, api.EffectBegun
 		if r := a.b.State().Request(in.ID); r != nil && !r.Open() {
 			late.Effect = r.Effect()
 		}
@@ -211,12 +205,12 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (RequestBody, error) 
 // RequestView is a request in a list.
 type RequestView struct {
 	*cluster.Request
-	Effect cluster.Effect `json:"effect" enum:"none,pending,begun,done,unknown" doc:"as in the answer to an order"`
+	Effect api.Effect `json:"effect" enum:"none,pending,begun,done,unknown" doc:"as in the answer to an order"`
 }
 
 // RequestsBody has the requests that are kept.
 type RequestsBody struct {
-	Meta
+	api.Meta
 	More
 	Requests []RequestView `json:"requests" doc:"newest first; 100 without a limit"`
 }

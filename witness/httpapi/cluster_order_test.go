@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -23,7 +24,7 @@ func TestRepeatedOrder(t *testing.T) {
 	d, _ := guarded(t)
 	send := func(who, body string, status int, replayed string) {
 		t.Helper()
-		res, raw := d.call("POST", "/v1/fences", body, "Who", who, httpapi.HeaderKey, "k")
+		res, raw := d.call("POST", "/v1/fences", body, "Who", who, api.HeaderKey, "k")
 		if res.StatusCode != status || res.Header.Get(httpapi.HeaderReplayed) != replayed {
 			t.Errorf("%s: %d %v %s", who, res.StatusCode, res.Header, raw)
 		}
@@ -32,7 +33,7 @@ func TestRepeatedOrder(t *testing.T) {
 	send("fencer", reboot, 202, "true")
 	d.settle(cluster.Confirmed, host.GradeObserved, "off")
 	send("fencer", reboot, 200, "true")
-	if got := want[httpapi.RequestBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", httpapi.HeaderKey, `"k"`); got.Off == nil || got.Off.Grade != host.GradeObserved {
+	if got := want[httpapi.RequestBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderKey, `"k"`); got.Off == nil || got.Off.Grade != host.GradeObserved {
 		t.Errorf("a reboot without its proof: %+v", got)
 	}
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs"}`, 409, "")
@@ -40,10 +41,10 @@ func TestRepeatedOrder(t *testing.T) {
 	send("admin", reboot, 202, "") // another one's key
 	d.settle(cluster.Unknown, host.GradeUnknown, "no answer")
 	send("admin", reboot, 424, "true")
-	if raw := d.expect(401, "POST", "/v1/fences", reboot, httpapi.HeaderKey, "k"); strings.Contains(raw, "effect") {
+	if raw := d.expect(401, "POST", "/v1/fences", reboot, api.HeaderKey, "k"); strings.Contains(raw, "effect") {
 		t.Errorf("a repetition that is not let in speaks for the order: %s", raw)
 	}
-	if got := want[httpapi.RequestsBody](d, 200, "GET", "/v1/requests?key=k", "", "Who", "fencer").Requests; len(got) != 1 || got[0].Effect != cluster.EffectDone {
+	if got := want[httpapi.RequestsBody](d, 200, "GET", "/v1/requests?key=k", "", "Who", "fencer").Requests; len(got) != 1 || got[0].Effect != api.EffectDone {
 		t.Errorf("%+v", got)
 	}
 }
@@ -61,23 +62,23 @@ func TestOrderWithoutMajority(t *testing.T) {
 		sent   bool
 		key    string
 		status int
-		effect cluster.Effect
+		effect api.Effect
 	}{
-		{false, "", 503, cluster.EffectNone},
-		{false, "k", 503, cluster.EffectUnknown}, // an attempt before this one may have got through
-		{true, "k", 503, cluster.EffectUnknown},
-		{true, "", 424, cluster.EffectUnknown}, // to repeat it would reboot twice
+		{false, "", 503, api.EffectNone},
+		{false, "k", 503, api.EffectUnknown}, // an attempt before this one may have got through
+		{true, "k", 503, api.EffectUnknown},
+		{true, "", 424, api.EffectUnknown}, // to repeat it would reboot twice
 	} {
 		d, door := guarded(t)
 		if d.serve(httpapi.Options{Backend: deaf{d.mem}, Access: door}); !tc.sent {
 			cutOff(d)
 		}
-		header := []string{"Who", "fencer", httpapi.HeaderKey, tc.key}
+		header := []string{"Who", "fencer", api.HeaderKey, tc.key}
 		if tc.key == "" {
 			header = header[:2]
 		}
 		got := want[httpapi.Problem](d, tc.status, "POST", "/v1/fences", reboot, header...)
-		if got.Effect != tc.effect || got.Deadline.IsZero() != (tc.effect == cluster.EffectNone) {
+		if got.Effect != tc.effect || got.Deadline.IsZero() != (tc.effect == api.EffectNone) {
 			t.Errorf("%+v: %+v", tc, got)
 		}
 		if tc.sent {
@@ -90,7 +91,7 @@ func TestCancel(t *testing.T) {
 	d, _ := guarded(t)
 	order := func(who, path, body string) string {
 		got := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", path, body, "Who", who)
-		if got.Effect != cluster.EffectPending || got.Deadline.Sub(time.UnixMilli(got.Request.Wall)) != cluster.DefaultLimit {
+		if got.Effect != api.EffectPending || got.Deadline.Sub(time.UnixMilli(got.Request.Wall)) != cluster.DefaultLimit {
 			t.Errorf("%+v", got)
 		}
 		return fmt.Sprint("/v1/requests/", got.Request.ID, "/cancel")

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/host"
@@ -20,7 +21,7 @@ import (
 
 // ClusterOverview is a cluster with what would happen to it now, and the means by which.
 type ClusterOverview struct {
-	Meta
+	api.Meta
 	Cluster  ClusterView       `json:"cluster"`
 	Lease    *HolderLease      `json:"lease,omitempty" doc:"absent without a holder, and for corosync"`
 	Forecast forecast.Forecast `json:"forecast"`
@@ -172,7 +173,7 @@ func (a *API) ask(name, typ string) NameView {
 
 // LagBody is how far the standbys of a cluster were behind, as this witness has seen it.
 type LagBody struct {
-	Meta
+	api.Meta
 	Unit string `json:"unit" doc:"bytes of WAL; or positions, whatever the members of a lease count"`
 	alert.LagHistory
 }

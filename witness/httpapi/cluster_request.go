@@ -11,14 +11,15 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
 
 // RequestBody is what somebody asked for, and how far it is.
 type RequestBody struct {
-	Meta
-	Fate
+	api.Meta
+	api.Fate
 	Request *cluster.Request `json:"request"`
 	Action  *cluster.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
 	Off     *cluster.Action  `json:"off,omitempty" doc:"of a reboot: the power-off with its proof, once action is the power-on"`

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -40,7 +41,7 @@ type roleMemberInput struct {
 // RoleAnswer says who has a role. Its HTTP status is what load balancers look
 // at: 200 for yes, 503 for no.
 type RoleAnswer struct {
-	Meta
+	api.Meta
 	Cluster string   `json:"cluster"`
 	Role    string   `json:"role"`
 	Yes     bool     `json:"yes"`

@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/report"
 	"github.com/quorate/quorate/witness/entry"
@@ -14,7 +15,7 @@ import (
 
 // RunBody is one failover, switchover or interruption.
 type RunBody struct {
-	Meta
+	api.Meta
 	Cluster string       `json:"cluster"`
 	Now     entry.Time   `json:"now" doc:"nanoseconds since the first entry of the log, as the times of the phases"`
 	Run     report.Story `json:"run"`
@@ -52,7 +53,7 @@ func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (RunBo
 
 // RunList has the latest runs of all clusters that its reader may see.
 type RunList struct {
-	Meta
+	api.Meta
 	Runs []RunRow `json:"runs" doc:"newest first"`
 }
 

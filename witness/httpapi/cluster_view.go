@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/health"
@@ -29,7 +30,7 @@ type ClusterView struct {
 	Release      *cluster.Release      `json:"release,omitempty" doc:"how the last epoch ended"`
 	Run          *cluster.Run          `json:"run,omitempty" doc:"the failover or switchover under way"`
 	Prepared     *Preparation          `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
-	Mode         lease.Mode            `json:"mode,omitempty" enum:"sync,alone" doc:"of a lease: what its last holder promised of its writes; absent if asynchronous"`
+	Mode         api.Mode              `json:"mode,omitempty" enum:"sync,alone" doc:"of a lease: what its last holder promised of its writes; absent if asynchronous"`
 	Maintenance  *lease.Maintenance    `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
 	Failsafe     *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"of a lease: whether its primary would survive the loss of all witnesses"`
 	Policy       cluster.ClusterSpec   `json:"policy" doc:"as declared; empty fields have their defaults"`
@@ -44,17 +45,17 @@ const (
 
 // MemberView is a member as the API shows it.
 type MemberView struct {
-	Name     string         `json:"name"`
-	Host     string         `json:"host,omitempty"`
-	Role     string         `json:"role" enum:"primary,replica,absent"`
-	State    string         `json:"state,omitempty" doc:"as Patroni says"`
-	Lag      *int64         `json:"lag,omitempty" doc:"bytes of WAL that it is behind at least, by what the members report; nothing when unknown"`
-	Position lease.Position `json:"position,omitempty" doc:"of a member of a lease, as it said last; its lag is in the same unit"`
-	Timeline int64          `json:"timeline,omitempty"`
-	Version  string         `json:"version,omitempty" doc:"of Patroni"`
-	Fenced   bool           `json:"fenced,omitempty" doc:"its host is proven or confirmed off"`
-	Ready    bool           `json:"ready" doc:"it serves, or could take over"`
-	Unfit    string         `json:"unfit,omitempty" doc:"why it could not take over"`
+	Name     string       `json:"name"`
+	Host     string       `json:"host,omitempty"`
+	Role     string       `json:"role" enum:"primary,replica,absent"`
+	State    string       `json:"state,omitempty" doc:"as Patroni says"`
+	Lag      *int64       `json:"lag,omitempty" doc:"bytes of WAL that it is behind at least, by what the members report; nothing when unknown"`
+	Position api.Position `json:"position,omitempty" doc:"of a member of a lease, as it said last; its lag is in the same unit"`
+	Timeline int64        `json:"timeline,omitempty"`
+	Version  string       `json:"version,omitempty" doc:"of Patroni"`
+	Fenced   bool         `json:"fenced,omitempty" doc:"its host is proven or confirmed off"`
+	Ready    bool         `json:"ready" doc:"it serves, or could take over"`
+	Unfit    string       `json:"unfit,omitempty" doc:"why it could not take over"`
 
 	Warnings    []string `json:"warnings,omitempty" doc:"of a member of a lease cluster: questionable settings and conditions that do not block a failover"`
 	Maintenance bool     `json:"maintenance,omitempty" doc:"the member's agent has confirmed maintenance mode"`

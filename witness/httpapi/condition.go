@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/condition"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -17,7 +18,7 @@ import (
 
 // ConditionsBody is all that is wrong now, as far as the reader may see it.
 type ConditionsBody struct {
-	Meta
+	api.Meta
 	Conditions []alert.Condition `json:"conditions" doc:"the grave ones first, and advice last"`
 }
 

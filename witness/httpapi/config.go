@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
@@ -15,14 +16,14 @@ import (
 
 // ConfigBody is the configuration that holds.
 type ConfigBody struct {
-	Meta
+	api.Meta
 	Version uint64         `json:"version" doc:"log index of the entry that set it; 0 = never set"`
 	Config  witness.Config `json:"config" doc:"secrets are masked"`
 }
 
 // Applied is the answer to a configuration.
 type Applied struct {
-	Meta
+	api.Meta
 	Applied bool              `json:"applied" doc:"false for a dry run, and when nothing changes"`
 	Version uint64            `json:"version" doc:"of the configuration that holds now"`
 	Changes []manifest.Change `json:"changes"`
@@ -31,13 +32,13 @@ type Applied struct {
 
 // Checked is the judgement of a configuration.
 type Checked struct {
-	Meta
+	api.Meta
 	Valid   bool              `json:"valid"`
-	Faults  manifest.Faults   `json:"faults"`
+	Faults  api.ConfigErrors  `json:"faults"`
 	Changes []manifest.Change `json:"changes" doc:"against the configuration that holds"`
 	Losses  []host.Loss       `json:"losses" doc:"what services lose by it that run now: each name has to be confirmed"`
 
-	Warnings manifest.Faults `json:"warnings" doc:"of a valid one: what a single failure would take from fencing, as far as declared, and DNS records that lead nowhere"`
+	Warnings api.ConfigErrors `json:"warnings" doc:"of a valid one: what a single failure would take from fencing, as far as declared, and DNS records that lead nowhere"`
 }
 
 // ConfigInput is a configuration as somebody wrote it.
@@ -91,7 +92,7 @@ func (a *API) putConfig(ctx context.Context, in *writeConfigInput) (Applied, err
 }
 
 func (a *API) deleteConfig(ctx context.Context, in *removeConfigInput) (Applied, error) {
-	return a.change(ctx, &in.ChangeInput, func(current *witness.Config, checks manifest.Checks) (*witness.Config, manifest.Faults) {
+	return a.change(ctx, &in.ChangeInput, func(current *witness.Config, checks manifest.Checks) (*witness.Config, api.ConfigErrors) {
 		return manifest.Without(current, in.Name, checks)
 	})
 }
@@ -109,7 +110,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 		defer a.validating.Unlock()
 	}
 	d := manifest.ReadWithin(limits, manifest.Source{Name: in.File, Raw: in.RawBody})
-	out := Checked{Meta: a.meta(s), Faults: manifest.Faults{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: manifest.Faults{}}
+	out := Checked{Meta: a.meta(s), Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: api.ConfigErrors{}}
 	load, beside := d.Over, s.Config
 	if in.Whole {
 		load, beside = d.Check, &witness.Config{}
@@ -132,10 +133,10 @@ func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) 
 		}
 	}
 	if refused := witness.PreviewConfigure(s, cfg); refused != nil {
-		out.Faults = append(out.Faults, manifest.Fault{File: in.File, Msg: refused.Error()})
+		out.Faults = append(out.Faults, api.ConfigError{File: in.File, Msg: refused.Error()})
 		return out, nil
 	}
-	var doubts manifest.Faults
+	var doubts api.ConfigErrors
 	if in.Devices && may && a.opts.DeclaredDevices != nil {
 		out.Faults, doubts = a.askDevices(ctx, d, open, beside)
 	}
@@ -181,14 +182,14 @@ func withoutFiles(checks manifest.Checks) manifest.Checks {
 
 // askDevices looks at the fence devices that are declared as they really are. What a device itself refuses, or is, is a
 // fault; that it does not answer here and now is a warning, and so is all that deserves attention.
-func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings manifest.Faults) {
+func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside *witness.Config) (faults, warnings api.ConfigErrors) {
 	names := make([]string, 0, len(d.Config.Devices))
 	for i := range d.Config.Devices {
 		names = append(names, d.Config.Devices[i].Name)
 	}
 	found := a.opts.DeclaredDevices(ctx, cfg, names)
 	node := a.b.Node().Name
-	tell := func(texts func(DeviceTest) []string) manifest.Faults {
+	tell := func(texts func(DeviceTest) []string) api.ConfigErrors {
 		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
 			for i := range view.Devices {
 				name := view.Devices[i].Name

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
@@ -22,7 +23,7 @@ import (
 const changeTries = 50
 
 // editor returns what a configuration becomes, or nil and why not.
-type editor func(current *witness.Config, checks manifest.Checks) (*witness.Config, manifest.Faults)
+type editor func(current *witness.Config, checks manifest.Checks) (*witness.Config, api.ConfigErrors)
 
 // change makes another configuration of the one that holds. What was merged with it, and compared to
 // it, is the base of the entry; if another one holds by then the change is made to that.
@@ -110,7 +111,7 @@ func unconfirmed(plan *Applied, why string, names []string) error {
 	for i := range text {
 		text[i] = escape.Line(text[i])
 	}
-	return &Error{Meta: plan.Meta, Code: entry.CodeRefused, Rule: witness.RuleConfirm, Message: strings.Join(text, "\n"), Losses: plan.Losses}
+	return &Error{Meta: plan.Meta, Code: entry.CodeRefused, Rule: api.RuleConfirm, Message: strings.Join(text, "\n"), Losses: plan.Losses}
 }
 
 // OutcomeTime is how long a witness tries to learn what became of an entry of a configuration.

@@ -14,6 +14,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // The framework describes what it can see in the Go types, and checks requests by that. The rest of the truth is added here, to a
@@ -123,7 +124,7 @@ func (n *notes) complete(o object, op *operation) {
 		errors = append(errors, "400", "401", "403", "404", "503")
 	}
 	if !strings.HasPrefix(op.route, "GET") {
-		errors, headers = append(errors, "409", "413", "422"), append(headers, HeaderBy, HeaderReason, HeaderTicket)
+		errors, headers = append(errors, "409", "413", "422"), append(headers, api.HeaderBy, api.HeaderReason, api.HeaderTicket)
 	}
 	if o["requestBody"] != nil && op.maxBody == 0 { // the others are files
 		errors = append(errors, "415")

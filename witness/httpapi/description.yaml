@@ -285,9 +285,9 @@ words:
     are: [disk-full, disk, move, address, unreachable, certificate, refused, wiped, stopped, rolled-back, other-machine, diverged, disputed, skipping, behind]
   # These have their words in their struct tags.
   - {of: [PlacementRisk.kind, Loss.kind], open: true}
-  - {go: witness/entry ^Code$, of: [Problem.code]}
+  - {go: witness/api ^Code$, of: [Problem.code]}
   - {of: [BatchError.code], open: true, are: [invalid, not-found, forbidden, refused]}
-  - {go: witness/cluster ^Effect$, of: [RequestBody.effect, RequestView.effect, Problem.effect]}
+  - {go: witness/api ^Effect$, of: [RequestBody.effect, RequestView.effect, Problem.effect]}
   - {go: witness/health ^Word$, of: [Health.word, Service.word]}
   - {go: witness/host ^Loss, of: [Loss.what], open: true}
   - {go: witness/host ^Ready, of: [HostView.fenceable]}
@@ -305,10 +305,10 @@ units:
     BackupBody.last, Who.until, SessionBody.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from,
     Alert.since, Attention.since, Alert.raised, Alert.ended, AlertDelivery.first, AlertDelivery.last]
   unix-seconds: [Certificate.from, Certificate.until, CheckResult.expires, CheckResult.backed_up]
-  milliseconds: [EpochBody.valid, heartbeat_ms, Call.uptime, BatchCall.uptime, ReleaseCall.uptime, FailsafeReport.remaining]
+  milliseconds: [EpochBody.valid, heartbeat_ms, LeaseCall.uptime, BatchCall.uptime, ReleaseCall.uptime, FailsafeReport.remaining]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
     HolderLease.left, LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, RunRow.seconds,
     Gate.left, Service.rto, Service.rpo, LastDrill.rto, LastDrill.rpo, Trip.rtt,
-    again, Report.within, apply_lag, CheckResult.failing, BaselineCandidate.pause, BaselineTimeouts.observed, BaselineTimeouts.latest, ttl, degraded_ttl, negative_ttl]
-  go-duration: [wait, max_age, FenceOrder.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]
+    again, MemberReport.within, apply_lag, CheckResult.failing, BaselineCandidate.pause, BaselineTimeouts.observed, BaselineTimeouts.latest, ttl, degraded_ttl, negative_ttl]
+  go-duration: [wait, max_age, FenceRequest.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]

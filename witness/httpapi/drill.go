@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/recovery/report"
@@ -28,13 +29,13 @@ type DrillBody struct {
 
 // DrillsBody are all drills that the reader may see.
 type DrillsBody struct {
-	Meta
+	api.Meta
 	Drills []DrillBody `json:"drills"`
 }
 
 // DrillHistoryBody is what came of drills.
 type DrillHistoryBody struct {
-	Meta
+	api.Meta
 	Results   []*drill.Result  `json:"results" doc:"the oldest first"`
 	Drills    []report.Summary `json:"drills"`
 	Year      int              `json:"year" doc:"that not_tested is about"`
@@ -55,7 +56,7 @@ type DrillSkipBody struct {
 
 // Recorded answers what has made an entry.
 type Recorded struct {
-	Meta
+	api.Meta
 	ID uint64 `json:"id" doc:"log index of the entry; of a drill that begins, its execution"`
 }
 

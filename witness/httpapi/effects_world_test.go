@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -109,9 +110,9 @@ func (w *sharedWorld) addUser(name string, roles ...string) {
 func (w *sharedWorld) memberCall(name, member string) lease.Said {
 	session := lease.Of(w.mem.State().Cluster(name)).Copy(member).Session
 	if session == 0 {
-		session = lease.SessionID(name, &lease.Call{Member: member, Session: fmt.Sprint("session-", w.mem.State().Index)})
+		session = lease.SessionID(name, &api.LeaseCall{Member: member, Session: fmt.Sprint("session-", w.mem.State().Index)})
 	}
-	return lease.Said{Lease: name, Member: member, Session: session, Report: lease.Report{Ready: true}, Acquire: true}
+	return lease.Said{Lease: name, Member: member, Session: session, Report: api.MemberReport{Ready: true}, Acquire: true}
 }
 
 // promote makes a member the primary of both leases. The present primaries step down first.

@@ -14,11 +14,10 @@ import (
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/quorate/quorate/internal/escape"
-	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/manifest"
 )
 
 // problems is the one table of codes: the status of HTTP, the title, and what to do.
@@ -59,23 +58,23 @@ type Problem struct {
 
 // Error is what a [Problem] says beyond the standard.
 type Error struct {
-	Meta
-	Fate
-	Code    entry.Code      `json:"code" doc:"kind of failure; the HTTP status follows from it, but for 405, 412, 413 and 415" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,guarded,exhausted,internal,unproven,in-doubt,no-quorum"`
-	Rule    string          `json:"rule,omitempty" doc:"id of the rule that refused; a request may override it by name"`
-	Message string          `json:"message" doc:"what happened, what it means, what to do next"`
-	Explain string          `json:"explain,omitempty" doc:"command that shows the whole reason"`
-	Request uint64          `json:"request,omitempty" doc:"id of the request that ended so"`
-	Faults  manifest.Faults `json:"faults,omitempty" doc:"all faults of a configuration"`
-	Losses  []host.Loss     `json:"losses,omitempty" doc:"what a configuration would take from services that run now"`
-	Key     string          `json:"key,omitempty" doc:"of an order whose effect is unknown: GET /v1/requests?key= finds it"`
+	api.Meta
+	api.Fate
+	Code    entry.Code       `json:"code" doc:"kind of failure; the HTTP status follows from it, but for 405, 412, 413 and 415" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,guarded,exhausted,internal,unproven,in-doubt,no-quorum"`
+	Rule    string           `json:"rule,omitempty" doc:"id of the rule that refused; a request may override it by name"`
+	Message string           `json:"message" doc:"what happened, what it means, what to do next"`
+	Explain string           `json:"explain,omitempty" doc:"command that shows the whole reason"`
+	Request uint64           `json:"request,omitempty" doc:"id of the request that ended so"`
+	Faults  api.ConfigErrors `json:"faults,omitempty" doc:"all faults of a configuration"`
+	Losses  []host.Loss      `json:"losses,omitempty" doc:"what a configuration would take from services that run now"`
+	Key     string           `json:"key,omitempty" doc:"of an order whose effect is unknown: GET /v1/requests?key= finds it"`
 
 	status int // if it is not that of the code
 }
 
 // Error returns the message.
 func (e *Error) Error() string {
-	if e.Rule == witness.RuleConfirm || len(e.Faults) > 0 { // lists, whose items are escaped
+	if e.Rule == api.RuleConfirm || len(e.Faults) > 0 { // lists, whose items are escaped
 		return escape.Lines(e.Message)
 	}
 	return escape.Line(e.Message)
@@ -129,9 +128,9 @@ func (c *caller) problem(e *Error) *Problem {
 	case e.Effect != "":
 	// With a key this may be a repetition, and its sender sees only the last answer: that has to speak for all of them, or for none.
 	case c.op.order && (e.Code == entry.CodeInvalid || c.keyless && e.Code != entry.CodeInternal):
-		e.Effect = cluster.EffectNone
+		e.Effect = api.EffectNone
 	case c.op.order && e.passing(), c.op.changes() && e.GetStatus() >= http.StatusInternalServerError:
-		e.Effect = cluster.EffectUnknown
+		e.Effect = api.EffectUnknown
 	}
 	switch {
 	case e.Code == entry.CodeUnknown:

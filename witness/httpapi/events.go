@@ -10,12 +10,13 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
 // EventsBody is a part of the history.
 type EventsBody struct {
-	Meta
+	api.Meta
 	More
 	Last   uint64         `json:"last" doc:"sequence number of the newest event"`
 	Gap    bool           `json:"gap" doc:"events after since are no longer kept, or there is no such event"`

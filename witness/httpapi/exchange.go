@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -29,7 +30,7 @@ var (
 // client must not cost it a power-off.
 func withCaller(w http.ResponseWriter, r *http.Request) (*http.Request, *caller) {
 	c := &caller{request: r, address: r.RemoteAddr, arrived: time.Now(), header: w.Header()}
-	c.named = entry.Attribution{By: header(r, HeaderBy), Reason: header(r, HeaderReason), Ticket: header(r, HeaderTicket)}
+	c.named = entry.Attribution{By: header(r, api.HeaderBy), Reason: header(r, api.HeaderReason), Ticket: header(r, api.HeaderTicket)}
 	if c.id = r.Header.Get(HeaderRequestID); requestID.MatchString(c.id) {
 		c.named.RequestID = c.id
 	} else {

@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/host"
@@ -13,16 +14,16 @@ import (
 
 // HostView is a host as the API shows it.
 type HostView struct {
-	Name      string        `json:"name"`
-	Site      string        `json:"site,omitempty"`
-	Addresses []string      `json:"addresses"`
-	Cluster   string        `json:"cluster,omitempty"`
-	Member    string        `json:"member,omitempty"`
-	Fenced    bool          `json:"fenced" doc:"proven or confirmed off, and not seen on since"`
-	Grade     host.Grade    `json:"grade,omitempty" doc:"how that is known"`
-	FencedFor float64       `json:"fenced_for,omitempty" doc:"seconds of cluster time since the proof"`
-	Devices   []DeviceView  `json:"devices"`
-	Signals   []host.Signal `json:"signals" doc:"signs of life, as each witness last reported them"`
+	Name      string           `json:"name"`
+	Site      string           `json:"site,omitempty"`
+	Addresses []string         `json:"addresses"`
+	Cluster   string           `json:"cluster,omitempty"`
+	Member    string           `json:"member,omitempty"`
+	Fenced    bool             `json:"fenced" doc:"proven or confirmed off, and not seen on since"`
+	Grade     host.Grade       `json:"grade,omitempty" doc:"how that is known"`
+	FencedFor float64          `json:"fenced_for,omitempty" doc:"seconds of cluster time since the proof"`
+	Devices   []api.DeviceView `json:"devices"`
+	Signals   []host.Signal    `json:"signals" doc:"signs of life, as each witness last reported them"`
 
 	Fenceable string             `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness could power it off now, as they have reported"`
 	Fencers   []string           `json:"fencers" doc:"the witnesses that could"`
@@ -32,27 +33,20 @@ type HostView struct {
 	Warnings  []string           `json:"warnings" doc:"what one failure would take from it, as far as declared, and what the witness that answers found when it last looked"`
 	Pending   *cluster.Action    `json:"pending,omitempty" doc:"the action under way"`
 
-	Evidence    host.Grade            `json:"evidence,omitempty" doc:"why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have rejoined its cluster since"`
-	SelfFencing *corosync.SelfFencing `json:"self_fencing,omitempty" doc:"the state of SBD; only for nodes of corosync clusters"`
-}
-
-// DeviceView is a fence device of a host, without its settings.
-type DeviceView struct {
-	Level  int    `json:"level"`
-	Device string `json:"device"`
-	Driver string `json:"driver"`
+	Evidence    host.Grade       `json:"evidence,omitempty" doc:"why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have rejoined its cluster since"`
+	SelfFencing *api.SelfFencing `json:"self_fencing,omitempty" doc:"the state of SBD; only for nodes of corosync clusters"`
 }
 
 // FencesBody has the hosts, and what was done to their power.
 type FencesBody struct {
-	Meta
+	api.Meta
 	More
 	Hosts   []HostView        `json:"hosts"`
 	Actions []*cluster.Action `json:"actions" doc:"the latest, newest last"`
 }
 
 type actionBody struct {
-	Meta
+	api.Meta
 	Action  *cluster.Action  `json:"action,omitempty" doc:"absent while a request has none yet"`
 	Request *cluster.Request `json:"request,omitempty" doc:"that led to it"`
 }
@@ -138,7 +132,7 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 		st := s.Host(spec.Name)
 		hv := HostView{
 			Name: spec.Name, Site: spec.Site, Addresses: spec.Addresses, Fenced: st.IsOff(),
-			Devices: []DeviceView{}, Signals: list(st.Signals), Pending: pending[spec.Name],
+			Devices: []api.DeviceView{}, Signals: list(st.Signals), Pending: pending[spec.Name],
 		}
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
 		if st.IsOff() {
@@ -159,7 +153,7 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 		}
 
 		for _, f := range spec.Fence {
-			hv.Devices = append(hv.Devices, DeviceView{f.Level, f.Device, driver[f.Device]})
+			hv.Devices = append(hv.Devices, api.DeviceView{f.Level, f.Device, driver[f.Device]})
 		}
 		out = append(out, hv)
 	}

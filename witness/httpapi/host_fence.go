@@ -8,33 +8,10 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
-
-// FenceOrder asks for a host to be powered off or on, or off and on.
-type FenceOrder struct {
-	Op        string   `json:"op" enum:"off,on,reboot"`
-	Host      string   `json:"host" maxLength:"63"`
-	By        string   `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name, and a program may add for whom it works"`
-	Reason    string   `json:"reason" doc:"why, for the record"`
-	Requester string   `json:"requester,omitempty" maxLength:"200" doc:"host, address or member on whose behalf a program asks; refused if it does not hold the vote of its cluster"`
-	Key       string   `json:"key,omitempty" maxLength:"500" doc:"as the header Idempotency-Key, but shared by all who give orders for the cluster, and kept only with the latest 500 requests"`
-	Override  []string `json:"override,omitempty" maxItems:"20" doc:"ids of the rules to override; each must be named"`
-	Wait      string   `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 90s; at most 5m"`
-	Timeout   string   `json:"timeout,omitempty" doc:"give the order up if it is not begun this long after it came; 30s without it, at most 24h"`
-	DryRun    bool     `json:"dry_run,omitempty" doc:"say what would happen, rule by rule, and change nothing"`
-}
-
-// request returns the order as the state machine takes it.
-func (o *FenceOrder) request() (r cluster.Request, err error) {
-	r = cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, Key: o.Key, Override: o.Override}
-	if o.Op == "reboot" {
-		r.Kind = cluster.RequestReboot
-	}
-	r.Timeout, err = parseTimeout(o.Timeout)
-	return r, err
-}
 
 // FenceRecord is one power action with the request that led to it, if any did.
 type FenceRecord struct {
@@ -44,7 +21,7 @@ type FenceRecord struct {
 
 // FenceHistoryBody has the power actions that are kept.
 type FenceHistoryBody struct {
-	Meta
+	api.Meta
 	More
 	Records []FenceRecord `json:"records" doc:"newest first; 100 without a limit"`
 }
@@ -71,7 +48,7 @@ type DeviceTest struct {
 }
 
 type fenceTestBody struct {
-	Meta
+	api.Meta
 	Test FenceTest `json:"test"`
 }
 
@@ -80,7 +57,7 @@ const fenceTestTime = 15 * time.Second
 
 type fenceOrderInput struct {
 	Repeatable
-	Body FenceOrder
+	Body api.FenceRequest
 }
 
 func (in *fenceOrderInput) target(*witness.State) access.Target {
@@ -107,7 +84,7 @@ func (a *API) fenceTest(ctx context.Context, in *testInput) (fenceTestBody, erro
 }
 
 func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, error) {
-	r, err := in.Body.request()
+	r, err := toStoredRequest(&in.Body)
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +103,7 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 	if refused != nil {
 		return nil, refused
 	}
-	return &requestOutput{Status: http.StatusOK, Body: RequestBody{Meta: a.meta(v.State), Fate: Fate{Effect: cluster.EffectNone}, Request: &r, Preview: &ver, Would: describe(&v, &ver)}}, nil
+	return &requestOutput{Status: http.StatusOK, Body: RequestBody{Meta: a.meta(v.State), Fate: api.Fate{Effect: api.EffectNone}, Request: &r, Preview: &ver, Would: describe(&v, &ver)}}, nil
 }
 
 type fenceHistoryInput struct {
@@ -176,4 +153,14 @@ func describe(v *witness.View, ver *cluster.Verdict) string {
 		return fmt.Sprintf("%s of %s would be done by %s", item.Kind, item.Host, by)
 	}
 	return ver.Sentence
+}
+
+// toStoredRequest returns the order as the state machine takes it.
+func toStoredRequest(o *api.FenceRequest) (r cluster.Request, err error) {
+	r = cluster.Request{Kind: "fence-" + o.Op, Host: o.Host, By: o.By, Reason: o.Reason, Requester: o.Requester, Key: o.Key, Override: o.Override}
+	if o.Op == "reboot" {
+		r.Kind = cluster.RequestReboot
+	}
+	r.Timeout, err = parseTimeout(o.Timeout)
+	return r, err
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -32,7 +33,7 @@ type liveInput struct {
 
 // LiveEvent is the data of an event in the stream of reads: what one of them answers now, or without read a pulse.
 type LiveEvent struct {
-	Meta
+	api.Meta
 	Now    entry.Time `json:"now" doc:"nanoseconds since the first entry of the log, as the times of phases and steps"`
 	Wall   int64      `json:"wall" doc:"Unix milliseconds, by the clock of this witness"`
 	Read   string     `json:"read,omitempty" doc:"as it was asked for"`

@@ -7,13 +7,14 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
 )
 
 // HardwareBody is the machine under the witness that answers.
 type HardwareBody struct {
-	Meta
+	api.Meta
 	hw.Report
 }
 
@@ -43,7 +44,7 @@ type updateInput struct {
 
 // UpdateBody says what became of an update.
 type UpdateBody struct {
-	Meta
+	api.Meta
 	Version string `json:"version,omitempty" doc:"that is installed, and starts now"`
 }
 
@@ -72,7 +73,7 @@ type Appliance interface {
 
 // ApplianceBody has the settings of the witness that answers.
 type ApplianceBody struct {
-	Meta
+	api.Meta
 	hw.Settings
 }
 
@@ -92,7 +93,7 @@ type TrialOrder struct {
 
 // TrialBody says how a change does.
 type TrialBody struct {
-	Meta
+	api.Meta
 	Trial *hw.Trial `json:"trial,omitempty" doc:"absent if nothing is different"`
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/topology"
 )
@@ -16,7 +17,7 @@ type mapInput struct {
 
 // MapBody is the map, as far as its reader may see. The witnesses are on it for those who may read about everything.
 type MapBody struct {
-	Meta
+	api.Meta
 	topology.Map
 	Forecasts []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of the clusters that are drawn and running"`
 }

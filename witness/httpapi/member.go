@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/member"
 )
 
@@ -44,7 +45,7 @@ type NewMember struct {
 
 // MembersBody has the witnesses, and what a change of them leads to.
 type MembersBody struct {
-	Meta
+	api.Meta
 	Leader  string                `json:"leader,omitempty"`
 	Members []NodeMember          `json:"members"`
 	Verdict *member.MemberVerdict `json:"verdict,omitempty" doc:"of a change"`

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/member"
 	"github.com/quorate/quorate/witness/member/enrol"
 )
@@ -33,7 +34,7 @@ type InviteOrder struct {
 
 // InviteAnswer is an invitation. The token is told once and kept nowhere.
 type InviteAnswer struct {
-	Meta
+	api.Meta
 	Token string  `json:"token" doc:"for witnessctl join; whoever has it can become a witness"`
 	TTL   float64 `json:"ttl" doc:"seconds"`
 }
@@ -49,7 +50,7 @@ type CertOrder struct {
 
 // CertAnswer is a new certificate.
 type CertAnswer struct {
-	Meta
+	api.Meta
 	Cert    string   `json:"cert" doc:"PEM"`
 	CA      string   `json:"ca" doc:"that of the authority, PEM"`
 	Servers []string `json:"servers" doc:"URLs of the witnesses"`
@@ -57,7 +58,7 @@ type CertAnswer struct {
 
 // CertsBody lists certificates.
 type CertsBody struct {
-	Meta
+	api.Meta
 	HasCA        bool                  `json:"has_ca" doc:"the witnesses have their own certificate authority, and can issue certificates"`
 	Certificates []*member.Certificate `json:"certificates"`
 	Standing     map[string]string     `json:"standing" doc:"of the owner, by serial number: has come, has not come yet, not declared, disabled or removed"`

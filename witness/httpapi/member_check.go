@@ -5,13 +5,14 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/member"
 )
 
 // MemberCheck says how well the witnesses are placed.
 type MemberCheck struct {
-	Meta
+	api.Meta
 	Quorum member.QuorumStatus           `json:"quorum"`
 	Trips  map[string]map[string]float64 `json:"round_trips" doc:"shortest round trips of the last half minute in milliseconds, by who measured and to whom"`
 	Risks  []member.PlacementRisk        `json:"risks"`
@@ -43,7 +44,7 @@ type Drift interface {
 
 // DriftBody is what is different between the witnesses.
 type DriftBody struct {
-	Meta
+	api.Meta
 	Findings []drift.Difference `json:"findings" doc:"the grave ones first; none if the witnesses are alike"`
 	Reports  []drift.Self       `json:"reports" doc:"what each witness says of itself"`
 }

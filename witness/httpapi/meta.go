@@ -8,34 +8,25 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Meta says where an answer comes from and how old it may be.
-type Meta struct {
-	Node     string  `json:"node" doc:"the witness that answers"`
-	Index    uint64  `json:"index" doc:"log index of the state that is shown"`
-	Age      float64 `json:"age" doc:"seconds since this witness had contact with a quorum"`
-	ReadOnly bool    `json:"read_only" doc:"without contact to a quorum: writes are refused, reads may be out of date"`
-}
-
-func (a *API) meta(s *witness.State) Meta {
+func (a *API) meta(s *witness.State) api.Meta {
 	n := a.b.Node()
-	return Meta{Node: n.Name, Index: s.Index, Age: seconds(n.Contact), ReadOnly: !n.Quorum}
+	return api.Meta{Node: n.Name, Index: s.Index, Age: seconds(n.Contact), ReadOnly: !n.Quorum}
 }
 
-func (m Meta) toHeader(h http.Header) {
+func setMetaHeaders(h http.Header, m api.Meta) {
 	h.Set("Quorate-Node", m.Node)
 	h.Set("Quorate-Index", strconv.FormatUint(m.Index, 10))
 	h.Set("Quorate-Age", strconv.FormatFloat(m.Age, 'f', 3, 64))
 }
 
-func (m *Meta) meta() *Meta { return m }
-
 // stamp gives an answer the Meta of a state, unless it has one, or no place for one.
 func (a *API) stamp(answer any, s *witness.State) {
-	if m, ok := answer.(interface{ meta() *Meta }); ok && *m.meta() == (Meta{}) {
-		*m.meta() = a.meta(s)
+	if m, ok := answer.(interface{ Metadata() *api.Meta }); ok && *m.Metadata() == (api.Meta{}) {
+		*m.Metadata() = a.meta(s)
 	}
 }
 

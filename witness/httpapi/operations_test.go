@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
@@ -298,7 +299,7 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		}
 		last := l.State().LastEvent()
 		res, raw := d.call(route[0], tc.path, tc.body, "Who", "admin",
-			httpapi.HeaderBy, want.By, httpapi.HeaderReason, want.Reason, httpapi.HeaderTicket, want.Ticket)
+			api.HeaderBy, want.By, api.HeaderReason, want.Reason, api.HeaderTicket, want.Ticket)
 		if len(l.seen) == 0 || l.seen[0] != want {
 			t.Errorf("%s is in the name of %+v: %d %s", id, l.seen, res.StatusCode, raw)
 		}

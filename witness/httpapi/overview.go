@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/condition"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/member"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -16,7 +17,7 @@ import (
 
 // Overview is the first screen, as far as its reader may see it.
 type Overview struct {
-	Meta
+	api.Meta
 	Health    health.Health  `json:"health" doc:"the headline: the worst of the witnesses and the clusters"`
 	Witnesses health.Health  `json:"witnesses" doc:"how protected the witnesses themselves are"`
 	Words     map[string]int `json:"words" doc:"how many clusters are how protected, whatever q and word are"`

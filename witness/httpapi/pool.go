@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/pool"
@@ -42,7 +43,7 @@ func answered(s *witness.State, p *pool.Pool) []string {
 
 // PoolsBody are all pools.
 type PoolsBody struct {
-	Meta
+	api.Meta
 	Now   entry.Time `json:"now" doc:"cluster time in nanoseconds, that since and expires refer to"`
 	Pools []PoolBody `json:"pools"`
 	// Silent witnesses have no say: what they saw last is old.
@@ -67,7 +68,7 @@ type poolOrderInput struct {
 
 // PoolOrdered answers an order for a pool, or for the names of a cluster.
 type PoolOrdered struct {
-	Meta
+	api.Meta
 	ID     uint64   `json:"id,omitempty" doc:"log index of the order"`
 	Chosen []string `json:"chosen,omitempty" doc:"of a dry run: the targets that would be answered"`
 	Would  string   `json:"would,omitempty" doc:"of a dry run: what would be answered, and why"`

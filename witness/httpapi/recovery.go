@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
@@ -67,7 +68,7 @@ type PlanView struct {
 
 // PlansBody has the declared plans, and that of each cluster.
 type PlansBody struct {
-	Meta
+	api.Meta
 	More
 	Plans []PlanView `json:"plans"`
 }
@@ -102,7 +103,7 @@ func seesAll(sees func(cluster, host string) bool, clusters []string) bool {
 
 // PlanBody is one plan with its steps, as it could be declared.
 type PlanBody struct {
-	Meta
+	api.Meta
 	Plan      recovery.PlanSpec `json:"plan"`
 	Generated bool              `json:"generated" doc:"nobody has written these steps"`
 }
@@ -217,7 +218,7 @@ func (a *API) start(ctx context.Context, w recovery.Wish, in Repeatable, o Start
 	}
 	res, err := a.propose(ctx, recovery.StartCmd{Execution: *e, Arrived: max(a.b.ElapsedAt(callerOf(ctx).arrived), 1)})
 	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) && w.Key == "" { // libraries repeat a 503 by themselves
-		return nil, errorf(entry.CodeInDoubt, "it may have been started, and no majority of the witnesses says whether: do not repeat it, but ask GET /v1/executions?consistent=1; with an %s it could simply be repeated", HeaderKey)
+		return nil, errorf(entry.CodeInDoubt, "it may have been started, and no majority of the witnesses says whether: do not repeat it, but ask GET /v1/executions?consistent=1; with an %s it could simply be repeated", api.HeaderKey)
 	} else if err != nil {
 		return nil, err
 	}

@@ -9,13 +9,14 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
 // ExecutionBody is one execution, and how far it is.
 type ExecutionBody struct {
-	Meta
+	api.Meta
 	Execution *recovery.Execution `json:"execution" doc:"that of a dry run has no id, is pending, and has the outcomes of the checks that it would begin with"`
 	Waiting   map[string]string   `json:"waiting,omitempty" doc:"by step: what it waits for"`
 	MayAgree  []string            `json:"may_agree,omitempty" doc:"of a read: the gates that would take the reader's approval now"`
@@ -71,7 +72,7 @@ func mayAgree(ctx context.Context, s *witness.State, e *recovery.Execution, gate
 
 // ExecutionsBody has the executions that are kept.
 type ExecutionsBody struct {
-	Meta
+	api.Meta
 	More
 	Executions []*recovery.Execution `json:"executions" doc:"newest first; 20 without a limit"`
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/recovery"
@@ -24,8 +25,8 @@ func (in *tasksInput) target(s *witness.State) access.Target {
 
 // TasksBody is the running steps that are for one agent.
 type TasksBody struct {
-	Meta
-	Tasks []recovery.Work `json:"tasks" doc:"begin or end one only by an answer with consistent=true, and each key once"`
+	api.Meta
+	Tasks []api.Task `json:"tasks" doc:"begin or end one only by an answer with consistent=true, and each key once"`
 }
 
 func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (TasksBody, error) {
@@ -35,23 +36,40 @@ func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (
 	if err := checkNotOtherHost(ctx, s, in.Host); err != nil {
 		return TasksBody{}, err
 	}
-	return TasksBody{Tasks: append([]recovery.Work{}, s.Tasks(in.Cluster, in.Host, a.b.ElapsedAt(time.Now()))...)}, nil
+	tasks := []api.Task{}
+	for _, work := range s.Tasks(in.Cluster, in.Host, a.b.ElapsedAt(time.Now())) {
+		tasks = append(tasks, toTask(&work))
+	}
+	return TasksBody{Tasks: tasks}, nil
 }
 
-// TaskOutcome is how an agent's step has ended. It has no measurements: those are the witnesses' own.
-type TaskOutcome struct {
-	Host     string           `json:"host" minLength:"1" maxLength:"63" doc:"whose agent reports"`
-	OK       bool             `json:"ok,omitempty"`
-	Text     string           `json:"text" doc:"one sentence; after a failure it says what to do"`
-	From     string           `json:"from,omitempty" maxLength:"200" doc:"of a move: the member that ran the resources before"`
-	Findings []health.Finding `json:"findings,omitempty" maxItems:"20"`
+func toTask(w *recovery.Work) api.Task {
+	task := api.Task{
+		Key:       w.Key,
+		Execution: w.Execution,
+		Plan:      w.Plan,
+		Mode:      w.Mode,
+		Step:      api.TaskStep{ID: w.Step.ID, Kind: w.Step.Kind, Command: w.Step.Command},
+		Epoch:     w.Epoch,
+		Left:      seconds(w.Left),
+		Holder:    toTaskMember(w.Holder),
+		Target:    toTaskMember(w.Target),
+	}
+	for _, m := range w.Members {
+		task.Members = append(task.Members, toTaskMember(m))
+	}
+	return task
+}
+
+func toTaskMember(p recovery.Place) api.TaskMember {
+	return api.TaskMember{Member: p.Member, Host: p.Host, Site: p.Site, Address: p.Address, Port: p.Port, Node: p.Node}
 }
 
 type endTaskInput struct {
 	Cluster   string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
 	Execution uint64 `path:"execution" doc:"its id"`
 	Step      string `path:"step" maxLength:"200" doc:"its id"`
-	Body      TaskOutcome
+	Body      api.TaskOutcome
 }
 
 func (in *endTaskInput) target(s *witness.State) access.Target {
@@ -60,7 +78,7 @@ func (in *endTaskInput) target(s *witness.State) access.Target {
 
 // TaskEnded says how the step stands in the log, where only the first outcome counts.
 type TaskEnded struct {
-	Meta
+	api.Meta
 	Taken bool `json:"taken" doc:"false: the step was over already"`
 }
 
@@ -85,9 +103,11 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (TaskEnded, error) 
 	case step.Over():
 		return TaskEnded{}, nil
 	}
-	_, err = a.propose(ctx, recovery.EndStep{
-		Execution: in.Execution, Step: in.Step, Agent: o.Host, Outcome: recovery.Outcome{OK: o.OK, Text: o.Text, From: o.From, Findings: o.Findings},
-	})
+	outcome := recovery.Outcome{OK: o.OK, Text: o.Text, From: o.From}
+	for _, f := range o.Findings {
+		outcome.Findings = append(outcome.Findings, health.Finding(f))
+	}
+	_, err = a.propose(ctx, recovery.EndStep{Execution: in.Execution, Step: in.Step, Agent: o.Host, Outcome: outcome})
 	if err != nil {
 		if e := a.b.State().Execution(in.Execution); e != nil && e.Step(in.Step).Over() { // its twin at another witness was faster
 			return TaskEnded{}, nil

@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -18,7 +19,7 @@ type Secrets interface {
 
 // SecretsBody tells how the secrets of devices are kept.
 type SecretsBody struct {
-	Meta
+	api.Meta
 	Version   uint64   `json:"version" doc:"of the newest data key; 0 = there is none"`
 	Witnesses []string `json:"witnesses" doc:"those that can open it"`
 	Sealed    int      `json:"sealed" doc:"secrets that are sealed with the newest data key"`

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -31,7 +32,7 @@ const HeaderCSRF = "Quorate-CSRF"
 
 // SessionBody says who a browser is, and what to offer them.
 type SessionBody struct {
-	Meta
+	api.Meta
 	Open  bool                           `json:"open" doc:"nobody is declared: everybody may do everything"`
 	Name  string                         `json:"name" doc:"empty for a stranger"`
 	Kind  string                         `json:"kind,omitempty"`

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -18,7 +19,7 @@ import (
 
 // StatusBody is the witness cluster at a glance.
 type StatusBody struct {
-	Meta
+	api.Meta
 	Health    health.Health      `json:"health" doc:"the headline: the worst of the witnesses and the clusters"`
 	Witnesses health.Health      `json:"witnesses" doc:"how protected the witnesses themselves are"`
 	Words     map[string]int     `json:"words" doc:"how many clusters are how protected"`

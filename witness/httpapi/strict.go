@@ -15,13 +15,15 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 	"github.com/tidwall/gjson"
+
+	"github.com/quorate/quorate/witness/api"
 )
 
 // The framework, like net/http and encoding/json below it, takes the first or the last of two, folds case, and passes over
 // what it cannot read. Here that could turn a dry run into a power-off, so all of it is refused.
 
 // promising are the headers by which a sender believes itself safe from something. An operation that does not have one refuses it.
-var promising = []string{HeaderKey, "X-Idempotency-Key", "If-Match", "If-None-Match", "If-Unmodified-Since", "Last-Event-ID", "X-HTTP-Method-Override", "Content-Encoding"}
+var promising = []string{api.HeaderKey, "X-Idempotency-Key", "If-Match", "If-None-Match", "If-Unmodified-Since", "Last-Event-ID", "X-HTTP-Method-Override", "Content-Encoding"}
 
 // maxFaults is how many faults of a request's form are told.
 const maxFaults = 20
@@ -54,7 +56,7 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 	safe := op.Method == http.MethodGet
 	for _, name := range promising {
 		switch values := r.Header.Values(name); {
-		case len(values) == 0, safe && name == HeaderKey: // a read may be repeated anyway
+		case len(values) == 0, safe && name == api.HeaderKey: // a read may be repeated anyway
 		case !has("header", name):
 			add("header."+name, "this operation does not support it; leave it out if you can do without what it promises")
 		case notOnce(values) != "":
@@ -62,7 +64,7 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Header)) {
-		if name == HeaderBy || name == HeaderReason || name == HeaderTicket {
+		if name == api.HeaderBy || name == api.HeaderReason || name == api.HeaderTicket {
 			if len(r.Header[name]) > 1 {
 				add("header."+name, notOnce(r.Header[name]))
 			}

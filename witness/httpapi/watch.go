@@ -123,7 +123,7 @@ func (a *API) watch(w http.ResponseWriter, r *http.Request, serve http.HandlerFu
 			}
 			m := a.meta(a.b.State())
 			m.Index = ans.index
-			m.toHeader(w.Header())
+			setMetaHeaders(w.Header(), m)
 			ans.send(w, r, ans.status == http.StatusOK && asks.has(ans))
 			return
 		}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // answer is what an operation has written. Its head says who answers and when; the rest stays the same while nothing changes.
@@ -48,7 +49,7 @@ func record(r *http.Request, index uint64, serve http.HandlerFunc) *answer {
 	serve(ans, r)
 	ans.kind = ans.header.Get("Content-Type")
 	if at := bytes.Index(ans.rest, []byte(restBegins)); at > 0 && bytes.HasPrefix(ans.rest, []byte(`{"node":`)) {
-		var m Meta
+		var m api.Meta
 		ans.head, ans.rest = ans.rest[:at:at], ans.rest[at:]
 		_ = json.Unmarshal(append(ans.head, '}'), &m) // we have just written it
 		ans.index = m.Index

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -54,12 +55,12 @@ func TestEveryReadCanWait(t *testing.T) {
 func TestWaitMissesNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		index, began := want[httpapi.Meta](d, 200, "GET", "/v1/clusters", "").Index, time.Now()
+		index, began := want[api.Meta](d, 200, "GET", "/v1/clusters", "").Index, time.Now()
 		d.loseHolder()
 		has(t, d.expect(200, "GET", fmt.Sprint("/v1/clusters?index=", index), ""), "pending_fence")
-		index = want[httpapi.Meta](d, 200, "GET", "/v1/fences?index=0", "").Index
+		index = want[api.Meta](d, 200, "GET", "/v1/fences?index=0", "").Index
 		time.AfterFunc(time.Second/2, func() { cutOff(d) })
-		if !want[httpapi.Meta](d, 200, "GET", fmt.Sprint("/v1/fences?index=", index), "").ReadOnly || time.Since(began) != time.Second {
+		if !want[api.Meta](d, 200, "GET", fmt.Sprint("/v1/fences?index=", index), "").ReadOnly || time.Since(began) != time.Second {
 			t.Errorf("after %s", time.Since(began))
 		}
 	})

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -206,7 +207,7 @@ func TestUnknownFate(t *testing.T) {
 	d := newDemo(t)
 	d.serve(httpapi.Options{Backend: lostBackend{d.mem}})
 	got := want[httpapi.Error](d, 424, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", ""))
-	if got.Code != entry.CodeInDoubt || got.Effect != cluster.EffectUnknown {
+	if got.Code != entry.CodeInDoubt || got.Effect != api.EffectUnknown {
 		t.Errorf("got %+v", got)
 	}
 }

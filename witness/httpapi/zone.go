@@ -8,13 +8,14 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/zone"
 )
 
 // ZonesBody has the zones as they are declared.
 type ZonesBody struct {
-	Meta
+	api.Meta
 	Serial uint64          `json:"dns_index" doc:"log index of the last change of an answer"`
 	Zones  []zone.ZoneSpec `json:"zones"`
 }
@@ -60,7 +61,7 @@ type ExternalRecord struct {
 
 // ExternalRecordsBody has all external records.
 type ExternalRecordsBody struct {
-	Meta
+	api.Meta
 	Names []ExternalRecord `json:"names"`
 }
 
@@ -76,7 +77,7 @@ func (a *API) listExternal(ctx context.Context, s *witness.State, _ *ReadInput) 
 
 // Trace tells how this witness answers a DNS question, and why.
 type Trace struct {
-	Meta
+	api.Meta
 	Question  string      `json:"question"`
 	Rcode     string      `json:"rcode"`
 	Answer    []string    `json:"answer"`
@@ -131,7 +132,7 @@ type Fetch struct {
 
 // SpreadsBody are the latest changes, newest first.
 type SpreadsBody struct {
-	Meta
+	api.Meta
 	Changes []Spread `json:"changes"`
 }
 

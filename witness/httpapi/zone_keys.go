@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -22,7 +23,7 @@ type ZoneKey struct {
 
 // ZoneKeysBody are the keys of all zones.
 type ZoneKeysBody struct {
-	Meta
+	api.Meta
 	Keys []ZoneKey `json:"keys"`
 }
 

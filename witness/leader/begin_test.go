@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -22,13 +23,13 @@ func TestNoCommandWithoutBegin(t *testing.T) {
 	for name, tc := range map[string]struct {
 		meanwhile func(t *testing.T, c *memlog.Node, id uint64)
 		commands  int
-		effect    cluster.Effect
+		effect    api.Effect
 	}{
-		"a short loss of the majority": {away(10 * time.Second), 1, cluster.EffectDone},
-		"a long one":                   {away(30 * time.Second), 0, cluster.EffectNone},
+		"a short loss of the majority": {away(10 * time.Second), 1, api.EffectDone},
+		"a long one":                   {away(30 * time.Second), 0, api.EffectNone},
 		"taken back": {func(t *testing.T, c *memlog.Node, id uint64) {
 			c.Must(t, cluster.Cancel{Request: id, By: "anna", Reason: "x"})
-		}, 0, cluster.EffectNone},
+		}, 0, api.EffectNone},
 	} {
 		memlog.InBubble(t, func(t *testing.T, c *memlog.Node) {
 			h := &fakeExecutor{answer: proven, contact: 10 * time.Second}
@@ -58,7 +59,7 @@ func TestBegunOrderGetsItsProof(t *testing.T) {
 		res, _ := c.Apply(cmd)
 		time.Sleep(21 * time.Second)
 		close(h.hold)
-		if synctest.Wait(); c.State().Request(res.ID).Effect() != cluster.EffectDone {
+		if synctest.Wait(); c.State().Request(res.ID).Effect() != api.EffectDone {
 			t.Errorf("%+v", c.State().Request(res.ID))
 		}
 	})

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -25,17 +26,17 @@ const already = "declared already"
 // Check looks at what is declared as the whole configuration. Masked secrets are those of current;
 // without it a mask is a text like any other. It returns either a configuration without any known
 // fault, or nil and at least one fault.
-func (d *Declared) Check(current *witness.Config, checks Checks) (*witness.Config, Faults) {
+func (d *Declared) Check(current *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
 	return d.check(&witness.Config{}, current, checks)
 }
 
 // Over is [Declared.Check] for what is declared beside current: what has the name of something there
 // takes its place, and everything else stays.
-func (d *Declared) Over(current *witness.Config, checks Checks) (*witness.Config, Faults) {
+func (d *Declared) Over(current *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
 	return d.check(current, current, checks)
 }
 
-func (d *Declared) check(beside, secrets *witness.Config, checks Checks) (*witness.Config, Faults) {
+func (d *Declared) check(beside, secrets *witness.Config, checks Checks) (*witness.Config, api.ConfigErrors) {
 	if d.lost {
 		return nil, d.sorted(slices.Clone(d.faults))
 	}
@@ -65,9 +66,9 @@ func (d *Declared) check(beside, secrets *witness.Config, checks Checks) (*witne
 
 // Warnings returns what deserves attention in what is declared, as far as others find it in the
 // configuration that it becomes beside current.
-func (d *Declared) Warnings(current *witness.Config, find ...func(*witness.Config) []host.Fault) Faults {
+func (d *Declared) Warnings(current *witness.Config, find ...func(*witness.Config) []host.Fault) api.ConfigErrors {
 	_, view, stay := merge(current, d.Config)
-	out := Faults{}
+	out := api.ConfigErrors{}
 	for _, f := range find {
 		for _, w := range d.locate(f(view), stay) {
 			if w.File != already {
@@ -126,19 +127,19 @@ func merge(current, declared *witness.Config) (merged, view *witness.Config, sta
 
 // locate gives faults the places in the files. stay counts the things of each list that no file
 // declares and that come first.
-func (d *Declared) locate(found []host.Fault, stay map[string]int) Faults {
-	out := Faults{}
+func (d *Declared) locate(found []host.Fault, stay map[string]int) api.ConfigErrors {
+	out := api.ConfigErrors{}
 	for _, f := range found {
 		path, ours := shift(f.Path, stay)
 		if !ours {
-			out = append(out, Fault{File: already, Path: f.Path, Msg: f.Msg})
+			out = append(out, api.ConfigError{File: already, Path: f.Path, Msg: f.Msg})
 			continue
 		}
 		if d.isBad(path) {
 			continue
 		}
 		p := d.at(path)
-		at := Fault{File: p.file, Line: p.line, Path: path, Msg: f.Msg, Missing: f.Missing}
+		at := api.ConfigError{File: p.file, Line: p.line, Path: path, Msg: f.Msg, Missing: f.Missing}
 		switch {
 		case f.Line > 0 && p.block:
 			at.Line += f.Line
@@ -166,7 +167,7 @@ func shift(path string, stay map[string]int) (string, bool) {
 
 // Own returns the faults that what is declared has whatever stands beside it, or nothing. If there is
 // one, all others are told as well that can be found in the files.
-func (d *Declared) Own(checks Checks) Faults {
+func (d *Declared) Own(checks Checks) api.ConfigErrors {
 	faults := slices.Clone(d.faults)
 	if !d.lost && checks.Settings != nil {
 		faults = append(faults, d.locate(checks.Settings(d.Config), nil)...)
@@ -178,13 +179,13 @@ func (d *Declared) Own(checks Checks) Faults {
 		return nil
 	}
 	_, faults = d.Check(nil, checks)
-	return slices.DeleteFunc(faults, func(f Fault) bool { return f.Missing != "" })
+	return slices.DeleteFunc(faults, func(f api.ConfigError) bool { return f.Missing != "" })
 }
 
 // Relocate gives faults that somebody found in Config as it was sent the places in the files.
-func (d *Declared) Relocate(faults Faults, sent []byte) Faults {
+func (d *Declared) Relocate(faults api.ConfigErrors, sent []byte) api.ConfigErrors {
 	there := Read(Source{Raw: sent})
-	out := Faults{}
+	out := api.ConfigErrors{}
 	for _, f := range faults {
 		if f.Path != "" && f.File != already {
 			p := d.at(f.Path)

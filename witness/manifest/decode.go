@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/settings"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Limits bound the memory that reading a configuration takes. They apply to all documents together,
@@ -61,12 +62,12 @@ type decoder struct {
 	blocks map[string]bool // texts whose lines are those of the file, after that of their key
 	bad    map[string]bool
 	fields map[reflect.Type][]string
-	faults Faults
+	faults api.ConfigErrors
 	used   *budget
 }
 
 func (d *decoder) fault(n *yaml.Node, path, format string, args ...any) {
-	d.faults = append(d.faults, Fault{File: d.file, Line: n.Line, Path: path, Msg: fmt.Sprintf(format, args...)})
+	d.faults = append(d.faults, api.ConfigError{File: d.file, Line: n.Line, Path: path, Msg: fmt.Sprintf(format, args...)})
 	if d.used.faults++; d.used.faults == maxDecodeFaults {
 		d.stop(n, path, "there are too many faults, so the rest was not read")
 	}

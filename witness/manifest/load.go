@@ -14,8 +14,8 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // MaxBytes is the size of the largest configuration that is read, in bytes.
@@ -23,36 +23,6 @@ const MaxBytes = 32 << 20
 
 // Format is the format of configurations that this version reads. A file may say `format: 1`.
 const Format = 1
-
-// Fault is one thing that is wrong with a configuration.
-type Fault struct {
-	File string `json:"file" doc:"name of the file as the caller gave it"`
-	Line int    `json:"line" doc:"line in the file, from 1; 0 when it concerns the whole file"`
-	Path string `json:"path,omitempty" doc:"place in the document, such as clusters[0].members[1].host"`
-	Msg  string `json:"msg" doc:"what is wrong"`
-
-	Missing string `json:"missing,omitempty" doc:"what is named and not declared, such as: site north"`
-}
-
-// String returns "file:line: message".
-func (f Fault) String() string {
-	if f.Line == 0 {
-		return f.File + ": " + f.Msg
-	}
-	return fmt.Sprintf("%s:%d: %s", f.File, f.Line, f.Msg)
-}
-
-// Faults are all faults of a configuration, in the order of files and lines.
-type Faults []Fault
-
-// Error returns one line for each fault.
-func (f Faults) Error() string {
-	lines := make([]string, len(f))
-	for i := range f {
-		lines[i] = escape.Line(f[i].String())
-	}
-	return strings.Join(lines, "\n")
-}
 
 // maxFaults is how many faults of a configuration are named; the others are counted.
 const maxFaults = 1000
@@ -72,7 +42,7 @@ type Declared struct {
 	files  map[string]int            // their order
 	named  map[[2]string]int         // list and name → place in that list of Config
 	fields map[reflect.Type][]string // see decoder.fieldsOf
-	faults Faults
+	faults api.ConfigErrors
 	lost   bool // a file could not be read at all
 
 	used budget
@@ -108,7 +78,7 @@ func ReadWithin(limits Limits, files ...Source) *Declared {
 
 func (d *Declared) lose(file string, line int, format string, args ...any) {
 	d.lost = true
-	d.faults = append(d.faults, Fault{File: file, Line: line, Msg: fmt.Sprintf(format, args...)})
+	d.faults = append(d.faults, api.ConfigError{File: file, Line: line, Msg: fmt.Sprintf(format, args...)})
 }
 
 func (d *Declared) read(f Source) {
@@ -230,8 +200,8 @@ func (d *Declared) add(cfg *witness.Config, in *decoder) {
 	}
 }
 
-func twiceFault(in *decoder, path, what string, first place) Fault {
-	return Fault{File: in.file, Line: in.lines[path], Path: path, Msg: fmt.Sprintf("%s is declared here in another way than in %s:%d: leave one of them out", what, first.file, first.line)}
+func twiceFault(in *decoder, path, what string, first place) api.ConfigError {
+	return api.ConfigError{File: in.file, Line: in.lines[path], Path: path, Msg: fmt.Sprintf("%s is declared here in another way than in %s:%d: leave one of them out", what, first.file, first.line)}
 }
 
 // at returns the place of a path, or of the nearest thing around it.
@@ -260,17 +230,17 @@ func parent(path string) string { return path[:max(strings.LastIndexAny(path, ".
 // Load reads a whole configuration from one file. name is shown in faults; drivers are the fence
 // drivers that may be named, nil accepts any. It returns either a configuration without any known
 // fault, or nil and at least one fault.
-func Load(name string, raw []byte, drivers map[string]bool) (*witness.Config, Faults) {
+func Load(name string, raw []byte, drivers map[string]bool) (*witness.Config, api.ConfigErrors) {
 	return Read(Source{name, raw}).Check(nil, Checks{Drivers: drivers})
 }
 
 // sorted puts faults in the order of files and lines, and bounds their number.
-func (d *Declared) sorted(faults Faults) Faults {
-	slices.SortStableFunc(faults, func(a, b Fault) int {
+func (d *Declared) sorted(faults api.ConfigErrors) api.ConfigErrors {
+	slices.SortStableFunc(faults, func(a, b api.ConfigError) int {
 		return cmp.Or(d.files[a.File]-d.files[b.File], a.Line-b.Line)
 	})
 	if n := len(faults); n > maxFaults {
-		return append(faults[:maxFaults:maxFaults], Fault{File: faults[0].File, Msg: fmt.Sprintf("and %d more faults", n-maxFaults)})
+		return append(faults[:maxFaults:maxFaults], api.ConfigError{File: faults[0].File, Msg: fmt.Sprintf("and %d more faults", n-maxFaults)})
 	}
 	return faults
 }

@@ -7,12 +7,13 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
 )
 
 // renamed finds clusters that are declared under a new name beside their old one, and takes out of
 // faults what is wrong with them if they are two.
-func (d *Declared) renamed(beside *witness.Config, faults Faults) Faults {
+func (d *Declared) renamed(beside *witness.Config, faults api.ConfigErrors) api.ConfigErrors {
 	declared, beside := d.Config.Indexed(), beside.Indexed()
 	hosts, keys := map[string]string{}, map[string]string{}
 	for i := range beside.Clusters {
@@ -46,7 +47,7 @@ func (d *Declared) renamed(beside *witness.Config, faults Faults) Faults {
 		asked = append(asked, host.Fault{Path: path + ".name", Msg: fmt.Sprintf(
 			"is %q the new name of %q, which is declared and has the same hosts or keys? It stays until somebody takes it away: its names end, and its history stays under the old name. Apply the whole configuration with --prune to do both at once", c.Name, old)})
 	}
-	faults = slices.DeleteFunc(faults, func(f Fault) bool {
+	faults = slices.DeleteFunc(faults, func(f api.ConfigError) bool {
 		old, ok := was[f.Path[:strings.IndexByte(f.Path, ']')+1]]
 		return ok && strings.Contains(f.Msg, old)
 	})

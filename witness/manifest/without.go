@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -24,16 +25,16 @@ func Kinds() []string {
 
 // Without returns a configuration without the things that are named, each as "kind/name", or every
 // fault: a name that is not there, and what needs something that is to go.
-func Without(current *witness.Config, names []string, checks Checks) (*witness.Config, Faults) {
+func Without(current *witness.Config, names []string, checks Checks) (*witness.Config, api.ConfigErrors) {
 	next := *current
 	v := reflect.ValueOf(&next).Elem()
-	var faults Faults
+	var faults api.ConfigErrors
 	for _, whole := range names {
 		kind, name, _ := strings.Cut(whole, "/")
 		if !slices.Contains(Kinds(), kind) || name == "" {
-			faults = append(faults, Fault{File: whole, Msg: "write KIND/NAME, with one of these kinds: " + strings.Join(Kinds(), ", ")})
+			faults = append(faults, api.ConfigError{File: whole, Msg: "write KIND/NAME, with one of these kinds: " + strings.Join(Kinds(), ", ")})
 		} else if !drop(v, kind, name) {
-			faults = append(faults, Fault{File: whole, Msg: fmt.Sprintf("no %s has that name", kind)})
+			faults = append(faults, api.ConfigError{File: whole, Msg: fmt.Sprintf("no %s has that name", kind)})
 		}
 	}
 	if len(faults) > 0 {
@@ -44,7 +45,7 @@ func Without(current *witness.Config, names []string, checks Checks) (*witness.C
 		found = checks.Zones(next.Indexed())
 	}
 	for _, f := range found {
-		faults = append(faults, Fault{File: "what stays", Path: f.Path, Msg: f.Msg, Missing: f.Missing})
+		faults = append(faults, api.ConfigError{File: "what stays", Path: f.Path, Msg: f.Msg, Missing: f.Missing})
 	}
 	if len(faults) > 0 {
 		return nil, faults

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -73,7 +74,7 @@ func (b *Book) mayStillInterfere(s *Step) bool {
 	switchesPower := s.Kind == StepFence && s.Undoes == ""
 	interferes := s.Moves() || switchesPower || s.is(StepDrain, DrainBegin)
 	r := b.clusters.Request(s.Request)
-	requestWaits := r != nil && r.Effect() == cluster.EffectPending
+	requestWaits := r != nil && r.Effect() == api.EffectPending
 	return interferes && (s.State == Pending || requestWaits)
 }
 
@@ -285,7 +286,7 @@ func (b *Book) expectEffect(e *Execution, s *Step) {
 
 // expectOutcome corrects the expected epochs when a step that began has ended.
 func (b *Book) expectOutcome(e *Execution, s *Step) {
-	if r := b.clusters.Request(s.Request); r != nil && r.Effect() == cluster.EffectNone {
+	if r := b.clusters.Request(s.Request); r != nil && r.Effect() == api.EffectNone {
 		for c := range b.clusters.Affected(s.Cluster, s.Off) {
 			e.Expected = slices.Clone(e.Expected)
 			for i, want := range e.Expected {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 )
@@ -80,20 +81,10 @@ func (tx Tx) overridden(e *Execution, s *Step, findings []health.Finding) {
 
 const maxFindings = 100
 
-// Clipped returns the outcome with its texts cut to the lengths that the state keeps.
-func (o Outcome) Clipped() Outcome {
-	o.Text = textutil.Text([]byte(o.Text[:min(len(o.Text), maxOutcomeText)]))
-	o.Findings = clipped(o.Findings)
-	return o
-}
-
-// maxOutcomeText limits the text of an outcome or a finding, in bytes.
-const maxOutcomeText = 2000
-
 // clipped bounds what an endpoint or an agent has a say in.
 func clipped(all []health.Finding) (out []health.Finding) {
 	for _, f := range all[:min(len(all), maxFindings)] {
-		out = append(out, health.Finding{Rule: textutil.Short(f.Rule), Inputs: textutil.Short(f.Inputs), Verdict: textutil.Short(f.Verdict), Text: textutil.Text([]byte(f.Text[:min(len(f.Text), maxOutcomeText)]))})
+		out = append(out, health.Finding{Rule: textutil.Short(f.Rule), Inputs: textutil.Short(f.Inputs), Verdict: textutil.Short(f.Verdict), Text: textutil.Text([]byte(f.Text[:min(len(f.Text), api.MaxTaskText)]))})
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -142,7 +143,7 @@ func (tx Tx) undo(e *Execution) (out []*Step) {
 	on := map[string]bool{}
 	for _, s := range e.Outstanding(StepFence, FenceOff) { // a drill leaves nothing off, however it ends, and also if nothing proved it off
 		r, off := tx.State.clusters.Request(s.Request), tx.State.clusters.Host(s.Host).Fenced
-		if on[s.Host] = s.Off != "" && (off && e.Ending == RolledBack || e.Drill != "" && (off || r != nil && r.Effect() == cluster.EffectUnknown)); on[s.Host] {
+		if on[s.Host] = s.Off != "" && (off && e.Ending == RolledBack || e.Drill != "" && (off || r != nil && r.Effect() == api.EffectUnknown)); on[s.Host] {
 			then(s, with(FenceOn, s)...)
 		}
 	}

@@ -55,17 +55,6 @@ type Driver interface {
 	Do(ctx context.Context, w Work) Outcome
 }
 
-// JobMove is the [Job] of an agent that moves Pacemaker's resources to its node. No command can have that name.
-const JobMove = "pacemaker:move"
-
-// Job returns what an agent has to have for a step: the command of a hook, else [JobMove].
-func Job(s *StepSpec) string {
-	if s.Kind == StepHook {
-		return s.Command
-	}
-	return JobMove
-}
-
 // Work returns a running step as its driver or agent needs it.
 func (b *Book) Work(e *Execution, s *Step, elapsed entry.Time) Work {
 	w := Work{

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -199,7 +200,7 @@ func (a *agent) armGuard(strikeAt time.Duration) {
 			a.setRole(driver.Stopped)
 		}
 	})
-	if a.service.guard != lease.Watchdog {
+	if a.service.guard != api.GuardWatchdog {
 		return
 	}
 	w.after(a.until(strikeAt+watchdogDelay), nil, func() {
@@ -217,7 +218,7 @@ func (a *agent) call(call *core.Call) {
 	deadline, life, finished := w.now+call.Limit, a.life, false
 	var ask func(n *node)
 	ask = func(n *node) {
-		respond := func(answer lease.Answer, err *entry.Error) {
+		respond := func(answer api.LeaseResponse, err *entry.Error) {
 			if finished || a.life != life {
 				return
 			}
@@ -232,7 +233,7 @@ func (a *agent) call(call *core.Call) {
 		}
 		w.send(a.host.place, n.place(), &n.actor, func() {
 			n.atLeader(func(l *node, back func(func())) {
-				l.hear(said, func(answer lease.Answer, err *entry.Error) {
+				l.hear(said, func(answer api.LeaseResponse, err *entry.Error) {
 					back(func() { w.send(n.place(), a.host.place, &a.actor, func() { respond(answer, err) }) })
 				})
 			})
@@ -258,7 +259,7 @@ func (a *agent) said(call *core.Call) lease.Said {
 	return lease.Said{
 		Lease:   a.service.name,
 		Member:  body.Member,
-		Session: lease.SessionID(a.service.name, &body.Call),
+		Session: lease.SessionID(a.service.name, &body.LeaseCall),
 		Report:  body.Report,
 		Origin:  lease.Origin{Address: a.host.address, Machine: a.host.machineID, Boot: a.host.bootID()},
 		Acquire: call.Verb == "acquire",
@@ -270,32 +271,32 @@ func (a *agent) said(call *core.Call) lease.Said {
 }
 
 // hear serves a call of the lease API on the Raft leader, in the same order as httpapi does.
-func (n *node) hear(m lease.Said, reply func(lease.Answer, *entry.Error)) {
+func (n *node) hear(m lease.Said, reply func(api.LeaseResponse, *entry.Error)) {
 	answer := func(ttl int64) {
 		c, notFound := m.Find(&n.st.Registry)
 		if notFound != nil {
-			reply(lease.Answer{}, notFound)
+			reply(api.LeaseResponse{}, notFound)
 			return
 		}
 		out := m.Answer(&n.st.Registry, c, n.clock(), ttl)
 		if out.TTL == 0 && !m.Release {
-			reply(lease.Answer{}, m.Ended())
+			reply(api.LeaseResponse{}, m.Ended())
 			return
 		}
-		out.AddFailsafeKeys(failsafeSecret)
+		lease.AddFailsafeKeys(&out, failsafeSecret)
 		reply(out, nil)
 	}
 	// A call from the wrong machine is refused before it can renew the session.
 	c, notFound := m.Find(&n.st.Registry)
 	if notFound != nil {
-		reply(lease.Answer{}, notFound)
+		reply(api.LeaseResponse{}, notFound)
 		return
 	}
 	if refusal := m.CheckOrigin(&n.st.Registry, c, n.clock()); refusal != nil && n.ready {
 		if m.RefusalIsNews(c, refusal, n.clock()) {
-			n.propose(m, func(witness.Result) { reply(lease.Answer{}, refusal) })
+			n.propose(m, func(witness.Result) { reply(api.LeaseResponse{}, refusal) })
 		} else {
-			reply(lease.Answer{}, refusal)
+			reply(api.LeaseResponse{}, refusal)
 		}
 		return
 	}
@@ -308,7 +309,7 @@ func (n *node) hear(m lease.Said, reply func(lease.Answer, *entry.Error)) {
 			refusal = m.Refusal(c)
 		}
 		if refusal != nil {
-			reply(lease.Answer{}, refusal)
+			reply(api.LeaseResponse{}, refusal)
 			return
 		}
 		if m.Needs(&n.st.Registry, c, n.clock()) != lease.Now {
@@ -318,7 +319,7 @@ func (n *node) hear(m lease.Said, reply func(lease.Answer, *entry.Error)) {
 		n.propose(m, func(res witness.Result) {
 			switch {
 			case res.Err != nil:
-				reply(lease.Answer{}, res.Err)
+				reply(api.LeaseResponse{}, res.Err)
 			case ttl == 0 && !m.Release:
 				n.renew(m.Session, answer)
 			default:

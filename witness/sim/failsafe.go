@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/agent/core"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -90,19 +91,19 @@ func (a *agent) receive(m core.Message, from *agent) {
 
 // declareFailsafe creates three hosts, of which two or three are members at first.
 func (w *world) declareFailsafe() witness.Config {
-	s := &service{name: "shop", guard: pick(w, lease.Software, lease.Watchdog), failsafe: true}
+	s := &service{name: "shop", guard: pick(w, api.GuardSoftware, api.GuardWatchdog), failsafe: true}
 	w.services = append(w.services, s)
 	spec := cluster.ClusterSpec{Name: s.name, Kind: lease.Name, FenceLimit: 1000}
 	spec.TTL = entry.Duration(pick(w, 6*time.Second, 10*time.Second, 20*time.Second))
 	spec.Fencing = pick(w, "", "", cluster.FencingSelf, cluster.FencingNone)
 	switch {
 	case spec.Fencing == cluster.FencingNone:
-	case s.guard == lease.Watchdog:
+	case s.guard == api.GuardWatchdog:
 		s.guardMayHang = true
 	case spec.Fencing == "" && w.chance(2):
 		s.wrongDevices = true
 	case w.chance(2):
-		spec.Guard = string(lease.Software)
+		spec.Guard = string(api.GuardSoftware)
 	default:
 		spec.OnUnproven = cluster.UnprovenLeaseExpiry
 	}

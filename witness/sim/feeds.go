@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -208,7 +209,7 @@ func (w *world) cancel() {
 // checkEffects compares what orders say of themselves with what the devices were told.
 func (w *world) checkEffects(s *witness.State) {
 	for id, action := range w.told {
-		if r := s.Request(id); r != nil && r.Deadline != 0 && (r.Effect() == cluster.EffectNone || r.Effect() == cluster.EffectPending) {
+		if r := s.Request(id); r != nil && r.Deadline != 0 && (r.Effect() == api.EffectNone || r.Effect() == api.EffectPending) {
 			w.violation("request %d says that its effect is %s, and a device was told by action %s", id, r.Effect(), action)
 		}
 	}

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
 )
@@ -210,7 +210,7 @@ func (a *app) otherRights(ctx context.Context, ac *httpapi.AccessBody, certs *ht
 func (a *app) localRights(ctx context.Context) ([]review, error) {
 	var body httpapi.DriftBody
 	err := a.get(ctx, "/v1/drift", nil, &body)
-	if codeOf(err) == entry.CodeNotFound {
+	if codeOf(err) == api.CodeNotFound {
 		return nil, nil // an API without a witness around it has no files
 	}
 	var all []drift.Right

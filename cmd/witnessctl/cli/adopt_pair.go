@@ -16,9 +16,10 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/agent/pairproto"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/adopt"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -110,7 +111,7 @@ type pairReport struct {
 	Replication string            `json:"replication,omitempty"`
 	Hosts       []*pairHostReport `json:"hosts"`
 	// Findings has the problems and warnings that concern the whole pair.
-	adopt.Findings
+	pairproto.Findings
 	// Error is the failure that caused a rollback.
 	Error string `json:"error,omitempty"`
 	// Config is the configuration for the witnesses. It is set only in a dry run.
@@ -124,7 +125,7 @@ type pairHostReport struct {
 	Role    string `json:"role,omitempty"`
 	Address string `json:"address,omitempty"`
 	Version string `json:"version,omitempty"`
-	adopt.Findings
+	pairproto.Findings
 }
 
 // pairAdoption is one run of `cluster adopt` for a pair.
@@ -180,10 +181,10 @@ func (a *app) adoptPair(ctx context.Context, o *adoptOptions) error {
 }
 
 func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
-	request := adopt.Request{Engine: adopt.Redis, Cluster: o.pair.name, Unit: o.pair.unit}
+	request := pairproto.Request{Engine: pairproto.Redis, Cluster: o.pair.name, Unit: o.pair.unit}
 	request.RequireWatchdog = o.fencing == cluster.FencingSelf
 	if len(o.pair.mariadb) > 0 {
-		request.Engine = adopt.MariaDB
+		request.Engine = pairproto.MariaDB
 		request.ReplicaClients = o.pair.replicaClients
 	}
 	var err error
@@ -201,12 +202,12 @@ func (a *app) newPairAdoption(o *adoptOptions) (*pairAdoption, error) {
 	return p, nil
 }
 
-func (a *app) askLogin(user, of string) (adopt.Login, error) {
+func (a *app) askLogin(user, of string) (pairproto.Login, error) {
 	if user == "" {
-		return adopt.Login{}, nil
+		return pairproto.Login{}, nil
 	}
 	password, err := a.line(fmt.Sprintf("Password of the %s user %s: ", of, user), true)
-	return adopt.Login{User: user, Password: password}, err
+	return pairproto.Login{User: user, Password: password}, err
 }
 
 // plan checks the witnesses and both hosts, and changes nothing. It records problems in the report,
@@ -215,7 +216,7 @@ func (p *pairAdoption) plan(ctx context.Context) error {
 	if err := p.checkWitnesses(ctx); err != nil {
 		return err
 	}
-	var servers [2]*adopt.Server
+	var servers [2]*pairproto.Server
 	for i, h := range p.hosts {
 		p.app.say("Checking %s.", h.report.Name)
 		if err := h.discover(ctx); err != nil {
@@ -226,7 +227,7 @@ func (p *pairAdoption) plan(ctx context.Context) error {
 	if slices.Contains(servers[:], nil) {
 		return nil
 	}
-	index, err := adopt.FindPrimary(servers)
+	index, err := pairproto.FindPrimary(servers)
 	if err != nil {
 		p.report.Problemf("The servers are not a primary and its replica: %s.", err)
 		return nil
@@ -262,7 +263,7 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 	}
 	var history httpapi.History
 	err = p.app.get(ctx, path("clusters", name, "history"), nil, &history)
-	if err != nil && codeOf(err) != entry.CodeNotFound {
+	if err != nil && codeOf(err) != api.CodeNotFound {
 		return err
 	}
 	if history.Removed != nil && history.Removed.Epoch > 0 {
@@ -287,7 +288,7 @@ func (p *pairAdoption) planHosts(ctx context.Context) error {
 	for _, h := range []*pairHost{p.replica, p.primary} {
 		h.request.Synchronous = p.report.Replication == "sync"
 		p.introduce()
-		response, err := h.call(ctx, adopt.StepPlan)
+		response, err := h.call(ctx, pairproto.StepPlan)
 		if err != nil {
 			return err
 		}
@@ -329,7 +330,7 @@ func (p *pairAdoption) confirm() error {
 
 // countProblems counts a problem of both hosts once, as it is printed.
 func (r *pairReport) countProblems() int {
-	var all adopt.Findings
+	var all pairproto.Findings
 	for _, h := range r.Hosts {
 		all.Add(h.Findings)
 	}
@@ -345,14 +346,14 @@ func (r *pairReport) writePlan(w io.Writer) {
 	if r.Replication != "" {
 		fmt.Fprintf(w, "Replication: %s\n", r.Replication)
 	}
-	r.writeFindings(w, "Changes that adopt makes", func(f *adopt.Findings) []string { return f.Changes })
-	r.writeFindings(w, "Warnings", func(f *adopt.Findings) []string { return f.Warnings })
-	r.writeFindings(w, "Problems that you must fix first", func(f *adopt.Findings) []string { return f.Problems })
+	r.writeFindings(w, "Changes that adopt makes", func(f *pairproto.Findings) []string { return f.Changes })
+	r.writeFindings(w, "Warnings", func(f *pairproto.Findings) []string { return f.Warnings })
+	r.writeFindings(w, "Problems that you must fix first", func(f *pairproto.Findings) []string { return f.Problems })
 	fmt.Fprintln(w)
 }
 
 // writeFindings prints one kind of findings. A text that applies to both hosts is printed once.
-func (r *pairReport) writeFindings(w io.Writer, title string, pick func(*adopt.Findings) []string) {
+func (r *pairReport) writeFindings(w io.Writer, title string, pick func(*pairproto.Findings) []string) {
 	lines := slices.Clone(pick(&r.Findings))
 	for i, h := range r.Hosts {
 		for _, text := range pick(&h.Findings) {

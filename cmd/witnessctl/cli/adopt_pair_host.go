@@ -13,23 +13,23 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
-	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
 // pairHost is a database host on which witnessctl runs the steps of an adoption through ssh.
 type pairHost struct {
 	command []string // Runs `witness-agent adopt` on the host.
 	name    string   // From the command line. It is empty if an IP address was given.
-	request adopt.Request
+	request pairproto.Request
 
-	server *adopt.Server // It is nil until a supported server has been found.
+	server *pairproto.Server // It is nil until a supported server has been found.
 	report pairHostReport
 
 	// These are set before their step runs, because a step that fails may have had an effect.
 	isPrepared, isAgentStarted bool
 }
 
-func newPairHost(ssh, destination string, request adopt.Request) *pairHost {
+func newPairHost(ssh, destination string, request pairproto.Request) *pairHost {
 	user, host, hasUser := strings.Cut(destination, "@")
 	if !hasUser {
 		user, host = "root", destination
@@ -44,7 +44,7 @@ func newPairHost(ssh, destination string, request adopt.Request) *pairHost {
 }
 
 // call runs one step. Passwords and keys travel on standard input, never on a command line.
-func (h *pairHost) call(ctx context.Context, step adopt.Step) (*adopt.Response, error) {
+func (h *pairHost) call(ctx context.Context, step pairproto.Step) (*pairproto.Response, error) {
 	input, err := json.Marshal(h.request)
 	if err != nil {
 		return nil, err
@@ -62,7 +62,7 @@ func (h *pairHost) call(ctx context.Context, step adopt.Step) (*adopt.Response, 
 	}
 	// Login scripts may print text before the response, which is the last line.
 	output = bytes.TrimSpace(output)
-	var response adopt.Response
+	var response pairproto.Response
 	if err := json.Unmarshal(output[bytes.LastIndexByte(output, '\n')+1:], &response); err != nil {
 		return nil, fmt.Errorf("the response of witness-agent on %s is invalid: %w", h.report.Name, err)
 	}
@@ -73,7 +73,7 @@ func (h *pairHost) call(ctx context.Context, step adopt.Step) (*adopt.Response, 
 }
 
 func (h *pairHost) discover(ctx context.Context) error {
-	response, err := h.call(ctx, adopt.StepDiscover)
+	response, err := h.call(ctx, pairproto.StepDiscover)
 	if err != nil {
 		return err
 	}

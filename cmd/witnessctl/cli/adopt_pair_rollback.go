@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/agent/pairproto"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -56,7 +56,7 @@ func (p *pairAdoption) rollBackInterrupted(ctx context.Context) error {
 	p.before = current.Config
 	p.primary, p.replica = p.hosts[0], p.hosts[1]
 	for i, h := range p.hosts {
-		response, err := h.call(ctx, adopt.StepDiscover)
+		response, err := h.call(ctx, pairproto.StepDiscover)
 		if err != nil {
 			return err
 		}
@@ -122,7 +122,7 @@ func (p *pairAdoption) rollBack(ctx context.Context) error {
 	var failures []error
 	for _, h := range []*pairHost{p.primary, p.replica} {
 		if h.isPrepared {
-			failures = append(failures, p.runStep(ctx, h, adopt.StepRestore, "Restoring"))
+			failures = append(failures, p.runStep(ctx, h, pairproto.StepRestore, "Restoring"))
 		}
 	}
 	if err := errors.Join(failures...); err != nil {
@@ -137,11 +137,11 @@ func (p *pairAdoption) preventFailover(ctx context.Context) error {
 	if err := p.checkNoFailover(ctx); err != nil {
 		return err
 	}
-	if err := p.runStep(ctx, p.replica, adopt.StepStopAgent, "Stopping the agent on"); err != nil {
+	if err := p.runStep(ctx, p.replica, pairproto.StepStopAgent, "Stopping the agent on"); err != nil {
 		return err
 	}
 	if err := p.checkNoFailover(ctx); err != nil {
-		return errors.Join(err, p.runStep(ctx, p.replica, adopt.StepStartAgent, "Restarting the agent on"))
+		return errors.Join(err, p.runStep(ctx, p.replica, pairproto.StepStartAgent, "Restarting the agent on"))
 	}
 	return nil
 }

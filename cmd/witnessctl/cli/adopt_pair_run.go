@@ -11,8 +11,8 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/witness/cluster/adopt"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/agent/pairproto"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -32,20 +32,20 @@ func (p *pairAdoption) execute(ctx context.Context) error {
 	replicaFirst := []*pairHost{p.replica, p.primary}
 	for _, h := range replicaFirst {
 		h.isPrepared = true
-		if err := p.runStep(ctx, h, adopt.StepPrepare, "Configuring"); err != nil {
+		if err := p.runStep(ctx, h, pairproto.StepPrepare, "Configuring"); err != nil {
 			return err
 		}
 	}
 	for _, h := range replicaFirst {
-		if err := p.runStep(ctx, h, adopt.StepVerify, "Verifying"); err != nil {
+		if err := p.runStep(ctx, h, pairproto.StepVerify, "Verifying"); err != nil {
 			return err
 		}
 	}
 	if err := p.startAgent(ctx, p.replica, p.checkReplicaReports); err != nil {
 		return err
 	}
-	if p.primary.request.Engine == adopt.Redis {
-		if err := p.runStep(ctx, p.primary, adopt.StepLeaveSentinels, "Removing any Sentinels from"); err != nil {
+	if p.primary.request.Engine == pairproto.Redis {
+		if err := p.runStep(ctx, p.primary, pairproto.StepLeaveSentinels, "Removing any Sentinels from"); err != nil {
 			return err
 		}
 	}
@@ -60,14 +60,14 @@ func (p *pairAdoption) execute(ctx context.Context) error {
 // undo an adoption that works.
 func (p *pairAdoption) finish(ctx context.Context) {
 	for _, h := range p.hosts {
-		if _, err := h.call(ctx, adopt.StepFinish); err != nil {
+		if _, err := h.call(ctx, pairproto.StepFinish); err != nil {
 			p.app.say("Warning: %s still has the state that was saved for a rollback: %s", h.report.Name, err)
 		}
 	}
 }
 
 // runStep fails if the step finds a problem. It prints the warnings that the plan did not have.
-func (p *pairAdoption) runStep(ctx context.Context, h *pairHost, step adopt.Step, activity string) error {
+func (p *pairAdoption) runStep(ctx context.Context, h *pairHost, step pairproto.Step, activity string) error {
 	p.app.say("%s %s.", activity, h.report.Name)
 	response, err := h.call(ctx, step)
 	if err != nil {
@@ -78,7 +78,7 @@ func (p *pairAdoption) runStep(ctx context.Context, h *pairHost, step adopt.Step
 			fmt.Fprintf(shown(p.app.err), "Warning: %s: %s\n", h.report.Name, warning)
 		}
 	}
-	h.report.Add(adopt.Findings{Problems: response.Problems, Warnings: response.Warnings})
+	h.report.Add(pairproto.Findings{Problems: response.Problems, Warnings: response.Warnings})
 	var problems []error
 	for _, problem := range response.Problems {
 		problems = append(problems, fmt.Errorf("%s: %s", h.report.Name, problem))
@@ -105,7 +105,7 @@ func (p *pairAdoption) issueCredentials(ctx context.Context) error {
 		}
 		h.request.Witnesses = answer.Servers
 		h.request.Authority = answer.CA
-		h.request.Credential = adopt.Credential{Certificate: answer.Cert, Key: string(secret)}
+		h.request.Credential = pairproto.Credential{Certificate: answer.Cert, Key: string(secret)}
 		h.request.ReplicationPassword = replicationPassword
 	}
 	return nil
@@ -120,7 +120,7 @@ func (p *pairAdoption) queryCluster(ctx context.Context) (*httpapi.ClusterView, 
 // startAgent starts an agent and waits until the witnesses' view of the cluster passes a check.
 func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*httpapi.ClusterView) error) error {
 	h.isAgentStarted = true
-	if err := p.runStep(ctx, h, adopt.StepStartAgent, "Starting the agent on"); err != nil {
+	if err := p.runStep(ctx, h, pairproto.StepStartAgent, "Starting the agent on"); err != nil {
 		return err
 	}
 	timeout := p.options.pair.timeout
@@ -169,7 +169,7 @@ func (p *pairAdoption) checkAdopted(view *httpapi.ClusterView) error {
 		return fmt.Errorf("%s cannot take over: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
 	case !isSteady(view.Health):
 		return fmt.Errorf("the status is %s: %s", view.Health.Word, view.Health.Why)
-	case p.report.Replication == "sync" && view.Mode != lease.Sync:
+	case p.report.Replication == "sync" && view.Mode != api.ModeSync:
 		return fmt.Errorf("%s does not replicate synchronously", primary)
 	}
 	p.report.Health = &view.Health

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/agent/pairproto"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/adopt"
 	"github.com/quorate/quorate/witness/host"
@@ -138,7 +139,7 @@ func patroniPrincipal(cluster, member string) string { return "patroni-" + clust
 // On each host, the script installs only the certificate of the member that runs there.
 func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addresses []string, file string) error {
 	spec := &found.Config.Clusters[0]
-	store := &adopt.Store{Addresses: addresses, Credentials: map[string]adopt.Credential{}}
+	store := &adopt.Store{Addresses: addresses, Credentials: map[string]pairproto.Credential{}}
 	for _, m := range spec.Members {
 		principal := patroniPrincipal(spec.Name, m.Name)
 		if err := a.openKeys(ctx, principal, spec.Name, m.Name); err != nil {
@@ -153,7 +154,7 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 			return err
 		}
 		store.Authority = answer.CA
-		store.Credentials[m.Name] = adopt.Credential{Certificate: answer.Cert, Key: string(secret)}
+		store.Credentials[m.Name] = pairproto.Credential{Certificate: answer.Cert, Key: string(secret)}
 	}
 	script, err := found.PatroniScript(store)
 	if err != nil {

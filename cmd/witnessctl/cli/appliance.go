@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -165,13 +165,13 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (httpap
 			return httpapi.TrialBody{}, fmt.Errorf("the change was not confirmed, so the machine goes back by itself; `witnessctl events` and its console say more: %w", ctx.Err())
 		}
 		var body httpapi.TrialBody
-		var api *httpapi.Error
+		var apiErr *api.Error
 		why := "it does not answer"
 		switch err := a.send(ctx, post("/v1/appliance/confirm", httpapi.TrialOrder{ID: t.ID, Force: force}).repeatable(), &body); {
-		case errors.As(err, &api) && api.Code == entry.CodeRefused:
+		case errors.As(err, &apiErr) && apiErr.Code == api.CodeRefused:
 			return body, err
-		case api != nil:
-			why = api.Error()
+		case apiErr != nil:
+			why = apiErr.Error()
 		case body.Trial == nil:
 		case body.Trial.State != hw.TrialTried:
 			return body, nil

@@ -18,7 +18,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/manifest"
@@ -147,8 +147,8 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 	}
 	done, err := send(ch.dry)
 	told := false
-	var refused *httpapi.Error
-	if errors.As(err, &refused) && refused.Rule == witness.RuleConfirm && ask && a.format == formatTable {
+	var refused *api.Error
+	if errors.As(err, &refused) && refused.Rule == api.RuleConfirm && ask && a.format == formatTable {
 		plan, perr := send(true)
 		if perr != nil {
 			return perr
@@ -219,10 +219,10 @@ func writePlan(w io.Writer, plan *httpapi.Applied) {
 
 // inFiles gives faults that a witness found in what it was sent their places in the files.
 func inFiles(err error, d *manifest.Declared, sent []byte) error {
-	var api *httpapi.Error
-	if d != nil && errors.As(err, &api) && len(api.Faults) > 0 {
-		api.Faults = d.Relocate(api.Faults, sent)
-		api.Message = "nothing is applied: " + api.Faults.Error()
+	var apiErr *api.Error
+	if d != nil && errors.As(err, &apiErr) && len(apiErr.Faults) > 0 {
+		apiErr.Faults = d.Relocate(apiErr.Faults, sent)
+		apiErr.Message = "nothing is applied: " + apiErr.Faults.Error()
 	}
 	return err
 }
@@ -235,8 +235,8 @@ func rendered(d *manifest.Declared) ([]byte, error) {
 	return manifest.Render(d.Config)
 }
 
-func invalid(faults manifest.Faults) *httpapi.Error {
-	return &httpapi.Error{Code: entry.CodeInvalid, Message: faults.Error(), Faults: faults}
+func invalid(faults api.ConfigErrors) *api.Error {
+	return &api.Error{Code: api.CodeInvalid, Message: faults.Error(), Faults: faults}
 }
 
 func (a *app) configCommand() command {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/audit/archive"
+	"github.com/quorate/quorate/witness/client"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery/report"
 )
@@ -127,7 +128,7 @@ func (a *app) download(ctx context.Context, path string, query url.Values) error
 			continue
 		}
 		defer res.Body.Close()
-		if err := refusal(res); err != nil {
+		if err := client.CheckResponse(res); err != nil {
 			answered = err // the archive of another witness may do
 			continue
 		}

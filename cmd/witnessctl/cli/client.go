@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -16,8 +15,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/client"
 	"github.com/quorate/quorate/witness/manifest"
 )
 
@@ -101,7 +100,7 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 	var oldRaw []byte
 	for i, server := range a.servers {
 		raw, err := a.attempt(ctx, server, c)
-		var api *httpapi.Error
+		var apiErr *api.Error
 		switch {
 		case err == nil:
 			if c.method == http.MethodGet && readOnly(raw) {
@@ -112,15 +111,15 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 				a.servers = slices.Concat(a.servers[i:], a.servers[:i])
 			}
 			return a.decode(raw, out)
-		case errors.As(err, &api) && api.Code == entry.CodeNoQuorum:
-			noQuorum = api
+		case errors.As(err, &apiErr) && apiErr.Code == api.CodeNoQuorum:
+			noQuorum = apiErr
 			continue
-		case errors.As(err, &api):
-			if api.ReadOnly && (c.method == http.MethodGet || api.Code == entry.CodeForbidden) { // what it does not know, others may
-				old = api
+		case errors.As(err, &apiErr):
+			if apiErr.ReadOnly && (c.method == http.MethodGet || apiErr.Code == api.CodeForbidden) { // what it does not know, others may
+				old = apiErr
 				continue
 			}
-			return api
+			return apiErr
 		}
 		failures = append(failures, fmt.Errorf("%s: %w", server, reason(err)))
 		if ctx.Err() != nil || !c.again && !neverSent(err) {
@@ -158,7 +157,7 @@ func decode(raw []byte, out any) error {
 
 // readOnly says whether an answer comes from a witness without quorum.
 func readOnly(raw []byte) bool {
-	var m httpapi.Meta
+	var m api.Meta
 	return json.Unmarshal(raw, &m) == nil && m.ReadOnly
 }
 
@@ -184,7 +183,7 @@ func (a *app) attempt(ctx context.Context, server string, c call) ([]byte, error
 		return nil, err
 	}
 	defer res.Body.Close()
-	if err := refusal(res); err != nil {
+	if err := client.CheckResponse(res); err != nil {
 		return nil, err
 	}
 	return io.ReadAll(io.LimitReader(res.Body, 2*manifest.MaxBytes))
@@ -204,31 +203,24 @@ func (a *app) request(ctx context.Context, server string, c call) (*http.Respons
 		c.query = query("consistent", "1")
 		maps.Copy(c.query, given)
 	}
-	target := server + c.path
+	target := c.path
 	if len(c.query) > 0 {
 		target += "?" + c.query.Encode()
 	}
-	req, err := http.NewRequestWithContext(ctx, c.method, target, bytes.NewReader(c.body))
-	if err != nil {
-		return nil, err
-	}
+	req := client.Request{Method: c.method, Path: target, Body: c.body, Header: http.Header{}}
 	if c.kind != "" {
 		req.Header.Set("Content-Type", c.kind)
 	}
 	if c.key != "" {
-		req.Header.Set(httpapi.HeaderKey, c.key)
+		req.Header.Set(api.HeaderKey, c.key)
 	}
-	if a.identity.token != "" {
-		req.Header.Set("Authorization", "Bearer "+a.identity.token)
+	a.attribute(req.Header)
+	options := client.Options{TLS: a.tls, Proxy: http.ProxyFromEnvironment}
+	witness, err := client.New([]string{server}, client.Identity{Token: a.identity.token}, options)
+	if err != nil {
+		return nil, err
 	}
-	a.attribute(req)
-	client := &http.Client{Transport: &http.Transport{
-		DialContext:       (&net.Dialer{Timeout: 3 * time.Second}).DialContext,
-		Proxy:             http.ProxyFromEnvironment,
-		DisableKeepAlives: true,
-		TLSClientConfig:   a.tls,
-	}}
-	return client.Do(req)
+	return witness.Send(ctx, server, req)
 }
 
 // path joins escaped parts to a path of the API.

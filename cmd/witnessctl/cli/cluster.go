@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/cluster/lease"
@@ -192,7 +193,7 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 		fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "on"), cmp.Or(p.OnUnproven, "hold"))
 	}
 	if c.Mode != "" {
-		fmt.Fprintf(w, "writes      %s\n", textutil.Either(c.Mode == lease.Sync, "synchronous: a replica receives each write before it is acknowledged", "acknowledged without a replica, so no other member can take over"))
+		fmt.Fprintf(w, "writes      %s\n", textutil.Either(c.Mode == api.ModeSync, "synchronous: a replica receives each write before it is acknowledged", "acknowledged without a replica, so no other member can take over"))
 	}
 	if f := c.Failsafe; f != nil && f.Available {
 		fmt.Fprintf(w, "failsafe    available: %s\n", f.Why)

@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -104,8 +104,8 @@ func (a *app) testFencing(c *cobra.Command) action {
 			}
 			err = test.run(ctx, report)
 		}
-		if api, ok := errors.AsType[*httpapi.Error](err); ok {
-			err = &reported{api} // The report is the only document on standard output.
+		if apiErr, ok := errors.AsType[*api.Error](err); ok {
+			err = &reported{apiErr} // The report is the only document on standard output.
 		}
 		return errors.Join(err, a.print(report, report.write))
 	}
@@ -231,7 +231,7 @@ func (t *fencingTest) run(ctx context.Context, report *fencingReport) error {
 }
 
 func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
-	order := httpapi.FenceOrder{Op: "reboot", Host: h.Host, By: t.app.by, Reason: t.app.reason, Override: t.override}
+	order := api.FenceRequest{Op: "reboot", Host: h.Host, By: t.app.by, Reason: t.app.reason, Override: t.override}
 	if err := t.awaitRateLimit(ctx, order); err != nil {
 		return err
 	}
@@ -244,7 +244,7 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 	how := &ordering{wait: true, timeout: t.timeout}
 	order.Key = how.idempotencyKey()
 	if err := t.app.order(ctx, how, "/v1/fences", order); err != nil {
-		if api, ok := errors.AsType[*httpapi.Error](err); ok && exitCodes[api.Code] == ExitUnproven {
+		if apiErr, ok := errors.AsType[*api.Error](err); ok && exitCodes[apiErr.Code] == ExitUnproven {
 			h.Result = fencingFailed
 			t.app.say("The test of %s failed. Its device may have powered off another machine: check the other hosts.", h.Host)
 		}
@@ -267,7 +267,7 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 func isRateLimit(rule string) bool { return rule == "fence.blast-radius" || rule == "fence.rate" }
 
 // awaitRateLimit waits while a limit that ends with time would refuse the power-off.
-func (t *fencingTest) awaitRateLimit(ctx context.Context, order httpapi.FenceOrder) error {
+func (t *fencingTest) awaitRateLimit(ctx context.Context, order api.FenceRequest) error {
 	order.DryRun = true
 	return t.await(ctx, "the limit on power-offs", func() (string, error) {
 		var body httpapi.RequestBody
@@ -344,8 +344,8 @@ func (t *fencingTest) switchOver(ctx context.Context, member string) error {
 	err := t.await(ctx, "the switchover to become possible", func() (string, error) {
 		var body httpapi.ExecutionBody
 		if err := t.app.send(ctx, post(target, preview).repeatable(), &body); err != nil {
-			if api, ok := errors.AsType[*httpapi.Error](err); ok && api.Code == entry.CodeRefused {
-				return api.Message, nil
+			if apiErr, ok := errors.AsType[*api.Error](err); ok && apiErr.Code == api.CodeRefused {
+				return apiErr.Message, nil
 			}
 			return "", err
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/dnsfailover"
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/manifest"
 	"github.com/quorate/quorate/witness/zone"
 	"github.com/quorate/quorate/witness/zone/view"
@@ -125,9 +126,9 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 }
 
 func zoneFaults(file string, found []dnsfailover.RecordFault) error {
-	var faults manifest.Faults
+	var faults api.ConfigErrors
 	for _, f := range found {
-		faults = append(faults, manifest.Fault{File: file, Line: f.Line, Msg: f.Msg})
+		faults = append(faults, api.ConfigError{File: file, Line: f.Line, Msg: f.Msg})
 	}
 	return invalid(faults)
 }

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -18,7 +19,7 @@ func TestPropagationOverAllWitnesses(t *testing.T) {
 		for i := 0; i < len(after); i += 2 {
 			change.Resolvers = append(change.Resolvers, httpapi.Fetch{Resolver: after[i].(string), After: after[i+1].(float64)})
 		}
-		return httpapi.SpreadsBody{Meta: httpapi.Meta{Node: node}, Changes: []httpapi.Spread{change}}
+		return httpapi.SpreadsBody{Meta: api.Meta{Node: node}, Changes: []httpapi.Spread{change}}
 	}
 	got := merge([]httpapi.SpreadsBody{
 		saw("w1", "192.0.2.1", 41.0, "192.0.2.2", 3.0, "192.0.2.3", 60.0, "2001:db8:0:1::1", 30.0, "10.0.0.1", 1.0),

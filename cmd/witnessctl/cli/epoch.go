@@ -13,9 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/epoch"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // epochFlags say where a machine keeps what it knows of epochs.
@@ -133,13 +132,13 @@ func (a *app) fetchToken(ctx context.Context, cluster, member string, wait time.
 		if err != nil {
 			return nil, err
 		}
-		var body httpapi.EpochBody
+		var body api.EpochBody
 		err = a.get(ctx, path("clusters", cluster, "token"), url.Values{"member": {member}, "nonce": {r.Nonce}}, &body)
 		if err == nil {
 			r.Token = body.Token
 			return r, nil
 		}
-		again := codeOf(err) == entry.CodeRefused || codeOf(err) == entry.CodeNoQuorum
+		again := codeOf(err) == api.CodeRefused || codeOf(err) == api.CodeNoQuorum
 		if !again || time.Now().Add(askPause).After(until) {
 			return nil, err
 		}

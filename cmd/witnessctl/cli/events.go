@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/client"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -126,7 +127,7 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 		return err
 	}
 	defer res.Body.Close()
-	if err := refusal(res); err != nil {
+	if err := client.CheckResponse(res); err != nil {
 		return err
 	}
 	lines := bufio.NewScanner(res.Body)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -213,7 +214,7 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.Ex
 			*body = next
 		case ctx.Err() != nil:
 			return fmt.Errorf("interrupted; execution %d goes on without you: `witnessctl execution show %[1]d`, or `witnessctl execution abort %[1]d`", id)
-		case codeOf(err) != "" && codeOf(err) != entry.CodeNoQuorum && codeOf(err) != entry.CodeExhausted:
+		case codeOf(err) != "" && codeOf(err) != api.CodeNoQuorum && codeOf(err) != api.CodeExhausted:
 			return err
 		default: // perhaps the leader is changing
 			retry.Sleep(ctx, time.Second)
@@ -279,7 +280,7 @@ func (a *app) concludeExecution(body *httpapi.ExecutionBody, left bool) error {
 	case e.Open() && (failed < 0 || !left):
 		return textutil.Either(left, nil, fmt.Errorf("execution %d is still %s", e.ID, e.State))
 	case failed >= 0 && e.Steps[failed].Outcome.Rule != "" && e.Steps[failed].Outcome.Rule != "step.timeout" && e.State != recovery.Completed && !e.Open():
-		return &reported{&httpapi.Error{Meta: body.Meta, Code: entry.CodeRefused, Rule: e.Steps[failed].Outcome.Rule, Message: e.Why}}
+		return &reported{&api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: e.Steps[failed].Outcome.Rule, Message: e.Why}}
 	case e.Why == "":
 		return fmt.Errorf("step %s failed: %s", e.Steps[failed].ID, e.Steps[failed].Outcome.Text)
 	}

@@ -1,19 +1,12 @@
 package cli
 
 import (
-	"cmp"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
-	"net/http"
 
 	"github.com/quorate/quorate/internal/escape"
-	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/manifest"
 )
 
 // The exit codes. They are stable: scripts depend on them.
@@ -43,13 +36,13 @@ const exitHelp = `Exit codes:
   4  no quorum: the witnesses have no majority, and nothing is decided
   5  unproven: whether the host is off is not known`
 
-var exitCodes = map[entry.Code]int{
-	entry.CodeRefused:   ExitRefused,
-	entry.CodeForbidden: ExitRefused,
-	entry.CodeUnknown:   ExitRefused,
-	entry.CodeGuarded:   ExitRefused,
-	entry.CodeNoQuorum:  ExitNoQuorum,
-	entry.CodeUnproven:  ExitUnproven,
+var exitCodes = map[api.Code]int{
+	api.CodeRefused:   ExitRefused,
+	api.CodeForbidden: ExitRefused,
+	api.CodeUnknown:   ExitRefused,
+	api.CodeGuarded:   ExitRefused,
+	api.CodeNoQuorum:  ExitNoQuorum,
+	api.CodeUnproven:  ExitUnproven,
 }
 
 // exitError ends the program with a code and, unless it is nil, an error.
@@ -68,16 +61,16 @@ func (a *app) exit(err error) int {
 	}
 	code := ExitError
 	var exit *exitError
-	var api *httpapi.Error
+	var apiErr *api.Error
 	switch {
-	case errors.As(err, &api):
-		if c, ok := exitCodes[api.Code]; ok {
+	case errors.As(err, &apiErr):
+		if c, ok := exitCodes[apiErr.Code]; ok {
 			code = c
 		}
 		if a.format != formatTable && !errors.As(err, new(*reported)) {
-			_ = a.structured(api) // the sentence on the error output says the same
+			_ = a.structured(apiErr) // the sentence on the error output says the same
 		}
-		a.reportAPI(api)
+		a.reportAPI(apiErr)
 	case errors.As(err, &exit):
 		code = exit.code
 		if exit.err != nil {
@@ -90,7 +83,7 @@ func (a *app) exit(err error) int {
 }
 
 // reportAPI words a failure that a witness answered.
-func (a *app) reportAPI(e *httpapi.Error) {
+func (a *app) reportAPI(e *api.Error) {
 	if len(e.Faults) > 0 {
 		fmt.Fprintln(a.err, e.Faults.Error())
 		fmt.Fprintf(a.err, "witnessctl: %s, nothing is applied\n", count(len(e.Faults), "fault"))
@@ -102,12 +95,12 @@ func (a *app) reportAPI(e *httpapi.Error) {
 	switch {
 	case e.Rule != "":
 		fmt.Fprintf(a.err, "witnessctl: refused by rule %s: %s\n", e.Rule, e)
-	case e.Code == entry.CodeUnproven:
+	case e.Code == api.CodeUnproven:
 		fmt.Fprintf(a.err, "witnessctl: unproven: %s\n", e)
 	default:
 		fmt.Fprintf(a.err, "witnessctl: %s\n", e)
 	}
-	if e.Effect == cluster.EffectUnknown && !e.Deadline.IsZero() {
+	if e.Effect == api.EffectUnknown && !e.Deadline.IsZero() {
 		fmt.Fprintf(a.err, "  if one of the attempts was accepted, the request can start until %s; repeat it with --key %s, so that it cannot run twice\n", when(e.Deadline.UnixMilli()), escape.Line(e.Key))
 	}
 	if e.Explain != "" {
@@ -115,23 +108,10 @@ func (a *app) reportAPI(e *httpapi.Error) {
 	}
 }
 
-// refusal returns what an answer says that is no success.
-func refusal(res *http.Response) error {
-	if res.StatusCode/100 == 2 {
-		return nil
-	}
-	raw, err := io.ReadAll(io.LimitReader(res.Body, 2*manifest.MaxBytes))
-	var e httpapi.Error
-	if json.Unmarshal(raw, &e) != nil || e.Code == "" {
-		return cmp.Or(err, fmt.Errorf("the answer is no witness's: status %d, %.200q; is --server right?", res.StatusCode, raw))
-	}
-	return &e
-}
-
 // codeOf returns the code with which a witness has refused, or "" if none has.
-func codeOf(err error) entry.Code {
-	if api, ok := errors.AsType[*httpapi.Error](err); ok {
-		return api.Code
+func codeOf(err error) api.Code {
+	if apiErr, ok := errors.AsType[*api.Error](err); ok {
+		return apiErr.Code
 	}
 	return ""
 }

@@ -12,12 +12,13 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // fenceTest is what one witness answers to a test.
 type fenceTest struct {
-	httpapi.Meta
+	api.Meta
 	Server string            `json:"server"`
 	Test   httpapi.FenceTest `json:"test"`
 	Error  string            `json:"error,omitempty"`

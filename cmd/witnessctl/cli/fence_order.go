@@ -16,15 +16,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // power orders off, on or reboot.
 func (a *app) power(op string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
-		o, order := orderFlags(c, 3*time.Minute), httpapi.FenceOrder{Op: op}
+		o, order := orderFlags(c, 3*time.Minute), api.FenceRequest{Op: op}
 		c.Flags().BoolVar(&order.DryRun, "dry-run", false, "say what would happen, rule by rule, and change nothing")
 		c.Flags().StringVar(&order.Requester, "requester", "", "host or member on whose behalf a program asks; refused if it does not hold the vote")
 		within := c.Flags().Duration("within", 0, "give the order up if it is not begun by then (default 30s)")
@@ -220,18 +220,18 @@ func (a *app) follow(ctx context.Context, timeout time.Duration, body *httpapi.R
 // verdict turns the end of a request into an exit code.
 func verdict(body *httpapi.RequestBody, timeout time.Duration) error {
 	r := body.Request
-	fail := &httpapi.Error{Meta: body.Meta, Fate: body.Fate, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
+	fail := &api.Error{Meta: body.Meta, Fate: body.Fate, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
 	switch {
 	case r.Status == cluster.StatusDone:
 		return nil
 	case r.Status == cluster.StatusApproval:
 		return &exitError{ExitApproval, fmt.Errorf("request %d waits for a second person, who agrees with `witnessctl fence approve %d --by NAME --reason TEXT`; nothing is done before", r.ID, r.ID)}
 	case r.Status == cluster.StatusRefused:
-		fail.Code = entry.CodeRefused
+		fail.Code = api.CodeRefused
 	case r.Status == cluster.StatusFailed && r.Kind == cluster.RequestSwitchover:
-		fail.Code = entry.CodeConflict
+		fail.Code = api.CodeConflict
 	case r.Status == cluster.StatusFailed:
-		fail.Code = entry.CodeUnproven
+		fail.Code = api.CodeUnproven
 	default:
 		code := ExitError
 		if r.Kind != cluster.RequestSwitchover {
@@ -243,7 +243,7 @@ func verdict(body *httpapi.RequestBody, timeout time.Duration) error {
 }
 
 // reported is an error whose structured form is on the output already.
-type reported struct{ err *httpapi.Error }
+type reported struct{ err *api.Error }
 
 func (r *reported) Error() string { return r.err.Error() }
 func (r *reported) Unwrap() error { return r.err }

@@ -1,10 +1,10 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"crypto"
+	"crypto/tls"
 	"crypto/x509"
 	"encoding/json"
 	"errors"
@@ -20,7 +20,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/pki"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/client"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member/enrol"
 )
@@ -164,16 +165,14 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*e
 	code, others := ExitError, 0
 	for _, server := range token.Servers {
 		var ca *x509.Certificate
-		client := &http.Client{Timeout: attemptTime, Transport: &http.Transport{
-			DisableKeepAlives: true, TLSClientConfig: pki.Pinned(token.Authority, func(c *x509.Certificate) { ca = c }),
-		}}
+		pinned := pki.Pinned(token.Authority, func(c *x509.Certificate) { ca = c })
 		if !strings.HasPrefix(server, "https://") {
 			failures = append(failures, fmt.Errorf("%s: it speaks no TLS, so nothing secret is sent there", server))
 			others++
 			continue
 		}
-		got, err := ask(ctx, client, server, raw)
-		var refused *httpapi.Error
+		got, err := sendJoin(ctx, pinned, server, raw)
+		var refused *api.Error
 		switch {
 		case err == nil && got.CA != string(pki.EncodeCert(ca.Raw)):
 			return nil, &exitError{ExitRefused, fmt.Errorf("%s answers with another authority than its own: nothing is set up", server)}
@@ -182,11 +181,11 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*e
 		case errors.Is(err, pki.ErrOtherAuthority):
 			others++
 		case !errors.As(err, &refused):
-		case refused.Code == entry.CodeRefused:
+		case refused.Code == api.CodeRefused:
 			return nil, refused
-		case refused.Code == entry.CodeInvalid:
+		case refused.Code == api.CodeInvalid:
 			return nil, &exitError{ExitRefused, errors.New(refused.Error())}
-		case refused.Code == entry.CodeNoQuorum:
+		case refused.Code == api.CodeNoQuorum:
 			code = ExitNoQuorum
 		}
 		failures = append(failures, fmt.Errorf("%s: %w", server, reason(err)))
@@ -197,18 +196,19 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*e
 	return nil, &exitError{code, errors.New("no witness lets this one in:\n  " + errors.Join(failures...).Error())}
 }
 
-func ask(ctx context.Context, client *http.Client, server string, order []byte) (*enrol.JoinAnswer, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, server+"/v1/join", bytes.NewReader(order))
+func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byte) (*enrol.JoinAnswer, error) {
+	witness, err := client.New([]string{server}, client.Identity{}, client.Options{TLS: pinned})
 	if err != nil {
 		return nil, err
 	}
-	req.Header.Set("Content-Type", "application/json")
-	res, err := client.Do(req)
+	ctx, cancel := context.WithTimeout(ctx, attemptTime)
+	defer cancel()
+	res, err := witness.Send(ctx, server, client.Request{Method: http.MethodPost, Path: "/v1/join", Body: body})
 	if err != nil {
 		return nil, err
 	}
 	defer res.Body.Close()
-	if err := refusal(res); err != nil {
+	if err := client.CheckResponse(res); err != nil {
 		return nil, err
 	}
 	raw, err := io.ReadAll(io.LimitReader(res.Body, 1<<20))

@@ -13,7 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
 )
@@ -137,7 +137,7 @@ func (a *app) replaceMember(c *cobra.Command) action {
 	return func(ctx context.Context, args []string) error {
 		for giveUp := time.Now().Add(*limit); ; {
 			err := replace(ctx, args)
-			if codeOf(err) != entry.CodeNoQuorum || time.Now().After(giveUp) {
+			if codeOf(err) != api.CodeNoQuorum || time.Now().After(giveUp) {
 				return err
 			}
 			fmt.Fprintln(a.err, "not done yet:", err)

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -223,7 +224,7 @@ func each[T, R any](items []T, f func(T) R) []R {
 }
 
 // readOnlyNote warns of an answer that may be out of date.
-func readOnlyNote(w io.Writer, m *httpapi.Meta) {
+func readOnlyNote(w io.Writer, m *api.Meta) {
 	if m.ReadOnly {
 		fmt.Fprintf(w, "READ-ONLY: %s has had no contact to a quorum for %s; this may be out of date\n", m.Node, since(m.Age))
 	}

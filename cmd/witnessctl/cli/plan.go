@@ -14,8 +14,8 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery"
@@ -136,12 +136,9 @@ func (a *app) switchover(c *cobra.Command) action {
 	o := startFlags(c)
 	o.toFlag(c)
 	return func(ctx context.Context, args []string) error {
-		// An order that ends an outage waits for no other step, and witnesses that are being upgraded have no plans yet.
+		// A switchover that ends an outage bypasses the plan, so that it waits for no other step.
 		if o.DryRun || !slices.Equal(o.override, []string{cluster.BehindRule}) {
-			err := a.start(ctx, o, path("plans", args[0], "executions"))
-			if api, ok := errors.AsType[*httpapi.Error](err); o.DryRun || !ok || api.Rule != "upgrade.level" && (api.Code != entry.CodeNotFound || !strings.Contains(api.Message, "/v1/plans/")) {
-				return err
-			}
+			return a.start(ctx, o, path("plans", args[0], "executions"))
 		}
 		return a.order(ctx, o.ordering, path("clusters", args[0], "switchover"), httpapi.SwitchoverOrder{To: o.To, By: a.by, Reason: a.reason, Key: o.idempotencyKey(), Override: o.override})
 	}
@@ -155,7 +152,7 @@ func (a *app) start(ctx context.Context, o *starting, target string) error {
 		return errNoReason
 	}
 	var body httpapi.ExecutionBody
-	if err := a.send(ctx, post(target, order).repeatable(), &body); err != nil && (o.key == "" || o.DryRun || codeOf(err) != entry.CodeRefused) {
+	if err := a.send(ctx, post(target, order).repeatable(), &body); err != nil && (o.key == "" || o.DryRun || codeOf(err) != api.CodeRefused) {
 		return err
 	} else if err == nil && (o.key == "" || o.DryRun || objection(&body) == nil) { // with its key it may have been started, and stand in its own way
 		if err := a.foretell(o, &body); err != nil || o.DryRun {
@@ -200,7 +197,7 @@ func (a *app) foretell(o *starting, body *httpapi.ExecutionBody) error {
 }
 
 // objection returns all that a dry run has against an execution, or nil.
-func objection(body *httpapi.ExecutionBody) *httpapi.Error {
+func objection(body *httpapi.ExecutionBody) *api.Error {
 	var texts, rules []string
 	for _, f := range body.Execution.Gates {
 		if f.Verdict == health.No {
@@ -221,7 +218,7 @@ func objection(body *httpapi.ExecutionBody) *httpapi.Error {
 	if own := slices.DeleteFunc(slices.Clone(rules), func(r string) bool { return !strings.HasPrefix(r, "freeze.") && !strings.HasPrefix(r, "rule.") }); len(own) > 0 {
 		texts = append(texts, "to go on all the same, on the record: --override "+strings.Join(slices.Compact(sorted(own)), ","))
 	}
-	return &httpapi.Error{Meta: body.Meta, Code: entry.CodeRefused, Rule: rules[0], Message: strings.Join(texts, "; ")}
+	return &api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: rules[0], Message: strings.Join(texts, "; ")}
 }
 
 func writeForecast(w io.Writer, body *httpapi.ExecutionBody) {

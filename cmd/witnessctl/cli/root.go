@@ -17,8 +17,8 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // app is what all commands share.
@@ -178,13 +178,13 @@ func (a *app) signs(c *cobra.Command) {
 
 // attribute puts it into a request. A command that cannot say in whose name it is would be
 // a fault of ours, which a test finds; nobody's failover waits for that.
-func (a *app) attribute(req *http.Request) {
+func (a *app) attribute(header http.Header) {
 	if a.who == nil {
 		return
 	}
-	for name, value := range map[string]string{httpapi.HeaderBy: a.who.By, httpapi.HeaderReason: a.who.Reason, httpapi.HeaderTicket: a.who.Ticket} {
+	for name, value := range map[string]string{api.HeaderBy: a.who.By, api.HeaderReason: a.who.Reason, api.HeaderTicket: a.who.Ticket} {
 		if value != "" {
-			req.Header.Set(name, value)
+			header.Set(name, value)
 		}
 	}
 }

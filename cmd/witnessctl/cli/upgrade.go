@@ -17,7 +17,7 @@ import (
 
 	release "github.com/quorate/quorate/image/update"
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -161,8 +161,8 @@ type final struct{ error }
 
 // passing says whether an error may be gone after an election or a restart.
 func passing(err error) bool {
-	if api, ok := errors.AsType[*httpapi.Error](err); ok {
-		return api.Code == entry.CodeNoQuorum || api.ReadOnly && api.Code != entry.CodeRefused
+	if apiErr, ok := errors.AsType[*api.Error](err); ok {
+		return apiErr.Code == api.CodeNoQuorum || apiErr.ReadOnly && apiErr.Code != api.CodeRefused
 	}
 	return err != nil && !errors.As(err, new(final))
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/host/drivers"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -122,7 +122,7 @@ func (a *app) validate(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		checked := httpapi.Checked{Valid: true, Faults: manifest.Faults{}, Changes: []manifest.Change{}, Losses: []host.Loss{}}
+		checked := httpapi.Checked{Valid: true, Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}}
 		left := "left to --online: whether it fits what is declared already and what runs there"
 		if online {
 			left = "the witnesses would take it"
@@ -153,7 +153,7 @@ func alone(d *manifest.Declared) error {
 		return nil
 	}
 	err := invalid(faults)
-	if slices.ContainsFunc(faults, func(f manifest.Fault) bool { return f.Missing != "" }) {
+	if slices.ContainsFunc(faults, func(f api.ConfigError) bool { return f.Missing != "" }) {
 		err.Explain = "what is not declared in these files may be in others, or on the witnesses already: name all files, or add --online"
 	}
 	return err
@@ -177,7 +177,7 @@ func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *httpapi.Ch
 	}
 	checked.Faults, checked.Warnings = d.Relocate(checked.Faults, raw), d.Relocate(checked.Warnings, raw)
 	if !checked.Valid {
-		return &httpapi.Error{Meta: checked.Meta, Code: entry.CodeInvalid, Message: checked.Faults.Error(), Faults: checked.Faults}
+		return &api.Error{Meta: checked.Meta, Code: api.CodeInvalid, Message: checked.Faults.Error(), Faults: checked.Faults}
 	}
 	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 )
 
 func (a *app) watchCommand() command {
@@ -90,7 +90,7 @@ func (w *onlooker) follow(ctx context.Context, show func(error) bool) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if codeOf(err) == entry.CodeInvalid {
+		if codeOf(err) == api.CodeInvalid {
 			return err
 		}
 		if err != nil {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
@@ -53,7 +54,7 @@ func (sc *Scenario) declare(in input, kind string, member func(i int, text strin
 		cfg.Clusters = append(cfg.Clusters, spec)
 	}
 	losses := sc.State().Losses(&cfg)
-	if res := sc.apply(witness.Configure{Config: cfg, By: in.get("by", "anna"), Confirmed: in.list("confirm")}); res.Err != nil && res.Err.Rule == witness.RuleConfirm {
+	if res := sc.apply(witness.Configure{Config: cfg, By: in.get("by", "anna"), Confirmed: in.list("confirm")}); res.Err != nil && res.Err.Rule == api.RuleConfirm {
 		for _, l := range losses {
 			sc.say("  %s %s, %s: now %s; then %s", l.Kind, l.Name, l.What, l.Now, l.Text)
 		}

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/agent/leaseclient"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/host"
@@ -43,9 +44,9 @@ func TestManyLeases(t *testing.T) {
 	for pair := range leases / shards {
 		for _, member := range []string{"a", "b"} {
 			config.Witnesses = slices.Concat(config.Witnesses[1:], config.Witnesses[:1])
-			api := must.Get(leaseclient.New(config))(t)
+			leases := must.Get(leaseclient.New(config))(t)
 			for shard := range shards {
-				members.Go(func() { c.member(ctx, api, fmt.Sprint("l", pair*shards+shard), member) })
+				members.Go(func() { c.member(ctx, leases, fmt.Sprint("l", pair*shards+shard), member) })
 			}
 		}
 		lab.Wait(t, time.Minute, "all have their role", func(context.Context) error {
@@ -89,22 +90,22 @@ func declare(t *testing.T, trio *lab.Trio, leases int) {
 type counts struct{ calls, settled, ended atomic.Int64 }
 
 // member is an agent without a service.
-func (c *counts) member(ctx context.Context, api *leaseclient.Client, name, member string) {
-	call := lease.ReleaseCall{Call: lease.Call{Member: member, Session: rand.Text(), Report: lease.Report{Ready: true, Guard: lease.Watchdog, Within: 10}}}
+func (c *counts) member(ctx context.Context, leases *leaseclient.Client, name, member string) {
+	call := api.ReleaseCall{LeaseCall: api.LeaseCall{Member: member, Session: rand.Text(), Report: api.MemberReport{Ready: true, Guard: api.GuardWatchdog, Within: 10}}}
 	r, verb, settled := &call.Report, "acquire", sync.OnceFunc(func() { c.settled.Add(1) })
 	for n := uint64(0); ctx.Err() == nil; {
 		sent := time.Now()
-		r.Position = lease.Position{"0-1": n}
-		a, err := api.Call(ctx, name, verb, call)
-		if c.calls.Add(1); leaseclient.Rule(err) == lease.RuleEnded {
+		r.Position = api.Position{"0-1": n}
+		a, err := leases.Call(ctx, name, verb, call)
+		if c.calls.Add(1); leaseclient.Rule(err) == api.RuleEnded {
 			c.ended.Add(1)
 			settled()
 			return
 		} else if err != nil {
 			a.Again = 0.5
-		} else if verb, r.Primary = "renew", a.Holds; a.Do == lease.Acquire {
+		} else if verb, r.Primary = "renew", a.Holds; a.Do == api.AdviceAcquire {
 			verb = "acquire"
-		} else if a.Do != lease.Wait {
+		} else if a.Do != api.AdviceWait {
 			if r.Follows = a.Epoch; n == 0 {
 				a.Again = 0
 			}

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate/quorate/test/pairs"
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/driver/mariadb"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // node is a server with its driver, in a test that plays the agent itself.
@@ -70,10 +70,10 @@ func duo(t *testing.T, options, keys string) (a, b *node) {
 // forget replaces the driver, as a restart of the agent does.
 func (n *node) forget() {
 	n.Synchronous = must.Get(mariadb.New(n.config))(n.t).(driver.Synchronous)
-	endpoint := func(m *pairs.Member) lease.Endpoint {
-		return lease.Endpoint{Member: m.Name, Addresses: []string{m.Host.IP()}, Port: 3306}
+	endpoint := func(m *pairs.Member) api.Endpoint {
+		return api.Endpoint{Member: m.Name, Addresses: []string{m.Host.IP()}, Port: 3306}
 	}
-	cluster := driver.Cluster{Self: endpoint(n.Member), Peers: []lease.Endpoint{endpoint(n.Peer)}}
+	cluster := driver.Cluster{Self: endpoint(n.Member), Peers: []api.Endpoint{endpoint(n.Peer)}}
 	n.Synchronous.(driver.ClusterAware).SetCluster(cluster)
 }
 

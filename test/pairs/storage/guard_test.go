@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // freeze is for agent and guard. A timer wakes a guard that has got SIGSTOP; nothing wakes one in a frozen cgroup.
@@ -51,7 +51,7 @@ func TestGuard(t *testing.T) {
 			a.powerOn()
 			p.serving(a)
 			acquire := func(ctx context.Context) error {
-				var answer lease.Answer
+				var answer api.LeaseResponse
 				err := b.OK(ctx, "POST", p.witnesses.Nodes[0].URL()+"/v1/leases/store/acquire", `{"member": "b", "session": "0123456789", "report": {"ready": true, "guard": "watchdog"}}`, &answer)
 				if err != nil {
 					return err

@@ -21,7 +21,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/driver/valkey"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // node is a real server with its driver. The test takes the place of the agent.
@@ -63,11 +63,11 @@ func (n *node) setMaintenance(on bool) {
 
 // join makes two nodes the members of one cluster.
 func join(a, b *node, port uint16) {
-	endpoint := func(n *node) lease.Endpoint {
-		return lease.Endpoint{Member: n.name, Addresses: []string{n.ip}, Port: port}
+	endpoint := func(n *node) api.Endpoint {
+		return api.Endpoint{Member: n.name, Addresses: []string{n.ip}, Port: port}
 	}
-	a.cluster = driver.Cluster{Self: endpoint(a), Peers: []lease.Endpoint{endpoint(b)}}
-	b.cluster = driver.Cluster{Self: endpoint(b), Peers: []lease.Endpoint{endpoint(a)}}
+	a.cluster = driver.Cluster{Self: endpoint(a), Peers: []api.Endpoint{endpoint(b)}}
+	b.cluster = driver.Cluster{Self: endpoint(b), Peers: []api.Endpoint{endpoint(a)}}
 	a.setCluster()
 	b.setCluster()
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/agent/task/pgbackrest"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // site is a PostgreSQL that archives, with all that a careless restore would write to: a tablespace, a linked pg_wal, and a
@@ -72,9 +72,9 @@ func (s *site) write() {
 }
 
 // does runs a job, which has to end so and say that.
-func (s *site) does(job func(context.Context, recovery.Work) (recovery.Outcome, error), ok bool, says ...string) {
+func (s *site) does(job func(context.Context, api.Task) (api.TaskOutcome, error), ok bool, says ...string) {
 	s.t.Helper()
-	out, err := job(s.t.Context(), recovery.Work{})
+	out, err := job(s.t.Context(), api.Task{})
 	text := fmt.Sprint(out.Text, out.Findings, err)
 	if s.t.Log(text); ok != (err == nil) || lab.Has(text, says...) != nil {
 		s.t.Fatalf("want success %t with %q", ok, says)
@@ -133,7 +133,7 @@ func TestWhatComesAfterTheBackup(t *testing.T) {
 
 	s.does(s.Backup, true)
 	s.Check = "select ('row ' || n)::int = 1 from t"
-	if _, err := s.Restore(t.Context(), recovery.Work{}); lab.Has(fmt.Sprint(err), "fails the check") != nil || strings.Contains(err.Error(), "row 1") {
+	if _, err := s.Restore(t.Context(), api.Task{}); lab.Has(fmt.Sprint(err), "fails the check") != nil || strings.Contains(err.Error(), "row 1") {
 		t.Errorf("want a failure that quotes no row: %v", err)
 	}
 	must.NoError(t, s.Tidy(t.Context()))

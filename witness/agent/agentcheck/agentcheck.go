@@ -17,6 +17,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/quorate/quorate/witness/client"
 )
 
 // Limit is how long the witnesses are waited for. HAProxy waits for an agent as long as its agent-inter, which must be longer.
@@ -38,7 +40,7 @@ var question = regexp.MustCompile(`^(\w[\w.-]*) ([a-z-]+) (\w[\w.-]*)$`)
 // Server answers. Its fields must not change once it is in use.
 type Server struct {
 	Witnesses []string // URLs
-	Client    *http.Client
+	Client    *client.Client
 	Log       *slog.Logger
 
 	mu    sync.Mutex
@@ -135,7 +137,7 @@ func (s *Server) askAll(ctx context.Context, path string) (heard []verdict, faul
 		go func() { // the slowest runs to its end, or its connection would be made anew each time
 			ctx, cancel := context.WithTimeout(ctx, Limit)
 			defer cancel()
-			v, err := s.ask(ctx, strings.TrimSuffix(w, "/")+path)
+			v, err := s.ask(ctx, strings.TrimSuffix(w, "/"), path)
 			results <- result{v, err}
 		}()
 	}
@@ -155,20 +157,16 @@ func (s *Server) askAll(ctx context.Context, path string) (heard []verdict, faul
 	return heard, faults
 }
 
-func (s *Server) ask(ctx context.Context, url string) (v verdict, err error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+func (s *Server) ask(ctx context.Context, witness, path string) (v verdict, err error) {
+	resp, err := s.Client.Send(ctx, witness, client.Request{Method: http.MethodGet, Path: path})
 	if err != nil {
-		return v, err
-	}
-	resp, err := s.Client.Do(req)
-	if err != nil {
-		return v, err
+		return v, fmt.Errorf("%s: %w", witness, err)
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
 	answers := resp.StatusCode == http.StatusOK || resp.StatusCode == http.StatusServiceUnavailable
 	if err == nil && (!answers || json.Unmarshal(body, &v) != nil || v.Cluster == "") {
-		err = fmt.Errorf("%s: %s: %.200s", url, resp.Status, body)
+		err = fmt.Errorf("%s: %s: %.200s", witness+path, resp.Status, body)
 	}
 	return v, err
 }

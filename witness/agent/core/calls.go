@@ -8,14 +8,13 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Call is a question to the witnesses.
 type Call struct {
 	Verb  string // acquire, renew or release
-	Body  lease.ReleaseCall
+	Body  api.ReleaseCall
 	Limit time.Duration // for which the answer is waited for
 	sent  time.Duration
 }
@@ -26,7 +25,7 @@ func (c *Core) nextWord(now time.Duration) *Call {
 		return nil // silence lets the witnesses have the host powered off
 	}
 	call := &Call{Verb: "acquire", Limit: max(c.ttl/2, 2*time.Second), sent: now}
-	call.Body.Call = lease.Call{Member: c.Member, Session: c.session, Report: c.report(now)}
+	call.Body.LeaseCall = api.LeaseCall{Member: c.Member, Session: c.session, Report: c.report(now)}
 	news := differ(call.Body.Report, c.told)
 	switch {
 	case t == nil && c.joined && c.status.Idle:
@@ -54,13 +53,13 @@ func (c *Core) nextWord(now time.Duration) *Call {
 }
 
 // differ leaves the position out, which moves all the time.
-func differ(a, b lease.Report) bool {
+func differ(a, b api.MemberReport) bool {
 	a.Position, b.Position = nil, nil
 	return !reflect.DeepEqual(a, b)
 }
 
-func (c *Core) report(now time.Duration) lease.Report {
-	r := lease.Report{Position: c.status.Position, After: c.after, Lost: cut(c.lost), Seq: c.told.Seq, Guard: c.Guard, Within: c.Within}
+func (c *Core) report(now time.Duration) api.MemberReport {
+	r := api.MemberReport{Position: c.status.Position, After: c.after, Lost: cut(c.lost), Seq: c.told.Seq, Guard: c.Guard, Within: c.Within}
 	r.StartsReadOnly = c.status.StartsReadOnly
 	r.Why = cut(c.unready(now))
 	r.Ready = r.Why == ""
@@ -82,7 +81,7 @@ func (c *Core) report(now time.Duration) lease.Report {
 }
 
 // cut truncates a text to the length that the lease API accepts.
-func cut(text string) string { return textutil.Truncate(text, lease.MaxText) }
+func cut(text string) string { return textutil.Truncate(text, api.MaxText) }
 
 func (c *Core) follows() bool {
 	return c.followed != 0 && c.followed == c.answer.Epoch && c.status.Role == driver.Replica && slices.Contains(c.answer.Addresses, c.status.Source)
@@ -124,10 +123,10 @@ func (c *Core) Failed(now time.Duration, rule string) {
 	call := c.call
 	c.contacted = true
 	c.call, c.refused, c.nextCall = nil, true, now+min(c.ttl/20, 250*time.Millisecond)
-	if rule == lease.RuleDeferred || rule == cluster.RuleAddress { // These refusals last for a while.
+	if rule == api.RuleDeferred || rule == api.RuleAddress { // These refusals last for a while.
 		c.nextCall = now + min(c.ttl/4, time.Second)
 	}
-	if rule != lease.RuleEnded && rule != lease.RuleTaken {
+	if rule != api.RuleEnded && rule != api.RuleTaken {
 		return
 	}
 	switch {
@@ -136,7 +135,7 @@ func (c *Core) Failed(now time.Duration, rule string) {
 	case c.term != nil:
 		c.lapse(now, "the witnesses have ended its session")
 		c.term.release, c.term.leave = true, true
-	case rule == lease.RuleEnded:
+	case rule == api.RuleEnded:
 		c.begin(term{phase: closed, release: true, leave: true})
 		c.refused = false
 	default:
@@ -154,12 +153,12 @@ func (c *Core) released(now time.Duration, ended bool) {
 		return
 	}
 	if c.term, c.left = nil, c.leaving; ended {
-		c.session, c.joined, c.told = c.NewSession(), false, lease.Report{}
+		c.session, c.joined, c.told = c.NewSession(), false, api.MemberReport{}
 	}
 }
 
 // Answered takes the answer to the call.
-func (c *Core) Answered(now time.Duration, a lease.Answer) {
+func (c *Core) Answered(now time.Duration, a api.LeaseResponse) {
 	c.expire(now)
 	call := c.call
 	c.call, c.refused = nil, false
@@ -170,7 +169,7 @@ func (c *Core) Answered(now time.Duration, a lease.Answer) {
 	if a.Epoch != c.answer.Epoch {
 		c.linkError = ""
 	}
-	if a.Do != lease.Follow {
+	if a.Do != api.AdviceFollow {
 		c.connected = now
 	}
 	c.answer = a
@@ -195,7 +194,7 @@ func (c *Core) Answered(now time.Duration, a lease.Answer) {
 }
 
 // hold begins, extends or ends the term.
-func (c *Core) hold(now time.Duration, call *Call, a lease.Answer) {
+func (c *Core) hold(now time.Duration, call *Call, a api.LeaseResponse) {
 	t, end := c.term, call.sent+time.Duration(a.TTL)*time.Second
 	movingIn := a.Epoch == 0 && a.Holder == ""
 	switch {
@@ -214,12 +213,12 @@ func (c *Core) hold(now time.Duration, call *Call, a lease.Answer) {
 		t.epoch, t.phase, t.end, t.leave = a.Epoch, granted, end, false
 	case t.epoch == 0 && movingIn, a.Holds && a.Epoch == t.epoch:
 		t.end = max(t.end, end) // Failsafe promises may have extended the deadline further.
-		t.alone = a.Holds && a.Mode == lease.Alone && call.Body.Report.Mode == lease.Alone && t.mode == lease.Alone
+		t.alone = a.Holds && a.Mode == api.ModeAlone && call.Body.Report.Mode == api.ModeAlone && t.mode == api.ModeAlone
 	default:
 		c.lapse(now, "the witnesses say that it does not hold the lease: "+a.Why)
 	}
 	switch {
-	case a.Do != lease.Release || c.term == nil:
+	case a.Do != api.AdviceRelease || c.term == nil:
 	case c.bad >= patience:
 		c.fail(now, cmp.Or(c.status.Unfit, c.trouble))
 	case c.term.phase < serving && a.RollBack:

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // minApplyLag is the shortest apply lag that is reported. A busy replica always has a little.
@@ -56,20 +56,20 @@ func (c *Core) serve(now time.Duration, t *term, answers bool) {
 		t.readOnly = false
 		t.instance = s.Instance
 		t.mode = c.replicationMode(now, t)
-		t.alone = t.alone && t.mode == lease.Alone
+		t.alone = t.alone && t.mode == api.ModeAlone
 	}
 }
 
 // replicationMode returns what the primary can promise about the writes that it acknowledges.
-func (c *Core) replicationMode(now time.Duration, t *term) lease.Mode {
+func (c *Core) replicationMode(now time.Duration, t *term) api.Mode {
 	hasLease := t.epoch != 0 // A primary that is being adopted has not been through Promote yet.
 	switch {
 	case c.status.Sync == "":
 		return ""
 	case c.status.Sync == driver.InSync && hasLease && now >= t.aloneUntil:
-		return lease.Sync
+		return api.ModeSync
 	}
-	return lease.Alone
+	return api.ModeAlone
 }
 
 // losePrimaryRole handles a primary that is found stopped or read-only.
@@ -94,13 +94,13 @@ func (c *Core) losePrimaryRole(now time.Duration, t *term) {
 }
 
 // addDetails adds what the last check has found to a report.
-func (c *Core) addDetails(now time.Duration, r *lease.Report) {
+func (c *Core) addDetails(now time.Duration, r *api.MemberReport) {
 	s := c.status
 	r.Maintenance = c.answer.Maintenance
 	r.NoFailover = cut(s.NoFailover)
 	r.Unreplicated = cut(s.Unreplicated)
 	r.HasAllWrites = s.HasAllWrites
-	for _, warning := range s.Warnings[:min(len(s.Warnings), lease.MaxWarnings)] {
+	for _, warning := range s.Warnings[:min(len(s.Warnings), api.MaxWarnings)] {
 		r.Warnings = append(r.Warnings, cut(warning))
 	}
 	if t := c.term; t != nil {
@@ -108,7 +108,7 @@ func (c *Core) addDetails(now time.Duration, r *lease.Report) {
 		r.Maintenance = r.Maintenance || now < c.maintenanceUntil
 		r.Unchecked = cut(c.unchecked)
 		r.WritesBlocked = cut(s.WritesBlocked)
-		r.Unreachable = s.Unreachable[:min(len(s.Unreachable), lease.MaxUnreachable)]
+		r.Unreachable = s.Unreachable[:min(len(s.Unreachable), api.MaxUnreachable)]
 		r.Failure = cut(t.failure)
 		return
 	}
@@ -117,7 +117,7 @@ func (c *Core) addDetails(now time.Duration, r *lease.Report) {
 	}
 	if s.ApplyLag >= minApplyLag {
 		// Every change of a report is written to the Raft log, so only powers of two are reported.
-		seconds := uint64(min(s.ApplyLag/time.Second, lease.MaxApplyLag))
+		seconds := uint64(min(s.ApplyLag/time.Second, api.MaxApplyLag))
 		r.ApplyLag = 1 << (bits.Len64(seconds) - 1)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const (
@@ -22,7 +22,7 @@ const Ends = "the agent ends"
 // Setup is what a [Core] begins with.
 type Setup struct {
 	Lease, Member string
-	Guard         lease.Guard
+	Guard         api.Guard
 	Within        int64         // seconds, as in [lease.Report]
 	Timeout       time.Duration // of start, promote and follow
 	// BusyTimeout is how long a primary may be busy before another member may take over.
@@ -52,8 +52,8 @@ type Core struct {
 	session string
 	joined  bool // the witnesses know the session
 	ttl     time.Duration
-	answer  lease.Answer // the last one
-	over    uint64       // the highest epoch that is known to be over
+	answer  api.LeaseResponse // the last one
+	over    uint64            // the highest epoch that is known to be over
 	term    *term
 	terms   uint64
 	leaving bool
@@ -61,7 +61,7 @@ type Core struct {
 	left    bool
 
 	call     *Call // on its way
-	told     lease.Report
+	told     api.MemberReport
 	nextCall time.Duration
 	refused  bool // the last call failed: news wait for the next turn
 
@@ -110,7 +110,7 @@ type term struct {
 	release   bool // the witnesses have to be told of its end
 	leave     bool // and the session ends with it
 	released  bool // that was sent
-	mode      lease.Mode
+	mode      api.Mode
 	alone     bool // the witnesses have logged mode alone
 
 	failure  string // Why the term ends, if that was not planned.
@@ -190,13 +190,13 @@ func (c *Core) mayRelease() bool {
 }
 
 // Unreleased returns the release that an agent that has exited still owes the witnesses, or nil.
-func (c *Core) Unreleased(now time.Duration) *lease.ReleaseCall {
+func (c *Core) Unreleased(now time.Duration) *api.ReleaseCall {
 	if !c.joined || !c.mayRelease() {
 		return nil
 	}
-	call := lease.Call{Member: c.Member, Session: c.session, Report: c.report(now)}
+	call := api.LeaseCall{Member: c.Member, Session: c.session, Report: c.report(now)}
 	call.Report.Seq++
-	return &lease.ReleaseCall{Call: call, Epoch: c.term.epoch, Unused: c.term.acceptedNoWrite(), Leave: true}
+	return &api.ReleaseCall{LeaseCall: call, Epoch: c.term.epoch, Unused: c.term.acceptedNoWrite(), Leave: true}
 }
 
 func (t *term) acceptedNoWrite() bool { return !t.used || t.unopened }

@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -29,11 +30,11 @@ var (
 // play begins with two stopped databases, and no agent.
 func play(t *testing.T, seed uint64, story func(w *world, a, b *machine)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{T: t, Rand: rand.New(rand.NewPCG(seed, 1)), Backend: memapi.Trio(7400), now: time.Hour, acked: lease.Position{}}
+		w := &world{T: t, Rand: rand.New(rand.NewPCG(seed, 1)), Backend: memapi.Trio(7400), now: time.Hour, acked: api.Position{}}
 		cfg := witness.Config{Sites: []host.Site{{Name: "s"}}}
-		spec := cluster.ClusterSpec{Name: "db", Kind: lease.Name, TTL: entry.Duration(ttl), Fencing: cluster.FencingSelf, Guard: string(lease.Software)}
+		spec := cluster.ClusterSpec{Name: "db", Kind: lease.Name, TTL: entry.Duration(ttl), Fencing: cluster.FencingSelf, Guard: string(api.GuardSoftware)}
 		for i, name := range []string{"a", "b"} {
-			m := &machine{name: name, address: fmt.Sprint("10.0.0.", i+1), role: driver.Stopped, rows: lease.Position{"0": 0}}
+			m := &machine{name: name, address: fmt.Sprint("10.0.0.", i+1), role: driver.Stopped, rows: api.Position{"0": 0}}
 			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: "s", Addresses: []string{m.address}})
 			w.machines[i], spec.Members = m, append(spec.Members, cluster.MemberSpec{Name: name, Host: name})
 		}

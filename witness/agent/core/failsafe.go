@@ -7,7 +7,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // This file is the primary's side of failsafe mode. promise.go is the standby's side.
@@ -29,7 +29,7 @@ type failsafe struct {
 
 // peer is a standby whose promise the primary needs.
 type peer struct {
-	lease.FailsafePeer
+	api.FailsafePeer
 	promised time.Duration // The deadline that the promises of this standby allow.
 	answered bool          // The standby has answered at least once.
 	missed   int           // The requests that were sent since its last reply.
@@ -43,8 +43,8 @@ type Request struct {
 }
 
 // learnFailsafe takes the failsafe part of an answer of the witnesses.
-func (c *Core) learnFailsafe(now time.Duration, call *Call, a lease.Answer) {
-	var terms lease.FailsafeAnswer
+func (c *Core) learnFailsafe(now time.Duration, call *Call, a api.LeaseResponse) {
+	var terms api.FailsafeAnswer
 	if a.Failsafe != nil {
 		terms = *a.Failsafe
 	}
@@ -56,7 +56,7 @@ func (c *Core) learnFailsafe(now time.Duration, call *Call, a lease.Answer) {
 	f := &c.failsafe
 	f.renewed = call.sent
 	f.active = false
-	isSame := func(p peer, q lease.FailsafePeer) bool { return reflect.DeepEqual(p.FailsafePeer, q) }
+	isSame := func(p peer, q api.FailsafePeer) bool { return reflect.DeepEqual(p.FailsafePeer, q) }
 	if f.generation == terms.Generation && slices.EqualFunc(f.peers, terms.Peers, isSame) {
 		return
 	}
@@ -164,8 +164,8 @@ func (c *Core) commonDeadline() time.Duration {
 // InFailsafeMode reports whether the primary is running on promises instead of its lease.
 func (c *Core) InFailsafeMode() bool { return c.mayContinue() && c.failsafe.active }
 
-func (c *Core) failsafeReport() lease.FailsafeReport {
-	r := lease.FailsafeReport{Port: c.FailsafePort, Generation: c.failsafe.generation, Active: c.InFailsafeMode()}
+func (c *Core) failsafeReport() api.FailsafeReport {
+	r := api.FailsafeReport{Port: c.FailsafePort, Generation: c.failsafe.generation, Active: c.InFailsafeMode()}
 	// A key that is still on disk would let a restarted agent give promises again.
 	if c.promiser.saved.Key == "" {
 		r.Stopped = c.promiser.stopped

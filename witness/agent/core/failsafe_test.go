@@ -7,7 +7,7 @@ import (
 
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const failsafeKey = "the key of b"
@@ -36,7 +36,7 @@ func (m *failsafeMember) save(p core.Promises) error {
 
 // run steps through a span of time and returns the last failsafe request. The witnesses are
 // unreachable if answer is nil.
-func (m *failsafeMember) run(from, to time.Duration, answer *lease.Answer) (request core.Message) {
+func (m *failsafeMember) run(from, to time.Duration, answer *api.LeaseResponse) (request core.Message) {
 	for now := from; now < to; now += 100 * time.Millisecond {
 		_ = m.SavePromises(now, m.save) // The tests observe the effect of an error.
 		step := m.Next(now)
@@ -69,14 +69,14 @@ func (m *failsafeMember) run(from, to time.Duration, answer *lease.Answer) (requ
 func failsafePair(t *testing.T) (primary, standby *failsafeMember, request core.Message) {
 	t.Helper()
 	primary, standby = newFailsafeMember("a"), newFailsafeMember("b")
-	primary.run(0, time.Second, &lease.Answer{TTL: 10, Again: 0.1, Do: lease.Acquire})
-	peers := []lease.FailsafePeer{{Member: "b", Key: failsafeKey}}
-	primary.run(time.Second, 2*time.Second, &lease.Answer{
-		TTL: 10, Again: 0.1, Epoch: 1, Holds: true, Holder: "a", Do: lease.Serve,
-		Failsafe: &lease.FailsafeAnswer{Generation: 5, Peers: peers},
+	primary.run(0, time.Second, &api.LeaseResponse{TTL: 10, Again: 0.1, Do: api.AdviceAcquire})
+	peers := []api.FailsafePeer{{Member: "b", Key: failsafeKey}}
+	primary.run(time.Second, 2*time.Second, &api.LeaseResponse{
+		TTL: 10, Again: 0.1, Epoch: 1, Holds: true, Holder: "a", Do: api.AdviceServe,
+		Failsafe: &api.FailsafeAnswer{Generation: 5, Peers: peers},
 	})
-	standby.run(0, time.Second, &lease.Answer{
-		TTL: 10, Epoch: 1, Holder: "a", Do: lease.Follow, Failsafe: &lease.FailsafeAnswer{Generation: 5, Key: failsafeKey},
+	standby.run(0, time.Second, &api.LeaseResponse{
+		TTL: 10, Epoch: 1, Holder: "a", Do: api.AdviceFollow, Failsafe: &api.FailsafeAnswer{Generation: 5, Key: failsafeKey},
 	})
 	if probe := primary.run(2*time.Second, 6*time.Second, nil); probe.Duration != 0 {
 		t.Fatalf("a promise is requested before the renewal is overdue: %+v", probe)
@@ -131,7 +131,7 @@ func TestAPromiseIsOnDiskBeforeItIsGiven(t *testing.T) {
 func TestAStandbyReportsItsStopOnlyWhenTheKeyIsGone(t *testing.T) {
 	_, standby, request := failsafePair(t)
 	standby.Receive(8*time.Second, request, standby.save)
-	stop := &lease.Answer{TTL: 10, Epoch: 1, Holder: "a", Do: lease.Wait, Failsafe: &lease.FailsafeAnswer{Generation: 5, Stop: true}}
+	stop := &api.LeaseResponse{TTL: 10, Epoch: 1, Holder: "a", Do: api.AdviceWait, Failsafe: &api.FailsafeAnswer{Generation: 5, Stop: true}}
 	standby.diskErr = errors.New("read-only file system")
 	standby.run(10*time.Second, 11*time.Second, stop)
 	if got := standby.pending.Body.Report.Failsafe; got.Stopped != 0 {

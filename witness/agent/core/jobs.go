@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Verb names a job.
@@ -98,7 +98,7 @@ func (c *Core) due(now time.Duration) Verb {
 	case t != nil:
 	case s.Role == driver.Stopped && c.contacted && !c.answer.Maintenance:
 		return Start
-	case s.Role != driver.Replica || c.answer.Do != lease.Follow:
+	case s.Role != driver.Replica || c.answer.Do != api.AdviceFollow:
 	case c.followed != c.answer.Epoch:
 		return Follow
 	case c.answer.Maintenance:
@@ -116,7 +116,7 @@ func (c *Core) needless(j *Job) bool {
 	case Down, Disarm:
 		return false
 	case Follow:
-		return t != nil || c.answer.Do != lease.Follow || c.answer.Epoch != j.Holder.Epoch
+		return t != nil || c.answer.Do != api.AdviceFollow || c.answer.Epoch != j.Holder.Epoch
 	case Start:
 		return c.leaving
 	}

@@ -6,13 +6,13 @@ import (
 
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Its grant is followed by Promote, which leaves it alone: the witnesses must not have heard "sync" by then.
 func TestAPrimaryThatMovesInPromisesNothing(t *testing.T) {
 	c := core.New(0, core.Setup{Lease: "db", Member: "a", NewSession: func() string { return "session-1" }})
-	var last lease.Report
+	var last api.MemberReport
 	for now := time.Second; now < 5*time.Second; now += 100 * time.Millisecond {
 		s := c.Next(now)
 		if s.Arm != nil {
@@ -26,10 +26,10 @@ func TestAPrimaryThatMovesInPromisesNothing(t *testing.T) {
 			if !last.Primary && !last.MayBePrimary {
 				t.Errorf("this report lets the replica get the first lease: %+v", last)
 			}
-			c.Answered(now, lease.Answer{TTL: 10, Again: 0.2, Do: lease.Acquire})
+			c.Answered(now, api.LeaseResponse{TTL: 10, Again: 0.2, Do: api.AdviceAcquire})
 		}
 	}
-	if !last.Primary || last.Mode != lease.Alone {
+	if !last.Primary || last.Mode != api.ModeAlone {
 		t.Errorf("it reports %+v", last)
 	}
 }

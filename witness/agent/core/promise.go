@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // This file is the standby's side of failsafe mode. A standby keeps its promises by reporting to the
@@ -115,7 +115,7 @@ func (c *Core) Receive(now time.Duration, m Message, save func(Promises) error) 
 
 // learnPromiseTerms follows an answer of the witnesses. A standby that learns that the lease has
 // expired gives no more promises, so a primary that alone is cut off from the witnesses stops.
-func (c *Core) learnPromiseTerms(now time.Duration, terms lease.FailsafeAnswer) {
+func (c *Core) learnPromiseTerms(now time.Duration, terms api.FailsafeAnswer) {
 	p := &c.promiser
 	if terms.Key != p.current.Key {
 		p.current.Key = terms.Key

@@ -16,9 +16,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/driver"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/lease"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const (
@@ -38,7 +37,7 @@ type world struct {
 	rough    bool          // calls are lost, late and doubled, jobs slow or failing
 	sync     bool
 	apart    time.Duration // until then nothing is replicated
-	acked    lease.Position
+	acked    api.Position
 }
 
 // machine is a database, its agent, and its guard.
@@ -53,7 +52,7 @@ type machine struct {
 	strike     time.Duration // 0 = not armed
 	spent      uint64        // the guard's last term that is over
 	role       driver.Role
-	rows       lease.Position // by epoch
+	rows       api.Position // by epoch
 	epoch      uint64
 	source     *machine
 	waits      bool
@@ -102,7 +101,7 @@ func (w *world) delay() time.Duration {
 func (w *world) start(m *machine) {
 	session := func() string { return fmt.Sprint("session-", w.Uint64()) }
 	m.spent, m.frozen = 0, 0
-	m.core = core.New(w.now, core.Setup{Lease: "db", Member: m.name, Guard: lease.Software, Within: 1, Timeout: time.Minute, BusyTimeout: 10 * ttl, NewSession: session, Before: m.disk, Rebooted: m.rebooted})
+	m.core = core.New(w.now, core.Setup{Lease: "db", Member: m.name, Guard: api.GuardSoftware, Within: 1, Timeout: time.Minute, BusyTimeout: 10 * ttl, NewSession: session, Before: m.disk, Rebooted: m.rebooted})
 	if m.rebooted {
 		m.boots++
 	}
@@ -166,7 +165,7 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 	w.after(call.Limit, func() { end(func() { c.Failed(w.now, "") }) })
 	call.Body.Machine, call.Body.Boot = m.name, fmt.Sprint(m.boots)
 	call.Body.Uptime = w.now.Milliseconds()
-	var body any = call.Body.Call
+	var body any = call.Body.LeaseCall
 	if call.Verb == "release" {
 		body = call.Body
 	}
@@ -176,8 +175,8 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 		req.RemoteAddr = m.address + ":4000"
 		w.api.ServeHTTP(res, req)
 		m.heard = w.now
-		var a lease.Answer
-		var refusal httpapi.Error
+		var a api.LeaseResponse
+		var refusal api.Error
 		_, _ = json.Unmarshal(res.Body.Bytes(), &a), json.Unmarshal(res.Body.Bytes(), &refusal)
 		w.Logf("%s %s %s %+v: %s%s", w.now, m.name, call.Verb, call.Body, a.Why, refusal.Message)
 		switch {

@@ -6,7 +6,7 @@ import (
 	"errors"
 	"time"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Driver works one service on this machine. Each method may be repeated, and returns when its context ends. Status is called
@@ -58,8 +58,8 @@ type ClusterAware interface {
 
 // Cluster is the configuration of a lease cluster, as the witnesses last reported it.
 type Cluster struct {
-	Self  lease.Endpoint   // The member on this machine.
-	Peers []lease.Endpoint // All other members.
+	Self  api.Endpoint   // The member on this machine.
+	Peers []api.Endpoint // All other members.
 	// Maintenance reports that the cluster is in maintenance mode. The driver then repairs nothing.
 	Maintenance bool
 }
@@ -83,7 +83,7 @@ var (
 type Status struct {
 	Role Role
 	// Position is what the service has received, applied or not. It is nil for a service without data.
-	Position lease.Position
+	Position api.Position
 	// Instance changes whenever the service restarts. It is empty if the driver cannot tell.
 	Instance string
 
@@ -158,8 +158,8 @@ const (
 type Holder struct {
 	Lease, Member string
 	Epoch         uint64
-	Token         string         // the signed epoch token; for Promote only
-	Address       string         // of its host
-	Port          uint16         // 0 if none is declared
-	Base          lease.Position // what it had when it was granted
+	Token         string       // the signed epoch token; for Promote only
+	Address       string       // of its host
+	Port          uint16       // 0 if none is declared
+	Base          api.Position // what it had when it was granted
 }

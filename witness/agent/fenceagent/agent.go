@@ -11,8 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
-	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // agent carries out one action.
@@ -21,7 +20,7 @@ import (
 // agent keeps nothing: what ties attempts together is the key of the order.
 type agent struct {
 	options
-	client *client
+	client *quorumClient
 	out    io.Writer
 	errs   io.Writer
 	now    func() time.Time
@@ -63,8 +62,8 @@ func (a *agent) do(ctx context.Context) (int, error) {
 
 // view is the witnesses' knowledge of the hosts, from a quorum.
 type view struct {
-	httpapi.Meta
-	Hosts []httpapi.HostView `json:"hosts"`
+	api.Meta
+	Hosts []api.Host `json:"hosts"`
 }
 
 // look reads the hosts; with a cluster named, only those of its members.
@@ -76,7 +75,7 @@ func (a *agent) look(ctx context.Context) (*view, error) {
 	// Two clusters may call their nodes alike: with this, neither can name one of the
 	// other.
 	if a.cluster != "" {
-		v.Hosts = slices.DeleteFunc(v.Hosts, func(h httpapi.HostView) bool { return h.Cluster != a.cluster })
+		v.Hosts = slices.DeleteFunc(v.Hosts, func(h api.Host) bool { return h.Cluster != a.cluster })
 		if len(v.Hosts) == 0 {
 			return nil, fmt.Errorf("the witnesses know no cluster %q with members on hosts of their own; `witnessctl cluster list` shows what they know", a.cluster)
 		}
@@ -86,7 +85,7 @@ func (a *agent) look(ctx context.Context) (*view, error) {
 
 // name is what Pacemaker calls a host: the member's name, unless two clusters
 // have members of that name.
-func (v *view) name(h *httpapi.HostView) string {
+func (v *view) name(h *api.Host) string {
 	if h.Member == "" {
 		return h.Name
 	}
@@ -99,9 +98,9 @@ func (v *view) name(h *httpapi.HostView) string {
 }
 
 // find returns the host that is meant by the name of a host or of a member.
-func (a *agent) find(v *view, name string) (*httpapi.HostView, error) {
+func (a *agent) find(v *view, name string) (*api.Host, error) {
 	var known []string
-	var members []*httpapi.HostView
+	var members []*api.Host
 	for i := range v.Hosts {
 		h := &v.Hosts[i]
 		// Names of hosts are unique and those of members are not, so a host wins.
@@ -148,11 +147,11 @@ func (a *agent) list(v *view) {
 
 // state is on, off or unknown: off is proven; on means that some witness sees a
 // sign of life.
-func state(h *httpapi.HostView) string {
+func state(h *api.Host) string {
 	if h.Fenced {
 		return "off"
 	}
-	if slices.ContainsFunc(h.Signals, func(s host.Signal) bool { return !s.Down }) {
+	if slices.ContainsFunc(h.Signals, func(s api.Signal) bool { return !s.Down }) {
 		return "on"
 	}
 	return "unknown"
@@ -190,7 +189,7 @@ func (a *agent) reportSBD(ctx context.Context, v *view) (armed bool) {
 	if err != nil || self.SelfFencing == nil {
 		return false
 	}
-	var body httpapi.SBDBody
+	var body api.SBDBody
 	path := "/v1/hosts/" + url.PathEscape(self.Name) + "/sbd"
 	if err := a.client.post(ctx, path, thisNode.inspectSBD(ctx), &body); err != nil {
 		fmt.Fprintln(a.errs, "fence_witness: the state of SBD was not reported:", err)
@@ -203,7 +202,7 @@ func (a *agent) reportSBD(ctx context.Context, v *view) (armed bool) {
 // epoch counts the changes of a cluster's holder.
 func (a *agent) epoch(ctx context.Context, cluster string) (uint64, error) {
 	var c struct {
-		Cluster httpapi.ClusterView `json:"cluster"`
+		Cluster api.Cluster `json:"cluster"`
 	}
 	err := a.client.get(ctx, "/v1/clusters/"+url.PathEscape(cluster), nil, 0, &c)
 	return c.Cluster.Epoch, err

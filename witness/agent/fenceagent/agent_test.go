@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/test/golden"
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -207,10 +208,10 @@ func TestPersonSaysNo(t *testing.T) {
 	}
 	for _, r := range w.mem.State().Requests() {
 		a := agent{now: func() time.Time { return time.UnixMilli(r.Wall).Add(time.Minute) }} // Pacemaker's next call
-		if !a.denied(r) {
+		if !a.denied(&api.Request{Rule: r.Rule, Wall: r.Wall}) {
 			t.Errorf("bert would be asked again: %+v", r)
 		}
-		if a.now = time.Now; a.denied(r) {
+		if a.now = time.Now; a.denied(&api.Request{Rule: r.Rule, Wall: r.Wall}) {
 			t.Error("nobody would ever be asked again")
 		}
 	}
@@ -277,10 +278,10 @@ func TestOneFenceForEachIncident(t *testing.T) {
 }
 
 func TestRepeatedRebootStands(t *testing.T) {
-	h := &httpapi.HostView{}
+	h := &api.Host{}
 	at := time.UnixMilli(1_000_000)
 	a := agent{options: options{action: "reboot"}, now: func() time.Time { return at.Add(3 * time.Second) }}
-	done := &cluster.Request{Status: cluster.StatusDone, Wall: at.UnixMilli()}
+	done := &api.Request{Status: cluster.StatusDone, Wall: at.UnixMilli()}
 	if !a.holds(done, h, "off") || !a.holds(done, h, "on") {
 		t.Error("the fencer's second call would reset the machine again")
 	}
@@ -317,7 +318,7 @@ func TestHostileText(t *testing.T) {
 			if r.Method == http.MethodPost {
 				w.WriteHeader(http.StatusForbidden)
 			}
-			_ = json.NewEncoder(w).Encode(map[string]any{"code": entry.CodeForbidden, "message": said, "hosts": []httpapi.HostView{{Name: "h", Member: said}}})
+			_ = json.NewEncoder(w).Encode(map[string]any{"code": entry.CodeForbidden, "message": said, "hosts": []api.Host{{Name: "h", Member: said}}})
 		}))
 		for _, action := range []string{"list", "status --plug other", "off --plug h"} {
 			var out strings.Builder

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
-	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/client"
 )
 
 const (
@@ -21,13 +21,13 @@ const (
 	pause = 250 * time.Millisecond
 )
 
-// client asks the witnesses. Only an answer with a quorum behind it counts.
-type client struct{ *ask.Witnesses }
+// quorumClient asks the witnesses. Only an answer with a quorum behind it counts.
+type quorumClient struct{ *client.Client }
 
-func newClient(o options) (*client, error) {
+func newClient(o options) (*quorumClient, error) {
 	// A new connection each time: one that was open when the network broke would cost an attempt.
-	w, err := ask.New(o.urls, ask.Identity{CA: o.caFile, Cert: o.certFile, Key: o.keyFile, TokenFile: o.tokenFile}, ask.Manner{Hedge: stagger})
-	return &client{w}, err
+	w, err := client.New(o.urls, client.Identity{CA: o.caFile, Cert: o.certFile, Key: o.keyFile, TokenFile: o.tokenFile}, client.Options{Hedge: stagger})
+	return &quorumClient{w}, err
 }
 
 // errNobody wraps why no witness could answer.
@@ -35,7 +35,7 @@ var errNobody = errors.New("no witness that has a quorum answers")
 
 // get reads from whichever witness answers first. It goes on until the context
 // ends, because witnesses that elect a leader answer soon.
-func (c *client) get(ctx context.Context, path string, query url.Values, wait time.Duration, out any) error {
+func (c *quorumClient) get(ctx context.Context, path string, query url.Values, wait time.Duration, out any) error {
 	if query == nil {
 		query = url.Values{}
 	}
@@ -48,7 +48,7 @@ func (c *client) get(ctx context.Context, path string, query url.Values, wait ti
 
 // post sends an order to one witness after the other until one takes it. The
 // order's key makes that safe when an answer was lost on its way.
-func (c *client) post(ctx context.Context, path string, order, out any) error {
+func (c *quorumClient) post(ctx context.Context, path string, order, out any) error {
 	body, err := json.Marshal(order)
 	if err != nil {
 		return err
@@ -60,7 +60,7 @@ func (c *client) post(ctx context.Context, path string, order, out any) error {
 }
 
 // until repeats try until it succeeds, fails for good, or the time is over.
-func (c *client) until(ctx context.Context, try func(context.Context) ([]byte, error), out any) error {
+func (c *quorumClient) until(ctx context.Context, try func(context.Context) ([]byte, error), out any) error {
 	var last error
 	for {
 		raw, err := try(ctx)
@@ -74,7 +74,7 @@ func (c *client) until(ctx context.Context, try func(context.Context) ([]byte, e
 			}
 			return nil
 		}
-		if ask.Final(err) || ask.Everywhere(err, ask.Rejected) {
+		if client.Final(err) || client.Everywhere(err, client.Rejected) {
 			return err
 		}
 		select {

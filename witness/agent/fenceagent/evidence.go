@@ -5,8 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // evidencePoll is how often the agent looks for other evidence while it tries to power a node off.
@@ -14,17 +13,17 @@ var evidencePoll = time.Second
 
 // replacesPowerOff reports whether evidence ends a fence action without any request to a device.
 // A reboot does not power such a node on: an operator wants it off, or it boots automatically.
-func replacesPowerOff(g host.Grade) bool { return g == host.GradePerson || g == host.GradeSelf }
+func replacesPowerOff(g api.Grade) bool { return g == api.GradePerson || g == api.GradeSelf }
 
 // fence performs the actions off and reboot. It requests a power-off and, in parallel, waits for
 // an operator's confirmation or for self-fencing. Whichever comes first ends the action.
-func (a *agent) fence(ctx context.Context, v *view, h *httpapi.HostView) error {
+func (a *agent) fence(ctx context.Context, v *view, h *api.Host) error {
 	if replacesPowerOff(h.Evidence) {
 		return a.acceptEvidence(h.Name, h.Evidence)
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	found := make(chan host.Grade, 1)
+	found := make(chan api.Grade, 1)
 	go func() {
 		found <- a.awaitEvidence(ctx, h.Name)
 		cancel()
@@ -49,7 +48,7 @@ func (a *agent) fence(ctx context.Context, v *view, h *httpapi.HostView) error {
 
 // awaitEvidence returns the first evidence that makes our own power-off unnecessary, or "" when
 // the context ends.
-func (a *agent) awaitEvidence(ctx context.Context, name string) host.Grade {
+func (a *agent) awaitEvidence(ctx context.Context, name string) api.Grade {
 	for {
 		select {
 		case <-ctx.Done():
@@ -67,7 +66,7 @@ func (a *agent) awaitEvidence(ctx context.Context, name string) host.Grade {
 	}
 }
 
-func (a *agent) acceptEvidence(name string, grade host.Grade) error {
+func (a *agent) acceptEvidence(name string, grade api.Grade) error {
 	_, err := fmt.Fprintf(a.out, "%s is fenced (%s); this call did not switch its power\n", name, grade)
 	return err
 }

@@ -10,9 +10,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const (
@@ -33,7 +31,7 @@ const (
 )
 
 // carryOut carries out off, on and reboot once.
-func (a *agent) carryOut(ctx context.Context, v *view, h *httpapi.HostView) error {
+func (a *agent) carryOut(ctx context.Context, v *view, h *api.Host) error {
 	key, err := a.incident(ctx, h)
 	if err != nil {
 		return err
@@ -43,7 +41,7 @@ func (a *agent) carryOut(ctx context.Context, v *view, h *httpapi.HostView) erro
 	}
 	// A reboot is two orders and never a reset: only off can be proven.
 	// A power-off that is already confirmed is not repeated, because the device may be gone by now.
-	if h.Evidence.Proves() {
+	if h.Evidence.IsPowerOff() {
 		fmt.Fprintf(a.out, "%s: already powered off (%s)\n", h.Name, h.Evidence)
 	} else if err := a.order(ctx, v, h, "off", key); err != nil {
 		return err
@@ -60,7 +58,7 @@ func (a *agent) carryOut(ctx context.Context, v *view, h *httpapi.HostView) erro
 // incident names what a request belongs to, so that all attempts of one incident
 // are one order: the epoch of the cluster, which counts the moves of the vote, or
 // of the leader's key.
-func (a *agent) incident(ctx context.Context, h *httpapi.HostView) (string, error) {
+func (a *agent) incident(ctx context.Context, h *api.Host) (string, error) {
 	// Without an epoch, only the number of the attempt tells incidents apart.
 	if h.Cluster == "" {
 		return "-/0/" + a.action, nil
@@ -76,7 +74,7 @@ func (a *agent) incident(ctx context.Context, h *httpapi.HostView) (string, erro
 // The key ends in a number that every agent counts up from 0. The witnesses answer a key
 // that they know with its order, so a second agent walks over the same orders as the
 // first, and arrives at the one that is under way.
-func (a *agent) order(ctx context.Context, v *view, h *httpapi.HostView, op, incident string) error {
+func (a *agent) order(ctx context.Context, v *view, h *api.Host, op, incident string) error {
 	from := a.requester(v)
 	for n := a.tried[op]; ; n++ {
 		a.tried[op] = n // those before it are over, and do not hold
@@ -110,7 +108,7 @@ func (a *agent) order(ctx context.Context, v *view, h *httpapi.HostView, op, inc
 		if err := a.follow(ctx, &body); err != nil {
 			return err
 		}
-		if r = body.Request; r.Status != cluster.StatusDone {
+		if r = body.Request; r.Status != api.StatusDone {
 			a.tried[op] = n + 1
 			return &endedError{request: r, explain: body.Explain}
 		}
@@ -133,8 +131,8 @@ func (a *agent) requester(v *view) string {
 }
 
 // holds says whether an older order that is over answers this one too.
-func (a *agent) holds(r *cluster.Request, h *httpapi.HostView, op string) bool {
-	if r.Status != cluster.StatusDone {
+func (a *agent) holds(r *api.Request, h *api.Host, op string) bool {
+	if r.Status != api.StatusDone {
 		return false
 	}
 	// However long ago: a node that is still proven off needs no second power-off.
@@ -147,19 +145,19 @@ func (a *agent) holds(r *cluster.Request, h *httpapi.HostView, op string) bool {
 }
 
 // denied says whether a person has just said no: nobody wants to be asked twenty times.
-func (a *agent) denied(r *cluster.Request) bool { return r.Rule == ruleDenied && a.age(r) < orderTime }
+func (a *agent) denied(r *api.Request) bool { return r.Rule == ruleDenied && a.age(r) < orderTime }
 
 // age is how long ago an order was given, by two clocks.
 //
 // The node's and the leader's may differ either way. If by much, the order looks old and a
 // new one is given, which errs towards fencing.
-func (a *agent) age(r *cluster.Request) time.Duration {
+func (a *agent) age(r *api.Request) time.Duration {
 	return a.now().Sub(time.UnixMilli(r.Wall)).Abs()
 }
 
 // fenceOrder is an order as the witnesses take it.
-func (a *agent) fenceOrder(h *httpapi.HostView, from, op string) httpapi.FenceOrder {
-	return httpapi.FenceOrder{
+func (a *agent) fenceOrder(h *api.Host, from, op string) api.FenceRequest {
+	return api.FenceRequest{
 		Op: op, Host: h.Name, Requester: from, By: "fence_witness on " + a.node,
 		Timeout: orderTime.String(),
 		Reason:  fmt.Sprintf("Pacemaker asks for %s of %s", a.action, a.plug),
@@ -168,18 +166,18 @@ func (a *agent) fenceOrder(h *httpapi.HostView, from, op string) httpapi.FenceOr
 
 // send returns a refusal or a failure as a request that is over, and as an error only what
 // leaves the order's fate open.
-func (a *agent) send(ctx context.Context, h *httpapi.HostView, from, op, key string) (httpapi.RequestBody, error) {
-	var body httpapi.RequestBody
+func (a *agent) send(ctx context.Context, h *api.Host, from, op, key string) (api.RequestBody, error) {
+	var body api.RequestBody
 	order := a.fenceOrder(h, from, op)
 	order.Key = key
 	err := a.client.post(ctx, "/v1/fences", order, &body)
-	var api *httpapi.Error
+	var apiErr *api.Error
 	switch {
-	case errors.As(err, &api) && api.Request != 0: // it is over, and not done
-		body.Request = &cluster.Request{ID: api.Request, Status: cluster.StatusFailed, Rule: api.Rule, Msg: api.Message}
-		body.Explain = api.Explain
-		if api.Code == entry.CodeRefused {
-			body.Request.Status = cluster.StatusRefused
+	case errors.As(err, &apiErr) && apiErr.Request != 0: // it is over, and not done
+		body.Request = &api.Request{ID: apiErr.Request, Status: api.StatusFailed, Rule: apiErr.Rule, Msg: apiErr.Message}
+		body.Explain = apiErr.Explain
+		if apiErr.Code == api.CodeRefused {
+			body.Request.Status = api.StatusRefused
 		}
 	case err != nil:
 		return body, err
@@ -193,7 +191,7 @@ func (a *agent) send(ctx context.Context, h *httpapi.HostView, from, op, key str
 //
 // The order is in the log, so any witness can be asked, and the loss of one changes
 // nothing.
-func (a *agent) follow(ctx context.Context, body *httpapi.RequestBody) error {
+func (a *agent) follow(ctx context.Context, body *api.RequestBody) error {
 	id := body.Request.ID
 	for body.Request.Open() {
 		wait := pollTime
@@ -203,7 +201,7 @@ func (a *agent) follow(ctx context.Context, body *httpapi.RequestBody) error {
 		if wait <= 0 || ctx.Err() != nil {
 			return fmt.Errorf("order %d is not over within the time limit, and goes on; `witnessctl events` tells how", id)
 		}
-		var next httpapi.RequestBody
+		var next api.RequestBody
 		query := url.Values{"wait": {wait.Round(time.Millisecond).String()}}
 		if err := a.client.get(ctx, fmt.Sprintf("/v1/requests/%d", id), query, wait, &next); err != nil {
 			return fmt.Errorf("order %d goes on, how it ends is not known: %w", id, err)
@@ -211,7 +209,7 @@ func (a *agent) follow(ctx context.Context, body *httpapi.RequestBody) error {
 		if next.Request != nil {
 			*body = next
 		}
-		if body.Request.Status == cluster.StatusApproval { // the witness does not wait for a person
+		if body.Request.Status == api.StatusApproval { // the witness does not wait for a person
 			select {
 			case <-ctx.Done():
 			case <-time.After(firstPause):

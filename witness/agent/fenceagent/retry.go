@@ -8,8 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Pacemaker 2.1.5 asks for a power-off ten times, and calls the agent twice each time. Then it gives up, until something else
@@ -32,16 +31,16 @@ const ruleDenied = "approval.denied"
 
 // endedError is an order that is over, and was not carried out.
 type endedError struct {
-	request *cluster.Request
+	request *api.Request
 	explain string // command that shows the whole reason
 }
 
 func (e *endedError) Error() string {
 	text := e.request.Msg
 	switch e.request.Status {
-	case cluster.StatusRefused:
+	case api.StatusRefused:
 		text = fmt.Sprintf("refused by rule %s: %s", e.request.Rule, e.request.Msg)
-	case cluster.StatusFailed:
+	case api.StatusFailed:
 		text = "not proven: " + e.request.Msg
 	}
 	if e.explain != "" {
@@ -55,7 +54,7 @@ func (e *endedError) Error() string {
 func (e *endedError) passing() bool { return !slices.Contains(settled, e.request.Rule) }
 
 // power carries out off, on and reboot. It goes on trying as long as it has time and that may help.
-func (a *agent) power(ctx context.Context, v *view, h *httpapi.HostView) error {
+func (a *agent) power(ctx context.Context, v *view, h *api.Host) error {
 	var before error
 	for pause := firstPause; ; pause = retry.Backoff(pause, lastPause) {
 		err := a.carryOut(ctx, v, h)
@@ -70,7 +69,7 @@ func (a *agent) power(ctx context.Context, v *view, h *httpapi.HostView) error {
 		before = err
 		// One pause at least. After a refusal, dry runs until the rules would agree: each
 		// real order is an entry and an event.
-		for wait := true; wait; wait = ended.request.Status == cluster.StatusRefused && !a.wouldAccept(ctx, v, h) {
+		for wait := true; wait; wait = ended.request.Status == api.StatusRefused && !a.wouldAccept(ctx, v, h) {
 			select {
 			case <-ctx.Done():
 				return err
@@ -91,14 +90,14 @@ func (a *agent) power(ctx context.Context, v *view, h *httpapi.HostView) error {
 }
 
 // wouldAccept says whether an order that was refused would not be now. It leaves no trace in the history.
-func (a *agent) wouldAccept(ctx context.Context, v *view, h *httpapi.HostView) bool {
+func (a *agent) wouldAccept(ctx context.Context, v *view, h *api.Host) bool {
 	op := a.action
 	if op == "reboot" {
 		op = "off"
 	}
 	order := a.fenceOrder(h, a.requester(v), op)
 	order.DryRun = true
-	var body httpapi.RequestBody
+	var body api.RequestBody
 	err := a.client.post(ctx, "/v1/fences", order, &body)
 	// In doubt yes: the real order is judged anyway.
 	return err != nil || body.Preview == nil || body.Preview.Plan == nil || !body.Preview.Plan.Refuse

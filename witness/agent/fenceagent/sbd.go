@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // inspectTime bounds the inspection of the local node, so that the monitor operation cannot hang.
@@ -45,10 +45,10 @@ func (n localNode) read(path ...string) string {
 
 // inspectSBD finds out whether this node resets itself when it loses quorum. It reads the running
 // processes, the kernel and the running cluster, because configuration files may be newer than those.
-func (n localNode) inspectSBD(ctx context.Context) corosync.SBDStatus {
+func (n localNode) inspectSBD(ctx context.Context) api.SBDStatus {
 	ctx, cancel := context.WithTimeout(ctx, inspectTime)
 	defer cancel()
-	var status corosync.SBDStatus
+	var status api.SBDStatus
 	err := n.inspectWatchdog(&status)
 	if err == nil {
 		err = n.inspectCorosync(ctx, &status)
@@ -57,7 +57,7 @@ func (n localNode) inspectSBD(ctx context.Context) corosync.SBDStatus {
 		err = n.inspectPacemaker(ctx)
 	}
 	if err != nil {
-		return corosync.SBDStatus{Problem: err.Error()}
+		return api.SBDStatus{Problem: err.Error()}
 	}
 	return status
 }
@@ -102,7 +102,7 @@ func (n localNode) openWatchdog(pid string) string {
 	return ""
 }
 
-func (n localNode) inspectWatchdog(status *corosync.SBDStatus) error {
+func (n localNode) inspectWatchdog(status *api.SBDStatus) error {
 	processes := n.sbdProcesses()
 	config := n.read("etc/default/sbd") + "\n" + n.read("etc/sysconfig/sbd")
 	switch {
@@ -136,7 +136,7 @@ const defaultSyncTimeout = 30_000
 // cmapLine matches a line of corosync-cmapctl, such as "quorum.two_node (u8) = 1".
 var cmapLine = regexp.MustCompile(`(?m)^(\S+) \(\w+\) = (.*)$`)
 
-func (n localNode) inspectCorosync(ctx context.Context, status *corosync.SBDStatus) error {
+func (n localNode) inspectCorosync(ctx context.Context, status *api.SBDStatus) error {
 	out, err := n.run(ctx, "corosync-cmapctl", "quorum.", "runtime.config.totem.")
 	if err != nil {
 		return err

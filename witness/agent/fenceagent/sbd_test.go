@@ -11,8 +11,8 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -61,7 +61,7 @@ func nodeWith(t *testing.T, changes map[string]string) localNode {
 }
 
 func TestInspectSBD(t *testing.T) {
-	want := corosync.SBDStatus{WatchdogMS: 20_000, SyncMS: 15_000, MembershipMS: 6600}
+	want := api.SBDStatus{WatchdogMS: 20_000, SyncMS: 15_000, MembershipMS: 6600}
 	if got := nodeWith(t, nil).inspectSBD(t.Context()); got != want {
 		t.Errorf("an armed node: %+v", got)
 	}

@@ -14,12 +14,12 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/hook"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Promise is what a guard is good for, as the witnesses are told.
 type Promise struct {
-	Guard  lease.Guard
+	Guard  api.Guard
 	Within int64    // seconds
 	Lacks  []string // what it could not get from the kernel
 }

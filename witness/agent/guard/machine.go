@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/hw"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Config is how a guard may end its machine.
@@ -80,7 +80,7 @@ func openMachine(c Config) (m *machine, err error) {
 	if err := mayReset(c); err != nil {
 		return nil, err
 	}
-	m = &machine{promise: Promise{Guard: lease.Software, Within: int64((c.StopTimeout + time.Second - 1) / time.Second), Lacks: Harden()}}
+	m = &machine{promise: Promise{Guard: api.GuardSoftware, Within: int64((c.StopTimeout + time.Second - 1) / time.Second), Lacks: Harden()}}
 	// A stopped process does nothing, but a timer of the kernel can make it go on.
 	if m.alarm, err = NewAlarm(syscall.SIGCONT); err != nil {
 		return nil, err
@@ -101,7 +101,7 @@ func openMachine(c Config) (m *machine, err error) {
 	}
 	// Twice: the guard may be held up for nearly one timeout between its look at the clock and the feeding.
 	if m.promise.Within = 2 * int64(m.dog.Timeout); !m.dog.Soft {
-		m.promise.Guard = lease.Watchdog
+		m.promise.Guard = api.GuardWatchdog
 	}
 	return m, nil
 }

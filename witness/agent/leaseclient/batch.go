@@ -9,8 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
-	"github.com/quorate/quorate/witness/cluster/lease"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // A program with many leases, such as shards, asks for all of them in one request: one each would cost the witnesses several
@@ -33,7 +32,7 @@ type batch struct {
 	calls   []json.RawMessage
 	bytes   int
 	done    chan struct{}
-	answers []httpapi.BatchAnswer
+	answers []api.BatchAnswer
 	err     error
 }
 
@@ -50,15 +49,15 @@ func (b *batcher) many(name string) (time.Time, bool) {
 }
 
 // together makes a call with the others of this moment. It shortens the pause so that those of one ttl fall into step.
-func (c *Client) together(ctx context.Context, since time.Time, call httpapi.BatchCall) (lease.Answer, error) {
+func (c *Client) together(ctx context.Context, since time.Time, call api.BatchCall) (api.LeaseResponse, error) {
 	sent := time.Now()
 	raw, err := json.Marshal(call)
 	if err != nil {
-		return lease.Answer{}, err
+		return api.LeaseResponse{}, err
 	}
 	c.batcher.mu.Lock()
 	b := c.batcher.next
-	if b == nil || len(b.calls) == httpapi.MaxBatch || b.bytes+len(raw) > batchBytes {
+	if b == nil || len(b.calls) == api.MaxBatch || b.bytes+len(raw) > batchBytes {
 		b = &batch{done: make(chan struct{})}
 		c.batcher.next = b
 		time.AfterFunc(gatherTime, func() { c.send(b) })
@@ -69,16 +68,16 @@ func (c *Client) together(ctx context.Context, since time.Time, call httpapi.Bat
 	select {
 	case <-b.done:
 	case <-ctx.Done():
-		return lease.Answer{}, ctx.Err()
+		return api.LeaseResponse{}, ctx.Err()
 	}
 	switch {
 	case b.err != nil:
-		return lease.Answer{}, b.err
+		return api.LeaseResponse{}, b.err
 	case i < len(b.answers) && b.answers[i].Error != nil:
 		e := b.answers[i].Error
-		return lease.Answer{}, &httpapi.Error{Code: e.Code, Rule: e.Rule, Message: e.Message}
+		return api.LeaseResponse{}, &api.Error{Code: e.Code, Rule: e.Rule, Message: e.Message}
 	case i >= len(b.answers) || b.answers[i].Answer == nil || b.answers[i].Answer.Lease != call.Lease:
-		return lease.Answer{}, fmt.Errorf("the answer is not about the lease %s: is the URL that of a witness?", call.Lease)
+		return api.LeaseResponse{}, fmt.Errorf("the answer is not about the lease %s: is the URL that of a witness?", call.Lease)
 	}
 	a := *b.answers[i].Answer
 	if pause := time.Duration(a.Again * float64(time.Second)); pause > 0 {
@@ -94,7 +93,7 @@ func (c *Client) send(b *batch) {
 		c.batcher.next = nil
 	}
 	c.batcher.mu.Unlock()
-	var out httpapi.BatchAnswers
+	var out api.BatchAnswers
 	raw, _ := json.Marshal(map[string]any{"calls": b.calls})
 	if raw, b.err = c.witnesses.Heavy(http.MethodPost, "/v1/leases/renew", raw, time.Duration(len(b.calls))*perCall); b.err == nil {
 		b.err = json.Unmarshal(escape.Strings(raw), &out)

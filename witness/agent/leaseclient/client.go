@@ -13,10 +13,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/escape"
-	"github.com/quorate/quorate/witness/cluster/ask"
-	"github.com/quorate/quorate/witness/cluster/lease"
-	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/client"
 )
 
 // hedge is how long a witness may think before the next one is asked too: a small part of the shortest lease.
@@ -24,30 +22,27 @@ const hedge = 200 * time.Millisecond
 
 // Config says where the witnesses are, and who asks.
 type Config struct {
-	Witnesses    []string `yaml:"witnesses"` // URLs
-	ask.Identity `yaml:",inline"`
+	Witnesses       []string `yaml:"witnesses"` // URLs
+	client.Identity `yaml:",inline"`
 
 	Dial func(ctx context.Context, network, address string) (net.Conn, error) `yaml:"-" json:"-"` // nil = from this machine
 }
 
 // Client asks the witness that answered last, and the others if that one is slow. It may be used by many at once.
 type Client struct {
-	witnesses *ask.Witnesses
+	witnesses *client.Client
 	batcher   batcher
 }
 
 // New reads the files of the configuration, and returns all its faults at once. It calls nobody.
 func New(c Config) (*Client, error) {
 	var faults []error
-	if len(c.Witnesses) == 0 {
-		faults = append(faults, errors.New("witnesses: none is named; give the URL of each, such as https://10.0.1.11:8080"))
-	}
 	for _, w := range c.Witnesses {
 		if u, err := url.Parse(w); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
 			faults = append(faults, fmt.Errorf("witnesses: %q is no URL such as https://10.0.1.11:8080", w))
 		}
 	}
-	w, err := ask.New(c.Witnesses, c.Identity, ask.Manner{Hedge: hedge, Again: 2 * hedge, Keep: true, Dial: c.Dial})
+	w, err := client.New(c.Witnesses, c.Identity, client.Options{Hedge: hedge, Again: 2 * hedge, KeepAlive: true, Dial: c.Dial})
 	if err := errors.Join(append(faults, err)...); err != nil {
 		return nil, err
 	}
@@ -55,11 +50,11 @@ func New(c Config) (*Client, error) {
 }
 
 // Call sends acquire, renew or release. It may arrive more than once. [Rule] tells refusals apart.
-func (c *Client) Call(ctx context.Context, name, verb string, call lease.ReleaseCall) (a lease.Answer, err error) {
+func (c *Client) Call(ctx context.Context, name, verb string, call api.ReleaseCall) (a api.LeaseResponse, err error) {
 	if since, many := c.batcher.many(name); many && verb != "release" {
-		return c.together(ctx, since, httpapi.BatchCall{Lease: name, Acquire: verb == "acquire", Call: call.Call})
+		return c.together(ctx, since, api.BatchCall{Lease: name, Acquire: verb == "acquire", LeaseCall: call.LeaseCall})
 	}
-	var body any = call.Call
+	var body any = call.LeaseCall
 	if verb == "release" {
 		body = call
 	}
@@ -68,14 +63,14 @@ func (c *Client) Call(ctx context.Context, name, verb string, call lease.Release
 		err = c.do(ctx, http.MethodPost, "/v1/leases/"+url.PathEscape(name)+"/"+verb, raw, &a)
 	}
 	if err == nil && a.Lease != name {
-		return lease.Answer{}, fmt.Errorf("the answer is not about the lease %s: is the URL that of a witness?", name)
+		return api.LeaseResponse{}, fmt.Errorf("the answer is not about the lease %s: is the URL that of a witness?", name)
 	}
 	return a, err
 }
 
 // Token returns the signed token of the member, if that holds the lease in this epoch.
 func (c *Client) Token(ctx context.Context, name, member string, epoch uint64) (string, error) {
-	var body httpapi.EpochBody
+	var body api.EpochBody
 	query := url.Values{"member": {member}, "nonce": {rand.Text()}}
 	if err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"/token?"+query.Encode(), nil, &body); err != nil {
 		return "", err
@@ -88,9 +83,9 @@ func (c *Client) Token(ctx context.Context, name, member string, epoch uint64) (
 
 // Alone returns the holder if a quorum knows that it acknowledges writes by itself, so that all other copies are behind; else "".
 func (c *Client) Alone(ctx context.Context, name string) (string, error) {
-	var body struct{ Cluster httpapi.ClusterView }
+	var body struct{ Cluster api.Cluster }
 	err := c.do(ctx, http.MethodGet, "/v1/clusters/"+url.PathEscape(name)+"?consistent=true", nil, &body)
-	if err != nil || body.Cluster.Mode != lease.Alone {
+	if err != nil || body.Cluster.Mode != api.ModeAlone {
 		return "", err
 	}
 	return body.Cluster.Holder, nil
@@ -108,18 +103,18 @@ func (c *Client) do(ctx context.Context, method, path string, body []byte, out a
 // A refusal of the caller's address counts only if every witness has given it, because the caller may
 // reach each witness from another address.
 func Rule(err error) string {
-	first, ok := errors.AsType[*httpapi.Error](err)
+	first, ok := errors.AsType[*api.Error](err)
 	if !ok {
 		return ""
 	}
-	if ask.Final(err) {
+	if client.Final(err) {
 		return first.Rule
 	}
 	agrees := func(err error) bool {
-		e, ok := errors.AsType[*httpapi.Error](err)
-		return ok && e.Code == entry.CodeForbidden && e.Rule == first.Rule
+		e, ok := errors.AsType[*api.Error](err)
+		return ok && e.Code == api.CodeForbidden && e.Rule == first.Rule
 	}
-	if ask.Everywhere(err, agrees) {
+	if client.Everywhere(err, agrees) {
 		return first.Rule
 	}
 	return ""

@@ -19,9 +19,9 @@ import (
 	"github.com/quorate/quorate/witness/agent"
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/guard"
-	"github.com/quorate/quorate/witness/cluster/adopt"
-	"github.com/quorate/quorate/witness/cluster/ask"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/agent/pairproto"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/client"
 )
 
 const (
@@ -52,7 +52,7 @@ type agentLease struct {
 }
 
 // clusterFile returns the path of a file that belongs to the cluster, such as its key.
-func clusterFile(r *adopt.Request, suffix string) string {
+func clusterFile(r *pairproto.Request, suffix string) string {
 	return filepath.Join(configDir, r.Cluster+suffix)
 }
 
@@ -62,7 +62,7 @@ func (p *plan) addSecret(path, content string) string {
 	return path
 }
 
-func planAgent(ctx context.Context, r *adopt.Request, server *unit, p *plan) error {
+func planAgent(ctx context.Context, r *pairproto.Request, server *unit, p *plan) error {
 	u, err := showUnit(ctx, agentUnit)
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func planAgent(ctx context.Context, r *adopt.Request, server *unit, p *plan) err
 }
 
 // planWatchdog returns the device that the agent will arm, or "".
-func planWatchdog(r *adopt.Request, p *plan) string {
+func planWatchdog(r *pairproto.Request, p *plan) string {
 	device, err := findWatchdog(hw.Root("/"))
 	switch {
 	case err == nil:
@@ -160,7 +160,7 @@ func (h *host) verify(ctx context.Context, e engine) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
 	defer cancel()
-	cluster := driver.Cluster{Self: endpointOf(&h.request.Self), Peers: []lease.Endpoint{endpointOf(&h.request.Peer)}}
+	cluster := driver.Cluster{Self: endpointOf(&h.request.Self), Peers: []api.Endpoint{endpointOf(&h.request.Peer)}}
 	status, err := e.inspect(ctx, config.Leases[0].Driver, cluster)
 	if err != nil {
 		return fmt.Errorf("the agent cannot query the server: %w", err)
@@ -176,12 +176,12 @@ func (h *host) verify(ctx context.Context, e engine) error {
 	return nil
 }
 
-func endpointOf(s *adopt.Server) lease.Endpoint {
-	return lease.Endpoint{Member: s.Name, Addresses: []string{s.Address}, Port: s.Port}
+func endpointOf(s *pairproto.Server) api.Endpoint {
+	return api.Endpoint{Member: s.Name, Addresses: []string{s.Address}, Port: s.Port}
 }
 
 // addStatus adds the result of a driver's checks.
-func addStatus(f *adopt.Findings, status driver.Status) {
+func addStatus(f *pairproto.Findings, status driver.Status) {
 	if status.Unfit != "" {
 		f.Problemf("The server cannot be a primary: %s.", strings.TrimSuffix(status.Unfit, "."))
 	}
@@ -195,8 +195,8 @@ func addStatus(f *adopt.Findings, status driver.Status) {
 	}
 }
 
-func checkWitness(ctx context.Context, witness string, identity ask.Identity, cluster string) error {
-	client, err := ask.New([]string{witness}, identity, ask.Manner{})
+func checkWitness(ctx context.Context, witness string, identity client.Identity, cluster string) error {
+	client, err := client.New([]string{witness}, identity, client.Options{})
 	if err != nil {
 		return err
 	}

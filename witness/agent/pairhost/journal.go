@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/atomicfile"
-	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
 const (
@@ -23,7 +23,7 @@ const (
 
 // journal is the state of a host before its adoption. It contains passwords, so only root may read it.
 type journal struct {
-	Request adopt.Request `json:"request"`
+	Request pairproto.Request `json:"request"`
 
 	Files          []file   `json:"files"`   // Files that existed, with their content.
 	Created        []string `json:"created"` // Files that did not exist.

@@ -17,7 +17,7 @@ import (
 
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/driver/mariadb"
-	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
 // mariadbUnits includes the names of MySQL's units, so that MySQL is found and refused by its name.
@@ -27,7 +27,7 @@ var usualSockets = []string{"/run/mysqld/mysqld.sock", "/var/lib/mysql/mysql.soc
 
 // mariadbServer is the MariaDB server of this host.
 type mariadbServer struct {
-	request *adopt.Request
+	request *pairproto.Request
 	unit    *unit
 	db      *sql.DB
 
@@ -38,7 +38,7 @@ type mariadbServer struct {
 	links     []map[string]string // One row for each replication source.
 }
 
-func openMariaDB(ctx context.Context, r *adopt.Request, u *unit) (engine, error) {
+func openMariaDB(ctx context.Context, r *pairproto.Request, u *unit) (engine, error) {
 	s := &mariadbServer{request: r, unit: u}
 	command := readCommandLine(u.pid)
 	s.defaultsFile = findOption(command, "defaults-file")
@@ -220,7 +220,7 @@ func parsePort(text string) uint16 {
 	return uint16(port)
 }
 
-func (s *mariadbServer) discover(ctx context.Context, _ *adopt.Findings) (*adopt.Server, error) {
+func (s *mariadbServer) discover(ctx context.Context, _ *pairproto.Findings) (*pairproto.Server, error) {
 	if err := s.read(ctx); err != nil {
 		return nil, err
 	}
@@ -229,7 +229,7 @@ func (s *mariadbServer) discover(ctx context.Context, _ *adopt.Findings) (*adopt
 			len(s.links))
 	}
 	number, _, _ := strings.Cut(s.variables["version"], "-")
-	server := &adopt.Server{
+	server := &pairproto.Server{
 		Version:     "MariaDB " + number,
 		Port:        parsePort(s.variables["port"]),
 		ID:          s.variables["server_id"],
@@ -240,7 +240,7 @@ func (s *mariadbServer) discover(ctx context.Context, _ *adopt.Findings) (*adopt
 		return server, nil
 	}
 	link := s.links[0]
-	server.Source = &adopt.Upstream{Host: link["Master_Host"], Port: parsePort(link["Master_Port"])}
+	server.Source = &pairproto.Upstream{Host: link["Master_Host"], Port: parsePort(link["Master_Port"])}
 	if link["Slave_IO_Running"] == "Yes" {
 		server.Source.ID = link["Master_Server_Id"]
 	}
@@ -250,7 +250,7 @@ func (s *mariadbServer) discover(ctx context.Context, _ *adopt.Findings) (*adopt
 }
 
 // roles returns the primary and the replica.
-func roles(r *adopt.Request) (primary, replica *adopt.Server) {
+func roles(r *pairproto.Request) (primary, replica *pairproto.Server) {
 	if r.Self.IsPrimary() {
 		return &r.Self, &r.Peer
 	}
@@ -345,7 +345,7 @@ func (s *mariadbServer) setGlobal(ctx context.Context, name, value string) error
 	return s.exec(ctx, "SET GLOBAL "+name+" = ?", value)
 }
 
-func (s *mariadbServer) restore(ctx context.Context, j *journal, _ *adopt.Findings) error {
+func (s *mariadbServer) restore(ctx context.Context, j *journal, _ *pairproto.Findings) error {
 	now, err := s.readSettings(ctx)
 	if err = errors.Join(err, s.readVariables(ctx)); err != nil {
 		return err

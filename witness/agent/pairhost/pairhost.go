@@ -14,13 +14,13 @@ import (
 	"strconv"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
 // engine is the part of an adoption that depends on the database.
 type engine interface {
 	// discover describes the server. It returns nil, and records a problem, for an unsupported server.
-	discover(ctx context.Context, f *adopt.Findings) (*adopt.Server, error)
+	discover(ctx context.Context, f *pairproto.Findings) (*pairproto.Server, error)
 	// plan adds the server's problems, warnings and changes. It changes nothing.
 	plan(ctx context.Context, p *plan) error
 	// save records the state of the server that the plan or the agent may change.
@@ -30,13 +30,13 @@ type engine interface {
 	// checkPeer logs in to the other server in the way that the agent will.
 	checkPeer(ctx context.Context) error
 	// restore returns the server to the saved state. The files have been restored by then.
-	restore(ctx context.Context, j *journal, f *adopt.Findings) error
+	restore(ctx context.Context, j *journal, f *pairproto.Findings) error
 	close()
 }
 
 // plan is what the adoption will do on this host.
 type plan struct {
-	adopt.Findings
+	pairproto.Findings
 	// files are written first, and then the actions run in order.
 	files   []file
 	actions []func(context.Context) error
@@ -66,12 +66,12 @@ func (p *plan) reportOtherReplicas(canAcknowledge bool) {
 
 // host is this machine during one step.
 type host struct {
-	request  *adopt.Request
-	response adopt.Response
+	request  *pairproto.Request
+	response pairproto.Response
 }
 
 // Run runs one step of an adoption.
-func Run(ctx context.Context, step adopt.Step, request *adopt.Request) *adopt.Response {
+func Run(ctx context.Context, step pairproto.Step, request *pairproto.Request) *pairproto.Response {
 	h := &host{request: request}
 	if err := h.run(ctx, step); err != nil {
 		h.response.Error = err.Error()
@@ -79,13 +79,13 @@ func Run(ctx context.Context, step adopt.Step, request *adopt.Request) *adopt.Re
 	return &h.response
 }
 
-func (h *host) run(ctx context.Context, step adopt.Step) error {
+func (h *host) run(ctx context.Context, step pairproto.Step) error {
 	switch {
 	case os.Geteuid() != 0:
 		return errors.New("witness-agent must run as root")
-	case step == adopt.StepDiscover:
+	case step == pairproto.StepDiscover:
 		return h.discover(ctx)
-	case step == adopt.StepPlan:
+	case step == pairproto.StepPlan:
 		return h.withEngine(ctx, func(e engine, u *unit) error {
 			p, err := h.plan(ctx, e, u)
 			h.response.Findings = p.Findings
@@ -98,7 +98,7 @@ func (h *host) run(ctx context.Context, step adopt.Step) error {
 		return err
 	}
 	defer unlock()
-	if step == adopt.StepPrepare {
+	if step == pairproto.StepPrepare {
 		return h.withEngine(ctx, func(e engine, u *unit) error { return h.prepare(ctx, e, u) })
 	}
 	j, err := readJournal()
@@ -106,7 +106,7 @@ func (h *host) run(ctx context.Context, step adopt.Step) error {
 		return err
 	}
 	if j == nil || j.Request.Cluster != h.request.Cluster {
-		if step == adopt.StepRestore {
+		if step == pairproto.StepRestore {
 			return nil // The adoption failed before it changed anything here.
 		}
 		return fmt.Errorf("this host has no unfinished adoption of %s", h.request.Cluster)
@@ -116,24 +116,24 @@ func (h *host) run(ctx context.Context, step adopt.Step) error {
 }
 
 // runPrepared runs the steps that need the journal.
-func (h *host) runPrepared(ctx context.Context, step adopt.Step, j *journal) error {
+func (h *host) runPrepared(ctx context.Context, step pairproto.Step, j *journal) error {
 	switch step {
-	case adopt.StepVerify:
+	case pairproto.StepVerify:
 		return h.withEngine(ctx, func(e engine, _ *unit) error { return h.verify(ctx, e) })
-	case adopt.StepLeaveSentinels:
+	case pairproto.StepLeaveSentinels:
 		return h.withEngine(ctx, func(e engine, _ *unit) error {
 			if server, ok := e.(*redisServer); ok {
 				return server.leaveSentinels(ctx, j)
 			}
 			return nil
 		})
-	case adopt.StepStartAgent:
+	case pairproto.StepStartAgent:
 		return startAgent(ctx, j)
-	case adopt.StepStopAgent:
+	case pairproto.StepStopAgent:
 		return stopAgent(ctx, j)
-	case adopt.StepRestore:
+	case pairproto.StepRestore:
 		return h.restore(ctx, j)
-	case adopt.StepFinish:
+	case pairproto.StepFinish:
 		return removeJournal()
 	}
 	return fmt.Errorf("the step %q is unknown: witnessctl and witness-agent must have the same version", step)
@@ -151,12 +151,12 @@ func unsupportedf(format string, args ...any) error {
 
 // withEngine finds the running server, logs in, and calls use.
 func (h *host) withEngine(ctx context.Context, use func(engine, *unit) error) error {
-	var open func(context.Context, *adopt.Request, *unit) (engine, error)
+	var open func(context.Context, *pairproto.Request, *unit) (engine, error)
 	var units []string
 	switch h.request.Engine {
-	case adopt.MariaDB:
+	case pairproto.MariaDB:
 		open, units = openMariaDB, mariadbUnits
-	case adopt.Redis:
+	case pairproto.Redis:
 		open, units = openRedis, redisUnits
 	default:
 		return fmt.Errorf("the engine %q is unknown", h.request.Engine)
@@ -185,7 +185,7 @@ func (h *host) discover(ctx context.Context) error {
 		h.response.Problemf("An adoption of %s was interrupted on this host. Undo it first: "+
 			"run this command with --name %[1]s --rollback.", j.Request.Cluster)
 		if self := &j.Request.Self; j.Request.Cluster == h.request.Cluster {
-			h.response.Unfinished = &adopt.Unfinished{
+			h.response.Unfinished = &pairproto.Unfinished{
 				Member: self.Name, WasPrimary: self.IsPrimary(), AgentStarted: j.AgentStarted,
 			}
 		}
@@ -207,7 +207,7 @@ func (h *host) discover(ctx context.Context) error {
 }
 
 // describeHost adds the host's name and addresses, and resolves the name of the replication source.
-func describeHost(ctx context.Context, server *adopt.Server) (err error) {
+func describeHost(ctx context.Context, server *pairproto.Server) (err error) {
 	if server.Name, err = os.Hostname(); err != nil {
 		return err
 	}

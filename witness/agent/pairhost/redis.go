@@ -17,7 +17,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/quorate/quorate/witness/agent/driver/valkey"
-	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
 var redisUnits = []string{"redis-server.service", "valkey-server.service", "redis.service", "valkey.service"}
@@ -30,19 +30,19 @@ var optionalCommands = []string{"AUTH", "PING", "GET", "SET", "BGSAVE", "SHUTDOW
 
 // redisServer is the Redis or Valkey server of this host.
 type redisServer struct {
-	request *adopt.Request
+	request *pairproto.Request
 	unit    *unit
 	conn    redis.Conn
 
 	network, address string // How this host reaches the server.
-	login            adopt.Login
+	login            pairproto.Login
 	renamed          map[string]string // The new names of commands, by their original names.
 
 	info     map[string]string
 	settings map[string]string
 }
 
-func openRedis(ctx context.Context, r *adopt.Request, u *unit) (engine, error) {
+func openRedis(ctx context.Context, r *pairproto.Request, u *unit) (engine, error) {
 	s := &redisServer{request: r, unit: u}
 	config, err := readRedisConfig(u.command)
 	if err != nil {
@@ -54,13 +54,13 @@ func openRedis(ctx context.Context, r *adopt.Request, u *unit) (engine, error) {
 	if s.network, s.address, err = config.localAddress(); err != nil {
 		return nil, err
 	}
-	logins := []adopt.Login{
+	logins := []pairproto.Login{
 		{},
 		{Password: config.value("requirepass")},
 		{User: config.value("masteruser"), Password: config.value("masterauth")},
 	}
 	if r.Login.User != "" {
-		logins = []adopt.Login{r.Login}
+		logins = []pairproto.Login{r.Login}
 	}
 	conn, login, err := dialWithAnyLogin(ctx, s.network, s.address, logins, s.renamed)
 	if err != nil {
@@ -86,8 +86,8 @@ func (c renamingConn) Do(command string, args ...any) (any, error) {
 
 // dialWithAnyLogin returns a connection with the first login that the server accepts.
 func dialWithAnyLogin(
-	ctx context.Context, network, address string, logins []adopt.Login, renamed map[string]string,
-) (redis.Conn, adopt.Login, error) {
+	ctx context.Context, network, address string, logins []pairproto.Login, renamed map[string]string,
+) (redis.Conn, pairproto.Login, error) {
 	var failure error
 	for _, login := range slices.Compact(logins) {
 		conn, err := redis.DialContext(ctx, network, address,
@@ -104,11 +104,11 @@ func dialWithAnyLogin(
 			break // Another login does not help against a network error.
 		}
 	}
-	return nil, adopt.Login{}, failure
+	return nil, pairproto.Login{}, failure
 }
 
 func (s *redisServer) dialLocal(ctx context.Context) (redis.Conn, error) {
-	conn, _, err := dialWithAnyLogin(ctx, s.network, s.address, []adopt.Login{s.login}, s.renamed)
+	conn, _, err := dialWithAnyLogin(ctx, s.network, s.address, []pairproto.Login{s.login}, s.renamed)
 	return conn, err
 }
 
@@ -141,11 +141,11 @@ func (s *redisServer) read() error {
 	return err
 }
 
-func (s *redisServer) discover(_ context.Context, _ *adopt.Findings) (*adopt.Server, error) {
+func (s *redisServer) discover(_ context.Context, _ *pairproto.Findings) (*pairproto.Server, error) {
 	if err := s.read(); err != nil {
 		return nil, err
 	}
-	server := &adopt.Server{
+	server := &pairproto.Server{
 		Version:     "Redis " + s.info["redis_version"],
 		Port:        parsePort(s.info["tcp_port"]),
 		ID:          s.info["master_replid"],
@@ -162,7 +162,7 @@ func (s *redisServer) discover(_ context.Context, _ *adopt.Findings) (*adopt.Ser
 	if s.info["role"] == "master" {
 		return server, nil
 	}
-	server.Source = &adopt.Upstream{Host: s.info["master_host"], Port: parsePort(s.info["master_port"])}
+	server.Source = &pairproto.Upstream{Host: s.info["master_host"], Port: parsePort(s.info["master_port"])}
 	if s.info["master_link_status"] == "up" {
 		server.Source.ID = s.info["master_replid"]
 	}
@@ -171,7 +171,7 @@ func (s *redisServer) discover(_ context.Context, _ *adopt.Findings) (*adopt.Ser
 
 func (s *redisServer) checkPeer(ctx context.Context) error {
 	peer := &s.request.Peer
-	conn, _, err := dialWithAnyLogin(ctx, "tcp", joinPort(peer.Address, peer.Port), []adopt.Login{s.login}, s.renamed)
+	conn, _, err := dialWithAnyLogin(ctx, "tcp", joinPort(peer.Address, peer.Port), []pairproto.Login{s.login}, s.renamed)
 	if err != nil {
 		return err
 	}
@@ -186,7 +186,7 @@ func (s *redisServer) save(_ context.Context, j *journal) error {
 	return nil
 }
 
-func (s *redisServer) restore(ctx context.Context, j *journal, _ *adopt.Findings) error {
+func (s *redisServer) restore(ctx context.Context, j *journal, _ *pairproto.Findings) error {
 	if err := s.read(); err != nil {
 		return err
 	}

@@ -12,7 +12,7 @@ import (
 
 	"github.com/gomodule/redigo/redis"
 
-	"github.com/quorate/quorate/witness/cluster/adopt"
+	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
 const (
@@ -82,7 +82,7 @@ func addSentinel(list []sentinel, address, name string) []sentinel {
 
 // findSentinels returns every Sentinel that monitors the pair, including those that only other
 // Sentinels know. One that cannot be queried is a problem, because it would stay in charge.
-func (s *redisServer) findSentinels(ctx context.Context, f *adopt.Findings) ([]sentinel, error) {
+func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) ([]sentinel, error) {
 	clients, err := listSentinelClients(s.conn)
 	if err != nil || len(clients) == 0 {
 		return nil, err
@@ -112,9 +112,9 @@ func (s *redisServer) findSentinels(ctx context.Context, f *adopt.Findings) ([]s
 
 // dialSentinel tries the operator's login, no login, and the login of the server.
 func (s *redisServer) dialSentinel(ctx context.Context, address string) (conn redis.Conn, err error) {
-	logins := []adopt.Login{{}, s.login}
+	logins := []pairproto.Login{{}, s.login}
 	if s.request.SentinelLogin.Password != "" {
-		logins = []adopt.Login{s.request.SentinelLogin}
+		logins = []pairproto.Login{s.request.SentinelLogin}
 	}
 	conn, _, err = dialWithAnyLogin(ctx, "tcp", address, logins, nil)
 	return conn, err
@@ -181,7 +181,7 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 
 // leaveSentinels removes the pair from every Sentinel, and confirms that none stays connected.
 func (s *redisServer) leaveSentinels(ctx context.Context, j *journal) error {
-	var f adopt.Findings
+	var f pairproto.Findings
 	sentinels, err := s.findSentinels(ctx, &f)
 	if err != nil {
 		return err

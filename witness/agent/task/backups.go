@@ -11,8 +11,8 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/hook"
-	"github.com/quorate/quorate/witness/alert"
-	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/client"
 )
 
 const (
@@ -74,13 +74,13 @@ func (w *Worker) reportBackups(ctx context.Context, newest func(context.Context)
 		label, ended, fault := newest(look)
 		cancel()
 		for next := time.Now().Add(reportEvery); ctx.Err() == nil && time.Now().Before(next); {
-			r := alert.BackupReport{Host: w.Host, Label: label, Age: max(0, time.Since(ended).Seconds())}
+			r := api.BackupReport{Host: w.Host, Label: label, Age: max(0, time.Since(ended).Seconds())}
 			if fault != nil {
-				r = alert.BackupReport{Host: w.Host, Fault: textutil.Clip(fault.Error())}
+				r = api.BackupReport{Host: w.Host, Fault: textutil.Clip(fault.Error())}
 			}
 			body, _ := json.Marshal(r) // of texts and a number
 			_, err := w.witnesses.Race(ctx, http.MethodPost, "/v1/clusters/"+w.Cluster+"/backups", body, 0)
-			retry.Sleep(ctx, textutil.Either(err == nil || ask.Final(err), time.Until(next), 10*time.Second))
+			retry.Sleep(ctx, textutil.Either(err == nil || client.Final(err), time.Until(next), 10*time.Second))
 		}
 	}
 }

@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/agent/hook"
 	"github.com/quorate/quorate/witness/agent/task/pacemaker"
 	"github.com/quorate/quorate/witness/agent/task/pgbackrest"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Config is what this machine does for one cluster: one of the tasks of agent.yaml.
@@ -93,20 +93,23 @@ func (c *Config) check(seen map[string]bool) (faults []string) {
 
 // job is something that an agent can do.
 type job struct {
-	do   func(context.Context, recovery.Work) (recovery.Outcome, error)
+	do   func(context.Context, api.Task) (api.TaskOutcome, error)
 	tidy func(context.Context) error // takes away what do has left, however that ended; may be nil
 }
 
-// jobs returns them by [recovery.Job].
+// jobMove is the job for every step that is not a hook.
+const jobMove = "pacemaker:move"
+
+// jobs returns what this agent can do, by command name.
 func (c *Config) jobs() map[string]job {
 	all := map[string]job{}
 	if p := c.Pacemaker; p != nil {
-		all[recovery.JobMove] = job{p.Move, p.Clear}
+		all[jobMove] = job{p.Move, p.Clear}
 	}
 	if p := c.PgBackRest; p != nil {
-		all[recovery.CommandBackup] = job{do: p.Backup}
+		all[api.CommandBackup] = job{do: p.Backup}
 		if p.Scratch != "" {
-			all[recovery.CommandRestore] = job{c.restore, p.Tidy}
+			all[api.CommandRestore] = job{c.restore, p.Tidy}
 		}
 	}
 	for name := range c.Commands {
@@ -117,28 +120,28 @@ func (c *Config) jobs() map[string]job {
 
 // runCommand runs one of Commands, and then its confirmation. Their output may contain secrets, and
 // an outcome is kept for years, so only the exit code leaves this machine.
-func (c *Config) runCommand(ctx context.Context, work recovery.Work) (recovery.Outcome, error) {
+func (c *Config) runCommand(ctx context.Context, work api.Task) (api.TaskOutcome, error) {
 	name := work.Step.Command
 	failure := func(subject string, err error) error {
 		const format = "%s has failed with exit code %d. Its error output is in the log of witness-agent on %s"
 		return private{fmt.Sprintf(format, subject, hook.Code(err), c.Host), err}
 	}
 	if _, err := hook.Run(ctx, c.Commands[name]...); err != nil {
-		return recovery.Outcome{}, failure(name, err)
+		return api.TaskOutcome{}, failure(name, err)
 	}
 	text := name + " has run on " + c.Host
 	if c.Confirm[name] == nil {
-		return recovery.Outcome{Text: text + "; its effect was not checked, because it has no entry in confirm"}, nil
+		return api.TaskOutcome{Text: text + "; its effect was not checked, because it has no entry in confirm"}, nil
 	}
 	if _, err := hook.Run(ctx, c.Confirm[name]...); err != nil {
-		return recovery.Outcome{}, failure(name+" exited with 0, but the check of its effect", err)
+		return api.TaskOutcome{}, failure(name+" exited with 0, but the check of its effect", err)
 	}
-	return recovery.Outcome{Text: text + ", and its effect is confirmed"}, nil
+	return api.TaskOutcome{Text: text + ", and its effect is confirmed"}, nil
 }
 
-func (c *Config) restore(ctx context.Context, work recovery.Work) (recovery.Outcome, error) {
-	if !pgbackrest.Confined() && slices.ContainsFunc(work.Members, func(m recovery.Place) bool { return m.Host == c.Host }) {
-		return recovery.Outcome{}, errors.New("restore was not run, since only root can keep the copy out of a member's files: run the agent as root, or give the step another host")
+func (c *Config) restore(ctx context.Context, work api.Task) (api.TaskOutcome, error) {
+	if !pgbackrest.Confined() && slices.ContainsFunc(work.Members, func(m api.TaskMember) bool { return m.Host == c.Host }) {
+		return api.TaskOutcome{}, errors.New("restore was not run, since only root can keep the copy out of a member's files: run the agent as root, or give the step another host")
 	}
 	return c.PgBackRest.Restore(ctx, work)
 }

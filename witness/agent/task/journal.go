@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/atomicfile"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // kept is how long the journal remembers: far longer than a step can run.
@@ -27,10 +27,10 @@ type journal struct {
 
 // record is one such file.
 type record struct {
-	Key     string            `json:"key"`
-	Job     string            `json:"job"`
-	Began   time.Time         `json:"began"`
-	Outcome *recovery.Outcome `json:"outcome,omitempty"` // nil until it has ended
+	Key     string           `json:"key"`
+	Job     string           `json:"job"`
+	Began   time.Time        `json:"began"`
+	Outcome *api.TaskOutcome `json:"outcome,omitempty"` // nil until it has ended
 }
 
 func openJournal(dir string) (*journal, error) {

@@ -10,7 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/hook"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const (
@@ -23,10 +23,13 @@ const (
 var errOver = errors.New("its step is over")
 
 // once does a step unless the journal has it, and returns how it ended.
-func (w *Worker) once(ctx context.Context, work recovery.Work) recovery.Outcome {
-	name := recovery.Job(&work.Step)
+func (w *Worker) once(ctx context.Context, work api.Task) api.TaskOutcome {
+	name := jobMove
+	if work.Step.Kind == api.StepHook {
+		name = work.Step.Command
+	}
 	j, known := w.jobs[name]
-	ctx, cancel := context.WithTimeout(ctx, work.Left-min(margin, work.Left/10))
+	ctx, cancel := context.WithTimeout(ctx, work.TimeLeft()-min(margin, work.TimeLeft()/10))
 	defer cancel()
 	if j.tidy != nil { // that of an aborted execution may still be cleaning up
 		w.turns[name].Lock()
@@ -70,7 +73,7 @@ func (w *Worker) once(ctx context.Context, work recovery.Work) recovery.Outcome 
 }
 
 // finish cleans up after a job, and writes down how it ended.
-func (w *Worker) finish(r *record, out recovery.Outcome) recovery.Outcome {
+func (w *Worker) finish(r *record, out api.TaskOutcome) api.TaskOutcome {
 	if tidy := w.jobs[r.Job].tidy; tidy != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), tidyTime)
 		defer cancel()
@@ -99,16 +102,16 @@ func (w *Worker) bury() {
 	}
 }
 
-func (w *Worker) interrupted(name string) recovery.Outcome {
+func (w *Worker) interrupted(name string) api.TaskOutcome {
 	return w.failed("%s was interrupted, since its agent has ended. It is not run again: see how far it came, then start a new execution", name)
 }
 
-func (w *Worker) failed(format string, args ...any) recovery.Outcome {
-	return recovery.Outcome{Text: "on " + w.Host + ", " + fmt.Sprintf(format, args...)}
+func (w *Worker) failed(format string, args ...any) api.TaskOutcome {
+	return api.TaskOutcome{Text: "on " + w.Host + ", " + fmt.Sprintf(format, args...)}
 }
 
 // scope is the environment of what runs for a step. docs/tasks.md lists it.
-func (w *Worker) scope(work recovery.Work) hook.Scope {
+func (w *Worker) scope(work api.Task) hook.Scope {
 	s := hook.Scope{
 		Holder: driver.Holder{Member: work.Holder.Member, Epoch: work.Epoch, Address: work.Holder.Address, Port: work.Holder.Port},
 		Watch:  func(_ context.Context, group int) error { return w.journal.note(work.Key, group) },

@@ -21,7 +21,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/agent/task/pacemaker"
 	"github.com/quorate/quorate/witness/agent/task/pgbackrest"
-	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/client"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery"
@@ -50,7 +50,7 @@ clusters:
 func (m *machine) worker(script string) *Worker {
 	c := &Config{Cluster: "web", Host: "n1", Commands: map[string][]string{"job": {"/bin/sh", "-c", "cd " + m.dir + "; echo $$ >>ran; " + script}}}
 	c.Confirm = m.confirm
-	return must.Get(Open(c, m.dir, must.Get(ask.New([]string{m.url}, ask.Identity{}, ask.Manner{}))(m), slog.New(slog.DiscardHandler)))(m)
+	return must.Get(Open(c, m.dir, must.Get(client.New([]string{m.url}, client.Identity{}, client.Options{}))(m), slog.New(slog.DiscardHandler)))(m)
 }
 
 func (m *machine) start(script string) (stop func()) {

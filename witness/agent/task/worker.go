@@ -14,12 +14,12 @@ import (
 
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/witness/cluster/ask"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/client"
 )
 
 const (
-	// Hedge is for [ask.Manner]. After it the agent waits at the next witness too, and so at all: one that hangs delays no task.
+	// Hedge is for [client.Options]. After it the agent waits at the next witness too, and so at all: one that hangs delays no task.
 	Hedge = 300 * time.Millisecond
 	// waitTime is how long a witness is asked to wait for news.
 	waitTime = 15 * time.Second
@@ -30,7 +30,7 @@ const (
 // Worker does the steps that are given to one host for one cluster.
 type Worker struct {
 	*Config
-	witnesses *ask.Witnesses
+	witnesses *client.Client
 	journal   *journal
 	jobs      map[string]job
 	turns     map[string]*sync.Mutex
@@ -38,7 +38,7 @@ type Worker struct {
 }
 
 // Open takes the journal of a configuration that [Check] has seen. It fails if another agent has that.
-func Open(c *Config, stateDir string, witnesses *ask.Witnesses, log *slog.Logger) (*Worker, error) {
+func Open(c *Config, stateDir string, witnesses *client.Client, log *slog.Logger) (*Worker, error) {
 	j, err := openJournal(filepath.Join(stateDir, "tasks", c.Cluster))
 	w := &Worker{Config: c, witnesses: witnesses, journal: j, jobs: c.jobs(), turns: map[string]*sync.Mutex{}, log: log.With("cluster", c.Cluster)}
 	for name := range w.jobs {
@@ -64,7 +64,7 @@ func (w *Worker) Run(ctx context.Context) {
 		index, works, err := w.list(ctx, "consistent=true", 0)
 		if err == nil {
 			for key, stop := range running {
-				if !slices.ContainsFunc(works, func(x recovery.Work) bool { return x.Key == key }) {
+				if !slices.ContainsFunc(works, func(x api.Task) bool { return x.Key == key }) {
 					stop(errOver)
 					delete(running, key)
 				}
@@ -87,16 +87,16 @@ func (w *Worker) Run(ctx context.Context) {
 				w.log.Warn("no witness tells the tasks; asking on", "err", err)
 			}
 			said = "trouble"
-			retry.Sleep(ctx, textutil.Either(ask.Final(err) || ask.Everywhere(err, ask.Rejected), 10*pause, pause))
+			retry.Sleep(ctx, textutil.Either(client.Final(err) || client.Everywhere(err, client.Rejected), 10*pause, pause))
 		}
 	}
 }
 
-func (w *Worker) list(ctx context.Context, how string, wait time.Duration) (index uint64, works []recovery.Work, err error) {
+func (w *Worker) list(ctx context.Context, how string, wait time.Duration) (index uint64, works []api.Task, err error) {
 	raw, err := w.witnesses.Race(ctx, http.MethodGet, "/v1/clusters/"+w.Cluster+"/tasks?host="+w.Host+"&"+how, nil, wait)
 	var body struct {
 		Index uint64
-		Tasks []recovery.Work
+		Tasks []api.Task
 	}
 	if err == nil {
 		err = json.Unmarshal(raw, &body)
@@ -105,18 +105,24 @@ func (w *Worker) list(ctx context.Context, how string, wait time.Duration) (inde
 }
 
 // report tells an outcome until the witnesses have it or the step is over. An agent that ends tries once; the next one has the journal.
-func (w *Worker) report(ctx context.Context, work recovery.Work, out recovery.Outcome) {
-	out = out.Clipped() // The API refuses longer texts.
-	body, _ := json.Marshal(map[string]any{"host": w.Host, "ok": out.OK, "text": out.Text, "from": out.From, "findings": out.Findings})
+func (w *Worker) report(ctx context.Context, work api.Task, out api.TaskOutcome) {
+	out.Host = w.Host
+	out.Text = textutil.Truncate(out.Text, api.MaxTaskText)
+	out.Findings = slices.Clone(out.Findings)
+	for i, f := range out.Findings {
+		out.Findings[i].Inputs = textutil.Short(f.Inputs)
+		out.Findings[i].Text = textutil.Truncate(f.Text, api.MaxTaskText)
+	}
+	body, _ := json.Marshal(out) // It contains only strings and a boolean.
 	path := fmt.Sprintf("/v1/clusters/%s/tasks/%d/%s", w.Cluster, work.Execution, url.PathEscape(work.Step.ID))
 	for context.Cause(ctx) != errOver {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 		_, err := w.witnesses.Race(call, http.MethodPost, path, body, 0)
 		cancel()
-		if ask.Final(err) {
+		if client.Final(err) {
 			w.log.Warn("the witnesses do not take an outcome", "key", work.Key, "err", err)
 		}
-		if retry.Sleep(ctx, textutil.Either(err == nil, 0, pause)); err == nil || ask.Final(err) || ctx.Err() != nil {
+		if retry.Sleep(ctx, textutil.Either(err == nil, 0, pause)); err == nil || client.Final(err) || ctx.Err() != nil {
 			return
 		}
 	}

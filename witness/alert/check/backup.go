@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // agentSilence is three of the times between two reports of an agent.
@@ -17,13 +18,13 @@ const agentSilence = 15 * time.Minute
 
 // report is the last of one agent.
 type report struct {
-	alert.BackupReport
+	api.BackupReport
 	at  time.Time // when a witness got it
 	got time.Time // when this one did
 }
 
 // Report takes what an agent says of the backups of a cluster. The other witnesses fetch it from here.
-func (c *Checker) Report(cluster string, r alert.BackupReport) {
+func (c *Checker) Report(cluster string, r api.BackupReport) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	r.Label, r.Fault = textutil.Clip(r.Label), textutil.Clip(r.Fault)
@@ -31,7 +32,7 @@ func (c *Checker) Report(cluster string, r alert.BackupReport) {
 }
 
 // keep takes a report if it is news. The lock is held.
-func (c *Checker) keep(cluster string, r alert.BackupReport, at time.Time) {
+func (c *Checker) keep(cluster string, r api.BackupReport, at time.Time) {
 	all := c.reports[cluster]
 	i := slices.IndexFunc(all, func(o report) bool { return o.Host == r.Host })
 	if i < 0 {

@@ -21,6 +21,7 @@ import (
 	"github.com/quorate/quorate/test/ports"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
@@ -213,7 +214,7 @@ func TestBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tr := newTrio(t, spec("backup max_age=1h"))
 		must.Equal(t, tr.sees(16*time.Minute), "- cluster-backup-stale", "nobody reports")
-		tr.all["w3"].Report("demo", alert.BackupReport{Host: "h1", Label: "F1", Age: 40 * 60})
+		tr.all["w3"].Report("demo", api.BackupReport{Host: "h1", Label: "F1", Age: 40 * 60})
 		must.Equal(t, tr.sees(5*time.Second), "cluster-backup-stale -")
 		tr.silence("w3")
 		tr.stops["w1"]()
@@ -221,7 +222,7 @@ func TestBackups(t *testing.T) {
 		must.Equal(t, tr.sees(19*time.Minute), "-")
 		must.Equal(t, tr.sees(2*time.Minute), "- cluster-backup-stale")
 		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "F1, ended 1h", "agent on h1 is silent")
-		tr.all["w2"].Report("demo", alert.BackupReport{Host: "h2", Fault: "the repository is gone"})
+		tr.all["w2"].Report("demo", api.BackupReport{Host: "h2", Fault: "the repository is gone"})
 		time.Sleep(3 * time.Second)
 		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "h2 finds no backup: the repository is gone")
 	})

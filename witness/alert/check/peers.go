@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Method is the call by which a witness fetches what another has found.
@@ -50,7 +51,7 @@ type newsOfCheck struct {
 type newsOfBackup struct {
 	Cluster string  `json:"cluster"`
 	Heard   float64 `json:"heard"`
-	alert.BackupReport
+	api.BackupReport
 }
 
 // Answer answers [Method].

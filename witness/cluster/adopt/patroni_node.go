@@ -6,6 +6,8 @@ import (
 	"net"
 	"strconv"
 	"strings"
+
+	"github.com/quorate/quorate/witness/agent/pairproto"
 )
 
 //go:embed patroni-node.py
@@ -28,11 +30,8 @@ type Store struct {
 	Addresses []string // of the witnesses
 	Authority string   // the CA certificate of the witnesses, in PEM
 	// Credentials has the client certificate of each member, by its name.
-	Credentials map[string]Credential
+	Credentials map[string]pairproto.Credential
 }
-
-// Credential is a client certificate and its private key, in PEM.
-type Credential struct{ Certificate, Key string }
 
 // endpoints returns the host and port of each witness's etcd API.
 func (s *Store) endpoints() []string {

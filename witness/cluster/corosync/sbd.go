@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -25,12 +26,12 @@ const (
 	maxSBDTimeout = time.Hour
 )
 
-// SBDStatus is what fence_witness finds out about diskless SBD on the node where it runs.
+// SBDStatus is the stored form of [api.SBDStatus].
 type SBDStatus struct {
-	Problem      string `json:"problem,omitempty" maxLength:"300" doc:"why the node would not fence itself when it loses quorum; absent if it would"`
-	WatchdogMS   uint32 `json:"watchdog_ms,omitempty" doc:"timeout of the watchdog that sbd has open, as the kernel reports it"`
-	SyncMS       uint32 `json:"sync_ms,omitempty" doc:"quorum.device.sync_timeout of corosync"`
-	MembershipMS uint32 `json:"membership_ms,omitempty" doc:"totem.token plus totem.consensus of corosync"`
+	Problem      string `json:"problem,omitempty"`
+	WatchdogMS   uint32 `json:"watchdog_ms,omitempty"`
+	SyncMS       uint32 `json:"sync_ms,omitempty"`
+	MembershipMS uint32 `json:"membership_ms,omitempty"`
 }
 
 func milliseconds(ms uint32) time.Duration { return time.Duration(ms) * time.Millisecond }
@@ -173,24 +174,17 @@ func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Tim
 	return nil
 }
 
-// SelfFencing says whether a lost node is known to fence itself, and how long the witnesses wait.
-type SelfFencing struct {
-	Armed   bool    `json:"armed" doc:"whether the node is known to reset itself when it loses quorum"`
-	Seconds float64 `json:"seconds,omitempty" doc:"how long the witnesses wait for that after the vote has moved"`
-	Why     string  `json:"why" doc:"the reason in one sentence"`
-}
-
 // NodeSelfFencing assesses one node at the cluster time now. A node that is already outside the
 // partition with the vote is assessed for the moment at which it dropped out.
-func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now entry.Time) SelfFencing {
+func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now entry.Time) api.SelfFencing {
 	if ring, absent := Of(c).ringWithout(id); absent {
 		now = ring.At
 	}
 	if err := checkArmed(s, c, id, now); err != nil {
-		return SelfFencing{Why: err.Error()}
+		return api.SelfFencing{Why: err.Error()}
 	}
 	wait := Of(c).Node(id).SBD.Status.Wait()
-	return SelfFencing{
+	return api.SelfFencing{
 		Armed:   true,
 		Seconds: wait.Seconds(),
 		Why:     fmt.Sprintf("SBD resets %s within %s after it has lost the vote", NodeName(c.Spec, id), textutil.Span(wait)),

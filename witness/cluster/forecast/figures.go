@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/cluster/patroni"
@@ -182,7 +183,7 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 // synchronous says whether the rules let only those take over who have all that was acknowledged.
 func (t *trial) synchronous() bool {
 	if t.was.Spec.Kind == lease.Name {
-		return lease.Of(t.was).Data.Mode == lease.Sync
+		return lease.Of(t.was).Data.Mode == api.ModeSync
 	}
 	s := t.before.State
 	if model, ok := t.was.Kind().(cluster.FailureModel); !ok || len(model.SynchronousStandbys(&s.Registry, t.was)) == 0 {

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/cluster/lease"
@@ -137,20 +138,20 @@ func randomLease(t *testing.T, r *rand.Rand) *memlog.Log {
 	l := demo(t, nil)
 	cfg := l.Config()
 	spec := cluster.ClusterSpec{Name: "pair", Kind: lease.Name, Members: cfg.Clusters[0].Members}
-	spec.Guard = pick(r, "", "", string(lease.Software))
+	spec.Guard = pick(r, "", "", string(api.GuardSoftware))
 	spec.Fencing = pick(r, "", "", cluster.FencingSelf)
 	cfg.Clusters = []cluster.ClusterSpec{spec}
 	l = memlog.Start(t)
 	l.SetVoters("w1", "w2", "w3")
 	l.SetAlive("w1", "w2", "w3")
 	l.Must(witness.Configure{Config: cfg}, says("w1", host.Observation{Kind: host.SignalFence, Device: "bmc"}))
-	guard := pick(r, lease.Watchdog, lease.Software)
-	mode := pick(r, "", lease.Sync)
-	primary := lease.Report{Ready: true, Primary: true, Guard: guard, Within: 5}
+	guard := pick(r, api.GuardWatchdog, api.GuardSoftware)
+	mode := pick(r, "", api.ModeSync)
+	primary := api.MemberReport{Ready: true, Primary: true, Guard: guard, Within: 5}
 	l.Do(lease.Said{Lease: "pair", Member: "pg1", Session: 10, Acquire: true, Report: primary})
-	primary.Position = lease.Position{"history": 1}
+	primary.Position = api.Position{"history": 1}
 	l.Do(lease.Said{Lease: "pair", Member: "pg1", Session: 10, Report: primary})
-	standby := lease.Report{Ready: true, Follows: 1, Position: primary.Position, Guard: guard, Within: 5}
+	standby := api.MemberReport{Ready: true, Follows: 1, Position: primary.Position, Guard: guard, Within: 5}
 	for i, m := range spec.Members[1:] {
 		l.Do(lease.Said{Lease: "pair", Member: m.Name, Session: int64(11 + i), Acquire: true, Report: standby})
 	}

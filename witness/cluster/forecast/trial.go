@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
@@ -321,7 +322,7 @@ func (t *trial) reportAnew(c *cluster.Cluster) {
 			continue
 		}
 		if t.before.Now-m.At < 2*lease.TTL(c.Spec) && len(m.High) > 0 && t.before.State.Unfit(c, c.MemberNamed(m.Member)) == "" {
-			m.Report.Position = lease.Position{}
+			m.Report.Position = api.Position{}
 			for _, o := range lease.Of(c).Copies {
 				for history, n := range textutil.Either(o.Line >= m.Line, o.High, nil) {
 					m.Report.Position[history] = max(m.Report.Position[history], n)

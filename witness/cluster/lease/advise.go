@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -55,18 +56,18 @@ const hurry = 100 * time.Millisecond
 const maxPause = 10 * time.Second
 
 // Answer tells a member how things are; seconds is what its session was renewed for, or 0.
-func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, seconds int64) Answer {
+func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, seconds int64) api.LeaseResponse {
 	r := Of(c)
 	if r.Copy(m.Member).Session != m.Session || m.holds(c) && c.PendingFence != nil {
 		seconds = 0
 	}
-	out := Answer{Lease: c.Name, Epoch: c.Epoch, TTL: seconds, Holds: m.holds(c) && seconds > 0, Holder: c.Holder, Do: Wait, Mode: r.Data.Mode}
+	out := api.LeaseResponse{Lease: c.Name, Epoch: c.Epoch, TTL: seconds, Holds: m.holds(c) && seconds > 0, Holder: c.Holder, Do: api.AdviceWait, Mode: r.Data.Mode}
 	if spec := c.Spec.Member(c.Holder); spec != nil {
 		out.Addresses, out.Port, out.Base = s.HostAddresses(spec.Host), spec.Port, r.Base
 	}
 	out.Maintenance = c.Settings.Pause
 	for _, member := range c.Spec.Members {
-		endpoint := Endpoint{Member: member.Name, Addresses: s.HostAddresses(member.Host), Port: member.Port}
+		endpoint := api.Endpoint{Member: member.Name, Addresses: s.HostAddresses(member.Host), Port: member.Port}
 		out.Members = append(out.Members, endpoint)
 	}
 	out.Failsafe = m.failsafeAnswer(s, c, seconds > 0)
@@ -74,15 +75,15 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 	pause := min(TTL(c.Spec), time.Duration(max(seconds, 2))*time.Second, 3*maxPause) / 3
 	switch {
 	case out.Holds:
-		out.Do, out.Why, changing = Serve, fmt.Sprintf("%s holds %s with epoch %d", m.Member, c.Name, c.Epoch), false
+		out.Do, out.Why, changing = api.AdviceServe, fmt.Sprintf("%s holds %s with epoch %d", m.Member, c.Name, c.Epoch), false
 		if why := mustMove(s, c, now); why != "" {
-			out.Do, out.Why = Release, why
+			out.Do, out.Why = api.AdviceRelease, why
 			out.RollBack = shouldRollBack(s, c, now)
 		} else if to, asked := wished(s, c); to != "" {
 			pause = min(pause, max(asked+TTL(c.Spec)/3-now, hurry))
 		}
 	case c.Holder == "":
-		out.Do, out.Why = Acquire, "nobody holds "+c.Name
+		out.Do, out.Why = api.AdviceAcquire, "nobody holds "+c.Name
 		if err := mayGrant(s, c, m.Member, now); err != nil {
 			out.Why += ", and " + m.Member + " cannot: " + err.Msg
 		}
@@ -91,7 +92,7 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 	case s.Leads(c) == "":
 		out.Why = fmt.Sprintf("%s holds %s with epoch %d, and takes no writes yet", c.Holder, c.Name, c.Epoch)
 	default:
-		out.Do, out.Why = Follow, fmt.Sprintf("%s holds %s with epoch %d", c.Holder, c.Name, c.Epoch)
+		out.Do, out.Why = api.AdviceFollow, fmt.Sprintf("%s holds %s with epoch %d", c.Holder, c.Name, c.Epoch)
 	}
 	if !out.Holds {
 		pause = min(pause, standbyPause(s, c))

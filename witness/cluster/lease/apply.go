@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/kv"
@@ -18,11 +19,11 @@ import (
 
 // Said is a call of a member that changes something. A renewal by itself is no entry.
 type Said struct {
-	Lease   string `json:"lease"`
-	Member  string `json:"member"`
-	Session int64  `json:"session"` // see SessionID
-	Report  Report `json:"report"`
-	Origin  Origin `json:"origin,omitzero"`
+	Lease   string           `json:"lease"`
+	Member  string           `json:"member"`
+	Session int64            `json:"session"` // see SessionID
+	Report  api.MemberReport `json:"report"`
+	Origin  Origin           `json:"origin,omitzero"`
 
 	// SharedCredential reports that the caller's credential is valid for other members too.
 	SharedCredential bool `json:"shared_credential,omitempty"`
@@ -52,7 +53,7 @@ func (Kind) Commands() []entry.Row[cluster.Tx] {
 }
 
 // SessionID returns the id of a session's lease in the key space. Who reads it there does not learn the session from it.
-func SessionID(name string, c *Call) int64 {
+func SessionID(name string, c *api.LeaseCall) int64 {
 	sum := sha256.Sum256([]byte(name + "\x00" + c.Member + "\x00" + c.Session))
 	return int64(binary.BigEndian.Uint64(sum[:])>>2 | 1<<62)
 }
@@ -71,7 +72,7 @@ func (m *Said) Find(s *cluster.Registry) (*cluster.Cluster, *entry.Error) {
 
 // Ended is the refusal of a session that is over.
 func (m *Said) Ended() *entry.Error {
-	return entry.Refusedf(RuleEnded, "the session of %s on %s has ended: stop the service, release with this session, and acquire with a new one", m.Member, m.Lease)
+	return entry.Refusedf(api.RuleEnded, "the session of %s on %s has ended: stop the service, release with this session, and acquire with a new one", m.Member, m.Lease)
 }
 
 func (m *Said) holds(c *cluster.Cluster) bool {
@@ -84,7 +85,7 @@ func (m *Said) Refusal(c *cluster.Cluster) *entry.Error {
 	case m.holds(c) && c.PendingFence != nil, session != m.Session && (!m.Acquire || m.Session == Of(c).Copy(m.Member).Ended):
 		return m.Ended()
 	case session != m.Session && session != 0, c.Holder == m.Member && !m.holds(c):
-		return entry.Refusedf(RuleTaken, "%s has another session on %s, which lives or is not released yet: see that only one agent runs as this member, and ask again", m.Member, c.Name)
+		return entry.Refusedf(api.RuleTaken, "%s has another session on %s, which lives or is not released yet: see that only one agent runs as this member, and ask again", m.Member, c.Name)
 	}
 	return nil
 }
@@ -162,7 +163,7 @@ func positions(tx cluster.Tx, all Positions) {
 }
 
 // same says whether two reports differ by the numbers of their position at most.
-func same(a, b Report) bool {
+func same(a, b api.MemberReport) bool {
 	histories := maps.EqualFunc(a.Position, b.Position, func(_, _ uint64) bool { return true })
 	a.Position, b.Position = nil, nil
 	return histories && reflect.DeepEqual(a, b)
@@ -193,7 +194,7 @@ func report(tx cluster.Tx, m *Said) {
 	// Only under a living holder may it leave a history, and enter one only if the report is surely not late: else that may be
 	// the copy that it had before it was made anew.
 	goesOn := now.Position.Covers(own.High) && (len(now.Position) == len(own.High) || now.After == c.Epoch)
-	emptied := now.Position.sum() < own.High.sum() && (now.Position.sum() == 0 || holds && !now.Primary)
+	emptied := now.Position.Sum() < own.High.Sum() && (now.Position.Sum() == 0 || holds && !now.Primary)
 	if len(now.Position) > 0 && (!c.Lost() && (holds || follows) && !emptied || own.Line > 0 && goesOn) {
 		own.reach(now.Position)
 	}
@@ -217,7 +218,7 @@ func report(tx cluster.Tx, m *Said) {
 }
 
 // holderSays follows the report of a holder, in a copied cluster with an edited record.
-func holderSays(tx cluster.Tx, c *cluster.Cluster, was Report) {
+func holderSays(tx cluster.Tx, c *cluster.Cluster, was api.MemberReport) {
 	r := Of(c)
 	own := r.Copy(c.Holder)
 	now, mode := own.Report, r.Data.Mode
@@ -229,8 +230,8 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was Report) {
 	}
 	if r.Data.Mode != mode && r.Data.Mode != "" {
 		tx.Event(entry.Event{
-			Kind: "lease-" + string(now.Mode), Level: textutil.Either(now.Mode == Alone, entry.LevelWarn, entry.LevelInfo), Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
-			Text: c.Holder + textutil.Either(now.Mode == Alone, " acknowledges writes by itself: no other member can take over", " has each write on another member before it acknowledges it"),
+			Kind: "lease-" + string(now.Mode), Level: textutil.Either(now.Mode == api.ModeAlone, entry.LevelWarn, entry.LevelInfo), Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+			Text: c.Holder + textutil.Either(now.Mode == api.ModeAlone, " acknowledges writes by itself: no other member can take over", " has each write on another member before it acknowledges it"),
 		})
 	}
 	r.Data.Promoted = r.Data.Promoted || now.Primary
@@ -239,7 +240,7 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was Report) {
 	}
 	trackUnreplicated(tx, c)
 	markStaleReplicas(c, tx.State.Now)
-	if now.Primary && now.Guard.rank() < r.Guard.rank() {
+	if now.Primary && guardRank(now.Guard) < guardRank(r.Guard) {
 		r.Guard = now.Guard
 	}
 	r.Within = max(r.Within, now.Within)
@@ -258,7 +259,7 @@ func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
 	r := Of(c)
 	primary := r.Copy(c.Holder)
 	reason := primary.Report.Unreplicated
-	isWithdrawn := r.Data.Unreplicated != "" && primary.Report.isHealthyPrimary()
+	isWithdrawn := r.Data.Unreplicated != "" && isHealthyPrimary(&primary.Report)
 	if reason == "" && !isWithdrawn {
 		return
 	}
@@ -296,7 +297,7 @@ func grant(tx cluster.Tx, c *cluster.Cluster, m *Said) {
 	if accepted { // what others had is lost, also if this epoch stays unused
 		r.Data = Data{Epoch: min(r.Data.Epoch, 1) * c.Epoch, Member: m.Member, Mode: r.Data.Mode}
 	}
-	r.Before, r.Data = r.Data, Data{Member: m.Member, Mode: textutil.Either(r.Data.Mode == "", "", Alone)}
+	r.Before, r.Data = r.Data, Data{Member: m.Member, Mode: textutil.Either(r.Data.Mode == "", "", api.ModeAlone)}
 	if r.Before.Member == m.Member {
 		r.Data.Unreplicated = r.Before.Unreplicated
 	}
@@ -361,7 +362,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 			r.Open = tx.State.Now
 		}
 		own := r.note(member)
-		own.Session, own.Report = ev.KV.Lease, Report{Lost: own.Report.Lost}
+		own.Session, own.Report = ev.KV.Lease, api.MemberReport{Lost: own.Report.Lost}
 		if !c.Lost() {
 			own.Met = c.Epoch
 		}

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // A shared host is powered on only if every lease on it starts read-only and has a new primary.
@@ -17,7 +17,7 @@ func TestPowerOnOfASharedHost(t *testing.T) {
 			report := serving
 			report.StartsReadOnly = readOnly
 			w.asks(name+"/a", ready, "holds")
-			w.renews(name+"/a", report, lease.Serve)
+			w.renews(name+"/a", report, api.AdviceServe)
 			w.asks(name+"/b", ready, "")
 		}
 		w.silent("one/a", "two/a")
@@ -27,7 +27,7 @@ func TestPowerOnOfASharedHost(t *testing.T) {
 			w.wait(6 * time.Second)
 			w.decide(cluster.Confirmed)
 			must.Equal(t, w.State().Host("a").Fenced, true, "before", member, "accepts writes")
-			w.renews(member, serving, lease.Serve)
+			w.renews(member, serving, api.AdviceServe)
 		}
 		w.decide(cluster.Confirmed)
 		must.Equal(t, w.State().Host("a").Fenced, !secondStartsReadOnly)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -19,7 +20,7 @@ func needsGuard(spec *cluster.ClusterSpec) bool {
 // operator has chosen. It uses the weakest guard that the primary has reported in its epoch.
 func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence {
 	r := Of(c)
-	watchdog := cluster.Evidence{Grade: host.GradeSelf, Holds: r.Guard == Watchdog}
+	watchdog := cluster.Evidence{Grade: host.GradeSelf, Holds: r.Guard == api.GuardWatchdog}
 	if watchdog.Holds {
 		watchdog.Why = fmt.Sprintf("the watchdog of %s stops the service within %d s after its lease expires", c.Holder, r.Within)
 	} else {
@@ -30,14 +31,14 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 
 	assumed := cluster.Evidence{Grade: host.GradeAssumed}
 	switch {
-	case c.Spec.Guard == string(Software) && r.Guard != "":
+	case c.Spec.Guard == string(api.GuardSoftware) && r.Guard != "":
 		assumed.Holds = true
 		assumed.Why = fmt.Sprintf("the software guard of %s is assumed to stop the service within %d s after its lease expires; this is not verified",
 			c.Holder, r.Within)
 	case c.Spec.OnUnproven == cluster.UnprovenLeaseExpiry:
 		assumed.Holds = true
 		assumed.Why = fmt.Sprintf("%s is assumed to stop before its lease expires; this is not verified", c.Holder)
-	case c.Spec.Guard == string(Software):
+	case c.Spec.Guard == string(api.GuardSoftware):
 		assumed.Why = c.Holder + " does not report a guard"
 	default:
 		assumed.Why = "the software guard alone is not accepted"
@@ -58,7 +59,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 // hardware watchdog.
 func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
 	trackFailsafe(tx, c)
-	if c.Holder != "" && Of(c).Guard == Watchdog {
+	if c.Holder != "" && Of(c).Guard == api.GuardWatchdog {
 		c.ExpectEvidence(host.GradeSelf)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -132,7 +133,7 @@ func (f *Failsafe) trackStandbys(c *cluster.Cluster, index uint64) {
 //
 // A primary that confirms a generation no longer asks for promises under an earlier one. The call
 // that carries the confirmation renews the lease, which then outlasts the earlier promises.
-func (f *Failsafe) trackPrimary(report FailsafeReport, canOffer bool) {
+func (f *Failsafe) trackPrimary(report api.FailsafeReport, canOffer bool) {
 	f.Active = report.Active
 	f.Offered = f.Offered || canOffer
 	if f.Enabled && report.Generation != f.Generation {

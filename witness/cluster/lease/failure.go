@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 )
 
@@ -32,7 +33,7 @@ func (k Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Fail
 // for the primary.
 func (Kind) SynchronousStandbys(_ *cluster.Registry, c *cluster.Cluster) (names []string) {
 	r := Of(c)
-	if r.Data.Mode != Sync {
+	if r.Data.Mode != api.ModeSync {
 		return nil
 	}
 	for _, m := range c.Spec.Members {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -57,17 +58,17 @@ func open(t *testing.T, specs ...cluster.ClusterSpec) *world {
 }
 
 // said makes a call of lease/member in its present session.
-func (w *world) said(who string, r lease.Report) lease.Said {
+func (w *world) said(who string, r api.MemberReport) lease.Said {
 	name, member, _ := strings.Cut(who, "/")
-	return lease.Said{Lease: name, Member: member, Report: r, Session: lease.SessionID(name, &lease.Call{Member: member, Session: fmt.Sprint(w.lives[who])})}
+	return lease.Said{Lease: name, Member: member, Report: r, Session: lease.SessionID(name, &api.LeaseCall{Member: member, Session: fmt.Sprint(w.lives[who])})}
 }
 
-func (w *world) answer(m lease.Said) lease.Answer {
+func (w *world) answer(m lease.Said) api.LeaseResponse {
 	return m.Answer(&w.State().Registry, w.State().Cluster(m.Lease), w.Now(), 10)
 }
 
 // asks acquires, and wants "holds" or a part of why not.
-func (w *world) asks(who string, r lease.Report, want string) {
+func (w *world) asks(who string, r api.MemberReport, want string) {
 	w.T.Helper()
 	m := w.said(who, r)
 	m.Acquire = true
@@ -78,7 +79,7 @@ func (w *world) asks(who string, r lease.Report, want string) {
 }
 
 // renews wants advice.
-func (w *world) renews(who string, r lease.Report, want lease.Advice) {
+func (w *world) renews(who string, r api.MemberReport, want api.Advice) {
 	w.T.Helper()
 	m := w.said(who, r)
 	if w.Must(m); w.answer(m).Do != want {
@@ -86,7 +87,7 @@ func (w *world) renews(who string, r lease.Report, want lease.Advice) {
 	}
 }
 
-func (w *world) release(who string, r lease.Report) lease.Said {
+func (w *world) release(who string, r api.MemberReport) lease.Said {
 	m := w.said(who, r)
 	m.Release, m.Epoch = true, w.State().Cluster(m.Lease).Epoch
 	return m
@@ -95,7 +96,7 @@ func (w *world) release(who string, r lease.Report) lease.Said {
 // silent ends sessions, and the next calls are of new ones.
 func (w *world) silent(all ...string) {
 	for _, who := range all {
-		w.Expire(w.T, w.said(who, lease.Report{}).Session)
+		w.Expire(w.T, w.said(who, api.MemberReport{}).Session)
 		w.lives[who]++
 	}
 }
@@ -135,29 +136,29 @@ func (w *world) order(r cluster.Request) *cluster.Request {
 func (w *world) wait(d entry.Time) { w.At(w.Now() + d) }
 
 var (
-	ready   = lease.Report{Ready: true, Guard: lease.Watchdog, Within: 4}
-	serving = lease.Report{Ready: true, Primary: true, Guard: lease.Watchdog, Within: 4}
+	ready   = api.MemberReport{Ready: true, Guard: api.GuardWatchdog, Within: 4}
+	serving = api.MemberReport{Ready: true, Primary: true, Guard: api.GuardWatchdog, Within: 4}
 )
 
 // at is the report of a member that has n of one history.
-func at(n, follows, after uint64) lease.Report {
-	return lease.Report{Ready: true, Position: lease.Position{"h": n}, Follows: follows, After: after, Seq: 1}
+func at(n, follows, after uint64) api.MemberReport {
+	return api.MemberReport{Ready: true, Position: api.Position{"h": n}, Follows: follows, After: after, Seq: 1}
 }
 
-func writing(n uint64, mode lease.Mode, seq uint64) lease.Report {
-	return lease.Report{Ready: true, Primary: true, Position: lease.Position{"h": n}, Mode: mode, Seq: seq}
+func writing(n uint64, mode api.Mode, seq uint64) api.MemberReport {
+	return api.MemberReport{Ready: true, Primary: true, Position: api.Position{"h": n}, Mode: mode, Seq: seq}
 }
 
 // database has a write in epoch 1 of db, which the others follow at 10.
-func database(t *testing.T, members string, mode lease.Mode, edits ...func(*cluster.ClusterSpec)) *world {
+func database(t *testing.T, members string, mode api.Mode, edits ...func(*cluster.ClusterSpec)) *world {
 	w := open(t, spec("db", members, edits...))
 	for _, m := range members[1:] {
 		w.asks("db/"+string(m), at(0, 0, 0), "has not reported")
 	}
 	w.asks("db/a", at(0, 0, 0), "holds")
-	w.renews("db/a", writing(10, mode, 1), lease.Serve)
+	w.renews("db/a", writing(10, mode, 1), api.AdviceServe)
 	for _, m := range members[1:] {
-		w.renews("db/"+string(m), at(10, 1, 0), lease.Follow)
+		w.renews("db/"+string(m), at(10, 1, 0), api.AdviceFollow)
 	}
 	return w
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -48,11 +49,13 @@ func unfit(s *cluster.Registry, c *cluster.Cluster, member string) string {
 	return cmp.Or(unready(s, c, member), behind(c, member))
 }
 
-func (g Guard) rank() int { return slices.Index([]Guard{Software, Watchdog}, g) + 1 }
+func guardRank(g api.Guard) int {
+	return slices.Index([]api.Guard{api.GuardSoftware, api.GuardWatchdog}, g) + 1
+}
 
-// trusted says whether the policy of a lease takes a guard for enough.
-func (g Guard) trusted(spec *cluster.ClusterSpec) bool {
-	return g.rank() >= cmp.Or(Guard(spec.Guard), Watchdog).rank()
+// isTrustedGuard says whether the policy of a lease takes a guard for enough.
+func isTrustedGuard(g api.Guard, spec *cluster.ClusterSpec) bool {
+	return guardRank(g) >= guardRank(cmp.Or(api.Guard(spec.Guard), api.GuardWatchdog))
 }
 
 // unready says why a member could not serve, whatever data it has.
@@ -69,9 +72,9 @@ func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
 		return "its host is being powered off"
 	case !m.Report.Ready:
 		return textutil.OrName(m.Report.Why, "it does not say that it is ready")
-	case needsGuard(c.Spec) && !m.Report.Guard.trusted(c.Spec):
+	case needsGuard(c.Spec) && !isTrustedGuard(m.Report.Guard, c.Spec):
 		return fmt.Sprintf("it has %s guard, and %s trusts %s only: give its agent a watchdog, or declare `guard: software`",
-			textutil.Either(m.Report.Guard == "", "no", "a software"), c.Name, textutil.Either(c.Spec.Guard == string(Software), "one that has", "a hardware watchdog"))
+			textutil.Either(m.Report.Guard == "", "no", "a software"), c.Name, textutil.Either(c.Spec.Guard == string(api.GuardSoftware), "one that has", "a hardware watchdog"))
 	}
 	if err := s.CheckFencedHosts(c, member); err != nil {
 		return err.Msg
@@ -86,7 +89,7 @@ func accepts(c *cluster.Cluster, member string) bool {
 
 // complete says whether a copy is known to have all that the last holder wrote. A position that counts nothing shows nothing.
 func (r *Record) complete(m *Copy) bool {
-	return r.Data.Final.sum() > 0 && m.Report.Position.Covers(r.Data.Final)
+	return r.Data.Final.Sum() > 0 && m.Report.Position.Covers(r.Data.Final)
 }
 
 // behind says why a member may lack what was acknowledged.
@@ -107,7 +110,7 @@ func behind(c *cluster.Cluster, member string) string {
 			d.Member, d.Epoch, textutil.Because(m.Report.LinkError))
 	case replacesPrimary && staleReason(c, m) != "":
 		return staleReason(c, m)
-	case d.Mode == Alone && member != d.Member && !r.complete(m):
+	case d.Mode == api.ModeAlone && member != d.Member && !r.complete(m):
 		return d.Member + " has acknowledged writes by itself"
 	case c.Spec.MaxLag > 0 && at.Lag(last.High) > c.Spec.MaxLag:
 		return fmt.Sprintf("it is %d behind %s, and max_lag is %d", at.Lag(last.High), d.Member, c.Spec.MaxLag)
@@ -145,7 +148,7 @@ func behindCopy(c *cluster.Cluster, m, other *Copy) string {
 	}
 
 	// Any replica may have acknowledged a write, even before it has reported that it replicates.
-	mayHaveAcknowledged := d.Mode == Sync && other.Met >= d.Epoch
+	mayHaveAcknowledged := d.Mode == api.ModeSync && other.Met >= d.Epoch
 	hasEverything := m.Member == d.Member || d.Orderly && r.complete(m)
 	reportedAfterLoss := c.Lost() && other.Report.After == c.Epoch
 	isPositionKnown := len(theirs) > 0 && (other.Session != 0 || reportedAfterLoss)
@@ -202,7 +205,7 @@ func surelyOff(s *cluster.Registry, c *cluster.Cluster, host string) bool {
 }
 
 // sameHistories is all that can be asked of a primary that writes on: the report of its replica may be the later one.
-func sameHistories(primary, replica Position) bool {
+func sameHistories(primary, replica api.Position) bool {
 	return !slices.ContainsFunc(textutil.SortedKeys(replica), func(history string) bool { return replica[history] > 0 && primary[history] == 0 })
 }
 
@@ -230,7 +233,7 @@ func unsettled(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 		return fmt.Sprintf("it has %s, and %s wrote %s", m.Report.Position, d.Member, d.Final)
 	}
 	for i := range r.Copies {
-		if o := &r.Copies[i]; o.Session != 0 && o.Member != d.Member && o.Report.After != c.Epoch && (patient && o.Line >= d.Epoch || d.Mode == Sync && o.Met >= d.Epoch) {
+		if o := &r.Copies[i]; o.Session != 0 && o.Member != d.Member && o.Report.After != c.Epoch && (patient && o.Line >= d.Epoch || d.Mode == api.ModeSync && o.Met >= d.Epoch) {
 			return o.Member + " has not said yet how far it is"
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
@@ -101,7 +102,7 @@ func heldCause(v cluster.View, c *cluster.Cluster, rule string) string {
 	switch rule {
 	case "fence.pending", "guard.fence", "fence.unproven":
 		return textutil.Either(attempts(v.State, c.HolderHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseUnproven)
-	case cluster.SettleRule, cluster.RuleReturned, RuleDeferred, "lease.grace", "fence.proven":
+	case cluster.SettleRule, cluster.RuleReturned, api.RuleDeferred, "lease.grace", "fence.proven":
 		return health.CauseFencing
 	case "fence.device", "lease.guard":
 		return health.CauseUnproven

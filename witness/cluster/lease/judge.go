@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
@@ -85,7 +86,7 @@ func byPower(j *cluster.Judge) {
 		return
 	}
 	if awaitsReleaseAfterReboot(s, c, now) {
-		wait(RuleDeferred, "%s has rebooted and is not powered off; its release of %s is accepted shortly", g.Host, c.Name)
+		wait(api.RuleDeferred, "%s has rebooted and is not powered off; its release of %s is accepted shortly", g.Host, c.Name)
 		return
 	}
 	if !j.Veto(s.RuleHolderAddress(g.Host)) {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -29,8 +30,8 @@ func MaxLagTime(spec *cluster.ClusterSpec) time.Duration {
 // Lag records how well a replica keeps up with the primary.
 type Lag struct {
 	// Target is a position that the primary reported at TargetAt and the replica has not reported yet.
-	Target   Position   `json:"target,omitempty"`
-	TargetAt entry.Time `json:"target_at,omitempty"`
+	Target   api.Position `json:"target,omitempty"`
+	TargetAt entry.Time   `json:"target_at,omitempty"`
 	// Behind reports that the replica did not reach a target in time, and has reached none since.
 	Behind bool `json:"behind,omitempty"`
 
@@ -41,11 +42,11 @@ type Lag struct {
 }
 
 // isHealthyPrimary reports whether a report shows that replicas could be receiving writes.
-func (r *Report) isHealthyPrimary() bool { return r.Primary && r.Ready && len(r.Position) > 0 }
+func isHealthyPrimary(r *api.MemberReport) bool { return r.Primary && r.Ready && len(r.Position) > 0 }
 
 // reaches reports whether a replica's position covers a target. It ignores the histories that the
 // primary has dropped since, because its replicas drop them too.
-func reaches(replica, target, primary Position) bool {
+func reaches(replica, target, primary api.Position) bool {
 	for history, n := range target {
 		if _, current := primary[history]; current && replica[history] < n {
 			return false
@@ -66,7 +67,7 @@ func (l *Lag) isLinkDownTooLong(now, limit entry.Time) bool {
 func markStaleReplicas(c *cluster.Cluster, now entry.Time) {
 	r, limit := Of(c), MaxLagTime(c.Spec)
 	primary := &r.Copy(c.Holder).Report
-	if c.Lost() || !primary.isHealthyPrimary() {
+	if c.Lost() || !isHealthyPrimary(primary) {
 		return
 	}
 	for i := range r.Copies {
@@ -109,7 +110,7 @@ func trackReplica(c *cluster.Cluster, replica *Copy, follows bool, now entry.Tim
 }
 
 // retarget replaces a target from an earlier epoch, whose last writes may exist nowhere any more.
-func (l *Lag) retarget(primary Position, now entry.Time) {
+func (l *Lag) retarget(primary api.Position, now entry.Time) {
 	if l.Target != nil && len(primary) > 0 {
 		l.Target = primary
 		l.TargetAt = now
@@ -118,7 +119,7 @@ func (l *Lag) retarget(primary Position, now entry.Time) {
 
 // marksStaleReplica reports whether a call of the primary would mark a replica as stale.
 func (m *Said) marksStaleReplica(c *cluster.Cluster, now entry.Time) bool {
-	if !m.holds(c) || !m.Report.isHealthyPrimary() {
+	if !m.holds(c) || !isHealthyPrimary(&m.Report) {
 		return false
 	}
 	limit := MaxLagTime(c.Spec)
@@ -170,7 +171,7 @@ func unreachableReason(c *cluster.Cluster, member string) string {
 // ApplyLag returns how long the changes that a member has received have been waiting to be applied.
 // A promotion has to apply them first.
 func ApplyLag(c *cluster.Cluster, member string) time.Duration {
-	return time.Duration(min(max(Of(c).Copy(member).Report.ApplyLag, 0), MaxApplyLag)) * time.Second
+	return time.Duration(min(max(Of(c).Copy(member).Report.ApplyLag, 0), api.MaxApplyLag)) * time.Second
 }
 
 // Warnings returns what an operator should know about a member. None of it blocks a failover.
@@ -195,9 +196,9 @@ func Warnings(c *cluster.Cluster, member string) []string {
 // sortByData orders members so that the one with the newest data comes first.
 func sortByData(c *cluster.Cluster, members []string) {
 	r := Of(c)
-	all := Position{}
+	all := api.Position{}
 	for _, m := range r.Copies {
-		for _, position := range []Position{m.High, m.Report.Position} {
+		for _, position := range []api.Position{m.High, m.Report.Position} {
 			for history, n := range position {
 				all[history] = max(all[history], n)
 			}
@@ -212,7 +213,7 @@ func sortByData(c *cluster.Cluster, members []string) {
 	slices.SortStableFunc(members, func(first, second string) int {
 		a, b := r.Copy(first), r.Copy(second)
 		return cmp.Or(
-			rank(a.Report.Position.sum() > 0)-rank(b.Report.Position.sum() > 0),
+			rank(a.Report.Position.Sum() > 0)-rank(b.Report.Position.Sum() > 0),
 			cmp.Compare(b.Line, a.Line),
 			cmp.Compare(a.Report.Position.Lag(all), b.Report.Position.Lag(all)),
 			rank(first == r.Data.Member)-rank(second == r.Data.Member),

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/cluster/lease"
@@ -21,21 +22,21 @@ func (w *world) forecasts(outcome string) forecast.Forecast {
 	return f
 }
 
-func (w *world) needs(who string, r lease.Report) lease.Urgency {
+func (w *world) needs(who string, r api.MemberReport) lease.Urgency {
 	m := w.said(who, r)
 	return m.Needs(&w.State().Registry, w.State().Cluster(m.Lease), w.Now())
 }
 
 // crashes lets the agent of a release the lease because its service has stopped.
 func (w *world) crashes() {
-	w.Must(w.release("db/a", lease.Report{Seq: 9, Failure: "its service crashed or was stopped"}))
+	w.Must(w.release("db/a", api.MemberReport{Seq: 9, Failure: "its service crashed or was stopped"}))
 }
 
 func TestAStaleReplicaIsNotPromoted(t *testing.T) {
 	disconnected := at(10, 0, 0)
 	disconnected.LinkError = "Access denied for user 'replica'"
 	for want, c := range map[string]struct {
-		replica lease.Report
+		replica api.MemberReport
 		written uint64
 	}{
 		"link has been down for more than 10s (max_lag_time): Access denied": {disconnected, 10},
@@ -43,17 +44,17 @@ func TestAStaleReplicaIsNotPromoted(t *testing.T) {
 	} {
 		w := database(t, "ab", "")
 		w.wait(ttl)
-		w.renews("db/b", c.replica, lease.Follow)
-		w.renews("db/a", writing(c.written, "", 1), lease.Serve)
+		w.renews("db/b", c.replica, api.AdviceFollow)
+		w.renews("db/a", writing(c.written, "", 1), api.AdviceServe)
 		w.wait(ttl / 2)
-		w.renews("db/a", writing(c.written, "", 1), lease.Serve)
+		w.renews("db/a", writing(c.written, "", 1), api.AdviceServe)
 		w.forecasts(forecast.Failover)
 
 		w.wait(ttl / 2)
 		if w.needs("db/a", writing(c.written, "", 1)) != lease.Now {
 			t.Fatal("the renewal of an idle primary is not logged, so the replica would never be marked")
 		}
-		w.renews("db/a", writing(c.written, "", 1), lease.Serve)
+		w.renews("db/a", writing(c.written, "", 1), api.AdviceServe)
 		if w.needs("db/a", writing(c.written, "", 1)) != lease.Nothing {
 			t.Error("every renewal is logged while a replica is stale")
 		}
@@ -72,37 +73,37 @@ func TestAStaleReplicaIsNotPromoted(t *testing.T) {
 func TestAReplicaThatCatchesUpIsACandidateAgain(t *testing.T) {
 	w := database(t, "ab", "")
 	for n := uint64(100); n <= 500; n += 100 { // The replica keeps receiving, but stays two TTLs behind.
-		w.renews("db/a", writing(n, "", 1), lease.Serve)
-		w.renews("db/b", at(max(n, 210)-200, 1, 0), lease.Follow)
+		w.renews("db/a", writing(n, "", 1), api.AdviceServe)
+		w.renews("db/b", at(max(n, 210)-200, 1, 0), api.AdviceFollow)
 		if w.wait(ttl); n > 100 {
 			w.forecasts(forecast.Down)
 		}
 	}
-	w.renews("db/b", at(499, 1, 0), lease.Follow)
+	w.renews("db/b", at(499, 1, 0), api.AdviceFollow)
 	if w.needs("db/b", at(500, 1, 0)) != lease.Later {
 		t.Error("the position that ends the lag is not logged")
 	}
-	w.renews("db/b", at(500, 1, 0), lease.Follow)
+	w.renews("db/b", at(500, 1, 0), api.AdviceFollow)
 	w.forecasts(forecast.Failover)
 }
 
 func TestTheFailureOfThePrimaryMakesNoReplicaStale(t *testing.T) {
 	w := database(t, "ab", "")
-	w.renews("db/a", writing(20, "", 1), lease.Serve)
-	w.renews("db/b", at(10, 0, 0), lease.Follow)
+	w.renews("db/a", writing(20, "", 1), api.AdviceServe)
+	w.renews("db/b", at(10, 0, 0), api.AdviceFollow)
 	w.wait(5 * ttl)
-	w.renews("db/a", lease.Report{Primary: true, Why: "it hangs", Seq: 2}, lease.Release)
+	w.renews("db/a", api.MemberReport{Primary: true, Why: "it hangs", Seq: 2}, api.AdviceRelease)
 	w.loses("db/a")
 	w.asks("db/b", at(10, 0, 1), "holds")
 }
 
 func TestUnreplicatedWritesBlockAFailover(t *testing.T) {
-	w := database(t, "ab", lease.Sync)
-	reset := writing(3, lease.Sync, 2)
+	w := database(t, "ab", api.ModeSync)
+	reset := writing(3, api.ModeSync, 2)
 	reset.Unreplicated = "its binary log was reset"
-	w.renews("db/a", reset, lease.Serve)
+	w.renews("db/a", reset, api.AdviceServe)
 	w.forecasts(forecast.Down)
-	w.renews("db/a", lease.Report{Ready: true, Primary: true, Seq: 3}, lease.Serve) // A check has failed.
+	w.renews("db/a", api.MemberReport{Ready: true, Primary: true, Seq: 3}, api.AdviceServe) // A check has failed.
 	w.crashes()
 	w.wait(2 * ttl)
 	w.asks("db/b", at(10, 0, 1), "its binary log was reset")
@@ -110,8 +111,8 @@ func TestUnreplicatedWritesBlockAFailover(t *testing.T) {
 	restarted.Seq = 10
 	w.asks("db/a", restarted, "holds")
 
-	w.renews("db/a", writing(4, lease.Sync, 11), lease.Serve) // The replica has been rebuilt.
-	w.renews("db/b", at(4, 2, 1), lease.Follow)
+	w.renews("db/a", writing(4, api.ModeSync, 11), api.AdviceServe) // The replica has been rebuilt.
+	w.renews("db/b", at(4, 2, 1), api.AdviceFollow)
 	w.forecasts(forecast.Failover)
 }
 
@@ -119,7 +120,7 @@ func TestNoFailoverNeedsAnOverride(t *testing.T) {
 	w := database(t, "ab", "")
 	replica := at(10, 1, 0)
 	replica.NoFailover = "it has replica-priority 0"
-	w.renews("db/b", replica, lease.Follow)
+	w.renews("db/b", replica, api.AdviceFollow)
 	w.forecasts(forecast.Down)
 	w.crashes()
 	replica.After = 1
@@ -129,11 +130,11 @@ func TestNoFailoverNeedsAnOverride(t *testing.T) {
 }
 
 func TestApplyLagDelaysAFailoverAndPreventsASwitchover(t *testing.T) {
-	w := database(t, "ab", lease.Sync)
+	w := database(t, "ab", api.ModeSync)
 	before := w.forecasts(forecast.Failover).Seconds
 	replica := at(10, 1, 0)
 	replica.ApplyLag = 64
-	w.renews("db/b", replica, lease.Follow)
+	w.renews("db/b", replica, api.AdviceFollow)
 	if after := w.forecasts(forecast.Failover).Seconds; after < before+63 {
 		t.Errorf("the forecast went from %v s to %v s", before, after)
 	}
@@ -148,8 +149,8 @@ func TestApplyLagDelaysAFailoverAndPreventsASwitchover(t *testing.T) {
 
 func TestTheOverrideNamesTheNewestData(t *testing.T) {
 	for want, restored := range map[string]uint64{"--to a ": 900, "--to b ": 5} {
-		w := database(t, "ab", lease.Sync)
-		w.renews("db/a", writing(1000, lease.Alone, 2), lease.Serve)
+		w := database(t, "ab", api.ModeSync)
+		w.renews("db/a", writing(1000, api.ModeAlone, 2), api.AdviceServe)
 		w.crashes()
 		snapshot := at(restored, 0, 1)
 		snapshot.Seq = 10
@@ -177,7 +178,7 @@ func TestASwitchoverToADisconnectedReplicaIsRefused(t *testing.T) {
 	w := database(t, "abc", "")
 	disconnected := at(10, 0, 0)
 	disconnected.LinkError = "connection timed out"
-	w.renews("db/b", disconnected, lease.Follow)
+	w.renews("db/b", disconnected, api.AdviceFollow)
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b"})
 	if r.Status != cluster.StatusRefused || !strings.Contains(r.Msg, "connection timed out") {
 		t.Errorf("the switchover is %s: %s", r.Status, r.Msg)
@@ -187,11 +188,11 @@ func TestASwitchoverToADisconnectedReplicaIsRefused(t *testing.T) {
 }
 
 func TestANoFailoverReplicaThatIsAheadBlocksOnlyASynchronousFailover(t *testing.T) {
-	for mode, want := range map[lease.Mode]string{"": "holds", lease.Sync: "c had h:11"} {
+	for mode, want := range map[api.Mode]string{"": "holds", api.ModeSync: "c had h:11"} {
 		w := database(t, "abc", mode)
 		backup := at(11, 1, 0)
 		backup.NoFailover = "it has replica-priority 0"
-		w.renews("db/c", backup, lease.Follow)
+		w.renews("db/c", backup, api.AdviceFollow)
 		w.forecasts(forecast.Failover)
 		w.crashes()
 		backup.After = 1
@@ -205,7 +206,7 @@ func TestAPrimaryThatRejectsWritesIsSuspectAndStays(t *testing.T) {
 	w := database(t, "ab", "")
 	full := writing(10, "", 2)
 	full.WritesBlocked = "OOM command not allowed"
-	w.renews("db/a", full, lease.Serve)
+	w.renews("db/a", full, api.AdviceServe)
 	w.stands("db", "a", "OOM command not allowed")
 	w.stands("db", "a", "suspect")
 }
@@ -214,7 +215,7 @@ func TestAnUnreachableReplicaIsOnlyPromotedInAFailover(t *testing.T) {
 	w := database(t, "ab", "")
 	primary := writing(10, "", 2)
 	primary.Unreachable = []string{"b"}
-	w.renews("db/a", primary, lease.Serve)
+	w.renews("db/a", primary, api.AdviceServe)
 	w.stands("db", "a", "Check the firewall of b")
 	if r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"}); r.Status != cluster.StatusRefused {
 		t.Errorf("the switchover is %s: %s", r.Status, r.Msg)

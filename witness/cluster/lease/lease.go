@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -47,7 +48,7 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	if !k.Fences(c) && c.Fast != "" {
 		v.Add(p+".fast", "%q has fencing: %s, so no host is powered off; remove fast", c.Name, c.Fencing)
 	}
-	v.OneOf(p+".guard", c.Guard, "", string(Watchdog), string(Software))
+	v.OneOf(p+".guard", c.Guard, "", string(api.GuardWatchdog), string(api.GuardSoftware))
 	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
 	if d := TTL(c); d < minTTL || d > maxTTL || d%time.Second != 0 {
 		v.Add(p+".ttl", "the ttl of %q is %s; it has to be whole seconds, from %s to %s", c.Name, d, minTTL, maxTTL)

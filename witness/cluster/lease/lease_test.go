@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -17,7 +18,7 @@ func single(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
 	w := open(t, spec("job", "ab", edits...))
 	w.asks("job/a", ready, "holds")
 	w.asks("job/b", ready, "takes no writes yet")
-	w.renews("job/a", serving, lease.Serve)
+	w.renews("job/a", serving, api.AdviceServe)
 	return w
 }
 
@@ -25,10 +26,10 @@ func TestNobodyBeforeTheProof(t *testing.T) {
 	w := single(t)
 	old := w.said("job/a", serving)
 	w.silent("job/a")
-	w.RefusedAs(entry.CodeRefused, lease.RuleEnded, old)
+	w.RefusedAs(entry.CodeRefused, api.RuleEnded, old)
 	anew := w.said("job/a", ready)
 	anew.Acquire = true
-	w.RefusedAs(entry.CodeRefused, lease.RuleTaken, anew)
+	w.RefusedAs(entry.CodeRefused, api.RuleTaken, anew)
 	w.Must(w.release("job/a", ready)) // of a session that never held it
 	w.decide(cluster.Unknown)
 	w.asks("job/b", ready, "not sure yet")
@@ -52,13 +53,13 @@ func TestTheHoldersWordSparesItsHost(t *testing.T) {
 }
 
 func TestAHolderThatIsNotWell(t *testing.T) {
-	w, unwell := single(t), lease.Report{Primary: true, Why: "its disk is full"}
-	w.renews("job/a", unwell, lease.Release)
+	w, unwell := single(t), api.MemberReport{Primary: true, Why: "its disk is full"}
+	w.renews("job/a", unwell, api.AdviceRelease)
 	late := w.said("job/b", ready)
 	late.Acquire = true
 	w.silent("job/b")
-	w.RefusedAs(entry.CodeRefused, lease.RuleEnded, late)
-	w.renews("job/a", unwell, lease.Serve)
+	w.RefusedAs(entry.CodeRefused, api.RuleEnded, late)
+	w.renews("job/a", unwell, api.AdviceServe)
 	w.stands("job", "a", "its disk is full")
 }
 
@@ -94,13 +95,13 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 			w.decide("")
 			w.Says("released", "self-fenced")
 			if name == "self" {
-				w.asks("job/b", lease.Report{Ready: true, Guard: lease.Software}, "trusts a hardware watchdog only")
+				w.asks("job/b", api.MemberReport{Ready: true, Guard: api.GuardSoftware}, "trusts a hardware watchdog only")
 			}
 			w.asks("job/b", ready, "holds")
 		})
 	}
 	w := single(t, self)
-	w.renews("job/a", lease.Report{Ready: true, Primary: true}, lease.Serve)
+	w.renews("job/a", api.MemberReport{Ready: true, Primary: true}, api.AdviceServe)
 	w.silent("job/a")
 	w.wait(time.Hour)
 	w.decide("")
@@ -108,13 +109,13 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 }
 
 func TestTheSoftwareGuardIsAnAssumption(t *testing.T) {
-	software := lease.Report{Ready: true, Primary: true, Guard: lease.Software, Within: 4}
+	software := api.MemberReport{Ready: true, Primary: true, Guard: api.GuardSoftware, Within: 4}
 	for _, accepted := range []string{"", "software"} {
 		w := single(t, func(c *cluster.ClusterSpec) {
 			c.Unlock = nil
 			c.Guard = accepted
 		})
-		w.renews("job/a", software, lease.Serve)
+		w.renews("job/a", software, api.AdviceServe)
 		w.silent("job/a")
 		w.wait(time.Minute)
 		w.decide(cluster.Unknown)
@@ -134,7 +135,7 @@ func TestWhoHasReceivedMost(t *testing.T) {
 	w.loses("db/a")
 	w.asks("db/b", at(11, 0, 0), "from before the end of epoch 1")
 	w.asks("db/b", at(11, 0, 1), "c has not said yet")
-	w.renews("db/c", at(12, 0, 1), lease.Acquire)
+	w.renews("db/c", at(12, 0, 1), api.AdviceAcquire)
 	w.asks("db/b", at(11, 0, 1), "it has h:11, and c had h:12")
 	w.silent("db/c") // its server starts again, and has forgotten what it had not applied
 	w.asks("db/c", at(11, 0, 1), "from h:12")
@@ -154,7 +155,7 @@ func TestAnOlderCopyThatComesBackAlone(t *testing.T) {
 	w := database(t, "ab", "")
 	w.loses("db/a")
 	w.asks("db/b", at(10, 0, 1), "holds")
-	gone := w.release("db/b", lease.Report{})
+	gone := w.release("db/b", api.MemberReport{})
 	gone.Leave = true
 	w.Must(gone)
 	forked := at(99, 0, 2)
@@ -166,19 +167,19 @@ func TestAnOlderCopyThatComesBackAlone(t *testing.T) {
 func TestAnEpochThatWasNotUsed(t *testing.T) {
 	w := database(t, "abc", "")
 	w.loses("db/a")
-	w.renews("db/c", at(10, 0, 1), lease.Acquire)
+	w.renews("db/c", at(10, 0, 1), api.AdviceAcquire)
 	w.asks("db/b", at(10, 0, 1), "holds")
-	failed := w.release("db/b", lease.Report{Why: "it cannot be promoted"})
+	failed := w.release("db/b", api.MemberReport{Why: "it cannot be promoted"})
 	failed.Unused = true
 	w.Must(failed)
 	w.asks("db/c", at(10, 0, 2), "holds")
 }
 
 func TestAlone(t *testing.T) {
-	w := database(t, "ab", lease.Sync, func(c *cluster.ClusterSpec) { c.Approval = cluster.ApprovalOverrides })
-	w.renews("db/a", writing(10, lease.Alone, 2), lease.Serve)
-	w.renews("db/a", writing(10, lease.Sync, 1), lease.Serve) // late
-	w.renews("db/a", writing(10, "", 3), lease.Serve)
+	w := database(t, "ab", api.ModeSync, func(c *cluster.ClusterSpec) { c.Approval = cluster.ApprovalOverrides })
+	w.renews("db/a", writing(10, api.ModeAlone, 2), api.AdviceServe)
+	w.renews("db/a", writing(10, api.ModeSync, 1), api.AdviceServe) // late
+	w.renews("db/a", writing(10, "", 3), api.AdviceServe)
 	w.loses("db/a")
 	w.stands("db", "a", "a has acknowledged writes by itself")
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}})
@@ -196,8 +197,8 @@ func TestAReplicaThatNeverSaidThatItFollows(t *testing.T) {
 	w.asks("db/b", at(0, 0, 0), "")
 	w.asks("db/c", at(0, 0, 0), "")
 	w.asks("db/a", at(0, 0, 0), "holds")
-	w.renews("db/a", writing(10, lease.Sync, 1), lease.Serve)
-	w.renews("db/b", at(10, 1, 0), lease.Follow)
+	w.renews("db/a", writing(10, api.ModeSync, 1), api.AdviceServe)
+	w.renews("db/b", at(10, 1, 0), api.AdviceFollow)
 	w.silent("db/c")
 	w.loses("db/a")
 	w.stands("db", "a", "c does not say how far it is")
@@ -214,9 +215,9 @@ func TestMaxLag(t *testing.T) {
 func TestSwitchoverLosesNothing(t *testing.T) {
 	w := database(t, "abc", "")
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "c"})
-	w.renews("db/a", writing(12, "", 1), lease.Serve) // c has not heard of it yet
+	w.renews("db/a", writing(12, "", 1), api.AdviceServe) // c has not heard of it yet
 	w.wait(ttl / 3)
-	w.renews("db/a", writing(12, "", 1), lease.Release)
+	w.renews("db/a", writing(12, "", 1), api.AdviceRelease)
 	w.Must(w.release("db/a", at(13, 0, 0)))
 	w.asks("db/a", at(13, 0, 1), "c may ask first")
 	w.asks("db/c", at(12, 0, 1), "a wrote h:13")
@@ -232,7 +233,7 @@ func TestSwitchoverThatIsIgnored(t *testing.T) {
 	w := single(t)
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "job"})
 	w.wait(7 * ttl)
-	if w.renews("job/a", serving, lease.Serve); w.State().Request(r.ID).Status != cluster.StatusFailed {
+	if w.renews("job/a", serving, api.AdviceServe); w.State().Request(r.ID).Status != cluster.StatusFailed {
 		t.Errorf("%+v", w.State().Request(r.ID))
 	}
 }
@@ -240,9 +241,9 @@ func TestSwitchoverThatIsIgnored(t *testing.T) {
 func TestARunningPairMovesIn(t *testing.T) {
 	w := open(t, spec("db", "ab"))
 	w.asks("db/b", at(20, 0, 0), "a has not reported")
-	w.asks("db/a", lease.Report{MayBePrimary: true, Position: lease.Position{"h": 20}}, "does not say that it is ready")
+	w.asks("db/a", api.MemberReport{MayBePrimary: true, Position: api.Position{"h": 20}}, "does not say that it is ready")
 	w.asks("db/b", at(20, 0, 0), "a may be running as the primary")
-	w.asks("db/a", lease.Report{Ready: true, Primary: true, Position: lease.Position{"empty": 0}, Seq: 1}, "b has h:20")
+	w.asks("db/a", api.MemberReport{Ready: true, Primary: true, Position: api.Position{"empty": 0}, Seq: 1}, "b has h:20")
 	w.asks("db/b", at(20, 0, 0), "a runs as the primary")
 	w.asks("db/a", writing(19, "", 1), "holds")
 }
@@ -252,7 +253,7 @@ func TestAfterARestore(t *testing.T) {
 	w.DoAt(1<<40, w.Restore("w1"))
 	w.lives["job/a"], w.lives["job/b"] = 1, 1
 	w.asks("job/b", ready, "a has not reported")
-	w.asks("job/a", lease.Report{}, "does not say that it is ready")
+	w.asks("job/a", api.MemberReport{}, "does not say that it is ready")
 	w.asks("job/b", ready, "holds")
 }
 
@@ -271,10 +272,10 @@ func TestAStandbyThatFlaps(t *testing.T) {
 	cfg.Clusters[0].Zone, w.Restarts = "a.test", false
 	w.Must(witness.Configure{Config: cfg})
 	for i := range 500 {
-		w.Must(w.said("job/b", lease.Report{Ready: i%2 == 1}))
+		w.Must(w.said("job/b", api.MemberReport{Ready: i%2 == 1}))
 	}
-	w.RefusedAs(entry.CodeRefused, "budget.answers", w.said("job/b", lease.Report{}))
-	w.renews("job/a", ready, lease.Serve)
+	w.RefusedAs(entry.CodeRefused, "budget.answers", w.said("job/b", api.MemberReport{}))
+	w.renews("job/a", ready, api.AdviceServe)
 }
 
 func TestKeysAreNotForEtcd(t *testing.T) {

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 )
@@ -27,7 +28,7 @@ func TestAProofFromBeforeARestore(t *testing.T) {
 }
 
 func TestAMemberOnAnotherHostIsAnotherCopy(t *testing.T) {
-	w := database(t, "ab", lease.Alone)
+	w := database(t, "ab", api.ModeAlone)
 	w.silent("db/a")
 	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
 	w.Must(witness.Configure{Config: config(spec("db", "ab", func(c *cluster.ClusterSpec) { c.Members[0].Host = "c" }))})
@@ -36,23 +37,23 @@ func TestAMemberOnAnotherHostIsAnotherCopy(t *testing.T) {
 }
 
 func TestAHolderThatHasLostItsTail(t *testing.T) {
-	w := database(t, "abc", lease.Sync)
-	w.Must(w.release("db/a", lease.Report{Why: "it has crashed"}))
+	w := database(t, "abc", api.ModeSync)
+	w.Must(w.release("db/a", api.MemberReport{Why: "it has crashed"}))
 	w.asks("db/a", at(15, 0, 1), "b has not said yet")
 }
 
 func TestAReplicaWithoutItsAgentFollowsOn(t *testing.T) {
-	w := database(t, "abc", lease.Sync)
+	w := database(t, "abc", api.ModeSync)
 	w.silent("db/c")
 	w.Must(w.release("db/a", at(10, 0, 0)))
 	w.asks("db/a", at(10, 0, 1), "holds")
-	w.renews("db/a", writing(11, lease.Sync, 2), lease.Serve)
-	w.renews("db/b", at(11, 2, 1), lease.Follow)
+	w.renews("db/a", writing(11, api.ModeSync, 2), api.AdviceServe)
+	w.renews("db/b", at(11, 2, 1), api.AdviceFollow)
 	w.stands("db", "a", "c does not say how far it is")
 }
 
 func TestAHolderThatStartsAgainEmpty(t *testing.T) {
-	w, empty := database(t, "ab", ""), lease.Report{Ready: true, Position: lease.Position{"empty": 0}, After: 1, Seq: 1}
+	w, empty := database(t, "ab", ""), api.MemberReport{Ready: true, Position: api.Position{"empty": 0}, After: 1, Seq: 1}
 	w.silent("db/b")
 	w.Must(w.release("db/a", empty))
 	if own := lease.Of(w.State().Cluster("db")).Copy("a"); own.High["h"] != 10 {
@@ -61,7 +62,7 @@ func TestAHolderThatStartsAgainEmpty(t *testing.T) {
 }
 
 func TestAnOrderThatFailedAcceptsNothing(t *testing.T) {
-	w := database(t, "ab", lease.Alone)
+	w := database(t, "ab", api.ModeAlone)
 	r := w.order(accept("b"))
 	w.loses("db/a")
 	if w.stands("db", "a", "by itself"); w.State().Request(r.ID).Status != cluster.StatusFailed {
@@ -70,8 +71,8 @@ func TestAnOrderThatFailedAcceptsNothing(t *testing.T) {
 }
 
 func TestAnOrderWhoseTargetIsLost(t *testing.T) {
-	w := database(t, "abc", lease.Alone)
-	w.Must(w.release("db/a", lease.Report{}))
+	w := database(t, "abc", api.ModeAlone)
+	w.Must(w.release("db/a", api.MemberReport{}))
 	first := w.order(accept("b"))
 	w.silent("db/b")
 	w.order(accept("c"))
@@ -97,7 +98,7 @@ func TestLossesHaveABudget(t *testing.T) {
 	w.Restarts = false
 	before := w.State().LastEvent()
 	for i := range 2000 {
-		w.Must(w.said("job/b", lease.Report{Ready: true, Lost: time.Duration(i).String()}))
+		w.Must(w.said("job/b", api.MemberReport{Ready: true, Lost: time.Duration(i).String()}))
 	}
 	if n := w.State().LastEvent() - before; n > 1000 {
 		t.Errorf("%d events", n)
@@ -106,12 +107,12 @@ func TestLossesHaveABudget(t *testing.T) {
 
 // Both servers restart, and report lower positions than the replica had before.
 func TestARestartedPrimaryThatHasAllWrites(t *testing.T) {
-	w := database(t, "ab", lease.Sync)
-	w.renews("db/b", at(15, 1, 0), lease.Follow)
+	w := database(t, "ab", api.ModeSync)
+	w.renews("db/b", at(15, 1, 0), api.AdviceFollow)
 	w.loses("db/a")
 	w.silent("db/b")
 	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
-	durable := func(n uint64) lease.Report {
+	durable := func(n uint64) api.MemberReport {
 		r := at(n, 0, 1)
 		r.HasAllWrites = true
 		return r

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -150,7 +151,7 @@ func (m *Said) refuseCopy(bound Origin) *entry.Error {
 		cause = fmt.Sprintf("at %s, so the caller may be a copy of that machine. Stop the copy. If one host uses "+
 			"both addresses, add them to its `addresses` or `via`", bound.Address)
 	}
-	return &entry.Error{Code: entry.CodeForbidden, Rule: RuleEnded, Msg: fmt.Sprintf(
+	return &entry.Error{Code: entry.CodeForbidden, Rule: api.RuleEnded, Msg: fmt.Sprintf(
 		"the caller at %s cannot use the session of %s on %s. The session began %s",
 		m.Origin.Address, m.Member, m.Lease, cause)}
 }
@@ -165,7 +166,7 @@ func (m *Said) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, 
 	if m.holds(c) && m.hasHadTimeToStop(s, c, now) {
 		return nil
 	}
-	return entry.Refusedf(RuleDeferred, "the session of %s on %s is not released yet. It began in another boot, "+
+	return entry.Refusedf(api.RuleDeferred, "the session of %s on %s is not released yet. It began in another boot, "+
 		"so it has to expire first. Repeat the release", m.Member, m.Lease)
 }
 
@@ -229,7 +230,7 @@ func (m *Said) IsFromSessionOrigin(s *cluster.Registry, c *cluster.Cluster) bool
 
 // RefusalIsNews reports whether a call that [Said.CheckOrigin] refuses needs an entry all the same.
 func (m *Said) RefusalIsNews(c *cluster.Cluster, refusal *entry.Error, now entry.Time) bool {
-	if refusal.Rule == RuleDeferred {
+	if refusal.Rule == api.RuleDeferred {
 		return m.holds(c) && Of(c).Reboot == ""
 	}
 	last := Of(c).Copy(m.Member).Conflict
@@ -242,12 +243,12 @@ func recordRefusal(tx cluster.Tx, m *Said, refusal *entry.Error) {
 		return
 	}
 	c := tx.CopyOf(m.Lease)
-	if r := edit(c); refusal.Rule == RuleDeferred {
+	if r := edit(c); refusal.Rule == api.RuleDeferred {
 		r.Reboot = RebootClaimed
 	} else {
 		recordConflict(tx, c, m.Member, refusal.Msg)
 	}
-	tx.Put(c, refusal.Rule == RuleDeferred)
+	tx.Put(c, refusal.Rule == api.RuleDeferred)
 }
 
 // refuteReboot stores that the release from another boot came from a copy.
@@ -267,7 +268,7 @@ func recordConflict(tx cluster.Tx, c *cluster.Cluster, member, text string) {
 	own.Conflict = Conflict{At: tx.State.Now, Text: text}
 	if !continues {
 		tx.Event(entry.Event{
-			Kind: "member-conflict", Level: entry.LevelAlert, Rule: cluster.RuleAddress,
+			Kind: "member-conflict", Level: entry.LevelAlert, Rule: api.RuleAddress,
 			Cluster: c.Name, Host: c.Spec.Member(member).Host, Epoch: c.Epoch, Text: text,
 		})
 	}

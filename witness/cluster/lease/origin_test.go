@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -29,14 +30,14 @@ func rebooted(o lease.Origin) lease.Origin {
 	return o
 }
 
-func (w *world) acquireFrom(who string, o lease.Origin, r lease.Report) lease.Said {
+func (w *world) acquireFrom(who string, o lease.Origin, r api.MemberReport) lease.Said {
 	m := w.said(who, r)
 	m.Acquire, m.Origin = true, o
 	return m
 }
 
 func (w *world) releaseFrom(who string, o lease.Origin) lease.Said {
-	m := w.said(who, lease.Report{})
+	m := w.said(who, api.MemberReport{})
 	m.Release, m.Leave, m.Origin = true, true, o
 	return m
 }
@@ -71,14 +72,14 @@ func TestACopyCanNeitherRenewNorRelease(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			w := heldFrom(t, c.original)
-			w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.acquireFrom("job/a", c.copy, serving))
+			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.acquireFrom("job/a", c.copy, serving))
 			w.Says("member-conflict", "may be a copy")
-			w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.releaseFrom("job/a", c.copy))
+			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.releaseFrom("job/a", c.copy))
 
 			// The original may hang and keep writing, so the copy's release never replaces fencing.
 			w.expireHolder()
 			w.wait(time.Minute)
-			w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.releaseFrom("job/a", c.copy))
+			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.releaseFrom("job/a", c.copy))
 			w.wantPowerOff(true)
 		})
 	}
@@ -86,19 +87,19 @@ func TestACopyCanNeitherRenewNorRelease(t *testing.T) {
 
 func TestACopyCannotEndTheSessionOfAStandby(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
-	w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.releaseFrom("job/b", originAt(unknown)))
-	w.RefusedAs(entry.CodeRefused, lease.RuleDeferred, w.releaseFrom("job/b", rebooted(originAt(addressB))))
+	w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.releaseFrom("job/b", originAt(unknown)))
+	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, w.releaseFrom("job/b", rebooted(originAt(addressB))))
 	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
 }
 
 func TestARebootedPrimaryIsNotFenced(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
 	release := w.releaseFrom("job/a", rebooted(originAt(addressA)))
-	w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.acquireFrom("job/a", release.Origin, serving))
-	w.RefusedAs(entry.CodeRefused, lease.RuleDeferred, release)
+	w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.acquireFrom("job/a", release.Origin, serving))
+	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, release)
 	w.expireHolder()
 	w.wantPowerOff(false)
-	w.RefusedAs(entry.CodeRefused, lease.RuleDeferred, release)
+	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, release)
 	w.wait(time.Duration(serving.Within) * time.Second)
 	w.wantPowerOff(false)
 	w.Must(release)
@@ -107,7 +108,7 @@ func TestARebootedPrimaryIsNotFenced(t *testing.T) {
 
 func TestARebootedPrimaryThatFallsSilentIsFenced(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
-	w.RefusedAs(entry.CodeRefused, lease.RuleDeferred, w.releaseFrom("job/a", rebooted(originAt(addressA))))
+	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, w.releaseFrom("job/a", rebooted(originAt(addressA))))
 	w.expireHolder()
 	w.wait(2 * ttl)
 	w.wantPowerOff(true)
@@ -116,7 +117,7 @@ func TestARebootedPrimaryThatFallsSilentIsFenced(t *testing.T) {
 func TestARenewalExposesACopyThatClaimsAReboot(t *testing.T) {
 	w := heldFrom(t, originAt(gateway))
 	release := w.releaseFrom("job/a", rebooted(originAt(gateway)))
-	w.RefusedAs(entry.CodeRefused, lease.RuleDeferred, release)
+	w.RefusedAs(entry.CodeRefused, api.RuleDeferred, release)
 	renewal := w.acquireFrom("job/a", originAt(gateway), serving)
 	if renewal.Needs(&w.State().Registry, w.State().Cluster("job"), w.Now()) != lease.Now {
 		t.Fatal("the renewal would not be written to the log")
@@ -126,7 +127,7 @@ func TestARenewalExposesACopyThatClaimsAReboot(t *testing.T) {
 	w.expireHolder()
 	w.wantPowerOff(true)
 	w.wait(time.Minute)
-	w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, release)
+	w.RefusedAs(entry.CodeForbidden, api.RuleEnded, release)
 }
 
 func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
@@ -136,7 +137,7 @@ func TestAMemberNameFromAnotherHostIsRefused(t *testing.T) {
 	cfg.Hosts[1].Via = []string{gateway}
 	w.Must(witness.Configure{Config: cfg})
 	for _, address := range []string{addressB, addressC, gateway} {
-		w.RefusedAs(entry.CodeForbidden, cluster.RuleAddress, w.acquireFrom("job/a", originAt(address), ready))
+		w.RefusedAs(entry.CodeForbidden, api.RuleAddress, w.acquireFrom("job/a", originAt(address), ready))
 	}
 	w.stands("job", "", "no agent has connected")
 }
@@ -146,7 +147,7 @@ func TestACopyCannotSucceedTheOriginalAsMember(t *testing.T) {
 	w.Must(w.releaseFrom("job/a", originAt(addressA)))
 	w.lives["job/a"]++
 	moved := w.acquireFrom("job/a", originAt(unknown), ready)
-	w.RefusedAs(entry.CodeForbidden, cluster.RuleAddress, moved)
+	w.RefusedAs(entry.CodeForbidden, api.RuleAddress, moved)
 
 	cfg := w.Config()
 	cfg.Hosts[0].Via = []string{"192.0.2.0/24"}
@@ -168,7 +169,7 @@ func TestAPrimaryOnAnotherHostBlocksThePowerOff(t *testing.T) {
 	w.stands("job", "a", "witnessctl fence off c")
 
 	confirmA := cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"}
-	must.Equal(t, w.order(confirmA).Rule, cluster.RuleAddress)
+	must.Equal(t, w.order(confirmA).Rule, api.RuleAddress)
 	w.order(cluster.Request{Kind: cluster.RequestFenceOff, Host: "c"})
 	w.order(confirmA)
 	w.stands("job", "", "")
@@ -188,7 +189,7 @@ func TestASessionSurvivesANewAddressOfItsHost(t *testing.T) {
 				w.Must(witness.Configure{Config: cfg}, w.acquireFrom("job/a", originAt(newAddress), serving))
 			}
 			must.Equal(t, w.State().Cluster("job").HolderAddress, newAddress)
-			w.RefusedAs(entry.CodeForbidden, lease.RuleEnded, w.acquireFrom("job/a", originAt(addressA), serving))
+			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.acquireFrom("job/a", originAt(addressA), serving))
 		})
 	}
 }
@@ -199,7 +200,7 @@ func TestAnotherMachineCannotClaimTheAddressOfTheHost(t *testing.T) {
 	w.lives["job/a"]++
 	clone := w.acquireFrom("job/a", lease.Origin{Machine: "clone"}, ready)
 	clone.SetAddress(&w.State().Registry, unknown, []string{unknown, addressA})
-	w.RefusedAs(entry.CodeForbidden, cluster.RuleAddress, clone)
+	w.RefusedAs(entry.CodeForbidden, api.RuleAddress, clone)
 }
 
 func TestACallWithAnEndedSessionShowsThatItsHostRuns(t *testing.T) {

@@ -6,14 +6,14 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
 func TestAPlanDoesNotAcceptTheLossOfALaterFailure(t *testing.T) {
-	w := database(t, "ab", lease.Alone)
+	w := database(t, "ab", api.ModeAlone)
 	cfg := w.Config()
 	cfg.Plans = []recovery.PlanSpec{{Name: "p", Clusters: []string{"db"}, Steps: []recovery.StepSpec{
 		{ID: "wait", Kind: recovery.StepWait, For: entry.Duration(time.Hour)},

@@ -7,6 +7,7 @@ import (
 	"sort"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -17,9 +18,9 @@ type Record struct {
 	Data   Data   `json:"data,omitzero"`
 	Before Data   `json:"before,omitzero"` // the last grant; it holds again if that was unused
 
-	Base   Position `json:"base,omitempty"`   // of the holder at its grant
-	Guard  Guard    `json:"guard,omitempty"`  // the weakest that the holder has said since then
-	Within int64    `json:"within,omitempty"` // and the longest
+	Base   api.Position `json:"base,omitempty"`   // of the holder at its grant
+	Guard  api.Guard    `json:"guard,omitempty"`  // the weakest that the holder has said since then
+	Within int64        `json:"within,omitempty"` // and the longest
 
 	// HolderOrigin is the origin of the session that was granted the lease last. It is kept here
 	// because the holder's Copy is dropped when the member is configured on another host.
@@ -39,12 +40,12 @@ type Record struct {
 
 // Data says where the newest data is.
 type Data struct {
-	Epoch    uint64   `json:"epoch,omitempty"`  // whose holder wrote last; 0 for a service without data, or before the first grant
-	Member   string   `json:"member,omitempty"` // who held it last
-	Mode     Mode     `json:"mode,omitempty"`
-	Promised bool     `json:"promised,omitempty"` // Mode is that holder's own word, and not assumed
-	Final    Position `json:"final,omitempty"`    // all that it wrote, if it could tell after its end
-	Orderly  bool     `json:"orderly,omitempty"`  // it told so with its release: no crash can have taken any of it
+	Epoch    uint64       `json:"epoch,omitempty"`  // whose holder wrote last; 0 for a service without data, or before the first grant
+	Member   string       `json:"member,omitempty"` // who held it last
+	Mode     api.Mode     `json:"mode,omitempty"`
+	Promised bool         `json:"promised,omitempty"` // Mode is that holder's own word, and not assumed
+	Final    api.Position `json:"final,omitempty"`    // all that it wrote, if it could tell after its end
+	Orderly  bool         `json:"orderly,omitempty"`  // it told so with its release: no crash can have taken any of it
 
 	// Promoted reports that the primary of this epoch has been seen to accept writes.
 	Promoted bool `json:"promoted,omitempty"`
@@ -54,14 +55,14 @@ type Data struct {
 
 // Copy is what is known of one member. It outlives its sessions.
 type Copy struct {
-	Member  string     `json:"member"`
-	Session int64      `json:"session,omitempty"` // its lease in the key space; 0 = none
-	Ended   int64      `json:"ended,omitempty"`   // the one before, which a late call must not begin again
-	Report  Report     `json:"report,omitzero"`
-	At      entry.Time `json:"at,omitempty"`   // of that report
-	Met     uint64     `json:"met,omitempty"`  // the last epoch in which it had a session, and so may have followed
-	Line    uint64     `json:"line,omitempty"` // the last epoch that it has followed or held
-	High    Position   `json:"high,omitempty"` // the most that it had since: a server that restarts forgets what it had not applied
+	Member  string           `json:"member"`
+	Session int64            `json:"session,omitempty"` // its lease in the key space; 0 = none
+	Ended   int64            `json:"ended,omitempty"`   // the one before, which a late call must not begin again
+	Report  api.MemberReport `json:"report,omitzero"`
+	At      entry.Time       `json:"at,omitempty"`   // of that report
+	Met     uint64           `json:"met,omitempty"`  // the last epoch in which it had a session, and so may have followed
+	Line    uint64           `json:"line,omitempty"` // the last epoch that it has followed or held
+	High    api.Position     `json:"high,omitempty"` // the most that it had since: a server that restarts forgets what it had not applied
 
 	Lag Lag `json:"lag,omitzero"`
 
@@ -126,7 +127,7 @@ func (r *Record) note(member string) *Copy {
 }
 
 // reach raises the most that a copy had to a position that is surely of its line.
-func (m *Copy) reach(p Position) {
+func (m *Copy) reach(p api.Position) {
 	high := maps.Clone(p)
 	for history := range high {
 		high[history] = max(m.High[history], p[history])
@@ -137,7 +138,7 @@ func (m *Copy) reach(p Position) {
 // show puts the sessions into the terms that all kinds share, for DNS and for lists.
 func show(c *cluster.Cluster) {
 	r := Of(c)
-	c.Members, c.Optime = nil, int64(r.Copy(r.Data.Member).High.sum())
+	c.Members, c.Optime = nil, int64(r.Copy(r.Data.Member).High.Sum())
 	for _, m := range r.Copies {
 		if m.Session == 0 {
 			continue

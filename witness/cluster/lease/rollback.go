@@ -24,7 +24,7 @@ func shouldRollBack(s *cluster.Registry, c *cluster.Cluster, now entry.Time) boo
 	r := Of(c)
 	former := r.Before
 	isOverdue := !r.Data.Promoted && now-c.HolderSince > PromoteTimeout(c.Spec)
-	if !isOverdue || former.Member == c.Holder || former.Final.sum() == 0 {
+	if !isOverdue || former.Member == c.Holder || former.Final.Sum() == 0 {
 		return false
 	}
 	return unready(s, c, former.Member) == "" && r.Copy(former.Member).Report.Position.Covers(former.Final)
@@ -34,7 +34,7 @@ func shouldRollBack(s *cluster.Registry, c *cluster.Cluster, now entry.Time) boo
 // says so, or its final position has not moved since it acquired the lease.
 func (m *Said) acceptedNoWrite(c *cluster.Cluster) bool {
 	r, final := Of(c), m.Report.Position
-	isUnchanged := m.Report.Ready && final.sum() > 0 && r.Base.Covers(final)
+	isUnchanged := m.Report.Ready && final.Sum() > 0 && r.Base.Covers(final)
 	return !r.Data.Promoted && (m.Unused || isUnchanged)
 }
 

@@ -3,7 +3,7 @@ package lease_test
 import (
 	"testing"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // When one member shows that a fenced host is running, every lease that was held there is blocked
@@ -12,22 +12,22 @@ func TestRunningHostBlocksEveryLeaseOnIt(t *testing.T) {
 	w := open(t, spec("cache", "ab"), spec("orders", "ab"))
 	for _, name := range []string{"cache", "orders"} {
 		w.asks(name+"/a", ready, "holds")
-		w.renews(name+"/a", serving, lease.Serve)
+		w.renews(name+"/a", serving, api.AdviceServe)
 		w.asks(name+"/b", ready, "a holds")
 	}
 	w.silent("orders/a")
 	w.loses("cache/a")
 	const blocked = "a was reported off but is running"
 
-	w.asks("cache/a", lease.Report{MayBePrimary: true}, "nobody holds")
+	w.asks("cache/a", api.MemberReport{MayBePrimary: true}, "nobody holds")
 	w.asks("cache/b", ready, blocked)
 	w.asks("orders/b", ready, blocked)
 	w.stands("orders", "", blocked)
 
-	w.asks("cache/a", lease.Report{}, "nobody holds")
+	w.asks("cache/a", api.MemberReport{}, "nobody holds")
 	w.asks("cache/b", ready, "holds")
 	w.asks("orders/b", ready, blocked)
 
-	w.asks("orders/a", lease.Report{}, "nobody holds")
+	w.asks("orders/a", api.MemberReport{}, "nobody holds")
 	w.asks("orders/b", ready, "holds")
 }

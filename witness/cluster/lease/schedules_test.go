@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/cluster/lease"
@@ -27,7 +28,7 @@ var (
 // server is a database with an agent that keeps the rules of docs/leases.md. Its position is its data: rows of each epoch.
 type server struct {
 	who, host    string
-	rows         lease.Position
+	rows         api.Position
 	epoch, spent uint64     // that it serves or has to release; the last one that it has given up
 	writes       bool       // it is the primary
 	until        entry.Time // of its lease
@@ -35,7 +36,7 @@ type server struct {
 	hung         bool       // the agent, not the database
 	stalled      bool       // A promotion does not finish, because the server is applying its backlog.
 	opened       uint64     // The last epoch in which it accepted writes.
-	report       lease.Report
+	report       api.MemberReport
 }
 
 type schedule struct {
@@ -46,8 +47,8 @@ type schedule struct {
 	servers []*server
 	down    map[string]string // by host: off, cut (from the witnesses), apart (from the other hosts)
 	renewed map[int64]entry.Time
-	late    []lease.Said              // entries on their way
-	acked   map[string]lease.Position // by lease
+	late    []lease.Said            // entries on their way
+	acked   map[string]api.Position // by lease
 
 	rollbacks int // Promotions that the witnesses cancelled because they were overdue.
 }
@@ -59,7 +60,7 @@ func TestSchedules(t *testing.T) {
 	moves, forecasts := uint64(0), map[string]int{}
 	rollbacks := 0
 	memlog.Seeds(t, *seed, *schedules, func(seed uint64) {
-		s := &schedule{Rand: rand.New(rand.NewPCG(seed, 1)), down: map[string]string{}, renewed: map[int64]entry.Time{}, acked: map[string]lease.Position{"one": {}, "two": {}}}
+		s := &schedule{Rand: rand.New(rand.NewPCG(seed, 1)), down: map[string]string{}, renewed: map[int64]entry.Time{}, acked: map[string]api.Position{"one": {}, "two": {}}}
 		s.spec, s.sync = spec("one", "abc"[:2+s.IntN(2)]), s.IntN(3) > 0
 		s.spec.Fencing, s.spec.Group = []string{"", cluster.FencingSelf}[s.IntN(2)], []string{"", "g"}[s.IntN(3)/2]
 		s.spec.FenceLimit = 1000
@@ -71,7 +72,7 @@ func TestSchedules(t *testing.T) {
 		s.world = open(t, s.spec, two)
 		s.Restarts = false
 		for _, m := range s.spec.Members {
-			s.servers = append(s.servers, &server{who: "one/" + m.Name, host: m.Host, rows: lease.Position{"0": 0}}, &server{who: "two/" + m.Name, host: m.Host, rows: lease.Position{"0": 0}})
+			s.servers = append(s.servers, &server{who: "one/" + m.Name, host: m.Host, rows: api.Position{"0": 0}}, &server{who: "two/" + m.Name, host: m.Host, rows: api.Position{"0": 0}})
 		}
 		for range 400 {
 			s.fault()
@@ -226,9 +227,9 @@ func (s *schedule) write(m *server) {
 
 func (s *schedule) call(m *server, hostile bool) {
 	r := &m.report
-	r.Ready, r.Guard, r.Within, r.Primary, r.Position = true, lease.Watchdog, 4, m.writes, maps.Clone(m.rows)
-	if synced := slices.ContainsFunc(s.replicas(m), func(o *server) bool { return o.rows.Covers(m.rows) }); s.sync && m.writes && synced != (r.Mode == lease.Sync) {
-		r.Mode, r.Seq, m.alone = map[bool]lease.Mode{true: lease.Sync, false: lease.Alone}[synced], r.Seq+1, m.alone && !synced
+	r.Ready, r.Guard, r.Within, r.Primary, r.Position = true, api.GuardWatchdog, 4, m.writes, maps.Clone(m.rows)
+	if synced := slices.ContainsFunc(s.replicas(m), func(o *server) bool { return o.rows.Covers(m.rows) }); s.sync && m.writes && synced != (r.Mode == api.ModeSync) {
+		r.Mode, r.Seq, m.alone = map[bool]api.Mode{true: api.ModeSync, false: api.ModeAlone}[synced], r.Seq+1, m.alone && !synced
 	}
 	call := s.said(m.who, *r)
 	call.Release, call.Epoch = m.epoch != 0 && m.spent == m.epoch, m.epoch
@@ -243,7 +244,7 @@ func (s *schedule) call(m *server, hostile bool) {
 		s.renewed[call.Session], left = s.Now(), 10
 	}
 	if err := call.Refusal(c); err != nil && !call.Release {
-		if m.writes, m.spent = false, m.epoch; m.epoch == 0 && err.Rule == lease.RuleEnded {
+		if m.writes, m.spent = false, m.epoch; m.epoch == 0 && err.Rule == api.RuleEnded {
 			call.Release, call.Leave, call.Report.Primary = true, true, false
 			s.propose(call)
 			s.lives[m.who]++
@@ -265,7 +266,7 @@ func (s *schedule) call(m *server, hostile bool) {
 	}
 }
 
-func (s *schedule) obey(m *server, call *lease.Said, a lease.Answer) {
+func (s *schedule) obey(m *server, call *lease.Said, a api.LeaseResponse) {
 	r := &m.report
 	if r.Follows = 0; a.Holder == "" {
 		r.After = a.Epoch
@@ -273,7 +274,7 @@ func (s *schedule) obey(m *server, call *lease.Said, a lease.Answer) {
 	switch {
 	case call.Release:
 		m.epoch, r.Mode, r.Seq = 0, "", r.Seq+1
-	case a.Do == lease.Release:
+	case a.Do == api.AdviceRelease:
 		if a.RollBack {
 			s.rollbacks++
 		}
@@ -284,14 +285,14 @@ func (s *schedule) obey(m *server, call *lease.Said, a lease.Answer) {
 		m.opened = a.Epoch
 		m.writes, m.epoch, m.until, m.alone = true, a.Epoch, s.Now()+ttl, true
 		if s.sync {
-			r.Mode, r.Seq = lease.Alone, r.Seq+1
+			r.Mode, r.Seq = api.ModeAlone, r.Seq+1
 		}
 	case a.Holds:
-		m.until, m.alone = s.Now()+ttl, m.alone || r.Mode == lease.Alone && a.Mode == lease.Alone
-	case a.Do == lease.Follow && s.down[m.host] == "":
+		m.until, m.alone = s.Now()+ttl, m.alone || r.Mode == api.ModeAlone && a.Mode == api.ModeAlone
+	case a.Do == api.AdviceFollow && s.down[m.host] == "":
 		holder := s.servers[slices.IndexFunc(s.servers, func(o *server) bool { return o.who == a.Lease+"/"+a.Holder })]
 		if r.Follows = a.Epoch; !holder.rows.Covers(m.rows) { // it is made anew
-			m.rows = lease.Position{"0": 0}
+			m.rows = api.Position{"0": 0}
 		}
 	}
 }

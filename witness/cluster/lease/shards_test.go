@@ -4,20 +4,20 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/host"
 )
 
 // shards has one and two held on a, and standing by on b.
 func shards(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
 	w := open(t, spec("one", "ab", edits...), spec("two", "ab", edits...))
-	w.asks("one/b", lease.Report{}, "")
-	w.asks("two/a", lease.Report{}, "")
-	w.renews("two/a", ready, lease.Acquire)
+	w.asks("one/b", api.MemberReport{}, "")
+	w.asks("two/a", api.MemberReport{}, "")
+	w.renews("two/a", ready, api.AdviceAcquire)
 	for _, name := range []string{"one", "two"} {
 		w.asks(name+"/a", ready, "holds")
-		w.renews(name+"/a", serving, lease.Serve)
+		w.renews(name+"/a", serving, api.AdviceServe)
 		w.asks(name+"/b", ready, "a holds")
 	}
 	return w
@@ -25,10 +25,10 @@ func shards(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
 
 func TestOneProofForAllShards(t *testing.T) {
 	w := shards(t)
-	w.renews("one/b", lease.Report{}, lease.Follow)
+	w.renews("one/b", api.MemberReport{}, api.AdviceFollow)
 	w.loses("two/a")
 	w.stands("two", "a", "a also holds one, which is well")
-	w.renews("one/b", ready, lease.Follow)
+	w.renews("one/b", ready, api.AdviceFollow)
 	w.decide(cluster.Confirmed)
 	w.stands("two", "a", "no device that said so was ever seen to follow a") // and one may go on, if it was that of another machine
 	w.wait(ttl)
@@ -86,15 +86,15 @@ func TestGroupedWhileTheyRun(t *testing.T) {
 	w.asks("two/b", ready, "holds")
 	group := func(c *cluster.ClusterSpec) { c.Group = "web" }
 	w.Must(witness.Configure{Config: config(spec("one", "ab", group), spec("two", "ab", group))})
-	w.renews("one/a", serving, lease.Serve)
-	w.renews("two/b", serving, lease.Release)
+	w.renews("one/a", serving, api.AdviceServe)
+	w.renews("two/b", serving, api.AdviceRelease)
 }
 
 func TestAGroupStaysTogether(t *testing.T) {
 	w := shards(t, func(c *cluster.ClusterSpec) { c.Group = "web" })
-	w.Must(w.release("one/a", lease.Report{Why: "it has crashed"}))
+	w.Must(w.release("one/a", api.MemberReport{Why: "it has crashed"}))
 	w.asks("one/b", ready, "two, of the same group, is held on a")
-	w.renews("two/a", serving, lease.Release)
+	w.renews("two/a", serving, api.AdviceRelease)
 	w.Must(w.release("two/a", ready))
 	w.asks("two/a", ready, "it could not take one, of the same group: it has crashed")
 	w.asks("two/b", ready, "holds")
@@ -103,7 +103,7 @@ func TestAGroupStaysTogether(t *testing.T) {
 
 	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})
 	w.wait(ttl / 3)
-	w.renews("one/b", serving, lease.Release)
+	w.renews("one/b", serving, api.AdviceRelease)
 	w.Must(w.release("one/b", ready))
 	w.asks("one/b", ready, "a may ask first")
 	w.Must(w.release("two/b", ready))

@@ -3,7 +3,7 @@ package lease_test
 import (
 	"testing"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // DRBD counts nothing, so the position of a holder that has stepped down says nothing of what it wrote.
@@ -11,9 +11,9 @@ func TestAPositionOfZeroIsNotFinal(t *testing.T) {
 	w := open(t, spec("db", "ab"))
 	w.asks("db/b", at(0, 0, 0), "")
 	w.asks("db/a", at(0, 0, 0), "holds")
-	w.renews("db/a", writing(0, lease.Sync, 1), lease.Serve)
-	w.renews("db/b", at(0, 1, 0), lease.Follow)
-	w.renews("db/a", writing(0, lease.Alone, 2), lease.Serve)
+	w.renews("db/a", writing(0, api.ModeSync, 1), api.AdviceServe)
+	w.renews("db/b", at(0, 1, 0), api.AdviceFollow)
+	w.renews("db/a", writing(0, api.ModeAlone, 2), api.AdviceServe)
 	down := at(0, 0, 1)
 	down.Seq = 3
 	w.Must(w.release("db/a", down))

@@ -88,8 +88,8 @@ func (w *world) set(f func()) {
 }
 
 const (
-	api = "10.0.0.1:8008"
-	sql = "10.0.0.1:5432"
+	restAPI = "10.0.0.1:8008"
+	sql     = "10.0.0.1:5432"
 )
 
 // watch runs a reporter over one host with one member and calls check in the
@@ -98,8 +98,8 @@ func watch(t *testing.T, check func(l *log, w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		l := &log{memlog.New(), t}
-		w := &world{open: map[string]bool{api: true, sql: true}, conns: map[string]int{"10.0.0.1": 2}}
-		l.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://`+api+`/patroni","conn_url":"postgres://`+sql+`/postgres"}`)...)
+		w := &world{open: map[string]bool{restAPI: true, sql: true}, conns: map[string]int{"10.0.0.1": 2}}
+		l.Must(t, oneMember("10.0.0.1", `{"role":"master","state":"running","api_url":"http://`+restAPI+`/patroni","conn_url":"postgres://`+sql+`/postgres"}`)...)
 		w.hearing.State = l.State
 		r := &Reporter{Node: l, Hearing: &w.hearing, Sessions: w, Dial: w.dial, Log: slog.New(slog.DiscardHandler)}
 		must.Run(t, r.Run)
@@ -124,10 +124,10 @@ func TestReachNeedsAllServicesSilent(t *testing.T) {
 	watch(t, func(l *log, w *world) {
 		w.set(func() { w.open[sql] = false })
 		l.after(time.Minute, host.SignalReach, false, "a host whose Patroni answers is called unreachable")
-		w.set(func() { w.open[api] = false })
+		w.set(func() { w.open[restAPI] = false })
 		l.after(900*time.Millisecond, host.SignalReach, false, "called unreachable after fewer than three rounds")
 		l.after(time.Second, host.SignalReach, true, "three failed rounds are no sign")
-		w.set(func() { w.open[api] = true })
+		w.set(func() { w.open[restAPI] = true })
 		l.after(time.Second, host.SignalReach, false, "a host that answers again is still called unreachable")
 	})
 }
@@ -147,7 +147,7 @@ func TestFencedHostThatAnswersIsRunning(t *testing.T) {
 		if time.Sleep(time.Minute); !l.State().Host("h1").IsOff() {
 			t.Fatal("a silent host does not count as off")
 		}
-		w.set(func() { w.open[api] = true })
+		w.set(func() { w.open[restAPI] = true })
 		if time.Sleep(time.Minute); l.State().Host("h1").IsOff() {
 			t.Error("a host that accepts connections still counts as off")
 		}

@@ -27,7 +27,7 @@ func TestStallIsNoTimeout(t *testing.T) {
 				return nil, ctx.Err()
 			}
 			r := &Reporter{Timing: Timing{}.withDefaults(), Dial: silent}
-			r.connect(t.Context(), request{targets: []string{api}, timeout: limit, retry: retryInterval})
+			r.connect(t.Context(), request{targets: []string{restAPI}, timeout: limit, retry: retryInterval})
 		},
 	}
 	if wait := waits[os.Getenv("STALL")]; wait != nil {

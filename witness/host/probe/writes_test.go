@@ -37,7 +37,7 @@ func TestWritesEndAndBegin(t *testing.T) {
 		postgres.Store(true)
 		dial := func(_ context.Context, _, addr string) (net.Conn, error) {
 			text := patroni.Load().(string)
-			if addr == api && text == "" || addr == sql && !postgres.Load() {
+			if addr == restAPI && text == "" || addr == sql && !postgres.Load() {
 				return nil, errors.New("connection refused")
 			}
 			a, b := net.Pipe()

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Follow compares this member's data with the primary's, and then starts replication. It changes
@@ -99,7 +99,7 @@ func (s *server) checkCanFollow(ctx context.Context, st state, n note) error {
 
 // join starts replication if the primary has everything that this member has.
 func (s *server) join(
-	ctx context.Context, st state, n note, h driver.Holder, source peerConn, has lease.Position, start func() error,
+	ctx context.Context, st state, n note, h driver.Holder, source peerConn, has api.Position, start func() error,
 ) (lost string, err error) {
 	primary, err := lookAtPrimary(ctx, source, h) // Again, because this member may have fetched more.
 	if err != nil {
@@ -210,7 +210,7 @@ func (s *server) removeLink(ctx context.Context, st state) error {
 }
 
 // forked describes the transactions that only this member has, and marks the member as broken.
-func (s *server) forked(st state, mine, theirs lease.Position, h driver.Holder) (lost string, err error) {
+func (s *server) forked(st state, mine, theirs api.Position, h driver.Holder) (lost string, err error) {
 	lost = "transactions " + beyond(mine, theirs)
 	read := "mariadb-binlog -v "
 	if from := heads(shared(mine, theirs)); from != "" {
@@ -272,7 +272,7 @@ func resolvesTo(ctx context.Context, name, address string) bool {
 }
 
 // awaitReplication returns when replication has delivered what is owed or anything at all, or has failed.
-func (s *server) awaitReplication(ctx context.Context, owes lease.Position) (st state, err error) {
+func (s *server) awaitReplication(ctx context.Context, owes api.Position) (st state, err error) {
 	err = until(ctx, func() (bool, error) {
 		st, err = look(ctx, s.db)
 		caughtUp := st.received().Covers(owes) && st.link["Master_Log_File"] != ""

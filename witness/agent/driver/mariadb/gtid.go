@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // A GTID is domain-server-number. In a position its history is "domain-server": after a failover 0-1-13 and 0-2-13 are different
@@ -16,8 +16,8 @@ import (
 const unlogged = "unlogged"
 
 // position reads lists of GTIDs, as the server prints them, and keeps the highest number of each history.
-func position(lists ...string) lease.Position {
-	p := lease.Position{}
+func position(lists ...string) api.Position {
+	p := api.Position{}
 	for gtid := range strings.SplitSeq(strings.Join(lists, ","), ",") {
 		if dash := strings.LastIndexByte(gtid, '-'); dash > 0 {
 			history := strings.TrimSpace(gtid[:dash])
@@ -28,8 +28,8 @@ func position(lists ...string) lease.Position {
 	return p
 }
 
-func merge(all ...lease.Position) lease.Position {
-	sum := lease.Position{}
+func merge(all ...api.Position) api.Position {
+	sum := api.Position{}
 	for _, p := range all {
 		for history, n := range p {
 			sum[history] = max(sum[history], n)
@@ -44,7 +44,7 @@ func domain(history string) string {
 }
 
 // head is the number of the last transaction in the domain of a history.
-func head(p lease.Position, history string) (last uint64) {
+func head(p api.Position, history string) (last uint64) {
 	for h, n := range p {
 		if domain(h) == domain(history) {
 			last = max(last, n)
@@ -54,7 +54,7 @@ func head(p lease.Position, history string) (last uint64) {
 }
 
 // heads writes the last GTID of each domain, as the server and its tools take a position.
-func heads(p lease.Position) string {
+func heads(p api.Position) string {
 	last := map[string]string{}
 	for _, history := range textutil.SortedKeys(p) {
 		if n := p[history]; n > 0 && n == head(p, history) && history != unlogged {
@@ -69,8 +69,8 @@ func heads(p lease.Position) string {
 }
 
 // shared is what two copies both have.
-func shared(a, b lease.Position) lease.Position {
-	both := lease.Position{}
+func shared(a, b api.Position) api.Position {
+	both := api.Position{}
 	for history, n := range a {
 		both[history] = min(n, b[history])
 	}
@@ -79,7 +79,7 @@ func shared(a, b lease.Position) lease.Position {
 
 // beyond words the transactions of mine that are not in theirs, or returns "". A history that theirs does not know at all, and
 // that ended before the last shared transaction, is older than their backup: its rows are there.
-func beyond(mine, theirs lease.Position) string {
+func beyond(mine, theirs api.Position) string {
 	both := shared(mine, theirs)
 	var ranges []string
 	for _, history := range textutil.SortedKeys(mine) {
@@ -99,8 +99,8 @@ func beyond(mine, theirs lease.Position) string {
 }
 
 // inherited is what a true copy has without knowing: a backup brings the rows of earlier primaries, but only the last GTID.
-func inherited(mine, theirs lease.Position) lease.Position {
-	older := lease.Position{}
+func inherited(mine, theirs api.Position) api.Position {
+	older := api.Position{}
 	for history, n := range theirs {
 		if history == unlogged || mine[history] < n && n < head(mine, history) {
 			older[history] = n

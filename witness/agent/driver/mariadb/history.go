@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // GTIDs prove that a replica has the primary's data only while the primary's binary log is complete.
@@ -30,9 +30,9 @@ const markerPrefix = "quorate_history_"
 
 // anchor identifies a binary log file, so that its replacement can be detected at any later time.
 type anchor struct {
-	File     string         `json:"file"`
-	Created  uint32         `json:"created"`            // The timestamp of the file's first event.
-	Position lease.Position `json:"position,omitempty"` // The server's position when the anchor was made.
+	File     string       `json:"file"`
+	Created  uint32       `json:"created"`            // The timestamp of the file's first event.
+	Position api.Position `json:"position,omitempty"` // The server's position when the anchor was made.
 }
 
 // binlogFiles returns the paths of the binary logs, oldest first.
@@ -197,7 +197,7 @@ func (s *server) tendHistory(ctx context.Context, st state, n note) error {
 		if !st.primary() || s.binlogFilter(ctx, st) != "" {
 			return nil
 		}
-		var before lease.Position
+		var before api.Position
 		if n.Anchor != nil {
 			before = n.Anchor.Position
 		}
@@ -233,8 +233,8 @@ func (s *server) tendHistory(ctx context.Context, st state, n note) error {
 const resetGap = 1_000_000_000
 
 // startHistory moves the GTIDs beyond all earlier ones, and replaces the marker.
-func (s *server) startHistory(ctx context.Context, st state, before lease.Position) error {
-	known := merge(before, st.applied(), lease.Position{st.ownHistory(): 0})
+func (s *server) startHistory(ctx context.Context, st state, before api.Position) error {
+	known := merge(before, st.applied(), api.Position{st.ownHistory(): 0})
 	done := map[string]bool{}
 	for history := range known {
 		if d := domain(history); !done[d] {

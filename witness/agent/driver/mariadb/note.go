@@ -12,7 +12,7 @@ import (
 	"regexp"
 
 	"github.com/quorate/quorate/internal/atomicfile"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // noteFile is stored in the data directory, so that it disappears when the member is rebuilt.
@@ -24,11 +24,11 @@ type note struct {
 	Epoch   uint64 `json:"epoch,omitempty"`
 	Address string `json:"address,omitempty"`
 	// Owes is the position that the primary had then. The replica is not caught up before it.
-	Owes lease.Position `json:"owes,omitempty"`
+	Owes api.Position `json:"owes,omitempty"`
 	// Own is the number of the last transaction that this server had written itself at that time.
 	Own uint64 `json:"own,omitempty"`
 	// Inherited is described at [inherited].
-	Inherited lease.Position `json:"inherited,omitempty"`
+	Inherited api.Position `json:"inherited,omitempty"`
 	// Led reports that the member has been promoted since. A source that it still names is obsolete.
 	Led bool `json:"led,omitempty"`
 	// Broken says why the member cannot follow the primary. A successful Follow clears it.
@@ -42,8 +42,8 @@ type note struct {
 	TLS *linkTLS `json:"tls,omitempty"`
 
 	// Filter is a replication filter that was set when the replica had applied FilteredAt.
-	Filter     string         `json:"filter,omitempty"`
-	FilteredAt lease.Position `json:"filtered_at,omitempty"`
+	Filter     string       `json:"filter,omitempty"`
+	FilteredAt api.Position `json:"filtered_at,omitempty"`
 	// Skipped says why the replica may lack changes that its position counts. It is never cleared.
 	Skipped string `json:"skipped,omitempty"`
 	// Audit is the point up to which the replica is known not to have skipped a transaction.
@@ -91,7 +91,7 @@ func (s *server) updateNote(change func(*note)) error {
 }
 
 // withUnlogged adds the history [unlogged] to a position if the server has tables but no GTID.
-func (s *server) withUnlogged(ctx context.Context, st state, has lease.Position) (lease.Position, error) {
+func (s *server) withUnlogged(ctx context.Context, st state, has api.Position) (api.Position, error) {
 	if heads(st.received()) != "" || s.backupPosition() != "" {
 		return has, nil
 	}
@@ -100,7 +100,7 @@ func (s *server) withUnlogged(ctx context.Context, st state, has lease.Position)
 	if table == nil {
 		return has, err
 	}
-	return merge(has, lease.Position{unlogged: 1}), nil
+	return merge(has, api.Position{unlogged: 1}), nil
 }
 
 var lastChange = regexp.MustCompile(`GTID of the last change '([-,0-9]+)'`)

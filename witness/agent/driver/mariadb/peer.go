@@ -18,7 +18,7 @@ import (
 	"github.com/go-sql-driver/mysql"
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const (
@@ -178,7 +178,7 @@ func (s *server) peer(ctx context.Context, address string, st state, n note) (*s
 	return conn.DB, nil
 }
 
-func endpointAddress(e lease.Endpoint) string {
+func endpointAddress(e api.Endpoint) string {
 	var host string
 	if len(e.Addresses) > 0 {
 		host = e.Addresses[0]

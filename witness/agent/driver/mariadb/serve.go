@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/quorate/quorate/internal/panics"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // minFreeBytes is the step in which InnoDB extends a large table.
@@ -173,7 +173,7 @@ func (s *server) checkListening(ctx context.Context, st state, n note) (unfit st
 		return "", last.warnings
 	}
 	for i, host := range self.Addresses {
-		address := endpointAddress(lease.Endpoint{Addresses: []string{host}, Port: self.Port})
+		address := endpointAddress(api.Endpoint{Addresses: []string{host}, Port: self.Port})
 		cause := s.tryAddress(ctx, address, st, n)
 		if cause == "" {
 			continue

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // filters are the settings with which a replica counts changes that it has not applied. Each name is
@@ -112,10 +112,10 @@ func (s *server) trackSkips(ctx context.Context) error {
 
 // auditPoint is a place in the replica's binary log.
 type auditPoint struct {
-	Applier  string         `json:"applier"` // It identifies the SQL thread that was running, if any.
-	File     string         `json:"file"`
-	Offset   string         `json:"offset"`
-	Position lease.Position `json:"position,omitempty"` // It includes everything before the offset.
+	Applier  string       `json:"applier"` // It identifies the SQL thread that was running, if any.
+	File     string       `json:"file"`
+	Offset   string       `json:"offset"`
+	Position api.Position `json:"position,omitempty"` // It includes everything before the offset.
 }
 
 // auditedEvents limits how much of the binary log one audit reads.
@@ -198,7 +198,7 @@ var gtidEvent = regexp.MustCompile(`GTID (\d+)-\d+-(\d+)`)
 // findMissingGTID returns the first sequence number after from and up to applied that the binary log
 // lacks, or "". A gap that ends with the agent's own gap statement was made on purpose.
 func (s *server) findMissingGTID(
-	ctx context.Context, st state, from *auditPoint, applied lease.Position,
+	ctx context.Context, st state, from *auditPoint, applied api.Position,
 ) (string, error) {
 	files, err := s.binlogFiles(st)
 	if err != nil {

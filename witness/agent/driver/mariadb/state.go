@@ -11,7 +11,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // state is what a server reports about itself at one time.
@@ -107,12 +107,12 @@ func (st state) primary() bool { return st.vars["read_only"] == "OFF" }
 func (st state) ownHistory() string { return st.vars["gtid_domain_id"] + "-" + st.vars["server_id"] }
 
 // applied returns the position of the data in the tables.
-func (st state) applied() lease.Position {
+func (st state) applied() api.Position {
 	return position(st.vars["gtid_binlog_state"], st.vars["gtid_slave_pos"])
 }
 
 // received also counts the relay log.
-func (st state) received() lease.Position {
+func (st state) received() api.Position {
 	return merge(st.applied(), position(st.link["Gtid_IO_Pos"]))
 }
 

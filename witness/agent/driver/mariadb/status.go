@@ -15,7 +15,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // server is the MariaDB server on this machine.
@@ -38,8 +38,8 @@ type server struct {
 	inspection inspection
 	logFilter  logFilter
 	unlogged   unloggedCheck
-	unfiltered lease.Position // What the replica had applied when it was last seen without a filter.
-	audit      *auditPoint    // It is newer than the one in the note.
+	unfiltered api.Position // What the replica had applied when it was last seen without a filter.
+	audit      *auditPoint  // It is newer than the one in the note.
 
 	reachability driver.Reachability
 
@@ -228,7 +228,7 @@ func stoppedByAdministrator(st state, n note) string {
 
 // backlog lists the positions that a replica has received but not applied, oldest first.
 type backlog []struct {
-	received lease.Position
+	received api.Position
 	seen     time.Time
 }
 

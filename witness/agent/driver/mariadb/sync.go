@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // noTimeout is 49 days in milliseconds. By default MariaDB silently stops waiting after 10 s.
@@ -64,7 +64,7 @@ type watch struct {
 
 // evidence changes whenever a commit may have been acknowledged without a member: a commit did not
 // wait, waiting was switched off for a moment, or a replica connected, however briefly.
-func evidence(st state, counters row, members []lease.Endpoint) string {
+func evidence(st state, counters row, members []api.Endpoint) string {
 	return fmt.Sprint(st.instance, members, []string{
 		counters["Rpl_semi_sync_master_no_tx"], counters["Rpl_semi_sync_master_no_times"],
 		counters["Rpl_semi_sync_master_clients"], counters["Slave_connections"],
@@ -138,7 +138,7 @@ func (f survey) warnings(clients int) []string {
 
 // surveyReplicas queries the members themselves. The primary knows only what it has sent, even to a
 // replica that is frozen or cut off, and it does not report which replicas acknowledge.
-func (s *server) surveyReplicas(ctx context.Context, st state, n note, peers []lease.Endpoint) (found survey) {
+func (s *server) surveyReplicas(ctx context.Context, st state, n note, peers []api.Endpoint) (found survey) {
 	ctx, cancel := share(ctx, time.Second)
 	defer cancel()
 	connected, _ := query(ctx, s.db, "SHOW SLAVE HOSTS") // Without the list, no member is counted.
@@ -156,7 +156,7 @@ func (s *server) surveyReplicas(ctx context.Context, st state, n note, peers []l
 	queries.Wait()
 	for _, replica := range connected {
 		member := slices.IndexFunc(states, func(m state) bool { return m.vars["server_id"] == replica["Server_id"] })
-		host := slices.IndexFunc(peers, func(p lease.Endpoint) bool {
+		host := slices.IndexFunc(peers, func(p api.Endpoint) bool {
 			return slices.Contains(p.Addresses, replica["Host"])
 		})
 		switch {
@@ -183,7 +183,7 @@ func (st state) acknowledges(primary state) bool {
 
 // awaitMember returns the state of a member. It allows a moment for commits that are in transit.
 func (s *server) awaitMember(
-	ctx context.Context, peer lease.Endpoint, own state, n note, want lease.Position,
+	ctx context.Context, peer api.Endpoint, own state, n note, want api.Position,
 ) (state, error) {
 	db, err := s.peer(ctx, endpointAddress(peer), own, n)
 	if err != nil {
@@ -212,13 +212,13 @@ func (s *server) awaitMember(
 // witnesses do not promote a member that has less than it once reported. The server does not report
 // the last GTID that its engine has committed.
 type settled struct {
-	sure, seen lease.Position
+	sure, seen api.Position
 	since      time.Time // The time at which seen was read.
 	acks       string
 	groups     int // The commit groups that have finished since. Two can be in progress.
 }
 
-func (s settled) next(at lease.Position, counters row, now time.Time, mayTakeBack bool) settled {
+func (s settled) next(at api.Position, counters row, now time.Time, mayTakeBack bool) settled {
 	acks := counters["Rpl_semi_sync_master_yes_tx"]
 	if acks != s.acks {
 		s.acks, s.groups = acks, s.groups+1

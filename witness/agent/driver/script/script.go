@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/agent/hook"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Config is the section `script` of a lease.
@@ -106,8 +106,8 @@ func value(out, name string) string {
 }
 
 // position takes no empty output: that would pass for a service without data, which may always take over.
-func position(out string) (lease.Position, error) {
-	p := lease.Position{}
+func position(out string) (api.Position, error) {
+	p := api.Position{}
 	for _, word := range strings.Fields(out) {
 		i := strings.LastIndexByte(word, ':')
 		n, err := strconv.ParseUint(word[i+1:], 10, 64)

@@ -6,7 +6,7 @@ import (
 	"os"
 
 	"github.com/quorate/quorate/internal/atomicfile"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // CheckpointFile is the file that the driver keeps in the server's data directory.
@@ -18,9 +18,9 @@ const CheckpointFile = "quorate-position.json"
 //
 // The checkpoint applies only while the mark and the size of the append-only file are unchanged.
 type checkpoint struct {
-	Mark     lease.Position `json:"mark"`
-	AOFSize  int64          `json:"aof_size"`
-	Position lease.Position `json:"position"`
+	Mark     api.Position `json:"mark"`
+	AOFSize  int64        `json:"aof_size"`
+	Position api.Position `json:"position"`
 }
 
 // aofSize returns the size of all parts of the append-only file, or 0 if they cannot be read. The
@@ -39,7 +39,7 @@ func (st state) aofSize() (size int64) {
 }
 
 // readCheckpoint returns the recorded position of the server's current data, or nil.
-func readCheckpoint(st state) lease.Position {
+func readCheckpoint(st state) api.Position {
 	if !st.hasAOF() || len(st.mark.Position) == 0 || st.settings["dir"] == "" {
 		return nil
 	}

@@ -10,7 +10,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Follow queries the primary before it changes anything, because a full synchronization begins
@@ -95,8 +95,8 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 }
 
 // endpointOf returns all addresses of the holder, starting with the one that the witnesses named.
-func (s *server) endpointOf(h driver.Holder) lease.Endpoint {
-	holder := lease.Endpoint{Member: h.Member, Addresses: []string{h.Address}, Port: h.Port}
+func (s *server) endpointOf(h driver.Holder) api.Endpoint {
+	holder := api.Endpoint{Member: h.Member, Addresses: []string{h.Address}, Port: h.Port}
 	for _, e := range s.members().Peers {
 		for _, address := range e.Addresses {
 			if e.Member == h.Member && address != h.Address {
@@ -108,7 +108,7 @@ func (s *server) endpointOf(h driver.Holder) lease.Endpoint {
 }
 
 // isConnectedTo reports whether a replica has a working link to the primary.
-func isConnectedTo(st, primary state, e lease.Endpoint) bool {
+func isConnectedTo(st, primary state, e api.Endpoint) bool {
 	sameServer := hasAddress(e, st.sourceAddress()) && primary.listensOn(uint16(st.info.number("master_port")))
 	return st.isLinkUp() && sameServer
 }
@@ -212,7 +212,7 @@ func (st state) describeLoss(primary state, h driver.Holder) string {
 	if st.isEmpty() || own[primary.live().history] > 0 {
 		return ""
 	}
-	has := lease.Position{}
+	has := api.Position{}
 	maps.Copy(has, h.Base)
 	// The primary may have been promoted again since the witnesses reported its base. Its mark lists
 	// what it had at that promotion.

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const (
@@ -119,7 +119,7 @@ func hostOf(address string) string {
 	return host
 }
 
-func hasAddress(e lease.Endpoint, host string) bool {
+func hasAddress(e api.Endpoint, host string) bool {
 	return slices.ContainsFunc(e.Addresses, func(address string) bool { return sameHost(address, host) })
 }
 
@@ -172,7 +172,7 @@ func (s *server) checkAddress(ctx context.Context, st state, r *report) {
 }
 
 // probeAddresses finds the server unfit if all of its addresses are closed to clients.
-func (s *server) probeAddresses(ctx context.Context, st state, self lease.Endpoint, timeouts int) addressCheck {
+func (s *server) probeAddresses(ctx context.Context, st state, self api.Endpoint, timeouts int) addressCheck {
 	check := addressCheck{at: time.Now()}
 	port := cmp.Or(self.Port, st.plainPort(), st.tlsPort())
 	if port == 0 {

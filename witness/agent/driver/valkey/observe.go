@@ -6,7 +6,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // upstream is the source that Follow last set or accepted.
@@ -118,11 +118,11 @@ func (s *server) hasForeignTarget(st state) bool {
 	if st.isParked() || s.upstream.target == st.target() {
 		return false
 	}
-	return !slices.ContainsFunc(s.cluster.Peers, func(e lease.Endpoint) bool { return s.targetsMember(st, e) })
+	return !slices.ContainsFunc(s.cluster.Peers, func(e api.Endpoint) bool { return s.targetsMember(st, e) })
 }
 
 // targetsMember reports whether a replica is configured to replicate from a member. It requires s.mu.
-func (s *server) targetsMember(st state, e lease.Endpoint) bool {
+func (s *server) targetsMember(st state, e api.Endpoint) bool {
 	return s.isMemberAt(st, e, st.sourceAddress(), uint16(st.info.number("master_port")))
 }
 

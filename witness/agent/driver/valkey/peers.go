@@ -8,7 +8,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // peer is the agent's connection to the server of another member. It stays open, so that Follow can
@@ -47,7 +47,7 @@ func (s *server) refreshPeers(ctx context.Context, local state) {
 }
 
 // queryPeer returns the current state of another member's server.
-func (s *server) queryPeer(ctx context.Context, local state, e lease.Endpoint) (peer, error) {
+func (s *server) queryPeer(ctx context.Context, local state, e api.Endpoint) (peer, error) {
 	routes := routesTo(local, e)
 	s.mu.Lock()
 	known := s.peers[e.Member]
@@ -76,7 +76,7 @@ func (s *server) queryPeer(ctx context.Context, local state, e lease.Endpoint) (
 	return peer{}, failure
 }
 
-func (p *peer) refresh(ctx context.Context, e lease.Endpoint) error {
+func (p *peer) refresh(ctx context.Context, e api.Endpoint) error {
 	ctx, cancel := context.WithTimeout(ctx, networkTimeout)
 	defer cancel()
 	info := command{"INFO", "server", "replication"}
@@ -126,7 +126,7 @@ func (s *server) disconnectPeers() {
 // routesTo lists the ways to reach a member, best first. The configured port may be the plain port
 // or the TLS port, so the local server's ports serve as a hint. If replication uses TLS, the agent
 // prefers TLS too.
-func routesTo(local state, e lease.Endpoint) (routes []route) {
+func routesTo(local state, e api.Endpoint) (routes []route) {
 	port := cmp.Or(e.Port, local.plainPort(), local.tlsPort())
 	for _, host := range e.Addresses {
 		plain := route{host: host, port: port}
@@ -169,7 +169,7 @@ func (p peer) replicationRoute(local state) (route, error) {
 
 // isMemberAt reports whether a host and port belong to the server of a member. A server has a plain
 // port and a TLS port, of which only one is configured. It requires s.mu.
-func (s *server) isMemberAt(local state, e lease.Endpoint, host string, port uint16) bool {
+func (s *server) isMemberAt(local state, e api.Endpoint, host string, port uint16) bool {
 	if !hasAddress(e, host) {
 		return false
 	}

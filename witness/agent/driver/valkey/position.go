@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // PositionKey is the only key that the driver writes. It is in database 0.
@@ -30,8 +30,8 @@ const (
 // Until a replica connects, the mark also lists the histories that the primary had before its
 // promotion, because the witnesses may not know a later one.
 type mark struct {
-	By       string         `json:"by,omitempty"` // The member that wrote the mark.
-	Position lease.Position `json:"position"`
+	By       string       `json:"by,omitempty"` // The member that wrote the mark.
+	Position api.Position `json:"position"`
 	// Synced means that the primary was syncing each write to its disk before replicating it.
 	Synced bool `json:"synced,omitempty"`
 }
@@ -99,18 +99,18 @@ func (st state) hasLostData() bool {
 
 // position returns what the server has applied, or nil while that is unknown. Commands that a paused
 // replica has only received do not count, because it drops them when its link breaks.
-func (st state) position() lease.Position {
+func (st state) position() api.Position {
 	switch {
 	case st.isLoading():
 		return nil
 	case st.hasLostData():
-		return lease.Position{"empty": 0}
+		return api.Position{"empty": 0}
 	case st.restored != nil:
 		return maps.Clone(st.restored)
 	case hasCode(st.markErr, "MASTERDOWN") && st.info.number("master_repl_offset") == 0:
 		return nil
 	}
-	at := lease.Position{}
+	at := api.Position{}
 	for history, offset := range st.mark.Position {
 		if offset > 0 {
 			at[history] = offset
@@ -127,7 +127,7 @@ func (st state) position() lease.Position {
 
 // replicaPosition returns the position of a replica. After a manual REPLICAOF NO ONE, that includes
 // the point at which the server left the primary's history. hasAllWrites is [driver.Status.HasAllWrites].
-func (s *server) replicaPosition(st state) (at lease.Position, hasAllWrites bool) {
+func (s *server) replicaPosition(st state) (at api.Position, hasAllWrites bool) {
 	self := s.members().Self.Member
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -140,7 +140,7 @@ func (s *server) replicaPosition(st state) (at lease.Position, hasAllWrites bool
 }
 
 // durablePosition returns the position that a primary will still know after a clean restart.
-func (st state) durablePosition() lease.Position {
+func (st state) durablePosition() api.Position {
 	if st.hasAOF() && len(st.mark.Position) > 0 {
 		return st.mark.Position
 	}
@@ -156,7 +156,7 @@ func (st state) nextMark(member string) (next mark, changed bool) {
 		next.By = st.mark.By
 	}
 	if now := st.live(); st.hasOnlineReplica() || len(next.Position) > maxHistories {
-		next.Position = lease.Position{now.history: now.offset}
+		next.Position = api.Position{now.history: now.offset}
 	}
 	sameHistories := maps.EqualFunc(next.Position, st.mark.Position, func(_, _ uint64) bool { return true })
 	return next, st.hasAOF() || !sameHistories

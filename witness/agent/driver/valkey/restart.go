@@ -8,7 +8,7 @@ import (
 	"strings"
 	"syscall"
 
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const (
@@ -29,7 +29,7 @@ const (
 // was put in its place.
 //
 // The result reports whether the server is such a primary. The caller holds s.mu.
-func (s *server) raiseAfterRestart(st state, at lease.Position, self string) (hasAllWrites bool) {
+func (s *server) raiseAfterRestart(st state, at api.Position, self string) (hasAllWrites bool) {
 	isFromMark := at[st.beyond()] > 0 && st.hasAOF()
 	if !isFromMark || st.mark.By != self {
 		return false

@@ -15,7 +15,7 @@ import (
 	"github.com/gomodule/redigo/redis"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // fields are named values from INFO, CONFIG GET or CLIENT LIST.
@@ -69,7 +69,7 @@ type state struct {
 	pingErr  error // The server's reply if PING has failed.
 
 	// restored is the exact position of a restarted replica, if a checkpoint has recorded it.
-	restored lease.Position
+	restored api.Position
 }
 
 var (

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/driver"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Config is the section `valkey:` or `redis:` of a lease in the agent's configuration.
@@ -96,7 +96,7 @@ type server struct {
 	promoted        bool // Promote has been called, and Demote has not been called since.
 
 	// raised is the last result of raiseAfterRestart. It names the run_id to which it applies.
-	raised lease.Position
+	raised api.Position
 
 	upstream      upstream
 	divergence    divergence

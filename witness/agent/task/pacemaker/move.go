@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/agent/hook"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // prefix begins the id of each constraint of a move.
@@ -43,21 +43,21 @@ func (c *Config) Faults() (faults []string) {
 // Move brings the resources to this node, and returns when they run here and would stay without its constraints, which
 // [Config.Clear] then takes away. Pacemaker's scheduler is asked first: what it would not do, or would take back, is not begun.
 // For a check that is all.
-func (c *Config) Move(ctx context.Context, w recovery.Work) (out recovery.Outcome, err error) {
-	until := time.Now().Add(w.Left)
+func (c *Config) Move(ctx context.Context, w api.Task) (out api.TaskOutcome, err error) {
+	until := time.Now().Add(w.TimeLeft())
 	m, err := c.prepare(ctx, w, until)
 	// After a power-off Pacemaker needs a moment to miss the node, and to have a quorum again.
-	for patience := time.Now().Add(w.Left / 2); err != nil && w.Mode == recovery.ModeFailover && time.Now().Before(patience) && pause(ctx); {
+	for patience := time.Now().Add(w.TimeLeft() / 2); err != nil && w.Mode == api.ExecutionFailover && time.Now().Before(patience) && pause(ctx); {
 		m, err = c.prepare(ctx, w, until)
 	}
 	all := strings.Join(c.Resources, ", ")
 	switch out.From = m.from; {
 	case err != nil:
-		return recovery.Outcome{}, fmt.Errorf("nothing was moved: %w", err)
+		return api.TaskOutcome{}, fmt.Errorf("nothing was moved: %w", err)
 	case m.constraints == "":
 		out.Text = "Pacemaker runs " + all + " on " + m.self + " already"
 		return out, nil
-	case w.Step.Kind == recovery.StepCheck:
+	case w.Step.Kind == api.StepCheck:
 		out.Text = "Pacemaker would move " + all + " to " + m.self
 		return out, nil
 	}
@@ -79,7 +79,7 @@ type move struct {
 	constraints string // "" if all are here
 }
 
-func (c *Config) prepare(ctx context.Context, w recovery.Work, until time.Time) (m move, err error) {
+func (c *Config) prepare(ctx context.Context, w api.Task, until time.Time) (m move, err error) {
 	if m.self, err = tool(ctx, "crm_node", "--name"); err != nil {
 		return m, err
 	}

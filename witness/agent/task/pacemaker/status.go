@@ -12,7 +12,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/witness/agent/hook"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
 )
 
 func tool(ctx context.Context, argv ...string) (string, error) {
@@ -138,7 +138,7 @@ func (e *element) nodes() (out []string) {
 }
 
 // member returns the declared member that a node is, by corosync's nodeid; "" if there is none.
-func (e *element) member(node string, members []recovery.Place) string {
+func (e *element) member(node string, members []api.TaskMember) string {
 	for _, n := range e.all("node") {
 		for _, m := range members {
 			if n.Name == node && n.ID == fmt.Sprint(m.Node) {

@@ -18,8 +18,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/hook"
-	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Config says how pgBackRest is called on this machine.
@@ -59,7 +58,7 @@ func (c *Config) Faults() (faults []string) {
 }
 
 // Backup takes a full backup. A hole in the chain before it is a finding and no failure: the new backup is the cure.
-func (c *Config) Backup(ctx context.Context, _ recovery.Work) (out recovery.Outcome, err error) {
+func (c *Config) Backup(ctx context.Context, _ api.Task) (out api.TaskOutcome, err error) {
 	// It ends a segment and waits until that is archived: what is missing before it will not come.
 	if _, err := c.pgbackrest(ctx, "check"); err != nil {
 		return out, err
@@ -70,9 +69,9 @@ func (c *Config) Backup(ctx context.Context, _ recovery.Work) (out recovery.Outc
 		// Before the backup, which may expire the old one. Whatever is wrong with that must not stand in the way of a new one.
 		chain, _, err := c.chain(ctx, old)
 		if err != nil {
-			chain = health.Finding{Rule: ruleChain, Verdict: health.No, Text: "the archive could not be counted: " + err.Error()}
+			chain = api.TaskFinding{Rule: ruleChain, Verdict: api.VerdictNo, Text: "the archive could not be counted: " + err.Error()}
 		}
-		if out.Findings = append(out.Findings, chain); chain.Verdict == health.No {
+		if out.Findings = append(out.Findings, chain); chain.Verdict == api.VerdictNo {
 			note = ". Before it " + chain.Text
 		}
 	}
@@ -93,8 +92,8 @@ func (c *Config) Backup(ctx context.Context, _ recovery.Work) (out recovery.Outc
 	}
 	took := time.Since(began)
 	out.Text = fmt.Sprintf("full backup %s of %s in %s%s", b.Label, size(b.Info.Size), textutil.Span(took), note)
-	out.Findings = append(out.Findings, health.Finding{
-		Rule: "backup.taken", Verdict: health.Yes, Text: b.Label + " is a full backup",
+	out.Findings = append(out.Findings, api.TaskFinding{
+		Rule: "backup.taken", Verdict: api.VerdictYes, Text: b.Label + " is a full backup",
 		Inputs: fmt.Sprintf("bytes=%d stored=%d seconds=%.1f", b.Info.Size, b.Info.Repository.Delta, took.Seconds()),
 	})
 	return out, nil

@@ -10,7 +10,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const ruleChain = "backup.chain"
@@ -42,7 +42,7 @@ func (c *Config) archive(ctx context.Context, b *backup) (archive, error) {
 }
 
 // chain says whether the archive has each segment from a backup on, up to the last of the newest timeline, which it names.
-func (c *Config) chain(ctx context.Context, b *backup) (f health.Finding, last string, err error) {
+func (c *Config) chain(ctx context.Context, b *backup) (f api.TaskFinding, last string, err error) {
 	a, err := c.archive(ctx, b)
 	history := ""
 	if err == nil && len(a.histories) > 0 {
@@ -57,11 +57,12 @@ func (c *Config) chain(ctx context.Context, b *backup) (f health.Finding, last s
 	}
 	all, last := len(needed), needed[len(needed)-1]
 	missing := slices.DeleteFunc(needed, func(name string) bool { _, has := slices.BinarySearch(a.segments, name); return has })
-	f = health.Finding{
-		Rule: ruleChain, Inputs: fmt.Sprintf("backup=%s segments=%d missing=%d", b.Label, all, len(missing)), Verdict: health.YesOrNo(len(missing) == 0),
+	f = api.TaskFinding{
+		Rule: ruleChain, Inputs: fmt.Sprintf("backup=%s segments=%d missing=%d", b.Label, all, len(missing)), Verdict: api.VerdictYes,
 		Text: fmt.Sprintf("the archive has all %s from %s on", textutil.Count(all, "segment"), b.Label),
 	}
 	if len(missing) > 0 {
+		f.Verdict = api.VerdictNo
 		f.Text = fmt.Sprintf("the archive has a hole: %s of WAL after %s %s missing (%s), and a restore of that backup ends there without an error",
 			textutil.Count(len(missing), "segment"), b.Label, textutil.Is(len(missing)), textutil.Some(missing, 3))
 	}

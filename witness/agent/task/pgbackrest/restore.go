@@ -16,8 +16,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/agent/hook"
-	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
 )
 
 var (
@@ -38,7 +37,7 @@ var sealed = map[string]string{
 
 // Restore restores the latest backup with all its WAL into the scratch folder, starts that copy, and reads all of it.
 // [Config.Tidy] stops and removes the copy.
-func (c *Config) Restore(ctx context.Context, _ recovery.Work) (out recovery.Outcome, err error) {
+func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, err error) {
 	b, err := c.latest(ctx)
 	if err != nil {
 		return out, err
@@ -51,7 +50,7 @@ func (c *Config) Restore(ctx context.Context, _ recovery.Work) (out recovery.Out
 	if err != nil {
 		return out, err
 	}
-	if out.Findings = append(out.Findings, chain); chain.Verdict == health.No {
+	if out.Findings = append(out.Findings, chain); chain.Verdict == api.VerdictNo {
 		return out, errors.New(chain.Text + ": take a new full backup")
 	}
 	if err := errors.Join(c.Tidy(ctx), c.prepare()); err != nil {
@@ -80,16 +79,16 @@ func (c *Config) Restore(ctx context.Context, _ recovery.Work) (out recovery.Out
 		return out, err
 	}
 	age := time.Since(time.Unix(b.Timestamp.Stop, 0))
-	out.Findings = append(out.Findings, health.Finding{
-		Rule: "restore.readable", Verdict: health.Yes, Text: "the copy has started, and each of its tables was read",
+	out.Findings = append(out.Findings, api.TaskFinding{
+		Rule: "restore.readable", Verdict: api.VerdictYes, Text: "the copy has started, and each of its tables was read",
 		Inputs: fmt.Sprintf("backup=%s bytes=%d age=%.0f restore=%.1f recovery=%.1f check=%.1f", b.Label, b.Info.Size, age.Seconds(), took[0].Seconds(), took[1].Seconds(), took[2].Seconds()),
 	})
 	if fresh := slices.DeleteFunc(after.histories, func(name string) bool { return slices.Contains(before.histories, name) }); len(fresh) > 0 {
 		text := fmt.Sprintf("%s came into the archive during the restore: unless production has moved meanwhile, take that out of %s before a standby restarts", strings.Join(fresh, ", "), after.dir)
-		out.Findings = append(out.Findings, health.Finding{Rule: "restore.archive", Verdict: health.No, Text: text})
+		out.Findings = append(out.Findings, api.TaskFinding{Rule: "restore.archive", Verdict: api.VerdictNo, Text: text})
 		return out, errors.New(text)
 	}
-	out.Findings = append(out.Findings, health.Finding{Rule: "restore.archive", Verdict: health.Yes, Text: "no new timeline has come into the archive"})
+	out.Findings = append(out.Findings, api.TaskFinding{Rule: "restore.archive", Verdict: api.VerdictYes, Text: "no new timeline has come into the archive"})
 	out.Text = fmt.Sprintf("backup %s of %s, %s old, was restored in %s, recovered in %s and read in %s",
 		b.Label, size(b.Info.Size), textutil.Span(age), textutil.Span(took[0]), textutil.Span(took[1]), textutil.Span(took[2]))
 	return out, nil

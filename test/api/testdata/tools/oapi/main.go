@@ -29,7 +29,7 @@ func main() {
 		return nil
 	})))
 	off := func(host string) *api.RequestBody {
-		res := must(c.FenceWithResponse(ctx, &api.FenceParams{IdempotencyKey: &host}, api.FenceOrder{Op: api.FenceOrderOpOff, Host: host, Reason: "a test", Timeout: new("5m")}))
+		res := must(c.FenceWithResponse(ctx, &api.FenceParams{IdempotencyKey: &host}, api.FenceRequest{Op: api.FenceRequestOpOff, Host: host, Reason: "a test", Timeout: new("5m")}))
 		return cmp.Or(res.JSON202, res.JSON200)
 	}
 

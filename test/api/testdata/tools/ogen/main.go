@@ -28,7 +28,7 @@ func main() {
 	// It asks again when a stream ends, and would not stop at the 204: findings/ogen-events-after-204.sh.
 	c := must(api.NewClient(os.Args[1], token(os.Args[2]), api.WithSSEClientOptions(api.WithSSEMaxRetries(1))))
 	off := func(host string) int64 {
-		order := &api.FenceOrder{Op: api.FenceOrderOpOff, Host: host, Reason: "a test", Timeout: api.NewOptString("5m")}
+		order := &api.FenceRequest{Op: api.FenceRequestOpOff, Host: host, Reason: "a test", Timeout: api.NewOptString("5m")}
 		res := must(c.Fence(ctx, order, api.FenceParams{IdempotencyKey: api.NewOptString(host)}))
 		if done, ok := res.(*api.FenceOK); ok {
 			return done.Response.Request.ID.Value

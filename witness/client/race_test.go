@@ -1,4 +1,4 @@
-package ask_test
+package client_test
 
 import (
 	"context"
@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/cluster/ask"
+	"github.com/quorate/quorate/witness/client"
 )
 
 // The leader has lost its power, and the other one has no quorum at first.
@@ -26,7 +26,7 @@ func TestASilentWitnessDoesNotHoldUpTheRace(t *testing.T) {
 		}
 	}))
 	defer electing.Close()
-	w := must.Get(ask.New([]string{silent.URL, electing.URL}, ask.Identity{}, ask.Manner{Hedge: time.Millisecond, Again: 50 * time.Millisecond}))(t)
+	w := must.Get(client.New([]string{silent.URL, electing.URL}, client.Identity{}, client.Options{Hedge: time.Millisecond, Again: 50 * time.Millisecond}))(t)
 	must.Get(w.Race(t.Context(), http.MethodGet, "/", nil, 0))(t)
 }
 
@@ -41,8 +41,8 @@ func TestHeavyRequestsBackOff(t *testing.T) {
 			time.AfterFunc(5*time.Second, func() { _, _ = io.WriteString(server, "HTTP/1.1 204 No Content\r\n\r\n") })
 			return client, nil
 		}
-		manner := ask.Manner{Hedge: 200 * time.Millisecond, Again: 400 * time.Millisecond, Dial: dial}
-		w := must.Get(ask.New([]string{"http://w1", "http://w2", "http://w3"}, ask.Identity{}, manner))(t)
+		manner := client.Options{Hedge: 200 * time.Millisecond, Again: 400 * time.Millisecond, Dial: dial}
+		w := must.Get(client.New([]string{"http://w1", "http://w2", "http://w3"}, client.Identity{}, manner))(t)
 		must.Get(w.Heavy(http.MethodGet, "/", nil, time.Second))(t)
 		must.Equal(t, requests.Load(), 3, "as the number of requests")
 		time.Sleep(time.Minute) // The slower requests must end before the test does.

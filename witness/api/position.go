@@ -1,4 +1,4 @@
-package lease
+package api
 
 import (
 	"fmt"
@@ -29,7 +29,8 @@ func (p Position) Lag(q Position) (sum uint64) {
 	return sum
 }
 
-func (p Position) sum() uint64 { return Position{}.Lag(p) }
+// Sum adds the numbers of all histories. It is 0 for an empty replica.
+func (p Position) Sum() uint64 { return Position{}.Lag(p) }
 
 // String writes history:number, with commas between.
 func (p Position) String() string {

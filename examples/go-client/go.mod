@@ -1,0 +1,8 @@
+module example.com/fence
+
+go 1.26.0
+
+require github.com/quorate/quorate v0.0.0
+
+// Quorate is not published yet, so this points to the source tree.
+replace github.com/quorate/quorate => ../..

@@ -1,0 +1,40 @@
+//go:build integration
+
+package api
+
+import (
+	"context"
+	"os/exec"
+	"path/filepath"
+	"testing"
+
+	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/access"
+)
+
+// A program in a separate module fences a host and follows the events, although the first witness in its
+// list is down.
+func TestGoClient(t *testing.T) {
+	t.Parallel()
+	program := filepath.Join(t.TempDir(), "fence")
+	build := exec.CommandContext(t.Context(), "go", "build", "-buildvcs=false", "-o", program)
+	build.Dir = filepath.Join(lab.Top(t), "examples", "go-client")
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	r := newRig(t)
+	token := r.principal("anna", access.Person, access.Grant{Role: "fencer"})
+	r.hosts("db")
+
+	ctx, cancel := context.WithTimeout(t.Context(), lab.Bound)
+	defer cancel()
+	out, err := r.Client.Exec(ctx, lab.Command{
+		Argv: []string{program, "-server", "https://127.0.0.1:1," + r.url(""), "-ca", r.Admin.CA, "-host", "db"},
+		Env:  []string{"QUORATE_TOKEN=" + token},
+	})
+	t.Log(out)
+	must.NoError(t, err)
+	must.NoError(t, lab.Has(out, "fenced: ", "event fence-off-confirmed", "event request-done"))
+	must.Equal(t, len(r.told("db", "ForceOff")), 1)
+}

@@ -1,0 +1,23 @@
+package api
+
+// Meta identifies the witness that sent a response, and the age of its data.
+type Meta struct {
+	Node     string  `json:"node" doc:"the witness that answers"`
+	Index    uint64  `json:"index" doc:"log index of the state that is shown"`
+	Age      float64 `json:"age" doc:"seconds since this witness had contact with a quorum"`
+	ReadOnly bool    `json:"read_only" doc:"without contact to a quorum: writes are refused, reads may be out of date"`
+}
+
+// Metadata returns m. It gives access to the Meta that any response type embeds.
+func (m *Meta) Metadata() *Meta { return m }
+
+// HeaderKey carries the idempotency key, which makes it safe to repeat a request.
+const HeaderKey = "Idempotency-Key"
+
+// These headers name the author of a change and give the reason. They take precedence over the fields
+// and query parameters of the same meaning.
+const (
+	HeaderBy     = "Quorate-By"
+	HeaderReason = "Quorate-Reason"
+	HeaderTicket = "Quorate-Ticket"
+)

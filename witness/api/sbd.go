@@ -1,0 +1,22 @@
+package api
+
+// SelfFencing says whether a lost node is known to fence itself, and how long the witnesses wait.
+type SelfFencing struct {
+	Armed   bool    `json:"armed" doc:"whether the node is known to reset itself when it loses quorum"`
+	Seconds float64 `json:"seconds,omitempty" doc:"how long the witnesses wait for that after the vote has moved"`
+	Why     string  `json:"why" doc:"the reason in one sentence"`
+}
+
+// SBDBody is how the witnesses assess a node after its report.
+type SBDBody struct {
+	Meta
+	SelfFencing SelfFencing `json:"self_fencing"`
+}
+
+// SBDStatus is what fence_witness finds out about diskless SBD on the node where it runs.
+type SBDStatus struct {
+	Problem      string `json:"problem,omitempty" maxLength:"300" doc:"why the node would not fence itself when it loses quorum; absent if it would"`
+	WatchdogMS   uint32 `json:"watchdog_ms,omitempty" doc:"timeout of the watchdog that sbd has open, as the kernel reports it"`
+	SyncMS       uint32 `json:"sync_ms,omitempty" doc:"quorum.device.sync_timeout of corosync"`
+	MembershipMS uint32 `json:"membership_ms,omitempty" doc:"totem.token plus totem.consensus of corosync"`
+}

@@ -1,0 +1,82 @@
+package api
+
+import "time"
+
+// BackupReport is what an agent says of the backups of a cluster. It is never in the log.
+type BackupReport struct {
+	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"whose agent reports"`
+	Label string  `json:"label,omitempty" maxLength:"100" doc:"of the newest backup that is complete; none if there is a fault"`
+	Age   float64 `json:"age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since it ended, by the clock of that host"`
+	Fault string  `json:"fault,omitempty" maxLength:"2000" doc:"why it knows of none"`
+}
+
+// Values in a [Task] that an agent has to recognize.
+const (
+	StepHook  = "hook"  // The step runs one of the agent's commands.
+	StepCheck = "check" // The step only checks whether the resources could move.
+
+	ExecutionFailover = "failover" // The mode of an execution whose primary is down.
+
+	CommandBackup  = "backup"
+	CommandRestore = "restore"
+)
+
+// Task is a running step of a recovery plan that an agent has to perform.
+type Task struct {
+	Key       string       `json:"key" doc:"identifies this run of the step. Run each key at most once"`
+	Execution uint64       `json:"execution"`
+	Plan      string       `json:"plan"`
+	Mode      string       `json:"mode"`
+	Step      TaskStep     `json:"step"`
+	Epoch     uint64       `json:"epoch" doc:"the epoch of the cluster when the step started"`
+	Left      float64      `json:"left" doc:"seconds until the step times out"`
+	Holder    TaskMember   `json:"holder,omitzero" doc:"the current primary"`
+	Target    TaskMember   `json:"target,omitzero" doc:"the member to which the resources move"`
+	Members   []TaskMember `json:"members,omitempty"`
+}
+
+// TimeLeft returns the time until the step times out, counted from the response.
+func (t Task) TimeLeft() time.Duration { return time.Duration(t.Left * float64(time.Second)) }
+
+// TaskStep is the definition of the step behind a [Task].
+type TaskStep struct {
+	ID      string `json:"id"`
+	Kind    string `json:"kind"`
+	Command string `json:"command,omitempty" doc:"for a hook: the name of a command in the agent's configuration"`
+}
+
+// TaskMember is the location of a cluster member.
+type TaskMember struct {
+	Member  string `json:"member"`
+	Host    string `json:"host"`
+	Site    string `json:"site,omitempty"`
+	Address string `json:"address" doc:"the first address of the host"`
+	Port    uint16 `json:"port,omitempty"`
+	Node    uint32 `json:"node,omitempty" doc:"the corosync node ID"`
+}
+
+// TaskOutcome is the result of a [Task].
+type TaskOutcome struct {
+	Host     string        `json:"host" minLength:"1" maxLength:"63" doc:"the host of the agent"`
+	OK       bool          `json:"ok,omitempty"`
+	Text     string        `json:"text" doc:"one sentence. After a failure, it gives the next step"`
+	From     string        `json:"from,omitempty" maxLength:"200" doc:"for a move: the member that ran the resources before"`
+	Findings []TaskFinding `json:"findings,omitempty" maxItems:"20"`
+}
+
+// TaskFinding is the result of one check within a task.
+type TaskFinding struct {
+	Rule    string `json:"rule"`
+	Inputs  string `json:"inputs,omitempty"`
+	Verdict string `json:"verdict" enum:"yes,no"`
+	Text    string `json:"text"`
+}
+
+// The values of TaskFinding.Verdict.
+const (
+	VerdictYes = "yes"
+	VerdictNo  = "no"
+)
+
+// MaxTaskText limits the text of an outcome or a finding, in bytes.
+const MaxTaskText = 2000

@@ -1,0 +1,120 @@
+// Package client calls the HTTP API of the witnesses. It depends on no server package, and other modules
+// may import it.
+//
+// A [Client] knows all witnesses, and uses whichever one has a quorum. [Client.Fence] and [Client.Events]
+// cover the common tasks. [Client.Race] and [Client.InTurn] call any other operation, and [Client.Send]
+// calls one particular witness. A refusal by the witnesses is an [*api.Error].
+package client
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/url"
+	"os"
+	"strings"
+	"sync/atomic"
+	"time"
+)
+
+// connectTime limits a TCP or TLS handshake, so that an unreachable witness leaves time for the others.
+const connectTime = 3 * time.Second
+
+// Identity holds the credentials of a client. Every field is optional.
+type Identity struct {
+	CA        string `yaml:"ca"`         // A PEM file with the CA of the witnesses. It replaces the system's CAs.
+	Cert      string `yaml:"cert"`       // A PEM file with the client certificate. It is read for every connection.
+	Key       string `yaml:"key"`        // A PEM file with the key of Cert.
+	TokenFile string `yaml:"token_file"` // A file with a bearer token.
+	Token     string `yaml:"-"`          // A bearer token. It is used if TokenFile is empty.
+}
+
+// Options tune a [Client]. The zero value is usable.
+type Options struct {
+	// Hedge is how long [Client.Race] waits for one witness before it also calls the next one. With 0,
+	// it calls the next witness only after a failure.
+	Hedge time.Duration
+	// Again is the interval at which [Client.Race] calls the witnesses again while a request is still
+	// pending, because an election may have ended meanwhile. With 0, each witness is called once.
+	Again time.Duration
+	// KeepAlive reuses connections.
+	KeepAlive bool
+	// Dial opens the connections. It may be nil.
+	Dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// TLS is the configuration to which the files of the [Identity] are added. It may be nil.
+	TLS *tls.Config
+	// Proxy selects an HTTP proxy. With nil, no proxy is used, whatever the environment says.
+	Proxy func(*http.Request) (*url.URL, error)
+}
+
+// Client calls a cluster of witnesses. It is safe for concurrent use.
+type Client struct {
+	urls         atomic.Pointer[[]string] // The witness that responded last comes first.
+	http         *http.Client
+	token        string
+	hedge, again time.Duration
+}
+
+// New returns a client for the witnesses at the given URLs, such as https://10.0.1.11:8080. It opens no
+// connection. The error lists every file of the identity that cannot be used.
+func New(urls []string, id Identity, o Options) (*Client, error) {
+	var faults []error
+	c := &Client{hedge: o.Hedge, again: o.Again, token: id.Token}
+	config := cmp.Or(o.TLS.Clone(), &tls.Config{MinVersion: tls.VersionTLS12})
+	if id.CA != "" {
+		config.RootCAs = x509.NewCertPool()
+		if pem, err := os.ReadFile(id.CA); err != nil {
+			faults = append(faults, fmt.Errorf("the authority of the witnesses: %w", err))
+		} else if !config.RootCAs.AppendCertsFromPEM(pem) {
+			faults = append(faults, fmt.Errorf("the authority of the witnesses: %s holds no certificate in PEM", id.CA))
+		}
+	}
+	if id.Cert != "" || id.Key != "" {
+		first, err := tls.LoadX509KeyPair(id.Cert, id.Key)
+		if err != nil {
+			faults = append(faults, fmt.Errorf("the certificate and its key: %w", err))
+		}
+		// Read for each connection: a restart for a renewed certificate would cost an agent its leases.
+		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+			if cert, err := tls.LoadX509KeyPair(id.Cert, id.Key); err == nil {
+				return &cert, nil
+			}
+			return &first, nil
+		}
+	}
+	if id.TokenFile != "" {
+		raw, err := os.ReadFile(id.TokenFile)
+		if err != nil {
+			faults = append(faults, fmt.Errorf("the token: %w", err))
+		}
+		c.token = strings.TrimSpace(string(raw))
+	}
+	if len(urls) == 0 {
+		faults = append(faults, errors.New("witnesses: none is named; give the URL of each, such as https://10.0.1.11:8080"))
+	}
+	var bases []string
+	for _, u := range urls {
+		bases = append(bases, strings.TrimSuffix(u, "/"))
+	}
+	c.urls.Store(&bases)
+	if o.Dial == nil {
+		o.Dial = (&net.Dialer{Timeout: connectTime}).DialContext
+	}
+	// HTTP/1.1 closes the connection of a cancelled request, so a dead connection is not used again.
+	c.http = &http.Client{Transport: &http.Transport{
+		DialContext:         o.Dial,
+		Proxy:               o.Proxy,
+		TLSHandshakeTimeout: connectTime,
+		TLSClientConfig:     config,
+		DisableKeepAlives:   !o.KeepAlive,
+		MaxIdleConnsPerHost: 32,
+		MaxConnsPerHost:     32, // a witness closes the oldest of more than 64 that have not said who they are
+		IdleConnTimeout:     time.Minute,
+	}}
+	return c, errors.Join(faults...)
+}

@@ -1,0 +1,122 @@
+package client_test
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"net/http"
+	"net/http/httptest"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/client"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/httpapi"
+)
+
+// witnesses serves the real API on a state machine in memory.
+type witnesses struct {
+	*memapi.Backend
+	handler   http.Handler
+	powerOffs atomic.Int32
+}
+
+// newWitnesses returns witnesses with the hosts h1 to h3. Every power action ends with the given outcome.
+func newWitnesses(t *testing.T, outcome cluster.Outcome) *witnesses {
+	w := &witnesses{Backend: memapi.Trio(8080)}
+	w.Must(t, entry.Bootstrap{ClusterID: 1, Level: entry.Level})
+	w.Patroni(t, cluster.FastOff)
+	w.handler = httpapi.New(httpapi.Options{Backend: w.Backend})
+	t.Cleanup(w.Beside(func() {
+		w.Settle(t, func(a *cluster.Action) cluster.Finished {
+			w.powerOffs.Add(1)
+			return cluster.Finished{Action: a.ID, Executor: "w1", Outcome: outcome, Grade: host.GradeObserved}
+		})
+	}))
+	return w
+}
+
+func connect(t *testing.T, handlers ...http.Handler) *client.Client {
+	var urls []string
+	for _, h := range handlers {
+		server := httptest.NewServer(h)
+		t.Cleanup(server.Close)
+		urls = append(urls, server.URL)
+	}
+	return must.Get(client.New(urls, client.Identity{}, client.Options{}))(t)
+}
+
+func bounded(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	t.Cleanup(cancel)
+	return ctx
+}
+
+func powerOff(name string) api.FenceRequest {
+	return api.FenceRequest{Op: api.OpOff, Host: name, By: "anna", Reason: "test"}
+}
+
+func TestFenceRunsOnceAfterALostResponse(t *testing.T) {
+	w := newWitnesses(t, cluster.Confirmed)
+	var first api.RequestBody
+	losesResponses := http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		lost := httptest.NewRecorder()
+		w.handler.ServeHTTP(lost, r)
+		_ = json.Unmarshal(lost.Body.Bytes(), &first)
+		out.WriteHeader(http.StatusBadGateway)
+	})
+	result := must.Get(connect(t, losesResponses, w.handler).Fence(bounded(t), powerOff("h3")))(t)
+	must.Equal(t, result.Action.Grade, api.GradeObserved)
+	must.Equal(t, result.Request.ID, first.Request.ID)
+	must.Equal(t, w.powerOffs.Load(), 1)
+}
+
+func TestFenceFailsUnlessConfirmed(t *testing.T) {
+	c := connect(t, newWitnesses(t, cluster.Unknown).handler)
+	for name, want := range map[string]api.Code{"h1": api.CodeRefused, "h3": api.CodeUnproven, "h9": api.CodeNotFound} {
+		_, err := c.Fence(bounded(t), powerOff(name))
+		if refusal, ok := errors.AsType[*api.Error](err); !ok || refusal.Code != want {
+			t.Errorf("%s: %#v, want %s", name, err, want)
+		}
+	}
+}
+
+// The witnesses fail in turn, and there are more events than fit in one response.
+func TestEventsArriveOnceAndInOrder(t *testing.T) {
+	w := newWitnesses(t, cluster.Confirmed)
+	note := audit.AuditNote{Kind: audit.NoteResumed, Text: "test"}
+	var calls atomic.Int32
+	unreliable := http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		if calls.Add(1)%2 == 0 {
+			out.WriteHeader(http.StatusBadGateway)
+			return
+		}
+		if index := r.FormValue("index"); index != "" && index != "0" { // The client waits for a new event.
+			w.Do(t, note)
+		}
+		w.handler.ServeHTTP(out, r)
+	})
+	c := connect(t, unreliable, unreliable)
+	last := must.Get(c.LastEvent(bounded(t)))(t)
+	for range 1100 {
+		w.Do(t, note)
+	}
+	end := last + 1103
+	for event, err := range c.Events(bounded(t), last) {
+		must.NoError(t, err)
+		must.Equal(t, event.Seq, last+1)
+		if last++; last == end {
+			break
+		}
+	}
+	for _, err := range c.Events(bounded(t), end+100) {
+		must.Equal(t, err, client.ErrEventGap)
+	}
+}

@@ -1,0 +1,58 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"iter"
+	"net/http"
+	"time"
+
+	"github.com/quorate/quorate/witness/api"
+)
+
+// eventPoll is how long a witness waits for a new event before it responds.
+const eventPoll = 10 * time.Second
+
+// ErrEventGap means that the next event is no longer kept, or that the witnesses were restored from a
+// backup. Call [Client.LastEvent], read the current state again, and continue from there.
+var ErrEventGap = errors.New("events are missing, because they are no longer kept or the witnesses were restored")
+
+// LastEvent returns the sequence number of the newest event.
+func (c *Client) LastEvent(ctx context.Context) (uint64, error) {
+	var page api.EventsBody
+	err := c.call(ctx, Request{Method: http.MethodGet, Path: "/v1/events?consistent=1&since=-1"}, 0, &page)
+	return page.Last, err
+}
+
+// Events yields each event after the given sequence number once and in order, and waits for new ones. It
+// moves to another witness if one fails or loses its quorum.
+//
+// The sequence ends with one error: that of ctx, [ErrEventGap], or a refusal by the witnesses.
+func (c *Client) Events(ctx context.Context, after uint64) iter.Seq2[api.Event, error] {
+	// This uses long polling, because the event stream of a partitioned witness stays open and empty.
+	return func(yield func(api.Event, error) bool) {
+		since, index := after, uint64(0) // With index 0, a witness responds at once.
+		for {
+			var page api.EventsBody
+			path := fmt.Sprintf("/v1/events?since=%d&index=%d&wait=%s", since, index, eventPoll)
+			err := c.call(ctx, Request{Method: http.MethodGet, Path: path}, eventPoll, &page)
+			if err == nil && page.Gap {
+				err = ErrEventGap
+			}
+			if err != nil {
+				yield(api.Event{}, err)
+				return
+			}
+			if len(page.Events) == 0 {
+				since, index = page.Last, page.Index // This skips the events that the caller may not see.
+			}
+			for _, event := range page.Events {
+				if !yield(event, nil) {
+					return
+				}
+				since, index = event.Seq, 0
+			}
+		}
+	}
+}

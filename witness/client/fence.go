@@ -1,0 +1,87 @@
+package client
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"time"
+
+	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/api"
+)
+
+// requestPoll is how long a witness waits for the end of a request before it responds.
+const requestPoll = 5 * time.Second
+
+// Fence powers a host off or on, or reboots it, and waits for the result. That includes the wait for
+// approval by a second user, if the cluster requires one. It ignores the field Wait.
+//
+// A nil error means that the request is done: for [api.OpOff] and [api.OpReboot], the host was confirmed
+// off. After any error, treat the host as running. The code of an [*api.Error] is [api.CodeRefused] if a
+// rule forbids the request, and [api.CodeUnproven] if the result could not be confirmed.
+//
+// Fence moves to another witness after a failure. An idempotency key ensures that the request runs only
+// once. Cancelling ctx ends the wait, but does not cancel the request.
+func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.RequestBody, error) {
+	if request.DryRun { // Its success would look like a confirmed power-off.
+		return nil, errors.New("nothing was sent: Fence does not support dry runs; use InTurn with POST /v1/fences")
+	}
+	request.Wait = ""
+	body, err := json.Marshal(request)
+	if err != nil {
+		return nil, err
+	}
+	post := Request{Method: http.MethodPost, Path: "/v1/fences", Body: body}
+	if request.Key == "" {
+		post.Header = http.Header{api.HeaderKey: {rand.Text()}}
+	}
+	result, err := c.callForRequest(ctx, post, 0)
+	for err == nil && result.Request.Open() {
+		if result.Request.Status == api.StatusApproval { // A witness responds at once in this state.
+			retry.Sleep(ctx, time.Second)
+		}
+		id := result.Request.ID
+		poll := Request{Method: http.MethodGet, Path: fmt.Sprintf("/v1/requests/%d?consistent=1&wait=%s", id, requestPoll)}
+		if result, err = c.callForRequest(ctx, poll, requestPoll); err != nil {
+			err = fmt.Errorf("the result of request %d is unknown, and it may still run: %w", id, err)
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	if result.Request.Status != api.StatusDone {
+		return nil, failureOf(result)
+	}
+	return result, nil
+}
+
+func (c *Client) callForRequest(ctx context.Context, r Request, wait time.Duration) (*api.RequestBody, error) {
+	var result api.RequestBody
+	if err := c.call(ctx, r, wait, &result); err != nil {
+		return nil, err
+	}
+	if result.Request == nil {
+		return nil, errors.New("the response is not from a witness, so check the URL")
+	}
+	return &result, nil
+}
+
+// failureOf returns the error for a request that was refused or has failed.
+func failureOf(result *api.RequestBody) *api.Error {
+	code := api.CodeUnproven
+	if result.Request.Status == api.StatusRefused {
+		code = api.CodeRefused
+	}
+	return &api.Error{
+		Meta:    result.Meta,
+		Fate:    result.Fate,
+		Code:    code,
+		Rule:    result.Request.Rule,
+		Message: result.Request.Msg,
+		Explain: result.Explain,
+		Request: result.Request.ID,
+	}
+}

@@ -1,0 +1,116 @@
+package client
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/url"
+	"time"
+
+	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/api"
+)
+
+// maxResponse limits the body of a response, in bytes.
+const maxResponse = 16 << 20
+
+// Request is one HTTP request to the API.
+type Request struct {
+	Method string
+	Path   string // It starts with /v1/ and may have a query.
+	Body   []byte // It is sent as JSON, unless Header has another Content-Type.
+	Header http.Header
+}
+
+// Send sends one request to the witness at a URL, and returns its response whatever the status is. The
+// caller must close the body.
+func (c *Client) Send(ctx context.Context, witness string, r Request) (*http.Response, error) {
+	req, err := http.NewRequestWithContext(ctx, r.Method, witness+r.Path, bytes.NewReader(r.Body))
+	if err != nil {
+		return nil, err
+	}
+	if c.token != "" {
+		req.Header.Set("Authorization", "Bearer "+c.token)
+	}
+	if r.Body != nil {
+		req.Header.Set("Content-Type", "application/json")
+	}
+	maps.Copy(req.Header, r.Header)
+	res, err := c.http.Do(req)
+	if wrapped, ok := errors.AsType[*url.Error](err); ok {
+		err = wrapped.Err // The caller knows the method and the URL.
+	}
+	return res, err
+}
+
+// CheckResponse returns nil for a 2xx status. Otherwise it reads the body, and returns an [*api.Error] if
+// a witness sent it.
+func CheckResponse(res *http.Response) error {
+	if res.StatusCode/100 == 2 {
+		return nil
+	}
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponse))
+	if err != nil {
+		return err
+	}
+	return decodeError(res.StatusCode, body)
+}
+
+func decodeError(status int, body []byte) error {
+	var refusal api.Error
+	// An error page of a load balancer must not count as a refusal, which would stop all retries.
+	if json.Unmarshal(body, &refusal) != nil || refusal.Code == "" {
+		return fmt.Errorf("the response is not from a witness, so check the URL: status %d, %.200q", status, body)
+	}
+	return &refusal
+}
+
+// attempt calls one witness once. A response from a witness without a quorum is an error.
+func (c *Client) attempt(ctx context.Context, witness string, r Request, wait time.Duration) ([]byte, error) {
+	ctx, cancel := context.WithTimeout(ctx, attemptTime+wait)
+	defer cancel()
+	res, err := c.Send(ctx, witness, r)
+	if err != nil {
+		return nil, err
+	}
+	defer res.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(res.Body, maxResponse))
+	if err != nil {
+		return nil, err
+	}
+	if res.StatusCode/100 != 2 {
+		return nil, decodeError(res.StatusCode, escape.Strings(body))
+	}
+	var meta api.Meta
+	if json.Unmarshal(body, &meta) == nil && meta.ReadOnly {
+		return nil, errors.New("it has no quorum")
+	}
+	return body, nil
+}
+
+// call repeats a request until a witness with a quorum responds, all witnesses reject the credentials,
+// or ctx is done. It decodes the response into out.
+func (c *Client) call(ctx context.Context, r Request, wait time.Duration, out any) error {
+	var last error
+	for delay := 100 * time.Millisecond; ; delay = retry.Backoff(delay, 2*time.Second) {
+		body, err := c.ask(ctx, r, wait, 0)
+		if err == nil {
+			return json.Unmarshal(body, out)
+		}
+		if Final(err) || Everywhere(err, Rejected) {
+			return err
+		}
+		if last == nil || ctx.Err() == nil { // Otherwise err would only repeat the error of ctx.
+			last = err
+		}
+		if !retry.Sleep(ctx, delay) {
+			return errors.Join(context.Cause(ctx), last)
+		}
+	}
+}
