@@ -21,7 +21,7 @@ var corePackages = map[string][]string{
 	"witness/kv":                          nil,
 	"witness/health":                      {"witness/entry"},
 	"internal/textutil":                   nil,
-	"witness/api":                         {"internal/escape"},
+	"witness/api":                         {"internal/escape", "internal/textutil"},
 	"witness/entry":                       {"witness/api", "witness/kv", "internal/textutil"},
 	"witness/host":                        {"witness/health"},
 	"witness/cluster":                     {"witness/host"},

@@ -41,7 +41,7 @@ func TestOpenAPI(t *testing.T) {
 	_, raw := d.call("GET", "/openapi.json", "")
 	has(t, raw,
 		`"/v1/clusters/{cluster}/role/{role}/{member}"`, `"/v1/events/stream"`, `"/v1/config/validate"`, `"put-config"`, `"dry_run"`,
-		`"FenceOrder"`, `"no-quorum"`,
+		`"FenceRequest"`, `"no-quorum"`,
 	)
 	for _, foreign := range []string{"ErrorModel", "unpkg", "cdn"} {
 		if strings.Contains(raw, foreign) {

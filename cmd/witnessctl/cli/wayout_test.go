@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
@@ -49,9 +50,9 @@ func TestTheWayOutIsPrinted(t *testing.T) {
 		begin []string // events, or commands of witnessctl
 		first string   // the command that is named first
 	}{
-		{"a failed primary stays off", []string{"power-on is manual", "pg1 dies"}, "witnessctl fence on db1"},
+		{"a failed primary stays off", []string{"pg1 dies"}, "witnessctl fence on db1"},
 		{"held without a proof", []string{"bmc silent", "pg1 dies", "a minute passes", "a minute passes"}, "witnessctl fence confirm-off db1"},
-		{"held by the blast radius", []string{"power-on is manual", "witnessctl fence off db3 --yes --reason test", "pg2 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
+		{"held by the blast radius", []string{"witnessctl fence off db3 --yes --reason test", "pg2 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
 		{"held without a candidate", []string{"pg2 stops", "pg3 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
 		{"held by the rate", []string{"one power-off in an hour", "witnessctl fence off db1 --yes --reason test --override fence.holder", "witnessctl fence on db1 --reason test", "pg1 is back", "witnessctl switchover demo --to pg1 --reason test", "pg1 dies"}, "witnessctl fence off db1 --override fence.rate"},
 		{"held because all hosts are silent", []string{"all hosts are silent", "pg1 dies"}, "witnessctl fence off db1"},
@@ -74,6 +75,8 @@ func TestTheWayOutIsPrinted(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newWalker(t)
+			w.event("power-on is manual") // Otherwise an operator would have less to do.
+			w.apply(memlog.DevicesTested(w.mem.State()))
 			for _, what := range c.begin {
 				w.do(what)
 			}
