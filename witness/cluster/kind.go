@@ -9,79 +9,114 @@ import (
 	"github.com/quorate/quorate/witness/kv"
 )
 
-// Kind is all in which one kind of cluster differs from the next. What they share, they cannot change: an epoch rises by one
-// with each grant, a plan is checked before it counts, only a proof unlocks.
+// Kind is the behaviour that differs between kinds of cluster. A kind has no state of its own: it keeps
+// what it needs in Cluster.Own. A member that is passed by name is always a configured one.
 //
-// A kind has no state: what it keeps of a cluster is Cluster.Own. Judge, Resting, MayOff, Switchover, Health and WayOut run outside
-// the log, and may change between versions. The others run inside Apply, on every witness, or tell it something: they change with
-// a feature level only. A member that is passed in by name is a declared one.
+// A kind whose primary holds a lease embeds [Leased], and then needs only nine methods. Package
+// cluster/example shows them.
 type Kind interface {
-	// Name is what `kind:` says in the configuration.
+	// Name returns the value of `kind:` in the configuration.
 	Name() string
-	// Commands returns the commands that only this kind has.
+
+	StateMachine
+	Decider
+	Reporter
+}
+
+// StateMachine has the methods on which Apply depends. Every witness must get the same result from them,
+// so they must be deterministic, and may change only with a new feature level.
+type StateMachine interface {
+	Lifecycle
+	FencingRules
+	Inspector
+	Invariants
+}
+
+// Lifecycle configures, restores and removes a cluster. It is part of [StateMachine].
+type Lifecycle interface {
+	// Commands returns the Raft log commands that only this kind has.
 	Commands() []entry.Row[Tx]
-
-	// Validate adds the faults of a declaration, which stands at path.
+	// Validate adds the errors in spec to v. The path is the position of spec in the configuration.
 	Validate(v *host.Validator, path string, spec *ClusterSpec)
-	// Guarded says whether the leader key is kept until its holder is proven off.
-	Guarded(spec *ClusterSpec) bool
-	// Fences says whether the witnesses ever power a loser off.
-	Fences(spec *ClusterSpec) bool
-
-	// Adopt begins to manage a new cluster, and puts it.
+	// Adopt initializes a new cluster and stores it.
 	Adopt(tx Tx, c *Cluster)
-	// Redeclare changes a copy that has a new Spec; the caller puts it.
+	// Redeclare updates a copy of a cluster whose Spec has changed. The caller stores the copy.
 	Redeclare(tx Tx, c *Cluster)
-	// MayDrop says why a cluster has to stay declared, or returns nil.
+	// MayDrop returns an error if the cluster must not be removed now.
 	MayDrop(c *Cluster) *entry.Error
-	// Restore changes a copy that has lost its holder to a restore: anybody may still take itself for it.
+	// Restore updates a copy of a cluster after a restore from backup, when any member may be the primary.
 	Restore(tx Tx, c *Cluster)
-	// Load reads Own of a snapshot, which is empty if there was none; false if it is not of this kind.
+	// Load decodes Cluster.Own from a snapshot. The data may be empty. Load returns false if the data
+	// belongs to another kind.
 	Load(c *Cluster, own []byte) bool
+}
 
-	// Dirty says whether Judge may come to a plan though no lease is dead or late. Others are not looked at.
-	Dirty(s *Registry, c *Cluster) bool
-	// Resting says, without the words that Judge finds for it, that no plan can follow now.
-	Resting(v View, c *Cluster) bool
-	// Judge evaluates all rules, settles the verdict, and proposes what follows.
-	Judge(j *Judge)
-	// MayOff has the rules for a power-off that somebody asks for.
-	MayOff(q *RequestJudge, c *Cluster, member string) bool
-	// Switchover plans one, or refuses it.
-	Switchover(q *RequestJudge, c *Cluster)
-	// CheckFence refuses a power-off that nobody asked for, unless the state itself shows its cause.
+// FencingRules checks power-offs and applies their results. It is part of [StateMachine].
+type FencingRules interface {
+	// Guarded reports whether the leader key is kept until the primary is fenced.
+	Guarded(spec *ClusterSpec) bool
+	// Fences reports whether the witnesses ever power a host of the cluster off.
+	Fences(spec *ClusterSpec) bool
+	// CheckFence refuses an automatic power-off unless the state shows its cause.
 	CheckFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error
-	// Obsolete says why such a power-off has lost its cause since it was planned, or "".
+	// Obsolete returns why a planned automatic power-off is no longer needed, or "".
 	Obsolete(c *Cluster, host string) string
-	// ProvenOff follows the proof that the host of a member is off, in the entry that brings it. c is not a copy.
+	// ProvenOff runs in the entry that confirms that a member's host is off. It must copy c to change it.
 	ProvenOff(tx Tx, c *Cluster, member string, how Release)
-	// Unproven follows a power-off that proved nothing. c is not a copy.
+	// Unproven runs after a power-off that was not confirmed. It must copy c to change it.
 	Unproven(tx Tx, c *Cluster, member string)
+}
 
-	// Status and Standing say how things are with a cluster, and with one member.
+// Inspector derives facts about a cluster from the state. It is part of [StateMachine].
+type Inspector interface {
+	// Status describes the cluster.
 	Status(c *Cluster) Status
+	// Standing describes one member.
 	Standing(s *Registry, c *Cluster, member string) Standing
-	// Link words the connection of a member, if its kind knows of connections.
+	// Link describes the connection of a member, if the kind tracks connections.
 	Link(c *Cluster, member string) Link
-	// Votes says whether a host is on the side that holds the vote. Only that side may ask for a power-off: then there is no
-	// fence race, and whoever lost cannot shoot whoever won.
+	// Votes reports whether a host is in the partition that has the vote. Only that partition may request
+	// a power-off, which prevents a fence race.
 	Votes(s *Registry, c *Cluster, host string) (holds bool, why string)
-	// Leading returns for how long a member may still take itself for the holder, though no witness hears it.
+	// Leading returns how long an unreachable member may still act as the primary.
 	Leading(s *Registry, c *Cluster, member string, now entry.Time) entry.Time
+	// Dirty reports whether the leader has to evaluate the cluster although no lease is late or expired.
+	Dirty(s *Registry, c *Cluster) bool
+}
 
-	// Health says how protected a cluster is, and WayOut adds what a person has to do for it.
-	Health(v View, c *Cluster) health.Health
-	WayOut(v View, w *Guide)
-	// ProofCost says what it costs that a fence device was never seen to follow its host; "" if nothing.
-	ProofCost(c *Cluster) string
-
-	// StepFault says which safety rule of its own a change would break, or "". The witness stops then.
+// Invariants checks the safety rules of a kind. It is part of [StateMachine].
+type Invariants interface {
+	// StepFault returns the rule that a change would violate, or "". A violation stops the witness.
 	StepFault(old, next *Cluster) string
-	// Faults returns what is wrong after a whole entry, for the simulator. old is nil if there is nothing to compare with.
+	// Faults returns the violations after a complete entry, for the simulator. The argument old may be nil.
 	Faults(s *Registry, old, c *Cluster) []string
 }
 
-// Keyed is a kind whose members keep keys below Spec.Prefix, and whose holder lives by a lease: see [Leased].
+// Decider has the methods with which the leader decides. Their result goes into the Raft log, where
+// [StateMachine] checks it, so they may change in any release.
+type Decider interface {
+	// Resting reports that Judge would propose nothing now. It is a cheap test that avoids calling Judge.
+	Resting(v View, c *Cluster) bool
+	// Judge evaluates the failover rules, and proposes the actions that follow from them.
+	Judge(j *Judge)
+	// MayOff evaluates the rules for a requested power-off.
+	MayOff(q *RequestJudge, c *Cluster, member string) bool
+	// Switchover plans or refuses a requested switchover.
+	Switchover(q *RequestJudge, c *Cluster)
+}
+
+// Reporter has the methods behind the status and the alerts. They may change in any release.
+type Reporter interface {
+	// Health reports how well the cluster is protected.
+	Health(v View, c *Cluster) health.Health
+	// WayOut adds the steps that an operator has to take.
+	WayOut(v View, w *Guide)
+	// ProofCost describes how an untested fence device affects a failover, or returns "".
+	ProofCost(c *Cluster) string
+}
+
+// Keyed is a kind whose members keep keys below Spec.Prefix, and whose primary holds a lease. Its
+// additional methods must be deterministic, like those of [StateMachine].
 type Keyed interface {
 	Kind
 	Roles

@@ -230,3 +230,9 @@ func (k Leased) Answers(s *Registry, c *Cluster, check string) func(member strin
 
 // Unfit finds fault with nobody.
 func (Leased) Unfit(*Registry, *Cluster, *Member) string { return "" }
+
+// KeyChanged does nothing. A kind overrides it if it uses keys other than the leader key.
+func (Leased) KeyChanged(Tx, string, string, *kv.Event) {}
+
+// Dirty returns false: by default, only a late or expired lease is a reason to act.
+func (Leased) Dirty(*Registry, *Cluster) bool { return false }

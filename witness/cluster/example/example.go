@@ -8,7 +8,6 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/kv"
 )
 
 // Kind is a program that may run only once. cluster.Leased has all that follows from the lease.
@@ -24,9 +23,6 @@ func (Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec) 
 	cluster.ValidateMembers(v, path, spec, true)
 }
 
-// KeyChanged has no key to follow but the leader key.
-func (Kind) KeyChanged(cluster.Tx, string, string, *kv.Event) {}
-
 // Restore notes that the holder of before is not known, and may still run.
 func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.Settle = entry.Forever }
 
@@ -39,9 +35,6 @@ func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *en
 	}
 	return nil
 }
-
-// Dirty is never so: nothing but the end of the lease is a reason to act.
-func (Kind) Dirty(*cluster.Registry, *cluster.Cluster) bool { return false }
 
 // Resting is so unless a power-off is due.
 func (Kind) Resting(v cluster.View, c *cluster.Cluster) bool {
