@@ -1,6 +1,8 @@
 package image
 
 import (
+	"bytes"
+	"compress/gzip"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -173,4 +175,13 @@ func (c *Card) Write(file string) error {
 		_, err := out.WriteAt(c.System, start(2))
 		return errors.Join(err, WriteMBR(out, binary.LittleEndian.Uint32(id[:]), []byte{mbrFAT, mbrFAT, mbrFAT, mbrLinux}, parts))
 	})
+}
+
+// compress returns data in gzip format. It cannot fail, because it writes to memory.
+func compress(data []byte) []byte {
+	var buf bytes.Buffer
+	zw, _ := gzip.NewWriterLevel(&buf, gzip.BestCompression)
+	_, _ = zw.Write(data)
+	_ = zw.Close()
+	return buf.Bytes()
 }

@@ -6,16 +6,22 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
-	"crypto/sha256"
-	"encoding/hex"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
-	"maps"
+	"io/fs"
+	"os"
 	"path"
 	"slices"
 	"strings"
 	"time"
+
+	v1 "github.com/google/go-containerregistry/pkg/v1"
+	"github.com/google/go-containerregistry/pkg/v1/empty"
+	ocilayout "github.com/google/go-containerregistry/pkg/v1/layout"
+	"github.com/google/go-containerregistry/pkg/v1/mutate"
+	"github.com/google/go-containerregistry/pkg/v1/tarball"
+	"github.com/google/go-containerregistry/pkg/v1/types"
 )
 
 // File is one file of an image.
@@ -38,73 +44,62 @@ type OCI struct {
 	Volumes    []string // absolute paths
 }
 
-// descriptor points at a blob, as in the OCI image specification 1.1.
-type descriptor struct {
-	MediaType   string            `json:"mediaType"`
-	Digest      string            `json:"digest"`
-	Size        int               `json:"size"`
-	Annotations map[string]string `json:"annotations,omitempty"`
+// WriteTo writes the image as a tar file in the OCI image layout. The same input gives the same bytes.
+func (o *OCI) WriteTo(w io.Writer) (int64, error) {
+	image, err := o.build()
+	if err != nil {
+		return 0, err
+	}
+	dir, err := os.MkdirTemp("", "quorate-oci-")
+	if err != nil {
+		return 0, err
+	}
+	defer os.RemoveAll(dir)
+	named := v1.Descriptor{Annotations: map[string]string{"org.opencontainers.image.ref.name": o.Name}}
+	index := mutate.AppendManifests(empty.Index, mutate.IndexAddendum{Add: image, Descriptor: named})
+	if _, err := ocilayout.Write(dir, index); err != nil {
+		return 0, err
+	}
+	archive, err := o.archive(os.DirFS(dir))
+	if err != nil {
+		return 0, err
+	}
+	return archive.WriteTo(w)
 }
 
-const (
-	typeIndex    = "application/vnd.oci.image.index.v1+json"
-	typeManifest = "application/vnd.oci.image.manifest.v1+json"
-	typeConfig   = "application/vnd.oci.image.config.v1+json"
-	typeLayer    = "application/vnd.oci.image.layer.v1.tar+gzip"
-)
-
-// WriteTo writes the image as a tar file in the OCI image layout. The same
-// input gives the same bytes.
-func (o *OCI) WriteTo(w io.Writer) (int64, error) {
-	layer, err := o.layer()
+func (o *OCI) build() (v1.Image, error) {
+	files, err := o.layer()
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	blobs := map[string][]byte{}
-	add := func(mediaType string, data []byte) descriptor {
-		sum := digest(data)
-		blobs["blobs/sha256/"+strings.TrimPrefix(sum, "sha256:")] = data
-		return descriptor{MediaType: mediaType, Digest: sum, Size: len(data)}
-	}
-	layerRef := add(typeLayer, compress(layer))
-	config, err := json.Marshal(o.config(digest(layer)))
+	open := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(files)), nil }
+	layer, err := tarball.LayerFromOpener(open, tarball.WithMediaType(types.OCILayer),
+		tarball.WithCompressionLevel(gzip.BestCompression), tarball.WithCompressedCaching)
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	manifest, err := json.Marshal(map[string]any{
-		"schemaVersion": 2, "mediaType": typeManifest, "config": add(typeConfig, config), "layers": []descriptor{layerRef},
+	created := v1.Time{Time: o.Created.UTC().Truncate(time.Second)}
+	base := mutate.ConfigMediaType(mutate.MediaType(empty.Image, types.OCIManifestSchema1), types.OCIConfigJSON)
+	base, err = mutate.ConfigFile(base, &v1.ConfigFile{
+		Created:      created,
+		OS:           "linux",
+		Architecture: o.Arch,
+		Variant:      o.Variant,
+		RootFS:       v1.RootFS{Type: "layers"},
+		Config:       v1.Config{Entrypoint: o.Entrypoint, Cmd: o.Cmd, ExposedPorts: setOf(o.Ports), Volumes: setOf(o.Volumes)},
 	})
 	if err != nil {
-		return 0, err
+		return nil, err
 	}
-	ref := add(typeManifest, manifest)
-	ref.Annotations = map[string]string{"org.opencontainers.image.ref.name": o.Name}
-	index, err := json.Marshal(map[string]any{"schemaVersion": 2, "mediaType": typeIndex, "manifests": []descriptor{ref}})
-	if err != nil {
-		return 0, err
-	}
-	blobs["index.json"] = index
-	blobs["oci-layout"] = []byte(`{"imageLayoutVersion":"1.0.0"}`)
-	return o.pack(w, blobs)
+	return mutate.Append(base, mutate.Addendum{Layer: layer, History: v1.History{Created: created}})
 }
 
-func (o *OCI) config(diffID string) map[string]any {
-	set := func(names []string) map[string]struct{} {
-		m := map[string]struct{}{}
-		for _, n := range names {
-			m[n] = struct{}{}
-		}
-		return m
+func setOf(names []string) map[string]struct{} {
+	set := map[string]struct{}{}
+	for _, name := range names {
+		set[name] = struct{}{}
 	}
-	cfg := map[string]any{
-		"created": o.Created.UTC().Format(time.RFC3339), "architecture": o.Arch, "os": "linux",
-		"config": map[string]any{"Entrypoint": o.Entrypoint, "Cmd": o.Cmd, "ExposedPorts": set(o.Ports), "Volumes": set(o.Volumes)},
-		"rootfs": map[string]any{"type": "layers", "diff_ids": []string{diffID}},
-	}
-	if o.Variant != "" {
-		cfg["variant"] = o.Variant
-	}
-	return cfg
+	return set
 }
 
 // layer is the root file system as an uncompressed tar.
@@ -155,39 +150,19 @@ func (o *OCI) entry(tw *tar.Writer, name string, kind byte, mode int64, data []b
 	return err
 }
 
-// compress cannot fail: the level is right, and it writes to memory.
-func compress(data []byte) []byte {
-	var buf bytes.Buffer
-	zw, _ := gzip.NewWriterLevel(&buf, gzip.BestCompression)
-	_, _ = zw.Write(data)
-	_ = zw.Close()
-	return buf.Bytes()
-}
-
-func digest(data []byte) string {
-	sum := sha256.Sum256(data)
-	return "sha256:" + hex.EncodeToString(sum[:])
-}
-
-// pack writes the blobs by name.
-func (o *OCI) pack(w io.Writer, blobs map[string][]byte) (int64, error) {
-	count := &counter{w: w}
-	tw := tar.NewWriter(count)
-	for _, name := range slices.Sorted(maps.Keys(blobs)) {
-		if err := o.entry(tw, name, tar.TypeReg, 0o644, blobs[name]); err != nil {
-			return count.n, err
+// archive returns the files of a directory as a tar file with fixed times, owners and modes.
+func (o *OCI) archive(dir fs.FS) (*bytes.Buffer, error) {
+	var out bytes.Buffer
+	tw := tar.NewWriter(&out)
+	err := fs.WalkDir(dir, ".", func(name string, entry fs.DirEntry, err error) error {
+		if err != nil || entry.IsDir() {
+			return err
 		}
-	}
-	return count.n, tw.Close()
-}
-
-type counter struct {
-	w io.Writer
-	n int64
-}
-
-func (c *counter) Write(p []byte) (int, error) {
-	n, err := c.w.Write(p)
-	c.n += int64(n)
-	return n, err
+		data, err := fs.ReadFile(dir, name)
+		if err != nil {
+			return err
+		}
+		return o.entry(tw, name, tar.TypeReg, 0o644, data)
+	})
+	return &out, errors.Join(err, tw.Close())
 }
