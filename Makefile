@@ -15,7 +15,7 @@ LDFLAGS    := -s -w -X main.version=$(DATED)
 
 QUICK      := -gcflags='all=-l -dwarf=false'
 
-.PHONY: help build test race lint check sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
+.PHONY: help build test race lint fmt vulncheck raft-long check sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -32,13 +32,26 @@ test: ## all tests that need no root and no network
 race: ## the same under the race detector; PKGS=./witness/raft limits it
 	$(GO) test -race -vet=off -timeout 60m -p $$((2 * $$(nproc))) $(PKGS)
 
-check: lint ## vet, staticcheck, gofumpt, import rules
-	$(GO) vet -tags integration $(PKGS)
-	$(GO) tool staticcheck $(PKGS)
+check: lint ## the linters and the architecture rules
 	$(GO) test ./test/arch
 
-lint: ## formatting
-	@out=$$($(GO) tool gofumpt -l $$(git ls-files '*.go')); if [ -n "$$out" ]; then echo "not gofumpt-formatted:"; echo "$$out"; exit 1; fi
+# The linter is not in go.mod, so that its dependencies do not reach programs that import the client.
+GOLANGCI_VERSION := v2.12.2
+GOLANGCI         ?= out/tools/$(GOLANGCI_VERSION)/golangci-lint
+out/tools/%/golangci-lint:
+	CGO_ENABLED=0 GOBIN=$(abspath $(@D)) $(GO) install $(QUICK) -ldflags=-s github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$*
+
+lint: $(GOLANGCI) ## golangci-lint; GOLANGCI=path uses an installed copy
+	CGO_ENABLED=0 $(GOLANGCI) run $(PKGS)
+
+fmt: $(GOLANGCI) ## format the Go files
+	$(GOLANGCI) fmt
+
+vulncheck: ## known vulnerabilities in the dependencies; needs access to the Go vulnerability database
+	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(PKGS)
+
+raft-long: ## the complete Raft fault campaigns, of which `make test` runs a part
+	CGO_ENABLED=0 $(GO) test ./witness/raft -args -long
 
 STEPS ?= 1e8
 sim: ## STEPS simulated steps (default 1e8); SCENARIO=name limits it, and with SEED=n replays one schedule

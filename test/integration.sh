@@ -19,12 +19,18 @@ prepare() { [ "$1" = here ] || flock "$QUORATE_PROGRAMS/$1.lock" test/root.sh "$
 if [ "${1:-}" = --part ]; then # peers, package, pattern
 	peers=$2 package=$3 log=$(mktemp -p "$QUORATE_PROGRAMS") result=ok
 	prepare "$peers"
-	set -- "$go" test -vet=off -tags integration -count=1 -timeout "${PART_TIMEOUT:-60m}" -run "^($4)\$" "$package"
+	set -- "$go" test -v -vet=off -tags integration -count=1 -timeout "${PART_TIMEOUT:-60m}" -run "^($4)\$" "$package"
 	[ "$peers" = here ] || set -- test/root.sh "$peers" -- "$@"
 	began=$(date +%s)
 	"$@" >"$log" 2>&1 || result=FAIL
 	printf '%5d s  %-4s  %-6s  %s\n' $(($(date +%s) - began)) $result "$peers" "$package" >>"$QUORATE_PROGRAMS/times"
-	printf '== %s, with the peers of %s\n%s\n' "$package" "$peers" "$(cat "$log")"
+	sed -n "s|^ *--- SKIP: \([^ ]*\).*|  $peers $package \1|p" "$log" >>"$QUORATE_PROGRAMS/skipped"
+	case "$result ${GOFLAGS:-} " in
+	*" -v "*) output=$(cat "$log") ;;
+	ok*) output=$(tail -n 1 "$log") ;;
+	*) output=$(grep -vE '^ *(=== (PAUSE|CONT)|--- PASS)' "$log" || true) ;;
+	esac
+	printf '== %s, with the peers of %s\n%s\n' "$package" "$peers" "$output"
 	[ $result = ok ]
 	exit
 fi
@@ -53,16 +59,16 @@ etcd) found=$(packages test/etcd witness/kv witness/etcdapi) ;;
 fencing) found=$(packages test/fencing fencing) ;;
 dns) found=$(packages test/dns dnsfailover) ;;
 pacemaker) found=$(packages test/pacemaker test/qdevice witness/cluster/corosync witness/agent/qdevice witness/agent/fenceagent cmd/fence_witness) ;;
-neighbours) found=./test/trust TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_NEIGHBOURS=each GOFLAGS="${GOFLAGS:-} -v" ;;
-api) found=./test/api && export QUORATE_API=full GOFLAGS="${GOFLAGS:-} -v" ;;
-pairs) found=$(packages test/pairs witness/cluster/lease witness/agent/driver witness/agent/guard) && export QUORATE_PAIRS=${QUORATE_PAIRS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
-recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_RECOVERY=${QUORATE_RECOVERY:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
-alerts) found=$(packages test/alerts witness/alert) && export QUORATE_ALERTS=${QUORATE_ALERTS:-full} GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
-stacks) found=./test/stacks && export QUORATE_STACKS="${QUORATE_STACKS:-full}" GOFLAGS="${GOFLAGS:-} -v" ;;
-page) found=./test/page && export QUORATE_PAGE=${QUORATE_PAGE:-full} GOFLAGS="${GOFLAGS:-} -v" ;;
+neighbours) found=./test/trust TESTS=${TESTS:-TestNeighbours.*} && export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v" ;;
+api) found=./test/api && export QUORATE_FULL=1 GOFLAGS="${GOFLAGS:-} -v" ;;
+pairs) found=$(packages test/pairs witness/cluster/lease witness/agent/driver witness/agent/guard) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
+recovery) found=$(packages test/recovery witness/recovery) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
+alerts) found=$(packages test/alerts witness/alert) && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME=${AT_A_TIME:-1} ;;
+stacks) found=./test/stacks && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;
+page) found=./test/page && export QUORATE_FULL="${QUORATE_FULL:-1}" GOFLAGS="${GOFLAGS:-} -v" ;;
 disasters)
 	found=$(packages test/disasters)
-	export QUORATE_DISASTERS="${QUORATE_DISASTERS:-full}" QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}"
+	export QUORATE_FULL="${QUORATE_FULL:-1}" QUORATE_BENCH_RUNS="${QUORATE_BENCH_RUNS:-5}"
 	export GOFLAGS="${GOFLAGS:-} -v" AT_A_TIME="${AT_A_TIME:-1}" PART_TIMEOUT="${PART_TIMEOUT:-4h}"
 	;;
 peers) found=$versioned ;;
@@ -148,6 +154,10 @@ failed=0
 echo "$list" | grep -vE " ($alone)\$" | xargs -r -L1 -P "${AT_A_TIME:-$(($(nproc) + 1))}" test/integration.sh --part || failed=1
 echo "$list" | grep -E " ($alone)\$" | xargs -r -L1 test/integration.sh --part || failed=1
 wait
+if [ -s "$QUORATE_PROGRAMS/skipped" ]; then
+	echo "== skipped tests"
+	sort "$QUORATE_PROGRAMS/skipped"
+fi
 echo "== $suite took $(($(date +%s) - began)) s"
 sort -rn "$QUORATE_PROGRAMS/times"
 exit $failed

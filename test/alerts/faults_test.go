@@ -47,7 +47,7 @@ const (
 	echo = 3 * time.Second
 )
 
-var full = os.Getenv("QUORATE_ALERTS") == "full"
+var full = lab.Full()
 
 // TestFaults has laboratories side by side, and in each one fault after the other. QUORATE_FAULT is a pattern for their names.
 func TestFaults(t *testing.T) {

@@ -6,7 +6,6 @@ import (
 	"crypto/tls"
 	"encoding/json"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -19,7 +18,7 @@ import (
 )
 
 // full says whether the campaigns run in full, as `make integration RUN=api` has it, or by a sample.
-func full() bool { return os.Getenv("QUORATE_API") == "full" }
+func full() bool { return lab.Full() }
 
 // rig is three witnesses with TLS, and hosts on simulated BMCs. Programs run in r.Client; r.Admin has the admin's files.
 type rig struct {

@@ -300,7 +300,7 @@ func readCount(t *testing.T, variable string, byDefault int) int {
 // requireFull skips a test that takes too long for the default integration run.
 func requireFull(t *testing.T) {
 	t.Helper()
-	if os.Getenv("QUORATE_DISASTERS") != "full" {
-		t.Skip("a long test: set QUORATE_DISASTERS=full, or run make integration RUN=disasters")
+	if !lab.Full() {
+		t.Skip("a long test: set QUORATE_FULL=1, or run make integration RUN=disasters")
 	}
 }

@@ -81,11 +81,11 @@ func need(t *testing.T) {
 	t.Helper()
 	for _, name := range []string{boards[*arch].program, "mcopy", "zstd"} {
 		if _, err := exec.LookPath(name); err != nil {
-			t.Skipf("%s is not here and could not be installed: test/install.sh does that on Debian", name)
+			t.Fatalf("%s is not installed; run test/install.sh", name)
 		}
 	}
 	if _, err := os.Stat(boards[*arch].code); err != nil {
-		t.Skipf("there is no UEFI firmware for QEMU: %v", err)
+		t.Fatalf("there is no UEFI firmware for QEMU: %v", err)
 	}
 }
 

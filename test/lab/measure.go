@@ -137,3 +137,6 @@ func (p *Process) Processor(t testing.TB) float64 {
 	}
 	return ticks / 100
 }
+
+// Full reports whether the long tests run too, and with all their repetitions.
+func Full() bool { return os.Getenv("QUORATE_FULL") == "1" }

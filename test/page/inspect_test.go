@@ -12,7 +12,6 @@ import (
 	"image/draw"
 	"image/png"
 	"maps"
-	"os"
 	"path/filepath"
 	"slices"
 
@@ -23,7 +22,7 @@ import (
 var update = flag.Bool("update", false, "write the screenshots of README and docs")
 
 // full is false in the sample of CI.
-var full = os.Getenv("QUORATE_PAGE") == "full"
+var full = lab.Full()
 
 // view is one way to look at the page. Paper is as wide as A4 within its margins, and printed from a browser in the dark.
 type view struct {

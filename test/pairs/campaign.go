@@ -13,12 +13,13 @@ import (
 	"testing"
 	"time"
 
+	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 )
 
 // Full reports whether the tests run in full, as with `make integration RUN=pairs`, or as a sample.
-func Full() bool { return os.Getenv("QUORATE_PAIRS") == "full" }
+func Full() bool { return lab.Full() }
 
 // campaignTTL is the shortest ttl at which an election among the witnesses causes no failover.
 const campaignTTL = 5 * time.Second

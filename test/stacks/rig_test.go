@@ -22,7 +22,7 @@ const (
 )
 
 // isFull is set by `make integration RUN=stacks`.
-var isFull = os.Getenv("QUORATE_STACKS") == "full"
+var isFull = lab.Full()
 
 // stack is a Patroni cluster of two members that runs on etcd, and three witnesses that do not know
 // it yet. The host proxy runs the applications' PgBouncer, which connects to the layout's entry.

@@ -6,7 +6,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -24,9 +23,9 @@ import (
 )
 
 // Beside bad neighbours, primaries that have to reconnect for each turn keep their lease and their power, and those that
-// die are followed. With QUORATE_NEIGHBOURS=each every neighbour is measured by itself, in turns with none.
+// die are followed. With QUORATE_FULL=1 every neighbour is measured by itself, in turns with none.
 func TestNeighboursCostNoFailover(t *testing.T) {
-	if os.Getenv("QUORATE_NEIGHBOURS") != "each" {
+	if !lab.Full() {
 		neighbourhood(t, 2, 15*time.Second, "all")
 		return
 	}

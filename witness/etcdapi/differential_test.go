@@ -233,7 +233,7 @@ func startEtcd(t *testing.T) *grpc.ClientConn {
 	t.Helper()
 	bin, err := exec.LookPath("etcd")
 	if err != nil {
-		t.Skip("etcd is not installed (Debian: etcd-server)")
+		t.Fatal("etcd is not installed; run test/install.sh")
 	}
 	client, peer := ports.Addr(t), ports.Addr(t)
 	dir := t.TempDir()

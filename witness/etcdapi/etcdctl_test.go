@@ -28,7 +28,7 @@ func newEtcdctl(t *testing.T, args ...string) *etcdctl {
 	t.Helper()
 	bin, err := exec.LookPath("etcdctl")
 	if err != nil {
-		t.Skip("etcdctl is not installed (Debian: etcd-client)")
+		t.Fatal("etcdctl is not installed; run test/install.sh")
 	}
 	return &etcdctl{t, bin, args}
 }

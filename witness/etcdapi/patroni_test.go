@@ -32,7 +32,7 @@ type outcome struct {
 func startPatroni(t *testing.T, name, hosts string, retryTimeout int, login ...string) *patroni {
 	t.Helper()
 	if _, err := os.Stat("/usr/lib/python3/dist-packages/patroni"); err != nil {
-		t.Skip("Patroni is not installed (Debian: patroni python3-etcd)")
+		t.Fatal("Patroni is not installed; run test/install.sh")
 	}
 	cmd := exec.Command("/usr/bin/python3", append([]string{"testdata/patroni_dcs.py", name, hosts, fmt.Sprint(retryTimeout)}, login...)...)
 	cmd.Stderr = os.Stderr

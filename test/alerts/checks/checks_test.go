@@ -5,7 +5,6 @@ package checks
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -16,7 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-var full = os.Getenv("QUORATE_ALERTS") == "full"
+var full = lab.Full()
 
 // rig is three witnesses, and a PostgreSQL that pgBackRest and Barman keep backups of.
 type rig struct {

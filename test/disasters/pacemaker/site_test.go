@@ -5,7 +5,6 @@ package pacemaker
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -194,8 +193,8 @@ func TestBenchSiteFailureWithSBD(t *testing.T) {
 }
 
 func TestSiteFailureWithoutSBDWaitsForOperator(t *testing.T) {
-	if os.Getenv("QUORATE_DISASTERS") != "full" {
-		t.Skip("a long test: set QUORATE_DISASTERS=full, or run make integration RUN=disasters")
+	if !lab.Full() {
+		t.Skip("a long test: set QUORATE_FULL=1, or run make integration RUN=disasters")
 	}
 	d := deploy(t, false)
 	d.awaitSiteForecast(t, forecast.Manual)

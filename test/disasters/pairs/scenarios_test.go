@@ -138,8 +138,8 @@ func (d *deployment) requireRelease(t *testing.T, old *pairs.Member, evidence ho
 // The primary's site is cut off, and its agent and guard are killed. Redis keeps accepting writes,
 // and only the watchdog can stop it before the standby takes over.
 func TestWatchdogStopsIsolatedPrimary(t *testing.T) {
-	if os.Getenv("QUORATE_DISASTERS") != "full" {
-		t.Skip("a long test: set QUORATE_DISASTERS=full, or run make integration RUN=disasters")
+	if !lab.Full() {
+		t.Skip("a long test: set QUORATE_FULL=1, or run make integration RUN=disasters")
 	}
 	d := deployRedis(t)
 	old, since := d.waitReady(t), time.Now()

@@ -7,7 +7,6 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"fmt"
-	"os"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -29,7 +28,7 @@ const shards = 100 // on each pair of hosts
 // TestManyLeases has pairs whose positions move all the time, with the default ttl, TLS and the agent's own client.
 func TestManyLeases(t *testing.T) {
 	leases, span := 2*shards, 5*time.Second
-	if os.Getenv("QUORATE_PAIRS") == "full" {
+	if lab.Full() {
 		leases, span = 10_000, time.Minute
 	}
 	trio := lab.Open(t).Init(t, lab.Setup{Config: "access: {rate: 10000}"}) // all come from one address

@@ -29,7 +29,7 @@ const (
 	gently = 500 * time.Millisecond
 )
 
-var full = os.Getenv("QUORATE_PAIRS") == "full"
+var full = lab.Full()
 
 // guest is a virtual machine that has taken the place of a lab's host: it is cut off and powered off as that is. A reset ends
 // QEMU, so that nobody can miss it.

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 
@@ -20,7 +19,7 @@ import (
 
 const check, begin, end = "", recovery.DrainBegin, recovery.DrainEnd
 
-var full = os.Getenv("QUORATE_RECOVERY") == "full"
+var full = lab.Full()
 
 func (r *rig) balancer(t *testing.T, port int, backend string) recovery.Driver {
 	return must.Get(haproxy.Open(r.Client.DialContext, map[string]string{"address": r.at(port), "backend": backend}))(t)

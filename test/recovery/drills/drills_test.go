@@ -5,7 +5,6 @@ package drills
 import (
 	"context"
 	"fmt"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -68,7 +67,7 @@ func TestDrills(t *testing.T) {
 		{"restore", r.restore},
 		{"move", r.move},
 	}
-	if os.Getenv("QUORATE_RECOVERY") != "full" {
+	if !lab.Full() {
 		cases = cases[:2]
 	}
 	for _, c := range cases {

@@ -6,7 +6,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -54,7 +53,7 @@ func TestPrintedLossIsTheRowsThatAreMissing(t *testing.T) {
 	p.cluster.Bootstrap(t)
 	p.cluster.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql")+ledger)
 
-	runs, exact := textutil.Either(os.Getenv("QUORATE_RECOVERY") == "full", 20, 1), 0
+	runs, exact := textutil.Either(lab.Full(), 20, 1), 0
 	for i := range runs {
 		if p.lose(t, []string{planCutsPower, automatic, planFollows}[i%3], 1+i%4, i < runs-1) {
 			exact++

@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"os"
 	"strings"
 	"sync"
 	"testing"
@@ -23,7 +22,7 @@ import (
 const every = 40 * time.Millisecond
 
 var (
-	full  = os.Getenv("QUORATE_RECOVERY") == "full"
+	full  = lab.Full()
 	sites = []string{"site1", "site2", "site3"}
 )
 

@@ -13,7 +13,6 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
-	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -43,8 +42,8 @@ func serve(t *testing.T, address string, argv ...string) {
 }
 
 func full(t *testing.T) {
-	if os.Getenv("QUORATE_ALERTS") != "full" {
-		t.Skip("only with QUORATE_ALERTS=full")
+	if !lab.Full() {
+		t.Skip("only with QUORATE_FULL=1")
 	}
 }
 

@@ -1,0 +1,40 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  full:
+    runs-on: ubuntu-latest
+    # The tests install Debian's packages and create network namespaces.
+    container:
+      image: golang:1.26-bookworm
+      options: --privileged --init
+    timeout-minutes: 360
+    strategy:
+      fail-fast: false
+      matrix:
+        target:
+          - vulncheck
+          - race
+          - sim sim-mutations
+          - fuzz
+          - release
+          - image-test
+          - integration
+          - integration RUN=alerts
+          - integration RUN=api
+          - integration RUN=pairs
+          - integration RUN=recovery
+          - integration RUN=stacks
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          fetch-depth: 0
+      - run: git config --global --add safe.directory '*'
+      - run: make ${{ matrix.target }}
