@@ -6,7 +6,7 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// assertStep panics when one entry would break a safety rule of DESIGN.md,
+// assertStep panics when one entry would break a safety rule of docs/dev/architecture.md,
 // section 5, for one cluster. It guards against faults of our own: a witness
 // that stops is safer than one that goes on wrongly.
 func assertStep(old, next *Cluster) {

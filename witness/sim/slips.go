@@ -152,7 +152,7 @@ func (w *world) proveDevices() {
 
 // isolateWriter cuts a host from all witnesses while its Patroni works, which then steps down when the lease is over. One that
 // hangs at the same time needs a watchdog, and one that falls silent in the very seconds of a power-off looks as if it had
-// followed the device: see "Residual risks" in docs/DESIGN.md.
+// followed the device: see docs/dev/residual-risks.md.
 func (w *world) isolateWriter() {
 	h := w.hostOfWriter()
 	if h.member.paused || len(w.prev.PendingActions()) > 0 {

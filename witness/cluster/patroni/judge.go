@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// Judge has the rules for each state of a holder's life; docs/DESIGN.md draws them.
+// Judge has the rules for each state of a holder's life.
 func (Kind) Judge(j *cluster.Judge) {
 	switch c := j.Cluster; {
 	case c.Holder == "":
