@@ -16,7 +16,7 @@ import (
 func pages(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
-	for _, pattern := range []string{"../../*.md", "../../docs/*.md", "../../*/*/README.md"} {
+	for _, pattern := range []string{"../../*.md", "../../docs/*.md", "../../docs/dev/*.md", "../../*/*/README.md"} {
 		paths, err := filepath.Glob(pattern)
 		if err != nil {
 			t.Fatal(err)

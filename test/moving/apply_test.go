@@ -116,7 +116,6 @@ func (d *declaring) runs() error {
 func TestSecondFile(t *testing.T) {
 	d := &declaring{lab.Loopback(t).Witnesses(t, lab.Setup{Config: lab.ServeEtcd + `dns: {listen: "$IP:5353"}`}), t}
 	d.Apply(t, firstCluster)
-	d.WaitSays(t, lab.Bound, `"level": 2`, "status", "-o", "json") // before it, only the API asks for a name
 	end := d.hold()
 	lab.Wait(t, lab.Bound, "the holder", func(context.Context) error { return d.runs() })
 

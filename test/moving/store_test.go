@@ -39,7 +39,7 @@ func TestMoveThereAndBack(t *testing.T) {
 	m.cluster.Patronictl(t, "pause", "--wait")
 	m.point(m.witnesses.Addrs(lab.EtcdPort))
 	m.cluster.Patronictl(t, "resume", "--wait")
-	m.witnesses.WaitView(t, "full protection", func(v patroni.ClusterView) bool { return v.State == "ok" && v.Protection == "full" && v.Epoch == 1 })
+	m.witnesses.WaitView(t, "full protection", func(v patroni.ClusterView) bool { return v.SurvivesHostFailure() && v.Epoch == 1 })
 	m.quiet("on the witnesses", before)
 
 	m.cluster.Patronictl(t, "pause", "--wait")

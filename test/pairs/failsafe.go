@@ -131,7 +131,7 @@ func (r *failsafeRun) checkUndisturbed(t testing.TB, when string) {
 	lab.Sleep(t, r.TTL) // A failover that the outage has started would show by now.
 	r.checkWrites(t, when)
 	view := must.Get(r.View(t.Context()))(t)
-	if view.Holder != r.primary.Name || view.Epoch != r.epoch || view.State != "ok" {
+	if view.Holder != r.primary.Name || view.Epoch != r.epoch || !view.IsServing() {
 		t.Fatalf("%s: want %s as the primary of epoch %d, got %+v", when, r.primary.Name, r.epoch, view)
 	}
 	for _, m := range r.Members {

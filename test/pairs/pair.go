@@ -73,10 +73,9 @@ hosts:
 
 // View is what the cases look at of the lease.
 type View struct {
-	State, Holder string
-	Epoch         uint64
-	Release       *cluster.Release
-	Members       []struct {
+	lab.ClusterStatus
+	Release *cluster.Release
+	Members []struct {
 		Name, Unfit   string
 		Fenced, Ready bool
 	}

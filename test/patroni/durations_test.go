@@ -57,7 +57,7 @@ var failures = []failure{
 	{name: "unreachable BMC, confirmed by a person", bring: func(t *testing.T, s *stack, old *Member) {
 		s.lab.Isolate(t, s.bmcs[old.Name].Host)
 		powerOff(t, s, old)
-		s.witnesses.WaitView(t, "the cluster to be held", func(v ClusterView) bool { return v.State == "held" })
+		s.witnesses.WaitView(t, "the cluster to be held", func(v ClusterView) bool { return v.IsBlocked() })
 		s.witnesses.Ctl(t, "fence", "confirm-off", old.Host.Name(), "--by", "alice", "--reason", "pulled both power cords")
 	}},
 	{name: "PostgreSQL killed", sample: true, kind: cluster.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {

@@ -18,7 +18,7 @@ func TestUnreachableBMCHolds(t *testing.T) {
 	s.lab.Isolate(t, s.bmcs[old.Name].Host)
 	start := time.Now()
 	old.Host.KillAll(t)
-	held := s.witnesses.WaitView(t, "the cluster to be held", func(v ClusterView) bool { return v.State == "held" })
+	held := s.witnesses.WaitView(t, "the cluster to be held", func(v ClusterView) bool { return v.IsBlocked() })
 	t.Logf("held after %s", since(start, time.Now()))
 
 	// It stays held for another whole TTL: etcd would have released long ago.

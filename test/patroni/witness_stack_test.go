@@ -85,7 +85,7 @@ func (s *stack) waitProtected(t *testing.T) {
 				ready++
 			}
 		}
-		return v.State == "ok" && v.Protection == "full" && ready == len(s.cluster.Members)
+		return v.SurvivesHostFailure() && ready == len(s.cluster.Members)
 	})
 }
 

@@ -28,11 +28,8 @@ func NewWitnesses(t testing.TB, l *lab.Lab, prepare func(*lab.Node)) *Witnesses 
 
 // ClusterView is what GET /v1/clusters/{name} tells that the cases look at.
 type ClusterView struct {
-	State      string // ok, guarded, held, vacant
-	Epoch      uint64
-	Holder     string
-	Protection string
-	Members    []struct {
+	lab.ClusterStatus
+	Members []struct {
 		Name          string
 		Fenced, Ready bool
 	}

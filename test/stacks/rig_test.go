@@ -297,10 +297,10 @@ func (s *stack) waitHealthy(t *testing.T, primary *member) {
 	s.waitREST(t, s.other(primary), "/sync")
 	lab.Wait(t, lab.Bound, primary.name+" as the primary at the witnesses", func(ctx context.Context) error {
 		var body struct {
-			Cluster struct{ State, Holder string }
+			Cluster lab.ClusterStatus
 		}
 		err := s.Get(ctx, "/v1/clusters/shop?consistent=true", &body)
-		return cmp.Or(err, lab.Unless(body.Cluster.State == "ok" && body.Cluster.Holder == primary.name, body))
+		return cmp.Or(err, lab.Unless(body.Cluster.IsServing() && body.Cluster.Holder == primary.name, body))
 	})
 	s.waitRouted(t, primary)
 }

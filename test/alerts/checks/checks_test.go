@@ -90,7 +90,7 @@ pg_ctl -D data -l log start; pgbackrest stanza-create`)
 	r.Trio = l.Witnesses(t, lab.Setup{})
 	r.WaitLeader(t)
 	file := lab.Write(t, t.TempDir(), "quorate.yaml", fill(declared))
-	lab.WaitText(t, 30*time.Second, func(ctx context.Context) (string, error) { // until the feature level has risen
+	lab.WaitText(t, 30*time.Second, func(ctx context.Context) (string, error) {
 		out, _ := r.Type(t, "", "validate", "--online", "-f", file)
 		return out, nil
 	}, `check "write"`, "password authentication failed")

@@ -3,6 +3,8 @@
 package tickets
 
 import (
+	"cmp"
+	"context"
 	"syscall"
 	"testing"
 	"time"
@@ -47,7 +49,11 @@ func TestResourceAgent(t *testing.T) {
 	}
 	r, n := open(t, variant{sites: []int{1}, self: true})
 	n.sh(t, "crm_resource --resource shop --meta --set-parameter target-role --parameter-value Stopped; crm_resource --wait")
-	r.WaitSays(t, lab.Bound, `"state": "vacant"`, "cluster", "show", "shop", "-o", "json")
+	lab.Wait(t, lab.Bound, "a cluster without a primary", func(ctx context.Context) error {
+		var body struct{ Cluster lab.ClusterStatus }
+		err := r.Get(ctx, "/v1/clusters/shop?consistent=true", &body)
+		return cmp.Or(err, lab.Unless(body.Cluster.Holder == "", body))
+	})
 	n.waitSays(t, "ocf-tester -n tested -o lease=shop -o state_dir=/run/agent /usr/lib/ocf/resource.d/quorate/lease", "passed all tests")
 	n.waitSays(t, "crm_resource --validate --class ocf --provider quorate --agent lease 2>&1; true", "returned 6", "name the lease")
 }

@@ -185,7 +185,7 @@ func (r *rig) followedThrough(t *testing.T, database string, m *patroni.Member) 
 	lab.Wait(t, lab.Bound, database+" at "+m.Name, func(ctx context.Context) error { return r.writes(ctx, poolPort, database, m) })
 }
 
-func protected(v patroni.ClusterView) bool { return v.State == "ok" && v.Protection == "full" }
+func protected(v patroni.ClusterView) bool { return v.SurvivesHostFailure() }
 
 // console speaks to PgBouncer by another client than the driver's.
 func (r *rig) console(t *testing.T, order string) string {

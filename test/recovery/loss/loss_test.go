@@ -64,7 +64,7 @@ func TestPrintedLossIsTheRowsThatAreMissing(t *testing.T) {
 
 // lose is one run, with a replica that is behind by about some seconds.
 func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bool) {
-	before := p.WaitView(t, "full protection", func(v patroni.ClusterView) bool { return v.State == "ok" && v.Protection == "full" })
+	before := p.WaitView(t, "full protection", func(v patroni.ClusterView) bool { return v.SurvivesHostFailure() })
 	old := p.cluster.Member(t, before.Holder)
 	next := p.cluster.Replica(old)
 	p.writes(t, next, 2) // each witness has been confirmed in this epoch
