@@ -127,6 +127,8 @@ func TestEveryChangeIsFound(t *testing.T) {
 	}
 	signed.Signatures = []report.Signature{signed.Signatures[0], signed.Signatures[0]}
 	must.Equal(t, must.Get(report.Verify(signed.JSON(), r.trusted))(t).Proven(), false, "one witness counts twice")
+	signed.Signatures[0].Sig += "\n"
+	must.Contain(t, must.Get(report.Verify(signed.JSON(), r.trusted))(t).Bad, "does not cover")
 }
 
 func TestWitnessesSignOnlyTheirOwn(t *testing.T) {

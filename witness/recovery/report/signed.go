@@ -46,8 +46,13 @@ func plain(version string) string {
 
 func (g *Signature) covers(report []byte) bool {
 	public, err := audit.ParsePublic(g.Public)
-	sig, bad := base64.StdEncoding.DecodeString(g.Sig)
-	return err == nil && bad == nil && g.Key == audit.KeyID(public) && g.Version == plain(g.Version) && ed25519.Verify(public, Text(g.Version, report), sig)
+	if err != nil || g.Key != audit.KeyID(public) {
+		return false
+	}
+	// The decoder skips line breaks, which would split the OpenSSL command on the page.
+	sig, err := base64.StdEncoding.DecodeString(g.Sig)
+	isCanonical := err == nil && base64.StdEncoding.EncodeToString(sig) == g.Sig && g.Version == plain(g.Version)
+	return isCanonical && ed25519.Verify(public, Text(g.Version, report), sig)
 }
 
 // OpenSSL returns the shell line that checks the signature with OpenSSL 3, for the file in $F. A fixed beginning makes DER of an Ed25519 key (RFC 8410).
@@ -124,7 +129,7 @@ func Verify(file []byte, trusted map[string]Key) (*Proof, error) {
 		return bad("its JSON is not as a witness writes it: keep the file as it is, without formatting it")
 	}
 	if r.Format > Format {
-		return nil, fmt.Errorf("the report has format %d, and this version reads %d: take a newer witnessctl", r.Format, Format)
+		return nil, fmt.Errorf("the report has format %d, and this version reads %d: use the witnessctl of the version that signed it", r.Format, Format)
 	}
 	for _, g := range s.Signatures {
 		key, known := trusted[g.Public]
