@@ -2,9 +2,7 @@ package main
 
 import (
 	"errors"
-	"fmt"
 	"net"
-	"net/url"
 
 	"github.com/spf13/cobra"
 
@@ -29,14 +27,6 @@ One line for each member in haproxy.cfg, here for the member a of the cluster sh
 		RunE: func(c *cobra.Command, _ []string) error {
 			log, err := logger(c, output)
 			faults := []error{err}
-			if len(s.Witnesses) == 0 {
-				faults = append(faults, errors.New("name the witnesses with --witness"))
-			}
-			for _, w := range s.Witnesses {
-				if u, err := url.Parse(w); err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http" {
-					faults = append(faults, fmt.Errorf("--witness %q is no URL: write https://ADDRESS:PORT", w))
-				}
-			}
 			s.Client, err = client.New(s.Witnesses, client.Identity{CA: ca}, client.Options{KeepAlive: true})
 			if err := errors.Join(append(faults, err)...); err != nil {
 				return err

@@ -90,3 +90,6 @@ func (f ConfigErrors) Error() string {
 	}
 	return strings.Join(lines, "\n")
 }
+
+// RuleKeys refuses an order for whose key there is no room.
+const RuleKeys = "request.keys"

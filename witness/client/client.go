@@ -17,6 +17,7 @@ import (
 	"net/http"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -61,7 +62,7 @@ type Client struct {
 }
 
 // New returns a client for the witnesses at the given URLs, such as https://10.0.1.11:8080. It opens no
-// connection. The error lists every file of the identity that cannot be used.
+// connection. The error lists every URL and file that cannot be used.
 func New(urls []string, id Identity, o Options) (*Client, error) {
 	var faults []error
 	c := &Client{hedge: o.Hedge, again: o.Again, token: id.Token}
@@ -99,6 +100,9 @@ func New(urls []string, id Identity, o Options) (*Client, error) {
 	}
 	var bases []string
 	for _, u := range urls {
+		if !isHTTPURL(u) {
+			faults = append(faults, fmt.Errorf("witnesses: %q is no URL such as https://10.0.1.11:8080", u))
+		}
 		bases = append(bases, strings.TrimSuffix(u, "/"))
 	}
 	c.urls.Store(&bases)
@@ -117,4 +121,9 @@ func New(urls []string, id Identity, o Options) (*Client, error) {
 		IdleConnTimeout:     time.Minute,
 	}}
 	return c, errors.Join(faults...)
+}
+
+func isHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Host != "" && slices.Contains([]string{"http", "https"}, u.Scheme)
 }

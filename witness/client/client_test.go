@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"sync/atomic"
@@ -119,4 +120,24 @@ func TestEventsArriveOnceAndInOrder(t *testing.T) {
 	for _, err := range c.Events(bounded(t), end+100) {
 		must.Equal(t, err, client.ErrEventGap)
 	}
+}
+
+func TestFenceRejectsRequestsThatWouldNotPowerOff(t *testing.T) {
+	c := connect(t, newWitnesses(t, cluster.Confirmed).handler)
+	dryRun, keyed := powerOff("h3"), powerOff("h3")
+	dryRun.DryRun = true
+	keyed.Key = "used before"
+	for _, request := range []api.FenceRequest{dryRun, keyed} {
+		_, err := c.Fence(bounded(t), request)
+		must.Contain(t, fmt.Sprint(err), "nothing was sent")
+	}
+}
+
+func TestUntrustedCertificateIsNotRetried(t *testing.T) {
+	server := httptest.NewTLSServer(http.NotFoundHandler())
+	defer server.Close()
+	ctx := bounded(t)
+	_, err := must.Get(client.New([]string{server.URL}, client.Identity{}, client.Options{}))(t).LastEvent(ctx)
+	must.Contain(t, fmt.Sprint(err), "certificate")
+	must.NoError(t, ctx.Err())
 }

@@ -14,8 +14,8 @@ import (
 // eventPoll is how long a witness waits for a new event before it responds.
 const eventPoll = 10 * time.Second
 
-// ErrEventGap means that the next event is no longer kept, or that the witnesses were restored from a
-// backup. Call [Client.LastEvent], read the current state again, and continue from there.
+// ErrEventGap means that the next event is no longer kept, or that the witnesses have fewer events than
+// the caller has seen. Call [Client.LastEvent], read the current state again, and continue from there.
 var ErrEventGap = errors.New("events are missing, because they are no longer kept or the witnesses were restored")
 
 // LastEvent returns the sequence number of the newest event.
@@ -27,6 +27,9 @@ func (c *Client) LastEvent(ctx context.Context) (uint64, error) {
 
 // Events yields each event after the given sequence number once and in order, and waits for new ones. It
 // moves to another witness if one fails or loses its quorum.
+//
+// After a restore from backup, the witnesses reuse the sequence numbers that followed the backup. Events
+// does not always detect that, so read the current state again after a restore.
 //
 // The sequence ends with one error: that of ctx, [ErrEventGap], or a refusal by the witnesses.
 func (c *Client) Events(ctx context.Context, after uint64) iter.Seq2[api.Event, error] {

@@ -17,7 +17,8 @@ import (
 const requestPoll = 5 * time.Second
 
 // Fence powers a host off or on, or reboots it, and waits for the result. That includes the wait for
-// approval by a second user, if the cluster requires one. It ignores the field Wait.
+// approval by a second user, if the cluster requires one. It ignores the field Wait, and
+// rejects DryRun and Key.
 //
 // A nil error means that the request is done: for [api.OpOff] and [api.OpReboot], the host was confirmed
 // off. After any error, treat the host as running. The code of an [*api.Error] is [api.CodeRefused] if a
@@ -26,8 +27,9 @@ const requestPoll = 5 * time.Second
 // Fence moves to another witness after a failure. An idempotency key ensures that the request runs only
 // once. Cancelling ctx ends the wait, but does not cancel the request.
 func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.RequestBody, error) {
-	if request.DryRun { // Its success would look like a confirmed power-off.
-		return nil, errors.New("nothing was sent: Fence does not support dry runs; use InTurn with POST /v1/fences")
+	// A dry run, or the replay of an old request with the same key, would look like a confirmed power-off.
+	if request.DryRun || request.Key != "" {
+		return nil, errors.New("nothing was sent: Fence supports neither DryRun nor Key; use InTurn with POST /v1/fences")
 	}
 	request.Wait = ""
 	body, err := json.Marshal(request)
@@ -35,9 +37,7 @@ func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.Requ
 		return nil, err
 	}
 	post := Request{Method: http.MethodPost, Path: "/v1/fences", Body: body}
-	if request.Key == "" {
-		post.Header = http.Header{api.HeaderKey: {rand.Text()}}
-	}
+	post.Header = http.Header{api.HeaderKey: {rand.Text()}}
 	result, err := c.callForRequest(ctx, post, 0)
 	for err == nil && result.Request.Open() {
 		if result.Request.Status == api.StatusApproval { // A witness responds at once in this state.

@@ -3,6 +3,7 @@ package client
 import (
 	"bytes"
 	"context"
+	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -94,7 +95,7 @@ func (c *Client) attempt(ctx context.Context, witness string, r Request, wait ti
 	return body, nil
 }
 
-// call repeats a request until a witness with a quorum responds, all witnesses reject the credentials,
+// call repeats a request until a witness with a quorum responds, all witnesses fail permanently,
 // or ctx is done. It decodes the response into out.
 func (c *Client) call(ctx context.Context, r Request, wait time.Duration, out any) error {
 	var last error
@@ -103,7 +104,7 @@ func (c *Client) call(ctx context.Context, r Request, wait time.Duration, out an
 		if err == nil {
 			return json.Unmarshal(body, out)
 		}
-		if Final(err) || Everywhere(err, Rejected) {
+		if Final(err) || Everywhere(err, isPermanent) {
 			return err
 		}
 		if last == nil || ctx.Err() == nil { // Otherwise err would only repeat the error of ctx.
@@ -113,4 +114,12 @@ func (c *Client) call(ctx context.Context, r Request, wait time.Duration, out an
 			return errors.Join(context.Cause(ctx), last)
 		}
 	}
+}
+
+// isPermanent reports whether repeating a request to the same witness is unlikely to help.
+func isPermanent(err error) bool {
+	_, isUntrusted := errors.AsType[*tls.CertificateVerificationError](err)
+	refusal, isRefused := errors.AsType[*api.Error](err)
+	hasNoKeysLeft := isRefused && refusal.Rule == api.RuleKeys
+	return isUntrusted || hasNoKeysLeft || Rejected(err)
 }

@@ -16,9 +16,6 @@ const (
 	KeyRoom = 2000
 )
 
-// RuleKeys refuses an order for whose key there is no room.
-const RuleKeys = "request.keys"
-
 // Keyed returns the request that has the idempotency key of r, or nil. A key that is not a principal's own belongs to a
 // cluster, so that the fence agents of all its nodes give one order; these keys can be foreseen, and a neighbour who
 // could use them first would have the orders of that cluster refused.
@@ -57,7 +54,7 @@ func (tx Tx) roomForKey(principal string) *entry.Error {
 	}
 	i := slices.IndexFunc(own, func(r *Request) bool { return r.Effect() == api.EffectNone })
 	if i < 0 {
-		return &entry.Error{Code: entry.CodeExhausted, Rule: RuleKeys, Msg: "too many orders with an Idempotency-Key within a day, and none of them may be forgotten yet: nothing is done; ask later, or with the field key instead"}
+		return &entry.Error{Code: entry.CodeExhausted, Rule: api.RuleKeys, Msg: "too many orders with an Idempotency-Key within a day, and none of them may be forgotten yet: nothing is done; ask later, or with the field key instead"}
 	}
 	tx.State.requests = tx.State.requests.Delete(own[i].ID)
 	return nil

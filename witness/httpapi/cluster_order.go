@@ -89,7 +89,7 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 	}
 	out := a.fail(err, cmp.Or(req.Cluster, a.clusterOn(req.Host)))
 	switch {
-	case out.Code == entry.CodeConflict || out.Rule == cluster.RuleKeys: // the log has looked for the key
+	case out.Code == entry.CodeConflict || out.Rule == api.RuleKeys: // the log has looked for the key
 		out.Effect = api.EffectNone
 	case out.passing() && (proposed || !c.keyless):
 		out.Effect, out.Key = api.EffectUnknown, cmd.Request.Key

@@ -15,7 +15,6 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -85,7 +84,7 @@ func (e *Error) GetStatus() int { return cmp.Or(e.status, Status(e.Code)) }
 
 // passing says whether it speaks of the witness that answers and of the moment, not of the request.
 func (e *Error) passing() bool {
-	return e.Code == entry.CodeNoQuorum || e.Code == entry.CodeInternal || e.Code == entry.CodeExhausted && e.Rule != cluster.RuleKeys
+	return e.Code == entry.CodeNoQuorum || e.Code == entry.CodeInternal || e.Code == entry.CodeExhausted && e.Rule != api.RuleKeys
 }
 
 // fail turns any error into the body that answers it. subject is the cluster

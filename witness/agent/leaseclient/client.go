@@ -36,14 +36,8 @@ type Client struct {
 
 // New reads the files of the configuration, and returns all its faults at once. It calls nobody.
 func New(c Config) (*Client, error) {
-	var faults []error
-	for _, w := range c.Witnesses {
-		if u, err := url.Parse(w); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			faults = append(faults, fmt.Errorf("witnesses: %q is no URL such as https://10.0.1.11:8080", w))
-		}
-	}
 	w, err := client.New(c.Witnesses, c.Identity, client.Options{Hedge: hedge, Again: 2 * hedge, KeepAlive: true, Dial: c.Dial})
-	if err := errors.Join(append(faults, err)...); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	return &Client{witnesses: w}, nil
