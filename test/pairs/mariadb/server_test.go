@@ -128,6 +128,6 @@ func (s *service) Forked(why string) bool { return strings.Contains(why, "rebuil
 // Rebuild is that of the page, without ssh. The old binary logs are kept aside.
 func (s *service) Rebuild(t testing.TB, m, holder *pairs.Member) {
 	lab.Local(t).Run(t, "bash", "-euo", "pipefail", "-c", `cd "$0"; rm -rf forked; mv data forked; mkdir data
-		mariadb-backup --defaults-file="$1/my.cnf" --backup --user=root --socket="$1/s" --stream=xbstream --target-dir="$1" | mbstream -x -C data
+		mariadb-backup --defaults-file="$1/my.cnf" --backup --skip-ssl --user=root --socket="$1/s" --stream=xbstream --target-dir="$1" | mbstream -x -C data
 		mariadb-backup --no-defaults --prepare --target-dir=data`, m.Dir, holder.Dir)
 }

@@ -77,7 +77,10 @@ func (s administered) Exclude(t testing.TB, replica *pairs.Member) (undo func())
 // runTool runs one of MariaDB's client programs as root on a member's host.
 func runTool(t testing.TB, m *pairs.Member, tool string, args ...string) string {
 	t.Helper()
-	return m.Host.Run(t, append([]string{tool, "--no-defaults", "--user=root", "--socket=" + m.Dir + "/s"}, args...)...)
+	// MariaDB 11.8 generates a certificate at startup, and its tools check the validity period even on
+	// the Unix socket. The campaign shifts only the server's clock, so that check would fail.
+	argv := []string{tool, "--no-defaults", "--skip-ssl", "--user=root", "--socket=" + m.Dir + "/s"}
+	return m.Host.Run(t, append(argv, args...)...)
 }
 
 func dump(t testing.TB, _ *pairs.Pair, primary *pairs.Member, dice *rand.Rand) {
@@ -95,7 +98,7 @@ func backUp(t testing.TB, p *pairs.Pair, primary *pairs.Member, dice *rand.Rand)
 	m, target := primary.Pick(dice), p.Lab.DataDir()+"/backup"
 	args := []string{
 		"mariadb-backup", "--defaults-file=" + m.Dir + "/my.cnf", "--backup", "--user=root", "--socket=" + m.Dir + "/s",
-		"--target-dir=" + target,
+		"--skip-ssl", "--target-dir=" + target,
 	}
 	if m != primary {
 		args = append(args, "--slave-info", "--safe-slave-backup")
