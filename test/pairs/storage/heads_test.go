@@ -25,6 +25,11 @@ iscsiadm -m node -T iqn.2026-01.org.example:store -p $portal -o new; iscsiadm -m
 until [ -b /dev/sda ]; do sleep 1; done
 `
 
+// delayClientTracking makes nfsdcld start slowly, as it does on a busy host.
+const delayClientTracking = `mv /sbin/nfsdcld /sbin/nfsdcld.real
+printf '#!/bin/sh\nsleep 5\nexec /sbin/nfsdcld.real "$@"\n' >/sbin/nfsdcld; chmod +x /sbin/nfsdcld
+`
+
 // TestHeads has the kernel's own clients write numbers, across a power loss and a switchover. None may see an error.
 func TestHeads(t *testing.T) {
 	needFull(t)
@@ -53,6 +58,7 @@ func TestHeads(t *testing.T) {
 				n = must.Get(strconv.Atoi(strings.TrimSpace(client.sh("tail -1 /run/done"))))(t) + 2
 				client.wait(fmt.Sprintf("grep -xE 'failed|%d' /run/done", n))
 				if strings.Contains(client.sh("tail -1 /run/done"), "failed") {
+					t.Log(p.other(first).sh("uname -r; dmesg | grep -i nfs || true"))
 					t.Fatalf("the client has seen an error after %s", after)
 				}
 				t.Logf("it writes %.0f s after %s", time.Since(began).Seconds(), after)
@@ -60,6 +66,7 @@ func TestHeads(t *testing.T) {
 			}
 			goesOn("the start", time.Now())
 
+			p.other(first).sh(delayClientTracking)
 			began := time.Now()
 			p.powerLoss(first)
 			p.serving(p.other(first))
