@@ -10,6 +10,9 @@ linters:
     errorlint:
       # Formatting an error with %v is a deliberate way to keep it out of the error chain.
       errorf: false
+    misspell:
+      # Tests use the first word as a mistyped key. The second is an ELF section type.
+      ignore-rules: [adress, rela]
     revive:
       rules:
         - name: error-naming
@@ -20,7 +23,8 @@ linters:
         - name: range
         - name: unreachable-code
     staticcheck:
-      checks: [all, -QF*, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]
+      # SA5011 does not know that testing.TB.Fatal never returns.
+      checks: [all, -QF*, -SA5011, -ST1000, -ST1003, -ST1016, -ST1020, -ST1021, -ST1022, -ST1023]
 
 formatters:
   enable: [gofumpt]

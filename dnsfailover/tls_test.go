@@ -7,8 +7,10 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
+	"errors"
 	"math/big"
 	"net"
+	"os"
 	"testing"
 	"time"
 
@@ -51,7 +53,7 @@ func TestDNSOverTLS(t *testing.T) {
 		for buf := make([]byte, 512); err == nil; {
 			_, err = conn.Read(buf)
 		}
-		if ne, ok := err.(net.Error); ok && ne.Timeout() {
+		if errors.Is(err, os.ErrDeadlineExceeded) {
 			t.Errorf("after %q the connection stays open", sends)
 		}
 		conn.Close()

@@ -233,11 +233,6 @@ func (c Config) Redacted() Config {
 	})
 }
 
-// locatesClients says whether it is known at which site some clients are.
-func (c *Config) locatesClients() bool {
-	return slices.ContainsFunc(c.Sites, func(s host.Site) bool { return len(s.Networks) > 0 })
-}
-
 // Validate returns every fault of the configuration, in the order of the
 // document, or nothing when it can be applied. drivers are the fence drivers
 // that this program has; nil accepts any.

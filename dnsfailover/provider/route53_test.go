@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/xml"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -205,7 +206,7 @@ func TestRoute53Throttles(t *testing.T) {
 	})
 	target := Target{Provider: open(t, "route53", api, map[string]string{"access_key": "A", "secret": secret}), Zone: "corp.example", Record: "db", Lead: leads}
 	_, err := target.Write(t.Context(), 1, nil)
-	if _, busy := err.(*BusyError); !busy || !strings.Contains(err.Error(), "Rate exceeded") {
+	if !errors.As(err, new(*BusyError)) || !strings.Contains(err.Error(), "Rate exceeded") {
 		t.Errorf("%v", err)
 	}
 }

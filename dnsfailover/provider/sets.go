@@ -34,8 +34,6 @@ func setsOf(records []libdns.Record) []set {
 	return out
 }
 
-func setOf(r libdns.Record) set { return setsOf([]libdns.Record{r})[0] }
-
 func has(sets []set, s set) bool {
 	return slices.ContainsFunc(sets, func(other set) bool { return other.name == s.name && other.typ == s.typ })
 }

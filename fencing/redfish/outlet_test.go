@@ -98,8 +98,8 @@ const base = "/redfish/v1/PowerEquipment/RackPDUs/1"
 func TestTwoRacks(t *testing.T) {
 	t.Parallel()
 	bmc := startBMC(t, simulated.Config{PDUs: []simulated.PDU{{ID: "left"}, {ID: "right"}}})
-	r := fencetest.Off(t, fencetest.Patient, fencing.Refused, "2 PDUs", outletsOf(t, bmc, nil))
-	r = fencetest.Try(t, fencetest.Patient, outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.PDU = "right" }))
+	fencetest.Off(t, fencetest.Patient, fencing.Refused, "2 PDUs", outletsOf(t, bmc, nil))
+	r := fencetest.Try(t, fencetest.Patient, outletsOf(t, bmc, func(c *redfish.OutletConfig) { c.PDU = "right" }))
 	if r.Outcome != fencing.Confirmed || bmc.Power("right/A1") != "Off" || bmc.Power("left/A1") != "On" {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
 	}

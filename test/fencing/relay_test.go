@@ -116,11 +116,11 @@ func request(p []byte) (tag byte, id string) {
 		p = p[head+size:]
 		return kind, value
 	}
-	if _, message := next(); message == nil {
+	_, message := next()
+	if message == nil {
 		return 0, ""
-	} else {
-		p = message
 	}
+	p = message
 	next() // version
 	next() // community
 	tag, pdu := next()

@@ -5,9 +5,11 @@ package qdevice
 import (
 	"crypto/tls"
 	"encoding/binary"
+	"errors"
 	"io"
 	"math/rand/v2"
 	"net"
+	"os"
 	"sync"
 	"syscall"
 	"testing"
@@ -224,7 +226,7 @@ func deaf(t *testing.T, address string, _ *tls.Config) {
 			t.Fatal("ten million questions are taken of a client that reads no answer")
 		}
 	}
-	if nerr, is := err.(net.Error); is && nerr.Timeout() {
+	if errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Errorf("the witness neither reads on nor closes: %v", err)
 	}
 }

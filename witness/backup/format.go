@@ -190,7 +190,7 @@ func unpack(r io.Reader) (map[string][]byte, error) {
 	out, left := map[string][]byte{}, int64(maxBytes)
 	for t := tar.NewReader(r); ; {
 		h, err := t.Next()
-		if err == io.EOF {
+		if errors.Is(err, io.EOF) {
 			return out, nil
 		}
 		if err != nil {

@@ -2,6 +2,7 @@ package etcdapi
 
 import (
 	"context"
+	"errors"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
@@ -39,7 +40,7 @@ func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, ne
 		return nil, a.refuse(ctx, acc, keyOf(req))
 	}
 	res, err := next(context.WithValue(ctx, accountKey{}, acc), req)
-	if err == rpctypes.ErrGRPCTimeout {
+	if errors.Is(err, rpctypes.ErrGRPCTimeout) {
 		a.turnAway(ctx, acc, "no time for its call")
 	}
 	a.usages.of(acc).answered(res)

@@ -19,7 +19,7 @@ import (
 
 // jsonError is the body of an error. Etcd 3.4 has all three fields and Patroni 3.0.2
 // recognises an error only by the text in `error`; etcd 3.6 has no `error`, and
-// later Patronis read `message`.
+// later versions of Patroni read `message`.
 type jsonError struct {
 	Error   string     `json:"error"`
 	Code    codes.Code `json:"code"`

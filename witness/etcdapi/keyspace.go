@@ -38,7 +38,7 @@ func (k *keyspace) Put(ctx context.Context, r *pb.PutRequest) (*pb.PutResponse, 
 		defer k.reports.leave()
 	}
 	res, err := k.write(ctx, kv.PutTxn(putFrom(r)))
-	if err == rpctypes.ErrGRPCKeyNotFound && r.Lease != 0 {
+	if errors.Is(err, rpctypes.ErrGRPCKeyNotFound) && r.Lease != 0 {
 		// Outside of a transaction etcd looks at the lease first.
 		if _, ok := k.backend.Store().Lease(r.Lease); !ok {
 			err = rpctypes.ErrGRPCLeaseNotFound

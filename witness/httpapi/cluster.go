@@ -198,5 +198,5 @@ func (a *API) epochToken(ctx context.Context, in *epochInput) (out api.EpochBody
 		return payload
 	})
 	signature, undecoded := base64.StdEncoding.DecodeString(sig)
-	return api.EpochBody{a.meta(s), epoch.Join(payload, signature), t.Epoch, t.Valid}, cmp.Or(err, undecoded)
+	return api.EpochBody{Meta: a.meta(s), Token: epoch.Join(payload, signature), Epoch: t.Epoch, Valid: t.Valid}, cmp.Or(err, undecoded)
 }

@@ -127,6 +127,7 @@ func notProposed(err error) bool {
 	if e, ok := errors.AsType[*entry.Error](err); ok && (e.Rule == witness.RuleQuota || e.Rule == ruleEntryRate) {
 		return true
 	}
+	//nolint:errorlint // errors.Is would match every error with the same code, even if its outcome is unknown.
 	return err == entry.ErrNoQuorum || errors.Is(err, errReadOnly)
 }
 

@@ -50,6 +50,7 @@ func (a *API) survive(w *deadlineWriter, r *http.Request) {
 	if fault == nil {
 		return
 	}
+	//nolint:errorlint // net/http also compares the panic value directly.
 	if fault != http.ErrAbortHandler && !w.gone { // the framework panics, too, when a client has left
 		a.log.Error("a request ended in a panic", "id", c.id, "operation", c.op.id, "panic", fault, "err", panics.Report(fault))
 		if a.opts.Access != nil {

@@ -153,7 +153,7 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 		}
 
 		for _, f := range spec.Fence {
-			hv.Devices = append(hv.Devices, api.DeviceView{f.Level, f.Device, driver[f.Device]})
+			hv.Devices = append(hv.Devices, api.DeviceView{Level: f.Level, Device: f.Device, Driver: driver[f.Device]})
 		}
 		out = append(out, hv)
 	}

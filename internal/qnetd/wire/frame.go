@@ -2,6 +2,7 @@ package wire
 
 import (
 	"encoding/binary"
+	"errors"
 	"io"
 )
 
@@ -81,7 +82,7 @@ func (r *Reader) Skip() error {
 // ended is for errors inside a frame, where an end is no goodbye. The server tells by that
 // whether a client has withdrawn its vote.
 func ended(err error) error {
-	if err == io.EOF {
+	if errors.Is(err, io.EOF) {
 		return io.ErrUnexpectedEOF
 	}
 	return err

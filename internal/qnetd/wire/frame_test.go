@@ -31,7 +31,7 @@ func count(t *testing.T, in io.Reader, want int) {
 	r := NewReader(in, MaxMessage)
 	for n := 0; ; n++ {
 		_, err := r.Message()
-		if err == io.EOF && n == want {
+		if errors.Is(err, io.EOF) && n == want {
 			return
 		}
 		if err != nil {
@@ -43,7 +43,7 @@ func count(t *testing.T, in io.Reader, want int) {
 func TestTruncatedAnywhere(t *testing.T) {
 	for name, raw := range golden(t) {
 		for cut := 1; cut < len(raw); cut++ {
-			if _, err := NewReader(bytes.NewReader(raw[:cut]), MaxMessage).Next(); err != io.ErrUnexpectedEOF {
+			if _, err := NewReader(bytes.NewReader(raw[:cut]), MaxMessage).Next(); !errors.Is(err, io.ErrUnexpectedEOF) {
 				t.Fatalf("%s cut at %d: %v", name, cut, err)
 			}
 		}
@@ -90,7 +90,7 @@ func TestLimit(t *testing.T) {
 	if f, err := r.Next(); err != nil || f.Type != TypeEchoRequest {
 		t.Errorf("what follows: %v, %v", f.Type, err)
 	}
-	if _, err := r.Next(); err != io.EOF {
+	if _, err := r.Next(); !errors.Is(err, io.EOF) {
 		t.Errorf("the end: %v", err)
 	}
 }
@@ -102,7 +102,7 @@ func TestAnnouncedIsNotReserved(t *testing.T) {
 	runtime.ReadMemStats(&before)
 	for range 1000 {
 		head := frame(TypeNodeList, MaxMessage-HeaderSize)[:HeaderSize+1]
-		if _, err := NewReader(bytes.NewReader(head), MaxMessage).Next(); err != io.ErrUnexpectedEOF {
+		if _, err := NewReader(bytes.NewReader(head), MaxMessage).Next(); !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Fatal(err)
 		}
 	}

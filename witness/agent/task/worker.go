@@ -3,6 +3,7 @@ package task
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"net/http"
@@ -115,7 +116,7 @@ func (w *Worker) report(ctx context.Context, work api.Task, out api.TaskOutcome)
 	}
 	body, _ := json.Marshal(out) // It contains only strings and a boolean.
 	path := fmt.Sprintf("/v1/clusters/%s/tasks/%d/%s", w.Cluster, work.Execution, url.PathEscape(work.Step.ID))
-	for context.Cause(ctx) != errOver {
+	for !errors.Is(context.Cause(ctx), errOver) {
 		call, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*time.Second)
 		_, err := w.witnesses.Race(call, http.MethodPost, path, body, 0)
 		cancel()

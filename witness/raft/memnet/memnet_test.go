@@ -41,7 +41,7 @@ func TestCutHoldsAndHealDelivers(t *testing.T) {
 			t.Errorf("after healing: %q, %v", buf[:k], err)
 		}
 		_ = c.Close()
-		if _, err := s.Read(buf); err != io.EOF {
+		if _, err := s.Read(buf); !errors.Is(err, io.EOF) {
 			t.Errorf("after the close: %v", err)
 		}
 		_ = ln.Close()

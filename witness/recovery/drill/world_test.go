@@ -202,11 +202,11 @@ var anna = entry.Attribution{By: "anna", Reason: "practice"}
 // begin starts a drill by hand.
 func (w *world) begin(name string) *entry.Error {
 	_, v := w.view()
-	if cmd, err := v.Compose(name, anna); err == nil {
-		return w.do(cmd)
-	} else {
+	cmd, err := v.Compose(name, anna)
+	if err != nil {
 		return err
 	}
+	return w.do(cmd)
 }
 
 // play plays until something is so.

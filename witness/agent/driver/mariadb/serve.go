@@ -3,6 +3,7 @@ package mariadb
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"path/filepath"
 	"time"
@@ -91,8 +92,7 @@ func (s *server) startCommitProbe(st state) {
 type loginError struct{ error }
 
 func isLoginError(err error) bool {
-	_, ok := err.(loginError)
-	return ok
+	return errors.As(err, new(loginError))
 }
 
 // probeCommit commits an InnoDB transaction that leaves its table empty. The transaction is not

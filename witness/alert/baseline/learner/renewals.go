@@ -77,7 +77,7 @@ func timing(c *cluster.Cluster) baseline.Timing {
 	return baseline.Timing{TTL: seconds(c.Settings.TTL, 30), Pause: seconds(c.Settings.LoopWait, 10)}
 }
 
-// candidates returns other timings that a cluster could have. Newer Patronis take no ttl under 20, and all demand that loop_wait +
+// candidates returns other timings that a cluster could have. Recent Patroni versions reject a ttl under 20, and all require that loop_wait +
 // 2 retry_timeout ≤ ttl: a quarter for the loop leaves room for that.
 func candidates(c *cluster.Cluster) (out []baseline.Timing) {
 	if !c.SpeaksEtcd() {

@@ -189,7 +189,7 @@ func (c *session) read() (cause, why string) {
 // endOf says how a connection ended from the error of reading it.
 func endOf(err error) (cause, why string) {
 	switch {
-	case err == io.EOF: // in good order: under TLS only after the client said so
+	case err == io.EOF: //nolint:errorlint // Only a bare EOF is a clean shutdown; under TLS it follows close_notify.
 		return corosync.GoneClosed, ""
 	case errors.Is(err, os.ErrDeadlineExceeded):
 		return corosync.GoneExpired, "silent for too long"
