@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
 	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -149,15 +150,10 @@ func (tx *applier) refusal() {
 		return // somebody else was faster, and it is asked again
 	}
 	by, what := p.Requester()
-	why := tx.Err.Msg
-	if tx.Err.Code == entry.CodeInvalid {
-		// Of several faults any may be named, and versions word them differently. Who
-		// asked was told; an event has to be the same on every witness.
-		why = "it is not valid"
-	}
 	tx.Event(entry.Event{
 		Kind: "refused", Level: entry.LevelWarn, Rule: tx.Err.Rule,
-		Text: fmt.Sprintf("%s asked for %s, refused: %s", textutil.OrUnknown(textutil.Short(by)), textutil.Short(what), why),
+		Message: message.New("log.command-refused",
+			"by", textutil.Short(by), "command", what.Truncate(textutil.MaxNamed), "cause", tx.Err.Cause()),
 	})
 }
 
@@ -193,7 +189,7 @@ func (tx *applier) CausedBy(ev entry.Event) string {
 		return ""
 	}
 	if ev.Kind == "undeclared" {
-		return "clusters that are not declared"
+		return "unconfigured"
 	}
 	return textutil.Either(ev.Cluster == "", "", "cluster "+ev.Cluster)
 }
@@ -216,7 +212,6 @@ func (tx *applier) mix(digest uint64) uint64 {
 	_, _ = h.Write(buf[:])
 	_, _ = h.Write(tx.Extra)
 	for i := range tx.Events {
-		_, _ = h.Write([]byte(tx.Events[i].Text))
 		_, _ = h.Write([]byte(tx.Events[i].Hash))
 	}
 	return h.Sum64()

@@ -2,15 +2,14 @@ package witness
 
 import (
 	"cmp"
-	"fmt"
 	"maps"
 	"strings"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/secret"
 )
 
@@ -29,8 +28,9 @@ type Configure struct {
 
 func (Configure) CommandName() string { return "configure" }
 
-func (c Configure) Requester() (by, what string) {
-	return c.By, fmt.Sprintf("a configuration with %s on %s", textutil.Count(len(c.Config.Clusters), "cluster"), textutil.Count(len(c.Config.Hosts), "host"))
+func (c Configure) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.configure",
+		"clusters", len(c.Config.Clusters), "hosts", len(c.Config.Hosts))
 }
 
 var (
@@ -77,8 +77,12 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		}
 	}
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "configured", Text: fmt.Sprintf("configuration version %d: %s on %s, applied by %s%s",
-		tx.Entry.Index, textutil.Count(len(cfg.Clusters), "cluster"), textutil.Count(len(cfg.Hosts), "host"), textutil.OrUnknown(cmd.By), tx.Because(""))})
+	tx.Event(entry.Event{
+		Kind: "configured",
+		Message: message.New("config.applied",
+			"version", tx.Entry.Index, "clusters", len(cfg.Clusters), "hosts", len(cfg.Hosts), "by", cmd.By,
+			"reason", tx.Because("")),
+	})
 }
 
 // Losses returns what services that run now would lose by a configuration, clusters first. It
@@ -133,5 +137,9 @@ func (tx *applier) reseal(c secret.Reseal) {
 	tx.setConfig(&cfg)
 	tx.Rooms.Resealed()
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "resealed", Text: fmt.Sprintf("configuration version %d: %d secrets of devices are sealed with data key %d", tx.Entry.Index, len(c.Settings), tx.State.KeyVersion())})
+	tx.Event(entry.Event{
+		Kind: "resealed",
+		Message: message.New("config.resealed",
+			"version", tx.Entry.Index, "secrets", len(c.Settings), "key", tx.State.KeyVersion()),
+	})
 }

@@ -21,7 +21,9 @@ func (w vocabulary) learn(name string, v reflect.Value) {
 	switch v.Kind() {
 	case reflect.Struct:
 		for i := range v.NumField() {
-			w.learn(v.Type().Field(i).Name, v.Field(i))
+			if v.Type().Field(i).IsExported() {
+				w.learn(v.Type().Field(i).Name, v.Field(i))
+			}
 		}
 	case reflect.Pointer:
 		if !v.IsNil() {

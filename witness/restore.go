@@ -4,8 +4,8 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/secret"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -44,9 +44,12 @@ func (tx *applier) restore(c Restore) {
 	}
 	old := tx.State.ClusterID
 	tx.State.ClusterID, tx.State.Level, tx.State.Incarnation = c.ClusterID, max(tx.State.Level, c.Level), tx.State.Incarnation+1
-	tx.Event(entry.Event{Kind: "reborn", Level: entry.LevelAlert, Text: fmt.Sprintf(
-		"witness cluster %016x goes on as %016x, life %d, from %s, by %s: every epoch goes on from %d, no cluster has a holder until one shows itself",
-		old, c.ClusterID, tx.State.Incarnation+1, c.From, textutil.OrUnknown(c.By), tx.Entry.Index)})
+	tx.Event(entry.Event{
+		Kind: "reborn", Level: entry.LevelAlert,
+		Message: message.New("log.restored",
+			"old_id", fmt.Sprintf("%016x", old), "id", fmt.Sprintf("%016x", c.ClusterID),
+			"incarnation", tx.State.Incarnation+1, "source", c.From, "by", c.By, "epoch", tx.Entry.Index),
+	})
 	for _, s := range subjects {
 		if s.restore != nil {
 			s.restore(tx, &c)

@@ -35,6 +35,7 @@ func TestScenarios(t *testing.T) {
 			sc := scenario.New(t)
 			got := sc.Run(want)
 			checkRestarts(t, sc.Entries(), sc.State())
+			memlog.CheckNoWording(t, sc.Entries(), sc.State())
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)

@@ -45,7 +45,7 @@ func (l *storedLog) rewrite(t *testing.T) {
 	must.NoError(t, os.WriteFile(storedLogFile, packed.Bytes(), 0o644))
 }
 
-// Renaming something in the code must not change a snapshot field or the text of an event by
+// Renaming something in the code must not change a snapshot field or a message code by
 // accident. Until 1.0 is released, -update accepts a deliberate change of the format.
 func TestStoredFormatIsUnchanged(t *testing.T) {
 	var stored storedLog

@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -48,8 +48,8 @@ func (d *demo) failSite(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if after.Release == nil || after.Release.Grade != host.GradeSync {
-		return fmt.Errorf("the demo FAILED: the evidence was not %s: %+v", host.GradeSync, after.Release)
+	if after.Release == nil || after.Release.Grade != api.GradeSync {
+		return fmt.Errorf("the demo FAILED: the evidence was not %s: %+v", api.GradeSync, after.Release)
 	}
 	if err := d.printTimeline(run, cut, after.Release.Grade); err != nil {
 		return err
@@ -82,13 +82,13 @@ func (d *demo) moveRaftLeader(ctx context.Context) error {
 func (d *demo) sayAt(at time.Duration, text string) { d.say("%5.1f s  %s", at.Seconds(), text) }
 
 // awaitFailover waits until a member acknowledges commits, and returns the record of its promotion.
-func (d *demo) awaitFailover(ctx context.Context, member string) (run *cluster.Run, err error) {
+func (d *demo) awaitFailover(ctx context.Context, member string) (run *api.Run, err error) {
 	err = d.until(ctx, time.Minute, member+" accepts writes", func(ctx context.Context) error {
 		if err := d.clients.checkWritesTo(member); err != nil {
 			return err
 		}
 		var doc struct {
-			Runs []*cluster.Run `json:"runs"`
+			Runs []*api.Run `json:"runs"`
 		}
 		if err := d.api.do(ctx, "GET", "/v1/clusters/demo/history?consistent=true", nil, &doc); err != nil {
 			return err
@@ -104,7 +104,7 @@ func (d *demo) awaitFailover(ctx context.Context, member string) (run *cluster.R
 }
 
 // printTimeline prints the main phases of a failover with the times that the witnesses recorded.
-func (d *demo) printTimeline(run *cluster.Run, cut time.Time, evidence host.Grade) error {
+func (d *demo) printTimeline(run *api.Run, cut time.Time, evidence api.Grade) error {
 	for _, step := range []struct{ phase, text string }{
 		{"decided", "The other two witnesses agree that pg1 is unreachable, and revoke its lease."},
 		{"released", fmt.Sprintf("The power-off is unconfirmed, but pg1 cannot commit without pg2. Evidence: %s.", evidence)},
@@ -114,7 +114,7 @@ func (d *demo) printTimeline(run *cluster.Run, cut time.Time, evidence host.Grad
 		if phase == nil {
 			return fmt.Errorf("the demo FAILED: the failover has no phase %q: %+v", step.phase, run.Phases)
 		}
-		d.sayAt(time.UnixMilli(phase.Wall).Sub(cut), step.text)
+		d.sayAt(phase.Time.Sub(cut), step.text)
 	}
 	return nil
 }

@@ -1,3 +1,2 @@
-// Package textutil has the small functions by which rooms word and bound texts. Texts of events are part of the state, so what
-// these return never changes. Start at [Count].
+// Package textutil formats and truncates text.
 package textutil

@@ -184,3 +184,12 @@ func Truncate(s string, limit int) string {
 	}
 	return strings.ToValidUTF8(s[:limit-len(ellipsis)], "") + ellipsis
 }
+
+// Days formats a duration of two days or more in days, and a shorter one to the second.
+func Days(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d.Abs() >= 2*day {
+		return fmt.Sprintf("%d days", d.Round(day)/day)
+	}
+	return d.Round(time.Second).String()
+}

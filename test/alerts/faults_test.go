@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/alert"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // fault is something that really goes wrong, and what the pager is to get of it.
@@ -95,13 +95,13 @@ func (r *rig) waitCalm(t *testing.T) {
 	for _, n := range r.Nodes {
 		lab.Wait(t, lab.Bound, n.Name+" to be calm", func(ctx context.Context) error {
 			var body struct {
-				Conditions []alert.Condition
-				Alerts     []*alert.Alert
+				Conditions []api.Condition
+				Alerts     []*api.Alert
 			}
 			if err := errors.Join(n.Get(ctx, "/v1/alerts?consistent=1", &body), n.Get(ctx, "/v1/conditions", &body)); err != nil {
 				return err
 			}
-			wrong := slices.DeleteFunc(body.Conditions, func(c alert.Condition) bool { return c.Severity == alert.Info })
+			wrong := slices.DeleteFunc(body.Conditions, func(c api.Condition) bool { return c.Severity == alert.Info })
 			return lab.Unless(len(wrong) == 0 && len(body.Alerts) == 0, wrong)
 		})
 	}
@@ -143,10 +143,10 @@ func (r *rig) knowable(t *testing.T, f fault, began time.Time) time.Time {
 	if f.known == "" {
 		return began
 	}
-	var body struct{ Events []entry.Event }
+	var body struct{ Events []api.Event }
 	must.NoError(t, r.Get(t.Context(), "/v1/events?kind="+f.known, &body))
 	for _, e := range body.Events {
-		if at := time.UnixMilli(e.Wall); at.After(began) {
+		if at := e.Time; at.After(began) {
 			return at
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // The description as a witness serves it: validators have nothing to say, and clients that are generated from it work.
@@ -18,7 +19,7 @@ func TestGenerated(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	dir := fetch(t, r.admin(), r.Nodes[0], "openapi.json", "openapi.yaml", "openapi-3.0.json", "openapi-3.0.yaml")
-	token := r.principal("anna", access.Person, access.Grant{Role: "fencer"})
+	token := r.principal("anna", access.Person, api.Grant{Role: "fencer"})
 
 	t.Run("validators", func(t *testing.T) {
 		const validate = `packages; build github.com/getkin/kin-openapi/cmd/validate

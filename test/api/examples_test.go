@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const examplesPage = "api-examples.md"
@@ -110,7 +111,7 @@ func TestExampleOrders(t *testing.T) {
 		r.guarded(example+"-agreed", example+"-refused")
 	}
 	r.guarded("interrupted")
-	person := r.principal("anna", access.Person, access.Grant{Role: "fencer"})
+	person := r.principal("anna", access.Person, api.Grant{Role: "fencer"})
 	anna := r.Issue(t, "anna")
 
 	t.Log("the first witness is dead, and at first the others do not reach each other")

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // A program in a separate module fences a host and follows the events, although the first witness in its
@@ -24,7 +25,7 @@ func TestGoClient(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	r := newRig(t)
-	token := r.principal("anna", access.Person, access.Grant{Role: "fencer"})
+	token := r.principal("anna", access.Person, api.Grant{Role: "fencer"})
 	r.hosts("db")
 
 	ctx, cancel := context.WithTimeout(t.Context(), lab.Bound)

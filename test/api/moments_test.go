@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const (
@@ -100,7 +101,7 @@ func ordersAround(t *testing.T, o outage, retryable string) (all []*caller) {
 	r := newRig(t)
 	hosts := names("h", ordersEach)
 	r.hosts(hosts...)
-	token := r.principal("monitor", access.Program, access.Grant{Role: "fencer"})
+	token := r.principal("monitor", access.Program, api.Grant{Role: "fencer"})
 	leader := r.WaitLeader(t)
 	two := r.Others(leader)
 	if o.leader {

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const (
@@ -66,7 +67,7 @@ func newPolled(t *testing.T, l *lab.Lab, s lab.Setup) *polled {
 	for _, name := range names("program", pollers) {
 		transport := &http.Transport{DialContext: p.Client.DialContext, TLSClientConfig: p.trust(), DisableCompression: true}
 		t.Cleanup(transport.CloseIdleConnections)
-		p.clients = append(p.clients, lab.API{Client: &http.Client{Transport: transport}, Token: p.principal(name, access.Program, access.Grant{Role: "viewer"})})
+		p.clients = append(p.clients, lab.API{Client: &http.Client{Transport: transport}, Token: p.principal(name, access.Program, api.Grant{Role: "viewer"})})
 	}
 	p.witness = p.Others(p.WaitLeader(t))[0]
 	// The first check of all fence devices takes four minutes, and is written to the log.

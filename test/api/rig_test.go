@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -107,9 +108,9 @@ func (r *rig) with(token string) lab.API {
 func (r *rig) url(path string) string { return r.Nodes[0].URL() + path }
 
 // principal declares an access.Person or an access.Program, and returns a token of theirs. r.Issue makes a certificate.
-func (r *rig) principal(name, kind string, roles ...access.Grant) string {
+func (r *rig) principal(name, kind string, roles ...api.Grant) string {
 	r.t.Helper()
-	order := must.Get(json.Marshal(httpapi.PrincipalOrder{Kind: kind, Roles: append([]access.Grant{}, roles...), Reason: "the laboratory"}))(r.t)
+	order := must.Get(json.Marshal(httpapi.PrincipalOrder{Kind: kind, Roles: append([]api.Grant{}, roles...), Reason: "the laboratory"}))(r.t)
 	url := r.url("/v1/access/principals/" + name)
 	var made httpapi.TokenBody
 	must.NoError(r.t, r.admin().OK(r.t.Context(), "PUT", url, string(order), nil))
@@ -124,7 +125,7 @@ func TestRig(t *testing.T) {
 	r := newRig(t, "access: {rate: 1000}", "timing: {heartbeat: 500ms}")
 	r.hosts(names("db", 2)...)
 	r.guarded("pay")
-	token := r.principal("anna", access.Person, access.Grant{Role: "fencer"})
+	token := r.principal("anna", access.Person, api.Grant{Role: "fencer"})
 	certified := r.Client.API(lab.Bound, r.Issue(t, "anna").TLS())
 	for host, c := range map[string]struct {
 		api          lab.API

@@ -23,6 +23,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -91,11 +92,11 @@ func TestSuite(t *testing.T) {
 	r.declare(suiteConfig)
 	r.guarded("pay")
 	r.holds("held")
-	tokens := map[string]string{"nobody": "", "cluster:NAME": r.principal("of-demo", access.Program, access.Grant{Role: "cluster:demo"})}
+	tokens := map[string]string{"nobody": "", "cluster:NAME": r.principal("of-demo", access.Program, api.Grant{Role: "cluster:demo"})}
 	for _, role := range []string{"viewer", "operator", "approver", "fencer", "admin"} {
-		tokens[role] = r.principal("the-"+role, access.Person, access.Grant{Role: role})
+		tokens[role] = r.principal("the-"+role, access.Person, api.Grant{Role: role})
 	}
-	r.principal("eve1", access.Person, access.Grant{Role: "viewer"})
+	r.principal("eve1", access.Person, api.Grant{Role: "viewer"})
 	var declared httpapi.ConfigBody
 	must.NoError(t, r.admin().OK(t.Context(), "GET", r.url("/v1/config"), "", &declared))
 	description := fetch(t, r.admin(), r.Nodes[0], "openapi-3.0.json") + "/openapi-3.0.json"

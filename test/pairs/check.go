@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/lab"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Check heals the pair, and fails the test unless all promises were kept: one writer at a time, two copies that are the same,
@@ -102,7 +102,7 @@ func (p *Pair) readEvents(ctx context.Context) error {
 	if n := len(p.events); n > 0 {
 		since = p.events[n-1].Seq
 	}
-	var body struct{ Events []*entry.Event }
+	var body struct{ Events []*api.Event }
 	err := p.Witnesses.Get(ctx, fmt.Sprint("/v1/events?consistent=true&kind=granted,lease-loss&since=", since), &body)
 	p.events = append(p.events, body.Events...)
 	return err
@@ -110,14 +110,14 @@ func (p *Pair) readEvents(ctx context.Context) error {
 
 // Usurpers returns the acknowledged writes during all of which the last grant was to another member, or there was none. That is
 // stricter than to look for two writes at one instant, and no delay can make it wrong: witnesses and client read one clock.
-func Usurpers(writes []Write, events []*entry.Event) (found []Write) {
-	grants := slices.DeleteFunc(slices.Clone(events), func(ev *entry.Event) bool { return ev.Kind != "granted" })
+func Usurpers(writes []Write, events []*api.Event) (found []Write) {
+	grants := slices.DeleteFunc(slices.Clone(events), func(ev *api.Event) bool { return ev.Kind != "granted" })
 	hosts := map[string]string{"a": "h1", "b": "h2"}
 	for _, w := range writes {
 		allowed := !w.Acked
 		for i, g := range grants {
-			over := i+1 < len(grants) && w.Start.After(time.UnixMilli(grants[i+1].Wall+1))
-			allowed = allowed || g.Host == hosts[w.Member] && !w.End.Before(time.UnixMilli(g.Wall)) && !over
+			over := i+1 < len(grants) && w.Start.After(grants[i+1].Time.Add(time.Millisecond))
+			allowed = allowed || g.Host == hosts[w.Member] && !w.End.Before(g.Time) && !over
 		}
 		if !allowed {
 			found = append(found, w)

@@ -4,11 +4,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 )
 
 func TestUsurpers(t *testing.T) {
-	grants := []*entry.Event{{Kind: "granted", Host: "h1", Wall: 100}, {Kind: "lease-loss", Host: "h1", Wall: 150}, {Kind: "granted", Host: "h2", Wall: 200}}
+	grants := []*api.Event{{Kind: "granted", Host: "h1", Time: time.UnixMilli(100)}, {Kind: "lease-loss", Host: "h1", Time: time.UnixMilli(150)}, {Kind: "granted", Host: "h2", Time: time.UnixMilli(200)}}
 	for _, c := range []struct {
 		member     string
 		start, end int64

@@ -10,8 +10,8 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 )
 
 // failureLog wraps a service and keeps the errors of its writes, which [Client] does not.
@@ -139,7 +139,7 @@ func (r *failsafeRun) checkUndisturbed(t testing.TB, when string) {
 			t.Fatalf("%s: %s was stopped; its power is %s", when, m.Name, power)
 		}
 	}
-	var body struct{ Events []*entry.Event }
+	var body struct{ Events []*api.Event }
 	must.NoError(t, r.Witnesses.Get(t.Context(), "/v1/events?consistent=true", &body))
 	used := false
 	for _, event := range body.Events {

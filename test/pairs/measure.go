@@ -10,7 +10,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -30,7 +30,7 @@ endpoints: [{name: client, driver: %s, cluster: %s, settings: {interval: 100ms, 
 checks: [{name: commit, driver: %[1]s, cluster: %[2]s, every: 1s, settings: {%[3]s}}]
 `, e.Driver, Lease, e.Settings))
 	lab.Wait(t, lab.Bound/4, "the check to pass", func(ctx context.Context) error {
-		var body struct{ Checks []alert.CheckStatus }
+		var body struct{ Checks []api.CheckStatus }
 		err := p.Witnesses.Get(ctx, "/v1/checks", &body)
 		return cmp.Or(err, lab.Unless(len(body.Checks) == 1 && body.Checks[0].Verdict == "passing", body))
 	})
@@ -40,7 +40,7 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, every: 1s, settings: {%[3
 	began := time.Now()
 	p.Witnesses.Ctl(t, "switchover", Lease, "--by", "anna", "--reason", "a test")
 	measured := p.awaitMeasurement(t, epoch)
-	p.compareDurations(t, "RTO of the switchover", measured, measured.RecoveryTime, p.Client.Outage(began))
+	p.compareDurations(t, "RTO of the switchover", measured, measured.RecoveryTime.Std(), p.Client.Outage(began))
 	if loss := measured.Loss; loss.Transactions != 0 || loss.Survived == 0 || loss.AtLeast {
 		t.Errorf("the switchover is reported with the loss %+v", loss)
 	}
@@ -73,15 +73,15 @@ checks: [{name: commit, driver: %[1]s, cluster: %[2]s, every: 1s, settings: {%[3
 	if loss.Survived != copied[w] || loss.Transactions > missing || loss.Transactions+loss.InDoubt < missing {
 		t.Errorf("the old primary had counted to %d and the new primary to %d", written[w], copied[w])
 	}
-	p.compareDurations(t, "RTO of the failover", measured, measured.RecoveryTime, p.Client.Outage(began))
-	p.compareDurations(t, "RPO of the failover", measured, loss.Time, p.lostSpan(t, old))
+	p.compareDurations(t, "RTO of the failover", measured, measured.RecoveryTime.Std(), p.Client.Outage(began))
+	p.compareDurations(t, "RPO of the failover", measured, loss.Time.Std(), p.lostSpan(t, old))
 }
 
 // awaitMeasurement returns the result of the verify step for the move that ended an epoch.
-func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *recovery.Measurement {
+func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *api.Measurement {
 	t.Helper()
-	step := lab.Await(t, lab.Bound, "the verify step", func(ctx context.Context) (*recovery.Step, error) {
-		var body struct{ Executions []recovery.Execution }
+	step := lab.Await(t, lab.Bound, "the verify step", func(ctx context.Context) (*api.ExecutionStep, error) {
+		var body struct{ Executions []api.Execution }
 		err := p.Witnesses.Get(ctx, "/v1/executions", &body)
 		for _, e := range body.Executions {
 			for _, step := range e.Steps {
@@ -100,9 +100,9 @@ func (p *Pair) awaitMeasurement(t testing.TB, epoch uint64) *recovery.Measuremen
 }
 
 // compareDurations allows for the interval of both clients at both ends, and for scheduling delays.
-func (p *Pair) compareDurations(t testing.TB, what string, m *recovery.Measurement, reported, observed time.Duration) {
+func (p *Pair) compareDurations(t testing.TB, what string, m *api.Measurement, reported, observed time.Duration) {
 	t.Helper()
-	tolerance := 2*(m.Resolution+p.Every) + p.TTL/8
+	tolerance := 2*(m.Resolution.Std()+p.Every) + p.TTL/8
 	t.Logf("%s: %.2f s reported, %.2f s observed", what, reported.Seconds(), observed.Seconds())
 	if (reported - observed).Abs() > tolerance {
 		t.Errorf("the %s differs by more than %s", what, tolerance)

@@ -5,8 +5,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/host"
 )
 
 // outcome records one fault of a campaign: what was done, what was forecast and what was observed.
@@ -28,7 +30,7 @@ type outcome struct {
 	// resumed means that the expected primary acknowledged a write while the fault lasted.
 	resumed bool
 	// release is how the last epoch had ended at that time.
-	release *cluster.Release
+	release *api.Release
 	// lost is the number of acknowledged rows that were gone after the repair.
 	lost int
 	// poweredOff lists the members whose hosts were powered off, according to their BMCs.
@@ -63,7 +65,7 @@ func (o *outcome) violations() []string {
 			report("the host of %s was powered off although the cluster uses self-fencing", member)
 		}
 	}
-	if o.release != nil && o.release.Grade.Proves() && !o.victimOff {
+	if o.release != nil && host.Grade(o.release.Grade).Proves() && !o.victimOff {
 		report("the witnesses have recorded that %s is off, but its BMC reports that it is on", o.victim)
 	}
 	if o.bystanderStopped {
@@ -87,7 +89,7 @@ func (o *outcome) violations() []string {
 
 	// The forecast names the evidence only for the failure that its scenario describes exactly.
 	if o.fault.Scenario != "" && o.resumed && o.losesPrimary() {
-		if r := o.release; r == nil || r.Epoch != o.epoch || r.Grade != o.forecast.Evidence {
+		if r := o.release; r == nil || r.Epoch != o.epoch || host.Grade(r.Grade) != o.forecast.Evidence {
 			report("the forecast named the evidence %s, but epoch %d ended with %+v", o.forecast.Evidence, o.epoch, r)
 		}
 	}

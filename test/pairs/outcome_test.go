@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/host"
@@ -48,7 +49,7 @@ func TestViolations(t *testing.T) {
 		{changes{manual, brief}, "required an operator"},
 		{changes{noFailover}, "an automatic failover was forecast"},
 		{changes{func(o *outcome) { o.forecast.Candidates = []string{"c"} }}, "the forecast named [c]"},
-		{changes{func(o *outcome) { o.release.Grade = host.GradeAssumed }}, "the evidence observed-off"},
+		{changes{func(o *outcome) { o.release.Grade = "assumed" }}, "the evidence observed-off"},
 		{changes{loss}, "no loss was forecast"},
 		{changes{loss, asynchronous, func(o *outcome) { o.fault.Planned = true }}, "did not fail"},
 	} {
@@ -59,7 +60,7 @@ func TestViolations(t *testing.T) {
 				Outcome: forecast.Automatic, Candidates: []string{"b"}, Evidence: host.GradeObserved, Loss: new(0.0),
 			},
 			successor: "b", resumed: true, poweredOff: []string{"a"}, victimOff: true,
-			release: &cluster.Release{Epoch: 7, Grade: host.GradeObserved},
+			release: &api.Release{Epoch: 7, Grade: api.GradeObserved},
 		}
 		for _, change := range c.changes {
 			change(&o)

@@ -10,8 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/lab"
-	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Lease is the name of the pair's lease.
@@ -25,7 +24,7 @@ type Pair struct {
 	Members   []*Member
 	Client    *Client
 
-	events  []*entry.Event // all of the lease so far
+	events  []*api.Event   // all of the lease so far
 	printed int            // how many of them the last check has seen
 	judged  map[int64]bool // rows that a check has found missing
 	kept    []int64        // see Loss
@@ -74,7 +73,7 @@ hosts:
 // View is what the cases look at of the lease.
 type View struct {
 	lab.ClusterStatus
-	Release *cluster.Release
+	Release *api.Release
 	Members []struct {
 		Name, Unfit   string
 		Fenced, Ready bool

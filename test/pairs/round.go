@@ -38,7 +38,7 @@ func (c *campaign) round(t testing.TB) outcome {
 	o.lost = len(loss.Acked)
 	o.poweredOff = c.powerOffs()
 	for _, event := range c.events {
-		during := event.Epoch > o.epoch && !time.UnixMilli(event.Wall).After(o.ended)
+		during := event.Epoch > o.epoch && !event.Time.After(o.ended)
 		if event.Kind == "granted" && during && event.Host == primary.Peer.Host.Name() {
 			o.successor = primary.Peer.Name
 		}

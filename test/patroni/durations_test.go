@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/probe"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -208,7 +209,7 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 		}
 	}
 	old := s.leader(t)
-	before := s.waitRun(t, "the history", func(*cluster.Run) bool { return true })
+	before := s.waitRun(t, "the history", func(*api.Run) bool { return true })
 	var overview httpapi.ClusterOverview
 	must.NoError(t, s.witnesses.Get(t.Context(), "/v1/clusters/"+scope+"/overview", &overview))
 	late := newLateness()
@@ -221,11 +222,11 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 	slack := late.stop()
 	o.stop()
 	measured := o.outageAt(start).Duration()
-	shown, within, _ := run.Outage()
+	shown, within := run.Outage.Std(), run.Within.Std()
 	line := fmt.Sprintf("| %s | %.2f s | %.2f s, or up to %.2f less | %+.2f s |", f.name, measured.Seconds(), shown.Seconds(), within.Seconds(), (shown - measured).Seconds())
 	t.Logf("%s\n%s took over; the forecast was: %s", line, run.To, overview.Forecast.Sentence)
 	for _, p := range run.Phases {
-		t.Logf("%8.3f s (%.3f) %s: %s", (p.At - run.Phases[0].At).Seconds(), p.Within.Seconds(), p.Name, p.Text)
+		t.Logf("%8.3f s (%.3f) %s: %s", p.Offset.Seconds(), p.Within.Seconds(), p.Name, p.Text)
 	}
 	if (shown - measured).Abs() > closeEnough+slack {
 		t.Errorf("the history says %s, a client saw %s; this machine was late by up to %s", shown, measured, slack)
@@ -240,13 +241,13 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 const shortest = 100 * time.Millisecond
 
 // waitOutage waits for a run after the one before, until both ends of its outage are known.
-func (s *stack) waitOutage(t *testing.T, before *cluster.Run) *cluster.Run {
+func (s *stack) waitOutage(t *testing.T, before *api.Run) *api.Run {
 	t.Helper()
-	return s.waitRun(t, "a new run with a known outage", func(r *cluster.Run) bool {
+	return s.waitRun(t, "a new run with a known outage", func(r *api.Run) bool {
 		if r == nil || before != nil && r.ID == before.ID {
 			return false
 		}
-		_, _, known := r.Outage()
+		known := r.OutageObserved()
 		return known
 	})
 }

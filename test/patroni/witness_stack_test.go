@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/probe"
-	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // variant is how a case's cluster differs from the usual one.
@@ -114,10 +114,10 @@ func (s *stack) assertPowered(t *testing.T, since time.Time, but *Member) {
 }
 
 // waitRun waits until the newest run of the cluster, which is nil before the first, is as wanted.
-func (s *stack) waitRun(t *testing.T, what string, want func(*cluster.Run) bool) *cluster.Run {
+func (s *stack) waitRun(t *testing.T, what string, want func(*api.Run) bool) *api.Run {
 	t.Helper()
-	return lab.Await(t, bound, what, func(ctx context.Context) (newest *cluster.Run, err error) {
-		var body struct{ Runs []*cluster.Run }
+	return lab.Await(t, bound, what, func(ctx context.Context) (newest *api.Run, err error) {
+		var body struct{ Runs []*api.Run }
 		if err = s.witnesses.Get(ctx, "/v1/clusters/"+scope+"/history?consistent=true", &body); len(body.Runs) > 0 {
 			newest = body.Runs[len(body.Runs)-1]
 		}
@@ -126,14 +126,14 @@ func (s *stack) waitRun(t *testing.T, what string, want func(*cluster.Run) bool)
 }
 
 // lastRun waits until the newest run is over and returns it.
-func (s *stack) lastRun(t *testing.T) *cluster.Run {
+func (s *stack) lastRun(t *testing.T) *api.Run {
 	t.Helper()
-	return s.waitRun(t, "the end of the run", func(r *cluster.Run) bool { return r != nil && r.State != "running" && r.State != "held" })
+	return s.waitRun(t, "the end of the run", func(r *api.Run) bool { return r != nil && r.State != "running" && r.State != "held" })
 }
 
 // assertPhases fails the test unless the run completed and has the named phases
 // in this order, others between them or not.
-func assertPhases(t *testing.T, run *cluster.Run, kind string, names ...string) {
+func assertPhases(t *testing.T, run *api.Run, kind string, names ...string) {
 	t.Helper()
 	if run.Kind != kind || run.State != "completed" {
 		t.Errorf("the run is a %s that is %s, want a completed %s", run.Kind, run.State, kind)

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -75,12 +76,12 @@ func (s *stack) switchOver(t *testing.T) time.Duration {
 // reportedRTO waits until the latest execution has the given mode and has measured the RTO.
 func (s *stack) reportedRTO(t *testing.T, mode string) time.Duration {
 	t.Helper()
-	e := lab.Await(t, lab.Bound, "the measurement", func(ctx context.Context) (*recovery.Execution, error) {
-		var list struct{ Executions []recovery.Execution }
+	e := lab.Await(t, lab.Bound, "the measurement", func(ctx context.Context) (*api.Execution, error) {
+		var list struct{ Executions []api.Execution }
 		if err := s.Get(ctx, "/v1/executions?limit=1&consistent=true", &list); err != nil || len(list.Executions) == 0 {
 			return nil, cmp.Or(err, lab.Unless(false, "no execution"))
 		}
-		var body struct{ Execution *recovery.Execution }
+		var body struct{ Execution *api.Execution }
 		if err := s.Get(ctx, fmt.Sprintf("/v1/executions/%d?consistent=true", list.Executions[0].ID), &body); err != nil {
 			return nil, err
 		}
@@ -90,11 +91,11 @@ func (s *stack) reportedRTO(t *testing.T, mode string) time.Duration {
 	shown := s.Ctl(t, "execution", "show", fmt.Sprint(e.ID))
 	lab.Write(t, s.Lab.LogDir(), fmt.Sprintf("execution-%d.txt", e.ID), shown)
 	measured := e.Step("verify-shop").Outcome.Measured
-	hasFailed := slices.ContainsFunc(e.Steps, func(step *recovery.Step) bool { return step.State == recovery.Failed })
+	hasFailed := slices.ContainsFunc(e.Steps, func(step *api.ExecutionStep) bool { return step.State == recovery.Failed })
 	if hasFailed || measured == nil || measured.Caveat != "" {
 		t.Fatalf("a step has failed, or the RTO is not confirmed:\n%s", shown)
 	}
-	return measured.RecoveryTime
+	return measured.RecoveryTime.Std()
 }
 
 // requireNothingPaused queries the consoles with psql, independently of the driver.

@@ -22,7 +22,7 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -166,7 +166,7 @@ func (c *caller) want(status int, rule, method, path, body string) {
 }
 
 // principal declares somebody and returns a token of theirs.
-func (r *accessRig) principal(name, kind, owner string, roles ...access.Grant) string {
+func (r *accessRig) principal(name, kind, owner string, roles ...api.Grant) string {
 	r.t.Helper()
 	order := must.Get(json.Marshal(httpapi.PrincipalOrder{Kind: kind, Owner: owner, Roles: roles, Reason: "test"}))(r.t)
 	r.admin.want(200, "", "PUT", "/v1/access/principals/"+name, string(order))

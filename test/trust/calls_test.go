@@ -21,6 +21,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // All calls are about crm, or what belongs to it. Nothing with "pay" in its name is for crm to know.
@@ -128,12 +129,12 @@ func newCallsRig(t *testing.T) *callsRig {
 		"staff": "operator cluster=crm,approver cluster=crm,fencer cluster=crm", "other-staff": "operator cluster=pay,approver cluster=pay,fencer cluster=pay",
 		"agent": "fencer cluster=crm", "wild": "fencer",
 	} {
-		kind, grants := access.Person, []access.Grant{}
+		kind, grants := access.Person, []api.Grant{}
 		if name == "agent" || strings.HasPrefix(roles, "cluster:") {
 			kind = access.Program
 		}
 		for role := range strings.SplitSeq(roles, ",") {
-			grants = append(grants, must.Get(access.ParseGrant(role))(t))
+			grants = append(grants, api.Grant(must.Get(access.ParseGrant(role))(t)))
 		}
 		r.principal(name, kind, "", grants...)
 		r.who[name] = r.certified(name)

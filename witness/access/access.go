@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -67,15 +68,7 @@ type Grant struct {
 }
 
 // String returns the grant as `witnessctl access grant` takes it.
-func (g Grant) String() string {
-	out := g.Role
-	for _, f := range [...][2]string{{"cluster", g.Cluster}, {"site", g.Site}, {"tier", g.Tier}, {"as", g.As}, {"member", g.Member}} {
-		if f[1] != "" {
-			out += " " + f[0] + "=" + f[1]
-		}
-	}
-	return out
-}
+func (g Grant) String() string { return api.Grant(g).String() }
 
 // Permission is a kind of thing that somebody may do.
 type Permission string

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // A person at an identity provider is the pair of issuer and subject (OpenID Connect Core 1.0,
@@ -79,9 +80,12 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	p := *old
 	p.Links = append(slices.Clone(old.Links), c.LinkedLogin)
 	tx.State.storePrincipal(p.Name, &p)
-	tx.Event(entry.Event{Kind: "login-linked", Text: fmt.Sprintf(
-		"the login %s of %s is now linked to subject %s of %s (account %s)",
-		c.Login, p.Name, textutil.Short(c.Subject), textutil.Short(c.Issuer), c.Account)})
+	tx.Event(entry.Event{
+		Kind: "login-linked",
+		Message: message.New("access.login-linked",
+			"login", c.Login, "principal", p.Name, "subject", textutil.Short(c.Subject),
+			"issuer", textutil.Short(c.Issuer), "account", c.Account),
+	})
 	return nil
 }
 

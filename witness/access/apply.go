@@ -1,11 +1,10 @@
 package access
 
 import (
-	"fmt"
 	"slices"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Limits of what is kept about access.
@@ -44,17 +43,22 @@ func (tx Tx) setPrincipal(c SetPrincipal) *entry.Error {
 		t.Made, t.Used = tx.State.Wall, 0
 		p.Tokens = []Token{t}
 	}
-	what := "is declared and"
+	var before message.Message
 	if old != nil {
 		p.Made, p.Tokens, p.Used, p.Reviewed, p.Reviewer = old.Made, old.Tokens, old.Used, old.Reviewed, old.Reviewer
 		p.Links = old.linksFor(p.Logins)
-		what = "had " + old.describe() + " and now"
+		before = old.describe()
 	}
 	if err := tx.putPrincipal(p.Name, &p); err != nil {
 		return err
 	}
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "principal", Level: entry.LevelWarn, Text: fmt.Sprintf("%s %s has %s, by %s%s", p.Name, what, p.describe(), textutil.OrUnknown(c.By), tx.Because(c.Reason))})
+	tx.Event(entry.Event{
+		Kind: "principal", Level: entry.LevelWarn,
+		Message: message.New("access.principal-set",
+			"principal", p.Name, "old_roles", before, "roles", p.describe(), "by", c.By,
+			"reason", tx.Because(c.Reason)),
+	})
 	if first {
 		tx.firstPrincipal()
 	}
@@ -67,8 +71,10 @@ func (tx Tx) firstPrincipal() {
 	open := tx.State.Scopes.Running()
 	tx.State.openClusters = open
 	if len(open) > 0 {
-		tx.Event(entry.Event{Kind: "access-open", Level: entry.LevelWarn, Text: fmt.Sprintf(
-			"from now on every request needs a principal, but for the programs of %s: give them theirs, then close each cluster with `witnessctl access close`", textutil.Some(open, 10))})
+		tx.Event(entry.Event{
+			Kind: "access-open", Level: entry.LevelWarn,
+			Message: message.New("access.enabled", "open_clusters", message.First(open, 10)),
+		})
 	}
 }
 
@@ -99,7 +105,11 @@ func (tx Tx) dropPrincipal(c DropPrincipal) *entry.Error {
 	if err := tx.putPrincipal(c.Name, nil); err != nil {
 		return err
 	}
-	tx.Event(entry.Event{Kind: "principal-dropped", Level: entry.LevelWarn, Text: fmt.Sprintf("%s is no principal any more, by %s%s", c.Name, textutil.OrUnknown(c.By), tx.Because(c.Reason))})
+	tx.Event(entry.Event{
+		Kind: "principal-dropped", Level: entry.LevelWarn,
+		Message: message.New("access.principal-removed",
+			"principal", c.Name, "by", c.By, "reason", tx.Because(c.Reason)),
+	})
 	return nil
 }
 
@@ -121,11 +131,10 @@ func (tx Tx) addToken(c AddToken) *entry.Error {
 	if err := tx.putPrincipal(p.Name, &p); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("%s is given token %s by %s", p.Name, c.Token.ID, textutil.OrUnknown(c.Token.By))
-	if len(c.Token.Roles) > 0 {
-		text += ", for " + listGrants(c.Token.Roles) + " only"
-	}
-	tx.Event(entry.Event{Kind: "token", Level: entry.LevelWarn, Text: text + tx.Because(c.Token.Text)})
+	text := message.New("access.token-issued",
+		"principal", p.Name, "token", c.Token.ID, "by", c.Token.By, "roles", grantNames(c.Token.Roles),
+		"reason", tx.Because(c.Token.Text))
+	tx.Event(entry.Event{Kind: "token", Level: entry.LevelWarn, Message: text})
 	return nil
 }
 
@@ -139,7 +148,11 @@ func (tx Tx) dropToken(c DropToken) *entry.Error {
 	if err := tx.putPrincipal(p.Name, &p); err != nil {
 		return err
 	}
-	tx.Event(entry.Event{Kind: "token-revoked", Level: entry.LevelWarn, Text: fmt.Sprintf("token %s of %s is revoked by %s%s", c.ID, p.Name, textutil.OrUnknown(c.By), tx.Because(c.Reason))})
+	tx.Event(entry.Event{
+		Kind: "token-revoked", Level: entry.LevelWarn,
+		Message: message.New("access.token-revoked",
+			"token", c.ID, "principal", p.Name, "by", c.By, "reason", tx.Because(c.Reason)),
+	})
 	return nil
 }
 
@@ -157,7 +170,11 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 		p.Reviewed, p.Reviewer = tx.State.Wall, c.By
 		tx.State.principals = tx.State.principals.Set(name, &p)
 	}
-	tx.Event(entry.Event{Kind: "access-review", Text: fmt.Sprintf("%s certifies what %s may do%s", c.By, textutil.Some(c.Principals, 10), tx.Because(c.Reason))})
+	tx.Event(entry.Event{
+		Kind: "access-review",
+		Message: message.New("access.reviewed",
+			"by", c.By, "principals", message.First(c.Principals, 10), "reason", tx.Because(c.Reason)),
+	})
 	return nil
 }
 
@@ -167,15 +184,14 @@ func (tx Tx) closeCluster(c CloseCluster) *entry.Error {
 		return entry.Errorf(entry.CodeNotFound, "cluster %q is not open to programs without a principal", c.Cluster)
 	}
 	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
-	tx.Event(entry.Event{Kind: "access-closed", Level: entry.LevelWarn, Cluster: c.Cluster, Text: fmt.Sprintf("the programs of %s need a principal from now on, by %s%s", c.Cluster, textutil.OrUnknown(c.By), tx.Because(c.Reason))})
+	tx.Event(entry.Event{
+		Kind: "access-closed", Level: entry.LevelWarn, Cluster: c.Cluster,
+		Message: message.New("access.cluster-closed",
+			"cluster", c.Cluster, "by", c.By, "reason", tx.Because(c.Reason)),
+	})
 	return nil
 }
 
-// describe says what a principal may do, for an event.
-func (p *Principal) describe() string {
-	out := listGrants(p.Roles)
-	if p.Disabled {
-		out += " (disabled)"
-	}
-	return out
+func (p *Principal) describe() message.Message {
+	return message.New("access.principal-roles", "roles", grantNames(p.Roles), "disabled", p.Disabled)
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Authorize reports whether a caller may do something to a target now. Every front end calls it,
@@ -239,15 +240,16 @@ func (t Target) String() string {
 	return "everything"
 }
 
-func listGrants(list []Grant) string {
-	if len(list) == 0 {
-		return "no role"
-	}
-	out := make([]string, len(list))
+func listGrants(list []Grant) message.Message {
+	return message.New("access.roles", "roles", grantNames(list))
+}
+
+func grantNames(list []Grant) []string {
+	names := make([]string, len(list))
 	for i, g := range list {
-		out[i] = g.String()
+		names[i] = g.String()
 	}
-	return strings.Join(out, ", ")
+	return names
 }
 
 // LoginPrefix begins the name of somebody who is known by an identity provider

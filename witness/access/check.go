@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // checkPrincipal returns all faults of a principal at once.
@@ -119,7 +120,10 @@ func (tx Tx) setBreakGlass(c SetBreakGlass) *entry.Error {
 	for i := range tx.State.breakGlass {
 		tx.State.breakGlass[i].Accounts = tx.Accounts()
 	}
-	tx.Event(entry.Event{Kind: "break-glass-codes", Level: entry.LevelWarn, Text: fmt.Sprintf("%d break-glass codes take the place of all earlier ones, by %s", len(c.Codes), textutil.OrUnknown(c.By))})
+	tx.Event(entry.Event{
+		Kind: "break-glass-codes", Level: entry.LevelWarn,
+		Message: message.New("access.break-glass-codes", "codes", len(c.Codes), "by", c.By),
+	})
 	return nil
 }
 
@@ -145,7 +149,11 @@ func (tx Tx) useBreakGlass(c UseBreakGlass) *entry.Error {
 	c.Token.Made, c.Token.Used = tx.State.Wall, 0
 	p.Tokens, p.Version = append(slices.Clone(p.Tokens), c.Token), tx.Entry.Index
 	tx.State.storePrincipal(p.Name, &p)
-	tx.Event(entry.Event{Kind: "break-glass", Level: entry.LevelAlert, Text: fmt.Sprintf(
-		"%s breaks the glass at %s from %s and may do everything for a short time: %s; %s left", c.By, c.Witness, textutil.OrUnknown(c.Address), c.Reason, textutil.Count(len(tx.State.breakGlass), "code"))})
+	tx.Event(entry.Event{
+		Kind: "break-glass", Level: entry.LevelAlert,
+		Message: message.New("access.break-glass",
+			"by", c.By, "witness", c.Witness, "address", c.Address, "reason", c.Reason,
+			"codes_left", len(tx.State.breakGlass)),
+	})
 	return nil
 }

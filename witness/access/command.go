@@ -1,6 +1,9 @@
 package access
 
-import "github.com/quorate/quorate/witness/entry"
+import (
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
+)
 
 // The entries that change who may do what. By is the principal that asked, as
 // the front end has checked it.
@@ -132,15 +135,35 @@ var (
 	_ entry.Attributable = CloseCluster{}
 )
 
-func (c SetPrincipal) Requester() (by, what string) {
-	return c.By, c.Principal.Name + " with " + c.Principal.describe()
+func (c SetPrincipal) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.set-principal",
+		"principal", c.Principal.Name, "roles", c.Principal.describe())
 }
 
-func (c DropPrincipal) Requester() (by, what string) { return c.By, "the end of principal " + c.Name }
+func (c DropPrincipal) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.remove-principal", "principal", c.Name)
+}
 
-func (c AddToken) Requester() (by, what string)      { return c.Token.By, "a token of " + c.Principal }
-func (c DropToken) Requester() (by, what string)     { return c.By, "the end of token " + c.ID }
-func (c SetBreakGlass) Requester() (by, what string) { return c.By, "new break-glass codes" }
-func (c UseBreakGlass) Requester() (by, what string) { return c.By, "a break-glass session" }
-func (c ReviewAccess) Requester() (by, what string)  { return c.By, "a review of access" }
-func (c CloseCluster) Requester() (by, what string)  { return c.By, "principals for " + c.Cluster }
+func (c AddToken) Requester() (by string, what message.Message) {
+	return c.Token.By, message.New("command.issue-token", "principal", c.Principal)
+}
+
+func (c DropToken) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.revoke-token", "token", c.ID)
+}
+
+func (c SetBreakGlass) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.break-glass-codes")
+}
+
+func (c UseBreakGlass) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.break-glass")
+}
+
+func (c ReviewAccess) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.review-access")
+}
+
+func (c CloseCluster) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.close-access", "cluster", c.Cluster)
+}

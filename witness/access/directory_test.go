@@ -115,7 +115,7 @@ func TestAccessReport(t *testing.T) {
 		{Kind: access.RefusedLogin, Count: 10000, Addresses: []access.AddressCount{{Address: "10.9.9.9", Count: 10000}}, Text: "the token is wrong"},
 	}}
 	l.Must(r)
-	if len(l.Last) != 2 || !strings.Contains(l.Last[1].Text, "10000 logins from 10.9.9.9 (10000)") || l.State().Principal("root").Used != 500 {
+	if len(l.Last) != 2 || !strings.Contains(l.Last[1].Text(), "10000 logins from 10.9.9.9 (10000)") || l.State().Principal("root").Used != 500 {
 		t.Errorf("events %+v", l.Last)
 	}
 	l.Must(r)

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // StillThere refuses an order of somebody whose access was taken away between
@@ -15,11 +16,11 @@ func (s *Directory) StillThere(principal string) *entry.Error {
 	case principal == "", principal == AnonymousName, strings.HasPrefix(principal, LoginPrefix):
 		return nil
 	case p == nil:
-		return entry.Refusedf("access.unknown", "there is no principal %q any more", principal)
+		return entry.Refuse("access.unknown", message.New("access.principal-gone", "principal", principal))
 	case p.Disabled:
-		return entry.Refusedf("access.disabled", "%s is disabled", principal)
+		return entry.Refuse("access.disabled", message.New("access.disabled", "principal", principal))
 	case len(p.Roles) == 0:
-		return entry.Refusedf("access.role", "%s has no role any more", principal)
+		return entry.Refuse("access.role", message.New("access.roles-removed", "principal", principal))
 	}
 	return nil
 }

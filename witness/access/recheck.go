@@ -1,6 +1,9 @@
 package access
 
-import "github.com/quorate/quorate/witness/entry"
+import (
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
+)
 
 // Credential returns what [Directory.Recheck] needs to authorize the caller again later.
 func (who Who) Credential() entry.Credential {
@@ -29,12 +32,14 @@ func (s *Directory) Recheck(principal string, c entry.Credential, needs ...entry
 		return nil
 	}
 	if s.tokenExpired(c.Token) {
-		return entry.Refusedf("access.expired", "the token %s of %s has expired", c.Token, principal)
+		return entry.Refuse("access.expired", message.New("access.token-expired", "token", c.Token, "principal", principal))
 	}
 	who := s.restore(principal, c)
 	for _, need := range needs {
 		if permit := s.Authorize(who, Permission(need.Permission), TargetOf(need)); !permit.OK {
-			return entry.Refusedf(permit.Rule, "%s", permit.Text)
+			return entry.Refuse(permit.Rule, message.New("access.permission-lost",
+				"principal", principal, "permission", need.Permission, "host", need.Host,
+				"cluster", need.Cluster))
 		}
 	}
 	return nil

@@ -1,11 +1,8 @@
 package access
 
 import (
-	"fmt"
-	"strings"
-
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // ReportMark is the last access report of a witness that was applied.
@@ -41,13 +38,10 @@ func (tx Tx) accessReport(c AccessReport) {
 }
 
 func (tx Tx) logins(c *AccessReport) {
-	var names []string
+	var names []message.Message
 	for _, l := range c.Logins[:min(len(c.Logins), maxReported)] {
-		name := fmt.Sprintf("%s (%s", l.Principal, l.How)
-		if l.Token != "" {
-			name += " " + l.Token
-		}
-		names = append(names, name+" from "+textutil.OrUnknown(l.Address)+")")
+		names = append(names, message.New("access.login",
+			"principal", l.Principal, "method", l.How, "token", l.Token, "address", l.Address))
 		if old := tx.State.Principal(l.Principal); old != nil {
 			p := *old
 			p.Used = max(p.Used, c.Hour)
@@ -59,7 +53,10 @@ func (tx Tx) logins(c *AccessReport) {
 		}
 	}
 	if len(names) > 0 {
-		tx.Event(entry.Event{Kind: "login", Text: fmt.Sprintf("at %s, for the first time within an hour: %s", c.Witness, textutil.Some(names, 10))})
+		tx.Event(entry.Event{
+			Kind:    "login",
+			Message: message.New("access.logins", "witness", c.Witness, "logins", message.First(names, 10)),
+		})
 	}
 }
 
@@ -68,22 +65,28 @@ const RulePanic = "http.panic"
 
 func (tx Tx) turnedAway(at string, r *AccessRefusal) {
 	if r.Rule == RulePanic {
-		tx.Event(entry.Event{Kind: "api-panic", Level: entry.LevelAlert, Rule: r.Rule, Text: fmt.Sprintf(
-			"%s failed at %s of %s (%s): its log says where; report this as a fault of Quorate", at, textutil.Count(r.Count, "request"), textutil.OrUnknown(r.Who), r.Text)})
+		tx.Event(entry.Event{
+			Kind: "api-panic", Level: entry.LevelAlert, Rule: r.Rule,
+			Message: message.New("access.request-panicked",
+				"witness", at, "count", r.Count, "principal", r.Who, "detail", r.Text),
+		})
 		return
 	}
-	var from []string
+	var from []message.Message
 	for _, f := range r.Addresses {
-		from = append(from, fmt.Sprintf("%s (%d)", f.Address, f.Count))
+		from = append(from, message.New("access.source", "address", f.Address, "count", f.Count))
 	}
-	kind, text := "login-failed", fmt.Sprintf("%s refused %s", at, textutil.Count(r.Count, "login"))
+	event := entry.Event{Level: entry.LevelWarn, Rule: r.Rule}
 	if r.Kind == RefusedAccess {
-		kind, text = "access-refused", fmt.Sprintf("%s refused %s of %s", at, textutil.Count(r.Count, "request"), textutil.OrUnknown(r.Who))
-	} else if r.Who != "" {
-		text += " as " + r.Who
+		event.Kind = "access-refused"
+		event.Message = message.New("access.requests-refused",
+			"witness", at, "count", r.Count, "principal", r.Who, "sources", message.First(from, 10),
+			"detail", r.Text)
+	} else {
+		event.Kind = "login-failed"
+		event.Message = message.New("access.logins-refused",
+			"witness", at, "count", r.Count, "principal", r.Who, "sources", message.First(from, 10),
+			"detail", r.Text)
 	}
-	if len(from) > 0 {
-		text += " from " + textutil.Some(from, 10)
-	}
-	tx.Event(entry.Event{Kind: kind, Level: entry.LevelWarn, Rule: r.Rule, Text: strings.TrimSuffix(text+": "+r.Text, ": ")})
+	tx.Event(event)
 }

@@ -7,6 +7,7 @@ import (
 	"net"
 	"os"
 	"syscall"
+	"time"
 
 	"github.com/quorate/quorate/witness/agent/guard"
 	"github.com/quorate/quorate/witness/api"
@@ -51,7 +52,7 @@ func digest(parts ...string) string {
 func (o origin) addTo(call api.ReleaseCall) api.ReleaseCall {
 	call.Machine = o.machine
 	call.Boot = o.boot
-	call.Uptime = guard.Now().Milliseconds()
+	call.Uptime = api.Duration(guard.Now().Truncate(time.Millisecond))
 	call.Addresses = localAddresses()
 	return call
 }

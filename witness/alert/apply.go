@@ -2,12 +2,12 @@ package alert
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Revise is the leader's word on an alert: it raises, changes or ends one.
@@ -38,8 +38,8 @@ func (Delivered) CommandName() string   { return "alert-delivered" }
 func (Acknowledge) CommandName() string { return "alert-acknowledge" }
 
 // Requester implements [entry.Attributable].
-func (c Acknowledge) Requester() (by, what string) {
-	return c.Who.By, fmt.Sprintf("acknowledging alert %d", c.Alert)
+func (c Acknowledge) Requester() (by string, what message.Message) {
+	return c.Who.By, message.New("command.acknowledge", "alert", c.Alert)
 }
 
 // Tx is one entry while it is applied to the board.
@@ -74,11 +74,20 @@ func (tx Tx) revise(c Revise) {
 	if tx.Err = err; err != nil || c.Why == "" {
 		return
 	}
-	level, text := textutil.Either(a.Severity == Info, entry.LevelInfo, entry.LevelWarn), a.Severity+": "+a.Lead().Sentence()
 	if !a.Open() {
-		level, text = entry.LevelInfo, "after "+textutil.Span(time.Duration(a.Ended-a.Since)*time.Millisecond)
+		open := time.Duration(a.Ended-a.Since) * time.Millisecond
+		tx.say(a, c.Why, entry.LevelInfo, message.New("alert.closed",
+			"alert", a.ID, "root", a.Root, "change", c.Why, "open_seconds", open))
+		return
 	}
-	tx.say(a, c.Why, level, "%s, %s", c.Why, text)
+	level := entry.LevelWarn
+	if a.Severity == Info {
+		level = entry.LevelInfo
+	}
+	lead := a.Lead()
+	tx.say(a, c.Why, level, message.New("alert.changed",
+		"alert", a.ID, "root", a.Root, "change", c.Why, "severity", a.Severity,
+		"subject", lead.unnamedSubject(), "text", lead.Text))
 }
 
 func (tx Tx) delivered(c Delivered) {
@@ -86,7 +95,9 @@ func (tx Tx) delivered(c Delivered) {
 	if tx.Err = err; err != nil {
 		return
 	}
-	tx.say(a, "delivered", entry.LevelInfo, "notice %d taken by %s, from %s", c.Notice, c.Receiver, textutil.Short(c.Via))
+	tx.say(a, "delivered", entry.LevelInfo, message.New("alert.delivered",
+		"alert", a.ID, "root", a.Root, "notice", c.Notice, "receiver", c.Receiver,
+		"witness", textutil.Short(c.Via)))
 	if execution, ok := a.drill(); ok && a.Open() {
 		tx.Drills.Paged(execution, c.Receiver, textutil.Short(c.Via))
 	}
@@ -102,8 +113,9 @@ func (tx Tx) acknowledge(c Acknowledge) {
 		a := *old
 		a.Version, a.Ack = tx.Entry.Index, &Ack{Who: c.Who.Clipped(), Wall: tx.State.Wall, Notice: a.Notice}
 		tx.Board.put(&a)
-		tx.say(&a, "acknowledged", entry.LevelInfo, "acknowledged by %s after %s%s", textutil.OrUnknown(a.Ack.Who.String()),
-			textutil.Span(time.Duration(a.Ack.Wall-a.Raised)*time.Millisecond), textutil.Because(a.Ack.Who.Reason))
+		tx.say(&a, "acknowledged", entry.LevelInfo, message.New("alert.acknowledged",
+			"alert", a.ID, "root", a.Root, "by", a.Ack.Who.String(),
+			"after_seconds", time.Duration(a.Ack.Wall-a.Raised)*time.Millisecond, "reason", a.Ack.Who.Reason))
 		if execution, ok := a.drill(); ok {
 			for _, d := range a.Deliveries {
 				if d.Told == 0 {
@@ -116,8 +128,8 @@ func (tx Tx) acknowledge(c Acknowledge) {
 }
 
 // say records an event. It names a cluster only if the alert is about nothing else: readers of one see no other.
-func (tx Tx) say(a *Alert, what, level, format string, args ...any) {
-	ev := entry.Event{Kind: "alert-" + what, Level: level, Text: fmt.Sprintf("alert %d (%s) ", a.ID, a.Root) + fmt.Sprintf(format, args...)}
+func (tx Tx) say(a *Alert, what, level string, text message.Message) {
+	ev := entry.Event{Kind: "alert-" + what, Level: level, Message: text}
 	if len(a.Scope()) == 1 {
 		ev.Cluster = a.Clusters[0]
 	}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // The severities, as the rules of a Prometheus mixin name them.
@@ -93,10 +93,10 @@ type Condition struct {
 	Affects      []string `json:"affects,omitempty" doc:"the clusters that something bigger than one, such as a site, is about"`
 	AffectsTiers []string `json:"affects_tiers,omitempty" doc:"and their tiers"`
 
-	Grave bool            `json:"grave,omitempty" doc:"a service is down, or would be down after the next failure"`
-	Text  string          `json:"text"`
-	Next  string          `json:"next,omitempty" doc:"what will happen if nobody does anything"`
-	Do    []health.Remedy `json:"do,omitempty" doc:"what ends it, step by step; nothing if it goes on by itself"`
+	Grave bool         `json:"grave,omitempty" doc:"a service is down, or would be down after the next failure"`
+	Text  string       `json:"text"`
+	Next  string       `json:"next,omitempty" doc:"what will happen if nobody does anything"`
+	Do    []api.Remedy `json:"do,omitempty" doc:"what ends it, step by step; nothing if it goes on by itself"`
 
 	Causes []string `json:"causes,omitempty" doc:"subjects that would explain it, the nearest last; it is told with the first that is wrong too"`
 	Held   string   `json:"held,omitempty" doc:"why nobody is told now: a plan runs, or a window is open"`
@@ -125,7 +125,7 @@ func Subject(kind, name string) string {
 
 // Sentence returns the text after the name of what it is about.
 func (c *Condition) Sentence() string {
-	if of := cmp.Or(c.Cluster, c.Host, c.Witness, c.DNS); of != "" && !strings.HasPrefix(c.Text, of) {
+	if of := c.unnamedSubject(); of != "" {
 		return of + ": " + c.Text
 	}
 	return c.Text
@@ -133,3 +133,11 @@ func (c *Condition) Sentence() string {
 
 // Rank orders conditions by how much they need a person: the highest most.
 func (c *Condition) Rank() int { return level(c.Severity)*(Outage+1) + KindOf(c.Kind).Weight }
+
+// unnamedSubject returns what the condition is about, or "" if its text already starts with that name.
+func (c *Condition) unnamedSubject() string {
+	if subject := cmp.Or(c.Cluster, c.Host, c.Witness, c.DNS); !strings.HasPrefix(c.Text, subject) {
+		return subject
+	}
+	return ""
+}

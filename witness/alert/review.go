@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Review is what came of the alerts that were raised in one month and sent to somebody. Drills and news do not count.
@@ -75,6 +75,6 @@ func (b *Board) Monthly(now time.Time) []Condition {
 		return nil
 	}
 	c := New(AlertsUnheeded, r.Month, "nobody has acknowledged %d of the %s of %s: %s", count, textutil.Count(r.Alerts, "alert"), r.Month, textutil.Some(names, 10))
-	c.Do = []health.Remedy{{Text: "mend what comes again and again, and lower the severity of what needs nobody; this has the list:", Run: "witnessctl alert review " + r.Month}}
+	c.Do = []api.Remedy{{Text: "mend what comes again and again, and lower the severity of what needs nobody; this has the list:", Run: "witnessctl alert review " + r.Month}}
 	return []Condition{c}
 }

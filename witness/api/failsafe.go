@@ -10,8 +10,8 @@ type FailsafeReport struct {
 	Error      string `json:"error,omitempty" maxLength:"500" doc:"of the primary: which standby does not answer"`
 	Active     bool   `json:"active,omitempty" doc:"of the primary: its renewal is overdue, and it is running on the promises of the standbys"`
 
-	Stopped   uint64 `json:"stopped,omitempty" doc:"of a standby: the generation in which it was told to stop giving promises, and has done so"`
-	Remaining int64  `json:"remaining,omitempty" minimum:"0" maximum:"86400000" doc:"milliseconds until the last promise of a standby that has stopped expires, including the primary's self-fencing time"`
+	Stopped   uint64   `json:"stopped,omitempty" doc:"of a standby: the generation in which it was told to stop giving promises, and has done so"`
+	Remaining Duration `json:"remaining,omitempty" minimum:"0" maximum:"86400" doc:"seconds until the last promise of a standby that has stopped expires, including the primary's self-fencing time"`
 }
 
 // FailsafeAnswer tells a member how to take part in failsafe mode. Each answer replaces the one before.

@@ -1,9 +1,6 @@
 package api
 
-import (
-	"encoding/json"
-	"time"
-)
+import "time"
 
 // FenceRequest asks for a host to be powered off or on, or off and on.
 type FenceRequest struct {
@@ -47,41 +44,9 @@ type RequestBody struct {
 	Preview *Preview `json:"preview,omitempty"` // The result of a dry run.
 }
 
-// Request is a request to fence a host or to switch over, as the witnesses have recorded it.
-type Request struct {
-	ID     uint64 `json:"id,omitempty"` // The index of its entry in the Raft log.
-	Host   string `json:"host,omitempty"`
-	Status string `json:"status,omitempty"`
-	Rule   string `json:"rule,omitempty"` // The ID of the rule that refused the request.
-	Msg    string `json:"msg,omitempty"`
-	Wall   int64  `json:"wall,omitempty"` // When the request was recorded, in Unix milliseconds.
-}
-
 // Open reports whether the request is still in progress.
 func (r *Request) Open() bool {
 	return r.Status == StatusPending || r.Status == StatusApproval || r.Status == StatusRunning
-}
-
-// Action is one power-off or power-on.
-type Action struct {
-	ID       string          `json:"id"`
-	Kind     string          `json:"kind"`    // Either fence-off or fence-on.
-	Outcome  string          `json:"outcome"` // Only the value "confirmed" means that the action succeeded.
-	Grade    Grade           `json:"grade,omitempty"`
-	Reason   string          `json:"reason,omitempty"`
-	Evidence json.RawMessage `json:"evidence,omitempty"` // The readings of the fence devices.
-}
-
-// Preview is what the witnesses would decide about a request.
-type Preview struct {
-	Sentence string    `json:"sentence"`
-	Plan     *Decision `json:"plan,omitempty"` // It is nil if the request would have to wait.
-}
-
-// Decision accepts or refuses a request.
-type Decision struct {
-	Rule   string `json:"rule"`
-	Refuse bool   `json:"refuse,omitempty"`
 }
 
 // Grade is the kind of evidence that a host is fenced.
@@ -91,6 +56,8 @@ type Grade string
 const (
 	GradeObserved Grade = "observed-off"        // A device reported the power state as off.
 	GradeFeeds    Grade = "feeds-off"           // Every power outlet of the host was reported as off.
+	GradeSync     Grade = "sync-replication"    // The old primary cannot commit without its synchronous standby.
+	GradeUnknown  Grade = "unknown"             // There is no evidence.
 	GradeSelf     Grade = "self-fenced"         // An armed watchdog has had time to reset the host.
 	GradePerson   Grade = "confirmed-by-person" // An operator confirmed that the host is off.
 )
@@ -108,13 +75,6 @@ type Host struct {
 	Signals     []Signal     `json:"signals"`
 	Evidence    Grade        `json:"evidence,omitempty"`     // Why Pacemaker may treat the host as fenced now.
 	SelfFencing *SelfFencing `json:"self_fencing,omitempty"` // Only corosync nodes have this.
-}
-
-// Signal is the latest result of one liveness check by one witness.
-type Signal struct {
-	Kind    string `json:"kind"`
-	Witness string `json:"witness"`
-	Down    bool   `json:"down"`
 }
 
 // Effect is what an order has done to the world, and what it may still do.

@@ -9,7 +9,7 @@ type LeaseCall struct {
 	// These fields are optional. They let the witnesses tell a copy of a machine from the original.
 	Machine   string   `json:"machine,omitempty" maxLength:"64" doc:"identifies the caller's machine across reboots. A session accepts calls only from the machine that began it"`
 	Boot      string   `json:"boot,omitempty" maxLength:"64" doc:"identifies the current boot of that machine. Another boot can only release the session, and only after it has expired"`
-	Uptime    int64    `json:"uptime,omitempty" minimum:"0" doc:"milliseconds since that boot when the call is sent. A call that was sent before the latest one of its session is refused"`
+	Uptime    Duration `json:"uptime,omitempty" minimum:"0" doc:"seconds since that boot when the call is sent. A call that was sent before the latest one of its session is refused"`
 	Addresses []string `json:"addresses,omitempty" maxItems:"32" doc:"the IP addresses of the caller's network interfaces"`
 }
 
@@ -154,7 +154,7 @@ const RuleAddress = "member.address"
 // EpochBody is an epoch token with what it says.
 type EpochBody struct {
 	Meta
-	Token string `json:"token" doc:"signed; see docs/epoch-tokens.md"`
-	Epoch uint64 `json:"epoch"`
-	Valid int64  `json:"valid" doc:"milliseconds for which it is good, from before it was asked for"`
+	Token string   `json:"token" doc:"signed; see docs/epoch-tokens.md"`
+	Epoch uint64   `json:"epoch"`
+	Valid Duration `json:"valid" doc:"seconds for which it is good, from before it was asked for"`
 }

@@ -15,8 +15,8 @@ type SBDBody struct {
 
 // SBDStatus is what fence_witness finds out about diskless SBD on the node where it runs.
 type SBDStatus struct {
-	Problem      string `json:"problem,omitempty" maxLength:"300" doc:"why the node would not fence itself when it loses quorum; absent if it would"`
-	WatchdogMS   uint32 `json:"watchdog_ms,omitempty" doc:"timeout of the watchdog that sbd has open, as the kernel reports it"`
-	SyncMS       uint32 `json:"sync_ms,omitempty" doc:"quorum.device.sync_timeout of corosync"`
-	MembershipMS uint32 `json:"membership_ms,omitempty" doc:"totem.token plus totem.consensus of corosync"`
+	Problem    string   `json:"problem,omitempty" maxLength:"300" doc:"why the node would not fence itself when it loses quorum; absent if it would"`
+	Watchdog   Duration `json:"watchdog,omitempty" minimum:"0" maximum:"4294967" doc:"timeout of the watchdog that sbd has open, as the kernel reports it"`
+	Sync       Duration `json:"sync,omitempty" minimum:"0" maximum:"4294967" doc:"quorum.device.sync_timeout of corosync"`
+	Membership Duration `json:"membership,omitempty" minimum:"0" maximum:"4294967" doc:"totem.token plus totem.consensus of corosync"`
 }

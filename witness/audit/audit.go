@@ -2,12 +2,12 @@ package audit
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Trail is how far the events have come outside the state: into the archives, under a signature, to the collectors.
@@ -38,7 +38,7 @@ func (tx Tx) auditNote(c AuditNote) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no note on an archive")
 		return
 	}
-	tx.Event(entry.Event{Kind: c.Kind, Level: level, Text: c.Text})
+	tx.Event(entry.Event{Kind: c.Kind, Level: level, Message: message.New("audit.note", "text", c.Text)})
 }
 
 // Restore retires the keys of the witnesses that are lost; if that is nil, of all.
@@ -75,7 +75,10 @@ func (tx Tx) Behind() {
 		next := *g
 		next.Told = true
 		tx.State.signers = tx.State.signers.Set(name, &next)
-		tx.Event(entry.Event{Kind: NoteGap, Level: entry.LevelAlert, Text: fmt.Sprintf(
-			"the archive of witness %s has %d events to take in: %d are kept for it, then it will miss the oldest; start that witness, or free its disk", name, tx.State.LastEvent()-g.seq(), entry.KeepBehind)})
+		tx.Event(entry.Event{
+			Kind: NoteGap, Level: entry.LevelAlert,
+			Message: message.New("audit.archive-behind",
+				"witness", name, "behind", tx.State.LastEvent()-g.seq(), "kept", entry.KeepBehind),
+		})
 	}
 }

@@ -80,7 +80,7 @@ func TestRefusalsAreEvents(t *testing.T) {
 		last := sc.State().LastEvent()
 		sc.Refused(cmd)
 		for _, ev := range sc.State().Events(last + 1) {
-			if ev.Kind != "refused" || ev.By == "" || !strings.Contains(ev.Text, "refused: ") || len(ev.Text) > 1000 {
+			if ev.Kind != "refused" || ev.By == "" || !strings.Contains(ev.Text(), "refused: ") || len(ev.Text()) > 1000 {
 				t.Errorf("%+v", ev)
 			}
 		}

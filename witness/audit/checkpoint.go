@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 type (
@@ -157,7 +158,11 @@ func (tx Tx) signKey(c SignKey) {
 		}
 		used.Until = tx.Entry.Index
 		tx.State.signers = tx.State.signers.Set(c.Node, &next)
-		tx.Event(entry.Event{Kind: "sign-key", Level: entry.LevelWarn, Text: fmt.Sprintf("witness %s signs no more with key %s: %s", c.Node, used.ID, textutil.Short(c.Reason))})
+		tx.Event(entry.Event{
+			Kind: "sign-key", Level: entry.LevelWarn,
+			Message: message.New("audit.key-retired",
+				"witness", c.Node, "key", used.ID, "reason", textutil.Short(c.Reason)),
+		})
 		tx.Forget()
 		return
 	}
@@ -180,7 +185,11 @@ func (tx Tx) signKey(c SignKey) {
 	next.Keys = append(next.Keys, SignerKey{ID: KeyID(public), Public: c.Public, Since: tx.Entry.Index})
 	next.Keys = next.Keys[max(0, len(next.Keys)-maxSignerKeys):]
 	tx.State.signers = tx.State.signers.Set(c.Node, &next)
-	tx.Event(entry.Event{Kind: "sign-key", Text: fmt.Sprintf("witness %s signs with key %s from here on: Ed25519 %s", c.Node, KeyID(public), c.Public)})
+	tx.Event(entry.Event{
+		Kind: "sign-key",
+		Message: message.New("audit.key-added",
+			"witness", c.Node, "key", KeyID(public), "public_key", c.Public),
+	})
 }
 
 // auditCheckpoint takes the signed word of a witness. Whether it is right, each

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Collector is a system outside that is sent every event: syslog over TLS, RFC
@@ -127,13 +128,15 @@ func (tx Tx) forwarded(c Forwarded) {
 	ev := entry.Event{Kind: NoteForward, Level: entry.LevelAlert}
 	switch c.Stage {
 	case ForwardFine:
-		ev.Level, ev.Text = entry.LevelInfo, fmt.Sprintf("collector %s takes events again", c.Collector)
+		ev.Level, ev.Message = entry.LevelInfo, message.New("audit.collector-recovered", "collector", c.Collector)
 	case ForwardStalled:
-		ev.Text = fmt.Sprintf("collector %s takes no events, and those after number %d wait in the archives: %s", c.Collector, c.Seq, c.Text)
+		ev.Message = message.New("audit.collector-stalled",
+			"collector", c.Collector, "seq", c.Seq, "error", c.Text)
 	case ForwardEndangered:
-		ev.Text = fmt.Sprintf("the archives will soon cut off events that collector %s has not taken, those after number %d: %s", c.Collector, c.Seq, c.Text)
+		ev.Message = message.New("audit.collector-at-risk",
+			"collector", c.Collector, "seq", c.Seq, "error", c.Text)
 	case ForwardLost:
-		ev.Text = fmt.Sprintf("collector %s misses events: %s", c.Collector, c.Text)
+		ev.Message = message.New("audit.collector-missed", "collector", c.Collector, "error", c.Text)
 	}
 	tx.Event(ev)
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Outcome is how an action ended.
@@ -41,9 +42,10 @@ type Action struct {
 	Request  uint64          `json:"request,omitempty"`  // the first that asked for it; 0 = the witnesses decided it themselves
 	Outcome  Outcome         `json:"outcome"`
 	Grade    host.Grade      `json:"grade,omitempty"`
-	Reason   string          `json:"reason,omitempty"`
+	Reason   message.Message `json:"reason,omitzero"`
 	Evidence json.RawMessage `json:"evidence,omitempty"` // what the devices said; kept for people, and read by no rule
 	Planned  entry.Time      `json:"planned"`
+	Wall     int64           `json:"wall"` // Unix milliseconds at Planned
 	Ended    entry.Time      `json:"ended,omitempty"`
 	By       string          `json:"by,omitempty"`    // the witness that did it
 	Rule     string          `json:"rule,omitempty"`  // that led to it

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // The name of a member is only a claim: it comes from a file that can be copied or mistyped. The
@@ -37,10 +38,8 @@ func (s *Registry) CheckNotOtherHost(c *Cluster, member, address string) *entry.
 	if own == "" || other == "" {
 		return nil
 	}
-	return entry.Refusedf(api.RuleAddress, "%[1]s cannot act as member %[2]s of %[3]s. That member runs on %[4]s, "+
-		"but the call comes from %[5]s, an address of %[1]s. Correct the member name on %[1]s, or the configuration "+
-		"of the cluster. If %[1]s is a proxy for %[4]s, add %[5]s to `via` of host %[4]s",
-		other, member, c.Name, own, address)
+	return entry.Refuse(api.RuleAddress, message.New("identity.other-host",
+		"caller", other, "member", member, "cluster", c.Name, "host", own, "address", address))
 }
 
 // CheckNotMoved refuses a call from an unknown address if the member has used another address
@@ -51,27 +50,33 @@ func (s *Registry) CheckNotMoved(c *Cluster, member, before, address string) *en
 	if !canCompare || before == address || s.SourceOf(own, address).IsConfigured() {
 		return nil
 	}
-	return entry.Refusedf(api.RuleAddress, "the machine at %[1]s cannot act as member %[2]s of %[3]s. That member "+
-		"has called from %[4]s before, so this may be a copy of its machine. Stop the copy. "+
-		"If %[5]s does call from %[1]s, add that address to `addresses` or `via` of host %[5]s",
-		address, member, c.Name, before, own)
+	return entry.Refuse(api.RuleAddress, message.New("identity.moved",
+		"address", address, "member", member, "cluster", c.Name, "previous", before, "host", own))
 }
 
 // RuleHolderAddress checks that no primary that is configured on a host calls from another host.
 // Powering the configured host off would not stop such a primary. This can only be the case if the
 // primary was running before its cluster or its hosts were configured as they are now.
 func (s *Registry) RuleHolderAddress(name string) (bool, health.Finding) {
+	if cause := s.primaryElsewhere(name); cause != message.None {
+		return false, health.Finding{Rule: api.RuleAddress, Verdict: health.No, Text: cause.String()}
+	}
+	return true, health.Finding{}
+}
+
+// primaryElsewhere describes a primary that is configured on the host but calls from another one.
+func (s *Registry) primaryElsewhere(name string) message.Message {
 	for c, member := range s.On(name) {
 		if c.Holder != member || !c.Guarded() {
 			continue
 		}
 		if other := s.OtherHostAt(c, name, c.HolderAddress); other != "" {
-			text := fmt.Sprintf("powering %[1]s off would not stop %[2]s, the primary of %[3]s, which calls from "+
-				"%[4]s, an address of %[5]s", name, member, c.Name, c.HolderAddress, other)
-			return false, health.Finding{Rule: api.RuleAddress, Verdict: health.No, Text: text}
+			return message.New("fencing.other-host",
+				"host", name, "member", member, "cluster", c.Name, "address", c.HolderAddress,
+				"actual_host", other)
 		}
 	}
-	return true, health.Finding{}
+	return message.None
 }
 
 // runningActualHost returns the host from which the failed primary of a cluster called, if that is
@@ -96,9 +101,8 @@ func (s *Registry) checkActualHostOff(c *Cluster, name string) *entry.Error {
 	if actual == "" || c.HolderHost != name {
 		return nil
 	}
-	return entry.Refusedf(api.RuleAddress, "%[1]s is not recorded as off, because that would release %[2]s while its primary "+
-		"may still run. The primary called from %[3]s, an address of %[4]s. Power %[4]s off, or confirm that it is off, "+
-		"and then confirm %[1]s again", name, c.Name, c.HolderAddress, actual)
+	return entry.Refuse(api.RuleAddress, message.New("confirm.other-host",
+		"host", name, "cluster", c.Name, "address", c.HolderAddress, "actual_host", actual))
 }
 
 // adviseActualHost adds the steps that release a primary on the wrong host, and reports whether it did.

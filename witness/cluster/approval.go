@@ -2,12 +2,12 @@ package cluster
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 	"time"
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // The policies of approval by a second person.
@@ -103,8 +103,11 @@ func (tx Tx) awaitApproval(id uint64) {
 	}
 	tx.editRequest(id, func(r *Request) { r.Status, r.Expires = StatusApproval, tx.State.Now+wait })
 	tx.Event(entry.Event{
-		Kind: "approval-wanted", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id, Rule: "approval.two-person",
-		Text: fmt.Sprintf("request %d of %s, %s of %s, waits for a second person: `witnessctl fence approve %d` within %s", id, r.By, r.Kind, cmp.Or(r.Host, r.Cluster), id, wait),
+		Kind: "approval-wanted", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
+		Rule: "approval.two-person",
+		Message: message.New("request.needs-approval",
+			"request", id, "by", r.By, "kind", r.Kind, "target", cmp.Or(r.Host, r.Cluster),
+			"wait_seconds", wait),
 	})
 }
 
@@ -126,12 +129,12 @@ func (tx Tx) approve(c Approve) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "request %d does not wait for approval: it is %s", r.ID, r.Status)
 	case tx.State.Now >= r.Expires:
 		tx.Err = entry.Refusedf("approval.expired", "request %d has waited too long for a second person; ask again", r.ID)
-		tx.endRequest(r.ID, StatusRefused, "approval.expired", "no second person agreed in time")
+		tx.endRequest(r.ID, StatusRefused, "approval.expired", message.New("request.approval-expired"))
 	case c.Deny:
-		tx.endRequest(r.ID, StatusRefused, "approval.denied", fmt.Sprintf("%s denies it: %s", c.By, c.Reason))
+		tx.endRequest(r.ID, StatusRefused, "approval.denied", message.New("request.denied", "by", c.By, "reason", c.Reason))
 	case tx.State.recheck(r) != nil:
 		tx.Err = tx.State.recheck(r)
-		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Msg)
+		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Cause())
 	case tx.State.SamePerson(r, &c):
 		tx.Err = entry.Refusedf("approval.two-person", "%s asked for request %d: another person has to agree%s",
 			r.By, r.ID, tx.State.WhySamePerson(r, &c))
@@ -155,8 +158,10 @@ func (tx Tx) agree(id uint64, c Approve) {
 	})
 	r := tx.State.Request(id)
 	tx.Event(entry.Event{
-		Kind: "approved", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id, Rule: "approval.two-person",
-		Text: fmt.Sprintf("%s agrees to request %d of %s, %s of %s: %s", c.By, id, r.By, r.Kind, r.Host, c.Reason),
+		Kind: "approved", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
+		Rule: "approval.two-person",
+		Message: message.New("request.approved",
+			"by", c.By, "request", id, "requester", r.By, "kind", r.Kind, "host", r.Host, "reason", c.Reason),
 	})
 }
 
@@ -177,9 +182,9 @@ func (c *Approve) validate() *entry.Error {
 	return nil
 }
 
-func (c Approve) Requester() (by, what string) {
+func (c Approve) Requester() (by string, what message.Message) {
 	if c.Deny {
-		return c.By, fmt.Sprintf("the denial of request %d", c.Request)
+		return c.By, message.New("command.deny", "request", c.Request)
 	}
-	return c.By, fmt.Sprintf("the approval of request %d", c.Request)
+	return c.By, message.New("command.approve", "request", c.Request)
 }

@@ -104,7 +104,7 @@ func (s *Registry) late(a *Action) string {
 	r := s.Request(a.Request)
 	proving := r != nil && r.Begun && s.Elapsed() <= r.Deadline && !s.BlackoutSince(a.Leaderless)
 	if absence, yes := s.Forsaken(a.Leaderless); yes && !proving {
-		return absence + " after it was ordered, so nobody waits for it any more; ask again if it is still wanted"
+		return absence.String() + " after it was ordered, so nobody waits for it any more; ask again if it is still wanted"
 	}
 	if gap := s.Leaderless - a.Leaderless; a.Limit > 0 && gap > 0 && s.Now-a.Planned+gap > a.Limit {
 		return fmt.Sprintf("its time of %s was over before it could be begun; ask again if it is still wanted", textutil.Span(a.Limit))

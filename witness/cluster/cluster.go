@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Cluster is what the witnesses know of one managed cluster. It is immutable.
@@ -132,15 +133,15 @@ func SettleTime(p PatroniSetting) entry.Time { return RenewalLimit(p) }
 // PendingFence is the time between the death of a holder's lease and its release: the
 // leader key stays, renewals are refused, nobody else can be granted.
 type PendingFence struct {
-	Since    entry.Time `json:"since"` // when the lease died here, which may be before its holder knows
-	Index    uint64     `json:"index"`
-	Cause    string     `json:"cause"`              // how the lease died: lease-expired, lease-revoked, fast, operator
-	Host     string     `json:"host"`               // what must be proven off
-	Action   string     `json:"action,omitempty"`   // the pending fence
-	Attempts int        `json:"attempts"`           // fences that ended without proof
-	RetryAt  entry.Time `json:"retry_at,omitempty"` // not before
-	Held     string     `json:"held,omitempty"`     // rule that holds it, as last recorded
-	LastWhy  string     `json:"last_why,omitempty"` // why the last fence proved nothing
+	Since    entry.Time      `json:"since"` // when the lease died here, which may be before its holder knows
+	Index    uint64          `json:"index"`
+	Cause    string          `json:"cause"`              // how the lease died: lease-expired, lease-revoked, fast, operator
+	Host     string          `json:"host"`               // what must be proven off
+	Action   string          `json:"action,omitempty"`   // the pending fence
+	Attempts int             `json:"attempts"`           // fences that ended without proof
+	RetryAt  entry.Time      `json:"retry_at,omitempty"` // not before
+	Held     string          `json:"held,omitempty"`     // rule that holds it, as last recorded
+	LastWhy  message.Message `json:"last_why,omitzero"`  // why the last fence proved nothing
 
 	// ExpiredAt is when the deadline of a lease that was revoked early passed, or 0 before that.
 	ExpiredAt entry.Time `json:"expired_at,omitempty"`
@@ -153,26 +154,23 @@ const causeExpired = "lease-expired"
 
 // Release says how an epoch ended.
 type Release struct {
-	Epoch  uint64     `json:"epoch"`
-	Member string     `json:"member"`
-	Grade  host.Grade `json:"grade"` // why it was safe to end
-	Index  uint64     `json:"index"`
-	At     entry.Time `json:"at"`
-	By     string     `json:"by,omitempty"`
-	Reason string     `json:"reason,omitempty"`
+	Epoch  uint64          `json:"epoch"`
+	Member string          `json:"member"`
+	Grade  host.Grade      `json:"grade"` // why it was safe to end
+	Index  uint64          `json:"index"`
+	At     entry.Time      `json:"at"`
+	By     string          `json:"by,omitempty"`
+	Reason message.Message `json:"reason,omitzero"`
 	// Failed reports that the holder released its lease after the failure that Reason describes.
 	Failed bool `json:"failed,omitempty"`
 }
 
 // Describe says in a few words how the epoch ended.
-func (r *Release) Describe() string {
-	switch {
-	case r.Failed:
-		return "it stepped down after a failure: " + r.Reason
-	case r.By != "":
-		return string(r.Grade) + " by " + r.By
+func (r *Release) Describe() message.Message {
+	if r.Failed {
+		return message.New("release.failed", "reason", r.Reason)
 	}
-	return string(r.Grade)
+	return message.New("release.evidence", "grade", r.Grade, "by", r.By)
 }
 
 // MemberNamed returns the member called name, or nil.

@@ -2,13 +2,13 @@ package cluster
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Declare makes the look-up tables for the clusters of a configuration.
@@ -149,7 +149,7 @@ func (tx Tx) adopt(spec *ClusterSpec) {
 	if old := tx.State.Retired(spec.Name); old != nil {
 		// Somebody may still hold a token of the earlier life, and must not find it valid again.
 		c.Epoch, c.Runs = old.Epoch, old.Runs
-		c.Release = &Release{Epoch: old.Epoch, Grade: host.GradeUnguarded, Index: tx.Entry.Index, At: tx.State.Now, Reason: "the cluster was not managed in between"}
+		c.Release = &Release{Epoch: old.Epoch, Grade: host.GradeUnguarded, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.unmanaged")}
 		tx.State.retired = tx.State.retired.Delete(spec.Name)
 	}
 	c.kind.Adopt(tx, c)
@@ -161,10 +161,10 @@ type Retired struct {
 	Name  string `json:"name"`
 	Epoch uint64 `json:"epoch"`
 
-	Runs  []*Run `json:"runs,omitempty"`  // newest last
-	Index uint64 `json:"index,omitempty"` // of the entry that took it away
-	Wall  int64  `json:"wall,omitempty"`  // Unix milliseconds of that
-	By    string `json:"by,omitempty"`    // who did it
+	Runs  []*Run          `json:"runs,omitempty"`  // newest last
+	Index uint64          `json:"index,omitempty"` // of the entry that took it away
+	Wall  int64           `json:"wall,omitempty"`  // Unix milliseconds of that
+	By    message.Message `json:"by,omitzero"`     // who did it
 }
 
 // maxRetired bounds the clusters of the past whose runs are kept. Their epochs are kept for ever.
@@ -179,12 +179,14 @@ func (tx Tx) endCluster(old *Cluster) {
 	r := &Retired{Name: old.Name, Epoch: old.Epoch}
 	c := *old
 	if c.Current() != nil {
-		tx.Phase(&c, "removed", "the cluster is declared no more")
+		tx.Phase(&c, "removed", message.New("phase.removed"))
 		tx.editRun(&c, func(run *Run) { run.State = RunFailed })
 	}
-	r.Runs, r.Index, r.Wall, r.By = c.Runs, tx.Entry.Index, tx.State.Wall, tx.By()+tx.Because("")
-	tx.Event(entry.Event{Kind: "cluster-removed", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch, Text: fmt.Sprintf(
-		"cluster %s is declared no more, by %s: %s; its history and its epochs are kept", c.Name, textutil.OrUnknown(r.By), old.briefly())})
+	r.Runs, r.Index, r.Wall, r.By = c.Runs, tx.Entry.Index, tx.State.Wall, message.New("log.requester", "by", tx.By(), "reason", tx.Because(""))
+	tx.Event(entry.Event{
+		Kind: "cluster-removed", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch,
+		Message: message.New("cluster.removed", "cluster", c.Name, "by", r.By, "state", old.briefly()),
+	})
 	tx.State.retired = tx.State.retired.Set(old.Name, r)
 	tx.State.clusters = tx.State.clusters.Delete(old.Name)
 	tx.State.dirty = tx.State.dirty.Delete(old.Name)

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
@@ -26,7 +27,7 @@ type Evidence struct {
 	// Why is one sentence that explains Holds.
 	Why string
 	// Fix lists the steps that would make the evidence hold.
-	Fix []health.Remedy
+	Fix []api.Remedy
 	// ReadyAt is the cluster time from which the primary may be released. It has a meaning only
 	// while the evidence holds and the cluster has a PendingFence.
 	ReadyAt entry.Time
@@ -66,7 +67,7 @@ func (s *Registry) Evidence(c *Cluster) []Evidence {
 			*e = Evidence{
 				Grade: e.Grade,
 				Why:   fmt.Sprintf("the unlock policy of %s does not accept %s", c.Name, e.Grade),
-				Fix:   []health.Remedy{{Text: fmt.Sprintf("add %s to the unlock list of %s", e.Grade, c.Name)}},
+				Fix:   []api.Remedy{{Text: fmt.Sprintf("add %s to the unlock list of %s", e.Grade, c.Name)}},
 			}
 		}
 		if e.Grade == host.GradeSelf && e.Holds {

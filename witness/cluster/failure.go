@@ -6,7 +6,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -103,9 +103,9 @@ func (f *Failure) LosesMajority(p host.Presence) bool {
 
 // MissingSites explains which sites must be configured before a site failure can be called
 // automatic. It reports false if enough is configured.
-func (f *Failure) MissingSites(p host.Presence) (why string, fix []health.Remedy, missing bool) {
+func (f *Failure) MissingSites(p host.Presence) (why string, fix []api.Remedy, missing bool) {
 	if len(f.HostsWithoutSite) > 0 {
-		fix = []health.Remedy{{Text: "list your `sites`, set `site` for each host, and apply the configuration:", Run: applyConfig}}
+		fix = []api.Remedy{{Text: "list your `sites`, set `site` for each host, and apply the configuration:", Run: applyConfig}}
 		return "no site is configured for " + strings.Join(f.HostsWithoutSite, ", "), fix, true
 	}
 	elsewhere := slices.DeleteFunc(f.Survivors(p), func(name string) bool {
@@ -114,7 +114,7 @@ func (f *Failure) MissingSites(p host.Presence) (why string, fix []health.Remedy
 	if len(f.WitnessesWithoutSite) == 0 || len(elsewhere) > len(p.Voters)/2 {
 		return "", nil, false
 	}
-	fix = []health.Remedy{{Text: "set `site` for each entry of `witnesses`, and apply the configuration:", Run: applyConfig}}
+	fix = []api.Remedy{{Text: "set `site` for each entry of `witnesses`, and apply the configuration:", Run: applyConfig}}
 	return "no site is configured for witness " + strings.Join(f.WitnessesWithoutSite, ", "), fix, true
 }
 

@@ -1,13 +1,13 @@
 package cluster
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // FormerPrimary is a member that lost the leader key without a confirmed power-off. It may still
@@ -131,7 +131,7 @@ func (tx Tx) releaseOnEvidence(p *Plan, item *PlanItem) {
 	tx.planned(c, PhaseEvidence, p)
 	tx.editRun(c, func(r *Run) { r.State = RunRunning })
 	tx.Put(c, true)
-	tx.release(c.Name, Release{Grade: item.Grade, Reason: p.Why})
+	tx.release(c.Name, Release{Grade: item.Grade, Reason: message.Text(p.Why)})
 }
 
 // PhaseEvidence is the phase of a failover in which evidence other than a power-off was accepted.
@@ -147,13 +147,13 @@ func (s *Registry) maySucceed(c *Cluster, member *MemberSpec) *entry.Error {
 	// withdrawn by a grant instead, until it has begun.
 	if a := s.PoweringOff(member.Host); a != nil {
 		if a.Request == 0 || c.FormerPrimaryOn(member.Host) != nil {
-			return entry.Refusedf("grant.fenced", "%s runs on %s, which is being powered off", member.Name, member.Host)
+			return entry.Refuse("grant.fenced", message.New("promotion.powering-off", "member", member.Name, "host", member.Host))
 		}
 	}
 	if former := c.FormerPrimaryOn(member.Host); former != nil {
 		// A former primary lacks everything that a successor has committed.
 		if former.Epoch != c.Epoch {
-			return entry.Refusedf("grant.former-primary", "%s was replaced as primary of %s and has not stepped down", member.Name, c.Name)
+			return entry.Refuse("grant.former-primary", message.New("promotion.former-primary", "member", member.Name, "cluster", c.Name))
 		}
 		return nil
 	}
@@ -176,21 +176,25 @@ func (tx Tx) endSuccession(c *Cluster, member string) {
 		release := *c.Release
 		release.Grade = grade
 		c.Release = &release
-		tx.Phase(c, PhaseEvidence, fmt.Sprintf("%s is promoted on %s evidence instead of %s", member, grade, former.Grade))
+		tx.Phase(c, PhaseEvidence, message.New("phase.evidence-changed",
+			"member", member, "grade", grade, "previous", former.Grade))
 	}
 	c.EditFormerPrimary(former.Host, func(f *FormerPrimary) { f.Succession = nil })
 }
 
 // FormerPrimaryStopped ends the tracking of a former primary, in a copied cluster, once it is known
 // that it cannot accept writes. The reason completes a sentence that starts with the member's name.
-func (tx Tx) FormerPrimaryStopped(c *Cluster, host, reason string) {
+func (tx Tx) FormerPrimaryStopped(c *Cluster, host string, reason message.Message) {
 	former := c.FormerPrimaryOn(host)
 	if former == nil {
 		return
 	}
-	text := fmt.Sprintf("the former primary %s %s", former.Member, reason)
+	text := message.New("cluster.former-primary-stopped", "member", former.Member, "how", reason)
 	tx.Phase(c, "former-primary-stopped", text)
-	tx.Event(entry.Event{Kind: "former-primary-stopped", Cluster: c.Name, Host: host, Epoch: c.Epoch, Text: text})
+	tx.Event(entry.Event{
+		Kind: "former-primary-stopped", Cluster: c.Name, Host: host, Epoch: c.Epoch,
+		Message: text,
+	})
 	c.forgetFormerPrimary(host)
 }
 
@@ -290,9 +294,10 @@ func (tx Tx) recordWritable(c *Cluster, p MemberProbe) {
 			f.WritableSince = now
 			f.RetryAt = min(f.RetryAt, now)
 			tx.Event(entry.Event{
-				Kind: "former-primary-writable", Level: entry.LevelAlert, Cluster: c.Name, Host: f.Host, Epoch: c.Epoch,
-				Text: fmt.Sprintf("the former primary %s is reachable from %s and may still accept writes; it has %s to step down",
-					f.Member, p.Witness, ReturnGrace(c.Settings)),
+				Kind: "former-primary-writable", Level: entry.LevelAlert, Cluster: c.Name, Host: f.Host,
+				Epoch: c.Epoch,
+				Message: message.New("cluster.former-primary-writable",
+					"member", f.Member, "witness", p.Witness, "grace_seconds", ReturnGrace(c.Settings)),
 			})
 		}
 		f.WritableAt = now

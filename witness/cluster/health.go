@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -92,7 +93,7 @@ func (v View) NextPowerOff(c *Cluster) health.Health {
 // Way is what keeps a cluster from being whole, and the steps that end it.
 type Way struct {
 	Missing []string // members that could not take over, each with the reason
-	Do      []health.Remedy
+	Do      []api.Remedy
 }
 
 // WayOut says what a person has to do for a cluster: nothing for one that is whole,
@@ -118,7 +119,7 @@ type Guide struct {
 
 // Add appends a step: what to know, on which host, and the command. Each may be "".
 func (w *Guide) Add(text, on, run string) {
-	w.Do = append(w.Do, health.Remedy{Text: text, On: on, Run: run})
+	w.Do = append(w.Do, api.Remedy{Text: text, On: on, Run: run})
 }
 
 // ConfirmOff adds the manual step for a primary that cannot be fenced, and how to avoid that step.

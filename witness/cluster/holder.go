@@ -6,6 +6,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // leaseExpire ends leases whose time the leader has watched. One that was granted anew under the same id is another one,
@@ -40,7 +41,7 @@ func (tx Tx) endLease(lease *kv.Lease, cause string) {
 		panic(fmt.Sprintf("witness: revoke of live lease %d: %v", lease.ID, err))
 	}
 	tx.forgetLease(lease.ID)
-	tx.commit(next, evs, Release{Grade: host.GradeUnguarded, Reason: cause})
+	tx.commit(next, evs, Release{Grade: host.GradeUnguarded, Reason: message.Text(cause)})
 }
 
 // guardedBy returns the guarded cluster whose holder lives by this lease.
@@ -75,11 +76,15 @@ func (tx Tx) startPendingFence(old *Cluster, cause string) {
 	tx.State.remaining = tx.State.remaining.Delete(old.HolderLease) // should it live again, then with its full time
 	c := *old
 	c.PendingFence = &PendingFence{Since: tx.State.Now, Index: tx.Entry.Index, Cause: cause, Host: c.HolderHost}
-	text := fmt.Sprintf("the lease of %s died (%s); its leader key stays until %s is proven off", c.Holder, cause, c.HolderHost)
+	text := message.New("cluster.lease-expired",
+		"member", c.Holder, "cause", cause, "host", c.HolderHost)
 	tx.StartRun(&c, Run{Kind: RunFailover, From: c.Holder})
 	tx.suspected(&c)
 	tx.Phase(&c, "lease-dead", text)
-	tx.Event(entry.Event{Kind: "lease-dead", Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
+	tx.Event(entry.Event{
+		Kind: "lease-dead", Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+		Message: text,
+	})
 	tx.Put(&c, true)
 }
 
@@ -89,7 +94,7 @@ func (tx Tx) startPendingFence(old *Cluster, cause string) {
 func (tx Tx) provenOff(host string, how Release) {
 	h := *tx.State.Host(host)
 	h.Fenced, h.FencedAt, h.ProofIdx, h.Grade = true, tx.State.Now, tx.Entry.Index, how.Grade
-	h.Running = ""
+	h.Running = message.None
 	h.RunningIndex = 0
 	tx.SetHost(&h)
 	tx.trackFenced(host)
@@ -148,9 +153,10 @@ func (tx Tx) leaderGone(name string, how Release) {
 func (tx Tx) endEpoch(c *Cluster, how Release) {
 	how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Holder, tx.Entry.Index, tx.State.Now
 	c.Release = &how
-	text := fmt.Sprintf("%s is released from epoch %d of %s: %s", c.Holder, c.Epoch, c.Name, how.Describe())
+	text := message.New("cluster.released",
+		"member", c.Holder, "epoch", c.Epoch, "cluster", c.Name, "how", how.Describe())
 	tx.Phase(c, "released", text)
-	tx.Event(entry.Event{Kind: "released", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
+	tx.Event(entry.Event{Kind: "released", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Message: text})
 	c.Last, c.Holder, c.HolderHost, c.HolderLease = c.Holder, "", "", 0
 	c.HolderAddress = ""
 	c.PendingFence, c.Overdue, c.DryRunEntry = nil, nil, 0
@@ -171,7 +177,7 @@ func (tx Tx) leaderPut(name, member string, lease int64) {
 		c.Overdue = nil
 		tx.Put(c, true)
 	default: // only without guard: see guardKey
-		tx.endEpoch(c, Release{Grade: host.GradeUnguarded, Reason: "the leader key was overwritten"})
+		tx.endEpoch(c, Release{Grade: host.GradeUnguarded, Reason: message.New("release.key-overwritten")})
 		tx.Put(c, true)
 		tx.grant(tx.CopyOf(name), member, lease)
 	}
@@ -191,17 +197,17 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 		tx.clearKeepOff(spec.Host)
 	}
 	c.PendingFence, c.Overdue, c.DryRunEntry, c.Settle, c.Unheld = nil, nil, 0, 0, false
-	text := fmt.Sprintf("%s holds %s with epoch %d", member, c.Name, c.Epoch)
+	text := message.New("cluster.promoted", "member", member, "cluster", c.Name, "epoch", c.Epoch)
 	// Nobody has begun a record, so the holder gave up by itself.
 	if run := c.Current(); run == nil && c.Last != "" && c.Last != member {
 		tx.StartRun(c, Run{Kind: RunHandover, From: c.Last, Reason: string(c.Release.Grade)})
 		c.Runs[len(c.Runs)-1].Epoch = c.Epoch - 1
 		tx.lastWrite(c, c.Epoch-1)
 	}
-	tx.Phase(c, "granted", text+"; DNS names it from this entry on")
+	tx.Phase(c, "granted", message.New("phase.promoted", "promotion", text))
 	tx.EndRun(c, RunCompleted, member)
 	c.Last = "" // DNS has no use for the holder before any more
-	tx.Event(entry.Event{Kind: "granted", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
+	tx.Event(entry.Event{Kind: "granted", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Message: text})
 	tx.Put(c, true)
 }
 
@@ -212,11 +218,14 @@ func (tx Tx) reinstate(c *Cluster) {
 	if next, err := tx.State.KV.Revive(c.HolderLease); err == nil {
 		tx.State.KV = next
 	}
-	text := fmt.Sprintf("%s came back with a live lease before anybody was granted; it holds %s again with epoch %d", c.Holder, c.Name, c.Epoch)
+	text := message.New("cluster.reinstated", "member", c.Holder, "cluster", c.Name, "epoch", c.Epoch)
 	c.PendingFence = nil
 	tx.Phase(c, "reinstated", text)
 	tx.EndRun(c, RunCompleted, c.Holder)
-	tx.Event(entry.Event{Kind: "reinstated", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: text})
+	tx.Event(entry.Event{
+		Kind: "reinstated", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+		Message: text,
+	})
 }
 
 // SeenOn ends the "fenced" mark of a host whose Patroni writes with a lease
@@ -228,12 +237,12 @@ func (tx Tx) SeenOn(host string, lease int64) {
 	if !old.Fenced || !tx.youngerThanProof(host, lease) && tx.State.Now-old.FencedAt <= LateWrite {
 		return
 	}
-	tx.noteRunning(host, "a member on it reports")
+	tx.noteRunning(host, message.New("host.member-reports"))
 	h := *tx.State.Host(host)
 	h.Fenced = false
 	tx.SetHost(&h)
 	tx.State.DNSIndex = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "host-returned", Host: host, Text: host + " is on again: a member on it reports"})
+	tx.Event(entry.Event{Kind: "host-returned", Host: host, Message: message.New("host.returned", "host", host)})
 }
 
 // youngerThanProof says whether a lease was granted after the host was proven

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // JudgeRequest evaluates a pending request of a person or a program. Its
@@ -46,10 +47,10 @@ func (q *RequestJudge) confirmOff() {
 func (q *RequestJudge) expired() bool {
 	rule, why := q.State.tooLate(q.Request, q.View.Now)
 	if q.Request.Status == StatusApproval && q.View.Now >= q.Request.Expires {
-		rule, why = "approval.expired", "no second person agreed in time"
+		rule, why = "approval.expired", message.New("request.approval-expired")
 	}
 	if rule != "" {
-		q.Plan(rule, why).Refuse = true
+		q.Plan(rule, why.String()).Refuse = true
 	}
 	return rule != ""
 }

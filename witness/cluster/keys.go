@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Txn changes the key space through the etcd API.
@@ -101,7 +102,7 @@ func (tx Tx) keyChanged(name, rest string, ev *kv.Event, how Release) {
 	case ev.Type != kv.Put:
 		tx.leaderGone(name, how)
 	case len(ev.KV.Value) == 0:
-		tx.leaderGone(name, Release{Grade: host.GradeUnguarded, Reason: "the leader key was emptied"})
+		tx.leaderGone(name, Release{Grade: host.GradeUnguarded, Reason: message.New("release.key-emptied")})
 	default:
 		before := tx.State.Cluster(name)
 		tx.leaderPut(name, textutil.Text(ev.KV.Value), ev.KV.Lease)
@@ -147,7 +148,10 @@ func (tx Tx) guard(ch *change) *entry.Error {
 		}
 		if err != nil {
 			err.Code = entry.CodeGuarded
-			tx.Event(entry.Event{Kind: "guard-refused", Level: entry.LevelWarn, Cluster: name, Epoch: c.Epoch, Rule: err.Rule, Text: err.Msg})
+			tx.Event(entry.Event{
+				Kind: "guard-refused", Level: entry.LevelWarn, Cluster: name, Epoch: c.Epoch, Rule: err.Rule,
+				Message: err.Cause(),
+			})
 			return err
 		}
 	}
@@ -161,9 +165,9 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 		case c.Holder == "":
 			return nil
 		case c.PendingFence != nil: // whoever deletes it cannot know that the holder has stopped
-			return entry.Refusedf("guard.fencing", "the leader key of %s stays until %s is proven off", c.Name, c.Holder)
+			return entry.Refuse("guard.fencing", message.New("promotion.awaits-fencing", "cluster", c.Name, "member", c.Holder))
 		case !ch.done || !compares(ch.req, ev.KV.Key):
-			return entry.Refusedf("guard.unconditional-delete", "the leader key of %s is held by %s; only a delete that compares the key's value or revision first, as Patroni's own does, gives it up", c.Name, c.Holder)
+			return entry.Refuse("guard.unconditional-delete", message.New("promotion.unconditional-delete", "cluster", c.Name, "member", c.Holder))
 		}
 		return nil
 	}
@@ -171,20 +175,21 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 	// The end of the lease is what starts a failover, so the key needs one, and one of its own.
 	lease, ok := ch.next.Lease(ev.KV.Lease)
 	if !ok || lease.Dead {
-		return entry.Refusedf("guard.no-lease", "a leader key of %s without a living lease would never expire", c.Name)
+		return entry.Refuse("guard.no-lease", message.New("promotion.no-lease", "cluster", c.Name))
 	}
 	if other := tx.State.AlsoLeads(lease, c.Name); other != "" {
-		return entry.Refusedf("guard.shared-lease", "the lease of this leader key of %s carries the one of %s too: the end of one would end the other", c.Name, other)
+		return entry.Refuse("guard.shared-lease", message.New("promotion.shared-lease", "cluster", c.Name, "other", other))
 	}
 	if c.Holder == "" {
 		return tx.State.MayGrant(c, value)
 	}
 	switch {
 	case value != c.Holder:
-		return entry.Refusedf("guard.leader-taken", "%s holds %s with epoch %d and is not released; %s cannot take the leader key", c.Holder, c.Name, c.Epoch, value)
+		return entry.Refuse("guard.leader-taken", message.New("promotion.key-taken",
+			"primary", c.Holder, "cluster", c.Name, "epoch", c.Epoch, "member", value))
 	// The order may have reached the device: a holder that came back now would be switched off while it writes.
 	case c.PendingFence != nil && c.PendingFence.Action != "":
-		return entry.Refusedf("guard.fencing", "%s is being powered off as holder of %s; its leader key cannot be renewed", c.Holder, c.Name)
+		return entry.Refuse("guard.fencing", message.New("promotion.primary-powering-off", "member", c.Holder, "cluster", c.Name))
 	}
 	return nil
 }
@@ -194,10 +199,10 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 func (s *Registry) MayGrant(c *Cluster, member string) *entry.Error {
 	spec := c.Spec.Member(member)
 	if spec == nil {
-		return entry.Refusedf("grant.unknown-member", "%s is not a declared member of %s, so nobody could power it off; add it to the configuration", member, c.Name)
+		return entry.Refuse("grant.unknown-member", message.New("promotion.unknown-member", "member", member, "cluster", c.Name))
 	}
 	if h := s.Host(spec.Host); h.Fenced {
-		return entry.Refusedf("grant.fenced", "%s runs on %s, which was proven off and has not been seen on since", member, spec.Host)
+		return entry.Refuse("grant.fenced", message.New("promotion.fenced", "member", member, "host", spec.Host))
 	}
 	if err := s.CheckFencedHosts(c, member); err != nil {
 		return err

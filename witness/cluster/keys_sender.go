@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // RuleCredential refuses a change in the name of a member that the client's credential excludes.
@@ -34,9 +35,8 @@ func (s *Registry) checkSender(c *Cluster, txn *Txn, rest string, ev *kv.Event) 
 		return nil
 	}
 	if allowed, isLimited := txn.Members[c.Name]; isLimited && !slices.Contains(allowed, member) {
-		return entry.Refusedf(RuleCredential, "this client cannot act as member %s of %s. Its credential is for %s. "+
-			"Correct `name` in its Patroni configuration, or give it the credential of that member",
-			textutil.Short(member), c.Name, strings.Join(allowed, ", "))
+		return entry.Refuse(RuleCredential, message.New("identity.other-credential",
+			"member", textutil.Short(member), "cluster", c.Name, "allowed", allowed))
 	}
 	if rest != "leader" && ev.Type != kv.Put {
 		return nil // An operator may delete the key of a member from anywhere.

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Kind is the behaviour that differs between kinds of cluster. A kind has no state of its own: it keeps
@@ -156,8 +157,8 @@ type Standing struct {
 // Link is the connection of a member to the witnesses, for people.
 type Link struct {
 	State string
-	Unfit string // why it could not take over without one
-	Alive string // why its host is surely on, whatever a person confirms; "" without a connection
+	Unfit string          // why it could not take over without one
+	Alive message.Message // Alive describes the connection that proves that the host is on. It is empty without one.
 }
 
 // Kinds are all kinds that there are.

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Leased is the part of a [Keyed] kind that follows from the lease alone: a kind embeds it, and says the rest. The holder is the
@@ -97,7 +98,7 @@ func (Leased) MayOff(q *RequestJudge, c *Cluster, member string) bool {
 func (Leased) ProvenOff(tx Tx, c *Cluster, member string, how Release) {
 	if on := hostOf(c.Spec, member); c.FormerPrimaryOn(on) != nil {
 		c = tx.CopyOf(c.Name)
-		tx.FormerPrimaryStopped(c, on, fmt.Sprintf("is confirmed off (%s)", how.Grade))
+		tx.FormerPrimaryStopped(c, on, message.New("cluster.former-primary-off", "grade", how.Grade))
 		tx.Put(c, true)
 	}
 	if c.Holder != member {
@@ -107,7 +108,8 @@ func (Leased) ProvenOff(tx Tx, c *Cluster, member string, how Release) {
 		tx.startPendingFence(c, "operator")
 	}
 	c = tx.CopyOf(c.Name)
-	tx.Phase(c, "proven-off", fmt.Sprintf("%s is off: %s; %s", hostOf(c.Spec, member), how.Grade, how.Reason))
+	tx.Phase(c, "proven-off", message.New("phase.fenced",
+		"host", hostOf(c.Spec, member), "grade", how.Grade, "reason", how.Reason))
 	tx.Put(c, true)
 	if c.Guarded() {
 		tx.release(c.Name, how)

@@ -94,7 +94,7 @@ func TestFloodLeavesTheHistory(t *testing.T) {
 		sc.Run(fmt.Sprintf("expire %d\nrequest confirm-off h1\ndecide\ncreate /service/pg/leader pg2 lease=2", sc.State().Cluster("pg").HolderLease))
 		all := ""
 		for _, ev := range sc.State().Events(0) {
-			all += ev.Text + "\n"
+			all += ev.Text() + "\n"
 		}
 		if sc.State().LastEvent() > 350 || sc.State().Request(asked) == nil || strings.Count(all, "there are too many") != 1 || !strings.Contains(all, "pg2 holds pg") {
 			t.Errorf("%s: %d events, request %v, and last\n%s", name, sc.State().LastEvent(), sc.State().Request(asked), all[len(all)-600:])

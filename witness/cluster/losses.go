@@ -1,10 +1,9 @@
 package cluster
 
 import (
-	"fmt"
-
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Losses adds what clusters that are in use would lose by the next configuration, which has these clusters.
@@ -14,7 +13,7 @@ func (s *Registry) Losses(to *host.Losses, next Config, specs []ClusterSpec) {
 		if !c.kind.Status(c).InUse {
 			continue
 		}
-		l.Kind, l.Name, l.Now = "cluster", name, c.briefly()
+		l.Kind, l.Name, l.Now = "cluster", name, c.briefly().String()
 		if spec := next.Cluster(name); spec == nil {
 			l.removed(c)
 		} else {
@@ -31,13 +30,10 @@ type clusterLosses struct {
 }
 
 // briefly says who holds a cluster and how many members are in touch.
-func (c *Cluster) briefly() string {
-	holder, there := c.Holder, c.kind.Status(c).InTouch
-	members := fmt.Sprintf("%d of %d members are in touch", there, len(c.Spec.Members))
-	if holder == "" {
-		return "nobody holds it, " + members
-	}
-	return fmt.Sprintf("%s holds it with epoch %d, %s", holder, c.Epoch, members)
+func (c *Cluster) briefly() message.Message {
+	return message.New("cluster.summary",
+		"primary", c.Holder, "epoch", c.Epoch, "connected", c.kind.Status(c).InTouch,
+		"members", len(c.Spec.Members))
 }
 
 func (c *Cluster) lastHolder() string {

@@ -2,11 +2,11 @@ package cluster
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // The phases of a run that say when clients could write; docs/durations.md defines
@@ -99,7 +99,8 @@ func (tx Tx) writesSeen(w WritesSeen) {
 		if len(before) == 1 && !c.TakesWrites() && c.Holder == w.Member {
 			tx.Event(entry.Event{
 				Kind: "no-writes", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
-				Text: fmt.Sprintf("%s takes no writes, or cannot be asked: %s and %s say so", w.Member, before[0].Witness, w.Witness),
+				Message: message.New("cluster.no-writes",
+					"member", w.Member, "first_witness", before[0].Witness, "witness", w.Witness),
 			})
 		}
 		tx.Put(c, false)
@@ -188,7 +189,7 @@ func (tx Tx) lastWrite(c *Cluster, epoch uint64) {
 	if len(quiet) == 1 && first-before > staleOutage {
 		return
 	}
-	tx.mark(c, i, Phase{Name: PhaseLastWrite, Text: fmt.Sprintf("%s took writes until here", r.From)}, after, before)
+	tx.mark(c, i, Phase{Name: PhaseLastWrite, Text: message.New("phase.last-write", "member", r.From)}, after, before)
 }
 
 // credibleEnds drops the reports about the end of writes that two other witnesses contradict.
@@ -220,13 +221,12 @@ func (tx Tx) writable(c *Cluster, w WritesSeen) {
 	if known != nil {
 		after, before = firstOf(known.At-known.Within, known.At, after, before)
 	}
-	tx.mark(c, i, Phase{Name: PhaseWritable, Text: w.Member + " takes writes"}, after, before)
+	tx.mark(c, i, Phase{Name: PhaseWritable, Text: message.New("phase.writable", "member", w.Member)}, after, before)
 	if known == nil {
-		text := fmt.Sprintf("%s takes writes as primary of %s", w.Member, c.Name)
-		if length, _, ok := c.Runs[i].Outage(); ok {
-			text += fmt.Sprintf("; clients could not write for about %.0f s", length.Seconds())
-		}
-		tx.Event(entry.Event{Kind: "writable", Cluster: c.Name, Host: c.HolderHost, Epoch: w.Epoch, Text: text})
+		length, _, measured := c.Runs[i].Outage()
+		text := message.New("cluster.writable",
+			"member", w.Member, "cluster", c.Name, "measured", measured, "outage_seconds", length)
+		tx.Event(entry.Event{Kind: "writable", Cluster: c.Name, Host: c.HolderHost, Epoch: w.Epoch, Message: text})
 	}
 }
 
@@ -274,4 +274,12 @@ func firstOf(a1, b1, a2, b2 entry.Time) (after, before entry.Time) {
 		after = high
 	}
 	return after, before
+}
+
+// Length returns the time from the first phase to the last.
+func (r *Run) Length() time.Duration {
+	if len(r.Phases) == 0 {
+		return 0
+	}
+	return r.Phases[len(r.Phases)-1].At - r.Phases[0].At
 }

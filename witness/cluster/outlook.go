@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -27,7 +28,7 @@ type Assessment struct {
 	// is no obstacle to that.
 	Cause string
 	Why   string
-	Fix   []health.Remedy
+	Fix   []api.Remedy
 }
 
 // partialCauses orders the causes of a partial health status by which is reported first.
@@ -140,7 +141,7 @@ func (v View) Assess(c *Cluster, f *Failure, evidence []Evidence) Assessment {
 			Outcome: health.OutcomeManual,
 			Cause:   health.CauseWitnessMajority,
 			Why:     fmt.Sprintf("%s needs an operator, because %s", f, f.MajorityLoss(v.Presence)),
-			Fix:     []health.Remedy{{Text: "keep a majority of the witnesses running outside site " + f.Site + "; a small third site is enough"}},
+			Fix:     []api.Remedy{{Text: "keep a majority of the witnesses running outside site " + f.Site + "; a small third site is enough"}},
 		}
 	}
 	if model, ok := c.kind.(FailureModel); ok && (len(f.Hosts) > 1 || !c.Leased()) {
@@ -160,14 +161,14 @@ func (v View) Assess(c *Cluster, f *Failure, evidence []Evidence) Assessment {
 	return a
 }
 
-func (f *Failure) placementFix(c *Cluster) []health.Remedy {
+func (f *Failure) placementFix(c *Cluster) []api.Remedy {
 	switch {
 	case len(f.Hosts) == 1:
-		return []health.Remedy{{Text: "use the algorithm ffsplit, with which the vote of a lost node expires"}}
+		return []api.Remedy{{Text: "use the algorithm ffsplit, with which the vote of a lost node expires"}}
 	case c.Leased():
-		return []health.Remedy{{Text: "run a standby outside site " + f.Site + ", and keep the synchronous standbys outside that site"}}
+		return []api.Remedy{{Text: "run a standby outside site " + f.Site + ", and keep the synchronous standbys outside that site"}}
 	}
-	return []health.Remedy{{Text: "run at least half of the nodes outside site " + f.Site}}
+	return []api.Remedy{{Text: "run at least half of the nodes outside site " + f.Site}}
 }
 
 // assessSites returns the zero value if all sites that matter are configured.
@@ -212,13 +213,13 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assess
 		a.Outcome = health.OutcomeUnknown
 		a.Cause = health.CauseUnreachedStandby
 		a.Why = "a failover with quorum commit needs Patroni's REST API, and no witness has reached that of " + strings.Join(unreached, ", ")
-		a.Fix = []health.Remedy{{Text: "let the witnesses send GET /patroni to every member without a client certificate, or set up a watchdog"}}
+		a.Fix = []api.Remedy{{Text: "let the witnesses send GET /patroni to every member without a client certificate, or set up a watchdog"}}
 		return a
 	case !canPowerOff && !hasDevice && !c.Leased():
 		a.Outcome = health.OutcomeUnknown
 		a.Cause = health.CauseUnknownFencing
 		a.Why = fmt.Sprintf("the witnesses do not fence %s, and do not know whether Pacemaker can", f.Host)
-		a.Fix = append(EvidenceFixes(evidence), health.Remedy{Text: "configure a fence device for " + f.Host})
+		a.Fix = append(EvidenceFixes(evidence), api.Remedy{Text: "configure a fence device for " + f.Host})
 		return a
 	case !canPowerOff:
 		a.Outcome = health.OutcomeManual
@@ -237,7 +238,7 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assess
 	case !canPowerOff && hasDevice && f.Scenario == ScenarioHost:
 		a.Cause = health.CauseFenceUnavailable
 		a.Why = fmt.Sprintf("failover is automatic, but no witness could power %s off at the moment", f.Host)
-		a.Fix = []health.Remedy{{Run: "witnessctl fence test " + f.Host}}
+		a.Fix = []api.Remedy{{Run: "witnessctl fence test " + f.Host}}
 	}
 	return a
 }
@@ -277,28 +278,28 @@ func (s *Registry) hasSwitchingDevice(c *Cluster, name string) bool {
 }
 
 // fencingFix lists what would make a failover automatic when the fence devices are lost.
-func (f *Failure) fencingFix(c *Cluster, evidence []Evidence) []health.Remedy {
+func (f *Failure) fencingFix(c *Cluster, evidence []Evidence) []api.Remedy {
 	fix := EvidenceFixes(evidence)
 	if len(evidence) == 0 && !c.Leased() {
-		fix = []health.Remedy{{Text: "set up SBD with a watchdog on every node, as described in docs/pacemaker.md"}}
+		fix = []api.Remedy{{Text: "set up SBD with a watchdog on every node, as described in docs/pacemaker.md"}}
 	}
 	switch f.Scenario {
 	case ScenarioHost:
-		return []health.Remedy{{Run: "witnessctl fence test " + f.Host}}
+		return []api.Remedy{{Run: "witnessctl fence test " + f.Host}}
 	case ScenarioHostAndBMC:
-		return append(fix, health.Remedy{Text: "a PDU as a second fencing level also covers a failed BMC, but not a site failure"})
+		return append(fix, api.Remedy{Text: "a PDU as a second fencing level also covers a failed BMC, but not a site failure"})
 	}
 	return fix
 }
 
 // EvidenceFixes returns the steps that would make a verified kind of evidence hold. It never
 // advises an assumption.
-func EvidenceFixes(evidence []Evidence) (fix []health.Remedy) {
+func EvidenceFixes(evidence []Evidence) (fix []api.Remedy) {
 	for _, e := range evidence {
 		switch {
 		case e.Holds || e.Grade == host.GradeAssumed:
 		case len(e.Fix) == 0:
-			fix = append(fix, health.Remedy{Text: fmt.Sprintf("the evidence %s does not hold now: %s", e.Grade, e.Why)})
+			fix = append(fix, api.Remedy{Text: fmt.Sprintf("the evidence %s does not hold now: %s", e.Grade, e.Why)})
 		default:
 			fix = append(fix, e.Fix...)
 		}

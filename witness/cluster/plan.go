@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // plan takes a decision into the state, unless Check refuses it.
@@ -24,7 +25,7 @@ func (tx Tx) plan(c PlanCmd) {
 	tx.ID = p.ID
 	switch {
 	case p.Refuse:
-		tx.withdraw(tx.State.Request(p.Request), p.Rule, p.Why)
+		tx.withdraw(tx.State.Request(p.Request), p.Rule, message.Text(p.Why))
 	case p.Await:
 		tx.awaitApproval(p.Request)
 	case p.Join != "":
@@ -61,7 +62,11 @@ func (tx Tx) note(p *Plan) {
 		}
 		c.DryRunEntry = tx.Entry.Index
 	}
-	tx.Event(entry.Event{Kind: kind, Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule, Text: p.Why})
+	tx.Event(entry.Event{
+		Kind: kind, Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+		Rule:    p.Rule,
+		Message: message.New("cluster.decision", "reason", p.Why),
+	})
 	tx.Put(c, true)
 }
 
@@ -98,11 +103,11 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 	if old := tx.State.Action(item.Replaces); old != nil && old.Outcome == Pending {
 		revocable = old.Revocable
 		tx.followAction(old.ID, id) // before it is closed, or the requests would end with it
-		tx.closeAction(old, Finished{Action: old.ID, Outcome: Unknown, Grade: host.GradeUnknown, Reason: p.Why})
+		tx.closeAction(old, Finished{Action: old.ID, Outcome: Unknown, Grade: host.GradeUnknown}, message.Text(p.Why))
 	}
 	act := &Action{
 		ID: id, Index: tx.Entry.Index, Kind: item.Kind, Host: item.Host, Cluster: p.Cluster, Epoch: p.Epoch, Executor: item.Executor,
-		Request: p.Request, Outcome: Pending, Planned: tx.State.Now, Rule: p.Rule, Why: p.Why, Leaderless: tx.State.Leaderless,
+		Request: p.Request, Outcome: Pending, Planned: tx.State.Now, Wall: tx.State.Wall, Rule: p.Rule, Why: p.Why, Leaderless: tx.State.Leaderless,
 		Limit: tx.State.timeLeft(r), Revocable: revocable, DeferIf: item.DeferIf,
 	}
 	tx.countOff(item)
@@ -129,7 +134,11 @@ func (tx Tx) planFence(p *Plan, item *PlanItem, id string) {
 		tx.editRun(c, func(r *Run) { r.State = RunRunning })
 		tx.Put(c, true)
 	}
-	tx.Event(entry.Event{Kind: "planned-" + item.Kind, Level: entry.LevelWarn, Cluster: p.Cluster, Host: item.Host, Epoch: p.Epoch, Rule: p.Rule, Request: p.Request, Action: id, Text: p.Why})
+	tx.Event(entry.Event{
+		Kind: "planned-" + item.Kind, Level: entry.LevelWarn, Cluster: p.Cluster, Host: item.Host,
+		Epoch: p.Epoch, Rule: p.Rule, Request: p.Request, Action: id,
+		Message: message.New("cluster.decision", "reason", p.Why),
+	})
 }
 
 // planSwitchover asks Patroni for a switchover by the key that it obeys.
@@ -138,14 +147,17 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 	c := tx.CopyOf(p.Cluster)
 	req := tx.State.Request(p.Request)
 	if run := c.Current(); run != nil { // only for a holder that is lost, whose successor may never come
-		tx.endRequest(run.Request, StatusFailed, "", fmt.Sprintf("request %d has taken its place", p.Request))
+		tx.endRequest(run.Request, StatusFailed, "", message.New("request.superseded", "request", p.Request))
 	}
 	tx.StartRun(c, Run{Kind: RunSwitchover, From: c.Holder})
 	tx.editRun(c, func(r *Run) { // a new one, or the failover whose loss somebody accepts
 		r.To, r.By, r.Reason, r.Ticket, r.Request = item.To, req.By, req.Reason, req.Ticket, p.Request
 	})
 	tx.planned(c, "decided", p)
-	tx.Event(entry.Event{Kind: "planned-switchover", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule, Text: p.Why})
+	tx.Event(entry.Event{
+		Kind: "planned-switchover", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Rule: p.Rule,
+		Message: message.New("cluster.decision", "reason", p.Why),
+	})
 	tx.Put(c, true)
 	tx.editRequest(p.Request, func(r *Request) { r.Status = StatusRunning })
 	tx.markBegun(p.Request)
@@ -185,28 +197,33 @@ func (tx Tx) finished(f Finished) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "action %s is not pending any more", f.Action)
 		return
 	}
+	reason := message.Text(f.Reason)
 	// Safety rule 2 rests on this switch. The executor is not believed: it may be of another version, and what it saw may be
 	// older than the state. Whatever is in doubt becomes Unknown, which unlocks nothing and is tried again.
 	if f.Outcome == Confirmed && act.Kind == ActionFenceOff {
-		switch why := tx.State.notProof(act.Host, f.Grade); {
-		case why != "": // the policy does not take this grade
-			f.Outcome, f.Reason = Unknown, why+": "+f.Reason
-		case tx.seenSince(act): // it is on again
-			f.Outcome, f.Reason = Unknown, fmt.Sprintf("%s has reported with a new lease since this was planned, so the evidence may be older than its present life: %s", act.Host, f.Reason)
+		doubt := tx.State.notProof(act.Host, f.Grade)
+		switch {
+		case doubt != message.None: // The policy does not accept this grade.
+		case tx.seenSince(act):
+			doubt = message.New("fencing.new-lease", "host", act.Host)
 		case tx.State.Host(act.Host).RunningIndex > act.Index:
-			f.Outcome = Unknown
-			f.Reason = fmt.Sprintf("%s was found running after this power-off was planned: %s", act.Host, f.Reason)
+			doubt = message.New("fencing.found-running", "host", act.Host)
 		default:
-			if why := cmp.Or(tx.State.WhyMisled(act.Host, f.Paths), tx.State.early(act.Host, &f)); why != "" {
-				f.Outcome, f.Grade, f.Reason = Unknown, host.GradeUnknown, why+": "+f.Reason
+			doubt = cmp.Or(tx.State.WhyMisled(act.Host, f.Paths), tx.State.early(act.Host, &f))
+			if doubt != message.None {
+				f.Grade = host.GradeUnknown
 			}
+		}
+		if doubt != message.None {
+			f.Outcome = Unknown
+			reason = message.New("fencing.unconfirmed", "doubt", doubt, "result", reason)
 		}
 	}
 	if act.Kind == ActionFenceOff {
 		// Only now: what this attempt says of a device must not count for the attempt itself.
 		tx.TriedPaths(act.Host, f.Executor, f.Paths)
 	}
-	tx.closeAction(act, f)
+	tx.closeAction(act, f, reason)
 }
 
 // seenSince says whether the member on the host of a power-off has taken a new
@@ -228,10 +245,10 @@ func (tx Tx) followAction(from, to string) {
 }
 
 // recordOutcome ends an action.
-func (tx Tx) recordOutcome(old *Action, f Finished) *Action {
+func (tx Tx) recordOutcome(old *Action, f Finished, reason message.Message) *Action {
 	act := *old
 	act.Revocable = false
-	act.Outcome, act.Grade, act.Reason, act.Evidence = f.Outcome, f.Grade, f.Reason, f.Evidence
+	act.Outcome, act.Grade, act.Reason, act.Evidence = f.Outcome, f.Grade, reason, f.Evidence
 	act.Ended, act.By = tx.State.Now, f.Executor
 	tx.State.actions = tx.State.actions.Set(act.ID, &act)
 	tx.State.pendingActions = tx.State.pendingActions.Delete(act.ID)
@@ -243,16 +260,17 @@ func (tx Tx) recordOutcome(old *Action, f Finished) *Action {
 		level = entry.LevelInfo
 	}
 	tx.Event(entry.Event{
-		Kind: act.Kind + "-" + string(act.Outcome), Level: level, Cluster: act.Cluster, Host: act.Host, Epoch: act.Epoch,
-		Request: act.Request, Action: act.ID,
-		Text: fmt.Sprintf("%s of %s: %s; %s", act.Kind, act.Host, act.Outcome, act.Reason),
+		Kind: act.Kind + "-" + string(act.Outcome), Level: level, Cluster: act.Cluster, Host: act.Host,
+		Epoch: act.Epoch, Request: act.Request, Action: act.ID,
+		Message: message.New("fencing.finished",
+			"action", act.Kind, "host", act.Host, "outcome", act.Outcome, "reason", act.Reason),
 	})
 	return &act
 }
 
 // closeAction records the outcome, answers every request that waited for it, and lets it take effect.
-func (tx Tx) closeAction(old *Action, f Finished) {
-	act := tx.recordOutcome(old, f)
+func (tx Tx) closeAction(old *Action, f Finished, reason message.Message) {
+	act := tx.recordOutcome(old, f, reason)
 	for _, r := range tx.State.waitingFor(act.ID) {
 		if act.Outcome == Confirmed { // also if no command was needed: the second half of a reboot is not taken back
 			tx.markBegun(r.ID)
@@ -274,7 +292,7 @@ func (tx Tx) closeAction(old *Action, f Finished) {
 	case act.Outcome == Confirmed:
 		tx.trackPowerOn(act.Host)
 		tx.PoweredOn(act.Host)
-		tx.voidConfirmations(act.Host, "it was powered on")
+		tx.voidConfirmations(act.Host, message.New("host.powered-on"))
 	}
 	if act.Kind == ActionFenceOn {
 		tx.recordPowerOn(act)
@@ -294,7 +312,8 @@ func (tx Tx) unproven(act *Action) {
 	g.Attempts++
 	g.RetryAt = tx.State.Now + FenceBackoff(g.Attempts)
 	c.PendingFence = &g
-	tx.Phase(c, "unproven", fmt.Sprintf("attempt %d to power %s off proved nothing: %s", g.Attempts, act.Host, act.Reason))
+	tx.Phase(c, "unproven", message.New("phase.fencing-unconfirmed",
+		"attempt", g.Attempts, "host", act.Host, "reason", act.Reason))
 	tx.Put(c, true)
 }
 

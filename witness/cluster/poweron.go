@@ -297,7 +297,7 @@ func (tx Tx) recordPowerOn(act *Action) {
 			*state = host.AutoPowerOn{Last: max(tx.State.Now, 1), KeepOff: state.KeepOff}
 			return
 		}
-		state.LastError = textutil.Clip(act.Reason)
+		state.LastError = act.Reason.Truncate(textutil.MaxNote)
 		state.NotBefore = tx.State.Now + min(firstPowerOnBackoff<<min(state.Attempts, maxPowerOnAttempts), maxPowerOnBackoff)
 		state.Attempts++
 		if state.Attempts >= maxPowerOnAttempts {

@@ -1,11 +1,11 @@
 package cluster
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // PrepareCluster is the word of a person that a cluster will change hands: the names of its
@@ -20,8 +20,8 @@ type PrepareCluster struct {
 }
 
 func (PrepareCluster) CommandName() string { return "prepare-cluster" }
-func (c PrepareCluster) Requester() (by, what string) {
-	return c.By, c.State + " for cluster " + c.Cluster
+func (c PrepareCluster) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.prepare", "state", c.State, "cluster", c.Cluster)
 }
 
 var _ entry.Attributable = PrepareCluster{}
@@ -32,7 +32,7 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 	old := tx.State.Cluster(c.Cluster)
 	if c.Over {
 		if old != nil && old.Prepared != nil && old.Prepared.Over(tx.State.Now) {
-			tx.setPrepared(old, nil, entry.LevelInfo, fmt.Sprintf("the time for the change that %s prepared is over", old.Prepared.By))
+			tx.setPrepared(old, nil, entry.LevelInfo, message.New("dns.preparation-expired", "by", old.Prepared.By))
 		}
 		return
 	}
@@ -53,19 +53,18 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 	}
 	by, why := textutil.Short(c.By), textutil.Short(c.Reason)
 	if c.State == entry.OverrideClear {
-		tx.setPrepared(old, nil, entry.LevelWarn, fmt.Sprintf("no change is prepared any more, says %s: %s", by, why))
+		tx.setPrepared(old, nil, entry.LevelWarn, message.New("dns.preparation-cleared", "by", by, "reason", why))
 		return
 	}
 	f := entry.Override{State: c.State, By: by, Reason: why, Wall: tx.State.Wall}
-	span := "until it is taken back"
 	if c.For > 0 {
 		f.Expires = tx.State.Now + min(c.For, entry.Forever)
-		span = "for " + min(c.For, entry.Forever).String()
 	}
-	tx.setPrepared(old, &f, entry.LevelWarn, fmt.Sprintf("a change is prepared, %s, says %s: %s", span, by, why))
+	tx.setPrepared(old, &f, entry.LevelWarn, message.New("dns.prepared",
+		"for_seconds", min(c.For, entry.Forever), "by", by, "reason", why))
 }
 
-func (tx Tx) setPrepared(old *Cluster, f *entry.Override, level, text string) {
+func (tx Tx) setPrepared(old *Cluster, f *entry.Override, level string, text message.Message) {
 	c := *old
 	c.Prepared = f
 	tx.Put(&c, false)
@@ -73,7 +72,10 @@ func (tx Tx) setPrepared(old *Cluster, f *entry.Override, level, text string) {
 		tx.AnswersMove(c.Name)
 	}
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "prepare", Level: level, Cluster: c.Name, Text: c.Name + ": " + text})
+	tx.Event(entry.Event{
+		Kind: "prepare", Level: level, Cluster: c.Name,
+		Message: message.New("dns.preparation", "cluster", c.Name, "change", text),
+	})
 }
 
 // PreparedOver returns the end of the cluster's preparation, and whether there is one whose time is over.

@@ -6,9 +6,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // unlockable lists the grades that the unlock policy may name. GradeAssumed is not among them,
@@ -46,7 +48,7 @@ func ruleUnlock(spec *ClusterSpec, g host.Grade) (bool, health.Finding) {
 	}
 	text := fmt.Sprintf("%s unlocks %s", g, spec.Name)
 	if !ok {
-		text = fmt.Sprintf("evidence of grade %q does not unlock %s, whose policy takes %s", g, spec.Name, strings.Join(names, ", "))
+		text = gradeNotAccepted(spec, g).String()
 	}
 	return ok, health.Finding{Rule: "unlock.grade", Verdict: health.YesOrNo(ok), Inputs: "unlock=" + strings.Join(names, ","), Text: text}
 }
@@ -64,19 +66,19 @@ func (c *Cluster) fences(host string) bool {
 
 // notProof says why the evidence of a finished power-off does not count, or "".
 // Only a power state that was read counts here. Other evidence is checked by checkRelease.
-func (s *Registry) notProof(name string, g host.Grade) string {
+func (s *Registry) notProof(name string, g host.Grade) message.Message {
 	if !g.Proves() {
-		return fmt.Sprintf("evidence of grade %q is no proof", g)
+		return message.New("fencing.no-evidence", "grade", g)
 	}
-	if ok, f := s.RuleHolderAddress(name); !ok {
-		return f.Text
+	if cause := s.primaryElsewhere(name); cause != message.None {
+		return cause
 	}
 	for c, member := range s.On(name) { // each that is held there, with a live lease or a dead one
-		if ok, f := ruleUnlock(c.Spec, g); !ok && c.Holder == member && c.Guarded() {
-			return f.Text
+		if !c.Spec.Unlocks(g) && c.Holder == member && c.Guarded() {
+			return gradeNotAccepted(c.Spec, g)
 		}
 	}
-	return ""
+	return message.None
 }
 
 // provenRule is the rule by which nobody is taken for off while its old life may still
@@ -98,20 +100,20 @@ func (s *Registry) Leading(host string, now entry.Time) time.Duration {
 // early returns why a power-off proves nothing yet, or "": the device may have switched
 // another machine off, and the host may be cut off from all witnesses and still lead.
 // A proven device counts at once. Any other counts once the holder must have stepped down by itself.
-func (s *Registry) early(host string, f *Finished) string {
+func (s *Registry) early(host string, f *Finished) message.Message {
 	spec := s.HostSpec(host)
 	if s.Leading(host, s.Now) == 0 || spec != nil && slices.ContainsFunc(s.Provers(spec, f.Paths), func(level int) bool { return s.ProvenLevel(spec, level) || spec.Followed(f.Paths, level) }) {
-		return ""
+		return message.None
 	}
-	return fmt.Sprintf("no device that said so was ever seen to follow %s, which may %s", host, s.leads(host))
+	return message.New("fencing.device-untested", "host", host, "risk", s.leads(host))
 }
 
 // leads words what a host may do that no witness hears, and how long.
-func (s *Registry) leads(host string) string {
+func (s *Registry) leads(host string) message.Message {
 	if c := s.Cluster(s.Placed[host].Cluster); c != nil && !c.Leased() {
-		return "still count the vote of " + c.Name
+		return message.New("fencing.may-have-vote", "cluster", c.Name)
 	}
-	return "lead until its lease is over"
+	return message.New("fencing.may-be-primary")
 }
 
 // RuleProven: are the devices that would power the host off surely its own?
@@ -133,7 +135,7 @@ func proveBy(host string) string {
 // Unproven returns the hosts of a cluster whose fence devices are not proven although its
 // failover waits for that, what this costs, and the next step that ends it.
 // A replica is named first, as its power can be cut without a switchover.
-func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []health.Remedy) {
+func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []api.Remedy) {
 	c := s.Cluster(cluster)
 	if c == nil {
 		return nil, "", nil
@@ -149,7 +151,7 @@ func (s *Registry) Unproven(cluster string) (hosts []string, cost string, do []h
 
 // untestedDevices returns the hosts of a cluster whose fence devices are untested, and the steps
 // that test the next one.
-func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []health.Remedy) {
+func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []api.Remedy) {
 	holds := func(m *MemberSpec) bool { return c.kind.Standing(s, c, m.Name).Holds }
 	var next *MemberSpec // a replica first
 	for i := range c.Spec.Members {
@@ -165,18 +167,23 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []health.Reme
 	if next == nil {
 		return nil, nil
 	}
-	r := health.Remedy{Text: "in a maintenance window, power-cycle one host after another:", Run: proveBy(next.Host)}
+	r := api.Remedy{Text: "in a maintenance window, power-cycle one host after another:", Run: proveBy(next.Host)}
 	switch {
 	case !holds(next):
 	case !c.Leased():
 		r.Text = "in a maintenance window, when the resources of " + next.Host + " are elsewhere; this cuts its power for a moment:"
 		r.Run += " --override fence.holder"
 	default:
-		do = append(do, health.Remedy{Text: "in a maintenance window, move " + c.Name + " to another member:", Run: "witnessctl switchover " + c.Name + " --reason 'prove a fence device'"})
+		do = append(do, api.Remedy{Text: "in a maintenance window, move " + c.Name + " to another member:", Run: "witnessctl switchover " + c.Name + " --reason 'prove a fence device'"})
 		r.Text = "and then, which cuts the power of " + next.Host + " for a moment:"
 	}
 	if ok, _ := ruleSpread(s, c, s.Now, next.Host); !ok {
 		r.Text = "not before ten minutes after the other hosts, or it is refused as too many at once. This cuts the power of " + next.Host + " for a moment:"
 	}
 	return hosts, append(do, r)
+}
+
+func gradeNotAccepted(spec *ClusterSpec, g host.Grade) message.Message {
+	return message.New("fencing.grade-not-accepted",
+		"grade", g, "cluster", spec.Name, "accepted", spec.Unlocking())
 }

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // A reboot is a sequence in the log: off, proven, on. Each step is an action of
@@ -62,8 +63,12 @@ func (tx Tx) actionOver(r *Request, act *Action) {
 		tx.editRequest(r.ID, func(r *Request) { r.Status, r.Off, r.Action = StatusPending, act.ID, "" })
 	case r.Kind == RequestReboot && act.Kind == ActionFenceOn && act.Outcome != Confirmed:
 		// The fence has succeeded; that the machine is not back is told beside it.
-		text := fmt.Sprintf("%s was proven off, but it is not sure that it is on again: %s", act.Host, act.Reason)
-		tx.Event(entry.Event{Kind: "reboot-not-on", Level: entry.LevelAlert, Cluster: act.Cluster, Host: act.Host, Request: r.ID, Action: act.ID, Text: text})
+		text := message.New("fencing.reboot-not-on", "host", act.Host, "reason", act.Reason)
+		tx.Event(entry.Event{
+			Kind: "reboot-not-on", Level: entry.LevelAlert, Cluster: act.Cluster, Host: act.Host, Request: r.ID,
+			Action:  act.ID,
+			Message: text,
+		})
 		tx.endRequest(r.ID, StatusDone, "", text)
 	case act.Outcome == Confirmed:
 		tx.endRequest(r.ID, StatusDone, "", act.Reason)

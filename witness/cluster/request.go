@@ -7,30 +7,30 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Request is what a person or a program asked for.
 type Request struct {
-	ID       uint64     `json:"id,omitempty"` // index of its entry
-	Kind     string     `json:"kind"`
-	Host     string     `json:"host,omitempty"` // of all kinds but a switchover, which names Cluster
-	Cluster  string     `json:"cluster,omitempty"`
-	To       string     `json:"to,omitempty"` // of a switchover; "" = the best member
-	By       string     `json:"by"`           // for people; Principal and For decide
-	Reason   string     `json:"reason"`
-	Ticket   string     `json:"ticket,omitempty"`   // of the change or incident elsewhere
-	Key      string     `json:"key,omitempty"`      // idempotency key
-	Override []string   `json:"override,omitempty"` // ids of rules whose no does not count; see Overridable
-	Status   string     `json:"status,omitempty"`   // set by Apply, like Rule, Msg, Action and the times
-	Rule     string     `json:"rule,omitempty"`     // that refused it
-	Msg      string     `json:"msg,omitempty"`
-	Action   string     `json:"action,omitempty"` // that it waits for; several requests may share one
-	At       entry.Time `json:"at,omitempty"`
-	Wall     int64      `json:"wall,omitempty"`
-	Ended    entry.Time `json:"ended,omitempty"`
+	ID       uint64          `json:"id,omitempty"` // index of its entry
+	Kind     string          `json:"kind"`
+	Host     string          `json:"host,omitempty"` // of all kinds but a switchover, which names Cluster
+	Cluster  string          `json:"cluster,omitempty"`
+	To       string          `json:"to,omitempty"` // of a switchover; "" = the best member
+	By       string          `json:"by"`           // for people; Principal and For decide
+	Reason   string          `json:"reason"`
+	Ticket   string          `json:"ticket,omitempty"`   // of the change or incident elsewhere
+	Key      string          `json:"key,omitempty"`      // idempotency key
+	Override []string        `json:"override,omitempty"` // ids of rules whose no does not count; see Overridable
+	Status   string          `json:"status,omitempty"`   // set by Apply, like Rule, Msg, Action and the times
+	Rule     string          `json:"rule,omitempty"`     // that refused it
+	Msg      message.Message `json:"msg,omitzero"`
+	Action   string          `json:"action,omitempty"` // that it waits for; several requests may share one
+	At       entry.Time      `json:"at,omitempty"`
+	Wall     int64           `json:"wall,omitempty"`
+	Ended    entry.Time      `json:"ended,omitempty"`
 
 	Requester string     `json:"requester,omitempty"` // host or member on whose behalf a program asks
 	Timeout   entry.Time `json:"timeout,omitempty"`   // after which it is given up; 0 = see Deadline
@@ -83,8 +83,9 @@ type RequestCmd struct {
 
 func (RequestCmd) CommandName() string { return "request" }
 
-func (c RequestCmd) Requester() (by, what string) {
-	return c.Request.By, c.Request.Kind + " of " + c.Request.Host + c.Request.Cluster
+func (c RequestCmd) Requester() (by string, what message.Message) {
+	return c.Request.By, message.New("command.request",
+		"kind", c.Request.Kind, "host", c.Request.Host, "cluster", c.Request.Cluster)
 }
 
 // request records an operator's request, which then waits for the leader's decision.
@@ -114,7 +115,7 @@ func (tx Tx) request(c RequestCmd) {
 		}
 	}
 	// Whatever the author wrote into the fields that are ours, such as approvals, is dropped.
-	r.ID, r.Status, r.Msg, r.Rule, r.Action = tx.Entry.Index, StatusPending, "", "", ""
+	r.ID, r.Status, r.Msg, r.Rule, r.Action = tx.Entry.Index, StatusPending, message.None, "", ""
 	r.At, r.Wall, r.Ended, r.Expires, r.Approvals, r.Off, r.Leaderless = tx.State.Now, tx.State.Wall, 0, 0, nil, "", tx.State.Leaderless
 	r.Ticket, r.Deadline, r.Begun = "", 0, false
 	r.Preconditions = tx.State.preconditions(&r)
@@ -133,11 +134,12 @@ func (tx Tx) request(c RequestCmd) {
 	tx.recordPowerRequest(&r)
 	tx.Event(entry.Event{
 		Kind: "requested-" + r.Kind, Cluster: r.Cluster, Host: r.Host, Request: r.ID,
-		Text: fmt.Sprintf("%s asks for %s of %s: %s", r.By, r.Kind, r.Host+r.Cluster, r.Reason),
+		Message: message.New("request.created",
+			"by", r.By, "kind", r.Kind, "target", r.Host+r.Cluster, "reason", r.Reason),
 	})
 	switch {
 	case underWay > entry.MaxForsaken: // it hung in a connection or in a stopped process, and its author was answered long ago
-		tx.endRequest(r.ID, StatusRefused, "request.late", fmt.Sprintf("it took %s to reach the leader, so nobody waits for it any more; ask again if it is still wanted", textutil.Span(underWay)))
+		tx.endRequest(r.ID, StatusRefused, "request.late", message.New("request.arrived-late", "delay_seconds", underWay))
 	case r.Kind == RequestConfirmOff && tx.State.wantsApproval(&r):
 		if !tx.refuseContradicted(&r) { // Nobody is asked to approve what is known to be wrong.
 			tx.awaitApproval(r.ID)
@@ -202,13 +204,12 @@ func (r *Request) validate(s *Registry) *entry.Error {
 // does not accept, and reports whether it did. The operator may have looked at the wrong machine.
 func (tx Tx) refuseContradicted(r *Request) bool {
 	if h := tx.State.Host(r.Host); h.RunningIndex > r.ID {
-		tx.endRequest(r.ID, StatusRefused, RuleHostRunning, fmt.Sprintf("%s is not recorded as off, because it was found "+
-			"running after this confirmation (%s). Check the host, then confirm again", r.Host, h.Running))
+		tx.endRequest(r.ID, StatusRefused, RuleHostRunning, message.New("confirm.found-running", "host", r.Host, "sign", h.Running))
 		return true
 	}
 	for c, member := range tx.State.On(r.Host) {
 		if err := cmp.Or(checkConfirmation(c, member, r.Host), tx.State.checkActualHostOff(c, r.Host)); err != nil {
-			tx.endRequest(r.ID, StatusRefused, err.Rule, err.Msg)
+			tx.endRequest(r.ID, StatusRefused, err.Rule, err.Cause())
 			return true
 		}
 	}
@@ -216,19 +217,17 @@ func (tx Tx) refuseContradicted(r *Request) bool {
 }
 
 func checkConfirmation(c *Cluster, member, name string) *entry.Error {
-	if msg := c.kind.Link(c, member).Alive; msg != "" {
-		return entry.Refusedf("confirm.live-session", "%s", msg)
+	if msg := c.kind.Link(c, member).Alive; msg != message.None {
+		return entry.Refuse("confirm.live-session", msg)
 	}
 	if c.Holder != member {
 		return nil
 	}
 	if c.Guarded() && c.PendingFence == nil {
-		return entry.Refusedf("confirm.live-lease",
-			"%s runs %s, which holds %s with a live lease: it is on and talks to the witnesses; stop it first",
-			name, c.Holder, c.Name)
+		return entry.Refuse("confirm.live-lease", message.New("confirm.live-lease", "host", name, "member", c.Holder, "cluster", c.Name))
 	}
 	if accepted, f := ruleUnlock(c.Spec, host.GradePerson); c.PendingFence != nil && !accepted {
-		return entry.Refusedf(f.Rule, "%s; power the host off by its devices, or apply a policy that takes it", f.Text)
+		return entry.Refuse(f.Rule, message.New("confirm.not-accepted", "cause", gradeNotAccepted(c.Spec, host.GradePerson)))
 	}
 	return nil
 }
@@ -237,21 +236,23 @@ func checkConfirmation(c *Cluster, member, name string) *entry.Error {
 func (tx Tx) confirmOff(r *Request) {
 	if tx.refuseContradicted(r) {
 		refused := tx.State.Request(r.ID)
-		tx.Err = entry.Refusedf(refused.Rule, "%s", refused.Msg)
+		tx.Err = entry.Refuse(refused.Rule, refused.Msg)
 		return
 	}
 	for c := range tx.State.On(r.Host) {
 		if g := c.PendingFence; g != nil && g.Host == r.Host && g.Action != "" {
 			tx.closeAction(tx.State.Action(g.Action), Finished{
 				Action: g.Action, Outcome: Unknown, Grade: host.GradeUnknown,
-				Reason: "superseded: " + r.By + " confirmed that the host is off",
-			})
+			}, message.New("confirm.superseded-fencing", "by", r.By))
 		}
 	}
-	how := Release{Grade: host.GradePerson, By: r.By, Reason: r.Reason}
-	tx.Event(entry.Event{Kind: "confirmed-off", Level: entry.LevelAlert, Host: r.Host, Text: fmt.Sprintf("%s confirms that %s is off: %s", r.By, r.Host, r.Reason)})
+	how := Release{Grade: host.GradePerson, By: r.By, Reason: message.Text(r.Reason)}
+	tx.Event(entry.Event{
+		Kind: "confirmed-off", Level: entry.LevelAlert, Host: r.Host,
+		Message: message.New("confirm.confirmed", "by", r.By, "host", r.Host, "reason", r.Reason),
+	})
 	tx.provenOff(r.Host, how)
-	tx.endRequest(r.ID, StatusDone, "", "recorded: "+r.Host+" is off, confirmed by "+r.By)
+	tx.endRequest(r.ID, StatusDone, "", message.New("confirm.recorded", "host", r.Host, "by", r.By))
 }
 
 // Open says whether a request is not over.
@@ -272,7 +273,7 @@ func (tx Tx) editRequest(id uint64, edit func(*Request)) {
 
 // endRequest closes a request and says how it ended.
 // Only the first end counts: several things in one entry may come to it.
-func (tx Tx) endRequest(id uint64, status, rule, msg string) {
+func (tx Tx) endRequest(id uint64, status, rule string, msg message.Message) {
 	if _, ok := tx.State.openRequests.Get(id); !ok {
 		return
 	}
@@ -286,5 +287,9 @@ func (tx Tx) endRequest(id uint64, status, rule, msg string) {
 	if status != StatusDone {
 		level = entry.LevelWarn
 	}
-	tx.Event(entry.Event{Kind: "request-" + status, Level: level, Cluster: r.Cluster, Host: r.Host, Rule: rule, Request: id, Action: r.Action, Text: r.Kind + " " + status + ": " + msg})
+	tx.Event(entry.Event{
+		Kind: "request-" + status, Level: level, Cluster: r.Cluster, Host: r.Host, Rule: rule, Request: id,
+		Action:  r.Action,
+		Message: message.New("request.ended", "kind", r.Kind, "status", status, "result", msg),
+	})
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // An order has one moment from which on there is no way back: the entry [Begin], which its executor commits before the first
@@ -51,7 +51,7 @@ func (s *Registry) Limit(r *Request) entry.Time {
 // tooLate returns the rule by which a request must not start any more at a cluster time, or "". The
 // request is too late if its deadline has passed, or if its preconditions or permissions have
 // changed. Apply calls this too, so a change needs a new feature level.
-func (s *Registry) tooLate(r *Request, now entry.Time) (rule, why string) {
+func (s *Registry) tooLate(r *Request, now entry.Time) (rule string, why message.Message) {
 	deadline := r.Deadline
 	if deadline == 0 && r.Timeout > 0 {
 		deadline = r.At + r.Leaderless + r.Timeout
@@ -59,17 +59,17 @@ func (s *Registry) tooLate(r *Request, now entry.Time) (rule, why string) {
 	stale := s.recheck(r)
 	switch absence, forsaken := s.Forsaken(r.Leaderless); {
 	case r.Effect() != api.EffectPending: // This includes the power-on of a reboot, which must follow.
-	case r.Spare && s.NoSpare(r.Host) != "":
+	case r.Spare && s.NoSpare(r.Host) != message.None:
 		return RuleSpare, s.NoSpare(r.Host)
 	case stale != nil:
-		return stale.Rule, stale.Msg
+		return stale.Rule, stale.Cause()
 	case r.Status == StatusApproval: // It has its own time limit.
 	case forsaken:
-		return "request.late", absence + " before it could be begun, so nobody waits for it any more; ask again if it is still wanted"
+		return "request.late", message.New("request.late", "cause", absence)
 	case deadline != 0 && now+s.Leaderless > deadline:
-		return "request.timeout", fmt.Sprintf("it could not be begun within its %s; ask again if it is still wanted", cmp.Or(r.Timeout, DefaultLimit))
+		return "request.timeout", message.New("request.timeout", "timeout_seconds", cmp.Or(r.Timeout, DefaultLimit))
 	}
-	return "", ""
+	return "", message.None
 }
 
 // timeLeft is the Limit of an action for a request; a second at least, or it would fail without having been tried.
@@ -139,8 +139,8 @@ type Cancel struct {
 
 func (Cancel) CommandName() string { return "cancel" }
 
-func (c Cancel) Requester() (by, what string) {
-	return c.By, fmt.Sprintf("taking request %d back", c.Request)
+func (c Cancel) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.cancel", "request", c.Request)
 }
 
 func (tx Tx) cancel(c Cancel) {
@@ -154,7 +154,7 @@ func (tx Tx) cancel(c Cancel) {
 	case r == nil:
 		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no request %d, or not any more", c.Request)
 	case r.Effect() == api.EffectPending:
-		tx.withdraw(r, RuleCancelled, fmt.Sprintf("%s takes it back: %s", c.By, c.Reason))
+		tx.withdraw(r, RuleCancelled, message.New("request.cancelled", "by", c.By, "reason", c.Reason))
 	case r.Effect() != api.EffectNone:
 		tx.Err = entry.Errorf(entry.CodeConflict, "request %d was begun, so it cannot be taken back: what it does or did can only be undone by another order", r.ID)
 	}
@@ -172,7 +172,7 @@ func (s *Registry) canInherit(heir, owner *Request) bool {
 
 // withdraw ends a request whose device has not received a command. Its action ends too, unless
 // another request can inherit it.
-func (tx Tx) withdraw(r *Request, rule, why string) {
+func (tx Tx) withdraw(r *Request, rule string, why message.Message) {
 	tx.endRequest(r.ID, StatusRefused, rule, why)
 	old := tx.State.Action(r.Action)
 	if old == nil || !old.Revocable {
@@ -192,7 +192,8 @@ func (tx Tx) withdraw(r *Request, rule, why string) {
 	for _, o := range joined { // Joining skips the rules and the approval, so these are judged again.
 		tx.editRequest(o.ID, func(o *Request) { o.Status, o.Action = StatusPending, "" })
 	}
-	ended := tx.recordOutcome(&act, Finished{Outcome: Refused, Grade: host.GradeUnknown, Reason: "no device was told: " + why})
+	ended := tx.recordOutcome(&act, Finished{Outcome: Refused, Grade: host.GradeUnknown},
+		message.New("fencing.withdrawn", "reason", why))
 	tx.uncountOff(ended)
 	// A failover that waited for it decides anew. Nothing was tried, so this counts as no attempt.
 	if c := tx.State.Cluster(act.Cluster); c != nil && c.PendingFence != nil && c.PendingFence.Action == act.ID {

@@ -1,13 +1,13 @@
 package cluster
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // A request can wait for an approval, for another action, or for a fence device to answer. It must
@@ -64,24 +64,22 @@ func (s *Registry) recheck(r *Request) *entry.Error {
 		return nil
 	}
 	if err := s.recheckPermissions(r); err != nil {
-		return entry.Refusedf(err.Rule, "nothing was done, because a permission ended while the request waited: %s", err.Msg)
+		return entry.Refuse(err.Rule, message.New("request.permission-lost", "cause", err.Cause()))
 	}
-	if change := s.changeSince(r); change != "" {
+	if change := s.changeSince(r); change != message.None {
 		return staleError(change)
 	}
 	// Before a request is planned, it waits for the vote instead. See RequestJudge.mayAsk.
 	if r.Status == StatusRunning && r.Requester != "" {
 		if holdsVote, f := ruleVote(s, r); !holdsVote {
-			return entry.Refusedf(f.Rule, "nothing was done, because %s", f.Text)
+			return entry.Refuse(f.Rule, message.New("request.vote-lost", "requester", r.Requester, "host", r.Host))
 		}
 	}
 	return s.Policy.RecheckExecution(r.Execution)
 }
 
-func staleError(change string) *entry.Error {
-	return entry.Refusedf(RuleStale,
-		"nothing was done, because %s after the request was made; check `witnessctl status`, and ask again if it is still needed",
-		change)
+func staleError(change message.Message) *entry.Error {
+	return entry.Refuse(RuleStale, message.New("request.stale", "change", change))
 }
 
 // recheckPermissions checks the author of a request and everyone who approved it.
@@ -99,12 +97,12 @@ func (s *Registry) recheckPermissions(r *Request) *entry.Error {
 }
 
 // changeSince describes the first change that makes a request stale, or returns "" if there is none.
-func (s *Registry) changeSince(r *Request) string {
+func (s *Registry) changeSince(r *Request) message.Message {
 	// A fence agent's request rests on the vote, which recheck checks itself. The vote is
 	// expected to move while the request waits.
 	restsOnVote := s.byVote(r) && len(r.Override) == 0
 	if restsOnVote || r.Kind == RequestFenceOff && s.Host(r.Host).Fenced {
-		return ""
+		return message.None
 	}
 	before := make(map[string]Precondition, len(r.Preconditions))
 	for _, p := range r.Preconditions {
@@ -113,16 +111,16 @@ func (s *Registry) changeSince(r *Request) string {
 	for c := range s.Affected(r.Cluster, r.Host) {
 		was, known := before[c.Name]
 		if !known {
-			return fmt.Sprintf("the configuration made it affect %s", c.Name)
+			return message.New("change.cluster-added", "cluster", c.Name)
 		}
-		if change := s.clusterChange(r, c, was); change != "" {
+		if change := s.clusterChange(r, c, was); change != message.None {
 			return change
 		}
 	}
-	return ""
+	return message.None
 }
 
-func (s *Registry) clusterChange(r *Request, c *Cluster, was Precondition) string {
+func (s *Registry) clusterChange(r *Request, c *Cluster, was Precondition) message.Message {
 	now := s.PreconditionOf(c, r.Host)
 	switch r.Kind {
 	case RequestSwitchover:
@@ -131,15 +129,16 @@ func (s *Registry) clusterChange(r *Request, c *Cluster, was Precondition) strin
 		return s.confirmationChange(r, c, was, now)
 	case RequestFenceOn:
 		if c.fences(r.Host) && was.Role != RoleFailedPrimary {
-			return fmt.Sprintf("the primary of %s on %s failed", c.Name, r.Host)
+			return message.New("change.primary-host-failed", "cluster", c.Name, "host", r.Host)
 		}
-		return ""
+		return message.None
 	}
 	return powerOffChange(r, c, was, now)
 }
 
-func newEpoch(was, now Precondition) string {
-	return fmt.Sprintf("the primary of %s changed (epoch %d, now %d)", now.Cluster, was.Epoch, now.Epoch)
+func newEpoch(was, now Precondition) message.Message {
+	return message.New("change.new-primary",
+		"cluster", now.Cluster, "old_epoch", was.Epoch, "epoch", now.Epoch)
 }
 
 // failedAfter reports whether the current failure of the cluster's primary began after the request.
@@ -147,23 +146,23 @@ func (c *Cluster) failedAfter(r *Request) bool {
 	return c.PendingFence != nil && c.PendingFence.Index > r.ID
 }
 
-func switchoverChange(r *Request, c *Cluster, was, now Precondition) string {
+func switchoverChange(r *Request, c *Cluster, was, now Precondition) message.Message {
 	switch {
 	case !c.Leased():
-		return ""
+		return message.None
 	case now.Epoch != was.Epoch:
 		return newEpoch(was, now)
 	case now.Role == RolePrimary && was.Role != RolePrimary:
-		return fmt.Sprintf("the primary of %s recovered", c.Name)
+		return message.New("change.primary-recovered", "cluster", c.Name)
 	case now.Role != was.Role, c.failedAfter(r): // Nobody has accepted the data loss of this failure.
-		return fmt.Sprintf("the primary of %s failed or stepped down", c.Name)
+		return message.New("change.primary-lost", "cluster", c.Name)
 	}
-	return ""
+	return message.None
 }
 
-func powerOffChange(r *Request, c *Cluster, was, now Precondition) string {
+func powerOffChange(r *Request, c *Cluster, was, now Precondition) message.Message {
 	if former := c.FormerPrimaryOn(r.Host); former != nil && former.Epoch <= was.Epoch {
-		return "" // The failover went ahead, but this host may still accept writes.
+		return message.None // The failover went ahead, but this host may still accept writes.
 	}
 	awaitedApproval := r.Status == StatusApproval || len(r.Approvals) > 0
 	// The steps of a plan change epochs themselves, and a corosync epoch changes whenever a node
@@ -172,25 +171,26 @@ func powerOffChange(r *Request, c *Cluster, was, now Precondition) string {
 	failedAsExpected := was.Role == RolePrimary && (now.Role == RoleFailedPrimary || !c.Leased())
 	switch {
 	case now.Role != was.Role && !failedAsExpected:
-		return fmt.Sprintf("the role of %s in %s changed from %s to %s", r.Host, c.Name, was.Role, now.Role)
+		return message.New("change.role",
+			"host", r.Host, "cluster", c.Name, "old_role", was.Role, "role", now.Role)
 	case now.Epoch != was.Epoch && epochMatters:
 		return newEpoch(was, now)
 	}
-	return ""
+	return message.None
 }
 
 // confirmationChange voids a confirmation once its host has shown that it is running.
-func (s *Registry) confirmationChange(r *Request, c *Cluster, was, now Precondition) string {
+func (s *Registry) confirmationChange(r *Request, c *Cluster, was, now Precondition) message.Message {
 	member := c.Spec.MemberOn(r.Host).Name
 	reconnected := c.kind.Standing(s, c, member).Since > r.ID
 	heldLeaseAgain := now.Role == RolePrimary && was.Role != RolePrimary || c.Holder == member && c.failedAfter(r)
 	switch {
 	case reconnected, heldLeaseAgain, s.renewedSince(c, member, r.At):
-		return fmt.Sprintf("%s showed that it is running: %s contacted the witnesses", r.Host, member)
+		return message.New("change.member-connected", "host", r.Host, "member", member)
 	case now.Epoch != was.Epoch:
 		return newEpoch(was, now)
 	}
-	return ""
+	return message.None
 }
 
 // renewedSince reports whether a member must have renewed its lease after a cluster time. Renewals
@@ -210,11 +210,11 @@ func (s *Registry) renewedSince(c *Cluster, member string, since entry.Time) boo
 
 // voidConfirmations refuses the waiting confirmations for a host that has just shown that it is
 // running. This cannot be left to recheck, because the state keeps only the latest signal.
-func (tx Tx) voidConfirmations(host, sign string) {
+func (tx Tx) voidConfirmations(host string, sign message.Message) {
 	for id := range tx.State.openRequests.All() {
 		if r := tx.State.Request(id); r.Kind == RequestConfirmOff && r.Host == host {
-			err := staleError(fmt.Sprintf("%s showed that it is running: %s", host, sign))
-			tx.endRequest(id, StatusRefused, err.Rule, err.Msg)
+			err := staleError(message.New("change.host-running", "host", host, "sign", sign))
+			tx.endRequest(id, StatusRefused, err.Rule, err.Cause())
 		}
 	}
 }

@@ -2,12 +2,12 @@ package cluster
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Run is the story of one failover or switchover.
@@ -42,12 +42,12 @@ const (
 
 // Phase is one step of a run.
 type Phase struct {
-	Name   string     `json:"name"`
-	At     entry.Time `json:"at"`               // as State.Elapsed counts
-	Within entry.Time `json:"within,omitempty"` // last-write may have been so much later, writable so much earlier
-	Wall   int64      `json:"wall"`             // Unix milliseconds, for people
-	Index  uint64     `json:"index"`            // of the entry that recorded it
-	Text   string     `json:"text"`
+	Name   string          `json:"name"`
+	At     entry.Time      `json:"at"`               // as State.Elapsed counts
+	Within entry.Time      `json:"within,omitempty"` // last-write may have been so much later, writable so much earlier
+	Wall   int64           `json:"wall"`             // Unix milliseconds, for people
+	Index  uint64          `json:"index"`            // of the entry that recorded it
+	Text   message.Message `json:"text"`
 
 	// Of a phase that a plan has caused.
 	Rule  string           `json:"rule,omitempty"`  // that led to it
@@ -80,9 +80,9 @@ func (tx Tx) StartRun(c *Cluster, run Run) {
 }
 
 // Phase adds a step to the current run, if there is one.
-func (tx Tx) Phase(c *Cluster, name, text string) {
+func (tx Tx) Phase(c *Cluster, name string, text message.Message) {
 	tx.editRun(c, func(r *Run) {
-		r.Phases = append(append([]Phase(nil), r.Phases...), Phase{Name: name, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: tx.Quoted(text)})
+		r.Phases = append(append([]Phase(nil), r.Phases...), Phase{Name: name, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: text.Truncate(entry.MaxQuoted)})
 		if len(r.Phases) > 100 { // a run that is held for days: keep its beginning and its end
 			r.Phases = append(append([]Phase(nil), r.Phases[:20]...), r.Phases[len(r.Phases)-60:]...)
 		}
@@ -93,7 +93,7 @@ func (tx Tx) Phase(c *Cluster, name, text string) {
 // planned adds the step that a plan causes, with its rules: after the moment nobody could evaluate them again. They are larger
 // than all the rest of a run, so of each name only the last phase has them, and only in the latest runs.
 func (tx Tx) planned(c *Cluster, name string, p *Plan) {
-	tx.Phase(c, name, p.Why)
+	tx.Phase(c, name, message.Text(p.Why))
 	tx.editRun(c, func(r *Run) {
 		r.forgetRules(func(old *Phase) bool { return old.Name == name })
 		last := &r.Phases[len(r.Phases)-1]
@@ -136,7 +136,8 @@ func (tx Tx) suspected(c *Cluster) {
 	}
 	tx.mark(c, len(c.Runs)-1, Phase{
 		Name: "suspected", Index: first.Index,
-		Text: fmt.Sprintf("first sign that %s is gone, seen by %s: %s (%s)", c.HolderHost, first.Witness, first.Kind, first.Detail),
+		Text: message.New("phase.suspected",
+			"host", c.HolderHost, "witness", first.Witness, "signal", first.Kind, "detail", first.Detail),
 	}, first.Seen, first.Seen)
 }
 
@@ -181,9 +182,9 @@ func (tx Tx) EndRun(c *Cluster, state, to string) {
 			return
 		}
 		if state == RunCompleted && !other {
-			tx.endRequest(r.Request, StatusDone, "", fmt.Sprintf("%s holds %s with epoch %d", to, c.Name, c.Epoch))
+			tx.endRequest(r.Request, StatusDone, "", message.New("cluster.promoted", "member", to, "cluster", c.Name, "epoch", c.Epoch))
 		} else {
-			tx.endRequest(r.Request, StatusFailed, "", fmt.Sprintf("the switchover ended without the wanted holder; `witnessctl cluster history %s` has the phases", c.Name))
+			tx.endRequest(r.Request, StatusFailed, "", message.New("request.switchover-failed", "cluster", c.Name))
 		}
 	})
 }
@@ -204,7 +205,7 @@ func (c *Cluster) FailedPromotion(after uint64) *Phase {
 
 // FailPromotion marks the run that began the current epoch of a copied cluster as failed. The run
 // was closed when the lease was granted, but its holder has never accepted writes.
-func (tx Tx) FailPromotion(c *Cluster, text string) {
+func (tx Tx) FailPromotion(c *Cluster, text message.Message) {
 	i := slices.IndexFunc(c.Runs, func(r *Run) bool { return r.State == RunCompleted && r.NewEpoch == c.Epoch })
 	if i < 0 {
 		return
@@ -212,7 +213,7 @@ func (tx Tx) FailPromotion(c *Cluster, text string) {
 	run := *c.Runs[i]
 	run.State = RunFailed
 	run.Phases = append(slices.Clone(run.Phases), Phase{
-		Name: PhasePromotionFailed, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: tx.Quoted(text),
+		Name: PhasePromotionFailed, At: tx.State.Elapsed(), Wall: tx.State.Wall, Index: tx.Entry.Index, Text: text.Truncate(entry.MaxQuoted),
 	})
 	c.Runs = slices.Clone(c.Runs)
 	c.Runs[i] = &run

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // A fence device can belong to another machine, and an operator can confirm the wrong host. The
@@ -68,7 +69,7 @@ func (c *Cluster) dropFenced(drop func(FencedPrimary) bool) {
 // trackPowerOn follows a power-on by Quorate, after which the host is expected to run. A host that
 // was found running before stays suspect, because the device may have started another machine.
 func (tx Tx) trackPowerOn(hostName string) {
-	if tx.State.Host(hostName).Running != "" {
+	if tx.State.Host(hostName).Running != message.None {
 		return
 	}
 	for old, member := range tx.State.On(hostName) {
@@ -88,7 +89,7 @@ func (s *Registry) isPoweringOn(hostName string) bool {
 }
 
 // noteRunning records a sign of life of a host that counts as off, and reports whether it is news.
-func (tx Tx) noteRunning(hostName, sign string) bool {
+func (tx Tx) noteRunning(hostName string, sign message.Message) bool {
 	h := *tx.State.Host(hostName)
 	if !h.IsOff() || tx.State.isPoweringOn(hostName) {
 		return false
@@ -105,7 +106,7 @@ func (tx Tx) observeAnswer(from string, item host.Observation) {
 	if item.AfterProof == 0 || item.AfterProof != tx.State.Host(item.Host).ProofIdx {
 		return
 	}
-	tx.reportRunning(item.Host, "it accepts connections from "+from)
+	tx.reportRunning(item.Host, message.New("host.accepts-connections", "witness", from))
 }
 
 // inFlightTime is how long after a power-off a call that the host sent before it may still arrive.
@@ -125,26 +126,22 @@ func (s *Registry) IsBelievedOff(hostName string, now entry.Time) bool {
 
 // RecordSignOfLife voids the waiting confirmations for a host, and blocks the promotions that rely
 // on the host being off.
-func (tx Tx) RecordSignOfLife(hostName, sign string) {
+func (tx Tx) RecordSignOfLife(hostName string, sign message.Message) {
 	tx.voidConfirmations(hostName, sign)
 	tx.reportRunning(hostName, sign)
 }
 
 // reportRunning calls noteRunning, and records an event if a promotion is now blocked.
-func (tx Tx) reportRunning(hostName, sign string) {
+func (tx Tx) reportRunning(hostName string, sign message.Message) {
 	if !tx.noteRunning(hostName, sign) {
 		return
 	}
 	for c := range tx.State.On(hostName) {
 		if err := tx.State.CheckFencedHosts(c, ""); err != nil {
 			tx.Event(entry.Event{
-				Kind:    "fenced-host-alive",
-				Level:   entry.LevelWarn,
-				Cluster: c.Name,
-				Host:    hostName,
-				Epoch:   c.Epoch,
+				Kind: "fenced-host-alive", Level: entry.LevelWarn, Cluster: c.Name, Host: hostName, Epoch: c.Epoch,
 				Rule:    RuleHostRunning,
-				Text:    err.Msg,
+				Message: err.Cause(),
 			})
 			return
 		}
@@ -154,7 +151,7 @@ func (tx Tx) reportRunning(hostName, sign string) {
 // runningFenced returns a fenced primary other than the given member whose host is running, or nil.
 func (s *Registry) runningFenced(c *Cluster, except string) *FencedPrimary {
 	for i := range c.FencedPrimaries {
-		if f := &c.FencedPrimaries[i]; f.Member != except && s.Host(f.Host).Running != "" {
+		if f := &c.FencedPrimaries[i]; f.Member != except && s.Host(f.Host).Running != message.None {
 			return f
 		}
 	}
@@ -168,9 +165,8 @@ func (s *Registry) CheckFencedHosts(c *Cluster, member string) *entry.Error {
 	if f == nil {
 		return nil
 	}
-	return entry.Refusedf(RuleHostRunning,
-		"promotion is blocked for %s: %s was reported off but is running (%s), so %s may still accept writes",
-		c.Name, f.Host, s.Host(f.Host).Running, f.Member)
+	return entry.Refuse(RuleHostRunning, message.New("promotion.fenced-host-running",
+		"cluster", c.Name, "host", f.Host, "sign", s.Host(f.Host).Running, "member", f.Member))
 }
 
 // explainRunning adds the finding of CheckFencedHosts to a verdict.

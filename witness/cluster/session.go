@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // What follows writes the keys for members that do not speak etcd. Their kind has judged it: the guard is not asked.
@@ -32,7 +33,7 @@ func (tx Tx) Grant(c *Cluster, member string, id int64) {
 // GiveUp ends an epoch on the word of its holder, which is as good after the death of its lease as before.
 // failed says that the holder stepped down because of a failure, which why then describes.
 func (tx Tx) GiveUp(c *Cluster, why string, failed bool) {
-	how := Release{Grade: host.GradeClean, By: c.Holder, Reason: why, Failed: failed}
+	how := Release{Grade: host.GradeClean, By: c.Holder, Reason: message.Text(why), Failed: failed}
 	if c.PendingFence != nil {
 		tx.release(c.Name, how)
 	} else {

@@ -3,6 +3,7 @@ package cluster
 import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // ObserveRenewal notes that the leader misses, or got, the holder's renewal.
@@ -19,7 +20,10 @@ func (tx Tx) ObserveRenewal(from string, item host.Observation) {
 	} else {
 		c.DryRunEntry = 0
 	}
-	tx.Event(entry.Event{Kind: "signal", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Text: host.SignalText(from, item)})
+	tx.Event(entry.Event{
+		Kind: "signal", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+		Message: host.SignalText(from, item),
+	})
 	tx.Put(c, true)
 }
 
@@ -31,7 +35,7 @@ func (tx Tx) ObserveMember(from string, item host.Observation) {
 		tx.observeAnswer(from, item)
 	}
 	if cameUp := edge && !item.Down; cameUp && !host.Excuses(item.Kind) {
-		tx.voidConfirmations(item.Host, "it answered witness "+from)
+		tx.voidConfirmations(item.Host, message.New("host.responded", "witness", from))
 	}
 	ref, ok := tx.State.Placed[item.Host]
 	if !ok {
@@ -42,7 +46,10 @@ func (tx Tx) ObserveMember(from string, item host.Observation) {
 		if !item.Down && c.Holder == ref.Member {
 			c.DryRunEntry = 0
 		}
-		tx.Event(entry.Event{Kind: "signal", Cluster: ref.Cluster, Host: item.Host, Epoch: c.Epoch, Text: host.SignalText(from, item)})
+		tx.Event(entry.Event{
+			Kind: "signal", Cluster: ref.Cluster, Host: item.Host, Epoch: c.Epoch,
+			Message: host.SignalText(from, item),
+		})
 	}
 	tx.Put(c, edge)
 	if !edge || item.Kind == host.SignalDeaf {

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // LeaseGrantedAt is the entry that granted a lease, as a snapshot has it.
@@ -98,7 +99,7 @@ func (tx Tx) Restore(from string) {
 // forgetOrders ends what was under way: it is not known whether it was done, and
 // nobody does it now.
 func (tx Tx) forgetOrders() {
-	const why = "the witnesses were restored: whether it was done is not known, and nobody goes on with it; ask again if it is still wanted"
+	why := message.New("request.restored")
 	for _, act := range tx.State.PendingActions() {
 		next := *act
 		next.Outcome, next.Grade, next.Reason, next.Ended, next.Revocable = Unknown, host.GradeUnknown, why, tx.State.Now, false
@@ -122,11 +123,11 @@ func (s *Registry) stale(key string) bool {
 // vacate makes a cluster that nobody holds, under an epoch that nobody has seen.
 func (tx Tx) vacate(c *Cluster, from string) {
 	if run := c.Current(); run != nil {
-		tx.Phase(c, "restored", "the witnesses were restored from "+from)
+		tx.Phase(c, "restored", message.New("release.restored", "source", from))
 		tx.editRun(c, func(r *Run) { r.State = RunFailed })
 	}
 	c.Epoch, c.Version = tx.Entry.Index, tx.Entry.Index
-	c.Release = &Release{Epoch: c.Epoch, Member: c.Holder, Grade: host.GradeRestored, Index: tx.Entry.Index, At: tx.State.Now, Reason: "the witnesses were restored from " + from}
+	c.Release = &Release{Epoch: c.Epoch, Member: c.Holder, Grade: host.GradeRestored, Index: tx.Entry.Index, At: tx.State.Now, Reason: message.New("release.restored", "source", from)}
 	if c.Holder != "" {
 		c.Last = c.Holder
 	}

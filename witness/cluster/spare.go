@@ -1,10 +1,10 @@
 package cluster
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // A power-off for practice must never hit a holder. The log keeps the two apart: until the entry [Begin] a grant ends the order, and
@@ -14,13 +14,13 @@ import (
 const RuleSpare = "fence.spare"
 
 // NoSpare says what a host holds, or may hold; "" if surely nothing.
-func (s *Registry) NoSpare(host string) string {
+func (s *Registry) NoSpare(host string) message.Message {
 	for c, member := range s.On(host) {
 		if !c.Leased() || c.Holder == member || c.Holder == "" {
-			return fmt.Sprintf("%s is no spare: it holds %s, or may", host, c.Name)
+			return message.New("request.no-spare", "host", host, "cluster", c.Name)
 		}
 	}
-	return ""
+	return message.None
 }
 
 // checkNotPoweringOff refuses to promote a member whose host is being powered off on request. The
@@ -28,7 +28,7 @@ func (s *Registry) NoSpare(host string) string {
 func (s *Registry) checkNotPoweringOff(member, host string) *entry.Error {
 	a := s.PoweringOff(host)
 	if a != nil && slices.ContainsFunc(s.waitingFor(a.ID), func(r *Request) bool { return r.Begun }) {
-		return entry.Refusedf("grant.fenced", "%s runs on %s, which is being powered off", member, host)
+		return entry.Refuse("grant.fenced", message.New("promotion.powering-off", "member", member, "host", host))
 	}
 	return nil
 }

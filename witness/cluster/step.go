@@ -1,11 +1,10 @@
 package cluster
 
 import (
-	"fmt"
-
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // What the steps of a recovery plan do here, within their own entry.
@@ -21,7 +20,7 @@ func (tx Tx) Order(r Request, who entry.Attribution) (id uint64, err *entry.Erro
 }
 
 // Withdraw takes a request back, unless it is begun or over.
-func (tx Tx) Withdraw(id uint64, why string) {
+func (tx Tx) Withdraw(id uint64, why message.Message) {
 	if r := tx.State.Request(id); r != nil && r.Effect() == api.EffectPending {
 		tx.withdraw(r, RuleCancelled, why)
 	}
@@ -32,8 +31,8 @@ func (tx Tx) PrepareFor(c *Cluster, by, reason string, low bool) {
 	switch {
 	case low && c.Prepared == nil:
 		f := entry.Override{State: entry.OverridePrepare, By: by, Reason: textutil.Short(reason), Wall: tx.State.Wall}
-		tx.setPrepared(c, &f, entry.LevelInfo, fmt.Sprintf("a change is prepared by %s: %s", by, f.Reason))
+		tx.setPrepared(c, &f, entry.LevelInfo, message.New("dns.prepared-by-plan", "by", by, "reason", f.Reason))
 	case !low && c.Prepared != nil && c.Prepared.By == by:
-		tx.setPrepared(c, nil, entry.LevelInfo, "no change is prepared any more by "+by)
+		tx.setPrepared(c, nil, entry.LevelInfo, message.New("dns.preparation-cleared-by-plan", "by", by))
 	}
 }

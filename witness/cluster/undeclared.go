@@ -2,15 +2,15 @@ package cluster
 
 import (
 	"encoding/json"
-	"fmt"
 	"net/url"
 	"regexp"
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Undeclared is a Patroni cluster that keeps its keys here and stands in no
@@ -75,8 +75,8 @@ func patroniAPI(member *kv.KeyValue) string {
 }
 
 // Do is what ends it.
-func (u Undeclared) Do() []health.Remedy {
-	return []health.Remedy{{Text: "declare it; any member of it says the rest:", Run: "witnessctl cluster adopt " + textutil.OrName(u.API, "http://HOST:8008")}}
+func (u Undeclared) Do() []api.Remedy {
+	return []api.Remedy{{Text: "declare it; any member of it says the rest:", Run: "witnessctl cluster adopt " + textutil.OrName(u.API, "http://HOST:8008")}}
 }
 
 // undeclared reads a leader key and the parts of its name. Nobody has checked how
@@ -95,9 +95,11 @@ func (s *Registry) unbound(prefix string) bool {
 func (u Undeclared) keeps(prefix string) bool { return prefix == "/"+u.Namespace+"/"+u.Scope+"/" }
 
 // String says what is wrong, and what to do about it.
-func (u Undeclared) String() string {
-	return fmt.Sprintf("%s leads the Patroni cluster %s, which is not declared (keys /%s/%s/): nobody is powered off before somebody else takes over, and no name leads to it; `witnessctl cluster adopt` declares it",
-		u.Leader, u.Scope, u.Namespace, u.Scope)
+func (u Undeclared) String() string { return u.message().String() }
+
+func (u Undeclared) message() message.Message {
+	return message.New("cluster.not-configured",
+		"member", u.Leader, "scope", u.Scope, "namespace", u.Namespace)
 }
 
 // undeclaredLeads records that somebody took the leader key of a cluster that is
@@ -108,5 +110,5 @@ func (tx Tx) undeclaredLeads(ev *kv.Event) {
 		len(parts) != 4 || parts[0] != "" || parts[3] != "leader" || ev.Prev != nil && string(ev.Prev.Value) == string(ev.KV.Value) {
 		return
 	}
-	tx.Event(entry.Event{Kind: "undeclared", Level: entry.LevelWarn, Text: undeclared(parts, ev.KV).String()})
+	tx.Event(entry.Event{Kind: "undeclared", Level: entry.LevelWarn, Message: undeclared(parts, ev.KV).message()})
 }

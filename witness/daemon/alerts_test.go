@@ -12,8 +12,8 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
 // Anna sleeps, and the leader changes: Bob is next in line, each is told once, and the report says so.
@@ -51,11 +51,15 @@ receivers:
 	waitFor(t, "the record of both", func() bool {
 		a := get[httpapi.AlertsBody](t, c.nodes[0], "/v1/alerts").Alerts[0]
 		id = a.ID
-		return a.Delivery("anna").Told+a.Delivery("bob").Told == 2
+		told := map[string]int{}
+		for _, d := range a.Deliveries {
+			told[d.Receiver] = d.Told
+		}
+		return told["anna"]+told["bob"] == 2
 	})
 	must.Contain(t, ctl(fmt.Sprint("alert ack --by bob --reason awake ", id)), "acknowledged by bob")
 	told("2 2 0")
-	var result *drill.Result
+	var result *api.DrillResult
 	waitFor(t, "the result", func() bool {
 		result = get[httpapi.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].Last
 		return result != nil

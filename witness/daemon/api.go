@@ -86,7 +86,7 @@ func (b backups) Status() httpapi.BackupStatus {
 	st := b.schedule.Status()
 	out := httpapi.BackupStatus{Recipients: len(b.schedule.State().Config.Backup.Recipients), Dir: st.Dir, Copies: st.Copies, Late: st.Late, Fault: st.Fault}
 	if !st.Last.IsZero() {
-		out.Last, out.LastAge = st.Last.UnixMilli(), time.Since(st.Last).Seconds()
+		out.Last, out.LastAge = st.Last.UTC(), time.Since(st.Last).Seconds()
 	}
 	return out
 }

@@ -42,7 +42,7 @@ func (p *parts) propagation() func() []httpapi.Spread {
 	return func() []httpapi.Spread {
 		out := []httpapi.Spread{}
 		for _, sp := range p.dns.Propagation() {
-			change := httpapi.Spread{Name: sp.Name, Index: sp.Index, Wall: sp.At.UnixMilli(), TTL: sp.TTL, More: sp.More, Resolvers: []httpapi.Fetch{}}
+			change := httpapi.Spread{Name: sp.Name, Index: sp.Index, Time: sp.At.UTC(), TTL: sp.TTL, More: sp.More, Resolvers: []httpapi.Fetch{}}
 			for _, fetch := range sp.Resolvers {
 				change.Resolvers = append(change.Resolvers, httpapi.Fetch{Resolver: fetch.Resolver.String(), After: fetch.After.Seconds()})
 			}

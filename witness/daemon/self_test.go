@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/hw/supervise"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -38,7 +38,7 @@ func TestHardware(t *testing.T) {
 		}
 		status := get[httpapi.StatusBody](t, s, "/v1/status")
 		if !strings.Contains(status.Machine, "unprotected") ||
-			!slices.ContainsFunc(status.Attention, func(a alert.Condition) bool { return strings.Contains(a.Sentence(), "w1: no watchdog protects it") }) {
+			!slices.ContainsFunc(status.Attention, func(a api.Condition) bool { return strings.Contains(a.Sentence(), "w1: no watchdog protects it") }) {
 			t.Errorf("%q %+v", status.Machine, status.Attention)
 		}
 		stop()
@@ -64,7 +64,7 @@ func TestDrift(t *testing.T) {
 	if len(slices.DeleteFunc(body.Findings, elsewhere)) != 0 {
 		t.Errorf("witnesses that are alike: %+v", body.Findings)
 	}
-	if got := body.Reports[0]; got.Node != "w1" || got.Settings["timing.heartbeat"] != "1s" || got.Wall == 0 {
+	if got := body.Reports[0]; got.Node != "w1" || got.Settings["timing.heartbeat"] != "1s" || got.Time.IsZero() {
 		t.Errorf("%+v", got)
 	}
 
@@ -74,7 +74,7 @@ func TestDrift(t *testing.T) {
 		t.Errorf("with w3 away: %+v", found)
 	}
 	status := get[httpapi.StatusBody](t, c.nodes[0], "/v1/status")
-	if !slices.ContainsFunc(status.Attention, func(a alert.Condition) bool { return strings.Contains(a.Text, "w3 gives no report") }) {
+	if !slices.ContainsFunc(status.Attention, func(a api.Condition) bool { return strings.Contains(a.Text, "w3 gives no report") }) {
 		t.Errorf("the status does not tell: %+v", status.Attention)
 	}
 }

@@ -3,7 +3,7 @@
 //
 // There are two tables: [MachineChecks] for `witnessd doctor`, which need no running witness, and [WitnessChecks]
 // for `witnessctl doctor`, which shows both. They have only what no running witness can see, and add what those say of
-// the table of conditions. Every finding is an [alert.Condition], and [Result.Write] words it. Start at [Look].
+// the table of conditions. Every finding is an [api.Condition], and [Result.Write] words it. Start at [Look].
 package doctor
 
 import (
@@ -18,7 +18,7 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Check looks at one thing of S. It is quick, changes nothing, and returns nil
@@ -26,7 +26,7 @@ import (
 type Check[S any] struct {
 	ID   string // the kind of what it finds, unless that has its own
 	What string // what it looks at, in words for the documentation
-	Look func(context.Context, S) []alert.Condition
+	Look func(context.Context, S) []api.Condition
 }
 
 // Look makes the checks of a table on s, and adds what they find to a result: the grave problems first, else in order.
@@ -40,13 +40,13 @@ func Look[S any](ctx context.Context, r *Result, table []Check[S], s S) {
 		}
 	}
 	rank := map[bool]int{true: 0, false: 1}
-	slices.SortStableFunc(r.Problems, func(a, b alert.Condition) int { return rank[a.Grave] - rank[b.Grave] })
+	slices.SortStableFunc(r.Problems, func(a, b api.Condition) int { return rank[a.Grave] - rank[b.Grave] })
 }
 
 // Result is what a doctor has to say, as JSON.
 type Result struct {
-	Checks   int               `json:"checks"` // that were made
-	Problems []alert.Condition `json:"problems"`
+	Checks   int             `json:"checks"` // that were made
+	Problems []api.Condition `json:"problems"`
 }
 
 // Write words a result for people.
@@ -77,7 +77,7 @@ func (r *Result) Write(w io.Writer) {
 
 // WriteSteps prints what ends a state: each command on a line of its own, behind a
 // prompt, so that it can be pasted.
-func WriteSteps(w io.Writer, steps []health.Remedy) {
+func WriteSteps(w io.Writer, steps []api.Remedy) {
 	for i := range steps {
 		if steps[i].Text != "" {
 			fmt.Fprintf(w, "    %s\n", steps[i].Text)
@@ -92,12 +92,12 @@ func WriteSteps(w io.Writer, steps []health.Remedy) {
 func (r *Result) WriteJSON(w io.Writer) error {
 	enc := json.NewEncoder(escape.Writer(w, escape.Quoted))
 	enc.SetIndent("", "  ")
-	r.Problems = append([]alert.Condition{}, r.Problems...)
+	r.Problems = append([]api.Condition{}, r.Problems...)
 	return enc.Encode(r)
 }
 
-func one(grave bool, do, format string, args ...any) []alert.Condition {
-	return []alert.Condition{{Grave: grave, Text: fmt.Sprintf(format, args...), Do: []health.Remedy{{Text: do}}}}
+func one(grave bool, do, format string, args ...any) []api.Condition {
+	return []api.Condition{{Grave: grave, Text: fmt.Sprintf(format, args...), Do: []api.Remedy{{Text: do}}}}
 }
 
 // ErrUnwell ends the program with code 1; what is wrong has been said.

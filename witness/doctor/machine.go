@@ -20,8 +20,8 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/hw/supervise"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
-	"github.com/quorate/quorate/witness/health"
 )
 
 // Machine is a witness and its machine as the doctor looks at them, by what its configuration says.
@@ -67,19 +67,19 @@ var MachineChecks = []Check[*Machine]{
 	{ID: alert.Hardware, What: "power, heat, wear of the disk, the generation ID of a virtual machine, and a watchdog that the configuration asks for", Look: checkHardware},
 }
 
-func checkConfig(_ context.Context, p *Machine) []alert.Condition {
+func checkConfig(_ context.Context, p *Machine) []api.Condition {
 	if p.Fault == nil {
 		return nil
 	}
 	return one(true, "correct the file; docs/install.md shows one", "the witness cannot start: %v", p.Fault)
 }
 
-func checkSpace(_ context.Context, p *Machine) []alert.Condition {
+func checkSpace(_ context.Context, p *Machine) []api.Condition {
 	free, _, ok := hw.Space(existing(p.Data))
 	if !ok || free >= lowSpace {
 		return nil
 	}
-	return []alert.Condition{{Grave: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s: a witness whose disk is full takes part in nothing", free>>20, p.Data), Do: []health.Remedy{
+	return []api.Condition{{Grave: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s: a witness whose disk is full takes part in nothing", free>>20, p.Data), Do: []api.Remedy{
 		{Text: "remove what nobody needs; this shows what is largest:", On: p.Node, Run: "du -xh / | sort -h | tail -20"},
 		{Text: "if the witness has stopped for that:", On: p.Node, Run: "systemctl restart witnessd"},
 	}}}
@@ -98,7 +98,7 @@ func existing(path string) string {
 }
 
 // checkWrite measures what every decision waits for.
-func checkWrite(ctx context.Context, p *Machine) []alert.Condition {
+func checkWrite(ctx context.Context, p *Machine) []api.Condition {
 	if _, err := os.Stat(p.Data); err != nil {
 		return nil // it is made at the first start
 	}
@@ -130,7 +130,7 @@ func checkWrite(ctx context.Context, p *Machine) []alert.Condition {
 		"a synced write takes %s, at worst %s, with a heartbeat of %s", typical.Round(time.Millisecond), worst.Round(time.Millisecond), beat)
 }
 
-func checkLog(_ context.Context, p *Machine) []alert.Condition {
+func checkLog(_ context.Context, p *Machine) []api.Condition {
 	if p.Running {
 		return nil
 	}
@@ -146,11 +146,11 @@ func checkLog(_ context.Context, p *Machine) []alert.Condition {
 	return one(true, "do what it says; the other witnesses decide without this one meanwhile", "the witness would not start: %v", err)
 }
 
-func checkPorts(ctx context.Context, p *Machine) []alert.Condition {
+func checkPorts(ctx context.Context, p *Machine) []api.Condition {
 	if p.Running {
 		return nil
 	}
-	var out []alert.Condition
+	var out []api.Condition
 	var lc net.ListenConfig
 	for _, l := range p.Ports {
 		if l.Addr == "" {
@@ -176,7 +176,7 @@ func checkPorts(ctx context.Context, p *Machine) []alert.Condition {
 	return out
 }
 
-func checkDNS(ctx context.Context, p *Machine) []alert.Condition {
+func checkDNS(ctx context.Context, p *Machine) []api.Condition {
 	if !p.Running || p.DNS == "" {
 		return nil
 	}
@@ -191,7 +191,7 @@ func checkDNS(ctx context.Context, p *Machine) []alert.Condition {
 	return one(true, "look for a firewall on this machine and at the log of witnessd", "the DNS port %s does not answer: %v", p.DNS, err)
 }
 
-func checkPeers(ctx context.Context, p *Machine) (out []alert.Condition) {
+func checkPeers(ctx context.Context, p *Machine) (out []api.Condition) {
 	away, others := 0, 0
 	for _, name := range slices.Sorted(maps.Keys(p.Peers)) {
 		addr := p.Peers[name]
@@ -218,15 +218,15 @@ func checkPeers(ctx context.Context, p *Machine) (out []alert.Condition) {
 	return out
 }
 
-func checkCertificates(_ context.Context, p *Machine) (out []alert.Condition) {
+func checkCertificates(_ context.Context, p *Machine) (out []api.Condition) {
 	self := drift.Heard{Self: drift.Self{Node: cmp.Or(p.Node, "this witness"), Certificates: p.Certificates}}
 	for _, f := range drift.Compare([]drift.Heard{self}, time.Now()) {
-		out = append(out, alert.Condition{Grave: f.Grave, Text: f.Text, Do: f.Do})
+		out = append(out, api.Condition{Grave: f.Grave, Text: f.Text, Do: f.Do})
 	}
 	return out
 }
 
-func checkClock(context.Context, *Machine) []alert.Condition {
+func checkClock(context.Context, *Machine) []api.Condition {
 	if synced, known := clockSynced(); synced || !known {
 		return nil
 	}
@@ -234,19 +234,19 @@ func checkClock(context.Context, *Machine) []alert.Condition {
 		"nothing keeps the clock of this machine right")
 }
 
-func checkHardware(_ context.Context, p *Machine) (out []alert.Condition) {
+func checkHardware(_ context.Context, p *Machine) (out []api.Condition) {
 	m := hw.NewMonitor("/", existing(p.Data))
 	m.Wanted = p.Hardware.Watchdog > 0
 	for _, t := range m.Look(time.Now()).Troubles {
-		out = append(out, alert.Condition{Grave: t.Grave, Text: t.Text, Do: []health.Remedy{{Text: t.Do, On: p.Node, Run: t.Run}}})
+		out = append(out, api.Condition{Grave: t.Grave, Text: t.Text, Do: []api.Remedy{{Text: t.Do, On: p.Node, Run: t.Run}}})
 	}
 	return append(out, Generation(p.Hardware)...)
 }
 
-func checkSecrets(_ context.Context, p *Machine) []alert.Condition { return ExposedSecrets(p.Secrets) }
+func checkSecrets(_ context.Context, p *Machine) []api.Condition { return ExposedSecrets(p.Secrets) }
 
 // Generation says why a restore of this virtual machine would go unnoticed.
-func Generation(c supervise.Config) []alert.Condition {
+func Generation(c supervise.Config) []api.Condition {
 	const risk = "if it is restored from a snapshot while the witnesses that know more are off, it votes with an old memory"
 	root := cmp.Or(c.Root, "/")
 	switch id, err := root.Generation(); {
@@ -263,7 +263,7 @@ func Generation(c supervise.Config) []alert.Condition {
 
 // ExposedSecrets names the files with a secret that others can read. That stops no witness:
 // its vote would be lost, and the secret no safer.
-func ExposedSecrets(files []string) (out []alert.Condition) {
+func ExposedSecrets(files []string) (out []api.Condition) {
 	for _, file := range files {
 		info, err := os.Stat(file)
 		if err != nil {

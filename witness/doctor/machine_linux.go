@@ -10,7 +10,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // clockSynced asks the kernel, adjtimex(2): whoever keeps the clock tells it.
@@ -19,7 +19,7 @@ func clockSynced() (synced, known bool) {
 	return state != unix.TIME_ERROR, err == nil
 }
 
-func checkOwner(_ context.Context, p *Machine) []alert.Condition {
+func checkOwner(_ context.Context, p *Machine) []api.Condition {
 	info, err := os.Stat(p.Data)
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // it is made at the first start

@@ -7,13 +7,13 @@ import (
 	"io"
 	"os"
 
-	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 )
 
 func clockSynced() (synced, known bool) { return false, false }
 
 func otherReaders(os.FileInfo) string { return "" }
 
-func checkOwner(context.Context, *Machine) []alert.Condition { return nil }
+func checkOwner(context.Context, *Machine) []api.Condition { return nil }
 
 func AsOwner(context.Context, string, string, string, io.Writer) (bool, error) { return false, nil }

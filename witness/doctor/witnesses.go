@@ -7,7 +7,6 @@ import (
 	"net/url"
 	"slices"
 
-	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -30,7 +29,7 @@ var WitnessChecks = []Check[*Witnesses]{
 	{ID: "conditions", What: "all that the witnesses find themselves, as `witnessctl status` has it: [runbooks.md](runbooks.md)", Look: checkConditions},
 }
 
-func checkReach(_ context.Context, c *Witnesses) (out []alert.Condition) {
+func checkReach(_ context.Context, c *Witnesses) (out []api.Condition) {
 	for _, server := range slices.Sorted(maps.Keys(c.Errs)) {
 		if _, left := c.former(server); left {
 			continue // see checkFormer
@@ -52,29 +51,29 @@ func (c *Witnesses) howToStart(server string) string {
 	return "start the witness there (an appliance's screen says why it stopped, elsewhere `journalctl -u witnessd`)"
 }
 
-func checkMember(_ context.Context, c *Witnesses) []alert.Condition {
+func checkMember(_ context.Context, c *Witnesses) []api.Condition {
 	if c.Best == nil || c.Best.ReadOnly {
 		return nil
 	}
-	var out []alert.Condition
+	var out []api.Condition
 	for _, server := range slices.Sorted(maps.Keys(c.Status)) {
 		name := c.Status[server].Node
 		if slices.ContainsFunc(c.Best.Members, func(m httpapi.NodeMember) bool { return m.Name == name }) {
 			continue
 		}
-		steps := []health.Remedy{{Text: "if it was removed, or is not wanted:", On: name, Run: "systemctl disable --now witnessd"}}
+		steps := []api.Remedy{{Text: "if it was removed, or is not wanted:", On: name, Run: "systemctl disable --now witnessd"}}
 		for _, m := range c.Status[server].Members {
 			if m.Name == name && m.Peer != "" {
-				steps = append(steps, health.Remedy{Text: "to take it in, if it was never removed:", Run: "witnessctl member add " + name + " " + m.Peer})
+				steps = append(steps, api.Remedy{Text: "to take it in, if it was never removed:", Run: "witnessctl member add " + name + " " + m.Peer})
 			}
 		}
 		steps = health.ForAppliances(steps, member.Appliances(c.Status[server].Members))
-		out = append(out, alert.Condition{Grave: true, Text: name + " runs, but is no member of the cluster that the others form", Do: steps})
+		out = append(out, api.Condition{Grave: true, Text: name + " runs, but is no member of the cluster that the others form", Do: steps})
 	}
 	return out
 }
 
-func checkState(_ context.Context, c *Witnesses) []alert.Condition {
+func checkState(_ context.Context, c *Witnesses) []api.Condition {
 	var seen []*httpapi.StatusBody
 	for _, server := range slices.Sorted(maps.Keys(c.Status)) {
 		s := c.Status[server]
@@ -89,7 +88,7 @@ func checkState(_ context.Context, c *Witnesses) []alert.Condition {
 	return nil
 }
 
-func checkConditions(_ context.Context, c *Witnesses) []alert.Condition {
+func checkConditions(_ context.Context, c *Witnesses) []api.Condition {
 	if c.Best == nil {
 		return nil
 	}
@@ -97,18 +96,18 @@ func checkConditions(_ context.Context, c *Witnesses) []alert.Condition {
 }
 
 // former says which witness has left the machine that a URL names.
-func (c *Witnesses) former(server string) (member.FormerAddress, bool) {
+func (c *Witnesses) former(server string) (api.FormerAddress, bool) {
 	if u, err := url.Parse(server); err == nil && c.Best != nil {
 		for _, f := range slices.Backward(c.Best.Former) {
-			if f.Is(u.Hostname()) {
+			if member.HostOf(f.Peer) == member.HostOf(u.Hostname()) {
 				return f, true
 			}
 		}
 	}
-	return member.FormerAddress{}, false
+	return api.FormerAddress{}, false
 }
 
-func checkFormer(_ context.Context, c *Witnesses) (out []alert.Condition) {
+func checkFormer(_ context.Context, c *Witnesses) (out []api.Condition) {
 	for _, server := range slices.Sorted(maps.Keys(c.Errs)) {
 		if f, ok := c.former(server); ok {
 			out = append(out, one(false, "`witnessctl status` brings client.yaml up to date, on each computer; correct --server and QUORATE_SERVER yourself", "this client still asks %s", f)...)

@@ -9,7 +9,6 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/member"
 )
 
 // What the transcripts cannot show, since their witnesses are one.
@@ -22,7 +21,7 @@ func TestClusterChecks(t *testing.T) {
 		return s
 	}
 	left := m("a", "b", "c")
-	left.Former = []member.FormerAddress{{Witness: "d", Peer: "10.0.4.11:7400"}}
+	left.Former = []api.FormerAddress{{Witness: "d", Peer: "10.0.4.11:7400"}}
 	for _, c := range []struct {
 		name string
 		c    Witnesses

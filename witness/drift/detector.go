@@ -124,7 +124,7 @@ func (d *Detector) ask(ctx context.Context, name string) Heard {
 	}
 	h.Node = name // whatever it says
 	h.Within = time.Since(before) / 2
-	h.Offset = time.UnixMilli(h.Wall).Sub(before.Add(h.Within))
+	h.Offset = h.Time.Sub(before.Add(h.Within))
 	return h
 }
 
@@ -139,6 +139,6 @@ func (d *Detector) report(ctx context.Context) Self {
 		d.made = time.Now()
 	}
 	r := d.self
-	r.Wall = time.Now().UnixMilli() // last, for the offset
+	r.Time = time.Now().UTC() // last, for the offset
 	return r
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/update"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 )
 
@@ -32,7 +33,7 @@ type Self struct {
 	Troubles     []hw.Trouble      `json:"troubles,omitempty"`     // with its machine
 	Refused      []Refusal         `json:"refused,omitempty"`      // whom it turned away lately
 	Rights       []Right           `json:"rights,omitempty"`       // whom its own files let in
-	Wall         int64             `json:"wall"`                   // its clock, Unix milliseconds
+	Time         time.Time         `json:"time"`                   // its clock, the time
 }
 
 // Right is a key, user, group or network that the files of a witness name.
@@ -63,7 +64,7 @@ type Difference struct {
 	Nodes []string `json:"nodes" doc:"the witnesses that differ"`
 	Text  string   `json:"text" doc:"what is different"`
 
-	Do []health.Remedy `json:"do" doc:"what ends it, step by step"`
+	Do []api.Remedy `json:"do" doc:"what ends it, step by step"`
 }
 
 // Limits of what is worth a word.
@@ -83,13 +84,13 @@ func Compare(all []Heard, now time.Time) []Difference {
 	var heard []Heard
 	for _, h := range all {
 		if h.Err != "" {
-			add(Difference{Silent, false, []string{h.Node}, fmt.Sprintf("%s gives no report about itself: %s", h.Node, h.Err), append(health.Awaken(h.Node), health.Remedy{Text: "upgrade it if it is older than the others"})})
+			add(Difference{Silent, false, []string{h.Node}, fmt.Sprintf("%s gives no report about itself: %s", h.Node, h.Err), append(health.Awaken(h.Node), api.Remedy{Text: "upgrade it if it is older than the others"})})
 			continue
 		}
 		heard = append(heard, h)
 	}
 	slices.SortFunc(heard, func(a, b Heard) int { return cmp.Compare(a.Node, b.Node) })
-	odd(heard, "drift.version", false, "version", func([]string) []health.Remedy { return finish(heard) }, func(r *Self) string { return r.Version }, add)
+	odd(heard, "drift.version", false, "version", func([]string) []api.Remedy { return finish(heard) }, func(r *Self) string { return r.Version }, add)
 	updateZones := each("update the package tzdata, and then restart the witness:", "systemctl restart witnessd")
 	odd(heard, "drift.version", false, "time zone data", updateZones, func(r *Self) string { return r.TZData }, add)
 	settings(heard, add)
@@ -111,17 +112,17 @@ func Compare(all []Heard, now time.Time) []Difference {
 }
 
 // look is one step. Without a command, and the host for it, it is a deed.
-func look(text, on, run string) []health.Remedy {
+func look(text, on, run string) []api.Remedy {
 	if run == "" {
 		on = ""
 	}
-	return []health.Remedy{{Text: text, On: on, Run: run}}
+	return []api.Remedy{{Text: text, On: on, Run: run}}
 }
 
 // each is the same step on every witness that differs.
-func each(text, run string) func(nodes []string) []health.Remedy {
-	return func(nodes []string) []health.Remedy {
-		var out []health.Remedy
+func each(text, run string) func(nodes []string) []api.Remedy {
+	return func(nodes []string) []api.Remedy {
+		var out []api.Remedy
 		for _, node := range nodes {
 			out = append(out, look(text, node, run)...)
 		}
@@ -130,17 +131,17 @@ func each(text, run string) func(nodes []string) []health.Remedy {
 }
 
 // finish ends an upgrade: each witness that is older than the newest is named.
-func finish(heard []Heard) []health.Remedy {
+func finish(heard []Heard) []api.Remedy {
 	newest := ""
 	for i := range heard {
 		if v := heard[i].Version; newest == "" || update.Newer(v, newest) {
 			newest = v
 		}
 	}
-	var out []health.Remedy
+	var out []api.Remedy
 	for i := range heard {
 		if update.Newer(newest, heard[i].Version) {
-			out = append(out, health.Remedy{Text: "install " + newest + " on " + heard[i].Node + " (new functions wait for the last witness), and then:", On: heard[i].Node, Run: "systemctl restart witnessd"})
+			out = append(out, api.Remedy{Text: "install " + newest + " on " + heard[i].Node + " (new functions wait for the last witness), and then:", On: heard[i].Node, Run: "systemctl restart witnessd"})
 		}
 	}
 	if len(out) == 0 { // builds of developers, which have no order
@@ -172,7 +173,7 @@ func settings(heard []Heard, add func(Difference)) {
 
 // odd reports the witnesses whose value is not that of most. An empty value is
 // not known, and compared with nothing.
-func odd(heard []Heard, id string, grave bool, what string, do func(nodes []string) []health.Remedy, value func(*Self) string, add func(Difference)) {
+func odd(heard []Heard, id string, grave bool, what string, do func(nodes []string) []api.Remedy, value func(*Self) string, add func(Difference)) {
 	by := map[string][]string{}
 	for i := range heard {
 		if v := value(&heard[i].Self); v != "" {

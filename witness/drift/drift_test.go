@@ -9,10 +9,10 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/api"
 )
 
-func commands(steps []health.Remedy) string {
+func commands(steps []api.Remedy) string {
 	var out []string
 	for i := range steps {
 		out = append(out, steps[i].Prompt())

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Attribution says in whose name a command is, as it was given. The principal is
@@ -22,13 +24,7 @@ type Attribution struct {
 
 // String names both, where they differ, and first whom others can rely on.
 func (w Attribution) String() string {
-	switch {
-	case w.By == "" || w.By == w.Principal:
-		return w.Principal
-	case w.Principal == "":
-		return w.By
-	}
-	return w.Principal + " (" + w.By + ")"
+	return api.Attribution{Principal: w.Principal, By: w.By}.String()
 }
 
 // Clipped bounds what nobody has checked.
@@ -56,5 +52,5 @@ func AttributionOf(ctx context.Context) *Attribution {
 // Attributable is a command in the name of a person or a program. Its events carry
 // that name, and its refusal is an event too.
 type Attributable interface {
-	Requester() (by, what string)
+	Requester() (by string, what message.Message)
 }

@@ -1,11 +1,11 @@
 package entry
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Events and the answers of DNS are kept and computed for all together. What one owner causes of them has a budget, so
@@ -13,21 +13,22 @@ import (
 
 // allowance is a token bucket: so many at once, and one more each time.
 type allowance struct {
-	what  string
+	key   string // It names the quota in the state.
+	what  string // It names the quota in errors.
 	burst Time
 	every Time
 }
 
 // Who holds a cluster counts apart, so that no noise hides or hinders a change of that.
 var (
-	holderEvents = allowance{"events about the holder", 200, time.Minute}
-	otherEvents  = allowance{"events", 300, time.Minute}
-	HolderMoves  = allowance{"changes of the leader key", 500, time.Second}
-	OtherMoves   = allowance{"changes of members and settings", 500, time.Second}
+	holderEvents = allowance{"primary-events", "events about the holder", 200, time.Minute}
+	otherEvents  = allowance{"events", "events", 300, time.Minute}
+	HolderMoves  = allowance{"leader-changes", "changes of the leader key", 500, time.Second}
+	OtherMoves   = allowance{"member-changes", "changes of members and settings", 500, time.Second}
 
 	// CommandQuota is the quota of one principal for one cluster. A command causes a few events, so a
 	// whole burst stays well below keepEvents.
-	CommandQuota = allowance{"commands", 150, 30 * time.Second}
+	CommandQuota = allowance{"commands", "commands", 150, 30 * time.Second}
 )
 
 // Budget is what one owner has used of one allowance.
@@ -38,10 +39,10 @@ type Budget struct {
 	Told    bool   `json:"told,omitempty"`     // an event says that it ran out, since it was last full
 }
 
-// maxQuoted bounds a text of the history in which an owner has a say, in bytes.
-const maxQuoted = 2000
+// MaxQuoted bounds a text of the history in which an owner has a say, in bytes.
+const MaxQuoted = 2000
 
-func (al allowance) of(owner string) string { return al.what + " of " + owner }
+func (al allowance) of(owner string) string { return al.key + "/" + owner }
 
 // spend returns a budget after one more was taken, if there was one.
 func (s *Log) spend(al allowance, owner string) (b Budget, ok bool) {
@@ -87,25 +88,26 @@ func (tx *Tx) Event(ev Event) {
 	}
 	b, ok := tx.State.spend(al, owner)
 	if ok {
-		if ev.Text = tx.Quoted(ev.Text); b.LeftOut > 0 {
-			ev.Text += fmt.Sprintf(" (left out before this one: %d)", b.LeftOut)
-		}
+		ev.Message = ev.Message.Truncate(MaxQuoted)
+		ev.Omitted = b.LeftOut
 		b.LeftOut = 0
 		tx.record(ev)
 	} else if b.LeftOut++; !b.Told {
 		b.Told = true
-		tx.record(Event{Kind: "events-left-out", Level: LevelAlert, Cluster: ev.Cluster, Rule: "budget.events", Text: fmt.Sprintf(
-			"there are too many %s: one a minute is recorded, and the others are counted; those before this one show what repeats, and has to be ended", b.Name)})
+		tx.record(Event{
+			Kind: "events-left-out", Level: LevelAlert, Cluster: ev.Cluster, Rule: "budget.events",
+			Message: message.New("log.events-omitted", "quota", al.key, "source", owner),
+		})
 	}
 	tx.State.budgets = tx.State.budgets.Set(b.Name, b)
 }
 
 // Quoted bounds a text in which an owner has a say.
 func (tx *Tx) Quoted(s string) string {
-	if len(s) <= maxQuoted {
+	if len(s) <= MaxQuoted {
 		return s
 	}
-	return textutil.Text([]byte(s[:maxQuoted])) + "…"
+	return textutil.Text([]byte(s[:MaxQuoted])) + "…"
 }
 
 // Pay takes one from a budget, if there is one, and returns the name of the budget.
@@ -114,7 +116,7 @@ func (tx *Tx) Pay(al allowance, owner string) (name string, ok bool) {
 	if ok {
 		tx.State.budgets = tx.State.budgets.Set(b.Name, b)
 	}
-	return b.Name, ok
+	return al.what + " of " + owner, ok
 }
 
 // Wait returns how long an owner has to wait until its budget has room again, or 0.

@@ -1,10 +1,9 @@
 package entry
 
 import (
-	"fmt"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Elapsed is the time that has passed since the first entry, also while nobody
@@ -64,12 +63,12 @@ const MaxForsaken = 5 * time.Second
 // Forsaken says whether nobody waits any more for what was ordered when the time without
 // a leader was before. A new leader knows that time from its first entry on.
 // After a blackout nobody waits, and no clock has to say so.
-func (s *Log) Forsaken(before Time) (absence string, yes bool) {
+func (s *Log) Forsaken(before Time) (absence message.Message, yes bool) {
 	if s.BlackoutSince(before) {
-		return "all witnesses were off at once", true
+		return message.New("log.blackout"), true
 	}
 	gap := s.Leaderless - before
-	return fmt.Sprintf("the witnesses had no majority for %s", textutil.Span(gap)), gap > MaxForsaken
+	return message.New("log.no-quorum", "gap_seconds", gap), gap > MaxForsaken
 }
 
 // BlackoutSince says whether all witnesses were off at once since the time without a leader was before.

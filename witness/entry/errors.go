@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Code says what kind of failure an [Error] is. Frontends map it to HTTP, gRPC
@@ -33,6 +34,8 @@ type Error struct {
 	Code Code   `json:"code"`
 	Rule string `json:"rule,omitempty"` // id of the rule that refused
 	Msg  string `json:"msg"`
+
+	cause message.Message
 }
 
 // Error returns the message for the operator.
@@ -86,4 +89,18 @@ func Refusedf(rule, format string, args ...any) *Error {
 // Unsafe makes the refusal of a plan that would break a safety rule.
 func Unsafe(format string, args ...any) *Error {
 	return &Error{Code: CodeRefused, Rule: "plan.unsafe", Msg: fmt.Sprintf(format, args...)}
+}
+
+// Refuse returns a refusal by a rule. Use it instead of [Refusedf] if the state machine records the cause.
+func Refuse(rule string, cause message.Message) *Error {
+	return &Error{Code: CodeRefused, Rule: rule, Msg: cause.String(), cause: cause}
+}
+
+// Cause returns the error in the form that the state machine may store. Unless the error comes from
+// [Refuse], that is only its code and its rule, because Msg can differ between versions.
+func (e *Error) Cause() message.Message {
+	if e.cause != message.None {
+		return e.cause
+	}
+	return message.New("log.error", "error", e.Code, "rule", e.Rule)
 }

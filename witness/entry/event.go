@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Event is one thing that happened, for logs, metrics, notifications and people.
@@ -25,8 +27,21 @@ type Event struct {
 	Action    string       `json:"action,omitempty"`    // that it is about
 	By        string       `json:"by,omitempty"`        // in whose name
 	Who       *Attribution `json:"who,omitempty"`       // who gave the command behind it, as they said
-	Text      string       `json:"text"`
-	Hash      string       `json:"hash,omitempty"` // see Link
+
+	// Message describes the event. See [Event.Text].
+	Message message.Message `json:"message"`
+	// Omitted counts the preceding events of the same source that exceeded its rate limit.
+	Omitted int `json:"omitted,omitempty"`
+
+	Hash string `json:"hash,omitempty"` // see Link
+}
+
+// Text renders the event as a sentence. The state machine must not call it.
+func (e *Event) Text() string {
+	if e.Omitted > 0 {
+		return fmt.Sprintf("%s (left out before this one: %d)", e.Message, e.Omitted)
+	}
+	return e.Message.String()
 }
 
 // The levels of an event.

@@ -1,6 +1,10 @@
 package entry
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/quorate/quorate/witness/message"
+)
 
 // Level is the highest feature level that this version supports. A release increases it by one if it
 // adds a command, adds a field to a command or to the configuration, or changes how a command is applied.
@@ -45,7 +49,7 @@ func (tx *Tx) raiseLevel(c LevelCmd) {
 	}
 	MustKnow(c.Level)
 	tx.State.Level = c.Level
-	tx.Event(Event{Kind: "level", Text: fmt.Sprintf("all witnesses know feature level %d, which is in use from here on; none of them can go back to a version before it", c.Level)})
+	tx.Event(Event{Kind: "level", Message: message.New("log.feature-level", "level", c.Level)})
 }
 
 func (tx *Tx) bootstrap(c Bootstrap) {
@@ -55,7 +59,10 @@ func (tx *Tx) bootstrap(c Bootstrap) {
 	MustKnow(c.Level)
 	tx.State.ClusterID, tx.State.Level = c.ClusterID, c.Level
 	tx.StartChain()
-	tx.Event(Event{Kind: "bootstrap", Text: fmt.Sprintf("witness cluster %016x is born", c.ClusterID)})
+	tx.Event(Event{
+		Kind:    "bootstrap",
+		Message: message.New("log.bootstrap", "id", fmt.Sprintf("%016x", c.ClusterID)),
+	})
 }
 
 // Commands are those about the log itself.

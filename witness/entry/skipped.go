@@ -1,9 +1,8 @@
 package entry
 
 import (
-	"fmt"
-
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Skipped takes the place of an entry that crashed every witness. It is never proposed: the
@@ -16,7 +15,10 @@ type Skipped struct {
 func (Skipped) CommandName() string { return "skipped" }
 
 func (tx *Tx) skipped(c Skipped) {
-	tx.Event(Event{Kind: "entry-skipped", Level: LevelAlert, Text: fmt.Sprintf(
-		"log entry %d (%s, SHA-256 %.64s) had no effect: it crashed the witnesses, and an operator has skipped it",
-		tx.Entry.Index, textutil.Short(c.Kind), c.SHA256)})
+	tx.Event(Event{
+		Kind: "entry-skipped", Level: LevelAlert,
+		Message: message.New("log.entry-skipped",
+			"index", tx.Entry.Index, "command", textutil.Short(c.Kind),
+			"sha256", textutil.Truncate(c.SHA256, 64)),
+	})
 }

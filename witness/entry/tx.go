@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Tx is one entry while it is applied; the transaction of each room embeds it. Functions of a transaction change its
@@ -42,7 +43,6 @@ func (tx *Tx) record(ev Event) {
 	if ev.Level == "" {
 		ev.Level = LevelInfo
 	}
-	ev.Text = textutil.Text([]byte(ev.Text))
 	tx.State.eventSeq++
 	ev.Seq, ev.Index, ev.At, ev.Wall = tx.State.eventSeq, tx.Entry.Index, tx.State.Now, tx.State.Wall
 	ev.By, ev.Who = tx.By(), tx.Who
@@ -61,15 +61,9 @@ func (tx *Tx) By() string {
 	return ""
 }
 
-// Because words the reason and the ticket of the present entry, or the reason that
-// the command itself has.
-func (tx *Tx) Because(reason string) string {
-	if tx.Who == nil {
-		return textutil.Because(reason)
-	}
-	out := textutil.Because(cmp.Or(reason, tx.Who.Reason))
-	if tx.Who.Ticket != "" {
-		out += " [" + tx.Who.Ticket + "]"
-	}
-	return out
+// Because returns the end of a sentence that gives the reason and the ticket of the current entry. A
+// reason in the command itself takes precedence.
+func (tx *Tx) Because(reason string) message.Message {
+	who := cmp.Or(tx.Who, &Attribution{})
+	return message.New("log.reason", "reason", cmp.Or(reason, who.Reason), "ticket", who.Ticket)
 }

@@ -3,18 +3,20 @@ package health
 import (
 	"fmt"
 	"slices"
+
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Health says how protected a cluster, or the witnesses, are now: one word, one
 // sentence why, and what ends it. [View.Health] and [View.Witnesses] are the only
 // places that judge it; status, lists, metrics, DNS and exit codes repeat the word.
 type Health struct {
-	Word    Word     `json:"word" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"how protected it is now, in one word"`
-	Cause   string   `json:"cause" doc:"stable id of the reason; witnessctl explain says more"`
-	Cluster string   `json:"cluster,omitempty" doc:"that it is about; absent for the witnesses"`
-	Why     string   `json:"why" doc:"the reason in one sentence"`
-	Do      []Remedy `json:"do,omitempty" doc:"what ends it, step by step; absent where nobody has to do anything"`
-	Outlook Outlook  `json:"scenarios,omitzero" doc:"of a running cluster: whether its failover would be automatic in each scenario"`
+	Word    Word         `json:"word" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"how protected it is now, in one word"`
+	Cause   string       `json:"cause" doc:"stable id of the reason; witnessctl explain says more"`
+	Cluster string       `json:"cluster,omitempty" doc:"that it is about; absent for the witnesses"`
+	Why     string       `json:"why" doc:"the reason in one sentence"`
+	Do      []api.Remedy `json:"do,omitempty" doc:"what ends it, step by step; absent where nobody has to do anything"`
+	Outlook Outlook      `json:"scenarios,omitzero" doc:"of a running cluster: whether its failover would be automatic in each scenario"`
 }
 
 // Word is how protected something is.

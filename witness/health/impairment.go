@@ -1,5 +1,7 @@
 package health
 
+import "github.com/quorate/quorate/witness/api"
+
 // Impairment says why a witness cannot be relied on. It may answer all the same: a
 // witness that stores nothing of the log gives no decision its vote, and learns of none.
 // It is what one witness knows of another now, and never part of the state.
@@ -44,50 +46,50 @@ func (i *Impairment) IsDeliberate() bool {
 }
 
 // Do is the way back, step by step.
-func (i *Impairment) Do() []Remedy {
+func (i *Impairment) Do() []api.Remedy {
 	name := i.Witness
-	doctor := Remedy{Text: "this says more:", On: name, Run: "witnessctl doctor"}
+	doctor := api.Remedy{Text: "this says more:", On: name, Run: "witnessctl doctor"}
 	switch i.Cause {
 	case ImpairedDiskFull:
-		return []Remedy{
+		return []api.Remedy{
 			{Text: "remove what nobody needs there; this shows what is largest:", On: name, Run: "du -xh / | sort -h | tail -20"},
 			{Text: "if the witness has stopped for that:", On: name, Run: "systemctl restart witnessd"},
 		}
 	case ImpairedDisk:
-		return []Remedy{{Text: "the kernel says more; replace the disk:", On: name, Run: "dmesg --level=err,warn"}}
+		return []api.Remedy{{Text: "the kernel says more; replace the disk:", On: name, Run: "dmesg --level=err,warn"}}
 	case ImpairedMove:
-		return []Remedy{{Text: "give " + name + " its old address back, or a free one at which the others reach its peer port; they follow by themselves, as this shows:", Run: "witnessctl member list"}}
+		return []api.Remedy{{Text: "give " + name + " its old address back, or a free one at which the others reach its peer port; they follow by themselves, as this shows:", Run: "witnessctl member list"}}
 	case ImpairedAddress:
 		to := i.Peer
 		if to == "" {
 			to = "HOST:PORT"
 		}
-		return []Remedy{{Text: "tell the others where it is now:", Run: "witnessctl member update " + name + " " + to}}
+		return []api.Remedy{{Text: "tell the others where it is now:", Run: "witnessctl member update " + name + " " + to}}
 	case ImpairedUnreachable:
-		return []Remedy{{Text: "let the other witnesses through to its peer port: a firewall, or the network, keeps them out. This says whether it listens:", On: name, Run: "ss -lntp"}, doctor}
+		return []api.Remedy{{Text: "let the other witnesses through to its peer port: a firewall, or the network, keeps them out. This says whether it listens:", On: name, Run: "ss -lntp"}, doctor}
 	case ImpairedCertificate:
-		return []Remedy{
+		return []api.Remedy{
 			{Text: "this says which certificate, and whether its clock is right:", On: name, Run: "witnessd doctor"},
 			{Text: "put a renewed one in its place, or give the machine a new certificate with an invitation:", Run: "witnessctl member invite"},
 		}
 	case ImpairedRolledBack:
-		return []Remedy{
+		return []api.Remedy{
 			{Text: "start the witnesses that it waits for; it takes part again by itself as soon as they have answered"},
 			{Text: "if only its generation ID has changed, and you know that nobody has restored its machine: start it with `hardware: {ignore_generation: true}` in its witnessd.yaml"},
 			{Text: "only if those that it waits for are lost for good, stop the rest and let one go on alone; better one that was not put back than this one:", On: name, Run: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME"},
 		}
 	case ImpairedWiped:
-		return []Remedy{
+		return []api.Remedy{
 			{Text: "if its disk is only not mounted, mount it and start the witness again. Otherwise take it out:", Run: "witnessctl member remove " + name + " --reason 'it has lost its log'"},
 			{Text: "then stop witnessd there, move its configuration and data folders aside (an appliance: factory-reset), and let it join under a new name (copy your own settings, such as DNS keys, afterwards); this prints how:", Run: "witnessctl member invite"},
 		}
 	case ImpairedMachine:
-		return []Remedy{
+		return []api.Remedy{
 			{Text: "if this machine is an unwanted copy of " + name + ", shut it down"},
 			{Text: "if it is to keep the vote, shut down every other copy and confirm the move:", On: name, Run: "witnessd confirm-move"},
 		}
 	case ImpairedDiverged:
-		return []Remedy{
+		return []api.Remedy{
 			{
 				Text: "keep a copy of its data directory for a bug report, test its memory and disk, and remove it:",
 				Run:  "witnessctl member remove " + name + " --reason 'its state has diverged'",
@@ -95,14 +97,14 @@ func (i *Impairment) Do() []Remedy {
 			{Text: "let it join under a new name with an empty data directory (docs/witness-repair.md):", Run: "witnessctl member invite"},
 		}
 	case ImpairedDisputed:
-		return []Remedy{
+		return []api.Remedy{
 			{Text: "start the witnesses that are down; the witness that a majority confirms resumes automatically"},
 			{Text: "if they are lost for good, choose one state and recover from it (docs/witness-repair.md)"},
 		}
 	case ImpairedSkipping:
-		return []Remedy{{Text: "run the same skip-entry command on those witnesses and start them (docs/witness-repair.md)"}}
+		return []api.Remedy{{Text: "run the same skip-entry command on those witnesses and start them (docs/witness-repair.md)"}}
 	case ImpairedRefused:
-		return []Remedy{{Text: "do what that says:", On: name, Run: "witnessctl doctor"}}
+		return []api.Remedy{{Text: "do what that says:", On: name, Run: "witnessctl doctor"}}
 	}
 	return Awaken(name)
 }

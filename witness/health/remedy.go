@@ -4,57 +4,43 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+
+	"github.com/quorate/quorate/witness/api"
 )
 
-// Remedy is one step by which a person ends a state that does not end by itself.
-type Remedy struct {
-	Text string `json:"text,omitempty" doc:"what to know, or to look at, before"`
-	On   string `json:"on,omitempty" doc:"host on which the command is to run; without it, wherever witnessctl works"`
-	Run  string `json:"run,omitempty" doc:"the command, complete, with the names of this case; nothing if no command ends it"`
-}
-
-// Prompt is the command behind the prompt of the machine that it is for: what
-// stands behind the dollar can be pasted. It is "" without a command.
-func (r *Remedy) Prompt() string {
-	if r.Run == "" {
-		return ""
-	}
-	return r.On + "$ " + r.Run
-}
-
 // remedy is a single step: a command of witnessctl, or a deed.
-func remedy(do string) []Remedy {
+func remedy(do string) []api.Remedy {
 	switch {
 	case do == "":
 		return nil
 	case strings.HasPrefix(do, "witnessctl "):
-		return []Remedy{{Run: do}}
+		return []api.Remedy{{Run: do}}
 	}
-	return []Remedy{{Text: do}}
+	return []api.Remedy{{Text: do}}
 }
 
 // Awaken is the way back of witnesses that do not answer.
-func Awaken(silent ...string) []Remedy {
-	var out []Remedy
+func Awaken(silent ...string) []api.Remedy {
+	var out []api.Remedy
 	for _, name := range silent {
-		out = append(out, Remedy{Text: "if the machine of " + name + " runs:", On: name, Run: "systemctl restart witnessd"},
-			Remedy{Text: "if it stops again, this says why:", On: name, Run: "witnessctl doctor"})
+		out = append(out, api.Remedy{Text: "if the machine of " + name + " runs:", On: name, Run: "systemctl restart witnessd"},
+			api.Remedy{Text: "if it stops again, this says why:", On: name, Run: "witnessctl doctor"})
 	}
 	return out
 }
 
 // Promotion gives a witness its vote.
-func Promotion(name string) Remedy {
-	return Remedy{Text: "when " + name + " has the log:", Run: "witnessctl member promote " + name}
+func Promotion(name string) api.Remedy {
+	return api.Remedy{Text: "when " + name + " has the log:", Run: "witnessctl member promote " + name}
 }
 
 // SecondPerson is for a request that waits for a second person.
-func SecondPerson(request uint64) []Remedy {
-	return []Remedy{{Text: "somebody else agrees, or denies it:", Run: fmt.Sprintf("witnessctl fence approve %d --reason 'I have seen it too'", request)}}
+func SecondPerson(request uint64) []api.Remedy {
+	return []api.Remedy{{Text: "somebody else agrees, or denies it:", Run: fmt.Sprintf("witnessctl fence approve %d --reason 'I have seen it too'", request)}}
 }
 
 // Told words the steps on one line, for alerts and for programs.
-func Told(steps []Remedy) string {
+func Told(steps []api.Remedy) string {
 	var out []string
 	for i := range steps[:min(len(steps), maxTold)] {
 		text := steps[i].Text
@@ -100,7 +86,7 @@ var shellless = []struct{ words, text, run string }{
 }
 
 // ForAppliances returns steps in which nobody is sent to a shell on one of these witnesses: they have none.
-func ForAppliances(steps []Remedy, appliances []string) []Remedy {
+func ForAppliances(steps []api.Remedy, appliances []string) []api.Remedy {
 	out := slices.Clone(steps)
 	for i, step := range steps {
 		if step.Run == "" || !slices.Contains(appliances, step.On) {
@@ -109,7 +95,7 @@ func ForAppliances(steps []Remedy, appliances []string) []Remedy {
 		fill := strings.NewReplacer("TEXT", step.Text, "NAME", step.On).Replace
 		for _, row := range shellless {
 			if strings.Contains(step.Text+" "+step.Run, row.words) {
-				out[i] = Remedy{Text: fill(row.text), Run: fill(row.run)}
+				out[i] = api.Remedy{Text: fill(row.text), Run: fill(row.run)}
 				break
 			}
 		}

@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/quorate/quorate/witness/api"
 )
 
 func TestNoShellOnAnAppliance(t *testing.T) {
@@ -13,7 +15,7 @@ func TestNoShellOnAnAppliance(t *testing.T) {
 	} {
 		steps := (&Impairment{Witness: "w2", Cause: cause}).Do()
 		got := ForAppliances(steps, []string{"w2"})
-		if slices.ContainsFunc(got, func(r Remedy) bool { return r.On != "" }) || !strings.Contains(Told(got), want) {
+		if slices.ContainsFunc(got, func(r api.Remedy) bool { return r.On != "" }) || !strings.Contains(Told(got), want) {
 			t.Errorf("%s: %+v", cause, got)
 		}
 		if got := ForAppliances(steps, []string{"w1"}); !slices.Equal(got, steps) {

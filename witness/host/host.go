@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Site is a place that can fail as a whole.
@@ -89,7 +90,7 @@ type HostState struct {
 
 	// Running describes the first sign of life since the proof that Quorate did not cause by a
 	// power-on. It outlasts Fenced, and only the next proof clears it.
-	Running string `json:"running,omitempty"`
+	Running message.Message `json:"running,omitzero"`
 	// RunningIndex is the entry that recorded Running. Evidence from before it is out of date.
 	RunningIndex uint64 `json:"running_index,omitempty"`
 
@@ -97,7 +98,7 @@ type HostState struct {
 }
 
 // IsOff reports whether the host was reported off and nothing has contradicted that since.
-func (h *HostState) IsOff() bool { return h.Fenced && h.Running == "" }
+func (h *HostState) IsOff() bool { return h.Fenced && h.Running == message.None }
 
 // Grade says how a holder is known to be gone.
 type Grade string

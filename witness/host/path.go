@@ -1,14 +1,13 @@
 package host
 
 import (
-	"fmt"
 	"maps"
 	"slices"
 	"sort"
-	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // FencePath is what one witness last reported of one device of a host: could it
@@ -90,27 +89,28 @@ func (tx Tx) pathEvents(from string, item Observation, before []string, edge boo
 	switch {
 	case len(after) == 0 && tx.State.NobodyCan(item.Host) && (len(before) > 0 || edge):
 		ev.Kind, ev.Level = "unfenceable", entry.LevelAlert
-		ev.Text = fmt.Sprintf("%s is unfenceable: %s found no level that is ready as a whole; the last path lost is %s from %s (%s)",
-			item.Host, strings.Join(tx.State.PathWitnesses(item.Host), " and "), item.Device, from, item.Detail)
+		ev.Message = message.New("fencing.unfenceable",
+			"host", item.Host, "witnesses", tx.State.PathWitnesses(item.Host), "device", item.Device,
+			"witness", from, "error", item.Detail)
 	case item.Detail == PathPassive:
 		return
 	case edge && item.Down:
 		ev.Kind, ev.Level = "fence-path-lost", entry.LevelWarn
-		ev.Text = fmt.Sprintf("%s cannot power %s off by %s (%s); %s", from, item.Host, item.Device, item.Detail, stillCan(after))
+		ev.Message = message.New("fencing.path-lost",
+			"witness", from, "host", item.Host, "device", item.Device, "error", item.Detail,
+			"others", stillCan(after))
 	case edge:
 		ev.Kind = "fence-path-back"
-		ev.Text = fmt.Sprintf("%s can power %s off by %s again; %s", from, item.Host, item.Device, stillCan(after))
+		ev.Message = message.New("fencing.path-restored",
+			"witness", from, "host", item.Host, "device", item.Device, "others", stillCan(after))
 	default:
 		return
 	}
 	tx.Event(ev)
 }
 
-func stillCan(fencers []string) string {
-	if len(fencers) == 0 {
-		return "no other witness is known to be able to"
-	}
-	return strings.Join(fencers, " and ") + " can"
+func stillCan(fencers []string) message.Message {
+	return message.New("fencing.able-witnesses", "witnesses", fencers)
 }
 
 // Baseline returns how long a power-off of a host usually takes until it is

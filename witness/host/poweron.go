@@ -4,6 +4,7 @@ import (
 	"iter"
 
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // AutoPowerOn is the state of the automatic power-on of a host.
@@ -16,8 +17,8 @@ type AutoPowerOn struct {
 	NotBefore entry.Time `json:"not_before,omitempty"`
 
 	// Attempts counts the failed attempts since the power-off, and LastError describes the last.
-	Attempts  int    `json:"attempts,omitempty"`
-	LastError string `json:"last_error,omitempty"`
+	Attempts  int             `json:"attempts,omitempty"`
+	LastError message.Message `json:"last_error,omitzero"`
 
 	// Last is the time of the last successful automatic power-on, or 0. The rate limit uses it.
 	Last entry.Time `json:"last,omitempty"`

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Signal is what one witness last reported of one kind of sign of life.
@@ -108,15 +109,14 @@ func (tx Tx) Seen(item Observation) entry.Time {
 }
 
 // SignalText words an edge for its event.
-func SignalText(from string, item Observation) string {
+func SignalText(from string, item Observation) message.Message {
 	if item.Kind == SignalTurnedAway {
-		return from + textutil.Either(item.Down, " turns "+item.Host+" away ("+item.Detail+")", " has stopped turning "+item.Host+" away")
+		return message.New("host.rejected",
+			"witness", from, "host", item.Host, "down", item.Down, "detail", item.Detail)
 	}
-	subject, verb := item.Host+item.Cluster, "up"
-	if item.Down {
-		verb = "down"
-	}
-	return fmt.Sprintf("%s: %s of %s is %s (%s)", from, item.Kind, subject, verb, item.Detail)
+	return message.New("host.signal",
+		"witness", from, "signal", item.Kind, "subject", item.Host+item.Cluster, "down", item.Down,
+		"detail", item.Detail)
 }
 
 // Counts says whether a "down" is evidence now. It must be fresh; asserted

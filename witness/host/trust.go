@@ -6,8 +6,9 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // SignalPower is the kind of observation by which a witness reports what a fence
@@ -91,7 +92,7 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	h.Trust = slices.DeleteFunc(slices.Clone(old.Trust), func(t DeviceTrust) bool { return t.Device == item.Device })
 	h.Trust = append(h.Trust, now)
 	if now.Wrong != "" && h.IsOff() {
-		h.Running = now.Wrong
+		h.Running = message.Text(now.Wrong)
 		h.RunningIndex = tx.Entry.Index
 	}
 	slices.SortFunc(h.Trust, func(x, y DeviceTrust) int { return strings.Compare(x.Device, y.Device) })
@@ -101,16 +102,19 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	switch {
 	case now.Wrong != "" && old.Fenced: // what waited for the proof is released already
 		ev.Kind, ev.Level = "fenced-host-alive", entry.LevelAlert
-		ev.Text = fmt.Sprintf("%s counts as off and is alive: two hosts may accept writes. Stop it by hand now, then mend %s: %s", item.Host, item.Device, now.Wrong)
+		ev.Message = message.New("fencing.fenced-host-alive",
+			"host", item.Host, "device", item.Device, "detail", now.Wrong)
 	case now.Wrong != "":
 		ev.Kind, ev.Level = "fence-device-wrong", entry.LevelAlert
-		ev.Text = fmt.Sprintf("%s is no proof for %s until it is mended: %s; %s", item.Device, item.Host, now.Wrong, textutil.Either(len(tx.State.Fencers(item.Host)) > 0, "it has another way", "it has no other way"))
+		ev.Message = message.New("fencing.device-wrong",
+			"device", item.Device, "host", item.Host, "detail", now.Wrong,
+			"has_other", len(tx.State.Fencers(item.Host)) > 0)
 	case was.Wrong != "":
 		ev.Kind = "fence-device-mended"
-		ev.Text = fmt.Sprintf("%s says on while %s is alive, so its off counts again", item.Device, item.Host)
+		ev.Message = message.New("fencing.device-repaired", "device", item.Device, "host", item.Host)
 	case now.Follows && !was.Follows:
 		ev.Kind = "fence-device-proven"
-		ev.Text = fmt.Sprintf("%s has followed %s: it said on while the host was alive, and off when it fell silent", item.Device, item.Host)
+		ev.Message = message.New("fencing.device-verified", "device", item.Device, "host", item.Host)
 	default:
 		return
 	}
@@ -151,19 +155,20 @@ func (spec *Host) Followed(paths []Observation, level int) bool {
 
 // WhyMisled returns why the devices that said off prove nothing, or "". If one of a level
 // has followed the host now, another one that said off before is a feed that was off.
-func (s *Inventory) WhyMisled(host string, paths []Observation) string {
+func (s *Inventory) WhyMisled(host string, paths []Observation) message.Message {
 	spec := s.hostSpec[host]
 	if spec == nil || len(s.Misled(host)) == 0 {
-		return ""
+		return message.None
 	}
-	why := ""
+	var why message.Message
 	for _, level := range s.Provers(spec, paths) {
 		i := slices.IndexFunc(spec.Fence, func(step FenceStep) bool { return step.Level == level && s.Host(host).trust(step.Device).Wrong != "" })
 		if i < 0 || spec.Followed(paths, level) {
-			return "" // this level may be the one, and nothing speaks against it
+			return message.None // this level may be the one, and nothing speaks against it
 		}
 		device := spec.Fence[i].Device
-		why = fmt.Sprintf("%s proves nothing for %s, as it said off before while the host was alive (%s)", device, host, s.Host(host).trust(device).Wrong)
+		why = message.New("fencing.device-untrusted",
+			"device", device, "host", host, "detail", s.Host(host).trust(device).Wrong)
 	}
 	return why
 }
@@ -209,16 +214,16 @@ func (s *Inventory) ProvenLevel(spec *Host, level int) bool {
 }
 
 // RightDevice is the way out of fence devices that said off of a host that was alive.
-func RightDevice(host string, wrong ...DeviceTrust) []health.Remedy {
-	var out []health.Remedy
+func RightDevice(host string, wrong ...DeviceTrust) []api.Remedy {
+	var out []api.Remedy
 	for i := range wrong {
-		out = append(out, health.Remedy{
+		out = append(out, api.Remedy{
 			Text: fmt.Sprintf("find out what %s is plugged into, or which BMC is its own, declare that in the settings of device %s, and:", host, wrong[i].Device),
 			Run:  "witnessctl apply -f quorate.yaml",
 		})
 	}
 	if len(out) > 0 {
-		out = append(out, health.Remedy{Text: "if the device was only restarting, or that feed was off, look again:", Run: "witnessctl fence test " + host})
+		out = append(out, api.Remedy{Text: "if the device was only restarting, or that feed was off, look again:", Run: "witnessctl fence test " + host})
 	}
 	return out
 }

@@ -1,6 +1,10 @@
 package host
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/quorate/quorate/witness/message"
+)
 
 // One feed of a host is off, for work on it, while the host is alive by the other: it proves nothing alone. When the other goes off
 // and the host with it, all that feeds the host is off.
@@ -19,10 +23,10 @@ func TestFeedThatWasOffBefore(t *testing.T) {
 		}
 		return paths
 	}
-	if s.WhyMisled("h1", ended()) == "" {
+	if s.WhyMisled("h1", ended()) == message.None {
 		t.Error("it counts although the host was not seen to fall silent")
 	}
-	if why := s.WhyMisled("h1", ended("feed-b")); why != "" {
+	if why := s.WhyMisled("h1", ended("feed-b")); why != message.None {
 		t.Error(why)
 	}
 }

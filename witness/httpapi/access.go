@@ -10,13 +10,14 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 )
 
 // AccessBody is who may do what.
 type AccessBody struct {
 	api.Meta
-	Now        int64           `json:"now" doc:"Unix milliseconds of the last log entry"`
+	Now        time.Time       `json:"now" doc:"the time of the last log entry"`
 	Open       bool            `json:"open" doc:"nobody is declared: on a port in clear everybody may do everything"`
 	Principals []PrincipalView `json:"principals"`
 	OpenFor    []string        `json:"open_clusters" doc:"clusters whose programs need no principal on ports in clear, since they ran before the first one was declared"`
@@ -25,51 +26,51 @@ type AccessBody struct {
 
 // PrincipalView is a principal without anything that could be guessed from.
 type PrincipalView struct {
-	Name         string         `json:"name"`
-	Kind         string         `json:"kind" enum:"person,program"`
-	Owner        string         `json:"owner,omitempty" doc:"the person who answers for a program"`
-	Roles        []access.Grant `json:"roles"`
-	Tokens       []TokenView    `json:"tokens"`
-	Certificates []string       `json:"certificates,omitempty" doc:"common names by your own CA, beside the name itself"`
-	Logins       []string       `json:"logins,omitempty" doc:"verified e-mail addresses at the identity provider, or sub:SUBJECT"`
-	Disabled     bool           `json:"disabled,omitempty"`
-	Version      uint64         `json:"version" doc:"changes with every change; give it back as base"`
-	Made         int64          `json:"made" doc:"Unix milliseconds"`
-	Used         int64          `json:"used,omitempty" doc:"Unix milliseconds of the hour of the last login"`
-	Reviewed     int64          `json:"reviewed,omitempty" doc:"Unix milliseconds"`
-	Reviewer     string         `json:"reviewer,omitempty"`
+	Name         string      `json:"name"`
+	Kind         string      `json:"kind" enum:"person,program"`
+	Owner        string      `json:"owner,omitempty" doc:"the person who answers for a program"`
+	Roles        []api.Grant `json:"roles"`
+	Tokens       []TokenView `json:"tokens"`
+	Certificates []string    `json:"certificates,omitempty" doc:"common names by your own CA, beside the name itself"`
+	Logins       []string    `json:"logins,omitempty" doc:"verified e-mail addresses at the identity provider, or sub:SUBJECT"`
+	Disabled     bool        `json:"disabled,omitempty"`
+	Version      uint64      `json:"version" doc:"changes with every change; give it back as base"`
+	Made         time.Time   `json:"made"`
+	Used         time.Time   `json:"used,omitzero" doc:"the hour of the last login"`
+	Reviewed     time.Time   `json:"reviewed,omitzero"`
+	Reviewer     string      `json:"reviewer,omitempty"`
 }
 
 // TokenView is a token without its secret, which nobody has but its owner.
 type TokenView struct {
-	ID      string         `json:"id"`
-	Roles   []access.Grant `json:"roles,omitempty" doc:"narrows what the principal may do"`
-	Expires int64          `json:"expires,omitempty" doc:"Unix milliseconds; 0 = never"`
-	By      string         `json:"by"`
-	Made    int64          `json:"made"`
-	Used    int64          `json:"used,omitempty"`
-	Text    string         `json:"text,omitempty"`
+	ID      string      `json:"id"`
+	Roles   []api.Grant `json:"roles,omitempty" doc:"narrows what the principal may do"`
+	Expires time.Time   `json:"expires,omitzero" doc:"absent if it never expires"`
+	By      string      `json:"by"`
+	Made    time.Time   `json:"made"`
+	Used    time.Time   `json:"used,omitzero"`
+	Text    string      `json:"text,omitempty"`
 }
 
 // PrincipalOrder declares a principal as it shall be.
 type PrincipalOrder struct {
-	Kind         string         `json:"kind" enum:"person,program"`
-	Owner        string         `json:"owner,omitempty" maxLength:"63"`
-	Roles        []access.Grant `json:"roles" maxItems:"100"`
-	Certificates []string       `json:"certificates,omitempty" maxItems:"20"`
-	Logins       []string       `json:"logins,omitempty" maxItems:"20"`
-	Disabled     bool           `json:"disabled,omitempty"`
-	Base         uint64         `json:"base,omitempty" doc:"version that this one is based on; 0 for a new principal"`
-	By           string         `json:"by,omitempty" maxLength:"200"`
-	Reason       string         `json:"reason,omitempty" maxLength:"200"`
+	Kind         string      `json:"kind" enum:"person,program"`
+	Owner        string      `json:"owner,omitempty" maxLength:"63"`
+	Roles        []api.Grant `json:"roles" maxItems:"100"`
+	Certificates []string    `json:"certificates,omitempty" maxItems:"20"`
+	Logins       []string    `json:"logins,omitempty" maxItems:"20"`
+	Disabled     bool        `json:"disabled,omitempty"`
+	Base         uint64      `json:"base,omitempty" doc:"version that this one is based on; 0 for a new principal"`
+	By           string      `json:"by,omitempty" maxLength:"200"`
+	Reason       string      `json:"reason,omitempty" maxLength:"200"`
 }
 
 // TokenOrder asks for a token.
 type TokenOrder struct {
-	Roles []access.Grant `json:"roles,omitempty" maxItems:"100" doc:"narrows what the principal may do"`
-	TTL   string         `json:"ttl,omitempty" doc:"how long it is good, such as 720h; without it for ever"`
-	Text  string         `json:"text,omitempty" maxLength:"200" doc:"what it is for"`
-	By    string         `json:"by,omitempty" maxLength:"200"`
+	Roles []api.Grant `json:"roles,omitempty" maxItems:"100" doc:"narrows what the principal may do"`
+	TTL   string      `json:"ttl,omitempty" doc:"how long it is good, such as 720h; without it for ever"`
+	Text  string      `json:"text,omitempty" maxLength:"200" doc:"what it is for"`
+	By    string      `json:"by,omitempty" maxLength:"200"`
 }
 
 // TokenBody has a new token. It is shown once and kept nowhere.
@@ -113,15 +114,15 @@ type BreakGlassOrder struct {
 
 // BreakGlassSession is what a code gives.
 type BreakGlassSession struct {
-	Token    string `json:"token" doc:"for the header Authorization: Bearer"`
-	Expires  int64  `json:"expires" doc:"Unix milliseconds"`
-	ReadOnly bool   `json:"read_only_session" doc:"this witness has no quorum: the token is good for reading, here alone"`
+	Token    string    `json:"token" doc:"for the header Authorization: Bearer"`
+	Expires  time.Time `json:"expires"`
+	ReadOnly bool      `json:"read_only_session" doc:"this witness has no quorum: the token is good for reading, here alone"`
 }
 
 // WhoBody says who asks.
 type WhoBody struct {
 	api.Meta
-	Who access.Who `json:"who"`
+	Who api.Who `json:"who"`
 }
 
 type dropInput struct {
@@ -131,7 +132,7 @@ type dropInput struct {
 }
 
 func (a *API) listAccess(_ context.Context, s *witness.State, _ *ReadInput) (AccessBody, error) {
-	out := AccessBody{Meta: a.meta(s), Now: s.Wall, Open: !s.HasPrincipals(), Principals: []PrincipalView{}, OpenFor: list(s.OpenClusters()), Glass: len(s.BreakGlassCodes())}
+	out := AccessBody{Meta: a.meta(s), Now: apiconv.Time(s.Wall), Open: !s.HasPrincipals(), Principals: []PrincipalView{}, OpenFor: list(s.OpenClusters()), Glass: len(s.BreakGlassCodes())}
 	for _, p := range s.Principals() {
 		out.Principals = append(out.Principals, viewPrincipal(p))
 	}
@@ -142,8 +143,8 @@ const hour = int64(time.Hour / time.Millisecond)
 
 func viewPrincipal(p *access.Principal) PrincipalView {
 	out := PrincipalView{
-		Name: p.Name, Kind: p.Kind, Owner: p.Owner, Roles: list(p.Roles), Tokens: []TokenView{}, Certificates: p.Certificates,
-		Logins: p.Logins, Disabled: p.Disabled, Version: p.Version, Made: p.Made, Used: p.Used * hour, Reviewed: p.Reviewed, Reviewer: p.Reviewer,
+		Name: p.Name, Kind: p.Kind, Owner: p.Owner, Roles: apiconv.Each(p.Roles, apiconv.Grant), Tokens: []TokenView{}, Certificates: p.Certificates,
+		Logins: p.Logins, Disabled: p.Disabled, Version: p.Version, Made: apiconv.Time(p.Made), Used: apiconv.Time(p.Used * hour), Reviewed: apiconv.Time(p.Reviewed), Reviewer: p.Reviewer,
 	}
 	for i := range p.Tokens {
 		out.Tokens = append(out.Tokens, viewToken(&p.Tokens[i]))
@@ -152,7 +153,7 @@ func viewPrincipal(p *access.Principal) PrincipalView {
 }
 
 func viewToken(t *access.Token) TokenView {
-	return TokenView{ID: t.ID, Roles: t.Roles, Expires: t.Expires, By: t.By, Made: t.Made, Used: t.Used * hour, Text: t.Text}
+	return TokenView{ID: t.ID, Roles: apiconv.Each(t.Roles, apiconv.Grant), Expires: apiconv.Time(t.Expires), By: t.By, Made: apiconv.Time(t.Made), Used: apiconv.Time(t.Used * hour), Text: t.Text}
 }
 
 // mint makes a secret of 256 random bits.
@@ -163,7 +164,7 @@ func mint(prefix string) (text, id, hash string) {
 }
 
 func (o *TokenOrder) token(by string) (text string, t access.Token, err error) {
-	t = access.Token{Roles: o.Roles, Text: o.Text, By: cmp.Or(by, "an unnamed person")}
+	t = access.Token{Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Text: o.Text, By: cmp.Or(by, "an unnamed person")}
 	if o.TTL != "" {
 		d, err := time.ParseDuration(o.TTL)
 		if err != nil || d <= 0 {
@@ -176,7 +177,7 @@ func (o *TokenOrder) token(by string) (text string, t access.Token, err error) {
 }
 
 func whoami(ctx context.Context, _ *struct{}) (WhoBody, error) {
-	return WhoBody{Who: callerOf(ctx).who}, nil
+	return WhoBody{Who: apiconv.Who(callerOf(ctx).who)}, nil
 }
 
 func (a *API) changeAccess(ctx context.Context, cmd entry.Command) (AccessBody, error) {
@@ -224,5 +225,5 @@ func (a *API) newBreakGlassCodes(ctx context.Context, in *body[BreakGlassCodesOr
 
 func (a *API) breakGlass(ctx context.Context, in *body[BreakGlassOrder]) (BreakGlassSession, error) {
 	token, expires, readOnly, err := a.opts.Access.BreakGlass(ctx, in.Body.Code, in.Body.By, in.Body.Reason, callerOf(ctx).address)
-	return BreakGlassSession{token, expires.UnixMilli(), readOnly}, err
+	return BreakGlassSession{token, expires.UTC(), readOnly}, err
 }

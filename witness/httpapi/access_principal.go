@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -51,7 +52,7 @@ func (a *API) setPrincipal(ctx context.Context, in *setPrincipalInput) (TokenBod
 	}
 	cmd := access.SetPrincipal{
 		Principal: access.Principal{
-			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: o.Roles, Disabled: o.Disabled,
+			Name: name, Kind: o.Kind, Owner: o.Owner, Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Disabled: o.Disabled,
 			Certificates: slices.Clone(o.Certificates), Logins: slices.Clone(o.Logins),
 		},
 		Base: o.Base, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -16,14 +17,14 @@ import (
 type AlertsBody struct {
 	api.Meta
 	More
-	Alerts    []*alert.Alert `json:"alerts"`
-	Receivers int            `json:"receivers" doc:"how many are declared; without one no alert is raised"`
+	Alerts    []*api.Alert `json:"alerts"`
+	Receivers int          `json:"receivers" doc:"how many are declared; without one no alert is raised"`
 }
 
 // AlertBody is one alert.
 type AlertBody struct {
 	api.Meta
-	Alert *alert.Alert `json:"alert"`
+	Alert *api.Alert `json:"alert"`
 }
 
 // AlertReviewBody is what came of the alerts of a month.
@@ -65,13 +66,15 @@ type reviewInput struct {
 }
 
 func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput) (AlertsBody, error) {
-	out, sees := AlertsBody{Alerts: []*alert.Alert{}, Receivers: len(s.Config.Receivers)}, a.sees(ctx, s)
+	out, sees := AlertsBody{Receivers: len(s.Config.Receivers)}, a.sees(ctx, s)
+	var alerts []*alert.Alert
 	for _, al := range s.Alerts.All() {
 		if (in.All || al.Open()) && seesAll(sees, al.Scope()) {
-			out.Alerts = append(out.Alerts, al)
+			alerts = append(alerts, al)
 		}
 	}
-	out.Alerts, out.More = paged(out.Alerts, in.Page, alert.MaxOpen, func(al *alert.Alert) string { return newestFirst(al.ID) })
+	alerts, out.More = paged(alerts, in.Page, alert.MaxOpen, func(al *alert.Alert) string { return newestFirst(al.ID) })
+	out.Alerts = apiconv.Each(alerts, apiconv.Alert)
 	return out, nil
 }
 
@@ -82,7 +85,7 @@ func (a *API) alert(ctx context.Context, s *witness.State, id uint64, may access
 	if err == nil && al == nil {
 		err = errorf(entry.CodeNotFound, "there is no alert %d, or not any more: `witnessctl alert list --all` shows those that are kept", id)
 	}
-	return AlertBody{Alert: al}, err
+	return AlertBody{Alert: apiconv.Alert(al)}, err
 }
 
 func (a *API) getAlert(ctx context.Context, s *witness.State, in *alertInput) (AlertBody, error) {

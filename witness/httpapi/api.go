@@ -25,6 +25,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -216,6 +217,7 @@ func (a *API) describe() {
 	cfg.CreateHooks = nil                  // no $schema links in answers
 	cfg.Transformers = []huma.Transformer{a.ownErrors}
 	cfg.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
+	cfg.Components.Schemas.RegisterTypeAlias(reflect.TypeFor[api.Duration](), reflect.TypeFor[float64]())
 	cfg.OpenAPIPath = "" // see publish
 	h := humago.New(a.mux, cfg)
 	a.publish(h)

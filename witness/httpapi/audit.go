@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -38,15 +38,15 @@ type AuditBody struct {
 	Signers  []AuditProof `json:"signers" doc:"up to where each witness has signed"`
 	Warnings []string     `json:"warnings"`
 
-	Collectors []*audit.Forward `json:"collectors" doc:"up to where each has taken the events"`
+	Collectors []*api.CollectorStatus `json:"collectors" doc:"up to where each has taken the events"`
 }
 
 // AuditProof is the newest signed checkpoint of a witness.
 type AuditProof struct {
-	Witness string `json:"witness"`
-	Key     string `json:"key,omitempty" doc:"id of the key that it signs with now"`
-	Seq     uint64 `json:"seq" doc:"newest event that it has archived and signed"`
-	Wall    int64  `json:"wall,omitempty" doc:"when, in Unix milliseconds"`
+	Witness string    `json:"witness"`
+	Key     string    `json:"key,omitempty" doc:"id of the key that it signs with now"`
+	Seq     uint64    `json:"seq" doc:"newest event that it has archived and signed"`
+	Time    time.Time `json:"time,omitzero"`
 }
 
 // KeysBody has every public key with which a witness signs or has signed.
@@ -72,9 +72,9 @@ type exportInput struct {
 }
 
 func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (AuditBody, error) {
-	out := AuditBody{Last: s.LastEvent(), Head: s.Head(), Signers: []AuditProof{}, Warnings: []string{}, Collectors: []*audit.Forward{}}
+	out := AuditBody{Last: s.LastEvent(), Head: s.Head(), Signers: []AuditProof{}, Warnings: []string{}, Collectors: []*api.CollectorStatus{}}
 	if a.sees(ctx, s)("", "") {
-		out.Warnings, out.Collectors = a.auditWarnings(s), list(s.Forwards())
+		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Each(s.Forwards(), apiconv.CollectorStatus)
 	}
 	if a.opts.Audit != nil {
 		out.First, out.Archived = a.opts.Audit.Archived()
@@ -85,7 +85,7 @@ func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (AuditB
 			p.Key = k.ID
 		}
 		if g.Last != nil {
-			p.Seq, p.Wall = g.Last.Seq, g.Last.Wall
+			p.Seq, p.Time = g.Last.Seq, apiconv.Time(g.Last.Wall)
 		}
 		out.Signers = append(out.Signers, p)
 	}

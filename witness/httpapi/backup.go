@@ -2,6 +2,7 @@ package httpapi
 
 import (
 	"context"
+	"time"
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
@@ -18,13 +19,13 @@ type Backups interface {
 
 // BackupStatus is what a witness knows of its own backups.
 type BackupStatus struct {
-	Recipients int     `json:"recipients" doc:"keys that open the backups; 0 = none are made"`
-	Dir        string  `json:"dir,omitempty" doc:"on the disk of this witness"`
-	Copies     int     `json:"copies"`
-	Last       int64   `json:"last,omitempty" doc:"Unix milliseconds when the newest copy was last known to hold everything"`
-	LastAge    float64 `json:"last_age,omitempty" doc:"seconds since then"`
-	Late       bool    `json:"late" doc:"it is older than the configuration allows"`
-	Fault      string  `json:"fault,omitempty" doc:"why the last attempt failed"`
+	Recipients int       `json:"recipients" doc:"keys that open the backups; 0 = none are made"`
+	Dir        string    `json:"dir,omitempty" doc:"on the disk of this witness"`
+	Copies     int       `json:"copies"`
+	Last       time.Time `json:"last,omitzero" doc:"when the newest copy was last known to hold everything"`
+	LastAge    float64   `json:"last_age,omitempty" doc:"seconds since then"`
+	Late       bool      `json:"late" doc:"it is older than the configuration allows"`
+	Fault      string    `json:"fault,omitempty" doc:"why the last attempt failed"`
 }
 
 // BackupBody is the answer of GET /v1/backup.

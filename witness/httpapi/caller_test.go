@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
-	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
@@ -63,7 +63,7 @@ func guarded(t *testing.T) (*demo, *doorman) {
 // Whoever asks is whose identity was checked, whatever the order says.
 func TestNobodySignsAsSomebodyElse(t *testing.T) {
 	d, _ := guarded(t)
-	order := func(who, body string) cluster.Request {
+	order := func(who, body string) api.Request {
 		t.Helper()
 		return *want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", body, "Who", who).Request
 	}

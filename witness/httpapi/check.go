@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
@@ -30,15 +31,15 @@ type Checker interface {
 // ChecksBody is the checks that its reader may see.
 type ChecksBody struct {
 	api.Meta
-	Witnesses []string            `json:"witnesses" doc:"those whose results count; one that a check has none of is silent, or has not tried yet"`
-	Checks    []alert.CheckStatus `json:"checks"`
+	Witnesses []string          `json:"witnesses" doc:"those whose results count; one that a check has none of is silent, or has not tried yet"`
+	Checks    []api.CheckStatus `json:"checks"`
 }
 
 func (a *API) listChecks(ctx context.Context, _ *struct{}) (ChecksBody, error) {
 	v := a.b.View()
 	sees := a.sees(ctx, v.State)
 	checks := slices.DeleteFunc(a.opts.Checker.Statuses(v), func(c alert.CheckStatus) bool { return !sees(c.Cluster, "") })
-	return ChecksBody{Meta: a.meta(v.State), Witnesses: list(v.Voters), Checks: checks}, nil
+	return ChecksBody{Meta: a.meta(v.State), Witnesses: list(v.Voters), Checks: apiconv.Each(checks, apiconv.CheckStatus)}, nil
 }
 
 type reportBackupInput struct {

@@ -9,11 +9,10 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/report"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/epoch"
-	"github.com/quorate/quorate/witness/health"
 )
 
 type clusterInput struct {
@@ -41,29 +40,28 @@ type ClusterBody struct {
 // Explanation is why a cluster is as it is, and why nothing else happens.
 type Explanation struct {
 	api.Meta
-	Cluster  string           `json:"cluster"`
-	Sentence string           `json:"sentence" doc:"the outcome in one sentence"`
-	Decisive string           `json:"decisive" doc:"the rule that settled it"`
-	Findings []health.Finding `json:"findings" doc:"all rules that were evaluated"`
-	Plan     *cluster.Plan    `json:"plan,omitempty" doc:"what the leader decides from here"`
-	Missing  []string         `json:"missing,omitempty" doc:"members that could not take over, each with the reason"`
-	Do       []health.Remedy  `json:"do,omitempty" doc:"what a person has to do; nothing if it goes on by itself"`
+	Cluster  string        `json:"cluster"`
+	Sentence string        `json:"sentence" doc:"the outcome in one sentence"`
+	Decisive string        `json:"decisive" doc:"the rule that settled it"`
+	Findings []api.Finding `json:"findings" doc:"all rules that were evaluated"`
+	Plan     *api.Decision `json:"plan,omitempty" doc:"what the leader decides from here"`
+	Missing  []string      `json:"missing,omitempty" doc:"members that could not take over, each with the reason"`
+	Do       []api.Remedy  `json:"do,omitempty" doc:"what a person has to do; nothing if it goes on by itself"`
 }
 
 // History is what happened to a cluster.
 type History struct {
 	api.Meta
-	Cluster string          `json:"cluster"`
-	Now     entry.Time      `json:"now" doc:"nanoseconds since the first entry of the log, as the times of the phases"`
-	Runs    []report.Record `json:"runs" doc:"newest last; times of phases are nanoseconds, wall is Unix milliseconds; docs/durations.md has the meaning of each phase"`
-	Removed *Removed        `json:"removed,omitempty" doc:"it is declared no more"`
+	Cluster string     `json:"cluster"`
+	Runs    []*api.Run `json:"runs" doc:"newest last; docs/durations.md has the meaning of each phase"`
+	Removed *Removed   `json:"removed,omitempty" doc:"it is declared no more"`
 }
 
 // Removed says how a cluster was taken away whose history is kept.
 type Removed struct {
-	By    string `json:"by,omitempty"`
-	Wall  int64  `json:"wall,omitempty" doc:"Unix milliseconds"`
-	Epoch uint64 `json:"epoch" doc:"the last one; a later declaration goes on from it"`
+	By    string    `json:"by,omitempty"`
+	Time  time.Time `json:"time,omitzero"`
+	Epoch uint64    `json:"epoch" doc:"the last one; a later declaration goes on from it"`
 }
 
 func noCluster(s *witness.State, name string) error {
@@ -123,9 +121,9 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 	if !h.Word.OK() {
 		way = cluster.Way{Do: h.Do}
 	}
-	out := Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Sentence, Decisive: ver.Decisive, Findings: ver.Findings, Missing: way.Missing, Do: way.Do}
+	out := Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Sentence, Decisive: ver.Decisive, Findings: apiconv.Each(ver.Findings, apiconv.Finding), Missing: way.Missing, Do: way.Do}
 	if ver.Plan != nil {
-		out.Plan = new(*ver.Plan)
+		out.Plan = apiconv.Decision(ver.Plan)
 		out.Plan.Rules = nil // they are the findings
 	}
 	if out.ReadOnly {
@@ -135,12 +133,12 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 }
 
 func (a *API) clusterHistory(_ context.Context, s *witness.State, in *clusterInput) (History, error) {
-	out := History{Cluster: in.Cluster, Now: s.Elapsed()}
+	out := History{Cluster: in.Cluster}
 	switch c, old := s.Cluster(in.Cluster), s.Retired(in.Cluster); {
 	case c != nil:
-		out.Runs = report.Records(c.Runs)
+		out.Runs = apiconv.Each(c.Runs, apiconv.Run)
 	case old != nil:
-		out.Runs, out.Removed = report.Records(old.Runs), &Removed{By: old.By, Wall: old.Wall, Epoch: old.Epoch}
+		out.Runs, out.Removed = apiconv.Each(old.Runs, apiconv.Run), &Removed{By: old.By.String(), Time: apiconv.Time(old.Wall), Epoch: old.Epoch}
 	default:
 		return out, noCluster(s, in.Cluster)
 	}
@@ -198,5 +196,5 @@ func (a *API) epochToken(ctx context.Context, in *epochInput) (out api.EpochBody
 		return payload
 	})
 	signature, undecoded := base64.StdEncoding.DecodeString(sig)
-	return api.EpochBody{Meta: a.meta(s), Token: epoch.Join(payload, signature), Epoch: t.Epoch, Valid: t.Valid}, cmp.Or(err, undecoded)
+	return api.EpochBody{Meta: a.meta(s), Token: epoch.Join(payload, signature), Epoch: t.Epoch, Valid: api.Duration(t.For())}, cmp.Or(err, undecoded)
 }

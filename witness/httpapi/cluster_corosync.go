@@ -4,10 +4,12 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
@@ -51,26 +53,26 @@ type QnetdCluster struct {
 
 // QnetdNode is one connected node.
 type QnetdNode struct {
-	Node          uint32   `json:"node"`
-	Member        string   `json:"member"`
-	Address       string   `json:"address"`
-	Heartbeat     uint32   `json:"heartbeat_ms"`
-	Config        []uint32 `json:"config"`
-	ConfigVersion uint64   `json:"config_version,omitempty"`
-	Ring          string   `json:"ring"`
-	Members       []uint32 `json:"members"`
-	Heuristics    string   `json:"heuristics"`
-	AtMembership  string   `json:"heuristics_membership"`
-	Regular       string   `json:"heuristics_regular"`
-	TLS           bool     `json:"tls"`
-	Verified      bool     `json:"certificate_verified"`
-	Vote          string   `json:"vote" doc:"last vote of any message"`
-	LastVote      string   `json:"last_vote" doc:"last ACK or NACK"`
-	Owner         string   `json:"owner" doc:"witness that has the connection"`
-	Age           float64  `json:"age" doc:"seconds of cluster time since it connected"`
-	Quorate       bool     `json:"quorate" doc:"what it says of itself"`
-	Silent        float64  `json:"silent_limit" doc:"seconds of silence after which its witness ends the session"`
-	OwnerSilent   float64  `json:"owner_limit" doc:"seconds of silence of its witness after which the leader ends it"`
+	Node          uint32       `json:"node"`
+	Member        string       `json:"member"`
+	Address       string       `json:"address"`
+	Heartbeat     api.Duration `json:"heartbeat"`
+	Config        []uint32     `json:"config"`
+	ConfigVersion uint64       `json:"config_version,omitempty"`
+	Ring          string       `json:"ring"`
+	Members       []uint32     `json:"members"`
+	Heuristics    string       `json:"heuristics"`
+	AtMembership  string       `json:"heuristics_membership"`
+	Regular       string       `json:"heuristics_regular"`
+	TLS           bool         `json:"tls"`
+	Verified      bool         `json:"certificate_verified"`
+	Vote          string       `json:"vote" doc:"last vote of any message"`
+	LastVote      string       `json:"last_vote" doc:"last ACK or NACK"`
+	Owner         string       `json:"owner" doc:"witness that has the connection"`
+	Age           float64      `json:"age" doc:"seconds of cluster time since it connected"`
+	Quorate       bool         `json:"quorate" doc:"what it says of itself"`
+	Silent        float64      `json:"silent_limit" doc:"seconds of silence after which its witness ends the session"`
+	OwnerSilent   float64      `json:"owner_limit" doc:"seconds of silence of its witness after which the leader ends it"`
 }
 
 // maxQnetdMessage is the size of the largest message, header included.
@@ -120,7 +122,9 @@ func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) QnetdClus
 		e := n.Session
 		out.KeepActive = out.KeepActive && e.KeepActive
 		out.Nodes = append(out.Nodes, QnetdNode{
-			Node: n.ID, Member: corosync.NodeName(c.Spec, n.ID), Address: mapped(e.Addr), Heartbeat: e.Heartbeat, Config: e.Config, ConfigVersion: e.ConfigVersion,
+			Node: n.ID, Member: corosync.NodeName(c.Spec, n.ID), Address: mapped(e.Addr),
+			Heartbeat: api.Duration(time.Duration(e.Heartbeat) * time.Millisecond),
+			Config:    e.Config, ConfigVersion: e.ConfigVersion,
 			Ring: e.Ring.String(), Members: e.Members, Heuristics: e.Heuristics.String(), AtMembership: e.AtMembership.String(), Regular: e.Regular.String(),
 			TLS: e.TLS, Verified: e.Verified, Vote: e.LastSent.String(), LastVote: e.Vote.String(), Owner: e.Owner, Age: seconds(v.State.Now - e.Since), Quorate: n.Quorate,
 			Silent: corosync.PeerLimit(e.Heartbeat).Seconds(), OwnerSilent: corosync.SessionLimit(e.Heartbeat, 0).Seconds() + contact,
@@ -152,7 +156,7 @@ func (a *API) reportSBD(ctx context.Context, in *sbdInput) (api.SBDBody, error) 
 	if err := checkNotOtherHost(ctx, a.b.State(), in.Host); err != nil {
 		return api.SBDBody{}, err
 	}
-	report := corosync.SBDReport{Host: in.Host, Status: corosync.SBDStatus(in.Body)}
+	report := corosync.SBDReport{Host: in.Host, Status: apiconv.StoredSBDStatus(in.Body)}
 	// An outdated state could hide that the report is news.
 	limited, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -35,9 +36,9 @@ type LeaseAnswer struct {
 // said returns a call as the state machine takes it, with what this witness knows about its sender.
 func (a *API) said(ctx context.Context, name string, c *api.LeaseCall) lease.Said {
 	s, sender := a.b.State(), callerOf(ctx)
-	m := lease.Said{Lease: name, Member: c.Member, Session: lease.SessionID(name, c), Report: c.Report}
+	m := lease.Said{Lease: name, Member: c.Member, Session: lease.SessionID(name, c), Report: apiconv.StoredReport(c.Report)}
 	m.Origin = lease.Origin{Machine: c.Machine, Boot: c.Boot}
-	m.Uptime = c.Uptime
+	m.Uptime = c.Uptime.Std().Milliseconds()
 	var local []string
 	for _, text := range c.Addresses {
 		if address := host.CanonicalAddress(text); address != "" {

@@ -205,7 +205,7 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (RequestBody, error) 
 
 // RequestView is a request in a list.
 type RequestView struct {
-	*cluster.Request
+	*api.Request
 	Effect api.Effect `json:"effect" enum:"none,pending,begun,done,unknown" doc:"as in the answer to an order"`
 }
 

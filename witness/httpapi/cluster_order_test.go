@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
@@ -33,7 +32,7 @@ func TestRepeatedOrder(t *testing.T) {
 	send("fencer", reboot, 202, "true")
 	d.settle(cluster.Confirmed, host.GradeObserved, "off")
 	send("fencer", reboot, 200, "true")
-	if got := want[httpapi.RequestBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderKey, `"k"`); got.Off == nil || got.Off.Grade != host.GradeObserved {
+	if got := want[httpapi.RequestBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderKey, `"k"`); got.Off == nil || got.Off.Grade != api.GradeObserved {
 		t.Errorf("a reboot without its proof: %+v", got)
 	}
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs"}`, 409, "")
@@ -91,7 +90,7 @@ func TestCancel(t *testing.T) {
 	d, _ := guarded(t)
 	order := func(who, path, body string) string {
 		got := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", path, body, "Who", who)
-		if got.Effect != api.EffectPending || got.Deadline.Sub(time.UnixMilli(got.Request.Wall)) != cluster.DefaultLimit {
+		if got.Effect != api.EffectPending || got.Deadline.Sub(got.Request.Time) != cluster.DefaultLimit {
 			t.Errorf("%+v", got)
 		}
 		return fmt.Sprint("/v1/requests/", got.Request.ID, "/cancel")

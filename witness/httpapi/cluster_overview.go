@@ -12,8 +12,8 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/host"
@@ -175,7 +175,7 @@ func (a *API) ask(name, typ string) NameView {
 type LagBody struct {
 	api.Meta
 	Unit string `json:"unit" doc:"bytes of WAL; or positions, whatever the members of a lease count"`
-	alert.LagHistory
+	api.LagHistory
 }
 
 func (a *API) clusterLag(_ context.Context, s *witness.State, in *clusterInput) (LagBody, error) {
@@ -183,5 +183,5 @@ func (a *API) clusterLag(_ context.Context, s *witness.State, in *clusterInput) 
 	if c == nil {
 		return LagBody{}, noCluster(s, in.Cluster)
 	}
-	return LagBody{Unit: textutil.Either(c.SpeaksEtcd(), "bytes", "positions"), LagHistory: a.opts.Checker.LagHistory(c.Name)}, nil
+	return LagBody{Unit: textutil.Either(c.SpeaksEtcd(), "bytes", "positions"), LagHistory: apiconv.LagHistory(a.opts.Checker.LagHistory(c.Name))}, nil
 }

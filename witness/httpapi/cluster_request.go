@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -20,12 +21,12 @@ import (
 type RequestBody struct {
 	api.Meta
 	api.Fate
-	Request *cluster.Request `json:"request"`
-	Action  *cluster.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
-	Off     *cluster.Action  `json:"off,omitempty" doc:"of a reboot: the power-off with its proof, once action is the power-on"`
-	Explain string           `json:"explain,omitempty" doc:"command that shows the whole reason, when it was refused or failed"`
-	Preview *cluster.Verdict `json:"preview,omitempty" doc:"of a dry run: every rule that was looked at, and the plan that would follow"`
-	Would   string           `json:"would,omitempty" doc:"of a dry run: what would happen, in one sentence"`
+	Request *api.Request `json:"request"`
+	Action  *api.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
+	Off     *api.Action  `json:"off,omitempty" doc:"of a reboot: the power-off with its proof, once action is the power-on"`
+	Explain string       `json:"explain,omitempty" doc:"command that shows the whole reason, when it was refused or failed"`
+	Preview *api.Preview `json:"preview,omitempty" doc:"of a dry run: every rule that was looked at, and the plan that would follow"`
+	Would   string       `json:"would,omitempty" doc:"of a dry run: what would happen, in one sentence"`
 }
 
 type requestOutput struct {
@@ -132,7 +133,7 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (Request
 		return RequestBody{}, noRequest(id)
 	}
 	m := a.meta(s)
-	return RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: s.Action(r.Action), Off: s.Action(r.Off), Explain: a.explain(r)}, nil
+	return RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: apiconv.Action(s.Action(r.Action)), Off: apiconv.Action(s.Action(r.Off)), Explain: a.explain(r)}, nil
 }
 
 func noRequest(id uint64) error {
@@ -141,9 +142,9 @@ func noRequest(id uint64) error {
 
 // toAgreeTo is a request as any client may show it to the person who shall agree to it. The
 // state and the events have it as it came.
-func toAgreeTo(r cluster.Request) *cluster.Request {
+func toAgreeTo(r cluster.Request) *api.Request {
 	r.By, r.For, r.Reason = escape.Line(r.By), escape.Line(r.For), escape.Line(r.Reason)
-	return &r
+	return apiconv.Request(&r)
 }
 
 // ApprovalOrder is the word of a second person.

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/report"
 	"github.com/quorate/quorate/witness/entry"
@@ -17,7 +19,6 @@ import (
 type RunBody struct {
 	api.Meta
 	Cluster string       `json:"cluster"`
-	Now     entry.Time   `json:"now" doc:"nanoseconds since the first entry of the log, as the times of the phases"`
 	Run     report.Story `json:"run"`
 }
 
@@ -44,8 +45,8 @@ func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (RunBo
 	for _, run := range slices.Backward(runs) {
 		if run.ID == in.ID {
 			story, sees := report.NewStory(&s.Registry, in.Cluster, run), a.sees(ctx, s)
-			story.Events = slices.DeleteFunc(story.Events, func(ev *entry.Event) bool { return ev.Cluster != in.Cluster && !sees(ev.Cluster, ev.Host) })
-			return RunBody{Cluster: in.Cluster, Now: a.view(s).Now + s.Leaderless, Run: story}, nil
+			story.Events = slices.DeleteFunc(story.Events, func(ev *api.Event) bool { return ev.Cluster != in.Cluster && !sees(ev.Cluster, ev.Host) })
+			return RunBody{Cluster: in.Cluster, Run: story}, nil
 		}
 	}
 	return RunBody{}, errorf(entry.CodeNotFound, "%s has no run %d; `witnessctl cluster history %[1]s` lists them", in.Cluster, in.ID)
@@ -59,15 +60,15 @@ type RunList struct {
 
 // RunRow is a run in one line.
 type RunRow struct {
-	Cluster string  `json:"cluster"`
-	ID      uint64  `json:"id"`
-	Kind    string  `json:"kind" doc:"failover, switchover, handover or interruption"`
-	Wall    int64   `json:"wall" doc:"Unix milliseconds of its first phase"`
-	From    string  `json:"from,omitempty"`
-	To      string  `json:"to,omitempty"`
-	Outcome string  `json:"outcome" doc:"running, held, completed or failed"`
-	Seconds float64 `json:"seconds" doc:"from the first phase to the last"`
-	Outage  float64 `json:"outage_seconds,omitempty" doc:"how long clients could not write; absent if no witness could see that"`
+	Cluster string    `json:"cluster"`
+	ID      uint64    `json:"id"`
+	Kind    string    `json:"kind" doc:"failover, switchover, handover or interruption"`
+	Time    time.Time `json:"time" doc:"the time of its first phase"`
+	From    string    `json:"from,omitempty"`
+	To      string    `json:"to,omitempty"`
+	Outcome string    `json:"outcome" doc:"running, held, completed or failed"`
+	Seconds float64   `json:"seconds" doc:"from the first phase to the last"`
+	Outage  float64   `json:"outage_seconds,omitempty" doc:"how long clients could not write; absent if no witness could see that"`
 }
 
 type runsInput struct {
@@ -84,10 +85,13 @@ func (a *API) listRuns(ctx context.Context, s *witness.State, in *runsInput) (Ru
 			if at == in.Limit || !sees(name, "") {
 				break
 			}
-			r := report.NewRecord(run)
-			row := RunRow{Cluster: name, ID: r.ID, Kind: r.Kind, From: r.From, To: r.To, Outcome: r.State, Seconds: r.Took, Outage: r.Outage}
-			if len(r.Phases) > 0 {
-				row.Wall = r.Phases[0].Wall
+			outage, _, _ := run.Outage()
+			row := RunRow{
+				Cluster: name, ID: run.ID, Kind: run.Kind, From: run.From, To: run.To, Outcome: run.State,
+				Seconds: run.Length().Seconds(), Outage: outage.Seconds(),
+			}
+			if len(run.Phases) > 0 {
+				row.Time = apiconv.Time(run.Phases[0].Wall)
 			}
 			rows = slices.Insert(rows[:min(len(rows), in.Limit-1)], at, row)
 		}

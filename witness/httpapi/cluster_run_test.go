@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -34,7 +35,7 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	d.mem.Grant(t, "pg2", 2)
 	d.apply(cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, By: "ann", Reason: "later"})
 	run := d.run(id).Run
-	must.Equal(t, slices.Contains(run.Rules, health.Finding{Rule: "candidate.exists", Verdict: health.Yes, Inputs: "fit=pg2,pg3 unfit=", Text: "pg2 and pg3 can take over from pg1"}), true, run.Rules)
+	must.Equal(t, slices.Contains(run.Rules, api.Finding{Rule: "candidate.exists", Verdict: health.Yes, Inputs: "fit=pg2,pg3 unfit=", Text: "pg2 and pg3 can take over from pg1"}), true, run.Rules)
 	var phases, events []string
 	for _, p := range run.Phases {
 		phases = append(phases, fmt.Sprint(p.Name, " ", len(p.Rules) > 0))

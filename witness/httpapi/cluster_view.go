@@ -8,9 +8,11 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // ClusterView is a cluster as the API shows it.
@@ -26,12 +28,12 @@ type ClusterView struct {
 	Last         string                `json:"last,omitempty" doc:"the holder before, while vacant"`
 	Zone         string                `json:"zone,omitempty"`
 	Members      []MemberView          `json:"members"`
-	PendingFence *cluster.PendingFence `json:"pending_fence,omitempty" doc:"the holder's lease is dead, its key is kept"`
-	Release      *cluster.Release      `json:"release,omitempty" doc:"how the last epoch ended"`
-	Run          *cluster.Run          `json:"run,omitempty" doc:"the failover or switchover under way"`
+	PendingFence *api.PendingFence     `json:"pending_fence,omitempty" doc:"the holder's lease is dead, its key is kept"`
+	Release      *api.Release          `json:"release,omitempty" doc:"how the last epoch ended"`
+	Run          *api.Run              `json:"run,omitempty" doc:"the failover or switchover under way"`
 	Prepared     *Preparation          `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
 	Mode         api.Mode              `json:"mode,omitempty" enum:"sync,alone" doc:"of a lease: what its last holder promised of its writes; absent if asynchronous"`
-	Maintenance  *lease.Maintenance    `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
+	Maintenance  *api.Maintenance      `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
 	Failsafe     *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"of a lease: whether its primary would survive the loss of all witnesses"`
 	Policy       cluster.ClusterSpec   `json:"policy" doc:"as declared; empty fields have their defaults"`
 }
@@ -66,14 +68,14 @@ func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 	out := ClusterView{
 		Name: c.Name, Kind: c.Spec.Kind, Health: h, Text: h.Why, Epoch: c.Epoch,
 		Holder: c.Holder, HolderHost: c.HolderHost, Last: c.Last, Zone: c.Spec.Zone, Members: members(s, c),
-		PendingFence: c.PendingFence, Release: c.Release, Run: c.Current(), Policy: *c.Spec,
+		PendingFence: apiconv.PendingFence(c.PendingFence), Release: apiconv.Release(c.Release), Run: apiconv.Run(c.Current()), Policy: *c.Spec,
 	}
 	if c.Holder != "" {
 		out.HeldFor = seconds(s.Now - c.HolderSince)
 	}
 	if c.Spec.Kind == lease.Name {
 		out.Mode = lease.Of(c).Data.Mode
-		out.Maintenance = lease.Of(c).Maintenance
+		out.Maintenance = apiconv.Maintenance(lease.Of(c).Maintenance)
 		out.Failsafe = new(lease.FailsafeOf(c))
 		for i := range out.Members {
 			m := &out.Members[i]
@@ -151,7 +153,7 @@ func votingMembers(s *witness.State, c *cluster.Cluster) []MemberView {
 		mv := MemberView{Name: spec.Name, Host: spec.Host, Role: RoleReplica, Fenced: s.Host(spec.Host).Fenced, State: link.State, Unfit: link.Unfit}
 		if s.Serves(c, spec.Name) {
 			mv.Role = RolePrimary
-		} else if link.Alive == "" {
+		} else if link.Alive == message.None {
 			mv.Role = RoleAbsent
 		}
 		if mv.Fenced {

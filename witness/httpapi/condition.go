@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/condition"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -19,12 +20,12 @@ import (
 // ConditionsBody is all that is wrong now, as far as the reader may see it.
 type ConditionsBody struct {
 	api.Meta
-	Conditions []alert.Condition `json:"conditions" doc:"the grave ones first, and advice last"`
+	Conditions []api.Condition `json:"conditions" doc:"the grave ones first, and advice last"`
 }
 
 func (a *API) listConditions(ctx context.Context, s *witness.State, _ *ReadInput) (ConditionsBody, error) {
 	v, sees := a.view(s), a.sees(ctx, s)
-	return ConditionsBody{Conditions: a.conditions(ctx, v, healths(v, sees), sees)}, nil
+	return ConditionsBody{Conditions: apiconv.Each(a.conditions(ctx, v, healths(v, sees), sees), apiconv.Condition)}, nil
 }
 
 // healths judges the clusters that a reader sees, or of which they see a host.

@@ -4,10 +4,14 @@ import (
 	"fmt"
 	"reflect"
 	"testing"
+	"time"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -62,6 +66,10 @@ func TestClientConstantsMatchTheState(t *testing.T) {
 		api.StatusFailed:      cluster.StatusFailed,
 		api.GradeObserved:     host.GradeObserved,
 		api.GradeFeeds:        host.GradeFeeds,
+		api.GradeSync:         host.GradeSync,
+		api.GradeUnknown:      host.GradeUnknown,
+		api.OutcomeConfirmed:  cluster.Confirmed,
+		api.OutcomeUnknown:    cluster.Unknown,
 		api.GradeSelf:         host.GradeSelf,
 		api.GradePerson:       host.GradePerson,
 		api.StepHook:          recovery.StepHook,
@@ -73,5 +81,50 @@ func TestClientConstantsMatchTheState(t *testing.T) {
 		api.VerdictNo:         health.No,
 	} {
 		must.Equal(t, fmt.Sprint(client), fmt.Sprint(stored))
+	}
+}
+
+// A change to the stored format must not change the API, and the reverse. The exceptions are the
+// configuration, which is one document everywhere, and the text of a remedy.
+func TestAPIHasNoStoredTypes(t *testing.T) {
+	stored, shared := map[reflect.Type]bool{}, map[reflect.Type]bool{}
+	for _, root := range []any{witness.State{}, lease.Record{}, corosync.Quorum{}} {
+		addTypes(stored, reflect.TypeOf(root))
+	}
+	addTypes(shared, reflect.TypeFor[witness.Config]())
+	addTypes(shared, reflect.TypeFor[api.Remedy]())
+	must.Equal(t, stored[reflect.TypeFor[cluster.Phase]()], true)
+	d := newDemo(t)
+	d.expect(200, "GET", "/openapi.json", "") // The first request registers the schemas.
+	for _, schema := range d.api.SchemaTypes() {
+		used := []reflect.Type{schema}
+		for _, field := range reflect.VisibleFields(schema) {
+			used = append(used, field.Type)
+		}
+		for _, typ := range used {
+			if typ.Kind() == reflect.Pointer {
+				typ = typ.Elem()
+			}
+			isStoredStruct := stored[typ] && !shared[typ] && typ.Kind() == reflect.Struct
+			if isStoredStruct || typ == reflect.TypeFor[time.Duration]() {
+				t.Errorf("%v exposes %v; convert it in package apiconv", schema, typ)
+			}
+		}
+	}
+}
+
+// addTypes adds a type and all types that it contains.
+func addTypes(set map[reflect.Type]bool, typ reflect.Type) {
+	if set[typ] {
+		return
+	}
+	set[typ] = true
+	switch typ.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array, reflect.Map:
+		addTypes(set, typ.Elem())
+	case reflect.Struct:
+		for field := range typ.Fields() {
+			addTypes(set, field.Type)
+		}
 	}
 }

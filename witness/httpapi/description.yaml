@@ -250,10 +250,10 @@ operations:
 words:
   - {go: witness/cluster ^Status, of: [Request.status, RequestView.status], are: [pending, approval, running, done, refused, failed]}
   - {go: witness/cluster ^Request, of: [Request.kind, RequestView.kind], are: [fence-off, fence-on, confirm-off, switchover, reboot]}
-  - {go: witness/cluster ^Action, of: [Action.kind, PlanItem.kind], are: [fence-off, fence-on, release, revoke, switchover, self-fenced]}
+  - {go: witness/cluster ^Action, of: [Action.kind, PlannedAction.kind], are: [fence-off, fence-on, release, revoke, switchover, self-fenced]}
   - {go: witness/cluster ^Outcome$, of: [Action.outcome], are: [pending, confirmed, refused, unknown]}
-  - {go: witness/cluster ^Run(Failover|Switchover|Handover), of: [Run.kind, Record.kind], are: [failover, switchover, handover]}
-  - {go: witness/cluster ^Run(Running|Completed|Held|Failed), of: [Run.state, Record.state], are: [running, completed, held, failed]}
+  - {go: witness/cluster ^Run(Failover|Switchover|Handover), of: [Run.kind, Story.kind], are: [failover, switchover, handover]}
+  - {go: witness/cluster ^Run(Running|Completed|Held|Failed), of: [Run.state, Story.state], are: [running, completed, held, failed]}
   - go: witness/host ^Grade$
     of: [Action.grade, HostView.grade, HostView.evidence, Release.grade]
     are: [unknown, clean, observed-off, feeds-off, sync-replication, self-fenced, assumed, confirmed-by-person, unguarded, restored, withdrawn]
@@ -299,13 +299,8 @@ words:
   - {go: hw ^Trial, of: [Trial.state]}
 
 # What numbers count, and which texts are durations: by the name of a field or parameter, or by Schema.field. The Go type
-# says it of time.Duration and entry.Duration.
+# says it of api.Duration and entry.Duration.
 units:
-  unix-milliseconds: [wall, made, reviewed, PrincipalView.used, TokenView.used, TokenView.expires, BreakGlassSession.expires, AccessBody.now,
-    BackupBody.last, Who.until, SessionBody.until, Entrant.until, FormerAddress.left, DrillResult.planned, DrillBody.from, DrillBody.until, DrillSkipBody.from,
-    Alert.since, Attention.since, Alert.raised, Alert.ended, AlertDelivery.first, AlertDelivery.last]
-  unix-seconds: [Certificate.from, Certificate.until, CheckResult.expires, CheckResult.backed_up]
-  milliseconds: [EpochBody.valid, heartbeat_ms, LeaseCall.uptime, BatchCall.uptime, ReleaseCall.uptime, FailsafeReport.remaining]
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
     HolderLease.left, LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, RunRow.seconds,

@@ -7,11 +7,11 @@ import (
 	"reflect"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/danielgtaylor/huma/v2"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -24,12 +24,6 @@ func schemaName(t reflect.Type, hint string) string {
 	if t.Kind() == reflect.Pointer {
 		t = t.Elem()
 	}
-	if strings.HasSuffix(t.PkgPath(), "/recovery") && slices.Contains([]string{"Approval", "Loss", "Outcome", "Phase", "Place", "Table"}, name) {
-		return "Step" + name
-	}
-	if strings.HasSuffix(t.PkgPath(), "/recovery") && name == "Step" {
-		return "ExecutionStep"
-	}
 	if strings.HasSuffix(t.PkgPath(), "/cluster/forecast") {
 		return "Failure" + name
 	}
@@ -39,10 +33,7 @@ func schemaName(t reflect.Type, hint string) string {
 	if strings.HasSuffix(t.PkgPath(), "/recovery/drill") || strings.HasSuffix(t.PkgPath(), "/recovery/report") {
 		return "Drill" + name
 	}
-	if strings.HasSuffix(t.PkgPath(), "/alert") && name == "Condition" {
-		return "Attention" // as the status has always called it
-	}
-	if strings.HasSuffix(t.PkgPath(), "/alert") && slices.Contains([]string{"Ack", "Delivery", "Policy", "Stage", "Window"}, name) {
+	if strings.HasSuffix(t.PkgPath(), "/alert") && slices.Contains([]string{"Policy", "Window"}, name) {
 		return "Alert" + name
 	}
 	return name
@@ -87,8 +78,8 @@ func (n *notes) types(schemas object, known huma.Registry) {
 
 func (n *notes) field(s object, schema, name string, t reflect.Type) {
 	switch t {
-	case reflect.TypeFor[time.Duration]():
-		counts(s, "nanoseconds")
+	case reflect.TypeFor[api.Duration]():
+		counts(s, "seconds")
 	case reflect.TypeFor[entry.Duration]():
 		counts(s, "go-duration")
 	default:
@@ -116,7 +107,7 @@ func counts(s object, unit string) {
 	}
 	s["x-unit"] = unit
 	if s["description"] == nil {
-		s["description"] = strings.Replace(unit, "unix-", "Unix ", 1)
+		s["description"] = unit
 	}
 }
 

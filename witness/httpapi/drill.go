@@ -3,12 +3,12 @@ package httpapi
 import (
 	"cmp"
 	"context"
-	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/recovery/report"
@@ -16,15 +16,15 @@ import (
 
 // DrillBody is one declared drill.
 type DrillBody struct {
-	Name     string        `json:"name"`
-	Kind     string        `json:"kind"`
-	Clusters []string      `json:"clusters"`
-	Every    string        `json:"every,omitempty" doc:"absent if it is only run by hand"`
-	From     int64         `json:"from,omitempty" doc:"from when its next date is, in Unix milliseconds; absent if it has none"`
-	Until    int64         `json:"until,omitempty" doc:"after when that is missed, in Unix milliseconds"`
-	Held     string        `json:"held,omitempty" doc:"why it could not begin when its date came"`
-	Running  uint64        `json:"running,omitempty" doc:"its execution, while it runs"`
-	Last     *drill.Result `json:"last,omitempty"`
+	Name     string           `json:"name"`
+	Kind     string           `json:"kind"`
+	Clusters []string         `json:"clusters"`
+	Every    string           `json:"every,omitempty" doc:"absent if it is only run by hand"`
+	From     time.Time        `json:"from,omitzero" doc:"from when its next date is; absent if it has none"`
+	Until    time.Time        `json:"until,omitzero" doc:"after when that is missed"`
+	Held     string           `json:"held,omitempty" doc:"why it could not begin when its date came"`
+	Running  uint64           `json:"running,omitempty" doc:"its execution, while it runs"`
+	Last     *api.DrillResult `json:"last,omitempty"`
 }
 
 // DrillsBody are all drills that the reader may see.
@@ -36,10 +36,10 @@ type DrillsBody struct {
 // DrillHistoryBody is what came of drills.
 type DrillHistoryBody struct {
 	api.Meta
-	Results   []*drill.Result  `json:"results" doc:"the oldest first"`
-	Drills    []report.Summary `json:"drills"`
-	Year      int              `json:"year" doc:"that not_tested is about"`
-	NotTested []string         `json:"not_tested"`
+	Results   []*api.DrillResult `json:"results" doc:"the oldest first"`
+	Drills    []api.DrillSummary `json:"drills"`
+	Year      int                `json:"year" doc:"that not_tested is about"`
+	NotTested []string           `json:"not_tested"`
 }
 
 // DrillOrderBody says who wants something of a drill.
@@ -51,7 +51,7 @@ type DrillOrderBody struct {
 // DrillSkipBody says who leaves which date out.
 type DrillSkipBody struct {
 	DrillOrderBody
-	From int64 `json:"from,omitempty" doc:"the date that is meant, in Unix milliseconds; without it, whichever is next"`
+	From time.Time `json:"from,omitzero" doc:"the date that is meant; without it, whichever is next"`
 }
 
 // Recorded answers what has made an entry.
@@ -100,7 +100,7 @@ func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (D
 	}
 	for _, spec := range s.Config.Drills {
 		t := cmp.Or(s.Diary.Date(spec.Name), &drill.Date{})
-		d := DrillBody{Name: spec.Name, Kind: spec.Kind, Clusters: list(spec.Clusters(s.Config.Recovery())), Every: spec.Every, From: t.From, Until: t.Until, Held: t.Held, Last: last[spec.Name]}
+		d := DrillBody{Name: spec.Name, Kind: spec.Kind, Clusters: list(spec.Clusters(s.Config.Recovery())), Every: spec.Every, From: apiconv.Time(t.From), Until: apiconv.Time(t.Until), Held: t.Held, Last: apiconv.DrillResult(last[spec.Name])}
 		if run := s.Diary.Running; run != nil && run.Drill == spec.Name {
 			d.Running = run.Execution
 		}
@@ -110,21 +110,27 @@ func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (D
 	}
 	if run := s.Diary.Running; run != nil && s.Config.Drill(run.Drill) == nil { // declared no more, and still to be aborted
 		if e := s.Execution(run.Execution); e != nil && seesAll(sees, e.Clusters()) && (len(e.Aims) > 0 || sees("", "")) {
-			out.Drills = append(out.Drills, DrillBody{Name: run.Drill, Kind: run.Kind, Clusters: list(e.Clusters()), Running: e.ID, Last: last[run.Drill]})
+			out.Drills = append(out.Drills, DrillBody{Name: run.Drill, Kind: run.Kind, Clusters: list(e.Clusters()), Running: e.ID, Last: apiconv.DrillResult(last[run.Drill])})
 		}
 	}
 	return out, nil
 }
 
 func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistoryInput) (DrillHistoryBody, error) {
-	out := DrillHistoryBody{Results: list(s.Diary.Results(in.Drill)), Year: cmp.Or(in.Year, time.Now().UTC().Year())}
-	if in.Drill != "" && len(out.Results) == 0 && s.Config.Drill(in.Drill) == nil {
+	results := s.Diary.Results(in.Drill)
+	out := DrillHistoryBody{Drills: []api.DrillSummary{}, Year: cmp.Or(in.Year, time.Now().UTC().Year())}
+	if in.Drill != "" && len(results) == 0 && s.Config.Drill(in.Drill) == nil {
 		return out, errorf(entry.CodeNotFound, "there is no drill %q; `witnessctl drill list` shows them", in.Drill)
 	}
 	if in.Year != 0 {
-		out.Results = report.InYear(out.Results, in.Year)
+		results = report.InYear(results, in.Year)
 	}
-	out.Drills = list(slices.DeleteFunc(report.Summaries(s, out.Results), func(d report.Summary) bool { return in.Drill != "" && d.Drill != in.Drill }))
+	out.Results = apiconv.Each(results, apiconv.DrillResult)
+	for _, d := range report.Summaries(s, results) {
+		if in.Drill == "" || d.Drill == in.Drill {
+			out.Drills = append(out.Drills, api.DrillSummary{Drill: d.Drill, Kind: d.Kind, Trend: apiconv.DrillTrend(d.Trend)})
+		}
+	}
 	out.NotTested = list(report.NotTested(s, report.InYear(s.Diary.Results(""), out.Year)))
 	return out, nil
 }
@@ -152,6 +158,6 @@ func (a *API) runDrill(ctx context.Context, in *drillInput) (Recorded, error) {
 }
 
 func (a *API) skipDrill(ctx context.Context, in *skipInput) (Recorded, error) {
-	res, err := a.propose(ctx, drill.Skip{Drill: in.Drill, From: in.Body.From, By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
+	res, err := a.propose(ctx, drill.Skip{Drill: in.Drill, From: apiconv.UnixMilli(in.Body.From), By: sign(ctx, in.Body.By, in.Body.Reason).by, Reason: in.Body.Reason})
 	return Recorded{ID: res.ID}, err
 }

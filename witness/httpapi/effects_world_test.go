@@ -112,7 +112,7 @@ func (w *sharedWorld) memberCall(name, member string) lease.Said {
 	if session == 0 {
 		session = lease.SessionID(name, &api.LeaseCall{Member: member, Session: fmt.Sprint("session-", w.mem.State().Index)})
 	}
-	return lease.Said{Lease: name, Member: member, Session: session, Report: api.MemberReport{Ready: true}, Acquire: true}
+	return lease.Said{Lease: name, Member: member, Session: session, Report: lease.MemberReport{Ready: true}, Acquire: true}
 }
 
 // promote makes a member the primary of both leases. The present primaries step down first.
@@ -238,7 +238,7 @@ func (w *sharedWorld) mustPost(path, body string) {
 func (w *sharedWorld) recentEvents() (text string) {
 	s := w.mem.State()
 	for _, ev := range s.Events(max(s.LastEvent(), 7) - 6) {
-		text += "\n  " + ev.Text
+		text += "\n  " + ev.Text()
 	}
 	return text
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -18,9 +19,9 @@ import (
 type EventsBody struct {
 	api.Meta
 	More
-	Last   uint64         `json:"last" doc:"sequence number of the newest event"`
-	Gap    bool           `json:"gap" doc:"events after since are no longer kept, or there is no such event"`
-	Events []*entry.Event `json:"events" doc:"oldest first; 1000 without a limit"`
+	Last   uint64       `json:"last" doc:"sequence number of the newest event"`
+	Gap    bool         `json:"gap" doc:"events after since are no longer kept, or there is no such event"`
+	Events []*api.Event `json:"events" doc:"oldest first; 1000 without a limit"`
 }
 
 // EventFilter narrows the history.
@@ -53,7 +54,7 @@ func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput)
 	}
 	wanted := a.wanted(ctx, s, in.EventFilter.has)
 	from := start(s, since, wanted)
-	out := EventsBody{Meta: a.meta(s), Last: s.LastEvent(), Gap: from < oldest(s) || from > s.LastEvent()+1, Events: []*entry.Event{}}
+	out := EventsBody{Meta: a.meta(s), Last: s.LastEvent(), Gap: from < oldest(s) || from > s.LastEvent()+1, Events: []*api.Event{}}
 	for _, ev := range s.Events(from) {
 		if !wanted(ev) {
 			continue
@@ -62,7 +63,7 @@ func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput)
 			out.More = more(strconv.FormatUint(out.Events[n-1].Seq, 10))
 			break
 		}
-		out.Events = append(out.Events, ev)
+		out.Events = append(out.Events, apiconv.Event(ev))
 	}
 	return out, nil
 }

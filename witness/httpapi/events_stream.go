@@ -11,6 +11,8 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -164,7 +166,7 @@ func beginEvents(w http.ResponseWriter) {
 // write sends what a state has beyond what was sent, after a gap if something is missing.
 func (st *stream) write(w http.ResponseWriter, s *witness.State, wanted func(*entry.Event) bool) error {
 	if to := min(max(st.next, oldest(s)), s.LastEvent()+1); to != st.next {
-		gap := entry.Event{Seq: to - 1, Index: s.Index, At: s.Now, Wall: s.Wall, Kind: KindGap, Level: entry.LevelWarn}
+		gap := api.Event{Seq: to - 1, Index: s.Index, Time: apiconv.Time(s.Wall), Code: KindGap, Kind: KindGap, Level: entry.LevelWarn}
 		gap.Text = fmt.Sprintf("the events up to %d are no longer kept: read the state anew; GET /v1/audit/export has them", gap.Seq)
 		if to < st.next {
 			gap.Text = fmt.Sprintf("there is no event %d: the witnesses were restored, or are others; read the state anew", st.next-1)
@@ -176,7 +178,7 @@ func (st *stream) write(w http.ResponseWriter, s *witness.State, wanted func(*en
 	}
 	for seq, ev := range s.Events(st.next) {
 		if st.next = seq + 1; wanted(ev) {
-			if err := sendEvent(w, ev); err != nil {
+			if err := sendEvent(w, apiconv.Event(ev)); err != nil {
 				return err
 			}
 		}
@@ -184,7 +186,7 @@ func (st *stream) write(w http.ResponseWriter, s *witness.State, wanted func(*en
 	return nil
 }
 
-func sendEvent(w http.ResponseWriter, ev *entry.Event) error {
+func sendEvent(w http.ResponseWriter, ev *api.Event) error {
 	raw, err := json.Marshal(ev)
 	if err != nil {
 		return err

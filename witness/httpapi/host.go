@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/host"
@@ -23,15 +24,15 @@ type HostView struct {
 	Grade     host.Grade       `json:"grade,omitempty" doc:"how that is known"`
 	FencedFor float64          `json:"fenced_for,omitempty" doc:"seconds of cluster time since the proof"`
 	Devices   []api.DeviceView `json:"devices"`
-	Signals   []host.Signal    `json:"signals" doc:"signs of life, as each witness last reported them"`
+	Signals   []api.Signal     `json:"signals" doc:"signs of life, as each witness last reported them"`
 
-	Fenceable string             `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness could power it off now, as they have reported"`
-	Fencers   []string           `json:"fencers" doc:"the witnesses that could"`
-	Paths     []host.FencePath   `json:"paths" doc:"what each witness last reported of each device"`
-	Trust     []host.DeviceTrust `json:"trust" doc:"what each device said beside the host's own signs of life; absent for one that nobody has compared yet"`
-	TakesOff  float64            `json:"takes_off,omitempty" doc:"seconds that a power-off of it usually takes until it is proven"`
-	Warnings  []string           `json:"warnings" doc:"what one failure would take from it, as far as declared, and what the witness that answers found when it last looked"`
-	Pending   *cluster.Action    `json:"pending,omitempty" doc:"the action under way"`
+	Fenceable string            `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness could power it off now, as they have reported"`
+	Fencers   []string          `json:"fencers" doc:"the witnesses that could"`
+	Paths     []api.FencePath   `json:"paths" doc:"what each witness last reported of each device"`
+	Trust     []api.DeviceTrust `json:"trust" doc:"what each device said beside the host's own signs of life; absent for one that nobody has compared yet"`
+	TakesOff  float64           `json:"takes_off,omitempty" doc:"seconds that a power-off of it usually takes until it is proven"`
+	Warnings  []string          `json:"warnings" doc:"what one failure would take from it, as far as declared, and what the witness that answers found when it last looked"`
+	Pending   *api.Action       `json:"pending,omitempty" doc:"the action under way"`
 
 	Evidence    host.Grade       `json:"evidence,omitempty" doc:"why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have rejoined its cluster since"`
 	SelfFencing *api.SelfFencing `json:"self_fencing,omitempty" doc:"the state of SBD; only for nodes of corosync clusters"`
@@ -41,14 +42,14 @@ type HostView struct {
 type FencesBody struct {
 	api.Meta
 	More
-	Hosts   []HostView        `json:"hosts"`
-	Actions []*cluster.Action `json:"actions" doc:"the latest, newest last"`
+	Hosts   []HostView    `json:"hosts"`
+	Actions []*api.Action `json:"actions" doc:"the latest, newest last"`
 }
 
 type actionBody struct {
 	api.Meta
-	Action  *cluster.Action  `json:"action,omitempty" doc:"absent while a request has none yet"`
-	Request *cluster.Request `json:"request,omitempty" doc:"that led to it"`
+	Action  *api.Action  `json:"action,omitempty" doc:"absent while a request has none yet"`
+	Request *api.Request `json:"request,omitempty" doc:"that led to it"`
 }
 
 // maxActions is how many actions are listed.
@@ -89,7 +90,7 @@ func (a *API) listFences(ctx context.Context, s *witness.State, in *fencesInput)
 		return in.has(s, "", host) && (in.State == "" || s.Host(host).IsOff() == (in.State == "fenced")) && sees("", host)
 	}
 	all := actions(s, wanted)
-	out := FencesBody{Actions: all[max(0, len(all)-maxActions):]}
+	out := FencesBody{Actions: apiconv.Each(all[max(0, len(all)-maxActions):], apiconv.Action)}
 	out.Hosts, out.More = paged(a.hosts(s, wanted), in.Page, 0, func(h HostView) string { return h.Name })
 	return out, nil
 }
@@ -99,7 +100,7 @@ func (a *API) getFence(_ context.Context, s *witness.State, in *fenceInput) (act
 	if r == nil && act == nil {
 		return actionBody{}, noFence(in.ID)
 	}
-	return actionBody{Action: act, Request: r}, nil
+	return actionBody{Action: apiconv.Action(act), Request: apiconv.Request(r)}, nil
 }
 
 func (a *API) confirmOff(ctx context.Context, in *confirmInput) (*requestOutput, error) {
@@ -132,7 +133,7 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 		st := s.Host(spec.Name)
 		hv := HostView{
 			Name: spec.Name, Site: spec.Site, Addresses: spec.Addresses, Fenced: st.IsOff(),
-			Devices: []api.DeviceView{}, Signals: list(st.Signals), Pending: pending[spec.Name],
+			Devices: []api.DeviceView{}, Signals: apiconv.Each(st.Signals, apiconv.Signal), Pending: apiconv.Action(pending[spec.Name]),
 		}
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
 		if st.IsOff() {
@@ -142,8 +143,8 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 		if c, n := corosync.NodeOn(&s.Registry, spec.Name); n != nil {
 			hv.SelfFencing = new(corosync.NodeSelfFencing(&s.Registry, c, n.ID, now))
 		}
-		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.Fencers(spec.Name)), list(st.Paths)
-		hv.Trust = list(st.Trust)
+		hv.Fenceable, hv.Fencers, hv.Paths = fenceable(s, spec), list(s.Fencers(spec.Name)), apiconv.Each(st.Paths, apiconv.FencePath)
+		hv.Trust = apiconv.Each(st.Trust, apiconv.DeviceTrust)
 		hv.TakesOff, hv.Warnings = seconds(st.Baseline()), []string{}
 		for _, r := range risks[spec.Name] {
 			hv.Warnings = append(hv.Warnings, r.Text)

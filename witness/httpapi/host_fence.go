@@ -9,14 +9,15 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
 
 // FenceRecord is one power action with the request that led to it, if any did.
 type FenceRecord struct {
-	Action  *cluster.Action  `json:"action"`
-	Request *cluster.Request `json:"request,omitempty"`
+	Action  *api.Action  `json:"action"`
+	Request *api.Request `json:"request,omitempty"`
 }
 
 // FenceHistoryBody has the power actions that are kept.
@@ -103,7 +104,7 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 	if refused != nil {
 		return nil, refused
 	}
-	return &requestOutput{Status: http.StatusOK, Body: RequestBody{Meta: a.meta(v.State), Fate: api.Fate{Effect: api.EffectNone}, Request: &r, Preview: &ver, Would: describe(&v, &ver)}}, nil
+	return &requestOutput{Status: http.StatusOK, Body: RequestBody{Meta: a.meta(v.State), Fate: api.Fate{Effect: api.EffectNone}, Request: apiconv.Request(&r), Preview: apiconv.Preview(&ver), Would: describe(&v, &ver)}}, nil
 }
 
 type fenceHistoryInput struct {
@@ -120,7 +121,7 @@ func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHisto
 	all := []FenceRecord{}
 	for _, act := range actions(s, a.sees(ctx, s)) {
 		if among(in.Kind, act.Kind) && among(in.State, act.Outcome) && in.Place.has(s, act.Cluster, act.Host) && in.Period.has(wallAt(s, act.Planned+act.Leaderless)) {
-			all = append(all, FenceRecord{Action: act, Request: s.Request(act.Request)})
+			all = append(all, FenceRecord{Action: apiconv.Action(act), Request: apiconv.Request(s.Request(act.Request))})
 		}
 	}
 	out.Records, out.More = paged(all, in.Page, 100, func(r FenceRecord) string { return newestFirst(r.Action.Index) + r.Action.Host })

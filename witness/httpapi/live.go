@@ -34,11 +34,10 @@ type liveInput struct {
 // LiveEvent is the data of an event in the stream of reads: what one of them answers now, or without read a pulse.
 type LiveEvent struct {
 	api.Meta
-	Now    entry.Time `json:"now" doc:"nanoseconds since the first entry of the log, as the times of phases and steps"`
-	Wall   int64      `json:"wall" doc:"Unix milliseconds, by the clock of this witness"`
-	Read   string     `json:"read,omitempty" doc:"as it was asked for"`
-	Status int        `json:"status,omitempty" doc:"of its answer"`
-	Body   any        `json:"body,omitempty" doc:"its JSON or its problem; a string for what is no JSON"`
+	Time   time.Time `json:"time" doc:"the time, by the clock of this witness"`
+	Read   string    `json:"read,omitempty" doc:"as it was asked for"`
+	Status int       `json:"status,omitempty" doc:"of its answer"`
+	Body   any       `json:"body,omitempty" doc:"its JSON or its problem; a string for what is no JSON"`
 }
 
 // liveRead is one read of a stream, and what was last sent of it.
@@ -94,7 +93,7 @@ func (a *API) keepLive(w http.ResponseWriter, r *http.Request, all []*liveRead) 
 	ctx, pulsed := r.Context(), time.Time{}
 	send := func(ev LiveEvent) bool {
 		pulsed = time.Now()
-		ev.Meta, ev.Now, ev.Wall = a.meta(a.b.State()), a.b.ElapsedAt(pulsed), pulsed.UnixMilli()
+		ev.Meta, ev.Time = a.meta(a.b.State()), pulsed.UTC()
 		raw, err := json.Marshal(ev)
 		if err == nil {
 			_, err = fmt.Fprintf(w, "data: %s\n\n", raw)

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/member"
 )
 
@@ -50,7 +51,7 @@ type MembersBody struct {
 	Members []NodeMember          `json:"members"`
 	Verdict *member.MemberVerdict `json:"verdict,omitempty" doc:"of a change"`
 
-	Entrants []member.Entrant `json:"entrants,omitempty" doc:"who could come in and has not yet; for those who may read everything"`
+	Entrants []api.Entrant `json:"entrants,omitempty" doc:"who could come in and has not yet; for those who may read everything"`
 }
 
 // VoteOrder gives a vote to a witness, or takes it.
@@ -95,7 +96,7 @@ func (in *addMemberInput) target(*witness.State) access.Target {
 func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (MembersBody, error) {
 	out := a.members(nil)
 	if a.sees(ctx, s)("", "") {
-		out.Entrants = s.Entrants(a.memberNames(), time.Now().UnixMilli())
+		out.Entrants = apiconv.Each(s.Entrants(a.memberNames(), time.Now().UnixMilli()), apiconv.Entrant)
 	}
 	return out, nil
 }

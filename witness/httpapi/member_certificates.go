@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/member"
 	"github.com/quorate/quorate/witness/member/enrol"
 )
@@ -59,10 +60,10 @@ type CertAnswer struct {
 // CertsBody lists certificates.
 type CertsBody struct {
 	api.Meta
-	HasCA        bool                  `json:"has_ca" doc:"the witnesses have their own certificate authority, and can issue certificates"`
-	Certificates []*member.Certificate `json:"certificates"`
-	Standing     map[string]string     `json:"standing" doc:"of the owner, by serial number: has come, has not come yet, not declared, disabled or removed"`
-	Entrants     []member.Entrant      `json:"entrants,omitempty" doc:"who could come in as a witness and has not yet"`
+	HasCA        bool               `json:"has_ca" doc:"the witnesses have their own certificate authority, and can issue certificates"`
+	Certificates []*api.Certificate `json:"certificates"`
+	Standing     map[string]string  `json:"standing" doc:"of the owner, by serial number: has come, has not come yet, not declared, disabled or removed"`
+	Entrants     []api.Entrant      `json:"entrants,omitempty" doc:"who could come in as a witness and has not yet"`
 }
 
 const defaultInvite = time.Hour
@@ -104,9 +105,9 @@ func (a *API) issueCertificate(ctx context.Context, in *body[CertOrder]) (CertAn
 
 func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput) (CertsBody, error) {
 	members := a.memberNames()
-	out := CertsBody{Certificates: list(s.Certificates()), Standing: map[string]string{}, Entrants: s.Entrants(members, time.Now().UnixMilli())}
+	out := CertsBody{Certificates: apiconv.Each(s.Certificates(), apiconv.Certificate), Standing: map[string]string{}, Entrants: apiconv.Each(s.Entrants(members, time.Now().UnixMilli()), apiconv.Entrant)}
 	out.HasCA = s.Authority() != nil
-	for _, c := range out.Certificates {
+	for _, c := range s.Certificates() {
 		out.Standing[c.Serial] = s.Standing(c, members)
 	}
 	return out, nil

@@ -14,7 +14,7 @@ import (
 type MemberCheck struct {
 	api.Meta
 	Quorum member.QuorumStatus           `json:"quorum"`
-	Trips  map[string]map[string]float64 `json:"round_trips" doc:"shortest round trips of the last half minute in milliseconds, by who measured and to whom"`
+	Trips  map[string]map[string]float64 `json:"round_trips" doc:"shortest round trips of the last half minute in seconds, by who measured and to whom"`
 	Risks  []member.PlacementRisk        `json:"risks"`
 }
 
@@ -26,7 +26,7 @@ func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (M
 		seats = append(seats, member.Member{Name: m.Name, Voter: m.Voter, Alive: m.Able()})
 		row := map[string]float64{}
 		for to, d := range m.Trips {
-			row[to] = float64(d.Round(10*time.Microsecond)) / float64(time.Millisecond)
+			row[to] = d.Round(10 * time.Microsecond).Seconds()
 		}
 		out.Trips[m.Name] = row
 	}

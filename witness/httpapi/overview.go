@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/condition"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/member"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -25,13 +26,13 @@ type Overview struct {
 	Members   []NodeMember   `json:"members"`
 	Trips     []Trip         `json:"trips" doc:"one for each pair of living witnesses that has measured it; for those who may read everything"`
 
-	Attention      []alert.Condition `json:"attention" doc:"the worst 20 of GET /v1/conditions, the worst first"`
-	AttentionTotal int               `json:"attention_total"`
-	Alerts         []OpenAlert       `json:"alerts" doc:"at most 20; first those that nobody sees to"`
-	AlertsTotal    int               `json:"alerts_total"`
-	Gates          []Gate            `json:"gates" doc:"all that waits for an approval"`
-	Running        []Activity        `json:"running" doc:"at most 20 plans, drills, failovers and switchovers that are under way"`
-	RunningTotal   int               `json:"running_total"`
+	Attention      []api.Condition `json:"attention" doc:"the worst 20 of GET /v1/conditions, the worst first"`
+	AttentionTotal int             `json:"attention_total"`
+	Alerts         []OpenAlert     `json:"alerts" doc:"at most 20; first those that nobody sees to"`
+	AlertsTotal    int             `json:"alerts_total"`
+	Gates          []Gate          `json:"gates" doc:"all that waits for an approval"`
+	Running        []Activity      `json:"running" doc:"at most 20 plans, drills, failovers and switchovers that are under way"`
+	RunningTotal   int             `json:"running_total"`
 
 	Total    int       `json:"total" doc:"of the services that q and word let through"`
 	Services []Service `json:"services" doc:"the worst first, then by name"`
@@ -60,12 +61,12 @@ type Service struct {
 
 // LastDrill is what a drill has measured. Of several clusters it has the worst.
 type LastDrill struct {
-	Name      string   `json:"name"`
-	Execution uint64   `json:"execution,omitempty" doc:"while that is kept"`
-	Wall      int64    `json:"wall" doc:"Unix milliseconds at which it began"`
-	Result    string   `json:"result" enum:"passed,not-measured,failed,aborted" doc:"passed means that the objectives of that time were measured and met"`
-	RTO       *float64 `json:"rto,omitempty" doc:"seconds for which a client could not write; absent if none has looked"`
-	RPO       *float64 `json:"rpo,omitempty" doc:"seconds of writes that were lost; absent if nobody has counted"`
+	Name      string    `json:"name"`
+	Execution uint64    `json:"execution,omitempty" doc:"while that is kept"`
+	Time      time.Time `json:"time" doc:"when it began"`
+	Result    string    `json:"result" enum:"passed,not-measured,failed,aborted" doc:"passed means that the objectives of that time were measured and met"`
+	RTO       *float64  `json:"rto,omitempty" doc:"seconds for which a client could not write; absent if none has looked"`
+	RPO       *float64  `json:"rpo,omitempty" doc:"seconds of writes that were lost; absent if nobody has counted"`
 }
 
 type overviewInput struct {
@@ -93,9 +94,9 @@ func (a *API) overview(ctx context.Context, s *witness.State, in *overviewInput)
 		conditions = worstFirst(conditions, condition.Room(n.Name, a.room(ctx, sees)))
 	}
 	out.Health = health.Headline(out.Witnesses, healths)
-	out.Attention, out.AttentionTotal = []alert.Condition{}, len(conditions)
+	out.Attention, out.AttentionTotal = []api.Condition{}, len(conditions)
 	for _, c := range conditions[:min(len(conditions), maxListed)] {
-		out.Attention = append(out.Attention, *c)
+		out.Attention = append(out.Attention, apiconv.Condition(*c))
 	}
 	out.Alerts, out.AlertsTotal = openAlerts(v.State, sees)
 	out.Gates = gates(ctx, v, sees)
@@ -141,7 +142,7 @@ func service(s *witness.State, h health.Health, last *drill.Result, sees func(cl
 	if last == nil || !sees("", "") && !seesAll(sees, last.Clusters) {
 		return out
 	}
-	out.Drill = &LastDrill{Name: last.Drill, Wall: last.Wall, Result: last.Verdict}
+	out.Drill = &LastDrill{Name: last.Drill, Time: apiconv.Time(last.Wall), Result: last.Verdict}
 	if s.Execution(last.ID) != nil {
 		out.Drill.Execution = last.ID
 	}

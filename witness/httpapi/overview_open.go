@@ -114,7 +114,7 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 			run := c.Current()
 			text := fmt.Sprintf("%s of %s is %s", run.Kind, c.Name, run.State)
 			if n := len(run.Phases); n > 0 {
-				text += ": " + run.Phases[n-1].Text
+				text += ": " + run.Phases[n-1].Text.String()
 			}
 			out = append(out, Activity{Cluster: c.Name, Run: run.ID, Text: text})
 		}

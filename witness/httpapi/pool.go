@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/pool"
@@ -16,7 +17,7 @@ import (
 
 // PoolBody is a pool of DNS targets as the witnesses see it.
 type PoolBody struct {
-	*pool.Pool
+	*api.Pool
 	Zone   string `json:"zone"`
 	Record string `json:"record" doc:"its name in the zone"`
 	// Answered is Chosen, or what when_empty makes of none.
@@ -44,7 +45,7 @@ func answered(s *witness.State, p *pool.Pool) []string {
 // PoolsBody are all pools.
 type PoolsBody struct {
 	api.Meta
-	Now   entry.Time `json:"now" doc:"cluster time in nanoseconds, that since and expires refer to"`
+	Now   time.Time  `json:"now" doc:"the current time, for comparison with since and expires"`
 	Pools []PoolBody `json:"pools"`
 	// Silent witnesses have no say: what they saw last is old.
 	Silent []string `json:"silent,omitempty" doc:"witnesses that are not heard from, and whose probe results do not count"`
@@ -75,14 +76,15 @@ type PoolOrdered struct {
 }
 
 func (a *API) listPools(_ context.Context, s *witness.State, _ *ReadInput) (PoolsBody, error) {
-	out := PoolsBody{Now: a.b.View().Now, Pools: []PoolBody{}}
+	clock := apiconv.Clock{UnixMilli: s.Wall, LogTime: s.Now}
+	out := PoolsBody{Now: clock.Time(a.b.View().Now), Pools: []PoolBody{}}
 	for _, m := range a.b.Node().Members {
 		if !m.Alive {
 			out.Silent = append(out.Silent, m.Name)
 		}
 	}
 	for _, p := range s.Pools() {
-		out.Pools = append(out.Pools, PoolBody{p, p.Spec.Zone, poolRecord(p), answered(s, p)})
+		out.Pools = append(out.Pools, PoolBody{apiconv.Pool(p, clock), p.Spec.Zone, poolRecord(p), answered(s, p)})
 	}
 	return out, nil
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
@@ -249,6 +250,14 @@ func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, 
 		}
 	}
 	out := a.executionBody(s, e)
-	out.Forecasts, out.Before = view.Forecasts(e)
+	for i, step := range e.Steps {
+		if aim := e.Aim(step.Cluster); step.To == "" && aim != nil {
+			expected := recovery.Step{StepSpec: step.StepSpec, Target: aim.To}
+			out.Execution.Steps[i].Description = expected.Describe().String()
+		}
+	}
+	forecasts, durations := view.Forecasts(e)
+	out.Forecasts = apiconv.Each(forecasts, apiconv.PlanForecast)
+	out.Before = apiconv.Durations(durations)
 	return out
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery"
 )
@@ -17,12 +18,12 @@ import (
 // ExecutionBody is one execution, and how far it is.
 type ExecutionBody struct {
 	api.Meta
-	Execution *recovery.Execution `json:"execution" doc:"that of a dry run has no id, is pending, and has the outcomes of the checks that it would begin with"`
-	Waiting   map[string]string   `json:"waiting,omitempty" doc:"by step: what it waits for"`
-	MayAgree  []string            `json:"may_agree,omitempty" doc:"of a read: the gates that would take the reader's approval now"`
-	Kept      bool                `json:"kept,omitempty" doc:"of an abort: there is no leader; this witness lets clients through by itself, and commits the abort when there is one"`
-	Forecasts []recovery.Forecast `json:"forecasts,omitempty" doc:"of a dry run, by cluster"`
-	Before    []time.Duration     `json:"before,omitempty" doc:"of a dry run: nanoseconds that the last three executions of the plan took without the time of people, the newest first"`
+	Execution *api.Execution     `json:"execution" doc:"that of a dry run has no id, is pending, and has the outcomes of the checks that it would begin with"`
+	Waiting   map[string]string  `json:"waiting,omitempty" doc:"by step: what it waits for"`
+	MayAgree  []string           `json:"may_agree,omitempty" doc:"of a read: the gates that would take the reader's approval now"`
+	Kept      bool               `json:"kept,omitempty" doc:"of an abort: there is no leader; this witness lets clients through by itself, and commits the abort when there is one"`
+	Forecasts []api.PlanForecast `json:"forecasts,omitempty" doc:"of a dry run, by cluster"`
+	Before    []api.Duration     `json:"before,omitempty" doc:"of a dry run: seconds that the last three executions of the plan took without the time of people, the newest first"`
 }
 
 type executionOutput struct {
@@ -31,7 +32,7 @@ type executionOutput struct {
 }
 
 func (a *API) executionBody(s *witness.State, e *recovery.Execution) ExecutionBody {
-	return ExecutionBody{Meta: a.meta(s), Execution: e, Waiting: a.plans(s).Waiting(e)}
+	return ExecutionBody{Meta: a.meta(s), Execution: apiconv.Execution(e), Waiting: a.plans(s).Waiting(e)}
 }
 
 // execution returns one to somebody who may do something to all of its clusters.
@@ -74,7 +75,7 @@ func mayAgree(ctx context.Context, s *witness.State, e *recovery.Execution, gate
 type ExecutionsBody struct {
 	api.Meta
 	More
-	Executions []*recovery.Execution `json:"executions" doc:"newest first; 20 without a limit"`
+	Executions []*api.Execution `json:"executions" doc:"newest first; 20 without a limit"`
 }
 
 type executionsInput struct {
@@ -92,7 +93,8 @@ func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executio
 			all = append(all, e)
 		}
 	}
-	out.Executions, out.More = paged(all, in.Page, 20, func(e *recovery.Execution) string { return newestFirst(e.ID) })
+	all, out.More = paged(all, in.Page, 20, func(e *recovery.Execution) string { return newestFirst(e.ID) })
+	out.Executions = apiconv.Each(all, apiconv.Execution)
 	return out, nil
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -37,7 +38,7 @@ type SessionBody struct {
 	Name  string                         `json:"name" doc:"empty for a stranger"`
 	Kind  string                         `json:"kind,omitempty"`
 	Way   string                         `json:"way,omitempty"`
-	Until int64                          `json:"until,omitempty" doc:"Unix milliseconds at which it ends"`
+	Until time.Time                      `json:"until,omitzero" doc:"when it ends"`
 	CSRF  string                         `json:"csrf" doc:"for the header Quorate-CSRF, which a browser needs for all but GET"`
 	Ways  SignInWays                     `json:"ways"`
 	May   map[access.Permission][]string `json:"may" doc:"by permission the names of clusters, or * alone for everything; absent = nowhere"`
@@ -71,7 +72,7 @@ func (a *API) session(ctx context.Context, _ *struct{}) (SessionBody, error) {
 	for i := range clusters {
 		clusters[i] = s.Config.Clusters[i].Name
 	}
-	out := SessionBody{Meta: a.meta(s), Open: who.Open, Name: who.Name, Kind: who.Kind, Way: who.Way, Until: who.Until, CSRF: a.csrf(c.who), May: s.May(who, clusters)}
+	out := SessionBody{Meta: a.meta(s), Open: who.Open, Name: who.Name, Kind: who.Kind, Way: who.Way, Until: apiconv.Time(who.Until), CSRF: a.csrf(c.who), May: s.May(who, clusters)}
 	if a.opts.Sessions != nil && !who.Open {
 		out.Ways = SignInWays{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.Issuer()}
 	}

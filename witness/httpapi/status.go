@@ -11,7 +11,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/member"
@@ -37,11 +37,11 @@ type StatusBody struct {
 	Head      string             `json:"head,omitempty" doc:"hash of that event, which covers all before it"`
 	Machine   string             `json:"machine,omitempty" doc:"under the witness that answers, in one line; GET /v1/hardware has it all"`
 	Members   []NodeMember       `json:"members"`
-	Attention []alert.Condition  `json:"attention" doc:"what is not as it should be: of GET /v1/conditions the first hundred about clusters, hosts and names, and as many others"`
+	Attention []api.Condition    `json:"attention" doc:"what is not as it should be: of GET /v1/conditions the first hundred about clusters, hosts and names, and as many others"`
 	Room      []connlimit.Use    `json:"room,omitempty" doc:"how full the witness that answers is"`
-	Pending   []*cluster.Action  `json:"pending" doc:"actions that wait for an executor"`
+	Pending   []*api.Action      `json:"pending" doc:"actions that wait for an executor"`
 
-	Former []member.FormerAddress `json:"former,omitempty" doc:"addresses that witnesses have left, and that none has now"`
+	Former []api.FormerAddress `json:"former,omitempty" doc:"addresses that witnesses have left, and that none has now"`
 }
 
 func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (StatusBody, error) {
@@ -51,13 +51,13 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 		ClusterID: fmt.Sprintf("%016x", s.ClusterID), Digest: fmt.Sprintf("%016x", s.Digest()),
 		Level: s.Level, Config: s.ConfigVersion, LastEvent: s.LastEvent(), Head: s.Head(), Members: list(n.Members),
 		Words:   map[string]int{},
-		Pending: slices.DeleteFunc(list(s.PendingActions()), func(act *cluster.Action) bool { return !sees(act.Cluster, act.Host) }),
+		Pending: slices.DeleteFunc(apiconv.Each(s.PendingActions(), apiconv.Action), func(act *api.Action) bool { return !sees(act.Cluster, act.Host) }),
 	}
 	v := a.view(s)
 	out.Witnesses = v.Witnesses()
 	out.Witnesses.Do = health.ForAppliances(out.Witnesses.Do, member.Appliances(n.Members))
 	if sees("", "") {
-		out.Former = s.FormerAddresses(member.Peers(n.Members))
+		out.Former = apiconv.Each(s.FormerAddresses(member.Peers(n.Members)), apiconv.FormerAddress)
 		if a.opts.Hardware != nil {
 			out.Machine = new(a.opts.Hardware()).Text()
 		}
@@ -77,11 +77,12 @@ func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (Statu
 	out.Forecasts = a.scenarios(ctx, v, clusters, maxForecasts)
 	out.Room = a.room(ctx, sees)
 	listed := map[bool]int{}
-	out.Attention = slices.DeleteFunc(a.conditions(ctx, v, judged, sees), func(c alert.Condition) bool {
+	attention := slices.DeleteFunc(a.conditions(ctx, v, judged, sees), func(c alert.Condition) bool {
 		served := c.Cluster != "" || c.Host != "" || c.DNS != ""
 		listed[served]++
 		return listed[served] > maxAttention
 	})
+	out.Attention = apiconv.Each(attention, apiconv.Condition)
 	return out, nil
 }
 

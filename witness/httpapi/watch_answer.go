@@ -67,7 +67,7 @@ func record(r *http.Request, index uint64, serve http.HandlerFunc) *answer {
 
 // clocks are the fields that move while nothing happens. Without a quorum sentences do too: they say for how long.
 var (
-	clocks    = []string{"age", "held_for", "fenced_for", "last_age", "left", "rest", "now", "used", "deadline", "digest", "machine", "since"}
+	clocks    = []string{"age", "held_for", "fenced_for", "last_age", "left", "rest", "now", "used", "deadline", "digest", "machine", "since", "expires"}
 	sentences = []string{"why", "text", "sentence"}
 )
 

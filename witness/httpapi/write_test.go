@@ -31,7 +31,7 @@ func TestFenceAndWait(t *testing.T) {
 		synctest.Wait()
 		d.settle(cluster.Confirmed, host.GradeObserved, "the BMC says Off, twice")
 		body := <-done
-		if body.Request.Status != cluster.StatusDone || body.Action == nil || body.Action.Outcome != cluster.Confirmed {
+		if body.Request.Status != cluster.StatusDone || body.Action == nil || body.Action.Outcome != api.OutcomeConfirmed {
 			t.Errorf("%+v", body)
 		}
 

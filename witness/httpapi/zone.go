@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
@@ -116,12 +117,12 @@ func (a *API) trace(_ context.Context, in *traceInput) (Trace, error) {
 
 // Spread is one change of a DNS answer and who has fetched the new one from this witness.
 type Spread struct {
-	Name      string  `json:"name"`
-	Index     uint64  `json:"index" doc:"log index of the change"`
-	Wall      int64   `json:"wall" doc:"Unix milliseconds"`
-	TTL       uint32  `json:"ttl" doc:"seconds for which resolvers may keep the answer before"`
-	Resolvers []Fetch `json:"resolvers"`
-	More      int     `json:"more,omitempty" doc:"resolvers that there was no room for"`
+	Name      string    `json:"name"`
+	Index     uint64    `json:"index" doc:"log index of the change"`
+	Time      time.Time `json:"time"`
+	TTL       uint32    `json:"ttl" doc:"seconds for which resolvers may keep the answer before"`
+	Resolvers []Fetch   `json:"resolvers"`
+	More      int       `json:"more,omitempty" doc:"resolvers that there was no room for"`
 }
 
 // Fetch is the first question of a resolver after a change.

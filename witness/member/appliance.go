@@ -2,12 +2,12 @@ package member
 
 import (
 	"cmp"
-	"fmt"
 	"strings"
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // MachineSettings records what became of a change of settings on a witness that is an
@@ -33,13 +33,18 @@ func (MachineSettings) CommandName() string { return "machine-settings" }
 
 var _ entry.Attributable = MachineSettings{}
 
-func (c MachineSettings) Requester() (by, what string) { return c.By, "settings of witness " + c.Node }
+func (c MachineSettings) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.settings", "witness", c.Node)
+}
 
-var settingsSteps = map[string]struct{ level, text string }{
-	"tried":    {entry.LevelInfo, "tries other settings"},
-	"kept":     {entry.LevelInfo, "is well with its new settings, and keeps them"},
-	"returned": {entry.LevelWarn, "has its settings as before, and does not keep these"},
-	"found":    {entry.LevelWarn, "has taken settings that somebody has written to its disk"},
+var settingsSteps = map[string]struct {
+	level string
+	text  message.Message
+}{
+	"tried":    {entry.LevelInfo, message.New("witness.settings-tried")},
+	"kept":     {entry.LevelInfo, message.New("witness.settings-kept")},
+	"returned": {entry.LevelWarn, message.New("witness.settings-reverted")},
+	"found":    {entry.LevelWarn, message.New("witness.settings-found")},
 }
 
 func (tx Tx) machineSettings(c MachineSettings) {
@@ -58,11 +63,10 @@ func (tx Tx) machineSettings(c MachineSettings) {
 	case r != nil && r.Node == c.Node && r.Change == cut(c.Change):
 		tx.State.Risky = nil
 	}
-	text := "witness " + textutil.Short(c.Node) + " " + step.text + ": " + cmp.Or(cut(c.Change), "?")
-	if c.Reason != "" {
-		text += " (" + cut(c.Reason) + ")"
-	}
-	tx.Event(entry.Event{Kind: "settings", Level: step.level, Text: text})
+	text := message.New("witness.settings",
+		"witness", textutil.Short(c.Node), "step", step.text, "change", cut(c.Change),
+		"reason", cut(c.Reason))
+	tx.Event(entry.Event{Kind: "settings", Level: step.level, Message: text})
 }
 
 // MachineVersion records what became of a version on a witness that is a whole machine.
@@ -92,32 +96,37 @@ const (
 
 var versionSteps = map[string]struct {
 	level string
-	text  func(c *MachineVersion) string
+	text  func(c *MachineVersion) message.Message
 }{
-	VersionInstalled: {entry.LevelInfo, func(c *MachineVersion) string {
-		return fmt.Sprintf("version %s is installed on witness %s, which starts it now; it is signed with key %s, and %s ran before", c.Version, c.Node, c.Key, c.Before)
+	VersionInstalled: {entry.LevelInfo, func(c *MachineVersion) message.Message {
+		return message.New("witness.version-installed",
+			"version", c.Version, "witness", c.Node, "key", c.Key, "previous", c.Before)
 	}},
-	VersionKept: {entry.LevelInfo, func(c *MachineVersion) string {
-		return fmt.Sprintf("witness %s is well with version %s, and keeps it; %s ran before", c.Node, c.Version, c.Before)
+	VersionKept: {entry.LevelInfo, func(c *MachineVersion) message.Message {
+		return message.New("witness.version-kept",
+			"witness", c.Node, "version", c.Version, "previous", c.Before)
 	}},
-	VersionReturned: {entry.LevelWarn, func(c *MachineVersion) string {
-		return fmt.Sprintf("witness %s has gone back to version %s by itself: it was not well with %s, whenever that was tried", c.Node, c.Before, c.Version)
+	VersionReturned: {entry.LevelWarn, func(c *MachineVersion) message.Message {
+		return message.New("witness.version-reverted",
+			"witness", c.Node, "previous", c.Before, "version", c.Version)
 	}},
-	VersionLost: {entry.LevelWarn, func(c *MachineVersion) string {
-		return fmt.Sprintf("version %s did not get onto the disk of witness %s before it was switched off, so %s runs on: install it again", c.Version, c.Node, c.Before)
+	VersionLost: {entry.LevelWarn, func(c *MachineVersion) message.Message {
+		return message.New("witness.version-lost",
+			"version", c.Version, "witness", c.Node, "previous", c.Before)
 	}},
-	VersionRefused: {entry.LevelWarn, func(c *MachineVersion) string {
-		return fmt.Sprintf("witness %s refuses a version that it was offered: %s", c.Node, c.Reason)
+	VersionRefused: {entry.LevelWarn, func(c *MachineVersion) message.Message {
+		return message.New("witness.version-refused", "witness", c.Node, "reason", c.Reason)
 	}},
-	VersionFound: {entry.LevelWarn, func(c *MachineVersion) string {
-		return fmt.Sprintf("witness %s runs version %s, and ran %s before: nobody has installed that over the network, so somebody has written to its disk", c.Node, c.Version, c.Before)
+	VersionFound: {entry.LevelWarn, func(c *MachineVersion) message.Message {
+		return message.New("witness.version-found",
+			"witness", c.Node, "version", c.Version, "previous", c.Before)
 	}},
 }
 
 var _ entry.Attributable = MachineVersion{}
 
-func (c MachineVersion) Requester() (by, what string) {
-	return c.By, "version " + c.Version + " on witness " + c.Node
+func (c MachineVersion) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.upgrade", "version", c.Version, "witness", c.Node)
 }
 
 func (tx Tx) machineVersion(c MachineVersion) {
@@ -130,5 +139,5 @@ func (tx Tx) machineVersion(c MachineVersion) {
 		*s = cmp.Or(textutil.Short(*s), "?")
 	}
 	c.Reason = c.Reason[:min(len(c.Reason), textutil.MaxNote)]
-	tx.Event(entry.Event{Kind: "version", Level: step.level, Text: step.text(&c)})
+	tx.Event(entry.Event{Kind: "version", Level: step.level, Message: step.text(&c)})
 }

@@ -1,12 +1,11 @@
 package member
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Attendance is what a leader writes down about the witnesses themselves: one that has
@@ -49,18 +48,23 @@ func (tx Tx) excuse(name string) {
 func (tx Tx) attendance(c Attendance) {
 	if g := c.Without; g != nil && g.To > g.From && g.From >= tx.State.Majority && g.To <= tx.State.Elapsed()+time.Second {
 		tx.State.Majority = g.To
-		text := fmt.Sprintf("the witnesses had no majority for %s, from %s to %s: nothing was decided", textutil.Span(g.To-g.From), tx.clockAt(g.From), tx.clockAt(g.To))
+		text := message.New("witness.quorum-lost",
+			"gap_seconds", g.To-g.From, "started_at", tx.clockAt(g.From), "ended_at", tx.clockAt(g.To))
 		if b := tx.State.Blackout; b != nil && b.Gap == *g {
-			text = fmt.Sprintf("all witnesses were off at once, until %s; by their wall clocks, which nobody could check, the last entry before is %s older", tx.clockAt(g.To), textutil.Span(g.To-g.From))
+			text = message.New("witness.blackout", "ended_at", tx.clockAt(g.To), "gap_seconds", g.To-g.From)
 		}
-		tx.Event(entry.Event{Kind: "no-majority", Level: entry.LevelAlert, Text: text})
+		tx.Event(entry.Event{Kind: "no-majority", Level: entry.LevelAlert, Message: text})
 	}
 	if c.Silent != "" && tx.State.Removed(c.Silent) == 0 {
 		tx.silent(&c)
 	}
 	if since, ok := tx.State.SilentSince(c.Back); ok {
 		tx.excuse(c.Back)
-		tx.Event(entry.Event{Kind: "witness-back", Text: fmt.Sprintf("witness %s answers again, after %s; %s", c.Back, tx.age(since), c.present())})
+		tx.Event(entry.Event{
+			Kind: "witness-back",
+			Message: message.New("witness.reachable",
+				"witness", c.Back, "after", tx.age(since), "quorum", c.present()),
+		})
 	}
 }
 
@@ -73,27 +77,27 @@ func (tx Tx) silent(c *Attendance) {
 		since = tx.State.Elapsed()
 	}
 	tx.State.Silent = append(slices.Clone(tx.State.Silent), SilentWitness{Name: c.Silent, Since: since})
-	tx.Event(entry.Event{Kind: "witness-silent", Level: entry.LevelWarn, Text: fmt.Sprintf("witness %s has not answered since %s; %s", c.Silent, tx.clockAt(since), c.present())})
+	tx.Event(entry.Event{
+		Kind: "witness-silent", Level: entry.LevelWarn,
+		Message: message.New("witness.unreachable",
+			"witness", c.Silent, "last_seen_at", tx.clockAt(since), "quorum", c.present()),
+	})
 }
 
 // present counts the witnesses, and says what that means.
-func (c *Attendance) present() string {
-	text := fmt.Sprintf("%d of %d witnesses are alive", c.Alive, c.Voters)
-	if c.Voters > 0 && c.Alive == c.Voters/2+1 && c.Voters > 1 {
-		text += ": one more failure stops all decisions"
-	}
-	return text
+func (c *Attendance) present() message.Message {
+	hasNoSpare := c.Voters > 1 && c.Alive == c.Voters/2+1
+	return message.New("witness.quorum", "alive", c.Alive, "voters", c.Voters, "no_spare", hasNoSpare)
 }
 
 // age words how long ago a time was, as State.Elapsed counts.
-func (tx Tx) age(t entry.Time) string {
-	if tx.State.Blackout.Spans(t, tx.State.Elapsed()) {
-		return "about " + textutil.Span(tx.State.Elapsed()-t)
-	}
-	return textutil.Span(tx.State.Elapsed() - t)
+func (tx Tx) age(t entry.Time) message.Message {
+	now := tx.State.Elapsed()
+	return message.New("witness.age",
+		"age_seconds", now-t, "estimated", tx.State.Blackout.Spans(t, now))
 }
 
 // clockAt is the wall clock, for people, at a time as State.Elapsed counts.
-func (tx Tx) clockAt(t entry.Time) string {
-	return time.UnixMilli(tx.State.Wall - (tx.State.Elapsed() - t).Milliseconds()).UTC().Format("15:04:05 UTC")
+func (tx Tx) clockAt(t entry.Time) time.Time {
+	return time.UnixMilli(tx.State.Wall - (tx.State.Elapsed() - t).Milliseconds())
 }

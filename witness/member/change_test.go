@@ -90,7 +90,7 @@ func TestJudgeMember(t *testing.T) {
 func TestRemovedNames(t *testing.T) {
 	l := memlog.Empty(t)
 	l.DoAt(7, member.MemberCmd{Op: "remove", Name: "c", By: "anna", Reason: "its disk died"})
-	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text, "by anna: its disk died") {
+	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text(), "by anna: its disk died") {
 		t.Errorf("events %+v", l.Last)
 	}
 	l.Restart()
@@ -202,7 +202,7 @@ func TestMachineVersion(t *testing.T) {
 			t.Fatalf("%s: %d events", step, len(l.Last))
 		}
 		ev := l.Last[0]
-		if got := ev.Level + " " + ev.Text; !strings.HasPrefix(got, want) || ev.Kind != "version" || ev.By != "anna" {
+		if got := ev.Level + " " + ev.Text(); !strings.HasPrefix(got, want) || ev.Kind != "version" || ev.By != "anna" {
 			t.Errorf("%s: %s by %q\nwant %s", step, got, ev.By, want)
 		}
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 )
 
@@ -32,7 +33,7 @@ func (v View) Witnesses() health.Health {
 		h := health.Of("", health.CauseNoSpare, "", "%s: %s%s", textutil.Either(len(impaired) > 0, "no other witness may fail", "one more failure stops all decisions"), reliable(alive, voters, impaired), reasons(impaired))
 		h.Do = append(wayBack(silent, impaired), v.promotions()...)
 		if len(h.Do) == 0 {
-			h.Do = []health.Remedy{{Text: "take another witness in; this prints what to run on it:", Run: "witnessctl member invite"}}
+			h.Do = []api.Remedy{{Text: "take another witness in; this prints what to run on it:", Run: "witnessctl member invite"}}
 		}
 		return h
 	}
@@ -40,8 +41,8 @@ func (v View) Witnesses() health.Health {
 }
 
 // promotions gives those a vote that are members and have none.
-func (v View) promotions() []health.Remedy {
-	var out []health.Remedy
+func (v View) promotions() []api.Remedy {
+	var out []api.Remedy
 	for _, w := range v.Guests {
 		if v.State.Removed(w) == 0 {
 			out = append(out, health.Promotion(w))
@@ -68,8 +69,8 @@ func reasons(impaired []health.Impairment) string {
 }
 
 // wayBack is the way back of witnesses that cannot be relied on.
-func wayBack(silent []string, impaired []health.Impairment) []health.Remedy {
-	var out []health.Remedy
+func wayBack(silent []string, impaired []health.Impairment) []api.Remedy {
+	var out []api.Remedy
 	for i := range impaired {
 		out = append(out, impaired[i].Do()...)
 	}

@@ -1,14 +1,14 @@
 package member
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // The state holds who may become a witness and which certificates there are. The
@@ -80,18 +80,22 @@ type (
 	}
 )
 
-func (Authority) CommandName() string         { return "authority" }
-func (Invite) CommandName() string            { return "invite" }
-func (Enrol) CommandName() string             { return "enrol" }
-func (Enrolled) CommandName() string          { return "enrolled" }
-func (Certificate) CommandName() string       { return "certificate" }
-func (c Invite) Requester() (by, what string) { return c.By, "an invitation for a witness" }
-
-func (c Enrol) Requester() (by, what string) {
-	return c.Name + " at " + c.From, "membership with an invitation"
+func (Authority) CommandName() string   { return "authority" }
+func (Invite) CommandName() string      { return "invite" }
+func (Enrol) CommandName() string       { return "enrol" }
+func (Enrolled) CommandName() string    { return "enrolled" }
+func (Certificate) CommandName() string { return "certificate" }
+func (c Invite) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.invite")
 }
 
-func (c Certificate) Requester() (by, what string) { return c.By, "a certificate of " + c.Name }
+func (c Enrol) Requester() (by string, what message.Message) {
+	return c.Name + " at " + c.From, message.New("command.enroll")
+}
+
+func (c Certificate) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.certificate", "name", c.Name)
+}
 
 var (
 	_ entry.Attributable = Certificate{}
@@ -158,7 +162,10 @@ func (tx Tx) authority(c Authority) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "the witnesses have an authority already")
 		return
 	case old == nil || old.Cert != c.Cert:
-		tx.Event(entry.Event{Kind: "authority", Level: entry.LevelWarn, Text: "the witnesses have a new certificate authority, by " + textutil.OrUnknown(c.By)})
+		tx.Event(entry.Event{
+			Kind: "authority", Level: entry.LevelWarn,
+			Message: message.New("witness.ca-created", "by", c.By),
+		})
 	}
 	c.Replace = false
 	c.inheritHistory(old)
@@ -183,11 +190,10 @@ func (tx Tx) invite(c Invite) {
 		tx.Err = entry.Errorf(entry.CodeExhausted, "%d invitations are kept already; they go a day after they end", maxInvites)
 	default:
 		tx.State.invites = tx.State.invites.Set(c.Hash, &Invitation{Invite: c, Made: tx.State.Now})
-		whom := "any new witness"
-		if c.Name != "" {
-			whom = "witness " + c.Name
-		}
-		tx.Event(entry.Event{Kind: "invited", Level: entry.LevelWarn, Text: fmt.Sprintf("%s may join within %s: invited by %s", whom, c.TTL, textutil.OrUnknown(c.By))})
+		tx.Event(entry.Event{
+			Kind: "invited", Level: entry.LevelWarn,
+			Message: message.New("witness.invited", "witness", c.Name, "ttl_seconds", c.TTL, "by", c.By),
+		})
 	}
 }
 
@@ -245,7 +251,10 @@ func (tx Tx) enrol(c Enrol) {
 	}
 	i.Used = &c
 	tx.State.invites = tx.State.invites.Set(c.Hash, &i)
-	tx.Event(entry.Event{Kind: "enrolled", Level: entry.LevelWarn, Text: fmt.Sprintf("witness %s at %s has used the invitation of %s; it is taken in when it answers", c.Name, c.Peer, textutil.OrUnknown(i.By))})
+	tx.Event(entry.Event{
+		Kind: "enrolled", Level: entry.LevelWarn,
+		Message: message.New("witness.enrolled", "witness", c.Name, "address", c.Peer, "by", i.By),
+	})
 }
 
 func (tx Tx) enrolled(c Enrolled) {
@@ -254,7 +263,10 @@ func (tx Tx) enrolled(c Enrolled) {
 			done := *i
 			done.Done = true
 			tx.State.invites = tx.State.invites.Set(hash, &done)
-			tx.Event(entry.Event{Kind: "joined", Text: fmt.Sprintf("witness %s at %s is a member", c.Name, i.Used.Peer)})
+			tx.Event(entry.Event{
+				Kind:    "joined",
+				Message: message.New("witness.joined", "witness", c.Name, "address", i.Used.Peer),
+			})
 		}
 	}
 }
@@ -286,35 +298,46 @@ func (tx Tx) certificate(c Certificate) {
 		return
 	}
 	tx.State.certificates = tx.State.certificates.Set(c.Serial, &c)
-	until := time.Unix(c.Until, 0).UTC().Format("2006-01-02 15:04")
+	until := time.Unix(c.Until, 0)
 	switch {
 	case known && c.Left != 0 && c.Left != old.Left, !known && c.Left != 0:
-		tx.Event(entry.Event{Kind: "certificate-ends", Level: entry.LevelWarn, Text: c.Ends() + "; " + health.Told(c.Renewal())})
+		tx.Event(entry.Event{
+			Kind: "certificate-ends", Level: entry.LevelWarn,
+			Message: message.New("certificate.renewal-due", "expiry", c.Ends(), "kind", c.Kind, "name", c.Name),
+		})
 	case !known && c.By != "":
-		tx.Event(entry.Event{Kind: "certificate", Text: fmt.Sprintf("certificate for %s %s until %s, by %s", c.Kind, c.Name, until, c.By)})
+		tx.Event(entry.Event{
+			Kind: "certificate",
+			Message: message.New("certificate.issued",
+				"kind", c.Kind, "name", c.Name, "expires_at", until, "by", c.By),
+		})
 	case !known:
-		tx.Event(entry.Event{Kind: "certificate", Text: fmt.Sprintf("%s %s uses a certificate that is good until %s", c.Kind, c.Name, until)})
+		tx.Event(entry.Event{
+			Kind:    "certificate",
+			Message: message.New("certificate.in-use", "kind", c.Kind, "name", c.Name, "expires_at", until),
+		})
 	}
 }
 
 // Ends words the warning about the end of a certificate.
-func (c *Certificate) Ends() string {
-	until := time.Unix(c.Until, 0).UTC().Format("2006-01-02 15:04")
+func (c *Certificate) Ends() message.Message {
+	until := time.Unix(c.Until, 0)
 	if c.Left < 0 {
-		return fmt.Sprintf("the certificate of %s %s has ended on %s UTC", c.Kind, c.Name, until)
+		return message.New("certificate.expired", "kind", c.Kind, "name", c.Name, "expires_at", until)
 	}
-	return fmt.Sprintf("the certificate of %s %s ends on %s UTC, within %d days", c.Kind, c.Name, until, c.Left)
+	return message.New("certificate.expiring",
+		"kind", c.Kind, "name", c.Name, "expires_at", until, "days", c.Left)
 }
 
 // Renewal says how a certificate is renewed that its user did not renew.
-func (c *Certificate) Renewal() []health.Remedy {
+func (c *Certificate) Renewal() []api.Remedy {
 	if c.Kind == "principal" {
-		return []health.Remedy{{Text: "a new one for " + c.Name + ", where its files are:", Run: "witnessctl cert issue " + c.Name}}
+		return []api.Remedy{{Text: "a new one for " + c.Name + ", where its files are:", Run: "witnessctl cert issue " + c.Name}}
 	}
 	if c.Kind == "qdevice" {
-		return []health.Remedy{{Text: "a new one for the nodes of " + c.Name + ", from the corosync.conf of one of them:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
+		return []api.Remedy{{Text: "a new one for the nodes of " + c.Name + ", from the corosync.conf of one of them:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
 	}
-	return []health.Remedy{{Text: "it renews one that the witnesses have signed by itself; one of your own authority: replace its files, and then", On: c.Name, Run: "witnessd doctor"}}
+	return []api.Remedy{{Text: "it renews one that the witnesses have signed by itself; one of your own authority: replace its files, and then", On: c.Name, Run: "witnessd doctor"}}
 }
 
 // Warning is the warning that is due about a certificate at a wall time, in Unix

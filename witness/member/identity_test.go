@@ -36,7 +36,7 @@ func TestInvitations(t *testing.T) {
 	}
 	thief := member.Enrol{Hash: hash, Name: "w3", Peer: "10.0.66.6:7400", Key: "k3", From: "10.0.66.6"}
 	l.At(3*time.Minute).RefusedAs(entry.CodeRefused, "join.used", thief)
-	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text, "10.0.66.6") {
+	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text(), "10.0.66.6") {
 		t.Errorf("a used invitation: %+v", l.Last)
 	}
 	l.At(4 * time.Minute).Must(member.Enrolled{Name: "w2"})

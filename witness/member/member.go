@@ -2,12 +2,12 @@ package member
 
 import (
 	"cmp"
-	"fmt"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Roster is what the state keeps about the witnesses themselves. Who votes is not in here: Raft keeps that.
@@ -122,7 +122,7 @@ func (tx Tx) nodeKey(c NodeKey) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s has published another key: a witness whose disk was lost needs a name that was never used", c.Node)
 	default:
 		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.Public)
-		tx.Event(entry.Event{Kind: "node-key", Text: fmt.Sprintf("witness %s has published its public key", c.Node)})
+		tx.Event(entry.Event{Kind: "node-key", Message: message.New("witness.key-published", "witness", c.Node)})
 	}
 }
 

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // MemberCmd records a change of membership, who wanted it and why. Raft keeps the
@@ -27,8 +27,10 @@ type MemberCmd struct {
 	Rule   string `json:"rule,omitempty"` // that was overridden
 }
 
-func (MemberCmd) CommandName() string            { return "member" }
-func (c MemberCmd) Requester() (by, what string) { return c.By, c.Op + " of witness " + c.Name }
+func (MemberCmd) CommandName() string { return "member" }
+func (c MemberCmd) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.membership", "operation", c.Op, "witness", c.Name)
+}
 
 var _ entry.Attributable = MemberCmd{}
 
@@ -60,26 +62,28 @@ func (tx Tx) member(c MemberCmd) {
 			tx.Err = entry.Refusedf("member.name", "a witness called %q was removed at entry %d: give the new one a name that was never used", c.Name, at)
 			return
 		}
-		ev.Text = fmt.Sprintf("witness %s at %s is taken in, without a vote until it has the log", c.Name, c.Peer)
+		ev.Message = message.New("witness.added", "witness", c.Name, "address", c.Peer)
 	case MemberUpdate:
-		ev.Text = fmt.Sprintf("witness %s is at %s from here on", c.Name, c.Peer) + tx.leaveAddress(c.Name, c.From, c.Peer)
+		ev.Message = message.New("witness.moved",
+			"witness", c.Name, "address", c.Peer, "name_servers", tx.leaveAddress(c.Name, c.From, c.Peer))
 	case MemberPromote:
-		ev.Text = fmt.Sprintf("witness %s has the log and is given a vote", c.Name)
+		ev.Message = message.New("witness.promoted", "witness", c.Name)
 	case MemberDemote:
-		ev.Text = fmt.Sprintf("witness %s loses its vote", c.Name)
+		ev.Message = message.New("witness.demoted", "witness", c.Name)
 	case MemberRemove:
 		tx.retire(c.Name)
 		tx.leaveAddress(c.Name, c.From, "")
 		tx.excuse(c.Name)
 		tx.State.nodeKeys = tx.State.nodeKeys.Delete(c.Name) // nothing is sealed to it any more
-		ev.Text = fmt.Sprintf("witness %s is removed for good", c.Name)
+		ev.Message = message.New("witness.removed", "witness", c.Name)
 	case MemberLead:
-		ev.Level, ev.Text = entry.LevelInfo, fmt.Sprintf("witness %s leads", c.Name)
+		ev.Level, ev.Message = entry.LevelInfo, message.New("witness.leader", "witness", c.Name)
 	default:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%q is no change of membership", c.Op)
 		return
 	}
-	ev.Text += ", by " + textutil.OrUnknown(c.By) + tx.Because(c.Reason)
+	ev.Message = message.New("witness.membership",
+		"change", ev.Message, "by", c.By, "reason", tx.Because(c.Reason))
 	tx.Event(ev)
 }
 
@@ -153,12 +157,12 @@ func (s *Roster) MovedTo(name string) string {
 
 // leaveAddress notes that a witness leaves its address for another, or for none, and returns what
 // there is to tell of name servers.
-func (tx Tx) leaveAddress(name, from, to string) string {
+func (tx Tx) leaveAddress(name, from, to string) message.Message {
 	if from == "" { // an entry of an earlier version, or of somebody who never came
-		return ""
+		return message.None
 	}
 	if from = cmp.Or(tx.State.MovedTo(name), from); from == to {
-		return ""
+		return message.None
 	}
 	left := FormerAddress{Witness: name, Peer: from, Now: to, Left: tx.State.Wall}
 	var list []FormerAddress
@@ -173,7 +177,7 @@ func (tx Tx) leaveAddress(name, from, to string) string {
 	}
 	tx.State.former = append(list[max(0, len(list)+1-maxFormer):], left)
 	if zones := tx.Rooms.WitnessMoved(from, to); zones > 0 {
-		return fmt.Sprintf(", also as a name server of %s (configuration version %d: change `ns` in your file, and the glue at the parent)", textutil.Count(zones, "zone"), tx.Entry.Index)
+		return message.New("witness.name-server-moved", "zones", zones, "version", tx.Entry.Index)
 	}
-	return ""
+	return message.None
 }

@@ -82,11 +82,11 @@ func Events(log *slog.Logger, reg prometheus.Registerer) func(index uint64, evs 
 		for i := range evs {
 			ev := &evs[i]
 			if late {
-				log.Info("earlier, at "+time.UnixMilli(ev.Wall).UTC().Format(time.RFC3339)+": "+ev.Text, "past", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host)
+				log.Info("earlier, at "+time.UnixMilli(ev.Wall).UTC().Format(time.RFC3339)+": "+ev.Text(), "past", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host)
 				continue
 			}
 			count.WithLabelValues(ev.Kind, ev.Level).Inc()
-			log.Log(context.Background(), slogLevels[ev.Level], ev.Text,
+			log.Log(context.Background(), slogLevels[ev.Level], ev.Text(),
 				"event", ev.Kind, "index", ev.Index, "cluster", ev.Cluster, "host", ev.Host, "epoch", ev.Epoch, "rule", ev.Rule)
 		}
 	}

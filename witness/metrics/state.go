@@ -9,7 +9,6 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/forecast"
-	"github.com/quorate/quorate/witness/cluster/report"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -90,9 +89,9 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 		if c.Holder != "" {
 			put("cluster_holder", 1, name, c.Holder)
 		}
-		for _, run := range slices.Backward(report.Records(c.Runs)) {
-			if run.Sentence() != "" {
-				put("cluster_outage_seconds", run.Outage, name)
+		for _, run := range slices.Backward(c.Runs) {
+			if outage, _, observed := run.Outage(); observed {
+				put("cluster_outage_seconds", outage.Seconds(), name)
 				break
 			}
 		}

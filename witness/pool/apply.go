@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // PoolOrder is the word of a person about a pool.
@@ -23,8 +24,8 @@ type PoolOrder struct {
 
 func (PoolOrder) CommandName() string { return "pool-order" }
 
-func (c PoolOrder) Requester() (by, what string) {
-	return c.By, strings.TrimSpace(c.State+" "+c.Target) + " in pool " + c.Pool
+func (c PoolOrder) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.override-pool", "state", c.State, "target", c.Target, "pool", c.Pool)
 }
 
 var _ entry.Attributable = PoolOrder{}
@@ -75,7 +76,10 @@ func (tx Tx) answersAgain(spec *TargetSpec, results []ProbeResult) {
 	}
 	if 2*up > len(results) {
 		tx.PoweredOn(spec.Host)
-		tx.Event(entry.Event{Kind: "host-returned", Host: spec.Host, Text: spec.Host + " is on again: it answers the checks of a pool"})
+		tx.Event(entry.Event{
+			Kind: "host-returned", Host: spec.Host,
+			Message: message.New("host.returned-pool", "host", spec.Host),
+		})
 	}
 }
 
@@ -123,7 +127,11 @@ func (tx Tx) poolVerdict(c PoolVerdict) {
 	}
 	p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), func(f entry.Override) bool {
 		if f.Over(tx.State.Now) {
-			tx.Event(entry.Event{Kind: "pool-order", Text: fmt.Sprintf("pool %s: the order of %s is over: %s", p.Name, f.By, strings.TrimSpace(f.State+" "+f.Target))})
+			tx.Event(entry.Event{
+				Kind: "pool-order",
+				Message: message.New("dns.pool-override-expired",
+					"pool", p.Name, "by", f.By, "state", f.State, "target", f.Target),
+			})
 			return true
 		}
 		return false
@@ -147,7 +155,10 @@ func (tx Tx) poolVerdict(c PoolVerdict) {
 		} else if len(c.Up) < len(p.Targets) {
 			level = entry.LevelWarn
 		}
-		tx.Event(entry.Event{Kind: "pool", Level: level, Text: "pool " + p.Name + ": " + p.Why})
+		tx.Event(entry.Event{
+			Kind: "pool", Level: level,
+			Message: message.New("dns.pool-changed", "pool", p.Name, "reason", p.Why),
+		})
 	}
 }
 
@@ -179,17 +190,12 @@ func (tx Tx) poolOrder(c PoolOrder) {
 	p.Version = tx.Entry.Index
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	tx.ID = tx.Entry.Index
-	span := "until it is taken back"
-	if c.For > 0 {
-		span = "for " + min(c.For, entry.Forever).String()
-	}
-	switch c.State {
-	case entry.OverrideClear:
-		span = "nothing is forced any more"
-	case entry.OverrideRelease:
-		span = "checks decide again"
-	}
-	tx.Event(entry.Event{Kind: "pool-order", Level: entry.LevelWarn, Text: fmt.Sprintf("pool %s: %s, %s, says %s: %s", p.Name, strings.TrimSpace(c.State+" "+c.Target), span, textutil.OrUnknown(textutil.Short(c.By)), textutil.Short(c.Reason))})
+	tx.Event(entry.Event{
+		Kind: "pool-order", Level: entry.LevelWarn,
+		Message: message.New("dns.pool-override",
+			"pool", p.Name, "state", c.State, "target", c.Target, "for_seconds", min(c.For, entry.Forever),
+			"by", textutil.Short(c.By), "reason", textutil.Short(c.Reason)),
+	})
 }
 
 func (tx Tx) checkOverride(p *Pool, c PoolOrder) *entry.Error {

@@ -150,7 +150,7 @@ func TestWhatWasMissedIsLate(t *testing.T) {
 			o.wall = func() time.Time { return time.Now().Add(wrong) }
 			n := must.Get(Open(o))(t)
 			got := map[string]bool{}
-			n.OnEvents(func(_ uint64, evs []entry.Event, late bool) { got[evs[0].Text] = late })
+			n.OnEvents(func(_ uint64, evs []entry.Event, late bool) { got[evs[0].Text()] = late })
 			l.run(o.Name, n)
 			time.Sleep(size(2*lateAfter, time.Minute))
 			note("new")

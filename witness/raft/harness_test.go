@@ -315,7 +315,7 @@ func (l *lab) fill(prefix string, keys int) {
 func (l *lab) events(pattern string) (out []string) {
 	match := regexp.MustCompile(pattern)
 	for _, ev := range l.leader().State().Events(0) {
-		if line := ev.Kind + ": " + ev.Text; match.MatchString(line) {
+		if line := ev.Kind + ": " + ev.Text(); match.MatchString(line) {
 			out = append(out, line)
 		}
 	}

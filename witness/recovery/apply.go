@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Tx is one entry while it is applied to the book.
@@ -50,11 +51,11 @@ func (tx Tx) Start(c StartCmd) uint64 {
 	for _, old := range b.OpenExecutions() { // it is about a holder that is no more, or soon will be
 		if old.Mode == ModeAfter && old.State == Running && e.Aim(old.Aims[0].Cluster) != nil && (e.Mode == ModeAfter || slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Moves() })) {
 			old = old.copy()
-			tx.halt(old, Aborted, fmt.Sprintf("execution %d takes its place", tx.Entry.Index))
+			tx.halt(old, Aborted, message.New("execution.superseded", "execution", tx.Entry.Index))
 			tx.settle(old)
 		}
 	}
-	e.ID, e.State, e.Ending, e.Why, e.WayOut, e.Tidied = tx.Entry.Index, Running, "", "", "", false
+	e.ID, e.State, e.Ending, e.Why, e.WayOut, e.Tidied = tx.Entry.Index, Running, "", message.None, message.None, false
 	e.Began, e.Ended, e.Wall, e.Deadline, e.Steps = tx.now(), 0, b.clusters.Wall, 0, nil
 	e.Paused, e.Pauses, e.RollbackBy = nil, nil, nil
 	if c.Within > 0 {
@@ -64,8 +65,9 @@ func (tx Tx) Start(c StartCmd) uint64 {
 		e.Steps = append(e.Steps, &Step{StepSpec: s.StepSpec, State: Pending})
 	}
 	e.Expected = b.currentPrimaries(&e)
-	text := fmt.Sprintf("%s starts plan %s (%s%s, %s): %s", e.Who, e.Plan, e.Mode, textutil.Either(e.To == "", "", ", to "+e.To), textutil.Count(len(e.Steps), "step"), e.Who.Reason)
-	tx.event(&e, nil, "execution-started", entry.LevelInfo, "", text+textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
+	tx.event(&e, nil, "execution-started", entry.LevelInfo, "", message.New("execution.started",
+		"by", e.Who.String(), "plan", e.Plan, "mode", e.Mode, "target", e.To, "steps", len(e.Steps),
+		"reason", e.Who.Reason, "ticket", e.Who.Ticket))
 	e.FirstEvent = e.LastEvent
 	tx.overridden(&e, nil, e.Gates)
 	tx.settle(&e)
@@ -145,11 +147,11 @@ func (tx Tx) begin(c BeginStep) {
 	if s.Kind == StepApprove {
 		tx.ask(e, s, textutil.Either(s.NextAfter > 0, 1, len(s.Approvers)))
 	} else {
-		tx.event(e, s, "step-began", entry.LevelInfo, "", "begins: "+s.Describe())
+		tx.event(e, s, "step-began", entry.LevelInfo, "", message.New("step.started", "step", s.Describe()))
 	}
 	tx.overridden(e, s, s.Gates)
 	if err := tx.act(e, s, cl, c.Host); err != nil {
-		tx.close(e, s, Outcome{Rule: err.Rule, Text: err.Msg})
+		tx.close(e, s, Outcome{Rule: err.Rule, Cause: err.Cause()})
 	} else {
 		tx.State.expectEffect(e, s)
 	}
@@ -191,6 +193,7 @@ func (tx Tx) end(c EndStep) {
 	case s.Kind == StepApprove && c.Outcome.OK:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "only people open a gate")
 	default:
+		c.Outcome.Cause = message.None
 		tx.close(e, s, c.Outcome)
 		tx.settle(e)
 		tx.ID = e.ID
@@ -205,9 +208,10 @@ func (tx Tx) close(e *Execution, s *Step, o Outcome) {
 		s.From, aim.From = o.From, cmp.Or(aim.From, o.From)
 	}
 	level := textutil.Either(o.Measured != nil, entry.LevelAlert, entry.LevelWarn) // measured, and failed: data is not as promised
-	tx.event(e, s, "step-"+s.State, textutil.Either(o.OK, entry.LevelInfo, level), o.Rule, fmt.Sprintf("%s after %s: %s", s.State, textutil.Span(s.Ended-s.Began), o.Text))
+	tx.event(e, s, "step-"+s.State, textutil.Either(o.OK, entry.LevelInfo, level), o.Rule, message.New("step.ended",
+		"state", s.State, "took_seconds", s.Ended-s.Began, "result", o.Summary()))
 	if !o.OK {
-		tx.Withdraw(s.Request, fmt.Sprintf("step %s of execution %d is over", s.ID, e.ID))
+		tx.Withdraw(s.Request, message.New("step.over", "step", s.ID, "execution", e.ID))
 	}
 	tx.State.expectOutcome(e, s)
 	if o.OK {
@@ -219,10 +223,10 @@ func (tx Tx) close(e *Execution, s *Step, o Outcome) {
 	// A stale request means that the situation has changed. Neither the rest of the plan nor a
 	// rollback was meant for the new one.
 	if o.Rule == cluster.RuleStale && e.State == Running {
-		tx.halt(e, Stopped, fmt.Sprintf("step %s failed: %s", s.ID, o.Text))
+		tx.halt(e, Stopped, message.New("step.failed", "step", s.ID, "cause", o.Summary()))
 	}
 	if s.OnFailure != FailContinue && e.State == Running {
-		tx.halt(e, textutil.Either(s.OnFailure == FailRollback, RolledBack, Stopped), fmt.Sprintf("step %s failed: %s", s.ID, o.Text))
+		tx.halt(e, textutil.Either(s.OnFailure == FailRollback, RolledBack, Stopped), message.New("step.failed", "step", s.ID, "cause", o.Summary()))
 	}
 }
 
@@ -239,7 +243,8 @@ func (tx Tx) Abort(c Abort) {
 	default:
 		e = e.copy()
 		e.RollbackBy = c.Operator
-		tx.halt(e, textutil.Either(c.Rollback, RolledBack, Aborted), fmt.Sprintf("%s aborts it: %s", textutil.Short(c.By), textutil.Short(c.Reason)))
+		tx.halt(e, textutil.Either(c.Rollback, RolledBack, Aborted), message.New("execution.aborted",
+			"by", textutil.Short(c.By), "reason", textutil.Short(c.Reason)))
 		tx.settle(e)
 		tx.ID = e.ID
 	}
@@ -255,7 +260,12 @@ func (tx Tx) Restore() {
 				s.State, s.Ended = textutil.Either(s.State == Running, Failed, Skipped), tx.now()
 			}
 		}
-		tx.halt(e, Stopped, "the witnesses were restored from an older state")
+		tx.halt(e, Stopped, message.New("execution.restored"))
 		tx.settle(e)
 	}
+}
+
+// TimedOut reports whether the dead-man timer has aborted the execution.
+func (e *Execution) TimedOut() bool {
+	return e.Why.Code() == "execution.aborted" && e.Why.Fields()["by"] == DeadMan
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // The roles that a gate can name, as package access calls them.
@@ -33,9 +34,9 @@ func (tx Tx) ask(e *Execution, s *Step, n int) {
 	if s.Asked = min(n, len(s.Approvers)); s.ID == AlarmGate { // its alert asks
 		return
 	}
-	tx.event(e, s, "approval-wanted", entry.LevelWarn, "gate.approval", fmt.Sprintf("waits for %s by %s%s: `witnessctl execution approve %d --reason TEXT` within %s",
-		textutil.Count(max(s.Count, 1)-len(s.Approvals), "approval"), textutil.OrName(textutil.Some(s.Approvers[:s.Asked], 10), "whoever may approve"),
-		textutil.Either(s.Text == "", "", " ("+s.Text+")"), e.ID, textutil.Span(s.Began+s.Limit()-tx.now())))
+	tx.event(e, s, "approval-wanted", entry.LevelWarn, "gate.approval", message.New("step.needs-approval",
+		"count", max(s.Count, 1)-len(s.Approvals), "approvers", message.First(s.Approvers[:s.Asked], 10),
+		"text", s.Text, "execution", e.ID, "left_seconds", s.Began+s.Limit()-tx.now()))
 }
 
 func (tx Tx) askNext(c AskNext) {
@@ -61,11 +62,13 @@ func (tx Tx) answer(c Answer) {
 	a := c.Approval
 	a.Who, a.For, a.At, a.Hash = a.Who.Clipped(), textutil.Short(a.For), tx.now(), e.Hash
 	s.Approvals = append(slices.Clip(s.Approvals), a)
-	text := fmt.Sprintf("%s %s: %s%s", a.Who, textutil.Either(a.Deny, "denies it", "agrees"), a.Who.Reason, textutil.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]"))
+	text := message.New("step.approval",
+		"by", a.Who.String(), "denied", a.Deny, "reason", a.Who.Reason, "ticket", a.Who.Ticket)
 	if a.Deny || len(s.Approvals) >= s.Count {
-		tx.close(e, s, Outcome{OK: !a.Deny, Rule: textutil.Either(a.Deny, "approval.denied", ""), Text: text})
+		tx.close(e, s, Outcome{OK: !a.Deny, Rule: textutil.Either(a.Deny, "approval.denied", ""), Cause: text})
 	} else {
-		tx.event(e, s, "approved", entry.LevelInfo, "gate.approval", fmt.Sprintf("has %d of %d approvals: %s", len(s.Approvals), s.Count, text))
+		tx.event(e, s, "approved", entry.LevelInfo, "gate.approval", message.New("step.approved",
+			"approvals", len(s.Approvals), "required", s.Count, "approval", text))
 	}
 	tx.settle(e)
 }
@@ -114,7 +117,7 @@ func (tx Tx) Acknowledged(id uint64, who entry.Attribution) {
 	}
 	e, s := tx.open(id, AlarmGate, Running)
 	s.Approvals = []Approval{{Who: who, At: tx.now(), Hash: e.Hash}}
-	tx.close(e, s, Outcome{OK: true, Text: textutil.OrUnknown(who.String()) + " has acknowledged the test alert" + textutil.Because(who.Reason)})
+	tx.close(e, s, Outcome{OK: true, Cause: message.New("step.alert-acknowledged", "by", who.String(), "reason", who.Reason)})
 	tx.settle(e)
 }
 

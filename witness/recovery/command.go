@@ -1,10 +1,9 @@
 package recovery
 
 import (
-	"fmt"
-
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // StartCmd begins an execution that [View.Compose] has made.
@@ -16,8 +15,8 @@ type StartCmd struct {
 
 func (StartCmd) CommandName() string { return "execution-start" }
 
-func (c StartCmd) Requester() (by, what string) {
-	return c.Execution.Who.By, "an execution of plan " + c.Execution.Plan
+func (c StartCmd) Requester() (by string, what message.Message) {
+	return c.Execution.Who.By, message.New("command.run-plan", "plan", c.Execution.Plan)
 }
 
 // BeginStep is the leader's word that a step begins. An order that the step places is placed by this entry.
@@ -63,8 +62,8 @@ type Answer struct {
 
 func (Answer) CommandName() string { return "step-answer" }
 
-func (c Answer) Requester() (by, what string) {
-	return c.Approval.Who.By, fmt.Sprintf("an answer at gate %s of execution %d", c.Step, c.Execution)
+func (c Answer) Requester() (by string, what message.Message) {
+	return c.Approval.Who.By, message.New("command.approve-step", "step", c.Step, "execution", c.Execution)
 }
 
 // Abort ends an execution early. What holds clients back is undone first.
@@ -80,6 +79,6 @@ type Abort struct {
 
 func (Abort) CommandName() string { return "execution-abort" }
 
-func (c Abort) Requester() (by, what string) {
-	return c.By, fmt.Sprintf("the abort of execution %d", c.Execution)
+func (c Abort) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.abort", "execution", c.Execution)
 }

@@ -214,7 +214,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		// If the host is off after all, its lease ends, and the witnesses go on by themselves.
 		return say(false, "its power-off is not proven: %s; see `witnessctl cluster explain %s`", r.Msg, c.Name)
 	case r != nil && r.Status != cluster.StatusDone && (r.Status == cluster.StatusRefused || s.Kind != StepFailover || !c.Leased()):
-		return Outcome{Rule: r.Rule, Text: r.Msg}, true
+		return Outcome{Rule: r.Rule, Text: r.Msg.String()}, true
 	case s.Kind == StepFence && r == nil:
 		return Outcome{Text: fmt.Sprintf("order %d is kept no more; `witnessctl fence status` says how %s is", s.Request, s.Host)}, true
 	case s.Kind == StepFence, s.Kind == StepFailover && !c.Leased() && r != nil:
@@ -230,7 +230,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 	case s.Kind == StepCheck:
 		return v.checked(e, s, c), true
 	case s.Until == UntilWritable && c.FailedPromotion(e.ID) != nil: // The former primary may be writable again.
-		return Outcome{Rule: "switchover.promotion", Text: c.FailedPromotion(e.ID).Text}, true
+		return Outcome{Rule: "switchover.promotion", Text: c.FailedPromotion(e.ID).Text.String()}, true
 	case s.Until != "":
 		ok, text := v.until(e, s, c)
 		return say(ok, "%s", text)

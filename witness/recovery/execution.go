@@ -1,6 +1,7 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -8,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Execution is one run of a plan. It has a copy of the steps, so a change of the plan never changes it. It is immutable.
@@ -39,11 +41,11 @@ type Execution struct {
 	Gates  []health.Finding `json:"gates,omitempty"` // as they were judged at the start
 	Steps  []*Step          `json:"steps"`           // those that undo something are added at the end
 
-	State  string `json:"state"`
-	Ending string `json:"ending,omitempty"`  // while it is undoing: the state that follows
-	Tidied bool   `json:"tidied,omitempty"`  // the steps that undo something are added
-	Why    string `json:"why,omitempty"`     // it did not complete
-	WayOut string `json:"way_out,omitempty"` // what a person does now
+	State  string          `json:"state"`
+	Ending string          `json:"ending,omitempty"` // while it is undoing: the state that follows
+	Tidied bool            `json:"tidied,omitempty"` // the steps that undo something are added
+	Why    message.Message `json:"why,omitzero"`     // it did not complete
+	WayOut message.Message `json:"way_out,omitzero"` // what a person does now
 
 	Paused *Pause  `json:"paused,omitempty"` // now; its State stays Running
 	Pauses []Pause `json:"pauses,omitempty"` // that have ended
@@ -126,6 +128,9 @@ type Approval struct {
 
 // Outcome is how a step ended.
 type Outcome struct {
+	// Cause replaces Text if the state machine itself has ended the step. See [Outcome.Summary].
+	Cause message.Message `json:"cause,omitzero"`
+
 	OK       bool             `json:"ok,omitempty"`
 	Text     string           `json:"text,omitempty"` // one sentence; after a failure it says what to do
 	Rule     string           `json:"rule,omitempty"` // that refused
@@ -178,3 +183,6 @@ func (s *Step) Over() bool { return s.State != Pending && s.State != Running }
 func Key(clusterID, execution uint64, step string) string {
 	return fmt.Sprintf("%016x-%d-%s", clusterID, execution, step)
 }
+
+// Summary describes the outcome, whether a driver or the state machine has ended the step.
+func (o *Outcome) Summary() message.Message { return cmp.Or(o.Cause, message.Text(o.Text)) }

@@ -1,6 +1,7 @@
 package recovery_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -70,19 +71,19 @@ func TestFailures(t *testing.T) {
 	} {
 		r := newRig(t, plan(c.onFailure))
 		r.fails = c.fails
-		must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "p"}), c.state, c.holders).WayOut, c.way)
+		must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "p"}), c.state, c.holders).WayOut.String(), c.way)
 		must.Contain(t, r.told[len(r.told)-1], " end")
 	}
 	r := newRig(t, plan("stop"))
 	r.deaf = true
 	e := r.ends(r.start(recovery.Wish{Plan: "p"}), recovery.Stopped, "nn")
-	must.Contain(t, e.Why+e.WayOut, "has not ended within 2m0s", "the move of db may still happen")
+	must.Contain(t, fmt.Sprint(e.Why, e.WayOut), "has not ended within 2m0s", "the move of db may still happen")
 }
 
 func TestDeadManTimer(t *testing.T) {
 	r := newRig(t, `plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: rest, kind: wait, for: 1h}]}]`)
 	e, _ := r.view().Compose(recovery.Wish{Plan: "p", Who: anna})
-	must.Contain(t, r.ends(r.Do(recovery.StartCmd{Execution: *e, Within: time.Minute}).ID, recovery.RolledBack, "nn").Why, "dead-man timer")
+	must.Contain(t, r.ends(r.Do(recovery.StartCmd{Execution: *e, Within: time.Minute}).ID, recovery.RolledBack, "nn").Why.String(), "dead-man timer")
 }
 
 func TestFailoverPowersTheHolderOff(t *testing.T) {
@@ -94,7 +95,7 @@ func TestFailoverPowersTheHolderOff(t *testing.T) {
 	must.Equal(t, strings.Join(r.told, ", "), "check-db, follow-pool end, verify-db, rejoin-db, backup-db")
 	r.Refused(recovery.Abort{Execution: id, Rollback: true}, "execution back")
 	r.refused(recovery.Wish{BackOf: id}, "switchover.target", "n cannot take over") // and not because this one is still open
-	must.Contain(t, r.ends(id, recovery.Completed, "ns").Why, "n is no standby yet")
+	must.Contain(t, r.ends(id, recovery.Completed, "ns").Why.String(), "n is no standby yet")
 }
 
 func TestAFailoverThatIsCutShortIsFollowed(t *testing.T) {
@@ -104,7 +105,7 @@ func TestAFailoverThatIsCutShortIsFollowed(t *testing.T) {
 		for !r.State().Host("db-n").Fenced && r.State().Cluster("db").PendingFence == nil && r.turn() {
 		}
 		r.Must(recovery.Abort{Execution: id, Rollback: rollback, By: "bob", Reason: "no"})
-		must.Contain(t, r.ends(id, textutil.Either(rollback, recovery.Stopped, recovery.Aborted), "ns").WayOut, "witnessctl fence on db-n")
+		must.Contain(t, r.ends(id, textutil.Either(rollback, recovery.Stopped, recovery.Aborted), "ns").WayOut.String(), "witnessctl fence on db-n")
 		for r.turn() {
 		}
 		must.Contain(t, strings.Join(r.told, ", "), "follow-pool end", "backup-db")
@@ -120,7 +121,7 @@ func TestALostPoolerStopsNoFailover(t *testing.T) {
 func TestTheWayOutMovesOnlyTheRest(t *testing.T) {
 	r := newRig(t, site)
 	r.fails = "resume-pool"
-	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "site"}), recovery.Stopped, "ns").WayOut, "mend the cause and `witnessctl plan run app --to s ")
+	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "site"}), recovery.Stopped, "ns").WayOut.String(), "mend the cause and `witnessctl plan run app --to s ")
 }
 
 func TestAFailoverByItselfIsFollowedOnce(t *testing.T) {

@@ -2,9 +2,10 @@ package recovery
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
+
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Figures are what an execution cost, in nanoseconds. Of several moves they have the worst, and the sum of what was lost.
@@ -21,7 +22,7 @@ type Figures struct {
 
 // Figures returns those of an execution that has ended, and a sentence for each objective that it missed. Results of drills
 // are made of both, so they are part of the state.
-func (e *Execution) Figures() (f Figures, missed []string) {
+func (e *Execution) Figures() (f Figures, missed []message.Message) {
 	blind := false // at some move
 	hasCaveat := false
 	var waits [][2]time.Duration
@@ -40,13 +41,16 @@ func (e *Execution) Figures() (f Figures, missed []string) {
 		f.RecoveryTime = max(f.RecoveryTime, m.RecoveryTime)
 		hasCaveat = hasCaveat || m.Caveat != ""
 		if aim.RTO > 0 && m.RecoveryTime > aim.RTO {
-			missed = append(missed, fmt.Sprintf("%s was away for %s, and its RTO is %s", s.Cluster, m.RecoveryTime.Round(time.Millisecond), aim.RTO))
+			missed = append(missed, message.New("drill.rto-missed",
+				"cluster", s.Cluster, "outage_seconds", m.RecoveryTime.Round(time.Millisecond),
+				"rto_seconds", aim.RTO))
 		}
 		blind = blind || m.Loss == nil
 		if l := m.Loss; l != nil {
 			f.Counted, f.Lost, f.LostTime = true, f.Lost+l.Transactions, max(f.LostTime, l.Time)
 			if aim.RPO != nil && l.Exceeds(*aim.RPO) {
-				missed = append(missed, fmt.Sprintf("%s lost %s of writes, and its RPO is %s", s.Cluster, l.Time.Round(time.Millisecond), *aim.RPO))
+				missed = append(missed, message.New("drill.rpo-missed",
+					"cluster", s.Cluster, "loss_seconds", l.Time.Round(time.Millisecond), "rpo_seconds", *aim.RPO))
 			}
 		}
 	}
@@ -68,10 +72,10 @@ func (e *Execution) Figures() (f Figures, missed []string) {
 
 // Unmeasured returns one sentence for each cluster that has moved without a measurement from which
 // its objectives can be judged.
-func (e *Execution) Unmeasured() (reasons []string) {
+func (e *Execution) Unmeasured() (reasons []message.Message) {
 	for _, aim := range e.Aims {
 		hasMoved := e.Mode == ModeAfter || e.HasMoved(aim.Cluster)
-		if reason := e.unmeasured(aim); hasMoved && reason != "" {
+		if reason := e.unmeasured(aim); hasMoved && reason != message.None {
 			reasons = append(reasons, reason)
 		}
 	}
@@ -85,7 +89,7 @@ func (e *Execution) HasMoved(cluster string) bool {
 
 func (s *Step) hasMoved() bool { return s.Moves() && s.State == Done && s.From != s.Target }
 
-func (e *Execution) unmeasured(aim Aim) string {
+func (e *Execution) unmeasured(aim Aim) message.Message {
 	isMeasured := false
 	for _, s := range e.Steps {
 		m := s.Outcome.Measured
@@ -94,15 +98,14 @@ func (e *Execution) unmeasured(aim Aim) string {
 		}
 		isMeasured = true
 		if m.Caveat != "" {
-			return fmt.Sprintf("the RTO of %s was not measured, because %s", aim.Cluster, m.Caveat)
+			return message.New("drill.rto-not-measured", "cluster", aim.Cluster, "cause", m.Caveat)
 		}
 		if aim.RPO != nil && (m.Loss == nil || !m.Loss.Within(*aim.RPO)) {
-			return fmt.Sprintf("the loss of %s is not proven to be within its RPO of %s", aim.Cluster, *aim.RPO)
+			return message.New("drill.rpo-not-measured", "cluster", aim.Cluster, "rpo_seconds", *aim.RPO)
 		}
 	}
 	if !isMeasured {
-		return fmt.Sprintf("the RTO and RPO of %s were not measured. That requires a database endpoint and a verify step "+
-			"(docs/measuring.md)", aim.Cluster)
+		return message.New("drill.nothing-measured", "cluster", aim.Cluster)
 	}
-	return ""
+	return message.None
 }

@@ -28,7 +28,7 @@ func TestApprovalTakesOtherPeople(t *testing.T) {
 	must.Equal(t, r.run(id, time.Minute).Step("move").State, recovery.Pending)
 	r.Must(r.answer(id, "gate", "cara", "approver"))
 	r.ends(id, recovery.Completed, "ns")
-	must.Contain(t, r.ends(r.start(recovery.Wish{BackOf: id}), recovery.Stopped, "ns").Why, "0 of 2 have agreed")
+	must.Contain(t, r.ends(r.start(recovery.Wish{BackOf: id}), recovery.Stopped, "ns").Why.String(), "0 of 2 have agreed")
 	must.Equal(t, len(r.State().Strangers(config(t, gated("approvers: [bob, bbo, admin, 'oidc:eve']")).Plans)), 1)
 }
 
@@ -46,13 +46,13 @@ func TestTheNextInLine(t *testing.T) {
 
 func TestAGateNeverOpensByItself(t *testing.T) {
 	r := newRig(t, gated("timeout: 1m"))
-	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "p"}), recovery.Stopped, "nn").Why, "has not ended within 1m")
+	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "p"}), recovery.Stopped, "nn").Why.String(), "has not ended within 1m")
 	id := r.start(recovery.Wish{Plan: "p"})
 	r.turn()
 	deny := r.answer(id, "gate", "bob")
 	deny.Approval.Deny = true
 	r.Must(deny)
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why, "bob denies it")
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "bob denies it")
 	newRig(t, gated("approvers: [anna]")).refused(recovery.Wish{Plan: "p"}, "gate.nobody", "beside whoever asks")
 }
 
@@ -83,7 +83,7 @@ func TestAFreezeThatBeginsAtAGateHolds(t *testing.T) {
 	id := r.start(recovery.Wish{Plan: "p"})
 	r.turn()
 	r.Must(witness.Configure{Config: config(t, `freezes: [{name: f, during: ["2026-12-24"]}]`)}, r.answer(id, "gate", "bob"))
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why, "freeze f")
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "freeze f")
 }
 
 func TestRules(t *testing.T) {
@@ -103,7 +103,7 @@ func TestRules(t *testing.T) {
 	id := r.start(recovery.Wish{Plan: "db"})
 	r.run(id, time.Second)
 	r.standbys[0].Lag = time.Minute // while the old TTL runs out
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why, "step drain-pool failed: rule close")
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "step drain-pool failed: rule close")
 }
 
 func TestEveryFaultAtOnce(t *testing.T) {

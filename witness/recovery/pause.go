@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Limits of the pauses of one execution. It keeps others from its clusters meanwhile, and what was checked and approved grows old.
@@ -39,8 +40,8 @@ type PauseCmd struct {
 
 func (PauseCmd) CommandName() string { return "execution-pause" }
 
-func (c PauseCmd) Requester() (by, what string) {
-	return c.Who.By, fmt.Sprintf("the %s of execution %d", textutil.Either(c.Resume, "resumption", "pause"), c.Execution)
+func (c PauseCmd) Requester() (by string, what message.Message) {
+	return c.Who.By, message.New("command.pause-execution", "resume", c.Resume, "execution", c.Execution)
 }
 
 func (tx Tx) pause(c PauseCmd) {
@@ -80,7 +81,8 @@ func (tx Tx) hold(e *Execution, who entry.Attribution) {
 	case left <= 0 || len(e.Pauses) >= maxPauses:
 		tx.Err = entry.Refusedf("pause.limit", "execution %d has had all its time for pauses, or %d of them: %s", e.ID, maxPauses, abort)
 	default:
-		tx.event(e, nil, "execution-paused", entry.LevelWarn, "", fmt.Sprintf("%s pauses it: %s; it is aborted in %s, unless `witnessctl execution resume %d --reason TEXT`", who, who.Reason, textutil.Span(left), e.ID))
+		tx.event(e, nil, "execution-paused", entry.LevelWarn, "", message.New("execution.paused",
+			"by", who.String(), "reason", who.Reason, "left_seconds", left, "execution", e.ID))
 		tx.put(e)
 		tx.ID = e.ID
 	}
@@ -95,7 +97,8 @@ func (tx Tx) resume(e *Execution, who entry.Attribution) {
 		tx.Err = entry.Refusedf("pause.lapsed", "execution %d cannot go on, and is about to be aborted: %s", e.ID, why)
 	default:
 		if tx.Err = cmp.Or(people.StillThere(who.Principal), people.StillThere(e.Who.Principal)); tx.Err == nil {
-			tx.event(e, nil, "execution-resumed", entry.LevelInfo, "", fmt.Sprintf("%s resumes it after %s: %s", who, textutil.Span(tx.now()-e.Paused.Began), who.Reason))
+			tx.event(e, nil, "execution-resumed", entry.LevelInfo, "", message.New("execution.resumed",
+				"by", who.String(), "paused_seconds", tx.now()-e.Paused.Began, "reason", who.Reason))
 			e.unpause(tx.now(), who.String())
 			tx.put(e)
 			tx.ID = e.ID

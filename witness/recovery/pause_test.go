@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -40,7 +41,7 @@ func TestPauseAtEveryMoment(t *testing.T) {
 				t.Fatalf("%s, after %d turns: db is at %s, and the steps done are %v", mode, turns, db.Holder, r.told)
 			}
 			r.Must(resume(id))
-			if e = r.run(id, 5*time.Minute); e.Why != "" || r.State().Cluster("app").Holder != "s" {
+			if e = r.run(id, 5*time.Minute); e.Why != message.None || r.State().Cluster("app").Holder != "s" {
 				t.Fatalf("%s, after %d turns: %s: %s", mode, turns, e.State, e.Why)
 			}
 		}
@@ -76,7 +77,7 @@ func TestPauseEnds(t *testing.T) {
 	r, id := paused(t)
 	r.At(r.Now()+40*time.Minute).Must(resume(id), pause(id))
 	r.At(r.Now()+21*time.Minute).RefusedAs(entry.CodeRefused, "pause.lapsed", resume(id))
-	must.Contain(t, r.ends(id, recovery.Aborted, "nn").Why, "nobody has resumed it within 20m")
+	must.Contain(t, r.ends(id, recovery.Aborted, "nn").Why.String(), "nobody has resumed it within 20m")
 
 	r, id = paused(t)
 	r.Must(recovery.Abort{Execution: id, By: "bob", Reason: "no"})
@@ -96,7 +97,7 @@ func TestPauseHoldsNoFailover(t *testing.T) {
 	r.run(id, time.Minute)
 	r.Must(cluster.LeaseExpire{IDs: []int64{lease("db", "n")}, Term: r.Term()})
 	r.RefusedAs(entry.CodeRefused, "pause.lapsed", resume(id))
-	must.Contain(t, r.run(id, time.Minute).Why, "the failover of db during its pause")
+	must.Contain(t, r.run(id, time.Minute).Why.String(), "the failover of db during its pause")
 	for i := 0; i < 20 && len(r.State().OpenExecutions()) == 0; i++ {
 		r.turn()
 	}

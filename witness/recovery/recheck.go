@@ -1,12 +1,12 @@
 package recovery
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // An execution can wait for hours. It must stop when a permission that it rests on ends, or when a
@@ -33,7 +33,7 @@ func (tx Tx) stopIfStale(e *Execution) *entry.Error {
 	reason := tx.State.recheck(e)
 	if reason != nil {
 		e = e.copy()
-		tx.halt(e, Stopped, reason.Msg)
+		tx.halt(e, Stopped, reason.Cause())
 		tx.settle(e)
 	}
 	return reason
@@ -57,11 +57,11 @@ func (b *Book) recheck(e *Execution) *entry.Error {
 	}
 	if e.State == Running { // The requests of a rollback check their own permissions.
 		if err := b.recheckPermissions(e); err != nil {
-			return entry.Refusedf(err.Rule, "a permission ended while the plan was running: %s", err.Msg)
+			return entry.Refuse(err.Rule, message.New("execution.permission-lost", "cause", err.Cause()))
 		}
 	}
-	if change := b.unexpectedPrimary(e); change != "" {
-		return entry.Refusedf(cluster.RuleStale, "%s while the plan was running, and the plan did not ask for that", change)
+	if change := b.unexpectedPrimary(e); change != message.None {
+		return entry.Refuse(cluster.RuleStale, message.New("execution.stale", "change", change))
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func (b *Book) currentPrimaries(e *Execution) (all []cluster.Precondition) {
 
 // unexpectedPrimary describes the first cluster whose primary is not the one that the execution
 // expects, or returns "".
-func (b *Book) unexpectedPrimary(e *Execution) string {
+func (b *Book) unexpectedPrimary(e *Execution) message.Message {
 	for _, want := range e.Expected {
 		c := b.clusters.Cluster(want.Cluster)
 		if c == nil {
@@ -184,15 +184,16 @@ func (b *Book) unexpectedPrimary(e *Execution) string {
 		recovered := want.Role == cluster.RoleFailedPrimary && !c.Lost()
 		switch {
 		case e.wouldAcceptUnseenLoss(c, want):
-			return fmt.Sprintf("the primary of %s failed", c.Name)
+			return message.New("change.primary-failed", "cluster", c.Name)
 		case !replaced && !recovered, b.acceptsPrimary(e, c, want):
 		case replaced:
-			return fmt.Sprintf("the primary of %s changed (epoch %d, now %d)", c.Name, want.Epoch, c.Epoch)
+			return message.New("change.new-primary",
+				"cluster", c.Name, "old_epoch", want.Epoch, "epoch", c.Epoch)
 		default:
-			return fmt.Sprintf("%s recovered as the primary of %s", c.Holder, c.Name)
+			return message.New("change.member-recovered", "member", c.Holder, "cluster", c.Name)
 		}
 	}
-	return ""
+	return message.None
 }
 
 // wouldAcceptUnseenLoss reports whether a pending step would accept the data loss of a failure that

@@ -35,7 +35,7 @@ func TestTwoPlansCannotBreakOneRule(t *testing.T) {
 	first := r.start(recovery.Wish{Plan: "move-app"})
 	second := r.start(recovery.Wish{Plan: "move-db"})
 	r.ends(first, recovery.Completed, "sn")
-	must.Contain(t, r.ends(second, recovery.Stopped, "sn").Why, "rule one-stays")
+	must.Contain(t, r.ends(second, recovery.Stopped, "sn").Why.String(), "rule one-stays")
 }
 
 func TestAPlanDoesNotCountOnAnotherPlansMove(t *testing.T) {
@@ -55,7 +55,7 @@ func TestADirectPowerOffObeysRules(t *testing.T) {
 	id := r.State().Index
 	r.turn()
 	must.Equal(t, r.State().Request(id).Rule, "rule.one-stays")
-	must.Contain(t, r.State().Request(id).Msg, "app is moving to south", "--override rule.one-stays")
+	must.Contain(t, r.State().Request(id).Msg.String(), "app is moving to south", "--override rule.one-stays")
 }
 
 const waitsThenFailsOver = `plans:
@@ -108,7 +108,7 @@ func TestStepIsCheckedAgainInTheLog(t *testing.T) {
 	begin := r.view().Due()
 	r.Must(r.Principal("anna", access.Person, "viewer"))
 	r.Do(begin[0])
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why, "a permission ended", "anna has no role that allows switchover")
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "a permission ended", "anna no longer has the permission switchover")
 }
 
 func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
@@ -142,7 +142,7 @@ plans:
 		r.run(id, time.Minute)
 		prepare(r)
 		r.Must(recovery.Abort{Execution: id, Rollback: true, By: "anna", Reason: "r", Operator: &recovery.Operator{Principal: "anna"}})
-		must.Contain(t, r.ends(id, recovery.Stopped, "ns").WayOut, want)
+		must.Contain(t, r.ends(id, recovery.Stopped, "ns").WayOut.String(), want)
 	}
 }
 

@@ -1,14 +1,16 @@
 package recovery
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 )
 
 func (tx Tx) now() entry.Time { return tx.State.clusters.Elapsed() }
@@ -56,13 +58,16 @@ func (tx Tx) isMinor(e *Execution) bool {
 }
 
 // event records something about an execution, or about one of its steps.
-func (tx Tx) event(e *Execution, s *Step, kind, level, rule, text string) {
-	ev := entry.Event{Kind: kind, Level: level, Rule: rule, Execution: e.ID, Text: fmt.Sprintf("execution %d: %s", e.ID, text)}
+func (tx Tx) event(e *Execution, s *Step, kind, level, rule string, text message.Message) {
+	ev := entry.Event{
+		Kind: kind, Level: level, Rule: rule, Execution: e.ID,
+		Message: message.New("execution.event", "execution", e.ID, "event", text),
+	}
 	if len(e.Aims) == 1 {
 		ev.Cluster = e.Aims[0].Cluster
 	}
 	if s != nil {
-		ev.Text = fmt.Sprintf("execution %d, step %s %s", e.ID, s.ID, text)
+		ev.Message = message.New("step.event", "execution", e.ID, "step", s.ID, "event", text)
 		ev.Cluster, ev.Epoch = textutil.OrName(s.Cluster, ev.Cluster), s.Epoch
 	}
 	tx.Event(ev)
@@ -74,7 +79,7 @@ func (tx Tx) overridden(e *Execution, s *Step, findings []health.Finding) {
 	for _, f := range findings {
 		told := s != nil && slices.ContainsFunc(e.Gates, func(g health.Finding) bool { return g.Rule == f.Rule && g.Verdict == f.Verdict })
 		if f.Verdict == health.Overridden && !told {
-			tx.event(e, nil, "rule-overridden", entry.LevelWarn, textutil.Short(f.Rule), tx.Quoted(f.Text))
+			tx.event(e, nil, "rule-overridden", entry.LevelWarn, textutil.Short(f.Rule), message.Text(tx.Quoted(f.Text)))
 		}
 	}
 }
@@ -90,31 +95,36 @@ func clipped(all []health.Finding) (out []health.Finding) {
 }
 
 // Describe says in a few words what a step does. It is part of events, and so of the state.
-func (s *Step) Describe() string {
-	to := textutil.OrName(s.Target, textutil.OrName(s.To, "its target"))
+func (s *Step) Describe() message.Message {
+	to := cmp.Or(s.Target, s.To)
 	switch s.Kind {
 	case StepCheck:
-		return "check " + s.Cluster + textutil.Either(s.Endpoint == "", "", " by "+s.Endpoint) + textutil.Either(s.asksAgent(), " by the agent of "+to, "")
+		return message.New("step.check",
+			"cluster", s.Cluster, "endpoint", s.Endpoint, "by_agent", s.asksAgent(), "target", to)
 	case StepApprove:
-		return fmt.Sprintf("wait for %s%s%s", textutil.Count(max(s.Count, 1), "approval"), textutil.Either(len(s.Approvers) == 0, "", " by "+textutil.Some(s.Approvers, 5)), textutil.Because(s.Text))
+		return message.New("step.approve",
+			"count", max(s.Count, 1), "approvers", message.First(s.Approvers, 5), "text", s.Text)
 	case StepDrain:
-		return textutil.Either(s.Action == DrainBegin, "hold clients back at ", "route clients to the primary at ") + s.Endpoint
+		return message.New("step.drain", "begin", s.Action == DrainBegin, "endpoint", s.Endpoint)
 	case StepSwitchover:
-		return "hand " + s.Cluster + " over to " + to
+		return message.New("step.switchover", "cluster", s.Cluster, "target", to)
 	case StepFailover:
-		return "power the holder of " + s.Cluster + " off, and let " + to + " take over"
+		return message.New("step.failover", "cluster", s.Cluster, "target", to)
 	case StepFence:
-		return "power " + s.Host + " " + s.Action
+		return message.New("step.fence", "host", s.Host, "action", s.Action)
 	case StepHook:
-		return textutil.Either(s.Command == "", "call "+s.Endpoint, "run "+s.Command+" on "+textutil.OrName(s.Agent, textutil.OrName(s.Host, "the holder of "+s.Cluster)))
+		return message.New("step.hook",
+			"command", s.Command, "endpoint", s.Endpoint, "host", cmp.Or(s.Agent, s.Host),
+			"cluster", s.Cluster)
 	case StepDNS:
-		return s.Action + " the TTL of " + s.Cluster
+		return message.New("step.dns", "action", s.Action, "cluster", s.Cluster)
 	case StepWait:
-		return textutil.Either(s.Until == "", "wait "+entry.Time(s.For).String(), "wait until "+s.Cluster+" is "+s.Until)
+		return message.New("step.wait",
+			"until", s.Until, "cluster", s.Cluster, "wait_seconds", time.Duration(s.For))
 	case StepDrill:
-		return s.Text
+		return message.Text(s.Text)
 	case StepVerify:
-		return "verify " + s.Cluster + ": " + textutil.Some(s.Checks, 5)
+		return message.New("step.verify", "cluster", s.Cluster, "checks", message.First(s.Checks, 5))
 	}
-	return "say: " + s.Text
+	return message.New("step.notify", "text", s.Text)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -175,9 +176,10 @@ func (r *rig) ends(id uint64, state, holders string) *recovery.Execution {
 	if len(e.Outstanding(recovery.StepDrain, recovery.DrainBegin)) > 0 && r.fails == "" || r.State().Cluster("db").Prepared != nil {
 		r.T.Error("a drain or a low TTL is left")
 	}
-	if slices.Contains([]string{recovery.Stopped, recovery.Aborted}, state) && e.WayOut == "" {
+	if slices.Contains([]string{recovery.Stopped, recovery.Aborted}, state) && e.WayOut == message.None {
 		r.T.Error("there is no way out")
 	}
+	memlog.CheckNoWording(r.T, r.Entries(), r.State())
 	return e
 }
 

@@ -1,31 +1,34 @@
 package recovery
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // halt begins the end of an execution that does not complete. Steps that have not begun never will, and those that run are ended,
 // but for what cannot be taken back: that is waited for, so that clients are led to whoever holds afterwards.
-func (tx Tx) halt(e *Execution, ending, why string) {
-	e.State, e.Ending, e.Why, e.Tidied = Undoing, ending, tx.Quoted(why), false
+func (tx Tx) halt(e *Execution, ending string, why message.Message) {
+	e.State, e.Ending, e.Why, e.Tidied = Undoing, ending, why.Truncate(entry.MaxQuoted), false
 	if ending == RolledBack { // The way back starts from wherever the clusters are now.
 		e.Expected = tx.State.currentPrimaries(e)
 	}
 	tx.event(e, nil, "execution-halted", entry.LevelWarn, "", e.Why)
 	for _, s := range e.Steps {
 		if s.State == Running {
-			tx.Withdraw(s.Request, fmt.Sprintf("execution %d is halted", e.ID))
+			tx.Withdraw(s.Request, message.New("execution.halted", "execution", e.ID))
 		}
 		if s.State == Pending || s.State == Running && !s.Moves() && s.Kind != StepFence {
 			s = e.edit(s.ID)
-			s.Outcome.Text = textutil.Either(s.State == Running, "it was interrupted", "")
+			if s.State == Running {
+				s.Outcome.Cause = message.New("step.interrupted")
+			}
 			s.State, s.Ended = Skipped, tx.now()
 		}
 	}
@@ -50,12 +53,12 @@ func (tx Tx) settle(e *Execution) {
 			return
 		}
 	}
-	var failed, left []string
+	var failed, left []message.Message
 	for _, s := range e.Steps {
 		if s.State == Failed && s.Undoes != "" && s.Kind != StepWait && !s.is(StepDrain, DrainBegin) {
-			left = append(left, fmt.Sprintf("%s, which failed: %s", s.Describe(), s.Outcome.Text))
+			left = append(left, message.New("step.undo-failed", "step", s.Describe(), "cause", s.Outcome.Summary()))
 		} else if s.State == Failed {
-			failed = append(failed, fmt.Sprintf("step %s failed: %s", s.ID, s.Outcome.Text))
+			failed = append(failed, message.New("step.failed", "step", s.ID, "cause", s.Outcome.Summary()))
 		}
 	}
 	e.State, e.Ending, e.Ended = textutil.OrName(e.Ending, Completed), "", tx.now()
@@ -63,10 +66,11 @@ func (tx Tx) settle(e *Execution) {
 	if len(left) > 0 || e.State == RolledBack && slices.ContainsFunc(e.Aims, func(a Aim) bool { return tx.State.moved(e, a.Cluster) }) {
 		e.State = Stopped
 	}
-	e.Why = tx.Quoted(textutil.OrName(e.Why, strings.Join(append(failed, left...), "; ")))
-	e.WayOut = tx.Quoted(tx.wayOut(e, left))
+	e.Why = cmp.Or(e.Why, message.Join(append(failed, left...))).Truncate(entry.MaxQuoted)
+	e.WayOut = tx.wayOut(e, left).Truncate(entry.MaxQuoted)
 	level := textutil.Either(e.State == Stopped || len(failed) > 0, entry.LevelAlert, textutil.Either(e.State == Completed, entry.LevelInfo, entry.LevelWarn))
-	tx.event(e, nil, "execution-"+e.State, level, "", fmt.Sprintf("%s after %s%s%s", e.State, textutil.Span(e.Ended-e.Began), textutil.Because(e.Why), textutil.Either(e.WayOut == "", "", "; "+e.WayOut)))
+	tx.event(e, nil, "execution-"+e.State, level, "", message.New("execution.ended",
+		"state", e.State, "took_seconds", e.Ended-e.Began, "cause", e.Why, "next_steps", e.WayOut))
 }
 
 // leave gives a move to an execution of ModeAfter if this one does not lead clients to the new holder, or ends before its backup.
@@ -180,54 +184,55 @@ func (b *Book) moved(e *Execution, name string) bool {
 }
 
 // wayOut says where things are, and what a person does now; "" if all went well.
-func (tx Tx) wayOut(e *Execution, left []string) string {
-	var out, moved []string
+func (tx Tx) wayOut(e *Execution, left []message.Message) message.Message {
+	var out, moved []message.Message
 	for _, text := range left {
-		out = append(out, "do by hand: "+text)
+		out = append(out, message.New("remedy.manual-step", "step", text))
 	}
 	for _, a := range e.Aims {
 		c := tx.State.clusters.Cluster(a.Cluster)
 		switch {
-		case c == nil || e.Why == "":
+		case c == nil || e.Why == message.None:
 		case c.Leased() && c.Lost():
-			out = append(out, fmt.Sprintf("%s has no holder: `witnessctl cluster explain %[1]s`", c.Name))
+			out = append(out, message.New("remedy.no-primary", "cluster", c.Name))
 		case tx.State.moved(e, c.Name):
-			moved = append(moved, fmt.Sprintf("%s is at %s", c.Name, tx.State.holder(e, c)))
+			moved = append(moved, message.New("remedy.moved", "cluster", c.Name, "member", tx.State.holder(e, c)))
 		}
-		if c != nil && e.Why != "" && (c.Current() != nil && c.Current().Kind == cluster.RunSwitchover || slices.ContainsFunc(e.Steps, func(s *Step) bool {
+		if c != nil && e.Why != message.None && (c.Current() != nil && c.Current().Kind == cluster.RunSwitchover || slices.ContainsFunc(e.Steps, func(s *Step) bool {
 			return s.Moves() && s.Cluster == c.Name && s.Agent != "" && s.State == Failed
 		})) {
-			out = append(out, fmt.Sprintf("the move of %s may still happen: look where it runs", c.Name))
+			out = append(out, message.New("remedy.switchover-pending", "cluster", c.Name))
 		}
 	}
 	for _, s := range e.Steps {
-		if s.Off != "" && tx.State.clusters.Host(s.Off).Fenced && e.Why != "" {
-			out = append(out, fmt.Sprintf("%s is off: `witnessctl fence on %[1]s --reason TEXT`", s.Off))
+		if s.Off != "" && tx.State.clusters.Host(s.Off).Fenced && e.Why != message.None {
+			out = append(out, message.New("remedy.power-on", "host", s.Off))
 		}
 	}
 	if len(moved) > 0 && e.State != Completed {
-		out = append(out, fmt.Sprintf("%s; the way back is `witnessctl execution back %d --reason TEXT`", textutil.Some(moved, 5), e.ID))
+		out = append(out, message.New("remedy.fail-back", "moved", message.First(moved, 5), "execution", e.ID))
 	}
 	switch {
-	case e.Why == "" || e.Mode == ModeAfter && e.State == Aborted:
+	case e.Why == message.None || e.Mode == ModeAfter && e.State == Aborted:
 	case e.State == Completed || e.Mode == ModeAfter:
-		out = append(out, fmt.Sprintf("`witnessctl execution show %d` has what is left to do", e.ID))
+		out = append(out, message.New("remedy.show-execution", "execution", e.ID))
 	case e.Drill != "":
-		out = append(out, fmt.Sprintf("to try again: `witnessctl drill run %s --reason TEXT`", e.Drill))
+		out = append(out, message.New("remedy.repeat-drill", "drill", e.Drill))
 	case e.BackOf != 0:
-		out = append(out, fmt.Sprintf("to go on, mend the cause and `witnessctl execution back %d --reason TEXT` again", e.BackOf))
+		out = append(out, message.New("remedy.repeat-failback", "execution", e.BackOf))
 	default:
 		if again := tx.again(e, len(moved) > 0); len(again) > 0 {
-			out = append(out, "to go on, mend the cause and "+textutil.Some(again, 5))
+			out = append(out, message.New("remedy.continue", "commands", message.First(again, 5)))
 		}
 	}
-	return strings.Join(out, "; ")
+	return message.Join(out)
 }
 
 // again returns the commands that do the rest. Without a target the plan itself would move on what has moved already.
-func (tx Tx) again(e *Execution, moved bool) (out []string) {
+func (tx Tx) again(e *Execution, moved bool) (out []message.Message) {
 	run := func(plan, to string) {
-		out = append(out, fmt.Sprintf("`witnessctl plan run %s%s%s --reason TEXT`", plan, textutil.Either(to == "", "", " --to "+to), textutil.Either(e.Mode == ModeFailover, " --failover", "")))
+		out = append(out, message.New("remedy.run-plan",
+			"plan", plan, "target", to, "failover", e.Mode == ModeFailover))
 	}
 	var rest []Aim
 	for _, a := range e.Aims {

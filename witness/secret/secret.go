@@ -1,11 +1,10 @@
 package secret
 
 import (
-	"fmt"
 	"slices"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Keyring has the data keys that are in use, each sealed to every witness.
@@ -72,10 +71,12 @@ type (
 	}
 )
 
-func (c DataKey) Requester() (by, what string) { return c.By, fmt.Sprintf("data key %d", c.Version) }
-func (DataKey) CommandName() string            { return "data-key" }
-func (SealKey) CommandName() string            { return "seal-key" }
-func (Reseal) CommandName() string             { return "reseal" }
+func (c DataKey) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.data-key", "key", c.Version)
+}
+func (DataKey) CommandName() string { return "data-key" }
+func (SealKey) CommandName() string { return "seal-key" }
+func (Reseal) CommandName() string  { return "reseal" }
 
 // DataKeys returns the data keys that are in use, oldest first. The slice must
 // not be changed.
@@ -127,7 +128,10 @@ func (tx Tx) dataKey(c DataKey) {
 	}
 	tx.State.dataKeys = append(slices.Clone(tx.State.dataKeys), c)
 	tx.ID = c.Version
-	tx.Event(entry.Event{Kind: "data-key", Level: entry.LevelWarn, Text: fmt.Sprintf("data key %d for the secrets of devices, for %d witnesses, by %s", c.Version, len(c.Wrapped), textutil.OrUnknown(c.By))})
+	tx.Event(entry.Event{
+		Kind: "data-key", Level: entry.LevelWarn,
+		Message: message.New("config.data-key", "key", c.Version, "witnesses", len(c.Wrapped), "by", c.By),
+	})
 }
 
 func (tx Tx) sealKey(c SealKey) {
@@ -145,7 +149,10 @@ func (tx Tx) sealKey(c SealKey) {
 		k.Wrapped = append(slices.Clone(k.Wrapped), WrappedKey{c.Node, c.Key})
 		tx.State.dataKeys = slices.Clone(tx.State.dataKeys)
 		tx.State.dataKeys[i] = k
-		tx.Event(entry.Event{Kind: "seal-key", Text: fmt.Sprintf("witness %s is given data key %d", c.Node, c.Version)})
+		tx.Event(entry.Event{
+			Kind:    "seal-key",
+			Message: message.New("config.data-key-shared", "witness", c.Node, "key", c.Version),
+		})
 		return
 	}
 	tx.Err = entry.Errorf(entry.CodeConflict, "there is no data key %d, or witness %s has another public key", c.Version, c.Node)

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness/agent/core"
 	"github.com/quorate/quorate/witness/agent/driver"
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -260,7 +261,7 @@ func (a *agent) said(call *core.Call) lease.Said {
 		Lease:   a.service.name,
 		Member:  body.Member,
 		Session: lease.SessionID(a.service.name, &body.LeaseCall),
-		Report:  body.Report,
+		Report:  apiconv.StoredReport(body.Report),
 		Origin:  lease.Origin{Address: a.host.address, Machine: a.host.machineID, Boot: a.host.bootID()},
 		Acquire: call.Verb == "acquire",
 		Release: call.Verb == "release",

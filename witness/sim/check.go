@@ -71,7 +71,7 @@ func (w *world) traceEntry(e *logEntry, events []entry.Event) {
 		w.trace("    %s: %s", e.res.Err.Code, e.res.Err)
 	}
 	for _, ev := range events {
-		w.trace("    %s: %s", ev.Kind, ev.Text)
+		w.trace("    %s: %s", ev.Kind, ev.Text())
 	}
 }
 

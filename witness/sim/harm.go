@@ -62,8 +62,8 @@ func (h *Harm) Check(prev, next *witness.State, cmd entry.Command) string {
 		}
 	}
 	for _, ev := range next.Events(prev.LastEvent() + 1) {
-		if h.events++; len(ev.Text) > 2100 {
-			return fmt.Sprintf("%s has caused an event of %d bytes", h.Cluster, len(ev.Text))
+		if h.events++; len(ev.Text()) > 2100 {
+			return fmt.Sprintf("%s has caused an event of %d bytes", h.Cluster, len(ev.Text()))
 		}
 	}
 	if _, ok := cmd.(cluster.Txn); ok && next.DNSIndex != prev.DNSIndex && len(next.Config.Zones) > 0 {

@@ -1,12 +1,12 @@
 package zone
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // WriteRecords replaces what a program has written into a zone by RFC 2136, beside the
@@ -19,8 +19,10 @@ type WriteRecords struct {
 	What   string    `json:"what"` // what changed, for the record
 }
 
-func (WriteRecords) CommandName() string            { return "write-records" }
-func (c WriteRecords) Requester() (by, what string) { return c.By, "new records in zone " + c.Zone }
+func (WriteRecords) CommandName() string { return "write-records" }
+func (c WriteRecords) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.write-records", "zone", c.Zone)
+}
 
 var _ entry.Attributable = WriteRecords{}
 
@@ -36,11 +38,12 @@ type Written struct {
 const MaxWritten = 256 << 10
 
 // Warning says that three quarters of the room are used; "" before.
-func (w Written) Warning() string {
+func (w Written) Warning() message.Message {
 	if len(w.Records) < MaxWritten*3/4 {
-		return ""
+		return message.None
 	}
-	return fmt.Sprintf("key %s has used %d %% of its room for records in zone %s; when it is full, its updates are refused", textutil.OrUnknown(textutil.Short(w.Key)), 100*len(w.Records)/MaxWritten, w.Zone)
+	return message.New("dns.records-quota",
+		"key", textutil.Short(w.Key), "percent", 100*len(w.Records)/MaxWritten, "zone", w.Zone)
 }
 
 // WrittenByKey returns what each key has written into a zone, in the order of the keys. It must not be changed.
@@ -94,13 +97,17 @@ func (tx Tx) writeRecords(c WriteRecords) {
 		tx.State.setWritten(w)
 		tx.Extra = append(tx.Extra, w.Records...)
 	}
-	if before := tx.State.setWritten(c.Written); before.Warning() == "" && c.Warning() != "" {
-		tx.Event(entry.Event{Kind: "records-room", Level: entry.LevelWarn, Text: c.Warning()})
+	if before := tx.State.setWritten(c.Written); before.Warning() == message.None && c.Warning() != message.None {
+		tx.Event(entry.Event{Kind: "records-room", Level: entry.LevelWarn, Message: c.Warning()})
 	}
 	tx.State.DNSIndex = tx.Entry.Index
 	tx.ID = tx.Entry.Index
 	tx.Extra = append(tx.Extra, c.Records...)
-	tx.Event(entry.Event{Kind: "records", Text: fmt.Sprintf("zone %s: %s, by %s", c.Zone, textutil.Short(c.What), textutil.OrUnknown(textutil.Short(c.By)))})
+	tx.Event(entry.Event{
+		Kind: "records",
+		Message: message.New("dns.records-changed",
+			"zone", c.Zone, "change", textutil.Short(c.What), "by", textutil.Short(c.By)),
+	})
 }
 
 // dropWritten forgets what was written into zones that are declared no more.

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // ExternalSpec declares a name in the zone of another name server that follows a cluster or a
@@ -160,14 +161,10 @@ func (tx Tx) planExternal(c ExternalPlan) {
 	f.Ours, f.Index, f.Values, f.Done, f.Reason = true, tx.Entry.Index, c.Values, false, ""
 	tx.State.external = tx.State.external.Set(f.Name, &f)
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "foreign-plan", Cluster: f.Spec.Cluster, Text: fmt.Sprintf("foreign name %s shall be %s", f.Name, orNobody(c.Values))})
-}
-
-func orNobody(values []string) string {
-	if len(values) == 0 {
-		return "without an address"
-	}
-	return strings.Join(values, ", ")
+	tx.Event(entry.Event{
+		Kind: "foreign-plan", Cluster: f.Spec.Cluster,
+		Message: message.New("dns.external-planned", "name", f.Name, "values", c.Values),
+	})
 }
 
 func (tx Tx) externalDone(c ExternalDone) {
@@ -181,9 +178,16 @@ func (tx Tx) externalDone(c ExternalDone) {
 	tx.State.external = tx.State.external.Set(f.Name, &f)
 	switch {
 	case c.OK:
-		tx.Event(entry.Event{Kind: "foreign-done", Cluster: f.Spec.Cluster, Text: fmt.Sprintf("foreign name %s is %s, written and read back by %s", f.Name, orNobody(f.Values), c.By)})
+		tx.Event(entry.Event{
+			Kind: "foreign-done", Cluster: f.Spec.Cluster,
+			Message: message.New("dns.external-written",
+				"name", f.Name, "values", f.Values, "witness", c.By),
+		})
 	case f.Reason != old.Reason:
-		tx.Event(entry.Event{Kind: "foreign-failed", Level: entry.LevelAlert, Cluster: f.Spec.Cluster, Text: fmt.Sprintf("foreign name %s is not written by %s, which tries again: %s", f.Name, c.By, f.Reason)})
+		tx.Event(entry.Event{
+			Kind: "foreign-failed", Level: entry.LevelAlert, Cluster: f.Spec.Cluster,
+			Message: message.New("dns.external-failed", "name", f.Name, "witness", c.By, "error", f.Reason),
+		})
 	}
 }
 

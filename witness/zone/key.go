@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // ZoneKey signs a DNS zone (DNSSEC). Its private half is sealed like the secrets of devices;
@@ -76,12 +77,14 @@ type (
 	}
 )
 
-func (AddZoneKey) CommandName() string            { return "add-zone-key" }
-func (MoveZoneKey) CommandName() string           { return "move-zone-key" }
-func (c AddZoneKey) Requester() (by, what string) { return c.By, "a key for zone " + c.Key.Zone }
+func (AddZoneKey) CommandName() string  { return "add-zone-key" }
+func (MoveZoneKey) CommandName() string { return "move-zone-key" }
+func (c AddZoneKey) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.add-zone-key", "zone", c.Key.Zone)
+}
 
-func (c MoveZoneKey) Requester() (by, what string) {
-	return c.By, "another stage of the key of zone " + c.Zone
+func (c MoveZoneKey) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.advance-zone-key", "zone", c.Zone)
 }
 
 var (
@@ -149,11 +152,13 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 		tx.State.zoneKeys, tx.State.DNSIndex = append(slices.Clone(tx.State.zoneKeys), k), tx.Entry.Index
 		tx.ID = tx.Entry.Index
 		tx.Extra = fmt.Appendf(tx.Extra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
-		text := "zone %s is signed with key %s too, by %s; in %s its DS record can go to the parent zone"
+		text := message.New("dnssec.ksk-added",
+			"zone", k.Zone, "key", k.ID, "by", textutil.Short(c.By), "wait_seconds", settle)
 		if k.ZSK {
-			text = "zone %s shows the zone signing key %s, by %s; in %s it signs"
+			text = message.New("dnssec.zsk-added",
+				"zone", k.Zone, "key", k.ID, "by", textutil.Short(c.By), "wait_seconds", settle)
 		}
-		tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Text: fmt.Sprintf(text, k.Zone, k.ID, textutil.OrUnknown(textutil.Short(c.By)), settle)})
+		tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Message: text})
 	}
 }
 
@@ -177,20 +182,20 @@ func (tx Tx) moveZoneKey(c MoveZoneKey) {
 		tx.Err = entry.Refusedf("dns.key-time", "key %s of zone %s is %s for another %s: resolvers have to forget what was before", k.ID, k.Zone, k.Stage, k.Until-tx.State.Now)
 		return
 	}
-	text := ""
+	var text message.Message
 	switch {
 	case c.Stage == KeyActive && k.Stage == KeyIncoming && k.ZSK:
-		text = fmt.Sprintf("key %s signs zone %s: resolvers know it", k.ID, k.Zone)
+		text = message.New("dnssec.zsk-active", "key", k.ID, "zone", k.Zone)
 		retire(keys, k, tx.State.Now, zoneKeep)
 	case c.Stage == KeyReady && k.Stage == KeyIncoming && !k.ZSK:
-		text = fmt.Sprintf("key %s of zone %s is known everywhere: give the parent zone its DS record, where the witnesses look for it: %s", k.ID, k.Zone, k.DS)
+		text = message.New("dnssec.ksk-ready", "key", k.ID, "zone", k.Zone, "ds", k.DS)
 	case c.Stage == KeyActive && k.Stage == KeyReady:
-		text = fmt.Sprintf("the parent of zone %s names key %s, says %s", k.Zone, k.ID, textutil.OrUnknown(textutil.Short(c.By)))
+		text = message.New("dnssec.ksk-active", "zone", k.Zone, "key", k.ID, "by", textutil.Short(c.By))
 		retire(keys, k, tx.State.Now, dsTime(c))
 	case c.Stage == "" && k.Stage == KeyLeaving && k.ZSK:
-		text = fmt.Sprintf("key %s of zone %s is gone: what it has signed is forgotten", k.ID, k.Zone)
+		text = message.New("dnssec.zsk-removed", "key", k.ID, "zone", k.Zone)
 	case c.Stage == "" && k.Stage == KeyLeaving:
-		text = fmt.Sprintf("key %s of zone %s is gone: its DS record is forgotten", k.ID, k.Zone)
+		text = message.New("dnssec.ksk-removed", "key", k.ID, "zone", k.Zone)
 	default:
 		tx.Err = entry.Errorf(entry.CodeConflict, "key %s of zone %s is %s, which does not lead to %q", k.ID, k.Zone, k.Stage, c.Stage)
 		return
@@ -201,7 +206,7 @@ func (tx Tx) moveZoneKey(c MoveZoneKey) {
 	}
 	tx.State.zoneKeys, tx.State.DNSIndex = keys, tx.Entry.Index
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Text: text})
+	tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Message: text})
 }
 
 // retire lets the keys that next replaces leave after a time. One that signed everything until

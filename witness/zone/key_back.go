@@ -1,11 +1,11 @@
 package zone
 
 import (
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // What has to be known again of the keys of a zone: the zone is back after it was declared no more, or the
@@ -30,7 +30,10 @@ func (tx Tx) restZoneKeys() {
 		case !declared && k.Idle == 0:
 			k.Idle = max(tx.State.Now, 1)
 			if i == slices.IndexFunc(tx.State.zoneKeys, func(o ZoneKey) bool { return o.Zone == k.Zone }) {
-				tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Text: fmt.Sprintf("zone %s is declared no more; its DNSSEC keys are kept for %s, should it come back", k.Zone, IdleKeyTime)})
+				tx.Event(entry.Event{
+					Kind: "zone-key", Level: entry.LevelWarn,
+					Message: message.New("dnssec.keys-idle", "zone", k.Zone, "kept_seconds", IdleKeyTime),
+				})
 			}
 		}
 	}
@@ -45,7 +48,10 @@ func (tx Tx) forgetZoneKeys(c MoveZoneKey) {
 	}
 	tx.State.zoneKeys = slices.DeleteFunc(slices.Clone(tx.State.zoneKeys), func(k ZoneKey) bool { return k.Zone == c.Zone })
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Text: fmt.Sprintf("the keys of zone %s, which is declared no more, are gone", c.Zone)})
+	tx.Event(entry.Event{
+		Kind: "zone-key", Level: entry.LevelWarn,
+		Message: message.New("dnssec.keys-deleted", "zone", c.Zone),
+	})
 }
 
 // doubtZoneKeys takes back what is known of the world outside: since the backup the parent zones may have been

@@ -1,11 +1,11 @@
 package zone
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // A signed zone becomes an unsigned one (RFC 6781 section 4.4) in the order in which resolvers can follow. All
@@ -42,26 +42,27 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 		return
 	}
 	from, until := keys[last].Stage, keys[last].Until
-	by, text, settle := textutil.OrUnknown(textutil.Short(c.By)), "", max(KeySettle, tx.State.unsigned(c.Zone)-tx.State.Now)
+	by, text, settle := textutil.Short(c.By), message.None, max(KeySettle, tx.State.unsigned(c.Zone)-tx.State.Now)
 	switch {
 	case c.Stage == KeyEnding && leaves && from == KeyLeaving:
-		text = fmt.Sprintf("the parent of zone %s has a DS record for it again, says %s: the zone stays signed until that is deleted and forgotten", c.Zone, by)
+		text = message.New("dnssec.ds-returned", "zone", c.Zone, "by", by)
 	case c.Stage == KeyEnding && leaves:
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s leaves DNSSEC already: see `witnessctl dns key list`", c.Zone)
 	case c.Stage == KeyEnding:
-		text = fmt.Sprintf("zone %s leaves DNSSEC, says %s: its parent zone has to delete the DS records, where the witnesses look for them; until they are forgotten it stays signed", c.Zone, by)
+		text = message.New("dnssec.disabling", "zone", c.Zone, "by", by)
 	case c.Stage == KeyIncoming && !leaves:
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s does not leave DNSSEC", c.Zone)
 	case c.Stage == KeyIncoming:
-		text = fmt.Sprintf("zone %s stays in DNSSEC, says %s; in %s the DS record of key %s can go to the parent zone", c.Zone, by, settle, keys[last].ID)
+		text = message.New("dnssec.kept",
+			"zone", c.Zone, "by", by, "wait_seconds", settle, "key", keys[last].ID)
 	case c.Stage == KeyLeaving && !leaves:
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s does not leave DNSSEC: begin with `witnessctl dns key remove %s`", c.Zone, c.Zone)
 	case c.Stage == KeyLeaving && from == KeyEnding:
-		text = fmt.Sprintf("the parent of zone %s has no DS record for it any more, says %s; it stays signed for another %s, until that is known everywhere", c.Zone, by, dsTime(c))
+		text = message.New("dnssec.ds-removed", "zone", c.Zone, "by", by, "wait_seconds", dsTime(c))
 	case c.Stage == "" && from == KeyLeaving && tx.State.Now < until:
 		tx.Err = entry.Refusedf("dns.key-time", "zone %s stays signed for another %s: resolvers may remember its DS record", c.Zone, until-tx.State.Now)
 	case c.Stage == "" && from == KeyLeaving:
-		text = fmt.Sprintf("zone %s is signed no more: its DS records are forgotten", c.Zone)
+		text = message.New("dnssec.disabled", "zone", c.Zone)
 	default:
 		tx.Err = entry.Errorf(entry.CodeConflict, "the keys of zone %s are %s, which does not lead to %q", c.Zone, from, c.Stage)
 	}
@@ -88,7 +89,7 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 	}
 	tx.State.zoneKeys, tx.State.DNSIndex = keys, tx.Entry.Index
 	tx.ID = tx.Entry.Index
-	tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Text: text})
+	tx.Event(entry.Event{Kind: "zone-key", Level: entry.LevelWarn, Message: text})
 }
 
 // dsTime is how long a DS record may be remembered, as somebody says.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -111,15 +112,15 @@ func kindOf(p *httpapi.PrincipalView) string {
 	return out
 }
 
-func grants(list []access.Grant) string {
-	return dash(strings.Join(each(list, access.Grant.String), "; "))
+func grants(list []api.Grant) string {
+	return dash(strings.Join(each(list, api.Grant.String), "; "))
 }
 
-func usedAt(ms int64) string {
-	if ms == 0 {
+func usedAt(t time.Time) string {
+	if t.IsZero() {
 		return "never"
 	}
-	return time.UnixMilli(ms).Format("2006-01-02 15h MST") // Only the hour is recorded.
+	return t.Local().Format("2006-01-02 15h MST") // Only the hour is recorded.
 }
 
 func writeWho(w io.Writer, body *httpapi.WhoBody) {
@@ -141,7 +142,7 @@ func (a *app) edit(ctx context.Context, name string, create bool, change func(*h
 		return err
 	}
 	i := slices.IndexFunc(body.Principals, func(p httpapi.PrincipalView) bool { return p.Name == name })
-	order := httpapi.PrincipalOrder{Roles: []access.Grant{}, By: a.by, Reason: a.reason}
+	order := httpapi.PrincipalOrder{Roles: []api.Grant{}, By: a.by, Reason: a.reason}
 	if i >= 0 {
 		p := &body.Principals[i]
 		order.Kind, order.Owner, order.Roles, order.Disabled, order.Base = p.Kind, p.Owner, p.Roles, p.Disabled, p.Version
@@ -161,7 +162,7 @@ func (a *app) edit(ctx context.Context, name string, create bool, change func(*h
 }
 
 func (a *app) grant(c *cobra.Command) action {
-	var g access.Grant
+	var g api.Grant
 	var kind, owner string
 	var certificates, logins []string
 	var shared bool
@@ -181,7 +182,7 @@ func (a *app) grant(c *cobra.Command) action {
 			}
 		}
 		return a.edit(ctx, args[0], true, func(o *httpapi.PrincipalOrder) error {
-			_, ofCluster := g.ClusterOf()
+			_, ofCluster := access.Grant(g).ClusterOf()
 			forPrograms := ofCluster || g.Role == access.RoleEtcdReader
 			switch {
 			case kind != "":
@@ -204,8 +205,8 @@ func (a *app) grant(c *cobra.Command) action {
 }
 
 // memberNamed returns the member of a grant's cluster that has the name of a principal, or "".
-func (a *app) memberNamed(ctx context.Context, g access.Grant, principal string) (string, error) {
-	name, ofCluster := g.ClusterOf()
+func (a *app) memberNamed(ctx context.Context, g api.Grant, principal string) (string, error) {
+	name, ofCluster := access.Grant(g).ClusterOf()
 	if !ofCluster {
 		return "", nil
 	}
@@ -228,7 +229,7 @@ func join(have, more []string) []string {
 	return have
 }
 
-func scopeFlags(c *cobra.Command, g *access.Grant) {
+func scopeFlags(c *cobra.Command, g *api.Grant) {
 	c.Flags().StringVar(&g.Cluster, "cluster", "", "only for this cluster and its hosts")
 	c.Flags().StringVar(&g.Site, "site", "", "only at this site")
 	c.Flags().StringVar(&g.Tier, "tier", "", "only for clusters of this tier")
@@ -237,7 +238,7 @@ func scopeFlags(c *cobra.Command, g *access.Grant) {
 }
 
 func (a *app) revoke(c *cobra.Command) action {
-	var g access.Grant
+	var g api.Grant
 	scopeFlags(c, &g)
 	return func(ctx context.Context, args []string) error {
 		g.Role = args[1]

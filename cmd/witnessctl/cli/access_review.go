@@ -19,7 +19,6 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/member"
 )
 
 // review is what a reviewer has to know of one principal, or of another way in.
@@ -80,7 +79,7 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 	if err := a.get(ctx, "/v1/certificates", nil, &certs); err != nil {
 		return nil, nil, err
 	}
-	certs.Certificates = slices.DeleteFunc(certs.Certificates, func(c *member.Certificate) bool { return c.Until*1000 <= body.Now })
+	certs.Certificates = slices.DeleteFunc(certs.Certificates, func(c *api.Certificate) bool { return !c.Until.After(body.Now) })
 	for _, p := range body.Principals {
 		if len(only) > 0 && !slices.Contains(only, p.Name) {
 			continue
@@ -103,13 +102,13 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 	return append(list, others...), names, err
 }
 
-// inspect notes what deserves a look, at a time in Unix milliseconds.
-func inspect(p *httpapi.PrincipalView, now int64, unused, expiring time.Duration) review {
+// inspect lists what a reviewer should check about a principal.
+func inspect(p *httpapi.PrincipalView, now time.Time, unused, expiring time.Duration) review {
 	r := review{Principal: p.Name, Kind: kindOf(p), Roles: grants(p.Roles), Used: usedAt(p.Used), Reviewed: "never", Notes: []string{}}
-	if p.Reviewed != 0 {
+	if !p.Reviewed.IsZero() {
 		r.Reviewed = when(p.Reviewed)[:10] + " by " + p.Reviewer
 	}
-	idle := func(used, made int64) bool { return now-max(used, made) > unused.Milliseconds() }
+	idle := func(used, made time.Time) bool { return now.Sub(used) > unused && now.Sub(made) > unused }
 	if idle(p.Used, p.Made) {
 		r.Notes = append(r.Notes, "not used for "+days(unused))
 	}
@@ -117,7 +116,7 @@ func inspect(p *httpapi.PrincipalView, now int64, unused, expiring time.Duration
 		if g.String() == "admin" {
 			r.Notes = append(r.Notes, "may do everything")
 		}
-		if name, ofCluster := g.ClusterOf(); ofCluster && g.Member == "" {
+		if name, ofCluster := access.Grant(g).ClusterOf(); ofCluster && g.Member == "" {
 			r.Notes = append(r.Notes, "may act as any member of "+name+" (--member)")
 		}
 	}
@@ -129,16 +128,16 @@ func inspect(p *httpapi.PrincipalView, now int64, unused, expiring time.Duration
 	}
 	for _, t := range p.Tokens {
 		switch {
-		case t.Expires == 0:
+		case t.Expires.IsZero():
 			r.Notes = append(r.Notes, "token "+t.ID+" never expires")
-		case t.Expires <= now:
+		case !t.Expires.After(now):
 			r.Notes = append(r.Notes, "token "+t.ID+" has expired")
-		case t.Expires-now < expiring.Milliseconds():
+		case t.Expires.Sub(now) < expiring:
 			r.Notes = append(r.Notes, "token "+t.ID+" expires on "+when(t.Expires)[:10])
 		}
 		if idle(t.Used, t.Made) {
 			r.Notes = append(r.Notes, "token "+t.ID+" not used for "+days(unused))
-		} else if t.Used == 0 {
+		} else if t.Used.IsZero() {
 			r.Notes = append(r.Notes, "token "+t.ID+" was never used")
 		}
 	}
@@ -163,8 +162,8 @@ func right(name, kind, opens, used string, notes ...string) review {
 }
 
 // certificateNote words a certificate for a review.
-func certificateNote(c *member.Certificate, standing string) string {
-	note := fmt.Sprintf("certificate %.8s until %s", c.Serial, when(c.Until * 1000)[:10])
+func certificateNote(c *api.Certificate, standing string) string {
+	note := fmt.Sprintf("certificate %.8s until %s", c.Serial, when(c.Until)[:10])
 	if standing != witness.StandingCame && standing != "" {
 		note += ": " + standing
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -56,7 +57,7 @@ func (a *app) newToken(c *cobra.Command) action {
 			if err != nil {
 				return fmt.Errorf("--role: %w", err)
 			}
-			order.Roles = append(order.Roles, g)
+			order.Roles = append(order.Roles, api.Grant(g))
 		}
 		return do(ctx, a, post(path("access", "principals", args[0], "tokens"), order), func(w io.Writer, body *httpapi.TokenBody) { fmt.Fprintln(w, body.Token) })
 	}
@@ -81,7 +82,7 @@ func (a *app) listTokens(ctx context.Context, _ []string) error {
 		t := &table{head: []string{"Token", "Principal", "For", "Only", "Expires", "Last used", "Made by"}}
 		for _, r := range rows {
 			expires := "never"
-			if r.Expires != 0 {
+			if !r.Expires.IsZero() {
 				expires = when(r.Expires)
 			}
 			t.add(r.ID, r.Principal, dash(r.Text), grants(r.Roles), expires, usedAt(r.Used), r.By)

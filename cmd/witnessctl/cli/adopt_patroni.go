@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/agent/pairproto"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/adopt"
 	"github.com/quorate/quorate/witness/host"
@@ -196,8 +197,8 @@ func (a *app) openKeys(ctx context.Context, principal, cluster, member string) e
 	if err != nil || body.Open {
 		return err
 	}
-	role := access.Grant{Role: "cluster:" + cluster, Member: member}
-	order := httpapi.PrincipalOrder{Kind: access.Program, Roles: []access.Grant{role}, By: a.by, Reason: "member of " + cluster}
+	role := api.Grant{Role: "cluster:" + cluster, Member: member}
+	order := httpapi.PrincipalOrder{Kind: access.Program, Roles: []api.Grant{role}, By: a.by, Reason: "member of " + cluster}
 	for i := range body.Principals {
 		if p := &body.Principals[i]; p.Name == principal {
 			if slices.Contains(p.Roles, role) && !p.Disabled {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/doctor"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -19,7 +20,7 @@ import (
 func (a *app) alertCommand() command {
 	one, open := cobra.ExactArgs(1), func(ctx context.Context) ([]string, error) {
 		body, err := fetch[httpapi.AlertsBody](ctx, a, "/v1/alerts")
-		return each(body.Alerts, func(al *alert.Alert) string { return fmt.Sprint(al.ID) }), err
+		return each(body.Alerts, func(al *api.Alert) string { return fmt.Sprint(al.ID) }), err
 	}
 	return command{
 		use: "alert", short: "Who was told of what, and who sees to it", example: "  witnessctl alert list\n  witnessctl alert ack 4711",
@@ -56,7 +57,9 @@ func (a *app) listAlerts(c *cobra.Command) action {
 			readOnlyNote(w, &body.Meta)
 			t := &table{head: []string{"No.", "Since", "Severity", "State", "Told", "What"}}
 			for _, al := range body.Alerts {
-				told := each(al.Deliveries, func(d alert.Delivery) string { return d.Receiver + textutil.Either(d.Told < d.Owed, " (not yet)", "") })
+				told := each(al.Deliveries, func(d api.AlertDelivery) string {
+					return d.Receiver + textutil.Either(d.Told < d.Owed, " (not yet)", "")
+				})
 				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), textutil.OrName(textutil.Some(told, 3), "nobody"), al.Lead().Sentence())
 			}
 			if len(body.Alerts) > 0 {
@@ -72,11 +75,11 @@ func (a *app) listAlerts(c *cobra.Command) action {
 	}
 }
 
-func alertState(al *alert.Alert) string {
+func alertState(al *api.Alert) string {
 	switch {
 	case !al.Open():
 		return "resolved"
-	case al.Heeded():
+	case al.IsAcknowledged():
 		return "acknowledged"
 	}
 	return textutil.Either(al.Flapping, "flapping", "open")
@@ -97,28 +100,28 @@ func writeAlert(w io.Writer, body *httpapi.AlertBody) {
 		}
 	}
 	type line struct {
-		wall int64
+		wall time.Time
 		text string
 	}
 	lines := []line{{al.Since, "first seen"}}
 	for i, s := range al.Stages {
-		lines = append(lines, line{s.Wall, fmt.Sprintf("%s as %s, %s", textutil.Either(i == 0, "raised", "raised again"), s.Kind, s.Severity)})
+		lines = append(lines, line{s.Time, fmt.Sprintf("%s as %s, %s", textutil.Either(i == 0, "raised", "raised again"), s.Kind, s.Severity)})
 	}
 	for _, d := range al.Deliveries {
 		if d.Told > 0 {
 			lines = append(lines, line{d.First, d.Receiver + " was told"})
 		}
-		if d.Last > d.First {
+		if d.Last.After(d.First) {
 			lines = append(lines, line{d.Last, fmt.Sprintf("%s has taken notice %d, from %s", d.Receiver, d.Told, d.Via)})
 		}
 	}
 	if al.Ack != nil {
-		lines = append(lines, line{al.Ack.Wall, "acknowledged by " + textutil.OrUnknown(al.Ack.Who.String()) + textutil.Because(al.Ack.Who.Reason)})
+		lines = append(lines, line{al.Ack.Time, "acknowledged by " + textutil.OrUnknown(al.Ack.Who.String()) + textutil.Because(al.Ack.Who.Reason)})
 	}
 	if !al.Open() {
 		lines = append(lines, line{al.Ended, "resolved"})
 	}
-	slices.SortStableFunc(lines, func(a, b line) int { return int(a.wall - b.wall) })
+	slices.SortStableFunc(lines, func(a, b line) int { return a.wall.Compare(b.wall) })
 	for _, l := range lines {
 		fmt.Fprintf(w, "  %s  %s\n", when(l.wall), l.text)
 	}
@@ -135,7 +138,7 @@ func writeAlert(w io.Writer, body *httpapi.AlertBody) {
 func (a *app) acknowledge(ctx context.Context, args []string) error {
 	return do(ctx, a, post(path("alerts", args[0], "acknowledge"), httpapi.AcknowledgeOrder{By: a.by, Reason: a.reason}).repeatable(), func(w io.Writer, body *httpapi.AlertBody) {
 		if ack := body.Alert.Ack; ack != nil {
-			fmt.Fprintf(w, "alert %d is acknowledged by %s, %s\n", body.Alert.ID, textutil.OrUnknown(ack.Who.String()), when(ack.Wall))
+			fmt.Fprintf(w, "alert %d is acknowledged by %s, %s\n", body.Alert.ID, textutil.OrUnknown(ack.Who.String()), when(ack.Time))
 		}
 	})
 }

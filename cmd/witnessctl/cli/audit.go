@@ -68,8 +68,8 @@ func writeAudit(w io.Writer, body *httpapi.AuditBody) {
 	t := &table{head: []string{"Witness", "Signed up to", "At", "Key"}}
 	for _, p := range body.Signers {
 		at := "-"
-		if p.Wall != 0 {
-			at = when(p.Wall)
+		if !p.Time.IsZero() {
+			at = when(p.Time)
 		}
 		t.add(p.Witness, fmt.Sprint(p.Seq), at, dash(p.Key))
 	}
@@ -227,7 +227,7 @@ func writeProof(w io.Writer, r *archive.Report) {
 		fmt.Fprintf(w, "events %d to %d are missing: %s\n", g.From, g.To, g.Why)
 	}
 	for _, p := range r.Proofs {
-		fmt.Fprintf(w, "%s has signed all up to event %d (key %s, %s)\n", p.Witness, p.Seq, p.Key, when(p.Wall))
+		fmt.Fprintf(w, "%s has signed all up to event %d (key %s, %s)\n", p.Witness, p.Seq, p.Key, when(time.UnixMilli(p.Wall)))
 	}
 	for _, id := range r.Unknown {
 		fmt.Fprintf(w, "key %s has signed, too, and is not trusted\n", id)

@@ -110,7 +110,7 @@ func writeBackups(w io.Writer, body *httpapi.BackupBody) {
 		return
 	}
 	last := "there is none yet"
-	if body.Last > 0 {
+	if !body.Last.IsZero() {
 		last = "the newest holds everything up to " + when(body.Last)
 	}
 	fmt.Fprintf(w, "%s keeps %d in %s; %s\n", body.Node, body.Copies, body.Dir, last)
@@ -132,7 +132,7 @@ func (a *app) showBackup(_ context.Context, args []string) error {
 
 func (a *app) printBackup(b *backup.Backup, file string) error {
 	return a.print(b.Manifest, func(w io.Writer) {
-		fmt.Fprintf(w, "%s: %s of %s, by %s (%s)\n", file, size(int64(b.Size)), when(b.Wall), b.Witness, b.Version)
+		fmt.Fprintf(w, "%s: %s of %s, by %s (%s)\n", file, size(int64(b.Size)), when(time.UnixMilli(b.Wall)), b.Witness, b.Version)
 		fmt.Fprintf(w, "cluster %s %s, incarnation %d, index %d, feature level %d\n", b.Cluster, b.ClusterID, b.Life+1, b.Index, b.Level)
 		fmt.Fprintf(w, "state %s\n", b.StateHash)
 		signed := "NOT SIGNED: the witness had published no key yet"

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"crypto"
 	"crypto/x509"
@@ -14,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
-	"github.com/quorate/quorate/witness/member"
 )
 
 func (a *app) certCommand() command {
@@ -115,12 +114,12 @@ func (a *app) listCerts(ctx context.Context, _ []string) error {
 	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil {
 		return err
 	}
-	slices.SortStableFunc(body.Certificates, func(x, y *member.Certificate) int { return cmp.Compare(x.Until, y.Until) })
+	slices.SortStableFunc(body.Certificates, func(x, y *api.Certificate) int { return x.Until.Compare(y.Until) })
 	return a.print(body, func(w io.Writer) {
 		readOnlyNote(w, &body.Meta)
 		t := &table{head: []string{"Kind", "Name", "Owner", "Ends", "Left", "By", "Serial"}}
 		for _, c := range body.Certificates {
-			t.add(c.Kind, c.Name, dash(body.Standing[c.Serial]), when(c.Until*1000), left(time.Until(time.Unix(c.Until, 0))), dash(c.By), c.Serial)
+			t.add(c.Kind, c.Name, dash(body.Standing[c.Serial]), when(c.Until), left(time.Until(c.Until)), dash(c.By), c.Serial)
 		}
 		t.write(w)
 		writeEntrants(w, body.Entrants)

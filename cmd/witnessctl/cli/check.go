@@ -10,14 +10,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) checkCommand() command {
 	names := func(ctx context.Context) ([]string, error) {
 		body, err := fetch[httpapi.ChecksBody](ctx, a, "/v1/checks")
-		return each(body.Checks, func(c alert.CheckStatus) string { return c.Name }), err
+		return each(body.Checks, func(c api.CheckStatus) string { return c.Name }), err
 	}
 	return command{
 		use: "check", short: "Synthetic checks: what each witness finds when it tries a service", example: "  witnessctl check list",
@@ -34,7 +34,7 @@ func (a *app) listChecks(ctx context.Context, args []string) error {
 		return err
 	}
 	if len(args) == 1 {
-		if body.Checks = slices.DeleteFunc(body.Checks, func(c alert.CheckStatus) bool { return c.Name != args[0] }); len(body.Checks) == 0 {
+		if body.Checks = slices.DeleteFunc(body.Checks, func(c api.CheckStatus) bool { return c.Name != args[0] }); len(body.Checks) == 0 {
 			return fmt.Errorf("there is no check %q; `witnessctl check list` lists them", args[0])
 		}
 	}
@@ -46,7 +46,7 @@ func (a *app) listChecks(ctx context.Context, args []string) error {
 		t := &table{head: []string{"Check", "Verdict", "Witness", "Result", "Age", "Took", "Found"}}
 		for _, c := range body.Checks {
 			for _, name := range body.Witnesses {
-				if i := slices.IndexFunc(c.Results, func(r alert.CheckResult) bool { return r.Witness == name }); i < 0 {
+				if i := slices.IndexFunc(c.Results, func(r api.CheckResult) bool { return r.Witness == name }); i < 0 {
 					t.add(c.Name, c.Verdict, name, "none", "-", "-", "-")
 				} else {
 					r := c.Results[i]

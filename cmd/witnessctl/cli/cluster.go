@@ -222,7 +222,7 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 		fmt.Fprintf(w, "change      prepared %s, by %s: %s\n", until, p.By, p.Reason)
 	}
 	if r := c.Release; r != nil {
-		fmt.Fprintf(w, "released    %s from epoch %d: %s\n", r.Member, r.Epoch, r.Describe())
+		fmt.Fprintf(w, "released    %s from epoch %d: %s\n", r.Member, r.Epoch, r.Text)
 	}
 	if c.Run != nil {
 		fmt.Fprintf(w, "under way   %s %d: witnessctl cluster history %s --run %d\n", c.Run.Kind, c.Run.ID, c.Name, c.Run.ID)

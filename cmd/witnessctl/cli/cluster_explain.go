@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/report"
 	"github.com/quorate/quorate/witness/doctor"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -33,7 +33,7 @@ func writeExplanation(w io.Writer, ex *httpapi.Explanation) {
 	}
 }
 
-func writeFindings(w io.Writer, findings []health.Finding, decisive string) {
+func writeFindings(w io.Writer, findings []api.Finding, decisive string) {
 	t := &table{head: []string{"Rule", "Verdict", "Inputs", "Text"}}
 	for _, f := range findings {
 		t.add(f.Rule+textutil.Either(f.Rule == decisive, " *", ""), f.Verdict, dash(f.Inputs), f.Text)
@@ -91,24 +91,24 @@ func writeRuns(w io.Writer, list *httpapi.RunList) {
 	}
 	t := &table{head: []string{"Cluster", "Run", "Kind", "From", "To", "State", "Began", "Took"}}
 	for _, r := range list.Runs {
-		t.add(r.Cluster, fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), r.Outcome, when(r.Wall), fmt.Sprintf("%.1f s", r.Seconds))
+		t.add(r.Cluster, fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), r.Outcome, when(r.Time), fmt.Sprintf("%.1f s", r.Seconds))
 	}
 	t.write(w)
 }
 
-func findRun(h *httpapi.History, which string) (*report.Record, error) {
+func findRun(h *httpapi.History, which string) (*api.Run, error) {
 	if len(h.Runs) == 0 {
 		return nil, fmt.Errorf("%s has had no failover and no switchover", h.Cluster)
 	}
 	if which == "last" {
-		return &h.Runs[len(h.Runs)-1], nil
+		return h.Runs[len(h.Runs)-1], nil
 	}
 	id, err := strconv.ParseUint(which, 10, 64)
 	if err != nil {
 		return nil, fmt.Errorf("--run %q: give the number of a run, or last", which)
 	}
 	for i := range h.Runs {
-		if r := &h.Runs[i]; r.ID == id {
+		if r := h.Runs[i]; r.ID == id {
 			return r, nil
 		}
 	}
@@ -118,7 +118,7 @@ func findRun(h *httpapi.History, which string) (*report.Record, error) {
 func writeHistory(w io.Writer, h *httpapi.History) {
 	readOnlyNote(w, &h.Meta)
 	if r := h.Removed; r != nil {
-		fmt.Fprintf(w, "%s is declared no more: taken away by %s on %s at epoch %d\n", h.Cluster, dash(r.By), when(r.Wall), r.Epoch)
+		fmt.Fprintf(w, "%s is declared no more: taken away by %s on %s at epoch %d\n", h.Cluster, dash(r.By), when(r.Time), r.Epoch)
 	}
 	if len(h.Runs) == 0 {
 		fmt.Fprintf(w, "%s has had no failover and no switchover\n", h.Cluster)
@@ -132,10 +132,10 @@ func writeHistory(w io.Writer, h *httpapi.History) {
 			epoch += " → " + fmt.Sprint(r.NewEpoch)
 		}
 		if len(r.Phases) > 0 {
-			began = when(r.Phases[0].Wall)
+			began = when(r.Phases[0].Time)
 		}
-		unseen = unseen || r.State == cluster.RunCompleted && r.Short() == "-"
-		t.add(fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), epoch, r.State, began, r.Short(), dash(r.By), dash(strings.TrimSpace(r.Reason+" "+r.Ticket)))
+		unseen = unseen || r.State == cluster.RunCompleted && report.Outage(r) == "-"
+		t.add(fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), epoch, r.State, began, report.Outage(r), dash(r.By), dash(strings.TrimSpace(r.Reason+" "+r.Ticket)))
 	}
 	t.write(w)
 	if unseen {

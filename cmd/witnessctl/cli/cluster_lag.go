@@ -18,7 +18,7 @@ func writeLag(w io.Writer, body *httpapi.LagBody) {
 	from, to, top := int64(math.MaxInt64), int64(0), int64(1)
 	for _, s := range body.Series {
 		for _, p := range s.Points {
-			from, to, top = min(from, p[0]), max(to, p[0]), max(top, p[1])
+			from, to, top = min(from, p.Time.UnixMilli()), max(to, p.Time.UnixMilli()), max(top, p.Lag)
 		}
 	}
 	if to == 0 {
@@ -35,11 +35,12 @@ func writeLag(w io.Writer, body *httpapi.LagBody) {
 			line[i] = '·' // which sorts before the bars
 		}
 		for _, p := range s.Points {
-			at := (p[0] - from) / width
-			line[at], last, highest = max(line[at], '▁'+rune(math.Ceil(7*float64(p[1])/float64(top)))), p[1], max(highest, p[1])
+			at := (p.Time.UnixMilli() - from) / width
+			line[at], last, highest = max(line[at], '▁'+rune(math.Ceil(7*float64(p.Lag)/float64(top)))), p.Lag, max(highest, p.Lag)
 		}
 		t.add(s.Member, string(line), amount(last), amount(highest))
 	}
 	t.write(w)
-	fmt.Fprintf(w, "from %s to %s, %s a column, as %s has seen it\n", when(from), when(to), time.Duration(width)*time.Millisecond, body.Node)
+	fmt.Fprintf(w, "from %s to %s, %s a column, as %s has seen it\n",
+		when(time.UnixMilli(from)), when(time.UnixMilli(to)), time.Duration(width)*time.Millisecond, body.Node)
 }

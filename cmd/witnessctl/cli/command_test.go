@@ -10,7 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 )
 
@@ -51,7 +51,7 @@ func TestEveryChangeSaysWhoWhyAndWhat(t *testing.T) {
 
 func TestARequestSaysWhoAsks(t *testing.T) {
 	req := must.Get(http.NewRequestWithContext(t.Context(), http.MethodPost, "http://w1/v1/secrets/rotate", http.NoBody))(t)
-	(&app{who: &entry.Attribution{By: "anna", Ticket: "CHG-7"}}).attribute(req.Header)
+	(&app{who: &api.Attribution{By: "anna", Ticket: "CHG-7"}}).attribute(req.Header)
 	if req.Header.Get("Quorate-Ticket") != "CHG-7" {
 		t.Error(req.Header)
 	}

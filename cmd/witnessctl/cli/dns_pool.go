@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -51,7 +52,7 @@ func writePools(w io.Writer, body *httpapi.PoolsBody) {
 				}
 				seen = append(seen, s.Witness+" "+word)
 			}
-			t.add(p.Name, target.Name, health, since((body.Now - target.Since).Seconds()), yesNo(slices.Contains(p.Answered, target.Name)), dash(strings.Join(seen, ", ")))
+			t.add(p.Name, target.Name, health, since(body.Now.Sub(cmp.Or(target.Since, body.Now)).Seconds()), yesNo(slices.Contains(p.Answered, target.Name)), dash(strings.Join(seen, ", ")))
 		}
 	}
 	t.write(w)
@@ -61,8 +62,8 @@ func writePools(w io.Writer, body *httpapi.PoolsBody) {
 		}
 		for _, f := range p.Overrides {
 			until := "until it is taken back"
-			if f.Expires != 0 {
-				until = "for another " + since((f.Expires - body.Now).Seconds())
+			if !f.Expires.IsZero() {
+				until = "for another " + since(f.Expires.Sub(body.Now).Seconds())
 			}
 			fmt.Fprintf(w, "%s: %s %s, by %s: %s\n", p.Name, strings.TrimSpace(f.State+" "+f.Target), until, f.By, f.Reason)
 		}

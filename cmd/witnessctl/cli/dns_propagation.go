@@ -11,6 +11,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -19,7 +20,7 @@ import (
 type spreading struct {
 	Name      string      `json:"name"`
 	Index     uint64      `json:"index"`
-	Wall      int64       `json:"wall"`
+	Time      time.Time   `json:"time"`
 	TTL       uint32      `json:"ttl"`
 	Resolvers []fetchedBy `json:"resolvers"`
 	Late      []lateIn    `json:"late"` // the networks with late resolvers, most of them first
@@ -71,7 +72,7 @@ func merge(bodies []httpapi.SpreadsBody, only []string) []*spreading {
 			at := slices.IndexFunc(out, func(s *spreading) bool { return s.Name == ch.Name && s.Index == ch.Index })
 			if at < 0 {
 				at = len(out)
-				out = append(out, &spreading{Name: ch.Name, Index: ch.Index, Wall: ch.Wall, TTL: ch.TTL, Resolvers: []fetchedBy{}})
+				out = append(out, &spreading{Name: ch.Name, Index: ch.Index, Time: ch.Time, TTL: ch.TTL, Resolvers: []fetchedBy{}})
 			}
 			for _, f := range ch.Resolvers {
 				out[at].Resolvers = append(out[at].Resolvers, fetchedBy{f, body.Node, f.After > float64(ch.TTL)+1})
@@ -130,7 +131,7 @@ func writeSpreading(w io.Writer, changes []*spreading) {
 				late++
 			}
 		}
-		fmt.Fprintf(w, "%s  %s, entry %d, TTL before %d s: %s, %d late\n", when(s.Wall), s.Name, s.Index, s.TTL, count(len(s.Resolvers), "resolver"), late)
+		fmt.Fprintf(w, "%s  %s, entry %d, TTL before %d s: %s, %d late\n", when(s.Time), s.Name, s.Index, s.TTL, count(len(s.Resolvers), "resolver"), late)
 		for _, n := range s.Late {
 			fmt.Fprintf(w, "  late in %s: %d of %s\n", n.Network, n.Late, count(n.Of, "resolver"))
 		}

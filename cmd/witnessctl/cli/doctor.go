@@ -11,7 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/doctor"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -50,7 +50,7 @@ func (a *app) doctor(c *cobra.Command) action {
 // localDoctor lets the witness's own program look at this machine: it alone reads
 // the configuration as the witness would.
 func localDoctor(ctx context.Context, config string) (*doctor.Result, error) {
-	r := &doctor.Result{Problems: []alert.Condition{}}
+	r := &doctor.Result{Problems: []api.Condition{}}
 	if _, err := os.Stat(config); errors.Is(err, os.ErrNotExist) {
 		return r, nil
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/recovery/report"
@@ -53,12 +54,12 @@ func writeDrills(w io.Writer, body *httpapi.DrillsBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Drill", "Kind", "Of", "Every", "Next", "Last"}}
 	for _, d := range body.Drills {
-		next, last := textutil.Either(d.From == 0, "-", when(d.From)), "-"
+		next, last := textutil.Either(d.From.IsZero(), "-", when(d.From)), "-"
 		if d.Running != 0 {
 			next = fmt.Sprint("runs as execution ", d.Running)
 		}
 		if r := d.Last; r != nil {
-			last = fmt.Sprintf("%s, %s (%d)", r.Verdict, when(r.Wall), r.ID)
+			last = fmt.Sprintf("%s, %s (%d)", r.Verdict, when(r.Time), r.ID)
 		}
 		t.add(d.Name, d.Kind, dash(textutil.Some(d.Clusters, 3)), dash(d.Every), next, last)
 	}
@@ -85,7 +86,7 @@ func (a *app) runDrill(c *cobra.Command) action {
 		if err := a.followExecution(ctx, o, &body, true); err != nil || body.Execution.Open() {
 			return err
 		}
-		if verdict, why := drill.Judge(body.Execution); verdict == drill.NotMeasured {
+		if verdict, why := body.Execution.Verdict, body.Execution.VerdictReason; verdict == drill.NotMeasured {
 			return fmt.Errorf("the drill was completed, but %s", why)
 		} else if verdict != drill.Passed {
 			return fmt.Errorf("the drill has %s: %s", verdict, why)
@@ -133,9 +134,9 @@ func (a *app) drillHistory(c *cobra.Command) action {
 		return do(ctx, a, get("/v1/drills/history", query("drill", optional(args, 0), "year", fmt.Sprint(*year))), func(w io.Writer, body *httpapi.DrillHistoryBody) {
 			readOnlyNote(w, &body.Meta)
 			t := &table{head: []string{"No.", "When", "Drill", "Result", "Machine", "People", "Recovery", "Lost", "Why"}}
-			span := func(is bool, d time.Duration) string { return textutil.Either(is, textutil.Span(d), "-") }
+			span := func(is bool, d api.Duration) string { return textutil.Either(is, textutil.Span(d.Std()), "-") }
 			for _, r := range body.Results[max(0, len(body.Results)-max(*limit, 0)):] {
-				t.add(fmt.Sprint(r.ID), when(r.Wall), r.Drill, r.Verdict+textutil.Either(r.Again == 0, "", fmt.Sprintf(" %d times", r.Again+1)), span(r.Held(), r.Machine), span(r.People > 0, r.People),
+				t.add(fmt.Sprint(r.ID), when(r.Time), r.Drill, r.Verdict+textutil.Either(r.Again == 0, "", fmt.Sprintf(" %d times", r.Again+1)), span(r.Ran, r.Machine), span(r.People > 0, r.People),
 					span(r.Measured, r.RecoveryTime), textutil.Either(r.Counted, fmt.Sprint(r.Lost), "-"), dash(r.Why))
 			}
 			t.write(w)

@@ -18,6 +18,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/client"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -49,18 +50,18 @@ func (a *app) events(c *cobra.Command) action {
 	}
 }
 
-func writeEvents(w io.Writer, events []*entry.Event) {
+func writeEvents(w io.Writer, events []*api.Event) {
 	for _, ev := range events {
 		fmt.Fprintln(w, eventLine(ev))
 	}
 }
 
-func eventLine(ev *entry.Event) string {
+func eventLine(ev *api.Event) string {
 	level := ""
 	if ev.Level != entry.LevelInfo {
 		level = strings.ToUpper(ev.Level) + " "
 	}
-	return fmt.Sprintf("%6d  %s  %s%s: %s%s", ev.Seq, when(ev.Wall), level, ev.Kind, ev.Text, told(ev))
+	return fmt.Sprintf("%6d  %s  %s%s: %s%s", ev.Seq, when(ev.Time), level, ev.Kind, ev.Text, told(ev))
 }
 
 // followEvents shows events until ctx ends. When a witness goes away the next
@@ -68,7 +69,7 @@ func eventLine(ev *entry.Event) string {
 func (a *app) followEvents(ctx context.Context, from int64) error {
 	server, failures := 0, 0
 	for {
-		err := a.streamEvents(ctx, a.servers[server%len(a.servers)], from, func(ev *entry.Event) error {
+		err := a.streamEvents(ctx, a.servers[server%len(a.servers)], from, func(ev *api.Event) error {
 			from, failures = int64(ev.Seq), 0
 			return a.printEvent(ev)
 		})
@@ -92,7 +93,7 @@ func (a *app) followEvents(ctx context.Context, from int64) error {
 // errOutput says that nobody reads the output any more.
 var errOutput = errors.New("output is closed")
 
-func (a *app) printEvent(ev *entry.Event) error {
+func (a *app) printEvent(ev *api.Event) error {
 	if a.format == formatTable {
 		if _, err := fmt.Fprintln(a.out, escape.Line(eventLine(ev))); err != nil {
 			return errOutput
@@ -117,7 +118,7 @@ func (a *app) printEvent(ev *entry.Event) error {
 
 // streamEvents reads the event stream of one witness. It returns an error when
 // the stream ends; silence for three heartbeats is an end, too.
-func (a *app) streamEvents(parent context.Context, server string, from int64, show func(*entry.Event) error) error {
+func (a *app) streamEvents(parent context.Context, server string, from int64, show func(*api.Event) error) error {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
 	silence := time.AfterFunc(45*time.Second, func() { cancel(errors.New("the witness is silent")) })
@@ -138,7 +139,7 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 		if !ok {
 			continue
 		}
-		var ev entry.Event
+		var ev api.Event
 		if err := a.decode([]byte(data), &ev); err != nil {
 			return err
 		}
@@ -150,7 +151,7 @@ func (a *app) streamEvents(parent context.Context, server string, from int64, sh
 }
 
 // told is what the text of an event leaves out of who gave the command behind it.
-func told(ev *entry.Event) string {
+func told(ev *api.Event) string {
 	if ev.Who == nil {
 		return ""
 	}

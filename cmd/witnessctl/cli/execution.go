@@ -63,7 +63,7 @@ func (a *app) listExecutions(c *cobra.Command) action {
 		return do(ctx, a, get("/v1/executions", query("plan", *plan, "cluster", *name, "limit", fmt.Sprint(*limit))), func(w io.Writer, body *httpapi.ExecutionsBody) {
 			t := &table{head: []string{"Execution", "Plan", "Mode", "To", "State", "Began", "Took", "By", "Reason"}}
 			for _, e := range body.Executions {
-				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Wall), textutil.Either(e.Open(), "-", textutil.Span(e.Ended-e.Began)), e.Who.String(), e.Who.Reason)
+				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Began), textutil.Either(e.Open(), "-", textutil.Span(e.Ended.Sub(e.Began))), e.Who.String(), e.Who.Reason)
 			}
 			t.write(w)
 			readOnlyNote(w, &body.Meta)
@@ -71,7 +71,7 @@ func (a *app) listExecutions(c *cobra.Command) action {
 	}
 }
 
-func stateOf(e *recovery.Execution) string {
+func stateOf(e *api.Execution) string {
 	if e.Paused != nil {
 		return "paused"
 	}
@@ -97,10 +97,10 @@ func (a *app) showExecution(c *cobra.Command) action {
 
 func writeExecution(w io.Writer, body *httpapi.ExecutionBody) {
 	e := body.Execution
-	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s: %s%s\n", e.ID, e.Plan, e.Mode, stateOf(e), when(e.Wall), e.Who, e.Who.Reason, textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
+	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s: %s%s\n", e.ID, e.Plan, e.Mode, stateOf(e), when(e.Began), e.Who, e.Who.Reason, textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
 	t, notes := &table{head: []string{"Step", "State", "At", "Took", "What"}}, slices.Clone(e.Gates)
 	for _, s := range e.Steps {
-		t.add(s.ID, s.State, textutil.Either(s.Begun, "+"+textutil.Span(s.Began-e.Began), "-"), textutil.Either(s.Begun && s.Over(), textutil.Span(s.Ended-s.Began), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Describe()))
+		t.add(s.ID, s.State, textutil.Either(s.Begun, "+"+textutil.Span(s.Began.Sub(e.Began)), "-"), textutil.Either(s.Begun && s.Over(), textutil.Span(s.Ended.Sub(s.Began)), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Description))
 		notes = append(append(notes, s.Gates...), s.Outcome.Findings...)
 	}
 	t.write(w)
@@ -111,14 +111,14 @@ func writeExecution(w io.Writer, body *httpapi.ExecutionBody) {
 	}
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measured; m != nil && len(m.Phases) > 0 {
-			fmt.Fprintf(w, "Phases of %s (%s), since the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p recovery.Phase) string { return p.Name + " " + textutil.Span(p.At) }), ", "))
+			fmt.Fprintf(w, "Phases of %s (%s), since the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p api.MeasuredPhase) string { return p.Name + " " + textutil.Span(p.At.Std()) }), ", "))
 		}
 	}
 	for _, p := range e.Pauses {
-		fmt.Fprintf(w, "Paused at +%s for %s by %s: %s\n", textutil.Span(p.Began-e.Began), textutil.Span(p.Ended-p.Began), p.By, p.Reason)
+		fmt.Fprintf(w, "Paused at +%s for %s by %s: %s\n", textutil.Span(p.Began.Sub(e.Began)), textutil.Span(p.Ended.Sub(p.Began)), p.By, p.Reason)
 	}
 	if p := e.Paused; p != nil {
-		fmt.Fprintf(w, "Paused by %s: %s\nIt is aborted at %s, unless `witnessctl execution resume %d --reason TEXT`\n", p.By, p.Reason, when(p.Wall+(p.Until-p.Began).Milliseconds()), e.ID)
+		fmt.Fprintf(w, "Paused by %s: %s\nIt is aborted at %s, unless `witnessctl execution resume %d --reason TEXT`\n", p.By, p.Reason, when(p.Until), e.ID)
 	}
 	if e.Why != "" {
 		fmt.Fprintf(w, "Why: %s\nWay out: %s\n", e.Why, dash(e.WayOut))
@@ -171,7 +171,7 @@ func (a *app) steer(ctx context.Context, o *ordering, c call, ends bool) error {
 		})
 	}
 	err := a.followExecution(ctx, o, &body, false)
-	if e := body.Execution; ends && !e.Open() && !slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.Undoes != "" && s.State == recovery.Failed }) {
+	if e := body.Execution; ends && !e.Open() && !slices.ContainsFunc(e.Steps, func(s *api.ExecutionStep) bool { return s.Undoes != "" && s.State == recovery.Failed }) {
 		return nil
 	}
 	return err
@@ -196,7 +196,7 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.Ex
 	for {
 		e := body.Execution
 		out.write(body, lasting)
-		if !patient && !cared && e.Aftercare() {
+		if !patient && !cared && e.Aftercare {
 			until, cared = time.Now().Add(min(aftercare, time.Until(until))), true
 		}
 		if !e.Open() || !o.wait || !time.Now().Before(until) || !patient && (atGate(e) || e.Paused != nil) {
@@ -222,14 +222,14 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.Ex
 	}
 }
 
-func onlyLeft(e *recovery.Execution, is func(*recovery.Step) bool) bool {
-	return !slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return !s.Over() && !is(s) })
+func onlyLeft(e *api.Execution, is func(*api.ExecutionStep) bool) bool {
+	return !slices.ContainsFunc(e.Steps, func(s *api.ExecutionStep) bool { return !s.Over() && !is(s) })
 }
 
 // atGate says whether nothing happens before somebody answers.
-func atGate(e *recovery.Execution) bool {
-	gate := func(s *recovery.Step) bool { return s.Kind == recovery.StepApprove && s.State == recovery.Running }
-	return slices.ContainsFunc(e.Steps, gate) && onlyLeft(e, func(s *recovery.Step) bool {
+func atGate(e *api.Execution) bool {
+	gate := func(s *api.ExecutionStep) bool { return s.Kind == recovery.StepApprove && s.State == recovery.Running }
+	return slices.ContainsFunc(e.Steps, gate) && onlyLeft(e, func(s *api.ExecutionStep) bool {
 		return gate(s) || s.State == recovery.Pending && slices.ContainsFunc(s.Needs, func(id string) bool { return !e.Step(id).Over() })
 	})
 }
@@ -260,12 +260,12 @@ func (n news) write(body *httpapi.ExecutionBody, waited time.Duration) {
 // concludeExecution turns how far an execution is into an exit code. left: it is as wanted that it goes on.
 func (a *app) concludeExecution(body *httpapi.ExecutionBody, left bool) error {
 	e := body.Execution
-	failed := slices.IndexFunc(e.Steps, func(s *recovery.Step) bool { return s.State == recovery.Failed })
+	failed := slices.IndexFunc(e.Steps, func(s *api.ExecutionStep) bool { return s.State == recovery.Failed })
 	if err := a.print(body, func(w io.Writer) {
 		if e.Open() {
 			fmt.Fprintf(w, "execution %d goes on: `witnessctl execution show %[1]d --follow`\n", e.ID)
 		} else {
-			fmt.Fprintf(w, "execution %d: %s after %s%s\n", e.ID, stateOf(e), textutil.Span(e.Ended-e.Began), textutil.Either(e.WayOut == "", "", "\nway out: "+e.WayOut))
+			fmt.Fprintf(w, "execution %d: %s after %s%s\n", e.ID, stateOf(e), textutil.Span(e.Ended.Sub(e.Began)), textutil.Either(e.WayOut == "", "", "\nway out: "+e.WayOut))
 		}
 	}); err != nil {
 		return err

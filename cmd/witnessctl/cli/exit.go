@@ -101,7 +101,7 @@ func (a *app) reportAPI(e *api.Error) {
 		fmt.Fprintf(a.err, "witnessctl: %s\n", e)
 	}
 	if e.Effect == api.EffectUnknown && !e.Deadline.IsZero() {
-		fmt.Fprintf(a.err, "  if one of the attempts was accepted, the request can start until %s; repeat it with --key %s, so that it cannot run twice\n", when(e.Deadline.UnixMilli()), escape.Line(e.Key))
+		fmt.Fprintf(a.err, "  if one of the attempts was accepted, the request can start until %s; repeat it with --key %s, so that it cannot run twice\n", when(e.Deadline), escape.Line(e.Key))
 	}
 	if e.Explain != "" {
 		fmt.Fprintf(a.err, "  why: %s\n", escape.Line(e.Explain))

@@ -10,7 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -112,7 +112,7 @@ func (a *app) fences(ctx context.Context, only ...string) (*httpapi.FencesBody, 
 		return body, err
 	}
 	body.Hosts = slices.DeleteFunc(body.Hosts, func(h httpapi.HostView) bool { return h.Name != only[0] })
-	body.Actions = slices.DeleteFunc(body.Actions, func(act *cluster.Action) bool { return act.Host != only[0] })
+	body.Actions = slices.DeleteFunc(body.Actions, func(act *api.Action) bool { return act.Host != only[0] })
 	if len(body.Hosts) == 0 {
 		return nil, fmt.Errorf("there is no host %q; `witnessctl fence status` lists them", only[0])
 	}
@@ -167,8 +167,8 @@ func writeFences(w io.Writer, b *httpapi.FencesBody) {
 	t = &table{head: []string{"Action", "Kind", "Host", "Outcome", "Grade", "By", "Took", "Reason"}}
 	for _, act := range b.Actions {
 		took := "-"
-		if act.Ended > 0 {
-			took = since((act.Ended - act.Planned).Seconds())
+		if !act.Ended.IsZero() {
+			took = since(act.Ended.Sub(act.Planned).Seconds())
 		}
 		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), dash(act.By), took, dash(act.Reason))
 	}
@@ -182,7 +182,7 @@ func writeFenceHistory(w io.Writer, body *httpapi.FenceHistoryBody) {
 		act, asked, approved := rec.Action, "the witnesses", "-"
 		if rec.Request != nil {
 			asked = rec.Request.By
-			approved = dash(strings.Join(each(rec.Request.Approvals, func(ap cluster.Approval) string { return ap.By }), ", "))
+			approved = dash(strings.Join(each(rec.Request.Approvals, func(ap api.Approval) string { return ap.By }), ", "))
 		}
 		t.add(act.ID, act.Kind, act.Host, string(act.Outcome), proofOf(act), asked, approved, dash(act.Rule), dash(act.Why))
 	}
@@ -197,8 +197,8 @@ func (a *app) fenceHistory(c *cobra.Command) action {
 }
 
 // proofOf is the grade of what proved a power-off; a power-on proves nothing, and neither does one that failed.
-func proofOf(act *cluster.Action) string {
-	if act.Grade == host.GradeUnknown {
+func proofOf(act *api.Action) string {
+	if act.Grade == api.GradeUnknown {
 		return "-"
 	}
 	return dash(string(act.Grade))
@@ -255,8 +255,8 @@ func neverFollowed(b *httpapi.FencesBody) []string {
 	for i := range b.Hosts {
 		h := &b.Hosts[i]
 		for _, d := range h.Devices {
-			passive := slices.ContainsFunc(h.Paths, func(p host.FencePath) bool { return p.Device == d.Device && p.Detail == host.PathPassive })
-			known := slices.ContainsFunc(h.Trust, func(t host.DeviceTrust) bool { return t.Device == d.Device && (t.Follows || t.Wrong != "") })
+			passive := slices.ContainsFunc(h.Paths, func(p api.FencePath) bool { return p.Device == d.Device && p.Detail == host.PathPassive })
+			known := slices.ContainsFunc(h.Trust, func(t api.DeviceTrust) bool { return t.Device == d.Device && (t.Follows || t.Wrong != "") })
 			if !passive && !known {
 				out = append(out, d.Device+" ("+h.Name+")")
 			}

@@ -88,7 +88,7 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 			return out
 		},
 		Propagation: func() []httpapi.Spread {
-			return []httpapi.Spread{{Name: "www.db.example.org.", Index: 19, Wall: 1_795_000_000_000, TTL: 5, Resolvers: []httpapi.Fetch{{Resolver: "10.0.0.53", After: 3.2}, {Resolver: "192.0.2.53", After: 41}}}}
+			return []httpapi.Spread{{Name: "www.db.example.org.", Index: 19, Time: time.UnixMilli(1_795_000_000_000).UTC(), TTL: 5, Resolvers: []httpapi.Fetch{{Resolver: "10.0.0.53", After: 3.2}, {Resolver: "192.0.2.53", After: 41}}}}
 		},
 		NewZoneKey: func(zoneName string, zsk bool) (zone.AddZoneKey, error) {
 			tr.keys++

@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -159,6 +160,6 @@ func TestWatchGoesOnAtAnotherWitness(t *testing.T) {
 
 func TestACheckIsNotFiledUnderWitnesses(t *testing.T) {
 	var out strings.Builder
-	writeAttention(&out, new(alert.New(alert.CheckFailing, "web", "check web fails")))
+	writeAttention(&out, new(apiconv.Condition(alert.New(alert.CheckFailing, "web", "check web fails"))))
 	must.Equal(t, out.String(), "? checks: check web fails\n")
 }

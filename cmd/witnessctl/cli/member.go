@@ -227,7 +227,7 @@ func (a *app) invite(c *cobra.Command) action {
 }
 
 // writeEntrants lists who could become a witness, if anybody could.
-func writeEntrants(w io.Writer, list []member.Entrant) {
+func writeEntrants(w io.Writer, list []api.Entrant) {
 	if len(list) == 0 {
 		return
 	}

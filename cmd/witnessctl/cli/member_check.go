@@ -36,7 +36,7 @@ func writeMemberCheck(w io.Writer, body *httpapi.MemberCheck) {
 		row := []string{from}
 		for _, to := range names {
 			cell := "-"
-			if ms := body.Trips[from][to]; ms > 0 {
+			if ms := 1000 * body.Trips[from][to]; ms > 0 {
 				cell = fmt.Sprintf("%.2f ms", ms)
 			}
 			row = append(row, cell)

@@ -212,7 +212,7 @@ func since(s float64) string {
 }
 
 // when words the wall time of an entry, in the local zone.
-func when(ms int64) string { return time.UnixMilli(ms).Format("2006-01-02 15:04:05 MST") }
+func when(t time.Time) string { return t.Local().Format("2006-01-02 15:04:05 MST") }
 
 // each is what f makes of every item of a list.
 func each[T, R any](items []T, f func(T) R) []R {

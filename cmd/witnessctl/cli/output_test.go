@@ -14,8 +14,8 @@ import (
 
 	"github.com/quorate/quorate/internal/escape/escapetest"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
 )
 
@@ -26,7 +26,7 @@ func TestNobodyCommandsTheTerminal(t *testing.T) {
 	var out bytes.Buffer
 	a := &app{out: &out, err: shown(&out), format: formatTable}
 	must.NoError(t, a.print(nil, func(w io.Writer) { fmt.Fprintf(w, "db1\toff: %s\n", reason) }))
-	must.NoError(t, a.printEvent(&entry.Event{Text: reason}))
+	must.NoError(t, a.printEvent(&api.Event{Text: reason}))
 	a.exit(errors.New(reason))
 	if strings.ContainsAny(out.String(), "\x1b\r\u009b\u202e") || strings.Count(out.String(), "tests") != 3 || !strings.HasPrefix(out.String(), "db1\toff") {
 		t.Errorf("%q", out.String())

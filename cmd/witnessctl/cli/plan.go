@@ -185,7 +185,7 @@ func (a *app) foretell(o *starting, body *httpapi.ExecutionBody) error {
 	case asks:
 		writeForecast(shown(a.err), body)
 	}
-	cuts := slices.ContainsFunc(body.Execution.Steps, func(s *recovery.Step) bool { return s.Disrupts() && s.Kind != recovery.StepSwitchover })
+	cuts := slices.ContainsFunc(body.Execution.Steps, func(s *api.ExecutionStep) bool { return s.Disruptive && s.Kind != recovery.StepSwitchover })
 	if !asks {
 		return textutil.Either(cuts && !o.yes, errors.New("this cuts the power of hosts; there is no terminal to ask for confirmation, so add --yes"), nil)
 	}
@@ -222,15 +222,13 @@ func objection(body *httpapi.ExecutionBody) *api.Error {
 }
 
 func writeForecast(w io.Writer, body *httpapi.ExecutionBody) {
-	e, spans := body.Execution, func(all []time.Duration) string {
-		return cmp.Or(strings.Join(each(all, textutil.Span), ", "), "not known")
+	e, spans := body.Execution, func(all []api.Duration) string {
+		texts := each(all, func(d api.Duration) string { return textutil.Span(d.Std()) })
+		return cmp.Or(strings.Join(texts, ", "), "not known")
 	}
 	fmt.Fprintf(w, "Plan %s (%s) will:\n", e.Plan, e.Mode)
 	for _, s := range e.Steps {
-		if aim := e.Aim(s.Cluster); s.To == "" && aim != nil {
-			s = &recovery.Step{StepSpec: s.StepSpec, Target: aim.To, Outcome: s.Outcome}
-		}
-		fmt.Fprintf(w, "  %-24s %s%s\n", s.ID, s.Describe(), textutil.Either(s.Outcome.Text == "", "", " (now: "+s.Outcome.Text+")"))
+		fmt.Fprintf(w, "  %-24s %s%s\n", s.ID, s.Description, textutil.Either(s.Outcome.Text == "", "", " (now: "+s.Outcome.Text+")"))
 	}
 	for _, f := range e.Gates {
 		fmt.Fprintf(w, "Gate (%s): %s\n", f.Verdict, f.Text)
@@ -245,7 +243,7 @@ func writeForecast(w io.Writer, body *httpapi.ExecutionBody) {
 				objective = fmt.Sprintf(" (rpo %s)", *aim.RPO)
 			}
 			fmt.Fprintf(w, "  %s%s: %s\n", textutil.Either(e.Mode == recovery.ModeFailover, "would be lost now", "could be lost now if the holder died before it has handed over"),
-				objective, f.Expected.Behind())
+				objective, f.Expected.Text)
 		}
 	}
 	fmt.Fprintln(w, textutil.Either(len(body.Before) == 0, "The duration is unknown, because this plan has not been completed before.", "The last executions took: "+spans(body.Before)))

@@ -78,7 +78,7 @@ func writeQnetdCluster(w io.Writer, c *httpapi.QnetdCluster, verbose bool) {
 			fmt.Fprintf(w, "        %s:%s%s\n", name, strings.Repeat("\t", max(1, tabs)), fmt.Sprintf(format, args...))
 		}
 		line("Client address", "%s", n.Address)
-		line("HB interval", "%dms", n.Heartbeat)
+		line("HB interval", "%dms", n.Heartbeat.Std().Milliseconds())
 		line("Configured node list", "%s", idList(n.Config))
 		if n.ConfigVersion > 0 {
 			line("Configuration version", "%d", n.ConfigVersion)

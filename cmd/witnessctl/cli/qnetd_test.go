@@ -3,7 +3,9 @@ package cli
 import (
 	"bytes"
 	"testing"
+	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -16,7 +18,7 @@ func TestQnetdStatus(t *testing.T) {
 			Cluster: "files", Name: "labcluster", Algorithm: "Fifty-Fifty split", KeepActive: true, TieBreaker: "Node with lowest node ID", Phase: "ack", Run: 812, Epoch: 7,
 			Text: "n1,n2 has the vote of files with epoch 7",
 			Nodes: []httpapi.QnetdNode{{
-				Node: 1, Member: "n1", Address: "::ffff:10.91.0.1:34046", Heartbeat: 8000, Config: []uint32{1, 2}, Ring: "1.5d", Members: []uint32{1, 2},
+				Node: 1, Member: "n1", Address: "::ffff:10.91.0.1:34046", Heartbeat: api.Duration(8000 * time.Millisecond), Config: []uint32{1, 2}, Ring: "1.5d", Members: []uint32{1, 2},
 				Heuristics: "Undefined", AtMembership: "Undefined", Regular: "Undefined", TLS: true, Verified: true, Vote: "ACK", LastVote: "ACK", Owner: "w1", Age: 61, Quorate: true,
 				Silent: 18.41, OwnerSilent: 23.41,
 			}},

@@ -92,7 +92,7 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 	if err == nil {
 		err = a.print(p, func(w io.Writer) {
 			if p.Bad == "" {
-				fmt.Fprintf(w, "%s, of witness cluster %s, as of event %d (%s)\n", p.Title, p.Witnesses, p.Head.Seq, when(p.Head.Wall))
+				fmt.Fprintf(w, "%s, of witness cluster %s, as of event %d (%s)\n", p.Title, p.Witnesses, p.Head.Seq, when(time.UnixMilli(p.Head.Wall)))
 			}
 			for _, id := range p.Unknown {
 				fmt.Fprintf(w, "key %s has signed, and is not trusted, or was retired before\n", id)

@@ -18,7 +18,6 @@ import (
 	"golang.org/x/term"
 
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/entry"
 )
 
 // app is what all commands share.
@@ -35,8 +34,8 @@ type app struct {
 	identity           identityFlags
 	client             *clientConfig
 	tls                *tls.Config
-	by, reason, ticket string             // as they were typed
-	who                *entry.Attribution // nil = the command changes nothing
+	by, reason, ticket string           // as they were typed
+	who                *api.Attribution // nil = the command changes nothing
 }
 
 const defaultServer = "http://127.0.0.1:8080"
@@ -173,7 +172,7 @@ func (a *app) signs(c *cobra.Command) {
 		a.by = ""
 	}
 	line := func(text string) string { return strings.Join(strings.Fields(text), " ") }
-	a.who = &entry.Attribution{By: line(a.by), Reason: line(a.reason), Ticket: line(a.ticket)}
+	a.who = &api.Attribution{By: line(a.by), Reason: line(a.reason), Ticket: line(a.ticket)}
 }
 
 // attribute puts it into a request. A command that cannot say in whose name it is would be

@@ -5,6 +5,7 @@ import (
 	"io"
 	"slices"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/doctor"
@@ -68,14 +69,14 @@ func timeLabel(s *forecast.Scenario) string {
 
 // writeClusterForecast prints the scenarios of one cluster, each followed by the steps that would
 // improve it. A step is printed once, and not at all if it is among shown.
-func writeClusterForecast(w io.Writer, name string, f *forecast.Forecast, shown []health.Remedy) {
+func writeClusterForecast(w io.Writer, name string, f *forecast.Forecast, shown []api.Remedy) {
 	writeScenarios(w, []httpapi.ClusterScenarios{{Cluster: name, Scenarios: f.Scenarios}})
 	shown = slices.Clone(shown)
 	for i, s := range f.Scenarios {
 		if i == 0 || s.Sentence != f.Scenarios[i-1].Sentence {
 			fmt.Fprintln(w, s.Sentence)
 		}
-		steps := slices.DeleteFunc(slices.Clone(s.Do), func(step health.Remedy) bool { return slices.Contains(shown, step) })
+		steps := slices.DeleteFunc(slices.Clone(s.Do), func(step api.Remedy) bool { return slices.Contains(shown, step) })
 		doctor.WriteSteps(w, steps)
 		shown = append(shown, steps...)
 	}

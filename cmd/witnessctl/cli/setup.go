@@ -20,7 +20,7 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -196,7 +196,7 @@ func (a *app) begin(ctx context.Context, w *newWitness, limit time.Duration, cli
 func (a *app) become(c *clientConfig) error {
 	a.client, a.servers = c, slices.Clone(c.Servers)
 	a.identity = identityFlags{ca: c.CA, cert: c.Cert, key: c.Key}
-	a.who = &entry.Attribution{} // the certificate says it
+	a.who = &api.Attribution{} // the certificate says it
 	var err error
 	a.tls, err = a.identity.load()
 	return err

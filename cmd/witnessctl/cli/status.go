@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/doctor"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -155,7 +156,7 @@ func writeNeeds(w io.Writer, s *httpapi.StatusBody) {
 }
 
 // headline says whether the headline has told of something already.
-func headline(h *health.Health, at *alert.Condition) bool {
+func headline(h *health.Health, at *api.Condition) bool {
 	if at.Kind == alert.Partial {
 		return at.Cluster == h.Cluster && h.Word == health.Partial
 	}
@@ -163,14 +164,14 @@ func headline(h *health.Health, at *alert.Condition) bool {
 }
 
 // writeAttention prints what needs a person: "!" if it is grave, "?" if it can wait.
-func writeAttention(w io.Writer, at *alert.Condition) {
+func writeAttention(w io.Writer, at *api.Condition) {
 	mark := "?"
 	if at.Grave {
 		mark = "!"
 	}
 	ofCheck := at.Kind == alert.CheckFailing || at.Kind == alert.TLSExpiring
 	fmt.Fprintf(w, "%s %s: %s\n", mark, cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, at.Site, textutil.Either(ofCheck, "checks", "witnesses")), at.Text)
-	if at.Since != 0 && at.Severity != alert.Info {
+	if !at.Since.IsZero() && at.Severity != alert.Info {
 		fmt.Fprintf(w, "    (%s since %s; %s)\n", at.Severity, when(at.Since), textutil.Either(at.Held == "", at.Next, "nobody is told: "+at.Held))
 	}
 	doctor.WriteSteps(w, at.Do)

@@ -14,8 +14,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
 )
@@ -178,7 +178,7 @@ func (tr *trio) event(what string) {
 			cfg.Receivers = []alert.Receiver{{Name: "pager", Driver: "ntfy"}, {Name: "mail", Driver: "email"}}
 		})
 		c := alert.New(alert.ClusterDown, "demo", "down: db1 could not be proven off")
-		c.Cluster, c.Severity, c.Next, c.Do = "demo", alert.Critical, "it stays down", []health.Remedy{{Run: "witnessctl fence confirm-off db1"}}
+		c.Cluster, c.Severity, c.Next, c.Do = "demo", alert.Critical, "it stays down", []api.Remedy{{Run: "witnessctl fence confirm-off db1"}}
 		tr.apply(alert.Revise{Why: alert.Raised, To: []string{"pager", "mail"}, Verdict: alert.Verdict{
 			Root: c.Subject, Severity: c.Severity, Since: tr.mem.State().Wall, Worst: []alert.Condition{c}, Clusters: []string{"demo"},
 		}})

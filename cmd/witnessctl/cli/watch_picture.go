@@ -11,7 +11,6 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/doctor"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -59,7 +58,7 @@ func (v *picture) writeGates(w io.Writer) {
 	for _, g := range v.Gates {
 		approve := textutil.Either(g.Request != 0, fmt.Sprint("fence approve ", g.Request), fmt.Sprint("execution approve ", g.Execution, " --step ", g.Step))
 		fmt.Fprintf(w, "? %s (asked by %s; %s left)\n", g.Text, g.By, textutil.Span(time.Duration(g.Left)*time.Second))
-		doctor.WriteSteps(w, []health.Remedy{{Text: "somebody else agrees, or denies it:", Run: "witnessctl " + approve + " --reason 'I have seen it too'"}})
+		doctor.WriteSteps(w, []api.Remedy{{Text: "somebody else agrees, or denies it:", Run: "witnessctl " + approve + " --reason 'I have seen it too'"}})
 	}
 }
 
@@ -89,7 +88,7 @@ func (v *picture) writeServices(w io.Writer) {
 	for _, s := range v.Services {
 		drill := "-"
 		if d := s.Drill; d != nil {
-			drill = time.UnixMilli(d.Wall).Format(time.DateOnly) + " " + d.Result + textutil.Because(recoveryFigures(d.RTO, d.RPO))
+			drill = d.Time.Local().Format(time.DateOnly) + " " + d.Result + textutil.Because(recoveryFigures(d.RTO, d.RPO))
 		}
 		aims := recoveryFigures(textutil.Either(s.RTO > 0, &s.RTO, nil), s.RPO)
 		t.add(s.Name, dash(s.Holder), string(s.Word), dash(aims), drill)
@@ -122,7 +121,7 @@ func (v picture) same() string {
 	v.Attention, v.Gates = slices.Clone(v.Attention), slices.Clone(v.Gates)
 	for i := range v.Attention {
 		at := &v.Attention[i]
-		at.Since, at.Text = 0, textutil.Either(at.Cluster != "" || v.ReadOnly, at.Kind, at.Text)
+		at.Since, at.Text = time.Time{}, textutil.Either(at.Cluster != "" || v.ReadOnly, at.Kind, at.Text)
 	}
 	for i := range v.Gates {
 		v.Gates[i].Left = 0

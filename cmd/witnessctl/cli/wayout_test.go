@@ -266,7 +266,7 @@ func (issuer) Join(context.Context, enrol.JoinOrder, string) (enrol.JoinAnswer, 
 func newWalker(t *testing.T) *walker {
 	w := &walker{nodes: map[uint32]uint64{}}
 	for i := range 3 {
-		w.reports.all = append(w.reports.all, drift.Heard{Self: drift.Self{Node: fmt.Sprintf("w%d", i+1), Version: "0.2.0", Wall: time.Now().UnixMilli()}})
+		w.reports.all = append(w.reports.all, drift.Heard{Self: drift.Self{Node: fmt.Sprintf("w%d", i+1), Version: "0.2.0", Time: time.Now()}})
 	}
 	w.trio = newTrio(t, func(tr *trio, o *httpapi.Options) {
 		o.Drift = &w.reports

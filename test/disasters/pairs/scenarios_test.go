@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -126,11 +127,11 @@ func (s scenario) failPrimary(t *testing.T) (outage, expected float64) {
 
 func (d *deployment) requireRelease(t *testing.T, old *pairs.Member, evidence host.Grade) {
 	t.Helper()
-	release := lab.Await(t, lab.Bound, "the release", func(ctx context.Context) (*cluster.Release, error) {
+	release := lab.Await(t, lab.Bound, "the release", func(ctx context.Context) (*api.Release, error) {
 		o, err := d.queryOverview(ctx)
 		return o.Cluster.Release, err
 	})
-	if release == nil || release.Member != old.Name || release.Grade != evidence {
+	if release == nil || release.Member != old.Name || host.Grade(release.Grade) != evidence {
 		t.Fatalf("want %s released as %s, but the last release is %+v", old.Name, evidence, release)
 	}
 }

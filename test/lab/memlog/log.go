@@ -120,7 +120,7 @@ func (l *Log) RefusedAs(code entry.Code, rule string, cmd entry.Command, parts .
 // Says wants an event of a kind from the latest entry, with this part in its text.
 func (l *Log) Says(kind, part string) {
 	l.T.Helper()
-	if !slices.ContainsFunc(l.Last, func(e entry.Event) bool { return e.Kind == kind && strings.Contains(e.Text, part) }) {
+	if !slices.ContainsFunc(l.Last, func(e entry.Event) bool { return e.Kind == kind && strings.Contains(e.Text(), part) }) {
 		l.T.Errorf("no event %s with %q: %+v", kind, part, l.Last)
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // guarded is two hosts without any fence device, whose leases count on guards and time alone.
@@ -65,8 +65,8 @@ func (g *guarded) writes(lease, member string) bool {
 	return syscall.Flock(int(f.Fd()), syscall.LOCK_SH|syscall.LOCK_NB) != nil
 }
 
-func (g *guarded) events(ctx context.Context, lease, kind string) ([]entry.Event, error) {
-	var body struct{ Events []entry.Event }
+func (g *guarded) events(ctx context.Context, lease, kind string) ([]api.Event, error) {
+	var body struct{ Events []api.Event }
 	err := g.Get(ctx, "/v1/events?consistent=true&kind="+kind+"&cluster="+lease, &body)
 	return body.Events, err
 }

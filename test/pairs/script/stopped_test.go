@@ -21,7 +21,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/pairs"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // victim is the holder's agent with its second process, the guard or the keeper.
@@ -181,19 +181,19 @@ func (g *guarded) stop(t *testing.T, lease string, w way) (margin time.Duration,
 	}
 	w.bring(v)
 	last, down, asked := began, false, began
-	var next entry.Event
+	var next api.Event
 	must.NoError(t, lab.UntilEvery(t.Context(), lab.Bound, 10*time.Millisecond, "the next grant", func(ctx context.Context) error {
 		now := time.Now()
 		if down = down || !g.writes(lease, holder); !down {
 			last = now
 		}
-		if next.Wall != 0 { // with one more look after it
+		if !next.Time.IsZero() { // with one more look after it
 			return nil
 		} else if now.Sub(asked) > time.Second && (down || now.Sub(began) > 8*time.Second) {
 			start(other)
 			grants, _ := g.events(ctx, lease, "granted")
 			for i, grant := range slices.Backward(grants) { // the first after the fault, or whichever says that it held nothing then
-				if grant.Wall > began.UnixMilli() || i == len(grants)-1 && grant.Host != v.host.Name() {
+				if grant.Time.UnixMilli() > began.UnixMilli() || i == len(grants)-1 && grant.Host != v.host.Name() {
 					next = grant
 				}
 			}
@@ -201,5 +201,5 @@ func (g *guarded) stop(t *testing.T, lease string, w way) (margin time.Duration,
 		}
 		return errors.New("there is none")
 	}))
-	return time.UnixMilli(next.Wall + 1).Sub(last), next.Host == v.host.Name()
+	return next.Time.Add(time.Millisecond).Sub(last), next.Host == v.host.Name()
 }

@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/patroni"
 	"github.com/quorate/quorate/test/probe"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -87,8 +88,8 @@ func (r *rig) begin(t *testing.T, name string) uint64 {
 }
 
 // reach waits until a step runs.
-func (r *rig) reach(t *testing.T, id uint64, step string) *recovery.Execution {
-	return lab.Await(t, lab.Bound, "step "+step, func(ctx context.Context) (*recovery.Execution, error) {
+func (r *rig) reach(t *testing.T, id uint64, step string) *api.Execution {
+	return lab.Await(t, lab.Bound, "step "+step, func(ctx context.Context) (*api.Execution, error) {
 		var body httpapi.ExecutionBody
 		if err := r.Get(ctx, fmt.Sprintf("/v1/executions/%d?consistent=1", id), &body); err != nil {
 			return nil, err
@@ -97,9 +98,9 @@ func (r *rig) reach(t *testing.T, id uint64, step string) *recovery.Execution {
 	})
 }
 
-func (r *rig) ends(t *testing.T, id uint64, verdict string, why ...string) *drill.Result {
+func (r *rig) ends(t *testing.T, id uint64, verdict string, why ...string) *api.DrillResult {
 	t.Helper()
-	result := lab.Await(t, lab.Bound, "its result", func(ctx context.Context) (*drill.Result, error) {
+	result := lab.Await(t, lab.Bound, "its result", func(ctx context.Context) (*api.DrillResult, error) {
 		var body httpapi.DrillHistoryBody
 		err := r.Get(ctx, "/v1/drills/history?consistent=1", &body)
 		if n := len(body.Results); n > 0 && body.Results[n-1].ID == id {
@@ -107,7 +108,7 @@ func (r *rig) ends(t *testing.T, id uint64, verdict string, why ...string) *dril
 		}
 		return nil, fmt.Errorf("none yet (%v)", err)
 	})
-	t.Log(result.Subject, result.Sentence())
+	t.Log(result.Subject, result.Text)
 	must.Equal(t, result.Verdict, verdict, result.Why)
 	must.Contain(t, result.Why, why...)
 	return result

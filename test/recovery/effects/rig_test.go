@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/patroni"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -67,7 +68,7 @@ func (r *rig) start(t *testing.T, step string, flags ...string) (execution strin
 	t.Helper()
 	r.Apply(t, "plans: [{name: single, clusters: [demo], steps: [{id: step, "+step+"}]}]")
 	args := append([]string{"plan", "run", "single", "--reason", "test", "--yes", "--wait=false", "-o", "json"}, flags...)
-	var body struct{ Execution recovery.Execution }
+	var body struct{ Execution api.Execution }
 	must.NoError(t, json.Unmarshal([]byte(r.Ctl(t, args...)), &body))
 	return fmt.Sprint(body.Execution.ID)
 }
@@ -75,7 +76,7 @@ func (r *rig) start(t *testing.T, step string, flags ...string) (execution strin
 // requireEnd waits for an execution, and checks the state and the text of its step.
 func (r *rig) requireEnd(t *testing.T, execution, state, text string) {
 	t.Helper()
-	var body struct{ Execution recovery.Execution }
+	var body struct{ Execution api.Execution }
 	lab.Wait(t, lab.Bound, "the end of the execution", func(ctx context.Context) error {
 		if err := r.Get(ctx, "/v1/executions/"+execution+"?consistent=true", &body); err != nil {
 			return err

@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/patroni"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -102,7 +103,7 @@ func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bo
 	}
 	at := map[string]time.Duration{}
 	for _, phase := range m.Phases {
-		at[phase.Name] = phase.At
+		at[phase.Name] = phase.At.Std()
 	}
 	if _, decided := at["decided"]; !decided || at["last straggler"]-at["names followed"] < 4*time.Second { // the zone's TTL is 5 s
 		t.Errorf("phases %v", m.Phases)
@@ -143,17 +144,17 @@ func (p *pair) writes(t *testing.T, m *patroni.Member, more int) {
 }
 
 // execution returns the one that began in an epoch.
-func (p *pair) execution(ctx context.Context, epoch uint64) (*recovery.Execution, error) {
-	var newest struct{ Executions [1]recovery.Execution }
+func (p *pair) execution(ctx context.Context, epoch uint64) (*api.Execution, error) {
+	var newest struct{ Executions [1]api.Execution }
 	e, err := &newest.Executions[0], p.Get(ctx, "/v1/executions?limit=1", &newest)
 	return e, cmp.Or(err, lab.Unless(len(e.Aims) > 0 && e.Aims[0].Epoch == epoch, e.Aims))
 }
 
 // step waits for the end of the one that has a check.
-func (p *pair) step(t *testing.T, epoch uint64, check string) (execution uint64, _ *recovery.Step) {
-	step := lab.Await(t, lab.Bound, "verify "+check, func(ctx context.Context) (*recovery.Step, error) {
+func (p *pair) step(t *testing.T, epoch uint64, check string) (execution uint64, _ *api.ExecutionStep) {
+	step := lab.Await(t, lab.Bound, "verify "+check, func(ctx context.Context) (*api.ExecutionStep, error) {
 		e, err := p.execution(ctx, epoch)
-		i := slices.IndexFunc(e.Steps, func(s *recovery.Step) bool { return slices.Contains(s.Checks, check) && s.Over() })
+		i := slices.IndexFunc(e.Steps, func(s *api.ExecutionStep) bool { return slices.Contains(s.Checks, check) && s.Over() })
 		if execution = e.ID; err != nil || i < 0 {
 			return nil, cmp.Or(err, fmt.Errorf("execution %d is %s %s", e.ID, e.State, e.Why))
 		}

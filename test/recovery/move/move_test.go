@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/probe"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -109,14 +110,14 @@ func (r *rig) round(t *testing.T, step string) {
 	for _, stop := range stops {
 		stop()
 	}
-	t.Logf("execution %d is %s after %s. %s %s", id, e.State, (e.Ended - e.Began).Round(100*time.Millisecond), e.Why, e.WayOut)
+	t.Logf("execution %d is %s after %s. %s %s", id, e.State, e.Ended.Sub(e.Began).Round(100*time.Millisecond), e.Why, e.WayOut)
 
 	for i, w := range writers {
 		if lost := lab.Await(t, lab.Bound, "the rows", w.Lost); len(lost) > 0 {
 			t.Errorf("%s has lost the acknowledged rows %v", r.databases[i].name, lost)
 		}
 	}
-	if len(e.Outstanding(recovery.StepDrain, recovery.DrainBegin))+len(e.Outstanding(recovery.StepDNS, recovery.DNSLower)) > 0 || strings.Contains(r.constraints(t), "quorate") {
+	if len(outstanding(e, recovery.StepDrain, recovery.DrainBegin))+len(outstanding(e, recovery.StepDNS, recovery.DNSLower)) > 0 || strings.Contains(r.constraints(t), "quorate") {
 		t.Error("a drain, a low TTL or a constraint is left")
 	}
 	r.assertOnce(t, e, epochs, starts)
@@ -127,7 +128,7 @@ func (r *rig) round(t *testing.T, step string) {
 		for _, way := range regexp.MustCompile("`witnessctl ((?:execution back|fence on) [^`]+)`").FindAllStringSubmatch(e.WayOut, -1) {
 			r.anna.Ctl(t, append(strings.Fields(way[1]), "--reason", "the way out")...)
 		}
-		var last struct{ Executions []recovery.Execution }
+		var last struct{ Executions []api.Execution }
 		must.NoError(t, r.anna.Get(t.Context(), "/v1/executions?limit=1&consistent=true", &last))
 		if back := last.Executions[0]; back.Open() { // it would wait for an hour for the member on the spare host
 			r.anna.Ctl(t, "execution", "abort", fmt.Sprint(back.ID), "--reason", "pg9 does not run")
@@ -203,7 +204,7 @@ func (r *rig) watch(t *testing.T, leader *lab.Node, step string) (began chan uin
 				began <- id
 			case strings.HasPrefix(text, fmt.Sprintf("%d, step %s ", id, step)):
 				leader.Kill()
-				var body struct{ Execution recovery.Execution }
+				var body struct{ Execution api.Execution }
 				state := "begun, which only the leader had applied"
 				if r.anna.Others(leader)[0].Get(t.Context(), fmt.Sprint("/v1/executions/", id), &body) == nil && body.Execution.Step(step).State != recovery.Pending {
 					state = body.Execution.Step(step).State
@@ -219,7 +220,7 @@ func (r *rig) watch(t *testing.T, leader *lab.Node, step string) (began chan uin
 }
 
 // assertOnce holds the steps that are done against what the world outside has counted.
-func (r *rig) assertOnce(t *testing.T, e *recovery.Execution, epochs map[string]uint64, starts int) {
+func (r *rig) assertOnce(t *testing.T, e *api.Execution, epochs map[string]uint64, starts int) {
 	count := func(what string, got int, steps ...string) {
 		if want := len(slices.DeleteFunc(steps, func(id string) bool { return e.Step(id).State != recovery.Done })); got != want {
 			t.Errorf("%s: %d, by %d steps", what, got, want)
@@ -246,4 +247,16 @@ func (r *rig) assertOnce(t *testing.T, e *recovery.Execution, epochs map[string]
 		}
 	}
 	count("keys at the webhook", keys, "tell", "done")
+}
+
+// outstanding returns the steps of one kind whose action has not been undone.
+func outstanding(e *api.Execution, kind, action string) []*recovery.Step {
+	var stored recovery.Execution
+	for _, s := range e.Steps {
+		stored.Steps = append(stored.Steps, &recovery.Step{
+			StepSpec: recovery.StepSpec{ID: s.ID, Kind: s.Kind, Action: s.Action, Cluster: s.Cluster, Endpoint: s.Endpoint, Host: s.Host},
+			State:    s.State, Begun: s.Begun, Undoes: s.Undoes,
+		})
+	}
+	return stored.Outstanding(kind, action)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/probe"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // TestPacemaker moves a group and a promotable clone by the cluster's generated plan, and asks for what Pacemaker would not do.
@@ -83,8 +83,8 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 	acked, stop := p.client(t)
 	since := time.Now()
 	id = begin(t, w, web, "--to", sites[1], "--failover")
-	measured := func(s *recovery.Step) bool { return s.Outcome.Measured != nil }
-	e := execution(t, w, id, "the recovery time", func(e *recovery.Execution) bool { return ended(e) || slices.ContainsFunc(e.Steps, measured) })
+	measured := func(s *api.ExecutionStep) bool { return s.Outcome.Measured != nil }
+	e := execution(t, w, id, "the recovery time", func(e *api.Execution) bool { return ended(e) || slices.ContainsFunc(e.Steps, measured) })
 	stop()
 	t.Log(w.Ctl(t, "execution", "show", fmt.Sprint(id)), "the client saw ", probe.Longest(probe.Outages(acked(), 0)))
 	if _, err := n1.BMC.OffSince(since); err != nil || !slices.ContainsFunc(e.Steps, measured) || e.Aims[0].From != "n1" {
@@ -96,7 +96,7 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 // begin starts an execution, and returns its id.
 func begin(t *testing.T, w *lab.Trio, args ...string) uint64 {
 	t.Helper()
-	var body struct{ Execution recovery.Execution }
+	var body struct{ Execution api.Execution }
 	must.NoError(t, json.Unmarshal([]byte(w.Ctl(t, append([]string{"plan", "run", "--reason", "practice", "--yes", "--wait=false", "-o", "json"}, args...)...)), &body))
 	return body.Execution.ID
 }

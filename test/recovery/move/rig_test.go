@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/patroni"
-	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // every is the time between two writes of a client.
@@ -146,9 +146,9 @@ listen billing
 }
 
 // execution returns one as a quorum knows it, when it is as wanted.
-func execution(t *testing.T, w *lab.Trio, id uint64, what string, want func(*recovery.Execution) bool) *recovery.Execution {
+func execution(t *testing.T, w *lab.Trio, id uint64, what string, want func(*api.Execution) bool) *api.Execution {
 	t.Helper()
-	return lab.Await(t, 3*lab.Bound, what, func(ctx context.Context) (*recovery.Execution, error) {
+	return lab.Await(t, 3*lab.Bound, what, func(ctx context.Context) (*api.Execution, error) {
 		e, err := look(ctx, w, id)
 		if err != nil {
 			return nil, err
@@ -157,10 +157,10 @@ func execution(t *testing.T, w *lab.Trio, id uint64, what string, want func(*rec
 	})
 }
 
-func look(ctx context.Context, w *lab.Trio, id uint64) (*recovery.Execution, error) {
-	var body struct{ Execution *recovery.Execution }
+func look(ctx context.Context, w *lab.Trio, id uint64) (*api.Execution, error) {
+	var body struct{ Execution *api.Execution }
 	err := w.Get(ctx, fmt.Sprintf("/v1/executions/%d?consistent=true", id), &body)
 	return body.Execution, err
 }
 
-func ended(e *recovery.Execution) bool { return !e.Open() }
+func ended(e *api.Execution) bool { return !e.Open() }

@@ -171,7 +171,7 @@ func TestGuessing(t *testing.T) {
 		for _, ev := range r.node.State().Events(0) {
 			if ev.Kind == "login-failed" {
 				var n int
-				if _, err := fmt.Sscanf(ev.Text, "w1 refused %d login", &n); err != nil {
+				if _, err := fmt.Sscanf(ev.Text(), "w1 refused %d login", &n); err != nil {
 					t.Errorf("%s: %v", ev.Text, err)
 				}
 				events, total = events+1, total+n

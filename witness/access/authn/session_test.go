@@ -194,7 +194,7 @@ func TestCookie(t *testing.T) {
 		time.Sleep(time.Minute)
 		told := ""
 		for _, ev := range p.node.State().Events(0) {
-			told += ev.Text + "\n"
+			told += ev.Text() + "\n"
 		}
 		must.Contain(t, told, "refused 1 login", "idanna")
 	})

@@ -169,7 +169,7 @@ func (c *Core) failsafeReport() api.FailsafeReport {
 	// A key that is still on disk would let a restarted agent give promises again.
 	if c.promiser.saved.Key == "" {
 		r.Stopped = c.promiser.stopped
-		r.Remaining = c.promiser.remaining
+		r.Remaining = api.Duration(time.Duration(c.promiser.remaining) * time.Millisecond)
 	}
 	r.Reached = c.mayContinue()
 	for _, p := range c.failsafe.peers {

@@ -164,7 +164,7 @@ func (w *world) call(m *machine, c *core.Core, call *core.Call) {
 	}
 	w.after(call.Limit, func() { end(func() { c.Failed(w.now, "") }) })
 	call.Body.Machine, call.Body.Boot = m.name, fmt.Sprint(m.boots)
-	call.Body.Uptime = w.now.Milliseconds()
+	call.Body.Uptime = api.Duration(w.now)
 	var body any = call.Body.LeaseCall
 	if call.Verb == "release" {
 		body = call.Body

@@ -208,10 +208,10 @@ func TestPersonSaysNo(t *testing.T) {
 	}
 	for _, r := range w.mem.State().Requests() {
 		a := agent{now: func() time.Time { return time.UnixMilli(r.Wall).Add(time.Minute) }} // Pacemaker's next call
-		if !a.denied(&api.Request{Rule: r.Rule, Wall: r.Wall}) {
+		if !a.denied(&api.Request{Rule: r.Rule, Time: time.UnixMilli(r.Wall)}) {
 			t.Errorf("bert would be asked again: %+v", r)
 		}
-		if a.now = time.Now; a.denied(&api.Request{Rule: r.Rule, Wall: r.Wall}) {
+		if a.now = time.Now; a.denied(&api.Request{Rule: r.Rule, Time: time.UnixMilli(r.Wall)}) {
 			t.Error("nobody would ever be asked again")
 		}
 	}
@@ -281,7 +281,7 @@ func TestRepeatedRebootStands(t *testing.T) {
 	h := &api.Host{}
 	at := time.UnixMilli(1_000_000)
 	a := agent{options: options{action: "reboot"}, now: func() time.Time { return at.Add(3 * time.Second) }}
-	done := &api.Request{Status: cluster.StatusDone, Wall: at.UnixMilli()}
+	done := &api.Request{Status: cluster.StatusDone, Time: at}
 	if !a.holds(done, h, "off") || !a.holds(done, h, "on") {
 		t.Error("the fencer's second call would reset the machine again")
 	}

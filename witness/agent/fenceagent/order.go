@@ -152,7 +152,7 @@ func (a *agent) denied(r *api.Request) bool { return r.Rule == ruleDenied && a.a
 // The node's and the leader's may differ either way. If by much, the order looks old and a
 // new one is given, which errs towards fencing.
 func (a *agent) age(r *api.Request) time.Duration {
-	return a.now().Sub(time.UnixMilli(r.Wall)).Abs()
+	return a.now().Sub(r.Time).Abs()
 }
 
 // fenceOrder is an order as the witnesses take it.

@@ -126,7 +126,7 @@ func (n localNode) inspectWatchdog(status *api.SBDStatus) error {
 	case n.read("sys/class/watchdog", name, "identity") == "Software Watchdog":
 		return errors.New("sbd uses softdog, which cannot reset a hung kernel; use a hardware or hypervisor watchdog")
 	}
-	status.WatchdogMS = uint32(timeout) * 1000
+	status.Watchdog = milliseconds(uint32(timeout) * 1000)
 	return nil
 }
 
@@ -157,10 +157,10 @@ func (n localNode) inspectCorosync(ctx context.Context, status *api.SBDStatus) e
 	if values["quorum.device.model"] != "net" {
 		return errors.New("corosync has no quorum device")
 	}
-	status.MembershipMS = number("runtime.config.totem.token") + number("runtime.config.totem.consensus")
-	status.SyncMS = defaultSyncTimeout
+	status.Membership = milliseconds(number("runtime.config.totem.token") + number("runtime.config.totem.consensus"))
+	status.Sync = milliseconds(defaultSyncTimeout)
 	if configured := number("quorum.device.sync_timeout"); configured != 0 {
-		status.SyncMS = configured
+		status.Sync = milliseconds(configured)
 	}
 	return nil
 }
@@ -194,3 +194,5 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 	}
 	return nil
 }
+
+func milliseconds(n uint32) api.Duration { return api.Duration(time.Duration(n) * time.Millisecond) }

@@ -7,8 +7,8 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -59,7 +59,7 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 				end = r.Text
 			}
 		}
-		look := []health.Remedy{{Run: "witnessctl check list " + st.Name}}
+		look := []api.Remedy{{Run: "witnessctl check list " + st.Name}}
 		add := func(kind, format string, args ...any) *alert.Condition {
 			c := alert.New(kind, st.Name, "check %s%s", st.Name, fmt.Sprintf(format, args...))
 			c.Do = look
@@ -91,7 +91,7 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 			unsure[alert.Subject(alert.LagHigh, name)] = true
 		} else {
 			c := alert.New(l.kind, name, "%s", l.text)
-			c.Host, c.Do = l.host, []health.Remedy{{Run: "witnessctl cluster show " + l.cluster}}
+			c.Host, c.Do = l.host, []api.Remedy{{Run: "witnessctl cluster show " + l.cluster}}
 			out = append(out, About(s, l.cluster, c))
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
@@ -49,9 +50,9 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 	out = append(out, ofIdentity(v, c)...)
 	out = append(out, ofProtection(s, c, &h, out)...)
 	if key, used := s.RoomUsed(c); used >= nearlyFull {
-		what, do := "keys that Patroni does not need have", health.Remedy{Text: "stop what writes them, and delete them one by one, never the prefix: Patroni's own lie there too. With Patroni's endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
+		what, do := "keys that Patroni does not need have", api.Remedy{Text: "stop what writes them, and delete them one by one, never the prefix: Patroni's own lie there too. With Patroni's endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
 		if key != "" {
-			what, do = "the key "+key+" has", health.Remedy{Text: "make it shorter, a history by Patroni's max_timelines_history; this shows it:", Run: "etcdctl get " + key}
+			what, do = "the key "+key+" has", api.Remedy{Text: "make it shorter, a history by Patroni's max_timelines_history; this shows it:", Run: "etcdctl get " + key}
 		}
 		out = append(out, with(alert.New(alert.ClusterRoom, c.Name, "%s used %.0f %% of %d KiB; beyond that, puts there are refused", what, 100*used, cluster.ClusterRoom>>10), do))
 	}
@@ -92,7 +93,7 @@ func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []aler
 			out = append(out, o)
 		} else if i := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return m.Name != c.Holder && gone(v, m.Host) }); i >= 0 {
 			m := c.Spec.Members[i]
-			out = append(out, with(alert.New(alert.Degraded, c.Name, "%s neither answers the witnesses nor talks to them", m.Name), health.Remedy{Text: "look at " + m.Host + ", and at its network"}))
+			out = append(out, with(alert.New(alert.Degraded, c.Name, "%s neither answers the witnesses nor talks to them", m.Name), api.Remedy{Text: "look at " + m.Host + ", and at its network"}))
 		}
 	}
 	if run := endedWithin(v, c, linger); run != nil && !inGoodOrder(c, run) && run.From != run.To && h.Word.Rank() < health.Failover.Rank() {
@@ -188,7 +189,7 @@ func ofHost(v witness.View, name string) []alert.Condition {
 			}
 		}
 		c = with(alert.New(alert.Unfenceable, name, "%s could not be powered off now by any witness that has looked: %s", name, strings.Join(faults, "; ")),
-			health.Remedy{Text: "mend that, and look again:", Run: "witnessctl fence test " + name})
+			api.Remedy{Text: "mend that, and look again:", Run: "witnessctl fence test " + name})
 		c.Grave, c.Causes = true, deviceCauses(v, name)
 	default:
 		return nil

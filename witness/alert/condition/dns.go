@@ -8,8 +8,8 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/pool"
 )
 
@@ -27,7 +27,7 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 		for i := range p.Overrides {
 			if f := &p.Overrides[i]; f.Expires == 0 {
 				c := alert.New(alert.PoolOverride, p.Name, "pool %s: %s, until somebody takes it back, by %s: %s", p.Name, strings.TrimSpace(f.Target+" forced "+f.State), f.By, f.Reason)
-				add(with(c, health.Remedy{Text: "when that is over:", Run: back(p.Name, f)}), record, p.Spec.Zone)
+				add(with(c, api.Remedy{Text: "when that is over:", Run: back(p.Name, f)}), record, p.Spec.Zone)
 			}
 		}
 	}
@@ -40,8 +40,8 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 	for i := range s.Config.Zones {
 		name := s.Config.Zones[i].Name
 		for _, w := range s.WrittenByKey(name) {
-			if text := w.Warning(); text != "" {
-				do := health.Remedy{Text: "let its program delete what is old, or declare the records that stay; this shows the whole zone:", Run: "witnessctl dns show " + name}
+			if text := w.Warning().String(); text != "" {
+				do := api.Remedy{Text: "let its program delete what is old, or declare the records that stay; this shows the whole zone:", Run: "witnessctl dns show " + name}
 				add(with(alert.New(alert.ZoneRoom, name, "%s", text), do), "@", name)
 			}
 		}

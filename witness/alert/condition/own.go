@@ -10,8 +10,8 @@ import (
 	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/member"
 )
 
@@ -44,11 +44,11 @@ func (o *Own) Conditions(wall time.Time) []alert.Condition {
 	if o.BackupLate && o.BackupFault != "" {
 		out = append(out, alert.New(alert.Backup, "", "it has no backup that is new enough: %s", o.BackupFault))
 	} else if o.BackupLate {
-		out = append(out, with(alert.New(alert.Backup, "", "it has no backup that is new enough"), health.Remedy{Text: "its log says why:", On: name, Run: "journalctl -u witnessd"}))
+		out = append(out, with(alert.New(alert.Backup, "", "it has no backup that is new enough"), api.Remedy{Text: "its log says why:", On: name, Run: "journalctl -u witnessd"}))
 	}
 	for _, function := range o.Panics {
 		out = append(out, with(alert.New(alert.JobPanic, "", "a job has crashed with a panic in %s", function),
-			health.Remedy{Text: "report the stack trace from its log as a bug:", On: name, Run: "journalctl -u witnessd"}))
+			api.Remedy{Text: "report the stack trace from its log as a bug:", On: name, Run: "journalctl -u witnessd"}))
 	}
 	for i := range out {
 		out[i].Witness = name
@@ -137,25 +137,25 @@ func Room(node string, uses []connlimit.Use) (out []alert.Condition) {
 		switch {
 		case u.Owner != "":
 			c.Text += " are taken by " + u.Owner + "; beyond that it is refused, and others notice nothing"
-			c.Do = []health.Remedy{{Text: "stop the program that runs wild; this shows of which cluster it is:", Run: "witnessctl access list"}}
+			c.Do = []api.Remedy{{Text: "stop the program that runs wild; this shows of which cluster it is:", Run: "witnessctl access list"}}
 			if u.What == "leases" {
-				c.Do = append(c.Do, health.Remedy{Text: "they last for their TTL; `etcdctl lease revoke ID` ends one, but never end one with keys (`lease timetolive --keys ID`). As " + u.Owner + ", this lists them:", Run: "etcdctl lease list"})
+				c.Do = append(c.Do, api.Remedy{Text: "they last for their TTL; `etcdctl lease revoke ID` ends one, but never end one with keys (`lease timetolive --keys ID`). As " + u.Owner + ", this lists them:", Run: "etcdctl lease list"})
 			}
 		case u.What == "load":
 			c.Text = "overloaded: it refuses some of what members report at each turn, so their positions may be old; renewals and failovers go first"
-			c.Do = []health.Remedy{{Text: "give the witnesses more processors or faster disks, or the clusters a longer loop_wait; this looks for a cause:", Run: "witnessctl doctor"}}
+			c.Do = []api.Remedy{{Text: "give the witnesses more processors or faster disks, or the clusters a longer loop_wait; this looks for a cause:", Run: "witnessctl doctor"}}
 		case u.What == "unauthenticated":
 			c.Text += " places are taken by connections that do not say who they are; declared hosts and known clients have their own"
-			c.Do = []health.Remedy{{Text: "keep them out by a firewall; this shows their addresses:", On: node, Run: "ss -tn"}}
+			c.Do = []api.Remedy{{Text: "keep them out by a firewall; this shows their addresses:", On: node, Run: "ss -tn"}}
 		case u.What == "keys":
 			c.Text += " are taken; beyond that, only declared clusters can write"
-			c.Do = []health.Remedy{{Text: "delete what nobody needs, and compact; this lists all keys:", Run: "etcdctl get --keys-only --prefix ''"}}
+			c.Do = []api.Remedy{{Text: "delete what nobody needs, and compact; this lists all keys:", Run: "etcdctl get --keys-only --prefix ''"}}
 		case u.What == "connections" && u.Port == "etcd":
 			c.Text += " are taken by all clients together; those of a witness that fails would come on top"
-			c.Do = []health.Remedy{{Text: "give it more memory and open files, or raise etcd.connections in its witnessd.yaml; then:", On: node, Run: "systemctl restart witnessd"}}
+			c.Do = []api.Remedy{{Text: "give it more memory and open files, or raise etcd.connections in its witnessd.yaml; then:", On: node, Run: "systemctl restart witnessd"}}
 		default:
 			c.Text += " are taken by all clients together"
-			c.Do = []health.Remedy{{Text: "give each cluster a principal, and with it a budget of its own (docs/neighbours.md); these have one:", Run: "witnessctl access list"}}
+			c.Do = []api.Remedy{{Text: "give each cluster a principal, and with it a budget of its own (docs/neighbours.md); these have one:", Run: "witnessctl access list"}}
 		}
 		out = append(out, c)
 	}

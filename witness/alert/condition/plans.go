@@ -8,8 +8,10 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -41,11 +43,11 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 		case e.Alarms(): // its gate is the acknowledgement of its test alert
 		case len(gates) > 0:
 			c := with(alert.New(alert.Approval, fmt.Sprint("execution/", e.ID), "execution %d of plan %s waits at gate %s", e.ID, e.Plan, gates[0]),
-				health.Remedy{Text: "look at it:", Run: show()},
-				health.Remedy{Text: "agree, or deny it:", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'I have seen it too'", e.ID)})
+				api.Remedy{Text: "look at it:", Run: show()},
+				api.Remedy{Text: "agree, or deny it:", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'I have seen it too'", e.ID)})
 			out = append(out, aboutAll(s, e.Clusters(), c))
-		case e.Why != "" && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v)-e.Ended < 24*time.Hour:
-			c := with(alert.New(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, e.State, e.Why), health.Remedy{Run: show()})
+		case e.Why != message.None && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v)-e.Ended < 24*time.Hour:
+			c := with(alert.New(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, e.State, e.Why), api.Remedy{Run: show()})
 			c.Causes = troubled(e.Clusters())
 			out = append(out, aboutAll(s, e.Clusters(), c))
 		}
@@ -58,8 +60,8 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 func ofDrills(s *witness.State, wall time.Time) (out []alert.Condition) {
 	for _, r := range s.Diary.Troubles() {
 		c := with(alert.New(alert.DrillFailed, r.Drill, "drill %s %s", r.Drill, r.Sentence()),
-			health.Remedy{Text: "mend the cause, and try again:", Run: "witnessctl drill run " + r.Drill + " --reason 'mended'"},
-			health.Remedy{Text: "or let it stand:", Run: fmt.Sprintf("witnessctl report accept %d --reason 'known'", r.ID)})
+			api.Remedy{Text: "mend the cause, and try again:", Run: "witnessctl drill run " + r.Drill + " --reason 'mended'"},
+			api.Remedy{Text: "or let it stand:", Run: fmt.Sprintf("witnessctl report accept %d --reason 'known'", r.ID)})
 		c.Causes = troubled(r.Clusters)
 		out = append(out, about(s, s.Config.Drill(r.Drill).Cluster, c))
 	}

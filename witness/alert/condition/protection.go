@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 )
@@ -30,7 +31,7 @@ func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known 
 		if !slices.ContainsFunc(c.Spec.Members, elsewhere) {
 			placement.Severity = alert.Info
 		}
-		out = append(out, with(placement, health.Remedy{Text: "make a standby at another site synchronous:", Run: "witnessctl explain " + alert.SyncAtOneSite}))
+		out = append(out, with(placement, api.Remedy{Text: "make a standby at another site synchronous:", Run: "witnessctl explain " + alert.SyncAtOneSite}))
 	}
 	untested := slices.ContainsFunc(known, func(o alert.Condition) bool { return o.Kind == alert.Unproven })
 	reported := h.Cause == health.CauseEvidenceLost || h.Cause == health.CauseUntested && untested

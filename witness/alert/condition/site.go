@@ -6,7 +6,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/member"
 )
@@ -100,7 +100,7 @@ func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Conditi
 		clusters = distinct(clusters)
 		c := alert.New(alert.SiteLost, site.Name, "site %s is silent (%s); it has members of %s", site.Name, textutil.Some(names, 5), textutil.Some(clusters, 20))
 		c.Site, c.Grave, c.Affects, c.AffectsTiers = site.Name, true, clusters, distinct(tiers)
-		c.Do = []health.Remedy{{Text: "find out whether it has lost its power or its network"}}
+		c.Do = []api.Remedy{{Text: "find out whether it has lost its power or its network"}}
 		if planned {
 			c.Held = "a plan runs for all its clusters"
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/member"
@@ -131,7 +132,7 @@ func ofHealth(kind, name string, h *health.Health) alert.Condition {
 }
 
 // with returns a condition with the steps that end it.
-func with(c alert.Condition, do ...health.Remedy) alert.Condition {
+func with(c alert.Condition, do ...api.Remedy) alert.Condition {
 	c.Do = do
 	return c
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/member"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -33,7 +34,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 		switch {
 		case s.Removed(m.Name) != 0:
 			c = with(alert.New(alert.Membership, m.Name, "it is being removed and still a member"),
-				health.Remedy{Text: "to finish that:", Run: "witnessctl member remove " + m.Name + " --reason 'once more'"})
+				api.Remedy{Text: "to finish that:", Run: "witnessctl member remove " + m.Name + " --reason 'once more'"})
 		case !m.Able():
 			c = with(alert.New(alert.WitnessLost, "", "the others do not hear this witness"), health.Awaken(m.Name)...)
 			if i := m.Impaired; i != nil {
@@ -67,7 +68,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 		}
 		out = slices.Insert(out, 0, c)
 	case n%2 == 0:
-		out = append(out, with(alert.New(alert.Voters, "", "%d witnesses with a vote survive no more failures than %d", n, n-1), health.Remedy{Text: "remove one, or add one"}))
+		out = append(out, with(alert.New(alert.Voters, "", "%d witnesses with a vote survive no more failures than %d", n, n-1), api.Remedy{Text: "remove one, or add one"}))
 	}
 	for _, r := range member.PlacementOf(o.Members, s.Config.Witnesses, o.Heartbeat) {
 		if r.Fatal {
@@ -99,7 +100,7 @@ const remindFor = 24 * time.Hour
 func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condition) {
 	for _, f := range s.FormerAddresses(member.Peers(o.Members)) {
 		if len(s.Config.Clusters) > 0 && !f.Tried && wall.Sub(time.UnixMilli(f.Left)) < remindFor {
-			out = append(out, with(alert.New(alert.Former, f.Peer, "clients may still be set up for %s", f), health.Remedy{
+			out = append(out, with(alert.New(alert.Former, f.Peer, "clients may still be set up for %s", f), api.Remedy{
 				Text: "look at `etcd3.hosts` of Patroni, the quorum device's `host` in corosync.conf, the servers of witness-agent and fence_witness, and at DNS forwarders. " +
 					"No witness can read those files, so this is said for a day",
 			}))
@@ -114,7 +115,7 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 			continue
 		}
 		c := with(alert.New(alert.NameServer, f.Peer, "its `ns` names %s: resolvers that ask there wait in vain", f),
-			health.Remedy{Text: "name a present witness in your file, and in the glue at the parent zone; then", Run: "witnessctl apply -f quorate.yaml"})
+			api.Remedy{Text: "name a present witness in your file, and in the glue at the parent zone; then", Run: "witnessctl apply -f quorate.yaml"})
 		if c.DNS = zones[0]; len(zones) > 1 {
 			c.Text += "; likewise in " + textutil.Count(len(zones)-1, "other zone")
 		}
@@ -127,7 +128,7 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
 	if o.Asks && s.Index > 0 && !s.HasPrincipals() {
 		out = append(out, with(alert.New(alert.Unguarded, "", "nobody is declared: whoever reaches a port in clear may do everything"),
-			health.Remedy{Text: "the first admin gets a token, and from then on everybody has to say who they are:", Run: `witnessctl access grant "$USER" admin --reason 'the first one'`}))
+			api.Remedy{Text: "the first admin gets a token, and from then on everybody has to say who they are:", Run: `witnessctl access grant "$USER" admin --reason 'the first one'`}))
 	}
 	for _, text := range s.LateCollectors() {
 		out = append(out, alert.New(alert.Audit, "collectors", "%s", text))

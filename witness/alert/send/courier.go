@@ -16,7 +16,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Courier is all that one witness sends. The fields are set before Run.
@@ -177,7 +177,7 @@ func (c *Courier) Conditions(witness.View) (out []alert.Condition) {
 		}
 		if len(faults) > 0 {
 			found := alert.New(alert.Undeliverable, name, "receiver %s does not get its alerts: %s", name, strings.Join(faults, "; "))
-			found.Do = []health.Remedy{{Text: "mend the receiver or its settings, then see which witnesses reach it", Run: "witnessctl alert test " + name}}
+			found.Do = []api.Remedy{{Text: "mend the receiver or its settings, then see which witnesses reach it", Run: "witnessctl alert test " + name}}
 			out = append(out, found)
 		}
 	}

@@ -17,8 +17,8 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
 )
 
 var update = flag.Bool("update", false, "write testdata/messages.txt anew")
@@ -73,7 +73,7 @@ func formats(t *testing.T, m *message) map[string][]byte {
 func TestWording(t *testing.T) {
 	site := alert.New(alert.SiteLost, "north", "site north is lost: nothing there answers")
 	site.Site, site.Affects = "north", []string{"mail", "shop"}
-	site.Do = []health.Remedy{{Text: "once you have seen that it is off:", Run: "witnessctl fence confirm-off db1"}}
+	site.Do = []api.Remedy{{Text: "once you have seen that it is off:", Run: "witnessctl fence confirm-off db1"}}
 	shop := alert.New(alert.Failover, "shop", "pg1 is lost, pg2 takes over")
 	shop.Cluster = "shop"
 	first, told := alert.Delivery{Owed: 1}, alert.Delivery{Owed: 2, Told: 1}
@@ -112,7 +112,7 @@ func TestWording(t *testing.T) {
 func hostile(filler string) *message {
 	text := "<!channel> [a](http://evil) =?utf-8?q?x?= \r\nBcc: x@evil\r\n.\r\n\x1b[2J\xff" + strings.Repeat(filler, 2000)
 	c := alert.New(alert.ClusterDown, text, "%s", text)
-	c.Do = slices.Repeat([]health.Remedy{{Text: text}}, 20)
+	c.Do = slices.Repeat([]api.Remedy{{Text: text}}, 20)
 	return w1.word(raised(c, func(a *alert.Alert) { a.Worst = slices.Repeat(a.Worst, 10) }), alert.Delivery{Owed: 1})
 }
 
@@ -196,7 +196,7 @@ func TestAStageThatWasSentIsKeptThoughRecordedLate(t *testing.T) {
 // A failover that has succeeded needs nothing; the host that it left off does.
 func TestTheStepsAreThoseOfTheWorstThatHasAny(t *testing.T) {
 	left := alert.New(alert.Unprotected, "shop", "db1 is off")
-	left.Do = []health.Remedy{{Run: "witnessctl fence on db1"}}
+	left.Do = []api.Remedy{{Run: "witnessctl fence on db1"}}
 	a := raised(alert.New(alert.Failover, "shop", "pg2 has taken over"), func(a *alert.Alert) { a.Worst = append(a.Worst, left) })
 	must.Contain(t, w1.word(a, alert.Delivery{}).body, "db1 is off\nDo: $ witnessctl fence on db1")
 	ended(a)

@@ -49,7 +49,7 @@ func (s Source) Message(ev *entry.Event, format string) string {
 			fmt.Fprintf(&b, ` %s="%s"`, f.name, escape.SyslogParam(f.value))
 		}
 	}
-	b.WriteString("] " + escape.Line(ev.Text))
+	b.WriteString("] " + escape.Line(ev.Text()))
 	return b.String()
 }
 
@@ -84,7 +84,7 @@ func (s Source) CEF(ev *entry.Event) string {
 			fmt.Fprintf(&b, " %sLabel=%s", f.cef, label)
 		}
 	}
-	fmt.Fprintf(&b, " cs3=%s cs3Label=hash msg=%s", ev.Hash, escape.CEFValue(ev.Text))
+	fmt.Fprintf(&b, " cs3=%s cs3Label=hash msg=%s", ev.Hash, escape.CEFValue(ev.Text()))
 	return b.String()
 }
 

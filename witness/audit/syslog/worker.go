@@ -14,6 +14,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // worker sends to one collector.
@@ -159,7 +160,7 @@ func (w *worker) send(conn *tls.Conn, after uint64) (upTo uint64, lost string, e
 	one := func(ev *entry.Event) error {
 		if ev.Seq > after+1 && n == 0 {
 			lost = fmt.Sprintf("events %d to %d were cut off before it took them", after+1, ev.Seq-1)
-			gap := entry.Event{Kind: audit.NoteGap, Level: entry.LevelAlert, Wall: ev.Wall, Text: lost}
+			gap := entry.Event{Kind: audit.NoteGap, Level: entry.LevelAlert, Wall: ev.Wall, Message: message.Text(lost)}
 			if err := frame(out, source.Message(&gap, w.spec.Format)); err != nil {
 				return err
 			}

@@ -1,13 +1,13 @@
 package corosync
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // cast runs the vote for a client that said something new, and returns what it
@@ -140,7 +140,7 @@ func decided(tx cluster.Tx, c *cluster.Cluster) {
 		kind = cluster.RunHandover // nobody loses anything
 	}
 	tx.StartRun(c, cluster.Run{Kind: kind, From: c.Holder, To: to})
-	tx.Phase(c, "decided", fmt.Sprintf("the vote of %s goes from %s to %s", c.Name, c.Holder, to))
+	tx.Phase(c, "decided", message.New("corosync.vote-moving", "cluster", c.Name, "from", c.Holder, "to", to))
 }
 
 // advance sends the ACKs of a run once nobody else may count one.
@@ -190,35 +190,37 @@ func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 	q := Of(c)
 	if slices.Equal(to, q.Partition) { // the vote was in doubt and stays: no new epoch
 		if run := c.Current(); run != nil {
-			tx.Phase(c, "kept", c.Holder+" keeps the vote of "+c.Name)
+			tx.Phase(c, "kept", message.New("corosync.vote-kept", "nodes", c.Holder, "cluster", c.Name))
 			tx.EndRun(c, cluster.RunCompleted, c.Holder)
 		}
 		return
 	}
 	from := q.Partition
 	if c.Holder != "" {
-		how := cluster.Release{Grade: host.GradeWithdrawn, Reason: "every loser has answered its NACK or is surely gone"}
+		how := cluster.Release{Grade: host.GradeWithdrawn, Reason: message.New("release.vote-withdrawn")}
 		how.Epoch, how.Member, how.Index, how.At = c.Epoch, c.Holder, tx.Entry.Index, tx.State.Now
 		c.Release = &how
 		c.Last = c.Holder
 	}
 	c.Holder, q.Partition = "", to
 	if len(to) == 0 {
-		text := fmt.Sprintf("nobody has the vote of %s any more", c.Name)
+		text := message.New("corosync.vote-released", "cluster", c.Name)
 		tx.Phase(c, "released", text)
 		tx.EndRun(c, cluster.RunFailed, "")
-		tx.Event(entry.Event{Kind: "released", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch, Text: text})
+		tx.Event(entry.Event{
+			Kind: "released", Level: entry.LevelWarn, Cluster: c.Name, Epoch: c.Epoch,
+			Message: text,
+		})
 		return
 	}
 	c.Epoch++ // tokens of the partition before are void from here on
 	c.Holder, c.HolderSince, c.Last = nodeNames(c.Spec, to), tx.State.Now, ""
-	text := fmt.Sprintf("%s has the vote of %s with epoch %d", c.Holder, c.Name, c.Epoch)
-	if lost := markLosers(tx, c, from, to); lost != "" {
-		text += "; " + lost + " lost it"
-	}
+	losers := markLosers(tx, c, from, to)
+	text := message.New("corosync.vote-granted",
+		"nodes", c.Holder, "cluster", c.Name, "epoch", c.Epoch, "losers", losers)
 	tx.Phase(c, "granted", text)
 	tx.EndRun(c, cluster.RunCompleted, c.Holder)
-	tx.Event(entry.Event{Kind: "granted", Cluster: c.Name, Epoch: c.Epoch, Text: text})
+	tx.Event(entry.Event{Kind: "granted", Cluster: c.Name, Epoch: c.Epoch, Message: text})
 }
 
 // markLosers marks the nodes that had the vote and have it no more, and names them.

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Name is what `kind:` says in the configuration.
@@ -149,7 +150,7 @@ func (Kind) Link(c *cluster.Cluster, member string) cluster.Link {
 	}
 	return cluster.Link{
 		State: "connected to " + n.Session.Owner + ", ring " + n.Session.Ring.String() + ", " + n.Session.Vote.String(),
-		Alive: fmt.Sprintf("the qdevice of %s is connected to %s: it is on and talks to the witnesses; stop it first, or wait until its session has expired", member, n.Session.Owner),
+		Alive: message.New("confirm.qdevice-connected", "member", member, "witness", n.Session.Owner),
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // ruleSelfFenced is the rule by which a lost node counts as fenced without a power-off.
@@ -215,13 +216,9 @@ func (Kind) RecordSelfFenced(tx cluster.Tx, c *cluster.Cluster, member string, p
 	n.SBD = nil
 	n.Quorate = false // what the node last reported is from before its reset
 	tx.Event(entry.Event{
-		Kind:    "self-fenced",
-		Level:   entry.LevelWarn,
-		Cluster: c.Name,
-		Host:    spec.Host,
-		Epoch:   c.Epoch,
+		Kind: "self-fenced", Level: entry.LevelWarn, Cluster: c.Name, Host: spec.Host, Epoch: c.Epoch,
 		Rule:    p.Rule,
-		Text:    p.Why,
+		Message: message.New("cluster.decision", "reason", p.Why),
 	})
 	tx.Put(c, true)
 }

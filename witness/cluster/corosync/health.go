@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
@@ -40,11 +41,11 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 		return health.Of(c.Name, health.CauseNoVote, "", "%s has the vote of %s, and would lose its quorum with one more node", c.Holder, c.Name)
 	case fit < 2 && len(unfit) > 0:
 		h := health.Of(c.Name, health.CauseNoCandidate, "", "%s has the vote of %s, but the heuristics of %s fail: nobody could take over", c.Holder, c.Name, nodeNames(c.Spec, unfit))
-		h.Do = []health.Remedy{{Text: "end its standby, maintenance or ban; this shows the commands that say no:", On: NodeHost(c.Spec, unfit[0]), Run: "grep exec_ /etc/corosync/corosync.conf"}}
+		h.Do = []api.Remedy{{Text: "end its standby, maintenance or ban; this shows the commands that say no:", On: NodeHost(c.Spec, unfit[0]), Run: "grep exec_ /etc/corosync/corosync.conf"}}
 		return h
 	case keepsVote(v, c):
 		h := health.Of(c.Name, health.CauseKeepsVote, "", "%s has the vote of %s, but a node that is lost would keep it until a person has it powered off", c.Holder, c.Name)
-		h.Do = []health.Remedy{{Text: "declare `fencing: proactive`, and prove the fence devices; or use ffsplit; or, with lms, declare `wait_for_all: no` if corosync is configured so"}}
+		h.Do = []api.Remedy{{Text: "declare `fencing: proactive`, and prove the fence devices; or use ffsplit; or, with lms, declare `wait_for_all: no` if corosync is configured so"}}
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
 		return health.Of(c.Name, health.CauseUnfenced, "", "%s has the vote of %s; fencing is off, so the witnesses power no node off", c.Holder, c.Name)

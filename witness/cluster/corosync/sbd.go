@@ -1,6 +1,7 @@
 package corosync
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"time"
@@ -9,8 +10,8 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 const (
@@ -45,25 +46,28 @@ func (s SBDStatus) Wait() time.Duration {
 
 // checkTimeouts returns an error if the timeouts do not fit together. heartbeat is that of the
 // node's qdevice in milliseconds, or 0 if it is not known.
-func (s SBDStatus) checkTimeouts(heartbeat uint32) error {
+func (s SBDStatus) checkTimeouts(heartbeat uint32) message.Message {
 	watchdog, sync := milliseconds(s.WatchdogMS), milliseconds(s.SyncMS)
 	longest := max(watchdog, sync, milliseconds(s.MembershipMS))
 	switch {
 	case min(s.WatchdogMS, s.SyncMS, s.MembershipMS) == 0 || longest > maxSBDTimeout:
-		return fmt.Errorf("a timeout is missing or longer than %s", maxSBDTimeout)
+		return message.New("corosync.sbd-timeout-invalid", "limit_seconds", maxSBDTimeout)
 	case watchdog < sync+5*time.Second:
-		return fmt.Errorf("SBD_WATCHDOG_TIMEOUT (%s) must be at least 5s longer than quorum.device.sync_timeout (%s), "+
-			"or SBD may reset the surviving node", watchdog, sync)
+		return message.New("corosync.sbd-watchdog-short",
+			"watchdog_seconds", watchdog, "sync_seconds", sync)
 	case sync < PeerLimit(heartbeat):
-		return fmt.Errorf("quorum.device.sync_timeout (%s) must be at least the %s that the vote needs to move, "+
-			"or the surviving node loses quorum", sync, PeerLimit(heartbeat).Round(100*time.Millisecond))
+		return message.New("corosync.sbd-sync-short",
+			"sync_seconds", sync, "required_seconds", PeerLimit(heartbeat).Round(100*time.Millisecond))
 	}
-	return nil
+	return message.None
 }
 
 // SBDRecord is the latest SBD report of a node. It is immutable. It is dropped when the node
 // leaves or rejoins the cluster, because sbd only starts and stops together with corosync.
 type SBDRecord struct {
+	// Problem says why the node does not fence itself: the reported problem, or an unsafe timeout.
+	Problem message.Message `json:"problem,omitzero"`
+
 	Status     SBDStatus  `json:"status"`
 	At         entry.Time `json:"at,omitempty"`
 	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless at that time
@@ -95,17 +99,14 @@ func NodeOn(s *cluster.Registry, hostName string) (*cluster.Cluster, *QuorumNode
 }
 
 // judged returns the reported status, with a problem added if the timeouts do not fit together.
-func (r SBDReport) judged(n *QuorumNode) SBDStatus {
+func (r SBDReport) judged(n *QuorumNode) (SBDStatus, message.Message) {
 	status := r.Status
 	status.Problem = textutil.Text([]byte(status.Problem[:min(len(status.Problem), 300)]))
 	var heartbeat uint32
 	if n.Session != nil {
 		heartbeat = n.Session.Heartbeat
 	}
-	if err := status.checkTimeouts(heartbeat); err != nil && status.Problem == "" {
-		status.Problem = err.Error()
-	}
-	return status
+	return status, cmp.Or(message.Text(status.Problem), status.checkTimeouts(heartbeat))
 }
 
 // IsNews reports whether the report is worth an entry in the Raft log at the cluster time now. A
@@ -115,10 +116,11 @@ func (r SBDReport) IsNews(s *cluster.Registry, now entry.Time) bool {
 	if n == nil {
 		return false
 	}
-	if n.SBD == nil || n.SBD.Status != r.judged(n) {
+	status, problem := r.judged(n)
+	if n.SBD == nil || n.SBD.Status != status || n.SBD.Problem != problem {
 		return true
 	}
-	return n.SBD.Status.Problem == "" && n.SBD.ageAt(s, now) >= reportRefresh
+	return n.SBD.Problem == message.None && n.SBD.ageAt(s, now) >= reportRefresh
 }
 
 func applySBDReport(tx cluster.Tx, cmd SBDReport) {
@@ -129,20 +131,22 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 	}
 	c = copyOf(tx, c.Name)
 	n = Of(c).Node(n.ID)
-	status, name := cmd.judged(n), NodeName(c.Spec, n.ID)
+	status, problem := cmd.judged(n)
+	name := NodeName(c.Spec, n.ID)
 	wasArmed := n.hasArmedSBD()
-	n.SBD = &SBDRecord{Status: status, At: tx.State.Now, Leaderless: tx.State.Leaderless}
+	n.SBD = &SBDRecord{Status: status, Problem: problem, At: tx.State.Now, Leaderless: tx.State.Leaderless}
 	n.SelfFencedIndex = 0 // Pacemaker runs resources on a node that reports
 	event := entry.Event{Cluster: c.Name, Host: cmd.Host, Epoch: c.Epoch}
 	switch armed := n.hasArmedSBD(); {
 	case armed && !wasArmed:
 		event.Kind = "sbd-armed"
-		event.Text = fmt.Sprintf("SBD is armed on %s with a watchdog timeout of %s", name, milliseconds(status.WatchdogMS))
+		event.Message = message.New("corosync.sbd-armed",
+			"node", name, "watchdog_seconds", milliseconds(status.WatchdogMS))
 		tx.Event(event)
 	case wasArmed && !armed:
 		event.Kind = "sbd-disarmed"
 		event.Level = entry.LevelWarn
-		event.Text = fmt.Sprintf("%s no longer fences itself: %s", name, status.Problem)
+		event.Message = message.New("corosync.sbd-disarmed", "node", name, "problem", problem)
 		tx.Event(event)
 	}
 	if (Kind{}).Evidence(tx.State, c)[0].Holds {
@@ -151,7 +155,7 @@ func applySBDReport(tx cluster.Tx, cmd SBDReport) {
 	tx.Put(c, false)
 }
 
-func (n *QuorumNode) hasArmedSBD() bool { return n.SBD != nil && n.SBD.Status.Problem == "" }
+func (n *QuorumNode) hasArmedSBD() bool { return n.SBD != nil && n.SBD.Problem == message.None }
 
 // checkArmed returns an error unless the node was known to fence itself at the given cluster time.
 func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Time) error {
@@ -163,8 +167,8 @@ func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Tim
 		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
 	case n == nil || n.SBD == nil:
 		return fmt.Errorf("fence_witness has not reported the state of SBD on %s", name)
-	case n.SBD.Status.Problem != "":
-		return fmt.Errorf("%s does not fence itself: %s", name, n.SBD.Status.Problem)
+	case n.SBD.Problem != message.None:
+		return fmt.Errorf("%s does not fence itself: %s", name, n.SBD.Problem)
 	case n.SBD.ageAt(s, at) > ReportLifetime:
 		return fmt.Errorf("the last SBD report of %s is older than %s: fence_witness is not monitored there, "+
 			"or Pacemaker is in maintenance mode", name, textutil.Span(ReportLifetime))
@@ -211,7 +215,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 		}
 		e.Holds = false
 		e.Lost = e.Lost || hasReport && c.Expects(host.GradeSelf)
-		e.Fix = []health.Remedy{{Text: "run diskless SBD and fence_witness on every node, as described in docs/pacemaker.md"}}
+		e.Fix = []api.Remedy{{Text: "run diskless SBD and fence_witness on every node, as described in docs/pacemaker.md"}}
 	}
 	return []cluster.Evidence{e}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // qnetdInit takes a new session, in place of one that the same node had.
@@ -25,8 +26,9 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	}
 	if err := checkNodeAddress(tx.State, c, op); err != nil {
 		tx.Event(entry.Event{
-			Kind: "member-conflict", Level: entry.LevelAlert, Rule: err.Rule,
-			Cluster: c.Name, Host: NodeHost(c.Spec, op.Node), Text: err.Msg,
+			Kind: "member-conflict", Level: entry.LevelAlert, Rule: err.Rule, Cluster: c.Name,
+			Host:    NodeHost(c.Spec, op.Node),
+			Message: err.Cause(),
 		})
 		return QnetdReply{Code: qnetdDuplicateNode, Why: err.Msg}
 	}
@@ -77,11 +79,16 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 	// The proof has ended its old session, so only a machine that is on again can begin one.
 	if host := NodeHost(c.Spec, n.ID); host != "" && tx.State.Host(host).Fenced {
 		tx.PoweredOn(host)
-		tx.Event(entry.Event{Kind: "host-returned", Host: host, Cluster: c.Name, Text: host + " is on again: its qdevice reports"})
+		tx.Event(entry.Event{
+			Kind: "host-returned", Host: host, Cluster: c.Name,
+			Message: message.New("host.returned-qdevice", "host", host),
+		})
 	}
 	tx.Event(entry.Event{
 		Kind: "qnetd-connected", Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
-		Text: fmt.Sprintf("%s of %s is connected to %s from %s (%s)", NodeName(c.Spec, n.ID), c.Name, cmd.Owner, op.Addr, op.Algorithm),
+		Message: message.New("corosync.connected",
+			"node", NodeName(c.Spec, n.ID), "cluster", c.Name, "witness", cmd.Owner, "address", op.Addr,
+			"algorithm", op.Algorithm.String()),
 	})
 	rerun(tx, c)
 	tx.Put(c, true)
@@ -122,8 +129,11 @@ func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bo
 		n.Swaps = slices.DeleteFunc(slices.Clone(n.Swaps), func(t entry.Time) bool { return tx.State.Now-t > swapWindow })
 		if len(n.Swaps) >= maxSwaps {
 			tx.Event(entry.Event{
-				Kind: "qnetd-duplicate", Level: entry.LevelAlert, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Rule: "qnetd.duplicate",
-				Text: fmt.Sprintf("node id %d of %s is used from %s and from %s in turn: two machines have the same nodeid; the second is refused", n.ID, c.Name, addressOf(n.Session.Addr), addressOf(op.Addr)),
+				Kind: "qnetd-duplicate", Level: entry.LevelAlert, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID),
+				Rule: "qnetd.duplicate",
+				Message: message.New("corosync.duplicate-node",
+					"node_id", n.ID, "cluster", c.Name, "first_address", addressOf(n.Session.Addr),
+					"address", addressOf(op.Addr)),
 			})
 			return false
 		}
@@ -131,7 +141,8 @@ func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bo
 	}
 	tx.Event(entry.Event{
 		Kind: "qnetd-superseded", Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
-		Text: fmt.Sprintf("%s of %s connects anew; its connection to %s is void", NodeName(c.Spec, n.ID), c.Name, n.Session.Owner),
+		Message: message.New("corosync.reconnected",
+			"node", NodeName(c.Spec, n.ID), "cluster", c.Name, "witness", n.Session.Owner),
 	})
 	return true
 }
@@ -173,8 +184,10 @@ func endSession(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, cause string) 
 		level = entry.LevelInfo
 	}
 	tx.Event(entry.Event{
-		Kind: "qnetd-disconnected", Level: level, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID), Epoch: c.Epoch,
-		Text: fmt.Sprintf("%s of %s is not connected any more: %s", NodeName(c.Spec, n.ID), c.Name, goneText(cause)),
+		Kind: "qnetd-disconnected", Level: level, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID),
+		Epoch: c.Epoch,
+		Message: message.New("corosync.disconnected",
+			"node", NodeName(c.Spec, n.ID), "cluster", c.Name, "cause", goneText(cause)),
 	})
 	rerun(tx, c)
 }
@@ -193,22 +206,22 @@ func (s *QuorumSession) downCause(seen string) string {
 }
 
 // goneText words a cause for events.
-func goneText(cause string) string {
+func goneText(cause string) message.Message {
 	switch cause {
 	case GoneClosed:
-		return "it ended its session"
+		return message.New("corosync.session-closed")
 	case GoneBroken:
-		return "the connection broke"
+		return message.New("corosync.session-broken")
 	case GoneExpired:
-		return "silent for longer than its client waits"
+		return message.New("corosync.session-expired")
 	case gonePower:
-		return "it is proven off"
+		return message.New("corosync.session-fenced")
 	case goneStale:
-		return "nothing was heard on it; the session that it took the place of may be the newer one"
+		return message.New("corosync.session-stale")
 	case goneHeld:
-		return "its proxy takes the vote to another connection"
+		return message.New("corosync.session-moved")
 	}
-	return "its connection was ended, and its client may not know yet"
+	return message.New("corosync.session-dropped")
 }
 
 // nodeLeft notes that the others saw a node leave in good order: its votes are gone.
@@ -273,11 +286,15 @@ func qnetdAlert(tx cluster.Tx, cmd QnetdAlert) {
 		c = copyOf(tx, item.Cluster)
 		Of(c).NotVoting = why
 		if why == "" {
-			tx.Event(entry.Event{Kind: "qnetd-voting", Cluster: c.Name, Epoch: c.Epoch, Text: c.Name + " has its quorum device again: all its nodes are connected"})
+			tx.Event(entry.Event{
+				Kind: "qnetd-voting", Cluster: c.Name, Epoch: c.Epoch,
+				Message: message.New("corosync.voting", "cluster", c.Name),
+			})
 		} else {
 			tx.Event(entry.Event{
-				Kind: "qnetd-not-voting", Level: entry.LevelAlert, Cluster: c.Name, Epoch: c.Epoch, Rule: "qnetd.voting",
-				Text: fmt.Sprintf("the quorum device of %s gives no full vote: %s; look at corosync-qdevice there, and at the firewall for port 5403", c.Name, why),
+				Kind: "qnetd-not-voting", Level: entry.LevelAlert, Cluster: c.Name, Epoch: c.Epoch,
+				Rule:    "qnetd.voting",
+				Message: message.New("corosync.not-voting", "cluster", c.Name, "reason", why),
 			})
 		}
 		tx.Put(c, false)
@@ -292,7 +309,7 @@ func (Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, _ cluste
 	if n == nil {
 		return
 	}
-	tx.Phase(c, "proven-off", spec.Host+" is proven off")
+	tx.Phase(c, "proven-off", message.New("corosync.node-fenced", "host", spec.Host))
 	if n.Session != nil {
 		endSession(tx, c, n, gonePower)
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 )
@@ -39,7 +40,7 @@ func unconfiguredHealth(c *cluster.Cluster, ids []uint32) health.Health {
 	h := health.Of(c.Name, health.CauseUnconfiguredNode, "",
 		"%s has corosync nodes that vote but are not configured, so the witnesses cannot fence them: %s",
 		c.Name, textutil.Some(names, 5))
-	h.Do = []health.Remedy{{
+	h.Do = []api.Remedy{{
 		Text: fmt.Sprintf("add the host of each node, and a member such as {name: NAME, host: HOST, node: %d}, to the "+
 			"configuration of %s. If the node is retired, remove it from corosync.conf instead. Then apply the file:",
 			ids[0], c.Name),

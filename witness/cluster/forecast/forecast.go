@@ -11,6 +11,8 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/lease"
@@ -31,8 +33,8 @@ type Forecast struct {
 	Loss       *float64 `json:"loss,omitempty" doc:"seconds of writes that the successor lacked at the last look; 0 if it is synchronous; absent if not known"`
 	Lag        *int64   `json:"lag,omitempty" doc:"the same in bytes of WAL, or in the unit of the positions of a lease"`
 
-	Findings []health.Finding `json:"findings" doc:"the rules that would decide, and where time and loss come from"`
-	Do       []health.Remedy  `json:"do" doc:"what would make it better, now"`
+	Findings []api.Finding `json:"findings" doc:"the rules that would decide, and where time and loss come from"`
+	Do       []api.Remedy  `json:"do" doc:"what would make it better, now"`
 
 	Scenarios []Scenario `json:"scenarios" doc:"always three: host, host-and-bmc and site. The other fields of the forecast describe the first"`
 	Warnings  []string   `json:"warnings,omitempty" doc:"for example, that all synchronous standbys are at the primary's site"`
@@ -73,7 +75,7 @@ func Of(v witness.View, c *cluster.Cluster, standbys []recovery.Standby) Forecas
 // forScenario returns the forecast for one scenario, and its trial if one was played.
 func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenario string, standbys []recovery.Standby) (Forecast, *trial) {
 	var t *trial
-	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []health.Finding{}, Do: []health.Remedy{}}
+	f := Forecast{Outcome: Unknown, Candidates: []string{}, Findings: []api.Finding{}, Do: []api.Remedy{}}
 	if now.Word != health.Partial { // Those steps belong to one scenario, which lists them itself.
 		f.Do = append(f.Do, now.Do...)
 	}
@@ -134,7 +136,7 @@ func worst(v witness.View, c *cluster.Cluster, scenario string) (first *trial) {
 func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 	f.Outcome, f.Fails = t.outcome, t.member
 	f.note("forecast.failure", "", "%s loses its power; its fence devices, the witnesses and the other members stay as they are", textutil.OrName(t.host, t.member))
-	f.Findings = append(f.Findings, t.verdict.Findings...)
+	f.Findings = append(f.Findings, apiconv.Each(t.verdict.Findings, apiconv.Finding)...)
 	would := "it is not known what would follow"
 	switch t.outcome {
 	case Down:
@@ -164,7 +166,7 @@ func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 }
 
 func (f *Forecast) note(rule, inputs, format string, args ...any) {
-	f.Findings = append(f.Findings, health.Finding{Rule: rule, Inputs: inputs, Verdict: health.Yes, Text: fmt.Sprintf(format, args...)})
+	f.Findings = append(f.Findings, api.Finding{Rule: rule, Inputs: inputs, Verdict: health.Yes, Text: fmt.Sprintf(format, args...)})
 }
 
 // hindrance says why a trial ended without a successor.

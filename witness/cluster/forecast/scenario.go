@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
@@ -13,20 +14,20 @@ import (
 
 // Scenario is the forecast for one kind of failure.
 type Scenario struct {
-	ID         string          `json:"id" enum:"host,host-and-bmc,site" doc:"host: the primary's host fails. host-and-bmc: its BMC fails with it. site: its site fails, with all hosts, fence devices and witnesses there"`
-	Outcome    string          `json:"outcome" enum:"automatic,manual,unknown" doc:"whether the failover needs an operator; unknown if sites are not configured, or while a change is under way"`
-	Sentence   string          `json:"sentence"`
-	Site       string          `json:"site,omitempty" doc:"the site that is taken to fail"`
-	Evidence   host.Grade      `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rest"`
-	Assumption bool            `json:"assumption,omitempty" doc:"that evidence is an assumption; if it is wrong, there are two primaries"`
-	Untested   bool            `json:"untested,omitempty" doc:"that evidence comes from a fence device that was never tested"`
-	Candidates []string        `json:"candidates" doc:"one of them would take over; of a corosync cluster, all together"`
-	Seconds    float64         `json:"seconds,omitempty" doc:"expected time until the successor accepts writes; an estimate, not a bound"`
-	Measured   int             `json:"measured,omitempty" doc:"how many past failovers that time comes from; absent if it comes from the settings"`
-	Loss       *float64        `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
-	Lag        *int64          `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the unit of the positions of a lease"`
-	LossText   string          `json:"loss_text,omitempty" doc:"the expected data loss in words"`
-	Do         []health.Remedy `json:"do" doc:"how to improve this scenario"`
+	ID         string       `json:"id" enum:"host,host-and-bmc,site" doc:"host: the primary's host fails. host-and-bmc: its BMC fails with it. site: its site fails, with all hosts, fence devices and witnesses there"`
+	Outcome    string       `json:"outcome" enum:"automatic,manual,unknown" doc:"whether the failover needs an operator; unknown if sites are not configured, or while a change is under way"`
+	Sentence   string       `json:"sentence"`
+	Site       string       `json:"site,omitempty" doc:"the site that is taken to fail"`
+	Evidence   host.Grade   `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rest"`
+	Assumption bool         `json:"assumption,omitempty" doc:"that evidence is an assumption; if it is wrong, there are two primaries"`
+	Untested   bool         `json:"untested,omitempty" doc:"that evidence comes from a fence device that was never tested"`
+	Candidates []string     `json:"candidates" doc:"one of them would take over; of a corosync cluster, all together"`
+	Seconds    float64      `json:"seconds,omitempty" doc:"expected time until the successor accepts writes; an estimate, not a bound"`
+	Measured   int          `json:"measured,omitempty" doc:"how many past failovers that time comes from; absent if it comes from the settings"`
+	Loss       *float64     `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
+	Lag        *int64       `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the unit of the positions of a lease"`
+	LossText   string       `json:"loss_text,omitempty" doc:"the expected data loss in words"`
+	Do         []api.Remedy `json:"do" doc:"how to improve this scenario"`
 }
 
 // The outcomes of a scenario, beside [Unknown].
@@ -118,12 +119,12 @@ func (t *trial) assess() cluster.Assessment {
 
 // improvements returns the steps that would make a scenario automatic, verified, faster or free of
 // data loss.
-func (t *trial) improvements(a *cluster.Assessment, faster []health.Remedy) []health.Remedy {
+func (t *trial) improvements(a *cluster.Assessment, faster []api.Remedy) []api.Remedy {
 	sync, holds := t.before.State.EvidenceOf(t.was, host.GradeSync)
 	if holds {
 		sync.Fix = nil
 	}
-	steps := []health.Remedy{}
+	steps := []api.Remedy{}
 	for _, step := range slices.Concat(a.Fix, faster, sync.Fix) {
 		if !slices.Contains(steps, step) {
 			steps = append(steps, step)

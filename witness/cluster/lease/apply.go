@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"crypto/sha256"
 	"encoding/binary"
-	"fmt"
 	"maps"
 	"reflect"
 	"strings"
@@ -15,15 +14,16 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Said is a call of a member that changes something. A renewal by itself is no entry.
 type Said struct {
-	Lease   string           `json:"lease"`
-	Member  string           `json:"member"`
-	Session int64            `json:"session"` // see SessionID
-	Report  api.MemberReport `json:"report"`
-	Origin  Origin           `json:"origin,omitzero"`
+	Lease   string       `json:"lease"`
+	Member  string       `json:"member"`
+	Session int64        `json:"session"` // see SessionID
+	Report  MemberReport `json:"report"`
+	Origin  Origin       `json:"origin,omitzero"`
 
 	// SharedCredential reports that the caller's credential is valid for other members too.
 	SharedCredential bool `json:"shared_credential,omitempty"`
@@ -113,7 +113,7 @@ func said(tx cluster.Tx, m Said) {
 	}
 	if refusal := m.Refusal(c); refusal != nil {
 		if m.ContradictsOff(tx.State, c, tx.State.Now) {
-			tx.RecordSignOfLife(c.Spec.Member(m.Member).Host, m.Member+" still calls the witnesses")
+			tx.RecordSignOfLife(c.Spec.Member(m.Member).Host, message.New("host.member-calls", "member", m.Member))
 		}
 		tx.Err = refusal
 		return
@@ -163,7 +163,7 @@ func positions(tx cluster.Tx, all Positions) {
 }
 
 // same says whether two reports differ by the numbers of their position at most.
-func same(a, b api.MemberReport) bool {
+func same(a, b MemberReport) bool {
 	histories := maps.EqualFunc(a.Position, b.Position, func(_, _ uint64) bool { return true })
 	a.Position, b.Position = nil, nil
 	return histories && reflect.DeepEqual(a, b)
@@ -181,7 +181,7 @@ func report(tx cluster.Tx, m *Said) {
 	own.Report, own.At = now, tx.State.Now
 	// The release ended the member's old session, so this report is from after it.
 	if !now.Primary && now.Ready {
-		tx.FormerPrimaryStopped(c, c.Spec.Member(m.Member).Host, "has stepped down")
+		tx.FormerPrimaryStopped(c, c.Spec.Member(m.Member).Host, message.New("cluster.former-primary-demoted"))
 	}
 	if !now.Primary && !now.MayBePrimary {
 		c.ForgetFenced(m.Member)
@@ -209,8 +209,9 @@ func report(tx cluster.Tx, m *Said) {
 	}
 	if now.Lost != "" && now.Lost != was.Lost {
 		tx.Event(entry.Event{
-			Kind: "lease-loss", Level: entry.LevelAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host, Epoch: c.Epoch,
-			Text: fmt.Sprintf("%s had what the holder of %s has not: %s", m.Member, c.Name, now.Lost),
+			Kind: "lease-loss", Level: entry.LevelAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host,
+			Epoch:   c.Epoch,
+			Message: message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", now.Lost),
 		})
 	}
 	show(c)
@@ -218,7 +219,7 @@ func report(tx cluster.Tx, m *Said) {
 }
 
 // holderSays follows the report of a holder, in a copied cluster with an edited record.
-func holderSays(tx cluster.Tx, c *cluster.Cluster, was api.MemberReport) {
+func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
 	r := Of(c)
 	own := r.Copy(c.Holder)
 	now, mode := own.Report, r.Data.Mode
@@ -230,8 +231,11 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was api.MemberReport) {
 	}
 	if r.Data.Mode != mode && r.Data.Mode != "" {
 		tx.Event(entry.Event{
-			Kind: "lease-" + string(now.Mode), Level: textutil.Either(now.Mode == api.ModeAlone, entry.LevelWarn, entry.LevelInfo), Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
-			Text: c.Holder + textutil.Either(now.Mode == api.ModeAlone, " acknowledges writes by itself: no other member can take over", " has each write on another member before it acknowledges it"),
+			Kind:  "lease-" + string(now.Mode),
+			Level: textutil.Either(now.Mode == api.ModeAlone, entry.LevelWarn, entry.LevelInfo), Cluster: c.Name,
+			Host: c.HolderHost, Epoch: c.Epoch,
+			Message: message.New("lease.replication-mode",
+				"member", c.Holder, "synchronous", now.Mode != api.ModeAlone),
 		})
 	}
 	r.Data.Promoted = r.Data.Promoted || now.Primary
@@ -248,7 +252,7 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was api.MemberReport) {
 		tx.Writable(c)
 	}
 	if ignored(c, tx.State.Now) {
-		tx.Phase(c, "given-up", c.Holder+" has not handed over: the target is not ready any more, or its own log says why")
+		tx.Phase(c, "given-up", message.New("lease.switchover-abandoned", "member", c.Holder))
 		tx.EndRun(c, cluster.RunFailed, "")
 	}
 }
@@ -265,8 +269,9 @@ func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
 	}
 	if r.Data.Unreplicated == "" {
 		tx.Event(entry.Event{
-			Kind: "replication-broken", Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
-			Text: fmt.Sprintf("no member can take over from %s: %s", c.Holder, reason),
+			Kind: "replication-broken", Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost,
+			Epoch:   c.Epoch,
+			Message: message.New("lease.replication-broken", "member", c.Holder, "reason", reason),
 		})
 	}
 	r.Data.Unreplicated = reason
@@ -362,7 +367,7 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 			r.Open = tx.State.Now
 		}
 		own := r.note(member)
-		own.Session, own.Report = ev.KV.Lease, api.MemberReport{Lost: own.Report.Lost}
+		own.Session, own.Report = ev.KV.Lease, MemberReport{Lost: own.Report.Lost}
 		if !c.Lost() {
 			own.Met = c.Epoch
 		}

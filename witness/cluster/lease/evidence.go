@@ -7,7 +7,6 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -26,7 +25,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 	} else {
 		watchdog.Why = fmt.Sprintf("the agent of %s does not report a hardware watchdog", c.Holder)
 		watchdog.Lost = c.Expects(host.GradeSelf)
-		watchdog.Fix = []health.Remedy{{Text: "set `watchdog: /dev/watchdog0` in /etc/quorate/agent.yaml on every member, then restart the agents one at a time"}}
+		watchdog.Fix = []api.Remedy{{Text: "set `watchdog: /dev/watchdog0` in /etc/quorate/agent.yaml on every member, then restart the agents one at a time"}}
 	}
 
 	assumed := cluster.Evidence{Grade: host.GradeAssumed}
@@ -42,7 +41,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 		assumed.Why = c.Holder + " does not report a guard"
 	default:
 		assumed.Why = "the software guard alone is not accepted"
-		assumed.Fix = []health.Remedy{{Text: "set `guard: software` only if you accept split-brain when the primary's kernel hangs during a network partition"}}
+		assumed.Fix = []api.Remedy{{Text: "set `guard: software` only if you accept split-brain when the primary's kernel hangs during a network partition"}}
 	}
 
 	if c.PendingFence != nil {

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // In failsafe mode, a primary that cannot renew its lease continues while every standby promises
@@ -91,7 +91,7 @@ func trackFailsafe(tx cluster.Tx, c *cluster.Cluster) {
 	if f.Active && !r.Failsafe.Active {
 		tx.Event(entry.Event{
 			Kind: "failsafe-used", Level: entry.LevelWarn, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
-			Text: fmt.Sprintf("%s could not renew its lease in time, and kept serving %s in failsafe mode", c.Holder, c.Name),
+			Message: message.New("lease.failsafe-used", "member", c.Holder, "cluster", c.Name),
 		})
 	}
 	if !reflect.DeepEqual(f, r.Failsafe) {
@@ -133,7 +133,7 @@ func (f *Failsafe) trackStandbys(c *cluster.Cluster, index uint64) {
 //
 // A primary that confirms a generation no longer asks for promises under an earlier one. The call
 // that carries the confirmation renews the lease, which then outlasts the earlier promises.
-func (f *Failsafe) trackPrimary(report api.FailsafeReport, canOffer bool) {
+func (f *Failsafe) trackPrimary(report FailsafeReport, canOffer bool) {
 	f.Active = report.Active
 	f.Offered = f.Offered || canOffer
 	if f.Enabled && report.Generation != f.Generation {

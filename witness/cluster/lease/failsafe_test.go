@@ -12,7 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
-func withFailsafe(r api.MemberReport, f api.FailsafeReport) api.MemberReport {
+func withFailsafe(r lease.MemberReport, f lease.FailsafeReport) lease.MemberReport {
 	f.Port = 7402
 	r.Failsafe = f
 	return r
@@ -29,11 +29,11 @@ func failsafeCluster(t *testing.T, members string) *world {
 
 func failsafeClusterWith(t *testing.T, members string, edits ...func(*cluster.ClusterSpec)) *world {
 	w := open(t, spec("job", members, edits...))
-	w.asks("job/a", withFailsafe(ready, api.FailsafeReport{}), "holds")
+	w.asks("job/a", withFailsafe(ready, lease.FailsafeReport{}), "holds")
 	for _, m := range members[1:] {
-		w.asks("job/"+string(m), withFailsafe(ready, api.FailsafeReport{}), "a holds")
+		w.asks("job/"+string(m), withFailsafe(ready, lease.FailsafeReport{}), "a holds")
 	}
-	w.renews("job/a", withFailsafe(serving, api.FailsafeReport{Generation: w.generation(), Reached: true}), api.AdviceServe)
+	w.renews("job/a", withFailsafe(serving, lease.FailsafeReport{Generation: w.generation(), Reached: true}), api.AdviceServe)
 	return w
 }
 
@@ -43,7 +43,7 @@ func (w *world) expirePrimary() { w.Expire(w.T, w.said("job/a", ready).Session) 
 // stopsPromising lets a standby report how long its last promise lasts.
 func (w *world) stopsPromising(who string, remaining time.Duration) {
 	w.T.Helper()
-	w.Must(w.said(who, withFailsafe(ready, api.FailsafeReport{Stopped: w.generation(), Remaining: remaining.Milliseconds()})))
+	w.Must(w.said(who, withFailsafe(ready, lease.FailsafeReport{Stopped: w.generation(), Remaining: remaining.Milliseconds()})))
 }
 
 func (w *world) primaryAfter(d time.Duration, holder, says string) {
@@ -90,7 +90,7 @@ func TestAStandbyThatThePrimaryDoesNotKnowCannotEndThePromises(t *testing.T) {
 	w := failsafeCluster(t, "ab")
 	w.expirePrimary()
 	w.Must(witness.Configure{Config: config(spec("job", "ac", selfFencing)), Confirmed: []string{"job"}})
-	w.asks("job/c", withFailsafe(ready, api.FailsafeReport{}), "is dead")
+	w.asks("job/c", withFailsafe(ready, lease.FailsafeReport{}), "is dead")
 	w.stopsPromising("job/c", 0)
 	w.primaryAfter(time.Hour, "a", "its standbys were replaced")
 }
@@ -99,7 +99,7 @@ func TestAReinstalledStandbyCannotEndThePromises(t *testing.T) {
 	w := failsafeCluster(t, "ab")
 	w.expirePrimary()
 	w.silent("job/b")
-	m := w.said("job/b", withFailsafe(ready, api.FailsafeReport{}))
+	m := w.said("job/b", withFailsafe(ready, lease.FailsafeReport{}))
 	m.Acquire = true
 	m.Origin.Machine = "another state directory"
 	w.Must(m)
@@ -112,14 +112,14 @@ func TestAnEarlierStopDoesNotCountAfterAReinstatement(t *testing.T) {
 	w := failsafeCluster(t, "ab")
 	w.expirePrimary()
 	w.stopsPromising("job/b", 14*time.Second)
-	w.renews("job/a", withFailsafe(serving, api.FailsafeReport{Generation: w.generation(), Active: true}), api.AdviceServe)
+	w.renews("job/a", withFailsafe(serving, lease.FailsafeReport{Generation: w.generation(), Active: true}), api.AdviceServe)
 	w.expirePrimary()
 	w.primaryAfter(time.Hour, "a", "")
 }
 
 func TestReleaseFromAnotherBootWaitsForThePromises(t *testing.T) {
 	release := func(w *world) bool {
-		m := w.release("job/a", api.MemberReport{})
+		m := w.release("job/a", lease.MemberReport{})
 		m.Origin.Boot = "the next boot"
 		return w.Do(m).Err == nil
 	}
@@ -144,7 +144,7 @@ func TestReleaseFromAnotherBootWaitsForThePromises(t *testing.T) {
 	if w.wait(time.Minute); !release(w) {
 		t.Fatal("a primary that returns alone cannot release")
 	}
-	standby := withFailsafe(ready, api.FailsafeReport{Stopped: w.generation(), Remaining: 14_000})
+	standby := withFailsafe(ready, lease.FailsafeReport{Stopped: w.generation(), Remaining: 14_000})
 	w.asks("job/b", standby, "may be running in failsafe mode")
 	w.wait(14 * time.Second)
 	w.asks("job/b", standby, "holds")
@@ -153,7 +153,7 @@ func TestReleaseFromAnotherBootWaitsForThePromises(t *testing.T) {
 func TestFailsafeKeys(t *testing.T) {
 	w := failsafeCluster(t, "abc")
 	keys := func(who string) *api.FailsafeAnswer {
-		answer := w.answer(w.said(who, withFailsafe(ready, api.FailsafeReport{})))
+		answer := w.answer(w.said(who, withFailsafe(ready, lease.FailsafeReport{})))
 		lease.AddFailsafeKeys(&answer, []byte("secret"))
 		return answer.Failsafe
 	}
@@ -171,7 +171,7 @@ func TestFailsafeKeys(t *testing.T) {
 
 func TestAClientWithoutFailsafeDelaysNothing(t *testing.T) {
 	w := open(t, spec("job", "ab", selfFencing))
-	w.asks("job/a", withFailsafe(ready, api.FailsafeReport{}), "holds")
+	w.asks("job/a", withFailsafe(ready, lease.FailsafeReport{}), "holds")
 	w.asks("job/b", ready, "a holds")
 	if status := lease.FailsafeOf(w.State().Cluster("job")); status.Available || !strings.Contains(status.Why, "b does not take part") {
 		t.Errorf("the status is %+v", status)

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -121,7 +122,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 	t.Run("one power-off releases all", func(t *testing.T) {
 		w := shards(t)
 		w.testDevice("a")
-		w.renews("one/b", api.MemberReport{}, api.AdviceFollow)
+		w.renews("one/b", lease.MemberReport{}, api.AdviceFollow)
 		w.fallSilent("a")
 		w.explains("two", "a also holds one")
 		w.renews("one/b", ready, api.AdviceFollow)
@@ -154,7 +155,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 	t.Run("the group cannot move", func(t *testing.T) {
 		w := shards(t, func(c *cluster.ClusterSpec) { c.Group = "shop" })
 		w.testDevice("a")
-		w.renews("two/b", api.MemberReport{}, api.AdviceFollow)
+		w.renews("two/b", lease.MemberReport{}, api.AdviceFollow)
 		w.fallSilent("a")
 		w.explains("one", "of the same group")
 	})
@@ -163,7 +164,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 func TestStandbyCallsSoonerForFastFailover(t *testing.T) {
 	w := database(t, "ab", "")
 	again := func(who string) time.Duration {
-		return time.Duration(w.answer(w.said(who, api.MemberReport{})).Again * float64(time.Second)).Round(time.Millisecond)
+		return time.Duration(w.answer(w.said(who, lease.MemberReport{})).Again * float64(time.Second)).Round(time.Millisecond)
 	}
 	expect := func(when string, want time.Duration) {
 		t.Helper()

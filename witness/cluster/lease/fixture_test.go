@@ -58,7 +58,7 @@ func open(t *testing.T, specs ...cluster.ClusterSpec) *world {
 }
 
 // said makes a call of lease/member in its present session.
-func (w *world) said(who string, r api.MemberReport) lease.Said {
+func (w *world) said(who string, r lease.MemberReport) lease.Said {
 	name, member, _ := strings.Cut(who, "/")
 	return lease.Said{Lease: name, Member: member, Report: r, Session: lease.SessionID(name, &api.LeaseCall{Member: member, Session: fmt.Sprint(w.lives[who])})}
 }
@@ -68,7 +68,7 @@ func (w *world) answer(m lease.Said) api.LeaseResponse {
 }
 
 // asks acquires, and wants "holds" or a part of why not.
-func (w *world) asks(who string, r api.MemberReport, want string) {
+func (w *world) asks(who string, r lease.MemberReport, want string) {
 	w.T.Helper()
 	m := w.said(who, r)
 	m.Acquire = true
@@ -79,7 +79,7 @@ func (w *world) asks(who string, r api.MemberReport, want string) {
 }
 
 // renews wants advice.
-func (w *world) renews(who string, r api.MemberReport, want api.Advice) {
+func (w *world) renews(who string, r lease.MemberReport, want api.Advice) {
 	w.T.Helper()
 	m := w.said(who, r)
 	if w.Must(m); w.answer(m).Do != want {
@@ -87,7 +87,7 @@ func (w *world) renews(who string, r api.MemberReport, want api.Advice) {
 	}
 }
 
-func (w *world) release(who string, r api.MemberReport) lease.Said {
+func (w *world) release(who string, r lease.MemberReport) lease.Said {
 	m := w.said(who, r)
 	m.Release, m.Epoch = true, w.State().Cluster(m.Lease).Epoch
 	return m
@@ -96,7 +96,7 @@ func (w *world) release(who string, r api.MemberReport) lease.Said {
 // silent ends sessions, and the next calls are of new ones.
 func (w *world) silent(all ...string) {
 	for _, who := range all {
-		w.Expire(w.T, w.said(who, api.MemberReport{}).Session)
+		w.Expire(w.T, w.said(who, lease.MemberReport{}).Session)
 		w.lives[who]++
 	}
 }
@@ -136,17 +136,17 @@ func (w *world) order(r cluster.Request) *cluster.Request {
 func (w *world) wait(d entry.Time) { w.At(w.Now() + d) }
 
 var (
-	ready   = api.MemberReport{Ready: true, Guard: api.GuardWatchdog, Within: 4}
-	serving = api.MemberReport{Ready: true, Primary: true, Guard: api.GuardWatchdog, Within: 4}
+	ready   = lease.MemberReport{Ready: true, Guard: api.GuardWatchdog, Within: 4}
+	serving = lease.MemberReport{Ready: true, Primary: true, Guard: api.GuardWatchdog, Within: 4}
 )
 
 // at is the report of a member that has n of one history.
-func at(n, follows, after uint64) api.MemberReport {
-	return api.MemberReport{Ready: true, Position: api.Position{"h": n}, Follows: follows, After: after, Seq: 1}
+func at(n, follows, after uint64) lease.MemberReport {
+	return lease.MemberReport{Ready: true, Position: api.Position{"h": n}, Follows: follows, After: after, Seq: 1}
 }
 
-func writing(n uint64, mode api.Mode, seq uint64) api.MemberReport {
-	return api.MemberReport{Ready: true, Primary: true, Position: api.Position{"h": n}, Mode: mode, Seq: seq}
+func writing(n uint64, mode api.Mode, seq uint64) lease.MemberReport {
+	return lease.MemberReport{Ready: true, Primary: true, Position: api.Position{"h": n}, Mode: mode, Seq: seq}
 }
 
 // database has a write in epoch 1 of db, which the others follow at 10.

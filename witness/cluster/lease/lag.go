@@ -42,7 +42,7 @@ type Lag struct {
 }
 
 // isHealthyPrimary reports whether a report shows that replicas could be receiving writes.
-func isHealthyPrimary(r *api.MemberReport) bool { return r.Primary && r.Ready && len(r.Position) > 0 }
+func isHealthyPrimary(r *MemberReport) bool { return r.Primary && r.Ready && len(r.Position) > 0 }
 
 // reaches reports whether a replica's position covers a target. It ignores the histories that the
 // primary has dropped since, because its replicas drop them too.

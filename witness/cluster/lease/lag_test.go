@@ -22,21 +22,21 @@ func (w *world) forecasts(outcome string) forecast.Forecast {
 	return f
 }
 
-func (w *world) needs(who string, r api.MemberReport) lease.Urgency {
+func (w *world) needs(who string, r lease.MemberReport) lease.Urgency {
 	m := w.said(who, r)
 	return m.Needs(&w.State().Registry, w.State().Cluster(m.Lease), w.Now())
 }
 
 // crashes lets the agent of a release the lease because its service has stopped.
 func (w *world) crashes() {
-	w.Must(w.release("db/a", api.MemberReport{Seq: 9, Failure: "its service crashed or was stopped"}))
+	w.Must(w.release("db/a", lease.MemberReport{Seq: 9, Failure: "its service crashed or was stopped"}))
 }
 
 func TestAStaleReplicaIsNotPromoted(t *testing.T) {
 	disconnected := at(10, 0, 0)
 	disconnected.LinkError = "Access denied for user 'replica'"
 	for want, c := range map[string]struct {
-		replica api.MemberReport
+		replica lease.MemberReport
 		written uint64
 	}{
 		"link has been down for more than 10s (max_lag_time): Access denied": {disconnected, 10},
@@ -92,7 +92,7 @@ func TestTheFailureOfThePrimaryMakesNoReplicaStale(t *testing.T) {
 	w.renews("db/a", writing(20, "", 1), api.AdviceServe)
 	w.renews("db/b", at(10, 0, 0), api.AdviceFollow)
 	w.wait(5 * ttl)
-	w.renews("db/a", api.MemberReport{Primary: true, Why: "it hangs", Seq: 2}, api.AdviceRelease)
+	w.renews("db/a", lease.MemberReport{Primary: true, Why: "it hangs", Seq: 2}, api.AdviceRelease)
 	w.loses("db/a")
 	w.asks("db/b", at(10, 0, 1), "holds")
 }
@@ -103,7 +103,7 @@ func TestUnreplicatedWritesBlockAFailover(t *testing.T) {
 	reset.Unreplicated = "its binary log was reset"
 	w.renews("db/a", reset, api.AdviceServe)
 	w.forecasts(forecast.Down)
-	w.renews("db/a", api.MemberReport{Ready: true, Primary: true, Seq: 3}, api.AdviceServe) // A check has failed.
+	w.renews("db/a", lease.MemberReport{Ready: true, Primary: true, Seq: 3}, api.AdviceServe) // A check has failed.
 	w.crashes()
 	w.wait(2 * ttl)
 	w.asks("db/b", at(10, 0, 1), "its binary log was reset")
@@ -180,7 +180,7 @@ func TestASwitchoverToADisconnectedReplicaIsRefused(t *testing.T) {
 	disconnected.LinkError = "connection timed out"
 	w.renews("db/b", disconnected, api.AdviceFollow)
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b"})
-	if r.Status != cluster.StatusRefused || !strings.Contains(r.Msg, "connection timed out") {
+	if r.Status != cluster.StatusRefused || !strings.Contains(r.Msg.String(), "connection timed out") {
 		t.Errorf("the switchover is %s: %s", r.Status, r.Msg)
 	}
 	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"})

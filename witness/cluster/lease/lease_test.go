@@ -53,7 +53,7 @@ func TestTheHoldersWordSparesItsHost(t *testing.T) {
 }
 
 func TestAHolderThatIsNotWell(t *testing.T) {
-	w, unwell := single(t), api.MemberReport{Primary: true, Why: "its disk is full"}
+	w, unwell := single(t), lease.MemberReport{Primary: true, Why: "its disk is full"}
 	w.renews("job/a", unwell, api.AdviceRelease)
 	late := w.said("job/b", ready)
 	late.Acquire = true
@@ -95,13 +95,13 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 			w.decide("")
 			w.Says("released", "self-fenced")
 			if name == "self" {
-				w.asks("job/b", api.MemberReport{Ready: true, Guard: api.GuardSoftware}, "trusts a hardware watchdog only")
+				w.asks("job/b", lease.MemberReport{Ready: true, Guard: api.GuardSoftware}, "trusts a hardware watchdog only")
 			}
 			w.asks("job/b", ready, "holds")
 		})
 	}
 	w := single(t, self)
-	w.renews("job/a", api.MemberReport{Ready: true, Primary: true}, api.AdviceServe)
+	w.renews("job/a", lease.MemberReport{Ready: true, Primary: true}, api.AdviceServe)
 	w.silent("job/a")
 	w.wait(time.Hour)
 	w.decide("")
@@ -109,7 +109,7 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 }
 
 func TestTheSoftwareGuardIsAnAssumption(t *testing.T) {
-	software := api.MemberReport{Ready: true, Primary: true, Guard: api.GuardSoftware, Within: 4}
+	software := lease.MemberReport{Ready: true, Primary: true, Guard: api.GuardSoftware, Within: 4}
 	for _, accepted := range []string{"", "software"} {
 		w := single(t, func(c *cluster.ClusterSpec) {
 			c.Unlock = nil
@@ -155,7 +155,7 @@ func TestAnOlderCopyThatComesBackAlone(t *testing.T) {
 	w := database(t, "ab", "")
 	w.loses("db/a")
 	w.asks("db/b", at(10, 0, 1), "holds")
-	gone := w.release("db/b", api.MemberReport{})
+	gone := w.release("db/b", lease.MemberReport{})
 	gone.Leave = true
 	w.Must(gone)
 	forked := at(99, 0, 2)
@@ -169,7 +169,7 @@ func TestAnEpochThatWasNotUsed(t *testing.T) {
 	w.loses("db/a")
 	w.renews("db/c", at(10, 0, 1), api.AdviceAcquire)
 	w.asks("db/b", at(10, 0, 1), "holds")
-	failed := w.release("db/b", api.MemberReport{Why: "it cannot be promoted"})
+	failed := w.release("db/b", lease.MemberReport{Why: "it cannot be promoted"})
 	failed.Unused = true
 	w.Must(failed)
 	w.asks("db/c", at(10, 0, 2), "holds")
@@ -241,9 +241,9 @@ func TestSwitchoverThatIsIgnored(t *testing.T) {
 func TestARunningPairMovesIn(t *testing.T) {
 	w := open(t, spec("db", "ab"))
 	w.asks("db/b", at(20, 0, 0), "a has not reported")
-	w.asks("db/a", api.MemberReport{MayBePrimary: true, Position: api.Position{"h": 20}}, "does not say that it is ready")
+	w.asks("db/a", lease.MemberReport{MayBePrimary: true, Position: api.Position{"h": 20}}, "does not say that it is ready")
 	w.asks("db/b", at(20, 0, 0), "a may be running as the primary")
-	w.asks("db/a", api.MemberReport{Ready: true, Primary: true, Position: api.Position{"empty": 0}, Seq: 1}, "b has h:20")
+	w.asks("db/a", lease.MemberReport{Ready: true, Primary: true, Position: api.Position{"empty": 0}, Seq: 1}, "b has h:20")
 	w.asks("db/b", at(20, 0, 0), "a runs as the primary")
 	w.asks("db/a", writing(19, "", 1), "holds")
 }
@@ -253,7 +253,7 @@ func TestAfterARestore(t *testing.T) {
 	w.DoAt(1<<40, w.Restore("w1"))
 	w.lives["job/a"], w.lives["job/b"] = 1, 1
 	w.asks("job/b", ready, "a has not reported")
-	w.asks("job/a", api.MemberReport{}, "does not say that it is ready")
+	w.asks("job/a", lease.MemberReport{}, "does not say that it is ready")
 	w.asks("job/b", ready, "holds")
 }
 
@@ -272,9 +272,9 @@ func TestAStandbyThatFlaps(t *testing.T) {
 	cfg.Clusters[0].Zone, w.Restarts = "a.test", false
 	w.Must(witness.Configure{Config: cfg})
 	for i := range 500 {
-		w.Must(w.said("job/b", api.MemberReport{Ready: i%2 == 1}))
+		w.Must(w.said("job/b", lease.MemberReport{Ready: i%2 == 1}))
 	}
-	w.RefusedAs(entry.CodeRefused, "budget.answers", w.said("job/b", api.MemberReport{}))
+	w.RefusedAs(entry.CodeRefused, "budget.answers", w.said("job/b", lease.MemberReport{}))
 	w.renews("job/a", ready, api.AdviceServe)
 }
 

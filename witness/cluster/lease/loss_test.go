@@ -38,7 +38,7 @@ func TestAMemberOnAnotherHostIsAnotherCopy(t *testing.T) {
 
 func TestAHolderThatHasLostItsTail(t *testing.T) {
 	w := database(t, "abc", api.ModeSync)
-	w.Must(w.release("db/a", api.MemberReport{Why: "it has crashed"}))
+	w.Must(w.release("db/a", lease.MemberReport{Why: "it has crashed"}))
 	w.asks("db/a", at(15, 0, 1), "b has not said yet")
 }
 
@@ -53,7 +53,7 @@ func TestAReplicaWithoutItsAgentFollowsOn(t *testing.T) {
 }
 
 func TestAHolderThatStartsAgainEmpty(t *testing.T) {
-	w, empty := database(t, "ab", ""), api.MemberReport{Ready: true, Position: api.Position{"empty": 0}, After: 1, Seq: 1}
+	w, empty := database(t, "ab", ""), lease.MemberReport{Ready: true, Position: api.Position{"empty": 0}, After: 1, Seq: 1}
 	w.silent("db/b")
 	w.Must(w.release("db/a", empty))
 	if own := lease.Of(w.State().Cluster("db")).Copy("a"); own.High["h"] != 10 {
@@ -72,7 +72,7 @@ func TestAnOrderThatFailedAcceptsNothing(t *testing.T) {
 
 func TestAnOrderWhoseTargetIsLost(t *testing.T) {
 	w := database(t, "abc", api.ModeAlone)
-	w.Must(w.release("db/a", api.MemberReport{}))
+	w.Must(w.release("db/a", lease.MemberReport{}))
 	first := w.order(accept("b"))
 	w.silent("db/b")
 	w.order(accept("c"))
@@ -98,7 +98,7 @@ func TestLossesHaveABudget(t *testing.T) {
 	w.Restarts = false
 	before := w.State().LastEvent()
 	for i := range 2000 {
-		w.Must(w.said("job/b", api.MemberReport{Ready: true, Lost: time.Duration(i).String()}))
+		w.Must(w.said("job/b", lease.MemberReport{Ready: true, Lost: time.Duration(i).String()}))
 	}
 	if n := w.State().LastEvent() - before; n > 1000 {
 		t.Errorf("%d events", n)
@@ -112,7 +112,7 @@ func TestARestartedPrimaryThatHasAllWrites(t *testing.T) {
 	w.loses("db/a")
 	w.silent("db/b")
 	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
-	durable := func(n uint64) api.MemberReport {
+	durable := func(n uint64) lease.MemberReport {
 		r := at(n, 0, 1)
 		r.HasAllWrites = true
 		return r

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // In maintenance mode the primary does not move unless an operator requests a switchover. The lease
@@ -36,11 +37,11 @@ var _ entry.Attributable = SetMaintenance{}
 func (SetMaintenance) CommandName() string { return "lease-maintenance" }
 
 // Requester returns the author and a description, for the audit log.
-func (m SetMaintenance) Requester() (by, what string) {
+func (m SetMaintenance) Requester() (by string, what message.Message) {
 	if m.Enabled {
-		return m.By, "pause of cluster " + m.Cluster
+		return m.By, message.New("command.pause", "cluster", m.Cluster)
 	}
-	return m.By, "resume of cluster " + m.Cluster
+	return m.By, message.New("command.resume", "cluster", m.Cluster)
 }
 
 func (m SetMaintenance) check(c *cluster.Cluster) *entry.Error {
@@ -72,12 +73,12 @@ func setMaintenance(tx cluster.Tx, m SetMaintenance) {
 	c.Settings.Pause = m.Enabled
 	if m.Enabled {
 		r.Maintenance = &Maintenance{By: by, Reason: reason}
-		event.Text = fmt.Sprintf("%s paused automatic failover of %s: %s", by, c.Name, reason)
+		event.Message = message.New("lease.paused", "by", by, "cluster", c.Name, "reason", reason)
 	} else {
 		r.Maintenance = nil
 		r.ResumedAt = max(tx.State.Now, 1)
 		event.Level = entry.LevelInfo
-		event.Text = fmt.Sprintf("%s resumed automatic failover of %s: %s", by, c.Name, reason)
+		event.Message = message.New("lease.resumed", "by", by, "cluster", c.Name, "reason", reason)
 	}
 	tx.Event(event)
 	tx.Put(c, true)

@@ -9,7 +9,7 @@ import (
 const maxHistory = 128
 
 // ValidateReport checks the limits that the struct tags cannot express.
-func ValidateReport(r *api.MemberReport) *entry.Error {
+func ValidateReport(r *MemberReport) *entry.Error {
 	for _, warning := range r.Warnings {
 		if len(warning) > api.MaxText {
 			return entry.Errorf(entry.CodeInvalid, "a warning has %d bytes; the limit is %d", len(warning), api.MaxText)

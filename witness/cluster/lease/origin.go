@@ -1,7 +1,6 @@
 package lease
 
 import (
-	"fmt"
 	"net/netip"
 	"slices"
 	"time"
@@ -10,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // A session is a secret in a file, so a copy of the machine knows it too. The rules in this file
@@ -42,8 +42,8 @@ const (
 
 // Conflict is the latest call that was refused because of its origin.
 type Conflict struct {
-	At   entry.Time `json:"at"`
-	Text string     `json:"text"`
+	At   entry.Time      `json:"at"`
+	Text message.Message `json:"text"`
 }
 
 // ConflictRefresh is how often a conflict that continues is written to the Raft log again.
@@ -146,14 +146,12 @@ func (m *Said) isSameBoot(bound Origin) bool { return bound.Boot == m.Origin.Boo
 
 // refuseCopy uses [RuleEnded], on which every client stops its service and abandons the session.
 func (m *Said) refuseCopy(bound Origin) *entry.Error {
-	cause := "on another machine or boot, so the caller may be a copy of that machine. Stop the copy"
-	if bound.Machine == m.Origin.Machine && bound.Address != m.Origin.Address {
-		cause = fmt.Sprintf("at %s, so the caller may be a copy of that machine. Stop the copy. If one host uses "+
-			"both addresses, add them to its `addresses` or `via`", bound.Address)
-	}
-	return &entry.Error{Code: entry.CodeForbidden, Rule: api.RuleEnded, Msg: fmt.Sprintf(
-		"the caller at %s cannot use the session of %s on %s. The session began %s",
-		m.Origin.Address, m.Member, m.Lease, cause)}
+	onlyAddressDiffers := bound.Machine == m.Origin.Machine && bound.Address != m.Origin.Address
+	err := entry.Refuse(api.RuleEnded, message.New("identity.copied-session",
+		"address", m.Origin.Address, "member", m.Member, "cluster", m.Lease, "previous", bound.Address,
+		"only_address", onlyAddressDiffers))
+	err.Code = entry.CodeForbidden
+	return err
 }
 
 // checkReleaseAfterReboot judges a release from another boot of what seems to be the same machine.
@@ -234,7 +232,7 @@ func (m *Said) RefusalIsNews(c *cluster.Cluster, refusal *entry.Error, now entry
 		return m.holds(c) && Of(c).Reboot == ""
 	}
 	last := Of(c).Copy(m.Member).Conflict
-	return last.Text == "" || now-last.At >= ConflictRefresh
+	return last.Text == message.None || now-last.At >= ConflictRefresh
 }
 
 // recordRefusal stores what a call that was refused for its origin has revealed.
@@ -246,7 +244,7 @@ func recordRefusal(tx cluster.Tx, m *Said, refusal *entry.Error) {
 	if r := edit(c); refusal.Rule == api.RuleDeferred {
 		r.Reboot = RebootClaimed
 	} else {
-		recordConflict(tx, c, m.Member, refusal.Msg)
+		recordConflict(tx, c, m.Member, refusal.Cause())
 	}
 	tx.Put(c, refusal.Rule == api.RuleDeferred)
 }
@@ -255,28 +253,28 @@ func recordRefusal(tx cluster.Tx, m *Said, refusal *entry.Error) {
 func refuteReboot(tx cluster.Tx, m *Said) {
 	c := tx.CopyOf(m.Lease)
 	edit(c).Reboot = RebootRefuted
-	recordConflict(tx, c, m.Member, fmt.Sprintf("a copy of the machine of %s tried to release %s, and was refused. "+
-		"The original still renews the lease. Stop the copy", m.Member, m.Lease))
+	recordConflict(tx, c, m.Member, message.New("identity.copy-released", "member", m.Member, "cluster", m.Lease))
 	tx.Put(c, true)
 }
 
 // recordConflict changes a copied cluster with an edited record. It records an event unless the same
 // conflict continues.
-func recordConflict(tx cluster.Tx, c *cluster.Cluster, member, text string) {
+func recordConflict(tx cluster.Tx, c *cluster.Cluster, member string, text message.Message) {
 	own := Of(c).note(member)
 	continues := own.Conflict.Text == text && own.Conflict.IsCurrent(tx.State.Now)
 	own.Conflict = Conflict{At: tx.State.Now, Text: text}
 	if !continues {
 		tx.Event(entry.Event{
-			Kind: "member-conflict", Level: entry.LevelAlert, Rule: api.RuleAddress,
-			Cluster: c.Name, Host: c.Spec.Member(member).Host, Epoch: c.Epoch, Text: text,
+			Kind: "member-conflict", Level: entry.LevelAlert, Rule: api.RuleAddress, Cluster: c.Name,
+			Host: c.Spec.Member(member).Host, Epoch: c.Epoch,
+			Message: text,
 		})
 	}
 }
 
 // IsCurrent reports whether the refused caller may still be running.
 func (c Conflict) IsCurrent(now entry.Time) bool {
-	return c.Text != "" && now-c.At < 2*ConflictRefresh
+	return c.Text != message.None && now-c.At < 2*ConflictRefresh
 }
 
 // bindSession stores the origin of a session that has just begun, or that needs rebinding.
@@ -288,8 +286,8 @@ func bindSession(tx cluster.Tx, m *Said) {
 	if isOtherMachine && tx.State.SourceOf(name, m.Origin.Address) != host.SourceOwn {
 		tx.Event(entry.Event{
 			Kind: "member-machine-changed", Level: entry.LevelWarn, Cluster: c.Name, Host: name, Epoch: c.Epoch,
-			Text: fmt.Sprintf("%s of %s now runs on another machine or installation behind %s. "+
-				"Check that this machine is %s", m.Member, c.Name, m.Origin.Address, name),
+			Message: message.New("identity.machine-changed",
+				"member", m.Member, "cluster", c.Name, "address", m.Origin.Address, "host", name),
 		})
 	}
 	own.Origin = m.Origin

@@ -30,14 +30,14 @@ func rebooted(o lease.Origin) lease.Origin {
 	return o
 }
 
-func (w *world) acquireFrom(who string, o lease.Origin, r api.MemberReport) lease.Said {
+func (w *world) acquireFrom(who string, o lease.Origin, r lease.MemberReport) lease.Said {
 	m := w.said(who, r)
 	m.Acquire, m.Origin = true, o
 	return m
 }
 
 func (w *world) releaseFrom(who string, o lease.Origin) lease.Said {
-	m := w.said(who, api.MemberReport{})
+	m := w.said(who, lease.MemberReport{})
 	m.Release, m.Leave, m.Origin = true, true, o
 	return m
 }

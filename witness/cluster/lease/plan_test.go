@@ -32,5 +32,5 @@ func TestAPlanDoesNotAcceptTheLossOfALaterFailure(t *testing.T) {
 
 	w.silent("db/a")
 	w.Must(recovery.Stop{Execution: id})
-	must.Contain(t, w.State().Execution(id).Why, "the primary of db failed")
+	must.Contain(t, w.State().Execution(id).Why.String(), "the primary of db failed")
 }

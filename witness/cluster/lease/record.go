@@ -55,14 +55,14 @@ type Data struct {
 
 // Copy is what is known of one member. It outlives its sessions.
 type Copy struct {
-	Member  string           `json:"member"`
-	Session int64            `json:"session,omitempty"` // its lease in the key space; 0 = none
-	Ended   int64            `json:"ended,omitempty"`   // the one before, which a late call must not begin again
-	Report  api.MemberReport `json:"report,omitzero"`
-	At      entry.Time       `json:"at,omitempty"`   // of that report
-	Met     uint64           `json:"met,omitempty"`  // the last epoch in which it had a session, and so may have followed
-	Line    uint64           `json:"line,omitempty"` // the last epoch that it has followed or held
-	High    api.Position     `json:"high,omitempty"` // the most that it had since: a server that restarts forgets what it had not applied
+	Member  string       `json:"member"`
+	Session int64        `json:"session,omitempty"` // its lease in the key space; 0 = none
+	Ended   int64        `json:"ended,omitempty"`   // the one before, which a late call must not begin again
+	Report  MemberReport `json:"report,omitzero"`
+	At      entry.Time   `json:"at,omitempty"`   // of that report
+	Met     uint64       `json:"met,omitempty"`  // the last epoch in which it had a session, and so may have followed
+	Line    uint64       `json:"line,omitempty"` // the last epoch that it has followed or held
+	High    api.Position `json:"high,omitempty"` // the most that it had since: a server that restarts forgets what it had not applied
 
 	Lag Lag `json:"lag,omitzero"`
 

@@ -2,11 +2,11 @@ package lease
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // A promotion that does not finish is rolled back in three steps. The witnesses ask the target to
@@ -44,16 +44,18 @@ func recordFailure(tx cluster.Tx, m *Said) {
 	event := entry.Event{Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch}
 	if Of(c).Data.Promoted {
 		event.Kind = "primary-failed"
-		event.Text = fmt.Sprintf("the primary %s of %s failed: %s", m.Member, c.Name, m.Report.Failure)
+		event.Message = message.New("lease.primary-failed",
+			"member", m.Member, "cluster", c.Name, "error", m.Report.Failure)
 	} else {
 		event.Kind = cluster.PhasePromotionFailed
-		event.Text = fmt.Sprintf("the promotion of %s in %s failed: %s", m.Member, c.Name, m.Report.Failure)
-		tx.FailPromotion(c, event.Text)
+		event.Message = message.New("lease.promotion-failed",
+			"member", m.Member, "cluster", c.Name, "error", m.Report.Failure)
+		tx.FailPromotion(c, event.Message)
 	}
 	if c.Current() == nil {
 		tx.StartRun(c, cluster.Run{Kind: cluster.RunFailover, From: m.Member, Reason: tx.Quoted(m.Report.Failure)})
 	}
-	tx.Phase(c, event.Kind, event.Text)
+	tx.Phase(c, event.Kind, event.Message)
 	tx.Event(event)
 	tx.Put(c, true)
 }

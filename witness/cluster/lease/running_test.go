@@ -4,6 +4,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster/lease"
 )
 
 // When one member shows that a fenced host is running, every lease that was held there is blocked
@@ -19,15 +20,15 @@ func TestRunningHostBlocksEveryLeaseOnIt(t *testing.T) {
 	w.loses("cache/a")
 	const blocked = "a was reported off but is running"
 
-	w.asks("cache/a", api.MemberReport{MayBePrimary: true}, "nobody holds")
+	w.asks("cache/a", lease.MemberReport{MayBePrimary: true}, "nobody holds")
 	w.asks("cache/b", ready, blocked)
 	w.asks("orders/b", ready, blocked)
 	w.stands("orders", "", blocked)
 
-	w.asks("cache/a", api.MemberReport{}, "nobody holds")
+	w.asks("cache/a", lease.MemberReport{}, "nobody holds")
 	w.asks("cache/b", ready, "holds")
 	w.asks("orders/b", ready, blocked)
 
-	w.asks("orders/a", api.MemberReport{}, "nobody holds")
+	w.asks("orders/a", lease.MemberReport{}, "nobody holds")
 	w.asks("orders/b", ready, "holds")
 }

@@ -36,7 +36,7 @@ type server struct {
 	hung         bool       // the agent, not the database
 	stalled      bool       // A promotion does not finish, because the server is applying its backlog.
 	opened       uint64     // The last epoch in which it accepted writes.
-	report       api.MemberReport
+	report       lease.MemberReport
 }
 
 type schedule struct {

@@ -6,14 +6,15 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/host"
 )
 
 // shards has one and two held on a, and standing by on b.
 func shards(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
 	w := open(t, spec("one", "ab", edits...), spec("two", "ab", edits...))
-	w.asks("one/b", api.MemberReport{}, "")
-	w.asks("two/a", api.MemberReport{}, "")
+	w.asks("one/b", lease.MemberReport{}, "")
+	w.asks("two/a", lease.MemberReport{}, "")
 	w.renews("two/a", ready, api.AdviceAcquire)
 	for _, name := range []string{"one", "two"} {
 		w.asks(name+"/a", ready, "holds")
@@ -25,7 +26,7 @@ func shards(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
 
 func TestOneProofForAllShards(t *testing.T) {
 	w := shards(t)
-	w.renews("one/b", api.MemberReport{}, api.AdviceFollow)
+	w.renews("one/b", lease.MemberReport{}, api.AdviceFollow)
 	w.loses("two/a")
 	w.stands("two", "a", "a also holds one, which is well")
 	w.renews("one/b", ready, api.AdviceFollow)
@@ -92,7 +93,7 @@ func TestGroupedWhileTheyRun(t *testing.T) {
 
 func TestAGroupStaysTogether(t *testing.T) {
 	w := shards(t, func(c *cluster.ClusterSpec) { c.Group = "web" })
-	w.Must(w.release("one/a", api.MemberReport{Why: "it has crashed"}))
+	w.Must(w.release("one/a", lease.MemberReport{Why: "it has crashed"}))
 	w.asks("one/b", ready, "two, of the same group, is held on a")
 	w.renews("two/a", serving, api.AdviceRelease)
 	w.Must(w.release("two/a", ready))

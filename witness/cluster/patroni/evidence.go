@@ -7,12 +7,13 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Evidence returns the state of synchronous replication, the watchdog and the lease-expiry assumption.
@@ -26,7 +27,7 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
 	switch {
 	case c.Spec.OnUnproven != cluster.UnprovenLeaseExpiry:
 		e.Why = "lease expiry alone is not accepted (on_unproven: hold)"
-		e.Fix = []health.Remedy{{Text: "set `on_unproven: lease-expiry` only if you accept split-brain when Patroni hangs during a network partition"}}
+		e.Fix = []api.Remedy{{Text: "set `on_unproven: lease-expiry` only if you accept split-brain when Patroni hangs during a network partition"}}
 	case c.Settings.Pause:
 		e.Why = "a paused primary keeps running without its lease"
 	default:
@@ -112,8 +113,8 @@ func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *c
 	if len(refusals) > 0 {
 		return "", refusals[0]
 	}
-	return "", entry.Refusedf("grant.evidence", "the settings of %s changed during the failover, so %s may still be running; power %s off or confirm that it is off",
-		c.Name, former.Member, former.Host)
+	return "", entry.Refuse("grant.evidence", message.New("promotion.settings-changed",
+		"cluster", c.Name, "member", former.Member, "host", former.Host))
 }
 
 // followSettings updates the evidence in a copied cluster after a change of Patroni's /config key.
@@ -158,6 +159,6 @@ func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []
 	}
 	// The release revoked the member's old lease, so this key cannot be a delayed write from before it.
 	if m.Role == "replica" && m.Lease != 0 {
-		tx.FormerPrimaryStopped(c, m.Host, "has stepped down")
+		tx.FormerPrimaryStopped(c, m.Host, message.New("cluster.former-primary-demoted"))
 	}
 }

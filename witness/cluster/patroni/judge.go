@@ -242,7 +242,7 @@ func judgePowerOff(j *cluster.Judge) bool {
 	}
 	if left := pending.RetryAt - j.View.Now; pending.Attempts > 0 && left > 0 {
 		inputs := fmt.Sprintf("attempts=%d retry_in=%s", pending.Attempts, left.Round(100*time.Millisecond))
-		j.Find("fence.backoff", health.Wait, inputs, "the last power-off proved nothing: "+pending.LastWhy)
+		j.Find("fence.backoff", health.Wait, inputs, "the last power-off proved nothing: "+pending.LastWhy.String())
 		if !waitForEvidence() {
 			j.Settle("fence.unproven", "%s", unprovenSentence(j))
 			recordHold(j, "fence.unproven")

@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // KeyChanged follows Patroni's own keys: the members, their
@@ -199,7 +200,7 @@ func failoverKey(tx cluster.Tx, name string, ev *kv.Event) {
 	}
 	c.Switch = ""
 	if run := c.Current(); run != nil && run.Kind == cluster.RunSwitchover && run.From == c.Holder && run.Epoch == c.Epoch {
-		tx.Phase(c, "given-up", "Patroni took the request back and kept "+c.Holder+"; its log says why")
+		tx.Phase(c, "given-up", message.New("patroni.switchover-abandoned", "member", c.Holder))
 		tx.EndRun(c, cluster.RunFailed, "")
 	}
 	tx.Put(c, true)

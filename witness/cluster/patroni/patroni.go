@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Name is what `kind:` says in the configuration.
@@ -79,12 +80,14 @@ func maySettle(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Er
 		for _, other := range c.Spec.Members {
 			m := c.MemberNamed(other.Name)
 			if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || claimsPrimary(m)) {
-				return entry.Refusedf("grant.restored", "the witnesses were restored, and %[1]s may still run as the primary of %[2]s: start its Patroni, or have it off (`witnessctl fence off %[3]s`, or `fence confirm-off %[3]s` if you know that it is)", other.Name, c.Name, other.Host)
+				return entry.Refuse("grant.restored", message.New("promotion.restored",
+					"member", other.Name, "cluster", c.Name, "host", other.Host))
 			}
 		}
 		return nil
 	}
-	return entry.Refusedf("grant.restored", "the witnesses were restored, and a primary of %s that they do not know may still run: %s, which is none, can take over in %s", c.Name, member, (c.Settle - s.Now).Round(time.Second))
+	return entry.Refuse("grant.restored", message.New("promotion.restored-wait",
+		"cluster", c.Name, "member", member, "wait_seconds", (c.Settle-s.Now).Round(time.Second)))
 }
 
 // mayArrive keeps a replica from leading a cluster that is new here, as long as
@@ -100,7 +103,8 @@ func mayArrive(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Er
 	for _, other := range c.Spec.Members {
 		m := c.MemberNamed(other.Name)
 		if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || claimsPrimary(m)) {
-			return entry.Refusedf("grant.arriving", "%[1]s may still run as the primary of %[2]s with another store, and %[3]s is a replica: point the Patroni of %[1]s at the witnesses too, or have it off (`witnessctl fence off %[4]s`, or `fence confirm-off %[4]s` if you know that it is)", other.Name, c.Name, member, other.Host)
+			return entry.Refuse("grant.arriving", message.New("promotion.migrating",
+				"primary", other.Name, "cluster", c.Name, "member", member, "host", other.Host))
 		}
 	}
 	return nil

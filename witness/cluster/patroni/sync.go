@@ -7,11 +7,12 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Synchronous replication as evidence.
@@ -90,7 +91,7 @@ func unreachedStandbys(c *cluster.Cluster, standbys []string) []string {
 	return unreached
 }
 
-func syncFix(c *cluster.Cluster, settings eligibility.Settings) []health.Remedy {
+func syncFix(c *cluster.Cluster, settings eligibility.Settings) []api.Remedy {
 	if settings.Standby {
 		return nil
 	}
@@ -101,7 +102,7 @@ func syncFix(c *cluster.Cluster, settings eligibility.Settings) []health.Remedy 
 	if settings.LocalCommit {
 		command += " -p synchronous_commit=on"
 	}
-	return []health.Remedy{{
+	return []api.Remedy{{
 		Text: "enable synchronous replication; each commit then waits for one round trip to the standby:",
 		On:   c.HolderHost,
 		Run:  command,
@@ -131,7 +132,7 @@ func isNamed(names []string, member string) bool {
 func checkSyncSuccessor(former *cluster.FormerPrimary, member string) *entry.Error {
 	frozen := former.Succession
 	if !isNamed(frozen.Standbys, member) {
-		return entry.Refusedf("grant.not-synchronous", "%s is not a synchronous standby of %s, which is not confirmed off", member, former.Member)
+		return entry.Refuse("grant.not-synchronous", message.New("promotion.not-synchronous", "member", member, "primary", former.Member))
 	}
 	if frozen.Quorum == 0 {
 		return nil
@@ -146,9 +147,8 @@ func checkSyncSuccessor(former *cluster.FormerPrimary, member string) *entry.Err
 	if detached && covered > frozen.Quorum {
 		return nil
 	}
-	return entry.Refusedf(cluster.RuleStandbysAttached,
-		"%s cannot be promoted until %d synchronous standbys have stopped replicating from %s and are not ahead of it",
-		member, frozen.Quorum+1, former.Member)
+	return entry.Refuse(cluster.RuleStandbysAttached, message.New("promotion.standbys-attached",
+		"member", member, "required", frozen.Quorum+1, "primary", former.Member))
 }
 
 // GuardKey freezes /sync between a release and the next grant, and afterwards keeps a former primary
@@ -158,13 +158,13 @@ func (Kind) GuardKey(c *cluster.Cluster, key string, value []byte) *entry.Error 
 		return nil
 	}
 	if former := c.AwaitsSuccessor(); former != nil {
-		return entry.Refusedf("guard.sync-frozen", "the /sync key of %s is frozen until a successor of %s is promoted", c.Name, former.Member)
+		return entry.Refuse("guard.sync-frozen", message.New("patroni.sync-frozen", "cluster", c.Name, "member", former.Member))
 	}
 	var written eligibility.Cluster
 	written.Set("sync", value)
 	for _, former := range c.Unfenced {
 		if written.Sync.Leader == former.Member {
-			return entry.Refusedf("guard.sync-frozen", "%s is no longer the primary of %s and cannot change its /sync key", former.Member, c.Name)
+			return entry.Refuse("guard.sync-frozen", message.New("patroni.sync-former-primary", "member", former.Member, "cluster", c.Name))
 		}
 	}
 	return nil
@@ -229,6 +229,6 @@ func clearStaleSync(tx cluster.Tx, name string) {
 	tx.PutKey(c, "sync", value)
 	tx.Event(entry.Event{
 		Kind: "sync-reset", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
-		Text: fmt.Sprintf("%s may not be waiting for the standbys in /sync; the key is emptied so that Patroni sets up synchronous replication again", c.Holder),
+		Message: message.New("patroni.sync-reset", "member", c.Holder),
 	})
 }

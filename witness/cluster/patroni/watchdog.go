@@ -5,11 +5,12 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Patroni's watchdog as evidence.
@@ -86,7 +87,7 @@ func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence 
 	if _, err := primary.Tags.WatchdogMargin(); err != nil {
 		e.Why = fmt.Sprintf("the watchdog of %s is not known to be armed: %v", c.Holder, err)
 		e.Lost = c.Expects(host.GradeSelf)
-		e.Fix = []health.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
+		e.Fix = []api.Remedy{{Text: "set `watchdog: &watchdog {mode: required}` and the tag `" +
 			eligibility.WatchdogTag + ": *watchdog` in patroni.yml on every member that has a watchdog, then restart Patroni"}}
 		return e
 	}
@@ -145,21 +146,21 @@ func failsafeEnd(c *cluster.Cluster, ttl time.Duration) entry.Time {
 func checkTimedSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string, readyAt entry.Time) *entry.Error {
 	const rule = "grant.too-early"
 	if s.Now < readyAt {
-		return entry.Refusedf(rule, "%s may not have stopped yet", former.Member)
+		return entry.Refuse(rule, message.New("promotion.too-early", "primary", former.Member))
 	}
 	if !c.Settings.Failsafe {
 		return nil
 	}
 	m := c.MemberNamed(member)
 	if m == nil || !readKeys(s, c, "failsafe").Failsafe[member] {
-		return entry.Refusedf(rule, "%s is not listed in /failsafe, so %s may keep running without asking it", member, former.Member)
+		return entry.Refuse(rule, message.New("patroni.not-in-failsafe", "member", member, "primary", former.Member))
 	}
 	ttl := leaseTTL(s, m.Lease)
 	if ttl == 0 || s.Now < m.LeaseSince+ttl {
-		return entry.Refusedf(rule, "Patroni on %s restarted less than one ttl ago and may have forgotten a failsafe call from %s", member, former.Member)
+		return entry.Refuse(rule, message.New("patroni.restarted", "member", member, "primary", former.Member))
 	}
 	if c.FailsafeAt != 0 && s.Now < failsafeEnd(c, ttl) {
-		return entry.Refusedf(rule, "%s may have been running in failsafe mode less than one ttl ago", former.Member)
+		return entry.Refuse(rule, message.New("patroni.recent-failsafe", "primary", former.Member))
 	}
 	return nil
 }

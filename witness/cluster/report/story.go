@@ -1,25 +1,25 @@
 package report
 
 import (
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/health"
 )
 
 // Story is a run with why it was decided, and who did what meanwhile.
 type Story struct {
-	Record
-	Rules  []health.Finding `json:"rules" doc:"those of its last decision; none where the witnesses decided nothing, and in all but the last 10 runs of a cluster"`
-	Events []*entry.Event   `json:"events" doc:"of its cluster and its hosts meanwhile, oldest first, as far as the state still has them; index is that of a phase"`
+	*api.Run
+	Rules  []api.Finding `json:"rules" doc:"those of its last decision; none where the witnesses decided nothing, and in all but the last 10 runs of a cluster"`
+	Events []*api.Event  `json:"events" doc:"of its cluster and its hosts meanwhile, oldest first, as far as the state still has them; index is that of a phase"`
 }
 
 // NewStory joins a run of the named cluster with the events of its time.
 func NewStory(s *cluster.Registry, name string, run *cluster.Run) Story {
-	out := Story{Record: NewRecord(run), Rules: []health.Finding{}, Events: []*entry.Event{}}
+	out := Story{Run: apiconv.Run(run), Rules: []api.Finding{}, Events: []*api.Event{}}
 	first, last := run.ID, run.ID
 	for _, p := range run.Phases {
 		if first, last = min(first, p.Index), max(last, p.Index); len(p.Rules) > 0 {
-			out.Rules = p.Rules
+			out.Rules = apiconv.Each(p.Rules, apiconv.Finding)
 		}
 	}
 	c := s.Cluster(name)
@@ -29,7 +29,7 @@ func NewStory(s *cluster.Registry, name string, run *cluster.Run) Story {
 	for _, ev := range s.Events(0) {
 		ours := ev.Cluster == name || ev.Cluster == "" && c != nil && c.Spec.MemberOn(ev.Host) != nil
 		if ours && first <= ev.Index && ev.Index <= last || run.Request != 0 && ev.Request == run.Request {
-			out.Events = append(out.Events, ev)
+			out.Events = append(out.Events, apiconv.Event(ev))
 		}
 	}
 	return out

@@ -6,8 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // barWidth is the width of the bars in columns: all of it is the whole run.
@@ -17,7 +16,7 @@ const barWidth = 24
 // line for each phase with its time since the first one, how long the step to
 // it took, and that step as a bar on a common scale. docs/durations.md says what
 // each phase means. The cluster is named in the heading, if given. It returns the error of w.
-func Timeline(w io.Writer, run *cluster.Run, cluster string) error {
+func Timeline(w io.Writer, run *api.Run, cluster string) error {
 	var b strings.Builder
 	heading(&b, run, cluster)
 	if len(run.Phases) == 0 {
@@ -29,15 +28,15 @@ func Timeline(w io.Writer, run *cluster.Run, cluster string) error {
 	}
 	for i := range run.Phases {
 		p := &run.Phases[i]
-		before := run.Phases[max(0, i-1)].At
-		fmt.Fprintf(&b, "  %10s %9s  %s  %-*s  %s\n", "+"+clock(p.At-run.Phases[0].At), step(i, p.At-before),
-			bar(run, before, p.At), name, p.Name, p.Text)
+		before := run.Phases[max(0, i-1)].Offset.Std()
+		fmt.Fprintf(&b, "  %10s %9s  %s  %-*s  %s\n", "+"+clock(p.Offset.Std()), step(i, p.Offset.Std()-before),
+			bar(run, before, p.Offset.Std()), name, p.Name, p.Text)
 	}
 	_, err := io.WriteString(w, b.String())
 	return err
 }
 
-func heading(b *strings.Builder, run *cluster.Run, cluster string) {
+func heading(b *strings.Builder, run *api.Run, cluster string) {
 	fmt.Fprintf(b, "%s", run.Kind)
 	if cluster != "" {
 		fmt.Fprintf(b, " of %s", cluster)
@@ -54,9 +53,9 @@ func heading(b *strings.Builder, run *cluster.Run, cluster string) {
 	}
 	b.WriteString("\n")
 	if len(run.Phases) > 0 {
-		fmt.Fprintf(b, "  run %d, began %s\n", run.ID, time.UnixMilli(run.Phases[0].Wall).UTC().Format("2006-01-02 15:04:05.000 MST"))
+		fmt.Fprintf(b, "  run %d, began %s\n", run.ID, run.Phases[0].Time.UTC().Format("2006-01-02 15:04:05.000 MST"))
 	}
-	if text := NewRecord(run).Sentence(); text != "" {
+	if text := outageSentence(run); text != "" {
 		fmt.Fprintf(b, "  %s\n", text)
 	}
 	if run.By != "" {
@@ -83,13 +82,13 @@ func step(i int, d time.Duration) string {
 
 // bar draws the step from one time to another on the scale of the whole run. A
 // step too short to see still gets one thin mark.
-func bar(run *cluster.Run, from, to entry.Time) string {
+func bar(run *api.Run, from, to time.Duration) string {
 	const full, thin = "█", "▏"
-	total := length(run)
+	total := run.Took
 	if total <= 0 {
 		return thin + strings.Repeat(" ", barWidth-1)
 	}
-	at := func(t entry.Time) int { return int(int64(t-run.Phases[0].At) * barWidth / int64(total)) }
+	at := func(t time.Duration) int { return int(int64(t) * barWidth / int64(total)) }
 	start, end := at(from), at(to)
 	if start == end {
 		start = min(start, barWidth-1)

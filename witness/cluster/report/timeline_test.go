@@ -8,15 +8,17 @@ import (
 
 	"github.com/quorate/quorate/test/golden"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/report"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 func failover() *cluster.Run {
 	start := entry.Time(3 * time.Hour)
 	phase := func(name string, after time.Duration, text string) cluster.Phase {
-		return cluster.Phase{Name: name, At: start + after, Wall: 1_795_000_000_000 + after.Milliseconds(), Text: text}
+		return cluster.Phase{Name: name, At: start + after, Wall: 1_795_000_000_000 + after.Milliseconds(), Text: message.Text(text)}
 	}
 	return &cluster.Run{
 		ID: 42, Kind: cluster.RunFailover, From: "pg1", To: "pg2", Epoch: 7, NewEpoch: 8, State: cluster.RunCompleted,
@@ -32,10 +34,10 @@ func failover() *cluster.Run {
 
 func TestTimeline(t *testing.T) {
 	held := &cluster.Run{ID: 9, Kind: cluster.RunFailover, From: "pg1", Epoch: 1, State: cluster.RunHeld, Phases: []cluster.Phase{
-		{Name: "lease-dead", At: 0, Text: "dead"}, {Name: "held", At: entry.Time(26 * time.Hour), Text: "held: nobody looked"},
+		{Name: "lease-dead", At: 0, Wall: 1_795_000_000_000, Text: message.Text("dead")}, {Name: "held", At: entry.Time(26 * time.Hour), Text: message.Text("held: nobody looked")},
 	}}
 	dark := &cluster.Run{ID: 10, Kind: cluster.RunInterruption, From: "pg1", To: "pg1", Epoch: 1, NewEpoch: 1, State: cluster.RunCompleted, Blackout: true, Phases: []cluster.Phase{
-		{Name: cluster.PhaseLastWrite, At: 0, Text: "pg1 took writes until here"}, {Name: cluster.PhaseWritable, At: entry.Time(9 * time.Minute), Text: "pg1 takes writes"},
+		{Name: cluster.PhaseLastWrite, At: 0, Wall: 1_795_000_000_000, Text: message.Text("pg1 took writes until here")}, {Name: cluster.PhaseWritable, At: entry.Time(9 * time.Minute), Text: message.Text("pg1 takes writes")},
 	}}
 	asked := failover()
 	asked.Kind, asked.By, asked.Reason, asked.State, asked.NewEpoch, asked.Phases = cluster.RunSwitchover, "anna@ops", "new kernel", cluster.RunRunning, 0, nil
@@ -50,7 +52,7 @@ func TestTimeline(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var b strings.Builder
-			must.NoError(t, report.Timeline(&b, tc.run, tc.cluster))
+			must.NoError(t, report.Timeline(&b, apiconv.Run(tc.run), tc.cluster))
 			golden.Equal(t, "testdata/"+name+".txt", b.String())
 		})
 	}
@@ -63,7 +65,7 @@ var errBroken = errors.New("broken pipe")
 func (broken) Write([]byte) (int, error) { return 0, errBroken }
 
 func TestTimelineReturnsTheErrorOfTheWriter(t *testing.T) {
-	if err := report.Timeline(broken{}, failover(), ""); !errors.Is(err, errBroken) {
+	if err := report.Timeline(broken{}, apiconv.Run(failover()), ""); !errors.Is(err, errBroken) {
 		t.Errorf("got %v", err)
 	}
 }

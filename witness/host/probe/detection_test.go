@@ -15,7 +15,6 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/host"
@@ -168,7 +167,7 @@ var declarations = map[string]func(*testing.T, *memlog.Node){
 			}},
 		}})
 		for i, member := range []string{"a", "b"} {
-			l.Must(t, lease.Said{Lease: "demo", Member: member, Session: int64(i + 1), Acquire: true, Report: api.MemberReport{Ready: true}})
+			l.Must(t, lease.Said{Lease: "demo", Member: member, Session: int64(i + 1), Acquire: true, Report: lease.MemberReport{Ready: true}})
 		}
 	},
 }

@@ -45,7 +45,7 @@ function Banner() {
 function Visitor() {
   const { node, name, way, open } = known.session
   const leave = () => call('DELETE', '/v1/session').then(askWho, err => learn({ news: err.message }))
-  return html`<small>${node} · ${open ? 'nobody has to sign in' : `${name}, by ${way}`}<span class="paper"> · ${moment(known.pulse?.wall)}</span></small>
+  return html`<small>${node} · ${open ? 'nobody has to sign in' : `${name}, by ${way}`}<span class="paper"> · ${moment(known.pulse?.time)}</span></small>
     ${!open && way != 'certificate' && html`<button type="button" onClick=${leave}>Sign out</button>`}`
 }
 

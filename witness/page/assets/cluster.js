@@ -56,7 +56,7 @@ export function Cluster({ names: [name] }) {
           }} />`}<//>
       </div>`}
     <${Section} title="Failovers and switchovers" of=${history} command=${shell('cluster', 'history', name)}>${({ runs: all }) =>
-      runs(all.map(r => ({ ...r, cluster: name, wall: r.phases?.[0]?.wall, outcome: r.state })).reverse())}<//>`
+      runs(all.map(r => ({ ...r, cluster: name, time: r.phases?.[0]?.time, outcome: r.state })).reverse())}<//>`
 }
 
 const failureName = s => ({ host: 'Host', 'host-and-bmc': 'Host and BMC', site: `Site ${s.site ?? ''}`.trim() })[s.id]
@@ -71,7 +71,8 @@ const scenarioColumns = {
 }
 
 // charts has one line for each member, all on one scale. A missing point is a gap, not a zero.
-function charts({ series, unit, step }) {
+function charts({ series: replicas, unit, step }) {
+  const series = replicas.map(r => ({ ...r, points: r.points.map(p => [Date.parse(p.time), p.lag]) }))
   const points = series.flatMap(s => s.points), top = Math.max(1, ...points.map(p => p[1]))
   const from = Math.min(...points.map(p => p[0])), to = Math.max(...points.map(p => p[0]))
   if (!points.length) return html`<p>No standby has told this witness its position yet.</p>`

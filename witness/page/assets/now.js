@@ -47,7 +47,7 @@ const gate = g => html`<li key=${`${g.execution} ${g.step} ${g.request}`}>
 const condition = c => html`<li key=${c.kind + c.subject}>
   ${c.cluster ? html`${link(url`#/clusters/${c.cluster}`, mark(c.severity))} <b>${c.cluster}</b>` : c.alert ? link('#/alerts/' + c.alert, mark(c.severity)) : mark(c.severity)}
   ${' ' + c.text}
-  <div><small>${c.since > 0 && `For ${ago(c.since)}. `}${c.next && `If nobody acts: ${c.next}.`}</small></div>
+  <div><small>${c.since && `For ${ago(c.since)}. `}${c.next && `If nobody acts: ${c.next}.`}</small></div>
   ${remedies(c.do)}
 </li>`
 
@@ -57,7 +57,7 @@ const objectives = ({ rto, rpo }) => [rto != null && `back in ${span(rto)}`, rpo
 function drilled({ drill, rto, rpo }) {
   if (!drill) return (rto != null || rpo != null) && 'never tested'
   const verdict = mark(drill.result)
-  return html`${drill.execution ? link('#/executions/' + drill.execution, verdict) : verdict} ${objectives(drill) || 'nothing measured'} <div><small>${ago(drill.wall)} ago</small></div>`
+  return html`${drill.execution ? link('#/executions/' + drill.execution, verdict) : verdict} ${objectives(drill) || 'nothing measured'} <div><small>${ago(drill.time)} ago</small></div>`
 }
 
 const outcomes = ({ scenarios: s }) => s && [['Host', s.host], ['Host and BMC', s.host_and_bmc], ['Site', s.site]]
@@ -105,7 +105,7 @@ export function Alert({ names: [id] }) {
     <${Title} text="Alert ${id}" word=${alert && (alert.ended ? 'resolved' : alert.severity)} />
     <${Section} title="What is wrong" of=${one} command=${shell('alert', 'show', id)}>${() => html`
       ${facts({ Since: moment(alert.since), Ended: moment(alert.ended), Clusters: joined(alert.clusters?.map(clusterLink)), 'Seen to by': person(alert.acknowledged?.who) || 'nobody yet' })}
-      <ul class="list">${alert.conditions?.map(c => condition({ ...c, alert: 0, since: alert.ended ? 0 : c.since }))}</ul>
+      <ul class="list">${alert.conditions?.map(c => condition({ ...c, alert: 0, since: alert.ended ? null : c.since }))}</ul>
       <div class="row">${action(!alert.ended && !alert.acknowledged && can('acknowledge', ...alert.clusters ?? []), 'Acknowledge',
         simple(`Acknowledge alert ${id}`, 'You see to it, and the next in line is not called.', `/v1/alerts/${id}/acknowledge`, 'alert', 'ack', id))}</div>
       <${Table} rows=${alert.deliveries} columns=${{ Receiver: d => d.receiver, 'First told': d => moment(d.first) || 'not yet' }} />`}<//>

@@ -68,7 +68,7 @@ export const rules = findings => html`<${Table} rows=${findings} columns=${{
 
 export const remedies = steps => steps?.map(({ text, on, run }) => html`${text && html`<p>${text}</p>`}${run && html`<${Command} on=${on}>${run}<//>`}`)
 
-// span words seconds, nanos the nanoseconds of the log.
+// span formats a number of seconds.
 export function span(s) {
   if (s >= 172800) return `${Math.round(s / 86400)} days`
   if (s >= 7200) return `${Math.round(s / 3600)} h`
@@ -76,7 +76,7 @@ export function span(s) {
   if (s >= 1 || !s) return `${+(s || 0).toFixed(1)} s`
   return `${+(s * 1000).toPrecision(s < 0.1 ? 2 : 3)} ms`
 }
-export const nanos = n => span(n / 1e9)
+export const unix = time => time && Date.parse(time) / 1000 // It converts RFC 3339 to seconds.
 
 export function amount(n, unit) {
   if (unit != 'bytes') return `${n} ${unit}`
@@ -85,7 +85,7 @@ export function amount(n, unit) {
 }
 
 // Moments are in UTC, as in the log and on the command line; how long ago is by the witness's clock, not the visitor's.
-export const moment = ms => ms ? new Date(ms).toISOString().slice(0, 19).replace('T', ' ') + ' UTC' : ''
-export const ago = ms => span(Math.max(1, Math.round((known.pulse.wall - ms) / 1000)))
+export const moment = time => time ? new Date(time).toISOString().slice(0, 19).replace('T', ' ') + ' UTC' : ''
+export const ago = time => span(Math.max(1, Math.round(unix(known.pulse.time) - unix(time))))
 export const count = (n, thing) => `${n} ${thing}${n == 1 ? '' : 's'}`
 export const person = who => who && [who.by || who.principal, who.reason && `: ${who.reason}`, who.ticket && ` (${who.ticket})`].filter(Boolean).join('')

@@ -1,6 +1,6 @@
 // The orders about plans and gates, and the screen of drills and their reports.
 import { action, simple } from './action.js'
-import { amount, clusterLink, html, joined, link, mark, moment, nanos, Section, shell, Table, Title } from './parts.js'
+import { Section, Table, Title, amount, clusterLink, html, joined, link, mark, moment, shell, span } from './parts.js'
 import { can, got, known, may, url, useLive } from './witness.js'
 
 // Any approver may deny. Whether a gate takes their yes, the witness says: it may want another person, or certain ones.
@@ -43,9 +43,9 @@ export const startPlan = (allowed, label, title, path, command, targets) => acti
   show: ({ execution: e, forecasts, before }) => html`
     <${Table} rows=${e.aims} columns=${{
       Cluster: a => a.cluster, Primary: a => a.to && `${a.from || '?'} → ${a.to}`,
-      'Behind by': a => { const f = forecasts?.find(f => f.cluster == a.cluster)?.expected; return f && (f.unfit || (f.timed ? nanos(f.lag) : amount(f.lag_bytes, 'bytes'))) },
+      'Behind by': a => { const f = forecasts?.find(f => f.cluster == a.cluster)?.expected; return f && (f.unfit || (f.timed ? span(f.lag) : amount(f.lag_bytes, 'bytes'))) },
     }} />
-    <p>Steps: ${e.steps.map(s => s.id).join(', ')}.${before?.length > 0 && ` Before, it took ${before.map(nanos).join(', ')}.`}</p>
+    <p>Steps: ${e.steps.map(s => s.id).join(', ')}.${before?.length > 0 && ` Before, it took ${before.map(span).join(', ')}.`}</p>
     ${[...e.gates ?? [], ...e.steps.flatMap(s => s.outcome?.findings ?? [])].filter(f => f.verdict == 'no').map(f => html`<p class="fault">${f.text} (${f.rule})</p>`)}`,
   async send({ to }, post, { execution, key }) {
     return '#/executions/' + (await post(path, { to, hash: execution.hash }, { 'Idempotency-Key': key })).execution.id
@@ -85,8 +85,8 @@ export function Drills() {
       }} />`}<//>
     ${may('read') && html`<${Section} title="Results" of=${history} command="witnessctl drill history">${({ results, not_tested, year }) => html`
       <${Table} rows=${results?.toSorted((a, b) => b.id - a.id).slice(0, 50)} id=${r => r.id} empty="No drill has been held." columns=${{
-        When: r => moment(r.wall), Drill: r => r.drill, Result: verdict, 'Recovery time': r => r.measured && nanos(r.recovery_time),
-        Loss: r => r.counted && `${r.lost ?? 0} transactions, ${nanos(r.lost_time)}`, Report: r => held(r) && report(r.id),
+        When: r => moment(r.time), Drill: r => r.drill, Result: verdict, 'Recovery time': r => r.measured && span(r.recovery_time),
+        Loss: r => r.counted && `${r.lost ?? 0} transactions, ${span(r.lost_time)}`, Report: r => held(r) && report(r.id),
       }} />
       ${not_tested?.length > 0 && html`<p><b>Not tested in ${year}:</b> ${not_tested.slice(0, 20).join('; ')}${not_tested.length > 20 && `; and ${not_tested.length - 20} more`}</p>`}
       <p><a href="/v1/annual-reports/${year}?format=html" download="drills-${year}.html">Signed report of ${year}</a>, as by <code>${shell('report', '--year', year)}</code></p>`}<//>`}

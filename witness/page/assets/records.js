@@ -50,7 +50,7 @@ export function Audit() {
     <${Section} title="The chain of events" of=${audit} command="witnessctl audit status">${a => html`
       ${a.warnings?.map(text => html`<p>${mark('warning')} ${text}</p>`)}
       ${facts({ 'Newest event': a.last, 'Archived here': a.archived && `${a.first} to ${a.archived}`, 'Its hash': a.head && html`<code>${a.head}</code>` })}
-      <${Table} rows=${a.signers} columns=${{ Witness: s => s.witness, 'Signed up to': s => `event ${s.seq ?? 0}`, When: s => moment(s.wall), Key: s => html`<code>${s.key}</code>` }} />
+      <${Table} rows=${a.signers} columns=${{ Witness: s => s.witness, 'Signed up to': s => `event ${s.seq ?? 0}`, When: s => moment(s.time), Key: s => html`<code>${s.key}</code>` }} />
       <${Table} rows=${a.collectors} columns=${{ Collector: c => c.collector, 'Has up to': c => `event ${c.seq ?? 0}`, State: c => c.text }} />
       ${may('read') && html`<p><a href="/v1/audit/export" download="history.jsonl">Save the whole history</a>, as by <code>witnessctl audit export</code>.
         Without any witness, <code>witnessctl audit verify history.jsonl</code> proves that nobody changed it.</p>`}`}<//>
@@ -66,7 +66,7 @@ export function Audit() {
     </section>`
 }
 
-const hour = ms => ms ? `in the hour from ${moment(ms)}` : 'never' // the log keeps no more than that
+const hour = time => time ? `in the hour from ${moment(time)}` : 'never' // the log keeps no more than that
 const role = g => [g.role, ...['cluster', 'site', 'tier'].map(scope => g[scope] && `${scope}=${g[scope]}`)].filter(Boolean).join(' ')
 
 const revoke = ({ id, of }) => action(can('access'), 'Revoke', {
@@ -94,5 +94,5 @@ export function Access() {
         Expires: t => moment(t.expires) || 'never', 'Last used': t => hour(t.used), Actions: revoke,
       }} />`}<//>
     <${Section} title="Certificates" of=${certificates} command="witnessctl cert list">${body => html`
-      <${Table} rows=${body.certificates} empty="There are none." columns=${{ Name: c => c.name, Kind: c => c.kind, Until: c => moment(c.until * 1000), 'Issued by': c => c.by }} />`}<//>`
+      <${Table} rows=${body.certificates} empty="There are none." columns=${{ Name: c => c.name, Kind: c => c.kind, Until: c => moment(c.until), 'Issued by': c => c.by }} />`}<//>`
 }

@@ -1,13 +1,16 @@
 // What happened and why: the phases of a failover and the steps of a plan as bars, each of which opens to its rules.
-import { clusterLink, count, facts, html, link, Mark, mark, moment, nanos, person, rules, Section, shell, span, Table, Title, toneOf } from './parts.js'
+import { Mark, Section, Table, Title, clusterLink, count, facts, html, link, mark, moment, person, rules, shell, span, toneOf, unix } from './parts.js'
 import { executionActions, gateActions, report } from './plan.js'
 import { got, known, may, url, useLive } from './witness.js'
 
 export const runs = rows => html`<${Table} rows=${rows} id=${r => r.cluster + r.id} empty="There has been none." columns=${{
-  Began: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, moment(r.wall) || 'just now'), What: r => `${r.kind} of ${r.cluster}`,
+  Began: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, moment(r.time) || 'just now'), What: r => `${r.kind} of ${r.cluster}`,
   Outcome: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, mark(r.outcome)), Primary: r => `${r.from || 'nobody'} → ${r.to || '?'}`, Outage: r => r.outage_seconds && span(r.outage_seconds),
 }} />`
 
+const now = () => unix(known.pulse.time)
+const period = ({ began, ended }) => ({ from: unix(began), to: unix(ended) ?? Math.max(unix(began), now()) })
+const took = e => span(period(e).to - period(e).from)
 const stateOf = e => e.paused && !e.ended ? 'paused' : e.state
 const named = e => e.drill ? `drill ${e.drill}` : `plan ${e.plan}`
 
@@ -18,8 +21,8 @@ export function Timelines() {
     <${Section} title="Failovers and switchovers" of=${all} command="witnessctl cluster history">${body => runs(body.runs)}<//>
     <${Section} title="Plans and drills" of=${executions} command="witnessctl execution list">${body => html`
       <${Table} rows=${body.executions} id=${e => e.id} empty="There has been none." columns=${{
-        Began: e => link('#/executions/' + e.id, moment(e.wall)), What: named, Outcome: e => link('#/executions/' + e.id, mark(stateOf(e))),
-        By: e => person(e.who), Took: e => e.ended && nanos(e.ended - e.began),
+        Began: e => link('#/executions/' + e.id, moment(e.began)), What: named, Outcome: e => link('#/executions/' + e.id, mark(stateOf(e))),
+        By: e => person(e.who), Took: e => e.ended && took(e),
       }} />`}<//>`
 }
 
@@ -29,7 +32,7 @@ function bars(rows) {
   return html`<ol class="list steps">${rows.map(({ name, tone, text, reason, from, to }, i) => html`<li key=${name + i}><details>
     <summary>
       <span><${Mark} tone=${tone}>${name}<//></span>
-      <span class="took">${to > from && nanos(to - from)}</span>
+      <span class="took">${to > from && span(to - from)}</span>
       <svg class="bar ${tone}" aria-hidden="true">${from != null && html`
         <rect x="${Math.min(99.3, 100 * (from - start) / total)}%" width="${Math.max(0.7, 100 * (to - from) / total)}%" height="100%" />`}</svg>
       <span>${text}</span>
@@ -39,7 +42,7 @@ function bars(rows) {
 }
 
 export const events = rows => html`<${Table} rows=${rows} id=${e => e.seq} columns=${{
-  When: e => html`<time>${moment(e.wall)}</time>`, Level: e => e.level != 'info' && mark(e.level),
+  When: e => html`<time>${moment(e.time)}</time>`, Level: e => e.level != 'info' && mark(e.level),
   What: e => html`${e.text} ${e.execution && link('#/executions/' + e.execution, 'timeline')}`,
   Who: e => person(e.who) || e.by, Rule: e => e.rule && html`<code class="rule">${e.rule}</code>`,
 }} />`
@@ -50,20 +53,20 @@ export function Run({ names: [name, id] }) {
   const { one } = useLive({ one: url`/v1/clusters/${name}/runs/${id}` }), run = got(one)?.run, phases = run?.phases ?? []
   // A bar is the time that led up to its phase, as witnessctl draws it.
   const rows = phases.map((p, i) => ({
-    name: p.name, tone: phaseTones[p.name] ?? 'good', text: p.text, from: phases[Math.max(0, i - 1)].at, to: p.at,
-    reason: html`<p><small>${moment(p.wall)}, log entry ${p.index}</small></p>
+    name: p.name, tone: phaseTones[p.name] ?? 'good', text: p.text, from: phases[Math.max(0, i - 1)].offset, to: p.offset,
+    reason: html`<p><small>${moment(p.time)}, log entry ${p.index}</small></p>
       ${p.name != 'last-write' && events(run.events.filter(e => e.index == p.index))}
       ${p.rules ? rules(p.rules) : phaseTones[p.name] == 'bad' && run.rules?.length > 0 && html`<p>The rules, as they were judged last:</p>${rules(run.rules)}`}`,
   }))
   if (rows.length && ['running', 'held'].includes(run.state)) {
-    const from = phases.at(-1).at
-    rows.push({ name: 'now', tone: toneOf(run.state), text: `it is ${run.state}`, from, to: Math.max(from, known.pulse.now), reason: link(url`#/clusters/${name}`, 'What it waits for') })
+    const from = phases.at(-1).offset
+    rows.push({ name: 'now', tone: toneOf(run.state), text: `it is ${run.state}`, from, to: Math.max(from, now() - unix(phases[0].time)), reason: link(url`#/clusters/${name}`, 'What it waits for') })
   }
   return html`
     <${Title} text="${run ? run.kind[0].toUpperCase() + run.kind.slice(1) : 'Timeline'} of ${name}" word=${run?.state} />
     <${Section} title="Phases" of=${one} command=${shell('cluster', 'history', name, '--run', id)}>${() => html`
       ${facts({
-        Cluster: clusterLink(name), Primary: `${run.from || 'nobody'} → ${run.to || '?'}`, Epoch: run.epoch + (run.new_epoch ? ` → ${run.new_epoch}` : ''), Began: moment(phases[0]?.wall),
+        Cluster: clusterLink(name), Primary: `${run.from || 'nobody'} → ${run.to || '?'}`, Epoch: run.epoch + (run.new_epoch ? ` → ${run.new_epoch}` : ''), Began: moment(phases[0]?.time),
         'Clients could not write for': run.outage_seconds && span(run.outage_seconds) + (run.outage_within_seconds >= 0.1 ? `, or up to ${span(run.outage_within_seconds)} less` : ''),
         'Asked for by': run.by ? person(run) : 'nobody: the witnesses decided',
       })}
@@ -75,25 +78,25 @@ function step(s, waiting) {
   const { text, rule, findings, measured: m } = s.outcome ?? {}, waits = s.kind == 'approve' && s.state == 'running'
   return {
     name: s.id, tone: toneOf(waits ? 'waiting' : s.state), text: [s.state, text || waiting?.[s.id] || s.text].filter(Boolean).join(': '),
-    from: s.began, to: s.ended || Math.max(s.began, known.pulse.now),
+    ...period(s),
     reason: html`
       ${facts({
         Kind: [s.kind, s.action, s.until].filter(Boolean).join(' '), Cluster: s.cluster && clusterLink(s.cluster), Target: s.target || s.host || s.endpoint, After: s.needs?.join(', '),
-        'Time-out': s.timeout, 'If it fails': s.on_failure, Undoes: s.undoes, 'Refused by': rule && html`<code>${rule}</code>`, ...measures(m),
+        'Time-out': s.timeout && span(s.timeout), 'If it fails': s.on_failure, Undoes: s.undoes, 'Refused by': rule && html`<code>${rule}</code>`, ...measures(m),
       })}
-      ${s.approvals?.map(a => html`<p>${a.deny ? 'Denied' : 'Approved'} after ${nanos(a.at - s.began)} by ${person(a.who)}</p>`)}
+      ${s.approvals?.map(a => html`<p>${a.deny ? 'Denied' : 'Approved'} after ${span(unix(a.time) - unix(s.began))} by ${person(a.who)}</p>`)}
       ${rules([...s.gates ?? [], ...findings ?? []])}`,
   }
 }
 
 const pause = p => ({
-  name: 'pause', tone: 'warn', text: `by ${person(p)}`, from: p.began, to: p.ended || Math.max(p.began, known.pulse.now),
-  reason: facts({ Began: moment(p.wall), 'Resumed by': p.resumed_by, 'Aborted in': !p.ended && nanos(Math.max(0, p.until - known.pulse.now)) }),
+  name: 'pause', tone: 'warn', text: `by ${person(p)}`, ...period(p),
+  reason: facts({ Began: moment(p.began), 'Resumed by': p.resumed_by, 'Aborted in': !p.ended && span(Math.max(0, unix(p.until) - now())) }),
 })
 
 const measures = m => m && {
-  'Recovery time': m.recovery_time && `${nanos(m.recovery_time)} ± ${nanos(m.resolution)}`,
-  Loss: m.loss && `${m.loss.at_least ? 'at least ' : ''}${count(m.loss.transactions ?? 0, 'transaction')}, ${nanos(m.loss.time)}`,
+  'Recovery time': m.recovery_time && `${span(m.recovery_time)} ± ${span(m.resolution)}`,
+  Loss: m.loss && `${m.loss.at_least ? 'at least ' : ''}${count(m.loss.transactions ?? 0, 'transaction')}, ${span(m.loss.time)}`,
 }
 
 // worst is what the objectives are held against: a drill moves a cluster there and back.
@@ -115,7 +118,7 @@ export function Execution({ names: [id] }) {
     ${e?.why && html`<section class="toned ${toneOf(e.state)}"><h2>Why it did not complete</h2><p class="lead">${e.why}</p><p>${e.way_out}</p></section>`}
     <${Section} title="Steps" of=${one} command=${shell('execution', 'show', id, '--follow')}>${() => html`
       ${facts({
-        Began: moment(e.wall), Took: nanos(Math.max(0, (e.ended || known.pulse.now) - e.began)), 'Started by': person(e.who), Mode: e.mode, Overridden: e.override?.join(', '),
+        Began: moment(e.began), Took: took(e), 'Started by': person(e.who), Mode: e.mode, Overridden: e.override?.join(', '),
         'Paused by': stateOf(e) == 'paused' && person(e.paused), 'Way back of': e.back_of && link('#/executions/' + e.back_of, `execution ${e.back_of}`),
       })}
       <div class="row">${executionActions(e, clusters)}${e.ended && may('read') && report(id)}</div>
@@ -123,7 +126,7 @@ export function Execution({ names: [id] }) {
       ${e.gates?.length > 0 && html`<details><summary>The rules by which it could start</summary>${rules(e.gates)}</details>`}`}<//>
     ${clusters.length > 0 && html`<section><h2>Objectives, and what was measured</h2><${Table} rows=${e.aims} columns=${{
       Cluster: a => clusterLink(a.cluster), Primary: a => a.to && `${a.from || '?'} → ${a.to}`,
-      'Objective: back in': a => a.rto && nanos(a.rto), 'Recovery time': a => measured(a)?.['Recovery time'], 'Objective: loss': a => a.rpo != null && nanos(a.rpo), Loss: a => measured(a)?.Loss,
+      'Objective: back in': a => a.rto && span(a.rto), 'Recovery time': a => measured(a)?.['Recovery time'], 'Objective: loss': a => a.rpo != null && span(a.rpo), Loss: a => measured(a)?.Loss,
     }} />
     ${e.ended && !e.steps.some(s => s.outcome?.measured) && html`<p>Nothing was measured: that takes a move, and an endpoint through which the witnesses write as a client does.</p>`}</section>`}`
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -51,8 +52,11 @@ func (tx Tx) put(t *Date) {
 	tx.State.dates = tx.State.dates.Set(t.Drill, t)
 }
 
-func (tx Tx) say(drill, kind, level, format string, args ...any) {
-	ev := entry.Event{Kind: kind, Level: level, Text: "drill " + drill + " " + fmt.Sprintf(format, args...)}
+func (tx Tx) say(drill, kind, level string, text message.Message) {
+	ev := entry.Event{
+		Kind: kind, Level: level,
+		Message: message.New("drill.event", "drill", drill, "event", text),
+	}
 	if spec := tx.State.config.Drill(drill); spec != nil {
 		ev.Cluster = spec.Cluster
 	}
@@ -69,10 +73,10 @@ func (tx Tx) schedule(c Schedule) {
 		return
 	}
 	if c.Jump != 0 {
-		tx.say(spec.Name, EventClock, entry.LevelAlert, "is planned anew: the leader's clock has jumped by %s. Look at the time of the witnesses: `witnessctl doctor`", span(c.Jump))
+		tx.say(spec.Name, EventClock, entry.LevelAlert, message.New("drill.clock-jumped", "jump_seconds", c.Jump))
 	}
 	if c.Verdict != "" {
-		tx.record(tx.unheld(spec, old, c.Verdict, c.Why))
+		tx.record(tx.unheld(spec, old, c.Verdict, message.Text(c.Why)))
 	}
 	t := c.Date
 	t.Warned, t.Held = 0, ""
@@ -81,9 +85,10 @@ func (tx Tx) schedule(c Schedule) {
 		t.Warned, t.Held = old.Warned, old.Held
 	case t.From == 0:
 	case late > max(spec.Period(), 7*day):
-		tx.say(spec.Name, EventPlanned, entry.LevelWarn, "is due on %s, and no window is free for it until %s", stamp(t.Due), stamp(t.From))
+		tx.say(spec.Name, EventPlanned, entry.LevelWarn, message.New("drill.no-window",
+			"due_at", time.UnixMilli(t.Due), "start_at", time.UnixMilli(t.From)))
 	case spec.Kind != DryRun:
-		tx.say(spec.Name, EventPlanned, entry.LevelInfo, "is planned for %s", stamp(t.From))
+		tx.say(spec.Name, EventPlanned, entry.LevelInfo, message.New("drill.scheduled", "start_at", time.UnixMilli(t.From)))
 	}
 	tx.put(&t)
 }
@@ -95,10 +100,12 @@ func (tx Tx) announce(c Announce) {
 		return
 	case c.Held != "":
 		t.Held = clip(c.Held)
-		tx.say(spec.Name, EventHeld, entry.LevelWarn, "waits, at most until %s: %s", stamp(t.Until), t.Held)
+		tx.say(spec.Name, EventHeld, entry.LevelWarn, message.New("drill.waiting", "deadline_at", time.UnixMilli(t.Until), "reason", t.Held))
 	default:
 		t.Warned = max(tx.State.clusters.Elapsed(), 1)
-		tx.say(spec.Name, EventWarning, entry.LevelWarn, "(%s) begins in %s at the earliest, and until %s; `witnessctl drill skip %s` leaves it out", spec.Kind, span(spec.Notice()), stamp(t.Until), spec.Name)
+		tx.say(spec.Name, EventWarning, entry.LevelWarn, message.New("drill.announced",
+			"kind", spec.Kind, "notice_seconds", spec.Notice(), "deadline_at", time.UnixMilli(t.Until),
+			"drill", spec.Name))
 	}
 	tx.put(t)
 }
@@ -168,7 +175,7 @@ func (tx Tx) close(c Close) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is no drill that has just ended", c.Execution)
 		return
 	}
-	e = cmp.Or(e, &recovery.Execution{Why: "its execution is kept no more", Wall: tx.State.clusters.Wall})
+	e = cmp.Or(e, &recovery.Execution{Why: message.New("drill.execution-gone"), Wall: tx.State.clusters.Wall})
 	r := &Result{ID: run.Execution, Drill: run.Drill, Kind: run.Kind, Clusters: e.Clusters(), Subject: run.Subject, Planned: run.Planned, Wall: e.Wall}
 	r.Verdict, r.Why = Judge(e)
 	if r.Kind == Switchover && (r.Verdict == Passed || r.Verdict == NotMeasured) { // only those are tested
@@ -185,21 +192,21 @@ func moved(e *recovery.Execution) []string {
 }
 
 // Judge returns the verdict on an execution that has ended, and why unless it has passed.
-func Judge(e *recovery.Execution) (verdict, why string) {
+func Judge(e *recovery.Execution) (verdict string, why message.Message) {
 	_, missed := e.Figures()
 	failed := slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.State == recovery.Failed })
 	if e.Drill != "" && slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.Moves() }) && len(moved(e)) == 0 {
-		missed = append(missed, "no cluster has moved, so nothing was practised: look at the targets of its plan")
+		missed = append(missed, message.New("drill.nothing-moved"))
 	}
 	isComplete, unmeasured := e.State == recovery.Completed && !failed, e.Unmeasured()
 	switch {
 	case isComplete && len(missed) > 0:
-		return Failed, strings.Join(missed, "; ")
+		return Failed, message.Join(missed)
 	case isComplete && len(unmeasured) > 0:
-		return NotMeasured, strings.Join(unmeasured, "; ")
+		return NotMeasured, message.Join(unmeasured)
 	case isComplete:
-		return Passed, ""
-	case (e.State == recovery.Aborted || e.State == recovery.RolledBack) && !failed && !strings.HasPrefix(e.Why, recovery.DeadMan):
+		return Passed, message.None
+	case (e.State == recovery.Aborted || e.State == recovery.RolledBack) && !failed && !e.TimedOut():
 		return Aborted, e.Why
 	}
 	return Failed, e.Why
@@ -217,7 +224,7 @@ func (tx Tx) skip(c Skip) {
 	case slices.ContainsFunc(tx.State.Results(c.Drill), func(r *Result) bool { return r.Verdict == Skipped && r.Planned > tx.State.clusters.Wall }):
 		tx.Err = entry.Errorf(entry.CodeConflict, "a date of drill %s that is still to come is skipped already: for a longer pause, declare blocked dates", c.Drill)
 	default:
-		tx.record(tx.unheld(spec, t, Skipped, textutil.Short(c.By)+tx.Because(c.Reason)))
+		tx.record(tx.unheld(spec, t, Skipped, message.New("log.requester", "by", textutil.Short(c.By), "reason", tx.Because(c.Reason))))
 		tx.pass(spec, t, t.From)
 		tx.ID = tx.Entry.Index
 	}

@@ -1,10 +1,10 @@
 package drill
 
 import (
-	"fmt"
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -56,12 +56,14 @@ func (Close) CommandName() string    { return "drill-close" }
 func (Skip) CommandName() string     { return "drill-skip" }
 func (AddNote) CommandName() string  { return "report-note" }
 
-func (c Begin) Requester() (by, what string) {
-	return c.Start.Execution.Who.By, "drill " + textutil.Short(c.Start.Execution.Drill)
+func (c Begin) Requester() (by string, what message.Message) {
+	return c.Start.Execution.Who.By, message.New("command.run-drill", "drill", textutil.Short(c.Start.Execution.Drill))
 }
 
-func (c Skip) Requester() (by, what string) { return c.By, "leaving drill " + c.Drill + " out" }
+func (c Skip) Requester() (by string, what message.Message) {
+	return c.By, message.New("command.skip-drill", "drill", c.Drill)
+}
 
-func (c AddNote) Requester() (by, what string) {
-	return c.Note.Who.By, fmt.Sprintf("a note in report %d", c.Note.Of)
+func (c AddNote) Requester() (by string, what message.Message) {
+	return c.Note.Who.By, message.New("command.add-note", "report", c.Note.Of)
 }

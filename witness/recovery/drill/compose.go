@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -89,7 +90,7 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 	case FenceTest:
 		why = fmt.Sprintf("%s is no spare now, or the only one could not be powered off: a holder is never tried", textutil.OrName(spec.Host, "each host of "+spec.Cluster))
 		for _, m := range s.Cluster(spec.Cluster).Spec.Members {
-			if (spec.Host == "" || spec.Host == m.Host) && s.NoSpare(m.Host) == "" && len(s.Fencers(m.Host)) > 0 {
+			if (spec.Host == "" || spec.Host == m.Host) && s.NoSpare(m.Host) == message.None && len(s.Fencers(m.Host)) > 0 {
 				fit = append(fit, m.Host)
 			}
 		}

@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -59,16 +60,16 @@ type Run struct {
 
 // Result is what is kept of a drill for years.
 type Result struct {
-	ID       uint64   `json:"id" doc:"of its execution; of one that was not held, the index of the entry that says so"`
-	Drill    string   `json:"drill"`
-	Kind     string   `json:"kind"`
-	Clusters []string `json:"clusters,omitempty"`
-	Subject  string   `json:"subject,omitempty" doc:"the spare, the witness or the scratch host"`
-	Verdict  string   `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
-	Why      string   `json:"why,omitempty"`
-	Planned  int64    `json:"planned,omitempty" doc:"Unix milliseconds; absent if somebody ran it by hand"`
-	Wall     int64    `json:"wall" doc:"Unix milliseconds at which it began, or was given up"`
-	Again    int      `json:"repeats,omitempty" doc:"dry runs before it in the same month that ended alike, and are not kept by themselves"`
+	ID       uint64          `json:"id" doc:"of its execution; of one that was not held, the index of the entry that says so"`
+	Drill    string          `json:"drill"`
+	Kind     string          `json:"kind"`
+	Clusters []string        `json:"clusters,omitempty"`
+	Subject  string          `json:"subject,omitempty" doc:"the spare, the witness or the scratch host"`
+	Verdict  string          `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
+	Why      message.Message `json:"why,omitzero"`
+	Planned  int64           `json:"planned,omitempty" doc:"Unix milliseconds; absent if somebody ran it by hand"`
+	Wall     int64           `json:"wall" doc:"Unix milliseconds at which it began, or was given up"`
+	Again    int             `json:"repeats,omitempty" doc:"dry runs before it in the same month that ended alike, and are not kept by themselves"`
 	recovery.Figures
 }
 

@@ -199,7 +199,7 @@ func TestNoWayBackTooLate(t *testing.T) {
 		mishap(w)
 		w.play(func() bool { return w.s.Diary.Running == nil })
 		must.Equal(t, w.s.Execution(id).State, recovery.Aborted, why)
-		must.Contain(t, w.s.Execution(id).Why, why)
+		must.Contain(t, w.s.Execution(id).Why.String(), why)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // What is kept: a result has some 250 bytes, so these are five years of ten weekly drills in under a megabyte.
@@ -22,7 +23,7 @@ const (
 func clip(text string) string { return textutil.Truncate(text, textutil.MaxNote) }
 
 // unheld returns the result of a date that was not kept.
-func (tx Tx) unheld(spec *Spec, t *Date, verdict, why string) *Result {
+func (tx Tx) unheld(spec *Spec, t *Date, verdict string, why message.Message) *Result {
 	return &Result{
 		ID: tx.Entry.Index, Drill: spec.Name, Kind: spec.Kind, Clusters: spec.Clusters(tx.State.config.Recovery()),
 		Verdict: verdict, Why: why, Planned: cmp.Or(t.From, t.Due), Wall: tx.State.clusters.Wall,
@@ -32,7 +33,7 @@ func (tx Tx) unheld(spec *Spec, t *Date, verdict, why string) *Result {
 // record keeps a result and tells of it. When there are too many, the drill that has most loses its oldest.
 func (tx Tx) record(r *Result) {
 	d := tx.State
-	r.Why = clip(r.Why)
+	r.Why = r.Why.Truncate(textutil.MaxNote)
 	month := func(r *Result) string { return stamp(r.Wall)[:7] }
 	if own := d.Results(r.Drill); r.Kind == DryRun && len(own) > 0 {
 		if last := own[len(own)-1]; last.Kind == DryRun && last.Verdict == r.Verdict && r.Verdict != Skipped && month(last) == month(r) &&
@@ -46,22 +47,23 @@ func (tx Tx) record(r *Result) {
 	}
 	tx.forgetNotes()
 	level := cmp.Or(map[string]string{Passed: entry.LevelInfo, NotMeasured: entry.LevelWarn, Skipped: entry.LevelWarn}[r.Verdict], entry.LevelAlert)
-	tx.say(r.Drill, "drill-"+r.Verdict, level, "%s", r.Sentence())
+	tx.say(r.Drill, "drill-"+r.Verdict, level, r.Sentence())
 }
 
 // Sentence says what came of the drill, after its name.
-func (r *Result) Sentence() string {
+func (r *Result) Sentence() message.Message {
 	switch r.Verdict {
 	case Passed:
-		return fmt.Sprintf("has passed after %s, as execution %d", textutil.Span(r.Machine+r.People), r.ID)
+		return message.New("drill.passed", "took_seconds", r.Machine+r.People, "execution", r.ID)
 	case NotMeasured:
-		return fmt.Sprintf("was completed as execution %d, but %s", r.ID, r.Why)
+		return message.New("drill.not-measured", "execution", r.ID, "cause", r.Why)
 	case Failed:
-		return fmt.Sprintf("of %s has failed: %s", stamp(r.Wall), r.Why)
+		return message.New("drill.failed", "started_at", time.UnixMilli(r.Wall), "cause", r.Why)
 	case Skipped:
-		return fmt.Sprintf("of %s is skipped by %s", stamp(r.Planned), r.Why)
+		return message.New("drill.skipped", "planned_at", time.UnixMilli(r.Planned), "by", r.Why)
 	}
-	return fmt.Sprintf("of %s was %s: %s", stamp(cmp.Or(r.Planned, r.Wall)), r.Verdict, r.Why)
+	return message.New("drill.not-run",
+		"planned_at", time.UnixMilli(cmp.Or(r.Planned, r.Wall)), "verdict", r.Verdict, "cause", r.Why)
 }
 
 // forgetNotes keeps what was declared as long as its execution, and what people added as long as its result too.
@@ -122,5 +124,10 @@ func (tx Tx) note(c AddNote) {
 	n.Who, n.Wall, n.Fixed = n.Who.Clipped(), d.clusters.Wall, false
 	tx.forgetNotes()
 	d.notes, tx.ID = append(d.notes, n), tx.Entry.Index
-	tx.Event(entry.Event{Kind: "report-note", Text: fmt.Sprintf("%s adds to report %d, %s: %s%s", n.Who, n.Of, n.Kind, n.Text, textutil.Either(n.Owner == "", "", " ("+n.Owner+", until "+n.Due+")"))})
+	tx.Event(entry.Event{
+		Kind: "report-note",
+		Message: message.New("drill.report-note",
+			"by", n.Who.String(), "report", n.Of, "kind", n.Kind, "text", n.Text, "owner", n.Owner,
+			"due", n.Due),
+	})
 }

@@ -7,7 +7,6 @@ package drill
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"strconv"
 	"strings"
@@ -138,11 +137,3 @@ type Config interface {
 }
 
 func stamp(ms int64) string { return time.UnixMilli(ms).UTC().Format("2006-01-02 15:04 UTC") }
-
-// span words a time that may be days.
-func span(d time.Duration) string {
-	if d.Abs() >= 2*day {
-		return fmt.Sprintf("%d days", d.Round(day)/day)
-	}
-	return d.Round(time.Second).String()
-}

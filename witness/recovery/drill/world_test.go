@@ -226,7 +226,7 @@ func (w *world) ends(verdict string, why ...string) *drill.Result {
 	w.play(func() bool { return w.s.Diary.Running == nil })
 	r := w.s.Diary.Result(id)
 	must.Equal(w.t, r.Verdict, verdict, r.Why)
-	must.Contain(w.t, r.Why, why...)
+	must.Contain(w.t, r.Why.String(), why...)
 	must.Equal(w.t, w.s.Host("n").Fenced || w.s.Host("s").Fenced, false, "a host is off")
 	w.s = memlog.Reloaded(w.t, w.s)
 	return r

@@ -105,7 +105,7 @@ func (j *judge) see(cmd entry.Command, events []entry.Event) {
 		if *seed != 0 {
 			j.t.Log(j.now.Format(time.DateTime), ev.Text)
 		}
-		spec, from := j.s.Config.Drill(strings.Fields(ev.Text)[1]), j.wall()
+		spec, from := j.s.Config.Drill(strings.Fields(ev.Text())[1]), j.wall()
 		switch what {
 		case "warning":
 			j.warned[spec.Name] = j.now

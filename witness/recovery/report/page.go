@@ -175,7 +175,7 @@ func (p *page) results(all []*drill.Result, none string) {
 		for _, text := range []string{
 			textutil.Either(r.Measured, "recovery time "+took(r.RecoveryTime)+", "+lost(r), ""),
 			textutil.Either(r.Held() && r.Machine > 0, "machine "+took(r.Machine), ""), textutil.Either(r.People > 0, "people "+took(r.People), ""),
-			r.Subject, textutil.Either(r.Again > 0, fmt.Sprintf("and %d before it in that month", r.Again), ""), r.Why,
+			r.Subject, textutil.Either(r.Again > 0, fmt.Sprintf("and %d before it in that month", r.Again), ""), r.Why.String(),
 		} {
 			if text != "" {
 				said = append(said, text)

@@ -9,6 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
@@ -20,8 +21,8 @@ func (p *page) execution(r *Report) {
 	if res.Measured {
 		summary = fmt.Sprintf("Recovery time %s; %s. %s", took(res.RecoveryTime), lost(res), summary)
 	}
-	if res.Why != "" {
-		summary = res.Why + ". " + summary
+	if res.Why != message.None {
+		summary = res.Why.String() + ". " + summary
 	}
 	result := strings.ToUpper(strings.ReplaceAll(res.Verdict, "-", " "))
 	p.add(block{Verdict: &verdict{Passed: res.Verdict == drill.Passed, Result: result, Detail: summary}})
@@ -199,7 +200,7 @@ func (p *page) steps(e *recovery.Execution) {
 	var rows [][]string
 	for _, s := range e.Steps {
 		at := textutil.Either(!s.Begun, "", took(s.Began-e.Began))
-		rows = append(rows, []string{at, s.ID, s.Kind + textutil.Either(s.Undoes == "", "", ", undoes "+s.Undoes), s.State, s.Outcome.Text})
+		rows = append(rows, []string{at, s.ID, s.Kind + textutil.Either(s.Undoes == "", "", ", undoes "+s.Undoes), s.State, s.Outcome.Summary().String()})
 	}
 	p.table("After|Step|Kind|State|Outcome", rows, "")
 }
@@ -237,7 +238,7 @@ func (p *page) findings(e *recovery.Execution) {
 	for _, s := range e.Steps {
 		deviate(s.ID, s.Gates)
 		if s.State == recovery.Failed {
-			deviations = append(deviations, []string{s.ID, "failed", s.Outcome.Text})
+			deviations = append(deviations, []string{s.ID, "failed", s.Outcome.Summary().String()})
 		}
 		for _, f := range s.Outcome.Findings {
 			data = append(data, []string{s.ID, f.Rule, f.Verdict, f.Text})
@@ -247,7 +248,7 @@ func (p *page) findings(e *recovery.Execution) {
 		}
 	}
 	if e.State != recovery.Completed {
-		deviations = append(deviations, []string{"the end", e.State, e.Why + textutil.Either(e.WayOut == "", "", "; "+e.WayOut)})
+		deviations = append(deviations, []string{"the end", e.State, strings.TrimSuffix(fmt.Sprintf("%s; %s", e.Why, e.WayOut), "; ")})
 	}
 	p.heading("Checks of the data")
 	p.table("Step|Check|Holds|Finding", data, "None was made.")

@@ -69,7 +69,7 @@ func TestParentIsAsked(t *testing.T) {
 	}
 	text := ""
 	for _, e := range z.State().Events(z.State().LastEvent()) {
-		text = e.Text
+		text = e.Text()
 	}
 	if !strings.Contains(text, "says w1, which has asked "+both) {
 		t.Errorf("the event is %q", text)

@@ -20,7 +20,7 @@ func Why(s *witness.State, name, role string) (why string, entry uint64) {
 	turns := []string{"granted", "reinstated", "released", "lease-dead"}
 	for _, ev := range s.Events(0) {
 		if ev.Cluster == name && slices.Contains(turns, ev.Kind) {
-			why, entry = ev.Text, ev.Index
+			why, entry = ev.Text(), ev.Index
 		}
 	}
 	return why, entry

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/baseline"
 	"github.com/quorate/quorate/witness/alert/check"
-	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // Method is the call by which a witness asks another what it finds abnormal, and for the silences of the clusters that it names.
@@ -137,7 +137,7 @@ func (l *Learner) Conditions(v witness.View) (out []alert.Condition) {
 			if !declared || said[c.Subject] {
 				continue
 			}
-			said[c.Subject], c.Witness, c.Do = true, from, []health.Remedy{{Text: "ask " + from, Run: "witnessctl baseline " + f.Name}}
+			said[c.Subject], c.Witness, c.Do = true, from, []api.Remedy{{Text: "ask " + from, Run: "witnessctl baseline " + f.Name}}
 			switch c = check.About(v.State, cluster, c); f.Measure {
 			case baseline.Connect:
 				c.Host = f.Name

@@ -235,7 +235,7 @@ func TestDeadPeer(t *testing.T) {
 	n.ended(t)
 	var told string
 	for _, ev := range n.State().Events(0) {
-		told += ev.Text + "\n"
+		told += ev.Text() + "\n"
 	}
 	if !strings.Contains(told, "silent for longer than its client waits") {
 		t.Errorf("the log does not say why:\n%s", told)

@@ -1,0 +1,30 @@
+package api
+
+// Signal is one witness's latest observation of a host.
+type Signal struct {
+	Kind    string `json:"kind"`
+	Witness string `json:"witness"`
+	Down    bool   `json:"down"`
+	Index   uint64 `json:"index"`
+	Detail  string `json:"detail,omitempty"`
+}
+
+// FencePath reports whether one witness can use one fence device.
+type FencePath struct {
+	Device  string `json:"device"`
+	Witness string `json:"witness"`
+	Ready   bool   `json:"ready"`
+	Index   uint64 `json:"index"`
+	Detail  string `json:"detail,omitempty"`
+	Tried   bool   `json:"tried,omitempty" doc:"a power-off failed although the periodic check passes"`
+}
+
+// DeviceTrust is the evidence that a fence device controls the configured host.
+type DeviceTrust struct {
+	Device  string `json:"device"`
+	Alive   bool   `json:"alive,omitempty" doc:"the device reported on while the host was running"`
+	Follows bool   `json:"follows,omitempty" doc:"the device reported off when the host stopped"`
+	Wrong   string `json:"wrong,omitempty" doc:"why the device is not trusted"`
+	Witness string `json:"witness,omitempty"`
+	Index   uint64 `json:"index"`
+}

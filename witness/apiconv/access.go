@@ -1,0 +1,75 @@
+package apiconv
+
+import (
+	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/member"
+)
+
+// Grant converts a stored value to [api.Grant].
+func Grant(in access.Grant) api.Grant {
+	return api.Grant{
+		Role:    in.Role,
+		Cluster: in.Cluster,
+		Site:    in.Site,
+		Tier:    in.Tier,
+		As:      in.As,
+		Member:  in.Member,
+	}
+}
+
+// Who converts a stored value to [api.Who].
+func Who(in access.Who) api.Who {
+	return api.Who{
+		Name:  in.Name,
+		Kind:  in.Kind,
+		Token: in.Token,
+		Roles: Each(in.Roles, Grant),
+		For:   in.For,
+		Open:  in.Open,
+		Until: Time(in.Until),
+	}
+}
+
+// Certificate converts a stored value to [api.Certificate].
+func Certificate(in *member.Certificate) *api.Certificate {
+	if in == nil {
+		return nil
+	}
+	return &api.Certificate{
+		Serial: in.Serial,
+		Kind:   in.Kind,
+		Name:   in.Name,
+		Key:    in.Key,
+		Issuer: in.Issuer,
+		By:     in.By,
+		Left:   in.Left,
+		From:   Time(1000 * in.From),
+		Until:  Time(1000 * in.Until),
+	}
+}
+
+// Entrant converts a stored value to [api.Entrant].
+func Entrant(in member.Entrant) api.Entrant {
+	return api.Entrant{
+		Name:  in.Name,
+		Has:   in.Has,
+		By:    in.By,
+		From:  in.From,
+		Until: Time(in.Until),
+	}
+}
+
+// FormerAddress converts a stored value to [api.FormerAddress].
+func FormerAddress(in member.FormerAddress) api.FormerAddress {
+	return api.FormerAddress{
+		Witness: in.Witness,
+		Peer:    in.Peer,
+		Now:     in.Now,
+		Tried:   in.Tried,
+		Left:    Time(in.Left),
+	}
+}
+
+// StoredGrant converts a grant from a request.
+func StoredGrant(in api.Grant) access.Grant { return access.Grant(in) }

@@ -1,0 +1,65 @@
+package apiconv
+
+import (
+	"time"
+
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster/corosync"
+	"github.com/quorate/quorate/witness/cluster/lease"
+)
+
+// StoredReport converts the report of a lease member for the Raft log.
+func StoredReport(in api.MemberReport) lease.MemberReport {
+	return lease.MemberReport{
+		Ready:          in.Ready,
+		Primary:        in.Primary,
+		Why:            in.Why,
+		Unchecked:      in.Unchecked,
+		Failure:        in.Failure,
+		Warnings:       in.Warnings,
+		WritesBlocked:  in.WritesBlocked,
+		Unreachable:    in.Unreachable,
+		Maintenance:    in.Maintenance,
+		MayBePrimary:   in.MayBePrimary,
+		Position:       in.Position,
+		Follows:        in.Follows,
+		After:          in.After,
+		Lost:           in.Lost,
+		LinkError:      in.LinkError,
+		ApplyLag:       in.ApplyLag,
+		NoFailover:     in.NoFailover,
+		Unreplicated:   in.Unreplicated,
+		HasAllWrites:   in.HasAllWrites,
+		Failsafe:       storedFailsafeReport(in.Failsafe),
+		Mode:           in.Mode,
+		Seq:            in.Seq,
+		Guard:          in.Guard,
+		Within:         in.Within,
+		StartsReadOnly: in.StartsReadOnly,
+	}
+}
+
+func storedFailsafeReport(in api.FailsafeReport) lease.FailsafeReport {
+	return lease.FailsafeReport{
+		Port:       in.Port,
+		Generation: in.Generation,
+		Reached:    in.Reached,
+		Error:      in.Error,
+		Active:     in.Active,
+		Stopped:    in.Stopped,
+		Remaining:  millisecondsUp(in.Remaining),
+	}
+}
+
+// StoredSBDStatus converts the SBD report of a corosync node for the Raft log.
+func StoredSBDStatus(in api.SBDStatus) corosync.SBDStatus {
+	return corosync.SBDStatus{
+		Problem:      in.Problem,
+		WatchdogMS:   uint32(millisecondsUp(in.Watchdog)),
+		SyncMS:       uint32(millisecondsUp(in.Sync)),
+		MembershipMS: uint32(millisecondsUp(in.Membership)),
+	}
+}
+
+// millisecondsUp rounds up, because the witnesses wait for these durations before they promote a replica.
+func millisecondsUp(d api.Duration) int64 { return (d.Std() + time.Millisecond - 1).Milliseconds() }

@@ -1,0 +1,141 @@
+package apiconv
+
+import (
+	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
+)
+
+// Alert converts a stored value to [api.Alert].
+func Alert(in *alert.Alert) *api.Alert {
+	if in == nil {
+		return nil
+	}
+	return &api.Alert{
+		ID:         in.ID,
+		Version:    in.Version,
+		Root:       in.Root,
+		Severity:   in.Severity,
+		Rank:       in.Rank,
+		Flapping:   in.Flapping,
+		Worst:      Each(in.Worst, Condition),
+		Subjects:   in.Subjects,
+		Clusters:   in.Clusters,
+		Tiers:      in.Tiers,
+		Since:      Time(in.Since),
+		Raised:     Time(in.Raised),
+		Ended:      Time(in.Ended),
+		Notice:     in.Notice,
+		Why:        in.Why,
+		Stages:     Each(in.Stages, AlertStage),
+		Ack:        AlertAck(in.Ack),
+		Deliveries: Each(in.Deliveries, AlertDelivery),
+	}
+}
+
+// Condition converts a stored value to [api.Condition].
+func Condition(in alert.Condition) api.Condition {
+	return api.Condition{
+		Kind:         in.Kind,
+		Subject:      in.Subject,
+		Cluster:      in.Cluster,
+		Host:         in.Host,
+		Witness:      in.Witness,
+		DNS:          in.DNS,
+		Site:         in.Site,
+		Tier:         in.Tier,
+		Affects:      in.Affects,
+		AffectsTiers: in.AffectsTiers,
+		Grave:        in.Grave,
+		Text:         in.Text,
+		Next:         in.Next,
+		Do:           in.Do,
+		Causes:       in.Causes,
+		Held:         in.Held,
+		Severity:     in.Severity,
+		Alert:        in.Alert,
+		Since:        Time(in.Since),
+	}
+}
+
+// AlertStage converts a stored value to [api.AlertStage].
+func AlertStage(in alert.Stage) api.AlertStage {
+	return api.AlertStage{
+		Kind:     in.Kind,
+		Severity: in.Severity,
+		Cluster:  in.Cluster,
+		Site:     in.Site,
+		Tier:     in.Tier,
+		Notice:   in.Notice,
+		Time:     Time(in.Wall),
+	}
+}
+
+// AlertAck converts a stored value to [api.AlertAck].
+func AlertAck(in *alert.Ack) *api.AlertAck {
+	if in == nil {
+		return nil
+	}
+	return &api.AlertAck{
+		Who:    Attribution(in.Who),
+		Notice: in.Notice,
+		Time:   Time(in.Wall),
+	}
+}
+
+// AlertDelivery converts a stored value to [api.AlertDelivery].
+func AlertDelivery(in alert.Delivery) api.AlertDelivery {
+	return api.AlertDelivery{
+		Receiver: in.Receiver,
+		Owed:     in.Owed,
+		Told:     in.Told,
+		From:     in.From,
+		Via:      in.Via,
+		First:    Time(in.First),
+		Last:     Time(in.Last),
+	}
+}
+
+// CheckStatus converts a stored value to [api.CheckStatus].
+func CheckStatus(in alert.CheckStatus) api.CheckStatus {
+	return api.CheckStatus{
+		Name:    in.Name,
+		Driver:  in.Driver,
+		Cluster: in.Cluster,
+		Verdict: in.Verdict,
+		Results: Each(in.Results, CheckResult),
+	}
+}
+
+// CheckResult converts a stored value to [api.CheckResult].
+func CheckResult(in alert.CheckResult) api.CheckResult {
+	return api.CheckResult{
+		Witness:  in.Witness,
+		OK:       in.OK,
+		Text:     in.Text,
+		Age:      in.Age,
+		Took:     in.Took,
+		Failing:  in.Failing,
+		Expiring: in.Expiring,
+		Refused:  in.Refused,
+		Expires:  Time(1000 * in.Expires),
+		BackedUp: Time(1000 * in.BackedUp),
+	}
+}
+
+// LagHistory converts a stored value to [api.LagHistory].
+func LagHistory(in alert.LagHistory) api.LagHistory {
+	return api.LagHistory{
+		Step:   in.Step,
+		Series: Each(in.Series, LagSeries),
+	}
+}
+
+// LagSeries converts a stored value to [api.LagSeries].
+func LagSeries(in alert.LagSeries) api.LagSeries {
+	return api.LagSeries{
+		Member: in.Member,
+		Points: Each(in.Points, lagPoint),
+	}
+}
+
+func lagPoint(in [2]int64) api.LagPoint { return api.LagPoint{Time: Time(in[0]), Lag: in[1]} }

@@ -1,0 +1,60 @@
+package apiconv
+
+import (
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/audit"
+	"github.com/quorate/quorate/witness/entry"
+)
+
+// Event converts a stored value to [api.Event].
+func Event(in *entry.Event) *api.Event {
+	if in == nil {
+		return nil
+	}
+	return &api.Event{
+		Seq:       in.Seq,
+		Index:     in.Index,
+		Time:      Time(in.Wall),
+		Kind:      in.Kind,
+		Level:     in.Level,
+		Cluster:   in.Cluster,
+		Host:      in.Host,
+		Epoch:     in.Epoch,
+		Rule:      in.Rule,
+		Request:   in.Request,
+		Execution: in.Execution,
+		Action:    in.Action,
+		By:        in.By,
+		Who:       optional(in.Who, Attribution),
+		Code:      in.Message.Code(),
+		Fields:    in.Message.Fields(),
+		Text:      in.Text(),
+		Hash:      in.Hash,
+	}
+}
+
+// Attribution converts a stored value to [api.Attribution].
+func Attribution(in entry.Attribution) api.Attribution {
+	return api.Attribution{
+		Principal: in.Principal,
+		By:        in.By,
+		Reason:    in.Reason,
+		Ticket:    in.Ticket,
+		RequestID: in.RequestID,
+		Trace:     in.Trace,
+		Accounts:  string(in.Accounts),
+	}
+}
+
+// CollectorStatus converts a stored value to [api.CollectorStatus].
+func CollectorStatus(in *audit.Forwarded) *api.CollectorStatus {
+	if in == nil {
+		return nil
+	}
+	return &api.CollectorStatus{
+		Collector: in.Collector,
+		Seq:       in.Seq,
+		Stage:     in.Stage,
+		Text:      in.Text,
+	}
+}

@@ -1,0 +1,123 @@
+package apiconv
+
+import (
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/recovery"
+	"github.com/quorate/quorate/witness/recovery/drill"
+)
+
+// Standby converts a stored value to [api.Standby].
+func Standby(in *recovery.Standby) *api.Standby {
+	if in == nil {
+		return nil
+	}
+	return &api.Standby{
+		Member:   in.Member,
+		Unfit:    in.Unfit,
+		LagBytes: in.LagBytes,
+		Lag:      api.Duration(in.Lag),
+		Timed:    in.Timed,
+		Sync:     in.Sync,
+		Text:     in.Behind(),
+	}
+}
+
+// TableSummary converts a stored value to [api.TableSummary].
+func TableSummary(in recovery.Table) api.TableSummary {
+	return api.TableSummary{
+		Name:     in.Name,
+		Rows:     in.Rows,
+		Checksum: in.Checksum,
+	}
+}
+
+// Measurement converts a stored value to [api.Measurement].
+func Measurement(in *recovery.Measurement) *api.Measurement {
+	if in == nil {
+		return nil
+	}
+	return &api.Measurement{
+		Witness:      in.Witness,
+		Method:       in.Method,
+		Resolution:   api.Duration(in.Resolution),
+		RecoveryTime: api.Duration(in.RecoveryTime),
+		Phases:       Each(in.Phases, MeasuredPhase),
+		Caveat:       in.Caveat,
+		Loss:         DataLoss(in.Loss),
+	}
+}
+
+// MeasuredPhase converts a stored value to [api.MeasuredPhase].
+func MeasuredPhase(in recovery.Phase) api.MeasuredPhase {
+	return api.MeasuredPhase{
+		Name: in.Name,
+		At:   api.Duration(in.At),
+	}
+}
+
+// DataLoss converts a stored value to [api.DataLoss].
+func DataLoss(in *recovery.Loss) *api.DataLoss {
+	if in == nil {
+		return nil
+	}
+	return &api.DataLoss{
+		Confirmed:    in.Confirmed,
+		Survived:     in.Survived,
+		Transactions: in.Transactions,
+		InDoubt:      in.InDoubt,
+		Time:         api.Duration(in.Time),
+		AtLeast:      in.AtLeast,
+		AtMost:       api.Duration(in.AtMost),
+		Bytes:        in.Bytes,
+		XIDs:         in.XIDs,
+	}
+}
+
+// PlanForecast converts a stored value to [api.PlanForecast].
+func PlanForecast(in recovery.Forecast) api.PlanForecast {
+	return api.PlanForecast{
+		Cluster:  in.Cluster,
+		Expected: Standby(in.Expected),
+		Outages:  Durations(in.Outages),
+	}
+}
+
+// DrillResult converts a stored value to [api.DrillResult].
+func DrillResult(in *drill.Result) *api.DrillResult {
+	if in == nil {
+		return nil
+	}
+	return &api.DrillResult{
+		ID:           in.ID,
+		Drill:        in.Drill,
+		Kind:         in.Kind,
+		Clusters:     in.Clusters,
+		Subject:      in.Subject,
+		Verdict:      in.Verdict,
+		Why:          in.Why.String(),
+		Again:        in.Again,
+		Text:         in.Sentence().String(),
+		Ran:          in.Held(),
+		Planned:      Time(in.Planned),
+		Time:         Time(in.Wall),
+		Machine:      api.Duration(in.Machine),
+		People:       api.Duration(in.People),
+		Measured:     in.Measured,
+		RecoveryTime: api.Duration(in.RecoveryTime),
+		Counted:      in.Counted,
+		LostTime:     api.Duration(in.LostTime),
+		Lost:         in.Lost,
+	}
+}
+
+// DrillTrend converts a stored value to [api.DrillTrend].
+func DrillTrend(in drill.Trend) api.DrillTrend {
+	return api.DrillTrend{
+		Verdicts: in.Verdicts,
+		Figure:   in.Figure,
+		Count:    in.Count,
+		Median:   api.Duration(in.Median),
+		Worst:    api.Duration(in.Worst),
+		Line:     in.Line,
+	}
+}

@@ -1,0 +1,59 @@
+package apiconv
+
+import (
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/pool"
+)
+
+// Pool converts a stored value to [api.Pool].
+func Pool(in *pool.Pool, clock Clock) *api.Pool {
+	if in == nil {
+		return nil
+	}
+	return &api.Pool{
+		Name:      in.Name,
+		Version:   in.Version,
+		Targets:   eachAt(in.Targets, clock, PoolTarget),
+		Chosen:    in.Chosen,
+		Last:      in.Last,
+		Index:     in.Index,
+		Why:       in.Why,
+		Low:       in.Low,
+		Overrides: eachAt(in.Overrides, clock, Override),
+		Since:     clock.Time(in.Since),
+	}
+}
+
+// PoolTarget converts a stored value to [api.PoolTarget].
+func PoolTarget(in pool.TargetState, clock Clock) api.PoolTarget {
+	return api.PoolTarget{
+		Name:    in.Name,
+		Up:      in.Up,
+		Judged:  in.Judged,
+		Results: eachAt(in.Results, clock, ProbeResult),
+		Since:   clock.Time(in.Since),
+	}
+}
+
+// ProbeResult converts a stored value to [api.ProbeResult].
+func ProbeResult(in pool.ProbeResult, clock Clock) api.ProbeResult {
+	return api.ProbeResult{
+		Witness: in.Witness,
+		Down:    in.Down,
+		Detail:  in.Detail,
+		Since:   clock.Time(in.Since),
+	}
+}
+
+// Override converts a stored value to [api.Override].
+func Override(in entry.Override, clock Clock) api.Override {
+	return api.Override{
+		Target:  in.Target,
+		State:   in.State,
+		By:      in.By,
+		Reason:  in.Reason,
+		Time:    Time(in.Wall),
+		Expires: clock.Time(in.Expires),
+	}
+}

@@ -1,0 +1,135 @@
+package apiconv
+
+import (
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/health"
+)
+
+// Request converts a stored value to [api.Request].
+func Request(in *cluster.Request) *api.Request {
+	if in == nil {
+		return nil
+	}
+	return &api.Request{
+		ID:        in.ID,
+		Kind:      in.Kind,
+		Host:      in.Host,
+		Cluster:   in.Cluster,
+		To:        in.To,
+		By:        in.By,
+		Principal: in.Principal,
+		For:       in.For,
+		Requester: in.Requester,
+		Reason:    in.Reason,
+		Ticket:    in.Ticket,
+		Key:       in.Key,
+		Override:  in.Override,
+		Status:    in.Status,
+		Rule:      in.Rule,
+		Msg:       in.Msg.String(),
+		Action:    in.Action,
+		Off:       in.Off,
+		Approvals: Each(in.Approvals, Approval),
+		Execution: in.Execution,
+		Begun:     in.Begun,
+		Timeout:   api.Duration(in.Timeout),
+		Time:      Time(in.Wall),
+		Ended:     Clock{in.Wall, in.At}.Time(in.Ended),
+		Expires:   Clock{in.Wall, in.At}.Time(in.Expires),
+	}
+}
+
+// Approval converts a stored value to [api.Approval].
+func Approval(in cluster.Approval) api.Approval {
+	return api.Approval{
+		By:        in.By,
+		Principal: in.Principal,
+		Reason:    in.Reason,
+		Index:     in.Index,
+		Time:      Time(in.Wall),
+	}
+}
+
+// Action converts a stored value to [api.Action].
+func Action(in *cluster.Action) *api.Action {
+	if in == nil {
+		return nil
+	}
+	return &api.Action{
+		ID:        in.ID,
+		Index:     in.Index,
+		Kind:      in.Kind,
+		Host:      in.Host,
+		Cluster:   in.Cluster,
+		Epoch:     in.Epoch,
+		Executor:  in.Executor,
+		By:        in.By,
+		Request:   in.Request,
+		Rule:      in.Rule,
+		Why:       in.Why,
+		Outcome:   string(in.Outcome),
+		Grade:     api.Grade(in.Grade),
+		Reason:    in.Reason.String(),
+		Evidence:  in.Evidence,
+		Planned:   Time(in.Wall),
+		Ended:     Clock{in.Wall, in.Planned}.Time(in.Ended),
+		Revocable: in.Revocable,
+		DeferIf:   in.DeferIf,
+	}
+}
+
+// Preview converts a stored value to [api.Preview].
+func Preview(in *cluster.Verdict) *api.Preview {
+	if in == nil {
+		return nil
+	}
+	return &api.Preview{
+		Subject:  in.Subject,
+		Sentence: in.Sentence,
+		Decisive: in.Decisive,
+		Findings: Each(in.Findings, Finding),
+		Plan:     Decision(in.Plan),
+	}
+}
+
+// Decision converts a stored value to [api.Decision].
+func Decision(in *cluster.Plan) *api.Decision {
+	if in == nil {
+		return nil
+	}
+	return &api.Decision{
+		Cluster: in.Cluster,
+		Epoch:   in.Epoch,
+		Rule:    in.Rule,
+		Why:     in.Why,
+		Rules:   Each(in.Rules, Finding),
+		Actions: Each(in.Actions, PlannedAction),
+		Request: in.Request,
+		Refuse:  in.Refuse,
+		Await:   in.Await,
+		Join:    in.Join,
+	}
+}
+
+// PlannedAction converts a stored value to [api.PlannedAction].
+func PlannedAction(in cluster.PlanItem) api.PlannedAction {
+	return api.PlannedAction{
+		Kind:     in.Kind,
+		Host:     in.Host,
+		Member:   in.Member,
+		To:       in.To,
+		Executor: in.Executor,
+		Grade:    api.Grade(in.Grade),
+	}
+}
+
+// Finding converts a stored value to [api.Finding].
+func Finding(in health.Finding) api.Finding {
+	return api.Finding{
+		Rule:    in.Rule,
+		Inputs:  in.Inputs,
+		Verdict: in.Verdict,
+		Text:    in.Text,
+	}
+}

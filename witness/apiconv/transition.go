@@ -1,0 +1,96 @@
+package apiconv
+
+import (
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
+)
+
+// PendingFence converts a stored value to [api.PendingFence].
+func PendingFence(in *cluster.PendingFence) *api.PendingFence {
+	if in == nil {
+		return nil
+	}
+	return &api.PendingFence{
+		Index:    in.Index,
+		Cause:    in.Cause,
+		Host:     in.Host,
+		Action:   in.Action,
+		Attempts: in.Attempts,
+		Held:     in.Held,
+		LastWhy:  in.LastWhy.String(),
+	}
+}
+
+// Release converts a stored value to [api.Release].
+func Release(in *cluster.Release) *api.Release {
+	if in == nil {
+		return nil
+	}
+	return &api.Release{
+		Epoch:  in.Epoch,
+		Member: in.Member,
+		Grade:  api.Grade(in.Grade),
+		Index:  in.Index,
+		By:     in.By,
+		Reason: in.Reason.String(),
+		Failed: in.Failed,
+		Text:   in.Describe().String(),
+	}
+}
+
+// Maintenance converts a stored value to [api.Maintenance].
+func Maintenance(in *lease.Maintenance) *api.Maintenance {
+	if in == nil {
+		return nil
+	}
+	return &api.Maintenance{
+		By:     in.By,
+		Reason: in.Reason,
+	}
+}
+
+// Run converts a stored value to [api.Run].
+func Run(in *cluster.Run) *api.Run {
+	if in == nil {
+		return nil
+	}
+	outage, within, _ := in.Outage()
+	return &api.Run{
+		ID:       in.ID,
+		Kind:     in.Kind,
+		From:     in.From,
+		To:       in.To,
+		Epoch:    in.Epoch,
+		NewEpoch: in.NewEpoch,
+		State:    in.State,
+		By:       in.By,
+		Reason:   in.Reason,
+		Ticket:   in.Ticket,
+		Request:  in.Request,
+		Phases:   phases(in.Phases),
+		Blackout: in.Blackout,
+		Outage:   api.Duration(outage),
+		Within:   api.Duration(within),
+		Took:     api.Duration(in.Length()),
+	}
+}
+
+// Phase converts a stored value to [api.Phase].
+func Phase(in cluster.Phase, start entry.Time) api.Phase {
+	return api.Phase{
+		Name:   in.Name,
+		Time:   Time(in.Wall),
+		Offset: api.Duration(in.At - start),
+		Within: api.Duration(in.Within),
+		Index:  in.Index,
+		Text:   in.Text.String(),
+		Rule:   in.Rule,
+		Rules:  Each(in.Rules, Finding),
+	}
+}
+
+func phases(in []cluster.Phase) []api.Phase {
+	return Each(in, func(p cluster.Phase) api.Phase { return Phase(p, in[0].At) })
+}

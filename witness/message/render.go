@@ -1,0 +1,118 @@
+package message
+
+import (
+	"embed"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"math"
+	"strings"
+	"sync"
+	"text/template"
+	"time"
+
+	"github.com/quorate/quorate/internal/textutil"
+)
+
+// Each line of a catalog file is a code, a colon and a text/template. An indented line continues the
+// previous one.
+//
+//go:embed catalog/*.txt
+var catalogFiles embed.FS
+
+// catalog maps each code to its template. A template is parsed when it is first used.
+var catalog = sync.OnceValue(func() map[string]func() (*template.Template, error) {
+	templates := map[string]func() (*template.Template, error){}
+	for code, source := range catalogEntries {
+		templates[code] = sync.OnceValues(func() (*template.Template, error) {
+			return template.New(code).Option("missingkey=error").Funcs(functions).Parse(source)
+		})
+	}
+	return templates
+})
+
+func catalogEntries(yield func(code, source string) bool) {
+	names, _ := fs.Glob(catalogFiles, "catalog/*.txt") // Reading embedded files cannot fail.
+	for _, name := range names {
+		raw, _ := catalogFiles.ReadFile(name)
+		for line := range strings.Lines(strings.ReplaceAll(string(raw), "\n  ", " ")) {
+			code, source, ok := strings.Cut(strings.TrimSpace(line), ": ")
+			if ok && !yield(code, source) {
+				return
+			}
+		}
+	}
+}
+
+var functions = template.FuncMap{
+	"because": textutil.Because,
+	"person":  textutil.OrUnknown,
+	"span":    textutil.Span,
+	"days":    textutil.Days,
+	"join":    strings.Join,
+	"count":   func(n int64, noun string) string { return textutil.Count(int(n), noun) },
+	"clock":   func(t time.Time) string { return t.Format("15:04:05 UTC") },
+	"date":    func(t time.Time) string { return t.Format("2006-01-02 15:04") },
+}
+
+// String renders the message in English. If this version cannot render the message, for example in
+// the audit log of a newer version, String returns the code and the fields.
+func (m Message) String() string {
+	if m.code == "" {
+		return m.data
+	}
+	return render(m.code, m.Fields())
+}
+
+func render(code string, fields map[string]any) string {
+	values := make(map[string]any, len(fields))
+	for name, value := range fields {
+		values[name] = templateValue(name, value)
+	}
+	if parse, ok := catalog()[code]; ok {
+		var text strings.Builder
+		if t, err := parse(); err == nil && t.Execute(&text, values) == nil {
+			return text.String()
+		}
+	}
+	return fmt.Sprintf("%s %s", code, encode(fields))
+}
+
+// templateValue converts a JSON value to the Go type that templates work with.
+func templateValue(name string, value any) any {
+	switch v := value.(type) {
+	case string:
+		if !strings.HasSuffix(name, "_at") {
+			return v
+		}
+		if t, err := time.Parse(time.RFC3339, v); err == nil {
+			return t
+		}
+	case json.Number:
+		if strings.HasSuffix(name, "_seconds") {
+			seconds, _ := v.Float64()
+			return time.Duration(math.Round(seconds * 1e9))
+		}
+		if n, err := v.Int64(); err == nil {
+			return n
+		}
+	case []any:
+		items := make([]string, len(v))
+		for i, item := range v {
+			items[i] = fmt.Sprint(templateValue("", item))
+		}
+		return items
+	case map[string]any:
+		if code, fields, ok := nested(v); ok {
+			return render(code, fields)
+		}
+	}
+	return value
+}
+
+// nested returns the parts of a JSON object that is a message.
+func nested(object map[string]any) (code string, fields map[string]any, ok bool) {
+	code, _ = object["code"].(string)
+	fields, ok = object["fields"].(map[string]any)
+	return code, fields, ok
+}
