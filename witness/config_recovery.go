@@ -49,3 +49,9 @@ func (c *Config) leased(name string) bool {
 	_, is := AllKinds.Of(c.Cluster(name)).(cluster.Keyed)
 	return is
 }
+
+// Traits returns the properties of the kind of a cluster.
+func Traits(spec *cluster.ClusterSpec) cluster.Traits { return AllKinds.Of(spec).Traits() }
+
+// Traits implements [recovery.Config].
+func (*Config) Traits(spec *cluster.ClusterSpec) cluster.Traits { return Traits(spec) }

@@ -141,7 +141,12 @@ func orders() []entry.Entry {
 			Clusters: []cluster.ClusterSpec{
 				{Name: "pg", Kind: patroni.Name, Tier: "gold", Zone: "example.org", Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}, {Name: "pg2", Host: "h2"}}},
 				{Name: "db", Kind: lease.Name, Fencing: cluster.FencingSelf, Zone: "example.org", Members: pair},
-				{Name: "db2", Kind: lease.Name, Group: "g", Members: pair},
+				{
+					Name:      "db2",
+					Kind:      lease.Name,
+					Members:   pair,
+					LeaseSpec: cluster.LeaseSpec{Group: "g"},
+				},
 			},
 			Zones:      []zone.ZoneSpec{{Name: "example.org", NS: []zone.NameServer{{Name: "ns1", Address: "10.0.0.9"}}}},
 			Pools:      []pool.PoolSpec{{Name: "web", Zone: "example.org", Check: pool.CheckSpec{Port: 80}, Targets: []pool.TargetSpec{{Name: "a", Host: "h1"}, {Name: "b", Addresses: []string{"10.0.0.8"}}}}},

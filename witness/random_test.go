@@ -226,9 +226,11 @@ func (g *nonsense) txn() kv.TxnRequest {
 // corosync declares a cluster whose policy changes from one time to the next.
 func (g *nonsense) corosync() cluster.ClusterSpec {
 	return cluster.ClusterSpec{
-		Name: "cs", Kind: corosync.Name, Fencing: pick(g, "", "off", "proactive", "proactive"), WaitForAll: pick(g, "", "yes", "no", "no"),
-		StrictLMS: pick(g, "", "", "yes"),
-		Members:   []cluster.MemberSpec{{Name: "n1", Host: "h6", Node: 1}, {Name: "n2", Host: "h7", Node: pick(g, uint32(2), 2, 3)}},
+		Name:         "cs",
+		Kind:         corosync.Name,
+		Fencing:      pick(g, "", "off", "proactive", "proactive"),
+		Members:      []cluster.MemberSpec{{Name: "n1", Host: "h6", Node: 1}, {Name: "n2", Host: "h7", Node: pick(g, uint32(2), 2, 3)}},
+		CorosyncSpec: cluster.CorosyncSpec{WaitForAll: pick(g, "", "yes", "no", "no"), StrictLMS: pick(g, "", "", "yes")},
 	}
 }
 

@@ -184,7 +184,12 @@ func TestDeclaredByAnotherName(t *testing.T) {
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
 	l.Must(memlog.Create("/service/demo/leader", "pg1", 1))
 	cfg := l.Config()
-	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{Name: "shop", Scope: "demo", Kind: patroni.Name, Members: []cluster.MemberSpec{{Name: "pg1", Host: "lone"}}})
+	cfg.Clusters = append(cfg.Clusters, cluster.ClusterSpec{
+		Name:        "shop",
+		Kind:        patroni.Name,
+		Members:     []cluster.MemberSpec{{Name: "pg1", Host: "lone"}},
+		PatroniSpec: cluster.PatroniSpec{Scope: "demo"},
+	})
 	l.RefusedAs(entry.CodeRefused, api.RuleConfirm, witness.Configure{Config: cfg})
 	l.Must(l.Principal("patroni", access.Program, "cluster:demo", "cluster:shop"))
 	l.Must(witness.Configure{Config: cfg})

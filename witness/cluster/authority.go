@@ -73,7 +73,7 @@ func (s *Registry) Obsolete(a *Action) string {
 	}
 	if a.Request == 0 {
 		if c := s.Cluster(a.Cluster); c != nil {
-			if c.Leased() && s.firstOn(a.Host, func(o *Cluster, _ string) bool { return o.awaitsPowerOff(a.Host) }) == nil {
+			if c.Traits().SinglePrimary && s.firstOn(a.Host, func(o *Cluster, _ string) bool { return o.awaitsPowerOff(a.Host) }) == nil {
 				return "the primary on " + a.Host + " has stopped accepting writes"
 			}
 			return c.kind.Obsolete(c, a.Host)
@@ -127,7 +127,7 @@ func (s *Registry) Holds(cluster, member string) (host string, err error) {
 	if ok, why := c.kind.Votes(s, c, spec.Host); !ok {
 		return "", entry.Refusedf("token.holder", "%s does not hold %s: %s", member, cluster, why)
 	}
-	if lease, ok := s.KV.Lease(c.HolderLease); c.Leased() && (!ok || lease.Dead || c.Holder != member) {
+	if lease, ok := s.KV.Lease(c.HolderLease); c.Traits().SinglePrimary && (!ok || lease.Dead || c.Holder != member) {
 		return "", entry.Refusedf("token.lease", "%s has no living lease on %s", member, cluster)
 	}
 	if s.Host(spec.Host).Fenced {

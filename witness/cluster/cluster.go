@@ -35,21 +35,22 @@ type Cluster struct {
 	PendingFence *PendingFence `json:"pending_fence,omitempty"` // the holder's lease is dead, its key is kept
 	Release      *Release      `json:"release,omitempty"`       // how the last epoch ended
 
-	Members  []Member       `json:"members,omitempty"` // by name, as Patroni's own keys say
-	Settings PatroniSetting `json:"settings"`          // zero until a member has written them; each reader has Patroni's default then
-	Optime   int64          `json:"optime,omitempty"`  // the leader's WAL position in bytes
-	// The position before that one, and when it changed.
-	OptimeBefore int64           `json:"optime_before,omitempty"`
-	OptimeAt     entry.Time      `json:"optime_at,omitempty"`
-	Switch       string          `json:"switch,omitempty"`        // the failover key while Patroni works on it
-	Overdue      *host.Signal    `json:"overdue,omitempty"`       // the holder's renewal is late
-	DryRunEntry  uint64          `json:"dry_run_entry,omitempty"` // entry that recorded "observe: would have fenced", or that nobody took over
-	Runs         []*Run          `json:"runs,omitempty"`          // newest last
-	Own          any             `json:"kind_state,omitempty"`    // The state that only the cluster's kind reads.
-	Settle       entry.Time      `json:"settle,omitempty"`        // after a restore, until somebody holds it: see maySettle
-	Unheld       bool            `json:"unheld,omitempty"`        // nobody has led it here since it was declared: see mayArrive
-	Prepared     *entry.Override `json:"prepared,omitempty"`      // somebody says that a change is coming
-	Quiet        []WritesSeen    `json:"quiet,omitempty"`         // witnesses for which the holder takes no writes; of this epoch and the one before
+	// The kind maintains these from what the members report.
+	Members  []Member `json:"members,omitempty"` // They are sorted by name.
+	Settings Settings `json:"settings"`
+	// Position is the primary's replication position. It replaced PreviousPosition at PositionAt.
+	Position         int64      `json:"position,omitempty"`
+	PreviousPosition int64      `json:"previous_position,omitempty"`
+	PositionAt       entry.Time `json:"position_at,omitempty"`
+
+	Overdue     *host.Signal    `json:"overdue,omitempty"`       // the holder's renewal is late
+	DryRunEntry uint64          `json:"dry_run_entry,omitempty"` // entry that recorded "observe: would have fenced", or that nobody took over
+	Runs        []*Run          `json:"runs,omitempty"`          // newest last
+	Own         any             `json:"kind_state,omitempty"`    // The state that only the cluster's kind reads.
+	Settle      entry.Time      `json:"settle,omitempty"`        // after a restore, until somebody holds it: see maySettle
+	Unheld      bool            `json:"unheld,omitempty"`        // nobody has led it here since it was declared: see mayArrive
+	Prepared    *entry.Override `json:"prepared,omitempty"`      // somebody says that a change is coming
+	Quiet       []WritesSeen    `json:"quiet,omitempty"`         // witnesses for which the holder takes no writes; of this epoch and the one before
 
 	// Unfenced lists the former primaries that were released without a confirmed power-off.
 	Unfenced []FormerPrimary `json:"unfenced,omitempty"`
@@ -58,18 +59,9 @@ type Cluster struct {
 	FencedPrimaries []FencedPrimary `json:"fenced_primaries,omitempty"`
 	// Expected lists the kinds of evidence that the cluster has been set up for. See Evidence.Lost.
 	Expected []host.Grade `json:"expected,omitempty"`
-	// Watchdog is nil unless a Patroni primary reports that it runs with a watchdog.
-	Watchdog *Watchdog `json:"watchdog,omitempty"`
-	// FailsafeAt is when a standby last reported, in this epoch, that it had accepted a failsafe call.
-	FailsafeAt entry.Time `json:"failsafe_at,omitempty"`
-	// StaleSyncRevision is the last key space revision at which Patroni's /sync key may have named
-	// a standby that the primary does not wait for. Only a later version of the key is evidence.
-	StaleSyncRevision int64 `json:"stale_sync_revision,omitempty"`
-	// QuorumCommit reports that Patroni's synchronous_mode is "quorum".
-	QuorumCommit bool `json:"quorum_commit,omitempty"`
 }
 
-// Member is what a Patroni member says of itself in its key.
+// Member is what a member reports about itself.
 type Member struct {
 	Name     string `json:"name"`
 	Host     string `json:"host,omitempty"` // "" if it is not declared: nobody could power it off, so it is never granted
@@ -77,21 +69,11 @@ type Member struct {
 	State    string `json:"state"`          // of its database; "unreadable" if the key is no JSON
 	APIURL   string `json:"api_url,omitempty"`
 	ConnURL  string `json:"conn_url,omitempty"`
-	Position int64  `json:"position,omitempty"` // WAL bytes
+	Position int64  `json:"position,omitempty"` // in the unit of Cluster.Position
 	Timeline int64  `json:"timeline,omitempty"`
 	Version  string `json:"version,omitempty"`
 	NoFail   bool   `json:"nofailover,omitempty"`
 	Lease    int64  `json:"lease,omitempty"` // of its member key; a new one shows a new life of its process
-
-	// WatchdogMargin is the member's safety_margin if it leads only with an armed watchdog, else 0.
-	WatchdogMargin int64 `json:"watchdog_margin,omitempty"`
-	// Paused reports that a member with a watchdog has seen that the cluster is paused.
-	Paused bool `json:"paused,omitempty"`
-	// LeaseSince is when the member first reported with Lease. It is kept only in failsafe_mode.
-	LeaseSince entry.Time `json:"lease_since,omitempty"`
-	// APIAnswered reports that a witness has queried the REST API of this Patroni process. It is
-	// checked only with quorum commit, where a failover depends on it.
-	APIAnswered bool `json:"api_answered,omitempty"`
 }
 
 // Healthy says whether a member can serve reads or take over.
@@ -103,20 +85,18 @@ func (m *Member) Healthy() bool {
 	return false
 }
 
-// PatroniSetting is what matters to us of Patroni's dynamic configuration.
-// Times are in seconds, MaxLag in bytes.
-type PatroniSetting struct {
-	TTL      int64 `json:"ttl,omitempty"`
-	LoopWait int64 `json:"loop_wait,omitempty"`
-	MaxLag   int64 `json:"maximum_lag_on_failover,omitempty"`
-	Pause    bool  `json:"pause,omitempty"`         // maintenance mode: no failover, and no watchdog
-	Failsafe bool  `json:"failsafe_mode,omitempty"` // a primary goes on without the witnesses while it reaches all members
+// Settings are the settings with which the members of a cluster run. A value of 0 means the default.
+type Settings struct {
+	TTL           int64 `json:"ttl,omitempty"`            // The lifetime of a lease, in seconds.
+	RenewInterval int64 `json:"renew_interval,omitempty"` // The time between two renewals, in seconds.
+	MaxLag        int64 `json:"max_lag,omitempty"`        // The largest lag at which a replica may be promoted.
+	Pause         bool  `json:"pause,omitempty"`          // Maintenance mode disables failover and self-fencing.
 }
 
 // RenewalLimit is how long a holder may go without renewing before that is a
 // sign: Patroni renews once a loop_wait, plus what its loop itself takes.
-func RenewalLimit(p PatroniSetting) time.Duration {
-	loop := min(p.LoopWait, 3600)
+func RenewalLimit(p Settings) time.Duration {
+	loop := min(p.RenewInterval, 3600)
 	if loop <= 0 {
 		loop = 10
 	}
@@ -128,7 +108,7 @@ const SettleRule = "guard.settle"
 
 // SettleTime is what a holder gets to come back first, when a hold ends that
 // was not its fault: one turn of Patroni's loop.
-func SettleTime(p PatroniSetting) entry.Time { return RenewalLimit(p) }
+func SettleTime(p Settings) entry.Time { return RenewalLimit(p) }
 
 // PendingFence is the time between the death of a holder's lease and its release: the
 // leader key stays, renewals are refused, nobody else can be granted.
@@ -188,29 +168,23 @@ func (c *Cluster) Lost() bool { return c.Holder == "" || c.PendingFence != nil }
 
 // Lag returns how many bytes of WAL a member is behind the leader's last known
 // position; never negative.
-func (c *Cluster) Lag(m *Member) int64 { return max(0, c.Optime-m.Position) }
+func (c *Cluster) Lag(m *Member) int64 { return max(0, c.Position-m.Position) }
 
 // Written returns the position that a member must have reached to lack nothing that is
 // known of. Patroni writes its position once a loop on each member, at different moments:
 // while the holder writes on, its last position may be newer than that of any other.
 func (c *Cluster) Written(now entry.Time) int64 {
-	if c.OptimeAt > 0 && c.Holder != "" && c.PendingFence == nil && now-c.OptimeAt < RenewalLimit(c.Settings) {
-		return c.OptimeBefore
+	if c.PositionAt > 0 && c.Holder != "" && c.PendingFence == nil && now-c.PositionAt < RenewalLimit(c.Settings) {
+		return c.PreviousPosition
 	}
-	return c.Optime
+	return c.Position
 }
 
 // Behind returns how far a member is behind at least: the lag that people are shown.
 func (c *Cluster) Behind(m *Member, now entry.Time) int64 { return max(0, c.Written(now)-m.Position) }
 
-// Switching says whether Patroni is asked for a switchover whose time has come by a wall time, in Unix milliseconds. One that is
-// scheduled has its key days before. No failover goes by it.
-func (c *Cluster) Switching(wall int64) bool {
-	var key struct {
-		At time.Time `json:"scheduled_at"`
-	}
-	return c.Switch != "" && (json.Unmarshal([]byte(c.Switch), &key) != nil || key.At.UnixMilli() <= wall)
-}
+// PrimaryLost reports whether a cluster that has a single primary is without a working one.
+func (c *Cluster) PrimaryLost() bool { return c.Traits().SinglePrimary && c.Lost() }
 
 // Current returns the run that is not over, or nil.
 func (c *Cluster) Current() *Run {

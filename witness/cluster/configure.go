@@ -57,7 +57,7 @@ func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
 			return entry.Refusedf("config.rebind", "cluster %s has the keys %s; to manage %s declare a cluster with another name", name, c.Spec.Prefix(), spec.Prefix())
 		case c.PendingFence != nil && (spec == nil || !tx.State.guarded(spec) || hostOf(spec, c.Holder) != c.HolderHost):
 			return entry.Refusedf("config.guarded", "cluster %s is in the middle of a failover: its fencing and its holder %s must stay until that is over", name, c.Holder)
-		case c.Holder != "" && (tx.State.guarded(spec) || c.Leased() && !c.SpeaksEtcd()) && (hostOf(spec, c.Holder) == "" || c.HolderHost != "" && hostOf(spec, c.Holder) != c.HolderHost):
+		case c.Holder != "" && (tx.State.guarded(spec) || c.Traits().AgentSessions) && (hostOf(spec, c.Holder) == "" || c.HolderHost != "" && hostOf(spec, c.Holder) != c.HolderHost):
 			return entry.Refusedf("config.holder", "%s holds %s and must stay one of its members, on the same host; switch over first", c.Holder, name)
 		}
 	}

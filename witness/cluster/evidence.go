@@ -56,7 +56,7 @@ func (s *Registry) Evidence(c *Cluster) []Evidence {
 	if !ok {
 		return nil
 	}
-	if c.Leased() && (c.Holder == "" || !c.Guarded()) {
+	if c.Traits().SinglePrimary && (c.Holder == "" || !c.Guarded()) {
 		return nil
 	}
 	all := source.Evidence(s, c)

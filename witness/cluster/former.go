@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"maps"
 	"slices"
 	"time"
 
@@ -233,58 +232,13 @@ func (tx Tx) memberProbe(p MemberProbe) {
 		return
 	}
 	c = tx.CopyOf(c.Name)
-	switch p.Finding {
-	case ProbeFailsafe:
-		c.FailsafeAt = max(tx.State.Now, 1)
-		forgetDetached(c)
-	case ProbeDetached:
-		recordDetached(c, p)
-	case ProbeWritable:
+	if p.Finding == ProbeWritable {
 		tx.recordWritable(c, p)
-	case ProbeAnswered:
-		recordAnswered(c, p)
+	} else if kind, ok := c.kind.(ProbeRecorder); ok {
+		kind.RecordProbe(tx, c, p)
 	}
 	// Check repeats every rule that these findings affect, so pending plans stay valid.
 	tx.Put(c, false)
-}
-
-// NeedsAPICheck reports whether a witness should find out if the member's REST API answers.
-func (c *Cluster) NeedsAPICheck(m Member) bool {
-	isStandby := m.Host != "" && m.Name != c.Holder
-	return c.QuorumCommit && isStandby && !m.APIAnswered
-}
-
-func recordAnswered(c *Cluster, p MemberProbe) {
-	c.Members = slices.Clone(c.Members)
-	for i := range c.Members {
-		if c.Members[i].Name == p.Member {
-			c.Members[i].APIAnswered = true
-		}
-	}
-}
-
-func recordDetached(c *Cluster, p MemberProbe) {
-	former := c.AwaitsSuccessor()
-	if former == nil {
-		return
-	}
-	next := *former.Succession
-	next.Detached = map[string]int64{}
-	maps.Copy(next.Detached, former.Succession.Detached)
-	next.Detached[p.Member] = max(next.Detached[p.Member], p.Position)
-	c.EditFormerPrimary(former.Host, func(f *FormerPrimary) { f.Succession = &next })
-}
-
-// forgetDetached is needed after a failsafe call, because the standbys follow its sender again and
-// acknowledge its commits (Patroni's ha.py, load_cluster_from_dcs).
-func forgetDetached(c *Cluster) {
-	former := c.AwaitsSuccessor()
-	if former == nil {
-		return
-	}
-	next := *former.Succession
-	next.Detached = nil
-	c.EditFormerPrimary(former.Host, func(f *FormerPrimary) { f.Succession = &next })
 }
 
 func (tx Tx) recordWritable(c *Cluster, p MemberProbe) {
@@ -330,7 +284,7 @@ func (c *Cluster) redeclareEvidence() {
 		}
 	}
 	c.dropFenced(func(f FencedPrimary) bool {
-		isUnguarded := c.Leased() && !c.Guarded()
+		isUnguarded := c.Traits().SinglePrimary && !c.Guarded()
 		return isUnguarded || hostOf(c.Spec, f.Member) != f.Host
 	})
 	c.Expected = slices.DeleteFunc(slices.Clone(c.Expected), func(g host.Grade) bool { return !c.Spec.Unlocks(g) })

@@ -32,7 +32,7 @@ const BootGrace = 10 * time.Minute
 
 // ReturnGrace is how long a primary that is reachable again may take to step down or reclaim its
 // lease: one loop that was already waiting for the witnesses, and one full loop after it.
-func ReturnGrace(p PatroniSetting) entry.Time { return 2 * RenewalLimit(p) }
+func ReturnGrace(p Settings) entry.Time { return 2 * RenewalLimit(p) }
 
 // formerBackoff spaces the attempts on a former primary more widely than those that block a failover.
 func formerBackoff(attempts int) entry.Time { return 4 * FenceBackoff(attempts) }

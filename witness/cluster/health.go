@@ -129,7 +129,7 @@ func (w *Guide) ConfirmOff(name string) {
 		"A wrong confirmation causes split-brain and loses writes. Then confirm:", name),
 		"", "witnessctl fence confirm-off "+name+" --reason 'verified that it is off'")
 	evidence := "a watchdog"
-	if w.Cluster.SpeaksEtcd() {
+	if w.Cluster.Traits().SyncEvidence {
 		evidence = "synchronous replication or a watchdog"
 	}
 	w.Add(fmt.Sprintf("to avoid this manual step next time, set up %s; after the recovery, "+

@@ -126,7 +126,7 @@ func (tx Tx) release(name string, how Release) {
 	}
 	// Keys that hang on no lease, or on one that had to stay.
 	keys := []string{"leader"}
-	if c.MemberNamed(c.Holder) != nil || !c.SpeaksEtcd() {
+	if c.MemberNamed(c.Holder) != nil || !c.Traits().ClientsWriteKeys {
 		keys = append(keys, "members/"+c.Holder)
 	}
 	for _, rest := range keys {
@@ -188,7 +188,6 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 	tx.endSuccession(c, member)
 	c.ForgetFenced(member)
 	tx.State.releasing = tx.State.releasing.Delete(lease)
-	c.FailsafeAt = 0
 	c.Epoch++ // the fencing token: whoever shows an older one can be refused
 	c.Holder, c.HolderLease, c.HolderSince = member, lease, tx.State.Now
 	c.HolderHost = ""

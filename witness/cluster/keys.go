@@ -132,7 +132,7 @@ func (tx Tx) guard(ch *change) *entry.Error {
 			continue
 		}
 		c := tx.State.Cluster(name)
-		if !c.SpeaksEtcd() {
+		if !c.Traits().ClientsWriteKeys {
 			return &entry.Error{Code: entry.CodeGuarded, Rule: "guard.kind", Msg: fmt.Sprintf("the keys of %s can be read, not written: its members acquire and release it by /v1/leases/%[1]s", name)}
 		}
 		err := tx.State.checkSender(c, ch.txn, rest, &ch.evs[i])

@@ -107,7 +107,7 @@ func (s *Registry) LeaseOwner(id int64) (*Cluster, *MemberSpec) {
 	for _, key := range lease.Keys() {
 		name, rest := s.Bound(key)
 		c := s.Cluster(name)
-		if c == nil || !c.SpeaksEtcd() {
+		if c == nil || !c.Traits().ClientsWriteKeys {
 			continue
 		}
 		member, isMemberKey := strings.CutPrefix(rest, "members/")

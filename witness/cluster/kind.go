@@ -18,6 +18,8 @@ import (
 type Kind interface {
 	// Name returns the value of `kind:` in the configuration.
 	Name() string
+	// Traits returns the properties of the kind. They must never change.
+	Traits() Traits
 
 	StateMachine
 	Decider
@@ -114,6 +116,8 @@ type Reporter interface {
 	WayOut(v View, w *Guide)
 	// ProofCost describes how an untested fence device affects a failover, or returns "".
 	ProofCost(c *Cluster) string
+	// RemovalEffect describes what happens to the members if the cluster is removed.
+	RemovalEffect(s *Registry, c *Cluster) string
 }
 
 // Keyed is a kind whose members keep keys below Spec.Prefix, and whose primary holds a lease. Its
@@ -125,8 +129,6 @@ type Keyed interface {
 	KeyChanged(tx Tx, name, rest string, ev *kv.Event)
 	// MayGrant says why a declared member whose host is not fenced may not take the vacant leader key, or returns nil.
 	MayGrant(s *Registry, c *Cluster, member string) *entry.Error
-	// SpeaksEtcd says whether members write the keys themselves. If not, nobody may, and its clusters may share hosts.
-	SpeaksEtcd() bool
 }
 
 // Roles says which member clients are sent to. The methods of [Registry] with these names say what each means.
@@ -190,17 +192,8 @@ func (s *Registry) guarded(spec *ClusterSpec) bool { return s.Kinds.Of(spec).Gua
 // Guarded says whether the leader key is kept until its holder is proven off.
 func (c *Cluster) Guarded() bool { return c.kind.Guarded(c.Spec) }
 
-// Leased says whether the holder is one member, who lives by a lease.
-func (c *Cluster) Leased() bool {
-	_, ok := c.kind.(Keyed)
-	return ok
-}
-
-// SpeaksEtcd says whether its members are clients of the etcd API.
-func (c *Cluster) SpeaksEtcd() bool { return c.Leased() && c.kind.(Keyed).SpeaksEtcd() }
-
 // Moving says whether the vote is being withdrawn from the holder.
-func (c *Cluster) Moving() bool { return !c.Leased() && c.kind.Status(c).Moving }
+func (c *Cluster) Moving() bool { return !c.Traits().SinglePrimary && c.kind.Status(c).Moving }
 
 // Kind returns its kind.
 func (c *Cluster) Kind() Kind { return c.kind }

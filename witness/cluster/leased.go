@@ -78,8 +78,16 @@ func (Leased) CheckFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entr
 	return nil
 }
 
-// SpeaksEtcd is so.
-func (Leased) SpeaksEtcd() bool { return true }
+// Traits describes a kind whose members compete for the leader key through the etcd API.
+func (Leased) Traits() Traits { return Traits{SinglePrimary: true, ClientsWriteKeys: true} }
+
+// RemovalEffect depends on whether the members can still use their keys. See KeysOf.
+func (Leased) RemovalEffect(s *Registry, c *Cluster) string {
+	if s.People.HasPrincipals() && c.Spec.Prefix() != (&ClusterSpec{Name: c.Name}).Prefix() {
+		return "Patroni may not use its keys any more, and stops the primary within seconds: point it elsewhere first"
+	}
+	return fmt.Sprintf("its leader key is guarded no more: somebody else can take it while %s may still write", c.lastHolder())
+}
 
 // Obsolete returns "": Registry.Obsolete has the only reason that applies to a lease.
 func (Leased) Obsolete(*Cluster, string) string { return "" }

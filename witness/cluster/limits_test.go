@@ -146,7 +146,12 @@ func TestKeysApart(t *testing.T) {
 	}
 	outer := cluster.ClusterSpec{Name: "a", Kind: patroni.Name, Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}}}
 	for namespace, want := range map[string]bool{"/service/a/": false, "/service/a/x": false, "/service/b": true, "/other": true, "/x//y": false} {
-		inner := cluster.ClusterSpec{Name: "b", Kind: patroni.Name, Namespace: namespace, Scope: "b", Members: []cluster.MemberSpec{{Name: "pg2", Host: "h2"}}}
+		inner := cluster.ClusterSpec{
+			Name:        "b",
+			Kind:        patroni.Name,
+			Members:     []cluster.MemberSpec{{Name: "pg2", Host: "h2"}},
+			PatroniSpec: cluster.PatroniSpec{Namespace: namespace, Scope: "b"},
+		}
 		for _, clusters := range [][]cluster.ClusterSpec{{outer, inner}, {inner, outer}} {
 			cfg := witness.Config{Devices: []host.Device{{Name: "bmc", Driver: "redfish"}}, Hosts: []host.Host{fenced("h1", "10.0.0.1"), fenced("h2", "10.0.0.2")}, Clusters: clusters}
 			faults := cfg.Validate(nil)

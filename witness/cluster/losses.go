@@ -53,16 +53,7 @@ func levels(h *host.Host) int {
 
 // removed says what the members meet when their cluster is declared no more.
 func (l clusterLosses) removed(c *Cluster) {
-	switch {
-	case !c.Leased():
-		l.Add(host.LossVote, "its nodes are refused, and lose the vote of the quorum device")
-	case !c.SpeaksEtcd():
-		l.Add(host.LossVote, "its members are refused, and none of them can hold it")
-	case l.s.People.HasPrincipals() && c.Spec.Prefix() != (&ClusterSpec{Name: c.Name}).Prefix(): // others stay open: see KeysOf
-		l.Add(host.LossVote, "Patroni may not use its keys any more, and stops the primary within seconds: point it elsewhere first")
-	default:
-		l.Add(host.LossVote, "its leader key is guarded no more: somebody else can take it while %s may still write", c.lastHolder())
-	}
+	l.Add(host.LossVote, "%s", c.kind.RemovalEffect(l.s, c))
 	if l.s.Kinds.Of(c.Spec).Fences(c.Spec) {
 		l.Add(host.LossProtection, "none of its hosts is powered off any more when it loses")
 	}

@@ -50,7 +50,7 @@ func (a *Assessment) rank() int {
 // The cluster is protected only if every scenario is automatic on verified evidence.
 func (v View) NextFailure(c *Cluster) health.Health {
 	evidence := v.State.Evidence(c)
-	if c.Leased() && !slices.ContainsFunc(evidence, func(e Evidence) bool { return e.Holds }) {
+	if c.Traits().SinglePrimary && !slices.ContainsFunc(evidence, func(e Evidence) bool { return e.Holds }) {
 		if !c.Spec.usesFenceDevices() {
 			h := health.Of(c.Name, health.CauseNoDevice, "", "a failure of %s needs an operator: %s uses no fence devices, and no other evidence holds", c.HolderHost, c.Name)
 			h.Do = EvidenceFixes(evidence)
@@ -74,7 +74,7 @@ func (v View) NextFailure(c *Cluster) health.Health {
 	}
 	worst := slices.MinFunc(assessments, func(a, b Assessment) int { return a.rank() - b.rank() })
 	role := c.Holder + " is primary"
-	if !c.Leased() {
+	if !c.Traits().SinglePrimary {
 		role = fmt.Sprintf("%s has the vote of %s", c.Holder, c.Name)
 	}
 	h := health.Of(c.Name, health.CauseReady, "", "%s; failover is automatic if a host, its BMC or its site fails", role)
@@ -118,7 +118,7 @@ func (v View) assessAll(c *Cluster, evidence []Evidence) (health.Outlook, []Asse
 
 // servingHosts returns the host of the primary, or the hosts of all connected nodes with the vote.
 func (s *Registry) servingHosts(c *Cluster) []string {
-	if c.Leased() {
+	if c.Traits().SinglePrimary {
 		return []string{c.HolderHost}
 	}
 	var hosts []string
@@ -144,7 +144,7 @@ func (v View) Assess(c *Cluster, f *Failure, evidence []Evidence) Assessment {
 			Fix:     []api.Remedy{{Text: "keep a majority of the witnesses running outside site " + f.Site + "; a small third site is enough"}},
 		}
 	}
-	if model, ok := c.kind.(FailureModel); ok && (len(f.Hosts) > 1 || !c.Leased()) {
+	if model, ok := c.kind.(FailureModel); ok && (len(f.Hosts) > 1 || !c.Traits().SinglePrimary) {
 		if err := model.CheckSuccessor(v, c, f); err != nil {
 			return Assessment{
 				Outcome: health.OutcomeManual,
@@ -165,7 +165,7 @@ func (f *Failure) placementFix(c *Cluster) []api.Remedy {
 	switch {
 	case len(f.Hosts) == 1:
 		return []api.Remedy{{Text: "use the algorithm ffsplit, with which the vote of a lost node expires"}}
-	case c.Leased():
+	case c.Traits().SinglePrimary:
 		return []api.Remedy{{Text: "run a standby outside site " + f.Site + ", and keep the synchronous standbys outside that site"}}
 	}
 	return []api.Remedy{{Text: "run at least half of the nodes outside site " + f.Site}}
@@ -188,7 +188,7 @@ func (v View) assessSites(f *Failure) Assessment {
 // assessEvidence says what would show that the lost primary, or the lost nodes, cannot commit.
 func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assessment {
 	verified := false
-	assumed := c.Leased() && !c.Guarded()
+	assumed := c.Traits().SinglePrimary && !c.Guarded()
 	var unreached []string
 	for _, e := range evidence {
 		unreached = append(unreached, e.Unreached...)
@@ -215,7 +215,7 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assess
 		a.Why = "a failover with quorum commit needs Patroni's REST API, and no witness has reached that of " + strings.Join(unreached, ", ")
 		a.Fix = []api.Remedy{{Text: "let the witnesses send GET /patroni to every member without a client certificate, or set up a watchdog"}}
 		return a
-	case !canPowerOff && !hasDevice && !c.Leased():
+	case !canPowerOff && !hasDevice && !c.Traits().SinglePrimary:
 		a.Outcome = health.OutcomeUnknown
 		a.Cause = health.CauseUnknownFencing
 		a.Why = fmt.Sprintf("the witnesses do not fence %s, and do not know whether Pacemaker can", f.Host)
@@ -246,7 +246,7 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assess
 // fenceLostHosts returns the weakest of the power-offs that a failover needs: that of the primary,
 // or those of all lost nodes of a corosync cluster.
 func (v View) fenceLostHosts(c *Cluster, f *Failure) (weakest PowerOff, possible bool) {
-	if c.Leased() {
+	if c.Traits().SinglePrimary {
 		off, possible := v.PowerOff(c, f, f.Host)
 		return off, possible && v.withinFenceLimits(c, f.Host)
 	}
@@ -280,7 +280,7 @@ func (s *Registry) hasSwitchingDevice(c *Cluster, name string) bool {
 // fencingFix lists what would make a failover automatic when the fence devices are lost.
 func (f *Failure) fencingFix(c *Cluster, evidence []Evidence) []api.Remedy {
 	fix := EvidenceFixes(evidence)
-	if len(evidence) == 0 && !c.Leased() {
+	if len(evidence) == 0 && !c.Traits().SinglePrimary {
 		fix = []api.Remedy{{Text: "set up SBD with a watchdog on every node, as described in docs/pacemaker.md"}}
 	}
 	switch f.Scenario {

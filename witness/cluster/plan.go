@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"bytes"
 	"cmp"
 	"encoding/json"
 	"fmt"
@@ -166,23 +165,17 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 		panic(fmt.Sprintf("witness: encode failover key: %v", err))
 	}
 	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "failover"), Value: value}), Release{Grade: host.GradeClean})
-	tx.wakeHolder(c)
+	if kind, ok := c.kind.(ExternalSwitchovers); ok {
+		kind.WakePrimary(tx, c)
+	}
 }
 
-// wakeHolder makes Patroni look at the failover key now, and not up to loop_wait later, while a drain holds clients back. Of all
-// keys only a change of its settings wakes a holder (dcs/etcd3.py, KVCache): so these get a blank at their end, or lose it again.
-func (tx Tx) wakeHolder(c *Cluster) {
-	settings := tx.State.KV.Get(c.Spec.Prefix() + "config")
-	if settings == nil || !c.SpeaksEtcd() {
-		return
-	}
-	value, had := bytes.CutSuffix(settings.Value, []byte(" "))
-	if !had {
-		value = append(slices.Clone(value), ' ')
-	}
-	// Keys that are too large to grow leave it asleep.
-	if next, _, evs, err := tx.State.KV.Txn(kv.PutTxn(kv.PutRequest{Key: settings.Key, Value: value, IgnoreLease: true})); err == nil && tx.State.fits(next, evs) {
-		tx.commit(next, evs, Release{Grade: host.GradeClean})
+// ReplaceValue changes the value of an existing key and keeps its lease. It does nothing if the value
+// would exceed the cluster's quota.
+func (tx Tx) ReplaceValue(key, value []byte) {
+	next, _, events, err := tx.State.KV.Txn(kv.PutTxn(kv.PutRequest{Key: key, Value: value, IgnoreLease: true}))
+	if err == nil && tx.State.fits(next, events) {
+		tx.commit(next, events, Release{Grade: host.GradeClean})
 	}
 }
 

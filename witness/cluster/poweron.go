@@ -100,7 +100,7 @@ func (s *Registry) checkPowerOnPolicy(name string) *powerOnBlocker {
 		}
 		// A Pacemaker node that boots during a partition may fence the survivor, depending on
 		// corosync settings (two_node, wait_for_all) that the witnesses cannot see.
-		if !c.Leased() {
+		if !c.Traits().SinglePrimary {
 			return &powerOnBlocker{rule: rulePowerOnPolicy, why: "Pacemaker decides when a node of " + c.Name + " returns"}
 		}
 	}
@@ -310,7 +310,7 @@ func (tx Tx) recordPowerOn(act *Action) {
 func (tx Tx) recordPowerRequest(r *Request) {
 	switch r.Kind {
 	case RequestFenceOff, RequestConfirmOff:
-		hasHadPrimary := func(c *Cluster, _ string) bool { return c.Leased() && c.Epoch > 0 }
+		hasHadPrimary := func(c *Cluster, _ string) bool { return c.Traits().SinglePrimary && c.Epoch > 0 }
 		if tx.State.firstOn(r.Host, hasHadPrimary) == nil || tx.State.protectsPrimaryFrom(r) {
 			return
 		}

@@ -110,7 +110,7 @@ func (s *Registry) early(host string, f *Finished) message.Message {
 
 // leads words what a host may do that no witness hears, and how long.
 func (s *Registry) leads(host string) message.Message {
-	if c := s.Cluster(s.Placed[host].Cluster); c != nil && !c.Leased() {
+	if c := s.Cluster(s.Placed[host].Cluster); c != nil && !c.Traits().SinglePrimary {
 		return message.New("fencing.may-have-vote", "cluster", c.Name)
 	}
 	return message.New("fencing.may-be-primary")
@@ -170,7 +170,7 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []api.Remedy)
 	r := api.Remedy{Text: "in a maintenance window, power-cycle one host after another:", Run: proveBy(next.Host)}
 	switch {
 	case !holds(next):
-	case !c.Leased():
+	case !c.Traits().SinglePrimary:
 		r.Text = "in a maintenance window, when the resources of " + next.Host + " are elsewhere; this cuts its power for a moment:"
 		r.Run += " --override fence.holder"
 	default:

@@ -110,7 +110,6 @@ var Commands = []entry.Row[Tx]{
 	entry.On(Tx.cancel),
 	entry.On(Tx.writesSeen),
 	entry.On(Tx.prepareCluster),
-	entry.On(Tx.confirmWatchdogs),
 	entry.On(Tx.memberProbe),
 }
 

@@ -26,7 +26,7 @@ func (r *Request) Overrides(rule string) bool { return slices.Contains(r.Overrid
 
 // CanAcceptLoss reports whether [BehindRule] applies to the cluster. Patroni and Pacemaker choose
 // their own successors.
-func (c *Cluster) CanAcceptLoss() bool { return c.Leased() && !c.SpeaksEtcd() }
+func (c *Cluster) CanAcceptLoss() bool { return c.Traits().AcceptsLoss }
 
 func (r *Request) acceptsLoss(c *Cluster) bool {
 	return r.Kind == RequestSwitchover && c.CanAcceptLoss() && r.Overrides(BehindRule)

@@ -42,7 +42,7 @@ func (s *Registry) PreconditionOf(c *Cluster, host string) Precondition {
 	p := Precondition{Cluster: c.Name, Epoch: c.Epoch, Role: RoleStandby}
 	isPrimary := host == "" || c.kind.Standing(s, c, c.Spec.MemberOn(host).Name).Holds
 	switch {
-	case isPrimary && c.Leased() && c.Lost(), c.FormerPrimaryOn(host) != nil:
+	case isPrimary && c.PrimaryLost(), c.FormerPrimaryOn(host) != nil:
 		p.Role = RoleFailedPrimary
 	case isPrimary:
 		p.Role = RolePrimary
@@ -148,7 +148,7 @@ func (c *Cluster) failedAfter(r *Request) bool {
 
 func switchoverChange(r *Request, c *Cluster, was, now Precondition) message.Message {
 	switch {
-	case !c.Leased():
+	case !c.Traits().SinglePrimary:
 		return message.None
 	case now.Epoch != was.Epoch:
 		return newEpoch(was, now)
@@ -167,8 +167,8 @@ func powerOffChange(r *Request, c *Cluster, was, now Precondition) message.Messa
 	awaitedApproval := r.Status == StatusApproval || len(r.Approvals) > 0
 	// The steps of a plan change epochs themselves, and a corosync epoch changes whenever a node
 	// leaves. There, the epoch matters only for the primary, or if a second person was involved.
-	epochMatters := awaitedApproval || c.Leased() && (r.Execution == 0 || now.Role != RoleStandby)
-	failedAsExpected := was.Role == RolePrimary && (now.Role == RoleFailedPrimary || !c.Leased())
+	epochMatters := awaitedApproval || c.Traits().SinglePrimary && (r.Execution == 0 || now.Role != RoleStandby)
+	failedAsExpected := was.Role == RolePrimary && (now.Role == RoleFailedPrimary || !c.Traits().SinglePrimary)
 	switch {
 	case now.Role != was.Role && !failedAsExpected:
 		return message.New("change.role",

@@ -66,13 +66,14 @@ func (s *Registry) HolderAddresses(name string) (now, otherwise []string) {
 	if c == nil {
 		return nil, nil
 	}
-	if c.Leased() && c.PendingFence == nil {
-		now = s.HostAddresses(c.HolderHost)
-	}
-	for _, m := range c.Spec.Members {
-		if !c.Leased() && s.Serves(c, m.Name) {
-			now = append(now, s.HostAddresses(m.Host)...)
+	if !c.Traits().SinglePrimary {
+		for _, m := range c.Spec.Members {
+			if s.Serves(c, m.Name) {
+				now = append(now, s.HostAddresses(m.Host)...)
+			}
 		}
+	} else if c.PendingFence == nil {
+		now = s.HostAddresses(c.HolderHost)
 	}
 	switch cmp.Or(c.Spec.PrimaryAnswers.WhenEmpty, c.Spec.NoHolder) {
 	case "last-good":

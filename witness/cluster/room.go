@@ -40,7 +40,7 @@ func (s *Registry) SpareLeases() int { return 4 * len(s.Placed) }
 // RoomUsed returns what is fullest of a cluster, from 0 to 1: one of Patroni's keys, or "" for all others together.
 func (s *Registry) RoomUsed(c *Cluster) (key string, used float64) {
 	most, others := int64(0), int64(0)
-	if c.Leased() {
+	if c.Traits().SinglePrimary {
 		key, most, others = roomUsed(s.KV, c.Spec)
 	}
 	if others >= most {

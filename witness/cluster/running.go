@@ -29,7 +29,7 @@ type FencedPrimary struct {
 
 // mayBePrimary reports whether the safety of a promotion depends on the member's host being off.
 func (c *Cluster) mayBePrimary(member, hostName string) bool {
-	if !c.Leased() {
+	if !c.Traits().SinglePrimary {
 		return true // Any node of a corosync cluster may run resources.
 	}
 	primaryUnknown := c.Epoch == 0 || c.Unheld || c.Settle != 0

@@ -79,7 +79,7 @@ func (s *Registry) PoweringOff(host string) *Action {
 
 // validateSharing lets only leases share a host, and only those that agree on what may be done to it.
 func validateSharing(v *host.Validator, list []ClusterSpec, kinds Kinds) {
-	shares := func(c *ClusterSpec) bool { k, ok := kinds.Of(c).(Keyed); return ok && !k.SpeaksEtcd() }
+	shares := func(c *ClusterSpec) bool { return kinds.Of(c).Traits().AgentSessions }
 	on := map[string][]*ClusterSpec{}
 	for i := range list {
 		c := &list[i]

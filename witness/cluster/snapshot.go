@@ -132,10 +132,8 @@ func (tx Tx) vacate(c *Cluster, from string) {
 		c.Last = c.Holder
 	}
 	c.Holder, c.HolderHost, c.HolderLease, c.HolderSince = "", "", 0, 0
-	c.PendingFence, c.Overdue, c.DryRunEntry, c.Switch, c.Members = nil, nil, 0, "", nil
+	c.PendingFence, c.Overdue, c.DryRunEntry, c.Members = nil, nil, 0, nil
 	c.Unfenced = nil
-	c.FailsafeAt = 0
-	c.Watchdog = nil
 	c.kind.Restore(tx, c)
 }
 

@@ -16,7 +16,7 @@ const RuleSpare = "fence.spare"
 // NoSpare says what a host holds, or may hold; "" if surely nothing.
 func (s *Registry) NoSpare(host string) message.Message {
 	for c, member := range s.On(host) {
-		if !c.Leased() || c.Holder == member || c.Holder == "" {
+		if !c.Traits().SinglePrimary || c.Holder == member || c.Holder == "" {
 			return message.New("request.no-spare", "host", host, "cluster", c.Name)
 		}
 	}

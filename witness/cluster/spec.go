@@ -3,7 +3,6 @@ package cluster
 import (
 	"slices"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -30,12 +29,11 @@ const (
 )
 
 // ClusterSpec declares a cluster and its policy.
-// It has the settings of all kinds, in the order in which they are stored; each kind refuses those of the others.
+// Each kind has its own part, and rejects the parts of the other kinds.
 type ClusterSpec struct {
-	Name         string         `json:"name" yaml:"name"`
-	Kind         string         `json:"kind" yaml:"kind"`                                       // see Kind; it cannot be changed later
-	Namespace    string         `json:"namespace,omitempty" yaml:"namespace,omitempty"`         // Patroni's; default "service"
-	Scope        string         `json:"scope,omitempty" yaml:"scope,omitempty"`                 // Patroni's; default Name
+	Name         string `json:"name" yaml:"name"`
+	Kind         string `json:"kind" yaml:"kind"` // see Kind; it cannot be changed later
+	PatroniSpec  `yaml:",inline"`
 	Zone         string         `json:"zone,omitempty" yaml:"zone,omitempty"`                   // in which DNS names its roles; "" = none
 	Fencing      string         `json:"fencing,omitempty" yaml:"fencing,omitempty"`             // its values, and its default, depend on the kind
 	Fast         string         `json:"fast,omitempty" yaml:"fast,omitempty"`                   // whether a power-off waits for the end of the lease
@@ -49,16 +47,36 @@ type ClusterSpec struct {
 	FenceLimit   int            `json:"fence_limit,omitempty" yaml:"fence_limit,omitempty"`     // power-offs of one host within FenceWindow
 	FenceWindow  entry.Duration `json:"fence_window,omitempty" yaml:"fence_window,omitempty"`   // default 10m
 	Unlock       []host.Grade   `json:"unlock,omitempty" yaml:"unlock,omitempty"`               // grades of evidence that end an epoch; see Unlocking
-	Qnetd        string         `json:"qnetd,omitempty" yaml:"qnetd,omitempty"`                 // corosync's cluster_name; default Name
-	WaitForAll   string         `json:"wait_for_all,omitempty" yaml:"wait_for_all,omitempty"`   // corosync's; "no" = declared to be off; default "yes"
-	StrictLMS    string         `json:"strict_lms,omitempty" yaml:"strict_lms,omitempty"`       // "yes" = lms as stock corosync-qnetd has it
-	Members      []MemberSpec   `json:"members" yaml:"members"`
+	CorosyncSpec `yaml:",inline"`
+	Members      []MemberSpec `json:"members" yaml:"members"`
 
 	// What its names answer on a bad day; what is not said follows NoHolder and MaxStale.
 	PrimaryAnswers host.AnswerPolicy `json:"primary_answers,omitzero" yaml:"primary_answers,omitempty"`
 	ReplicaAnswers host.AnswerPolicy `json:"replica_answers,omitzero" yaml:"replica_answers,omitempty"`
 
-	// Of leases only.
+	LeaseSpec `yaml:",inline"`
+
+	// PowerOn is PowerOnAuto (the default) or PowerOnManual.
+	PowerOn string `json:"power_on,omitempty" yaml:"power_on,omitempty"`
+
+	DependsOn []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"` // clusters that it needs: plans move those first
+}
+
+// PatroniSpec has the settings that only clusters of the kind patroni accept.
+type PatroniSpec struct {
+	Namespace string `json:"namespace,omitempty" yaml:"namespace,omitempty"` // Patroni's; default "service"
+	Scope     string `json:"scope,omitempty" yaml:"scope,omitempty"`         // Patroni's; default Name
+}
+
+// CorosyncSpec has the settings that only clusters of the kind corosync accept.
+type CorosyncSpec struct {
+	Qnetd      string `json:"qnetd,omitempty" yaml:"qnetd,omitempty"`               // corosync's cluster_name; default Name
+	WaitForAll string `json:"wait_for_all,omitempty" yaml:"wait_for_all,omitempty"` // corosync's; "no" = declared to be off; default "yes"
+	StrictLMS  string `json:"strict_lms,omitempty" yaml:"strict_lms,omitempty"`     // "yes" = lms as stock corosync-qnetd has it
+}
+
+// LeaseSpec has the settings that only clusters of the kind lease accept.
+type LeaseSpec struct {
 	TTL     entry.Duration `json:"ttl,omitempty" yaml:"ttl,omitempty"`               // of a member's session; default 10s
 	Grace   entry.Duration `json:"grace,omitempty" yaml:"grace,omitempty" zero:"ok"` // from the end of the lease to the power-off
 	Guard   string         `json:"guard,omitempty" yaml:"guard,omitempty"`           // the weakest self-fencing that is accepted: watchdog, or software as an assumption
@@ -71,21 +89,6 @@ type ClusterSpec struct {
 	MaxLagTime entry.Duration `json:"max_lag_time,omitempty" yaml:"max_lag_time,omitempty"`
 	// PromoteTimeout is how long a promotion may take before it is rolled back.
 	PromoteTimeout entry.Duration `json:"promote_timeout,omitempty" yaml:"promote_timeout,omitempty"`
-
-	// PowerOn is PowerOnAuto (the default) or PowerOnManual.
-	PowerOn string `json:"power_on,omitempty" yaml:"power_on,omitempty"`
-
-	DependsOn []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"` // clusters that it needs: plans move those first
-}
-
-// OfLeases returns the settings that only leases have, for [Meaningless].
-func (c *ClusterSpec) OfLeases() map[string]string {
-	set := func(is bool) string { return textutil.Either(is, "set", "") }
-	return map[string]string{
-		"ttl": set(c.TTL != 0), "grace": set(c.Grace != 0), "max_lag": set(c.MaxLag != 0),
-		"max_lag_time": set(c.MaxLagTime != 0), "promote_timeout": set(c.PromoteTimeout != 0),
-		"guard": c.Guard, "prefer": c.Prefer, "group": c.Group, "service": c.Service,
-	}
 }
 
 // MemberSpec says on which host a member of a cluster runs.

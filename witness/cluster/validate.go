@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"time"
@@ -129,7 +130,7 @@ func Meaningless(v *host.Validator, p string, c *ClusterSpec, set map[string]str
 }
 
 // ValidateUnlock checks which evidence a cluster accepts.
-func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec) {
+func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec, traits Traits) {
 	seen := map[host.Grade]bool{}
 	for i, g := range c.Unlock {
 		at := fmt.Sprintf("%s.unlock[%d]", p, i)
@@ -138,7 +139,7 @@ func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec) {
 			v.Add(at, "%q is not one of %s, %s, %s, %s, %s", g, host.GradeObserved, host.GradeFeeds, host.GradeSync, host.GradeSelf, host.GradePerson)
 		case seen[g]:
 			v.Add(at, "%q is listed twice", g)
-		case g == host.GradeSync && c.Kind != "patroni":
+		case g == host.GradeSync && !traits.SyncEvidence:
 			v.Add(at, "%s is evidence only for Patroni, which keeps its synchronous standbys in a key that the witnesses can freeze; remove it", g)
 		}
 		seen[g] = true
@@ -205,4 +206,19 @@ func longestWatchdog(cfg host.Config, c *ClusterSpec) (on string, longest time.D
 		}
 	}
 	return on, longest
+}
+
+// RejectOtherKinds reports each setting that belongs to another kind. The argument own is the part of
+// the ClusterSpec that belongs to the caller's kind, or nil.
+func RejectOtherKinds(v *host.Validator, path string, c *ClusterSpec, own any) {
+	for _, part := range []any{c.PatroniSpec, c.CorosyncSpec, c.LeaseSpec} {
+		if part == own || reflect.ValueOf(part).IsZero() {
+			continue
+		}
+		for field, value := range reflect.ValueOf(part).Fields() {
+			if key, _, _ := strings.Cut(field.Tag.Get("yaml"), ","); !value.IsZero() {
+				Meaningless(v, path, c, map[string]string{key: "set"})
+			}
+		}
+	}
 }

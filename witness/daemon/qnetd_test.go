@@ -22,9 +22,14 @@ func startQuorumDevice(t *testing.T) *trio {
 	b.eventually("the cluster is declared", func() error {
 		_, err := b.nodes[0].node.Propose(t.Context(), witness.Configure{By: "test", Config: witness.Config{
 			Hosts: []host.Host{{Name: "h1", Addresses: []string{"127.0.0.1"}}, {Name: "h2", Addresses: []string{"127.0.0.2"}}},
-			Clusters: []cluster.ClusterSpec{{Name: "lab", Kind: corosync.Name, Qnetd: "labcluster", Members: []cluster.MemberSpec{
-				{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
-			}}},
+			Clusters: []cluster.ClusterSpec{{
+				Name: "lab",
+				Kind: corosync.Name,
+				Members: []cluster.MemberSpec{
+					{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
+				},
+				CorosyncSpec: cluster.CorosyncSpec{Qnetd: "labcluster"},
+			}},
 		}})
 		return err
 	})

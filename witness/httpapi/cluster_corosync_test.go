@@ -20,9 +20,14 @@ func TestQuorumDevice(t *testing.T) {
 	d := newDemo(t)
 	d.apply(witness.Configure{Confirmed: []string{"demo", "db.example.org"}, Config: witness.Config{
 		Hosts: []host.Host{{Name: "h1", Addresses: []string{"10.0.0.1"}}, {Name: "h2", Addresses: []string{"10.0.0.2"}}},
-		Clusters: []cluster.ClusterSpec{{Name: "files", Kind: corosync.Name, Qnetd: "labcluster", Members: []cluster.MemberSpec{
-			{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
-		}}},
+		Clusters: []cluster.ClusterSpec{{
+			Name: "files",
+			Kind: corosync.Name,
+			Members: []cluster.MemberSpec{
+				{Name: "n1", Host: "h1", Node: 1}, {Name: "n2", Host: "h2", Node: 2},
+			},
+			CorosyncSpec: cluster.CorosyncSpec{Qnetd: "labcluster"},
+		}},
 	}})
 	for i, op := range []corosync.QnetdOp{
 		{Kind: corosync.QnetdInit, Algorithm: vote.FFSplit, Heartbeat: 8000, TieBreaker: vote.TieBreaker{Mode: vote.TieLowest}, Addr: "10.0.0.1:4000", TLS: true, Verified: true},

@@ -140,7 +140,7 @@ func (a *API) names(c *cluster.Cluster) []NameView {
 	if c.Spec.Zone == "" || a.opts.Trace == nil {
 		return out
 	}
-	for _, role := range textutil.Either(c.Leased(), []string{"primary", "replica"}, []string{"primary"}) {
+	for _, role := range textutil.Either(c.Traits().SinglePrimary, []string{"primary", "replica"}, []string{"primary"}) {
 		name := textutil.FQDN(role + "." + c.Name + "." + c.Spec.Zone)
 		four, six := a.ask(name, "A"), a.ask(name, "AAAA")
 		if len(four.Values) > 0 || len(six.Values) == 0 {
@@ -183,5 +183,5 @@ func (a *API) clusterLag(_ context.Context, s *witness.State, in *clusterInput) 
 	if c == nil {
 		return LagBody{}, noCluster(s, in.Cluster)
 	}
-	return LagBody{Unit: textutil.Either(c.SpeaksEtcd(), "bytes", "positions"), LagHistory: apiconv.LagHistory(a.opts.Checker.LagHistory(c.Name))}, nil
+	return LagBody{Unit: textutil.Either(c.Traits().WALPositions, "bytes", "positions"), LagHistory: apiconv.LagHistory(a.opts.Checker.LagHistory(c.Name))}, nil
 }

@@ -118,7 +118,7 @@ func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Heal
 	near := func(m *MemberView) bool { // by the primary's newest position: a bound errs on the safe side
 		return in.Lag == 0 || m.Lag != nil && (m.Name == c.Holder || c.Lag(c.MemberNamed(m.Name)) <= in.Lag)
 	}
-	if !c.Leased() {
+	if !c.Traits().SinglePrimary {
 		lost := h.Word == health.Failover || h.Word == health.Down
 		return func(m *MemberView) bool {
 			return m.Role == in.Role && !m.Fenced && (in.Role == RolePrimary && !lost || in.Role == RoleReplica && m.Ready && near(m))

@@ -5,7 +5,6 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
@@ -73,13 +72,13 @@ func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 	if c.Holder != "" {
 		out.HeldFor = seconds(s.Now - c.HolderSince)
 	}
-	if c.Spec.Kind == lease.Name {
-		out.Mode = lease.Of(c).Data.Mode
-		out.Maintenance = apiconv.Maintenance(lease.Of(c).Maintenance)
+	if record, ok := c.Own.(*lease.Record); ok {
+		out.Mode = record.Data.Mode
+		out.Maintenance = apiconv.Maintenance(record.Maintenance)
 		out.Failsafe = new(lease.FailsafeOf(c))
 		for i := range out.Members {
 			m := &out.Members[i]
-			report := lease.Of(c).Copy(m.Name).Report
+			report := record.Copy(m.Name).Report
 			m.Position = report.Position
 			m.Maintenance = report.Maintenance
 			m.Warnings = lease.Warnings(c, m.Name)
@@ -92,7 +91,7 @@ func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 // members returns all members by name: those that are declared and those that
 // report.
 func members(s *witness.State, c *cluster.Cluster) []MemberView {
-	if !c.Leased() {
+	if !c.Traits().SinglePrimary {
 		return votingMembers(s, c)
 	}
 	out := make([]MemberView, 0, len(c.Spec.Members))
@@ -112,7 +111,7 @@ func members(s *witness.State, c *cluster.Cluster) []MemberView {
 		if m.Name == c.Holder {
 			mv.Role = RolePrimary
 		}
-		if c.Optime > 0 && m.Position > 0 {
+		if c.Position > 0 && m.Position > 0 {
 			lag := c.Behind(m, s.Now)
 			if m.Name == c.Holder {
 				lag = 0
@@ -139,8 +138,10 @@ func unfit(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
 		return "not declared"
 	case s.Host(m.Host).Fenced:
 		return "its host is fenced"
+	case !m.Healthy() && c.Traits().AgentSessions:
+		return cmp.Or(s.Unfit(c, m), "state "+m.State)
 	case !m.Healthy():
-		return cmp.Or(textutil.Either(c.SpeaksEtcd(), "", s.Unfit(c, m)), "state "+m.State)
+		return "state " + m.State
 	}
 	return ""
 }

@@ -6,6 +6,7 @@ import (
 	"github.com/quorate/quorate/internal/timerqueue"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -105,7 +106,7 @@ func (c *Core) signals(v witness.View) []entry.Command {
 	c.seen = s
 	var items []host.Observation
 	var commands []entry.Command
-	var armed []cluster.WatchdogRef
+	var armed []patroni.WatchdogRef
 	for _, name := range c.agenda.Due(now) {
 		cl := s.Cluster(name)
 		if cl == nil {
@@ -117,14 +118,14 @@ func (c *Core) signals(v witness.View) []entry.Command {
 		if end, over := cl.PreparedOver(v.Now); over {
 			commands = append(commands, end)
 		}
-		if cl.Holder == "" || cl.PendingFence != nil || !cl.Leased() {
+		if cl.Holder == "" || cl.PendingFence != nil || !cl.Traits().SinglePrimary {
 			continue
 		}
-		if cl.AwaitsWatchdog() {
+		if patroni.AwaitsWatchdog(cl) {
 			c.agenda.By(name, now.Add(watchdogTick))
 			ago, renewed := c.LastRenewal(cl.HolderLease)
-			if renewed && cl.ConfirmsWatchdog(v.Now-ago) && len(armed) < maxSignals {
-				armed = append(armed, cluster.WatchdogRef{Cluster: name, Index: cl.Watchdog.Index})
+			if renewed && patroni.ConfirmsWatchdog(cl, v.Now-ago) && len(armed) < maxSignals {
+				armed = append(armed, patroni.WatchdogRef{Cluster: name, Index: patroni.Of(cl).Watchdog.Index})
 			}
 		}
 		since, ok := c.SinceRenewal(cl.HolderLease)
@@ -147,7 +148,7 @@ func (c *Core) signals(v witness.View) []entry.Command {
 		commands = append(commands, host.Observe{Witness: c.Name, Items: items})
 	}
 	if len(armed) > 0 {
-		commands = append(commands, cluster.ConfirmWatchdogs{Items: armed})
+		commands = append(commands, patroni.ConfirmWatchdogs{Items: armed})
 	}
 	return commands
 }

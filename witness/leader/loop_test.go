@@ -137,11 +137,11 @@ func TestLateRenewalIsASign(t *testing.T) {
 			c.SetRenewal(1, d)
 			time.Sleep(time.Second)
 		}
-		set(cluster.RenewalLimit(cluster.PatroniSetting{}) - time.Millisecond)
+		set(cluster.RenewalLimit(cluster.Settings{}) - time.Millisecond)
 		if c.Demo().Overdue != nil {
 			t.Error("a renewal in time is called late")
 		}
-		set(cluster.RenewalLimit(cluster.PatroniSetting{}) + time.Millisecond)
+		set(cluster.RenewalLimit(cluster.Settings{}) + time.Millisecond)
 		if c.Demo().Overdue == nil {
 			t.Error("a late renewal is no sign")
 		}

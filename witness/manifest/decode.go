@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 
 	"go.yaml.in/yaml/v3"
 
@@ -250,9 +251,11 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string) {
 			d.fault(key, at, "unknown key %q; here are allowed: %s", key.Value, strings.Join(names, ", "))
 			return
 		}
-		d.value(val, v.Field(i), at)
+		field := documentFields(v.Type())[i]
+		value := v.FieldByIndex(field.Index)
+		d.value(val, value, at)
 		isWritten := val.ShortTag() != "!!null" && !d.bad[at] && !d.stopped()
-		if isWritten && isAmbiguousZero(v.Type().Field(i), v.Field(i)) {
+		if isWritten && isAmbiguousZero(field, value) {
 			d.bad[at] = true
 			d.fault(val, at, "%v", settings.ZeroError(key.Value, val.Value))
 		}
@@ -302,8 +305,8 @@ func (d *decoder) pairs(n *yaml.Node, path string, visit func(key, val *yaml.Nod
 // fieldsOf returns the YAML names of the fields of a struct, in their order.
 func (d *decoder) fieldsOf(t reflect.Type) []string {
 	if d.fields[t] == nil {
-		for i := range numFields(t) {
-			d.fields[t] = append(d.fields[t], yamlName(t.Field(i)))
+		for _, field := range documentFields(t) {
+			d.fields[t] = append(d.fields[t], yamlName(field))
 		}
 	}
 	return d.fields[t]
@@ -320,4 +323,17 @@ func numFields(t reflect.Type) int {
 		return t.NumField() - 1
 	}
 	return t.NumField()
+}
+
+var documentFieldCache sync.Map // It maps a reflect.Type to a []reflect.StructField.
+
+// documentFields returns the fields that are keys in a document, including those of embedded structs.
+func documentFields(t reflect.Type) []reflect.StructField {
+	fields, ok := documentFieldCache.Load(t)
+	if !ok {
+		isHidden := func(f reflect.StructField) bool { return f.Anonymous || !f.IsExported() }
+		fields = slices.DeleteFunc(reflect.VisibleFields(t), isHidden)
+		documentFieldCache.Store(t, fields)
+	}
+	return fields.([]reflect.StructField)
 }

@@ -59,9 +59,8 @@ func (d *differ) add(op, key, what, before, after string) {
 
 // structs compares two things. key is the way to them in the document, for their meaning.
 func (d *differ) structs(key, what string, a, b reflect.Value) {
-	t := a.Type()
-	for i := range numFields(t) {
-		name, x, y := yamlName(t.Field(i)), a.Field(i), b.Field(i)
+	for _, field := range documentFields(a.Type()) {
+		name, x, y := yamlName(field), a.FieldByIndex(field.Index), b.FieldByIndex(field.Index)
 		key := strings.TrimPrefix(key+"."+name, ".")
 		switch {
 		case named(x.Type()):
@@ -223,9 +222,9 @@ func summary(v reflect.Value) string {
 	switch v.Kind() {
 	case reflect.Struct:
 		var parts []string
-		for i := range v.NumField() {
-			if f := v.Field(i); !f.IsZero() {
-				parts = append(parts, yamlName(v.Type().Field(i))+" "+summary(f))
+		for _, field := range documentFields(v.Type()) {
+			if f := v.FieldByIndex(field.Index); !f.IsZero() {
+				parts = append(parts, yamlName(field)+" "+summary(f))
 			}
 		}
 		return strings.Join(parts, ", ")

@@ -12,8 +12,7 @@ func TestEveryChangeHasAMeaning(t *testing.T) {
 	seen := 0
 	var walk func(key string, typ reflect.Type)
 	walk = func(key string, typ reflect.Type) {
-		for i := range numFields(typ) {
-			f := typ.Field(i)
+		for _, f := range documentFields(typ) {
 			at := key + yamlName(f)
 			ops := []string{Changed}
 			if named(f.Type) || yamlName(f) == "records" {

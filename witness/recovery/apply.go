@@ -102,7 +102,7 @@ func (b *Book) mayStart(c *StartCmd) *entry.Error {
 		case e.Mode == ModeAfter && followed > a.Epoch:
 			return entry.Errorf(entry.CodeConflict, "that move of %s is followed already", a.Cluster)
 		case e.Mode == ModeAfter:
-		case cl.Leased() && cl.Epoch != a.Epoch:
+		case cl.Traits().SinglePrimary && cl.Epoch != a.Epoch:
 			return entry.Errorf(entry.CodeConflict, "%s has got another holder since the plan was read, so nothing is started: look again", a.Cluster)
 		case other.busy():
 			return entry.Refusedf("execution.busy", "execution %d covers %s: wait for its end, or `witnessctl execution abort %[1]d --reason TEXT`", other.ID, a.Cluster)
@@ -142,7 +142,7 @@ func (tx Tx) begin(c BeginStep) {
 	}
 	s.State, s.Began, s.Epoch, s.Target, s.Agent, s.Gates = Running, tx.now(), c.Epoch, textutil.Short(c.Target), textutil.Short(c.Agent), clipped(c.Findings)
 	if s.Begun = true; cl != nil {
-		s.From = cmp.Or(tx.State.holder(e, cl), textutil.Either(cl.Leased(), cmp.Or(cl.Holder, cl.Last), ""))
+		s.From = cmp.Or(tx.State.holder(e, cl), textutil.Either(cl.Traits().SinglePrimary, cmp.Or(cl.Holder, cl.Last), ""))
 	}
 	if s.Kind == StepApprove {
 		tx.ask(e, s, textutil.Either(s.NextAfter > 0, 1, len(s.Approvers)))
@@ -174,10 +174,10 @@ func (tx Tx) act(e *Execution, s *Step, c *cluster.Cluster, victim string) (err 
 			s.From, aim.From = m.Name, m.Name
 		}
 		s.Request, err = tx.Order(e.fence(&s.StepSpec, victim), e.Who)
-	case s.Kind == StepSwitchover && c.Leased() && tx.State.holder(e, c) != s.Target:
+	case s.Kind == StepSwitchover && c.Traits().SinglePrimary && tx.State.holder(e, c) != s.Target:
 		s.Request, err = tx.Order(e.switchover(c, s.Target), e.Who)
 	}
-	if s.Moves() && (s.Request != 0 || c.Leased() && c.Lost()) {
+	if s.Moves() && (s.Request != 0 || c.PrimaryLost()) {
 		tx.State.followed = tx.State.followed.Set(c.Name, c.Epoch+1)
 	}
 	return err

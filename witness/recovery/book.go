@@ -34,6 +34,7 @@ type Config interface {
 	Recovery() Declared
 	Host(name string) *host.Host
 	Cluster(name string) *cluster.ClusterSpec
+	Traits(spec *cluster.ClusterSpec) cluster.Traits
 	Objectives(spec *cluster.ClusterSpec) Objectives
 	ApprovalOf(spec *cluster.ClusterSpec) (policy string, wait entry.Time)
 	// StaleFor returns how much longer a resolver may keep the usual answer for the cluster's primary than one with the low TTL.

@@ -91,7 +91,7 @@ func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 			return *plan, entry.Errorf(entry.CodeNotFound, "there is no plan or cluster %q; `witnessctl plan list` shows them", name)
 		}
 		aim := Aim{Cluster: name, Objectives: b.config.Objectives(c.Spec), Goal: e.To, Epoch: c.Epoch}
-		if c.Leased() {
+		if c.Traits().SinglePrimary {
 			aim.From = cmp.Or(c.Holder, c.Last)
 		}
 		if back != nil {

@@ -103,7 +103,7 @@ func (w *world) begin(s *Step, waited time.Duration) entry.Command {
 	switch {
 	case s.Kind == StepFailover:
 		cmd.Host, _ = w.victim(e, c, &s.StepSpec, cmd.Target)
-	case (s.Kind == StepSwitchover || s.asksAgent()) && !c.Leased():
+	case (s.Kind == StepSwitchover || s.asksAgent()) && !c.Traits().SinglePrimary:
 		cmd.Agent = w.Book.Locate(c.Spec, cmd.Target).Host
 	case s.Command != "":
 		if cmd.Agent = cmp.Or(s.Host, w.Book.Locate(c.Spec, w.Book.holder(e, c)).Host); cmd.Agent == "" {
@@ -146,7 +146,7 @@ func (w *world) judge(s *Step, target string) (out []health.Finding) {
 	if s.is(StepFence, FenceOff) {
 		move = s
 	}
-	if move == nil || s.Kind == StepCheck && move.State == "" && !w.Book.clusters.Cluster(s.Cluster).Leased() && cmp.Or(s.To, e.Aim(s.Cluster).Goal) == "" {
+	if move == nil || s.Kind == StepCheck && move.State == "" && !w.Book.clusters.Cluster(s.Cluster).Traits().SinglePrimary && cmp.Or(s.To, e.Aim(s.Cluster).Goal) == "" {
 		return nil
 	}
 	out = w.ready(e, move, target)
@@ -210,16 +210,16 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		return say(false, "order %d waits for a second person: `witnessctl fence approve %[1]d --reason TEXT`", r.ID)
 	case r != nil && r.Open():
 		return say(false, "order %d is %s; `witnessctl events` tells how it goes on", r.ID, r.Status)
-	case s.Kind == StepFailover && c.Leased() && r != nil && r.Status == cluster.StatusFailed && c.Epoch == s.Epoch:
+	case s.Kind == StepFailover && c.Traits().SinglePrimary && r != nil && r.Status == cluster.StatusFailed && c.Epoch == s.Epoch:
 		// If the host is off after all, its lease ends, and the witnesses go on by themselves.
 		return say(false, "its power-off is not proven: %s; see `witnessctl cluster explain %s`", r.Msg, c.Name)
-	case r != nil && r.Status != cluster.StatusDone && (r.Status == cluster.StatusRefused || s.Kind != StepFailover || !c.Leased()):
+	case r != nil && r.Status != cluster.StatusDone && (r.Status == cluster.StatusRefused || s.Kind != StepFailover || !c.Traits().SinglePrimary):
 		return Outcome{Rule: r.Rule, Text: r.Msg.String()}, true
 	case s.Kind == StepFence && r == nil:
 		return Outcome{Text: fmt.Sprintf("order %d is kept no more; `witnessctl fence status` says how %s is", s.Request, s.Host)}, true
-	case s.Kind == StepFence, s.Kind == StepFailover && !c.Leased() && r != nil:
+	case s.Kind == StepFence, s.Kind == StepFailover && !c.Traits().SinglePrimary && r != nil:
 		return say(true, "%s", r.Msg)
-	case s.Kind == StepFailover && (c.Lost() || c.Epoch == s.Epoch && s.Request != 0) && c.Leased():
+	case s.Kind == StepFailover && (c.Lost() || c.Epoch == s.Epoch && s.Request != 0) && c.Traits().SinglePrimary:
 		return say(false, "nobody has taken over; `witnessctl cluster explain %s` says why", c.Name)
 	case s.Kind == StepSwitchover && v.Book.holder(e, c) != s.Target:
 		return Outcome{Text: fmt.Sprintf("%s does not hold %s; `witnessctl cluster history %[2]s` says what happened", s.Target, c.Name)}, true
@@ -241,7 +241,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 }
 
 func (v View) checked(e *Execution, s *Step, c *cluster.Cluster) Outcome {
-	if !c.SpeaksEtcd() || s.Target == c.Holder {
+	if !c.Traits().WALPositions || s.Target == c.Holder {
 		return Outcome{OK: true, Text: c.Name + " is ready for the change of primary"}
 	}
 	expected := v.Standby(c, s.Target)
@@ -284,7 +284,7 @@ func (e *Execution) waitsForWritesAfter(move *Step) bool {
 func (v View) checkWritable(e *Execution, c *cluster.Cluster) error {
 	primary := v.Book.holder(e, c)
 	switch {
-	case !c.Leased(): // The agent has confirmed that Pacemaker runs the resources.
+	case !c.Traits().SinglePrimary: // The agent has confirmed that Pacemaker runs the resources.
 		return nil
 	case primary == "" || !v.writable(c):
 		return fmt.Errorf("%s does not accept writes. Run `witnessctl cluster explain %s`", cmp.Or(primary, c.Name), c.Name)
@@ -309,7 +309,7 @@ const fresh = 10 * time.Minute
 // After returns the execution that follows the last move of a cluster, if none has made it and there is something to do.
 func (v View) After(name string) (StartCmd, bool) {
 	b, c := v.Book, v.Book.clusters.Cluster(name)
-	if c == nil || !c.Leased() || c.Lost() || len(c.Runs) == 0 {
+	if c == nil || !c.Traits().SinglePrimary || c.Lost() || len(c.Runs) == 0 {
 		return StartCmd{}, false
 	}
 	run := c.Runs[len(c.Runs)-1]

@@ -38,7 +38,7 @@ func (v View) Forecasts(e *Execution) (out []Forecast, took []time.Duration) {
 		if c == nil {
 			continue
 		}
-		if c.SpeaksEtcd() && a.To != "" && a.To != c.Holder {
+		if c.Traits().WALPositions && a.To != "" && a.To != c.Holder {
 			f.Expected = new(v.Standby(c, a.To))
 		}
 		// A measured RTO includes the poolers and load balancers. The cluster's history does not.
@@ -64,7 +64,7 @@ func measuredOutages(executions []*Execution, c *cluster.Cluster, ofFailovers bo
 				continue
 			}
 			// A lower bound is the only figure for a corosync cluster, whose history records no writes.
-			if m.Caveat == "" || !c.Leased() {
+			if m.Caveat == "" || !c.Traits().SinglePrimary {
 				outages = append(outages, m.RecoveryTime)
 			}
 		}

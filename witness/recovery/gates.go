@@ -79,7 +79,7 @@ func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (
 			standbys = append(standbys, s)
 		}
 	}
-	if !c.Leased() && holder == "" && len(standbys) > 0 { // one of them runs the resources
+	if !c.Traits().SinglePrimary && holder == "" && len(standbys) > 0 { // one of them runs the resources
 		standbys = standbys[1:]
 	}
 	if len(standbys) == 0 {

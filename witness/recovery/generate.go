@@ -69,7 +69,7 @@ func Generate(cfg Config, clusters []string) []StepSpec {
 	for _, name := range clusters {
 		checks = append(checks, StepSpec{ID: "check", Kind: StepCheck, Cluster: name})
 		checks = append(checks, w.each(StepSpec{ID: "reach", Kind: StepCheck, Cluster: name, When: planned})...)
-		if byAgent(cfg.Cluster(name)) {
+		if !cfg.Traits(cfg.Cluster(name)).SinglePrimary {
 			checks = append(checks, StepSpec{ID: "agent", Kind: StepCheck, Cluster: name, Checks: []string{CheckAgent}, When: planned})
 		}
 		if cfg.StaleFor(cfg.Cluster(name)) > 0 {
@@ -100,9 +100,6 @@ func Generate(cfg Config, clusters []string) []StepSpec {
 	}
 	return w.steps
 }
-
-// byAgent says whether the witnesses have only the vote of a cluster, so that an agent has to move it.
-func byAgent(spec *cluster.ClusterSpec) bool { return spec.Kind == "corosync" }
 
 // follow leads clients to the new holder.
 func (w *writer) follow(name string) {

@@ -120,7 +120,7 @@ func (b *Book) lapsed(e *Execution, now entry.Time) string {
 	}
 	for _, a := range e.Aims { // else it might take a cluster from whoever has just saved it
 		c := b.clusters.Cluster(a.Cluster)
-		if c == nil || !c.Leased() || len(c.Runs) == 0 {
+		if c == nil || !c.Traits().SinglePrimary || len(c.Runs) == 0 {
 			continue
 		}
 		run := c.Runs[len(c.Runs)-1]

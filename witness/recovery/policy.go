@@ -131,8 +131,8 @@ func (v View) directPowerOffRefusals(r *cluster.Request) []health.Finding {
 	var about []string
 	for c, member := range v.Book.clusters.On(r.Host) {
 		status := c.Kind().Standing(v.Book.clusters, c, member)
-		inService := status.InTouch || status.Holds && c.Leased()
-		if inService && !inOutage(c) {
+		inService := status.InTouch || status.Holds && c.Traits().SinglePrimary
+		if inService && !c.PrimaryLost() {
 			about = append(about, c.Name)
 		}
 	}
@@ -150,6 +150,3 @@ func (v View) directPowerOffRefusals(r *cluster.Request) []health.Finding {
 	}
 	return out
 }
-
-// inOutage reports whether a cluster has no working primary. No freeze blocks its recovery.
-func inOutage(c *cluster.Cluster) bool { return c.Leased() && c.Lost() }

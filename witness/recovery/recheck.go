@@ -133,7 +133,7 @@ func (b *Book) poweredHosts(e *Execution) (hosts []string) {
 		if c == nil || !s.Moves() {
 			continue
 		}
-		primaryIsKnown := c.Leased() && !movedBefore[c.Name] && e.Aim(c.Name).From != ""
+		primaryIsKnown := c.Traits().SinglePrimary && !movedBefore[c.Name] && e.Aim(c.Name).From != ""
 		for _, m := range c.Spec.Members {
 			mayBePrimary := !primaryIsKnown || m.Name == e.Aim(c.Name).From
 			if s.Kind == StepFailover && mayBePrimary {
@@ -165,7 +165,7 @@ func (b *Book) AffectedBy(e *Execution) []string {
 // currentPrimaries returns the value for Execution.Expected that accepts the present situation.
 func (b *Book) currentPrimaries(e *Execution) (all []cluster.Precondition) {
 	for _, name := range b.AffectedBy(e) {
-		if c := b.clusters.Cluster(name); c != nil && c.Leased() {
+		if c := b.clusters.Cluster(name); c != nil && c.Traits().SinglePrimary {
 			all = append(all, b.clusters.PreconditionOf(c, ""))
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
@@ -147,7 +148,7 @@ func (r *rig) patroni(name string, c *cluster.Cluster) {
 	case r.deaf:
 	case c.Holder == "":
 		r.lead(name, map[string]string{"n": "s", "s": "n"}[c.Last])
-	case json.Unmarshal([]byte(c.Switch), &wish) == nil:
+	case json.Unmarshal([]byte(patroni.Of(c).FailoverKey), &wish) == nil:
 		key := []byte(at + "leader")
 		r.Must(cluster.Txn{Req: kv.TxnRequest{Compare: []kv.Compare{{Key: key, Target: kv.CompareValue, Value: []byte(c.Holder)}}, Success: []kv.Op{{Delete: &kv.DeleteRequest{Key: key}}}}})
 		r.lead(name, wish.Member, wish.Leader)

@@ -39,7 +39,7 @@ func (v View) clusters() cluster.View {
 // holder returns who holds a cluster with a live lease, or "". Where the witnesses have only the vote, it is what the agents said
 // in this execution.
 func (b *Book) holder(e *Execution, c *cluster.Cluster) string {
-	if c.Leased() {
+	if c.Traits().SinglePrimary {
 		return textutil.Either(c.Lost(), "", c.Holder)
 	}
 	for _, s := range slices.Backward(e.Steps) {
@@ -80,7 +80,7 @@ func (v View) Standby(c *cluster.Cluster, member string) Standby {
 	switch spec := c.Spec.Member(member); {
 	case spec == nil || v.Book.clusters.Host(spec.Host).Fenced:
 		out.Unfit = "its host is off"
-	case !c.Leased():
+	case !c.Traits().SinglePrimary:
 		out.Unfit = c.Kind().Link(c, member).Unfit
 	case m == nil:
 		out.Unfit = "it does not report"
@@ -99,7 +99,7 @@ func (v View) target(e *Execution, c *cluster.Cluster, to string) string {
 	if len(members) == 0 || slices.Contains(members, holder) {
 		return textutil.Either(len(members) == 0, "", holder)
 	}
-	if c.Leased() && cmp.Or(to, e.Aim(c.Name).Goal) == "" { // the cluster's own preferences, such as Patroni's failover_priority
+	if c.Traits().SinglePrimary && cmp.Or(to, e.Aim(c.Name).Goal) == "" { // the cluster's own preferences, such as Patroni's failover_priority
 		if p := v.preview(e, c, "").Plan; p != nil && len(p.Actions) > 0 && v.Standby(c, p.Actions[0].To).Unfit == "" {
 			return p.Actions[0].To
 		}
@@ -174,7 +174,7 @@ func (v View) refusal(r cluster.Request) []health.Finding {
 
 // victim returns the host that a failover powers off: "" if the holder is lost already, or where it is wanted.
 func (v View) victim(e *Execution, c *cluster.Cluster, s *StepSpec, target string) (host string, single bool) {
-	if holder := v.Book.holder(e, c); c.Leased() || holder != "" {
+	if holder := v.Book.holder(e, c); c.Traits().SinglePrimary || holder != "" {
 		return textutil.Either(holder == target, "", v.Book.Locate(c.Spec, holder).Host), true
 	}
 	stay, hosts := v.Book.wanted(e, c, s.To), []string{}
@@ -193,14 +193,14 @@ func (v View) possible(e *Execution, c *cluster.Cluster, s *StepSpec, target str
 		return []health.Finding{no("plan.target", "%s has no member at %q", c.Name, cmp.Or(s.To, e.Aim(c.Name).Goal))}
 	case target == v.Book.holder(e, c):
 		return nil
-	case !c.Leased() && cmp.Or(s.To, e.Aim(c.Name).Goal) == "":
+	case !c.Traits().SinglePrimary && cmp.Or(s.To, e.Aim(c.Name).Goal) == "":
 		return []health.Finding{no("plan.target", "only Pacemaker knows where the resources of %s run: say with --to where they are to go", c.Name)}
 	}
 	if host := v.Book.Locate(c.Spec, target).Host; v.Book.clusters.Host(host).Fenced {
 		return []health.Finding{no("switchover.target", "%s cannot take over: %s is off; save what only it has, then `witnessctl fence on %[2]s --reason TEXT`", target, host)}
 	}
 	var out []health.Finding
-	if s.Kind == StepSwitchover && c.Leased() {
+	if s.Kind == StepSwitchover && c.Traits().SinglePrimary {
 		if out = v.refusal(e.switchover(c, target)); len(out) > 0 || c.CanAcceptLoss() && slices.Contains(e.Override, cluster.BehindRule) {
 			return out
 		}

@@ -193,7 +193,7 @@ func (tx Tx) wayOut(e *Execution, left []message.Message) message.Message {
 		c := tx.State.clusters.Cluster(a.Cluster)
 		switch {
 		case c == nil || e.Why == message.None:
-		case c.Leased() && c.Lost():
+		case c.PrimaryLost():
 			out = append(out, message.New("remedy.no-primary", "cluster", c.Name))
 		case tx.State.moved(e, c.Name):
 			moved = append(moved, message.New("remedy.moved", "cluster", c.Name, "member", tx.State.holder(e, c)))

@@ -142,7 +142,7 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 		lacks((s.For == 0) == (s.Until == ""), "one of for and until")
 		lacks(s.Timeout != 0 && s.Timeout <= s.For, "a timeout that is longer than it waits")
 	case StepCheck:
-		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && !byAgent(spec)), "a corosync cluster and no endpoint for the check agent")
+		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && c.config.Traits(spec).SinglePrimary), "a corosync cluster and no endpoint for the check agent")
 	case StepVerify:
 		lacks(len(s.Checks) == 0, "checks")
 		client := c.config.Recovery().EndpointsOf(s.Cluster, clientDrivers...)

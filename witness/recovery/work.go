@@ -72,7 +72,7 @@ func (b *Book) Work(e *Execution, s *Step, elapsed entry.Time) Work {
 				w.Holder = place
 			}
 		}
-		w.IsPatroni = c.SpeaksEtcd()
+		w.IsPatroni = c.Traits().PatroniAPI
 		for _, pooler := range b.config.Recovery().EndpointsOf(c.Name, DriverPgBouncer) {
 			w.Poolers = append(w.Poolers, pooler.Settings["address"])
 		}

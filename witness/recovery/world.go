@@ -138,7 +138,7 @@ func (w *world) passUndo(s *StepSpec, target string) (out []health.Finding) {
 
 func (w *world) freezes(about []string) (out []health.Finding) {
 	for _, name := range about {
-		if inOutage(w.Book.clusters.Cluster(name)) {
+		if w.Book.clusters.Cluster(name).PrimaryLost() {
 			continue
 		}
 		for _, f := range w.Book.config.Recovery().Frozen(name, w.Wall) {

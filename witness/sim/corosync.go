@@ -37,7 +37,11 @@ type quorumCluster struct {
 
 func (w *world) declareCorosync() witness.Config {
 	c := &quorumCluster{w: w, name: "lab", alg: pick(w, vote.FFSplit, vote.FFSplit, vote.LMS), seq: 1}
-	spec := cluster.ClusterSpec{Name: c.name, Kind: corosync.Name, WaitForAll: pick(w, "", "no")}
+	spec := cluster.ClusterSpec{
+		Name:         c.name,
+		Kind:         corosync.Name,
+		CorosyncSpec: cluster.CorosyncSpec{WaitForAll: pick(w, "", "no")},
+	}
 	n := pick(w, 2, 2, 3, 4)
 	if n == 2 && w.chance(6) {
 		c.alg = vote.TwoNodeLMS

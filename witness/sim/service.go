@@ -123,10 +123,9 @@ func (w *world) declareService(name string) cluster.ClusterSpec {
 	spec := cluster.ClusterSpec{
 		Name:       name,
 		Kind:       lease.Name,
-		TTL:        entry.Duration(pick(w, 6*time.Second, 10*time.Second)),
 		Fast:       pick(w, cluster.FastOn, cluster.FastOff),
-		Prefer:     homeSite,
 		FenceLimit: 1000,
+		LeaseSpec:  cluster.LeaseSpec{TTL: entry.Duration(pick(w, 6*time.Second, 10*time.Second)), Prefer: homeSite},
 	}
 	for _, h := range s.hosts {
 		spec.Members = append(spec.Members, cluster.MemberSpec{Name: h.name, Host: h.name})

@@ -236,9 +236,9 @@ func (sc *scene) role(c *cluster.Cluster, m *cluster.MemberSpec) (word string, h
 	case at.Holds && c.PendingFence != nil:
 		return "lease ended", false
 	case at.Holds:
-		return textutil.Either(c.Leased(), "holder", "has the vote"), true
+		return textutil.Either(c.Traits().SinglePrimary, "holder", "has the vote"), true
 	case at.InTouch:
-		return textutil.Either(c.Leased(), "standby", "no vote"), false
+		return textutil.Either(c.Traits().SinglePrimary, "standby", "no vote"), false
 	}
 	return "silent", false
 }

@@ -155,7 +155,7 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 	c := &body.Cluster
 	writeHealth(w, &c.Health)
 	t := &table{head: []string{"Member", "Host", "Role", "State", "TL", "Lag", "Ready"}}
-	leased := c.Kind == lease.Name
+	leased := witness.Traits(&c.Policy).AgentSessions
 	if leased {
 		t.head[4] = "Position"
 	}

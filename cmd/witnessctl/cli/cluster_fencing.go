@@ -13,9 +13,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -156,7 +156,7 @@ func (t *fencingTest) plan(ctx context.Context) (*fencingReport, error) {
 	if err != nil {
 		return nil, err
 	}
-	if view.Cluster.Kind == corosync.Name {
+	if !witness.Traits(&view.Cluster.Policy).SinglePrimary {
 		return nil, fmt.Errorf("the witnesses cannot move the resources of %s. Put one node at a time in standby "+
 			"and run `witnessctl fence reboot HOST`", t.cluster)
 	}

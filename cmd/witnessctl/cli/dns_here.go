@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +12,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -50,9 +52,7 @@ func (a *app) otherMembers(ctx context.Context, own ownAnswer) (ends []netip.Add
 		return nil, err
 	}
 	for _, m := range cluster.Cluster.Policy.Members {
-		if m.Port == 0 && cluster.Cluster.Kind == "patroni" {
-			m.Port = 5432
-		}
+		m.Port = cmp.Or(m.Port, witness.Traits(&cluster.Cluster.Policy).DefaultPort)
 		at := slices.IndexFunc(fences.Hosts, func(h httpapi.HostView) bool { return h.Name == m.Host })
 		if m.Port == 0 || at < 0 {
 			return nil, fmt.Errorf("it is not known where %s of %s serves, so its connections cannot be found: declare its host and port", m.Name, own.cluster)

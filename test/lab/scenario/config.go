@@ -30,9 +30,15 @@ var settings = strings.Fields("fast fencing on_unproven release_after devices by
 func (sc *Scenario) declare(in input, kind string, member func(i int, text string) (_ cluster.MemberSpec, bmc string)) {
 	var cfg witness.Config
 	spec := cluster.ClusterSpec{
-		Kind: kind, Fast: in.get("fast", ""), Fencing: in.get("fencing", ""), OnUnproven: in.get("on_unproven", ""), Zone: in.get("zone", ""),
-		Approval: in.get("approval", ""), FenceLimit: int(in.num(sc, "fence_limit", 0)), ReleaseAfter: entry.Duration(sc.duration(in.get("release_after", "0s"))),
-		WaitForAll: in.get("wait_for_all", ""), StrictLMS: in.get("strict_lms", ""),
+		Kind:         kind,
+		Fast:         in.get("fast", ""),
+		Fencing:      in.get("fencing", ""),
+		OnUnproven:   in.get("on_unproven", ""),
+		Zone:         in.get("zone", ""),
+		Approval:     in.get("approval", ""),
+		FenceLimit:   int(in.num(sc, "fence_limit", 0)),
+		ReleaseAfter: entry.Duration(sc.duration(in.get("release_after", "0s"))),
+		CorosyncSpec: cluster.CorosyncSpec{WaitForAll: in.get("wait_for_all", ""), StrictLMS: in.get("strict_lms", "")},
 	}
 	if spec.Zone != "" {
 		cfg.Zones = []zone.ZoneSpec{{Name: spec.Zone, NS: []zone.NameServer{{Name: "ns1", Address: "10.9.0.1"}}}}

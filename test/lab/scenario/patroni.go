@@ -6,6 +6,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/kv"
 )
@@ -96,11 +97,11 @@ func inFailsafe(sc *Scenario, in input) {
 
 // inArmed records that the Raft leader has seen a renewal that confirms the watchdog: `armed pg`.
 func inArmed(sc *Scenario, in input) {
-	ref := cluster.WatchdogRef{Cluster: in.at(0)}
-	if watchdog := sc.State().Cluster(in.at(0)).Watchdog; watchdog != nil {
+	ref := patroni.WatchdogRef{Cluster: in.at(0)}
+	if watchdog := patroni.Of(sc.State().Cluster(in.at(0))).Watchdog; watchdog != nil {
 		ref.Index = watchdog.Index
 	}
-	sc.apply(cluster.ConfirmWatchdogs{Items: []cluster.WatchdogRef{ref}})
+	sc.apply(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{ref}})
 }
 
 // inProbe records what a witness has found out about a member: `probe pg pg2 detached pos=1000`.

@@ -32,7 +32,12 @@ func play(t *testing.T, seed uint64, story func(w *world, a, b *machine)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{T: t, Rand: rand.New(rand.NewPCG(seed, 1)), Backend: memapi.Trio(7400), now: time.Hour, acked: api.Position{}}
 		cfg := witness.Config{Sites: []host.Site{{Name: "s"}}}
-		spec := cluster.ClusterSpec{Name: "db", Kind: lease.Name, TTL: entry.Duration(ttl), Fencing: cluster.FencingSelf, Guard: string(api.GuardSoftware)}
+		spec := cluster.ClusterSpec{
+			Name:      "db",
+			Kind:      lease.Name,
+			Fencing:   cluster.FencingSelf,
+			LeaseSpec: cluster.LeaseSpec{TTL: entry.Duration(ttl), Guard: string(api.GuardSoftware)},
+		}
 		for i, name := range []string{"a", "b"} {
 			m := &machine{name: name, address: fmt.Sprint("10.0.0.", i+1), role: driver.Stopped, rows: api.Position{"0": 0}}
 			cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Site: "s", Addresses: []string{m.address}})

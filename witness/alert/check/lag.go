@@ -14,8 +14,6 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/patroni"
-	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -32,9 +30,7 @@ func readLimits(s *settings) (l lagLimits) {
 
 // orOwn completes limits by those that a cluster has anyway.
 func (l lagLimits) orOwn(cfg *witness.Config, c *cluster.Cluster) lagLimits {
-	if l.bytes = cmp.Or(l.bytes, int64(c.Spec.MaxLag)); c.Spec.Kind == patroni.Name {
-		l.bytes = cmp.Or(l.bytes, c.Settings.MaxLag, eligibility.DefaultMaxLag)
-	}
+	l.bytes = cmp.Or(l.bytes, int64(c.Spec.MaxLag), c.Settings.MaxLag, c.Traits().DefaultMaxLag)
 	if tier := cfg.Tier(c.Spec.Tier); tier != nil && tier.RPO != nil {
 		// A delay of 0 would mean no limit, and reported positions cannot show less than a second.
 		l.delay = cmp.Or(l.delay, time.Duration(*tier.RPO), time.Second)
@@ -55,13 +51,13 @@ func (t *trend) look(c *cluster.Cluster, now entry.Time, l lagLimits) (out []lag
 		return m != nil && m.Name != c.Holder && m.Healthy() && m.Position > 0 && !m.NoFail
 	}
 	t.standbys = slices.DeleteFunc(t.standbys, func(s standby) bool { return !counts(c.MemberNamed(s.name)) })
-	reached := c.Optime
+	reached := c.Position
 	for i := range c.Members {
 		if m := &c.Members[i]; counts(m) {
 			reached = min(reached, m.Position)
 		}
 	}
-	t.hold(now, c.Optime, reached)
+	t.hold(now, c.Position, reached)
 	for i := range c.Members {
 		m := &c.Members[i]
 		if !counts(m) {
@@ -120,7 +116,7 @@ func (c *Checker) lookAtLag(v witness.View) {
 	}
 	now := time.Now()
 	for name, cl := range v.State.Clusters() {
-		if cl.Lost() || cl.Optime == 0 {
+		if cl.Lost() || cl.Position == 0 {
 			delete(c.lags, name)
 			continue
 		}

@@ -125,7 +125,7 @@ func endedWithin(v witness.View, c *cluster.Cluster, d time.Duration) *cluster.R
 // inGoodOrder says whether a run has lost nobody. A switchover by patronictl is known only as a handover by a member that stays.
 func inGoodOrder(c *cluster.Cluster, run *cluster.Run) bool {
 	return run.Kind == cluster.RunSwitchover ||
-		run.Kind == cluster.RunHandover && (!c.Leased() || run.Reason == string(host.GradeClean) && c.MemberNamed(run.From) != nil)
+		run.Kind == cluster.RunHandover && (!c.Traits().SinglePrimary || run.Reason == string(host.GradeClean) && c.MemberNamed(run.From) != nil)
 }
 
 // expected says which plan or switchover causes a condition of a cluster, or "". None expects it to be down, or to lose a holder
@@ -142,7 +142,7 @@ func expected(v witness.View, c *cluster.Cluster, kind string) string {
 	case kind == alert.Failover:
 		return ""
 	}
-	if run = endedWithin(v, c, rejoin); run != nil && c.Leased() && inGoodOrder(c, run) {
+	if run = endedWithin(v, c, rejoin); run != nil && c.Traits().SinglePrimary && inGoodOrder(c, run) {
 		return run.From + " comes back after a switchover"
 	}
 	return ""

@@ -7,29 +7,23 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // ofIdentity returns the conditions about machines that act, or could act, as another member.
 func ofIdentity(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
 	var weaknesses []string
 	for _, m := range c.Spec.Members {
-		address := ""
-		if m.Name == c.Holder {
-			address = c.HolderAddress
+		known := c.Identity(m.Name, v.Now)
+		if known.Conflict != message.None {
+			conflict := alert.New(alert.MemberConflict, c.Name+"/"+m.Name, "%s", known.Conflict)
+			conflict.Host = m.Host
+			out = append(out, conflict)
 		}
-		if c.Spec.Kind == lease.Name {
-			known := lease.Of(c).Copy(m.Name)
-			if known.Conflict.IsCurrent(v.Now) {
-				conflict := alert.New(alert.MemberConflict, c.Name+"/"+m.Name, "%s", known.Conflict.Text)
-				conflict.Host = m.Host
-				out = append(out, conflict)
-			}
-			if known.SharedCredential {
-				weaknesses = append(weaknesses, m.Name+" uses a credential that is valid for other members too")
-			}
-			address = known.Origin.Address
+		if known.SharedCredential {
+			weaknesses = append(weaknesses, m.Name+" uses a credential that is valid for other members too")
 		}
+		address := known.Address
 		if address != "" && !v.State.SourceOf(m.Host, address).IsConfigured() {
 			weaknesses = append(weaknesses, fmt.Sprintf("%s calls from %s, which is not configured for %s", m.Name, address, m.Host))
 		}

@@ -165,7 +165,7 @@ func (r *rota) enqueue(j *judged) {
 
 // routine says whether nothing but positions has changed.
 func routine(old, c *cluster.Cluster) bool {
-	return old.Version == c.Version && old.Overdue == c.Overdue && old.PendingFence == c.PendingFence && old.Switch == c.Switch && old.Own == c.Own &&
+	return old.Version == c.Version && old.Overdue == c.Overdue && old.PendingFence == c.PendingFence && old.Own == c.Own &&
 		slices.Equal(old.Runs, c.Runs) && slices.EqualFunc(old.Members, c.Members, func(a, b cluster.Member) bool {
 		a.Position = b.Position
 		return a == b

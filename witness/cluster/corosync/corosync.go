@@ -48,6 +48,14 @@ func Clusters(s *cluster.Registry) iter.Seq2[string, *cluster.Cluster] {
 // Name returns [Name].
 func (Kind) Name() string { return Name }
 
+// Traits returns none of the traits: a partition has the vote, and Pacemaker places the resources.
+func (Kind) Traits() cluster.Traits { return cluster.Traits{} }
+
+// RemovalEffect implements [cluster.Reporter].
+func (Kind) RemovalEffect(*cluster.Registry, *cluster.Cluster) string {
+	return "its nodes are refused, and lose the vote of the quorum device"
+}
+
 // Commands are what clients said, and what the leader concludes from their silence.
 func (Kind) Commands() []entry.Row[cluster.Tx] {
 	return []entry.Row[cluster.Tx]{
@@ -174,12 +182,12 @@ func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
 	v.OneOf(p+".wait_for_all", c.WaitForAll, "", "yes", "no")
 	v.OneOf(p+".strict_lms", c.StrictLMS, "", "yes", "no")
-	foreign := map[string]string{"namespace": c.Namespace, "scope": c.Scope, "fast": c.Fast, "on_unproven": c.OnUnproven}
+	foreign := map[string]string{"fast": c.Fast, "on_unproven": c.OnUnproven}
 	if c.ReleaseAfter != 0 {
 		foreign["release_after"] = "set"
 	}
 	cluster.Meaningless(v, p, c, foreign)
-	cluster.Meaningless(v, p, c, c.OfLeases())
+	cluster.RejectOtherKinds(v, p, c, c.CorosyncSpec)
 	if c.Qnetd != "" && !textutil.GoodName(c.Qnetd) {
 		v.Add(p+".qnetd", "the cluster_name %q may only have letters, digits, '-', '_' and '.', at most 63", c.Qnetd)
 	} else if other, dup := names[c.QnetdName()]; dup {

@@ -9,10 +9,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert/baseline"
-	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/lease"
-	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/recovery"
 )
@@ -34,35 +31,21 @@ func (f *Forecast) time(t *trial) string {
 		took, from = past[len(past)/2], "as measured"
 		f.note("forecast.time", "took="+strings.Join(each, ","), "the median of its last failovers that went the same way%s",
 			textutil.Either(t.endsAtOnce(), "; a host that falls silent is missed later than one that resets its connections", ", each with the wait for the lease as it is set now"))
-	case t.was.Leased():
-		promotion := promoteTime
-		if t.was.SpeaksEtcd() && !patroni.IsMarkedFenced(&t.State.Registry, t.was, t.member) {
-			promotion += raceTime
-		}
+	case t.was.Traits().SinglePrimary:
+		promotion := t.model.promotionTime(t)
 		took += promotion
 		f.note("forecast.time", fmt.Sprintf("noticed=%s released=%s promotion=%s", textutil.Span(t.noticed()), textutil.Span(t.spent()), promotion),
 			"no failover that went this way is on record; a power-off is taken to last %s", textutil.Span(cmp.Or(t.before.State.Host(t.host).Baseline(), powerOffTime)))
 	default:
 		f.note("forecast.time", "", "by the heartbeat of its quorum device; corosync may need longer for a new ring, and Pacemaker moves resources after that")
 	}
-	if backlog := t.applyLag(); backlog > 0 {
+	if backlog := t.model.applyLag(t); backlog > 0 {
 		took += backlog
 		from += ", including its backlog of unapplied changes"
 		f.note("forecast.apply-lag", "lag="+textutil.Span(backlog), "applying the backlog is assumed to take as long as it has been waiting")
 	}
 	f.Seconds = took.Round(100 * time.Millisecond).Seconds()
 	return fmt.Sprintf("about %s (%s)", about(took), from)
-}
-
-// applyLag returns the longest apply lag of the possible successors in a lease cluster.
-func (t *trial) applyLag() (longest time.Duration) {
-	if t.was.Spec.Kind != lease.Name {
-		return 0
-	}
-	for _, member := range t.successors {
-		longest = max(longest, lease.ApplyLag(t.was, member))
-	}
-	return longest
 }
 
 // noticed returns after how long the lease died in a trial.
@@ -79,7 +62,7 @@ func (t *trial) past() (out []time.Duration) {
 	for _, run := range slices.Backward(t.was.Runs) {
 		dead := cmp.Or(run.Phase("lease-dead"), run.Phase("granted"))
 		end := cmp.Or(run.Phase(cluster.PhaseWritable), run.Phase("granted"))
-		if !t.was.Leased() || len(out) == lastRuns || end == nil || run.Blackout || !t.like(run) {
+		if !t.was.Traits().SinglePrimary || len(out) == lastRuns || end == nil || run.Blackout || !t.like(run) {
 			continue
 		}
 		if outage, _, seen := run.Outage(); seen && t.endsAtOnce() {
@@ -137,11 +120,11 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 	f.lossText = "unknown"
 	s, c := t.before.State, t.was
 	switch {
-	case !c.Leased() || c.Spec.Kind == lease.Name && lease.Of(c).Data.Epoch == 0:
+	case !t.model.hasData(t):
 		return "" // no data that the witnesses know of
 	case len(t.successors) == 0:
 		return ""
-	case t.synchronous():
+	case t.model.isSynchronous(t):
 		f.Loss = new(0.0)
 		f.lossText = "none"
 		f.note("forecast.loss", "", "only who has every write that waited for a standby can take over")
@@ -153,7 +136,7 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 		if i := slices.IndexFunc(standbys, func(s recovery.Standby) bool { return s.Member == name && s.Timed && s.Unfit == "" }); i >= 0 {
 			timed = append(timed, standbys[i].Lag)
 		}
-		if m := c.MemberNamed(name); m != nil && m.Position > 0 && c.Optime > 0 {
+		if m := c.MemberNamed(name); m != nil && m.Position > 0 && c.Position > 0 {
 			lags = append(lags, c.Behind(m, s.Now))
 		}
 	}
@@ -169,7 +152,7 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 		f.note("forecast.loss", "", "no successor has reported its position")
 		return " and lose an unknown amount"
 	case *f.Lag > 0:
-		amount = textutil.Either(c.SpeaksEtcd(), baseline.Show("bytes", float64(*f.Lag))+" of WAL", textutil.Count(uint64(*f.Lag), "position"))
+		amount = textutil.Either(c.Traits().WALPositions, baseline.Show("bytes", float64(*f.Lag))+" of WAL", textutil.Count(uint64(*f.Lag), "position"))
 	}
 	f.note("forecast.loss", "", "replication is asynchronous, so this is no bound: it is what the best successor lacked by %s", by)
 	if amount == "" {
@@ -178,16 +161,4 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 	}
 	f.lossText = "about " + amount
 	return " and lose " + f.lossText
-}
-
-// synchronous says whether the rules let only those take over who have all that was acknowledged.
-func (t *trial) synchronous() bool {
-	if t.was.Spec.Kind == lease.Name {
-		return lease.Of(t.was).Data.Mode == api.ModeSync
-	}
-	s := t.before.State
-	if model, ok := t.was.Kind().(cluster.FailureModel); !ok || len(model.SynchronousStandbys(&s.Registry, t.was)) == 0 {
-		return false // With synchronous_commit: local, a standby in /sync may lack commits.
-	}
-	return slices.ContainsFunc(t.successors, s.Answers(t.was, "synchronous")) || slices.ContainsFunc(t.successors, s.Answers(t.was, "quorum"))
 }

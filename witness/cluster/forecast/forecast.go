@@ -14,8 +14,6 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/corosync"
-	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/recovery"
@@ -86,9 +84,9 @@ func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenari
 		f.Outcome, f.Sentence = Lost, "It is down already: "+strings.TrimSuffix(now.Why, ".")+"."
 	case now.Word == health.Failover || now.Word == health.Switchover || now.Cause == health.CauseUnstable:
 		f.Outcome, f.Sentence = UnderWay, "A change is under way: "+now.Why+"."
-	case c.Leased() && c.Lost():
+	case c.PrimaryLost():
 		f.Outcome, f.Sentence = Down, "Nobody would take over: "+now.Why+"."
-	case c.Leased():
+	case c.Traits().SinglePrimary:
 		t = play(v, c, scenario, c.Holder)
 	case len(voters(c)) == 0:
 		f.Sentence = "The votes of its own nodes would decide: " + now.Why + "."
@@ -102,34 +100,6 @@ func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenari
 		f.tell(t, standbys)
 	}
 	return f, t
-}
-
-// maxTrials bounds the nodes of a corosync cluster that fail in turn.
-const maxTrials = 16
-
-// voters returns the connected nodes that have the vote. One that has it by the word of the others is missed less than any of them.
-func voters(c *cluster.Cluster) (out []uint32) {
-	q := corosync.Of(c)
-	for _, id := range q.Partition {
-		if n := q.Node(id); n != nil && n.Session != nil && len(out) < maxTrials {
-			out = append(out, id)
-		}
-	}
-	return out
-}
-
-// worst lets each of the voters fail, and returns the failure with the worst outcome.
-func worst(v witness.View, c *cluster.Cluster, scenario string) (first *trial) {
-	for _, id := range voters(c) {
-		t := play(v, c, scenario, corosync.NodeName(c.Spec, id))
-		if t.outcome != Failover {
-			return t
-		}
-		if first == nil || t.assess().Outcome.WorseThan(first.assess().Outcome) {
-			first = t
-		}
-	}
-	return first
 }
 
 // tell words a trial.
@@ -148,13 +118,13 @@ func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 		who := strings.Join(t.successors, " or ") + " would take over"
 		if t.endedBySBD() {
 			who = strings.Join(t.successors, " and ") + " would take over"
-		} else if !t.was.Leased() {
+		} else if !t.was.Traits().SinglePrimary {
 			who = strings.Join(t.successors, " and ") + " would have the vote"
 		} else if len(t.successors) > 3 {
 			who = fmt.Sprintf("one of %d members would take over", len(t.successors))
 		}
 		would = who + " in " + f.time(t) + f.loss(t, standbys) + ", because " + t.way()
-		if len(t.was.Members) > 2 && len(t.State.Group(t.was)) > 1 && lease.Of(t.was).Data.Epoch > 0 {
+		if len(t.was.Members) > 2 && len(t.State.Group(t.was)) > 1 && t.model.hasData(t) {
 			would += "; nobody would if the newest data of its group were split between standbys"
 		}
 		if t.waitsForProof() {
@@ -219,7 +189,7 @@ func (t *trial) way() string {
 	lease := fmt.Sprintf("a lease of %.0f s", t.ttl.Seconds())
 	unchecked := textutil.Either(len(t.before.State.PathWitnesses(t.host)) == 0, ", by a device that no witness has checked", "")
 	switch {
-	case t.rule == "" && !t.was.Leased():
+	case t.rule == "" && !t.was.Traits().SinglePrimary:
 		return "the session of " + t.member + " has to time out first"
 	case t.rule == "":
 		return lease + " has to run out; nothing is powered off"
@@ -233,7 +203,7 @@ func (t *trial) way() string {
 		return t.member + " is assumed to have stopped when " + lease + " has expired"
 	case t.rule == ruleFast:
 		return t.host + " is powered off as soon as it is missed" + unchecked
-	case !t.was.Leased():
+	case !t.was.Traits().SinglePrimary:
 		return t.host + " is powered off first" + unchecked
 	case t.waitsForProof():
 		return lease + " has to run out: the fence device of " + t.host + " is not proven"

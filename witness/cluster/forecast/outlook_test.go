@@ -15,6 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
@@ -39,7 +40,7 @@ func quorumCommit(l *memlog.Log, answering ...string) *memlog.Log {
 func armed(l *memlog.Log) *memlog.Log {
 	l.Must(memlog.Put("members/pg1", `{"role":"primary","state":"running","tags":{"quorate_watchdog":{"mode":"required"}}}`, 1))
 	l.Advance(time.Minute)
-	l.Must(cluster.ConfirmWatchdogs{Items: []cluster.WatchdogRef{{Cluster: "demo", Index: l.Demo().Watchdog.Index}}})
+	l.Must(patroni.ConfirmWatchdogs{Items: []patroni.WatchdogRef{{Cluster: "demo", Index: patroni.Of(l.Demo()).Watchdog.Index}}})
 	return l
 }
 

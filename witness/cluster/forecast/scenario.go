@@ -68,7 +68,7 @@ func (f *Forecast) summarize(id string, t *trial, standbys []recovery.Standby) S
 		f.loss(t, standbys)
 	case f.Outcome != Failover:
 		return s
-	case t.was.Leased():
+	case t.was.Traits().SinglePrimary:
 		s.setAutomatic(f, t, t.grade())
 	default:
 		s.fenceNodes(f, t, &assessment)

@@ -2,21 +2,14 @@ package forecast
 
 import (
 	"cmp"
-	"fmt"
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/corosync"
-	"github.com/quorate/quorate/witness/cluster/corosync/vote"
-	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/kv"
 )
 
 // These durations are assumed where nothing was measured.
@@ -47,6 +40,7 @@ type trial struct {
 	witness.View // as it is now in the trial
 	before       witness.View
 	was          *cluster.Cluster
+	model        model
 	failure      cluster.Failure
 	member, host string // that fail
 	ttl          time.Duration
@@ -68,7 +62,7 @@ type sign struct {
 
 // play does what the leader does, until a successor can take over or an operator is needed.
 func play(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
-	t := &trial{View: v, before: v, was: c, member: member, outcome: Unknown}
+	t := &trial{View: v, before: v, was: c, model: modelOf(c), member: member, outcome: Unknown}
 	if m := c.Spec.Member(member); m != nil {
 		t.host = m.Host
 	}
@@ -80,21 +74,18 @@ func play(v witness.View, c *cluster.Cluster, scenario, member string) *trial {
 	if t.failure.Site != "" {
 		t.Alive = t.failure.Survivors(v.Presence)
 	}
-	if c.Leased() {
-		t.loseHolder()
-	} else {
-		t.loseNodes()
-	}
+	t.model.fail(t)
 	for range maxTurns {
 		ver := witness.Judge(t.View, c.Name)
 		if t.rule == "" {
 			t.verdict = ver
 		}
-		released := c.Leased() && t.cluster().Holder == ""
+		released := c.Traits().SinglePrimary && t.cluster().Holder == ""
 		if released && !t.racing {
-			t.startRace()
+			t.racing = true
+			t.model.released(t)
 		}
-		if t.successors = t.takers(); len(t.successors) > 0 {
+		if t.successors = t.model.successors(t); len(t.successors) > 0 {
 			t.outcome = Failover
 			break
 		}
@@ -129,7 +120,7 @@ func (t *trial) advance() bool {
 		}
 	}
 	inProgress := t.Health(t.was.Name).Word == health.Failover
-	isBlocked := t.was.Leased() && !inProgress && t.cluster().Lost()
+	isBlocked := !inProgress && t.cluster().PrimaryLost()
 	if isBlocked && len(t.signs) == 0 {
 		return false
 	}
@@ -213,61 +204,13 @@ func (t *trial) endOf(act *cluster.Action) sign {
 	}
 	return sign{after, func() {
 		t.apply(end)
-		t.reportStandbys() // After a fast failover, no lease has expired yet.
+		t.model.epochEnded(t) // After a fast failover, no lease has expired yet.
 	}}
-}
-
-// loseHolder has the signs of a dead host. It fails halfway between two renewals.
-func (t *trial) loseHolder() {
-	c := t.was
-	if l, ok := t.State.KV.Lease(c.HolderLease); ok {
-		t.ttl = time.Duration(min(l.TTL, 24*3600)) * time.Second
-	}
-	// A replica that lacks nothing but what a busy holder wrote after its report has that by its next one.
-	if written := c.Written(t.State.Now); written != c.Optime && c.SpeaksEtcd() {
-		t.apply(cluster.Txn{Req: kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "status"), Value: fmt.Appendf(nil, `{"optime":%d}`, max(written, 1))})})
-	}
-	half := min(time.Duration(cmp.Or(c.Settings.LoopWait, 10))*time.Second, t.ttl) / 2
-	t.signs = []sign{
-		{t.DetectionTime(t.host), t.fallSilent},
-		{cluster.RenewalLimit(c.Settings) - half, func() { t.observe(t.Self(), host.Observation{Cluster: c.Name, Kind: host.SignalRenewal}) }},
-		{t.ttl - half, t.expire},
-	}
-	slices.SortStableFunc(t.signs, func(a, b sign) int { return cmp.Compare(a.after, b.after) })
-}
-
-// startRace adds the signs that follow a release. With quorum commit, the witnesses wait until the
-// surviving standbys have stopped replicating, which they see after about two loops of Patroni.
-func (t *trial) startRace() {
-	t.racing = true
-	if t.was.SpeaksEtcd() { // A lost standby does not answer in the race, even while its key exists.
-		expire := cluster.LeaseExpire{Term: t.State.Term}
-		for _, m := range t.cluster().Members {
-			if m.Name != t.member && t.loses(m.Name) {
-				expire.IDs = append(expire.IDs, m.Lease)
-			}
-		}
-		t.apply(expire)
-	}
-	c := t.cluster()
-	if former := c.AwaitsSuccessor(); former == nil || former.Succession.Quorum == 0 {
-		return
-	}
-	loop := time.Duration(min(cmp.Or(c.Settings.LoopWait, 10), 3600)) * time.Second
-	t.signs = append(t.signs, sign{t.spent() + loop + raceTime, func() {
-		for _, m := range c.Members {
-			if !t.loses(m.Name) && m.Healthy() {
-				// Positions are reported at different moments, so each standby is taken to be up to date.
-				t.apply(cluster.MemberProbe{Witness: t.Self(), Cluster: c.Name, Epoch: c.Epoch, Member: m.Name, Finding: cluster.ProbeDetached, Position: 1})
-			}
-		}
-	}})
-	slices.SortStableFunc(t.signs, func(a, b sign) int { return cmp.Compare(a.after, b.after) })
 }
 
 // grade returns the evidence on which the primary was released in the trial, or "".
 func (t *trial) grade() host.Grade {
-	if c := t.cluster(); c.Leased() && c.Holder == "" && c.Release != nil {
+	if c := t.cluster(); c.Traits().SinglePrimary && c.Holder == "" && c.Release != nil {
 		return c.Release.Grade
 	}
 	return ""
@@ -302,101 +245,11 @@ func (t *trial) expire() {
 		}
 	}
 	t.apply(cluster.LeaseExpire{IDs: ids, Term: t.State.Term})
-	t.reportStandbys()
-}
-
-// reportStandbys lets the standbys of a lease and of its group react to the end of the epoch.
-func (t *trial) reportStandbys() {
-	if t.was.Spec.Kind == lease.Name {
-		for _, c := range t.before.State.Group(t.was) {
-			t.reportAnew(c)
-		}
-	}
-}
-
-// reportAnew has the standbys of a lease read their positions once its epoch is over. The log gets those once in a TTL, each at
-// another moment, so of fit ones that move nobody knows which is ahead: each is taken to have all that anybody had.
-func (t *trial) reportAnew(c *cluster.Cluster) {
-	for _, m := range lease.Of(c).Copies {
-		if m.Session == 0 || m.Member == c.Holder || t.loses(m.Member) {
-			continue
-		}
-		if t.before.Now-m.At < 2*lease.TTL(c.Spec) && len(m.High) > 0 && t.before.State.Unfit(c, c.MemberNamed(m.Member)) == "" {
-			m.Report.Position = api.Position{}
-			for _, o := range lease.Of(c).Copies {
-				for history, n := range textutil.Either(o.Line >= m.Line, o.High, nil) {
-					m.Report.Position[history] = max(m.Report.Position[history], n)
-				}
-			}
-		}
-		m.Report.After = c.Epoch
-		m.Report.Failsafe.Stopped = lease.Of(c).Failsafe.Generation // A dead primary has asked for no promise.
-		t.apply(lease.Said{Lease: c.Name, Member: m.Member, Session: m.Session, Report: m.Report, Origin: m.Origin})
-	}
+	t.model.epochEnded(t)
 }
 
 // loses reports whether a member of the cluster is lost in the trial.
 func (t *trial) loses(member string) bool {
 	m := t.was.Spec.Member(member)
 	return member == t.member || m != nil && t.failure.LosesHost(m.Host)
-}
-
-// loseNodes lets the sessions of the lost corosync nodes time out, halfway between two heartbeats.
-// The other nodes then form a ring without them.
-func (t *trial) loseNodes() {
-	lost := func(id uint32) bool { return t.loses(corosync.NodeName(t.was.Spec, id)) }
-	expire := corosync.QnetdExpire{Term: t.State.Term}
-	var after time.Duration
-	var seq uint64
-	for _, n := range corosync.Of(t.was).Connected() {
-		if beat := n.Session.Heartbeat; lost(n.ID) {
-			expire.Items = append(expire.Items, corosync.QnetdRef{Cluster: t.was.Name, Node: n.ID, Index: n.Session.Index})
-			after = max(after, corosync.PeerLimit(beat)-time.Duration(beat)*time.Millisecond/2)
-			seq = max(seq, n.Session.Ring.Seq)
-		}
-	}
-	t.signs = []sign{{after, func() {
-		t.apply(expire)
-		for range 2 { // stock lms decides for one node at a time, by what the others have said before
-			for _, n := range corosync.Of(t.cluster()).Connected() {
-				s := n.Session
-				left := slices.DeleteFunc(slices.Clone(s.Members), lost)
-				ring := vote.Ring{Node: slices.Min(append(left, n.ID)), Seq: seq + 1}
-				t.apply(corosync.QnetdCmd{Owner: s.Owner, Boot: s.Boot, Ops: []corosync.QnetdOp{
-					{Kind: corosync.QnetdMembership, Cluster: t.was.Name, Node: n.ID, Conn: s.Conn, Op: s.Ops + 1, Nodes: left, Ring: ring, Heuristics: s.Heuristics},
-				}})
-			}
-		}
-	}}}
-}
-
-// takers returns who has the vote without the failed node, or who may take a vacant cluster over now.
-func (t *trial) takers() (out []string) {
-	c := t.cluster()
-	if !c.Leased() {
-		for _, id := range corosync.Of(c).Partition {
-			out = append(out, corosync.NodeName(c.Spec, id))
-		}
-		if slices.ContainsFunc(out, t.loses) || t.awaitsSBD() {
-			return nil
-		}
-		return out
-	}
-	if c.Holder != "" || c.Settings.Pause {
-		return nil
-	}
-	hosts := host.View{State: &t.State.Inventory, Presence: t.Presence}
-	for i := range c.Members {
-		m := &c.Members[i]
-		silent, _, _ := host.RuleReach(hosts, m.Host, 0)
-		cut, _ := host.RuleSession(hosts, m.Host)
-		isDown := t.loses(m.Name) || silent && cut
-		if isDown || t.State.Unfit(c, m) != "" {
-			continue
-		}
-		if actsAsEtcd := !c.Guarded() && c.SpeaksEtcd(); actsAsEtcd || t.State.MayGrant(c, m.Name) == nil {
-			out = append(out, m.Name)
-		}
-	}
-	return out
 }

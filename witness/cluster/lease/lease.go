@@ -31,17 +31,22 @@ const (
 // Name returns [Name].
 func (Kind) Name() string { return Name }
 
-// SpeaksEtcd is not so.
-func (Kind) SpeaksEtcd() bool { return false }
+// Traits implements [cluster.Kind].
+func (Kind) Traits() cluster.Traits {
+	return cluster.Traits{SinglePrimary: true, AgentSessions: true, AcceptsLoss: true}
+}
+
+// RemovalEffect implements [cluster.Reporter].
+func (Kind) RemovalEffect(*cluster.Registry, *cluster.Cluster) string {
+	return "its members are refused, and none of them can hold it"
+}
 
 // TTL returns how long a session lives after its last renewal.
 func TTL(spec *cluster.ClusterSpec) time.Duration { return cmp.Or(time.Duration(spec.TTL), defaultTTL) }
 
 // Validate checks the times, the policy of fencing, and that a group can be held in one place.
 func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
-	cluster.Meaningless(v, p, c, map[string]string{
-		"namespace": c.Namespace, "scope": c.Scope, "qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS,
-	})
+	cluster.RejectOtherKinds(v, p, c, c.LeaseSpec)
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
 	cluster.ValidateTimedEvidence(v, p, c)
 	v.OneOf(p+".fast", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
@@ -72,7 +77,7 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 			v.Add(p+".service", "%q has a service for its SRV records: give it a zone, and each member a port", c.Name)
 		}
 	}
-	cluster.ValidateUnlock(v, p, c)
+	cluster.ValidateUnlock(v, p, c, k.Traits())
 	cluster.ValidateOrders(v, p, c)
 	cluster.ValidatePrefix(v, p, c)
 	cluster.ValidateMembers(v, p, c, k.Fences(c))
@@ -128,9 +133,9 @@ func (k Kind) Redeclare(tx cluster.Tx, c *cluster.Cluster) {
 }
 
 // settings tell the leader when a renewal is late.
-func settings(spec *cluster.ClusterSpec) cluster.PatroniSetting {
+func settings(spec *cluster.ClusterSpec) cluster.Settings {
 	seconds := int64(TTL(spec) / time.Second)
-	return cluster.PatroniSetting{TTL: seconds, LoopWait: (seconds + 2) / 3}
+	return cluster.Settings{TTL: seconds, RenewInterval: (seconds + 2) / 3}
 }
 
 // MayDrop refuses while somebody holds it: declared again, nobody would know.

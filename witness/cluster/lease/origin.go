@@ -299,3 +299,13 @@ func bindSession(tx cluster.Tx, m *Said) {
 	own.SharedCredential = m.SharedCredential
 	tx.Put(c, false)
 }
+
+// Identity implements [cluster.IdentityTracker].
+func (Kind) Identity(c *cluster.Cluster, member string, now entry.Time) cluster.Identity {
+	known := Of(c).Copy(member)
+	identity := cluster.Identity{Address: known.Origin.Address, SharedCredential: known.SharedCredential}
+	if known.Conflict.IsCurrent(now) {
+		identity.Conflict = known.Conflict.Text
+	}
+	return identity
+}

@@ -138,7 +138,7 @@ func (m *Copy) reach(p api.Position) {
 // show puts the sessions into the terms that all kinds share, for DNS and for lists.
 func show(c *cluster.Cluster) {
 	r := Of(c)
-	c.Members, c.Optime = nil, int64(r.Copy(r.Data.Member).High.Sum())
+	c.Members, c.Position = nil, int64(r.Copy(r.Data.Member).High.Sum())
 	for _, m := range r.Copies {
 		if m.Session == 0 {
 			continue
@@ -147,7 +147,7 @@ func show(c *cluster.Cluster) {
 			Name: m.Member, Host: c.Spec.Member(m.Member).Host, Lease: m.Session, Role: "standby", State: textutil.Either(m.Report.Ready, "running", "not ready"),
 		}
 		if m.Line >= r.Data.Epoch && r.Data.Epoch > 0 {
-			out.Role, out.Position = "replica", c.Optime-int64(min(m.Report.Position.Lag(r.Copy(r.Data.Member).High), uint64(c.Optime)))
+			out.Role, out.Position = "replica", c.Position-int64(min(m.Report.Position.Lag(r.Copy(r.Data.Member).High), uint64(c.Position)))
 		}
 		if m.Report.Primary {
 			out.Role = "primary"

@@ -53,7 +53,7 @@ func TestSwitchoverWakesTheHolder(t *testing.T) {
 		sc.Must(memlog.Write("/service/pg/config", before, 0))
 		sc.Run("request switchover pg to=pg2")
 		sc.Run("decide")
-		if got := string(sc.State().KV.Get("/service/pg/config").Value); got != after || sc.State().Cluster("pg").Switch == "" {
+		if got := string(sc.State().KV.Get("/service/pg/config").Value); got != after || !sc.State().Cluster("pg").SwitchoverRequested() {
 			t.Errorf("%q: the settings are %q", before, got)
 		}
 	}

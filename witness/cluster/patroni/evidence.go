@@ -52,7 +52,7 @@ func (Kind) RulesOut(s *cluster.Registry, c *cluster.Cluster, g host.Grade) erro
 			return fmt.Errorf("%w. Change that with `%s`", err, patronictl(c, "edit-config"))
 		}
 	case host.GradeSelf:
-		hasWatchdog := func(m cluster.Member) bool { return m.WatchdogMargin != 0 }
+		hasWatchdog := func(m cluster.Member) bool { return Of(c).Members[m.Name].WatchdogMargin != 0 }
 		if len(c.Members) > 0 && !slices.ContainsFunc(c.Members, hasWatchdog) {
 			return errors.New("no member reports a watchdog with mode: required. Set one up as described in docs/site-failures.md")
 		}
@@ -72,7 +72,7 @@ func (Kind) Succession(s *cluster.Registry, c *cluster.Cluster) *cluster.Success
 	// before the evidence is ready, the primary may be alive and call afterwards, so another TTL
 	// has to pass.
 	readyAt := func(e cluster.Evidence) entry.Time {
-		if c.Settings.Failsafe && e.ReadyAt > s.Now {
+		if Of(c).Failsafe && e.ReadyAt > s.Now {
 			return e.ReadyAt + leaseTTL(s, c.HolderLease)
 		}
 		return max(e.ReadyAt, 1)
@@ -124,7 +124,7 @@ func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
 		old.Set("config", ev.Prev.Value)
 	}
 	next.Set("config", ev.KV.Value)
-	c.QuorumCommit = next.Settings.Quorum
+	edit(c).QuorumCommit = next.Settings.Quorum
 	if changesWatchdog(old.Settings, next.Settings) {
 		resetWatchdog(c)
 	}
@@ -134,29 +134,31 @@ func followSettings(tx cluster.Tx, c *cluster.Cluster, ev *kv.Event) {
 	c.ExpectEvidence(host.GradeSync)
 	// A primary that is cut off has not seen this change, and still commits without waiting.
 	if ev.Prev != nil && checkSyncSettings(old.Settings) != nil {
-		c.StaleSyncRevision = tx.State.KV.Revision()
+		edit(c).StaleSyncRevision = tx.State.KV.Revision()
 	}
 }
 
 // followMember adds to a member what the evidence needs from its new member key. The copied cluster
 // still has the member's previous state.
 func followMember(tx cluster.Tx, c *cluster.Cluster, m *cluster.Member, value []byte) {
+	old, next := Of(c).Members[m.Name], MemberState{}
 	if bytes.Contains(value, []byte(eligibility.WatchdogTag)) {
 		var doc struct {
 			Tags  eligibility.Tags `json:"tags"`
 			Pause bool             `json:"pause"`
 		}
 		if json.Unmarshal(value, &doc) == nil {
-			m.WatchdogMargin, _ = doc.Tags.WatchdogMargin()
-			m.Paused = doc.Pause
+			next.WatchdogMargin, _ = doc.Tags.WatchdogMargin()
+			next.Paused = doc.Pause
 		}
 	}
 	if before := c.MemberNamed(m.Name); before != nil && before.Lease == m.Lease {
-		m.LeaseSince = before.LeaseSince
-		m.APIAnswered = before.APIAnswered && before.APIURL == m.APIURL
-	} else if c.Settings.Failsafe {
-		m.LeaseSince = tx.State.Now
+		next.LeaseSince = old.LeaseSince
+		next.APIAnswered = old.APIAnswered && before.APIURL == m.APIURL
+	} else if Of(c).Failsafe {
+		next.LeaseSince = tx.State.Now
 	}
+	setMember(c, m.Name, next)
 	// The release revoked the member's old lease, so this key cannot be a delayed write from before it.
 	if m.Role == "replica" && m.Lease != 0 {
 		tx.FormerPrimaryStopped(c, m.Host, message.New("cluster.former-primary-demoted"))

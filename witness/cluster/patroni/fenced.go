@@ -30,7 +30,7 @@ func (k Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, how cl
 	wasPrimary := c.Holder == member && c.Guarded()
 	isCertain := how.Grade.Proves() && hasOnlyTestedDevices(tx.State, c.HolderHost)
 	// With quorum commit, Patroni queries every member named in /sync, whatever its tags are.
-	if wasPrimary && isCertain && !c.QuorumCommit {
+	if wasPrimary && isCertain && !Of(c).QuorumCommit {
 		// This must precede the deletion of the leader key, which wakes the standbys.
 		markFenced(tx, c, member)
 	}

@@ -32,14 +32,16 @@ func (Kind) KeyChanged(tx cluster.Tx, name, rest string, ev *kv.Event) {
 		bootstraps(tx, name, false)
 	case rest == "config":
 		c := tx.CopyOf(name)
-		c.Settings = cluster.PatroniSetting{}
+		var parsed settings
 		if ev.Type == kv.Put {
-			c.Settings = parseSettings(ev.KV.Value)
+			parsed = parseSettings(ev.KV.Value)
 		}
+		c.Settings = parsed.Settings
+		edit(c).Failsafe = parsed.Failsafe
 		followSettings(tx, c, ev)
 		tx.Put(c, true)
 		clearStaleSync(tx, name)
-	case rest == "failsafe" && tx.State.Cluster(name).Watchdog != nil:
+	case rest == "failsafe" && Of(tx.State.Cluster(name)).Watchdog != nil:
 		// A primary that missed the answer to this write keeps using its old list.
 		c := tx.CopyOf(name)
 		resetWatchdog(c)
@@ -81,10 +83,10 @@ func movesAnswers(rest string, ev *kv.Event) bool {
 // setOptime keeps the position before, too: see written.
 func setOptime(tx cluster.Tx, name string, pos int64) {
 	c := tx.CopyOf(name)
-	if pos != c.Optime {
-		c.OptimeBefore, c.OptimeAt = c.Optime, tx.State.Now
+	if pos != c.Position {
+		c.PreviousPosition, c.PositionAt = c.Position, tx.State.Now
 	}
-	c.Optime = pos
+	c.Position = pos
 	tx.Put(c, false)
 }
 
@@ -110,6 +112,8 @@ func memberChanged(tx cluster.Tx, name, member string, ev *kv.Event) {
 		followMember(tx, c, &m, ev.KV.Value)
 		members = append(members, m)
 		sort.Slice(members, func(i, j int) bool { return members[i].Name < members[j].Name })
+	} else {
+		setMember(c, member, MemberState{})
 	}
 	c.Members = members
 	tx.Put(c, false)
@@ -122,9 +126,14 @@ func isReadOnly(m *cluster.Member) bool {
 	return isStandby || slices.Contains([]string{"stopped", "crashed", "start failed"}, m.State)
 }
 
+type settings struct {
+	cluster.Settings
+	Failsafe bool
+}
+
 // parseSettings reads Patroni's dynamic configuration as Patroni does: a switch
 // may be "on", and a number a text. What is not readable is zero: unknown.
-func parseSettings(raw []byte) cluster.PatroniSetting {
+func parseSettings(raw []byte) settings {
 	var doc struct {
 		TTL      looseInt  `json:"ttl"`
 		LoopWait looseInt  `json:"loop_wait"`
@@ -133,7 +142,12 @@ func parseSettings(raw []byte) cluster.PatroniSetting {
 		Failsafe looseBool `json:"failsafe_mode"`
 	}
 	_ = json.Unmarshal(raw, &doc)
-	return cluster.PatroniSetting{TTL: int64(doc.TTL), LoopWait: int64(doc.LoopWait), MaxLag: int64(doc.MaxLag), Pause: bool(doc.Pause), Failsafe: bool(doc.Failsafe)}
+	return settings{
+		Settings: cluster.Settings{
+			TTL: int64(doc.TTL), RenewInterval: int64(doc.LoopWait), MaxLag: int64(doc.MaxLag), Pause: bool(doc.Pause),
+		},
+		Failsafe: bool(doc.Failsafe),
+	}
 }
 
 type (
@@ -194,11 +208,11 @@ func parseMember(name string, kvp *kv.KeyValue) cluster.Member {
 func failoverKey(tx cluster.Tx, name string, ev *kv.Event) {
 	c := tx.CopyOf(name)
 	if ev.Type == kv.Put && asksForSwitch(ev.KV.Value) {
-		c.Switch = textutil.Text(ev.KV.Value)
+		edit(c).FailoverKey = textutil.Text(ev.KV.Value)
 		tx.Put(c, true)
 		return
 	}
-	c.Switch = ""
+	edit(c).FailoverKey = ""
 	if run := c.Current(); run != nil && run.Kind == cluster.RunSwitchover && run.From == c.Holder && run.Epoch == c.Epoch {
 		tx.Phase(c, "given-up", message.New("patroni.switchover-abandoned", "member", c.Holder))
 		tx.EndRun(c, cluster.RunFailed, "")

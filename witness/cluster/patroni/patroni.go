@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni/eligibility"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/message"
@@ -19,10 +20,35 @@ type Kind struct{ cluster.Leased }
 // Name returns [Name].
 func (Kind) Name() string { return Name }
 
+// The compiler checks here that the optional interfaces are implemented.
+var _ interface {
+	cluster.ExternalSwitchovers
+	cluster.ProbeRecorder
+	cluster.SuccessionKind
+	cluster.EvidenceTracker
+} = Kind{}
+
+// Traits implements [cluster.Kind].
+func (Kind) Traits() cluster.Traits {
+	return cluster.Traits{
+		SinglePrimary:    true,
+		ClientsWriteKeys: true,
+		PatroniAPI:       true,
+		SyncEvidence:     true,
+		WALPositions:     true,
+		DefaultMaxLag:    eligibility.DefaultMaxLag,
+		DefaultPort:      5432,
+	}
+}
+
+// Commands implements [cluster.Lifecycle].
+func (Kind) Commands() []entry.Row[cluster.Tx] {
+	return []entry.Row[cluster.Tx]{entry.On(confirmWatchdogs)}
+}
+
 // Validate checks the policies of fencing, and that the keys are those of no other cluster.
 func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
-	cluster.Meaningless(v, p, c, map[string]string{"qnetd": c.Qnetd, "wait_for_all": c.WaitForAll, "strict_lms": c.StrictLMS})
-	cluster.Meaningless(v, p, c, c.OfLeases())
+	cluster.RejectOtherKinds(v, p, c, c.PatroniSpec)
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
 	v.OneOf(p+".fast", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
 	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
@@ -30,7 +56,7 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	if !k.Guarded(c) && c.Fast == cluster.FastOn {
 		v.Add(p+".fast", "cluster %q wants fast fencing with fencing: none", c.Name)
 	}
-	cluster.ValidateUnlock(v, p, c)
+	cluster.ValidateUnlock(v, p, c, k.Traits())
 	cluster.ValidateOrders(v, p, c)
 	cluster.ValidatePrefix(v, p, c)
 	cluster.ValidateMembers(v, p, c, k.Fences(c))
@@ -45,6 +71,8 @@ func (k Kind) Adopt(tx cluster.Tx, c *cluster.Cluster) {
 
 // Restore gives a primary that the state does not know the time to step down: see maySettle.
 func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
+	old := Of(c)
+	c.Own = &State{Failsafe: old.Failsafe, QuorumCommit: old.QuorumCommit, StaleSyncRevision: old.StaleSyncRevision}
 	if c.Guarded() {
 		c.Settle = tx.State.Now + selfDemotion(c.Settings)
 	}
@@ -57,7 +85,7 @@ func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *en
 
 // selfDemotion is how long a primary may go on that has lost the witnesses:
 // Patroni's ttl, with a margin for clocks and a slow loop.
-func selfDemotion(p cluster.PatroniSetting) entry.Time {
+func selfDemotion(p cluster.Settings) entry.Time {
 	ttl := min(p.TTL, 3600)
 	if ttl <= 0 {
 		ttl = 30

@@ -18,17 +18,22 @@ import (
 // TestPatroniSettingsAsPatroniReadsThem: Patroni takes "on", "yes" and 1 for true, and texts for numbers. A failsafe_mode or a
 // pause that it knows of and the witnesses do not would release, or power off, a holder that goes on.
 func TestPatroniSettingsAsPatroniReadsThem(t *testing.T) {
-	for text, want := range map[string]cluster.PatroniSetting{
-		`{"ttl":30,"loop_wait":10,"maximum_lag_on_failover":1048576,"pause":true,"failsafe_mode":true}`: {TTL: 30, LoopWait: 10, MaxLag: 1048576, Pause: true, Failsafe: true},
-		`{"pause":"on","failsafe_mode":"yes","loop_wait":"20"}`:                                         {Pause: true, Failsafe: true, LoopWait: 20},
-		`{"pause":1,"failsafe_mode":"True"}`:                                                            {Pause: true, Failsafe: true},
+	type settings struct {
+		cluster.Settings
+		Failsafe bool
+	}
+	for text, want := range map[string]settings{
+		`{"ttl":30,"loop_wait":10,"maximum_lag_on_failover":1048576,"pause":true,"failsafe_mode":true}`: {Settings: cluster.Settings{TTL: 30, RenewInterval: 10, MaxLag: 1048576, Pause: true}, Failsafe: true},
+		`{"pause":"on","failsafe_mode":"yes","loop_wait":"20"}`:                                         {Settings: cluster.Settings{Pause: true, RenewInterval: 20}, Failsafe: true},
+		`{"pause":1,"failsafe_mode":"True"}`:                                                            {Settings: cluster.Settings{Pause: true}, Failsafe: true},
 		`{"pause":"off","failsafe_mode":0,"ttl":null}`:                                                  {},
 		`{"pause":"perhaps","failsafe_mode":[1],"ttl":1e30,"loop_wait":{}}`:                             {},
 		`{"pause":true} trailing`:                                                                       {},
 	} {
 		sc := scenario.Play(t, "config pg=pg1@h1 fencing=none")
 		sc.Must(memlog.Write("/service/pg/config", text, 0))
-		if got := sc.State().Cluster("pg").Settings; got != want {
+		c := sc.State().Cluster("pg")
+		if got := (settings{c.Settings, patroni.Of(c).Failsafe}); got != want {
 			t.Errorf("%s is read as %+v, want %+v", text, got, want)
 		}
 	}

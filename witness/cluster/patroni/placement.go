@@ -12,7 +12,7 @@ import (
 // Patroni uses one witness until a request to it fails. If that witness is lost together with the
 // primary, the standby learns of the failover one to five loops late.
 func WatchesFromOtherSite(s *cluster.Registry, c *cluster.Cluster, client netip.Addr, witnessSite string) bool {
-	if !c.SpeaksEtcd() || !isStable(c) {
+	if c.Spec.Kind != Name || !isStable(c) {
 		return false
 	}
 	if witnessSite == "" || s.SiteOf(c.HolderHost) != witnessSite {
@@ -26,5 +26,5 @@ func WatchesFromOtherSite(s *cluster.Registry, c *cluster.Cluster, client netip.
 // isStable reports whether a cluster has a primary, and no failover or switchover is in progress.
 func isStable(c *cluster.Cluster) bool {
 	hasPrimary := c.Holder != "" && c.PendingFence == nil
-	return hasPrimary && c.Switch == "" && c.Current() == nil
+	return hasPrimary && Of(c).FailoverKey == "" && c.Current() == nil
 }

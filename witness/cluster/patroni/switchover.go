@@ -1,7 +1,11 @@
 package patroni
 
 import (
+	"bytes"
+	"encoding/json"
 	"fmt"
+	"slices"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
@@ -19,7 +23,7 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		q.Plan(err.Rule, err.Msg).Refuse = true
 		return
 	}
-	idle := c.Current() == nil && c.Switch == ""
+	idle := c.Current() == nil && Of(c).FailoverKey == ""
 	if !q.Gate(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: textutil.Either(idle, "no other change of the holder of "+c.Name+" is under way",
 		"another change of the holder of "+c.Name+" is under way: wait for its end, `witnessctl cluster history "+c.Name+"` shows it")}) ||
 		!q.Gate(rulePaused(c)) || !q.Gate(ruleHandover(q.State, c, q.Request.To)) {
@@ -87,4 +91,30 @@ func bestCandidate(s *cluster.Registry, c *cluster.Cluster) string {
 		}
 	}
 	return best
+}
+
+// RequestedSwitchover implements [cluster.ExternalSwitchovers].
+func (Kind) RequestedSwitchover(c *cluster.Cluster) (at time.Time, requested bool) {
+	if Of(c).FailoverKey == "" {
+		return at, false
+	}
+	var key struct {
+		At time.Time `json:"scheduled_at"`
+	}
+	_ = json.Unmarshal([]byte(Of(c).FailoverKey), &key) // The oldest format is not JSON, and has no schedule.
+	return key.At, true
+}
+
+// WakePrimary makes Patroni read the failover key now instead of up to loop_wait later. Only a change
+// of /config wakes a primary (dcs/etcd3.py, KVCache), so this adds or removes a trailing space there.
+func (Kind) WakePrimary(tx cluster.Tx, c *cluster.Cluster) {
+	settings := tx.State.KV.Get(c.Spec.Prefix() + "config")
+	if settings == nil {
+		return
+	}
+	value, hadSpace := bytes.CutSuffix(settings.Value, []byte(" "))
+	if !hadSpace {
+		value = append(slices.Clone(value), ' ')
+	}
+	tx.ReplaceValue(settings.Key, value)
 }

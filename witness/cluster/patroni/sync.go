@@ -65,7 +65,7 @@ func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
 		e.Why = c.Holder + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
 		e.Why = "the quorum in the /sync key does not guarantee that a standby has every commit"
-	case key.ModRevision <= c.StaleSyncRevision:
+	case key.ModRevision <= Of(c).StaleSyncRevision:
 		e.Why = c.Holder + " has not rewritten the /sync key since it restarted or the settings changed"
 	case !canPromoteAny(s, c, keys.Sync.Standbys):
 		e.Why = "no synchronous standby can be promoted at the moment"
@@ -84,7 +84,7 @@ func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
 func unreachedStandbys(c *cluster.Cluster, standbys []string) []string {
 	var unreached []string
 	for _, m := range c.Members {
-		if isNamed(standbys, m.Name) && !m.APIAnswered {
+		if isNamed(standbys, m.Name) && !Of(c).Members[m.Name].APIAnswered {
 			unreached = append(unreached, m.Name)
 		}
 	}
@@ -188,7 +188,7 @@ func (Kind) PrimaryLeaseChanged(tx cluster.Tx, name string) {
 	keepsSetting := primary != nil && eligibility.ParseVersion(primary.Version)[0] >= 4
 	if !keepsSetting {
 		c = tx.CopyOf(name)
-		c.StaleSyncRevision = tx.State.KV.Revision()
+		edit(c).StaleSyncRevision = tx.State.KV.Revision()
 		tx.Put(c, true)
 	}
 	clearStaleSync(tx, name)
@@ -215,11 +215,11 @@ func hasRunningPrimary(c *cluster.Cluster) bool {
 // primary runs, because no standby could be promoted without it.
 func clearStaleSync(tx cluster.Tx, name string) {
 	c := tx.State.Cluster(name)
-	if c.StaleSyncRevision == 0 {
+	if Of(c).StaleSyncRevision == 0 {
 		return
 	}
 	key := tx.State.KV.Get(c.Spec.Prefix() + "sync")
-	if key == nil || key.ModRevision > c.StaleSyncRevision {
+	if key == nil || key.ModRevision > Of(c).StaleSyncRevision {
 		return
 	}
 	if !hasRunningPrimary(c) || !c.Guarded() || !namesStandbys(tx.State, c) {

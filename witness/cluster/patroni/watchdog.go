@@ -25,14 +25,18 @@ const resetTime = time.Second
 
 // TrackEvidence keeps the state of the primary's watchdog in step with what the primary publishes.
 func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
-	primary := c.MemberNamed(c.Holder)
-	if !runsWithWatchdog(c, primary) {
-		c.Watchdog = nil
+	if s := Of(c); s.FailsafeAt != 0 && s.FailsafeEpoch != c.Epoch {
+		edit(c).FailsafeAt = 0
+	}
+	known, primary := Of(c).Watchdog, Of(c).Members[c.Holder]
+	if !runsWithWatchdog(c, c.MemberNamed(c.Holder)) {
+		if known != nil {
+			edit(c).Watchdog = nil
+		}
 		return
 	}
-	known := c.Watchdog
 	if known == nil || known.Lease != c.HolderLease || known.Margin != primary.WatchdogMargin {
-		c.Watchdog = &cluster.Watchdog{Lease: c.HolderLease, Margin: primary.WatchdogMargin, Index: tx.Entry.Index, Since: tx.State.Now}
+		edit(c).Watchdog = &Watchdog{Lease: c.HolderLease, Margin: primary.WatchdogMargin, Index: tx.Entry.Index, Since: tx.State.Now}
 	}
 	c.ExpectEvidence(host.GradeSelf)
 }
@@ -40,10 +44,10 @@ func (Kind) TrackEvidence(tx cluster.Tx, c *cluster.Cluster) {
 // runsWithWatchdog reports whether the member key of the primary shows a state in which Patroni
 // keeps its watchdog armed. Patroni disarms the watchdog while the cluster is paused.
 func runsWithWatchdog(c *cluster.Cluster, primary *cluster.Member) bool {
-	if primary == nil || primary.WatchdogMargin == 0 {
+	if primary == nil || Of(c).Members[primary.Name].WatchdogMargin == 0 {
 		return false
 	}
-	paused := c.Settings.Pause || primary.Paused
+	paused := c.Settings.Pause || Of(c).Members[primary.Name].Paused
 	running := claimsPrimary(primary) && primary.Healthy()
 	// A key with another lease was written by another Patroni process.
 	return running && !paused && primary.Lease == c.HolderLease
@@ -52,7 +56,7 @@ func runsWithWatchdog(c *cluster.Cluster, primary *cluster.Member) bool {
 // resetWatchdog makes the watchdog unconfirmed in a copied cluster, after a change that the primary
 // may not have seen. If the primary is already lost, the watchdog cannot be confirmed again.
 func resetWatchdog(c *cluster.Cluster) {
-	c.Watchdog = nil
+	edit(c).Watchdog = nil
 	if former := c.AwaitsSuccessor(); former != nil {
 		next := *former.Succession
 		next.WatchdogAt = 0
@@ -94,14 +98,14 @@ func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence 
 	switch {
 	case c.Settings.Pause:
 		e.Why = "Patroni disarms its watchdog while the cluster is paused"
-	case c.Watchdog == nil || !c.Watchdog.Confirmed:
+	case Of(c).Watchdog == nil || !Of(c).Watchdog.Confirmed:
 		e.Why = fmt.Sprintf("%s has not renewed its lease since its role or its watchdog settings changed", c.Holder)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
-	case c.Settings.Failsafe && len(keys.Failsafe) < 2:
+	case Of(c).Failsafe && len(keys.Failsafe) < 2:
 		e.Why = "failsafe_mode is on, and no standby is listed in the /failsafe key yet"
 	default:
 		ttl := leaseTTL(s, c.HolderLease)
-		timeout := watchdogTimeout(ttl, c.Watchdog.Margin)
+		timeout := watchdogTimeout(ttl, Of(c).Watchdog.Margin)
 		e.Holds = true
 		e.Why = fmt.Sprintf("the watchdog of %s resets its host after %s without contact", c.Holder, timeout)
 		if c.PendingFence != nil {
@@ -125,7 +129,7 @@ func watchdogTimeout(ttl time.Duration, margin int64) time.Duration {
 // It counts from the last renewal or from the last known failsafe call, whichever is later.
 func timedEvidenceAt(s *cluster.Registry, c *cluster.Cluster, afterLease time.Duration) entry.Time {
 	at := cluster.LeaseEnd(s, c) + afterLease
-	if c.FailsafeAt != 0 {
+	if Of(c).FailsafeAt != 0 {
 		at = max(at, failsafeEnd(c, leaseTTL(s, c.HolderLease)))
 	}
 	return at + min(entry.Time(c.Spec.ReleaseAfter), entry.Forever)
@@ -133,7 +137,7 @@ func timedEvidenceAt(s *cluster.Registry, c *cluster.Cluster, afterLease time.Du
 
 // failsafeEnd returns when the last failsafe call that a standby may have accepted is one TTL old.
 func failsafeEnd(c *cluster.Cluster, ttl time.Duration) entry.Time {
-	return c.FailsafeAt + cluster.ProbeRefresh + ttl
+	return Of(c).FailsafeAt + cluster.ProbeRefresh + ttl
 }
 
 // checkTimedSuccessor refuses a successor before readyAt, and while failsafe_mode may have kept the
@@ -148,7 +152,7 @@ func checkTimedSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluste
 	if s.Now < readyAt {
 		return entry.Refuse(rule, message.New("promotion.too-early", "primary", former.Member))
 	}
-	if !c.Settings.Failsafe {
+	if !Of(c).Failsafe {
 		return nil
 	}
 	m := c.MemberNamed(member)
@@ -156,10 +160,10 @@ func checkTimedSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluste
 		return entry.Refuse(rule, message.New("patroni.not-in-failsafe", "member", member, "primary", former.Member))
 	}
 	ttl := leaseTTL(s, m.Lease)
-	if ttl == 0 || s.Now < m.LeaseSince+ttl {
+	if ttl == 0 || s.Now < Of(c).Members[member].LeaseSince+ttl {
 		return entry.Refuse(rule, message.New("patroni.restarted", "member", member, "primary", former.Member))
 	}
-	if c.FailsafeAt != 0 && s.Now < failsafeEnd(c, ttl) {
+	if Of(c).FailsafeAt != 0 && s.Now < failsafeEnd(c, ttl) {
 		return entry.Refuse(rule, message.New("patroni.recent-failsafe", "primary", former.Member))
 	}
 	return nil

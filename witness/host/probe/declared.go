@@ -34,9 +34,9 @@ func services(s *witness.State, spec *host.Host) (out []service, named bool) {
 	switch c := s.Cluster(name); {
 	case c == nil:
 		ports["22"] = toSSH
-	case !c.Leased():
+	case !c.Traits().SinglePrimary:
 		ports["22"], ports["2224"] = toSSH, toHTTP // pcsd; corosync itself speaks UDP
-	case !c.SpeaksEtcd():
+	case !c.Traits().PatroniAPI:
 		if port := c.Spec.Member(member).Port; port != 0 {
 			ports[strconv.Itoa(int(port))] = toHTTP // what it speaks is not known
 		}

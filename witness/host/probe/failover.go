@@ -17,6 +17,7 @@ import (
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 )
 
 const (
@@ -126,13 +127,14 @@ func (w *memberWatch) learn(m *cluster.Member) {
 }
 
 func needsProbes(c *cluster.Cluster) bool {
-	return len(c.Unfenced) > 0 || mayRunInFailsafe(c) || slices.ContainsFunc(c.Members, c.NeedsAPICheck)
+	needsCheck := func(m cluster.Member) bool { return patroni.NeedsAPICheck(c, m) }
+	return len(c.Unfenced) > 0 || mayRunInFailsafe(c) || slices.ContainsFunc(c.Members, needsCheck)
 }
 
 // mayRunInFailsafe reports whether a primary without a lease may be kept running by its standbys.
 func mayRunInFailsafe(c *cluster.Cluster) bool {
 	leaseLost := c.PendingFence != nil || c.AwaitsSuccessor() != nil
-	return c.Settings.Failsafe && (leaseLost || c.Overdue != nil)
+	return patroni.Of(c).Failsafe && (leaseLost || c.Overdue != nil)
 }
 
 // awaitsDetach reports whether the next grant waits for this standby to stop replicating.
@@ -147,7 +149,7 @@ func awaitsDetach(c *cluster.Cluster, member string) bool {
 
 func (w *memberWatch) isAPICheckDue(c *cluster.Cluster, member string) bool {
 	m := c.MemberNamed(member)
-	return m != nil && c.NeedsAPICheck(*m) && time.Since(w.checkedAt) >= apiCheckInterval
+	return m != nil && patroni.NeedsAPICheck(c, *m) && time.Since(w.checkedAt) >= apiCheckInterval
 }
 
 func (f *Failover) probeMember(ctx context.Context, name, member string, watch *memberWatch) {
@@ -268,7 +270,7 @@ func (f *Failover) queryPatroni(ctx context.Context, s *witness.State, spec *clu
 // be a standby. A database whose Patroni or agent hangs keeps accepting writes.
 func (f *Failover) mayWrite(ctx context.Context, s *witness.State, c *cluster.Cluster, spec *cluster.MemberSpec, watch *memberWatch) bool {
 	// The protocol of a lease's service is not known, so only its agent can tell that it is read-only.
-	if m := c.MemberNamed(spec.Name); m != nil && !c.SpeaksEtcd() {
+	if m := c.MemberNamed(spec.Name); m != nil && c.Traits().AgentSessions {
 		return m.Role == "primary"
 	}
 	port := portOf(watch.connURL)
@@ -276,8 +278,8 @@ func (f *Failover) mayWrite(ctx context.Context, s *witness.State, c *cluster.Cl
 	case port != "":
 	case spec.Port != 0:
 		port = strconv.Itoa(int(spec.Port))
-	case c.SpeaksEtcd():
-		port = "5432"
+	case c.Traits().DefaultPort != 0:
+		port = strconv.Itoa(int(c.Traits().DefaultPort))
 	default:
 		return false
 	}
@@ -293,7 +295,7 @@ func (f *Failover) mayWrite(ctx context.Context, s *witness.State, c *cluster.Cl
 	if !slices.ContainsFunc(s.HostAddresses(spec.Host), accepts) {
 		return false
 	}
-	if !c.SpeaksEtcd() {
+	if !c.Traits().PatroniAPI {
 		return true
 	}
 	status := f.queryPatroni(ctx, s, spec, watch)

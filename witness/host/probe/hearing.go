@@ -43,7 +43,7 @@ func (h *Hearing) TurnedAwayFromHTTP(remote, principal, why string) {
 	ap, _ := netip.ParseAddrPort(remote)
 	host, _ := s.HostByAddress(ap.Addr().Unmap().WithZone("").String())
 	for c := range s.On(host) {
-		if p := s.Principal(principal); c.Leased() && !c.SpeaksEtcd() && (p == nil || s.Authorize(access.Who{Name: p.Name, Kind: p.Kind}, access.MayUseKeys, access.Target{Cluster: c.Name}).OK) {
+		if p := s.Principal(principal); c.Traits().AgentSessions && (p == nil || s.Authorize(access.Who{Name: p.Name, Kind: p.Kind}, access.MayUseKeys, access.Target{Cluster: c.Name}).OK) {
 			h.TurnedAway(remote, "", why)
 			return
 		}

@@ -61,14 +61,14 @@ type reach struct {
 // host is left to the first cluster on it.
 func isProbed(s *witness.State, c *cluster.Cluster) bool {
 	if !usesAgent(c) {
-		return c.SpeaksEtcd()
+		return c.Traits().PatroniAPI
 	}
 	owns := func(m cluster.MemberSpec) bool { return s.Placed[m.Host].Cluster == c.Name }
 	return isFast(s, c) && slices.ContainsFunc(c.Spec.Members, owns)
 }
 
 // usesAgent reports whether the members of a cluster use the lease API. c may be nil.
-func usesAgent(c *cluster.Cluster) bool { return c != nil && c.Leased() && !c.SpeaksEtcd() }
+func usesAgent(c *cluster.Cluster) bool { return c != nil && c.Traits().AgentSessions }
 
 // runsAgent reports whether a host is a member of a lease cluster.
 func runsAgent(s *witness.State, host string) bool {

@@ -55,7 +55,7 @@ type reason struct {
 }
 
 func reasonOf(s *witness.State, c *cluster.Cluster) reason {
-	r := reason{epoch: max(c.Epoch, 1) - 1, moving: c.Switch != "" || c.Holder == "" && c.Last != ""}
+	r := reason{epoch: max(c.Epoch, 1) - 1, moving: c.SwitchoverRequested() || c.Holder == "" && c.Last != ""}
 	if !c.Guarded() {
 		return r // no decision can come of a probe
 	}

@@ -61,7 +61,7 @@ func (w *Writes) Run(ctx context.Context) error {
 		timing:  w.Timing,
 		hurry:   writesBusy,
 		thrift:  2,
-		covers:  func(_ *witness.State, c *cluster.Cluster) bool { return c.SpeaksEtcd() },
+		covers:  func(_ *witness.State, c *cluster.Cluster) bool { return c.Traits().PatroniAPI },
 		visitor: func() visit { return (&writer{w: w}).visit },
 		align:   w.alignToSlot,
 	}).run(ctx)
@@ -213,7 +213,7 @@ func (r *writer) untilNewEpoch(ctx context.Context, c *cluster.Cluster) (context
 // changing says whether the holder changes or is about to.
 func (r *writer) changing(c *cluster.Cluster) bool {
 	t := &r.seen
-	now := c != nil && (c.Current() != nil || c.Switch != "" || c.Holder != t.member || c.Epoch != t.epoch || t.yes.IsZero() || t.refused > 0)
+	now := c != nil && (c.Current() != nil || c.SwitchoverRequested() || c.Holder != t.member || c.Epoch != t.epoch || t.yes.IsZero() || t.refused > 0)
 	switch {
 	case !now:
 		r.hurry = time.Time{}

@@ -29,7 +29,7 @@ func (v View) watch() entry.Command {
 		return recovery.EndStep{Execution: e.ID, Step: s.ID, Outcome: recovery.Outcome{OK: ok, Text: fmt.Sprintf(format, args...)}}
 	}
 	for _, a := range e.Aims { // the way back would lead to the member that has failed
-		if c := v.Diary.clusters.Cluster(a.Cluster); run.Kind == Switchover && c != nil && c.Leased() &&
+		if c := v.Diary.clusters.Cluster(a.Cluster); run.Kind == Switchover && c != nil && c.Traits().SinglePrimary &&
 			slices.ContainsFunc(c.Runs, func(r *cluster.Run) bool { return r.ID > e.ID && r.Kind == cluster.RunFailover }) {
 			return recovery.Abort{Execution: e.ID, By: Calendar, Reason: "no drill goes on beside a real failure: " + c.Name + " has a failover"}
 		}
@@ -102,7 +102,7 @@ func (v View) failure(run *Run, e *recovery.Execution) string {
 		if h := v.Health(name); h.Word.Rank() >= health.Failover.Rank() && h.Cause != health.CauseNoQuorum {
 			return fmt.Sprintf("%s is %s: %s", name, h.Word, h.Why)
 		}
-		if c.Leased() && c.HolderSince > run.Since {
+		if c.Traits().SinglePrimary && c.HolderSince > run.Since {
 			return fmt.Sprintf("%s has got another holder, %s", name, c.Holder)
 		}
 	}

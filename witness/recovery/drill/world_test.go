@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/patroni"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
@@ -180,7 +181,7 @@ func (w *world) patroni() {
 		}
 	}
 	var wish struct{ Member string }
-	if c := w.s.Cluster("db"); c.Switch != "" && !w.deaf && json.Unmarshal([]byte(c.Switch), &wish) == nil {
+	if c := w.s.Cluster("db"); patroni.Of(c).FailoverKey != "" && !w.deaf && json.Unmarshal([]byte(patroni.Of(c).FailoverKey), &wish) == nil {
 		if w.leases[wish.Member] != 0 && !c.Lost() {
 			w.handOver(wish.Member)
 		}

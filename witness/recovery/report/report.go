@@ -207,7 +207,7 @@ func NotTested(s *witness.State, results []*drill.Result) (out []string) {
 		}
 	}
 	for name, c := range s.Clusters() {
-		look("cluster "+name, name, textutil.Either(c.Leased(), []string{drill.Switchover, drill.FenceTest, drill.Restore}, []string{drill.Switchover, drill.Restore})...)
+		look("cluster "+name, name, textutil.Either(c.Traits().SinglePrimary, []string{drill.Switchover, drill.FenceTest, drill.Restore}, []string{drill.Switchover, drill.Restore})...)
 	}
 	look("the witnesses", "", drill.WitnessLoss)
 	look("the people on call", "", drill.Alert)

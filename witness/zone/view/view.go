@@ -13,7 +13,6 @@ import (
 	"github.com/quorate/quorate/dnsfailover"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -117,7 +116,7 @@ func absolute(zone string) string { return strings.ToLower(strings.TrimSuffix(zo
 
 func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 	view := dnsfailover.ClusterView{
-		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: !c.Leased() || c.Spec.Kind == lease.Name,
+		Name: c.Name, Zone: c.Spec.Zone, Epoch: c.Epoch, NoService: c.Traits().DefaultPort == 0,
 		PrimaryPolicy: rolePolicy(s, c, &c.Spec.PrimaryAnswers, c.Spec.NoHolder),
 		ReplicaPolicy: rolePolicy(s, c, &c.Spec.ReplicaAnswers, ""),
 	}
@@ -131,7 +130,7 @@ func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 	for _, m := range c.Spec.Members {
 		t := target(s, c, m)
 		view.Members = append(view.Members, t)
-		if !c.Leased() { // several hold it together
+		if !c.Traits().SinglePrimary { // several hold it together
 			if s.Serves(c, m.Name) {
 				view.Primaries = append(view.Primaries, t)
 			}

@@ -160,7 +160,7 @@ func (l *Learner) Report(ctx context.Context, name string, sees func(cluster, ho
 	})
 	var clusters []string
 	for of, c := range v.State.Clusters() {
-		if (name == "" || name == of) && c.Leased() && len(clusters) < maxListed && sees(of, "") {
+		if (name == "" || name == of) && c.Traits().SinglePrimary && len(clusters) < maxListed && sees(of, "") {
 			clusters = append(clusters, of)
 		}
 	}

@@ -39,7 +39,7 @@ func (l *Learner) watchRenewals(s *witness.State, now time.Time) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for name, c := range s.Clusters() {
-		if c.Holder == "" || !c.Leased() {
+		if c.Holder == "" || !c.Traits().SinglePrimary {
 			continue
 		}
 		before := time.Now()
@@ -68,19 +68,19 @@ func (l *Learner) watchRenewals(s *witness.State, now time.Time) {
 
 // timing returns that of a cluster with a lease. The defaults are Patroni's.
 func timing(c *cluster.Cluster) baseline.Timing {
-	if !c.SpeaksEtcd() {
+	if c.Traits().AgentSessions {
 		return baseline.Timing{TTL: lease.TTL(c.Spec), Pause: lease.TTL(c.Spec) / 3}
 	}
 	seconds := func(n, usual int64) time.Duration {
 		return time.Duration(cmp.Or(min(max(n, 0), 3600), usual)) * time.Second
 	}
-	return baseline.Timing{TTL: seconds(c.Settings.TTL, 30), Pause: seconds(c.Settings.LoopWait, 10)}
+	return baseline.Timing{TTL: seconds(c.Settings.TTL, 30), Pause: seconds(c.Settings.RenewInterval, 10)}
 }
 
 // candidates returns other timings that a cluster could have. Recent Patroni versions reject a ttl under 20, and all require that loop_wait +
 // 2 retry_timeout ≤ ttl: a quarter for the loop leaves room for that.
 func candidates(c *cluster.Cluster) (out []baseline.Timing) {
-	if !c.SpeaksEtcd() {
+	if c.Traits().AgentSessions {
 		for _, ttl := range []time.Duration{2, 3, 5, 10, 20, 30} {
 			out = append(out, baseline.Timing{TTL: ttl * time.Second, Pause: ttl * time.Second / 3})
 		}

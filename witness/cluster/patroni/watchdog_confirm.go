@@ -1,9 +1,10 @@
-package cluster
+package patroni
 
 import (
 	"cmp"
 	"time"
 
+	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -40,26 +41,26 @@ type WatchdogRef struct {
 func (ConfirmWatchdogs) CommandName() string { return "confirm-watchdogs" }
 
 // AwaitsWatchdog reports whether the watchdog of a live primary still has to be confirmed.
-func (c *Cluster) AwaitsWatchdog() bool {
-	return c.Watchdog != nil && !c.Watchdog.Confirmed && !c.Lost()
+func AwaitsWatchdog(c *cluster.Cluster) bool {
+	return Of(c).Watchdog != nil && !Of(c).Watchdog.Confirmed && !c.Lost()
 }
 
 // ConfirmsWatchdog reports whether a renewal at the given cluster time confirms the watchdog.
-func (c *Cluster) ConfirmsWatchdog(renewedAt entry.Time) bool {
-	loop := time.Duration(min(cmp.Or(max(c.Settings.LoopWait, 0), 10), 3600)) * time.Second
-	return renewedAt >= c.Watchdog.Since+loop
+func ConfirmsWatchdog(c *cluster.Cluster, renewedAt entry.Time) bool {
+	loop := time.Duration(min(cmp.Or(max(c.Settings.RenewInterval, 0), 10), 3600)) * time.Second
+	return renewedAt >= Of(c).Watchdog.Since+loop
 }
 
-func (tx Tx) confirmWatchdogs(cmd ConfirmWatchdogs) {
+func confirmWatchdogs(tx cluster.Tx, cmd ConfirmWatchdogs) {
 	for _, ref := range cmd.Items {
 		c := tx.State.Cluster(ref.Cluster)
-		if c == nil || !c.AwaitsWatchdog() || c.Watchdog.Index != ref.Index {
+		if c == nil || !AwaitsWatchdog(c) || Of(c).Watchdog.Index != ref.Index {
 			continue
 		}
 		c = tx.CopyOf(c.Name)
-		watchdog := *c.Watchdog
+		watchdog := *Of(c).Watchdog
 		watchdog.Confirmed = true
-		c.Watchdog = &watchdog
+		edit(c).Watchdog = &watchdog
 		tx.Put(c, true)
 	}
 }
