@@ -145,41 +145,6 @@ func begin(t *testing.T, conn net.Conn, settings []http2.Setting, path, contentT
 	return f
 }
 
-// gRPC clients get the gRPC library's own server, in plain text and in TLS, whether
-// they wait for the server's settings or not; all others get the HTTP server.
-func TestWhoGetsWhichServer(t *testing.T) {
-	ca := newAuthority(t)
-	noPush := []http2.Setting{{ID: http2.SettingEnablePush}}
-	for name, conf := range map[string]*tls.Config{"plain": nil, "TLS": ca.server(tls.NoClientCert)} {
-		s := start(t, withTLS(conf))
-		for _, c := range []struct {
-			name        string
-			settings    []http2.Setting
-			contentType string
-			grpc        bool
-		}{
-			{"grpc-go", nil, "", true},
-			{"gRPC at once", noPush, "application/grpc", true},
-			{"JSON", noPush, "application/json", false},
-			{"JSON with few settings", nil, "application/json", false},
-			{"silent", noPush, "", false},
-		} {
-			t.Run(name+"/"+c.name, func(t *testing.T) {
-				conn := s.connect()
-				if conf != nil {
-					conn = tls.Client(conn, &tls.Config{RootCAs: ca.pool, ServerName: "127.0.0.1", NextProtos: []string{"h2"}})
-				}
-				frame := must.Get(begin(t, conn, c.settings, "/etcdserverpb.Maintenance/Status", c.contentType).ReadFrame())(t)
-				// The bound of headers tells the servers apart.
-				limit, _ := frame.(*http2.SettingsFrame).Value(http2.SettingMaxHeaderListSize)
-				if (limit == 64<<10) != c.grpc {
-					t.Errorf("headers are bounded by %d", limit)
-				}
-			})
-		}
-	}
-}
-
 // Whoever connects and says nothing, or not enough, is not kept for ever.
 func TestSilentConnectionsAreClosed(t *testing.T) {
 	t.Parallel()
@@ -215,7 +180,7 @@ func TestClearTextOnATLSPortIsExplained(t *testing.T) {
 	s, _ := secure(t)
 	conn := s.connect()
 	_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-	if b, err := io.ReadAll(conn); err != nil || !strings.Contains(string(b), "HTTP request to an HTTPS server") {
+	if b, err := io.ReadAll(conn); err != nil || !strings.Contains(string(b), "use https") {
 		t.Fatalf("%q %v", b, err)
 	}
 }
@@ -227,7 +192,10 @@ func TestLargeAnswersMustBeTaken(t *testing.T) {
 	conn := s.connect()
 	f := begin(t, conn, nil, "/etcdserverpb.KV/Range", "application/grpc")
 	must.NoError(t, f.WriteData(1, true, []byte("\x00\x00\x00\x00\x03\x0a\x01a"))) // RangeRequest{Key: "a"}
-	wantClosed(t, conn)                                                            // Go's client library takes everything: this one gives no window
+	// This client never opens its flow control window, so the server has to reset the stream.
+	must.NoError(t, conn.SetReadDeadline(time.Now().Add(time.Minute)))
+	for must.Get(f.ReadFrame())(t).Header().Type != http2.FrameRSTStream {
+	}
 	s.post("/v3/kv/range", `{"key":"YQ=="}`)
 }
 

@@ -2,50 +2,84 @@ package etcdapi
 
 import (
 	"context"
+	"encoding/binary"
 	"io"
 	"net/http"
 
 	"google.golang.org/grpc"
+
+	"github.com/quorate/quorate/internal/connlimit"
 )
 
-// onDemand is the body of a gRPC call at the HTTP server. There the library reads whatever comes, each piece into a buffer
-// of its own, and no flow control holds the client back. So it gets full buffers, and a message when the service asks for one.
+// prefixSize is the size of the flag and the length that precede each gRPC message.
+const prefixSize = 5
+
+// onDemand is the request body of a gRPC call. Behind net/http, grpc-go reads and buffers whatever
+// arrives, so flow control would never slow a client down. onDemand therefore passes a message on only
+// when the service asks for one, and counts it against the memory limit of the client.
 type onDemand struct {
 	io.ReadCloser
-	asked  chan struct{}
-	closed <-chan struct{}
-	close  func()
-	left   int // bytes of the message that is being read
+	guest *connlimit.Guest
+	asked chan struct{}
+	ctx   context.Context
+	close func()
+	left  int // The unread bytes of the current message.
+	held  int // The bytes that count against the limit.
 }
 
 type demandKey struct{}
 
-// readOnDemand returns a request with such a body.
-func readOnDemand(r *http.Request) *http.Request {
-	open, cancel := context.WithCancel(r.Context())
-	body := &onDemand{ReadCloser: r.Body, asked: make(chan struct{}, 1), closed: open.Done(), close: cancel}
+// readOnDemand replaces the body of a request. The caller must release the body after the call.
+func readOnDemand(r *http.Request, guest *connlimit.Guest) (*http.Request, *onDemand) {
+	ctx, cancel := context.WithCancel(r.Context())
+	body := &onDemand{ReadCloser: r.Body, guest: guest, asked: make(chan struct{}, 1), ctx: ctx, close: cancel}
 	body.asked <- struct{}{}
 	r = r.WithContext(context.WithValue(r.Context(), demandKey{}, body))
 	r.Body = body
-	return r
+	return r, body
 }
 
+// Read fills p completely unless the message ends, because grpc-go keeps a buffer for each call of Read.
 func (b *onDemand) Read(p []byte) (n int, err error) {
 	if b.left == 0 {
-		var next inbound
-		if _, err := io.ReadFull(b.ReadCloser, next.prefix[:]); err != nil {
+		var prefix [prefixSize]byte
+		if _, err := io.ReadFull(b.ReadCloser, prefix[:]); err != nil {
 			return 0, err
 		}
-		select {
-		case <-b.asked:
-		case <-b.closed:
-			return 0, io.ErrClosedPipe
+		if err := b.admit(binary.BigEndian.Uint32(prefix[1:])); err != nil {
+			return 0, err
 		}
-		n, b.left = copy(p, next.prefix[:]), next.size()
+		n = copy(p, prefix[:])
 	}
 	more, err := io.ReadFull(b.ReadCloser, p[n:min(len(p), b.left)])
 	b.left -= n + more
 	return n + more, err
+}
+
+// admit waits until the service asks for a message, and reserves memory for it.
+func (b *onDemand) admit(length uint32) error {
+	select {
+	case <-b.asked:
+	case <-b.ctx.Done():
+		return io.ErrClosedPipe
+	}
+	b.release()
+	size := int(min(length, recvBytes)) // grpc-go ends the call if a message is larger.
+	if size > smallBytes {
+		if !b.guest.Await(b.ctx, size, shareWait) {
+			return connlimit.ErrFull
+		}
+		b.held = size
+	}
+	b.left = prefixSize + size
+	return nil
+}
+
+func (b *onDemand) release() {
+	if b.held > 0 {
+		b.guest.Hold(-b.held)
+		b.held = 0
+	}
 }
 
 func (b *onDemand) Close() error {

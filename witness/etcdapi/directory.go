@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"context"
-	"crypto/tls"
 	"crypto/x509"
 	"errors"
 	"net/http"
@@ -163,14 +162,9 @@ func certificateOf(ctx context.Context) *x509.Certificate {
 	if !ok {
 		return nil
 	}
-	var state *tls.ConnectionState
-	switch info := p.AuthInfo.(type) {
-	case *clientConn:
-		state = &info.State
-	case credentials.TLSInfo: // of the HTTP server
-		state = &info.State
-	}
-	if state == nil || len(state.VerifiedChains) == 0 {
+	info, _ := p.AuthInfo.(credentials.TLSInfo)
+	state := &info.State
+	if len(state.VerifiedChains) == 0 {
 		return nil
 	}
 	return state.VerifiedChains[0][0]

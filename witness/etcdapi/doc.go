@@ -6,7 +6,7 @@
 // The services and the gateway are etcd's own generated code; this package holds
 // the behaviour behind them. Reads that allow it and all watches are answered from
 // the local state; everything else goes through the Backend to the leader.
-// Start with server.go, which splits the port, and keyspace.go; watch.go is the hard part.
+// Start with server.go and keyspace.go; watch.go is the hard part.
 //
 // Two rules shape the code:
 //

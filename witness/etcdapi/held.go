@@ -2,7 +2,6 @@ package etcdapi
 
 import (
 	"context"
-	"encoding/binary"
 	"runtime"
 	"sync"
 	"time"
@@ -22,7 +21,7 @@ import (
 // What a call makes this node hold counts against the memory of its client, see [connlimit.Guest.Take].
 const (
 	// streamBytes is what an open call costs, with a request and an answer of up to smallBytes.
-	streamBytes = 12 << 10
+	streamBytes = 24 << 10
 	smallBytes  = 2 << 10
 	// jsonFactor is how much more an answer takes while it is written as JSON.
 	jsonFactor = 3
@@ -97,34 +96,6 @@ func (c holdingCodec) Marshal(v any) (mem.BufferSlice, error) {
 	}
 	runtime.AddCleanup(&raw, h.Put, nil) // gRPC forgets an answer that meets the end of its stream
 	return mem.BufferSlice{mem.NewBuffer(&raw, h)}, nil
-}
-
-// inbound follows the messages that a client sends on a stream: each has a flag and its length before it (gRPC over
-// HTTP/2, "Length-Prefixed-Message").
-type inbound struct {
-	prefix     [5]byte
-	unfinished int  // bytes of the last message, if it is not whole
-	unanswered int  // bytes since the server last said something, those included
-	opaque     bool // padded, or no gRPC: nothing counts as whole
-}
-
-func (m *inbound) size() int {
-	return len(m.prefix) + int(binary.BigEndian.Uint32(m.prefix[1:])&^(3<<30))
-}
-
-func (m *inbound) feed(p []byte) {
-	m.unanswered += len(p)
-	for len(p) > 0 && !m.opaque {
-		n := min(len(p), m.size()-m.unfinished)
-		if m.unfinished < len(m.prefix) {
-			n = copy(m.prefix[m.unfinished:], p)
-		}
-		m.opaque, p = m.prefix[0] > 1, p[n:]
-		if m.unfinished += n; m.unfinished == m.size() {
-			m.unfinished = 0
-		}
-	}
-	m.unfinished += len(p)
 }
 
 // welcome returns the connection of a call, and finds out whose it is before anything is read of the request. Who is

@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -38,9 +39,8 @@ const maxBodyBytes = 3 << 20
 // strangerBytes is how much of a body is kept before its sender is known.
 const strangerBytes = 4 << 10
 
-// split sends what gRPC there is on the HTTP server's connections to the gRPC server
-// and everything else to the HTTP handlers. The protocol version alone does not tell:
-// curl speaks HTTP/2 to the gateway over TLS.
+// split routes a request to the gRPC server or to the JSON gateway. The protocol version is not
+// enough to decide, because curl uses HTTP/2 for JSON over TLS.
 func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handler {
 	return http.HandlerFunc(func(inner http.ResponseWriter, r *http.Request) {
 		w := newPatientWriter(inner, a.limits.Patience)
@@ -57,18 +57,53 @@ func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handle
 			writeError(r.Context(), nil, nil, w, r, rpctypes.ErrGRPCPermissionDenied)
 		case r.ProtoMajor != 2:
 			a.lobby.Bodies(plain).ServeHTTP(w, r)
-		case !guest.Take(0): // streams and bodies of HTTP/2 are counted by windows
-			writeError(r.Context(), nil, nil, w, r, rpctypes.ErrGRPCRequestTooManyRequests)
-		case !strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
-			plain.ServeHTTP(w, r)
-		case r.URL.Path == pb.Watch_Watch_FullMethodName, r.URL.Path == pb.Lease_LeaseKeepAlive_FullMethodName:
-			rpc.ServeHTTP(w, readOnDemand(r))
 		default:
-			// The request of a unary call must come at once. The deadline is the stream's own.
-			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
-			rpc.ServeHTTP(w, readOnDemand(r))
+			a.serveHTTP2(w, r, guest, rpc, plain)
 		}
 	})
+}
+
+// serveHTTP2 counts a stream against the memory limit of its client, and serves it.
+func (a *api) serveHTTP2(w http.ResponseWriter, r *http.Request, guest *connlimit.Guest, rpc, plain http.Handler) {
+	isGRPC := strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
+	cost := streamBytes + max(0, headerSize(r)-smallBytes)
+	if !guest.Take(cost) {
+		if isGRPC {
+			writeGRPCError(w, rpctypes.ErrGRPCRequestTooManyRequests)
+		} else {
+			writeError(r.Context(), nil, nil, w, r, rpctypes.ErrGRPCRequestTooManyRequests)
+		}
+		return
+	}
+	defer guest.Hold(-cost)
+	if !isGRPC {
+		a.lobby.Bodies(plain).ServeHTTP(w, r)
+		return
+	}
+	if r.URL.Path != pb.Watch_Watch_FullMethodName && r.URL.Path != pb.Lease_LeaseKeepAlive_FullMethodName {
+		// The request of a unary call must arrive promptly. The deadline applies to this stream only.
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
+	}
+	r, body := readOnDemand(r, guest)
+	defer body.release()
+	rpc.ServeHTTP(w, r)
+}
+
+func headerSize(r *http.Request) int {
+	size := len(r.RequestURI) + len(r.Host)
+	for name, values := range r.Header {
+		for _, value := range values {
+			size += len(name) + len(value)
+		}
+	}
+	return size
+}
+
+// writeGRPCError sends a "Trailers-Only" response (gRPC over HTTP/2). The message must be ASCII.
+func writeGRPCError(w http.ResponseWriter, err error) {
+	w.Header().Set("Content-Type", "application/grpc")
+	w.Header().Set("Grpc-Status", strconv.Itoa(int(status.Code(err))))
+	w.Header().Set("Grpc-Message", status.Convert(err).Message())
 }
 
 // routes are the handlers for JSON and health checks.

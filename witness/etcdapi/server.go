@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
 	"net"
 	"net/http"
 	"sync/atomic"
@@ -17,6 +16,7 @@ import (
 
 	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/internal/panics"
+	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness"
 )
 
@@ -93,41 +93,33 @@ func (s *Server) Run(ctx context.Context) error {
 	a.reports.door = make(chan struct{}, reportsAtOnce)
 	a.authority = &authority{directory: s.Directory}
 	s.running.Store(a)
-	rpc, inner := newRPC(a, &s.sessions, a.forClients()...), newRPC(a, &s.sessions, grpc.MaxConcurrentStreams(math.MaxUint32))
+	rpc := newRPC(a, &s.sessions)
 	gateway, err := newGateway(ctx, a)
 	if err != nil {
 		return fmt.Errorf("etcd API: building the JSON gateway: %w", err)
 	}
-	web := s.webServer(a, inner, gateway)
-	port := newSplitter(&countingListener{Listener: s.Listener, sessions: &s.sessions, lobby: &s.Lobby}, s.TLS, s.Log)
-	port.refused, port.patience = s.Refused, a.limits.Patience
-	s.Log.Info("etcd API is served", "addr", port.l.Addr().String(), "tls", s.TLS != nil)
+	web := s.webServer(a, rpc, gateway)
+	port := s.listener()
+	s.Log.Info("etcd API is served", "addr", port.Addr().String(), "tls", s.TLS != nil)
 
 	g, ctx := panics.NewSupervisor(ctx)
 	g.Go(func() error { return a.leader.run(ctx) })
 	g.Go(func() error { return a.index.follow(ctx, a.backend) })
-	g.Go(port.run)
-	g.Go(func() error { return served("its gRPC server", rpc.Serve(port.rpc)) })
-	g.Go(func() error { return served("its HTTP server", web.Serve(port.web)) })
+	g.Go(func() error {
+		if err := web.Serve(port); !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
+			return fmt.Errorf("the etcd API has stopped serving: %w", err)
+		}
+		return nil
+	})
 	g.Go(func() error {
 		<-ctx.Done()
-		// Streams first, or the requests below would never be finished; the inner
-		// server last, since requests of the HTTP server go through it.
-		close(stopping)
-		port.stop()
+		close(stopping) // Shutdown would otherwise wait for the open watches.
 		grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), stopGrace)
 		defer cancel()
-		hurry := context.AfterFunc(grace, rpc.Stop)
-		var both panics.Group
-		both.Go(rpc.GracefulStop)
-		both.Go(func() {
-			if web.Shutdown(grace) != nil {
-				_ = web.Close()
-			}
-		})
-		both.Wait()
-		hurry()
-		inner.Stop()
+		if web.Shutdown(grace) != nil {
+			_ = web.Close()
+		}
+		rpc.Stop()
 		return nil
 	})
 	err = g.Wait()
@@ -135,18 +127,22 @@ func (s *Server) Run(ctx context.Context) error {
 	return err
 }
 
-// webServer returns the server of JSON clients, and of whoever speaks HTTP/2 in a way
-// that does not tell.
+// webServer returns the HTTP server, which serves both JSON and gRPC.
 func (s *Server) webServer(a *api, rpc *grpc.Server, gateway http.Handler) *http.Server {
 	web := &http.Server{
-		Handler:           secured(s.split(a, rpc, s.routes(a, gateway))),
-		ConnContext:       connContext,
+		Handler:           s.split(a, rpc, s.routes(a, gateway)),
 		ReadHeaderTimeout: openingTime,
 		IdleTimeout:       idleTimeout,
 		Protocols:         new(http.Protocols),
-		HTTP2:             &http.HTTP2Config{MaxConcurrentStreams: streamsPerConn, MaxReadFrameSize: maxFrame},
-		MaxHeaderBytes:    maxHeaderBytes / 4,
-		ErrorLog:          slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug), // faults of clients
+		HTTP2: &http.HTTP2Config{
+			MaxConcurrentStreams:          streamsPerConn,
+			MaxReadFrameSize:              maxFrame,
+			MaxReceiveBufferPerStream:     receiveWindow,
+			MaxReceiveBufferPerConnection: 2 * receiveWindow,
+			WriteByteTimeout:              a.limits.Patience,
+		},
+		MaxHeaderBytes: maxHeaderBytes,
+		ErrorLog:       slog.NewLogLogger(s.Log.Handler(), slog.LevelDebug), // faults of clients
 	}
 	web.Protocols.SetHTTP1(true)
 	web.Protocols.SetHTTP2(true)
@@ -154,10 +150,18 @@ func (s *Server) webServer(a *api, rpc *grpc.Server, gateway http.Handler) *http
 	return web
 }
 
-// served says whether a server ended otherwise than by a stop.
-func served(what string, err error) error {
-	if err == nil || errors.Is(err, grpc.ErrServerStopped) || errors.Is(err, http.ErrServerClosed) || errors.Is(err, net.ErrClosed) {
-		return nil
+// listener adds connection limits to s.Listener, and TLS if that is configured.
+func (s *Server) listener() net.Listener {
+	counting := &countingListener{Listener: s.Listener, sessions: &s.sessions, lobby: &s.Lobby}
+	if s.TLS == nil {
+		return counting
 	}
-	return fmt.Errorf("etcd API: %s stopped serving: %w", what, err)
+	config := s.TLS.Clone()
+	config.NextProtos = []string{"h2", "http/1.1"}
+	return pki.Listen(counting, config, func(remote net.Addr, err error) {
+		s.Log.Debug("etcd API: TLS handshake failed", "remote", remote, "err", err)
+		if s.Refused != nil {
+			s.Refused(remote, err)
+		}
+	})
 }

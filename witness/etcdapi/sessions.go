@@ -107,7 +107,7 @@ type countingListener struct {
 }
 
 // Accept returns the next connection.
-func (l *countingListener) Accept() (*countedConn, error) {
+func (l *countingListener) Accept() (net.Conn, error) {
 	conn, err := l.Listener.Accept()
 	for err == nil && l.sessions.refuses(remoteHost(conn.RemoteAddr().String())) {
 		_ = conn.Close() // nothing was sent

@@ -17,7 +17,7 @@ func TestAcceptedConnectionsAreProbed(t *testing.T) {
 	defer client.Close()
 	conn := must.Get((&countingListener{Listener: inner, sessions: &sessions{}, lobby: &new(Server).Lobby}).Accept())(t)
 	defer conn.Close()
-	raw := must.Get(conn.Conn.(*net.TCPConn).SyscallConn())(t)
+	raw := must.Get(conn.(*countedConn).Conn.(*net.TCPConn).SyscallConn())(t)
 	for _, o := range []struct {
 		name             string
 		level, opt, want int
