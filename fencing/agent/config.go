@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // Directory is where Debian and Pacemaker keep fence agents. Nothing else is run.
@@ -40,9 +41,9 @@ type Config struct {
 // settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	c := Config{Options: map[string]string{}}
-	fields := fencing.Fields{
-		"name": &c.Name, "agent": &c.Agent, "proves": (*string)(&c.Proves), "parallel": fencing.Parsed(&c.Parallel, parseBool),
-		"plug":           func(value string) error { c.Plugs = fencing.List(value); return nil },
+	fields := options.Fields{
+		"name": &c.Name, "agent": &c.Agent, "proves": (*string)(&c.Proves), "parallel": options.Parsed(&c.Parallel, parseBool),
+		"plug":           func(value string) error { c.Plugs = options.List(value); return nil },
 		"status_timeout": &c.StatusTimeout, "call_timeout": &c.CallTimeout, "attempt_timeout": &c.AttemptTimeout,
 	}
 	for key := range settings {
@@ -69,7 +70,7 @@ var agentName = regexp.MustCompile(`^fence_[a-z0-9_]{1,40}$`)
 // New makes a device. It does no I/O. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
 	t := traitOf(c.Agent)
-	faults := fencing.Faults{Driver: "agent"}
+	faults := options.Errors{Driver: "agent"}
 	if !agentName.MatchString(c.Agent) {
 		faults.Add("agent: %q is not the name of a fence agent, such as fence_ipmilan", c.Agent)
 	}

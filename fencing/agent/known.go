@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // risk is how far an agent's word can be trusted beyond what this package makes up for.
@@ -103,7 +104,7 @@ var reserved = map[string]string{
 }
 
 // checkOptions notes what is wrong with the options for this agent.
-func (t trait) checkOptions(faults *fencing.Faults, options map[string]string) {
+func (t trait) checkOptions(faults *options.Errors, options map[string]string) {
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		value := options[name]
 		if why := reserved[name]; why != "" {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // Lines are the GPIO lines of this machine. hw.Lines in this module is one such.
@@ -39,10 +40,10 @@ func Open(settings map[string]string, here string, lines Lines) (fencing.Device,
 		c.Name = cmp.Or(c.Name, fmt.Sprintf("%s %s:%d", c.Witness, c.Chip, c.Line))
 		return &Device{config: c, here: here, lines: lines}, c.validate(settings)
 	}
-	return fencing.Open("gpio", settings, &c, build, fencing.Fields{
+	return fencing.Open("gpio", settings, &c, build, options.Fields{
 		"name": &c.Name, "witness": &c.Witness, "chip": &c.Chip,
-		"line": fencing.Parsed(&c.Line, parseLine), "off": fencing.Parsed(&c.Off, parseLevel),
-		"sense": fencing.Parsed(&c.Sense, parseLine), "sense_off": fencing.Parsed(&c.SenseOff, parseLevel),
+		"line": options.Parsed(&c.Line, parseLine), "off": options.Parsed(&c.Off, parseLevel),
+		"sense": options.Parsed(&c.Sense, parseLine), "sense_off": options.Parsed(&c.SenseOff, parseLevel),
 	})
 }
 
@@ -62,7 +63,7 @@ func parseLevel(value string) (high bool, err error) {
 }
 
 func (c Config) validate(settings map[string]string) error {
-	faults := fencing.Faults{Driver: "gpio"}
+	faults := options.Errors{Driver: "gpio"}
 	if c.Witness == "" {
 		faults.Add("witness: say on whose board the relay is; the same line of another witness may switch another machine")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/bougou/go-ipmi/pkg/types"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // Limits of IPMI 2.0: RAKP message 1 has 16 bytes for the name (13.20), a password has up to 20 (22.30).
@@ -42,15 +43,15 @@ type Config struct {
 // settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	return fencing.Open("ipmi", settings, &c, New, fencing.Fields{
+	return fencing.Open("ipmi", settings, &c, New, options.Fields{
 		"name": &c.Name, "address": &c.Address, "username": &c.Username, "password": &c.Password, "guid": &c.GUID,
-		"privilege": &c.Privilege, "cipher_suites": fencing.Parsed(&c.CipherSuites, parseSuites),
+		"privilege": &c.Privilege, "cipher_suites": options.Parsed(&c.CipherSuites, parseSuites),
 		"call_timeout": &c.CallTimeout, "resend": &c.Resend,
 	})
 }
 
 func parseSuites(value string) ([]int, error) {
-	suites, err := fencing.Numbers(value)
+	suites, err := options.Numbers(value)
 	if err != nil {
 		err = fmt.Errorf("%w: write 17,3", err)
 	}
@@ -59,7 +60,7 @@ func parseSuites(value string) ([]int, error) {
 
 // New makes a device. It does no I/O. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
-	faults := fencing.Faults{Driver: "ipmi"}
+	faults := options.Errors{Driver: "ipmi"}
 
 	address, err := withPort(c.Address)
 	if err != nil {

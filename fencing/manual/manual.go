@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // Limits of the texts: they become evidence in a replicated log.
@@ -27,12 +28,12 @@ type Config struct {
 // Open makes a device from textual settings. Its error reports every fault at once; README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	return fencing.Open("manual", settings, &c, New, fencing.Fields{"name": &c.Name, "instructions": &c.Instructions, "contact": &c.Contact})
+	return fencing.Open("manual", settings, &c, New, options.Fields{"name": &c.Name, "instructions": &c.Instructions, "contact": &c.Contact})
 }
 
 // New makes a device. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
-	faults := fencing.Faults{Driver: "manual"}
+	faults := options.Errors{Driver: "manual"}
 	if strings.TrimSpace(c.Instructions) == "" {
 		faults.Add("instructions: say where the machine is and what to pull; whoever reads it is in a hurry")
 	}

@@ -13,6 +13,7 @@ import (
 	"github.com/gosnmp/gosnmp"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // Config describes the outlets of one host on one PDU.
@@ -69,8 +70,8 @@ var (
 // at once; README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	number := func(to **int) any { return fencing.Parsed(to, parseNumber) }
-	return fencing.Open("pdu", settings, &c, New, fencing.Fields{
+	number := func(to **int) any { return options.Parsed(to, parseNumber) }
+	return fencing.Open("pdu", settings, &c, New, options.Fields{
 		"name": &c.Name, "address": &c.Address, "model": &c.Model, "outlets": &c.Outlets, "sysname": &c.SysName,
 		"version": &c.Version, "community": &c.Community, "username": &c.Username, "context": &c.Context,
 		"auth_protocol": &c.AuthProtocol, "auth_password": &c.AuthPassword,
@@ -94,7 +95,7 @@ func parseNumber(value string) (*int, error) {
 
 // New makes a device. It does no I/O. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
-	faults := &faultList{fencing.Faults{Driver: "pdu"}}
+	faults := &faultList{options.Errors{Driver: "pdu"}}
 	host, port := faults.address(c.Address)
 	rows := faults.rows(&c)
 	outlets := faults.outlets(rows, c.Outlets)
@@ -117,7 +118,7 @@ func join(outlets []outlet) string {
 }
 
 // faultList has the checks of the settings as its methods.
-type faultList struct{ fencing.Faults }
+type faultList struct{ options.Errors }
 
 func (f *faultList) address(text string) (host string, port uint16) {
 	host, service, err := net.SplitHostPort(text)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // Auth is the way to log in.
@@ -37,7 +38,7 @@ type Config struct {
 	// It must hold this system and no other.
 	Chassis string
 
-	fencing.Trust
+	options.Trust
 
 	DialTimeout time.Duration // default 2 s
 	CallTimeout time.Duration // one request and its whole answer; default 5 s
@@ -47,14 +48,14 @@ type Config struct {
 // error reports every fault at once; README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	return fencing.Open("redfish", settings, &c, New, c.fields(fencing.Fields{
+	return fencing.Open("redfish", settings, &c, New, c.fields(options.Fields{
 		"system": &c.System, "chassis": &c.Chassis, "uuid": &c.UUID, "serial": &c.Serial, "hostname": &c.HostName,
 	}))
 }
 
 // fields are the settings that every Redfish device has, and more.
-func (c *Config) fields(more fencing.Fields) fencing.Fields {
-	maps.Copy(more, fencing.Fields{
+func (c *Config) fields(more options.Fields) options.Fields {
+	maps.Copy(more, options.Fields{
 		"name": &c.Name, "url": &c.URL, "username": &c.Username, "password": &c.Password, "auth": (*string)(&c.Auth),
 		"ca_file": &c.CAFile, "cert_sha256": &c.CertSHA256, "spki_sha256": &c.SPKISHA256, "insecure": &c.Insecure,
 		"dial_timeout": &c.DialTimeout, "call_timeout": &c.CallTimeout,
@@ -64,7 +65,7 @@ func (c *Config) fields(more fencing.Fields) fencing.Fields {
 
 // New makes a device. It does no I/O but reading CAFile. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
-	faults := fencing.Faults{Driver: "redfish"}
+	faults := options.Errors{Driver: "redfish"}
 
 	origin, err := url.Parse(c.URL)
 	switch {

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/fencing/fencetest"
 	"github.com/quorate/quorate/fencing/redfish"
 	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // TestOffWhenOff: what BMCs answer to an order to switch off what is off, and what sounds like it.
@@ -46,7 +47,7 @@ func TestOffWhenOff(t *testing.T) {
 				}
 			}))
 			defer bmc.Close()
-			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", Trust: fencing.Trust{Insecure: true}, System: "/redfish/v1/Systems/1"})
+			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", Trust: options.Trust{Insecure: true}, System: "/redfish/v1/Systems/1"})
 			err := d.Off(t.Context())
 			if errors.Is(err, fencing.ErrAlready) != c.already || (err == nil) != (c.status == 204) {
 				t.Errorf("%v", err)

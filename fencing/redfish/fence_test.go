@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/fencing/fencetest"
 	"github.com/quorate/quorate/fencing/redfish"
 	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/test/must"
 )
 
@@ -40,7 +41,7 @@ func startBMC(t testing.TB, c simulated.Config, faults ...simulated.Fault) *simu
 
 func config(bmc *simulated.BMC) redfish.Config {
 	return redfish.Config{
-		Name: "bmc", URL: bmc.URL(), Username: "admin", Password: password, Trust: fencing.Trust{CertSHA256: bmc.Fingerprint()},
+		Name: "bmc", URL: bmc.URL(), Username: "admin", Password: password, Trust: options.Trust{CertSHA256: bmc.Fingerprint()},
 		CallTimeout: 30 * time.Second, // the tests' Timing bounds the calls
 	}
 }

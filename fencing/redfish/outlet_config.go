@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // OutletConfig describes the outlets of one host on one PDU. The connection is that of Config, of which the fields about
@@ -31,12 +32,12 @@ func (c *OutletConfig) paths() bool {
 // error reports every fault at once; README.md lists the settings.
 func OpenOutlets(settings map[string]string) (fencing.Device, error) {
 	var c OutletConfig
-	return fencing.Open("redfish", settings, &c, NewOutlets, c.fields(fencing.Fields{"pdu": &c.PDU, "serial": &c.Serial, "outlets": &c.Outlets, "group": &c.Group}))
+	return fencing.Open("redfish", settings, &c, NewOutlets, c.fields(options.Fields{"pdu": &c.PDU, "serial": &c.Serial, "outlets": &c.Outlets, "group": &c.Group}))
 }
 
 // NewOutlets makes a device. It does no I/O but reading CAFile. Its error reports every fault at once.
 func NewOutlets(c OutletConfig) (*Outlets, error) {
-	faults := fencing.Faults{Driver: "redfish"}
+	faults := options.Errors{Driver: "redfish"}
 	for part := range strings.SplitSeq(c.Outlets, ",") {
 		switch part = strings.TrimSpace(part); {
 		case part == "":

@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/fencing/fencetest"
 	"github.com/quorate/quorate/fencing/redfish"
 	"github.com/quorate/quorate/fencing/simulated"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/test/must"
 )
 
@@ -90,7 +91,7 @@ func TestCredentialsStayHome(t *testing.T) {
 				}
 			}))
 			defer bmc.Close()
-			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", Trust: fencing.Trust{Insecure: true}})
+			d := open(t, redfish.Config{URL: bmc.URL, Username: "admin", Password: "p", Trust: options.Trust{Insecure: true}})
 			_, readErr := d.Read(t.Context())
 			offErr := d.Off(t.Context())
 			if !errors.Is(offErr, fencing.ErrPermanent) {

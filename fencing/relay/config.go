@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // Config describes the outlets of one machine at one device.
@@ -22,7 +23,7 @@ type Config struct {
 	Outputs  []int  // all must be off
 	Identity string // MAC address or serial number that the device must have; checked before anything is sent
 
-	fencing.Trust // Insecure allows http as well
+	options.Trust // Insecure allows http as well
 
 	DialTimeout time.Duration // default 2 s
 	CallTimeout time.Duration // one request and its whole answer; default 5 s
@@ -32,9 +33,9 @@ type Config struct {
 // README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
-	return fencing.Open("relay", settings, &c, New, fencing.Fields{
+	return fencing.Open("relay", settings, &c, New, options.Fields{
 		"name": &c.Name, "model": &c.Model, "url": &c.URL, "username": &c.Username, "password": &c.Password, "identity": &c.Identity,
-		"output":  fencing.Parsed(&c.Outputs, fencing.Numbers),
+		"output":  options.Parsed(&c.Outputs, options.Numbers),
 		"ca_file": &c.CAFile, "cert_sha256": &c.CertSHA256, "insecure": &c.Insecure,
 		"dial_timeout": &c.DialTimeout, "call_timeout": &c.CallTimeout,
 	})
@@ -42,7 +43,7 @@ func Open(settings map[string]string) (fencing.Device, error) {
 
 // New makes a device. It does no I/O but reading CAFile. Its error reports every fault at once.
 func New(c Config) (*Device, error) {
-	faults := fencing.Faults{Driver: "relay"}
+	faults := options.Errors{Driver: "relay"}
 
 	p, ok := protocols[c.Model]
 	if !ok {

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/fencing/fencetest"
 	"github.com/quorate/quorate/fencing/relay"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/test/must"
 )
 
@@ -21,7 +22,7 @@ var models = map[string][2]int{"shelly-gen1": {0, 1}, "shelly-gen2": {0, 1}, "ta
 
 func config(s *sim, outputs ...int) relay.Config {
 	return relay.Config{
-		Name: "relay", Model: s.model, URL: s.url, Trust: fencing.Trust{Insecure: true}, Username: user, Password: password, Outputs: outputs, Identity: mac,
+		Name: "relay", Model: s.model, URL: s.url, Trust: options.Trust{Insecure: true}, Username: user, Password: password, Outputs: outputs, Identity: mac,
 		CallTimeout: 30 * time.Second,
 	}
 }

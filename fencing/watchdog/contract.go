@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // Kind of the watchdog in the machine.
@@ -46,7 +46,7 @@ const (
 
 // Validate reports every fault at once.
 func (c Contract) Validate() error {
-	faults := fencing.Faults{Driver: "watchdog"}
+	faults := options.Errors{Driver: "watchdog"}
 	if c.Kind != Hardware && c.Kind != Software {
 		faults.Add("kind: %q is neither %s nor %s", c.Kind, Hardware, Software)
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 )
 
 // Config is a contract with a name.
@@ -18,8 +19,8 @@ type Config struct {
 // Open makes a device from textual settings. Its error reports every fault at once; README.md lists the settings.
 func Open(settings map[string]string) (fencing.Device, error) {
 	c := Config{Contract: Contract{Kind: Hardware}}
-	duration := func(to *time.Duration) any { return fencing.Parsed(to, time.ParseDuration) } // zero is allowed
-	return fencing.Open("watchdog", settings, &c, New, fencing.Fields{
+	duration := func(to *time.Duration) any { return options.Parsed(to, time.ParseDuration) } // zero is allowed
+	return fencing.Open("watchdog", settings, &c, New, options.Fields{
 		"name": &c.Name, "kind": (*string)(&c.Kind), "nowayout": &c.Nowayout,
 		"timeout": duration(&c.Timeout), "feed": duration(&c.Feed), "margin": duration(&c.Margin),
 	})

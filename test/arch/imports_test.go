@@ -89,15 +89,11 @@ var uses = map[string][]string{
 	"witness/daemon":        {"witness", "fencing", "dnsfailover", "hw", "image"},
 	"examples":              {"witness/api", "witness/client"},
 
-	"witness/alert/check": {"fencing", "dnsfailover/parent", "witness/pool/check", "witness/recovery/postgres", "witness/recovery/mariadb", "witness/recovery/redis", "witness/recovery/synthetic"}, // it has no clients of its own
+	"witness/alert/check": {"dnsfailover/parent", "witness/pool/check", "witness/recovery/postgres", "witness/recovery/mariadb", "witness/recovery/redis", "witness/recovery/synthetic"}, // it has no clients of its own
 
 	"witness/recovery/report": {"witness/topology"},
 
-	"witness/recovery/drain":     {"fencing"}, // endpoints read their settings as devices do
-	"witness/recovery/haproxy":   {"fencing"},
-	"witness/recovery/pgbouncer": {"fencing"},
-	"witness/recovery/webhook":   {"fencing"},
-	"witness/alert/send":         {"fencing", "witness/recovery/webhook", "witness/recovery/drain"}, // and receivers are called as webhooks are
+	"witness/alert/send": {"witness/recovery/webhook", "witness/recovery/drain"}, // and receivers are called as webhooks are
 }
 
 func TestImports(t *testing.T) {

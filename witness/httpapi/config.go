@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
@@ -173,7 +173,7 @@ func withoutFiles(checks manifest.Checks) manifest.Checks {
 	checkSettings := checks.Settings
 	checks.Settings = func(cfg *witness.Config) []host.Fault {
 		stripped := cfg.WithSettings(func(_ string, settings map[string]string) map[string]string {
-			return fencing.WithoutFiles(settings)
+			return options.WithoutFiles(settings)
 		})
 		return checkSettings(&stripped)
 	}

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
@@ -54,7 +54,7 @@ func (c *Checker) keep(cluster string, r api.BackupReport, at time.Time) {
 
 func (c *Checker) backup(s *settings) probe {
 	most := 26 * time.Hour
-	s.Read(s.given, fencing.Fields{"max_age": &most})
+	s.Read(s.given, options.Fields{"max_age": &most})
 	return func(_ context.Context, r *alert.CheckResult) error {
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -14,7 +14,7 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/quorate/quorate/dnsfailover/parent"
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
 )
@@ -24,7 +24,7 @@ const maxResolvers = 5
 func (c *Checker) dns(s *settings) probe {
 	var name string
 	var resolvers, expect []string
-	s.read(fencing.Fields{
+	s.read(options.Fields{
 		"name": &name,
 		"expect": list(&expect, "is no IP address", func(text string) (string, error) {
 			ip, err := netip.ParseAddr(text)

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
@@ -24,7 +24,7 @@ type lagLimits struct {
 }
 
 func readLimits(s *settings) (l lagLimits) {
-	s.Read(s.given, fencing.Fields{"max_lag": number(&l.bytes, 1, math.MaxInt64), "max_delay": &l.delay})
+	s.Read(s.given, options.Fields{"max_lag": number(&l.bytes, 1, math.MaxInt64), "max_delay": &l.delay})
 	return l
 }
 

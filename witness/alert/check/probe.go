@@ -16,7 +16,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
 	target "github.com/quorate/quorate/witness/pool/check"
@@ -35,13 +35,13 @@ var errNoVerdict = errors.New("nothing is known yet")
 
 // settings are those of a check while they are read.
 type settings struct {
-	fencing.Faults
+	options.Errors
 	spec    *alert.Check
 	given   map[string]string
 	timeout time.Duration
 }
 
-func (s *settings) read(fields fencing.Fields) {
+func (s *settings) read(fields options.Fields) {
 	fields["timeout"] = &s.timeout
 	if s.Read(s.given, fields); s.timeout > time.Minute {
 		s.Add("timeout: is 1m at most")
@@ -87,7 +87,7 @@ func Validate(spec *alert.Check) error {
 }
 
 func (c *Checker) open(spec *alert.Check, given map[string]string) (p probe, timeout time.Duration, err error) {
-	s := &settings{Faults: fencing.Faults{Driver: spec.Driver}, spec: spec, given: given, timeout: 2 * time.Second}
+	s := &settings{Errors: options.Errors{Driver: spec.Driver}, spec: spec, given: given, timeout: 2 * time.Second}
 	open := map[string]func(*settings) probe{
 		alert.CheckTCP: c.tcp, alert.CheckTLS: c.tls, alert.CheckHTTP: c.http, alert.CheckDNS: c.dns,
 		alert.CheckPostgres: c.postgres, alert.CheckMariaDB: c.mariadb, alert.CheckRedis: c.redis,
@@ -102,7 +102,7 @@ func (c *Checker) open(spec *alert.Check, given map[string]string) (p probe, tim
 
 func (c *Checker) tcp(s *settings) probe {
 	var address string
-	s.read(fencing.Fields{"address": &address})
+	s.read(options.Fields{"address": &address})
 	s.hostPort(address)
 	return func(ctx context.Context, r *alert.CheckResult) error {
 		r.Text = address + " takes connections"
@@ -113,7 +113,7 @@ func (c *Checker) tcp(s *settings) probe {
 func (c *Checker) tls(s *settings) probe {
 	var address, name, ca, start string
 	insecure, days := false, int64(14)
-	s.read(fencing.Fields{"address": &address, "server_name": &name, "ca": &ca, "insecure": &insecure, "starttls": &start, "warn_days": number(&days, 0, 3650)})
+	s.read(options.Fields{"address": &address, "server_name": &name, "ca": &ca, "insecure": &insecure, "starttls": &start, "warn_days": number(&days, 0, 3650)})
 	config := s.trust(ca, insecure)
 	if config.ServerName = cmp.Or(name, s.hostPort(address)); start != "" && start != "postgres" {
 		s.Add("starttls: the only protocol is postgres")
@@ -163,7 +163,7 @@ func firstToEnd(s tls.ConnectionState) *x509.Certificate {
 func (c *Checker) http(s *settings) probe {
 	var address, text, token, ca string
 	insecure, status := false, int64(0)
-	s.read(fencing.Fields{"url": &address, "status": number(&status, 100, 599), "text": &text, "token": &token, "ca": &ca, "insecure": &insecure})
+	s.read(options.Fields{"url": &address, "status": number(&status, 100, 599), "text": &text, "token": &token, "ca": &ca, "insecure": &insecure})
 	switch u, err := url.Parse(address); {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
 		s.Add("url: is needed, as https://HOST/PATH or http://HOST/PATH")
@@ -213,7 +213,7 @@ type database interface {
 func databaseProbe[D database](
 	c *Checker, s *settings, open func(synthetic.Env, *recovery.EndpointSpec, map[string]string) (D, error),
 ) probe {
-	fields, own := fencing.Fields{}, map[string]string{}
+	fields, own := options.Fields{}, map[string]string{}
 	for _, name := range []string{"address", "port", "database", "user", "password", "tls", "ca", "server_name"} {
 		fields[name] = func(text string) error { own[name] = text; return nil }
 	}

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/recovery/webhook"
@@ -39,7 +39,7 @@ const (
 
 func openAlertmanagers(o *opening) (out []target) {
 	addresses, resend := "", time.Minute
-	o.readLogin(fencing.Fields{"url": &addresses, "resend": &resend})
+	o.readLogin(options.Fields{"url": &addresses, "resend": &resend})
 	if resend < time.Second || resend > 3*time.Minute {
 		o.Add("resend: has to be between 1s and 3m")
 	}

@@ -14,7 +14,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/entry"
@@ -64,7 +64,7 @@ func postJSON(to *url.URL, body any) webhook.Request {
 
 func openWebhook(o *opening) []target {
 	var address string
-	o.readLogin(fencing.Fields{"url": &address, "secret": &o.client.Secret})
+	o.readLogin(options.Fields{"url": &address, "secret": &o.client.Secret})
 	u := o.address("url", address)
 	return []target{o.poster(u, func(m *message) []webhook.Request {
 		kind, data := m.alert.Why, object{"title": m.title, "text": m.body, "link": m.link, "witness": m.witness}
@@ -86,7 +86,7 @@ type pagerDuty struct {
 
 func openPagerDuty(o *opening) []target {
 	p, address := &pagerDuty{}, "https://events.pagerduty.com/v2/enqueue"
-	o.read(fencing.Fields{"url": &address, "token": &p.routingKey})
+	o.read(options.Fields{"url": &address, "token": &p.routingKey})
 	if len(p.routingKey) != 32 && !entry.Sealed(p.routingKey) {
 		o.Add("token: is needed: the integration key of the Events API v2, which has 32 characters")
 	}
@@ -141,7 +141,7 @@ func (p *pagerDuty) each(m *message, action string) (out []webhook.Request) {
 func openChat(format func(*message) object) func(*opening) []target {
 	return func(o *opening) []target {
 		var address string
-		o.read(fencing.Fields{"secret": &address, "url": func(string) error {
+		o.read(options.Fields{"secret": &address, "url": func(string) error {
 			return errors.New("whoever knows it can write there: give it as secret, which is sealed")
 		}})
 		u := o.address("secret", address)
@@ -189,7 +189,7 @@ var ntfyTopic = regexp.MustCompile(`^[-_A-Za-z0-9]{1,64}$`)
 // openNtfy takes the URL of a topic: as secret where whoever knows the topic can read it.
 func openNtfy(o *opening) []target {
 	var address, secret string
-	o.readLogin(fencing.Fields{"url": &address, "secret": &secret})
+	o.readLogin(options.Fields{"url": &address, "secret": &secret})
 	setting := textutil.Either(secret == "", "url", "secret")
 	u := o.address(setting, cmp.Or(secret, address))
 	topic := strings.Trim(u.Path, "/")

@@ -13,7 +13,7 @@ import (
 
 	gomail "github.com/wneessen/go-mail"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/recovery/webhook"
 )
@@ -36,7 +36,7 @@ var ehloName = regexp.MustCompile(`^([A-Za-z0-9][A-Za-z0-9.-]{0,254}|\[(IPv6:)?[
 func openMail(o *opening) []target {
 	s := &mailer{client: &o.client, dial: o.dial}
 	var address, from, to string
-	o.read(fencing.Fields{
+	o.read(options.Fields{
 		"url": &address, "from": &from, "to": &to, "user": &o.client.User, "password": &o.client.Password,
 		"cleartext": &s.cleartext, "ehlo": &s.ehlo,
 	})

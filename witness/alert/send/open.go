@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"strings"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery/webhook"
@@ -25,7 +25,7 @@ type target interface {
 
 // opening is a receiver while its settings are read.
 type opening struct {
-	fencing.Faults
+	options.Errors
 	dial     Dial
 	settings map[string]string
 	client   webhook.Client
@@ -47,7 +47,7 @@ func open(driver string, settings map[string]string, dial Dial) ([]target, error
 	if drivers[driver] == nil { // [alert.Validate] says so
 		return nil, nil
 	}
-	o := &opening{Faults: fencing.Faults{Driver: driver}, dial: dial, settings: settings}
+	o := &opening{Errors: options.Errors{Driver: driver}, dial: dial, settings: settings}
 	targets := drivers[driver](o)
 	return targets, o.Err()
 }
@@ -55,7 +55,7 @@ func open(driver string, settings map[string]string, dial Dial) ([]target, error
 // Check returns all faults of the settings of a receiver that can be found without a witness, one on each line. A secret
 // that is sealed, or is mask, passes; so does ca_file, which is on the witnesses.
 func Check(r *alert.Receiver, mask string) error {
-	settings := fencing.WithoutFiles(r.Settings)
+	settings := options.WithoutFiles(r.Settings)
 	for name, value := range settings {
 		if entry.SecretSetting(name) && value == mask {
 			settings[name] = entry.SealedPrefix
@@ -65,10 +65,10 @@ func Check(r *alert.Receiver, mask string) error {
 	return err
 }
 
-func (o *opening) read(fields fencing.Fields) { o.client.Read(&o.Faults, o.dial, o.settings, fields) }
+func (o *opening) read(fields options.Fields) { o.client.Read(&o.Errors, o.dial, o.settings, fields) }
 
 // readLogin is read for a receiver that takes a token, or a user with a password.
-func (o *opening) readLogin(fields fencing.Fields) {
+func (o *opening) readLogin(fields options.Fields) {
 	c := &o.client
 	fields["token"], fields["user"], fields["password"] = &c.Token, &c.User, &c.Password
 	o.read(fields)
@@ -81,7 +81,7 @@ func (o *opening) address(setting, text string) *url.URL {
 	if entry.Sealed(text) && entry.SecretSetting(setting) {
 		return &url.URL{}
 	}
-	return webhook.Address(&o.Faults, setting, text)
+	return webhook.Address(&o.Errors, setting, text)
 }
 
 // list returns what is separated by commas or spaces.

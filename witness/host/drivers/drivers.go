@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/fencing/redfish"
 	"github.com/quorate/quorate/fencing/relay"
 	"github.com/quorate/quorate/fencing/watchdog"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/check"
@@ -126,7 +127,7 @@ func unknownZones(cfg *witness.Config) (out []host.Fault) {
 // Offline returns every fault in the settings of a device that can be found without a witness. Files
 // that a driver reads are there, and whether devices may be at a witness itself is its own setting.
 func Offline(d host.Device) error {
-	d.Settings = fencing.WithoutFiles(d.Settings)
+	d.Settings = options.WithoutFiles(d.Settings)
 	return (&fence.Fencer{Drivers: Fence("", nil), AllowLocal: true}).CheckSettings(d)
 }
 

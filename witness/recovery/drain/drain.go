@@ -13,7 +13,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/recovery"
@@ -35,8 +35,8 @@ const (
 )
 
 // Addresses parses the setting "address", which is a list of HOST:PORT.
-func Addresses(faults *fencing.Faults, setting string) []string {
-	list := fencing.List(setting)
+func Addresses(faults *options.Errors, setting string) []string {
+	list := options.List(setting)
 	if len(list) == 0 {
 		faults.Add("address: is required, as HOST:PORT. Separate several with commas")
 	}
@@ -50,8 +50,8 @@ func Addresses(faults *fencing.Faults, setting string) []string {
 }
 
 // Names parses a list of names that will be used in commands.
-func Names(faults *fencing.Faults, key, setting string) []string {
-	list := fencing.List(setting)
+func Names(faults *options.Errors, key, setting string) []string {
+	list := options.List(setting)
 	if len(list) == 0 {
 		faults.Add("%s: is required. Separate several with commas", key)
 	}
@@ -206,7 +206,7 @@ func (s *Step) MemberAt(host, port string) (found recovery.Place) {
 
 // HasPooler reports whether a PgBouncer on a member's host is an endpoint of the cluster.
 func (s *Step) HasPooler(member recovery.Place) bool {
-	return slices.ContainsFunc(fencing.List(strings.Join(s.Poolers, ",")), func(address string) bool {
+	return slices.ContainsFunc(options.List(strings.Join(s.Poolers, ",")), func(address string) bool {
 		host, _, _ := net.SplitHostPort(address)
 		return s.MemberAt(host, "").Address == member.Address
 	})

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/recovery"
@@ -32,8 +32,8 @@ type Driver struct {
 func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	d := &Driver{dial: dial, wait: time.Second}
 	var address, backend string
-	faults := &fencing.Faults{Driver: recovery.DriverHAProxy}
-	faults.Read(settings, fencing.Fields{"address": &address, "backend": &backend, "wait": &d.wait})
+	faults := &options.Errors{Driver: recovery.DriverHAProxy}
+	faults.Read(settings, options.Fields{"address": &address, "backend": &backend, "wait": &d.wait})
 	d.addresses = drain.Addresses(faults, address)
 	d.backends = drain.Names(faults, "backend", backend)
 	return d, faults.Err()

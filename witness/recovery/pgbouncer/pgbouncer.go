@@ -12,8 +12,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/clienttls"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/host"
@@ -36,14 +36,14 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	a.config.User = "quorate"
 	var address, database string
 	busy := "refuse"
-	fields := fencing.Fields{
+	fields := options.Fields{
 		"address": &address, "database": &database, "user": &a.config.User, "password": &a.config.Password,
 		"wait": &d.wait, "dns_wait": &d.dnsWait, "busy": &busy, "reload": &d.reload,
 	}
 	for _, key := range clienttls.Keys {
 		fields[key] = new(string)
 	}
-	faults := &fencing.Faults{Driver: recovery.DriverPgBouncer}
+	faults := &options.Errors{Driver: recovery.DriverPgBouncer}
 	faults.Read(settings, fields)
 	d.addresses = drain.Addresses(faults, address)
 	d.databases = drain.Names(faults, "database", database)
@@ -155,4 +155,4 @@ func (j *job) isLocal(p *process, db row) bool {
 }
 
 // hostsOf returns the hosts of a database. PgBouncer uses the hosts of a list in turn.
-func hostsOf(db row) []string { return fencing.List(db["host"]) }
+func hostsOf(db row) []string { return options.List(db["host"]) }

@@ -17,8 +17,8 @@ import (
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
-	"github.com/quorate/quorate/fencing"
 	"github.com/quorate/quorate/internal/httpclient"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery/drain"
 )
@@ -38,8 +38,8 @@ type Client struct {
 var errPin = errors.New("its certificate is not the pinned one")
 
 // Read reads the settings ca_file, cert_sha256 and spki_sha256, and the fields, which may point into c. It connects to nothing.
-func (c *Client) Read(faults *fencing.Faults, dial drain.Dial, settings map[string]string, fields fencing.Fields) {
-	var trust fencing.Trust
+func (c *Client) Read(faults *options.Errors, dial drain.Dial, settings map[string]string, fields options.Fields) {
+	var trust options.Trust
 	fields["ca_file"], fields["cert_sha256"], fields["spki_sha256"] = &trust.CAFile, &trust.CertSHA256, &trust.SPKISHA256
 	faults.Read(settings, fields)
 	if strings.ContainsFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) {
@@ -64,7 +64,7 @@ func (c *Client) Probe(ctx context.Context, target *url.URL) error {
 }
 
 // Address reads the value of a setting as a URL, which is empty if it cannot be read.
-func Address(faults *fencing.Faults, setting, text string) *url.URL {
+func Address(faults *options.Errors, setting, text string) *url.URL {
 	switch u, err := url.Parse(text); {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
 		faults.Add("%s: is needed, as https://HOST/PATH or http://HOST/PATH", setting)

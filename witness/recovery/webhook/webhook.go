@@ -10,7 +10,7 @@ import (
 	"net/url"
 	"time"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drain"
@@ -29,8 +29,8 @@ type Driver struct {
 func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	d := &Driver{}
 	var address, confirmAddress string
-	faults := &fencing.Faults{Driver: recovery.DriverWebhook}
-	d.client.Read(faults, dial, settings, fencing.Fields{
+	faults := &options.Errors{Driver: recovery.DriverWebhook}
+	d.client.Read(faults, dial, settings, options.Fields{
 		"url": &address, "confirm_url": &confirmAddress, "token": &d.client.Token, "secret": &d.client.Secret,
 	})
 	d.url = Address(faults, "url", address)

@@ -1,4 +1,4 @@
-package fencing_test
+package options_test
 
 import (
 	"os"
@@ -6,7 +6,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/quorate/quorate/fencing"
+	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/test/must"
 )
 
@@ -14,9 +14,9 @@ func TestCAFileMustBeASmallRegularFile(t *testing.T) {
 	dir := t.TempDir()
 	small, large, pipe := filepath.Join(dir, "small"), filepath.Join(dir, "large"), filepath.Join(dir, "pipe")
 	must.NoError(t, os.WriteFile(small, []byte("text"), 0o600))
-	must.NoError(t, os.WriteFile(large, make([]byte, fencing.MaxFileSize+1), 0o600))
+	must.NoError(t, os.WriteFile(large, make([]byte, options.MaxFileSize+1), 0o600))
 	must.NoError(t, syscall.Mkfifo(pipe, 0o600))
-	must.Equal(t, string(must.Get(fencing.ReadFile(small))(t)), "text")
+	must.Equal(t, string(must.Get(options.ReadFile(small))(t)), "text")
 	for path, want := range map[string]string{
 		small:      "no certificate",
 		large:      "larger than the limit",
@@ -24,8 +24,8 @@ func TestCAFileMustBeASmallRegularFile(t *testing.T) {
 		dir:        "not a regular file",
 		os.DevNull: "not a regular file",
 	} {
-		var faults fencing.Faults
-		fencing.Trust{CAFile: path}.TLS(&faults, nil)
+		var faults options.Errors
+		options.Trust{CAFile: path}.TLS(&faults, nil)
 		must.Contain(t, faults.Err().Error(), want)
 	}
 }
