@@ -105,7 +105,7 @@ func refused(err error) string {
 }
 
 const (
-	refusedCode = 2  // see cmd/witnessctl/cli/exit.go
+	refusedCode = 2  // see cmd/witnessctl/cli/app_exit.go
 	heardLines  = 10 // that call remembers
 )
 

@@ -1,4 +1,4 @@
-# What the description of the API says beside the table of operations and the Go types: see description.go.
+# What the description of the API says beside the table of operations and the Go types: see openapi.go.
 # docs/api-stability.md says what may change here.
 
 

@@ -7,7 +7,21 @@
 // goes on answering reads, so a load balancer that asks it does not take down
 // a healthy primary.
 //
-// It decides nothing: it shows the state, and proposes what people order. Start reading at the table in
-// operations.go; the functions that it names are in the file of their room. The OpenAPI document at
-// /openapi.json is generated from that table and the types here.
+// The package makes no decisions. It shows the state, converted by package apiconv, and proposes requests.
+// Start with the table in operations.go. The name of every other file starts with its feature:
+//
+//	server     routing, limits, errors and pagination
+//	watch      ETags and long polling
+//	openapi    the document at /openapi.json, generated from the table and the types
+//	access     authentication, sessions, principals and tokens
+//	alert      alerts, receivers and health checks
+//	cluster    clusters, leases, requests and their history
+//	config     the configuration and its secrets
+//	dns        zones and pools
+//	events     events and the audit log
+//	fencing    hosts and power actions
+//	recovery   plans, executions, drills and reports
+//	status     the status, the overview and the site map
+//	webui      the files and the live updates of the web UI
+//	witness    membership, certificates, backups and appliance settings
 package httpapi
