@@ -17,9 +17,9 @@ for i in $(seq 1 "$rounds"); do
   go test -count=1 -parallel 16 -run TestSlips -v ./witness/host/fence -args -slips 200 -first-seed "$((i * 1000003))"
   go test -count=1 ./witness/raft -args -long
   go test -count=1 ./witness/etcdapi ./fencing/...
-  QUORATE_SOAK_ROUNDS=$fault_rounds go test -tags integration -count=1 -timeout 6h -run 'TestLinearizable|TestLeases|TestLocks' -v ./test/etcd
-  QUORATE_PACEMAKER_ROUNDS=50 go test -tags integration -count=1 -timeout 2h -run 'TestLeaderDiesDuringRingCut|TestWitnessesIsolatedInTurn' -v ./test/pacemaker
-  QUORATE_DURATIONS=all go test -tags integration -count=1 -timeout 2h -run TestDurationsAreTrue -v ./test/patroni
+  QUORATE_ROUNDS=$fault_rounds go test -tags integration -count=1 -timeout 6h -run 'TestLinearizable|TestLeases|TestLocks' -v ./test/etcd
+  QUORATE_ROUNDS=50 go test -tags integration -count=1 -timeout 2h -run 'TestLeaderDiesDuringRingCut|TestWitnessesIsolatedInTurn' -v ./test/pacemaker
+  QUORATE_ONLY=all go test -tags integration -count=1 -timeout 2h -run TestDurationsAreTrue -v ./test/patroni
   tables="go test -tags integration -count=1 -timeout 2h -run TestWhoFollows|TestAnswersOfMembers -v ./test/patroni -args -rows ."
   $tables
   go test -tags integration -count=1 -timeout 6h -run TestCutsFromTheWitnesses -v ./test/patroni -args -cuts 50 -seed "$i"
@@ -28,7 +28,7 @@ for i in $(seq 1 "$rounds"); do
     test/root.sh $debian -- $tables
   done
   go test -tags integration -count=1 -timeout 2h -run TestPowerCut -v ./test/image -args -full -cuts 50 -seed "$((i * 1000))"
-  QUORATE_FOLLOWERS=all go test -tags integration -count=1 -timeout 1h -run TestFollowers -v ./test/dns
+  QUORATE_ONLY=all go test -tags integration -count=1 -timeout 1h -run TestFollowers -v ./test/dns
   go test -tags integration -count=1 -timeout 2h -run TestAnswersAreThoseOfOthers -v ./test/dns -args -seed 0 -zones 5000
   PEERS=here test/integration.sh all
 done

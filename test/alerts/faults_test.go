@@ -49,13 +49,13 @@ const (
 
 var full = lab.Full()
 
-// TestFaults has laboratories side by side, and in each one fault after the other. QUORATE_FAULT is a pattern for their names.
+// TestFaults has laboratories side by side, and in each one fault after the other. QUORATE_ONLY is a pattern for their names.
 func TestFaults(t *testing.T) {
 	t.Parallel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var rows []string
-	picked := regexp.MustCompile(os.Getenv("QUORATE_FAULT"))
+	picked := regexp.MustCompile(os.Getenv("QUORATE_ONLY"))
 	for name, open := range map[string]func(*testing.T) (*rig, []fault){
 		"patroni": openPatroni, "corosync": openCorosync, "leases": openLeases, "witnesses": openWitnesses, "services": openServices,
 	} {

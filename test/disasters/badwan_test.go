@@ -26,7 +26,7 @@ const (
 // fence devices. The link changes from good to bad without warning. Nothing may fail over.
 func TestBadWAN(t *testing.T) {
 	requireFull(t)
-	duration := must.Get(time.ParseDuration(cmp.Or(os.Getenv("QUORATE_DISASTERS_BAD_WAN"), "1h")))(t)
+	duration := must.Get(time.ParseDuration(cmp.Or(os.Getenv("QUORATE_DURATION"), "1h")))(t)
 	witnesses := lab.Open(t).Init(t, lab.Setup{Config: "qnetd: {tls: off}\n"})
 	d := deployOnWitnesses(t, witnesses, withSync)
 	d.addRedis(t)

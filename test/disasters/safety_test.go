@@ -28,7 +28,7 @@ var onlyEvidence = map[host.Grade]configuration{host.GradeSync: withSyncOnly, ho
 // between four clusters, two for each kind of evidence.
 func TestWANCutsWithHungPatroni(t *testing.T) {
 	requireFull(t)
-	cuts := readCount(t, "QUORATE_DISASTERS_CUTS", 50)
+	cuts := readCount(t, "QUORATE_ROUNDS", 50)
 	grades := []host.Grade{host.GradeSync, host.GradeSelf, host.GradeSync, host.GradeSelf}
 	tests := newParallelTests(t)
 	for first, grade := range grades[:min(cuts, len(grades))] {

@@ -270,7 +270,7 @@ type parallelTests struct {
 }
 
 func newParallelTests(t *testing.T) *parallelTests {
-	return &parallelTests{t: t, slots: make(chan struct{}, readCount(t, "QUORATE_DISASTERS_PARALLEL", 4))}
+	return &parallelTests{t: t, slots: make(chan struct{}, readCount(t, "QUORATE_PARALLEL", 4))}
 }
 
 func (p *parallelTests) start(name string, test func(*testing.T)) {

@@ -20,7 +20,7 @@ import (
 
 const (
 	insideVariable  = "QUORATE_FOLLOWERS_INSIDE"
-	chosenVariable  = "QUORATE_FOLLOWERS" // columns to run, such as "nodata,cut-silent", or "all"; without it the test is skipped
+	chosenVariable  = "QUORATE_ONLY" // columns to run, such as "nodata,cut-silent", or "all"; without it the test is skipped
 	allColumns      = "last-good,nodata,empty,servfail,cut-servfail,cut-silent,cut-last-good,switch"
 	coreDNSVariable = "QUORATE_FOLLOWERS_COREDNS"
 	followed        = "primary.pg." + Apex

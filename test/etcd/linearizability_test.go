@@ -24,7 +24,7 @@ import (
 const keys = 5
 
 // soakVariable lengthens the campaigns: the number of rounds of faults.
-const soakVariable = "QUORATE_SOAK_ROUNDS"
+const soakVariable = "QUORATE_ROUNDS"
 
 // soakRounds is 0 in CI.
 func soakRounds() int {
@@ -215,7 +215,7 @@ func (c *cluster) faults(random *rand.Rand, long bool) []func() {
 
 // TestLinearizable drives the witnesses through kills, pauses and partitions
 // under load and checks what the clients saw, by two independent checks.
-// QUORATE_SOAK_ROUNDS makes it that many rounds, with a 40 s pause and long
+// QUORATE_ROUNDS makes it that many rounds, with a 40 s pause and long
 // partitions in each.
 func TestLinearizable(t *testing.T) {
 	t.Parallel()

@@ -33,7 +33,7 @@ const (
 type figures map[string]float64
 
 func TestGrowth(t *testing.T) {
-	if os.Getenv("QUORATE_GROWTH") == "" {
+	if os.Getenv("QUORATE_FULL") != "1" {
 		t.Skip("make bench-growth runs it, in a network of its own")
 	}
 	curves := map[string]map[int][2]float64{}

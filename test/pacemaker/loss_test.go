@@ -19,7 +19,7 @@ import (
 // make soak.
 func rounds(t *testing.T, few int) int {
 	t.Helper()
-	text := os.Getenv("QUORATE_PACEMAKER_ROUNDS")
+	text := os.Getenv("QUORATE_ROUNDS")
 	if text == "" {
 		return few
 	}
@@ -98,7 +98,7 @@ func TestWitnessesIsolatedInTurn(t *testing.T) {
 	t.Parallel()
 	c, w := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short}})
 	hold := 6 * time.Second
-	if os.Getenv("QUORATE_PACEMAKER_ROUNDS") != "" {
+	if os.Getenv("QUORATE_ROUNDS") != "" {
 		hold = time.Minute
 	}
 	since := time.Now()

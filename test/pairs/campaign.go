@@ -42,11 +42,8 @@ type Variant struct {
 // variant and four pairs, half of them in each fencing mode. A sample has one pair and one fault for
 // each variant. docs/testing.md describes the checks and the environment variables.
 func Campaign(t *testing.T, variants ...Variant) {
-	variants = selectByName("QUORATE_VARIANT", variants, func(v Variant) string { return v.Name })
-	modes := selectByName("QUORATE_FENCING", slices.Sorted(maps.Keys(fencingModes)), func(s string) string { return s })
-	if len(variants) == 0 || len(modes) == 0 {
-		t.Fatal("QUORATE_VARIANT or QUORATE_FENCING selects nothing")
-	}
+	variants = selectByName(variants, func(v Variant) string { return v.Name })
+	modes := selectByName(slices.Sorted(maps.Keys(fencingModes)), func(s string) string { return s })
 	faults, count := len(variants), len(variants)
 	if Full() {
 		faults, count = 100*len(variants), 4
@@ -54,8 +51,8 @@ func Campaign(t *testing.T, variants ...Variant) {
 	if repeatsWithNewerServer := os.Getenv("QUORATE_PEERS") != ""; repeatsWithNewerServer {
 		faults = min(faults, 40)
 	}
-	faults = cmp.Or(number("QUORATE_FAULTS"), faults)
-	count = cmp.Or(number("QUORATE_SIDE"), count)
+	faults = cmp.Or(number("QUORATE_ROUNDS"), faults)
+	count = cmp.Or(number("QUORATE_PARALLEL"), count)
 	seed := cmp.Or(number("SEED"), 1+rand.N(1_000_000))
 	t.Logf("SEED=%d", seed)
 
@@ -100,13 +97,10 @@ func newCampaign(t testing.TB, o Options, fencing string, dice *rand.Rand) *camp
 		lacksPowerOff := f.NeedsPowerOff && fencing == cluster.FencingSelf
 		return lacksDatabase || lacksPowerOff
 	})
-	c.faults.all = selectByName("QUORATE_FAULT", faults, func(f Fault) string { return f.Name })
-	if len(c.faults.all) == 0 {
-		t.Fatal("QUORATE_FAULT selects no fault that is possible on this pair")
-	}
+	c.faults.all = selectByName(faults, func(f Fault) string { return f.Name })
 	if isDatabase {
 		tasks := slices.Concat(service.Tasks(), restarts)
-		c.tasks.all = selectByName("QUORATE_TASK", tasks, func(task Task) string { return task.Name })
+		c.tasks.all = selectByName(tasks, func(task Task) string { return task.Name })
 	}
 	return c
 }
@@ -130,12 +124,14 @@ func number(name string) int {
 	return n
 }
 
-// selectByName returns the items that an environment variable lists, or all if it is not set.
-func selectByName[T any](variable string, items []T, name func(T) string) []T {
-	list := os.Getenv(variable)
-	return slices.DeleteFunc(slices.Clone(items), func(item T) bool {
-		return list != "" && !slices.Contains(strings.Split(list, ","), name(item))
-	})
+// selectByName returns the items that QUORATE_ONLY names, or all items if it names none of them.
+func selectByName[T any](items []T, name func(T) string) []T {
+	names := strings.Split(os.Getenv("QUORATE_ONLY"), ",")
+	named := slices.DeleteFunc(slices.Clone(items), func(item T) bool { return !slices.Contains(names, name(item)) })
+	if len(named) == 0 {
+		return slices.Clone(items)
+	}
+	return named
 }
 
 // summarize logs what the campaign has covered.

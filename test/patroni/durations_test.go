@@ -22,9 +22,9 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// With QUORATE_DURATIONS=all every kind of failure is run, which takes half an
+// With QUORATE_ONLY=all every kind of failure is run, which takes half an
 // hour; otherwise a sample is. Names, separated by semicolons, run those.
-const durationsVariable = "QUORATE_DURATIONS"
+const durationsVariable = "QUORATE_ONLY"
 
 // closeEnough is by how much the history may differ from what a client saw.
 const closeEnough = 500 * time.Millisecond

@@ -31,7 +31,7 @@ import (
 var seed = flag.Uint64("seed", 0, "seed of TestDifferential; 0 picks one and prints it")
 
 const (
-	differentialOps    = 200_000 // of all shards; QUORATE_OPS overrides it
+	differentialOps    = 200_000 // of all shards; QUORATE_ROUNDS overrides it
 	differentialShards = 6
 )
 
@@ -44,7 +44,7 @@ const (
 // a key on that meets a put in one transaction, deletions at the compacted revision
 // (etcd#18089), unknown sort orders (refused since 3.5 only), and progress on request (etcd 3.4 sends it too early).
 func TestDifferential(t *testing.T) {
-	ops := must.Get(strconv.Atoi(cmp.Or(os.Getenv("QUORATE_OPS"), strconv.Itoa(differentialOps))))(t)
+	ops := must.Get(strconv.Atoi(cmp.Or(os.Getenv("QUORATE_ROUNDS"), strconv.Itoa(differentialOps))))(t)
 	n := cmp.Or(*seed, rand.Uint64())
 	t.Logf("to repeat: -seed %d", n)
 	var pairs []*pair

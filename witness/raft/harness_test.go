@@ -383,8 +383,10 @@ func grant(t *testing.T, n *Node, id, ttl int64) {
 	})
 }
 
+var showLogs = flag.Bool("logs", false, "print the logs of the nodes")
+
 func testLog(t *testing.T, name string) *slog.Logger {
-	if os.Getenv("QUORATE_TEST_LOG") == "" {
+	if !*showLogs {
 		return nil
 	}
 	return slog.New(slog.NewTextHandler(t.Output(), nil)).With("node", name)

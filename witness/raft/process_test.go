@@ -298,12 +298,12 @@ func settledCrew(t *testing.T) *crew {
 	return c
 }
 
-// replaces breaks the leader and mends it some times, QUORATE_KILLS for a measurement.
+// replaces breaks the leader and mends it some times, QUORATE_ROUNDS for a measurement.
 func replaces(t *testing.T, fault syscall.Signal, mend func(c *crew, name string)) {
 	slow(t)
 	c := settledCrew(t)
 	var took []time.Duration
-	for range must.Get(strconv.Atoi(cmp.Or(os.Getenv("QUORATE_KILLS"), "3")))(t) {
+	for range must.Get(strconv.Atoi(cmp.Or(os.Getenv("QUORATE_ROUNDS"), "3")))(t) {
 		lead := c.leader()
 		took = append(took, c.replaced(lead, fault))
 		mend(c, lead)
@@ -329,12 +329,12 @@ func TestStoppedLeaderIsReplaced(t *testing.T) {
 	replaces(t, syscall.SIGSTOP, func(c *crew, name string) { c.children[name].signal(t, syscall.SIGCONT) })
 }
 
-// QUORATE_SOAK=60s keeps a cluster of processes under processor load for that
+// QUORATE_DURATION=60s keeps a cluster of processes under processor load for that
 // long: nothing may change leaders.
 func TestSoakNoElectionUnderLoad(t *testing.T) {
-	d, err := time.ParseDuration(os.Getenv("QUORATE_SOAK"))
+	d, err := time.ParseDuration(os.Getenv("QUORATE_DURATION"))
 	if err != nil {
-		t.Skip("a soak target: set QUORATE_SOAK to a duration")
+		t.Skip("a soak target: set QUORATE_DURATION to a duration")
 	}
 	c := settledCrew(t)
 	time.Sleep(2 * time.Second)

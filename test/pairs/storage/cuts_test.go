@@ -114,7 +114,7 @@ func TestCuts(t *testing.T) {
 	if full {
 		pairs, each = 2, 25
 	}
-	if n, err := strconv.Atoi(os.Getenv("QUORATE_FAULTS")); err == nil {
+	if n, err := strconv.Atoi(os.Getenv("QUORATE_ROUNDS")); err == nil {
 		each = n / pairs
 	}
 	for n := range pairs {

@@ -24,10 +24,10 @@ import (
 
 const port = 6379
 
-// product is "valkey" or "redis", unless QUORATE_SERVER_IS says which.
+// product returns "valkey" if that is installed, and otherwise "redis".
 func product() string {
 	if _, err := exec.LookPath("valkey-server"); err == nil {
-		return cmp.Or(os.Getenv("QUORATE_SERVER_IS"), "valkey")
+		return "valkey"
 	}
 	return "redis"
 }

@@ -15,8 +15,8 @@ import (
 // TestWatchdogOnARealKernel runs the script's verification against real watchdog drivers in QEMU.
 // No case may reset the VM.
 func TestWatchdogOnARealKernel(t *testing.T) {
-	if os.Getenv("QUORATE_WATCHDOG_VM") == "" {
-		t.Skip("set QUORATE_WATCHDOG_VM=1; the test downloads a kernel, and needs QEMU on amd64")
+	if os.Getenv("QUORATE_FULL") != "1" {
+		t.Skip("set QUORATE_FULL=1; the test downloads a kernel, and needs QEMU on amd64")
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Minute)
 	defer cancel()

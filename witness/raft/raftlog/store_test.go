@@ -241,7 +241,7 @@ func TestOneProcessAtATime(t *testing.T) {
 }
 
 // BenchmarkAppend compares the log with raft-boltdb.
-// QUORATE_BENCH_DIR names a directory on the disk to measure.
+// TMPDIR names a directory on the disk to measure.
 func BenchmarkAppend(b *testing.B) {
 	small := segmentSize
 	segmentSize = 16 << 20
@@ -249,7 +249,7 @@ func BenchmarkAppend(b *testing.B) {
 	for _, batch := range []int{1, 8, 64} {
 		for _, kind := range []string{"wal", "bolt"} {
 			b.Run(fmt.Sprintf("%s/%d", kind, batch), func(b *testing.B) {
-				dir := must.Get(os.MkdirTemp(os.Getenv("QUORATE_BENCH_DIR"), "bench"))(b)
+				dir := must.Get(os.MkdirTemp("", "bench"))(b)
 				defer os.RemoveAll(dir)
 				var s raft.LogStore
 				if kind == "wal" {
