@@ -11,8 +11,8 @@ linters:
       # Formatting an error with %v is a deliberate way to keep it out of the error chain.
       errorf: false
     misspell:
-      # Tests use the first word as a mistyped key. The second is an ELF section type.
-      ignore-rules: [adress, rela]
+      # Tests use this word as a mistyped key.
+      ignore-rules: [adress]
     revive:
       rules:
         - name: error-naming

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -87,13 +86,6 @@ func (a *Appliance) UKI() ([]byte, error) {
 	modules, _, merr := Modules(filepath.Join(a.Debian, "lib/modules", release), wanted)
 	if err := errors.Join(kerr, serr, merr); err != nil {
 		return nil, err
-	}
-	if a.Owner == nil { // Secure Boot lets in only drivers that are signed
-		for i := range modules {
-			if path.Ext(modules[i].Path) == ".ko" {
-				modules[i].Data = slim(modules[i].Data)
-			}
-		}
 	}
 	packed, err := a.root(modules)
 	if err != nil {

@@ -2,7 +2,6 @@ package image
 
 import (
 	"bytes"
-	"debug/elf"
 	"debug/pe"
 	"encoding/binary"
 	"fmt"
@@ -154,31 +153,6 @@ func object(info string) []byte {
 		b = append(b, s.data...)
 	}
 	return b
-}
-
-// TestSlim takes the signature and the types away, and nothing else.
-func TestSlim(t *testing.T) {
-	plain := object("depends=jbd2\x00")
-	sealed := append(bytes.Clone(plain), "SIGNATURE"...)
-	sealed = append(sealed, 0, 0, 2, 0, 0, 0, 0, 0, 0, 0, 0, byte(len("SIGNATURE")))
-	sealed = append(sealed, "~Module signature appended~\n"...)
-	got := slim(sealed)
-	if len(got) > len(plain) || bytes.Contains(got, []byte("types")) || !bytes.Contains(sealed, []byte("types")) {
-		t.Errorf("%d bytes became %d, without the signature they are %d: %q", len(sealed), len(got), len(plain), got)
-	}
-	f, err := elf.NewFile(bytes.NewReader(got))
-	if err != nil || f.Section(".BTF") != nil {
-		t.Fatalf("the types are still there, %v", err)
-	}
-	if info, err := f.Section(".modinfo").Data(); err != nil || string(info) != "depends=jbd2\x00" {
-		t.Errorf("information of the module: %q, %v", info, err)
-	}
-	if again := slim(got); !bytes.Equal(again, got) {
-		t.Error("a module without both has changed")
-	}
-	if other := []byte("no module"); !bytes.Equal(slim(other), other) {
-		t.Error("something else has changed")
-	}
 }
 
 // TestModules takes a driver with what it needs, and no other.

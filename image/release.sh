@@ -10,6 +10,7 @@ cd "$(dirname "$0")/.."
 # nfpm's 200 modules stay out of go.mod. The next version needs a newer Go.
 : "${BUILD_CACHE:=$($GO env GOCACHE)}" # of the programs; release-check.sh takes another one each time
 : "${NFPM:=github.com/goreleaser/nfpm/v2/cmd/nfpm@v2.48.0}"
+: "${CYCLONEDX:=github.com/CycloneDX/cyclonedx-gomod/cmd/cyclonedx-gomod@v1.10.0}"
 export SOURCE_DATE_EPOCH CGO_ENABLED=0 LC_ALL=C TZ=UTC
 umask 022
 
@@ -26,7 +27,8 @@ case "$package_version" in [0-9]*.*) ;; *) package_version="0~${dated##*+}~$pack
 mtime=$(date -u -d "@$SOURCE_DATE_EPOCH" +%Y-%m-%dT%H:%M:%SZ)
 
 GOBIN=$stage/tool $GO install "$NFPM"
-$GO build -o "$stage/tool/" ./cmd/mkimage ./cmd/mksbom ./cmd/witnessctl
+GOBIN=$stage/tool $GO install -trimpath "$CYCLONEDX" # An SBOM includes the hash of this program.
+$GO build -o "$stage/tool/" ./cmd/mkimage ./cmd/witnessctl
 $GO test -count=1 ./cmd/witnessd/command ./cmd/witnessctl/cli ./cmd/witness-agent ./witness/agent/fenceagent -run '^TestManPages?$' -man "$stage/man" >/dev/null
 gzip -n9 "$stage"/man/*
 for shell in bash zsh fish; do "$stage/tool/witnessctl" completion $shell >"$stage/completion/witnessctl.$shell"; done
@@ -37,15 +39,16 @@ for package in quorate quorate-agent; do
 done
 
 build() { # ARCH
-	local a=$1 bin=$stage/$1/bin name=quorate-${VERSION#v}-linux-$1 list=()
-	mkdir -p "$bin"
+	local a=$1 bin=$stage/$1/bin name=quorate-${VERSION#v}-linux-$1
+	mkdir -p "$bin" "$stage/$a/sbom"
 	GOCACHE=$BUILD_CACHE GOOS=linux GOARCH=$a GOARM=7 $GO build -trimpath -buildvcs=false -ldflags "-s -w -buildid= -X main.version=$dated" -o "$bin/" $(printf './cmd/%s ' $programs)
-	for p in $programs; do list+=("$bin/$p"); done
-	"$stage/tool/mksbom" -version "$VERSION" "${list[@]}" >"$stage/$a/sbom.cdx.json"
-	cp "$stage/$a/sbom.cdx.json" "$OUT/$name.sbom.cdx.json"
+	for p in $programs; do
+		"$stage/tool/cyclonedx-gomod" bin -json -std -noserial -notimestamp -version "$VERSION" -output "$stage/$a/sbom/$p.cdx.json" "$bin/$p"
+		cp "$stage/$a/sbom/$p.cdx.json" "$OUT/$name.$p.cdx.json"
+	done
 
 	mkdir "$stage/$name"
-	cp -r "$bin" "$stage/man" "$stage/completion" LICENSE README.md CHANGELOG.md "$stage/$a/sbom.cdx.json" "$stage/$name/"
+	cp -r "$bin" "$stage/man" "$stage/completion" LICENSE README.md CHANGELOG.md "$stage/$a/sbom" "$stage/$name/"
 	mkdir "$stage/$name/systemd"
 	cp image/package/*.service image/package/witnessd.yaml "$stage/$name/systemd/"
 	install -D image/package/ocf-lease "$stage/$name/ocf/quorate/lease"

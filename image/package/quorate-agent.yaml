@@ -35,7 +35,8 @@ contents:
   - {src: image/package/witness-agent.service, dst: /usr/lib/systemd/system/witness-agent.service, file_info: {mode: 0644}, packager: rpm}
   - {src: "${STAGE}/man/witness-agent*", dst: /usr/share/man/man8/, file_info: {mode: 0644}}
   - {src: "${STAGE}/man/fence_witness*", dst: /usr/share/man/man8/, file_info: {mode: 0644}}
-  - {src: "${STAGE}/sbom.cdx.json", dst: /usr/share/doc/quorate-agent/sbom.cdx.json, file_info: {mode: 0644}}
+  - {src: "${STAGE}/sbom/witness-agent.cdx.json", dst: /usr/share/doc/quorate-agent/sbom/witness-agent.cdx.json, file_info: {mode: 0644}}
+  - {src: "${STAGE}/sbom/fence_witness.cdx.json", dst: /usr/share/doc/quorate-agent/sbom/fence_witness.cdx.json, file_info: {mode: 0644}}
   - {src: "${STAGE}/changelog.gz", dst: /usr/share/doc/quorate-agent/changelog.gz, file_info: {mode: 0644}}
   - {src: "${STAGE}/quorate-agent.changelog.gz", dst: /usr/share/doc/quorate-agent/changelog.Debian.gz, file_info: {mode: 0644}, packager: deb}
   - {src: image/package/lintian, dst: /usr/share/lintian/overrides/quorate-agent, file_info: {mode: 0644}, packager: deb}

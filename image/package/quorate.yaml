@@ -36,7 +36,8 @@ contents:
   - {src: "${STAGE}/completion/witnessctl.bash", dst: /usr/share/bash-completion/completions/witnessctl, file_info: {mode: 0644}}
   - {src: "${STAGE}/completion/witnessctl.zsh", dst: /usr/share/zsh/vendor-completions/_witnessctl, file_info: {mode: 0644}}
   - {src: "${STAGE}/completion/witnessctl.fish", dst: /usr/share/fish/vendor_completions.d/witnessctl.fish, file_info: {mode: 0644}}
-  - {src: "${STAGE}/sbom.cdx.json", dst: /usr/share/doc/quorate/sbom.cdx.json, file_info: {mode: 0644}}
+  - {src: "${STAGE}/sbom/witnessd.cdx.json", dst: /usr/share/doc/quorate/sbom/witnessd.cdx.json, file_info: {mode: 0644}}
+  - {src: "${STAGE}/sbom/witnessctl.cdx.json", dst: /usr/share/doc/quorate/sbom/witnessctl.cdx.json, file_info: {mode: 0644}}
   - {src: "${STAGE}/changelog.gz", dst: /usr/share/doc/quorate/changelog.gz, file_info: {mode: 0644}}
   - {src: "${STAGE}/quorate.changelog.gz", dst: /usr/share/doc/quorate/changelog.Debian.gz, file_info: {mode: 0644}, packager: deb}
   - {src: image/package/lintian, dst: /usr/share/lintian/overrides/quorate, file_info: {mode: 0644}, packager: deb}
