@@ -2,9 +2,9 @@
 // Quorate. It is a package because witnessd is also witnessctl when it is called so:
 // the appliance then carries the code that both have in common once.
 //
-// It decides nothing and knows the witnesses by their HTTP API alone. Start reading at app_command.go, which says what
-// a row is, and at commands.go, which names the table of each subject; app_client.go makes the calls, app_output.go prints
-// their answers, and app_exit.go turns every failure into a sentence and an exit code.
+// It makes no decisions, and uses only the HTTP API of the witnesses. Start with commands.go, which lists
+// the commands of each feature. The files app*.go have the shared parts: the definition of a command, the
+// client, the output formats and the exit codes. The name of every other file starts with its feature.
 package cli
 
 import (
