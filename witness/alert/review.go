@@ -18,12 +18,12 @@ type Review struct {
 
 // Unheeded are the alerts of one kind and cause that nobody has acknowledged: each is noise, or was missed.
 type Unheeded struct {
-	Kind     string        `json:"kind"`
-	Root     string        `json:"root"`
-	Severity string        `json:"severity" enum:"info,warning,critical" doc:"the highest"`
-	Count    int           `json:"count"`
-	Longest  time.Duration `json:"longest" doc:"nanoseconds that one of them was open"`
-	Last     uint64        `json:"last" doc:"the newest of them"`
+	Kind     string       `json:"kind"`
+	Root     string       `json:"root"`
+	Severity string       `json:"severity" enum:"info,warning,critical" doc:"the highest"`
+	Count    int          `json:"count"`
+	Longest  api.Duration `json:"longest" doc:"the longest time for which one of the alerts was open"`
+	Last     uint64       `json:"last" doc:"the newest of them"`
 }
 
 // MonthLayout is that of a month, for package time.
@@ -51,7 +51,8 @@ func (b *Board) Review(month string, now time.Time) Review {
 		}
 		u := &out.Unheeded[at[key]]
 		u.Count, u.Last, u.Severity = u.Count+1, id, Severities[max(level(u.Severity), level(a.Severity))]
-		u.Longest = max(u.Longest, time.Duration(cmp.Or(a.Ended, now.UnixMilli())-a.Raised)*time.Millisecond)
+		open := time.Duration(cmp.Or(a.Ended, now.UnixMilli())-a.Raised) * time.Millisecond
+		u.Longest = max(u.Longest, api.Duration(open))
 	}
 	slices.SortStableFunc(out.Unheeded, func(a, b Unheeded) int { return b.Count - a.Count })
 	return out

@@ -84,7 +84,8 @@ func TestBrowserWithCertificate(t *testing.T) {
 		return fmt.Sprint(rec.Code, " ", rec.Body)
 	}
 	browser := http.Header{"Sec-Fetch-Site": {"same-origin"}}
-	_, csrf, _ := strings.Cut(send("GET", "/v1/session", "", browser), `"way":"certificate","until":`+fmt.Sprint(cert.NotAfter.UnixMilli())+`,"csrf":"`)
+	until := cert.NotAfter.UTC().Truncate(time.Millisecond).Format(time.RFC3339Nano)
+	_, csrf, _ := strings.Cut(send("GET", "/v1/session", "", browser), `"way":"certificate","until":"`+until+`","csrf":"`)
 	has(t, send("POST", "/v1/clusters/demo/prepare", prepare, http.Header{}), "200 {")
 	has(t, send("POST", "/v1/clusters/demo/prepare", prepare, browser), "403 {", "http.csrf")
 	browser.Set(httpapi.HeaderCSRF, csrf[:64])

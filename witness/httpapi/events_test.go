@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -37,18 +38,18 @@ func (d *demo) listen() (url string) {
 }
 
 // follow opens an event stream.
-func follow(t *testing.T, url string, header ...string) (next func() *entry.Event, stop func()) {
+func follow(t *testing.T, url string, header ...string) (next func() *api.Event, stop func()) {
 	t.Helper()
 	res := open(t, url, header...)
 	if ct := res.Header.Get("Content-Type"); res.StatusCode != http.StatusOK || ct != "text/event-stream" {
 		t.Fatalf("%s: %d %s", url, res.StatusCode, ct)
 	}
 	lines := bufio.NewScanner(res.Body)
-	next = func() *entry.Event {
+	next = func() *api.Event {
 		t.Helper()
 		for lines.Scan() {
 			if data, ok := strings.CutPrefix(lines.Text(), "data: "); ok {
-				var ev entry.Event
+				var ev api.Event
 				must.NoError(t, json.Unmarshal([]byte(data), &ev))
 				return &ev
 			}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -139,9 +140,9 @@ func TestFollowOneFence(t *testing.T) {
 
 		act := d.mem.State().Request(mine.Request.ID).Off
 		if raw := want[struct {
-			Action  cluster.Action
-			Request cluster.Request
-		}](d, http.StatusOK, "GET", "/v1/fences/"+act, ""); raw.Action.Outcome != cluster.Confirmed || raw.Request.Kind != cluster.RequestReboot {
+			Action  api.Action
+			Request api.Request
+		}](d, http.StatusOK, "GET", "/v1/fences/"+act, ""); raw.Action.Outcome != api.OutcomeConfirmed || raw.Request.Kind != cluster.RequestReboot {
 			t.Errorf("%+v", raw)
 		}
 	})

@@ -40,7 +40,7 @@ func TestFenceAndWait(t *testing.T) {
 		if again.Request.ID != body.Request.ID {
 			t.Errorf("the same key made request %d after %d", again.Request.ID, body.Request.ID)
 		}
-		act := want[struct{ Action cluster.Action }](d, http.StatusOK, "GET", "/v1/fences/"+body.Action.ID, "")
+		act := want[struct{ Action api.Action }](d, http.StatusOK, "GET", "/v1/fences/"+body.Action.ID, "")
 		if act.Action.Host != "db3" {
 			t.Errorf("action %+v", act)
 		}

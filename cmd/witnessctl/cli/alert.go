@@ -149,7 +149,7 @@ func (a *app) reviewAlerts(ctx context.Context, args []string) error {
 		t, count := &table{head: []string{"Times", "Kind", "Of", "Severity", "Longest", "Last"}}, 0
 		for _, u := range body.Unheeded {
 			count += u.Count
-			t.add(fmt.Sprintf("%3d %s", u.Count, strings.Repeat("▇", min(u.Count, 20))), u.Kind, u.Root, u.Severity, textutil.Span(u.Longest.Round(time.Second)), fmt.Sprint(u.Last))
+			t.add(fmt.Sprintf("%3d %s", u.Count, strings.Repeat("▇", min(u.Count, 20))), u.Kind, u.Root, u.Severity, textutil.Span(u.Longest.Std().Round(time.Second)), fmt.Sprint(u.Last))
 		}
 		fmt.Fprintf(w, "%s: %s sent, %d of them acknowledged by nobody\n", body.Month, textutil.Count(body.Alerts, "alert"), count)
 		if count > 0 {

@@ -139,7 +139,7 @@ func TestAStandbyReportsItsStopOnlyWhenTheKeyIsGone(t *testing.T) {
 	}
 	standby.diskErr = nil
 	standby.run(11*time.Second, 12*time.Second, stop)
-	if got := standby.pending.Body.Report.Failsafe; got.Stopped != 5 || got.Remaining != 10_000 {
+	if got := standby.pending.Body.Report.Failsafe; got.Stopped != 5 || got.Remaining.Std() != 10*time.Second {
 		t.Errorf("want generation 5 and the 10 s that were left, got %+v", got)
 	}
 	if standby.Receive(12*time.Second, request, standby.save) != nil {
