@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 
+	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
 
 	"github.com/quorate/quorate/internal/connlimit"
@@ -19,12 +20,14 @@ const prefixSize = 5
 // when the service asks for one, and counts it against the memory limit of the client.
 type onDemand struct {
 	io.ReadCloser
-	guest *connlimit.Guest
-	asked chan struct{}
-	ctx   context.Context
-	close func()
-	left  int // The unread bytes of the current message.
-	held  int // The bytes that count against the limit.
+	guest    *connlimit.Guest
+	asked    chan struct{}
+	ctx      context.Context
+	close    func()
+	left     int  // The unread bytes of the current message.
+	held     int  // The bytes that count against the limit.
+	single   bool // The call has exactly one request message.
+	messages int
 }
 
 type demandKey struct{}
@@ -58,6 +61,9 @@ func (b *onDemand) Read(p []byte) (n int, err error) {
 
 // admit waits until the service asks for a message, and reserves memory for it.
 func (b *onDemand) admit(length uint32) error {
+	if b.messages++; b.single && b.messages > 1 {
+		return http2.StreamError{Code: http2.ErrCodeProtocol}
+	}
 	select {
 	case <-b.asked:
 	case <-b.ctx.Done():
@@ -66,8 +72,9 @@ func (b *onDemand) admit(length uint32) error {
 	b.release()
 	size := int(min(length, recvBytes)) // grpc-go ends the call if a message is larger.
 	if size > smallBytes {
-		if !b.guest.Await(b.ctx, size, shareWait) {
-			return connlimit.ErrFull
+		// Waiting for memory would fill the window of the connection, and stall its lease renewals.
+		if !b.guest.Take(size) {
+			return http2.StreamError{Code: http2.ErrCodeEnhanceYourCalm} // The client gets ResourceExhausted.
 		}
 		b.held = size
 	}

@@ -13,7 +13,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"testing"
 	"time"
 
@@ -31,7 +30,7 @@ import (
 var seed = flag.Uint64("seed", 0, "seed of TestDifferential; 0 picks one and prints it")
 
 const (
-	differentialOps    = 200_000 // of all shards; QUORATE_ROUNDS overrides it
+	differentialOps    = 200_000 // of all shards; -ops overrides it
 	differentialShards = 6
 )
 
@@ -44,7 +43,7 @@ const (
 // a key on that meets a put in one transaction, deletions at the compacted revision
 // (etcd#18089), unknown sort orders (refused since 3.5 only), and progress on request (etcd 3.4 sends it too early).
 func TestDifferential(t *testing.T) {
-	ops := must.Get(strconv.Atoi(cmp.Or(os.Getenv("QUORATE_ROUNDS"), strconv.Itoa(differentialOps))))(t)
+	ops := *operations
 	n := cmp.Or(*seed, rand.Uint64())
 	t.Logf("to repeat: -seed %d", n)
 	var pairs []*pair
@@ -258,3 +257,5 @@ func startEtcd(t *testing.T) *grpc.ClientConn {
 func show(m proto.Message) string {
 	return prototext.MarshalOptions{Multiline: true, Indent: " "}.Format(m)
 }
+
+var operations = flag.Int("ops", differentialOps, "the number of operations in the differential test")

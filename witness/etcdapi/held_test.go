@@ -13,6 +13,7 @@ import (
 	"time"
 
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
+	"golang.org/x/net/http2"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
@@ -83,5 +84,23 @@ func TestMemoryOfAnOwner(t *testing.T) {
 			cancel()
 			eventually(t, "all is given back", func() bool { return memory().Used == 0 })
 		})
+	}
+}
+
+// net/http sends a short response after its handler has returned, when no limit applies any more.
+func TestUnreadShortResponseIsReset(t *testing.T) {
+	s := start(t, limits(etcdapi.Limits{Patience: 200 * time.Millisecond}))
+	closedWindow := []http2.Setting{{ID: http2.SettingInitialWindowSize, Val: 0}}
+	f := begin(t, s.connect(), closedWindow, "/v3/kv/range", "application/json")
+	must.NoError(t, f.WriteData(1, true, []byte(`{"key":"YQ=="}`)))
+	for must.Get(f.ReadFrame())(t).Header().Type != http2.FrameRSTStream {
+	}
+}
+
+func TestUnaryCallWithTwoMessagesEnds(t *testing.T) {
+	f := begin(t, start(t).connect(), nil, pb.KV_Range_FullMethodName, "application/grpc")
+	const emptyMessage = "\x00\x00\x00\x00\x00"
+	must.NoError(t, f.WriteData(1, true, []byte(emptyMessage+emptyMessage)))
+	for must.Get(f.ReadFrame())(t).Header().StreamID != 1 {
 	}
 }

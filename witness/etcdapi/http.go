@@ -49,43 +49,50 @@ func (s *Server) split(a *api, rpc *grpc.Server, plain http.Handler) http.Handle
 		if !guest.Known() && r.Method == http.MethodPost {
 			guest = a.welcome(asCall(r))
 		}
+		if r.ProtoMajor == 2 {
+			cost := streamBytes + max(0, headerSize(r)-smallBytes)
+			if !guest.Take(cost) {
+				refuseStream(w, r)
+				return
+			}
+			defer guest.Hold(-cost)
+		}
 		switch {
-		// A browser lends any page its place in the network, and its certificate. One of this origin has got there by DNS rebinding.
-		case new(http.CrossOriginProtection).Check(r) != nil, r.Method == http.MethodPost && r.Header.Get("Origin") != "":
+		case isFromWebPage(r):
 			a.denied("", "cross-site request", r.RemoteAddr)
 			_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
 			writeError(r.Context(), nil, nil, w, r, rpctypes.ErrGRPCPermissionDenied)
-		case r.ProtoMajor != 2:
-			a.lobby.Bodies(plain).ServeHTTP(w, r)
+		case isGRPC(r):
+			a.serveGRPC(w, r, guest, rpc)
 		default:
-			a.serveHTTP2(w, r, guest, rpc, plain)
+			a.lobby.Bodies(plain).ServeHTTP(w, r)
+		}
+		if r.ProtoMajor == 2 {
+			// net/http would send the rest after this handler, without a time limit and uncounted.
+			w.Flush()
 		}
 	})
 }
 
-// serveHTTP2 counts a stream against the memory limit of its client, and serves it.
-func (a *api) serveHTTP2(w http.ResponseWriter, r *http.Request, guest *connlimit.Guest, rpc, plain http.Handler) {
-	isGRPC := strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
-	cost := streamBytes + max(0, headerSize(r)-smallBytes)
-	if !guest.Take(cost) {
-		if isGRPC {
-			writeGRPCError(w, rpctypes.ErrGRPCRequestTooManyRequests)
-		} else {
-			writeError(r.Context(), nil, nil, w, r, rpctypes.ErrGRPCRequestTooManyRequests)
-		}
-		return
-	}
-	defer guest.Hold(-cost)
-	if !isGRPC {
-		a.lobby.Bodies(plain).ServeHTTP(w, r)
-		return
-	}
-	if r.URL.Path != pb.Watch_Watch_FullMethodName && r.URL.Path != pb.Lease_LeaseKeepAlive_FullMethodName {
-		// The request of a unary call must arrive promptly. The deadline applies to this stream only.
-		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
-	}
+// isFromWebPage reports whether a script in a browser has sent the request. Any page could use the
+// browser's network position and certificate. A page of this origin can only come from DNS rebinding.
+func isFromWebPage(r *http.Request) bool {
+	postsWithOrigin := r.Method == http.MethodPost && r.Header.Get("Origin") != ""
+	return postsWithOrigin || new(http.CrossOriginProtection).Check(r) != nil
+}
+
+func isGRPC(r *http.Request) bool {
+	return r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc")
+}
+
+func (a *api) serveGRPC(w http.ResponseWriter, r *http.Request, guest *connlimit.Guest, rpc *grpc.Server) {
 	r, body := readOnDemand(r, guest)
 	defer body.release()
+	if r.URL.Path != pb.Watch_Watch_FullMethodName && r.URL.Path != pb.Lease_LeaseKeepAlive_FullMethodName {
+		// The only message of this call must arrive promptly. The deadline applies to this stream only.
+		body.single = true
+		_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(a.limits.BodyTime))
+	}
 	rpc.ServeHTTP(w, r)
 }
 
@@ -99,11 +106,17 @@ func headerSize(r *http.Request) int {
 	return size
 }
 
-// writeGRPCError sends a "Trailers-Only" response (gRPC over HTTP/2). The message must be ASCII.
-func writeGRPCError(w http.ResponseWriter, err error) {
+// refuseStream reports that the client has too many open requests. The response has only headers,
+// because flow control would let the client hold back a body.
+func refuseStream(w http.ResponseWriter, r *http.Request) {
+	if !isGRPC(r) {
+		w.WriteHeader(http.StatusTooManyRequests)
+		return
+	}
+	refusal := status.Convert(rpctypes.ErrGRPCRequestTooManyRequests)
 	w.Header().Set("Content-Type", "application/grpc")
-	w.Header().Set("Grpc-Status", strconv.Itoa(int(status.Code(err))))
-	w.Header().Set("Grpc-Message", status.Convert(err).Message())
+	w.Header().Set("Grpc-Status", strconv.Itoa(int(refusal.Code())))
+	w.Header().Set("Grpc-Message", refusal.Message())
 }
 
 // routes are the handlers for JSON and health checks.
