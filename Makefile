@@ -93,7 +93,7 @@ bench-dns: ## our DNS server beside NSD, Knot and gdnsd on one core (root)
 bench-growth: ## 100 to 10,000 clusters, us and etcd in turns; fifteen minutes (root)
 	test/install.sh
 	$(GO) vet -tags integration ./test/growth ./cmd/witnessd # fetches what they need, while there is a network
-	QUORATE_FULL=1 unshare -n sh -c 'ip link set lo up && $(GO) test -tags integration -count=1 -v -timeout 40m ./test/growth'
+	unshare -n sh -c 'ip link set lo up && $(GO) test -tags integration -count=1 -v -timeout 40m ./test/growth -args -growth'
 
 soak: ## the long campaigns (root)
 	test/soak.sh

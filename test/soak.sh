@@ -19,7 +19,7 @@ for i in $(seq 1 "$rounds"); do
   go test -count=1 ./witness/etcdapi ./fencing/...
   QUORATE_ROUNDS=$fault_rounds go test -tags integration -count=1 -timeout 6h -run 'TestLinearizable|TestLeases|TestLocks' -v ./test/etcd
   QUORATE_ROUNDS=50 go test -tags integration -count=1 -timeout 2h -run 'TestLeaderDiesDuringRingCut|TestWitnessesIsolatedInTurn' -v ./test/pacemaker
-  QUORATE_ONLY=all go test -tags integration -count=1 -timeout 2h -run TestDurationsAreTrue -v ./test/patroni
+  go test -tags integration -count=1 -timeout 2h -run TestDurationsAreTrue -v ./test/patroni -args -all-failures
   tables="go test -tags integration -count=1 -timeout 2h -run TestWhoFollows|TestAnswersOfMembers -v ./test/patroni -args -rows ."
   $tables
   go test -tags integration -count=1 -timeout 6h -run TestCutsFromTheWitnesses -v ./test/patroni -args -cuts 50 -seed "$i"

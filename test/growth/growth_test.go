@@ -4,6 +4,7 @@ package growth
 
 import (
 	"context"
+	"flag"
 	"fmt"
 	"maps"
 	"os"
@@ -33,7 +34,7 @@ const (
 type figures map[string]float64
 
 func TestGrowth(t *testing.T) {
-	if os.Getenv("QUORATE_FULL") != "1" {
+	if !*enabled {
 		t.Skip("make bench-growth runs it, in a network of its own")
 	}
 	curves := map[string]map[int][2]float64{}
@@ -231,3 +232,5 @@ func resting(c *trio, n int) figures {
 	}
 	return f
 }
+
+var enabled = flag.Bool("growth", false, "run the benchmarks, which need a network namespace and all CPU cores")

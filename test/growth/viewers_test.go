@@ -10,7 +10,6 @@ import (
 	"io"
 	"math"
 	"net/http"
-	"os"
 	"sync"
 	"testing"
 	"time"
@@ -23,7 +22,7 @@ import (
 // TestViewers measures what it costs a witness that ten people look at the first screen, beyond what it takes when nobody does, in
 // turns. 1,000 clusters are at work, and none is protected. At the end some lose their holder: how much later than the event is that shown?
 func TestViewers(t *testing.T) {
-	if os.Getenv("QUORATE_FULL") != "1" {
+	if !*enabled {
 		t.Skip("make bench-growth runs it, in a network of its own")
 	}
 	const clusters, viewers, rounds = 1000, 10, 50

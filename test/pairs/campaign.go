@@ -102,6 +102,7 @@ func newCampaign(t testing.TB, o Options, fencing string, dice *rand.Rand) *camp
 		tasks := slices.Concat(service.Tasks(), restarts)
 		c.tasks.all = selectByName(tasks, func(task Task) string { return task.Name })
 	}
+	t.Logf("%d kinds of fault and %d administrative tasks are selected", len(c.faults.all), len(c.tasks.all))
 	return c
 }
 

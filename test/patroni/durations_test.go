@@ -5,6 +5,7 @@ package patroni
 import (
 	"cmp"
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"slices"
@@ -22,9 +23,7 @@ import (
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
-// With QUORATE_ONLY=all every kind of failure is run, which takes half an
-// hour; otherwise a sample is. Names, separated by semicolons, run those.
-const durationsVariable = "QUORATE_ONLY"
+var allFailures = flag.Bool("all-failures", false, "measure every kind of failure, which takes half an hour")
 
 // closeEnough is by how much the history may differ from what a client saw.
 const closeEnough = 500 * time.Millisecond
@@ -184,11 +183,10 @@ func patroniOf(t *testing.T, m *Member) []int {
 // TestDurationsAreTrue compares what the history says of an outage with what a
 // client saw that wrote all the time. It compares times, so no other case of this suite runs beside it.
 func TestDurationsAreTrue(t *testing.T) {
-	want := os.Getenv(durationsVariable)
 	s := witnessStack(t, variant{fast: "on"})
 	fast := "on"
 	for _, f := range failures {
-		if want == "" && !f.sample || want != "" && want != "all" && !slices.Contains(strings.Split(want, ";"), f.name) {
+		if !f.sample && !*allFailures {
 			continue
 		}
 		t.Run(f.name, func(t *testing.T) {
