@@ -21,7 +21,7 @@ import (
 // What a call makes this node hold counts against the memory of its client, see [connlimit.Guest.Take].
 const (
 	// streamBytes is what an open call costs, with a request and an answer of up to smallBytes.
-	streamBytes = 16 << 10
+	streamBytes = 12 << 10
 	smallBytes  = 2 << 10
 	// jsonFactor is how much more an answer takes while it is written as JSON.
 	jsonFactor = 3
