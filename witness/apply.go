@@ -159,6 +159,7 @@ func (tx *applier) refusal() {
 
 // CausedBy returns who can make an event happen as often as they like; "" for what always is recorded: power actions, proofs,
 // what people do, configuration and access.
+// The result is a key in the state, so it must not be reworded.
 func (tx *applier) CausedBy(ev entry.Event) string {
 	if r := tx.State.Request(ev.Request); r != nil {
 		if strings.HasPrefix(ev.Kind, "requested-") || ev.Kind == "request-"+cluster.StatusRefused {

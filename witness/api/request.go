@@ -32,7 +32,7 @@ type Request struct {
 	Timeout   Duration   `json:"timeout,omitempty"`
 	Time      time.Time  `json:"time,omitzero" doc:"when the request was recorded"`
 	Ended     time.Time  `json:"ended,omitzero"`
-	Expires   time.Time  `json:"expires,omitzero" doc:"the deadline for an approval"`
+	Expires   time.Time  `json:"expires,omitzero" doc:"the deadline for an approval; any time without a Raft leader is added to it"`
 }
 
 // Approval is a second user's approval of a request.

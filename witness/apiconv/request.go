@@ -35,7 +35,7 @@ func Request(in *cluster.Request) *api.Request {
 		Begun:     in.Begun,
 		Timeout:   api.Duration(in.Timeout),
 		Time:      Time(in.Wall),
-		Ended:     Clock{in.Wall, in.At}.Time(in.Ended),
+		Ended:     Time(in.EndedWall),
 		Expires:   Clock{in.Wall, in.At}.Time(in.Expires),
 	}
 }
@@ -73,7 +73,7 @@ func Action(in *cluster.Action) *api.Action {
 		Reason:    in.Reason.String(),
 		Evidence:  in.Evidence,
 		Planned:   Time(in.Wall),
-		Ended:     Clock{in.Wall, in.Planned}.Time(in.Ended),
+		Ended:     Time(in.EndedWall),
 		Revocable: in.Revocable,
 		DeferIf:   in.DeferIf,
 	}

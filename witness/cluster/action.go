@@ -32,25 +32,26 @@ const (
 // Action is one intended deed. Its id is the index of the entry that made it
 // and its place in the plan.
 type Action struct {
-	ID       string          `json:"id"`
-	Index    uint64          `json:"index"` // of that entry
-	Kind     string          `json:"kind"`
-	Host     string          `json:"host,omitempty"`
-	Cluster  string          `json:"cluster,omitempty"`
-	Epoch    uint64          `json:"epoch,omitempty"`    // of the cluster when it was planned
-	Executor string          `json:"executor,omitempty"` // a witness; "" = whoever leads
-	Request  uint64          `json:"request,omitempty"`  // the first that asked for it; 0 = the witnesses decided it themselves
-	Outcome  Outcome         `json:"outcome"`
-	Grade    host.Grade      `json:"grade,omitempty"`
-	Reason   message.Message `json:"reason,omitzero"`
-	Evidence json.RawMessage `json:"evidence,omitempty"` // what the devices said; kept for people, and read by no rule
-	Planned  entry.Time      `json:"planned"`
-	Wall     int64           `json:"wall"` // Unix milliseconds at Planned
-	Ended    entry.Time      `json:"ended,omitempty"`
-	By       string          `json:"by,omitempty"`    // the witness that did it
-	Rule     string          `json:"rule,omitempty"`  // that led to it
-	Why      string          `json:"why,omitempty"`   // as the plan said
-	Limit    entry.Time      `json:"limit,omitempty"` // how long it may take, if the order said so
+	ID        string          `json:"id"`
+	Index     uint64          `json:"index"` // of that entry
+	Kind      string          `json:"kind"`
+	Host      string          `json:"host,omitempty"`
+	Cluster   string          `json:"cluster,omitempty"`
+	Epoch     uint64          `json:"epoch,omitempty"`    // of the cluster when it was planned
+	Executor  string          `json:"executor,omitempty"` // a witness; "" = whoever leads
+	Request   uint64          `json:"request,omitempty"`  // the first that asked for it; 0 = the witnesses decided it themselves
+	Outcome   Outcome         `json:"outcome"`
+	Grade     host.Grade      `json:"grade,omitempty"`
+	Reason    message.Message `json:"reason,omitzero"`
+	Evidence  json.RawMessage `json:"evidence,omitempty"` // what the devices said; kept for people, and read by no rule
+	Planned   entry.Time      `json:"planned"`
+	Wall      int64           `json:"wall"`                 // Unix milliseconds at Planned
+	EndedWall int64           `json:"ended_wall,omitempty"` // Unix milliseconds at Ended
+	Ended     entry.Time      `json:"ended,omitempty"`
+	By        string          `json:"by,omitempty"`    // the witness that did it
+	Rule      string          `json:"rule,omitempty"`  // that led to it
+	Why       string          `json:"why,omitempty"`   // as the plan said
+	Limit     entry.Time      `json:"limit,omitempty"` // how long it may take, if the order said so
 
 	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless when it was planned
 	Revocable  bool       `json:"revocable,omitempty"`  // no device was told, and none is before the entry Begin

@@ -242,6 +242,7 @@ func (tx Tx) recordOutcome(old *Action, f Finished, reason message.Message) *Act
 	act := *old
 	act.Revocable = false
 	act.Outcome, act.Grade, act.Reason, act.Evidence = f.Outcome, f.Grade, reason, f.Evidence
+	act.EndedWall = tx.State.Wall
 	act.Ended, act.By = tx.State.Now, f.Executor
 	tx.State.actions = tx.State.actions.Set(act.ID, &act)
 	tx.State.pendingActions = tx.State.pendingActions.Delete(act.ID)

@@ -14,23 +14,24 @@ import (
 
 // Request is what a person or a program asked for.
 type Request struct {
-	ID       uint64          `json:"id,omitempty"` // index of its entry
-	Kind     string          `json:"kind"`
-	Host     string          `json:"host,omitempty"` // of all kinds but a switchover, which names Cluster
-	Cluster  string          `json:"cluster,omitempty"`
-	To       string          `json:"to,omitempty"` // of a switchover; "" = the best member
-	By       string          `json:"by"`           // for people; Principal and For decide
-	Reason   string          `json:"reason"`
-	Ticket   string          `json:"ticket,omitempty"`   // of the change or incident elsewhere
-	Key      string          `json:"key,omitempty"`      // idempotency key
-	Override []string        `json:"override,omitempty"` // ids of rules whose no does not count; see Overridable
-	Status   string          `json:"status,omitempty"`   // set by Apply, like Rule, Msg, Action and the times
-	Rule     string          `json:"rule,omitempty"`     // that refused it
-	Msg      message.Message `json:"msg,omitzero"`
-	Action   string          `json:"action,omitempty"` // that it waits for; several requests may share one
-	At       entry.Time      `json:"at,omitempty"`
-	Wall     int64           `json:"wall,omitempty"`
-	Ended    entry.Time      `json:"ended,omitempty"`
+	ID        uint64          `json:"id,omitempty"` // index of its entry
+	Kind      string          `json:"kind"`
+	Host      string          `json:"host,omitempty"` // of all kinds but a switchover, which names Cluster
+	Cluster   string          `json:"cluster,omitempty"`
+	To        string          `json:"to,omitempty"` // of a switchover; "" = the best member
+	By        string          `json:"by"`           // for people; Principal and For decide
+	Reason    string          `json:"reason"`
+	Ticket    string          `json:"ticket,omitempty"`   // of the change or incident elsewhere
+	Key       string          `json:"key,omitempty"`      // idempotency key
+	Override  []string        `json:"override,omitempty"` // ids of rules whose no does not count; see Overridable
+	Status    string          `json:"status,omitempty"`   // set by Apply, like Rule, Msg, Action and the times
+	Rule      string          `json:"rule,omitempty"`     // that refused it
+	Msg       message.Message `json:"msg,omitzero"`
+	Action    string          `json:"action,omitempty"` // that it waits for; several requests may share one
+	At        entry.Time      `json:"at,omitempty"`
+	Wall      int64           `json:"wall,omitempty"`
+	Ended     entry.Time      `json:"ended,omitempty"`
+	EndedWall int64           `json:"ended_wall,omitempty"` // Unix milliseconds at Ended
 
 	Requester string     `json:"requester,omitempty"` // host or member on whose behalf a program asks
 	Timeout   entry.Time `json:"timeout,omitempty"`   // after which it is given up; 0 = see Deadline
@@ -117,6 +118,7 @@ func (tx Tx) request(c RequestCmd) {
 	// Whatever the author wrote into the fields that are ours, such as approvals, is dropped.
 	r.ID, r.Status, r.Msg, r.Rule, r.Action = tx.Entry.Index, StatusPending, message.None, "", ""
 	r.At, r.Wall, r.Ended, r.Expires, r.Approvals, r.Off, r.Leaderless = tx.State.Now, tx.State.Wall, 0, 0, nil, "", tx.State.Leaderless
+	r.EndedWall = 0
 	r.Ticket, r.Deadline, r.Begun = "", 0, false
 	r.Preconditions = tx.State.preconditions(&r)
 	var underWay entry.Time
@@ -279,6 +281,7 @@ func (tx Tx) endRequest(id uint64, status, rule string, msg message.Message) {
 	}
 	tx.editRequest(id, func(r *Request) {
 		r.Status, r.Rule, r.Msg, r.Ended = status, rule, msg, tx.State.Now
+		r.EndedWall = tx.State.Wall
 		r.Preconditions = nil
 	})
 	tx.State.openRequests = tx.State.openRequests.Delete(id)

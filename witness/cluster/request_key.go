@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // A request with a key of its principal's own is kept for KeyTime, whatever others send. Each principal has room for KeyRoom.
@@ -80,8 +81,8 @@ func (s *Registry) checkRoomToWait(r *Request) *entry.Error {
 	if waiting < maxAwaitingApproval {
 		return nil
 	}
-	return entry.Refusedf("quota.approvals", "nothing was done, because %d requests of %s for cluster %s are already waiting. "+
-		"Have them approved, or cancel them", waiting, r.Principal, subject.Cluster)
+	return entry.Refuse("quota.approvals", message.New("request.too-many-waiting",
+		"count", waiting, "principal", r.Principal, "cluster", subject.Cluster))
 }
 
 // pruneRequests forgets finished requests when there are too many: those whose key has had its time, and the oldest of the

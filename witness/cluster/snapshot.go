@@ -102,6 +102,7 @@ func (tx Tx) forgetOrders() {
 	why := message.New("request.restored")
 	for _, act := range tx.State.PendingActions() {
 		next := *act
+		next.EndedWall = tx.State.Wall
 		next.Outcome, next.Grade, next.Reason, next.Ended, next.Revocable = Unknown, host.GradeUnknown, why, tx.State.Now, false
 		tx.State.actions = tx.State.actions.Set(next.ID, &next)
 		tx.State.pendingActions = tx.State.pendingActions.Delete(next.ID)

@@ -45,7 +45,7 @@ func answered(s *witness.State, p *pool.Pool) []string {
 // PoolsBody are all pools.
 type PoolsBody struct {
 	api.Meta
-	Now   time.Time  `json:"now" doc:"the current time, for comparison with since and expires"`
+	Now   time.Time  `json:"now" doc:"the current time, for comparison with since and expires; time without a Raft leader does not count"`
 	Pools []PoolBody `json:"pools"`
 	// Silent witnesses have no say: what they saw last is old.
 	Silent []string `json:"silent,omitempty" doc:"witnesses that are not heard from, and whose probe results do not count"`

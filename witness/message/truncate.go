@@ -5,6 +5,9 @@ import "github.com/quorate/quorate/internal/textutil"
 // minValueSize is the size in bytes that every value counts as, and below which none is shortened.
 const minValueSize = 8
 
+// templateSize is the size in bytes that the wording of a nested message counts as.
+const templateSize = 48
+
 // Truncate shortens the longest strings and lists until the values of the message take about limit
 // bytes. The result does not depend on the wording of any template.
 func (m Message) Truncate(limit int) Message {
@@ -41,6 +44,7 @@ func shorten(value any, limit int) (shortened any, size int) {
 		}
 	case map[string]any:
 		if _, fields, ok := nested(v); ok {
+			size = templateSize
 			v = fields
 		}
 		for name := range v {

@@ -58,6 +58,7 @@ func (tx Tx) Start(c StartCmd) uint64 {
 	e.ID, e.State, e.Ending, e.Why, e.WayOut, e.Tidied = tx.Entry.Index, Running, "", message.None, message.None, false
 	e.Began, e.Ended, e.Wall, e.Deadline, e.Steps = tx.now(), 0, b.clusters.Wall, 0, nil
 	e.Paused, e.Pauses, e.RollbackBy = nil, nil, nil
+	e.TimedOut = false
 	if c.Within > 0 {
 		e.Deadline = e.Began + min(c.Within, entry.Forever)
 	}
@@ -243,6 +244,7 @@ func (tx Tx) Abort(c Abort) {
 	default:
 		e = e.copy()
 		e.RollbackBy = c.Operator
+		e.TimedOut = c.TimedOut
 		tx.halt(e, textutil.Either(c.Rollback, RolledBack, Aborted), message.New("execution.aborted",
 			"by", textutil.Short(c.By), "reason", textutil.Short(c.Reason)))
 		tx.settle(e)
@@ -263,9 +265,4 @@ func (tx Tx) Restore() {
 		tx.halt(e, Stopped, message.New("execution.restored"))
 		tx.settle(e)
 	}
-}
-
-// TimedOut reports whether the dead-man timer has aborted the execution.
-func (e *Execution) TimedOut() bool {
-	return e.Why.Code() == "execution.aborted" && e.Why.Fields()["by"] == DeadMan
 }

@@ -68,6 +68,9 @@ func (c Answer) Requester() (by string, what message.Message) {
 
 // Abort ends an execution early. What holds clients back is undone first.
 type Abort struct {
+	// TimedOut reports that the dead-man timer aborts the execution, and not an operator.
+	TimedOut bool `json:"timed_out,omitempty"`
+
 	Execution uint64 `json:"execution"`
 	Rollback  bool   `json:"rollback,omitempty"` // move the clusters back too
 	By        string `json:"by"`

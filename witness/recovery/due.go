@@ -26,12 +26,18 @@ func (v View) Due() (out []entry.Command) {
 	for _, e := range v.Book.OpenExecutions() {
 		if e.State == Running && e.Deadline != 0 && v.Elapsed > e.Deadline {
 			late := v.Elapsed-e.Deadline > patience+entry.MaxForsaken // no witness led: by now a move may meet a blocked time
-			out = append(out, Abort{Execution: e.ID, Rollback: !e.Aftercare() && !late, By: DeadMan, Reason: "it has not ended within " + textutil.Span(e.Deadline-e.Began)})
+			out = append(out, Abort{
+				Execution: e.ID, Rollback: !e.Aftercare() && !late,
+				TimedOut: true, By: DeadMan, Reason: "it has not ended within " + textutil.Span(e.Deadline-e.Began),
+			})
 			continue
 		}
 		if why := v.Book.lapsed(e, v.Elapsed); why != "" { // a drill puts things back, unless a cluster has failed or no witness led
 			over := v.Elapsed - e.Paused.Until
-			out = append(out, Abort{Execution: e.ID, Rollback: e.Drill != "" && !e.Aftercare() && over > 0 && over <= patience+entry.MaxForsaken, By: DeadMan, Reason: why})
+			out = append(out, Abort{
+				Execution: e.ID, Rollback: e.Drill != "" && !e.Aftercare() && over > 0 && over <= patience+entry.MaxForsaken,
+				TimedOut: true, By: DeadMan, Reason: why,
+			})
 			continue
 		}
 		// A drill ends itself when a real failure occurs, and records that as the reason.

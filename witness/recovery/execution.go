@@ -41,11 +41,12 @@ type Execution struct {
 	Gates  []health.Finding `json:"gates,omitempty"` // as they were judged at the start
 	Steps  []*Step          `json:"steps"`           // those that undo something are added at the end
 
-	State  string          `json:"state"`
-	Ending string          `json:"ending,omitempty"` // while it is undoing: the state that follows
-	Tidied bool            `json:"tidied,omitempty"` // the steps that undo something are added
-	Why    message.Message `json:"why,omitzero"`     // it did not complete
-	WayOut message.Message `json:"way_out,omitzero"` // what a person does now
+	State    string          `json:"state"`
+	Ending   string          `json:"ending,omitempty"`    // while it is undoing: the state that follows
+	TimedOut bool            `json:"timed_out,omitempty"` // The dead-man timer has aborted the execution.
+	Tidied   bool            `json:"tidied,omitempty"`    // the steps that undo something are added
+	Why      message.Message `json:"why,omitzero"`        // it did not complete
+	WayOut   message.Message `json:"way_out,omitzero"`    // what a person does now
 
 	Paused *Pause  `json:"paused,omitempty"` // now; its State stays Running
 	Pauses []Pause `json:"pauses,omitempty"` // that have ended

@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Kind is a program that may run only once. cluster.Leased has all that follows from the lease.
@@ -30,7 +31,7 @@ func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.Settle = entry.Forever
 func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	for _, other := range c.Spec.Members {
 		if c.Settle != 0 && other.Name != member && !s.Host(other.Host).Fenced {
-			return entry.Refusedf("grant.restored", "%s may still run: `witnessctl fence off %s`", other.Name, other.Host)
+			return entry.Refuse("grant.restored", message.New("promotion.may-still-run", "member", other.Name, "host", other.Host))
 		}
 	}
 	return nil

@@ -65,7 +65,7 @@ function drillActions({ name, kind, clusters, from, running }) {
       title: `Run drill ${name}`, text: `This ${kind} is real, and begins now.`, command: () => ['drill', 'run', name],
       send: async (_, post) => '#/executions/' + (await post(path + '/run')).id,
     })}
-    ${action(from > 0, 'Skip', {
+    ${action(!!from, 'Skip', {
       title: `Skip drill ${name}`, text: `Its date of ${moment(from)} is left out.`, command: () => ['drill', 'skip', name],
       async send(_, post) { await post(path + '/skip', { from }) },
     })}

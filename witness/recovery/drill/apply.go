@@ -206,7 +206,7 @@ func Judge(e *recovery.Execution) (verdict string, why message.Message) {
 		return NotMeasured, message.Join(unmeasured)
 	case isComplete:
 		return Passed, message.None
-	case (e.State == recovery.Aborted || e.State == recovery.RolledBack) && !failed && !e.TimedOut():
+	case (e.State == recovery.Aborted || e.State == recovery.RolledBack) && !failed && !e.TimedOut:
 		return Aborted, e.Why
 	}
 	return Failed, e.Why
