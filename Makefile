@@ -24,10 +24,11 @@ build: ## static binaries in bin/
 	@mkdir -p $(BIN)
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/...
 
-# Built to run once, not fast: without inlining and debug information the compiler needs half the time. Many tests wait,
-# so there are more at a time than processors; `make check` vets.
+# The tests are built to run once: without inlining and debug information, they compile in half the time.
+# Many tests wait, so more packages run at once than there are CPU cores. With the default GOGC, the
+# simulations spend up to 40% of their time on garbage collection.
 test: ## all tests that need no root and no network
-	$(GO) test -vet=off -p $$((2 * $$(nproc))) $(QUICK) $(PKGS)
+	GOGC=400 $(GO) test -vet=off -p $$((2 * $$(nproc))) $(QUICK) $(PKGS)
 
 race: ## the same under the race detector; PKGS=./witness/raft limits it
 	$(GO) test -race -vet=off -timeout 60m -p $$((2 * $$(nproc))) $(PKGS)

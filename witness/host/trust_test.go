@@ -1,25 +1,36 @@
-package host
+package host_test
 
 import (
 	"testing"
 
+	"github.com/quorate/quorate/test/lab/memlog"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/message"
 )
 
 // One feed of a host is off, for work on it, while the host is alive by the other: it proves nothing alone. When the other goes off
 // and the host with it, all that feeds the host is off.
 func TestFeedThatWasOffBefore(t *testing.T) {
-	s := &Inventory{}
-	spec := &Host{Name: "h1", Fence: []FenceStep{{Level: 1, Device: "feed-a"}, {Level: 1, Device: "feed-b"}}}
-	s.hostSpec = map[string]*Host{"h1": spec}
-	s.hosts = s.hosts.Set("h1", &HostState{Trust: []DeviceTrust{{Device: "feed-a", Wrong: "it said off"}}})
-	ended := func(follows ...string) []Observation {
-		var paths []Observation
+	spec := &host.Host{
+		Name: "h1", Addresses: []string{"10.0.0.1"},
+		Fence: []host.FenceStep{{Level: 1, Device: "feed-a"}, {Level: 1, Device: "feed-b"}},
+	}
+	l := memlog.Start(t)
+	l.Must(witness.Configure{Config: witness.Config{
+		Devices: []host.Device{{Name: "feed-a", Driver: "pdu"}, {Name: "feed-b", Driver: "pdu"}},
+		Hosts:   []host.Host{*spec},
+	}})
+	wrong := host.Observation{Host: "h1", Kind: host.SignalPower, Device: "feed-a", Down: true, Detail: "it said off"}
+	l.Must(host.Observe{Witness: "w1", Items: []host.Observation{wrong}})
+	s := l.State()
+	ended := func(follows ...string) []host.Observation {
+		var paths []host.Observation
 		for _, step := range spec.Fence {
-			paths = append(paths, Observation{Host: "h1", Kind: SignalFence, Device: step.Device})
+			paths = append(paths, host.Observation{Host: "h1", Kind: host.SignalFence, Device: step.Device})
 		}
 		for _, device := range follows {
-			paths = append(paths, Observation{Host: "h1", Kind: SignalPower, Device: device, Follows: true})
+			paths = append(paths, host.Observation{Host: "h1", Kind: host.SignalPower, Device: device, Follows: true})
 		}
 		return paths
 	}
