@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"compress/gzip"
 	"encoding/json"
+	"flag"
 	"os"
 	"testing"
 
@@ -14,6 +15,9 @@ import (
 )
 
 const storedLogFile = "testdata/stored-log.json.gz"
+
+// This is not -update, so that accepting new wording cannot hide a change of the state hash.
+var updateFormat = flag.Bool("update-format", false, "accept a change of the stored format")
 
 // storedLog is a Raft log with a snapshot from its middle, and the hash of its final state.
 type storedLog struct {
@@ -46,12 +50,12 @@ func (l *storedLog) rewrite(t *testing.T) {
 }
 
 // Renaming something in the code must not change a snapshot field or a message code by
-// accident. Until 1.0 is released, -update accepts a deliberate change of the format.
+// accident. Until 1.0 is released, -update-format accepts a deliberate change of the format.
 func TestStoredFormatIsUnchanged(t *testing.T) {
 	var stored storedLog
 	plain := must.Get(gzip.NewReader(bytes.NewReader(must.Read(t, storedLogFile))))(t)
 	must.NoError(t, json.NewDecoder(plain).Decode(&stored))
-	if *update {
+	if *updateFormat {
 		stored.rewrite(t)
 	}
 	middle := must.Get(witness.Unmarshal(stored.Snapshot))(t)

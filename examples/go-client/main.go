@@ -20,6 +20,7 @@ func main() {
 	servers := flag.String("server", os.Getenv("QUORATE_SERVER"), "comma-separated URLs of the witnesses")
 	ca := flag.String("ca", "", "PEM file with the CA of the witnesses")
 	host := flag.String("host", "", "host to power off")
+	requester := flag.String("requester", "", "host on whose behalf a service account asks")
 	flag.Parse()
 	if *servers == "" || *host == "" {
 		log.Fatal("-server and -host are required")
@@ -30,12 +31,12 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	if err := fence(witnesses, *host); err != nil {
+	if err := fence(witnesses, *host, *requester); err != nil {
 		log.Fatal(err)
 	}
 }
 
-func fence(witnesses *client.Client, host string) error {
+func fence(witnesses *client.Client, host, requester string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
 	before, err := witnesses.LastEvent(ctx)
@@ -43,7 +44,8 @@ func fence(witnesses *client.Client, host string) error {
 		return err
 	}
 
-	result, err := witnesses.Fence(ctx, api.FenceRequest{Op: api.OpOff, Host: host, By: "example", Reason: "test"})
+	request := api.FenceRequest{Op: api.OpOff, Host: host, Requester: requester, By: "example", Reason: "test"}
+	result, err := witnesses.Fence(ctx, request)
 	if err != nil {
 		return fmt.Errorf("%s may still be running: %w", host, err)
 	}

@@ -42,6 +42,7 @@ type RequestBody struct {
 	Off     *Action  `json:"off,omitempty"`     // The power-off of a reboot, once Action is its power-on.
 	Explain string   `json:"explain,omitempty"` // A command that shows why the request was refused or failed.
 	Preview *Preview `json:"preview,omitempty"` // The result of a dry run.
+	Would   string   `json:"would,omitempty"`   // What a dry run would do, in one sentence.
 }
 
 // Open reports whether the request is still in progress.

@@ -187,10 +187,10 @@ func TestLoginAndRights(t *testing.T) {
 		}
 		d := must.Get(g.driverWith(all))(t)
 		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
-			return fmt.Sprint(d.Do(ctx, recovery.Work{Left: time.Millisecond, Step: recovery.StepSpec{Kind: recovery.StepVerify, Checks: []string{"timeline"}}})), nil
+			return fmt.Sprintf("%+v", d.Do(ctx, recovery.Work{Left: time.Millisecond, Step: recovery.StepSpec{Kind: recovery.StepVerify, Checks: []string{"timeline"}}})), nil
 		}, says)
 	}
-	const in = "{true "
+	const in = "OK:true "
 	certificate := func(name string) string {
 		return a.sh("openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=db -addext subjectAltName=DNS:db -keyout data/" + name + ".key | tee data/" + name + ".crt")
 	}
