@@ -5,6 +5,9 @@ package etcd
 import (
 	"context"
 	"fmt"
+	"io"
+	"net"
+	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,6 +18,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"github.com/quorate/quorate/test/lab"
+	"github.com/quorate/quorate/test/must"
 )
 
 const (
@@ -40,6 +44,7 @@ func TestBench(t *testing.T) {
 	}{
 		{"idle", func() { benchIdle(t, sides) }},
 		{"load", func() { benchLoad(t, sides, runs) }},
+		{"json", func() { benchJSON(t, sides, runs) }},
 		{"watch", func() { benchWatch(t, sides, runs) }},
 		{"leases", func() { benchLeases(t, sides, runs); benchMemory(t, sides, "loaded") }},
 		{"failover", func() { benchFailover(t, l, sides, 3*runs) }},
@@ -214,4 +219,36 @@ func benchWatch(t *testing.T, sides [2]*cluster, runs int) {
 		})
 	}
 	m.Publish(t, "etcd-watch-delivery", "from the call of the put to the event, 4 clients putting in a closed loop, a watcher on each node", 50, 99)
+}
+
+// benchJSON measures requests as Patroni sends them: JSON over HTTP/1.1, one at a time.
+func benchJSON(t *testing.T, sides [2]*cluster, runs int) {
+	var clients [2]*http.Client
+	var urls [2]string
+	for i, c := range sides {
+		dial := func(ctx context.Context, _, address string) (net.Conn, error) { return c.Client.DialTCP(ctx, address) }
+		clients[i] = &http.Client{Timeout: time.Minute, Transport: &http.Transport{DialContext: dial}}
+		urls[i] = "http://" + c.waitLeader().Addr(lab.EtcdPort) + "/v3/"
+	}
+	post := func(side int, path, body string) time.Duration {
+		start := time.Now()
+		response := must.Get(clients[side].Post(urls[side]+path, "application/json", strings.NewReader(body)))(t)
+		defer response.Body.Close()
+		must.Equal(t, response.StatusCode, http.StatusOK, string(must.Get(io.ReadAll(response.Body))(t)))
+		return time.Since(start)
+	}
+	for side := range sides {
+		post(side, "lease/grant", `{"ID":7,"TTL":600}`)
+	}
+	for _, call := range []struct{ name, path, body string }{
+		{"put", "kv/put", `{"key":"YQ==","value":"YQ==","lease":7}`},
+		{"get", "kv/range", `{"key":"YQ=="}`},
+		{"keepalive", "lease/keepalive", `{"ID":7}`},
+	} {
+		var times lab.Times
+		for round := range 500 * runs {
+			inTurn(sides, round, func(i int, _ *cluster) { times[i] = append(times[i], post(i, call.path, call.body)) })
+		}
+		times.Publish(t, "etcd-json-"+call.name, "one client at the leader", 50, 99)
+	}
 }
