@@ -110,7 +110,8 @@ func (c *Witnesses) former(server string) (api.FormerAddress, bool) {
 func checkFormer(_ context.Context, c *Witnesses) (out []api.Condition) {
 	for _, server := range slices.Sorted(maps.Keys(c.Errs)) {
 		if f, ok := c.former(server); ok {
-			out = append(out, one(false, "`witnessctl status` brings client.yaml up to date, on each computer; correct --server and QUORATE_SERVER yourself", "this client still asks %s", f)...)
+			former := member.FormerAddress{Witness: f.Witness, Peer: f.Peer, Now: f.Now}
+			out = append(out, one(false, "`witnessctl status` brings client.yaml up to date, on each computer; correct --server and QUORATE_SERVER yourself", "this client still asks %s", former)...)
 		}
 	}
 	return out

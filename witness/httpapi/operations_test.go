@@ -305,7 +305,7 @@ func TestEveryChangeSaysWho(t *testing.T) {
 		}
 		for _, ev := range l.State().Events(last + 1) {
 			if ev.Who == nil || *ev.Who != want {
-				t.Errorf("%s: the event %q is in the name of %+v", id, ev.Text, ev.Who)
+				t.Errorf("%s: the event %q is in the name of %+v", id, ev.Text(), ev.Who)
 			}
 		}
 	}

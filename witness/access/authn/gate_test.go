@@ -172,7 +172,7 @@ func TestGuessing(t *testing.T) {
 			if ev.Kind == "login-failed" {
 				var n int
 				if _, err := fmt.Sscanf(ev.Text(), "w1 refused %d login", &n); err != nil {
-					t.Errorf("%s: %v", ev.Text, err)
+					t.Errorf("%s: %v", ev.Text(), err)
 				}
 				events, total = events+1, total+n
 			}

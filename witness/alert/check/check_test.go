@@ -74,10 +74,11 @@ func TestProbes(t *testing.T) {
 	c := checker(memlog.New("w1"), new(net.Dialer).DialContext)
 	c.Names = names{}
 	for text, want := range map[string]string{
-		"tcp address=WEB":                                "ok: ",
-		"tcp address=DOWN":                               "refused",
-		"tls address=WEB; ca=PEM":                        "ends on 2084",
-		"tls address=WEB":                                "unknown authority",
+		"tcp address=WEB":         "ok: ",
+		"tcp address=DOWN":        "refused",
+		"tls address=WEB; ca=PEM": "ends on 2084",
+		"tls address=WEB":         "unknown authority",
+
 		"tls address=WEB; ca=PEM; server_name=other.org": "not other.org",
 
 		"tls address=MUTE":                                             "no answer within 50ms",

@@ -103,7 +103,7 @@ func (j *judge) see(cmd entry.Command, events []entry.Event) {
 		}
 		j.count[what]++
 		if *seed != 0 {
-			j.t.Log(j.now.Format(time.DateTime), ev.Text)
+			j.t.Log(j.now.Format(time.DateTime), ev.Text())
 		}
 		spec, from := j.s.Config.Drill(strings.Fields(ev.Text())[1]), j.wall()
 		switch what {
@@ -114,7 +114,7 @@ func (j *judge) see(cmd entry.Command, events []entry.Event) {
 			j.skipped[spec.Name] = time.UnixMilli(j.s.Diary.Result(ev.Index).Planned).Add(-j.skew)
 			fallthrough
 		default:
-			must.Equal(j.t, ev.Level == entry.LevelAlert, what != drill.Passed && what != drill.Skipped, ev.Text)
+			must.Equal(j.t, ev.Level == entry.LevelAlert, what != drill.Passed && what != drill.Skipped, ev.Text())
 			if skipped := j.skipped[spec.Name].Add(j.skew); skipped.After(from) {
 				from = skipped
 			}
