@@ -47,6 +47,12 @@ func openJournal(dir string) (*journal, error) {
 	return &journal{dir, f}, nil
 }
 
+// close releases the lock explicitly. Closing the file is not enough while a child process that has not
+// called exec yet still shares it.
+func (j *journal) close() error {
+	return errors.Join(syscall.Flock(int(j.lock.Fd()), syscall.LOCK_UN), j.lock.Close())
+}
+
 func (j *journal) path(key, ending string) string {
 	return filepath.Join(j.dir, url.PathEscape(key)+ending)
 }

@@ -168,7 +168,7 @@ func TestOrphan(t *testing.T) {
 	if _, err := openJournal(old.journal.dir); err == nil {
 		t.Error("two agents have one journal")
 	}
-	must.NoError(t, old.journal.lock.Close())
+	must.NoError(t, old.journal.close())
 	m.start("")
 	if m.ends(id, recovery.Failed, "was interrupted"); orphan.Wait() == nil || len(m.ran()) > 0 {
 		t.Error("it was not killed, or has run again")

@@ -50,7 +50,7 @@ func Open(c *Config, stateDir string, witnesses *client.Client, log *slog.Logger
 
 // Run works until the context ends. What runs then is killed, and reported as interrupted.
 func (w *Worker) Run(ctx context.Context) {
-	defer w.journal.lock.Close()
+	defer w.journal.close()
 	w.bury()
 	var all sync.WaitGroup
 	defer all.Wait()
