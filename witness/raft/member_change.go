@@ -188,7 +188,8 @@ func (n *Node) replace(ctx context.Context, l *leadership, r *raft.Raft, c membe
 // stepAside hands the leadership over, so that the next leader makes the change:
 // the caller looks for it, since the change was certainly not made here.
 func (n *Node) stepAside(ctx context.Context, l *leadership, r *raft.Raft) error {
-	if err := n.transfer(ctx, r, ""); err != nil {
+	// The transfer fails if this node has already lost its leadership, which is the desired result.
+	if err := n.transfer(ctx, r, ""); err != nil && r.State() == raft.Leader {
 		return err
 	}
 	// Until this node knows that it does not lead, the caller would come back to it.
