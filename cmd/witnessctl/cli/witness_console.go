@@ -23,6 +23,7 @@ import (
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/syslog"
 )
 
 func (a *app) consoleCommand() command {
@@ -55,7 +56,7 @@ type consoleLog struct {
 	uptime func() time.Duration
 	log    *slog.Logger
 
-	conn net.Conn
+	conn *syslog.Conn
 	last uint64 // number of the last record
 	seen bool
 }
@@ -169,9 +170,6 @@ func uptime() time.Duration {
 
 // send returns when the message is sent, or ctx ends.
 func (l *consoleLog) send(ctx context.Context, message string) error {
-	if l.to.Protocol != "udp" { // RFC 5425, section 4.3, and RFC 6587, section 3.4.1
-		message = fmt.Sprintf("%d %s", len(message), message)
-	}
 	for wait := firstRetry; ; wait = retry.Backoff(wait, lastRetry) {
 		err := l.try(ctx, message)
 		if err == nil {
@@ -199,29 +197,27 @@ func (l *consoleLog) try(ctx context.Context, message string) error {
 			return err
 		}
 		l.conn = conn
-		if l.to.Protocol != "udp" {
-			go func() { // it says nothing, so whatever can be read is the end
-				_, _ = conn.Read(make([]byte, 1))
-				_ = conn.Close()
-			}()
-		}
 	}
-	if err := l.conn.SetWriteDeadline(time.Now().Add(sendTime)); err != nil {
+	if err := l.conn.SetDeadline(time.Now().Add(sendTime)); err != nil {
 		return err
 	}
-	_, err := io.WriteString(l.conn, message)
-	return err
+	if err := l.conn.Write(message); err != nil {
+		return err
+	}
+	return l.conn.Flush()
 }
 
-func (l *consoleLog) dial(ctx context.Context) (net.Conn, error) {
+func (l *consoleLog) dial(ctx context.Context) (*syslog.Conn, error) {
 	if l.to.Protocol != "tls" {
-		return (&net.Dialer{}).DialContext(ctx, l.to.Protocol, l.to.Address)
+		return syslog.Dial(ctx, l.to.Protocol, l.to.Address, nil)
 	}
-	return (&tls.Dialer{Config: &tls.Config{
+	host, _, _ := net.SplitHostPort(l.to.Address) // ParseCollector has validated the address.
+	return syslog.Dial(ctx, "tcp", l.to.Address, &tls.Config{
 		MinVersion:         tls.VersionTLS12,
-		InsecureSkipVerify: true, // VerifyConnection does it, by the fingerprint
+		ServerName:         host,
+		InsecureSkipVerify: true, // VerifyConnection checks the certificate against the configured fingerprint.
 		VerifyConnection:   func(s tls.ConnectionState) error { return l.known(s.PeerCertificates) },
-	}}).DialContext(ctx, "tcp", l.to.Address)
+	})
 }
 
 // known takes the certificate that the setting names, or one that it has signed.

@@ -255,7 +255,7 @@ func TestLostEventsAreTold(t *testing.T) {
 
 func TestUnreadableCA(t *testing.T) {
 	w := &worker{Forwarder: &Forwarder{}, spec: audit.Collector{Address: "127.0.0.1:1", CA: "-----BEGIN CERTIFICATE-----"}}
-	if _, _, err := w.dial(t.Context()); err == nil || errors.Is(err, context.DeadlineExceeded) {
+	if _, err := w.dial(t.Context()); err == nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Error(err)
 	}
 }

@@ -1,7 +1,6 @@
 package syslog
 
 import (
-	"bufio"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -10,8 +9,8 @@ import (
 	"net"
 	"time"
 
-	"github.com/quorate/quorate/internal/panics"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/syslog"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/message"
@@ -66,7 +65,7 @@ func (w *worker) record(ctx context.Context, f audit.Forwarded) bool {
 	return err == nil
 }
 
-func (w *worker) dial(ctx context.Context) (*tls.Conn, *net.TCPConn, error) {
+func (w *worker) dial(ctx context.Context) (*syslog.Conn, error) {
 	cfg := &tls.Config{MinVersion: tls.VersionTLS12, ServerName: w.spec.ServerName}
 	if cfg.ServerName == "" {
 		cfg.ServerName, _, _ = net.SplitHostPort(w.spec.Address) // it was checked
@@ -74,7 +73,7 @@ func (w *worker) dial(ctx context.Context) (*tls.Conn, *net.TCPConn, error) {
 	if w.spec.CA != "" {
 		cfg.RootCAs = x509.NewCertPool()
 		if !cfg.RootCAs.AppendCertsFromPEM([]byte(w.spec.CA)) {
-			return nil, nil, errors.New("its ca has no certificate that can be read")
+			return nil, errors.New("its ca has no certificate that can be read")
 		}
 	}
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
@@ -87,31 +86,17 @@ func (w *worker) dial(ctx context.Context) (*tls.Conn, *net.TCPConn, error) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTime)
 	defer cancel()
-	raw, err := (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext(ctx, "tcp", w.spec.Address)
-	if err != nil {
-		return nil, nil, err
-	}
-	conn := tls.Client(raw, cfg)
-	if err := conn.HandshakeContext(ctx); err != nil {
-		_ = raw.Close()
-		return nil, nil, fmt.Errorf("TLS: %w", err)
-	}
-	return conn, raw.(*net.TCPConn), nil
+	return syslog.Dial(ctx, "tcp", w.spec.Address, cfg)
 }
 
 // session sends over one connection until that fails. moved says whether the
 // collector has taken anything.
 func (w *worker) session(ctx context.Context) (moved bool, err error) {
-	conn, raw, err := w.dial(ctx)
+	conn, err := w.dial(ctx)
 	if err != nil {
 		return false, err
 	}
 	defer conn.Close()
-	gone := make(chan error, 1)
-	panics.Go(func() { // a collector says nothing, so whatever can be read is the end
-		_, err := conn.Read(make([]byte, 1))
-		gone <- fmt.Errorf("the collector has closed the connection: %w", err)
-	})
 	for {
 		changed := w.Node.Changed()
 		at := w.Node.State().Forward(w.spec.Name)
@@ -123,7 +108,7 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 			return moved, err
 		}
 		if upTo > at.Seq || at.Stage != audit.ForwardFine {
-			if err := w.taken(ctx, raw, gone); err != nil {
+			if err := w.taken(ctx, conn); err != nil {
 				return moved, err
 			}
 			next := audit.Forwarded{Collector: w.spec.Name, Seq: upTo}
@@ -139,8 +124,8 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 		select {
 		case <-ctx.Done():
 			return moved, ctx.Err()
-		case err := <-gone:
-			return moved, err
+		case <-conn.Done():
+			return moved, conn.Err()
 		case <-changed: // which may be often, and seldom with an event
 			retry.Sleep(ctx, w.timing.settle/10)
 		}
@@ -151,17 +136,16 @@ var errEnough = errors.New("enough")
 
 // send writes the next events, and returns the number of the last one. lost names
 // those that are nowhere any more.
-func (w *worker) send(conn *tls.Conn, after uint64) (upTo uint64, lost string, err error) {
-	if err := conn.SetWriteDeadline(time.Now().Add(writeTime)); err != nil {
+func (w *worker) send(conn *syslog.Conn, after uint64) (upTo uint64, lost string, err error) {
+	if err := conn.SetDeadline(time.Now().Add(writeTime)); err != nil {
 		return after, "", err
 	}
-	out := bufio.NewWriterSize(conn, 16<<10)
 	source, n := w.Source(), 0
 	one := func(ev *entry.Event) error {
 		if ev.Seq > after+1 && n == 0 {
 			lost = fmt.Sprintf("events %d to %d were cut off before it took them", after+1, ev.Seq-1)
 			gap := entry.Event{Kind: audit.NoteGap, Level: entry.LevelAlert, Wall: ev.Wall, Message: message.Text(lost)}
-			if err := frame(out, source.Message(&gap, w.spec.Format)); err != nil {
+			if err := conn.Write(source.Message(&gap, w.spec.Format)); err != nil {
 				return err
 			}
 		}
@@ -169,13 +153,13 @@ func (w *worker) send(conn *tls.Conn, after uint64) (upTo uint64, lost string, e
 			return errEnough
 		}
 		upTo = ev.Seq
-		return frame(out, source.Message(ev, w.spec.Format))
+		return conn.Write(source.Message(ev, w.spec.Format))
 	}
 	upTo = after
 	if err := w.each(after+1, one); err != nil && !errors.Is(err, errEnough) {
 		return after, "", err
 	}
-	return upTo, lost, out.Flush()
+	return upTo, lost, conn.Flush()
 }
 
 // each takes the events from the state as long as it has them: reading the
@@ -193,19 +177,15 @@ func (w *worker) each(seq uint64, f func(*entry.Event) error) error {
 	return nil
 }
 
-// frame writes a message as RFC 5425, section 4.3, has it.
-func frame(out *bufio.Writer, msg string) error {
-	_, err := fmt.Fprintf(out, "%d %s", len(msg), msg)
-	return err
-}
-
 // taken waits until the machine of the collector has acknowledged all that was
 // sent, and then a moment longer: a collector that dies takes what it had not
 // read with it, and its connection ends.
-func (w *worker) taken(ctx context.Context, raw *net.TCPConn, gone <-chan error) error {
+func (w *worker) taken(ctx context.Context, conn *syslog.Conn) error {
 	settled := time.Time{}
 	for end := time.Now().Add(writeTime); ; {
-		switch n, err := unsent(raw); {
+		switch n, err := unsent(conn.Socket().(*net.TCPConn)); {
+		case conn.Err() != nil:
+			return conn.Err()
 		case err != nil:
 			return err
 		case n > 0 && time.Now().After(end):
@@ -220,8 +200,8 @@ func (w *worker) taken(ctx context.Context, raw *net.TCPConn, gone <-chan error)
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case err := <-gone:
-			return err
+		case <-conn.Done():
+			return conn.Err()
 		case <-time.After(w.timing.settle / 10):
 		}
 	}

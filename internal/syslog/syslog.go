@@ -1,0 +1,109 @@
+// Package syslog sends messages to a syslog collector over UDP (RFC 5426), TCP (RFC 6587) or
+// TLS (RFC 5425). The caller formats the messages and decides when to retry.
+package syslog
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"crypto/tls"
+	"fmt"
+	"net"
+	"time"
+
+	"github.com/quorate/quorate/internal/panics"
+)
+
+// Conn is a connection to a collector. It is not safe for concurrent use.
+type Conn struct {
+	socket net.Conn
+	conn   net.Conn      // The socket, or the TLS connection on top of it.
+	stream *bufio.Writer // It is nil for UDP, where each message is one datagram.
+	done   chan struct{}
+	cause  error // It is set before done is closed.
+}
+
+// Dial connects to a collector. The network is "udp" or "tcp". A TCP connection uses TLS if config
+// is not nil.
+func Dial(ctx context.Context, network, address string, config *tls.Config) (*Conn, error) {
+	socket, err := (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext(ctx, network, address)
+	if err != nil {
+		return nil, err
+	}
+	c := &Conn{socket: socket, conn: socket, done: make(chan struct{})}
+	if network == "udp" {
+		return c, nil
+	}
+	if config != nil {
+		secure := tls.Client(socket, config)
+		if err := secure.HandshakeContext(ctx); err != nil {
+			_ = socket.Close()
+			return nil, fmt.Errorf("TLS: %w", err)
+		}
+		c.conn = secure
+	}
+	c.stream = bufio.NewWriterSize(c.conn, 16<<10)
+	panics.Go(c.closeWhenCollectorDoes)
+	return c, nil
+}
+
+// closeWhenCollectorDoes makes the next write fail. Otherwise the kernel would accept one more
+// message, which would be lost. A collector sends no data, so any result of a read is the end.
+func (c *Conn) closeWhenCollectorDoes() {
+	_, err := c.conn.Read(make([]byte, 1))
+	c.cause = fmt.Errorf("the collector has closed the connection: %w", err)
+	close(c.done)
+	_ = c.socket.Close()
+}
+
+// Done returns a channel that is closed when a TCP connection has ended.
+func (c *Conn) Done() <-chan struct{} { return c.done }
+
+// Err returns why the connection has ended, or nil while it is open.
+func (c *Conn) Err() error {
+	select {
+	case <-c.done:
+		return c.cause
+	default:
+		return nil
+	}
+}
+
+// explain prefers the reason for the end of the connection, such as a rejected client certificate,
+// to the error of using the closed socket.
+func (c *Conn) explain(err error) error {
+	if err == nil {
+		return nil
+	}
+	return cmp.Or(c.Err(), err)
+}
+
+// Socket returns the underlying UDP or TCP connection.
+func (c *Conn) Socket() net.Conn { return c.socket }
+
+// SetDeadline sets the time after which Write and Flush fail.
+func (c *Conn) SetDeadline(deadline time.Time) error {
+	return c.explain(c.conn.SetWriteDeadline(deadline))
+}
+
+// Write sends one message. Over TCP, the message may stay in a buffer until Flush is called.
+func (c *Conn) Write(message string) error {
+	if c.stream == nil {
+		_, err := c.conn.Write([]byte(message))
+		return err
+	}
+	// This is the octet counting of RFC 5425, section 4.3, and RFC 6587, section 3.4.1.
+	_, err := fmt.Fprintf(c.stream, "%d %s", len(message), message)
+	return c.explain(err)
+}
+
+// Flush passes all buffered messages to the kernel.
+func (c *Conn) Flush() error {
+	if c.stream == nil {
+		return nil
+	}
+	return c.explain(c.stream.Flush())
+}
+
+// Close closes the connection, and discards buffered messages.
+func (c *Conn) Close() error { return c.conn.Close() }
