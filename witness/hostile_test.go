@@ -23,6 +23,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/pool"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
@@ -215,7 +216,7 @@ func orders() []entry.Entry {
 		alert.Revise{Why: alert.Raised, To: []string{"ops"}, Verdict: alert.Verdict{Root: "pager-drill/1", Severity: alert.Critical, Worst: []alert.Condition{{Kind: alert.PagerDrill}}}},
 		alert.Delivered{Alert: 52, Notice: 1, Receiver: "ops", Via: "w1"},
 		alert.Acknowledge{Alert: 52, Who: entry.Attribution{By: "anna"}},
-		drill.AddNote{Note: drill.Note{Of: 49, Kind: drill.NoteAction, Text: "x", Owner: "bob", Due: "2027-01-01", Who: entry.Attribution{By: "anna"}}},
+		drill.AddNote{Note: drill.Note{Of: 49, Kind: drill.NoteAction, Text: message.Text("x"), Owner: "bob", Due: "2027-01-01", Who: entry.Attribution{By: "anna"}}},
 		access.LinkLogin{LinkedLogin: access.LinkedLogin{Login: "b", Account: "a1"}, Issuer: "i", Subject: "s"},
 		access.SignOut{Of: "t1", Began: []int64{1 << 60}},
 		cluster.ReleaseDone{Index: 1},

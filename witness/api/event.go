@@ -55,6 +55,7 @@ type CollectorStatus struct {
 }
 
 // String returns the principal, followed by the name that the client gave if that differs.
+// The state machine stores the result in events, so changing its form requires a feature level.
 func (a Attribution) String() string {
 	if a.By == "" || a.Principal == "" || a.By == a.Principal {
 		return cmp.Or(a.Principal, a.By)

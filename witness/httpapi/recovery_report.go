@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/recovery/report"
 )
@@ -86,6 +87,6 @@ func (a *API) report(ctx context.Context, w report.Wish, format string) (*file, 
 func (a *API) addNote(ctx context.Context, in *noteInput) (Recorded, error) {
 	b := in.Body
 	who, _ := attribution(ctx, b.By, b.Reason)
-	res, err := a.propose(ctx, drill.AddNote{Note: drill.Note{Of: in.ID, Kind: b.Kind, Text: b.Text, Owner: b.Owner, Due: b.Due, Who: who}})
+	res, err := a.propose(ctx, drill.AddNote{Note: drill.Note{Of: in.ID, Kind: b.Kind, Text: message.Text(b.Text), Owner: b.Owner, Due: b.Due, Who: who}})
 	return Recorded{ID: res.ID}, err
 }

@@ -83,6 +83,15 @@ func First[T string | Message](items []T, limit int) Message {
 // Code returns the code of the message, or "" for plain text.
 func (m Message) Code() string { return m.code }
 
+// Plain returns the text of a message from [Text], or "" for a message with a code. Unlike
+// [Message.String], it does not depend on the catalog, so the state machine may use the result.
+func (m Message) Plain() string {
+	if m.code != "" {
+		return ""
+	}
+	return m.data
+}
+
 // Fields returns a copy of the fields as JSON values, with numbers as json.Number. A nested message
 // is a string or an object with "code" and "fields". Plain text has no fields.
 func (m Message) Fields() (fields map[string]any) {

@@ -134,7 +134,7 @@ func (tx Tx) begin(c Begin) {
 	fix := func(kind string, texts ...string) {
 		for _, text := range texts {
 			if text != "" {
-				d.notes = append(slices.Clip(d.notes), Note{Of: tx.ID, Kind: kind, Text: text, Wall: d.clusters.Wall, Fixed: true})
+				d.notes = append(slices.Clip(d.notes), Note{Of: tx.ID, Kind: kind, Text: message.Text(text), Wall: d.clusters.Wall, Fixed: true})
 			}
 		}
 	}

@@ -91,13 +91,13 @@ func (r *Result) Held() bool {
 	return slices.Contains([]string{Passed, NotMeasured, Failed, Aborted}, r.Verdict)
 }
 
-// Note is something about an execution or a result that only people know.
+// Note is a remark about an execution or a result. Notes from users are plain text.
 type Note struct {
-	Of    uint64 `json:"of" doc:"the execution or result"`
-	Kind  string `json:"kind" enum:"scenario,aim,assumption,third-party,observation,action,done,accepted"`
-	Text  string `json:"text"`
-	Owner string `json:"owner,omitempty" doc:"of an action"`
-	Due   string `json:"due,omitempty" doc:"of an action: 2027-03-31"`
+	Of    uint64          `json:"of" doc:"the execution or result"`
+	Kind  string          `json:"kind" enum:"scenario,aim,assumption,third-party,observation,action,done,accepted"`
+	Text  message.Message `json:"text"`
+	Owner string          `json:"owner,omitempty" doc:"of an action"`
+	Due   string          `json:"due,omitempty" doc:"of an action: 2027-03-31"`
 
 	Who   entry.Attribution `json:"who,omitzero"`
 	Wall  int64             `json:"wall" doc:"Unix milliseconds"`

@@ -1,7 +1,9 @@
 package drill_test
 
 import (
+	"encoding/json"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
@@ -46,7 +49,11 @@ func TestEachKindPasses(t *testing.T) {
 	must.Equal(t, said, "  s w1 w2 scratch    ")
 	must.Equal(t, w.s.Cluster("db").Epoch, 6, "there and back, twice")
 	must.Equal(t, w.s.Diary.Results("page")[0].People.Truncate(time.Minute), 5*time.Minute, "until it was acknowledged")
-	must.Contain(t, fmt.Sprint(w.s.Diary.Notes(w.s.Diary.Results("page")[0].ID)), "receiver pager has taken the test alert", "receiver broken has NOT taken")
+	notes := w.s.Diary.Notes(w.s.Diary.Results("page")[0].ID)
+	must.Contain(t, fmt.Sprint(notes), "receiver pager accepted the test alert", "receiver broken had NOT accepted")
+	if stored := string(must.Get(json.Marshal(notes))(t)); strings.Contains(stored, "the test alert") {
+		t.Errorf("the state contains the wording of a note: %s", stored)
+	}
 	must.Equal(t, w.s.Diary.Results("check")[0].Again, 1)
 }
 
@@ -62,7 +69,7 @@ func TestSpareComesBack(t *testing.T) {
 	w.leaderless(time.Hour)
 	r := w.ends(drill.Failed, "dead-man timer")
 	must.Equal(t, w.s.Diary.Troubles()[0].ID, r.ID)
-	w.must(drill.AddNote{Note: drill.Note{Of: r.ID, Kind: drill.NoteAccepted, Text: "known", Who: anna}})
+	w.must(drill.AddNote{Note: drill.Note{Of: r.ID, Kind: drill.NoteAccepted, Text: message.Text("known"), Who: anna}})
 	must.Equal(t, len(w.s.Diary.Troubles()), 0)
 }
 
@@ -208,7 +215,7 @@ func TestPeopleCrowdNothingOut(t *testing.T) {
 	w.turn(time.Second)
 	skip := drill.Skip{Drill: "d", By: "anna", Reason: "busy"}
 	w.must(skip)
-	note := drill.AddNote{Note: drill.Note{Of: w.s.Index, Kind: drill.NoteObservation, Text: "so", Who: anna}}
+	note := drill.AddNote{Note: drill.Note{Of: w.s.Index, Kind: drill.NoteObservation, Text: message.Text("so"), Who: anna}}
 	w.turn(time.Second)
 	must.Contain(t, w.do(skip).Msg, "skipped already")
 	for range 100 {

@@ -1,22 +1,31 @@
 package drill
 
 import (
-	"fmt"
+	"cmp"
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/message"
 )
 
-// Paged notes, for the report of the drill that runs as an execution, that a receiver has taken its test alert
-// from a witness; without one, that it has not.
+// authorQuorate is the author of a note that no single witness or user has caused.
+const authorQuorate = "quorate"
+
+// Paged records the delivery of a test alert in the report of a running drill. via names the witness
+// from which the receiver accepted the alert. It is empty if the delivery failed.
 func (tx Tx) Paged(execution uint64, receiver, via string) {
 	d := tx.State
-	if e := d.book.Execution(execution); e != nil && e.Open() {
-		d.notes = append(slices.Clip(d.notes), Note{
-			Of: execution, Kind: NoteObservation, Who: entry.Attribution{By: textutil.Either(via == "", "the witnesses", "witness "+via)}, Wall: d.clusters.Wall,
-			Text: fmt.Sprintf("receiver %s has %staken the test alert after %s", receiver, textutil.Either(via == "", "NOT ", ""), textutil.Span(time.Duration(d.clusters.Elapsed()-e.Began))),
-		})
+	e := d.book.Execution(execution)
+	if e == nil || !e.Open() {
+		return
 	}
+	elapsed := time.Duration(d.clusters.Elapsed() - e.Began)
+	d.notes = append(slices.Clip(d.notes), Note{
+		Of:   execution,
+		Kind: NoteObservation,
+		Text: message.New("drill.test-alert", "receiver", receiver, "accepted", via != "", "elapsed_seconds", elapsed),
+		Who:  entry.Attribution{By: cmp.Or(via, authorQuorate)},
+		Wall: d.clusters.Wall,
+	})
 }

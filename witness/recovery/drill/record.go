@@ -87,6 +87,7 @@ func (d *Diary) notesBy(principal string) (count int) {
 
 func (tx Tx) note(c AddNote) {
 	d, n := tx.State, c.Note
+	text := n.Text.Plain()
 	var faults []string
 	fault := func(is bool, text string) {
 		if is {
@@ -97,7 +98,7 @@ func (tx Tx) note(c AddNote) {
 	kinds := []string{NoteScenario, NoteAssumption, NoteThirdParty, NoteObservation, NoteAction, NoteDone, NoteAccepted}
 	fault(!slices.Contains(kinds, n.Kind), "a note is one of "+strings.Join(kinds, ", ")+"; aims are declared before the start")
 	fault(strings.TrimSpace(n.Who.By) == "", "say who writes it (--by)")
-	fault(strings.TrimSpace(n.Text) == "" || len(n.Text) > textutil.MaxNote || len(n.Owner) > textutil.MaxNamed, fmt.Sprintf("its text has 1 to %d characters, an owner at most %d", textutil.MaxNote, textutil.MaxNamed))
+	fault(strings.TrimSpace(text) == "" || len(text) > textutil.MaxNote || len(n.Owner) > textutil.MaxNamed, fmt.Sprintf("its text has 1 to %d characters, an owner at most %d", textutil.MaxNote, textutil.MaxNamed))
 	fault(n.Kind == NoteAction && (strings.TrimSpace(n.Owner) == "" || err != nil), "an action has an owner (--owner) and a date (--due 2027-03-31)")
 	fault(n.Kind != NoteAction && n.Owner+n.Due != "", "only an action has an owner and a date")
 	switch e, gone := d.book.Execution(n.Of), d.clusters.People.StillThere(n.Who.Principal); {
@@ -127,7 +128,7 @@ func (tx Tx) note(c AddNote) {
 	tx.Event(entry.Event{
 		Kind: "report-note",
 		Message: message.New("drill.report-note",
-			"by", n.Who.String(), "report", n.Of, "kind", n.Kind, "text", n.Text, "owner", n.Owner,
+			"by", n.Who.String(), "report", n.Of, "kind", n.Kind, "text", text, "owner", n.Owner,
 			"due", n.Due),
 	})
 }

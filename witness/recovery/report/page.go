@@ -206,7 +206,7 @@ func (p *page) followUp(r *Report) {
 	var rows [][]string
 	for _, n := range r.Notes {
 		if slices.Contains([]string{drill.NoteObservation, drill.NoteAction, drill.NoteDone, drill.NoteAccepted}, n.Kind) {
-			rows = append(rows, []string{n.Kind + textutil.Either(r.Year == 0, "", fmt.Sprint(" of ", n.Of)), n.Text, n.Owner, n.Due, n.Who.String() + ", " + when(n.Wall)[:16]})
+			rows = append(rows, []string{n.Kind + textutil.Either(r.Year == 0, "", fmt.Sprint(" of ", n.Of)), n.Text.String(), n.Owner, n.Due, n.Who.String() + ", " + when(n.Wall)[:16]})
 		}
 	}
 	p.table("Kind|Text|Owner|Due|Written by", rows, "No action is recorded.")

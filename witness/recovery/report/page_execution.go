@@ -60,7 +60,7 @@ func notes(r *Report, kind string) string {
 	var out []string
 	for _, n := range r.Notes {
 		if n.Kind == kind {
-			out = append(out, n.Text+textutil.Either(n.Fixed, "", fmt.Sprintf(" (added by %s, %s)", n.Who, when(n.Wall))))
+			out = append(out, n.Text.String()+textutil.Either(n.Fixed, "", fmt.Sprintf(" (added by %s, %s)", n.Who, when(n.Wall))))
 		}
 	}
 	return textutil.OrName(strings.Join(out, "; "), "none recorded")

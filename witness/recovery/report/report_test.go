@@ -22,6 +22,7 @@ import (
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
+	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/recovery/report"
@@ -71,7 +72,7 @@ func newRig(t *testing.T) *rig {
 	r.Must(t, recovery.EndStep{Execution: r.id, Step: hostile, Outcome: recovery.Outcome{
 		OK: true, Text: hostile, Findings: []health.Finding{{Rule: hostile, Text: hostile}}, Tables: []recovery.Table{{Name: hostile, Rows: 3}},
 		Measured: &recovery.Measurement{Method: hostile, RecoveryTime: 1500 * time.Millisecond, Phases: []recovery.Phase{{Name: hostile}}, Loss: &recovery.Loss{Transactions: 2}},
-	}}, drill.AddNote{Note: drill.Note{Of: r.id, Kind: drill.NoteAction, Text: hostile, Owner: hostile, Due: "2027-04-01", Who: who}})
+	}}, drill.AddNote{Note: drill.Note{Of: r.id, Kind: drill.NoteAction, Text: message.Text(hostile), Owner: hostile, Due: "2027-04-01", Who: who}})
 	return r
 }
 
@@ -138,7 +139,7 @@ func TestWitnessesSignOnlyTheirOwn(t *testing.T) {
 	must.Equal(t, len(signed.Signatures), 2)
 
 	other := newRig(t)
-	other.Must(t, drill.AddNote{Note: drill.Note{Of: r.id, Kind: drill.NoteAccepted, Text: "fine", Who: entry.Attribution{By: "eve"}}})
+	other.Must(t, drill.AddNote{Note: drill.Note{Of: r.id, Kind: drill.NoteAccepted, Text: message.Text("fine"), Who: entry.Attribution{By: "eve"}}})
 	r.notaries[1].Node = other.Witness("w2")
 	_, err := r.notaries[0].Issue(t.Context(), report.Wish{Execution: r.id})
 	must.Equal(t, entry.ErrorCode(err), entry.CodeNoQuorum, err)
