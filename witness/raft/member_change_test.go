@@ -217,6 +217,36 @@ func TestLevelRisesWithTheLastUpgrade(t *testing.T) {
 	})
 }
 
+// gatedCommand is a command of the newest feature level.
+type gatedCommand struct{ cluster.LeaseGrant }
+
+func (gatedCommand) RequiredLevel() int { return entry.Level }
+
+// A witness stops at a committed entry that it cannot decode. A new command must therefore stay out of
+// the Raft log until every witness has been upgraded.
+func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		version := entry.Level - 1
+		l := newLab(t, func(o *Options) { o.level = new(version) }, abc...)
+		put(t, l.leader().Node, "/k", "v")
+		command := gatedCommand{cluster.LeaseGrant{ID: 7, TTL: 600}}
+		version = entry.Level
+		for _, name := range abc {
+			for _, form := range []entry.Command{command, witness.Attributed{Cmd: command}} {
+				_, err := l.leader().Propose(t.Context(), form)
+				must.Contain(t, fmt.Sprint(err), "must be upgraded first")
+			}
+			l.outage(0, name)
+			time.Sleep(10 * time.Second) // The witnesses exchange their versions.
+		}
+		leader := l.upgraded()
+		if _, granted := leader.State().KV.Lease(command.ID); granted {
+			t.Fatal("a refused command was applied")
+		}
+		must.Get(leader.Propose(t.Context(), command))(t)
+	})
+}
+
 // A version on trial may have to make room for the one before it, which could not start
 // on the log of a higher level: it waits until it is kept.
 func TestLevelWaitsForATrial(t *testing.T) {

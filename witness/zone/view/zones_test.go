@@ -81,9 +81,6 @@ func TestCatalogFollowsTheConfiguration(t *testing.T) {
 		" 7 1200 ", "NS\tinvalid.", "version.catalog.test.\t3600\tIN\tTXT\t\"2\"", ".zones.catalog.test.\t3600\tIN\tPTR\tdb.test.")
 }
 
-func TestStaticRecordsNeedTheNextLevel(t *testing.T) {
-}
-
 // Members of clusters have records of their own, which are checked with the rest.
 func TestDataOfMembers(t *testing.T) {
 	cfg := config("")
