@@ -112,21 +112,20 @@ func (s *Directory) WithLinked(accounts entry.Accounts, principal string) entry.
 // MayBeOnePerson reports whether two actors may be one person. If the names of the actors do not make
 // that obvious, why explains it. A wrong match only requires another approver, whereas a missed
 // match lets one person power off a primary alone, so doubt counts as a match.
-func (s *Directory) MayBeOnePerson(a, b entry.Actor) (same bool, why string) {
+func (s *Directory) MayBeOnePerson(a, b entry.Actor) (same bool, why message.Message) {
 	if a.Principal == BreakGlassName || b.Principal == BreakGlassName {
-		return true, "A break-glass session does not prove who uses it, so it cannot be one of the two people. " +
-			"Use personal credentials for both steps, or change the approval policy"
+		return true, message.New("approval.break-glass")
 	}
 	namesA, accountsA := s.identities(a)
 	namesB, accountsB := s.identities(b)
 	if overlap(accountsA, accountsB) {
-		return true, "One account at the identity provider used or issued both credentials"
+		return true, message.New("approval.same-account")
 	}
 	// Two accounts with similar addresses, such as ann@a.example and ann@b.example, are two people.
 	if strings.HasPrefix(a.Principal, LoginPrefix) && strings.HasPrefix(b.Principal, LoginPrefix) {
-		return strings.EqualFold(a.Principal, b.Principal), ""
+		return strings.EqualFold(a.Principal, b.Principal), message.None
 	}
-	return overlap(namesA, namesB), ""
+	return overlap(namesA, namesB), message.None
 }
 
 // identities returns the names of the people that an actor may be, and their accounts.

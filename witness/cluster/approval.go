@@ -136,8 +136,8 @@ func (tx Tx) approve(c Approve) {
 		tx.Err = tx.State.recheck(r)
 		tx.endRequest(r.ID, StatusRefused, tx.Err.Rule, tx.Err.Cause())
 	case tx.State.SamePerson(r, &c):
-		tx.Err = entry.Refusedf("approval.two-person", "%s asked for request %d: another person has to agree%s",
-			r.By, r.ID, tx.State.WhySamePerson(r, &c))
+		tx.Err = entry.Refuse("approval.two-person", message.New("approval.own-request",
+			"author", r.By, "request", r.ID, "explanation", tx.State.WhySamePerson(r, &c)))
 	default:
 		tx.agree(r.ID, c)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/kv"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Registry is what the witnesses know of all clusters, with the keys that these keep here and the orders about them.
@@ -61,7 +62,7 @@ type People interface {
 	// Recheck returns a refusal unless the principal still has the required permissions.
 	Recheck(principal string, c entry.Credential, needs ...entry.Need) *entry.Error
 	SpeaksForMember(principal string) bool
-	MayBeOnePerson(a, b entry.Actor) (same bool, why string)
+	MayBeOnePerson(a, b entry.Actor) (same bool, why message.Message)
 	Person(name string) string
 	ShutOut(owner, cluster string) bool
 	NeedsRole(has, lacks string) bool

@@ -96,10 +96,12 @@ func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry
 	case now > s.Began+s.Limit():
 		return entry.Refusedf("approval.expired", "gate %s of execution %d has waited too long, and is closed", s.ID, e.ID)
 	case same(e.Who, e.For):
-		return entry.Refusedf("approval.two-person", "%s started execution %d: another person has to agree%s",
-			e.Who, e.ID, people.WhySamePerson(author(e.Who, e.For), approver))
+		why := people.WhySamePerson(author(e.Who, e.For), approver)
+		return entry.Refuse("approval.two-person", message.New("approval.own-execution",
+			"author", e.Who.String(), "execution", e.ID, "explanation", why))
 	case slices.ContainsFunc(s.Approvals, func(o Approval) bool { return same(o.Who, o.For) }):
-		return entry.Refusedf("approval.two-person", "%s has agreed already: gate %s wants %d different people", textutil.Short(a.Who.String()), s.ID, s.Count)
+		return entry.Refuse("approval.two-person", message.New("approval.repeated",
+			"by", textutil.Short(a.Who.String()), "step", s.ID, "required", s.Count))
 	case !asks(s.Approvers[:s.Asked], cmp.Or(a.Who.Principal, a.Who.By), c.Roles):
 		return entry.Refusedf("approval.approver", "gate %s asks %s now, and %s is not among them", s.ID, textutil.Some(s.Approvers[:s.Asked], 10), textutil.Short(a.Who.String()))
 	}
