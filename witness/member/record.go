@@ -158,7 +158,7 @@ func (s *Roster) MovedTo(name string) string {
 // leaveAddress notes that a witness leaves its address for another, or for none, and returns what
 // there is to tell of name servers.
 func (tx Tx) leaveAddress(name, from, to string) message.Message {
-	if from == "" { // an entry of an earlier version, or of somebody who never came
+	if from == "" { // The witness has never had an address.
 		return message.None
 	}
 	if from = cmp.Or(tx.State.MovedTo(name), from); from == to {
