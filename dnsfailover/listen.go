@@ -11,6 +11,8 @@ import (
 
 	"golang.org/x/net/ipv4"
 	"golang.org/x/net/ipv6"
+
+	"github.com/quorate/quorate/internal/retry"
 )
 
 // socketPair is one address over both transports.
@@ -160,10 +162,5 @@ func (s *Server) retry(ctx context.Context, op string, err error) bool {
 		return false
 	}
 	s.cfg.Log.Warn("DNS socket error, trying again", "op", op, "err", err)
-	select {
-	case <-ctx.Done():
-		return false
-	case <-time.After(100 * time.Millisecond):
-		return true
-	}
+	return retry.Sleep(ctx, 100*time.Millisecond)
 }

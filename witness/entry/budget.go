@@ -104,10 +104,7 @@ func (tx *Tx) Event(ev Event) {
 
 // Quoted bounds a text in which an owner has a say.
 func (tx *Tx) Quoted(s string) string {
-	if len(s) <= MaxQuoted {
-		return s
-	}
-	return textutil.Text([]byte(s[:MaxQuoted])) + "…"
+	return textutil.Truncate(s, MaxQuoted)
 }
 
 // Pay takes one from a budget, if there is one, and returns the name of the budget.

@@ -2,7 +2,6 @@ package member
 
 import (
 	"cmp"
-	"strings"
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
@@ -53,7 +52,7 @@ func (tx Tx) machineSettings(c MachineSettings) {
 		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no news about the settings of a witness")
 		return
 	}
-	cut := func(s string) string { return strings.ToValidUTF8(s[:min(len(s), textutil.MaxNote)], "") }
+	cut := func(s string) string { return textutil.Truncate(s, textutil.MaxNote) }
 	switch r := tx.State.Risky; {
 	case c.Risk > 0 && r != nil && r.Node != c.Node && tx.State.Now < r.Until:
 		tx.Err = entry.Refusedf("settings.spare", "witness %s tries %s, and two cannot be spared: wait until that is kept or undone", r.Node, r.Change)
@@ -138,6 +137,6 @@ func (tx Tx) machineVersion(c MachineVersion) {
 	for _, s := range []*string{&c.Node, &c.Version, &c.Before, &c.Key} {
 		*s = cmp.Or(textutil.Short(*s), "?")
 	}
-	c.Reason = c.Reason[:min(len(c.Reason), textutil.MaxNote)]
+	c.Reason = textutil.Truncate(c.Reason, textutil.MaxNote)
 	tx.Event(entry.Event{Kind: "version", Level: step.level, Message: step.text(&c)})
 }

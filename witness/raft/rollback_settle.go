@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/audit"
 )
 
@@ -72,7 +73,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 			return
 		}
 		text := r.text(n.opts.Name)
-		note := audit.AuditNote{Node: n.opts.Name, Kind: audit.NoteRollback, Text: text[:min(len(text), maxNote)]}
+		note := audit.AuditNote{Node: n.opts.Name, Kind: audit.NoteRollback, Text: textutil.Truncate(text, maxNote)}
 		n.guard.mu.Unlock()
 		if _, err := n.Propose(ctx, note); err == nil {
 			n.guard.mu.Lock()

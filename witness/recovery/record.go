@@ -89,7 +89,7 @@ const maxFindings = 100
 // clipped bounds what an endpoint or an agent has a say in.
 func clipped(all []health.Finding) (out []health.Finding) {
 	for _, f := range all[:min(len(all), maxFindings)] {
-		out = append(out, health.Finding{Rule: textutil.Short(f.Rule), Inputs: textutil.Short(f.Inputs), Verdict: textutil.Short(f.Verdict), Text: textutil.Text([]byte(f.Text[:min(len(f.Text), api.MaxTaskText)]))})
+		out = append(out, health.Finding{Rule: textutil.Short(f.Rule), Inputs: textutil.Short(f.Inputs), Verdict: textutil.Short(f.Verdict), Text: textutil.Truncate(f.Text, api.MaxTaskText)})
 	}
 	return out
 }

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
 )
@@ -75,7 +76,7 @@ func (t *tally) refuse(r access.AccessRefusal, from string) {
 	}
 	sum := t.refused[key]
 	if sum == nil {
-		r.Text = r.Text[:min(len(r.Text), 300)]
+		r.Text = textutil.Truncate(r.Text, 300)
 		sum = &refusals{first: r, from: map[string]uint64{}}
 		t.refused[key] = sum
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -45,7 +46,7 @@ func (c *Connections) Keep(port, who, from, why string) {
 	if host, _, err := net.SplitHostPort(from); err == nil {
 		from = host
 	}
-	key := drift.Refusal{Port: port, Who: who[:min(len(who), 100)], From: from, Why: why[:min(len(why), 300)]}
+	key := drift.Refusal{Port: port, Who: textutil.Truncate(who, 100), From: from, Why: textutil.Truncate(why, 300)}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, known := c.lately[key]; !known && len(c.lately) >= maxRefused {

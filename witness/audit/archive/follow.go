@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/audit"
 )
@@ -108,7 +109,7 @@ const maxNotes = 20
 
 func (f *Follower) note(kind, format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
-	f.notes = append(f.notes, audit.AuditNote{Node: f.Archive.opts.Witness, Kind: kind, Text: text[:min(len(text), 500)]})
+	f.notes = append(f.notes, audit.AuditNote{Node: f.Archive.opts.Witness, Kind: kind, Text: textutil.Truncate(text, 500)})
 	f.notes = f.notes[max(0, len(f.notes)-maxNotes):]
 }
 

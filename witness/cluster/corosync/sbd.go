@@ -101,7 +101,7 @@ func NodeOn(s *cluster.Registry, hostName string) (*cluster.Cluster, *QuorumNode
 // judged returns the reported status, with a problem added if the timeouts do not fit together.
 func (r SBDReport) judged(n *QuorumNode) (SBDStatus, message.Message) {
 	status := r.Status
-	status.Problem = textutil.Text([]byte(status.Problem[:min(len(status.Problem), 300)]))
+	status.Problem = textutil.Truncate(status.Problem, 300)
 	var heartbeat uint32
 	if n.Session != nil {
 		heartbeat = n.Session.Heartbeat

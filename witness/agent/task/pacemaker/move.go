@@ -13,6 +13,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness/agent/hook"
 	"github.com/quorate/quorate/witness/api"
 )
@@ -47,7 +48,7 @@ func (c *Config) Move(ctx context.Context, w api.Task) (out api.TaskOutcome, err
 	until := time.Now().Add(w.TimeLeft())
 	m, err := c.prepare(ctx, w, until)
 	// After a power-off Pacemaker needs a moment to miss the node, and to have a quorum again.
-	for patience := time.Now().Add(w.TimeLeft() / 2); err != nil && w.Mode == api.ExecutionFailover && time.Now().Before(patience) && pause(ctx); {
+	for patience := time.Now().Add(w.TimeLeft() / 2); err != nil && w.Mode == api.ExecutionFailover && time.Now().Before(patience) && retry.Sleep(ctx, pollInterval); {
 		m, err = c.prepare(ctx, w, until)
 	}
 	all := strings.Join(c.Resources, ", ")
@@ -165,7 +166,7 @@ func (c *Config) stays(ctx context.Context, cib, self string) error {
 
 // arrive waits until the resources run here, and returns the state then. It fails when Pacemaker has given up.
 func (c *Config) arrive(ctx context.Context, self string) (string, error) {
-	for last, judged, at := "", "", time.Now(); ; pause(ctx) {
+	for last, judged, at := "", "", time.Now(); ; retry.Sleep(ctx, pollInterval) {
 		cib, err := tool(ctx, "cibadmin", "--query")
 		if err != nil {
 			return "", err
@@ -190,11 +191,8 @@ func (c *Config) arrive(ctx context.Context, self string) (string, error) {
 	}
 }
 
-// pause lies between two looks, and says whether the context goes on.
-func pause(ctx context.Context) bool {
-	time.Sleep(200 * time.Millisecond)
-	return ctx.Err() == nil
-}
+// pollInterval is the time between two queries of Pacemaker's state.
+const pollInterval = 200 * time.Millisecond
 
 // elsewhere returns the resources that do not run on a node.
 func (c *Config) elsewhere(status *element, node string) []string {
