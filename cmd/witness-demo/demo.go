@@ -276,7 +276,7 @@ func (d *demo) stay(ctx context.Context) error {
   bin/witnessctl cluster show demo
   bin/witnessctl cluster history demo --run last
   bin/witnessctl switchover demo --reason "trying it"
-  bin/witnessctl fence off db2 --reason "trying it"    # refused while db2 is the primary
+  bin/witnessctl fence off db2 --reason "trying it"    # db2 is the replica; fencing the primary is refused
   bin/witnessctl fence on db2 --reason "back again"
   bin/witnessctl drill run there-and-back --reason "trying it"
   bin/witnessctl events

@@ -6,9 +6,9 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// assertStep panics when one entry would break a safety rule of docs/dev/architecture.md,
-// section 5, for one cluster. It guards against faults of our own: a witness
-// that stops is safer than one that goes on wrongly.
+// assertStep panics when one entry would break a safety rule of docs/dev/architecture.md
+// for one cluster. It protects against our own bugs: a witness that stops is safer than one that
+// continues with a wrong state.
 func assertStep(old, next *Cluster) {
 	if fault := stepFault(old, next); fault != "" {
 		panic("witness: invariant broken: " + fault)
