@@ -49,7 +49,7 @@ func TestCommandsHaveAQuota(t *testing.T) {
 		must.Equal(t, overQuota("ann", cmd), true, cmd)
 		must.Equal(t, l.State().LastEvent(), events, cmd)
 		must.Equal(t, overQuota("root", cmd) || overQuota("bob", cmd) || overQuota("ann", switchover("pay")), false, cmd)
-		l.At(l.Now() + time.Minute)
+		l.At(l.Now().Add(time.Minute))
 		must.Equal(t, overQuota("ann", cmd), false, cmd)
 	}
 }

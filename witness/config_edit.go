@@ -228,7 +228,7 @@ func (tx *applier) forgetDrafts(before *State) {
 	if tx.State.ConfigVersion != before.ConfigVersion || tx.State.Incarnation != before.Incarnation {
 		tx.State.changes.Drafts = nil
 	}
-	if d := tx.State.changes.Drafts; len(d) > 0 && tx.State.Now-d[0].At > draftTime {
+	if d := tx.State.changes.Drafts; len(d) > 0 && tx.State.Now.Sub(d[0].At) > draftTime {
 		tx.dropDraft(d[0].ID)
 	}
 }

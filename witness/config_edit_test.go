@@ -93,7 +93,7 @@ func TestAnEditThatDoesNotFitChangesNothing(t *testing.T) {
 		}
 	}
 	s = logged(t, s, 200, hosts())
-	if s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Stamp: entry.Stamp{Time: 2 * draftTime}, Cmd: entry.Touch{}}); len(s.changes.Drafts) > 0 {
+	if s, _, _ = s.Apply(entry.Entry{Index: s.Index + 1, Stamp: entry.Stamp{Time: entry.Time(2 * draftTime)}, Cmd: entry.Touch{}}); len(s.changes.Drafts) > 0 {
 		t.Error("a part that nobody finishes is kept")
 	}
 }

@@ -7,7 +7,6 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/zone"
@@ -21,7 +20,7 @@ func (c *Config) Recovery() recovery.Declared {
 // Objectives returns what the tier of a cluster promises.
 func (c *Config) Objectives(spec *cluster.ClusterSpec) recovery.Objectives {
 	t := cmp.Or(c.Tier(spec.Tier), &Tier{})
-	return recovery.Objectives{Tier: t.Name, RTO: entry.Time(t.RTO), RPO: (*time.Duration)(t.RPO)}
+	return recovery.Objectives{Tier: t.Name, RTO: time.Duration(t.RTO), RPO: (*time.Duration)(t.RPO)}
 }
 
 // PrimaryTTLs returns the usual and the low TTL of a primary's name in seconds, or 0 without a zone.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/cluster"
@@ -40,14 +41,14 @@ func (c *Config) Tier(name string) *Tier {
 
 // ApprovalOf returns which orders for a cluster need a second person, and how
 // long they wait for one: as the cluster says, else as its tier does.
-func (c *Config) ApprovalOf(spec *cluster.ClusterSpec) (policy string, wait entry.Time) {
-	policy, wait = spec.Approval, entry.Time(spec.ApprovalTime)
+func (c *Config) ApprovalOf(spec *cluster.ClusterSpec) (policy string, wait time.Duration) {
+	policy, wait = spec.Approval, time.Duration(spec.ApprovalTime)
 	if t := c.Tier(spec.Tier); t != nil {
 		if policy == "" {
 			policy = t.Approval
 		}
 		if wait <= 0 {
-			wait = entry.Time(t.ApprovalTime)
+			wait = time.Duration(t.ApprovalTime)
 		}
 	}
 	if policy == "" {

@@ -160,7 +160,7 @@ func TestEncodeDecodeRoundTrip(t *testing.T) {
 	for _, e := range slices.Concat(scenarioLogs(t)...) {
 		cmds = append(cmds, e.Cmd)
 	}
-	seen, stamp := map[string]bool{}, entry.Stamp{Time: 3 * time.Second, Wall: 1_800_000_000_123}
+	seen, stamp := map[string]bool{}, entry.Stamp{Time: entry.Time(3 * time.Second), Wall: 1_800_000_000_123}
 	for _, cmd := range cmds {
 		seen[cmd.CommandName()] = true
 		back, gotStamp, err := witness.DecodeCommand(memlog.Encoded(t, cmd, stamp))

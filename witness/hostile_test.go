@@ -182,7 +182,7 @@ func orders() []entry.Entry {
 		access.CloseCluster{Cluster: "pg", By: "anna"},
 		member.MachineSettings{Node: "w1", Step: "returned", Change: "vlan 2 instead of 1", By: "anna", Reason: "x"},
 		member.MachineVersion{Node: "w1", Step: member.VersionReturned, Version: "2", Before: "1", By: "anna", Key: "k", Reason: "x"},
-		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "h2", By: "anna", Reason: "x", Principal: "anna", Key: "k", OwnKey: true}, Arrived: 30 * time.Second},
+		cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOn, Host: "h2", By: "anna", Reason: "x", Principal: "anna", Key: "k", OwnKey: true}, Arrived: entry.Time(30 * time.Second)},
 		lease.Said{Lease: "db", Member: "b", Session: 8, Acquire: true, Report: lease.MemberReport{Position: copied}},
 		lease.Said{Lease: "db", Member: "a", Session: 7, Acquire: true, Report: lease.MemberReport{Ready: true, Position: copied, Guard: api.GuardWatchdog, Within: 2}},
 		lease.Said{Lease: "db2", Member: "a", Session: 9, Acquire: true, Report: lease.MemberReport{Ready: true, Primary: true, Mode: api.ModeSync, Seq: 1, Lost: "x"}},
@@ -223,7 +223,7 @@ func orders() []entry.Entry {
 		recovery.Stop{Execution: 37},
 		lease.SetMaintenance{Cluster: "db2", Enabled: true, By: "anna", Reason: "x"},
 	} {
-		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: time.Duration(i) * time.Second}, Cmd: cmd})
+		log = append(log, entry.Entry{Index: uint64(i + 1), Term: 1, Stamp: entry.Stamp{Time: entry.Time(time.Duration(i) * time.Second)}, Cmd: cmd})
 	}
 	return log
 }

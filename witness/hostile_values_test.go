@@ -81,7 +81,7 @@ func (h *hostile) pick(n int) int {
 
 // entry returns a command as the one after a state; false if it cannot get into a log.
 func (h *hostile) entry(s *witness.State, cmd entry.Command) (e entry.Entry, ok bool) {
-	raw, err := witness.EncodeCommand(cmd, entry.Stamp{Time: s.Now + time.Duration(h.pick(9))*5*time.Second, Wall: s.Wall})
+	raw, err := witness.EncodeCommand(cmd, entry.Stamp{Time: s.Now.Add(time.Duration(h.pick(9)) * 5 * time.Second), Wall: s.Wall})
 	if err == nil {
 		e.Cmd, e.Stamp, err = witness.DecodeCommand(raw)
 	}

@@ -52,14 +52,14 @@ func TestRandomEntries(t *testing.T) {
 type nonsense struct {
 	*twins
 	rng *rand.Rand
-	now time.Duration
+	now entry.Time
 }
 
 func pick[T any](g *nonsense, of ...T) T { return of[g.rng.IntN(len(of))] }
 
 func (g *nonsense) stamp() entry.Stamp {
-	g.now += time.Duration(g.rng.IntN(8000)) * time.Millisecond
-	return entry.Stamp{Time: g.now, Wall: g.now.Milliseconds()}
+	g.now = g.now.Add(time.Duration(g.rng.IntN(8000)) * time.Millisecond)
+	return entry.Stamp{Time: g.now, Wall: g.now.Sub(0).Milliseconds()}
 }
 
 func (g *nonsense) lease() int64 { return int64(g.rng.IntN(7)) }

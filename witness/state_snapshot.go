@@ -6,6 +6,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/access"
@@ -69,7 +70,7 @@ type snapshot struct {
 	BreakGlass []access.BreakGlassCode `json:"break_glass,omitempty"`
 	Open       []string                `json:"open_clusters,omitempty"`
 	Reports    []access.ReportMark     `json:"access_reports,omitempty"`
-	Leaderless entry.Time              `json:"leaderless,omitempty"`
+	Leaderless time.Duration           `json:"leaderless,omitempty"`
 	Budgets    []entry.Budget          `json:"budgets,omitempty"`
 	zone.Serials
 	Silent   []member.SilentWitness `json:"silent_witnesses,omitempty"`

@@ -21,7 +21,7 @@ type world struct {
 	alert.Declared
 	s       *witness.State
 	tracker alert.Tracker
-	now     time.Duration
+	now     entry.Time
 	step    time.Duration
 	told    []string
 }
@@ -38,16 +38,16 @@ func newWorld(t *testing.T, receivers ...alert.Receiver) *world {
 func (w *world) do(cmd entry.Command) {
 	w.t.Helper()
 	var res witness.Result
-	stamp := entry.Stamp{Time: w.now, Wall: monday.Add(w.now).UnixMilli()}
+	stamp := entry.Stamp{Time: w.now, Wall: monday.Add(w.now.Sub(0)).UnixMilli()}
 	w.s, res, _ = w.s.Apply(entry.Entry{Index: w.s.Index + 1, Term: 1, Stamp: stamp, Cmd: memlog.Decoded(w.t, cmd)})
 	must.Equal(w.t, res.Err, nil, cmd)
 }
 
 // hold lets time pass in which some conditions hold.
 func (w *world) hold(d time.Duration, conditions ...alert.Condition) *world {
-	for end := w.now + d; w.now < end; {
-		w.now += w.step
-		v := alert.View{Board: &w.s.Alerts, Declared: w.Declared, Now: w.now, Wall: monday.Add(w.now)}
+	for end := w.now.Add(d); w.now < end; {
+		w.now = w.now.Add(w.step)
+		v := alert.View{Board: &w.s.Alerts, Declared: w.Declared, Now: w.now, Wall: monday.Add(w.now.Sub(0))}
 		w.tracker.Look(v, conditions)
 		for _, r := range w.tracker.Due(v) {
 			w.do(r)
@@ -201,7 +201,7 @@ func TestADayOfFlapping(t *testing.T) {
 		for seed := range uint64(2) {
 			w, r := newWorld(t), rand.New(rand.NewPCG(seed, 0))
 			w.step = 2 * second
-			for w.now < 24*hour {
+			for w.now < entry.Time(24*hour) {
 				w.hold(1+time.Duration(r.Int64N(int64(most[0]))), lost).hold(1 + time.Duration(r.Int64N(int64(most[1]))))
 				if r.Int64N(int64(4*hour/most[1])) == 0 {
 					w.elect()

@@ -41,7 +41,7 @@ func (t *Tracker) Due(v View) (out []Revise) {
 	for root, a := range v.Board.Open() {
 		w := cmp.Or(t.watched[a.ID], &watch{first: v.Now, last: v.Now, atRank: v.Now, revised: v.Now})
 		if t.watched != nil && t.watched[a.ID] == nil { // raised by this leader
-			w.first -= settle
+			w.first = w.first.Add(-settle)
 		}
 		watched[a.ID] = w
 		if r, due := t.revise(v, a, w, groups[root]); due {
@@ -54,7 +54,7 @@ func (t *Tracker) Due(v View) (out []Revise) {
 		if g := groups[root]; len(g.proven) > 0 && len(v.Receivers) > 0 {
 			r := Revise{Verdict: g.verdict(Verdict{Root: root}), Why: Raised}
 			last, _ := v.Board.last.Get(root)
-			r.Flapping = g.blinks || last != nil && v.Now-last.Begun < v.Policy.flapWindow()
+			r.Flapping = g.blinks || last != nil && v.Now.Sub(last.Begun) < v.Policy.flapWindow()
 			r.Flapping = r.Flapping && r.Worst[0].Kind != PagerDrill
 			r.To = v.takers(&Alert{Waits: v.Now}, &r)
 			out = append(out, r)
@@ -68,7 +68,7 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 	r := Revise{ID: a.ID, Version: a.Version, Verdict: a.Verdict}
 	if g == nil {
 		w.gone = true
-		if v.Now-w.last < v.quiet(a) || v.Now-w.first < settle {
+		if v.Now.Sub(w.last) < v.quiet(a) || v.Now.Sub(w.first) < settle {
 			return r, false
 		}
 		for _, d := range a.Deliveries {
@@ -89,17 +89,17 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 	}
 	if len(g.proven) > 0 && r.Rank >= a.Rank {
 		w.atRank = v.Now
-	} else if v.Now-w.atRank < max(v.quiet(a), settle) {
+	} else if v.Now.Sub(w.atRank) < max(v.quiet(a), settle) {
 		r.Rank = a.Rank // what was told a moment ago is not told again
 	}
 	switch {
 	case r.Rank > a.Rank:
 		r.Why = textutil.Either(louder[r.Worst[0].Subject], Louder, Worse)
-	case a.Flapping && t.staysDown(v, a, g), v.Now-a.Begun >= stormWindow && (g.storm || !a.Flapping && spreads(a.Worst, r.Worst)):
+	case a.Flapping && t.staysDown(v, a, g), v.Now.Sub(a.Begun) >= stormWindow && (g.storm || !a.Flapping && spreads(a.Worst, r.Worst)):
 		r.Why = Worse
 	case !a.Flapping && (w.returns >= flaps || g.blinks):
 		r.Why, r.Flapping = Flapping, true
-	case len(louder) > 0 && !a.Heeded() && v.Now-a.At >= reminders*v.Policy.louderAfter():
+	case len(louder) > 0 && !a.Heeded() && v.Now.Sub(a.At) >= reminders*v.Policy.louderAfter():
 		r.Why = Reminder
 	}
 	if len(g.proven) > 0 || r.Why != "" {
@@ -107,7 +107,7 @@ func (t *Tracker) revise(v View, a *Alert, w *watch, g *group) (Revise, bool) {
 	}
 	same := slices.EqualFunc(r.Worst, a.Worst, func(x, y Condition) bool { return x.Subject == y.Subject && x.Kind == y.Kind }) && r.Rank == a.Rank
 	joined := len(r.Subjects) > len(a.Subjects)
-	return r, r.Why != "" || len(r.To) > 0 || joined && len(r.Subjects) <= maxWorst || (joined || !same && !a.Flapping) && v.Now-w.revised >= revisions
+	return r, r.Why != "" || len(r.To) > 0 || joined && len(r.Subjects) <= maxWorst || (joined || !same && !a.Flapping) && v.Now.Sub(w.revised) >= revisions
 }
 
 // staysDown says whether an outage that began after the last stage of an alert has lasted: flapping must not hide it.
@@ -115,7 +115,7 @@ func (t *Tracker) staysDown(v View, a *Alert, g *group) bool {
 	return slices.ContainsFunc(g.proven, func(c *Condition) bool {
 		s := t.seen[c.Subject]
 		since := max(s.free, s.downSince)
-		return s.down && since > a.Begun && v.Now-since >= outage
+		return s.down && since > a.Begun && v.Now.Sub(since) >= outage
 	})
 }
 
@@ -129,7 +129,7 @@ func spreads(before, now []Condition) bool {
 }
 
 // quiet returns how long all has to be well before an alert ends.
-func (v View) quiet(a *Alert) entry.Time {
+func (v View) quiet(a *Alert) time.Duration {
 	switch {
 	case a.Test():
 		return 0
@@ -147,7 +147,7 @@ func (t *Tracker) louden(v View, a *Alert, g *group) (subjects map[string]bool) 
 			since = min(since, a.Begun) // it outlasts a leader
 		}
 		was := a.Why != Raised && slices.ContainsFunc(a.Worst, func(o Condition) bool { return o.Subject == c.Subject && o.Kind == c.Kind && o.Rank() > c.Rank() })
-		if !KindOf(c.Kind).Louder || !was && (a.Heeded() || v.Now-since < v.Policy.louderAfter()) {
+		if !KindOf(c.Kind).Louder || !was && (a.Heeded() || v.Now.Sub(since) < v.Policy.louderAfter()) {
 			continue
 		}
 		loud := *c
@@ -206,7 +206,7 @@ func (v View) takers(a *Alert, r *Revise) (out []string) {
 		switch {
 		case r.Why == "" && owed == a.Notice:
 		case level(r.Severity) < to.least() || !matches(to.Tiers, r.Tiers...) || !matches(to.Clusters, r.Clusters...) || !during(to.During, v.Wall):
-		case owed == 0 && to.After > 0 && (a.Heeded() || v.Now-a.Waits < entry.Time(to.After)):
+		case owed == 0 && to.After > 0 && (a.Heeded() || v.Now.Sub(a.Waits) < time.Duration(to.After)):
 		default:
 			out = append(out, to.Name)
 		}

@@ -27,12 +27,12 @@ func (p Policy) IsZero() bool {
 	return p.URL+p.Runbooks == "" && p.ResolveAfter == 0 && p.FlapWindow == 0 && p.LouderAfter == 0 && len(p.Severities)+len(p.Windows) == 0
 }
 
-func (p *Policy) resolveAfter() entry.Time { return orDefault(p.ResolveAfter, time.Minute) }
-func (p *Policy) flapWindow() entry.Time   { return orDefault(p.FlapWindow, 2*time.Hour) }
-func (p *Policy) louderAfter() entry.Time  { return orDefault(p.LouderAfter, time.Hour) }
+func (p *Policy) resolveAfter() time.Duration { return orDefault(p.ResolveAfter, time.Minute) }
+func (p *Policy) flapWindow() time.Duration   { return orDefault(p.FlapWindow, 2*time.Hour) }
+func (p *Policy) louderAfter() time.Duration  { return orDefault(p.LouderAfter, time.Hour) }
 
-func orDefault(d entry.Duration, usual time.Duration) entry.Time {
-	return min(cmp.Or(entry.Time(d), entry.Time(usual)), entry.Forever)
+func orDefault(d entry.Duration, usual time.Duration) time.Duration {
+	return min(cmp.Or(time.Duration(d), usual), entry.Forever)
 }
 
 // SeverityRule gives the conditions that it matches another severity than their kind has. A list that is empty matches all.

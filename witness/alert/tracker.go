@@ -72,7 +72,7 @@ func (t *Tracker) Look(v View, conditions []Condition) {
 	t.order = t.order[:len(t.present)]
 	for subject, s := range t.seen {
 		s.down = s.down && s.downLast == v.Now
-		if s.there = s.last == v.Now; v.Now-s.last > blipWindow {
+		if s.there = s.last == v.Now; v.Now.Sub(s.last) > blipWindow {
 			delete(t.seen, subject)
 		}
 	}
@@ -123,7 +123,7 @@ func (b *Board) owners() map[string]*Alert {
 
 // blinks says whether a subject comes too often.
 func (s *sighting) blinks(v View) bool {
-	return len(s.comings) == blips && v.Now-s.comings[0] <= min(blipWindow, v.Policy.flapWindow())
+	return len(s.comings) == blips && v.Now.Sub(s.comings[0]) <= min(blipWindow, v.Policy.flapWindow())
 }
 
 // group is what holds now of one cause.
@@ -152,7 +152,7 @@ func (t *Tracker) groups(v View) map[string]*group {
 	isProven := func(c *Condition) bool {
 		s, kind := t.seen[c.Subject], KindOf(c.Kind)
 		since := textutil.Either(kind.Weight == Outage, max(s.free, s.downSince), s.free) // what was wrong before proves no outage
-		return tellable(c) && (v.Now-since >= kind.For || s.blinks(v))
+		return tellable(c) && (v.Now.Sub(since) >= kind.For || s.blinks(v))
 	}
 	for i := range t.present {
 		if c := &t.present[i]; tellable(c) {
@@ -201,7 +201,7 @@ func (v View) mergeStorms(groups map[string]*group, owners map[string]*Alert) {
 	}
 	lately := map[string]int{}
 	for root, a := range v.Board.Open() {
-		if many := "many/" + a.Stages[0].Kind; v.Now-a.Begun < stormWindow {
+		if many := "many/" + a.Stages[0].Kind; v.Now.Sub(a.Begun) < stormWindow {
 			lately[many] += textutil.Either(root == many, storm, 1)
 		}
 	}

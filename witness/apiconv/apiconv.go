@@ -38,7 +38,7 @@ func (c Clock) Time(t entry.Time) time.Time {
 	if t == 0 {
 		return time.Time{}
 	}
-	return time.UnixMilli(c.UnixMilli).Add(t - c.LogTime).UTC()
+	return time.UnixMilli(c.UnixMilli).Add(t.Sub(c.LogTime)).UTC()
 }
 
 // Each converts every item. The result is never nil, so it is encoded as a JSON array.

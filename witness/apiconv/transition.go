@@ -82,7 +82,7 @@ func Phase(in cluster.Phase, start entry.Time) api.Phase {
 	return api.Phase{
 		Name:   in.Name,
 		Time:   Time(in.Wall),
-		Offset: api.Duration(in.At - start),
+		Offset: api.Duration(in.At.Sub(start)),
 		Within: api.Duration(in.Within),
 		Index:  in.Index,
 		Text:   in.Text.String(),

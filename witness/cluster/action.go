@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"encoding/json"
+	"time"
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -51,10 +52,10 @@ type Action struct {
 	By        string          `json:"by,omitempty"`    // the witness that did it
 	Rule      string          `json:"rule,omitempty"`  // that led to it
 	Why       string          `json:"why,omitempty"`   // as the plan said
-	Limit     entry.Time      `json:"limit,omitempty"` // how long it may take, if the order said so
+	Limit     time.Duration   `json:"limit,omitempty"` // how long it may take, if the order said so
 
-	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless when it was planned
-	Revocable  bool       `json:"revocable,omitempty"`  // no device was told, and none is before the entry Begin
+	Leaderless time.Duration `json:"leaderless,omitempty"` // State.Leaderless when it was planned
+	Revocable  bool          `json:"revocable,omitempty"`  // no device was told, and none is before the entry Begin
 
 	// DeferIf is copied from the PlanItem.
 	DeferIf string `json:"defer_if,omitempty"`

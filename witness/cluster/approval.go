@@ -86,7 +86,7 @@ func (s *Registry) byVote(r *Request) bool {
 }
 
 // approvalTime is how long a request waits for a second person.
-func (s *Registry) approvalTime(r *Request) entry.Time {
+func (s *Registry) approvalTime(r *Request) time.Duration {
 	wait := ApprovalTime
 	if ref, ok := s.about(r); ok {
 		_, wait = s.Config.ApprovalOf(s.Cluster(ref.Cluster).Spec)
@@ -99,9 +99,9 @@ func (tx Tx) awaitApproval(id uint64) {
 	r := tx.State.Request(id)
 	wait := tx.State.approvalTime(r)
 	if r.Deadline != 0 { // nobody is asked to agree to what could not be begun any more
-		wait = min(wait, max(r.Deadline-tx.State.Elapsed(), 0).Round(time.Second))
+		wait = min(wait, max(r.Deadline.Sub(tx.State.Elapsed()), 0).Round(time.Second))
 	}
-	tx.editRequest(id, func(r *Request) { r.Status, r.Expires = StatusApproval, tx.State.Now+wait })
+	tx.editRequest(id, func(r *Request) { r.Status, r.Expires = StatusApproval, tx.State.Now.Add(wait) })
 	tx.Event(entry.Event{
 		Kind: "approval-wanted", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
 		Rule: "approval.two-person",
@@ -149,7 +149,7 @@ func (tx Tx) agree(id uint64, c Approve) {
 	tx.editRequest(id, func(r *Request) {
 		r.Status, r.Leaderless = StatusPending, tx.State.Leaderless // and its rules are looked at again
 		if r.Timeout == 0 {
-			r.Deadline = min(r.Deadline, tx.State.Elapsed()+DefaultLimit)
+			r.Deadline = min(r.Deadline, tx.State.Elapsed().Add(DefaultLimit))
 		}
 		r.Approvals = append(append([]Approval(nil), r.Approvals...), Approval{
 			By: c.By, Reason: c.Reason, At: tx.State.Now, Wall: tx.State.Wall, Index: tx.Entry.Index,

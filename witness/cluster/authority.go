@@ -106,7 +106,7 @@ func (s *Registry) late(a *Action) string {
 	if absence, yes := s.Forsaken(a.Leaderless); yes && !proving {
 		return absence.String() + " after it was ordered, so nobody waits for it any more; ask again if it is still wanted"
 	}
-	if gap := s.Leaderless - a.Leaderless; a.Limit > 0 && gap > 0 && s.Now-a.Planned+gap > a.Limit {
+	if gap := s.Leaderless - a.Leaderless; a.Limit > 0 && gap > 0 && s.Now.Sub(a.Planned)+gap > a.Limit {
 		return fmt.Sprintf("its time of %s was over before it could be begun; ask again if it is still wanted", textutil.Span(a.Limit))
 	}
 	return ""

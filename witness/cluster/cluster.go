@@ -108,7 +108,7 @@ const SettleRule = "guard.settle"
 
 // SettleTime is what a holder gets to come back first, when a hold ends that
 // was not its fault: one turn of Patroni's loop.
-func SettleTime(p Settings) entry.Time { return RenewalLimit(p) }
+func SettleTime(p Settings) time.Duration { return RenewalLimit(p) }
 
 // PendingFence is the time between the death of a holder's lease and its release: the
 // leader key stays, renewals are refused, nobody else can be granted.
@@ -174,7 +174,7 @@ func (c *Cluster) Lag(m *Member) int64 { return max(0, c.Position-m.Position) }
 // known of. Patroni writes its position once a loop on each member, at different moments:
 // while the holder writes on, its last position may be newer than that of any other.
 func (c *Cluster) Written(now entry.Time) int64 {
-	if c.PositionAt > 0 && c.Holder != "" && c.PendingFence == nil && now-c.PositionAt < RenewalLimit(c.Settings) {
+	if c.PositionAt > 0 && c.Holder != "" && c.PendingFence == nil && now.Sub(c.PositionAt) < RenewalLimit(c.Settings) {
 		return c.PreviousPosition
 	}
 	return c.Position

@@ -51,7 +51,7 @@ const (
 
 // FenceBackoff is the pause after the nth fence that proved nothing.
 // It doubles from 2 s to 30 s: a BMC that is asked without pause may lock the account.
-func FenceBackoff(n int) entry.Time {
+func FenceBackoff(n int) time.Duration {
 	d := minBackoff
 	for i := 1; i < n && d < maxBackoff; i++ {
 		d *= 2
@@ -226,7 +226,7 @@ func (s *Registry) triedBy(host string, n int) map[string]int {
 // reassign gives an action to somebody else when its executor is silent.
 // The old executor stops only when it learns of that, and may still act. Off is idempotent.
 func reassign(v View, a *Action) *Plan {
-	late := v.Now-a.Planned > actionTimeout
+	late := v.Now.Sub(a.Planned) > actionTimeout
 	// A new action would know nothing of the time without a majority, and be done though nobody waits for it.
 	if !late && !v.executorGone(a) || v.State.late(a) != "" {
 		return nil
@@ -259,7 +259,7 @@ func (v View) executorGone(a *Action) bool {
 func (v View) Abandoned() []*Action {
 	var out []*Action
 	for _, a := range v.State.PendingActions() {
-		if age := v.Now - a.Planned; age > actionTimeout+abandonTime || age > abandonTime && v.executorGone(a) && v.State.late(a) != "" {
+		if age := v.Now.Sub(a.Planned); age > actionTimeout+abandonTime || age > abandonTime && v.executorGone(a) && v.State.late(a) != "" {
 			out = append(out, a)
 		}
 	}

@@ -126,7 +126,7 @@ func LeaseEnd(s *Registry, c *Cluster) entry.Time {
 		return pending.Since
 	}
 	// The lease was revoked early and may have been renewed just before that.
-	end := pending.Since + entry.Time(min(lease.TTL, int64(entry.Forever/time.Second)))*time.Second
+	end := pending.Since.Add(time.Duration(min(lease.TTL, int64(entry.Forever/time.Second))) * time.Second)
 	if pending.ExpiredAt != 0 {
 		return min(end, pending.ExpiredAt)
 	}
@@ -164,7 +164,7 @@ const powerOffHeadStart = 5 * time.Second
 func (j *Judge) ExplainEvidence() (ready *Evidence) {
 	pending := j.Cluster.PendingFence
 	for _, e := range j.View.State.Evidence(j.Cluster) {
-		left := e.ReadyAt - j.View.Now
+		left := e.ReadyAt.Sub(j.View.Now)
 		firstAttemptRuns := pending.Attempts == 0 && j.View.State.PoweringOff(pending.Host) != nil
 		if e.Grade == host.GradeAssumed && firstAttemptRuns {
 			left += powerOffHeadStart
@@ -172,7 +172,7 @@ func (j *Judge) ExplainEvidence() (ready *Evidence) {
 		switch {
 		case !e.Holds:
 			j.Find(EvidenceRule(e.Grade), health.No, "", e.Why)
-		case e.ReadyAt >= entry.Forever:
+		case e.ReadyAt >= entry.Never:
 			j.Find(EvidenceRule(e.Grade), health.Wait, "", e.Why)
 		case left > 0:
 			j.Find(EvidenceRule(e.Grade), health.Wait, "left="+left.Round(100*time.Millisecond).String(), e.Why)
@@ -204,7 +204,7 @@ func checkRelease(s *Registry, c *Cluster, item *PlanItem) *entry.Error {
 	case !holds:
 		return entry.Unsafe("evidence %q does not hold for %s", item.Grade, c.Name)
 	case s.Now < e.ReadyAt:
-		return entry.Unsafe("evidence %q for %s needs another %s", item.Grade, c.Name, e.ReadyAt-s.Now)
+		return entry.Unsafe("evidence %q for %s needs another %s", item.Grade, c.Name, e.ReadyAt.Sub(s.Now))
 	}
 	return nil
 }

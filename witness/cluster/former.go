@@ -260,7 +260,7 @@ func (tx Tx) recordWritable(c *Cluster, p MemberProbe) {
 
 // MayWrite reports whether a recent probe found that the former primary may accept writes.
 func (f *FormerPrimary) MayWrite(now entry.Time) bool {
-	return f.WritableAt != 0 && now-f.WritableAt <= probeLifetime
+	return f.WritableAt != 0 && now.Sub(f.WritableAt) <= probeLifetime
 }
 
 // mayRedeclare refuses a configuration that would drop the restrictions on the next grant.

@@ -32,10 +32,10 @@ const BootGrace = 10 * time.Minute
 
 // ReturnGrace is how long a primary that is reachable again may take to step down or reclaim its
 // lease: one loop that was already waiting for the witnesses, and one full loop after it.
-func ReturnGrace(p Settings) entry.Time { return 2 * RenewalLimit(p) }
+func ReturnGrace(p Settings) time.Duration { return 2 * RenewalLimit(p) }
 
 // formerBackoff spaces the attempts on a former primary more widely than those that block a failover.
-func formerBackoff(attempts int) entry.Time { return 4 * FenceBackoff(attempts) }
+func formerBackoff(attempts int) time.Duration { return 4 * FenceBackoff(attempts) }
 
 // RetryCondition returns the PlanItem.DeferIf for the next power-off of a blocked primary.
 func (s *Registry) RetryCondition(pending *PendingFence) string {
@@ -52,7 +52,7 @@ func (s *Registry) RetryCondition(pending *PendingFence) string {
 // the verdict.
 func (j *Judge) WaitsForReturn() bool {
 	c, pending := j.Cluster, j.Cluster.PendingFence
-	left := pending.ReturnedAt + ReturnGrace(c.Settings) - j.View.Now
+	left := pending.ReturnedAt.Add(ReturnGrace(c.Settings)).Sub(j.View.Now)
 	if pending.ReturnedAt == 0 || left <= 0 {
 		return false
 	}
@@ -80,7 +80,7 @@ func (tx Tx) followUnconfirmed(act *Action, deferred bool) {
 		}
 		c.EditFormerPrimary(act.Host, func(f *FormerPrimary) {
 			f.Attempts++
-			f.RetryAt = now + formerBackoff(f.Attempts)
+			f.RetryAt = now.Add(formerBackoff(f.Attempts))
 			f.ReturnedAt = 0 // The next outage of the site gets its own grace period.
 			if deferred {
 				f.ReturnedAt = now
@@ -115,9 +115,9 @@ func (v View) fenceFormerPrimary(c *Cluster, f *FormerPrimary) (*PlanItem, strin
 		return nil, subject + " is not confirmed off: " + obstacle
 	}
 	item := &PlanItem{Kind: ActionFenceOff, Host: f.Host, Member: f.Member, Executor: ExecutorFor(v, f.Host, f.Attempts)}
-	bootGraceEnded := f.ReturnedAt != 0 && v.Now >= f.ReturnedAt+BootGrace
+	bootGraceEnded := f.ReturnedAt != 0 && v.Now >= f.ReturnedAt.Add(BootGrace)
 	switch {
-	case f.MayWrite(v.Now) && v.Now < f.WritableSince+ReturnGrace(c.Settings):
+	case f.MayWrite(v.Now) && v.Now < f.WritableSince.Add(ReturnGrace(c.Settings)):
 		return nil, fmt.Sprintf("%s may still accept writes and has %s to step down", subject, ReturnGrace(c.Settings))
 	case f.MayWrite(v.Now):
 		return item, subject + " may still accept writes and has not stepped down, so it is powered off"
@@ -161,7 +161,7 @@ func (v View) formerFenceObstacle(c *Cluster, f *FormerPrimary) string {
 	case v.Now < f.LeaseEnd && !s.Proven(f.Host):
 		return "its fence device is untested and is not used before the lease has expired"
 	case v.Now < f.RetryAt:
-		return fmt.Sprintf("the next attempt is in %s", (f.RetryAt - v.Now).Round(time.Second))
+		return fmt.Sprintf("the next attempt is in %s", f.RetryAt.Sub(v.Now).Round(time.Second))
 	}
 	for other := range s.On(f.Host) {
 		if ok, finding := RuleBlast(s, other, f.Host); !ok {

@@ -233,7 +233,7 @@ func (tx Tx) reinstate(c *Cluster) {
 // then itself older than the lease.
 func (tx Tx) SeenOn(host string, lease int64) {
 	old := tx.State.Host(host)
-	if !old.Fenced || !tx.youngerThanProof(host, lease) && tx.State.Now-old.FencedAt <= LateWrite {
+	if !old.Fenced || !tx.youngerThanProof(host, lease) && tx.State.Now.Sub(old.FencedAt) <= LateWrite {
 		return
 	}
 	tx.noteRunning(host, message.New("host.member-reports"))

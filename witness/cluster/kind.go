@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -82,7 +83,7 @@ type Inspector interface {
 	// a power-off, which prevents a fence race.
 	Votes(s *Registry, c *Cluster, host string) (holds bool, why string)
 	// Leading returns how long an unreachable member may still act as the primary.
-	Leading(s *Registry, c *Cluster, member string, now entry.Time) entry.Time
+	Leading(s *Registry, c *Cluster, member string, now entry.Time) time.Duration
 	// Dirty reports whether the leader has to evaluate the cluster although no lease is late or expired.
 	Dirty(s *Registry, c *Cluster) bool
 }

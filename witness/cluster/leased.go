@@ -3,6 +3,7 @@ package cluster
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
@@ -173,9 +174,9 @@ func (Leased) Votes(_ *Registry, c *Cluster, host string) (bool, string) {
 }
 
 // Leading: a holder steps down when the time of its lease is over; while the lease is alive nobody knows the end.
-func (Leased) Leading(s *Registry, c *Cluster, member string, now entry.Time) entry.Time {
+func (Leased) Leading(s *Registry, c *Cluster, member string, now entry.Time) time.Duration {
 	if former := c.FormerPrimaryOn(hostOf(c.Spec, member)); former != nil {
-		return max(former.LeaseEnd-now, 0)
+		return max(former.LeaseEnd.Sub(now), 0)
 	}
 	switch {
 	case c.Holder != member || !c.Guarded():
@@ -183,7 +184,7 @@ func (Leased) Leading(s *Registry, c *Cluster, member string, now entry.Time) en
 	case c.PendingFence == nil:
 		return entry.Forever
 	}
-	return max(LeaseEnd(s, c)-now, 0)
+	return max(LeaseEnd(s, c).Sub(now), 0)
 }
 
 // ProofCost is the time of the lease, where fast fencing would not wait for it.

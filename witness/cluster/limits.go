@@ -33,12 +33,12 @@ func RuleRate(s *Registry, now entry.Time, host string, asked bool) (bool, healt
 			limit = spec.FenceLimit
 		}
 		if spec.FenceWindow > 0 {
-			window = min(entry.Time(spec.FenceWindow), entry.Forever)
+			window = min(time.Duration(spec.FenceWindow), entry.Forever)
 		}
 	}
 	n := 0
 	for _, at := range s.Host(host).Offs {
-		if now-at < window {
+		if now.Sub(at) < window {
 			n++
 		}
 	}
@@ -56,12 +56,12 @@ func RuleRate(s *Registry, now entry.Time, host string, asked bool) (bool, healt
 func ruleSpread(s *Registry, c *Cluster, now entry.Time, host string) (bool, health.Finding) {
 	window := rateWindow
 	if c.Spec.FenceWindow > 0 {
-		window = min(entry.Time(c.Spec.FenceWindow), entry.Forever)
+		window = min(time.Duration(c.Spec.FenceWindow), entry.Forever)
 	}
 	hit := 1
 	for _, m := range c.Spec.Members {
 		offs := s.Host(m.Host).Offs
-		if n := len(offs); m.Host != host && n > 0 && now-offs[n-1] < window {
+		if n := len(offs); m.Host != host && n > 0 && now.Sub(offs[n-1]) < window {
 			hit++
 		}
 	}

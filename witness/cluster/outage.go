@@ -64,7 +64,7 @@ func (r *Run) Outage() (length, within time.Duration, ok bool) {
 	if last == nil || first == nil {
 		return 0, 0, false
 	}
-	return max(first.At-last.At, 0), last.Within + first.Within, true
+	return max(first.At.Sub(last.At), 0), last.Within + first.Within, true
 }
 
 // TakesWrites is false while at least two witnesses have heard that the holder takes
@@ -85,7 +85,7 @@ func (c *Cluster) quiet(epoch uint64) []WritesSeen {
 // writesSeen keeps what a witness saw and adds it to the run that it is about.
 func (tx Tx) writesSeen(w WritesSeen) {
 	c := tx.State.Cluster(w.Cluster)
-	if c == nil || w.After < 0 || w.Before < w.After || w.Before > tx.State.Elapsed()+time.Second || w.Epoch > c.Epoch {
+	if c == nil || w.After < 0 || w.Before < w.After || w.Before > tx.State.Elapsed().Add(time.Second) || w.Epoch > c.Epoch {
 		return
 	}
 	c = tx.CopyOf(w.Cluster)
@@ -117,7 +117,7 @@ func (tx Tx) writesSeen(w WritesSeen) {
 // So a crash that Patroni mends by a restart is in the history too, though the witnesses decided nothing.
 func (tx Tx) interruption(c *Cluster, quiet []WritesSeen, end entry.Time) {
 	after, _ := lastOf(quiet)
-	if end-after < shortOutage {
+	if end.Sub(after) < shortOutage {
 		return
 	}
 	if tx.goesOn(c, after) {
@@ -140,7 +140,7 @@ func (tx Tx) goesOn(c *Cluster, after entry.Time) bool {
 	run := *c.Runs[i]
 	if p := run.Phase(PhaseWritable); p == nil {
 		return after <= run.Phases[len(run.Phases)-1].At
-	} else if after-p.At > flutter {
+	} else if after.Sub(p.At) > flutter {
 		return false
 	}
 	run.Phases = slices.DeleteFunc(slices.Clone(run.Phases), func(p Phase) bool { return p.Name == PhaseWritable })
@@ -183,10 +183,10 @@ func (tx Tx) lastWrite(c *Cluster, epoch uint64) {
 	} else if r == c.Current() {
 		end = 0
 	}
-	if end > 0 && after > end+clockError {
+	if end > 0 && after > end.Add(clockError) {
 		return // that run was over
 	}
-	if len(quiet) == 1 && first-before > staleOutage {
+	if len(quiet) == 1 && first.Sub(before) > staleOutage {
 		return
 	}
 	tx.mark(c, i, Phase{Name: PhaseLastWrite, Text: message.New("phase.last-write", "member", r.From)}, after, before)
@@ -219,7 +219,7 @@ func (tx Tx) writable(c *Cluster, w WritesSeen) {
 	}
 	after, before, known := w.After, w.Before, c.Runs[i].Phase(PhaseWritable)
 	if known != nil {
-		after, before = firstOf(known.At-known.Within, known.At, after, before)
+		after, before = firstOf(known.At.Add(-known.Within), known.At, after, before)
 	}
 	tx.mark(c, i, Phase{Name: PhaseWritable, Text: message.New("phase.writable", "member", w.Member)}, after, before)
 	if known == nil {
@@ -233,12 +233,12 @@ func (tx Tx) writable(c *Cluster, w WritesSeen) {
 // mark puts a phase that lies between two times into a run, in the order of time. An
 // outage is shown as long as it may have been.
 func (tx Tx) mark(c *Cluster, i int, p Phase, after, before entry.Time) {
-	p.Within, p.At = before-after, before
+	p.Within, p.At = before.Sub(after), before
 	if p.Name == PhaseLastWrite {
 		p.At = after
 	}
 	p.Index = cmp.Or(p.Index, tx.Entry.Index)
-	p.Wall = tx.State.Wall - (tx.State.Elapsed() - p.At).Milliseconds()
+	p.Wall = tx.State.Wall - tx.State.Elapsed().Sub(p.At).Milliseconds()
 	run := *c.Runs[i]
 	run.Phases = slices.DeleteFunc(slices.Clone(run.Phases), func(q Phase) bool { return q.Name == p.Name })
 	at := len(run.Phases)
@@ -281,5 +281,5 @@ func (r *Run) Length() time.Duration {
 	if len(r.Phases) == 0 {
 		return 0
 	}
-	return r.Phases[len(r.Phases)-1].At - r.Phases[0].At
+	return r.Phases[len(r.Phases)-1].At.Sub(r.Phases[0].At)
 }

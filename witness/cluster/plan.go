@@ -49,7 +49,7 @@ func (tx Tx) note(p *Plan) {
 		g := *c.PendingFence
 		g.Held = p.Rule
 		if p.Rule == SettleRule {
-			g.RetryAt = tx.State.Now + SettleTime(c.Settings)
+			g.RetryAt = tx.State.Now.Add(SettleTime(c.Settings))
 		}
 		c.PendingFence = &g
 		tx.planned(c, "held", p)
@@ -273,7 +273,7 @@ func (tx Tx) closeAction(old *Action, f Finished, reason message.Message) {
 	}
 	switch {
 	case act.Kind == ActionFenceOff && act.Outcome == Confirmed:
-		tx.TookTime(act.Host, act.Ended-act.Planned)
+		tx.TookTime(act.Host, act.Ended.Sub(act.Planned))
 		tx.provenOff(act.Host, Release{Grade: act.Grade, Reason: act.Reason, By: act.By})
 		tx.schedulePowerOn(act)
 	case act.Kind == ActionFenceOff:
@@ -304,7 +304,7 @@ func (tx Tx) unproven(act *Action) {
 	g := *c.PendingFence
 	g.Action, g.LastWhy = "", act.Reason
 	g.Attempts++
-	g.RetryAt = tx.State.Now + FenceBackoff(g.Attempts)
+	g.RetryAt = tx.State.Now.Add(FenceBackoff(g.Attempts))
 	c.PendingFence = &g
 	tx.Phase(c, "unproven", message.New("phase.fencing-unconfirmed",
 		"attempt", g.Attempts, "host", act.Host, "reason", act.Reason))

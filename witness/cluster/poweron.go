@@ -152,11 +152,11 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 	state := s.Host(name).PowerOn
 	window := rateWindow
 	if spec := s.Cluster(s.Placed[name].Cluster).Spec; spec.FenceWindow > 0 {
-		window = min(entry.Time(spec.FenceWindow), entry.Forever)
+		window = min(time.Duration(spec.FenceWindow), entry.Forever)
 	}
 	blocker := &powerOnBlocker{rule: rulePowerOnBackoff, temporary: true}
 	switch {
-	case state.Last != 0 && now-state.Last < window:
+	case state.Last != 0 && now.Sub(state.Last) < window:
 		blocker.rule = rulePowerOnRate
 		blocker.why = fmt.Sprintf("the limit is one automatic power-on in %s (fence_window)", window)
 	case now >= state.NotBefore:
@@ -275,7 +275,7 @@ func (tx Tx) schedulePowerOn(act *Action) {
 		*state = host.AutoPowerOn{Last: state.Last, KeepOff: state.KeepOff}
 		if allowed {
 			state.Proof = tx.Entry.Index
-			state.NotBefore = s.Now + minOffTime
+			state.NotBefore = s.Now.Add(minOffTime)
 		}
 	})
 }
@@ -298,7 +298,7 @@ func (tx Tx) recordPowerOn(act *Action) {
 			return
 		}
 		state.LastError = act.Reason.Truncate(textutil.MaxNote)
-		state.NotBefore = tx.State.Now + min(firstPowerOnBackoff<<min(state.Attempts, maxPowerOnAttempts), maxPowerOnBackoff)
+		state.NotBefore = tx.State.Now.Add(min(firstPowerOnBackoff<<min(state.Attempts, maxPowerOnAttempts), maxPowerOnBackoff))
 		state.Attempts++
 		if state.Attempts >= maxPowerOnAttempts {
 			state.Proof = 0

@@ -58,7 +58,7 @@ func (f *failover) promote(member string) {
 	f.Must(memlog.Put("leader", member, f.lease))
 }
 
-func (f *failover) wait(d time.Duration) { f.At(f.Now() + d) }
+func (f *failover) wait(d time.Duration) { f.At(f.Now().Add(d)) }
 
 func (f *failover) request(kind string) {
 	f.Must(cluster.RequestCmd{Request: cluster.Request{Kind: kind, Host: "h1", By: "anna", Reason: "maintenance"}})

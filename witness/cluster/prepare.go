@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
@@ -11,12 +12,12 @@ import (
 // PrepareCluster is the word of a person that a cluster will change hands: the names of its
 // roles have the TTL for bad days until then, so that resolvers follow the change at once.
 type PrepareCluster struct {
-	Cluster string     `json:"cluster"`
-	State   string     `json:"state"`         // OverridePrepare or OverrideClear
-	For     entry.Time `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
-	By      string     `json:"by,omitempty"`
-	Reason  string     `json:"reason,omitempty"`
-	Over    bool       `json:"over,omitempty"` // the leader says that its time has come
+	Cluster string        `json:"cluster"`
+	State   string        `json:"state"`         // OverridePrepare or OverrideClear
+	For     time.Duration `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
+	By      string        `json:"by,omitempty"`
+	Reason  string        `json:"reason,omitempty"`
+	Over    bool          `json:"over,omitempty"` // the leader says that its time has come
 }
 
 func (PrepareCluster) CommandName() string { return "prepare-cluster" }
@@ -58,7 +59,7 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 	}
 	f := entry.Override{State: c.State, By: by, Reason: why, Wall: tx.State.Wall}
 	if c.For > 0 {
-		f.Expires = tx.State.Now + min(c.For, entry.Forever)
+		f.Expires = tx.State.Now.Add(min(c.For, entry.Forever))
 	}
 	tx.setPrepared(old, &f, entry.LevelWarn, message.New("dns.prepared",
 		"for_seconds", min(c.For, entry.Forever), "by", by, "reason", why))

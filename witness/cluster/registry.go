@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"iter"
+	"time"
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -48,7 +49,7 @@ type Config interface {
 	host.Config
 	Cluster(name string) *ClusterSpec
 	// ApprovalOf returns which orders need a second person, and how long they wait for one.
-	ApprovalOf(spec *ClusterSpec) (policy string, wait entry.Time)
+	ApprovalOf(spec *ClusterSpec) (policy string, wait time.Duration)
 	// HasNames says whether DNS answers for anything.
 	HasNames() bool
 	// WitnessSite returns the configured site of a witness, or "".

@@ -33,11 +33,11 @@ type Request struct {
 	Ended     entry.Time      `json:"ended,omitempty"`
 	EndedWall int64           `json:"ended_wall,omitempty"` // Unix milliseconds at Ended
 
-	Requester string     `json:"requester,omitempty"` // host or member on whose behalf a program asks
-	Timeout   entry.Time `json:"timeout,omitempty"`   // after which it is given up; 0 = see Deadline
-	Expires   entry.Time `json:"expires,omitempty"`   // of the wait for a second person
-	Approvals []Approval `json:"approvals,omitempty"` // one is enough
-	Off       string     `json:"off,omitempty"`       // of a reboot: the action that proved the host off
+	Requester string        `json:"requester,omitempty"` // host or member on whose behalf a program asks
+	Timeout   time.Duration `json:"timeout,omitempty"`   // after which it is given up; 0 = see Deadline
+	Expires   entry.Time    `json:"expires,omitempty"`   // of the wait for a second person
+	Approvals []Approval    `json:"approvals,omitempty"` // one is enough
+	Off       string        `json:"off,omitempty"`       // of a reboot: the action that proved the host off
 
 	Principal string `json:"principal,omitempty"` // whose identity was checked
 	For       string `json:"for,omitempty"`       // the person for whom a program says that it asks
@@ -49,7 +49,7 @@ type Request struct {
 	Credential    entry.Credential `json:"credential,omitzero"`
 	Preconditions []Precondition   `json:"preconditions,omitempty"`
 
-	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless when it was given, or last agreed to
+	Leaderless time.Duration `json:"leaderless,omitempty"` // State.Leaderless when it was given, or last agreed to
 
 	Deadline entry.Time `json:"deadline,omitempty"` // State.Elapsed after which it is not begun; 0 = it has none, and Begun says nothing
 	Begun    bool       `json:"begun,omitempty"`    // see Begin
@@ -121,10 +121,10 @@ func (tx Tx) request(c RequestCmd) {
 	r.EndedWall = 0
 	r.Ticket, r.Deadline, r.Begun = "", 0, false
 	r.Preconditions = tx.State.preconditions(&r)
-	var underWay entry.Time
+	var underWay time.Duration
 	if c.Arrived > 0 {
-		underWay = max(tx.State.Elapsed()-c.Arrived, 0)
-		r.Deadline = tx.State.Elapsed() - underWay + tx.State.Limit(&r)
+		underWay = max(tx.State.Elapsed().Sub(c.Arrived), 0)
+		r.Deadline = tx.State.Elapsed().Add(-underWay).Add(tx.State.Limit(&r))
 	}
 	if tx.Who != nil {
 		r.Ticket = tx.Who.Ticket

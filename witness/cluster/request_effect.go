@@ -41,7 +41,7 @@ func (r *Request) Effect() api.Effect {
 }
 
 // Limit returns for how long after its arrival at a witness a request may be begun.
-func (s *Registry) Limit(r *Request) entry.Time {
+func (s *Registry) Limit(r *Request) time.Duration {
 	if r.Timeout == 0 && s.wantsApproval(r) {
 		return s.approvalTime(r) + DefaultLimit
 	}
@@ -54,7 +54,7 @@ func (s *Registry) Limit(r *Request) entry.Time {
 func (s *Registry) tooLate(r *Request, now entry.Time) (rule string, why message.Message) {
 	deadline := r.Deadline
 	if deadline == 0 && r.Timeout > 0 {
-		deadline = r.At + r.Leaderless + r.Timeout
+		deadline = r.At.Add(r.Leaderless).Add(r.Timeout)
 	}
 	stale := s.recheck(r)
 	switch absence, forsaken := s.Forsaken(r.Leaderless); {
@@ -66,18 +66,18 @@ func (s *Registry) tooLate(r *Request, now entry.Time) (rule string, why message
 	case r.Status == StatusApproval: // It has its own time limit.
 	case forsaken:
 		return "request.late", message.New("request.late", "cause", absence)
-	case deadline != 0 && now+s.Leaderless > deadline:
+	case deadline != 0 && now.Add(s.Leaderless) > deadline:
 		return "request.timeout", message.New("request.timeout", "timeout_seconds", cmp.Or(r.Timeout, DefaultLimit))
 	}
 	return "", message.None
 }
 
 // timeLeft is the Limit of an action for a request; a second at least, or it would fail without having been tried.
-func (s *Registry) timeLeft(r *Request) entry.Time {
+func (s *Registry) timeLeft(r *Request) time.Duration {
 	if r == nil || r.Timeout == 0 {
 		return 0
 	}
-	return max(r.At+r.Timeout-s.Now, time.Second)
+	return max(r.At.Add(r.Timeout).Sub(s.Now), time.Second)
 }
 
 // waitingFor returns the open requests that share an action.

@@ -20,7 +20,7 @@ func planPowerOff(l *memlog.Log, r cluster.Request) uint64 {
 		r.By = "robot"
 	}
 	r.Principal = r.By
-	l.At(l.Now() + 1)
+	l.At(l.Now().Add(1))
 	l.Must(cluster.RequestCmd{Request: r, Arrived: l.Now()})
 	id := l.State().Index
 	l.Must(cluster.PlanCmd{Plan: *witness.Decide(l.View())})

@@ -43,7 +43,7 @@ func (r *Request) repeats(old *Request) bool {
 
 // kept says whether a request has to stay for its key.
 func (s *Registry) kept(r *Request) bool {
-	return r.OwnKey && s.Elapsed()-r.At-r.Leaderless < KeyTime
+	return r.OwnKey && s.Elapsed().Sub(r.At)-r.Leaderless < KeyTime
 }
 
 // roomForKey makes room for one more key of a principal, or says that there is none. Only an order that did nothing is

@@ -205,7 +205,7 @@ func (s *Registry) renewedSince(c *Cluster, member string, since entry.Time) boo
 		return false
 	}
 	const expiryDelay = 5 * time.Second // An expiry reaches the log slightly after the deadline.
-	return s.Now-since > time.Duration(lease.TTL)*time.Second+expiryDelay
+	return s.Now.Sub(since) > time.Duration(lease.TTL)*time.Second+expiryDelay
 }
 
 // voidConfirmations refuses the waiting confirmations for a host that has just shown that it is

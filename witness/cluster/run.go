@@ -3,6 +3,7 @@ package cluster
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -44,7 +45,7 @@ const (
 type Phase struct {
 	Name   string          `json:"name"`
 	At     entry.Time      `json:"at"`               // as State.Elapsed counts
-	Within entry.Time      `json:"within,omitempty"` // last-write may have been so much later, writable so much earlier
+	Within time.Duration   `json:"within,omitempty"` // last-write may have been so much later, writable so much earlier
 	Wall   int64           `json:"wall"`             // Unix milliseconds, for people
 	Index  uint64          `json:"index"`            // of the entry that recorded it
 	Text   message.Message `json:"text"`

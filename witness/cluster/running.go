@@ -121,7 +121,7 @@ func (s *Registry) IsBelievedOff(hostName string, now entry.Time) bool {
 		}
 	}
 	h := s.Host(hostName)
-	return h.IsOff() && now-h.FencedAt > inFlightTime && !s.isPoweringOn(hostName)
+	return h.IsOff() && now.Sub(h.FencedAt) > inFlightTime && !s.isPoweringOn(hostName)
 }
 
 // RecordSignOfLife voids the waiting confirmations for a host, and blocks the promotions that rely

@@ -15,8 +15,8 @@ import (
 type allowance struct {
 	key   string // It names the quota in the state.
 	what  string // It names the quota in errors.
-	burst Time
-	every Time
+	burst time.Duration
+	every time.Duration
 }
 
 // Who holds a cluster counts apart, so that no noise hides or hinders a change of that.
@@ -50,8 +50,8 @@ func (s *Log) spend(al allowance, owner string) (b Budget, ok bool) {
 	if b.Name = al.of(owner); b.Full <= s.Now {
 		b.Full, b.Told = s.Now, false
 	}
-	if ok = b.Full-s.Now <= (al.burst-1)*al.every; ok {
-		b.Full += al.every
+	if ok = b.Full.Sub(s.Now) <= (al.burst-1)*al.every; ok {
+		b.Full = b.Full.Add(al.every)
 	}
 	return b, ok
 }
@@ -117,7 +117,7 @@ func (tx *Tx) Pay(al allowance, owner string) (name string, ok bool) {
 }
 
 // Wait returns how long an owner has to wait until its budget has room again, or 0.
-func (s *Log) Wait(al allowance, owner string, now Time) Time {
+func (s *Log) Wait(al allowance, owner string, now Time) time.Duration {
 	b, _ := s.budgets.Get(al.of(owner))
-	return max(0, b.Full-now-(al.burst-1)*al.every)
+	return max(0, b.Full.Sub(now)-(al.burst-1)*al.every)
 }

@@ -9,14 +9,14 @@ import (
 // Elapsed is the time that has passed since the first entry, also while nobody
 // led. It is what durations in reports are made of. Leases and rules live by Now,
 // which stands still without a leader: nobody could renew anything then.
-func (s *Log) Elapsed() Time { return s.Now + s.Leaderless }
+func (s *Log) Elapsed() Time { return s.Now.Add(s.Leaderless) }
 
 // Touch records that a node asks for nothing but the current position;
 // the leader proposes one after an election so that its term is visible.
 type Touch struct {
 	// Leaderless is how long nobody led until then, since the first entry of
 	// the log; see State.Elapsed. Only a new leader says so.
-	Leaderless Time `json:"leaderless,omitempty"`
+	Leaderless time.Duration `json:"leaderless,omitempty"`
 	// Blackout: no witness ran all the time, so only a wall clock says how long it was.
 	Blackout bool `json:"blackout,omitempty"`
 }
@@ -46,8 +46,8 @@ type Gap struct {
 // Blackout is a time in which no witness ran. Nobody measured it: wall clocks say how
 // long it was, and they may be wrong, or have stood still as well.
 type Blackout struct {
-	Gap             // from the last entry before it
-	Leaderless Time `json:"leaderless"` // State.Leaderless after it
+	Gap                      // from the last entry before it
+	Leaderless time.Duration `json:"leaderless"` // State.Leaderless after it
 }
 
 // Spans says whether the time between two moments contains a blackout.
@@ -63,7 +63,7 @@ const MaxForsaken = 5 * time.Second
 // Forsaken says whether nobody waits any more for what was ordered when the time without
 // a leader was before. A new leader knows that time from its first entry on.
 // After a blackout nobody waits, and no clock has to say so.
-func (s *Log) Forsaken(before Time) (absence message.Message, yes bool) {
+func (s *Log) Forsaken(before time.Duration) (absence message.Message, yes bool) {
 	if s.BlackoutSince(before) {
 		return message.New("log.blackout"), true
 	}
@@ -72,6 +72,6 @@ func (s *Log) Forsaken(before Time) (absence message.Message, yes bool) {
 }
 
 // BlackoutSince says whether all witnesses were off at once since the time without a leader was before.
-func (s *Log) BlackoutSince(before Time) bool {
+func (s *Log) BlackoutSince(before time.Duration) bool {
 	return s.Blackout != nil && before < s.Blackout.Leaderless
 }

@@ -11,7 +11,19 @@ import (
 // its election plus its own monotonic time since then. It stands still while
 // there is no leader and never follows a wall clock, so a stepped clock can
 // neither expire a lease nor fence a machine.
-type Time = time.Duration
+//
+// A Time is an instant, counted in nanoseconds and encoded in JSON as a number.
+// Compare instants with the usual operators, and use Add and Sub for arithmetic.
+type Time int64
+
+// Add returns the instant t+d.
+func (t Time) Add(d time.Duration) Time { return Time(int64(t) + int64(d)) }
+
+// Sub returns the duration t-u.
+func (t Time) Sub(u Time) time.Duration { return time.Duration(int64(t) - int64(u)) }
+
+// String formats t as the duration since the start of cluster time, such as "1m30s".
+func (t Time) String() string { return time.Duration(t).String() }
 
 // Duration is a time span that is written as text, such as "60s".
 type Duration time.Duration
@@ -51,6 +63,9 @@ type Command interface {
 
 // Forever stands for "for ever" where times are added: it cannot overflow.
 const Forever = 10 * 365 * 24 * time.Hour
+
+// Never is an instant that cluster time does not reach. It marks a deadline that is not known yet.
+const Never = Time(Forever)
 
 // Row is all that is known of one kind of command. T is the transaction of its room.
 type Row[T any] struct {

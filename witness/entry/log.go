@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"iter"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/kv"
@@ -19,8 +20,8 @@ type Log struct {
 	Incarnation int    // how often it was restored from a backup or recovered from a minority
 	Level       int    // feature level in use; see Level
 
-	Leaderless Time      // how long nobody led, since the first entry; see Elapsed
-	Blackout   *Blackout // the last one, or nil
+	Leaderless time.Duration // how long nobody led, since the first entry; see Elapsed
+	Blackout   *Blackout     // the last one, or nil
 
 	ConfigVersion uint64 // index of the entry that set the configuration; 0 = never
 	DNSIndex      uint64 // index of the last entry that changed a DNS answer

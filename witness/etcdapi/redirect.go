@@ -66,7 +66,7 @@ func (e *Replica) CheckRedirect(prefix string, client netip.Addr) *Misplaced {
 	allUsable := len(view.Able()) == len(view.Voters)
 	return &Misplaced{
 		Reason:  RedirectReason{Epoch: c.Epoch, Lease: member.Lease},
-		CanMove: allUsable && view.Now-c.HolderSince >= settleTime,
+		CanMove: allUsable && view.Now.Sub(c.HolderSince) >= settleTime,
 	}
 }
 

@@ -19,7 +19,7 @@ type Presence struct {
 	Guests   []string            // members without a vote
 	Impaired []health.Impairment // why those cannot be relied on of which that is known, alive or not
 	Sites    map[string]string   // the site that each voter reports for itself, if any
-	Lost     entry.Time          // for how long whoever looks has had no contact with a quorum; 0 = it has
+	Lost     time.Duration       // for how long whoever looks has had no contact with a quorum; 0 = it has
 
 	// Unresponsive lists the voters that have not answered the leader for one Raft heartbeat timeout.
 	// They may still be in Alive. It is empty unless the witness that looks is the leader.

@@ -4,6 +4,7 @@ import (
 	"net/netip"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/kv"
@@ -83,8 +84,8 @@ type HostState struct {
 	Signals  []Signal     `json:"signals,omitempty"` // by kind and witness
 	Offs     []entry.Time `json:"offs,omitempty"`    // when power-offs of it began, the latest ones
 
-	Paths []FencePath  `json:"paths,omitempty"` // by device and witness
-	Took  []entry.Time `json:"took,omitempty"`  // how long the latest proven power-offs took
+	Paths []FencePath     `json:"paths,omitempty"` // by device and witness
+	Took  []time.Duration `json:"took,omitempty"`  // how long the latest proven power-offs took
 
 	Trust []DeviceTrust `json:"trust,omitempty"` // by device
 

@@ -4,6 +4,7 @@ import (
 	"maps"
 	"slices"
 	"sort"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
@@ -115,7 +116,7 @@ func stillCan(fencers []string) message.Message {
 
 // Baseline returns how long a power-off of a host usually takes until it is
 // proven: the median of the latest ones; 0 when none is known.
-func (h *HostState) Baseline() entry.Time {
+func (h *HostState) Baseline() time.Duration {
 	if len(h.Took) == 0 {
 		return 0
 	}
@@ -125,7 +126,7 @@ func (h *HostState) Baseline() entry.Time {
 }
 
 // TookTime adds a proven power-off to the baseline of its host.
-func (tx Tx) TookTime(host string, took entry.Time) {
+func (tx Tx) TookTime(host string, took time.Duration) {
 	h := *tx.State.Host(host)
 	before := slices.Clone(h.Took)
 	h.Took = append(before[max(0, len(before)-keepTook+1):], took)

@@ -123,7 +123,7 @@ func SignalText(from string, item Observation) message.Message {
 // under the present leader, since cluster time stands still without one; and an
 // edge since the given time: what was never up since says nothing new.
 func (sig *Signal) Counts(term uint64, now, since entry.Time) bool {
-	return sig.Down && now-sig.At <= signalFresh && sig.Term == term && sig.Since >= since
+	return sig.Down && now.Sub(sig.At) <= signalFresh && sig.Term == term && sig.Since >= since
 }
 
 // SilentTo lists the witnesses that cannot connect to the host.
@@ -147,7 +147,9 @@ const sameFailure = 5 * time.Second
 // once, because a site failure takes both. If the host has been unreachable for longer, its members
 // may be alive and need time to move to another witness.
 func (v View) awaited(host string) []string {
-	justFell := func(sig Signal) bool { return sig.Kind == SignalReach && sig.Down && v.Now-sig.Since < sameFailure }
+	justFell := func(sig Signal) bool {
+		return sig.Kind == SignalReach && sig.Down && v.Now.Sub(sig.Since) < sameFailure
+	}
 	if len(v.Unresponsive) == 0 || !slices.ContainsFunc(v.State.Host(host).Signals, justFell) {
 		return v.Alive
 	}
@@ -198,7 +200,7 @@ func RuleSession(v View, host string) (bool, health.Finding) {
 // moment ago, or still cannot.
 func (s *Inventory) JustBack(now entry.Time, host string) bool {
 	for _, sig := range s.Host(host).Signals {
-		if sig.Kind == SignalReach && (!sig.Down && now-sig.Since < signalFresh || sig.Down && now-sig.At <= signalFresh) {
+		if sig.Kind == SignalReach && (!sig.Down && now.Sub(sig.Since) < signalFresh || sig.Down && now.Sub(sig.At) <= signalFresh) {
 			return true
 		}
 	}
@@ -226,7 +228,7 @@ func RuleHeard(v View, host string) (bool, health.Finding) {
 	listening := slices.DeleteFunc(slices.Clone(v.Alive), func(w string) bool { return !slices.Contains(v.Voters, w) })
 	for _, sig := range v.State.Host(host).Signals {
 		switch {
-		case v.Now-sig.At > signalFresh:
+		case v.Now.Sub(sig.At) > signalFresh:
 		case sig.Kind == SignalTurnedAway:
 			refused = append(refused, fmt.Sprintf("%s turned it away (%s)", sig.Witness, sig.Detail))
 		case sig.Kind == SignalDeaf:

@@ -155,7 +155,7 @@ func (a *API) view(s *witness.State) witness.View {
 	// A follower's cluster time is that of the last entry, which can be minutes old in a quiet
 	// cluster. Without this, its forecast would wait for timers that have long expired.
 	if n.Quorum && n.Leader != n.Name {
-		v.Now = max(v.Now, a.b.ElapsedAt(time.Now())-s.Leaderless)
+		v.Now = max(v.Now, a.b.ElapsedAt(time.Now()).Add(-s.Leaderless))
 	}
 	return v
 }

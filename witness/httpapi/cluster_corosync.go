@@ -126,7 +126,7 @@ func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) QnetdClus
 			Heartbeat: api.Duration(time.Duration(e.Heartbeat) * time.Millisecond),
 			Config:    e.Config, ConfigVersion: e.ConfigVersion,
 			Ring: e.Ring.String(), Members: e.Members, Heuristics: e.Heuristics.String(), AtMembership: e.AtMembership.String(), Regular: e.Regular.String(),
-			TLS: e.TLS, Verified: e.Verified, Vote: e.LastSent.String(), LastVote: e.Vote.String(), Owner: e.Owner, Age: seconds(v.State.Now - e.Since), Quorate: n.Quorate,
+			TLS: e.TLS, Verified: e.Verified, Vote: e.LastSent.String(), LastVote: e.Vote.String(), Owner: e.Owner, Age: seconds(v.State.Now.Sub(e.Since)), Quorate: n.Quorate,
 			Silent: corosync.PeerLimit(e.Heartbeat).Seconds(), OwnerSilent: corosync.SessionLimit(e.Heartbeat, 0).Seconds() + contact,
 		})
 	}

@@ -168,7 +168,7 @@ func (a *API) noteRenewal(m *lease.Said) {
 }
 
 func (a *API) clusterTime(s *witness.State) entry.Time {
-	return a.b.ElapsedAt(time.Now()) - s.Leaderless
+	return a.b.ElapsedAt(time.Now()).Add(-s.Leaderless)
 }
 
 // checkOrigin refuses a call from the wrong machine before the call can renew the session. It costs

@@ -70,7 +70,7 @@ func viewCluster(v witness.View, c *cluster.Cluster) ClusterView {
 		PendingFence: apiconv.PendingFence(c.PendingFence), Release: apiconv.Release(c.Release), Run: apiconv.Run(c.Current()), Policy: *c.Spec,
 	}
 	if c.Holder != "" {
-		out.HeldFor = seconds(s.Now - c.HolderSince)
+		out.HeldFor = seconds(s.Now.Sub(c.HolderSince))
 	}
 	if record, ok := c.Own.(*lease.Record); ok {
 		out.Mode = record.Data.Mode

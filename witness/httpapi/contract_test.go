@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -106,7 +107,7 @@ func TestAPIHasNoStoredTypes(t *testing.T) {
 				typ = typ.Elem()
 			}
 			isStoredStruct := stored[typ] && !shared[typ] && typ.Kind() == reflect.Struct
-			if isStoredStruct || typ == reflect.TypeFor[time.Duration]() {
+			if isStoredStruct || typ == reflect.TypeFor[time.Duration]() || typ == reflect.TypeFor[entry.Time]() {
 				t.Errorf("%v exposes %v; convert it in package apiconv", schema, typ)
 			}
 		}

@@ -142,7 +142,7 @@ func preparation(v witness.View, c *cluster.Cluster) *Preparation {
 	}
 	out := Preparation{By: p.By, Reason: p.Reason}
 	if p.Expires != 0 {
-		out.Left = max(seconds(p.Expires-v.Now), 0.001)
+		out.Left = max(seconds(p.Expires.Sub(v.Now)), 0.001)
 	}
 	return &out
 }

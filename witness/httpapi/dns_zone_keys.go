@@ -94,9 +94,9 @@ func (a *API) zoneKeys(_ context.Context, s *witness.State, _ *ReadInput) (ZoneK
 		split[k.Zone] = split[k.Zone] || k.ZSK && k.Stage == zone.KeyActive
 	}
 	for _, k := range s.ZoneKeys() {
-		key := ZoneKey{Zone: k.Zone, ID: k.ID, Signs: "everything", DS: k.DS, Stage: k.Stage, Rest: max(0, k.Until-now).Seconds()}
+		key := ZoneKey{Zone: k.Zone, ID: k.ID, Signs: "everything", DS: k.DS, Stage: k.Stage, Rest: max(0, k.Until.Sub(now)).Seconds()}
 		if k.Idle != 0 {
-			key.Stage, key.Rest = "idle", max(0, k.Idle+zone.IdleKeyTime-now).Seconds()
+			key.Stage, key.Rest = "idle", max(0, k.Idle.Add(zone.IdleKeyTime).Sub(now)).Seconds()
 		}
 		switch {
 		case k.ZSK:

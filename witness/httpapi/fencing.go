@@ -137,7 +137,7 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 		}
 		hv.Cluster, hv.Member, _ = s.MemberOn(spec.Name)
 		if st.IsOff() {
-			hv.Grade, hv.FencedFor = st.Grade, seconds(s.Now-st.FencedAt)
+			hv.Grade, hv.FencedFor = st.Grade, seconds(s.Now.Sub(st.FencedAt))
 		}
 		hv.Evidence = corosync.FenceEvidence(&s.Registry, spec.Name, now)
 		if c, n := corosync.NodeOn(&s.Registry, spec.Name); n != nil {

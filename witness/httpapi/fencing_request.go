@@ -120,7 +120,7 @@ type fenceHistoryInput struct {
 func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHistoryInput) (out FenceHistoryBody, _ error) {
 	all := []FenceRecord{}
 	for _, act := range actions(s, a.sees(ctx, s)) {
-		if among(in.Kind, act.Kind) && among(in.State, act.Outcome) && in.Place.has(s, act.Cluster, act.Host) && in.Period.has(wallAt(s, act.Planned+act.Leaderless)) {
+		if among(in.Kind, act.Kind) && among(in.State, act.Outcome) && in.Place.has(s, act.Cluster, act.Host) && in.Period.has(wallAt(s, act.Planned.Add(act.Leaderless))) {
 			all = append(all, FenceRecord{Action: apiconv.Action(act), Request: apiconv.Request(s.Request(act.Request))})
 		}
 	}

@@ -41,7 +41,7 @@ func (p Period) has(wall time.Time) bool {
 
 // wallAt returns the wall time of an [entry.Log.Elapsed] time, the same on every witness.
 func wallAt(s *witness.State, elapsed entry.Time) time.Time {
-	return time.UnixMilli(s.Wall).Add(elapsed - s.Elapsed()).UTC().Round(time.Millisecond)
+	return time.UnixMilli(s.Wall).Add(elapsed.Sub(s.Elapsed())).UTC().Round(time.Millisecond)
 }
 
 // among says whether a word is one of those that were asked for, if any were.

@@ -32,7 +32,7 @@ func isOverQuota(err error) bool {
 // admitEntry refuses a command that exceeds its sender's quota or rate, before it enters the log.
 func (a *API) admitEntry(ctx context.Context, cmd entry.Command) error {
 	s, c := a.b.State(), callerOf(ctx)
-	refusal := s.CheckQuota(c.named.Principal, cmd, a.b.ElapsedAt(time.Now())-s.Leaderless)
+	refusal := s.CheckQuota(c.named.Principal, cmd, a.b.ElapsedAt(time.Now()).Add(-s.Leaderless))
 	if sender := a.entrySender(c, cmd); refusal == nil && sender != "" && !a.entries.Allow(sender) {
 		refusal = &entry.Error{Code: entry.CodeExhausted, Rule: ruleEntryRate, Msg: "this attempt was refused, because " +
 			"this client sends changes faster than the witnesses accept them. Try again in a second"}

@@ -61,7 +61,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 			text := fmt.Sprintf("%s waits at gate %s%s%s", executionName(e), id, textutil.Either(step.Text == "", "", " ("+step.Text+")"), textutil.Because(e.Who.Reason))
 			out = append(out, Gate{
 				Execution: e.ID, Step: id, Text: escape.Line(text), By: escape.Line(e.Who.String()), Clusters: list(e.Clusters()),
-				Left: seconds(max(step.Began+step.Limit()-v.Now-s.Leaderless, 0)), MayAgree: mayAgree(ctx, s, e, step),
+				Left: seconds(max(step.Began.Add(step.Limit()).Sub(v.Now)-s.Leaderless, 0)), MayAgree: mayAgree(ctx, s, e, step),
 			})
 		}
 	}
@@ -70,7 +70,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 			continue
 		}
 		text := fmt.Sprintf("%s of %s waits for a second person%s", r.Kind, r.Host+r.Cluster, textutil.Because(r.Reason))
-		g := Gate{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, Left: seconds(max(r.Expires-v.Now, 0))}
+		g := Gate{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, Left: seconds(max(r.Expires.Sub(v.Now), 0))}
 		for name := range s.AffectedNames(r.Cluster, r.Host) {
 			if sees(name, "") {
 				g.Clusters = append(g.Clusters, name)

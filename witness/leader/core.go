@@ -96,7 +96,7 @@ func (c *Core) isolate(part func()) {
 // signals is what time alone brings about for a cluster: reports of holders whose renewal is late and of those that are back in
 // time, and ends of preparations. It looks at the clusters that have changed, or whose moment has come.
 func (c *Core) signals(v witness.View) []entry.Command {
-	s, now := v.State, time.Time{}.Add(v.Now)
+	s, now := v.State, time.Time{}.Add(v.Now.Sub(0))
 	if c.seen == nil || c.seen.Term != s.Term {
 		c.seen = witness.New()
 	}
@@ -124,7 +124,7 @@ func (c *Core) signals(v witness.View) []entry.Command {
 		if patroni.AwaitsWatchdog(cl) {
 			c.agenda.By(name, now.Add(watchdogTick))
 			ago, renewed := c.LastRenewal(cl.HolderLease)
-			if renewed && patroni.ConfirmsWatchdog(cl, v.Now-ago) && len(armed) < maxSignals {
+			if renewed && patroni.ConfirmsWatchdog(cl, v.Now.Add(-ago)) && len(armed) < maxSignals {
 				armed = append(armed, patroni.WatchdogRef{Cluster: name, Index: patroni.Of(cl).Watchdog.Index})
 			}
 		}

@@ -269,7 +269,7 @@ func (l *Loop) begin(ctx context.Context, a *cluster.Action) error {
 // cluster time can tell, of an entry that is made now: this witness may have
 // been restarted, or cut off.
 func (l *Loop) left(ctx context.Context, a *cluster.Action) (time.Duration, error) {
-	left := func() time.Duration { return actionMax - (l.Node.State().Now - a.Planned) }
+	left := func() time.Duration { return actionMax - l.Node.State().Now.Sub(a.Planned) }
 	if left() <= 0 {
 		return 0, nil
 	}

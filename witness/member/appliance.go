@@ -18,7 +18,7 @@ type MachineSettings struct {
 	By     string `json:"by,omitempty"`
 	Reason string `json:"reason,omitempty"` // why it was undone
 	// Risk is for how long a change that is tried can cut the witness off. Only one at a time may.
-	Risk entry.Time `json:"risk,omitempty"`
+	Risk time.Duration `json:"risk,omitempty"`
 }
 
 // RiskyChange is settings on trial with which a witness may be away, until a time of the cluster clock.
@@ -58,7 +58,7 @@ func (tx Tx) machineSettings(c MachineSettings) {
 		tx.Err = entry.Refusedf("settings.spare", "witness %s tries %s, and two cannot be spared: wait until that is kept or undone", r.Node, r.Change)
 		return
 	case c.Risk > 0:
-		tx.State.Risky = &RiskyChange{textutil.Short(c.Node), cut(c.Change), tx.State.Now + min(c.Risk, time.Hour)}
+		tx.State.Risky = &RiskyChange{textutil.Short(c.Node), cut(c.Change), tx.State.Now.Add(min(c.Risk, time.Hour))}
 	case r != nil && r.Node == c.Node && r.Change == cut(c.Change):
 		tx.State.Risky = nil
 	}

@@ -46,12 +46,12 @@ func (tx Tx) excuse(name string) {
 }
 
 func (tx Tx) attendance(c Attendance) {
-	if g := c.Without; g != nil && g.To > g.From && g.From >= tx.State.Majority && g.To <= tx.State.Elapsed()+time.Second {
+	if g := c.Without; g != nil && g.To > g.From && g.From >= tx.State.Majority && g.To <= tx.State.Elapsed().Add(time.Second) {
 		tx.State.Majority = g.To
 		text := message.New("witness.quorum-lost",
-			"gap_seconds", g.To-g.From, "started_at", tx.clockAt(g.From), "ended_at", tx.clockAt(g.To))
+			"gap_seconds", g.To.Sub(g.From), "started_at", tx.clockAt(g.From), "ended_at", tx.clockAt(g.To))
 		if b := tx.State.Blackout; b != nil && b.Gap == *g {
-			text = message.New("witness.blackout", "ended_at", tx.clockAt(g.To), "gap_seconds", g.To-g.From)
+			text = message.New("witness.blackout", "ended_at", tx.clockAt(g.To), "gap_seconds", g.To.Sub(g.From))
 		}
 		tx.Event(entry.Event{Kind: "no-majority", Level: entry.LevelAlert, Message: text})
 	}
@@ -94,10 +94,10 @@ func (c *Attendance) present() message.Message {
 func (tx Tx) age(t entry.Time) message.Message {
 	now := tx.State.Elapsed()
 	return message.New("witness.age",
-		"age_seconds", now-t, "estimated", tx.State.Blackout.Spans(t, now))
+		"age_seconds", now.Sub(t), "estimated", tx.State.Blackout.Spans(t, now))
 }
 
 // clockAt is the wall clock, for people, at a time as State.Elapsed counts.
 func (tx Tx) clockAt(t entry.Time) time.Time {
-	return time.UnixMilli(tx.State.Wall - (tx.State.Elapsed() - t).Milliseconds())
+	return time.UnixMilli(tx.State.Wall - tx.State.Elapsed().Sub(t).Milliseconds())
 }

@@ -178,7 +178,7 @@ func TestOneRiskAtATime(t *testing.T) {
 		{8, 60, "w3", "tried", "b", true},
 		{69, 60, "w1", "tried", "c", true}, // w3 was never heard of again
 	} {
-		res := l.At(c.at * time.Second).Do(member.MachineSettings{Node: c.node, Step: c.step, Change: c.change, Risk: c.risk * time.Second})
+		res := l.At(entry.Time(c.at * time.Second)).Do(member.MachineSettings{Node: c.node, Step: c.step, Change: c.change, Risk: c.risk * time.Second})
 		if (res.Err == nil) != c.ok {
 			t.Errorf("%+v: %v", c, res.Err)
 		}

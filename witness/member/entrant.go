@@ -33,7 +33,7 @@ func (s *Roster) Entrants(members []string, now int64) []Entrant {
 		}
 	}
 	for _, i := range s.invites.All() {
-		e := Entrant{Name: i.Name, Has: HasInvitation, By: i.By, Until: s.Wall + (i.Made + i.TTL - s.Now).Milliseconds()}
+		e := Entrant{Name: i.Name, Has: HasInvitation, By: i.By, Until: s.Wall + i.Made.Add(i.TTL).Sub(s.Now).Milliseconds()}
 		if i.Used != nil {
 			e.Name, e.From = i.Used.Name, i.Used.From
 			if at := slices.IndexFunc(out, func(o Entrant) bool { return o.Name == e.Name && o.Has == HasCertificate }); at >= 0 {

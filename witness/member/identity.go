@@ -32,10 +32,10 @@ type (
 	}
 	// Invite lets one new witness in, once.
 	Invite struct {
-		Hash string     `json:"hash"`           // of its secret, in hexadecimal
-		Name string     `json:"name,omitempty"` // whom it is for; empty = anybody
-		TTL  entry.Time `json:"ttl"`            // of cluster time
-		By   string     `json:"by"`
+		Hash string        `json:"hash"`           // of its secret, in hexadecimal
+		Name string        `json:"name,omitempty"` // whom it is for; empty = anybody
+		TTL  time.Duration `json:"ttl"`            // of cluster time
+		By   string        `json:"by"`
 		// Witness has generated the secret. Its removal ends the invitation.
 		Witness string `json:"witness,omitempty"`
 		// Principal and Credential are checked again when the invitation is used.
@@ -134,7 +134,7 @@ func (s *Roster) Invitation(hash string) *Invitation { i, _ := s.invites.Get(has
 func (s *Roster) Awaited() []Enrol {
 	var out []Enrol
 	for _, i := range s.invites.All() {
-		if i.Used != nil && !i.Done && s.Now < i.Made+i.TTL+enrolTime && s.Removed(i.Used.Name) == 0 {
+		if i.Used != nil && !i.Done && s.Now < i.Made.Add(i.TTL).Add(enrolTime) && s.Removed(i.Used.Name) == 0 {
 			out = append(out, *i.Used)
 		}
 	}
@@ -175,7 +175,7 @@ func (tx Tx) authority(c Authority) {
 
 func (tx Tx) invite(c Invite) {
 	for hash, i := range tx.State.invites.All() {
-		if tx.State.Now >= i.Made+i.TTL+enrolTime {
+		if tx.State.Now >= i.Made.Add(i.TTL).Add(enrolTime) {
 			tx.State.invites = tx.State.invites.Delete(hash)
 		}
 	}
@@ -205,7 +205,7 @@ func (s *Roster) Refuses(c Enrol) *entry.Error {
 		return entry.Refusedf("join.unknown", "the invitation is unknown or has expired, or the witness that issued it was removed; create a new one with `witnessctl member invite`")
 	case i.Used != nil && (i.Used.Key != c.Key || i.Used.Name != c.Name):
 		return entry.Refusedf("join.used", "this invitation was used by %s from %s: each lets one witness in. If that was not you, remove it with `witnessctl member remove`", i.Used.Name, i.Used.From)
-	case s.Now >= i.Made+i.TTL:
+	case s.Now >= i.Made.Add(i.TTL):
 		return entry.Refusedf("join.expired", "this invitation has ended: ask for a new one, `witnessctl member invite`")
 	case i.Used == nil && s.Access.Recheck(i.Principal, i.Credential, entry.Need{Permission: entry.PermissionAccess}) != nil:
 		return entry.Refusedf("join.revoked", "this invitation is no longer valid, because its author has lost the permission "+

@@ -27,28 +27,28 @@ func TestInvitations(t *testing.T) {
 	invite := member.Invite{Hash: hash, TTL: time.Hour, By: "ann"}
 	l.RefusedAs(entry.CodeRefused, "", invite)
 	l.Must(ownAuthority)
-	l.At(time.Minute).Must(invite)
+	l.At(entry.Time(time.Minute)).Must(invite)
 	l.RefusedAs(entry.CodeConflict, "", invite)
 	w2 := member.Enrol{Hash: hash, Name: "w2", Peer: "10.0.2.11:7400", Key: "k2", From: "10.0.2.11"}
-	l.At(2*time.Minute).Must(w2, w2) // the answer may be lost
+	l.At(entry.Time(2*time.Minute)).Must(w2, w2) // the answer may be lost
 	if got := l.State().Awaited(); len(got) != 1 || got[0] != w2 {
 		t.Errorf("awaited: %+v", got)
 	}
 	thief := member.Enrol{Hash: hash, Name: "w3", Peer: "10.0.66.6:7400", Key: "k3", From: "10.0.66.6"}
-	l.At(3*time.Minute).RefusedAs(entry.CodeRefused, "join.used", thief)
+	l.At(entry.Time(3*time.Minute)).RefusedAs(entry.CodeRefused, "join.used", thief)
 	if len(l.Last) != 1 || !strings.Contains(l.Last[0].Text(), "10.0.66.6") {
 		t.Errorf("a used invitation: %+v", l.Last)
 	}
-	l.At(4 * time.Minute).Must(member.Enrolled{Name: "w2"})
+	l.At(entry.Time(4 * time.Minute)).Must(member.Enrolled{Name: "w2"})
 	if got := l.State().Awaited(); len(got) != 0 {
 		t.Errorf("still awaited: %+v", got)
 	}
 	other := member.Invite{Hash: strings.Repeat("b", 64), Name: "w3", TTL: time.Minute, By: "ann"}
-	l.At(5 * time.Minute).Must(other)
+	l.At(entry.Time(5 * time.Minute)).Must(other)
 	thief.Hash, thief.Name = other.Hash, "w4"
 	l.RefusedAs(entry.CodeRefused, "join.name", thief)
 	thief.Name = "w3"
-	l.At(7*time.Minute).RefusedAs(entry.CodeRefused, "join.expired", thief)
+	l.At(entry.Time(7*time.Minute)).RefusedAs(entry.CodeRefused, "join.expired", thief)
 }
 
 func TestInvitationEndsWithThePermissionOfItsAuthor(t *testing.T) {
@@ -71,15 +71,15 @@ func TestRemoveWhoIsAwaited(t *testing.T) {
 	l.Must(ownAuthority)
 	l.Must(member.Invite{Hash: hash, TTL: time.Hour, By: "ann"})
 	thief := member.Enrol{Hash: hash, Name: "w6", Peer: "10.0.66.6:7400", Key: "k6", From: "10.0.66.6"}
-	l.At(time.Minute).Must(thief)
+	l.At(entry.Time(time.Minute)).Must(thief)
 	if v, err := l.State().JudgeMember(members("w1"), "w1", member.MemberChange{Op: member.MemberRemove, Name: "w6"}); err != nil || v.Rule != "" || len(v.Steps) != 1 {
 		t.Errorf("%+v, %v", v, err)
 	}
-	l.At(2 * time.Minute).Must(member.MemberCmd{Op: member.MemberRemove, Name: "w6", By: "ann"})
+	l.At(entry.Time(2 * time.Minute)).Must(member.MemberCmd{Op: member.MemberRemove, Name: "w6", By: "ann"})
 	if got := l.State().Awaited(); len(got) != 0 {
 		t.Errorf("still awaited: %+v", got)
 	}
-	l.At(3*time.Minute).RefusedAs(entry.CodeRefused, "join.name-taken", thief) // it gets no other certificate
+	l.At(entry.Time(3*time.Minute)).RefusedAs(entry.CodeRefused, "join.name-taken", thief) // it gets no other certificate
 }
 
 func TestAuthorityIsNotReplacedByAccident(t *testing.T) {
@@ -155,7 +155,7 @@ func TestEntrants(t *testing.T) {
 	want(0, "w6:invitation ")
 	l.Must(member.Certificate{Serial: "6", Kind: "witness", Name: "w6", Until: 1e6})
 	want(0, "w6:certificate ")
-	l.At(week).Do(member.Invite{}) // the invitation is forgotten
+	l.At(entry.Time(week)).Do(member.Invite{}) // the invitation is forgotten
 	want(week, "w6:certificate ")
 	want(2*week, "")
 	if _, err := l.State().JudgeMember(members("w1"), "w1", member.MemberChange{Op: member.MemberRemove, Name: "w6"}); err != nil {

@@ -26,7 +26,7 @@ type clusterForecast struct {
 	cluster   *cluster.Cluster
 	health    health.Health
 	scenarios []forecast.Scenario
-	age       entry.Time
+	age       time.Duration
 }
 
 // putOutlook reports what is cheap to know for every cluster.

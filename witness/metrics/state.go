@@ -136,7 +136,7 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 	put("kv_bytes", float64(s.KV.Size()))
 	put("config_version", float64(s.ConfigVersion))
 	put("dns_index", float64(s.DNSIndex))
-	put("cluster_time_seconds", s.Now.Seconds())
+	put("cluster_time_seconds", s.Now.Sub(0).Seconds())
 }
 
 // switching returns the fence devices of a host, each once, though it may stand in several

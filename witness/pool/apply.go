@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
@@ -13,13 +14,13 @@ import (
 
 // PoolOrder is the word of a person about a pool.
 type PoolOrder struct {
-	Pool   string     `json:"pool"`
-	Target string     `json:"target,omitempty"`
-	State  string     `json:"state"`
-	For    entry.Time `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
-	By     string     `json:"by"`
-	Reason string     `json:"reason"`
-	Anyway bool       `json:"anyway,omitempty"` // fewer than min_up may be left
+	Pool   string        `json:"pool"`
+	Target string        `json:"target,omitempty"`
+	State  string        `json:"state"`
+	For    time.Duration `json:"for,omitempty"` // how long it holds; 0 = until it is taken back
+	By     string        `json:"by"`
+	Reason string        `json:"reason"`
+	Anyway bool          `json:"anyway,omitempty"` // fewer than min_up may be left
 }
 
 func (PoolOrder) CommandName() string { return "pool-order" }
@@ -183,7 +184,7 @@ func (tx Tx) poolOrder(c PoolOrder) {
 	if c.State != entry.OverrideClear && c.State != entry.OverrideRelease {
 		f := entry.Override{Target: c.Target, State: c.State, By: textutil.Short(c.By), Reason: textutil.Short(c.Reason), Wall: tx.State.Wall}
 		if c.For > 0 {
-			f.Expires = tx.State.Now + min(c.For, entry.Forever)
+			f.Expires = tx.State.Now.Add(min(c.For, entry.Forever))
 		}
 		p.Overrides = append(p.Overrides, f)
 	}

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/witness/entry"
 )
@@ -96,8 +97,8 @@ func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
 	case 2*against < votes:
 		up = true
 	}
-	if up && !t.Up && t.Judged && v.Now-t.Since < entry.Time(p.Spec.HoldDown) {
-		return false, fmt.Sprintf("it answers again, and is held down for %s after it fell", entry.Time(p.Spec.HoldDown))
+	if up && !t.Up && t.Judged && v.Now.Sub(t.Since) < time.Duration(p.Spec.HoldDown) {
+		return false, fmt.Sprintf("it answers again, and is held down for %s after it fell", time.Duration(p.Spec.HoldDown))
 	}
 	return up, fmt.Sprintf("%d of %d witnesses say so (%s)", against, votes, detail)
 }
@@ -173,12 +174,12 @@ func chooseLevel(v View, p *Pool, up []string) (level int, why string) {
 	case FailbackManual:
 		return present, fmt.Sprintf(" of level %d: level %d is healthy again, and the way back is for people to order", present, best)
 	case FailbackDelayed:
-		after := entry.Time(p.Spec.FailbackAfter)
+		after := time.Duration(p.Spec.FailbackAfter)
 		if after == 0 {
 			after = failbackDefault
 		}
 		steady := func(t TargetState) bool {
-			return t.Up && p.Spec.Target(t.Name).Level == best && v.Now-t.Since >= after
+			return t.Up && p.Spec.Target(t.Name).Level == best && v.Now.Sub(t.Since) >= after
 		}
 		if !slices.ContainsFunc(p.Targets, steady) {
 			return present, fmt.Sprintf(" of level %d: level %d is healthy again, but not for %s yet", present, best, after)

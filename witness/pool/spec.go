@@ -5,6 +5,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
@@ -146,7 +147,7 @@ func validateCheck(v *host.Validator, at string, p *PoolSpec) {
 		v.Add(at+".status", "%d is no HTTP status", c.Status)
 	}
 	if c.Interval != 0 && c.Interval < minInterval || c.Timeout < 0 || c.Fall < 0 || c.Rise < 0 {
-		v.Add(at, "a check needs an interval of %s or more, and no negative numbers", entry.Time(minInterval))
+		v.Add(at, "a check needs an interval of %s or more, and no negative numbers", time.Duration(minInterval))
 	}
 }
 

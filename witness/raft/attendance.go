@@ -127,7 +127,7 @@ func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member
 	}
 	if common.From == 0 { // all were started since, perhaps one after the other
 		b := s.Blackout
-		if b == nil || (common.To-b.To).Abs() > n.longElection() {
+		if b == nil || common.To.Sub(b.To).Abs() > n.longElection() {
 			return nil
 		}
 		common = b.Gap
@@ -137,7 +137,7 @@ func (n *Node) withoutMajority(s *witness.State, l *leadership, members []Member
 	}
 	// s.Majority is the end of the last gap in the log: no time is reported twice, whoever
 	// leads.
-	if common.From < s.Majority || common.To-common.From < least {
+	if common.From < s.Majority || common.To.Sub(common.From) < least {
 		return nil
 	}
 	return &common

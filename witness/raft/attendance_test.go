@@ -123,10 +123,10 @@ func TestTimeWithoutALeaderIsCounted(t *testing.T) {
 		// Another may lead by now and have confirmed it: then this state is older.
 		must.NoError(t, lead.waitApplied(t.Context(), done.Index))
 		after := lead.State()
-		if got := after.Elapsed() - before.Elapsed(); (got - passed).Abs() > 300*time.Millisecond {
+		if got := after.Elapsed().Sub(before.Elapsed()); (got - passed).Abs() > 300*time.Millisecond {
 			t.Errorf("%s passed, the state says %s", passed, got)
 		}
-		if stood := passed - (after.Now - before.Now); stood < 30*time.Second {
+		if stood := passed - after.Now.Sub(before.Now); stood < 30*time.Second {
 			t.Errorf("the clock of leases stood still for %s only", stood)
 		}
 	})

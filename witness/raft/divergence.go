@@ -62,7 +62,7 @@ func (f *fingerprints) record(before, after *witness.State) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.digests[after.Index%digestHistory] = fingerprint{after.Index, after.Term, after.Digest()}
-	if before.Now/checkpointPeriod != after.Now/checkpointPeriod {
+	if before.Now.Sub(0)/checkpointPeriod != after.Now.Sub(0)/checkpointPeriod {
 		f.checkpoint = after
 	}
 }
@@ -250,7 +250,7 @@ func (n *Node) hashStates(ctx context.Context) {
 			stride *= 2
 		}
 		var due []*witness.State
-		if s := own.takeCheckpoint(); s != nil && s.Now/checkpointPeriod%stride == 0 {
+		if s := own.takeCheckpoint(); s != nil && s.Now.Sub(0)/checkpointPeriod%stride == 0 {
 			due = append(due, s)
 		}
 		if n.State() == previous && time.Since(hashedAt) >= hashCostFactor*cost {

@@ -30,7 +30,7 @@ func (w *elapsedClock) at(t time.Time) (entry.Time, bool) {
 	if w.set.IsZero() {
 		return 0, false
 	}
-	return w.read + t.Sub(w.set), w.sure
+	return w.read.Add(t.Sub(w.set)), w.sure
 }
 
 // hear takes a reading that was true at some time before t.
@@ -40,7 +40,7 @@ func (w *elapsedClock) hear(read entry.Time, t time.Time, sure bool) {
 	past := t.Sub(w.set)
 	// A reading that is lower by no more than the drift is taken, too: or the fastest
 	// clock of the cluster would win every time, and the estimate would run away.
-	if w.set.IsZero() || read >= w.read+past-past*maxDrift/time.Second {
+	if w.set.IsZero() || read >= w.read.Add(past-past*maxDrift/time.Second) {
 		w.read, w.set = read, t
 	}
 	w.sure = w.sure || sure
@@ -61,8 +61,8 @@ func (n *Node) firstTouch(s *witness.State, now time.Time) entry.Touch {
 	passed, sure := n.elapsed.at(now)
 	// Leaderless is a total since the cluster began, not the length of this one gap.
 	if s.Wall == 0 || sure {
-		return entry.Touch{Leaderless: max(passed-s.Now, 0)}
+		return entry.Touch{Leaderless: max(passed.Sub(s.Now), 0)}
 	}
-	passed = max(passed, s.Elapsed()+max(n.opts.wall().Sub(time.UnixMilli(s.Wall)), time.Millisecond))
-	return entry.Touch{Leaderless: passed - s.Now, Blackout: true}
+	passed = max(passed, s.Elapsed().Add(max(n.opts.wall().Sub(time.UnixMilli(s.Wall)), time.Millisecond)))
+	return entry.Touch{Leaderless: passed.Sub(s.Now), Blackout: true}
 }

@@ -66,7 +66,7 @@ func TestClusterClockNeverRunsBack(t *testing.T) {
 					if now < last {
 						t.Fatalf("cluster time went from %s back to %s", last, now)
 					}
-					if real := time.Since(began); now > real {
+					if real := time.Since(began); now.Sub(0) > real {
 						t.Fatalf("cluster time %s is ahead of the %s that passed", now, real)
 					}
 					if s := n.State(); s.Now > now {
@@ -87,7 +87,7 @@ func TestClusterClockNeverRunsBack(t *testing.T) {
 			look()
 			l.heal()
 		}
-		if last < 10*time.Second {
+		if last < entry.Time(10*time.Second) {
 			t.Errorf("cluster time only reached %s", last)
 		}
 	})

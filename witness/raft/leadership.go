@@ -67,7 +67,7 @@ func (c *clock) start(base entry.Time) {
 func (c *clock) now() entry.Time {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.last = max(c.last, c.base+time.Since(c.since))
+	c.last = max(c.last, c.base.Add(time.Since(c.since)))
 	return c.last
 }
 

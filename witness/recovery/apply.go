@@ -60,7 +60,7 @@ func (tx Tx) Start(c StartCmd) uint64 {
 	e.Paused, e.Pauses, e.RollbackBy = nil, nil, nil
 	e.TimedOut = false
 	if c.Within > 0 {
-		e.Deadline = e.Began + min(c.Within, entry.Forever)
+		e.Deadline = e.Began.Add(min(c.Within, entry.Forever))
 	}
 	for _, s := range c.Execution.Steps {
 		e.Steps = append(e.Steps, &Step{StepSpec: s.StepSpec, State: Pending})
@@ -92,7 +92,7 @@ func (b *Book) mayStart(c *StartCmd) *entry.Error {
 	switch {
 	case e.Config != b.clusters.ConfigVersion:
 		return entry.Errorf(entry.CodeConflict, "the configuration has changed since the plan was read, so nothing is started: ask again")
-	case c.Arrived > 0 && b.clusters.Elapsed()-c.Arrived > entry.MaxForsaken:
+	case c.Arrived > 0 && b.clusters.Elapsed().Sub(c.Arrived) > entry.MaxForsaken:
 		return entry.Refusedf("request.late", "it took so long to reach the leader that nobody waits for it any more; ask again if it is still wanted")
 	}
 	for _, a := range e.Aims {
@@ -210,7 +210,7 @@ func (tx Tx) close(e *Execution, s *Step, o Outcome) {
 	}
 	level := textutil.Either(o.Measured != nil, entry.LevelAlert, entry.LevelWarn) // measured, and failed: data is not as promised
 	tx.event(e, s, "step-"+s.State, textutil.Either(o.OK, entry.LevelInfo, level), o.Rule, message.New("step.ended",
-		"state", s.State, "took_seconds", s.Ended-s.Began, "result", o.Summary()))
+		"state", s.State, "took_seconds", s.Ended.Sub(s.Began), "result", o.Summary()))
 	if !o.OK {
 		tx.Withdraw(s.Request, message.New("step.over", "step", s.ID, "execution", e.ID))
 	}

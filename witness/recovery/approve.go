@@ -36,7 +36,7 @@ func (tx Tx) ask(e *Execution, s *Step, n int) {
 	}
 	tx.event(e, s, "approval-wanted", entry.LevelWarn, "gate.approval", message.New("step.needs-approval",
 		"count", max(s.Count, 1)-len(s.Approvals), "approvers", message.First(s.Approvers[:s.Asked], 10),
-		"text", s.Text, "execution", e.ID, "left_seconds", s.Began+s.Limit()-tx.now()))
+		"text", s.Text, "execution", e.ID, "left_seconds", s.Began.Add(s.Limit()).Sub(tx.now())))
 }
 
 func (tx Tx) askNext(c AskNext) {
@@ -93,7 +93,7 @@ func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry
 	case a.Deny:
 	case gone != nil:
 		return gone
-	case now > s.Began+s.Limit():
+	case now > s.Began.Add(s.Limit()):
 		return entry.Refusedf("approval.expired", "gate %s of execution %d has waited too long, and is closed", s.ID, e.ID)
 	case same(e.Who, e.For):
 		why := people.WhySamePerson(author(e.Who, e.For), approver)
@@ -114,7 +114,7 @@ const AlarmGate = "alert:acknowledge"
 // Acknowledged opens the [AlarmGate] of an execution, unless its time is over.
 func (tx Tx) Acknowledged(id uint64, who entry.Attribution) {
 	e := tx.State.Execution(id)
-	if e == nil || !e.Alarms() || tx.now() > e.Step(AlarmGate).Began+e.Step(AlarmGate).Limit() {
+	if e == nil || !e.Alarms() || tx.now() > e.Step(AlarmGate).Began.Add(e.Step(AlarmGate).Limit()) {
 		return
 	}
 	e, s := tx.open(id, AlarmGate, Running)

@@ -36,7 +36,7 @@ type Config interface {
 	Cluster(name string) *cluster.ClusterSpec
 	Traits(spec *cluster.ClusterSpec) cluster.Traits
 	Objectives(spec *cluster.ClusterSpec) Objectives
-	ApprovalOf(spec *cluster.ClusterSpec) (policy string, wait entry.Time)
+	ApprovalOf(spec *cluster.ClusterSpec) (policy string, wait time.Duration)
 	// StaleFor returns how much longer a resolver may keep the usual answer for the cluster's primary than one with the low TTL.
 	StaleFor(spec *cluster.ClusterSpec) time.Duration
 }

@@ -1,6 +1,8 @@
 package recovery
 
 import (
+	"time"
+
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/message"
@@ -8,9 +10,9 @@ import (
 
 // StartCmd begins an execution that [View.Compose] has made.
 type StartCmd struct {
-	Execution Execution  `json:"execution"`
-	Within    entry.Time `json:"within,omitempty"`  // sets its Deadline; 0 = none
-	Arrived   entry.Time `json:"arrived,omitempty"` // State.Elapsed when it was composed
+	Execution Execution     `json:"execution"`
+	Within    time.Duration `json:"within,omitempty"`  // sets its Deadline; 0 = none
+	Arrived   entry.Time    `json:"arrived,omitempty"` // State.Elapsed when it was composed
 }
 
 func (StartCmd) CommandName() string { return "execution-start" }

@@ -25,15 +25,15 @@ func (v View) Due() (out []entry.Command) {
 	var beginning []*Step
 	for _, e := range v.Book.OpenExecutions() {
 		if e.State == Running && e.Deadline != 0 && v.Elapsed > e.Deadline {
-			late := v.Elapsed-e.Deadline > patience+entry.MaxForsaken // no witness led: by now a move may meet a blocked time
+			late := v.Elapsed.Sub(e.Deadline) > patience+entry.MaxForsaken // no witness led: by now a move may meet a blocked time
 			out = append(out, Abort{
 				Execution: e.ID, Rollback: !e.Aftercare() && !late,
-				TimedOut: true, By: DeadMan, Reason: "it has not ended within " + textutil.Span(e.Deadline-e.Began),
+				TimedOut: true, By: DeadMan, Reason: "it has not ended within " + textutil.Span(e.Deadline.Sub(e.Began)),
 			})
 			continue
 		}
 		if why := v.Book.lapsed(e, v.Elapsed); why != "" { // a drill puts things back, unless a cluster has failed or no witness led
-			over := v.Elapsed - e.Paused.Until
+			over := v.Elapsed.Sub(e.Paused.Until)
 			out = append(out, Abort{
 				Execution: e.ID, Rollback: e.Drill != "" && !e.Aftercare() && over > 0 && over <= patience+entry.MaxForsaken,
 				TimedOut: true, By: DeadMan, Reason: why,
@@ -52,7 +52,7 @@ func (v View) Due() (out []entry.Command) {
 		for _, s := range e.Steps {
 			var cmd entry.Command
 			if since, ok := e.ready(s); ok && !held[s.ID] {
-				cmd = w.begin(s, v.Elapsed-since)
+				cmd = w.begin(s, v.Elapsed.Sub(since))
 			} else if s.State == Running {
 				cmd = v.watch(e, s)
 			}
@@ -171,7 +171,7 @@ func (w *world) judge(s *Step, target string) (out []health.Finding) {
 // watch returns the end of a running step if the state shows it, or if its time is over.
 func (v View) watch(e *Execution, s *Step) entry.Command {
 	o, over := v.Progress(e, s)
-	switch age := v.Elapsed - s.Began; {
+	switch age := v.Elapsed.Sub(s.Began); {
 	case over:
 	case age > s.Limit():
 		o = Outcome{Rule: "step.timeout", Text: fmt.Sprintf("it has not ended within %s: %s", textutil.Span(s.Limit()), o.Text)}
@@ -210,7 +210,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 	case v.ChecksSecondaries(s):
 		return say(false, "the TTL is low; the step waits for the secondaries, and %s for old answers to expire", time.Duration(s.For))
 	case s.For > 0:
-		passed := v.Elapsed-s.Began >= time.Duration(s.For)
+		passed := v.Elapsed.Sub(s.Began) >= time.Duration(s.For)
 		return say(passed, "%s%s %s", textutil.Either(s.Kind == StepDNS, "the TTL is low; for old answers to expire it ", "it "), textutil.Either(passed, "has waited", "waits"), time.Duration(s.For))
 	case r != nil && r.Status == cluster.StatusApproval:
 		return say(false, "order %d waits for a second person: `witnessctl fence approve %[1]d --reason TEXT`", r.ID)
@@ -320,7 +320,7 @@ func (v View) After(name string) (StartCmd, bool) {
 	}
 	run := c.Runs[len(c.Runs)-1]
 	if followed, _ := b.followed.Get(name); followed > run.Epoch || run.NewEpoch != c.Epoch || run.NewEpoch == run.Epoch || run.From == "" || run.From == c.Holder ||
-		v.Now-c.HolderSince > fresh || len(b.config.Recovery().EndpointsOf(name, withClientDrivers(DriverHAProxy, DriverPgBouncer, DriverBackup)...)) == 0 {
+		v.Now.Sub(c.HolderSince) > fresh || len(b.config.Recovery().EndpointsOf(name, withClientDrivers(DriverHAProxy, DriverPgBouncer, DriverBackup)...)) == 0 {
 		return StartCmd{}, false
 	}
 	e := Execution{

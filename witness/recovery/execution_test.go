@@ -23,7 +23,7 @@ func TestThereAndBack(t *testing.T) {
 	r := newRig(t, site)
 	e := r.ends(r.start(south), recovery.Completed, "ss")
 	must.Equal(t, strings.Join(r.told, ", "), "check-db, reach-pool, drain-pool begin, resume-pool end, verify-db, rejoin-db, backup-db")
-	if ttl, db, app := e.Step("lower-ttl-db"), e.Step("resume-pool"), e.Step("switchover-app"); ttl.Ended-ttl.Began < 55*time.Second || app.Request < e.Step("switchover-db").Request || app.Began < db.Ended {
+	if ttl, db, app := e.Step("lower-ttl-db"), e.Step("resume-pool"), e.Step("switchover-app"); ttl.Ended.Sub(ttl.Began) < 55*time.Second || app.Request < e.Step("switchover-db").Request || app.Began < db.Ended {
 		t.Errorf("old answers have not expired, or app has moved before db served: %+v %+v %+v", ttl, db, app)
 	}
 	r.refused(south, "switchover.target", "nothing to move")
@@ -44,7 +44,7 @@ func TestEndsAtEveryMoment(t *testing.T) {
 			r.Restarts = false
 			id := r.start(south)
 			for range turns {
-				r.At(r.Now() + 20*time.Second*time.Duration(min(len(r.State().Execution(id).Outstanding(recovery.StepDNS, recovery.DNSLower)), 1-min(len(r.told)/3, 1))))
+				r.At(r.Now().Add(20 * time.Second * time.Duration(min(len(r.State().Execution(id).Outstanding(recovery.StepDNS, recovery.DNSLower)), 1-min(len(r.told)/3, 1)))))
 				r.turn()
 			}
 			open = r.State().Execution(id).Open() && !r.State().Execution(id).Aftercare()

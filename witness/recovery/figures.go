@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/message"
 )
 
@@ -25,13 +26,13 @@ type Figures struct {
 func (e *Execution) Figures() (f Figures, missed []message.Message) {
 	blind := false // at some move
 	hasCaveat := false
-	var waits [][2]time.Duration
+	var waits [][2]entry.Time
 	for _, p := range e.Pauses {
-		waits = append(waits, [2]time.Duration{e.still(&p), p.Ended})
+		waits = append(waits, [2]entry.Time{e.still(&p), p.Ended})
 	}
 	for _, s := range slices.SortedStableFunc(slices.Values(e.Steps), func(a, b *Step) int { return cmp.Compare(a.Began, b.Began) }) {
 		if s.Kind == StepApprove && s.Begun {
-			waits = append(waits, [2]time.Duration{s.Began, s.Ended})
+			waits = append(waits, [2]entry.Time{s.Began, s.Ended})
 		}
 		m, aim := s.Outcome.Measured, e.Aim(s.Cluster)
 		if m == nil || aim == nil {
@@ -54,11 +55,11 @@ func (e *Execution) Figures() (f Figures, missed []message.Message) {
 			}
 		}
 	}
-	slices.SortFunc(waits, func(a, b [2]time.Duration) int { return cmp.Compare(a[0], b[0]) })
+	slices.SortFunc(waits, func(a, b [2]entry.Time) int { return cmp.Compare(a[0], b[0]) })
 	counted := e.Began // waits side by side count once
 	for _, w := range waits {
 		if w[1] > counted {
-			f.People, counted = f.People+w[1]-max(w[0], counted), w[1]
+			f.People, counted = f.People+w[1].Sub(max(w[0], counted)), w[1]
 		}
 	}
 	if hasCaveat { // A lower bound would improve the trend.
@@ -66,7 +67,7 @@ func (e *Execution) Figures() (f Figures, missed []message.Message) {
 		f.RecoveryTime = 0
 	}
 	f.Counted = f.Counted && (!blind || f.Lost > 0)
-	f.Machine = e.Ended - e.Began - f.People
+	f.Machine = e.Ended.Sub(e.Began) - f.People
 	return f, missed
 }
 

@@ -63,13 +63,13 @@ func (tx Tx) pause(c PauseCmd) {
 func (tx Tx) hold(e *Execution, who entry.Attribution) {
 	left := MaxPaused
 	for _, p := range e.Pauses {
-		left -= p.Ended - p.Began
+		left -= p.Ended.Sub(p.Began)
 	}
 	if e.Deadline != 0 { // a drill has to stay within its window
-		left = min(left, e.Deadline-tx.now())
+		left = min(left, e.Deadline.Sub(tx.now()))
 	}
 	before := e.Paused
-	e.Paused = &Pause{By: who.String(), Reason: who.Reason, Wall: tx.State.clusters.Wall, Index: tx.Entry.Index, Began: tx.now(), Until: tx.now() + left}
+	e.Paused = &Pause{By: who.String(), Reason: who.Reason, Wall: tx.State.clusters.Wall, Index: tx.Entry.Index, Began: tx.now(), Until: tx.now().Add(left)}
 	abort := fmt.Sprintf("let it go on, or `witnessctl execution abort %d --reason TEXT`", e.ID)
 	switch {
 	case before != nil:
@@ -98,7 +98,7 @@ func (tx Tx) resume(e *Execution, who entry.Attribution) {
 	default:
 		if tx.Err = cmp.Or(people.StillThere(who.Principal), people.StillThere(e.Who.Principal)); tx.Err == nil {
 			tx.event(e, nil, "execution-resumed", entry.LevelInfo, "", message.New("execution.resumed",
-				"by", who.String(), "paused_seconds", tx.now()-e.Paused.Began, "reason", who.Reason))
+				"by", who.String(), "paused_seconds", tx.now().Sub(e.Paused.Began), "reason", who.Reason))
 			e.unpause(tx.now(), who.String())
 			tx.put(e)
 			tx.ID = e.ID
@@ -131,7 +131,7 @@ func (b *Book) lapsed(e *Execution, now entry.Time) string {
 			return fmt.Sprintf("after the %s of %s during its pause it would meet another situation than it was meant for", run.Kind, c.Name)
 		}
 	}
-	return textutil.Either(now > p.Until, fmt.Sprintf("nobody has resumed it within %s", textutil.Span(p.Until-p.Began)), "")
+	return textutil.Either(now > p.Until, fmt.Sprintf("nobody has resumed it within %s", textutil.Span(p.Until.Sub(p.Began))), "")
 }
 
 // held returns the ids of the steps that a pause keeps from beginning: all but those that finish what is begun, with all that

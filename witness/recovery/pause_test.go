@@ -28,7 +28,7 @@ func TestPauseAtEveryMoment(t *testing.T) {
 			id := r.start(recovery.Wish{Plan: "site", To: "south", Mode: mode})
 			for range turns {
 				if !r.turn() {
-					r.At(r.Now() + time.Minute)
+					r.At(r.Now().Add(time.Minute))
 				}
 			}
 			if r.Do(pause(id)).Err != nil {
@@ -75,8 +75,8 @@ func TestPauseIsTheTimeOfPeople(t *testing.T) {
 
 func TestPauseEnds(t *testing.T) {
 	r, id := paused(t)
-	r.At(r.Now()+40*time.Minute).Must(resume(id), pause(id))
-	r.At(r.Now()+21*time.Minute).RefusedAs(entry.CodeRefused, "pause.lapsed", resume(id))
+	r.At(r.Now().Add(40*time.Minute)).Must(resume(id), pause(id))
+	r.At(r.Now().Add(21*time.Minute)).RefusedAs(entry.CodeRefused, "pause.lapsed", resume(id))
 	must.Contain(t, r.ends(id, recovery.Aborted, "nn").Why.String(), "nobody has resumed it within 20m")
 
 	r, id = paused(t)

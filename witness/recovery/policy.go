@@ -60,7 +60,7 @@ func (b *Book) canAcceptLoss(name string) bool {
 // [cluster.Policy]. For a request that is already planned, only freezes are checked: the rules would
 // count the request's own effect against it.
 func (b *Book) Refusals(p host.Presence, r *cluster.Request) []health.Finding {
-	wall := time.UnixMilli(b.clusters.Wall).Add(max(p.Now-b.clusters.Now, 0))
+	wall := time.UnixMilli(b.clusters.Wall).Add(max(p.Now.Sub(b.clusters.Now), 0))
 	v := View{Book: b, Presence: p, Wall: wall}
 	switch {
 	case r.Execution != 0:

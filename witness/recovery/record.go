@@ -53,7 +53,7 @@ func (tx Tx) prune() {
 // isMinor reports whether an execution disrupted nothing, and is too old to count as a fresh check.
 func (tx Tx) isMinor(e *Execution) bool {
 	matters := func(s *Step) bool { return s.Disrupts() || e.Drill != "" && s.Kind != StepCheck }
-	recent := tx.now()-e.Ended < fresh && e.Mode != ModeAfter
+	recent := tx.now().Sub(e.Ended) < fresh && e.Mode != ModeAfter
 	return !recent && !slices.ContainsFunc(e.Steps, matters)
 }
 

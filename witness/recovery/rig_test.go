@@ -158,12 +158,12 @@ func (r *rig) patroni(name string, c *cluster.Cluster) {
 
 // run plays for some time, or until the execution is over, and returns it.
 func (r *rig) run(id uint64, limit time.Duration) *recovery.Execution {
-	for until := r.Now() + limit; r.State().Execution(id).Open(); {
+	for until := r.Now().Add(limit); r.State().Execution(id).Open(); {
 		if !r.turn() {
 			if r.Now() >= until {
 				break
 			}
-			r.At(r.Now() + time.Second)
+			r.At(r.Now().Add(time.Second))
 		}
 	}
 	return r.State().Execution(id)

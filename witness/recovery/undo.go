@@ -70,7 +70,7 @@ func (tx Tx) settle(e *Execution) {
 	e.WayOut = tx.wayOut(e, left).Truncate(entry.MaxQuoted)
 	level := textutil.Either(e.State == Stopped || len(failed) > 0, entry.LevelAlert, textutil.Either(e.State == Completed, entry.LevelInfo, entry.LevelWarn))
 	tx.event(e, nil, "execution-"+e.State, level, "", message.New("execution.ended",
-		"state", e.State, "took_seconds", e.Ended-e.Began, "cause", e.Why, "next_steps", e.WayOut))
+		"state", e.State, "took_seconds", e.Ended.Sub(e.Began), "cause", e.Why, "next_steps", e.WayOut))
 }
 
 // leave gives a move to an execution of ModeAfter if this one does not lead clients to the new holder, or ends before its backup.

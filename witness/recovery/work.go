@@ -59,7 +59,7 @@ type Driver interface {
 func (b *Book) Work(e *Execution, s *Step, elapsed entry.Time) Work {
 	w := Work{
 		Key: Key(b.clusters.ClusterID, e.ID, s.ID), Execution: e.ID, Plan: e.Plan, Mode: e.Mode, Step: s.StepSpec, Epoch: s.Epoch,
-		Left: min(s.Began+s.Limit()-elapsed, s.Limit()),
+		Left: min(s.Began.Add(s.Limit()).Sub(elapsed), s.Limit()),
 	}
 	if c := b.clusters.Cluster(s.Cluster); c != nil {
 		w.Holder, w.Target = b.Locate(c.Spec, b.holder(e, c)), b.Locate(c.Spec, s.Target)
@@ -117,7 +117,7 @@ func announcedPort(c *cluster.Cluster, member string) uint16 {
 func (b *Book) Tasks(name, host string, elapsed entry.Time) (out []Work) {
 	for _, e := range b.OpenExecutions() {
 		for _, s := range e.Steps {
-			if s.State == Running && s.Cluster == name && s.Agent == host && host != "" && elapsed < s.Began+s.Limit() {
+			if s.State == Running && s.Cluster == name && s.Agent == host && host != "" && elapsed < s.Began.Add(s.Limit()) {
 				out = append(out, b.Work(e, s, elapsed))
 			}
 		}

@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/cluster/lease"
+	"github.com/quorate/quorate/witness/entry"
 )
 
 // TestSimulateFailsafe combines outages of the witnesses with site failures, restarts, reboots,
@@ -99,7 +100,7 @@ func TestSiteFailureWaitsForNoPromise(t *testing.T) {
 		predicted := forecast.Of(view, before, nil).Scenarios[2]
 		w.setSiteCut(primary.host, true)
 		primary.host.powerOff("its site is lost")
-		var leaseEnd time.Duration
+		var leaseEnd entry.Time
 		w.runUntil(2*time.Minute, func() bool {
 			if c := w.prev.Cluster("shop"); c.PendingFence != nil {
 				leaseEnd = cluster.LeaseEnd(&w.prev.Registry, c)
@@ -113,8 +114,8 @@ func TestSiteFailureWaitsForNoPromise(t *testing.T) {
 			released++
 			// The guard's time, release_after, and the second in which the simulated leader decides.
 			limit := time.Duration(lease.Of(before).Within)*time.Second + 2*time.Second
-			if before.Spec.Fencing == cluster.FencingSelf && c.Release.At-leaseEnd > limit {
-				t.Errorf("seed %d: the primary was released %s after its lease ended", seed, c.Release.At-leaseEnd)
+			if before.Spec.Fencing == cluster.FencingSelf && c.Release.At.Sub(leaseEnd) > limit {
+				t.Errorf("seed %d: the primary was released %s after its lease ended", seed, c.Release.At.Sub(leaseEnd))
 			}
 		}
 	}

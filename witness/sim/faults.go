@@ -238,7 +238,7 @@ func (w *world) ask(r cluster.Request) {
 		r.By, r.Reason = "anna", "simulated"
 		w.trace("anna asks for %s of %s%s %v", r.Kind, r.Host, r.Cluster, r.Override)
 		cmd := cluster.RequestCmd{Request: r}
-		cmd.Arrived = l.view().Now + l.st.Leaderless
+		cmd.Arrived = l.view().Now.Add(l.st.Leaderless)
 		if w.chance(3) {
 			w.after(w.between(0, 100*time.Millisecond), nil, w.cancel)
 		}

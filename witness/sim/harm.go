@@ -69,7 +69,7 @@ func (h *Harm) Check(prev, next *witness.State, cmd entry.Command) string {
 	if _, ok := cmd.(cluster.Txn); ok && next.DNSIndex != prev.DNSIndex && len(next.Config.Zones) > 0 {
 		h.answers++
 	}
-	if long := next.Now - h.Since; h.events > 510+2*int(long/time.Minute) || h.answers > 1002+2*int(long/time.Second) {
+	if long := next.Now.Sub(h.Since); h.events > 510+2*int(long/time.Minute) || h.answers > 1002+2*int(long/time.Second) {
 		return fmt.Sprintf("%s has caused %d events and %d changes of DNS in %s", h.Cluster, h.events, h.answers, long)
 	}
 	return ""

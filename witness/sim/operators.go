@@ -120,7 +120,7 @@ func (w *world) submit(o *operator, r cluster.Request) {
 	}
 	w.trace("%s requests %s of %s%s %v", o.name, r.Kind, r.Host, r.Cluster, r.Override)
 	in := w.intend(l, o, r.Override)
-	cmd := cluster.RequestCmd{Request: r, Arrived: l.clock() + l.st.Leaderless}
+	cmd := cluster.RequestCmd{Request: r, Arrived: l.clock().Add(l.st.Leaderless)}
 	l.proposeThen(cmd, func(res witness.Result) { w.intents[res.ID] = in })
 }
 
@@ -225,7 +225,7 @@ func (w *world) execute(o *operator, wish recovery.Wish) {
 		return
 	}
 	in := w.intend(l, o, wish.Override)
-	cmd := recovery.StartCmd{Execution: *e, Arrived: l.clock() + l.st.Leaderless}
+	cmd := recovery.StartCmd{Execution: *e, Arrived: l.clock().Add(l.st.Leaderless)}
 	l.proposeThen(cmd, func(res witness.Result) {
 		w.report.Executions++
 		w.intents[res.ID] = in

@@ -183,7 +183,7 @@ func (n *node) stepDown(term uint64) {
 }
 
 // clock is the cluster time that a ready leader stamps.
-func (n *node) clock() entry.Time { return n.base + n.w.now - n.baseAt }
+func (n *node) clock() entry.Time { return n.base.Add(n.w.now - n.baseAt) }
 
 // propose appends a command on a ready leader. then is called when it is
 // applied there, and never if it is not; that says nothing about its fate.

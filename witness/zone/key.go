@@ -62,18 +62,18 @@ type (
 	// AddZoneKey begins to sign a zone, or to replace its key. With the id of a key that
 	// is there it only seals that key anew.
 	AddZoneKey struct {
-		Key  ZoneKey    `json:"key"`
-		By   string     `json:"by,omitempty"`
-		Keep entry.Time `json:"keep,omitempty"` // how long caches keep an answer of the zone: see ZoneKey.Unsigned
+		Key  ZoneKey       `json:"key"`
+		By   string        `json:"by,omitempty"`
+		Keep time.Duration `json:"keep,omitempty"` // how long caches keep an answer of the zone: see ZoneKey.Unsigned
 	}
 	// MoveZoneKey takes a key to its next stage. DSTime is how long resolvers may keep the
 	// old DS record.
 	MoveZoneKey struct {
-		Zone   string     `json:"zone"`
-		ID     string     `json:"id"`
-		Stage  string     `json:"stage"` // "" = it goes
-		DSTime entry.Time `json:"ds_time,omitempty"`
-		By     string     `json:"by,omitempty"`
+		Zone   string        `json:"zone"`
+		ID     string        `json:"id"`
+		Stage  string        `json:"stage"` // "" = it goes
+		DSTime time.Duration `json:"ds_time,omitempty"`
+		By     string        `json:"by,omitempty"`
 	}
 )
 
@@ -145,10 +145,10 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 		tx.Extra = fmt.Appendf(tx.Extra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
 	default:
 		if k.Unsigned = tx.State.unsigned(k.Zone); tx.State.keysOf(k.Zone, false) == 0 {
-			k.Unsigned = tx.State.Now + min(c.Keep, zoneKeep)
+			k.Unsigned = tx.State.Now.Add(min(c.Keep, zoneKeep))
 		}
-		settle := max(KeySettle, k.Unsigned-tx.State.Now)
-		k.Stage, k.Since, k.Until, k.Idle = KeyIncoming, tx.State.Now, tx.State.Now+settle, 0
+		settle := max(KeySettle, k.Unsigned.Sub(tx.State.Now))
+		k.Stage, k.Since, k.Until, k.Idle = KeyIncoming, tx.State.Now, tx.State.Now.Add(settle), 0
 		tx.State.zoneKeys, tx.State.DNSIndex = append(slices.Clone(tx.State.zoneKeys), k), tx.Entry.Index
 		tx.ID = tx.Entry.Index
 		tx.Extra = fmt.Appendf(tx.Extra, "zone-key %s %s %s;", k.Zone, k.ID, k.Private)
@@ -179,7 +179,7 @@ func (tx Tx) moveZoneKey(c MoveZoneKey) {
 	keys := slices.Clone(tx.State.zoneKeys)
 	k := &keys[at]
 	if tx.State.Now < k.Until {
-		tx.Err = entry.Refusedf("dns.key-time", "key %s of zone %s is %s for another %s: resolvers have to forget what was before", k.ID, k.Zone, k.Stage, k.Until-tx.State.Now)
+		tx.Err = entry.Refusedf("dns.key-time", "key %s of zone %s is %s for another %s: resolvers have to forget what was before", k.ID, k.Zone, k.Stage, k.Until.Sub(tx.State.Now))
 		return
 	}
 	var text message.Message
@@ -211,11 +211,11 @@ func (tx Tx) moveZoneKey(c MoveZoneKey) {
 
 // retire lets the keys that next replaces leave after a time. One that signed everything until
 // a zone signing key came stays as long as its last signatures may be anywhere.
-func retire(keys []ZoneKey, next *ZoneKey, now, after entry.Time) {
-	until := now + after
+func retire(keys []ZoneKey, next *ZoneKey, now entry.Time, after time.Duration) {
+	until := now.Add(after)
 	for _, k := range keys {
 		if !next.ZSK && k.ZSK && k.Zone == next.Zone && k.Stage == KeyActive {
-			until = max(until, k.Since+zoneKeep)
+			until = max(until, k.Since.Add(zoneKeep))
 		}
 	}
 	for i := range keys {
@@ -232,7 +232,7 @@ func (s *Zones) DueZoneKeys(now entry.Time) []MoveZoneKey {
 		leaves := s.LeavesDNSSEC(k.Zone)
 		switch {
 		case k.Idle != 0:
-			if now-k.Idle >= IdleKeyTime && !slices.ContainsFunc(out, func(m MoveZoneKey) bool { return m.Zone == k.Zone }) {
+			if now.Sub(k.Idle) >= IdleKeyTime && !slices.ContainsFunc(out, func(m MoveZoneKey) bool { return m.Zone == k.Zone }) {
 				out = append(out, MoveZoneKey{Zone: k.Zone, ID: k.ID})
 			}
 		case now < k.Until:

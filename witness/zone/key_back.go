@@ -25,7 +25,7 @@ func (tx Tx) restZoneKeys() {
 		case declared && k.Idle != 0:
 			k.Idle = 0
 			if k.Stage == KeyIncoming {
-				k.Since, k.Until = tx.State.Now, max(tx.State.Now+KeySettle, k.Unsigned)
+				k.Since, k.Until = tx.State.Now, max(tx.State.Now.Add(KeySettle), k.Unsigned)
 			}
 		case !declared && k.Idle == 0:
 			k.Idle = max(tx.State.Now, 1)
@@ -42,7 +42,7 @@ func (tx Tx) restZoneKeys() {
 // forgetZoneKeys takes the keys of a zone away that is declared no more: in time, or because somebody says so.
 func (tx Tx) forgetZoneKeys(c MoveZoneKey) {
 	k := tx.State.zoneKeys[tx.State.zoneKey(c.Zone, c.ID)]
-	if c.Stage != KeyEnding && (c.Stage != "" || tx.State.Now-k.Idle < IdleKeyTime) {
+	if c.Stage != KeyEnding && (c.Stage != "" || tx.State.Now.Sub(k.Idle) < IdleKeyTime) {
 		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s is declared no more: declare it again, or let its keys go with `witnessctl dns key remove %s`", c.Zone, c.Zone)
 		return
 	}
@@ -71,9 +71,9 @@ func (tx Tx) doubtZoneKeys() {
 	for i := range tx.State.zoneKeys {
 		switch k := &tx.State.zoneKeys[i]; {
 		case k.ZSK && k.Stage == KeyActive && next(k.Zone, true):
-			k.Stage, k.Since, k.Until = KeyLeaving, tx.State.Now, tx.State.Now+zoneKeep
+			k.Stage, k.Since, k.Until = KeyLeaving, tx.State.Now, tx.State.Now.Add(zoneKeep)
 		case k.ZSK && k.Stage != KeyLeaving:
-			k.Stage, k.Since, k.Until = KeyIncoming, tx.State.Now, tx.State.Now+KeySettle
+			k.Stage, k.Since, k.Until = KeyIncoming, tx.State.Now, tx.State.Now.Add(KeySettle)
 		case k.ZSK:
 		case k.Stage == KeyActive && !next(k.Zone, false):
 			k.Stage, k.Since, k.Until = KeyReady, tx.State.Now, 0

@@ -2,6 +2,7 @@ package zone
 
 import (
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/entry"
@@ -42,7 +43,7 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 		return
 	}
 	from, until := keys[last].Stage, keys[last].Until
-	by, text, settle := textutil.Short(c.By), message.None, max(KeySettle, tx.State.unsigned(c.Zone)-tx.State.Now)
+	by, text, settle := textutil.Short(c.By), message.None, max(KeySettle, tx.State.unsigned(c.Zone).Sub(tx.State.Now))
 	switch {
 	case c.Stage == KeyEnding && leaves && from == KeyLeaving:
 		text = message.New("dnssec.ds-returned", "zone", c.Zone, "by", by)
@@ -60,7 +61,7 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 	case c.Stage == KeyLeaving && from == KeyEnding:
 		text = message.New("dnssec.ds-removed", "zone", c.Zone, "by", by, "wait_seconds", dsTime(c))
 	case c.Stage == "" && from == KeyLeaving && tx.State.Now < until:
-		tx.Err = entry.Refusedf("dns.key-time", "zone %s stays signed for another %s: resolvers may remember its DS record", c.Zone, until-tx.State.Now)
+		tx.Err = entry.Refusedf("dns.key-time", "zone %s stays signed for another %s: resolvers may remember its DS record", c.Zone, until.Sub(tx.State.Now))
 	case c.Stage == "" && from == KeyLeaving:
 		text = message.New("dnssec.disabled", "zone", c.Zone)
 	default:
@@ -77,9 +78,9 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 		k.Stage, k.Since, k.Until = c.Stage, tx.State.Now, 0
 		switch {
 		case c.Stage == KeyLeaving:
-			k.Until = tx.State.Now + dsTime(c)
+			k.Until = tx.State.Now.Add(dsTime(c))
 		case c.Stage == KeyIncoming && (i == last || k.Unsigned > tx.State.Now):
-			k.Until = tx.State.Now + settle
+			k.Until = tx.State.Now.Add(settle)
 		case c.Stage == KeyIncoming: // it signs until the other one has taken over
 			k.Stage = KeyActive
 		}
@@ -93,4 +94,4 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 }
 
 // dsTime is how long a DS record may be remembered, as somebody says.
-func dsTime(c MoveZoneKey) entry.Time { return max(0, min(c.DSTime, maxDSTime)) }
+func dsTime(c MoveZoneKey) time.Duration { return max(0, min(c.DSTime, maxDSTime)) }

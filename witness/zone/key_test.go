@@ -100,8 +100,8 @@ func TestFirstKeyWaitsForOldAnswers(t *testing.T) {
 		key := newKey(id)
 		key.Keep = 24 * time.Hour
 		p.Must(key)
-		if k := p.State().ZoneKeys(); k[len(k)-1].Until-p.Now() != want {
-			t.Errorf("key %s is ready after %s, want %s", id, k[len(k)-1].Until-p.Now(), want)
+		if k := p.State().ZoneKeys(); k[len(k)-1].Until.Sub(p.Now()) != want {
+			t.Errorf("key %s is ready after %s, want %s", id, k[len(k)-1].Until.Sub(p.Now()), want)
 		}
 	}
 	add("1", 24*time.Hour)
@@ -109,7 +109,7 @@ func TestFirstKeyWaitsForOldAnswers(t *testing.T) {
 	add("2", 23*time.Hour) // it would overtake the first one
 	p.Must(move("1", zone.KeyEnding, 0), move("1", zone.KeyIncoming, 0))
 	for _, k := range p.State().ZoneKeys() {
-		if k.Stage != zone.KeyIncoming || k.Until-p.Now() != 23*time.Hour {
+		if k.Stage != zone.KeyIncoming || k.Until.Sub(p.Now()) != 23*time.Hour {
 			t.Errorf("the way back is a shortcut: %+v", k)
 		}
 	}
@@ -132,8 +132,8 @@ func TestZoneKeyAfterARestore(t *testing.T) {
 		p.Must(p.Restore("w9"))
 		p.has(want)
 		for _, k := range p.State().ZoneKeys() {
-			if k.ZSK && k.Stage == zone.KeyIncoming && k.Until != p.Now()+zone.KeySettle {
-				t.Errorf("%s: zone signing key %s signs in %s", before, k.ID, k.Until-p.Now())
+			if k.ZSK && k.Stage == zone.KeyIncoming && k.Until != p.Now().Add(zone.KeySettle) {
+				t.Errorf("%s: zone signing key %s signs in %s", before, k.ID, k.Until.Sub(p.Now()))
 			}
 		}
 	}
@@ -157,7 +157,7 @@ func TestZoneIsDeclaredAgain(t *testing.T) {
 	p.Refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "9", DS: "x", Private: key.Private}})
 	p.Must(witness.Configure{Config: scenario.PoolConfig(nil)})
 	p.has(before)
-	if k := p.State().ZoneKeys(); k[0].Idle != 0 || k[2].Until != p.Now()+zone.KeySettle {
+	if k := p.State().ZoneKeys(); k[0].Idle != 0 || k[2].Until != p.Now().Add(zone.KeySettle) {
 		t.Errorf("it is back, with %+v", k)
 	}
 

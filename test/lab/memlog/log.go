@@ -39,11 +39,11 @@ func Start(t testing.TB) *Log {
 }
 
 // Now is the cluster time of the next entry.
-func (l *Log) Now() entry.Time { return l.ElapsedAt(time.Time{}) - l.State().Leaderless }
+func (l *Log) Now() entry.Time { return l.ElapsedAt(time.Time{}).Add(-l.State().Leaderless) }
 
 // At sets it.
 func (l *Log) At(now entry.Time) *Log {
-	l.Advance(now - l.Now())
+	l.Advance(now.Sub(l.Now()))
 	return l
 }
 

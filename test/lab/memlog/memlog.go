@@ -133,7 +133,7 @@ func (s *shared) Apply(cmd entry.Command) (res witness.Result, err error) {
 
 func (s *shared) commit(index uint64, cmd entry.Command) (res witness.Result, events []entry.Event) {
 	now := s.at(time.Now())
-	e := entry.Entry{Index: index, Term: s.term, Stamp: entry.Stamp{Time: now, Wall: s.began.Add(now).UnixMilli()}, Cmd: cmd}
+	e := entry.Entry{Index: index, Term: s.term, Stamp: entry.Stamp{Time: now, Wall: s.began.Add(now.Sub(0)).UnixMilli()}, Cmd: cmd}
 	s.state, res, events = s.state.Apply(e)
 	s.entries = append(s.entries, e)
 	return res, events
@@ -164,9 +164,9 @@ func Commands[C entry.Command](n *Node) (out []C) {
 
 func (s *shared) at(t time.Time) entry.Time {
 	if s.frozen {
-		return s.ahead
+		return entry.Time(s.ahead)
 	}
-	return t.Sub(s.began) + s.ahead
+	return entry.Time(t.Sub(s.began) + s.ahead)
 }
 
 // What follows is [witness.Node].
@@ -185,7 +185,7 @@ func (s *shared) Leader() (string, uint64) {
 func (s *shared) ElapsedAt(t time.Time) entry.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.at(t) + s.state.Leaderless
+	return s.at(t).Add(s.state.Leaderless)
 }
 
 func (s *shared) SinceRenewal(lease int64) (time.Duration, bool) {

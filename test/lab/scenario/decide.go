@@ -7,6 +7,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -19,7 +20,7 @@ func (sc *Scenario) View() witness.View {
 
 // inObserve: `observe w1 reach h1 down`.
 func inObserve(sc *Scenario, in input) {
-	o := host.Observation{Kind: in.at(1), Host: in.at(2), Down: in.at(3) == "down", Detail: in.get("detail", "timeout"), Device: in.get("device", ""), Follows: in.at(3) == "follows", Seen: sc.duration(in.get("seen", "0s"))}
+	o := host.Observation{Kind: in.at(1), Host: in.at(2), Down: in.at(3) == "down", Detail: in.get("detail", "timeout"), Device: in.get("device", ""), Follows: in.at(3) == "follows", Seen: entry.Time(sc.duration(in.get("seen", "0s")))}
 	if o.Kind == host.SignalRenewal {
 		o.Cluster, o.Host = o.Host, ""
 	}
@@ -30,7 +31,7 @@ func inObserve(sc *Scenario, in input) {
 func inRequest(sc *Scenario, in input) {
 	cmd := cluster.RequestCmd{Request: sc.request(in)}
 	if age := in.get("age", ""); age != "" {
-		cmd.Arrived = sc.Now() + sc.State().Leaderless - sc.duration(age)
+		cmd.Arrived = sc.Now().Add(sc.State().Leaderless).Add(-sc.duration(age))
 	}
 	sc.apply(cmd)
 }

@@ -141,7 +141,7 @@ func inWrites(sc *Scenario, in input) {
 	epoch := in.num(sc, "epoch", int64(sc.State().Cluster(name).Epoch))
 	sc.apply(cluster.WritesSeen{
 		Witness: in.at(0), Cluster: name, Epoch: uint64(epoch), Member: in.at(1), Began: in.at(2) == "began",
-		After: sc.duration(in.get("after", "0s")), Before: sc.duration(in.get("before", "0s")),
+		After: entry.Time(sc.duration(in.get("after", "0s"))), Before: entry.Time(sc.duration(in.get("before", "0s"))),
 	})
 }
 

@@ -66,7 +66,7 @@ func (t *trend) look(c *cluster.Cluster, now entry.Time, l lagLimits) (out []lag
 		late := cluster.RenewalLimit(c.Settings)
 		s := t.follow(now, m.Name, m.Position, c.Behind(m, now), late)
 		// Near a limit each report would cross it anew, so a finding outlasts some of them, unless the standby has caught up.
-		over := s.bytes.now == 0 && s.delay == 0 || now-s.found > 3*late
+		over := s.bytes.now == 0 && s.delay == 0 || now.Sub(s.found) > 3*late
 		if kind, why := s.judge(l); over || kind == alert.LagHigh || kind != "" && s.kind != alert.LagHigh {
 			s.kind, s.why, s.found = kind, why, now
 		}

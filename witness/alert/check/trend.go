@@ -49,7 +49,7 @@ type slope struct {
 }
 
 func (s *slope) add(now entry.Time, value int64) {
-	n := int64(now / step)
+	n := int64(now.Sub(0) / step)
 	if n != s.step {
 		if n != s.step+1 {
 			clear(s.least[:])
@@ -85,7 +85,7 @@ func (t *trend) hold(now entry.Time, position, reached int64) {
 	// Without a mark a delay only seems shorter. That one goes whose neighbours are closest; the first stays, for who stands still.
 	gone := 1
 	for i := 2; i < len(t.marks)-1; i++ {
-		if t.marks[i+1].at-t.marks[i-1].at < t.marks[gone+1].at-t.marks[gone-1].at {
+		if t.marks[i+1].at.Sub(t.marks[i-1].at) < t.marks[gone+1].at.Sub(t.marks[gone-1].at) {
 			gone = i
 		}
 	}
@@ -99,9 +99,9 @@ func (t *trend) follow(now entry.Time, name string, position, bytes int64, late 
 		i, t.standbys = len(t.standbys), append(t.standbys, standby{name: name})
 	}
 	s := &t.standbys[i]
-	s.delay, s.unsure = 0, bytes > 0 && now-t.first < (steps+1)*step
+	s.delay, s.unsure = 0, bytes > 0 && now.Sub(t.first) < (steps+1)*step
 	if j := slices.IndexFunc(t.marks, func(m mark) bool { return m.position > position }); j >= 0 {
-		s.delay = max(0, now-t.marks[j].at-late)
+		s.delay = max(0, now.Sub(t.marks[j].at)-late)
 		s.unsure = s.unsure || t.marks[j].at == t.first
 	}
 	s.bytes.add(now, bytes)

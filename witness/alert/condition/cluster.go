@@ -116,7 +116,7 @@ func endedWithin(v witness.View, c *cluster.Cluster, d time.Duration) *cluster.R
 		return nil
 	}
 	run := c.Runs[len(c.Runs)-1]
-	if n := len(run.Phases); run.State != cluster.RunCompleted || n == 0 || elapsed(v)-run.Phases[n-1].At >= d {
+	if n := len(run.Phases); run.State != cluster.RunCompleted || n == 0 || elapsed(v).Sub(run.Phases[n-1].At) >= d {
 		return nil
 	}
 	return run

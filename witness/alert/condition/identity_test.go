@@ -38,7 +38,7 @@ func TestIdentityConditions(t *testing.T) {
 	want()
 	l.Do(call("a", 1, "192.0.2.99"))
 	want(alert.MemberConflict)
-	l.At(l.Now() + 3*lease.ConflictRefresh)
+	l.At(l.Now().Add(3 * lease.ConflictRefresh))
 	want()
 	l.Must(call("b", 2, "192.0.2.1"))
 	want(alert.WeakIdentity)

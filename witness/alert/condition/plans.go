@@ -46,7 +46,7 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 				api.Remedy{Text: "look at it:", Run: show()},
 				api.Remedy{Text: "agree, or deny it:", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'I have seen it too'", e.ID)})
 			out = append(out, aboutAll(s, e.Clusters(), c))
-		case e.Why != message.None && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v)-e.Ended < 24*time.Hour:
+		case e.Why != message.None && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v).Sub(e.Ended) < 24*time.Hour:
 			c := with(alert.New(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, e.State, e.Why), api.Remedy{Run: show()})
 			c.Causes = troubled(e.Clusters())
 			out = append(out, aboutAll(s, e.Clusters(), c))

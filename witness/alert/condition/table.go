@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
+	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/member"
 )
@@ -122,7 +123,7 @@ func (t *Table) complete(out []alert.Condition, v witness.View, hosts *hostIndex
 }
 
 // elapsed is State.Elapsed now, not at the last entry.
-func elapsed(v witness.View) time.Duration { return max(v.Now, v.State.Now) + v.State.Leaderless }
+func elapsed(v witness.View) entry.Time { return max(v.Now, v.State.Now).Add(v.State.Leaderless) }
 
 // ofHealth words a health as the status does.
 func ofHealth(kind, name string, h *health.Health) alert.Condition {

@@ -6,6 +6,7 @@ import (
 	"iter"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
@@ -163,7 +164,7 @@ func (Kind) Link(c *cluster.Cluster, member string) cluster.Link {
 }
 
 // Leading is for ever while the node may count an ACK: it may keep that without the witnesses.
-func (Kind) Leading(_ *cluster.Registry, c *cluster.Cluster, member string, _ entry.Time) entry.Time {
+func (Kind) Leading(_ *cluster.Registry, c *cluster.Cluster, member string, _ entry.Time) time.Duration {
 	if n := Of(c).Node(c.Spec.Member(member).Node); n != nil && n.MayCountACK {
 		return entry.Forever
 	}

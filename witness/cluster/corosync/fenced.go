@@ -106,13 +106,13 @@ func isRingMember(c *cluster.Cluster, hostName string) bool {
 }
 
 func isRecentlyConfirmed(s *cluster.Registry, h *host.HostState, now entry.Time) bool {
-	if !h.IsOff() || h.Grade != host.GradePerson || now-h.FencedAt >= recentConfirmation {
+	if !h.IsOff() || h.Grade != host.GradePerson || now.Sub(h.FencedAt) >= recentConfirmation {
 		return false
 	}
 	for _, r := range s.Requests() {
 		confirmed := r.Kind == cluster.RequestConfirmOff && r.Status == cluster.StatusDone && r.Host == h.Name
 		// The cluster clock stands still while there is no Raft leader, so that time is added.
-		if confirmed && now-r.Ended+s.Leaderless-r.Leaderless < recentConfirmation {
+		if confirmed && now.Sub(r.Ended)+s.Leaderless-r.Leaderless < recentConfirmation {
 			return true
 		}
 	}
@@ -140,7 +140,7 @@ func selfFencedAt(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode) (entry
 		return 0, fmt.Errorf("%s has the vote but no quorum, so %s may still have quorum", c.Holder, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
-	return max(ring.At, c.HolderSince, n.SBD.At) + n.SBD.Status.Wait(), nil
+	return max(ring.At, c.HolderSince, n.SBD.At).Add(n.SBD.Status.Wait()), nil
 }
 
 // checkReset returns an error if a node shows that its watchdog has not reset it.
@@ -149,7 +149,7 @@ func checkReset(c *cluster.Cluster, n *QuorumNode) error {
 		return nil
 	}
 	// A reset ends the session, and the node cannot boot faster than its watchdog expires.
-	survived := n.Session.Since < c.HolderSince+milliseconds(n.SBD.Status.WatchdogMS)/2
+	survived := n.Session.Since < c.HolderSince.Add(milliseconds(n.SBD.Status.WatchdogMS)/2)
 	if survived || n.Quorate {
 		return fmt.Errorf("SBD has not reset %s: its qdevice is still connected", NodeName(c.Spec, n.ID))
 	}
@@ -163,7 +163,7 @@ func selfFencingLeft(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode, now
 	if err == nil && now >= at {
 		err = checkReset(c, n)
 	}
-	return at - now, err
+	return at.Sub(now), err
 }
 
 // judgeSelfFencing proposes to record the first node whose watchdog must have reset it.

@@ -231,7 +231,7 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 		}
 	}
 	if n.Attempts > 0 && j.View.Now < n.RetryAt {
-		j.Find("fence.backoff", health.Wait, fmt.Sprintf("attempts=%d retry_in=%s", n.Attempts, (n.RetryAt-j.View.Now).Round(100*time.Millisecond)), "the last power-off of "+hostName+" proved nothing")
+		j.Find("fence.backoff", health.Wait, fmt.Sprintf("attempts=%d retry_in=%s", n.Attempts, n.RetryAt.Sub(j.View.Now).Round(100*time.Millisecond)), "the last power-off of "+hostName+" proved nothing")
 		return
 	}
 	executor := cluster.ExecutorFor(j.View, hostName, n.Attempts)

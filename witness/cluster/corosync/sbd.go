@@ -68,14 +68,14 @@ type SBDRecord struct {
 	// Problem says why the node does not fence itself: the reported problem, or an unsafe timeout.
 	Problem message.Message `json:"problem,omitzero"`
 
-	Status     SBDStatus  `json:"status"`
-	At         entry.Time `json:"at,omitempty"`
-	Leaderless entry.Time `json:"leaderless,omitempty"` // State.Leaderless at that time
+	Status     SBDStatus     `json:"status"`
+	At         entry.Time    `json:"at,omitempty"`
+	Leaderless time.Duration `json:"leaderless,omitempty"` // State.Leaderless at that time
 }
 
 // ageAt includes all time without a Raft leader, during which the cluster clock stands still.
 func (r *SBDRecord) ageAt(s *cluster.Registry, at entry.Time) time.Duration {
-	return at - r.At + s.Leaderless - r.Leaderless
+	return at.Sub(r.At) + s.Leaderless - r.Leaderless
 }
 
 // SBDReport is the command that records what fence_witness found on a host.

@@ -126,7 +126,7 @@ func supersede(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode, op *QnetdOp) bo
 		return false
 	}
 	if moved {
-		n.Swaps = slices.DeleteFunc(slices.Clone(n.Swaps), func(t entry.Time) bool { return tx.State.Now-t > swapWindow })
+		n.Swaps = slices.DeleteFunc(slices.Clone(n.Swaps), func(t entry.Time) bool { return tx.State.Now.Sub(t) > swapWindow })
 		if len(n.Swaps) >= maxSwaps {
 			tx.Event(entry.Event{
 				Kind: "qnetd-duplicate", Level: entry.LevelAlert, Cluster: c.Name, Host: NodeHost(c.Spec, n.ID),
@@ -330,6 +330,6 @@ func (Kind) Unproven(tx cluster.Tx, c *cluster.Cluster, member string) {
 		return
 	}
 	n.Attempts++
-	n.RetryAt = tx.State.Now + cluster.FenceBackoff(n.Attempts)
+	n.RetryAt = tx.State.Now.Add(cluster.FenceBackoff(n.Attempts))
 	tx.Put(c, true)
 }

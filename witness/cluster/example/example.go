@@ -25,7 +25,7 @@ func (Kind) Validate(v *host.Validator, path string, spec *cluster.ClusterSpec) 
 }
 
 // Restore notes that the holder of before is not known, and may still run.
-func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.Settle = entry.Forever }
+func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.Settle = entry.Never }
 
 // MayGrant wants all others off after a restore.
 func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {

@@ -2,6 +2,7 @@ package forecast
 
 import (
 	"sync"
+	"time"
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
@@ -37,14 +38,14 @@ func keyOf(c *cluster.Cluster, h *health.Health) cacheKey {
 
 // Lookup returns the cached scenarios of a cluster and their age. It reports false if there are
 // none for the current configuration, version and health of the cluster.
-func (k *Cache) Lookup(v witness.View, c *cluster.Cluster, h *health.Health) (scenarios []Scenario, age entry.Time, found bool) {
+func (k *Cache) Lookup(v witness.View, c *cluster.Cluster, h *health.Health) (scenarios []Scenario, age time.Duration, found bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	e, found := k.entries[c.Name]
 	if !found || k.config != v.State.ConfigVersion || e.key != keyOf(c, h) {
 		return nil, 0, false
 	}
-	return e.scenarios, v.Now - e.at, true
+	return e.scenarios, v.Now.Sub(e.at), true
 }
 
 // Refresh plays the scenarios of a cluster and caches them. The result must not be changed.

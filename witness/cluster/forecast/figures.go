@@ -51,7 +51,7 @@ func (f *Forecast) time(t *trial) string {
 // noticed returns after how long the lease died in a trial.
 func (t *trial) noticed() time.Duration {
 	if run := t.cluster().Current(); run != nil && run.Phase("lease-dead") != nil {
-		return run.Phase("lease-dead").At - t.State.Leaderless - t.before.Now
+		return run.Phase("lease-dead").At.Add(-t.State.Leaderless).Sub(t.before.Now)
 	}
 	return t.spent()
 }
@@ -68,7 +68,7 @@ func (t *trial) past() (out []time.Duration) {
 		if outage, _, seen := run.Outage(); seen && t.endsAtOnce() {
 			out = append(out, outage)
 		} else {
-			out = append(out, t.noticed()+end.At-dead.At)
+			out = append(out, end.At.Add(t.noticed()).Sub(dead.At))
 		}
 	}
 	return out

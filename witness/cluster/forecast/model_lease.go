@@ -36,7 +36,7 @@ func (t *trial) reportAnew(c *cluster.Cluster) {
 		if m.Session == 0 || m.Member == c.Holder || t.loses(m.Member) {
 			continue
 		}
-		if t.before.Now-m.At < 2*lease.TTL(c.Spec) && len(m.High) > 0 && t.before.State.Unfit(c, c.MemberNamed(m.Member)) == "" {
+		if t.before.Now.Sub(m.At) < 2*lease.TTL(c.Spec) && len(m.High) > 0 && t.before.State.Unfit(c, c.MemberNamed(m.Member)) == "" {
 			m.Report.Position = api.Position{}
 			for _, o := range lease.Of(c).Copies {
 				for history, n := range textutil.Either(o.Line >= m.Line, o.High, nil) {

@@ -145,7 +145,7 @@ func (t *trial) deliverSign() {
 
 func (t *trial) cluster() *cluster.Cluster { return t.State.Cluster(t.was.Name) }
 
-func (t *trial) spent() time.Duration { return t.Now - t.before.Now }
+func (t *trial) spent() time.Duration { return t.Now.Sub(t.before.Now) }
 
 // decide says whether a plan for another cluster was taken.
 func (t *trial) decide(c *cluster.Cluster) bool {
@@ -156,7 +156,7 @@ func (t *trial) decide(c *cluster.Cluster) bool {
 // apply says whether the command was taken.
 func (t *trial) apply(cmd entry.Command) bool {
 	s := t.State
-	next, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Stamp: entry.Stamp{Time: t.Now, Wall: s.Wall + (t.Now - s.Now).Milliseconds()}, Cmd: cmd})
+	next, res, _ := s.Apply(entry.Entry{Index: s.Index + 1, Term: s.Term, Stamp: entry.Stamp{Time: t.Now, Wall: s.Wall + t.Now.Sub(s.Now).Milliseconds()}, Cmd: cmd})
 	t.State = next
 	return res.Err == nil
 }
@@ -164,7 +164,7 @@ func (t *trial) apply(cmd entry.Command) bool {
 // wait lets time pass, in which the witnesses go on saying what they say of the hosts.
 func (t *trial) wait(d time.Duration) {
 	s, then := t.State, t.Now
-	t.Now += max(d, 0)
+	t.Now = t.Now.Add(max(d, 0))
 	t.apply(entry.Touch{})
 	for _, m := range t.was.Spec.Members {
 		for _, sig := range s.Host(m.Host).Signals {
@@ -190,7 +190,7 @@ func (t *trial) powerOff(name string) (cluster.PowerOff, bool) {
 func (t *trial) endOf(act *cluster.Action) sign {
 	off, possible := t.powerOff(act.Host)
 	end := cluster.Finished{Action: act.ID, Executor: t.Self(), Outcome: cluster.Confirmed, Grade: off.Grade}
-	after := act.Planned - t.before.Now + time.Duration(off.Unreachable)*deviceTimeout
+	after := act.Planned.Sub(t.before.Now) + time.Duration(off.Unreachable)*deviceTimeout
 	if possible {
 		after += cmp.Or(t.before.State.Host(act.Host).Baseline(), powerOffTime)
 	} else {

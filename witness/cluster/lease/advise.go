@@ -32,7 +32,7 @@ func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Ur
 		return Now
 	case m.refutesReboot(c), m.needsRebinding(s, c), m.Resumes(s, c, now):
 		return Now
-	case s.Host(on).Fenced && now-s.Host(on).FencedAt > cluster.LateWrite: // so it is on, whatever somebody has confirmed
+	case s.Host(on).Fenced && now.Sub(s.Host(on).FencedAt) > cluster.LateWrite: // so it is on, whatever somebody has confirmed
 		return Now
 	case m.Report.Seq < own.Report.Seq:
 		return Nothing
@@ -42,7 +42,7 @@ func (m *Said) Needs(s *cluster.Registry, c *cluster.Cluster, now entry.Time) Ur
 		return Now
 	case m.marksStaleReplica(c, now):
 		return Now
-	case moved && (now-own.At >= TTL(c.Spec) || m.reachesTarget(c)):
+	case moved && (now.Sub(own.At) >= TTL(c.Spec) || m.reachesTarget(c)):
 		return Later
 	}
 	return Nothing
@@ -80,7 +80,7 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 			out.Do, out.Why = api.AdviceRelease, why
 			out.RollBack = shouldRollBack(s, c, now)
 		} else if to, asked := wished(s, c); to != "" {
-			pause = min(pause, max(asked+TTL(c.Spec)/3-now, hurry))
+			pause = min(pause, max(asked.Add(TTL(c.Spec)/3).Sub(now), hurry))
 		}
 	case c.Holder == "":
 		out.Do, out.Why = api.AdviceAcquire, "nobody holds "+c.Name
@@ -98,7 +98,7 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 		pause = min(pause, standbyPause(s, c))
 	}
 	if changing { // a change that lasts is asked about less and less
-		pause = min(pause, max(hurry, (now-since)/20))
+		pause = min(pause, max(hurry, now.Sub(since)/20))
 	}
 	out.Again = pause.Seconds()
 	return out
@@ -127,15 +127,15 @@ func changing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) (entry.Ti
 	unreachable := unreachableSignal(s, c)
 	switch {
 	case c.Holder == "":
-		return max(now-vacantFor(s, c, now), asked), true
+		return max(now.Add(-vacantFor(s, c, now)), asked), true
 	case c.PendingFence != nil:
 		return c.PendingFence.Since, true
 	case late && unreachable != nil:
-		return max(now-10*rest, unreachable.Since), true
+		return max(now.Add(-10*rest), unreachable.Since), true
 	case late: // the nearer its end, the more often
-		return now - 10*rest, true
+		return now.Add(-10 * rest), true
 	case to != "":
-		return asked + TTL(c.Spec)/3, true
+		return asked.Add(TTL(c.Spec) / 3), true
 	}
 	if unreachable != nil {
 		return max(unreachable.Since, c.HolderSince), true
@@ -146,7 +146,7 @@ func changing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) (entry.Ti
 // mustMove says why a holder has to release, or "".
 func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
 	// Not before the target has called once: from then on it calls often, and clients wait no longer than they must.
-	if to, since := wished(s, c); to != "" && to != c.HolderHost && now-since >= TTL(c.Spec)/3 {
+	if to, since := wished(s, c); to != "" && to != c.HolderHost && now.Sub(since) >= TTL(c.Spec)/3 {
 		return fmt.Sprintf("%s is to move to %s", c.Name, to)
 	}
 	if shouldRollBack(s, c, now) {
@@ -156,7 +156,7 @@ func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
 	if slices.ContainsFunc(s.Group(c), func(o *cluster.Cluster) bool { return keepsPrimary(o, now) }) {
 		return ""
 	}
-	if own := Of(c).Copy(c.Holder).Report; !own.Ready && (own.Primary || now-c.HolderSince > TTL(c.Spec)) {
+	if own := Of(c).Copy(c.Holder).Report; !own.Ready && (own.Primary || now.Sub(c.HolderSince) > TTL(c.Spec)) {
 		if fit, _ := candidates(s, c); len(fit) > 0 {
 			return fmt.Sprintf("%s is not well, and %s can take over", c.Holder, fit[0])
 		}

@@ -289,7 +289,7 @@ func trackUnreplicated(tx cluster.Tx, c *cluster.Cluster) {
 // ignored says whether a holder goes on long after it was asked to move.
 func ignored(c *cluster.Cluster, now entry.Time) bool {
 	m := move(c)
-	return m != nil && !c.Lost() && now-m.Since > 6*TTL(c.Spec)
+	return m != nil && !c.Lost() && now.Sub(m.Since) > 6*TTL(c.Spec)
 }
 
 // grant begins an epoch. From here on the data is the new holder's: it may write before its next report comes.

@@ -3,6 +3,7 @@ package lease
 import (
 	"cmp"
 	"fmt"
+	"time"
 
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
@@ -45,8 +46,8 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 	}
 
 	if c.PendingFence != nil {
-		margin := min(cmp.Or(entry.Time(c.Spec.ReleaseAfter), defaultMargin), entry.Forever)
-		watchdog.ReadyAt = guardDeadline(s, c) + margin
+		margin := min(cmp.Or(time.Duration(c.Spec.ReleaseAfter), defaultMargin), entry.Forever)
+		watchdog.ReadyAt = guardDeadline(s, c).Add(margin)
 		assumed.ReadyAt = watchdog.ReadyAt
 	}
 	limitByPromises(s, c, &watchdog)

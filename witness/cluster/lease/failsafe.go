@@ -157,7 +157,7 @@ func (f *Failsafe) trackPromises(r *Record) {
 			continue
 		}
 		remaining := min(max(standby.Report.Failsafe.Remaining, 0), entry.Forever.Milliseconds())
-		end := max(standby.At+time.Duration(remaining)*time.Millisecond, 1)
+		end := max(standby.At.Add(time.Duration(remaining)*time.Millisecond), 1)
 		if f.EndsAt == 0 || end < f.EndsAt {
 			f.EndsAt = end
 		}
@@ -178,13 +178,13 @@ func awaitsPromises(c *cluster.Cluster) bool {
 }
 
 // promisesEnd returns the cluster time from which no promise keeps the primary running. It returns
-// [entry.Forever] while that time is unknown.
+// [entry.Never] while that time is unknown.
 func promisesEnd(c *cluster.Cluster) entry.Time {
 	switch f := &Of(c).Failsafe; {
 	case !awaitsPromises(c):
 		return 0
 	case f.EndsAt == 0:
-		return entry.Forever
+		return entry.Never
 	default:
 		return f.EndsAt
 	}
@@ -221,7 +221,7 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 		return
 	}
 	switch end := promisesEnd(c); {
-	case end == entry.Forever:
+	case end == entry.Never:
 		e.Why += fmt.Sprintf("; %s has to confirm first that it gives no more failsafe promises", strings.Join(Of(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseGuardDeadline(s, c):
 		e.Why += "; failsafe promises have extended its deadline"
@@ -247,12 +247,12 @@ func checkPromisesExpired(s *cluster.Registry, c *cluster.Cluster, member string
 }
 
 // Leading returns for how long a member may still act as the primary, including failsafe mode.
-func (k Kind) Leading(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) entry.Time {
+func (k Kind) Leading(s *cluster.Registry, c *cluster.Cluster, member string, now entry.Time) time.Duration {
 	byLease := k.Leased.Leading(s, c, member, now)
 	if c.Holder != member || c.PendingFence == nil {
 		return byLease
 	}
-	return max(byLease, promisesEnd(c)-now)
+	return max(byLease, promisesEnd(c).Sub(now))
 }
 
 // returnsAlone reports whether a release from another boot is accepted although no standby has
@@ -260,7 +260,7 @@ func (k Kind) Leading(s *cluster.Registry, c *cluster.Cluster, member string, no
 // standby returns. Only the former primary can then be promoted: see checkPromisesExpired. A
 // caller behind NAT is not trusted, because it could be a copy of a primary that is still running.
 func (m *Said) returnsAlone(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
-	if promisesEnd(c) != entry.Forever || hasReportingStandby(c) {
+	if promisesEnd(c) != entry.Never || hasReportingStandby(c) {
 		return false
 	}
 	isBehindNAT := s.SourceOf(c.HolderHost, m.Origin.Address) == host.SourceVia

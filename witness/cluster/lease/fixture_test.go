@@ -11,7 +11,6 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 )
 
@@ -133,7 +132,7 @@ func (w *world) order(r cluster.Request) *cluster.Request {
 	return w.State().Request(id)
 }
 
-func (w *world) wait(d entry.Time) { w.At(w.Now() + d) }
+func (w *world) wait(d time.Duration) { w.At(w.Now().Add(d)) }
 
 var (
 	ready   = lease.MemberReport{Ready: true, Guard: api.GuardWatchdog, Within: 4}

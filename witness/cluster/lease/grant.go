@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
@@ -210,14 +211,14 @@ func sameHistories(primary, replica api.Position) bool {
 }
 
 // vacantFor returns how long ago the last lease of a group became free.
-func vacantFor(s *cluster.Registry, c *cluster.Cluster, now entry.Time) entry.Time {
+func vacantFor(s *cluster.Registry, c *cluster.Cluster, now entry.Time) time.Duration {
 	var since entry.Time
 	for _, o := range s.Group(c) {
 		if since = max(since, Of(o).Open); o.Release != nil {
 			since = max(since, o.Release.At)
 		}
 	}
-	return now - since
+	return now.Sub(since)
 }
 
 // unsettled says why it is too early to know that a member is as far as any: replicas receive until the holder has stopped.

@@ -107,7 +107,7 @@ func byPower(j *cluster.Judge) {
 	case g.Held == "candidate.exists" || g.Held == cluster.SettleRule && now < g.RetryAt:
 		wait(cluster.SettleRule, "what held the failover of %s is over; %s has %s to say that it has stopped before %s is powered off", c.Name, c.Holder, cluster.SettleTime(c.Settings), g.Host)
 		hold(j)
-	case now < g.Since+time.Duration(c.Spec.Grace):
+	case now < g.Since.Add(time.Duration(c.Spec.Grace)):
 		wait("lease.grace", "%s has a grace of %s to say that it has stopped before %s is powered off", c.Holder, time.Duration(c.Spec.Grace), g.Host)
 	case !proven && c.Kind().Leading(s, c, c.Holder, now) > 0:
 		wait(f.Rule, "%s is powered off when the time of its lease is over: %s", g.Host, f.Text)

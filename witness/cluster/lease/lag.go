@@ -55,12 +55,12 @@ func reaches(replica, target, primary api.Position) bool {
 	return true
 }
 
-func (l *Lag) missesTarget(now, limit entry.Time) bool {
-	return l.Target != nil && now-l.TargetAt >= limit
+func (l *Lag) missesTarget(now entry.Time, limit time.Duration) bool {
+	return l.Target != nil && now.Sub(l.TargetAt) >= limit
 }
 
-func (l *Lag) isLinkDownTooLong(now, limit entry.Time) bool {
-	return l.LinkDownAt != 0 && now-l.LinkDownAt >= limit
+func (l *Lag) isLinkDownTooLong(now entry.Time, limit time.Duration) bool {
+	return l.LinkDownAt != 0 && now.Sub(l.LinkDownAt) >= limit
 }
 
 // markStaleReplicas updates the other members after a report of the primary, in an edited record.

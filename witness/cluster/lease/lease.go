@@ -149,7 +149,7 @@ func (Kind) MayDrop(c *cluster.Cluster) *entry.Error {
 // Restore forgets what the copies were, which may be long ago. The next holder waits for the word of all members.
 func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) {
 	c.Own = &Record{}
-	c.Settle = entry.Forever
+	c.Settle = entry.Never
 	c.Settings.Pause = false
 }
 

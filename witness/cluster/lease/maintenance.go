@@ -88,7 +88,7 @@ func setMaintenance(tx cluster.Tx, m SetMaintenance) {
 // for up to one TTL after a resume, until its agent has confirmed that the service runs as the primary.
 func keepsPrimary(c *cluster.Cluster, now entry.Time) bool {
 	r := Of(c)
-	justResumed := r.ResumedAt != 0 && now < r.ResumedAt+TTL(c.Spec)
+	justResumed := r.ResumedAt != 0 && now < r.ResumedAt.Add(TTL(c.Spec))
 	return c.Settings.Pause || justResumed && r.Copy(r.Data.Member).Session != 0
 }
 

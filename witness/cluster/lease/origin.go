@@ -181,17 +181,17 @@ func guardDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
 
 // leaseGuardDeadline is guardDeadline for a holder that has received no failsafe promise.
 func leaseGuardDeadline(s *cluster.Registry, c *cluster.Cluster) entry.Time {
-	return cluster.LeaseEnd(s, c) + entry.Time(min(max(Of(c).Within, 0), 3600))*time.Second
+	return cluster.LeaseEnd(s, c).Add(time.Duration(min(max(Of(c).Within, 0), 3600)) * time.Second)
 }
 
 // awaitsReleaseAfterReboot reports whether the power-off of a holder with a dead lease has to wait,
 // because its host has rebooted and its deferred release is about to be accepted.
 func awaitsReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	deadline := guardDeadline(s, c)
-	if deadline == entry.Forever { // No standby has reported on its promises.
+	if deadline == entry.Never { // No standby has reported on its promises.
 		deadline = leaseGuardDeadline(s, c)
 	}
-	return Of(c).Reboot == RebootClaimed && now < deadline+cluster.SettleTime(c.Settings)
+	return Of(c).Reboot == RebootClaimed && now < deadline.Add(cluster.SettleTime(c.Settings))
 }
 
 // refutesReboot reports whether a call that has passed [Said.CheckOrigin] shows that the holder's
@@ -232,7 +232,7 @@ func (m *Said) RefusalIsNews(c *cluster.Cluster, refusal *entry.Error, now entry
 		return m.holds(c) && Of(c).Reboot == ""
 	}
 	last := Of(c).Copy(m.Member).Conflict
-	return last.Text == message.None || now-last.At >= ConflictRefresh
+	return last.Text == message.None || now.Sub(last.At) >= ConflictRefresh
 }
 
 // recordRefusal stores what a call that was refused for its origin has revealed.
@@ -274,7 +274,7 @@ func recordConflict(tx cluster.Tx, c *cluster.Cluster, member string, text messa
 
 // IsCurrent reports whether the refused caller may still be running.
 func (c Conflict) IsCurrent(now entry.Time) bool {
-	return c.Text != message.None && now-c.At < 2*ConflictRefresh
+	return c.Text != message.None && now.Sub(c.At) < 2*ConflictRefresh
 }
 
 // bindSession stores the origin of a session that has just begun, or that needs rebinding.

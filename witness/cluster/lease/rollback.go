@@ -23,7 +23,7 @@ func PromoteTimeout(spec *cluster.ClusterSpec) time.Duration {
 func shouldRollBack(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
 	r := Of(c)
 	former := r.Before
-	isOverdue := !r.Data.Promoted && now-c.HolderSince > PromoteTimeout(c.Spec)
+	isOverdue := !r.Data.Promoted && now.Sub(c.HolderSince) > PromoteTimeout(c.Spec)
 	if !isOverdue || former.Member == c.Holder || former.Final.Sum() == 0 {
 		return false
 	}

@@ -155,7 +155,7 @@ func (s *schedule) setMaintenance(m *server, enabled bool) {
 func (s *schedule) step(hostile bool) {
 	s.wait(time.Second)
 	for _, id := range slices.Sorted(maps.Keys(s.renewed)) {
-		if s.Now()-s.renewed[id] >= ttl {
+		if s.Now().Sub(s.renewed[id]) >= ttl {
 			s.Expire(s.T, id)
 			delete(s.renewed, id)
 		}
@@ -173,7 +173,7 @@ func (s *schedule) step(hostile bool) {
 	}
 	for _, m := range s.servers {
 		steppedDown := !m.hung && s.Now() >= m.until
-		watchdogFired := s.spec.Unlocks(host.GradeSelf) && s.Now() >= m.until+4*time.Second
+		watchdogFired := s.spec.Unlocks(host.GradeSelf) && s.Now() >= m.until.Add(4*time.Second)
 		if s.down[m.host] == "off" || steppedDown || watchdogFired {
 			m.writes, m.spent = false, m.epoch
 		}
@@ -280,15 +280,15 @@ func (s *schedule) obey(m *server, call *lease.Said, a api.LeaseResponse) {
 		}
 		m.writes, m.epoch, m.spent = false, a.Epoch, a.Epoch
 	case a.Holds && !m.writes && m.stalled:
-		m.epoch, m.until = a.Epoch, s.Now()+ttl
+		m.epoch, m.until = a.Epoch, s.Now().Add(ttl)
 	case a.Holds && !m.writes:
 		m.opened = a.Epoch
-		m.writes, m.epoch, m.until, m.alone = true, a.Epoch, s.Now()+ttl, true
+		m.writes, m.epoch, m.until, m.alone = true, a.Epoch, s.Now().Add(ttl), true
 		if s.sync {
 			r.Mode, r.Seq = api.ModeAlone, r.Seq+1
 		}
 	case a.Holds:
-		m.until, m.alone = s.Now()+ttl, m.alone || r.Mode == api.ModeAlone && a.Mode == api.ModeAlone
+		m.until, m.alone = s.Now().Add(ttl), m.alone || r.Mode == api.ModeAlone && a.Mode == api.ModeAlone
 	case a.Do == api.AdviceFollow && s.down[m.host] == "":
 		holder := s.servers[slices.IndexFunc(s.servers, func(o *server) bool { return o.who == a.Lease+"/"+a.Holder })]
 		if r.Follows = a.Epoch; !holder.rows.Covers(m.rows) { // it is made anew

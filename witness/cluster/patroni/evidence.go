@@ -73,7 +73,7 @@ func (Kind) Succession(s *cluster.Registry, c *cluster.Cluster) *cluster.Success
 	// has to pass.
 	readyAt := func(e cluster.Evidence) entry.Time {
 		if Of(c).Failsafe && e.ReadyAt > s.Now {
-			return e.ReadyAt + leaseTTL(s, c.HolderLease)
+			return e.ReadyAt.Add(leaseTTL(s, c.HolderLease))
 		}
 		return max(e.ReadyAt, 1)
 	}

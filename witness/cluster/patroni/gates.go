@@ -128,7 +128,7 @@ func ungrantable(v cluster.View, c *cluster.Cluster, m *cluster.Member) string {
 		return "its lease carries the leader key of " + other + "; restart its Patroni"
 	}
 	// A lease that outlives that of the holder by its whole time is renewed by somebody, whoever asked for it.
-	renewed := c.PendingFence != nil && int64((v.Now-c.PendingFence.Since)/time.Second) > lease.TTL
+	renewed := c.PendingFence != nil && int64(v.Now.Sub(c.PendingFence.Since)/time.Second) > lease.TTL
 	if !renewed && s.People.ShutOut(lease.Owner, c.Name) {
 		return fmt.Sprintf("%s may not write its keys any more; see `witnessctl access list`", lease.Owner)
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
 )
@@ -39,16 +38,16 @@ func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	switch {
 	case len(fit) == 0:
 		return health.Of(c.Name, health.CauseNoSuccessor, "", "nobody holds %s, and no member can take over: %s", c.Name, unfit)
-	case v.Now-since > electTime(c):
-		return health.Of(c.Name, health.CauseNoSuccessor, "look at the log of Patroni there", "nobody has taken %s over for %s, though %s could", c.Name, textutil.Span(v.Now-since), strings.Join(fit, " and "))
+	case v.Now.Sub(since) > electTime(c):
+		return health.Of(c.Name, health.CauseNoSuccessor, "look at the log of Patroni there", "nobody has taken %s over for %s, though %s could", c.Name, textutil.Span(v.Now.Sub(since)), strings.Join(fit, " and "))
 	}
 	return health.Of(c.Name, health.CauseElecting, "", "%s is released (%s); %s can take over, and asks for the leader key of %s", textutil.OrName(c.Last, "its last holder"), how, strings.Join(fit, " or "), c.Name)
 }
 
 // electTime is how long healthy members may take to take over: each looks once a
 // loop_wait, and a lease lasts a ttl.
-func electTime(c *cluster.Cluster) entry.Time {
-	return cluster.RenewalLimit(c.Settings) + entry.Time(min(max(c.Settings.TTL, 30), 3600))*time.Second
+func electTime(c *cluster.Cluster) time.Duration {
+	return cluster.RenewalLimit(c.Settings) + time.Duration(min(max(c.Settings.TTL, 30), 3600))*time.Second
 }
 
 // tries says whether the holder's host may still be proven off without a person:

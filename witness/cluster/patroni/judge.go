@@ -64,10 +64,10 @@ func judgeVacant(j *cluster.Judge) {
 	text := fmt.Sprintf("%s is released from %s (%s); %s", c.Last, c.Name, c.Release.Grade, race)
 	j.Find("holder.present", health.No, fmt.Sprintf("epoch=%d", c.Epoch), text)
 	j.Settle("holder.present", "%s", text)
-	if !unwon(j.View.State, c) || j.View.Now-c.Release.At < electTime(c) {
+	if !unwon(j.View.State, c) || j.View.Now.Sub(c.Release.At) < electTime(c) {
 		return
 	}
-	j.Find("race.won", health.No, fmt.Sprintf("fit=%s since=%s", strings.Join(fit, ","), textutil.Span(j.View.Now-c.Release.At)), "nobody has taken the leader key in the time that a race takes")
+	j.Find("race.won", health.No, fmt.Sprintf("fit=%s since=%s", strings.Join(fit, ","), textutil.Span(j.View.Now.Sub(c.Release.At))), "nobody has taken the leader key in the time that a race takes")
 	j.Settle("race.won", "nobody has taken %s over since %s was released (%s): %s", c.Name, c.Last, c.Release.Grade, textutil.Either(len(fit) > 0,
 		strings.Join(fit, " and ")+" could, and the log of Patroni there says why not", unfit))
 	if c.DryRunEntry == 0 { // recorded once, not at each look
@@ -240,7 +240,7 @@ func judgePowerOff(j *cluster.Judge) bool {
 	if leading(j) {
 		return false
 	}
-	if left := pending.RetryAt - j.View.Now; pending.Attempts > 0 && left > 0 {
+	if left := pending.RetryAt.Sub(j.View.Now); pending.Attempts > 0 && left > 0 {
 		inputs := fmt.Sprintf("attempts=%d retry_in=%s", pending.Attempts, left.Round(100*time.Millisecond))
 		j.Find("fence.backoff", health.Wait, inputs, "the last power-off proved nothing: "+pending.LastWhy.String())
 		if !waitForEvidence() {

@@ -74,7 +74,7 @@ func (Kind) Restore(tx cluster.Tx, c *cluster.Cluster) {
 	old := Of(c)
 	c.Own = &State{Failsafe: old.Failsafe, QuorumCommit: old.QuorumCommit, StaleSyncRevision: old.StaleSyncRevision}
 	if c.Guarded() {
-		c.Settle = tx.State.Now + selfDemotion(c.Settings)
+		c.Settle = tx.State.Now.Add(selfDemotion(c.Settings))
 	}
 }
 
@@ -85,7 +85,7 @@ func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *en
 
 // selfDemotion is how long a primary may go on that has lost the witnesses:
 // Patroni's ttl, with a margin for clocks and a slow loop.
-func selfDemotion(p cluster.Settings) entry.Time {
+func selfDemotion(p cluster.Settings) time.Duration {
 	ttl := min(p.TTL, 3600)
 	if ttl <= 0 {
 		ttl = 30
@@ -115,7 +115,7 @@ func maySettle(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Er
 		return nil
 	}
 	return entry.Refuse("grant.restored", message.New("promotion.restored-wait",
-		"cluster", c.Name, "member", member, "wait_seconds", (c.Settle-s.Now).Round(time.Second)))
+		"cluster", c.Name, "member", member, "wait_seconds", c.Settle.Sub(s.Now).Round(time.Second)))
 }
 
 // mayArrive keeps a replica from leading a cluster that is new here, as long as

@@ -128,16 +128,16 @@ func watchdogTimeout(ttl time.Duration, margin int64) time.Duration {
 // timedEvidenceAt returns when evidence holds that needs afterLease beyond the end of the lease.
 // It counts from the last renewal or from the last known failsafe call, whichever is later.
 func timedEvidenceAt(s *cluster.Registry, c *cluster.Cluster, afterLease time.Duration) entry.Time {
-	at := cluster.LeaseEnd(s, c) + afterLease
+	at := cluster.LeaseEnd(s, c).Add(afterLease)
 	if Of(c).FailsafeAt != 0 {
 		at = max(at, failsafeEnd(c, leaseTTL(s, c.HolderLease)))
 	}
-	return at + min(entry.Time(c.Spec.ReleaseAfter), entry.Forever)
+	return at.Add(min(time.Duration(c.Spec.ReleaseAfter), entry.Forever))
 }
 
 // failsafeEnd returns when the last failsafe call that a standby may have accepted is one TTL old.
 func failsafeEnd(c *cluster.Cluster, ttl time.Duration) entry.Time {
-	return Of(c).FailsafeAt + cluster.ProbeRefresh + ttl
+	return Of(c).FailsafeAt.Add(cluster.ProbeRefresh).Add(ttl)
 }
 
 // checkTimedSuccessor refuses a successor before readyAt, and while failsafe_mode may have kept the
@@ -160,7 +160,7 @@ func checkTimedSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluste
 		return entry.Refuse(rule, message.New("patroni.not-in-failsafe", "member", member, "primary", former.Member))
 	}
 	ttl := leaseTTL(s, m.Lease)
-	if ttl == 0 || s.Now < Of(c).Members[member].LeaseSince+ttl {
+	if ttl == 0 || s.Now < Of(c).Members[member].LeaseSince.Add(ttl) {
 		return entry.Refuse(rule, message.New("patroni.restarted", "member", member, "primary", former.Member))
 	}
 	if Of(c).FailsafeAt != 0 && s.Now < failsafeEnd(c, ttl) {

@@ -48,7 +48,7 @@ func AwaitsWatchdog(c *cluster.Cluster) bool {
 // ConfirmsWatchdog reports whether a renewal at the given cluster time confirms the watchdog.
 func ConfirmsWatchdog(c *cluster.Cluster, renewedAt entry.Time) bool {
 	loop := time.Duration(min(cmp.Or(max(c.Settings.RenewInterval, 0), 10), 3600)) * time.Second
-	return renewedAt >= Of(c).Watchdog.Since+loop
+	return renewedAt >= Of(c).Watchdog.Since.Add(loop)
 }
 
 func confirmWatchdogs(tx cluster.Tx, cmd ConfirmWatchdogs) {

@@ -18,7 +18,7 @@ import (
 func failover() *cluster.Run {
 	start := entry.Time(3 * time.Hour)
 	phase := func(name string, after time.Duration, text string) cluster.Phase {
-		return cluster.Phase{Name: name, At: start + after, Wall: 1_795_000_000_000 + after.Milliseconds(), Text: message.Text(text)}
+		return cluster.Phase{Name: name, At: start.Add(after), Wall: 1_795_000_000_000 + after.Milliseconds(), Text: message.Text(text)}
 	}
 	return &cluster.Run{
 		ID: 42, Kind: cluster.RunFailover, From: "pg1", To: "pg2", Epoch: 7, NewEpoch: 8, State: cluster.RunCompleted,

@@ -80,7 +80,7 @@ func (w *Writes) alignToSlot(due time.Time) time.Time {
 	offset := interval * time.Duration(turn) / time.Duration(len(voters))
 	// The margin keeps a visit that began just before its slot from being repeated in that slot.
 	margin := interval / 10
-	return due.Add(margin - (w.Node.ElapsedAt(due)+margin+interval-offset)%interval)
+	return due.Add(margin - (w.Node.ElapsedAt(due).Sub(0)+margin+interval-offset)%interval)
 }
 
 // errMute is a Patroni that does not answer, as opposed to one that says no.

@@ -126,8 +126,8 @@ func (r *outageRig) wantOutage(from, to entry.Time, tolerance time.Duration) {
 		r.t.Fatal("the history has no outage")
 	}
 	run := runs[len(runs)-1]
-	if got, _, known := run.Outage(); !known || got < to-from || got > to-from+tolerance {
-		r.t.Errorf("the history reports %s (known: %t), want %s: %+v", got, known, to-from, run.Phases)
+	if got, _, known := run.Outage(); !known || got < to.Sub(from) || got > to.Sub(from)+tolerance {
+		r.t.Errorf("the history reports %s (known: %t), want %s: %+v", got, known, to.Sub(from), run.Phases)
 	}
 }
 

@@ -73,7 +73,7 @@ func TestWritesEndAndBegin(t *testing.T) {
 			if len(seen) != 1 {
 				t.Fatalf("%s: it says %d things, want one", what, len(seen))
 			}
-			if w := <-seen; w.Began != began || w.After > at || w.Before < at || w.Before-w.After > 600*time.Millisecond {
+			if w := <-seen; w.Began != began || w.After > at || w.Before < at || w.Before.Sub(w.After) > 600*time.Millisecond {
 				t.Errorf("%s at %s: it says %+v", what, at, w)
 			}
 		}

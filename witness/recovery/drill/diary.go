@@ -49,13 +49,13 @@ type Date struct {
 
 // Run is the drill that is under way.
 type Run struct {
-	Execution uint64     `json:"execution"`
-	Drill     string     `json:"drill"`
-	Kind      string     `json:"kind"`
-	Subject   string     `json:"subject,omitempty"` // the spare, the witness or the scratch host
-	For       entry.Time `json:"for,omitempty"`
-	Planned   int64      `json:"planned,omitempty"` // Date.From; 0 = by hand
-	Since     entry.Time `json:"since"`             // cluster time
+	Execution uint64        `json:"execution"`
+	Drill     string        `json:"drill"`
+	Kind      string        `json:"kind"`
+	Subject   string        `json:"subject,omitempty"` // the spare, the witness or the scratch host
+	For       time.Duration `json:"for,omitempty"`
+	Planned   int64         `json:"planned,omitempty"` // Date.From; 0 = by hand
+	Since     entry.Time    `json:"since"`             // cluster time
 }
 
 // Result is what is kept of a drill for years.

@@ -3,7 +3,6 @@ package drill
 import (
 	"cmp"
 	"slices"
-	"time"
 
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/message"
@@ -20,7 +19,7 @@ func (tx Tx) Paged(execution uint64, receiver, via string) {
 	if e == nil || !e.Open() {
 		return
 	}
-	elapsed := time.Duration(d.clusters.Elapsed() - e.Began)
+	elapsed := d.clusters.Elapsed().Sub(e.Began)
 	d.notes = append(slices.Clip(d.notes), Note{
 		Of:   execution,
 		Kind: NoteObservation,

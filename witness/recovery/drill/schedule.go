@@ -66,7 +66,7 @@ func (v View) look(spec *Spec) (cmd entry.Command, ready bool) {
 		return v.plan(spec, &Date{}, now, "", ""), false
 	}
 	// A clock that was set back would put the drill off in silence. Clocks drift, too: by 500 ppm at most.
-	passed := v.Elapsed - t.Elapsed
+	passed := v.Elapsed.Sub(t.Elapsed)
 	if jump := v.Wall.Sub(time.UnixMilli(t.Wall).Add(passed)); jump.Abs() > 10*time.Minute+passed/2000 {
 		next := v.plan(spec, t, t.Due+jump.Milliseconds(), "", "")
 		if next.Jump = jump; t.From != 0 && now > t.Until {
@@ -87,7 +87,7 @@ func (v View) look(spec *Spec) (cmd entry.Command, ready bool) {
 		return v.plan(spec, t, min(t.Due, now+2*period), "", ""), false
 	case notice > 0 && t.Warned == 0 && now >= t.From-notice.Milliseconds():
 		return Announce{Drill: spec.Name, Version: t.Version}, false
-	case now >= t.From && (notice == 0 || v.Elapsed-t.Warned >= notice):
+	case now >= t.From && (notice == 0 || v.Elapsed.Sub(t.Warned) >= notice):
 		if v.times(spec).fits(v.Wall) {
 			return nil, true
 		}

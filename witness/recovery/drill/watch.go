@@ -55,9 +55,9 @@ func (v View) watch() entry.Command {
 		}
 	case s.ID == StepLeave && !heard:
 		return end(s, true, "%s is not heard any more; %s leads", run.Subject, v.Self())
-	case s.ID == StepServe && v.Elapsed-s.Began > settles && v.unwell() != "":
+	case s.ID == StepServe && v.Elapsed.Sub(s.Began) > settles && v.unwell() != "":
 		return end(s, false, "without %s, %s", run.Subject, v.unwell())
-	case s.ID == StepServe && v.Elapsed-e.Step(StepLeave).Began < run.For: // a witness that is back early says why, by an abort
+	case s.ID == StepServe && v.Elapsed.Sub(e.Step(StepLeave).Began) < run.For: // a witness that is back early says why, by an abort
 	case s.ID == StepServe && heard:
 		return end(s, false, "%s is back, and the others were not seen to serve without it to the end", run.Subject)
 	case s.ID == StepServe:

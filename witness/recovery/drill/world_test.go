@@ -59,14 +59,14 @@ type world struct {
 }
 
 func newWorld(t *testing.T, more string) *world {
-	w := &world{t: t, s: witness.New(), now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), led: time.Hour, leases: map[string]int64{}, outage: time.Second}
+	w := &world{t: t, s: witness.New(), now: time.Date(2027, 1, 1, 0, 0, 0, 0, time.UTC), led: entry.Time(time.Hour), leases: map[string]int64{}, outage: time.Second}
 	w.must(entry.Bootstrap{ClusterID: 1, Level: entry.Level}, witness.Configure{Config: config(t, more)})
 	for _, name := range voters {
 		w.must(host.Observe{Witness: name, Items: []host.Observation{{Kind: host.SignalFence, Host: "n", Device: "bmc"}, {Kind: host.SignalFence, Host: "s", Device: "bmc"}}})
 	}
 	w.patroni()
 	w.handOver("n")
-	w.led += time.Hour
+	w.led = w.led.Add(time.Hour)
 	return w
 }
 
@@ -106,10 +106,10 @@ func (w *world) leaderless(d time.Duration) {
 
 // turn lets time pass, and everybody do one thing.
 func (w *world) turn(d time.Duration) {
-	w.now, w.led = w.now.Add(d), w.led+d
+	w.now, w.led = w.now.Add(d), w.led.Add(d)
 	_, v := w.view()
 	for _, cmd := range append(v.Due(), v.View.Due()...) {
-		if _ = w.do(memlog.Decoded(w.t, cmd)); w.led%7 == 0 {
+		if _ = w.do(memlog.Decoded(w.t, cmd)); w.led.Sub(0)%7 == 0 {
 			_ = w.do(cmd) // as a leader does that has not heard of the first
 		}
 	}
@@ -142,7 +142,7 @@ func (w *world) work(e *recovery.Execution) {
 		case s.State != recovery.Running:
 		case s.ID == drill.StepLeave:
 			w.away = w.now.Add(w.s.Diary.Running.For + 5*time.Second)
-		case s.ID == recovery.AlarmGate && !w.deaf && w.led+w.s.Leaderless-s.Began >= 5*time.Minute:
+		case s.ID == recovery.AlarmGate && !w.deaf && w.led.Add(w.s.Leaderless).Sub(s.Began) >= 5*time.Minute:
 			c := alert.New(alert.PagerDrill, fmt.Sprint(e.ID), "test")
 			_ = w.do(alert.Revise{Why: alert.Raised, To: []string{"pager", "broken"}, Verdict: alert.Verdict{Root: c.Subject, Severity: alert.Critical, Worst: []alert.Condition{c}}})
 			id := w.s.Index

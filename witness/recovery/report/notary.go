@@ -56,7 +56,7 @@ func (n *Notary) Answer(ctx context.Context, _ string, req []byte) ([]byte, erro
 		return nil, entry.Errorf(entry.CodeConflict, "it makes another report of its state")
 	}
 	for _, ev := range s.Events(a.Wish.Head + 1) { // the state is today's, so the head has to be
-		if ev.Kind == "report-note" || strings.HasPrefix(ev.Kind, "drill-") || s.Now-ev.At > time.Minute {
+		if ev.Kind == "report-note" || strings.HasPrefix(ev.Kind, "drill-") || s.Now.Sub(ev.At) > time.Minute {
 			return nil, entry.Errorf(entry.CodeConflict, "event %d is not the head of the chain any more", a.Wish.Head)
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery"
@@ -35,8 +36,8 @@ func (p *page) execution(r *Report) {
 	p.facts(
 		"Kind", strings.TrimSpace(res.Kind+textutil.Either(res.Subject == "", "", " ("+res.Subject+")")),
 		"Real or simulated", textutil.Either(res.Kind == drill.DryRun, "simulated: nothing was changed", cmp.Or(nature, "real: it follows a move that no plan has made")),
-		"Planned", textutil.Either(res.Planned == 0, "not on the calendar", when(res.Planned))+textutil.Either(e.Deadline == 0, "", ", to end within "+took(e.Deadline-e.Began)),
-		"Held", when(e.Wall)+" to "+when(e.Wall+(e.Ended-e.Began).Milliseconds()),
+		"Planned", textutil.Either(res.Planned == 0, "not on the calendar", when(res.Planned))+textutil.Either(e.Deadline == 0, "", ", to end within "+took(e.Deadline.Sub(e.Began))),
+		"Held", when(e.Wall)+" to "+when(e.Wall+e.Ended.Sub(e.Began).Milliseconds()),
 		"Reason", e.Who.Reason+textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"),
 		"Scenario", notes(r, drill.NoteScenario), "Assumptions", notes(r, drill.NoteAssumption), "Third parties", notes(r, drill.NoteThirdParty),
 		"Repeats an earlier gap", gap,
@@ -163,15 +164,15 @@ type bar struct {
 // timeline adds the steps that started, in charts that each fit on a printed page.
 func (p *page) timeline(e *recovery.Execution) {
 	const left, width, rowHeight, rowsPerChart = 170, 410, 14, 30
-	total := max(e.Ended-e.Began, time.Millisecond)
+	total := max(e.Ended.Sub(e.Began), time.Millisecond)
 	// Integer arithmetic gives the same HTML, and therefore the same hash, on every CPU architecture.
-	x := func(at time.Duration) int { return left + int(width*(at-e.Began).Milliseconds()/total.Milliseconds()) }
+	x := func(at entry.Time) int { return left + int(width*at.Sub(e.Began).Milliseconds()/total.Milliseconds()) }
 	started := slices.DeleteFunc(slices.Clone(e.Steps), func(s *recovery.Step) bool { return !s.Begun })
 	for steps := range slices.Chunk(started, rowsPerChart) {
 		c := &chart{Height: rowHeight*len(steps) + 20}
 		for i := range 5 {
 			at := total * time.Duration(i) / 4
-			c.Ticks = append(c.Ticks, tick{X: x(e.Began + at), Label: took(at)})
+			c.Ticks = append(c.Ticks, tick{X: x(e.Began.Add(at)), Label: took(at)})
 		}
 		for i, s := range steps {
 			b := bar{
@@ -179,7 +180,7 @@ func (p *page) timeline(e *recovery.Execution) {
 				Y:      18 + rowHeight*i,
 				Width:  max(x(s.Ended)-x(s.Began), 2),
 				Step:   textutil.Truncate(s.ID, 30),
-				Label:  took(s.Ended - s.Began),
+				Label:  took(s.Ended.Sub(s.Began)),
 				Colour: "#2f6db5",
 			}
 			b.LabelX = b.X + b.Width + 4
@@ -199,7 +200,7 @@ func (p *page) timeline(e *recovery.Execution) {
 func (p *page) steps(e *recovery.Execution) {
 	var rows [][]string
 	for _, s := range e.Steps {
-		at := textutil.Either(!s.Begun, "", took(s.Began-e.Began))
+		at := textutil.Either(!s.Begun, "", took(s.Began.Sub(e.Began)))
 		rows = append(rows, []string{at, s.ID, s.Kind + textutil.Either(s.Undoes == "", "", ", undoes "+s.Undoes), s.State, s.Outcome.Summary().String()})
 	}
 	p.table("After|Step|Kind|State|Outcome", rows, "")
@@ -212,15 +213,15 @@ func (p *page) people(e *recovery.Execution) {
 	for _, s := range e.Steps {
 		line := textutil.Either(len(s.Approvers) == 0, "", "; asked were "+strings.Join(s.Approvers[:max(0, min(s.Asked, len(s.Approvers)))], ", then "))
 		for _, a := range s.Approvals {
-			rows = append(rows, []string{who(a.Who.String(), a.For), textutil.Either(a.Deny, "denied at ", "agreed at ") + s.ID + line, took(a.At - s.Began), a.Who.Reason + textutil.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]")})
+			rows = append(rows, []string{who(a.Who.String(), a.For), textutil.Either(a.Deny, "denied at ", "agreed at ") + s.ID + line, took(a.At.Sub(s.Began)), a.Who.Reason + textutil.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]")})
 		}
 		if s.Kind == recovery.StepApprove && s.Begun && len(s.Approvals) == 0 {
-			rows = append(rows, []string{"nobody", "answered at " + s.ID + line, took(s.Ended - s.Began), ""})
+			rows = append(rows, []string{"nobody", "answered at " + s.ID + line, took(s.Ended.Sub(s.Began)), ""})
 		}
 	}
 	for _, pause := range e.Pauses {
-		role := "paused it for " + took(pause.Ended-pause.Began) + textutil.Either(pause.ResumedBy == "", ", to its end", "; "+pause.ResumedBy+" resumed it")
-		rows = append(rows, []string{pause.By, role, took(pause.Began - e.Began), pause.Reason})
+		role := "paused it for " + took(pause.Ended.Sub(pause.Began)) + textutil.Either(pause.ResumedBy == "", ", to its end", "; "+pause.ResumedBy+" resumed it")
+		rows = append(rows, []string{pause.By, role, took(pause.Began.Sub(e.Began)), pause.Reason})
 	}
 	p.table("Who|Role|After|Comment", rows, "")
 }

@@ -25,7 +25,7 @@ func (c *Client) includeDrains(m Move, o *Outage) {
 		begin, end := m.drainOf(e.Name)
 		wasPaused := begin != nil && begin.Outcome.TookEffect > 0
 		if wasPaused {
-			from = min(from, c.local(begin.Began+begin.Outcome.TookEffect))
+			from = min(from, c.local(begin.Began.Add(begin.Outcome.TookEffect)))
 		}
 		if !isDirect && !wasPaused {
 			continue
@@ -34,7 +34,7 @@ func (c *Client) includeDrains(m Move, o *Outage) {
 			bypassed = append(bypassed, e.Name)
 		}
 		if end != nil && end.Outcome.TookEffect > 0 {
-			until = max(until, c.local(end.Began+end.Outcome.TookEffect))
+			until = max(until, c.local(end.Began.Add(end.Outcome.TookEffect)))
 			included = append(included, e.Name)
 		}
 	}

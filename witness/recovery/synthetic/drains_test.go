@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/recovery"
 )
@@ -16,15 +17,15 @@ type fixedNode struct {
 	origin time.Time
 }
 
-func (n fixedNode) State() *witness.State                { return n.state }
-func (n fixedNode) ElapsedAt(at time.Time) time.Duration { return at.Sub(n.origin) }
+func (n fixedNode) State() *witness.State             { return n.state }
+func (n fixedNode) ElapsedAt(at time.Time) entry.Time { return entry.Time(at.Sub(n.origin)) }
 
 // The primary takes no writes from second 10 to second 13.
 func TestRecoveryTimeIncludesDrains(t *testing.T) {
 	const s = time.Second
 	step := func(endpoint, action string, began, tookEffect time.Duration) *recovery.Step {
 		spec := recovery.StepSpec{Kind: recovery.StepDrain, Endpoint: endpoint, Action: action}
-		return &recovery.Step{StepSpec: spec, State: recovery.Done, Began: began, Outcome: recovery.Outcome{TookEffect: tookEffect}}
+		return &recovery.Step{StepSpec: spec, State: recovery.Done, Began: entry.Time(began), Outcome: recovery.Outcome{TookEffect: tookEffect}}
 	}
 	pause, resume := step("pool", recovery.DrainBegin, 7*s, s), step("pool", recovery.DrainEnd, 28*s, s)
 	route := step("proxy", recovery.DrainEnd, 14*s, s)
@@ -53,7 +54,7 @@ func TestRecoveryTimeIncludesDrains(t *testing.T) {
 		client := New(Env{}, "demo", Settings{Address: c.address}, nil, "")
 		client.Node = fixedNode{state: state, origin: client.origin}
 		o := Outage{Last: Attempt{Ended: 10 * s}, First: Attempt{Ended: 13 * s}}
-		client.includeDrains(Move{Execution: &recovery.Execution{Steps: c.steps}, begun: 10 * s, over: 13 * s}, &o)
+		client.includeDrains(Move{Execution: &recovery.Execution{Steps: c.steps}, begun: entry.Time(10 * s), over: entry.Time(13 * s)}, &o)
 		if f := o.Against(recovery.Objectives{RTO: 10 * s})[0]; o.RecoveryTime != c.want || f.Verdict != c.verdict {
 			t.Errorf("%s: %s (%s), want %s (%s)", name, o.Sentence(), f.Verdict, c.want, c.verdict)
 		}

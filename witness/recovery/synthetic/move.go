@@ -57,7 +57,7 @@ func MoveOf(s *witness.State, w recovery.Work, name string) Move {
 	}
 	for _, r := range c.Runs {
 		if granted := r.Phase("granted"); r.Epoch == m.Epoch && r.NewEpoch > r.Epoch && granted != nil {
-			m.Run, m.begun, m.over = r, min(m.begun, granted.At-clockError), max(m.over, granted.At)
+			m.Run, m.begun, m.over = r, min(m.begun, granted.At.Add(-clockError)), max(m.over, granted.At)
 		}
 	}
 	return m
@@ -66,7 +66,7 @@ func MoveOf(s *witness.State, w recovery.Work, name string) Move {
 // local turns a time of the log into one of attempts.
 func (c *Client) local(at entry.Time) time.Duration {
 	now := time.Now()
-	return now.Sub(c.origin) - (c.Node.ElapsedAt(now) - at)
+	return now.Sub(c.origin) - c.Node.ElapsedAt(now).Sub(at)
 }
 
 // Pause waits for the time between two fast attempts, and says whether ctx goes on.
@@ -176,7 +176,7 @@ func (c *Client) unlowered(m Move) time.Duration {
 	cfg := c.Node.State().Config
 	spec := cfg.Cluster(c.Cluster)
 	if spec == nil || slices.ContainsFunc(m.Execution.Steps, func(s *recovery.Step) bool {
-		return s.Cluster == c.Cluster && s.Action == recovery.DNSLower && s.State == recovery.Done && s.Ended <= m.begun+clockError
+		return s.Cluster == c.Cluster && s.Action == recovery.DNSLower && s.State == recovery.Done && s.Ended <= m.begun.Add(clockError)
 	}) {
 		return 0
 	}

@@ -35,7 +35,7 @@ func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(entr
 	}
 	ended := map[string]bool{}
 	for _, k := range v.State.ZoneKeys() {
-		pause := min((v.Now-k.Since)/12, parentSeldom)
+		pause := min(v.Now.Sub(k.Since)/12, parentSeldom)
 		ends := v.State.LeavesDNSSEC(k.Zone) && !k.ZSK
 		if k.Idle != 0 || k.Stage != zone.KeyReady && !ends || ended[k.Zone] || time.Since(z.asked[k.Zone]) < pause {
 			continue

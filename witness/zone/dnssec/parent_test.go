@@ -64,8 +64,8 @@ func TestParentIsAsked(t *testing.T) {
 	both := parentWith(t, 3600, first.DS, second.DS)
 	z.ask(both, parentWith(t, 3600, second.DS))
 	stages("leaving active")
-	if k := z.State().ZoneKeys()[0]; k.Until-k.Since != 48*time.Hour {
-		t.Errorf("the old key goes after %s", k.Until-k.Since)
+	if k := z.State().ZoneKeys()[0]; k.Until.Sub(k.Since) != 48*time.Hour {
+		t.Errorf("the old key goes after %s", k.Until.Sub(k.Since))
 	}
 	text := ""
 	for _, e := range z.State().Events(z.State().LastEvent()) {

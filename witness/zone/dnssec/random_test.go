@@ -26,7 +26,7 @@ type keyModel struct {
 	*rand.Rand
 	t        *testing.T
 	s        *witness.State
-	now      time.Duration
+	now      entry.Time
 	made     int
 	cds      bool // the parent zone reads CDS records
 	parents  [2][]string
@@ -34,7 +34,7 @@ type keyModel struct {
 	asked    []string // the last orders
 	declared bool
 	backup   *witness.State
-	when     time.Duration // of the backup
+	when     entry.Time // of the backup
 }
 
 const (
@@ -217,7 +217,7 @@ func TestZoneKeysAtRandom(t *testing.T) {
 			k.lead()
 			k.look()
 			k.check(seed)
-			k.now += time.Hour
+			k.now = k.now.Add(time.Hour)
 		}
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/patroni"
+	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/zone"
 )
@@ -22,7 +23,7 @@ type fixture struct {
 }
 
 func newFixture(t testing.TB, cfg witness.Config) *fixture {
-	f := &fixture{Log: memlog.Start(t).At(time.Second)}
+	f := &fixture{Log: memlog.Start(t).At(entry.Time(time.Second))}
 	f.Must(witness.Configure{Config: cfg, By: "anna"})
 	return f
 }

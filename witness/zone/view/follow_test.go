@@ -85,7 +85,7 @@ func newFleet(t testing.TB, n int) *fleet {
 
 // apply applies a command a second after the last one; it may be refused.
 func (f *fleet) apply(cmd entry.Command) {
-	f.s, _, _ = f.s.Apply(entry.Entry{Index: f.s.Index + 1, Term: 1, Stamp: entry.Stamp{Time: f.s.Now + 1e9}, Cmd: cmd})
+	f.s, _, _ = f.s.Apply(entry.Entry{Index: f.s.Index + 1, Term: 1, Stamp: entry.Stamp{Time: f.s.Now.Add(1e9)}, Cmd: cmd})
 }
 
 func (f *fleet) put(c int, key, value string) {

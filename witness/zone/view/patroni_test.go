@@ -115,7 +115,7 @@ func TestPreparedChangeLowersTheTTL(t *testing.T) {
 	expect(60)
 	f.Must(order)
 	expect(5)
-	if _, over := f.State().Cluster(order.Cluster).PreparedOver(f.Now() + time.Minute - 1); over {
+	if _, over := f.State().Cluster(order.Cluster).PreparedOver(f.Now().Add(time.Minute).Add(-1)); over {
 		t.Fatal("it ends too early")
 	}
 	f.Advance(time.Minute)

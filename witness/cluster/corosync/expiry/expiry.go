@@ -186,7 +186,7 @@ func (w *Watch) expireReports(s *witness.State, now time.Time) entry.Command {
 		w.indexSeen = now
 	}
 	for _, c := range corosync.Clusters(&s.Registry) {
-		if corosync.ReportExpired(&s.Registry, c, s.Now+now.Sub(w.indexSeen)) {
+		if corosync.ReportExpired(&s.Registry, c, s.Now.Add(now.Sub(w.indexSeen))) {
 			return entry.Touch{}
 		}
 	}
