@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // Options of a demo.
@@ -178,7 +178,7 @@ func (d *demo) awaitPair(ctx context.Context, primary *machine) error {
 		if err != nil {
 			return err
 		}
-		isNotReady := func(m httpapi.MemberView) bool { return !m.Ready || m.Fenced }
+		isNotReady := func(m api.MemberView) bool { return !m.Ready || m.Fenced }
 		if c.Holder != name || slices.ContainsFunc(c.Members, isNotReady) {
 			err = fmt.Errorf("the primary is %q, and the members are %+v", c.Holder, c.Members)
 		}
@@ -198,7 +198,7 @@ func (d *demo) testFencing(ctx context.Context) error {
 		if err := d.awaitPair(ctx, primary); err != nil {
 			return err
 		}
-		move := httpapi.SwitchoverOrder{To: standby.member.name, By: "demo", Reason: "fencing test"}
+		move := api.SwitchoverOrder{To: standby.member.name, By: "demo", Reason: "fencing test"}
 		// The standby may be out of /sync for a moment after its reboot.
 		err := d.until(ctx, 30*time.Second, "the switchover is done", func(ctx context.Context) error {
 			return d.request(ctx, "/v1/clusters/demo/switchover", move)
@@ -215,7 +215,7 @@ func (d *demo) testFencing(ctx context.Context) error {
 
 // request sends a request to the witnesses and waits for its result.
 func (d *demo) request(ctx context.Context, path string, order any) error {
-	var body httpapi.RequestBody
+	var body adminapi.RequestBody
 	if err := d.api.do(ctx, "POST", path, order, &body); err != nil {
 		return err
 	}
@@ -243,8 +243,8 @@ func (d *demo) ready(ctx context.Context) error {
 }
 
 // cluster returns what a quorum knows: a follower may not have heard yet of what the client has seen.
-func (d *demo) cluster(ctx context.Context) (*httpapi.ClusterView, error) {
-	var doc httpapi.ClusterBody
+func (d *demo) cluster(ctx context.Context) (*adminapi.ClusterView, error) {
+	var doc adminapi.ClusterBody
 	return &doc.Cluster, d.api.do(ctx, "GET", "/v1/clusters/demo?consistent=true", nil, &doc)
 }
 

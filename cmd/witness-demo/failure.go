@@ -8,9 +8,9 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // failSite cuts off the site of the primary, prints the timeline and checks the outcome.
@@ -67,7 +67,7 @@ func (d *demo) failSite(ctx context.Context) error {
 // witness, and a leader would hand over first, which it could not do in a real failure.
 func (d *demo) moveRaftLeader(ctx context.Context) error {
 	return d.until(ctx, 30*time.Second, "the Raft leader is not at site1", func(ctx context.Context) error {
-		var members httpapi.MembersBody
+		var members adminapi.MembersBody
 		if err := d.api.do(ctx, "GET", "/v1/members?consistent=true", nil, &members); err != nil {
 			return err
 		}

@@ -15,7 +15,6 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // full says whether the campaigns run in full, as `make integration RUN=api` has it, or by a sample.
@@ -110,9 +109,9 @@ func (r *rig) url(path string) string { return r.Nodes[0].URL() + path }
 // principal declares an access.Person or an access.Program, and returns a token of theirs. r.Issue makes a certificate.
 func (r *rig) principal(name, kind string, roles ...api.Grant) string {
 	r.t.Helper()
-	order := must.Get(json.Marshal(httpapi.PrincipalOrder{Kind: kind, Roles: append([]api.Grant{}, roles...), Reason: "the laboratory"}))(r.t)
+	order := must.Get(json.Marshal(api.PrincipalOrder{Kind: kind, Roles: append([]api.Grant{}, roles...), Reason: "the laboratory"}))(r.t)
 	url := r.url("/v1/access/principals/" + name)
-	var made httpapi.TokenBody
+	var made api.TokenBody
 	must.NoError(r.t, r.admin().OK(r.t.Context(), "PUT", url, string(order), nil))
 	must.NoError(r.t, r.admin().OK(r.t.Context(), "POST", url+"/tokens", `{"text":"the laboratory"}`, &made))
 	r.WaitCurrent(r.t)

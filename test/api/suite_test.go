@@ -23,8 +23,8 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const suiteConfig = `
@@ -97,7 +97,7 @@ func TestSuite(t *testing.T) {
 		tokens[role] = r.principal("the-"+role, access.Person, api.Grant{Role: role})
 	}
 	r.principal("eve1", access.Person, api.Grant{Role: "viewer"})
-	var declared httpapi.ConfigBody
+	var declared adminapi.ConfigBody
 	must.NoError(t, r.admin().OK(t.Context(), "GET", r.url("/v1/config"), "", &declared))
 	description := fetch(t, r.admin(), r.Nodes[0], "openapi-3.0.json") + "/openapi-3.0.json"
 	plan := map[string]any{

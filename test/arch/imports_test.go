@@ -65,8 +65,9 @@ var uses = map[string][]string{
 	"witness/zone":            {"dnsfailover"},
 	"witness/alert/condition": {"witness/drift"},
 	"witness/drift":           {"image/update", "hw"},
-	"witness/httpapi":         {"witness/page", "witness/alert/condition", "witness/manifest", "witness/member/enrol", "witness/cluster/forecast", "witness/cluster/report", "witness/recovery/report", "witness/topology", "witness/drift", "hw", "fencing"},
-	"witness/doctor":          {"witness/drift", "witness/httpapi", "hw"},
+	"witness/httpapi":         {"witness/adminapi", "witness/page", "witness/alert/condition", "witness/manifest", "witness/member/enrol", "witness/cluster/forecast", "witness/cluster/report", "witness/recovery/report", "witness/topology", "witness/drift", "hw", "fencing"},
+	"witness/doctor":          {"witness/drift", "witness/adminapi", "hw"},
+	"witness/adminapi":        {"witness/manifest", "witness/cluster/forecast", "witness/cluster/report", "witness/topology", "witness/drift", "hw"},
 	"witness/metrics":         {"witness/backup", "witness/cluster/forecast", "witness/cluster/report", "witness/drift", "hw"},
 	"witness/audit/trail":     {"hw"},
 	"witness/access/rejected": {"witness/drift"},
@@ -95,6 +96,9 @@ var uses = map[string][]string{
 
 	"witness/alert/send": {"witness/recovery/webhook", "witness/recovery/drain"}, // and receivers are called as webhooks are
 }
+
+// httpapiImporters lists the only packages that may import the HTTP handlers outside test files.
+var httpapiImporters = []string{"witness/daemon", "test/lab/memapi"}
 
 func TestImports(t *testing.T) {
 	files := goFiles(t)
@@ -138,6 +142,12 @@ func TestRules(t *testing.T) {
 		{"fencing/pdu", "github.com/quorate/quorate/fencing/redfish"},
 		{"witness/cluster", "github.com/quorate/quorate/internal/atomicfile"},
 		{"internal/atomicfile", "github.com/quorate/quorate/witness"},
+		{"cmd/witnessctl/cli", "github.com/quorate/quorate/witness/httpapi"},
+		{"witness/doctor", "github.com/quorate/quorate/witness/httpapi"},
+		{"witness/adminapi", "github.com/quorate/quorate/witness/httpapi"},
+		{"witness/api", "github.com/quorate/quorate/witness/adminapi"},
+		{"witness/client", "github.com/quorate/quorate/witness/adminapi"},
+		{"witness/agent/task", "github.com/quorate/quorate/witness/adminapi"},
 		{"attic", "os"},
 	} {
 		if refuses(pair[0], pair[1]) == "" {
@@ -172,6 +182,8 @@ func refuses(dir, path string) string {
 		return dir + " is pure: the standard library only"
 	case strings.HasPrefix(path, "github.com/hashicorp/raft") && !within(dir, "witness/raft") && rule != "test":
 		return "only witness/raft knows the Raft library"
+	case ours && within(own, "witness/httpapi") && !slices.Contains(httpapiImporters, dir):
+		return "only the daemon imports the HTTP handlers; use the types in witness/api or witness/adminapi"
 	case !ours, dependsOn(dir, own):
 		return ""
 	case within(own, "internal") && !core: // Every package but the deterministic ones may use these.

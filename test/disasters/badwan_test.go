@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/pacemaker"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 const (
@@ -60,11 +60,11 @@ func TestBadWAN(t *testing.T) {
 	clients.stopAndVerify(t)
 }
 
-func (d *deployment) readViews(t *testing.T) map[string]httpapi.ClusterView {
+func (d *deployment) readViews(t *testing.T) map[string]adminapi.ClusterView {
 	t.Helper()
-	views := map[string]httpapi.ClusterView{}
+	views := map[string]adminapi.ClusterView{}
 	for _, name := range []string{clusterName, leaseName, corosyncName} {
-		views[name] = lab.Await(t, lab.Bound, name, func(ctx context.Context) (httpapi.ClusterView, error) {
+		views[name] = lab.Await(t, lab.Bound, name, func(ctx context.Context) (adminapi.ClusterView, error) {
 			return d.queryView(ctx, name)
 		})
 	}

@@ -15,11 +15,11 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/manifest"
 )
 
@@ -69,20 +69,20 @@ func (d *deployment) liftRateLimits(t *testing.T) {
 	d.store.Apply(t, string(must.Get(manifest.Render(&witness.Config{Clusters: []cluster.ClusterSpec{spec}}))(t)))
 }
 
-func (d *deployment) queryOverview(ctx context.Context, name string) (o httpapi.ClusterOverview, err error) {
+func (d *deployment) queryOverview(ctx context.Context, name string) (o adminapi.ClusterOverview, err error) {
 	err = d.store.Get(ctx, "/v1/clusters/"+name+"/overview?consistent=true", &o)
 	return o, err
 }
 
-func (d *deployment) queryView(ctx context.Context, name string) (httpapi.ClusterView, error) {
-	var body struct{ Cluster httpapi.ClusterView }
+func (d *deployment) queryView(ctx context.Context, name string) (adminapi.ClusterView, error) {
+	var body struct{ Cluster adminapi.ClusterView }
 	err := d.store.Get(ctx, "/v1/clusters/"+name+"?consistent=true", &body)
 	return body.Cluster, err
 }
 
-func (d *deployment) view(t *testing.T) httpapi.ClusterView {
+func (d *deployment) view(t *testing.T) adminapi.ClusterView {
 	t.Helper()
-	return lab.Await(t, lab.Bound, "a response of the witnesses", func(ctx context.Context) (httpapi.ClusterView, error) {
+	return lab.Await(t, lab.Bound, "a response of the witnesses", func(ctx context.Context) (adminapi.ClusterView, error) {
 		return d.queryView(ctx, clusterName)
 	})
 }

@@ -24,7 +24,7 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 // slirp is the address that the DHCP server of QEMU gives to the first machine.
@@ -153,7 +153,7 @@ func (m *vm) checkEtcd(ctx context.Context, t *testing.T, who *tls.Config) {
 
 // checkSettings makes the address of DHCP a fixed one: witness and network start anew.
 func (m *vm) checkSettings(ctx context.Context, t *testing.T, who *tls.Config) {
-	var body httpapi.TrialBody
+	var body adminapi.TrialBody
 	text, err := m.ask(ctx, who, "POST", "/v1/appliance", `{"settings": {"address": "`+slirp+`/24"}}`)
 	must.NoError(t, errors.Join(err, json.Unmarshal([]byte(text), &body)))
 	err = lab.UntilEvery(ctx, bootBound, gently, "the end of the trial", func(ctx context.Context) error {

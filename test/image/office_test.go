@@ -20,7 +20,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 // office is a rack with dnsmasq and chrony on the desk, which has the addresses .100 and .101.
@@ -138,7 +138,7 @@ func (o *office) undisturbed(scene func()) {
 		done.Go(func() {
 			asked, longest := 0, time.Duration(0)
 			for term := uint64(0); ctx.Err() == nil; time.Sleep(250 * time.Millisecond) {
-				var s httpapi.StatusBody
+				var s adminapi.StatusBody
 				began := time.Now()
 				res, err := client.Get("https://" + m.address + ":8080/v1/status?consistent=1")
 				if err == nil {

@@ -28,9 +28,10 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/qdevice"
 	"github.com/quorate/quorate/test/qnetdca"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/agent/qdevice/client"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // rack is a network of machines, with a host beside them from which the test looks.
@@ -98,7 +99,7 @@ func (r *rack) votes(machines ...*vm) {
 	for _, m := range machines {
 		until(r.t, 2*bootBound, "a full quorum at "+m.address, func(ctx context.Context) error {
 			raw, err := m.ask(ctx, r.who, "GET", "/v1/status", "")
-			var s httpapi.StatusBody
+			var s adminapi.StatusBody
 			if err = errors.Join(err, json.Unmarshal([]byte(raw), &s)); err != nil {
 				return err
 			}
@@ -218,7 +219,7 @@ func (r *rack) founding() []image.File {
 
 // invite returns a token for a new witness.
 func (r *rack) invite(name string) string {
-	var answer httpapi.InviteAnswer
+	var answer api.InviteAnswer
 	r.until("an invitation", func(context.Context) error { return r.ctl(&answer, "member", "invite", name) })
 	return answer.Token
 }

@@ -17,8 +17,8 @@ import (
 
 	"github.com/quorate/quorate/image"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/backup"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // disaster is a rack whose owner has a backup.
@@ -27,7 +27,7 @@ type disaster struct {
 	image    *image.Appliance
 	safe     map[string][]byte // the files of a restore
 	database *tls.Config
-	before   httpapi.StatusBody
+	before   adminapi.StatusBody
 }
 
 // TestAllAreLost loses three appliances and restores them onto three new ones. Then two of these
@@ -80,7 +80,7 @@ func (l *disaster) do(out any, args ...string) {
 	l.until(strings.Join(args, " "), func(context.Context) error { return l.ctl(out, args...) })
 }
 
-func (l *disaster) status(m *vm) (s httpapi.StatusBody) {
+func (l *disaster) status(m *vm) (s adminapi.StatusBody) {
 	l.until("the status", func(ctx context.Context) error {
 		raw, err := m.ask(ctx, l.who, "GET", "/v1/status", "")
 		return errors.Join(err, json.Unmarshal([]byte(raw), &s))

@@ -18,9 +18,9 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/probe"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 var allFailures = flag.Bool("all-failures", false, "measure every kind of failure, which takes half an hour")
@@ -208,7 +208,7 @@ func (s *stack) compareDurations(t *testing.T, f failure) {
 	}
 	old := s.leader(t)
 	before := s.waitRun(t, "the history", func(*api.Run) bool { return true })
-	var overview httpapi.ClusterOverview
+	var overview adminapi.ClusterOverview
 	must.NoError(t, s.witnesses.Get(t.Context(), "/v1/clusters/"+scope+"/overview", &overview))
 	late := newLateness()
 	start := time.Now()

@@ -19,9 +19,9 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // accessConfig has two clusters. Their devices are a person with a screwdriver, so
@@ -111,7 +111,7 @@ func (r *accessRig) escalation(t *testing.T) {
 	machine.want(403, "access.witness", "POST", "/v1/leader", `{}`)
 	machine.want(403, "access.witness", "POST", "/v1/fences", `{"op":"off","host":"crm1","reason":"x"}`)
 	// What somebody writes as their name stands beside who they are, and never in its place.
-	var out httpapi.RequestBody
+	var out adminapi.RequestBody
 	if code, raw := fencer.call("POST", "/v1/fences", `{"op":"off","host":"crm2","by":"admin","reason":"x"}`, &out); code != 202 || out.Request.Principal != "crm-fencer" || out.Request.By != "crm-fencer (admin)" {
 		t.Errorf("%d %s", code, raw)
 	}
@@ -190,7 +190,7 @@ func (r *accessRig) twoTokens(t *testing.T) {
 	bot := r.principal("annas-bot", access.Program, "anna", api.Grant{Role: "admin"})
 	bob := r.principal("bob", access.Person, "", api.Grant{Role: "approver"})
 	for _, asker := range []string{anna, bot} {
-		var out httpapi.RequestBody
+		var out adminapi.RequestBody
 		if code, raw := r.with(asker).call("POST", "/v1/fences", `{"op":"off","host":"pay2","reason":"x","wait":"60s"}`, &out); code != 202 || out.Request.Status != cluster.StatusApproval {
 			t.Fatalf("%d %s", code, raw)
 		}
@@ -366,7 +366,7 @@ func TestFirstPrincipalTakesNothingDown(t *testing.T) {
 		return err
 	}
 	must.NoError(t, write("/service/crm/config"))
-	var first httpapi.TokenBody
+	var first api.TokenBody
 	if code, raw := r.admin.call("PUT", "/v1/access/principals/anna", `{"kind":"person","roles":[{"role":"admin"}],"reason":"x"}`, &first); code != 200 || first.Token == "" {
 		t.Fatalf("%d %s", code, raw)
 	}

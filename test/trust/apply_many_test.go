@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 var manyClusters = flag.Int("clusters", 1000, "how many clusters TestApplyMany declares; with more, a change of leader fails it")
@@ -38,7 +38,7 @@ func TestApplyMany(t *testing.T) {
 		t.Logf("%v of %d bytes: %s", args, len(in), time.Since(began))
 	}
 	term := func(at int) uint64 { // when that witness has applied everything
-		var s httpapi.StatusBody
+		var s adminapi.StatusBody
 		r.eventually("status", func() error {
 			return r.admin.at(at).answers(200, "GET", "/v1/status?consistent=1", "", &s)
 		})

@@ -22,7 +22,7 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 // attacker sits on a machine of its own, and may have certificates.
@@ -240,7 +240,7 @@ type eventList struct {
 
 func (r *rig) events() uint64 {
 	r.t.Helper()
-	s := must.Get(ask[httpapi.StatusBody](r, "w1", "witnessctl status"))(r.t)
+	s := must.Get(ask[adminapi.StatusBody](r, "w1", "witnessctl status"))(r.t)
 	return s.LastEvent
 }
 

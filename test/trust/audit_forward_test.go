@@ -22,7 +22,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // rsyslog is Debian's, with TLS.
@@ -132,7 +132,7 @@ func TestForwardingToRsyslog(t *testing.T) {
 func (a *auditTrio) forwarded(r *rsyslog, first uint64) uint64 {
 	a.t.Helper()
 	a.eventually("the collector has all events", func() error {
-		body, err := auditJSON[httpapi.AuditBody](a, "audit", "status")
+		body, err := auditJSON[api.AuditBody](a, "audit", "status")
 		if err != nil {
 			return err
 		}

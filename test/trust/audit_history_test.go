@@ -16,7 +16,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/lab/etcdclient"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const auditDeclared = `
@@ -95,8 +95,8 @@ func (a *auditTrio) declare(more string) {
 }
 
 // audit returns what one witness says of its archive.
-func (a *auditTrio) audit(n *lab.Node) (httpapi.AuditBody, error) {
-	return auditJSON[httpapi.AuditBody](a, "audit", "status", "--server", n.URL())
+func (a *auditTrio) audit(n *lab.Node) (api.AuditBody, error) {
+	return auditJSON[api.AuditBody](a, "audit", "status", "--server", n.URL())
 }
 
 // archived waits until a witness has archived all events.

@@ -12,6 +12,8 @@ import (
 
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -39,13 +41,13 @@ var httpInputs = map[string]string{
 const leaseCall = `{"member":"c1","session":"0123456789","report":{}}`
 
 func (r *callsRig) httpDoor() door {
-	var order httpapi.RequestBody
+	var order adminapi.RequestBody
 	for _, host := range []string{"pay1", "crm1"} {
 		if _, text := r.admin.call("POST", "/v1/fences", `{"op":"off","host":"`+host+`","reason":"test"}`, &order); order.Request == nil {
 			r.t.Fatal(text)
 		}
 	}
-	var waits httpapi.ExecutionBody
+	var waits api.ExecutionBody
 	r.admin.want(200, "", "PATCH", "/v1/config", "plans: [{name: rest, clusters: [crm], steps: [{id: rest, kind: wait, for: 1h}]}]")
 	if _, text := r.admin.call("POST", "/v1/plans/rest/executions", `{"reason":"test"}`, &waits); waits.Execution == nil {
 		r.t.Fatal(text)

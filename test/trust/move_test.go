@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 // rewrite replaces text in the configuration of a witness.
@@ -104,7 +104,7 @@ func TestMoveInAFixedSet(t *testing.T) {
 	r.invite("")
 	var lead string
 	r.until("a leader", func() error {
-		s, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
+		s, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
 		lead = s.Leader
 		return errors.Join(err, lab.Has(lead, "w"))
 	})

@@ -8,7 +8,7 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 // With one witness down, join says by its exit code whether to try again, and a
@@ -68,7 +68,7 @@ func TestNewcomers(t *testing.T) {
 	ends("again", "witnessctl join "+good+" --name w7 --address 10.0.9.66", 2, "was used by w4")
 	replaced := make(chan error, 1)
 	go func() {
-		_, err := ask[httpapi.MembersBody](r, "w1", "witnessctl member replace w4 w7 10.0.9.66:7400 --timeout 1m")
+		_, err := ask[adminapi.MembersBody](r, "w1", "witnessctl member replace w4 w7 10.0.9.66:7400 --timeout 1m")
 		replaced <- err
 	}()
 	r.until("the address is free", func() error {

@@ -13,8 +13,8 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const restoreConfig = `backup: {recipients: [%s]}
@@ -60,7 +60,7 @@ func TestRestoreCluster(t *testing.T) {
 	if err != nil || !checked.Signed {
 		t.Fatalf("verify: %+v, %v", checked, err)
 	}
-	before := must.Get(ask[httpapi.StatusBody](r, "w1", "witnessctl status"))(t)
+	before := must.Get(ask[adminapi.StatusBody](r, "w1", "witnessctl status"))(t)
 
 	began := time.Now()
 	for _, name := range []string{"w1", "w2", "w3"} {
@@ -93,7 +93,7 @@ func TestRestoreCluster(t *testing.T) {
 	r.voters("w1", "w4", "w5")
 	t.Logf("RESTORE seconds=%.1f serving=%.1f", time.Since(began).Seconds(), serving.Seconds())
 
-	after, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
+	after, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
 	if err != nil || after.ClusterID == before.ClusterID || after.Config == 0 || after.Index <= 1000*before.Index {
 		t.Errorf("after: %+v, %v", after, err)
 	}
@@ -112,7 +112,7 @@ func TestRestoreCluster(t *testing.T) {
 		r.hosts[name].KillAll(t)
 	}
 	restore()
-	again, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
+	again, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
 	if err != nil || again.ClusterID == after.ClusterID || again.Index <= after.Index || again.Witnesses.Word == health.Protected {
 		t.Errorf("the second restore: %+v, %v; the first one came to entry %d", again, err, after.Index)
 	}

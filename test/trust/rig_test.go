@@ -16,7 +16,8 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // bound is how long anything may take on a busy machine.
@@ -104,7 +105,7 @@ func ask[T any](r *rig, machine, line string) (T, error) {
 func (r *rig) voters(names ...string) {
 	r.t.Helper()
 	r.until(fmt.Sprintf("the votes of %v", names), func() error {
-		s, err := ask[httpapi.StatusBody](r, "w1", "witnessctl status")
+		s, err := ask[adminapi.StatusBody](r, "w1", "witnessctl status")
 		if err != nil {
 			return err
 		}
@@ -143,9 +144,9 @@ func (r *rig) setUp(flags string) {
 // invite returns a token. Until the authority is in the state there is none.
 func (r *rig) invite(flags string) string {
 	r.t.Helper()
-	var got httpapi.InviteAnswer
+	var got api.InviteAnswer
 	r.until("an invitation", func() (err error) {
-		got, err = ask[httpapi.InviteAnswer](r, "w1", "witnessctl member invite"+flags)
+		got, err = ask[api.InviteAnswer](r, "w1", "witnessctl member invite"+flags)
 		return err
 	})
 	return got.Token

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // life is how long the certificates of the witnesses are good for here, so that
@@ -68,7 +68,7 @@ func (r *rig) installedWell() {
 		r.t.Errorf("the client knows one witness only: %v\n%s", err, raw)
 	}
 	r.until("the certificates of all witnesses", func() error {
-		list, err := ask[httpapi.CertsBody](r, "w1", "witnessctl cert list")
+		list, err := ask[api.CertsBody](r, "w1", "witnessctl cert list")
 		seen := 0
 		for _, c := range list.Certificates {
 			if c.Kind == pki.KindWitness {

@@ -13,7 +13,6 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // Anna sleeps, and the leader changes: Bob is next in line, each is told once, and the report says so.
@@ -44,12 +43,12 @@ receivers:
 - {name: bob, driver: webhook, severity: critical, after: 3s, settings: {url: %[1]s/bob}}
 - {name: carl, driver: webhook, severity: critical, after: 20m, settings: {url: %[1]s/carl}}`, pagers.URL))
 	c.until(http.StatusOK, 0, "POST", "/v1/drills/pager/run", `{"by":"dora","reason":"practice"}`)
-	waitFor(t, "the test alert", func() bool { return len(get[httpapi.AlertsBody](t, c.nodes[0], "/v1/alerts").Alerts) > 0 })
+	waitFor(t, "the test alert", func() bool { return len(get[api.AlertsBody](t, c.nodes[0], "/v1/alerts").Alerts) > 0 })
 	c.move()
 	told("1 1 0")
 	var id uint64
 	waitFor(t, "the record of both", func() bool {
-		a := get[httpapi.AlertsBody](t, c.nodes[0], "/v1/alerts").Alerts[0]
+		a := get[api.AlertsBody](t, c.nodes[0], "/v1/alerts").Alerts[0]
 		id = a.ID
 		told := map[string]int{}
 		for _, d := range a.Deliveries {
@@ -61,7 +60,7 @@ receivers:
 	told("2 2 0")
 	var result *api.DrillResult
 	waitFor(t, "the result", func() bool {
-		result = get[httpapi.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].Last
+		result = get[api.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].Last
 		return result != nil
 	})
 	must.Contain(t, ctl(fmt.Sprint("report ", result.ID)), "PASSED", "bob has acknowledged the test alert: awake", "receiver anna has taken", "receiver bob has taken")

@@ -14,6 +14,8 @@ import (
 	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/backup"
 	"github.com/quorate/quorate/witness/host/drivers"
 	"github.com/quorate/quorate/witness/host/fence"
@@ -69,7 +71,7 @@ func (b httpBackend) Node() httpapi.NodeInfo {
 	}
 	info.Quorum = leader != "" && !b.Behind()
 	for _, m := range b.Members() {
-		info.Members = append(info.Members, httpapi.NodeMember{
+		info.Members = append(info.Members, adminapi.NodeMember{
 			Name: m.Name, Peer: m.PeerAddr, API: m.Meta["http"], Version: m.Meta["version"], Voter: m.Voter, Appliance: m.Meta[metaAppliance] == "true",
 			Alive: m.Alive(), Site: m.Meta["site"], Trips: m.RTT, Impaired: m.Impaired,
 		})
@@ -82,9 +84,9 @@ type backups struct{ schedule *backup.Schedule }
 
 func (b backups) Make() ([]byte, error) { return b.schedule.Make() }
 
-func (b backups) Status() httpapi.BackupStatus {
+func (b backups) Status() api.BackupStatus {
 	st := b.schedule.Status()
-	out := httpapi.BackupStatus{Recipients: len(b.schedule.State().Config.Backup.Recipients), Dir: st.Dir, Copies: st.Copies, Late: st.Late, Fault: st.Fault}
+	out := api.BackupStatus{Recipients: len(b.schedule.State().Config.Backup.Recipients), Dir: st.Dir, Copies: st.Copies, Late: st.Late, Fault: st.Fault}
 	if !st.Last.IsZero() {
 		out.Last, out.LastAge = st.Last.UTC(), time.Since(st.Last).Seconds()
 	}
@@ -92,29 +94,29 @@ func (b backups) Status() httpapi.BackupStatus {
 }
 
 // qnetdInfo returns what the HTTP API tells of the port, or nil without one.
-func (p *parts) qnetdInfo() func() httpapi.QnetdInfo {
+func (p *parts) qnetdInfo() func() api.QnetdInfo {
 	q := p.qnetd
 	if q == nil {
 		return nil
 	}
-	return func() httpapi.QnetdInfo {
-		return httpapi.QnetdInfo{Address: q.Addr(), TLS: q.TLS.Mode, CertRequired: q.TLS.CertRequired, Clients: q.Clients(), Contact: q.Contact.Seconds()}
+	return func() api.QnetdInfo {
+		return api.QnetdInfo{Address: q.Addr(), TLS: q.TLS.Mode, CertRequired: q.TLS.CertRequired, Clients: q.Clients(), Contact: q.Contact.Seconds()}
 	}
 }
 
 // fenceTest asks the fence devices of a host from here, as the API shows it.
-func fenceTest(b *backend, f *fence.Fencer, c *fence.Checker) func(context.Context, string) (httpapi.FenceTest, error) {
-	return func(ctx context.Context, host string) (httpapi.FenceTest, error) {
+func fenceTest(b *backend, f *fence.Fencer, c *fence.Checker) func(context.Context, string) (api.FenceTest, error) {
+	return func(ctx context.Context, host string) (api.FenceTest, error) {
 		res, err := f.Check(ctx, b.State(), host)
 		if err != nil {
-			return httpapi.FenceTest{}, err
+			return api.FenceTest{}, err
 		}
 		c.Tested(ctx, &res)
-		out := httpapi.FenceTest{Host: host, State: string(res.State), Devices: []httpapi.DeviceTest{}}
+		out := api.FenceTest{Host: host, State: string(res.State), Devices: []api.DeviceTest{}}
 		for i := range res.Devices {
 			d := &res.Devices[i]
 			trust := b.State().Trust(host, d.Device)
-			test := httpapi.DeviceTest{
+			test := api.DeviceTest{
 				Device: d.Device, Level: d.Level, Ready: d.Ready, State: string(d.State), Found: d.Found, Follows: trust.Follows,
 				Faults: append([]string{}, d.Faults...), Warnings: append([]string{}, d.Warnings...), Took: d.Took.Seconds(),
 			}
@@ -132,17 +134,17 @@ const declaredTime = 20 * time.Second
 
 // declaredDevices asks the fence devices of a configuration from here, before it holds. A relay on the board of another
 // witness is for that one to ask.
-func declaredDevices(node string, f *fence.Fencer) func(context.Context, *witness.Config, []string) map[string]httpapi.DeviceTest {
-	return func(ctx context.Context, cfg *witness.Config, names []string) map[string]httpapi.DeviceTest {
+func declaredDevices(node string, f *fence.Fencer) func(context.Context, *witness.Config, []string) map[string]api.DeviceTest {
+	return func(ctx context.Context, cfg *witness.Config, names []string) map[string]api.DeviceTest {
 		ctx, cancel := context.WithTimeout(ctx, declaredTime)
 		defer cancel()
 		names = slices.DeleteFunc(slices.Clone(names), func(name string) bool {
 			d := cfg.Device(name)
 			return d == nil || d.Driver == "gpio" && d.Settings["witness"] != node
 		})
-		out := map[string]httpapi.DeviceTest{}
+		out := map[string]api.DeviceTest{}
 		for name, d := range f.CheckDeclared(ctx, cfg, names) {
-			out[name] = httpapi.DeviceTest{Device: name, Ready: d.Ready, Certain: d.Certain, State: string(d.State), Found: d.Found, Faults: d.Faults, Warnings: d.Warnings}
+			out[name] = api.DeviceTest{Device: name, Ready: d.Ready, Certain: d.Certain, State: string(d.State), Found: d.Found, Faults: d.Faults, Warnings: d.Warnings}
 		}
 		return out
 	}

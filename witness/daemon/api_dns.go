@@ -6,12 +6,12 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/dnsfailover"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/zone/view"
 )
 
 // trace explains the answer that this witness gives now, or would give if it served DNS.
-func (p *parts) trace(name, typ string, client netip.Addr) (*httpapi.Trace, error) {
+func (p *parts) trace(name, typ string, client netip.Addr) (*api.Trace, error) {
 	s := p.zones.Node.State()
 	explain := func() (*dnsfailover.Trace, error) {
 		return p.zones.View().Trace(name, typ, p.zones.Contact(), client)
@@ -23,9 +23,9 @@ func (p *parts) trace(name, typ string, client netip.Addr) (*httpapi.Trace, erro
 	if err != nil {
 		return nil, err
 	}
-	out := &httpapi.Trace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, Notice: t.Notice, View: t.Index}
+	out := &api.Trace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, Notice: t.Notice, View: t.Index}
 	for _, st := range t.Steps {
-		step := httpapi.TraceStep{Name: st.Name, Zone: st.Zone, How: view.How(s, &st)}
+		step := api.TraceStep{Name: st.Name, Zone: st.Zone, How: view.How(s, &st)}
 		if st.Cluster != "" {
 			step.Why, step.Entry = view.Why(s, st.Cluster, st.Role)
 		}
@@ -35,16 +35,16 @@ func (p *parts) trace(name, typ string, client netip.Addr) (*httpapi.Trace, erro
 }
 
 // propagation returns what the API shows of how changes spread; nil without a DNS server.
-func (p *parts) propagation() func() []httpapi.Spread {
+func (p *parts) propagation() func() []api.Spread {
 	if p.dns == nil {
 		return nil
 	}
-	return func() []httpapi.Spread {
-		out := []httpapi.Spread{}
+	return func() []api.Spread {
+		out := []api.Spread{}
 		for _, sp := range p.dns.Propagation() {
-			change := httpapi.Spread{Name: sp.Name, Index: sp.Index, Time: sp.At.UTC(), TTL: sp.TTL, More: sp.More, Resolvers: []httpapi.Fetch{}}
+			change := api.Spread{Name: sp.Name, Index: sp.Index, Time: sp.At.UTC(), TTL: sp.TTL, More: sp.More, Resolvers: []api.Fetch{}}
 			for _, fetch := range sp.Resolvers {
-				change.Resolvers = append(change.Resolvers, httpapi.Fetch{Resolver: fetch.Resolver.String(), After: fetch.After.Seconds()})
+				change.Resolvers = append(change.Resolvers, api.Fetch{Resolver: fetch.Resolver.String(), After: fetch.After.Seconds()})
 			}
 			out = append(out, change)
 		}

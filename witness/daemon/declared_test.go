@@ -13,6 +13,7 @@ import (
 	"github.com/quorate/quorate/fencing/simulated"
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/host/drivers"
 	"github.com/quorate/quorate/witness/host/fence"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -31,14 +32,14 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 	api := httpapi.New(httpapi.Options{
 		Backend: memapi.New(httpapi.NodeInfo{Name: "w1", Quorum: true}), Checks: drivers.Checks(fencer.CheckSettings), DeclaredDevices: declaredDevices("w1", fencer),
 	})
-	validate := func(lines ...string) httpapi.Checked {
+	validate := func(lines ...string) adminapi.Checked {
 		t.Helper()
 		body := "devices:\n" + strings.Join(lines, "\n") + "\n"
 		req := httptest.NewRequest(http.MethodPost, "/v1/config/validate?devices=true", strings.NewReader(body))
 		req.Header.Set("Content-Type", "application/yaml")
 		w := httptest.NewRecorder()
 		api.ServeHTTP(w, req)
-		var out httpapi.Checked
+		var out adminapi.Checked
 		if err := json.Unmarshal(w.Body.Bytes(), &out); err != nil || w.Code != http.StatusOK {
 			t.Fatalf("%d %s: %v", w.Code, w.Body, err)
 		}

@@ -17,7 +17,8 @@ import (
 
 	"github.com/quorate/quorate/fencing/simulated"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // withBMC serves a BMC, and returns it with the configuration in which it fences db1.
@@ -43,7 +44,7 @@ func TestFencingByThreeWitnesses(t *testing.T) {
 	c.apply(1, config)
 	for i := range c.nodes {
 		c.eventually(name(i)+" can use the BMC", func() error {
-			var body struct{ Test httpapi.FenceTest }
+			var body struct{ Test api.FenceTest }
 			status, raw := c.call(i, "POST", "/v1/hosts/db1/fence-test", "")
 			if err := json.Unmarshal(raw, &body); err != nil || status != http.StatusOK || len(body.Test.Devices) != 1 || !body.Test.Devices[0].Ready {
 				return fmt.Errorf("%d %s (%w)", status, raw, err)
@@ -52,7 +53,7 @@ func TestFencingByThreeWitnesses(t *testing.T) {
 		})
 	}
 	status, raw := c.call(2, "POST", "/v1/fences", `{"op":"reboot","host":"db1","by":"anna","reason":"test","key":"k","wait":"2m"}`)
-	var done httpapi.RequestBody
+	var done adminapi.RequestBody
 	if err := json.Unmarshal(raw, &done); err != nil || status != http.StatusOK || done.Request.Status != "done" || done.Request.Off == "" {
 		t.Fatalf("reboot: %d %s (%v)", status, raw, err)
 	}
@@ -64,7 +65,7 @@ func TestFencingByThreeWitnesses(t *testing.T) {
 		t.Errorf("rotate: %d %s", status, raw)
 	}
 	c.eventually("the secret is sealed anew", func() error {
-		body := get[httpapi.SecretsBody](t, c.nodes[1], "/v1/secrets")
+		body := get[api.SecretsBody](t, c.nodes[1], "/v1/secrets")
 		return unless(body.Version == 2 && body.Sealed == 1 && body.Old == 0 && body.Clear == 0, body)
 	})
 	if status, raw := c.call(0, "POST", "/v1/fences", `{"op":"off","host":"db1","by":"anna","reason":"test","wait":"2m"}`); status != http.StatusOK {
@@ -114,7 +115,7 @@ func TestRebootGoesOnElsewhere(t *testing.T) {
 	waitFor(t, "the machine is told to go off", func() bool { return len(bmc.Commands()) > 0 })
 	c.stop[leader]() // the machine needs 3 s more: the proof is for somebody else to find
 	c.eventually("the reboot is over", func() error {
-		var body httpapi.RequestBody
+		var body adminapi.RequestBody
 		status, raw := c.call(other, "POST", "/v1/fences", strings.Replace(order, `"key"`, `"wait":"20s","key"`, 1))
 		if err := json.Unmarshal(raw, &body); err != nil || status != http.StatusOK || body.Request.Off == "" || body.Action.Kind != "fence-on" {
 			return fmt.Errorf("%d %s (%w)", status, raw, err)

@@ -11,9 +11,9 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/hw/supervise"
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // TestHardware: the machine is told of by the API, the status and the other
@@ -32,11 +32,11 @@ func TestHardware(t *testing.T) {
 		}
 		s, stop := serve(t, cfg, quietly)
 		waitFor(t, "the lamp shows a leader", func() bool { return lamp("trigger") == "timer" && lamp("delay_on") == "1900" })
-		told := get[httpapi.HardwareBody](t, s, "/v1/hardware")
+		told := get[adminapi.HardwareBody](t, s, "/v1/hardware")
 		if told.Node != "w1" || told.LastEnd != want || told.Protected || len(told.Troubles) != 1 || !slices.Equal(told.LEDs, []string{"ACT"}) {
 			t.Errorf("%+v", told)
 		}
-		status := get[httpapi.StatusBody](t, s, "/v1/status")
+		status := get[adminapi.StatusBody](t, s, "/v1/status")
 		if !strings.Contains(status.Machine, "unprotected") ||
 			!slices.ContainsFunc(status.Attention, func(a api.Condition) bool { return strings.Contains(a.Sentence(), "w1: no watchdog protects it") }) {
 			t.Errorf("%q %+v", status.Machine, status.Attention)
@@ -56,9 +56,9 @@ func TestDrift(t *testing.T) {
 	c := startTrio(t)
 	// The ports are those of the whole machine, where other tests open some between two reports.
 	elsewhere := func(d drift.Difference) bool { return d.ID == "drift.sockets" }
-	var body httpapi.DriftBody
+	var body adminapi.DriftBody
 	c.eventually("three reports", func() error {
-		body = get[httpapi.DriftBody](t, c.nodes[1], "/v1/drift")
+		body = get[adminapi.DriftBody](t, c.nodes[1], "/v1/drift")
 		return unless(len(body.Reports) == 3, body.Findings)
 	})
 	if len(slices.DeleteFunc(body.Findings, elsewhere)) != 0 {
@@ -73,7 +73,7 @@ func TestDrift(t *testing.T) {
 	if found = slices.DeleteFunc(slices.Clone(found), elsewhere); len(found) != 1 || found[0].ID != "drift.silent" || !slices.Equal(found[0].Nodes, []string{"w3"}) {
 		t.Errorf("with w3 away: %+v", found)
 	}
-	status := get[httpapi.StatusBody](t, c.nodes[0], "/v1/status")
+	status := get[adminapi.StatusBody](t, c.nodes[0], "/v1/status")
 	if !slices.ContainsFunc(status.Attention, func(a api.Condition) bool { return strings.Contains(a.Text, "w3 gives no report") }) {
 		t.Errorf("the status does not tell: %+v", status.Attention)
 	}

@@ -7,17 +7,17 @@ import (
 	"net/url"
 	"slices"
 
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
 )
 
 // Witnesses is what the witnesses have answered.
 type Witnesses struct {
-	Status map[string]*httpapi.StatusBody // by URL of the witness that answers
-	Errs   map[string]error               // of those that do not
-	Best   *httpapi.StatusBody            // of one with a quorum, if there is any
+	Status map[string]*adminapi.StatusBody // by URL of the witness that answers
+	Errs   map[string]error                // of those that do not
+	Best   *adminapi.StatusBody            // of one with a quorum, if there is any
 }
 
 // WitnessChecks ask the witnesses over their API.
@@ -45,7 +45,7 @@ func checkReach(_ context.Context, c *Witnesses) (out []api.Condition) {
 
 // howToStart is for a witness that does not answer. The others may know what kind of machine it is.
 func (c *Witnesses) howToStart(server string) string {
-	if c.Best != nil && slices.ContainsFunc(c.Best.Members, func(m httpapi.NodeMember) bool { return m.Appliance && m.API == server }) {
+	if c.Best != nil && slices.ContainsFunc(c.Best.Members, func(m adminapi.NodeMember) bool { return m.Appliance && m.API == server }) {
 		return "look at power, cable and screen of that appliance"
 	}
 	return "start the witness there (an appliance's screen says why it stopped, elsewhere `journalctl -u witnessd`)"
@@ -58,7 +58,7 @@ func checkMember(_ context.Context, c *Witnesses) []api.Condition {
 	var out []api.Condition
 	for _, server := range slices.Sorted(maps.Keys(c.Status)) {
 		name := c.Status[server].Node
-		if slices.ContainsFunc(c.Best.Members, func(m httpapi.NodeMember) bool { return m.Name == name }) {
+		if slices.ContainsFunc(c.Best.Members, func(m adminapi.NodeMember) bool { return m.Name == name }) {
 			continue
 		}
 		steps := []api.Remedy{{Text: "if it was removed, or is not wanted:", On: name, Run: "systemctl disable --now witnessd"}}
@@ -74,7 +74,7 @@ func checkMember(_ context.Context, c *Witnesses) []api.Condition {
 }
 
 func checkState(_ context.Context, c *Witnesses) []api.Condition {
-	var seen []*httpapi.StatusBody
+	var seen []*adminapi.StatusBody
 	for _, server := range slices.Sorted(maps.Keys(c.Status)) {
 		s := c.Status[server]
 		for _, o := range seen {

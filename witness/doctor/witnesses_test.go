@@ -5,18 +5,18 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // What the transcripts cannot show, since their witnesses are one.
 func TestClusterChecks(t *testing.T) {
-	m := func(names ...string) *httpapi.StatusBody {
-		s := &httpapi.StatusBody{Witnesses: health.Health{Word: health.Protected}}
+	m := func(names ...string) *adminapi.StatusBody {
+		s := &adminapi.StatusBody{Witnesses: health.Health{Word: health.Protected}}
 		for _, n := range names {
-			s.Members = append(s.Members, httpapi.NodeMember{Name: n, Voter: true, Alive: true})
+			s.Members = append(s.Members, adminapi.NodeMember{Name: n, Voter: true, Alive: true})
 		}
 		return s
 	}
@@ -30,8 +30,8 @@ func TestClusterChecks(t *testing.T) {
 		{"all is well", Witnesses{Best: m("a", "b", "c")}, ""},
 		{"a witness has left", Witnesses{Best: left}, ""},
 		{"and is still asked", Witnesses{Best: left, Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "former"},
-		{"a stranger", Witnesses{Best: m("a", "b", "c"), Status: map[string]*httpapi.StatusBody{"u": {Meta: api.Meta{Node: "d"}}}}, "member"},
-		{"two states", Witnesses{Best: m("a", "b", "c"), Status: map[string]*httpapi.StatusBody{
+		{"a stranger", Witnesses{Best: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{"u": {Meta: api.Meta{Node: "d"}}}}, "member"},
+		{"two states", Witnesses{Best: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{
 			"u": {Meta: api.Meta{Node: "a", Index: 7}, Digest: "1"}, "v": {Meta: api.Meta{Node: "b", Index: 7}, Digest: "2"},
 		}}, "state"},
 	} {

@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -65,7 +66,7 @@ func TestNobodySignsAsSomebodyElse(t *testing.T) {
 	d, _ := guarded(t)
 	order := func(who, body string) api.Request {
 		t.Helper()
-		return *want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", body, "Who", who).Request
+		return *want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", body, "Who", who).Request
 	}
 	if r := order("fencer", `{"op":"off","host":"db3","by":"admin","reason":"x"}`); r.By != "fencer (admin)" || r.Principal != "fencer" {
 		t.Errorf("%+v", r)
@@ -118,17 +119,17 @@ func TestClosedRoles(t *testing.T) {
 // The first principal comes with a token, and everybody else is out from then on.
 func TestFirstPrincipal(t *testing.T) {
 	d := newDemo(t)
-	got := want[httpapi.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/anna", `{"kind":"person","roles":[{"role":"admin"}]}`)
+	got := want[api.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/anna", `{"kind":"person","roles":[{"role":"admin"}]}`)
 	p, _ := d.mem.State().PrincipalOfToken(got.Info.ID)
 	id, hash, ok := access.ParseSecret(access.TokenPrefix, got.Token)
 	if p == nil || p.Name != "anna" || !ok || id != got.Info.ID || hash != p.Token(id).Hash {
 		t.Errorf("%+v", got)
 	}
-	second := want[httpapi.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/bob", `{"kind":"person","roles":[]}`)
+	second := want[api.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/bob", `{"kind":"person","roles":[]}`)
 	if second.Token != "" {
 		t.Errorf("%+v", second)
 	}
-	raw := fmt.Sprintf("%+v", want[httpapi.AccessBody](d, http.StatusOK, "GET", "/v1/access", ""))
+	raw := fmt.Sprintf("%+v", want[api.AccessBody](d, http.StatusOK, "GET", "/v1/access", ""))
 	if strings.Contains(raw, hash) {
 		t.Error("a hash is shown")
 	}

@@ -13,40 +13,34 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// PrincipalBody is one principal.
-type PrincipalBody struct {
-	api.Meta
-	Principal PrincipalView `json:"principal"`
-}
-
 type principalInput struct {
 	Name string `path:"name" maxLength:"63"`
 	ReadInput
 }
 
-func getPrincipal(ctx context.Context, s *witness.State, in *principalInput) (PrincipalBody, error) {
+func getPrincipal(ctx context.Context, s *witness.State, in *principalInput) (api.PrincipalBody, error) {
 	p := s.Principal(in.Name)
 	if p == nil {
-		return PrincipalBody{}, errorf(entry.CodeNotFound, "there is no principal %q; `witnessctl access list` shows them", in.Name)
+		return api.PrincipalBody{}, errorf(entry.CodeNotFound, "there is no principal %q; `witnessctl access list` shows them", in.Name)
 	}
 	version(ctx, p.Version)
-	return PrincipalBody{Principal: viewPrincipal(p)}, nil
+	return api.PrincipalBody{Principal: viewPrincipal(p)}, nil
 }
 
 type setPrincipalInput struct {
 	Name string `path:"name" maxLength:"63"`
 	Precondition
-	Body PrincipalOrder
+	Body api.PrincipalOrder
 }
 
 // setPrincipal declares a principal. The first of all gets a token with it: on a
 // port in clear nobody could come in otherwise, not even to undo it.
-func (a *API) setPrincipal(ctx context.Context, in *setPrincipalInput) (TokenBody, error) {
+func (a *API) setPrincipal(ctx context.Context, in *setPrincipalInput) (api.TokenBody, error) {
 	s, name, o := a.b.State(), in.Name, in.Body
 	if in.IfMatch != "" {
 		old := cmp.Or(s.Principal(name), &access.Principal{})
 		if err := in.check(old.Version, old.Name != ""); err != nil {
-			return TokenBody{}, err
+			return api.TokenBody{}, err
 		}
 		o.Base = cmp.Or(o.Base, old.Version)
 	}
@@ -57,9 +51,9 @@ func (a *API) setPrincipal(ctx context.Context, in *setPrincipalInput) (TokenBod
 		},
 		Base: o.Base, By: sign(ctx, o.By, o.Reason).by, Reason: o.Reason,
 	}
-	out := TokenBody{Principal: name}
+	out := api.TokenBody{Principal: name}
 	if !s.HasPrincipals() {
-		text, t, err := (&TokenOrder{Text: "the first one"}).token(cmd.By)
+		text, t, err := mintToken(&api.TokenOrder{Text: "the first one"}, cmd.By)
 		if err != nil {
 			return out, err
 		}

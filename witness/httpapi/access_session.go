@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
@@ -31,36 +32,7 @@ type Sessions interface {
 // HeaderCSRF carries the token against forgery: see [API.admitBrowser].
 const HeaderCSRF = "Quorate-CSRF"
 
-// SessionBody says who a browser is, and what to offer them.
-type SessionBody struct {
-	api.Meta
-	Open  bool                           `json:"open" doc:"nobody is declared: everybody may do everything"`
-	Name  string                         `json:"name" doc:"empty for a stranger"`
-	Kind  string                         `json:"kind,omitempty"`
-	Way   string                         `json:"way,omitempty"`
-	Until time.Time                      `json:"until,omitzero" doc:"when it ends"`
-	CSRF  string                         `json:"csrf" doc:"for the header Quorate-CSRF, which a browser needs for all but GET"`
-	Ways  SignInWays                     `json:"ways"`
-	May   map[access.Permission][]string `json:"may" doc:"by permission the names of clusters, or * alone for everything; absent = nowhere"`
-}
-
-// SignInWays are those that can work at this witness.
-type SignInWays struct {
-	Token       bool   `json:"token"`
-	BreakGlass  bool   `json:"break_glass"`
-	Certificate bool   `json:"certificate"`
-	Provider    string `json:"provider,omitempty" doc:"host of the identity provider; a browser goes there by /v1/session/provider"`
-}
-
-// SignInOrder has a token, or a break-glass code with who uses it and why.
-type SignInOrder struct {
-	Token  string `json:"token,omitempty" maxLength:"16384"`
-	Code   string `json:"code,omitempty" maxLength:"200"`
-	By     string `json:"by,omitempty" maxLength:"200" doc:"the person"`
-	Reason string `json:"reason,omitempty" maxLength:"200" doc:"why, for the record"`
-}
-
-func (a *API) session(ctx context.Context, _ *struct{}) (SessionBody, error) {
+func (a *API) session(ctx context.Context, _ *struct{}) (adminapi.SessionBody, error) {
 	c := callerOf(ctx)
 	who := c.who
 	unsure := who.Open && a.opts.Replayed != nil && a.opts.Replayed(ctx) != nil
@@ -72,14 +44,14 @@ func (a *API) session(ctx context.Context, _ *struct{}) (SessionBody, error) {
 	for i := range clusters {
 		clusters[i] = s.Config.Clusters[i].Name
 	}
-	out := SessionBody{Meta: a.meta(s), Open: who.Open, Name: who.Name, Kind: who.Kind, Way: who.Way, Until: apiconv.Time(who.Until), CSRF: a.csrf(c.who), May: s.May(who, clusters)}
+	out := adminapi.SessionBody{Meta: a.meta(s), Open: who.Open, Name: who.Name, Kind: who.Kind, Way: who.Way, Until: apiconv.Time(who.Until), CSRF: a.csrf(c.who), May: s.May(who, clusters)}
 	if a.opts.Sessions != nil && !who.Open {
-		out.Ways = SignInWays{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.Issuer()}
+		out.Ways = api.SignInWays{Token: true, BreakGlass: len(s.BreakGlassCodes()) > 0, Certificate: c.request.TLS != nil, Provider: a.opts.Sessions.Issuer()}
 	}
 	return out, nil
 }
 
-func (a *API) signIn(ctx context.Context, in *body[SignInOrder]) (_ SessionBody, err error) {
+func (a *API) signIn(ctx context.Context, in *body[api.SignInOrder]) (_ adminapi.SessionBody, err error) {
 	c, o := callerOf(ctx), in.Body
 	switch by, reason := strings.TrimSpace(o.By), strings.TrimSpace(o.Reason); {
 	case o.Token != "" && o.Code == "":
@@ -90,13 +62,13 @@ func (a *API) signIn(ctx context.Context, in *body[SignInOrder]) (_ SessionBody,
 		err = errorf(entry.CodeInvalid, "give a token, or a break-glass code with by and reason; a client certificate needs no signing in")
 	}
 	if err != nil {
-		return SessionBody{}, err
+		return adminapi.SessionBody{}, err
 	}
 	return a.session(ctx, nil)
 }
 
 // signOut answers with who the browser is without its cookie.
-func (a *API) signOut(ctx context.Context, _ *struct{}) (SessionBody, error) {
+func (a *API) signOut(ctx context.Context, _ *struct{}) (adminapi.SessionBody, error) {
 	c := callerOf(ctx)
 	a.opts.Sessions.SignOut(c.header, c.request)
 	c.who, _ = a.opts.Access.Identify(c.request) // or a stranger

@@ -16,6 +16,8 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/secret/seal"
 )
@@ -23,7 +25,7 @@ import (
 // gated is guarded with the real gate, and a token of the operator.
 func gated(t *testing.T) (d *demo, token string) {
 	d, _ = guarded(t)
-	token = want[httpapi.TokenBody](d, 200, "POST", "/v1/access/principals/operator/tokens", `{}`, "Who", "admin").Token
+	token = want[api.TokenBody](d, 200, "POST", "/v1/access/principals/operator/tokens", `{}`, "Who", "admin").Token
 	log := slog.New(slog.DiscardHandler)
 	keys := must.Get(seal.Open(t.TempDir(), d.mem.Witness("w1"), log))(t)
 	must.Run(t, keys.Run)
@@ -40,7 +42,7 @@ const (
 
 func TestSession(t *testing.T) {
 	d, token := gated(t)
-	stranger, order := want[httpapi.SessionBody](d, 200, "GET", "/v1/session", ""), `{"token":"`+token+`"}`
+	stranger, order := want[adminapi.SessionBody](d, 200, "GET", "/v1/session", ""), `{"token":"`+token+`"}`
 	must.Equal(t, fmt.Sprint(stranger.Open, stranger.Name, stranger.May, stranger.Ways.Token), fmt.Sprint(false, "", map[string]int{}, true))
 	has(t, d.expect(403, "POST", "/v1/session", order, "Origin", ownOrigin), "http.csrf")
 	d.expect(400, "POST", "/v1/session", `{"code":"x"}`)
@@ -48,7 +50,7 @@ func TestSession(t *testing.T) {
 	has(t, raw, `"name":"operator"`, `"way":"token"`, `"switchover":["*"]`)
 	cookie, _, _ := strings.Cut(res.Header.Get("Set-Cookie"), ";")
 
-	csrf := want[httpapi.SessionBody](d, 200, "GET", "/v1/session", "", "Cookie", cookie).CSRF
+	csrf := want[adminapi.SessionBody](d, 200, "GET", "/v1/session", "", "Cookie", cookie).CSRF
 	for shown, status := range map[string]int{"": 403, stranger.CSRF: 403, csrf: 200} {
 		d.expect(status, "POST", "/v1/clusters/demo/prepare", prepare, "Cookie", cookie, httpapi.HeaderCSRF, shown)
 	}
@@ -69,7 +71,7 @@ func TestSession(t *testing.T) {
 // A balancer may send each request of a browser to another witness.
 func TestBrowserBehindABalancer(t *testing.T) {
 	d := newDemo(t)
-	csrf := want[httpapi.SessionBody](d, 200, "GET", "/v1/session", "").CSRF
+	csrf := want[adminapi.SessionBody](d, 200, "GET", "/v1/session", "").CSRF
 	d.serve(httpapi.Options{})
 	d.expect(200, "POST", "http://127.0.0.1/v1/config/validate", "sites: []", "Origin", "http://127.0.0.1", httpapi.HeaderCSRF, csrf)
 }
@@ -98,7 +100,7 @@ func TestBrowserWithCertificate(t *testing.T) {
 func TestRebindingChangesNothing(t *testing.T) {
 	d := newDemo(t)
 	d.serve(httpapi.Options{Advertise: "http://w1.example.org:8080"})
-	csrf := want[httpapi.SessionBody](d, 200, "GET", "/v1/session", "").CSRF
+	csrf := want[adminapi.SessionBody](d, 200, "GET", "/v1/session", "").CSRF
 	for host, ok := range map[string]bool{"evil.example:8080": false, "127.0.0.1.evil.example": false, "127.0.0.1:8080": true, "[::1]:8080": true, "localhost:1": true, "w1.example.org:8080": true} {
 		_, raw := d.call("POST", "http://"+host+"/v1/config/validate", "sites: []", "Origin", "http://"+host, httpapi.HeaderCSRF, csrf)
 		must.Equal(t, strings.Contains(raw, `"forbidden"`), !ok, host, raw)

@@ -7,37 +7,12 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 )
-
-// AlertsBody are the alerts that the reader may see, the newest first.
-type AlertsBody struct {
-	api.Meta
-	More
-	Alerts    []*api.Alert `json:"alerts"`
-	Receivers int          `json:"receivers" doc:"how many are declared; without one no alert is raised"`
-}
-
-// AlertBody is one alert.
-type AlertBody struct {
-	api.Meta
-	Alert *api.Alert `json:"alert"`
-}
-
-// AlertReviewBody is what came of the alerts of a month.
-type AlertReviewBody struct {
-	api.Meta
-	alert.Review
-}
-
-// AcknowledgeOrder says who sees to an alert.
-type AcknowledgeOrder struct {
-	By     string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason string `json:"reason,omitempty" doc:"a comment, for the record"`
-}
 
 type alertsInput struct {
 	ReadInput
@@ -57,7 +32,7 @@ type alertInput struct {
 
 type acknowledgeInput struct {
 	AlertPath
-	Body AcknowledgeOrder
+	Body api.AcknowledgeOrder
 }
 
 type reviewInput struct {
@@ -65,8 +40,8 @@ type reviewInput struct {
 	Month string `query:"month" pattern:"^[0-9]{4}-(0[1-9]|1[0-2])$" patternDescription:"a month, as in 2027-03" doc:"in UTC; default the last"`
 }
 
-func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput) (AlertsBody, error) {
-	out, sees := AlertsBody{Receivers: len(s.Config.Receivers)}, a.sees(ctx, s)
+func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput) (api.AlertsBody, error) {
+	out, sees := api.AlertsBody{Receivers: len(s.Config.Receivers)}, a.sees(ctx, s)
 	var alerts []*alert.Alert
 	for _, al := range s.Alerts.All() {
 		if (in.All || al.Open()) && seesAll(sees, al.Scope()) {
@@ -79,35 +54,35 @@ func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput)
 }
 
 // alert returns one for somebody who has a permission for all that it is about.
-func (a *API) alert(ctx context.Context, s *witness.State, id uint64, may access.Permission) (AlertBody, error) {
+func (a *API) alert(ctx context.Context, s *witness.State, id uint64, may access.Permission) (api.AlertBody, error) {
 	al := s.Alerts.Alert(id)
 	err := a.permitAll(ctx, s, may, cmp.Or(al, &alert.Alert{}).Scope())
 	if err == nil && al == nil {
 		err = errorf(entry.CodeNotFound, "there is no alert %d, or not any more: `witnessctl alert list --all` shows those that are kept", id)
 	}
-	return AlertBody{Alert: apiconv.Alert(al)}, err
+	return api.AlertBody{Alert: apiconv.Alert(al)}, err
 }
 
-func (a *API) getAlert(ctx context.Context, s *witness.State, in *alertInput) (AlertBody, error) {
+func (a *API) getAlert(ctx context.Context, s *witness.State, in *alertInput) (api.AlertBody, error) {
 	return a.alert(ctx, s, in.ID, access.MayRead)
 }
 
-func (a *API) acknowledge(ctx context.Context, in *acknowledgeInput) (AlertBody, error) {
+func (a *API) acknowledge(ctx context.Context, in *acknowledgeInput) (api.AlertBody, error) {
 	s, err := a.read(ctx, true) // the message may be faster than this witness
 	if err != nil {
-		return AlertBody{}, err
+		return api.AlertBody{}, err
 	}
 	if _, err := a.alert(ctx, s, in.ID, access.MayAcknowledge); err != nil {
-		return AlertBody{}, err
+		return api.AlertBody{}, err
 	}
 	who, _ := attribution(ctx, in.Body.By, in.Body.Reason)
 	if _, err := a.propose(ctx, alert.Acknowledge{Alert: in.ID, Who: who}); err != nil {
-		return AlertBody{}, err
+		return api.AlertBody{}, err
 	}
 	return a.alert(ctx, a.b.State(), in.ID, access.MayAcknowledge)
 }
 
-func reviewAlerts(_ context.Context, s *witness.State, in *reviewInput) (AlertReviewBody, error) {
+func reviewAlerts(_ context.Context, s *witness.State, in *reviewInput) (adminapi.AlertReviewBody, error) {
 	now := time.Now()
-	return AlertReviewBody{Review: s.Alerts.Review(cmp.Or(in.Month, alert.LastMonth(now)), now)}, nil
+	return adminapi.AlertReviewBody{Review: s.Alerts.Review(cmp.Or(in.Month, alert.LastMonth(now)), now)}, nil
 }

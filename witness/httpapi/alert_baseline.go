@@ -3,21 +3,14 @@ package httpapi
 import (
 	"context"
 
-	"github.com/quorate/quorate/witness/alert/baseline"
-	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/adminapi"
 )
-
-// BaselinesBody is what is normal, as far as its reader may see it.
-type BaselinesBody struct {
-	api.Meta
-	baseline.Report
-}
 
 type baselinesInput struct {
 	Name string `query:"name" maxLength:"63" doc:"of a cluster, a check, a host or a witness; without it, the first 200 of all"`
 }
 
-func (a *API) listBaselines(ctx context.Context, in *baselinesInput) (BaselinesBody, error) {
+func (a *API) listBaselines(ctx context.Context, in *baselinesInput) (adminapi.BaselinesBody, error) {
 	s := a.b.State()
-	return BaselinesBody{a.meta(s), a.opts.Baselines(ctx, in.Name, a.sees(ctx, s))}, nil
+	return adminapi.BaselinesBody{Meta: a.meta(s), Report: a.opts.Baselines(ctx, in.Name, a.sees(ctx, s))}, nil
 }

@@ -28,18 +28,11 @@ type Checker interface {
 	Report(cluster string, r api.BackupReport)
 }
 
-// ChecksBody is the checks that its reader may see.
-type ChecksBody struct {
-	api.Meta
-	Witnesses []string          `json:"witnesses" doc:"those whose results count; one that a check has none of is silent, or has not tried yet"`
-	Checks    []api.CheckStatus `json:"checks"`
-}
-
-func (a *API) listChecks(ctx context.Context, _ *struct{}) (ChecksBody, error) {
+func (a *API) listChecks(ctx context.Context, _ *struct{}) (api.ChecksBody, error) {
 	v := a.b.View()
 	sees := a.sees(ctx, v.State)
 	checks := slices.DeleteFunc(a.opts.Checker.Statuses(v), func(c alert.CheckStatus) bool { return !sees(c.Cluster, "") })
-	return ChecksBody{Meta: a.meta(v.State), Witnesses: list(v.Voters), Checks: apiconv.Each(checks, apiconv.CheckStatus)}, nil
+	return api.ChecksBody{Meta: a.meta(v.State), Witnesses: list(v.Voters), Checks: apiconv.Each(checks, apiconv.CheckStatus)}, nil
 }
 
 type reportBackupInput struct {
@@ -51,21 +44,16 @@ func (in *reportBackupInput) target(s *witness.State) access.Target {
 	return agentTarget(s, in.Cluster, in.Body.Host)
 }
 
-// BackupReported is the answer to an agent's report, which is kept in memory only.
-type BackupReported struct {
-	api.Meta
-}
-
-func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (BackupReported, error) {
+func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (api.BackupReported, error) {
 	s := a.b.State()
 	if s.Cluster(in.Cluster) == nil || s.Config.Host(in.Body.Host) == nil {
-		return BackupReported{}, errorf(entry.CodeNotFound, "the cluster %q or the host %q is not declared: mend the task in agent.yaml", in.Cluster, in.Body.Host)
+		return api.BackupReported{}, errorf(entry.CodeNotFound, "the cluster %q or the host %q is not declared: mend the task in agent.yaml", in.Cluster, in.Body.Host)
 	}
 	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {
-		return BackupReported{}, err
+		return api.BackupReported{}, err
 	}
 	a.opts.Checker.Report(in.Cluster, in.Body)
-	return BackupReported{Meta: a.meta(s)}, nil
+	return api.BackupReported{Meta: a.meta(s)}, nil
 }
 
 // checksTime is what the checks of a declaration get together.

@@ -17,15 +17,9 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// ConditionsBody is all that is wrong now, as far as the reader may see it.
-type ConditionsBody struct {
-	api.Meta
-	Conditions []api.Condition `json:"conditions" doc:"the grave ones first, and advice last"`
-}
-
-func (a *API) listConditions(ctx context.Context, s *witness.State, _ *ReadInput) (ConditionsBody, error) {
+func (a *API) listConditions(ctx context.Context, s *witness.State, _ *ReadInput) (api.ConditionsBody, error) {
 	v, sees := a.view(s), a.sees(ctx, s)
-	return ConditionsBody{Conditions: apiconv.Each(a.conditions(ctx, v, healths(v, sees), sees), apiconv.Condition)}, nil
+	return api.ConditionsBody{Conditions: apiconv.Each(a.conditions(ctx, v, healths(v, sees), sees), apiconv.Condition)}, nil
 }
 
 // healths judges the clusters that a reader sees, or of which they see a host.

@@ -9,7 +9,9 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -22,7 +24,7 @@ func TestWhoSeesWhichCondition(t *testing.T) {
 	d.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[1].Alive = false })
 	for who, kinds := range map[string]string{"viewer": "witness-lost degraded unproven partial undeclared ", "bot": "witness-lost degraded unproven partial ", "half": "witness-lost "} {
 		got := ""
-		for _, c := range want[httpapi.ConditionsBody](d, http.StatusOK, "GET", "/v1/conditions", "", "Who", who).Conditions {
+		for _, c := range want[api.ConditionsBody](d, http.StatusOK, "GET", "/v1/conditions", "", "Who", who).Conditions {
 			got += c.Kind + " "
 		}
 		must.Equal(t, got, kinds, who)
@@ -38,7 +40,7 @@ func TestManyClustersHideNoWitness(t *testing.T) {
 	d.serve(httpapi.Options{Conditions: func(context.Context, witness.View, map[string]health.Health) []alert.Condition {
 		return append(slices.Repeat([]alert.Condition{{Kind: alert.Degraded, Cluster: "demo"}}, 150), alert.Condition{Kind: alert.Certificate})
 	}})
-	got := want[httpapi.StatusBody](d, http.StatusOK, "GET", "/v1/status", "").Attention
+	got := want[adminapi.StatusBody](d, http.StatusOK, "GET", "/v1/status", "").Attention
 	must.Equal(t, len(got), 101)
 	must.Equal(t, got[len(got)-1].Kind, alert.Certificate)
 }

@@ -23,26 +23,12 @@ type Receivers interface {
 	Probe(ctx context.Context, r *alert.Receiver) (faults, doubts []string)
 }
 
-// ReceiverTestBody says what has become of the test messages to a receiver.
-type ReceiverTestBody struct {
-	api.Meta
-	Receiver string        `json:"receiver"`
-	Messages []TestMessage `json:"messages" doc:"one for each witness"`
-}
-
-// TestMessage is that of one witness.
-type TestMessage struct {
-	Witness string `json:"witness"`
-	Taken   bool   `json:"taken" doc:"by the receiver; whether a person got it, only they can say"`
-	Fault   string `json:"fault,omitempty"`
-}
-
 type receiverInput struct {
 	Name string `path:"name" maxLength:"63"`
 }
 
-func (a *API) testReceiver(ctx context.Context, in *receiverInput) (ReceiverTestBody, error) {
-	out := ReceiverTestBody{Receiver: in.Name, Messages: []TestMessage{}}
+func (a *API) testReceiver(ctx context.Context, in *receiverInput) (api.ReceiverTestBody, error) {
+	out := api.ReceiverTestBody{Receiver: in.Name, Messages: []api.TestMessage{}}
 	release, err := a.slot(ctx)
 	if err != nil {
 		return out, err
@@ -50,7 +36,7 @@ func (a *API) testReceiver(ctx context.Context, in *receiverInput) (ReceiverTest
 	defer release()
 	faults, err := a.opts.Receivers.Test(ctx, in.Name)
 	for _, name := range textutil.SortedKeys(faults) {
-		out.Messages = append(out.Messages, TestMessage{Witness: name, Taken: faults[name] == "", Fault: faults[name]})
+		out.Messages = append(out.Messages, api.TestMessage{Witness: name, Taken: faults[name] == "", Fault: faults[name]})
 	}
 	return out, err
 }

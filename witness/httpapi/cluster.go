@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
@@ -22,46 +23,6 @@ type clusterInput struct {
 
 func (in *clusterInput) target(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster}
-}
-
-// ClusterList has the clusters that its reader may see.
-type ClusterList struct {
-	api.Meta
-	More
-	Clusters []ClusterView `json:"clusters"`
-}
-
-// ClusterBody is one cluster.
-type ClusterBody struct {
-	api.Meta
-	Cluster ClusterView `json:"cluster"`
-}
-
-// Explanation is why a cluster is as it is, and why nothing else happens.
-type Explanation struct {
-	api.Meta
-	Cluster  string        `json:"cluster"`
-	Sentence string        `json:"sentence" doc:"the outcome in one sentence"`
-	Decisive string        `json:"decisive" doc:"the rule that settled it"`
-	Findings []api.Finding `json:"findings" doc:"all rules that were evaluated"`
-	Plan     *api.Decision `json:"plan,omitempty" doc:"what the leader decides from here"`
-	Missing  []string      `json:"missing,omitempty" doc:"members that could not take over, each with the reason"`
-	Do       []api.Remedy  `json:"do,omitempty" doc:"what a person has to do; nothing if it goes on by itself"`
-}
-
-// History is what happened to a cluster.
-type History struct {
-	api.Meta
-	Cluster string     `json:"cluster"`
-	Runs    []*api.Run `json:"runs" doc:"newest last; docs/durations.md has the meaning of each phase"`
-	Removed *Removed   `json:"removed,omitempty" doc:"it is declared no more"`
-}
-
-// Removed says how a cluster was taken away whose history is kept.
-type Removed struct {
-	By    string    `json:"by,omitempty"`
-	Time  time.Time `json:"time,omitzero"`
-	Epoch uint64    `json:"epoch" doc:"the last one; a later declaration goes on from it"`
 }
 
 func noCluster(s *witness.State, name string) error {
@@ -81,7 +42,7 @@ type clustersInput struct {
 }
 
 // listClusters leaves out those that the caller may not see.
-func (a *API) listClusters(ctx context.Context, s *witness.State, in *clustersInput) (out ClusterList, _ error) {
+func (a *API) listClusters(ctx context.Context, s *witness.State, in *clustersInput) (out adminapi.ClusterList, _ error) {
 	v, sees := a.view(s), a.sees(ctx, s)
 	fares := func(c *cluster.Cluster) bool {
 		if len(in.Health) == 0 {
@@ -97,31 +58,31 @@ func (a *API) listClusters(ctx context.Context, s *witness.State, in *clustersIn
 		}
 	}
 	all, out.More = paged(all, in.Page, 0, func(c *cluster.Cluster) string { return c.Name })
-	out.Clusters = make([]ClusterView, len(all))
+	out.Clusters = make([]adminapi.ClusterView, len(all))
 	for i, c := range all {
 		out.Clusters[i] = viewCluster(v, c)
 	}
 	return out, nil
 }
 
-func (a *API) getCluster(_ context.Context, s *witness.State, in *clusterInput) (ClusterBody, error) {
+func (a *API) getCluster(_ context.Context, s *witness.State, in *clusterInput) (adminapi.ClusterBody, error) {
 	c := s.Cluster(in.Cluster)
 	if c == nil {
-		return ClusterBody{}, noCluster(s, in.Cluster)
+		return adminapi.ClusterBody{}, noCluster(s, in.Cluster)
 	}
-	return ClusterBody{Cluster: viewCluster(a.view(s), c)}, nil
+	return adminapi.ClusterBody{Cluster: viewCluster(a.view(s), c)}, nil
 }
 
-func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInput) (Explanation, error) {
+func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInput) (api.Explanation, error) {
 	if s.Cluster(in.Cluster) == nil {
-		return Explanation{}, noCluster(s, in.Cluster)
+		return api.Explanation{}, noCluster(s, in.Cluster)
 	}
 	v := a.view(s)
 	ver, way, h := witness.Judge(v, in.Cluster), witness.WayOut(v, in.Cluster), v.Health(in.Cluster)
 	if !h.Word.OK() {
 		way = cluster.Way{Do: h.Do}
 	}
-	out := Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Sentence, Decisive: ver.Decisive, Findings: apiconv.Each(ver.Findings, apiconv.Finding), Missing: way.Missing, Do: way.Do}
+	out := api.Explanation{Meta: a.meta(s), Cluster: in.Cluster, Sentence: ver.Sentence, Decisive: ver.Decisive, Findings: apiconv.Each(ver.Findings, apiconv.Finding), Missing: way.Missing, Do: way.Do}
 	if ver.Plan != nil {
 		out.Plan = apiconv.Decision(ver.Plan)
 		out.Plan.Rules = nil // they are the findings
@@ -132,13 +93,13 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 	return out, nil
 }
 
-func (a *API) clusterHistory(_ context.Context, s *witness.State, in *clusterInput) (History, error) {
-	out := History{Cluster: in.Cluster}
+func (a *API) clusterHistory(_ context.Context, s *witness.State, in *clusterInput) (api.History, error) {
+	out := api.History{Cluster: in.Cluster}
 	switch c, old := s.Cluster(in.Cluster), s.Retired(in.Cluster); {
 	case c != nil:
 		out.Runs = apiconv.Each(c.Runs, apiconv.Run)
 	case old != nil:
-		out.Runs, out.Removed = apiconv.Each(old.Runs, apiconv.Run), &Removed{By: old.By.String(), Time: apiconv.Time(old.Wall), Epoch: old.Epoch}
+		out.Runs, out.Removed = apiconv.Each(old.Runs, apiconv.Run), &api.Removed{By: old.By.String(), Time: apiconv.Time(old.Wall), Epoch: old.Epoch}
 	default:
 		return out, noCluster(s, in.Cluster)
 	}

@@ -16,65 +16,6 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// QnetdInfo is what a witness knows of its own qnetd port.
-type QnetdInfo struct {
-	Address      string  `json:"address" doc:"on which this witness listens; empty = it does not serve corosync"`
-	TLS          string  `json:"tls" enum:"off,on,required"`
-	CertRequired bool    `json:"client_certificate_required"`
-	Clients      int     `json:"clients" doc:"connected to this witness"`
-	Contact      float64 `json:"contact_limit" doc:"seconds without the leader after which it ends its sessions"`
-}
-
-// QnetdBody is the quorum device as corosync-qnetd-tool shows it, and more.
-type QnetdBody struct {
-	api.Meta
-	Info     QnetdInfo      `json:"info"`
-	Clients  int            `json:"clients" doc:"connected to all witnesses"`
-	Active   int            `json:"active_clusters" doc:"clusters with a connected client"`
-	MaxSize  int            `json:"max_size" doc:"bytes of a message, either way"`
-	Clusters []QnetdCluster `json:"clusters"`
-}
-
-// QnetdCluster is one corosync cluster.
-type QnetdCluster struct {
-	Cluster    string      `json:"cluster" doc:"as declared here"`
-	Name       string      `json:"name" doc:"cluster_name of corosync"`
-	Algorithm  string      `json:"algorithm"`
-	KeepActive bool        `json:"keep_active_partition" doc:"all clients ask for it"`
-	TieBreaker string      `json:"tie_breaker"`
-	Phase      string      `json:"phase" enum:"idle,waiting,nack,ack"`
-	Run        uint64      `json:"run,omitempty" doc:"log index that began the present run"`
-	Epoch      uint64      `json:"epoch"`
-	Holder     string      `json:"holder,omitempty" doc:"nodes of the partition that has the vote"`
-	NotVoting  string      `json:"not_voting,omitempty" doc:"why the device gives no full vote"`
-	Text       string      `json:"text" doc:"the decision in one sentence"`
-	Nodes      []QnetdNode `json:"nodes"`
-}
-
-// QnetdNode is one connected node.
-type QnetdNode struct {
-	Node          uint32       `json:"node"`
-	Member        string       `json:"member"`
-	Address       string       `json:"address"`
-	Heartbeat     api.Duration `json:"heartbeat"`
-	Config        []uint32     `json:"config"`
-	ConfigVersion uint64       `json:"config_version,omitempty"`
-	Ring          string       `json:"ring"`
-	Members       []uint32     `json:"members"`
-	Heuristics    string       `json:"heuristics"`
-	AtMembership  string       `json:"heuristics_membership"`
-	Regular       string       `json:"heuristics_regular"`
-	TLS           bool         `json:"tls"`
-	Verified      bool         `json:"certificate_verified"`
-	Vote          string       `json:"vote" doc:"last vote of any message"`
-	LastVote      string       `json:"last_vote" doc:"last ACK or NACK"`
-	Owner         string       `json:"owner" doc:"witness that has the connection"`
-	Age           float64      `json:"age" doc:"seconds of cluster time since it connected"`
-	Quorate       bool         `json:"quorate" doc:"what it says of itself"`
-	Silent        float64      `json:"silent_limit" doc:"seconds of silence after which its witness ends the session"`
-	OwnerSilent   float64      `json:"owner_limit" doc:"seconds of silence of its witness after which the leader ends it"`
-}
-
 // maxQnetdMessage is the size of the largest message, header included.
 const maxQnetdMessage = 32768
 
@@ -83,8 +24,8 @@ type qnetdInput struct {
 	ReadInput
 }
 
-func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (QnetdBody, error) {
-	out := QnetdBody{MaxSize: maxQnetdMessage, Clusters: []QnetdCluster{}}
+func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (api.QnetdBody, error) {
+	out := api.QnetdBody{MaxSize: maxQnetdMessage, Clusters: []api.QnetdCluster{}}
 	out.Info.TLS = "off"
 	if a.opts.Qnetd != nil {
 		out.Info = a.opts.Qnetd()
@@ -106,11 +47,11 @@ func (a *API) qnetd(ctx context.Context, s *witness.State, in *qnetdInput) (Qnet
 	return out, nil
 }
 
-func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) QnetdCluster {
+func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) api.QnetdCluster {
 	q := corosync.Of(c)
-	out := QnetdCluster{
+	out := api.QnetdCluster{
 		Cluster: c.Name, Name: c.Spec.QnetdName(), Algorithm: q.Algorithm.String(), TieBreaker: q.TieBreaker.String(), Phase: q.Phase, Run: q.Run,
-		Epoch: c.Epoch, Holder: c.Holder, NotVoting: q.NotVoting, Text: witness.Judge(v, c.Name).Sentence, Nodes: []QnetdNode{},
+		Epoch: c.Epoch, Holder: c.Holder, NotVoting: q.NotVoting, Text: witness.Judge(v, c.Name).Sentence, Nodes: []api.QnetdNode{},
 	}
 	if out.Phase == corosync.PhaseIdle {
 		out.Phase = "idle"
@@ -121,7 +62,7 @@ func qnetdCluster(v witness.View, c *cluster.Cluster, contact float64) QnetdClus
 	for _, n := range nodes {
 		e := n.Session
 		out.KeepActive = out.KeepActive && e.KeepActive
-		out.Nodes = append(out.Nodes, QnetdNode{
+		out.Nodes = append(out.Nodes, api.QnetdNode{
 			Node: n.ID, Member: corosync.NodeName(c.Spec, n.ID), Address: mapped(e.Addr),
 			Heartbeat: api.Duration(time.Duration(e.Heartbeat) * time.Millisecond),
 			Config:    e.Config, ConfigVersion: e.ConfigVersion,

@@ -7,12 +7,13 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // TestQuorumDevice: a corosync cluster in the views of the API.
@@ -39,7 +40,7 @@ func TestQuorumDevice(t *testing.T) {
 		d.apply(corosync.QnetdCmd{Owner: "w2", Boot: 1, Ops: []corosync.QnetdOp{op}})
 	}
 	for _, name := range []string{"files", "labcluster"} {
-		b := call[httpapi.QnetdBody](d, "/v1/qnetd?cluster="+name)
+		b := call[api.QnetdBody](d, "/v1/qnetd?cluster="+name)
 		if len(b.Clusters) != 1 || b.Clients != 1 || b.Active != 1 {
 			t.Fatalf("asked for %s: %+v", name, b)
 		}
@@ -49,15 +50,15 @@ func TestQuorumDevice(t *testing.T) {
 			t.Errorf("%+v", c)
 		}
 	}
-	if none := call[httpapi.QnetdBody](d, "/v1/qnetd?cluster=nosuch"); len(none.Clusters) != 0 {
+	if none := call[api.QnetdBody](d, "/v1/qnetd?cluster=nosuch"); len(none.Clusters) != 0 {
 		t.Errorf("asked for no such cluster: %+v", none.Clusters)
 	}
-	if v := call[httpapi.ClusterBody](d, "/v1/clusters/files").Cluster; v.Health.Cause != health.CauseNoVote || v.Members[0].Role != httpapi.RolePrimary || v.Members[1].Role != httpapi.RoleAbsent {
+	if v := call[adminapi.ClusterBody](d, "/v1/clusters/files").Cluster; v.Health.Cause != health.CauseNoVote || v.Members[0].Role != api.RolePrimary || v.Members[1].Role != api.RoleAbsent {
 		t.Errorf("%+v", v)
 	}
 
-	want[httpapi.RoleAnswer](d, http.StatusOK, "GET", "/v1/clusters/files/role/primary/n1", "")
-	want[httpapi.RoleAnswer](d, http.StatusServiceUnavailable, "GET", "/v1/clusters/files/role/primary/n2", "")
+	want[adminapi.RoleAnswer](d, http.StatusOK, "GET", "/v1/clusters/files/role/primary/n1", "")
+	want[adminapi.RoleAnswer](d, http.StatusServiceUnavailable, "GET", "/v1/clusters/files/role/primary/n2", "")
 }
 
 func TestUnconfiguredCorosyncNodeIsReported(t *testing.T) {

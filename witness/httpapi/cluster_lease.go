@@ -27,12 +27,6 @@ func (in *leaseInput[B]) target(*witness.State) access.Target {
 	return access.Target{Cluster: in.Lease, Member: in.Body.MemberName()}
 }
 
-// LeaseAnswer is what a member of a lease is told.
-type LeaseAnswer struct {
-	api.Meta
-	api.LeaseResponse
-}
-
 // said returns a call as the state machine takes it, with what this witness knows about its sender.
 func (a *API) said(ctx context.Context, name string, c *api.LeaseCall) lease.Said {
 	s, sender := a.b.State(), callerOf(ctx)
@@ -51,28 +45,28 @@ func (a *API) said(ctx context.Context, name string, c *api.LeaseCall) lease.Sai
 	return m
 }
 
-func (a *API) acquire(ctx context.Context, in *leaseInput[api.LeaseCall]) (LeaseAnswer, error) {
+func (a *API) acquire(ctx context.Context, in *leaseInput[api.LeaseCall]) (api.LeaseAnswer, error) {
 	m := a.said(ctx, in.Lease, &in.Body)
 	m.Acquire = true
 	return a.answer(ctx, m)
 }
 
-func (a *API) renew(ctx context.Context, in *leaseInput[api.LeaseCall]) (LeaseAnswer, error) {
+func (a *API) renew(ctx context.Context, in *leaseInput[api.LeaseCall]) (api.LeaseAnswer, error) {
 	return a.answer(ctx, a.said(ctx, in.Lease, &in.Body))
 }
 
-func (a *API) release(ctx context.Context, in *leaseInput[api.ReleaseCall]) (LeaseAnswer, error) {
+func (a *API) release(ctx context.Context, in *leaseInput[api.ReleaseCall]) (api.LeaseAnswer, error) {
 	m, b := a.said(ctx, in.Lease, &in.Body.LeaseCall), &in.Body
 	if b.Epoch == 0 && !b.Leave {
-		return LeaseAnswer{}, errorf(entry.CodeInvalid, "say which epoch is given up, or leave: a release that comes late must not end a later one")
+		return api.LeaseAnswer{}, errorf(entry.CodeInvalid, "say which epoch is given up, or leave: a release that comes late must not end a later one")
 	}
 	m.Release, m.Epoch, m.Unused, m.Leave = true, b.Epoch, b.Unused, b.Leave
 	return a.answer(ctx, m)
 }
 
-func (a *API) answer(ctx context.Context, m lease.Said) (LeaseAnswer, error) {
+func (a *API) answer(ctx context.Context, m lease.Said) (api.LeaseAnswer, error) {
 	answer, err := a.hear(ctx, m)
-	return LeaseAnswer{LeaseResponse: answer}, err
+	return api.LeaseAnswer{LeaseResponse: answer}, err
 }
 
 // hear renews a session first, so that a slow disk does not cost it; then the log gets what is new.

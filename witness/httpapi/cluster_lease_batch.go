@@ -10,13 +10,8 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// Batch is for a program with many leases.
-type Batch struct {
-	Calls []api.BatchCall `json:"calls" minItems:"1" maxItems:"200"`
-}
-
 // renewAll fails as a whole for what is about this witness and not about a call, so that the next one is asked.
-func (a *API) renewAll(ctx context.Context, in *body[Batch]) (api.BatchAnswers, error) {
+func (a *API) renewAll(ctx context.Context, in *body[api.Batch]) (api.BatchAnswers, error) {
 	calls, s := in.Body.Calls, a.b.State()
 	out, errs := api.BatchAnswers{Answers: make([]api.BatchAnswer, len(calls))}, make([]error, len(calls))
 	var all panics.Group

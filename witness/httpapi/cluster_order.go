@@ -13,6 +13,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -133,7 +134,7 @@ func notProposed(err error) bool {
 
 // outcome answers how far a request is: 202 as long as it goes on or waits for
 // a second person.
-func (a *API) outcome(body RequestBody, err error) (*requestOutput, error) {
+func (a *API) outcome(body adminapi.RequestBody, err error) (*requestOutput, error) {
 	if err != nil {
 		return nil, err
 	}
@@ -154,7 +155,7 @@ func (a *API) outcome(body RequestBody, err error) (*requestOutput, error) {
 
 type cancelInput struct {
 	ID   uint64 `path:"id" doc:"number of the request"`
-	Body ReasonOrder
+	Body api.ReasonOrder
 }
 
 // target is that of the order itself: whoever could have given it may take it back.
@@ -172,22 +173,22 @@ func (in *cancelInput) needs(s *witness.State) access.Permission {
 }
 
 // cancel answers 200 if the request has had no effect and will have none, whyever.
-func (a *API) cancel(ctx context.Context, in *cancelInput) (RequestBody, error) {
+func (a *API) cancel(ctx context.Context, in *cancelInput) (adminapi.RequestBody, error) {
 	s, err := a.read(ctx, true) // another witness may have taken the order a moment ago
 	if err == nil {
 		err = a.authorize(ctx, new(callerOf(ctx).op), in)
 	}
 	if err != nil {
-		return RequestBody{}, err
+		return adminapi.RequestBody{}, err
 	}
 	c, sig := callerOf(ctx), sign(ctx, in.Body.By, in.Body.Reason)
 	r := s.Request(in.ID)
 	if r == nil { // it may be there in a moment, and nobody has looked at who may take it back
-		return RequestBody{}, noRequest(in.ID)
+		return adminapi.RequestBody{}, noRequest(in.ID)
 	}
 	// Or a node that is to be powered off could take that back in the name of its neighbour.
 	if !c.who.Open && c.who.Kind != access.Person && r.Principal != sig.principal {
-		return RequestBody{}, a.forbid(c, access.Permit{Rule: "access.own-order", Text: c.who.Name + " is a program, and takes back only its own orders"})
+		return adminapi.RequestBody{}, a.forbid(c, access.Permit{Rule: "access.own-order", Text: c.who.Name + " is a program, and takes back only its own orders"})
 	}
 	_, err = a.propose(ctx, cluster.Cancel{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Principal: sig.principal})
 	if entry.ErrorCode(err) == entry.CodeConflict {
@@ -196,24 +197,11 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (RequestBody, error) 
 		if r := a.b.State().Request(in.ID); r != nil && !r.Open() {
 			late.Effect = r.Effect()
 		}
-		return RequestBody{}, late
+		return adminapi.RequestBody{}, late
 	} else if err != nil {
-		return RequestBody{}, err
+		return adminapi.RequestBody{}, err
 	}
 	return a.await(ctx, in.ID, 0)
-}
-
-// RequestView is a request in a list.
-type RequestView struct {
-	*api.Request
-	Effect api.Effect `json:"effect" enum:"none,pending,begun,done,unknown" doc:"as in the answer to an order"`
-}
-
-// RequestsBody has the requests that are kept.
-type RequestsBody struct {
-	api.Meta
-	More
-	Requests []RequestView `json:"requests" doc:"newest first; 100 without a limit"`
 }
 
 type requestsInput struct {
@@ -226,14 +214,14 @@ type requestsInput struct {
 	ReadInput
 }
 
-func (a *API) listRequests(ctx context.Context, s *witness.State, in *requestsInput) (out RequestsBody, _ error) {
-	all, sees, me, readOnly := []RequestView{}, a.sees(ctx, s), callerOf(ctx).named.Principal, !a.b.Node().Quorum
+func (a *API) listRequests(ctx context.Context, s *witness.State, in *requestsInput) (out api.RequestsBody, _ error) {
+	all, sees, me, readOnly := []api.RequestView{}, a.sees(ctx, s), callerOf(ctx).named.Principal, !a.b.Node().Quorum
 	for _, r := range s.Requests() {
 		keyed := in.Key == "" || r.Key == in.Key && (!r.OwnKey || r.Principal == me)
 		if keyed && among(in.Kind, r.Kind) && among(in.State, r.Status) && in.Place.has(s, r.Cluster, r.Host) && in.Period.has(time.UnixMilli(r.Wall)) && sees(r.Cluster, r.Host) {
-			all = append(all, RequestView{toAgreeTo(*r), fate(s, r, readOnly).Effect})
+			all = append(all, api.RequestView{Request: toAgreeTo(*r), Effect: fate(s, r, readOnly).Effect})
 		}
 	}
-	out.Requests, out.More = paged(all, in.Page, 100, func(r RequestView) string { return newestFirst(r.ID) })
+	out.Requests, out.More = paged(all, in.Page, 100, func(r api.RequestView) string { return newestFirst(r.ID) })
 	return out, nil
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -32,7 +33,7 @@ func TestRepeatedOrder(t *testing.T) {
 	send("fencer", reboot, 202, "true")
 	d.settle(cluster.Confirmed, host.GradeObserved, "off")
 	send("fencer", reboot, 200, "true")
-	if got := want[httpapi.RequestBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderKey, `"k"`); got.Off == nil || got.Off.Grade != api.GradeObserved {
+	if got := want[adminapi.RequestBody](d, 200, "POST", "/v1/fences", reboot, "Who", "fencer", api.HeaderKey, `"k"`); got.Off == nil || got.Off.Grade != api.GradeObserved {
 		t.Errorf("a reboot without its proof: %+v", got)
 	}
 	send("fencer", `{"op":"off","host":"db3","reason":"hangs"}`, 409, "")
@@ -43,7 +44,7 @@ func TestRepeatedOrder(t *testing.T) {
 	if raw := d.expect(401, "POST", "/v1/fences", reboot, api.HeaderKey, "k"); strings.Contains(raw, "effect") {
 		t.Errorf("a repetition that is not let in speaks for the order: %s", raw)
 	}
-	if got := want[httpapi.RequestsBody](d, 200, "GET", "/v1/requests?key=k", "", "Who", "fencer").Requests; len(got) != 1 || got[0].Effect != api.EffectDone {
+	if got := want[api.RequestsBody](d, 200, "GET", "/v1/requests?key=k", "", "Who", "fencer").Requests; len(got) != 1 || got[0].Effect != api.EffectDone {
 		t.Errorf("%+v", got)
 	}
 }
@@ -89,7 +90,7 @@ func TestOrderWithoutMajority(t *testing.T) {
 func TestCancel(t *testing.T) {
 	d, _ := guarded(t)
 	order := func(who, path, body string) string {
-		got := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", path, body, "Who", who)
+		got := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", path, body, "Who", who)
 		if got.Effect != api.EffectPending || got.Deadline.Sub(got.Request.Time) != cluster.DefaultLimit {
 			t.Errorf("%+v", got)
 		}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
@@ -19,50 +20,14 @@ import (
 	"github.com/quorate/quorate/witness/host"
 )
 
-// ClusterOverview is a cluster with what would happen to it now, and the means by which.
-type ClusterOverview struct {
-	api.Meta
-	Cluster  ClusterView       `json:"cluster"`
-	Lease    *HolderLease      `json:"lease,omitempty" doc:"absent without a holder, and for corosync"`
-	Forecast forecast.Forecast `json:"forecast"`
-	Paths    []PathView        `json:"paths" doc:"each fence device of each member's host that the reader may see, by level"`
-	Names    []NameView        `json:"names" doc:"what this witness answers for its roles now"`
-}
-
-// HolderLease is the lease by which the holder lives.
-type HolderLease struct {
-	TTL  int64    `json:"ttl" doc:"seconds"`
-	Left *float64 `json:"left,omitempty" doc:"seconds until it ends without a renewal; 0 if it is dead. Only the leader knows that of a living one"`
-}
-
-// PathView is one way to power a host off.
-type PathView struct {
-	Host   string `json:"host"`
-	Device string `json:"device"`
-	Driver string `json:"driver"`
-	Level  int    `json:"level,omitempty"`
-	Proven bool   `json:"proven" doc:"its reading has followed the host, so it is surely its own"`
-	Word   string `json:"word" enum:"proven,unproven,wrong,unreachable,passive,none" doc:"passive: a person or a watchdog, which no witness can switch; none: the host has no device"`
-	Text   string `json:"text"`
-}
-
-// NameView is the answer to one DNS question.
-type NameView struct {
-	Name   string   `json:"name"`
-	Type   string   `json:"type"`
-	TTL    int      `json:"ttl" doc:"seconds; 0 without values"`
-	Values []string `json:"values"`
-	Text   string   `json:"text,omitempty" doc:"why it is not the usual answer"`
-}
-
-func (a *API) clusterOverview(ctx context.Context, s *witness.State, in *clusterInput) (ClusterOverview, error) {
+func (a *API) clusterOverview(ctx context.Context, s *witness.State, in *clusterInput) (adminapi.ClusterOverview, error) {
 	c := s.Cluster(in.Cluster)
 	if c == nil {
-		return ClusterOverview{}, noCluster(s, in.Cluster)
+		return adminapi.ClusterOverview{}, noCluster(s, in.Cluster)
 	}
 	standbys := a.standbys(s, c.Name)
 	v := a.view(s)
-	out := ClusterOverview{Cluster: viewCluster(v, c), Lease: a.holderLease(s, c), Paths: paths(v, c, a.sees(ctx, s)), Names: a.names(c)}
+	out := adminapi.ClusterOverview{Cluster: viewCluster(v, c), Lease: a.holderLease(s, c), Paths: paths(v, c, a.sees(ctx, s)), Names: a.names(c)}
 	a.playing.Lock()
 	defer a.playing.Unlock()
 	if err := ctx.Err(); err != nil { // its reader has left the queue
@@ -72,12 +37,12 @@ func (a *API) clusterOverview(ctx context.Context, s *witness.State, in *cluster
 	return out, nil
 }
 
-func (a *API) holderLease(s *witness.State, c *cluster.Cluster) *HolderLease {
+func (a *API) holderLease(s *witness.State, c *cluster.Cluster) *api.HolderLease {
 	lease, ok := s.KV.Lease(c.HolderLease)
 	if !ok {
 		return nil
 	}
-	out := &HolderLease{TTL: lease.TTL}
+	out := &api.HolderLease{TTL: lease.TTL}
 	if since, known := a.b.SinceRenewal(lease.ID); lease.Dead {
 		out.Left = new(0.0)
 	} else if known {
@@ -86,15 +51,15 @@ func (a *API) holderLease(s *witness.State, c *cluster.Cluster) *HolderLease {
 	return out
 }
 
-func paths(v witness.View, c *cluster.Cluster, sees func(cluster, host string) bool) []PathView {
-	out := []PathView{}
+func paths(v witness.View, c *cluster.Cluster, sees func(cluster, host string) bool) []api.PathView {
+	out := []api.PathView{}
 	for _, m := range c.Spec.Members {
 		spec := v.State.HostSpec(m.Host)
 		if spec == nil || !sees("", m.Host) {
 			continue
 		}
 		if ok, none := v.State.RuleDevice(m.Host); !ok {
-			out = append(out, PathView{Host: m.Host, Word: "none", Text: none.Text})
+			out = append(out, api.PathView{Host: m.Host, Word: "none", Text: none.Text})
 		}
 		for _, step := range spec.Fence {
 			out = append(out, viewPath(v, m.Host, step))
@@ -103,7 +68,7 @@ func paths(v witness.View, c *cluster.Cluster, sees func(cluster, host string) b
 	return out
 }
 
-func viewPath(v witness.View, name string, step host.FenceStep) PathView {
+func viewPath(v witness.View, name string, step host.FenceStep) api.PathView {
 	trust := v.State.Trust(name, step.Device)
 	var ready, faults []string
 	for _, p := range v.State.Host(name).Paths {
@@ -118,7 +83,7 @@ func viewPath(v witness.View, name string, step host.FenceStep) PathView {
 		}
 	}
 	checked := textutil.Either(len(ready) > 0, "ready from "+strings.Join(ready, ", "), "no witness has checked it")
-	out := PathView{Host: name, Device: step.Device, Driver: v.State.Config.Device(step.Device).Driver, Level: step.Level, Proven: trust.Follows}
+	out := api.PathView{Host: name, Device: step.Device, Driver: v.State.Config.Device(step.Device).Driver, Level: step.Level, Proven: trust.Follows}
 	switch {
 	case trust.Wrong != "":
 		out.Word, out.Text = "wrong", trust.Wrong
@@ -135,8 +100,8 @@ func viewPath(v witness.View, name string, step host.FenceStep) PathView {
 }
 
 // names asks the DNS server of this witness. A role without an address has an empty A.
-func (a *API) names(c *cluster.Cluster) []NameView {
-	out := []NameView{}
+func (a *API) names(c *cluster.Cluster) []api.NameView {
+	out := []api.NameView{}
 	if c.Spec.Zone == "" || a.opts.Trace == nil {
 		return out
 	}
@@ -153,8 +118,8 @@ func (a *API) names(c *cluster.Cluster) []NameView {
 	return out
 }
 
-func (a *API) ask(name, typ string) NameView {
-	out := NameView{Name: name, Type: typ, Values: []string{}}
+func (a *API) ask(name, typ string) api.NameView {
+	out := api.NameView{Name: name, Type: typ, Values: []string{}}
 	t, err := a.opts.Trace(name, typ, netip.Addr{})
 	if err != nil {
 		out.Text = err.Error()
@@ -171,17 +136,10 @@ func (a *API) ask(name, typ string) NameView {
 	return out
 }
 
-// LagBody is how far the standbys of a cluster were behind, as this witness has seen it.
-type LagBody struct {
-	api.Meta
-	Unit string `json:"unit" doc:"bytes of WAL; or positions, whatever the members of a lease count"`
-	api.LagHistory
-}
-
-func (a *API) clusterLag(_ context.Context, s *witness.State, in *clusterInput) (LagBody, error) {
+func (a *API) clusterLag(_ context.Context, s *witness.State, in *clusterInput) (api.LagBody, error) {
 	c := s.Cluster(in.Cluster)
 	if c == nil {
-		return LagBody{}, noCluster(s, in.Cluster)
+		return api.LagBody{}, noCluster(s, in.Cluster)
 	}
-	return LagBody{Unit: textutil.Either(c.Traits().WALPositions, "bytes", "positions"), LagHistory: apiconv.LagHistory(a.opts.Checker.LagHistory(c.Name))}, nil
+	return api.LagBody{Unit: textutil.Either(c.Traits().WALPositions, "bytes", "positions"), LagHistory: apiconv.LagHistory(a.opts.Checker.LagHistory(c.Name))}, nil
 }

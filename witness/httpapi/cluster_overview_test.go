@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
@@ -28,7 +29,7 @@ func TestClusterOverview(t *testing.T) {
 		{Kind: host.SignalPower, Host: "db3", Device: "bmc3", Down: true, Detail: "off while it lived"},
 	}})
 	d.mem.SetRenewal(1, 3*time.Second)
-	o := want[httpapi.ClusterOverview](d, http.StatusOK, "GET", path, "")
+	o := want[adminapi.ClusterOverview](d, http.StatusOK, "GET", path, "")
 	must.Equal(t, fmt.Sprint(o.Lease.TTL, *o.Lease.Left, o.Forecast.Candidates, *o.Forecast.Lag), "20 17 [pg2 pg3] 100")
 	has(t, fmt.Sprint(o.Paths), "true proven it has gone off together with db1; ready from w1", "false unreachable w1: no route", "false wrong off while it lived")
 
@@ -45,7 +46,7 @@ func TestClusterOverview(t *testing.T) {
 func TestTheLagOfAMemberIsThatOfTheForecast(t *testing.T) {
 	d := newDemo(t)
 	d.mem.Put(t, "status", `{"optime":900000}`, 0)
-	o := want[httpapi.ClusterOverview](d, http.StatusOK, "GET", "/v1/clusters/demo/overview", "")
+	o := want[adminapi.ClusterOverview](d, http.StatusOK, "GET", "/v1/clusters/demo/overview", "")
 	must.Equal(t, min(*o.Cluster.Members[1].Lag, *o.Cluster.Members[2].Lag), *o.Forecast.Lag)
 	d.expect(http.StatusServiceUnavailable, "GET", "/v1/clusters/demo/role/replica?lag=100000", "") // whoever names a bound gets the stricter figure
 }
@@ -94,7 +95,7 @@ func TestFollowerAndLeaderGiveTheSameForecast(t *testing.T) {
 	}
 	w.mem.Advance(time.Minute)
 	forecast := func() float64 {
-		return want[httpapi.ClusterOverview](w.demo, http.StatusOK, "GET", "/v1/clusters/cache/overview", "", "Who", "admin").Forecast.Seconds
+		return want[adminapi.ClusterOverview](w.demo, http.StatusOK, "GET", "/v1/clusters/cache/overview", "", "Who", "admin").Forecast.Seconds
 	}
 	onLeader := forecast()
 	w.mem.Describe(func(n *httpapi.NodeInfo) { n.Role, n.Leader = "follower", "w2" })

@@ -11,44 +11,22 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// RequestBody is what somebody asked for, and how far it is.
-type RequestBody struct {
-	api.Meta
-	api.Fate
-	Request *api.Request `json:"request"`
-	Action  *api.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
-	Off     *api.Action  `json:"off,omitempty" doc:"of a reboot: the power-off with its proof, once action is the power-on"`
-	Explain string       `json:"explain,omitempty" doc:"command that shows the whole reason, when it was refused or failed"`
-	Preview *api.Preview `json:"preview,omitempty" doc:"of a dry run: every rule that was looked at, and the plan that would follow"`
-	Would   string       `json:"would,omitempty" doc:"of a dry run: what would happen, in one sentence"`
-}
-
 type requestOutput struct {
 	Status int
-	Body   RequestBody
-}
-
-// SwitchoverOrder asks for the holder of a cluster to change in good order.
-type SwitchoverOrder struct {
-	To       string   `json:"to,omitempty" maxLength:"63" doc:"the member that shall take over; without it, the one with the least lag"`
-	By       string   `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason   string   `json:"reason" doc:"why, for the record"`
-	Key      string   `json:"key,omitempty" maxLength:"500" doc:"as the header Idempotency-Key, but shared by all who give orders for the cluster, and kept only with the latest 500 requests"`
-	Override []string `json:"override,omitempty" doc:"ids of the rules to override; each must be named"`
-	Wait     string   `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 60s; at most 5m"`
-	Timeout  string   `json:"timeout,omitempty" doc:"give the order up if it is not begun this long after it came; 30s without it, at most 24h"`
+	Body   adminapi.RequestBody
 }
 
 type switchoverInput struct {
 	Cluster string `path:"cluster" maxLength:"63"`
 	Repeatable
-	Body SwitchoverOrder
+	Body api.SwitchoverOrder
 }
 
 func (in *switchoverInput) target(*witness.State) access.Target {
@@ -76,7 +54,7 @@ func (a *API) switchover(ctx context.Context, in *switchoverInput) (*requestOutp
 	}))
 }
 
-func (a *API) getRequest(ctx context.Context, in *requestInput) (RequestBody, error) {
+func (a *API) getRequest(ctx context.Context, in *requestInput) (adminapi.RequestBody, error) {
 	return a.waitFor(ctx, in.Wait, func() (uint64, error) {
 		_, err := a.read(ctx, in.Consistent)
 		return in.ID, err
@@ -84,21 +62,21 @@ func (a *API) getRequest(ctx context.Context, in *requestInput) (RequestBody, er
 }
 
 // waitFor awaits the request that begin names. Who waits takes a place first: who is refused one has ordered nothing.
-func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64, err error)) (RequestBody, error) {
+func (a *API) waitFor(ctx context.Context, wait string, begin func() (id uint64, err error)) (adminapi.RequestBody, error) {
 	d, err := parseWait(wait)
 	if err != nil {
-		return RequestBody{}, err
+		return adminapi.RequestBody{}, err
 	}
 	if d > 0 {
 		release, err := a.slot(ctx)
 		if err != nil {
-			return RequestBody{}, err
+			return adminapi.RequestBody{}, err
 		}
 		defer release()
 	}
 	id, err := begin()
 	if err != nil {
-		return RequestBody{}, err
+		return adminapi.RequestBody{}, err
 	}
 	return a.await(ctx, id, d)
 }
@@ -120,7 +98,7 @@ func (a *API) explain(r *cluster.Request) string {
 
 // await returns a request when it is over, or as it is after wait, for which the
 // caller has a place.
-func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (RequestBody, error) {
+func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (adminapi.RequestBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, wait)
 	defer cancel()
 	var s *witness.State
@@ -130,10 +108,10 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (Request
 		return r == nil || wait == 0 || !r.Open() || r.Status == cluster.StatusApproval // for a person: that may take long
 	})
 	if r == nil {
-		return RequestBody{}, noRequest(id)
+		return adminapi.RequestBody{}, noRequest(id)
 	}
 	m := a.meta(s)
-	return RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: apiconv.Action(s.Action(r.Action)), Off: apiconv.Action(s.Action(r.Off)), Explain: a.explain(r)}, nil
+	return adminapi.RequestBody{Meta: m, Fate: fate(s, r, m.ReadOnly), Request: toAgreeTo(*r), Action: apiconv.Action(s.Action(r.Action)), Off: apiconv.Action(s.Action(r.Off)), Explain: a.explain(r)}, nil
 }
 
 func noRequest(id uint64) error {
@@ -147,16 +125,9 @@ func toAgreeTo(r cluster.Request) *api.Request {
 	return apiconv.Request(&r)
 }
 
-// ApprovalOrder is the word of a second person.
-type ApprovalOrder struct {
-	By     string `json:"by,omitempty" doc:"the person who agrees, or does not; another one than who asked; a principal stands by its own name"`
-	Reason string `json:"reason" doc:"why, for the record"`
-	Wait   string `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 90s; at most 5m"`
-}
-
 type approvalInput struct {
 	ID   uint64 `path:"id"`
-	Body ApprovalOrder
+	Body api.ApprovalOrder
 }
 
 func (in *approvalInput) target(s *witness.State) access.Target {
@@ -173,7 +144,7 @@ func (a *API) deny(ctx context.Context, in *approvalInput) (*requestOutput, erro
 	return &requestOutput{Status: http.StatusOK, Body: got}, err
 }
 
-func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (RequestBody, error) {
+func (a *API) agree(ctx context.Context, in *approvalInput, deny bool) (adminapi.RequestBody, error) {
 	return a.waitFor(ctx, in.Body.Wait, func() (uint64, error) {
 		sig := sign(ctx, in.Body.By, in.Body.Reason)
 		_, err := a.propose(ctx, cluster.Approve{

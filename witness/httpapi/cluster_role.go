@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -38,23 +39,9 @@ type roleMemberInput struct {
 	Member string `path:"member" maxLength:"63"`
 }
 
-// RoleAnswer says who has a role. Its HTTP status is what load balancers look
-// at: 200 for yes, 503 for no.
-type RoleAnswer struct {
-	api.Meta
-	Cluster string   `json:"cluster"`
-	Role    string   `json:"role"`
-	Yes     bool     `json:"yes"`
-	Members []string `json:"members" doc:"who has the role now"`
-	Epoch   uint64   `json:"epoch"`
-	Text    string   `json:"text" doc:"why"`
-
-	Health health.Health `json:"health" doc:"of the cluster"`
-}
-
 type roleOutput struct {
 	Status int
-	Body   RoleAnswer
+	Body   adminapi.RoleAnswer
 }
 
 const roleSummary = "200 when the member, or any member, has the role and its host is not fenced; 503 otherwise"
@@ -89,7 +76,7 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 			return nil, errorf(entry.CodeInvalid, "max_age: %q is not a duration: write a number with a unit, such as 30s", in.MaxAge)
 		}
 	}
-	out := RoleAnswer{Meta: a.meta(s), Cluster: c.Name, Role: in.Role, Members: []string{}, Epoch: c.Epoch, Health: a.view(s).Health(c.Name)}
+	out := adminapi.RoleAnswer{Meta: a.meta(s), Cluster: c.Name, Role: in.Role, Members: []string{}, Epoch: c.Epoch, Health: a.view(s).Health(c.Name)}
 	if !a.sees(ctx, s)(c.Name, "") { // the reason names hosts and fence devices, and what is wrong with them
 		out.Health = health.Health{Word: out.Health.Word, Cluster: c.Name, Why: "`witnessctl cluster explain " + c.Name + "` says why"}
 	}
@@ -114,18 +101,18 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 
 // hasRole says of each member whether it has the role that is asked for: for a Patroni
 // cluster what Patroni's REST API answers, as far as the witnesses do not know better.
-func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Health) func(m *MemberView) bool {
-	near := func(m *MemberView) bool { // by the primary's newest position: a bound errs on the safe side
+func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Health) func(m *api.MemberView) bool {
+	near := func(m *api.MemberView) bool { // by the primary's newest position: a bound errs on the safe side
 		return in.Lag == 0 || m.Lag != nil && (m.Name == c.Holder || c.Lag(c.MemberNamed(m.Name)) <= in.Lag)
 	}
 	if !c.Traits().SinglePrimary {
 		lost := h.Word == health.Failover || h.Word == health.Down
-		return func(m *MemberView) bool {
-			return m.Role == in.Role && !m.Fenced && (in.Role == RolePrimary && !lost || in.Role == RoleReplica && m.Ready && near(m))
+		return func(m *api.MemberView) bool {
+			return m.Role == in.Role && !m.Fenced && (in.Role == api.RolePrimary && !lost || in.Role == api.RoleReplica && m.Ready && near(m))
 		}
 	}
 	leads, answers := s.Leads(c), s.Answers(c, in.Role)
-	return func(m *MemberView) bool {
+	return func(m *api.MemberView) bool {
 		if m.Name == leads {
 			return h.Word != health.Failover && answers(m.Name)
 		}
@@ -133,13 +120,13 @@ func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Heal
 	}
 }
 
-func roleText(c *cluster.Cluster, in *RoleInput, out *RoleAnswer) string {
+func roleText(c *cluster.Cluster, in *RoleInput, out *adminapi.RoleAnswer) string {
 	switch {
 	case out.Yes && in.member != "":
 		return fmt.Sprintf("%s is %s of %s", in.member, in.Role, c.Name)
 	case out.Yes:
 		return fmt.Sprintf("%s has a %s", c.Name, in.Role)
-	case in.Role == RolePrimary && len(out.Members) == 0:
+	case in.Role == api.RolePrimary && len(out.Members) == 0:
 		return fmt.Sprintf("%s: %s", out.Health.Word, out.Health.Why)
 	case in.member != "":
 		return fmt.Sprintf("%s is not a %s of %s that may be used", in.member, in.Role, c.Name)

@@ -4,23 +4,16 @@ import (
 	"cmp"
 	"context"
 	"slices"
-	"time"
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/report"
 	"github.com/quorate/quorate/witness/entry"
 )
-
-// RunBody is one failover, switchover or interruption.
-type RunBody struct {
-	api.Meta
-	Cluster string       `json:"cluster"`
-	Run     report.Story `json:"run"`
-}
 
 type runInput struct {
 	Cluster string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
@@ -32,7 +25,7 @@ func (in *runInput) target(*witness.State) access.Target {
 	return access.Target{Cluster: in.Cluster}
 }
 
-func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (RunBody, error) {
+func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (adminapi.RunBody, error) {
 	var runs []*cluster.Run
 	switch c, old := s.Cluster(in.Cluster), s.Retired(in.Cluster); {
 	case c != nil:
@@ -40,35 +33,16 @@ func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (RunBo
 	case old != nil:
 		runs = old.Runs
 	default:
-		return RunBody{}, noCluster(s, in.Cluster)
+		return adminapi.RunBody{}, noCluster(s, in.Cluster)
 	}
 	for _, run := range slices.Backward(runs) {
 		if run.ID == in.ID {
 			story, sees := report.NewStory(&s.Registry, in.Cluster, run), a.sees(ctx, s)
 			story.Events = slices.DeleteFunc(story.Events, func(ev *api.Event) bool { return ev.Cluster != in.Cluster && !sees(ev.Cluster, ev.Host) })
-			return RunBody{Cluster: in.Cluster, Run: story}, nil
+			return adminapi.RunBody{Cluster: in.Cluster, Run: story}, nil
 		}
 	}
-	return RunBody{}, errorf(entry.CodeNotFound, "%s has no run %d; `witnessctl cluster history %[1]s` lists them", in.Cluster, in.ID)
-}
-
-// RunList has the latest runs of all clusters that its reader may see.
-type RunList struct {
-	api.Meta
-	Runs []RunRow `json:"runs" doc:"newest first"`
-}
-
-// RunRow is a run in one line.
-type RunRow struct {
-	Cluster string    `json:"cluster"`
-	ID      uint64    `json:"id"`
-	Kind    string    `json:"kind" doc:"failover, switchover, handover or interruption"`
-	Time    time.Time `json:"time" doc:"the time of its first phase"`
-	From    string    `json:"from,omitempty"`
-	To      string    `json:"to,omitempty"`
-	Outcome string    `json:"outcome" doc:"running, held, completed or failed"`
-	Seconds float64   `json:"seconds" doc:"from the first phase to the last"`
-	Outage  float64   `json:"outage_seconds,omitempty" doc:"how long clients could not write; absent if no witness could see that"`
+	return adminapi.RunBody{}, errorf(entry.CodeNotFound, "%s has no run %d; `witnessctl cluster history %[1]s` lists them", in.Cluster, in.ID)
 }
 
 type runsInput struct {
@@ -77,16 +51,16 @@ type runsInput struct {
 }
 
 // listRuns looks at one run of most clusters: the first that is too old for the list.
-func (a *API) listRuns(ctx context.Context, s *witness.State, in *runsInput) (RunList, error) {
-	rows, sees := []RunRow{}, a.sees(ctx, s)
+func (a *API) listRuns(ctx context.Context, s *witness.State, in *runsInput) (api.RunList, error) {
+	rows, sees := []api.RunRow{}, a.sees(ctx, s)
 	for name, c := range s.Clusters() {
 		for _, run := range slices.Backward(c.Runs) {
-			at, _ := slices.BinarySearchFunc(rows, run.ID, func(row RunRow, id uint64) int { return cmp.Or(cmp.Compare(id, row.ID), -1) })
+			at, _ := slices.BinarySearchFunc(rows, run.ID, func(row api.RunRow, id uint64) int { return cmp.Or(cmp.Compare(id, row.ID), -1) })
 			if at == in.Limit || !sees(name, "") {
 				break
 			}
 			outage, _, _ := run.Outage()
-			row := RunRow{
+			row := api.RunRow{
 				Cluster: name, ID: run.ID, Kind: run.Kind, From: run.From, To: run.To, Outcome: run.State,
 				Seconds: run.Length().Seconds(), Outage: outage.Seconds(),
 			}
@@ -96,5 +70,5 @@ func (a *API) listRuns(ctx context.Context, s *witness.State, in *runsInput) (Ru
 			rows = slices.Insert(rows[:min(len(rows), in.Limit-1)], at, row)
 		}
 	}
-	return RunList{Runs: rows}, nil
+	return api.RunList{Runs: rows}, nil
 }

@@ -7,17 +7,17 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/kv"
 )
 
-func (d *demo) run(id uint64) httpapi.RunBody {
-	return want[httpapi.RunBody](d, http.StatusOK, "GET", fmt.Sprint("/v1/clusters/demo/runs/", id), "")
+func (d *demo) run(id uint64) adminapi.RunBody {
+	return want[adminapi.RunBody](d, http.StatusOK, "GET", fmt.Sprint("/v1/clusters/demo/runs/", id), "")
 }
 
 // The rules are those of the moment: after the failover nobody could evaluate them again.
@@ -55,6 +55,6 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 		d.mem.Grant(t, []string{"pg3", "pg2"}[i%2], int64(3-i%2))
 		must.Equal(t, len(d.run(id).Run.Rules) > 0, i < 9, i)
 	}
-	runs, all := want[httpapi.RunList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Runs, d.mem.Demo().Runs
+	runs, all := want[api.RunList](d, http.StatusOK, "GET", "/v1/runs?limit=3", "").Runs, d.mem.Demo().Runs
 	must.Equal(t, fmt.Sprint(len(runs), runs[0].ID, runs[2].ID), fmt.Sprint(3, all[10].ID, all[8].ID))
 }

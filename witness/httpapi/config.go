@@ -8,38 +8,12 @@ import (
 	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/manifest"
 )
-
-// ConfigBody is the configuration that holds.
-type ConfigBody struct {
-	api.Meta
-	Version uint64         `json:"version" doc:"log index of the entry that set it; 0 = never set"`
-	Config  witness.Config `json:"config" doc:"secrets are masked"`
-}
-
-// Applied is the answer to a configuration.
-type Applied struct {
-	api.Meta
-	Applied bool              `json:"applied" doc:"false for a dry run, and when nothing changes"`
-	Version uint64            `json:"version" doc:"of the configuration that holds now"`
-	Changes []manifest.Change `json:"changes"`
-	Losses  []host.Loss       `json:"losses" doc:"what services lose by it that run now: each name has to be confirmed"`
-}
-
-// Checked is the judgement of a configuration.
-type Checked struct {
-	api.Meta
-	Valid   bool              `json:"valid"`
-	Faults  api.ConfigErrors  `json:"faults"`
-	Changes []manifest.Change `json:"changes" doc:"against the configuration that holds"`
-	Losses  []host.Loss       `json:"losses" doc:"what services lose by it that run now: each name has to be confirmed"`
-
-	Warnings api.ConfigErrors `json:"warnings" doc:"of a valid one: what a single failure would take from fencing, as far as declared, and DNS records that lead nowhere"`
-}
 
 // ConfigInput is a configuration as somebody wrote it.
 type ConfigInput struct {
@@ -78,39 +52,39 @@ type validateInput struct {
 	Receivers bool `query:"receivers" doc:"the same for the receivers of alerts in it; none is sent a message"`
 }
 
-func (a *API) getConfig(ctx context.Context, s *witness.State, _ *ReadInput) (ConfigBody, error) {
+func (a *API) getConfig(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.ConfigBody, error) {
 	version(ctx, s.ConfigVersion)
-	return ConfigBody{Version: s.ConfigVersion, Config: s.Config.Redacted()}, nil
+	return adminapi.ConfigBody{Version: s.ConfigVersion, Config: s.Config.Redacted()}, nil
 }
 
-func (a *API) patchConfig(ctx context.Context, in *writeConfigInput) (Applied, error) {
+func (a *API) patchConfig(ctx context.Context, in *writeConfigInput) (adminapi.Applied, error) {
 	return a.change(ctx, &in.ChangeInput, in.declared().Over)
 }
 
-func (a *API) putConfig(ctx context.Context, in *writeConfigInput) (Applied, error) {
+func (a *API) putConfig(ctx context.Context, in *writeConfigInput) (adminapi.Applied, error) {
 	return a.change(ctx, &in.ChangeInput, in.declared().Check)
 }
 
-func (a *API) deleteConfig(ctx context.Context, in *removeConfigInput) (Applied, error) {
+func (a *API) deleteConfig(ctx context.Context, in *removeConfigInput) (adminapi.Applied, error) {
 	return a.change(ctx, &in.ChangeInput, func(current *witness.Config, checks manifest.Checks) (*witness.Config, api.ConfigErrors) {
 		return manifest.Without(current, in.Name, checks)
 	})
 }
 
-func (a *API) validate(ctx context.Context, in *validateInput) (Checked, error) {
+func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked, error) {
 	s := a.b.State()
 	may, limits := a.mayConfigure(ctx, s), manifest.FullLimits
 	if !may {
 		limits = manifest.ReaderLimits
 		if len(in.RawBody) > limits.Bytes {
-			return Checked{}, errorf(entry.CodeForbidden, "nothing was checked, because the configuration has %d bytes. "+
+			return adminapi.Checked{}, errorf(entry.CodeForbidden, "nothing was checked, because the configuration has %d bytes. "+
 				"Only an admin may validate more than %d bytes at once; validate the files one by one", len(in.RawBody), limits.Bytes)
 		}
 		a.validating.Lock()
 		defer a.validating.Unlock()
 	}
 	d := manifest.ReadWithin(limits, manifest.Source{Name: in.File, Raw: in.RawBody})
-	out := Checked{Meta: a.meta(s), Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: api.ConfigErrors{}}
+	out := adminapi.Checked{Meta: a.meta(s), Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}, Warnings: api.ConfigErrors{}}
 	load, beside := d.Over, s.Config
 	if in.Whole {
 		load, beside = d.Check, &witness.Config{}
@@ -189,7 +163,7 @@ func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside 
 	}
 	found := a.opts.DeclaredDevices(ctx, cfg, names)
 	node := a.b.Node().Name
-	tell := func(texts func(DeviceTest) []string) api.ConfigErrors {
+	tell := func(texts func(api.DeviceTest) []string) api.ConfigErrors {
 		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
 			for i := range view.Devices {
 				name := view.Devices[i].Name
@@ -200,13 +174,13 @@ func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside 
 			return out
 		})
 	}
-	faults = tell(func(t DeviceTest) []string {
+	faults = tell(func(t api.DeviceTest) []string {
 		if t.Certain {
 			return t.Faults
 		}
 		return nil
 	})
-	warnings = tell(func(t DeviceTest) []string {
+	warnings = tell(func(t api.DeviceTest) []string {
 		texts := t.Warnings
 		if !t.Certain {
 			for _, text := range t.Faults {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -27,7 +28,7 @@ type editor func(current *witness.Config, checks manifest.Checks) (*witness.Conf
 
 // change makes another configuration of the one that holds. What was merged with it, and compared to
 // it, is the base of the entry; if another one holds by then the change is made to that.
-func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (Applied, error) {
+func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (adminapi.Applied, error) {
 	var meant *[]host.Loss
 	for try := 1; ; try++ {
 		out, err := a.changeOnce(ctx, in, &meant, edit)
@@ -42,27 +43,27 @@ func (a *API) change(ctx context.Context, in *ChangeInput, edit editor) (Applied
 
 // changeOnce makes a change of the configuration that holds now. Names that were given confirm what is
 // lost at the first try, or at the version in Base, and not what somebody else has added since.
-func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Loss, edit editor) (Applied, error) {
+func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Loss, edit editor) (adminapi.Applied, error) {
 	s := a.b.State()
 	if err := in.check(s.ConfigVersion, true); err != nil { // also at the next try, if somebody else was faster
-		return Applied{}, err
+		return adminapi.Applied{}, err
 	}
 	cfg, faults := edit(s.Config, a.checks(s))
 	if cfg == nil {
-		return Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "nothing is applied: " + faults.Error(), Faults: faults}
+		return adminapi.Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "nothing is applied: " + faults.Error(), Faults: faults}
 	}
 	stale := in.Base != 0 && in.Base != s.ConfigVersion
 	if stale && len(in.Confirm) == 0 {
-		return Applied{}, errorf(entry.CodeConflict, "the configuration is at version %d, yours is based on %d: look at `witnessctl apply --dry-run` and apply again", s.ConfigVersion, in.Base)
+		return adminapi.Applied{}, errorf(entry.CodeConflict, "the configuration is at version %d, yours is based on %d: look at `witnessctl apply --dry-run` and apply again", s.ConfigVersion, in.Base)
 	}
 	cfg, err := a.seal(ctx, cfg)
 	if err != nil {
-		return Applied{}, err
+		return adminapi.Applied{}, err
 	}
-	out := Applied{Meta: a.meta(s), Version: s.ConfigVersion, Changes: list(manifest.Diff(s.Config, cfg))}
+	out := adminapi.Applied{Meta: a.meta(s), Version: s.ConfigVersion, Changes: list(manifest.Diff(s.Config, cfg))}
 	if len(out.Changes) > 0 {
 		if refused := witness.PreviewConfigure(s, cfg); refused != nil {
-			return Applied{}, refused
+			return adminapi.Applied{}, refused
 		}
 	}
 	out.Losses = list(s.Losses(cfg))
@@ -73,10 +74,10 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 		*meant = &out.Losses
 	}
 	if stale || !sameLosses(**meant, out.Losses) {
-		return Applied{}, unconfirmed(&out, "the configuration has changed since this was confirmed, so nothing is applied", nil)
+		return adminapi.Applied{}, unconfirmed(&out, "the configuration has changed since this was confirmed, so nothing is applied", nil)
 	}
 	if names := host.Unconfirmed(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
-		return Applied{}, unconfirmed(&out, "nothing is applied: it takes something from what runs now, so each name has to be confirmed", names)
+		return adminapi.Applied{}, unconfirmed(&out, "nothing is applied: it takes something from what runs now, so each name has to be confirmed", names)
 	}
 	cmd := witness.Configure{Config: *cfg, Base: s.ConfigVersion, By: sign(ctx, in.By, "").by}
 	if len(out.Losses) > 0 {
@@ -84,7 +85,7 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 	}
 	made, err := a.commit(ctx, s, cmd)
 	if err != nil {
-		return Applied{}, err
+		return adminapi.Applied{}, err
 	}
 	out.Meta, out.Applied, out.Version = a.meta(a.b.State()), true, made
 	return out, nil
@@ -97,7 +98,7 @@ func sameLosses(a, b []host.Loss) bool {
 
 // unconfirmed refuses a configuration, says what it would take from whom now, and how just that is
 // confirmed. Without names it means all of them.
-func unconfirmed(plan *Applied, why string, names []string) error {
+func unconfirmed(plan *adminapi.Applied, why string, names []string) error {
 	if len(names) == 0 {
 		names = host.Unconfirmed(plan.Losses, nil)
 	}
@@ -113,9 +114,6 @@ func unconfirmed(plan *Applied, why string, names []string) error {
 	}
 	return &Error{Meta: plan.Meta, Code: entry.CodeRefused, Rule: api.RuleConfirm, Message: strings.Join(text, "\n"), Losses: plan.Losses}
 }
-
-// OutcomeTime is how long a witness tries to learn what became of an entry of a configuration.
-const OutcomeTime = 30 * time.Second
 
 const (
 	outcomePause = 200 * time.Millisecond
@@ -144,7 +142,7 @@ func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure)
 // insist proposes a command that counts once until the log has answered. A slow log, or another
 // leader, is no reason to leave somebody in doubt; only a majority that stays away is.
 func (a *API) insist(ctx context.Context, cmd entry.Command) (witness.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, OutcomeTime)
+	ctx, cancel := context.WithTimeout(ctx, api.OutcomeTime)
 	defer cancel()
 	for {
 		res, err := a.propose(ctx, cmd)

@@ -17,16 +17,6 @@ type Secrets interface {
 	Rotate(ctx context.Context, by string) (version uint64, err error)
 }
 
-// SecretsBody tells how the secrets of devices are kept.
-type SecretsBody struct {
-	api.Meta
-	Version   uint64   `json:"version" doc:"of the newest data key; 0 = there is none"`
-	Witnesses []string `json:"witnesses" doc:"those that can open it"`
-	Sealed    int      `json:"sealed" doc:"secrets that are sealed with the newest data key"`
-	Old       int      `json:"old" doc:"secrets that are sealed with an older one"`
-	Clear     int      `json:"clear" doc:"secrets in clear: none, but for moments after an upgrade"`
-}
-
 type rotateInput struct {
 	Body struct {
 		By     string `json:"by,omitempty" maxLength:"200"`
@@ -34,17 +24,17 @@ type rotateInput struct {
 	}
 }
 
-func (a *API) rotateSecrets(ctx context.Context, in *rotateInput) (SecretsBody, error) {
+func (a *API) rotateSecrets(ctx context.Context, in *rotateInput) (api.SecretsBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
 	if _, err := a.opts.Secrets.Rotate(ctx, sign(ctx, in.Body.By, in.Body.Reason).by); err != nil {
-		return SecretsBody{}, err
+		return api.SecretsBody{}, err
 	}
 	return a.secrets(ctx, a.b.State(), nil)
 }
 
-func (a *API) secrets(_ context.Context, s *witness.State, _ *ReadInput) (SecretsBody, error) {
-	out := SecretsBody{Meta: a.meta(s), Version: s.KeyVersion(), Witnesses: []string{}}
+func (a *API) secrets(_ context.Context, s *witness.State, _ *ReadInput) (api.SecretsBody, error) {
+	out := api.SecretsBody{Meta: a.meta(s), Version: s.KeyVersion(), Witnesses: []string{}}
 	if keys := s.DataKeys(); len(keys) > 0 {
 		for _, b := range keys[len(keys)-1].Wrapped {
 			out.Witnesses = append(out.Witnesses, b.Node)

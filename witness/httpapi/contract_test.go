@@ -8,6 +8,7 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
@@ -24,10 +25,10 @@ import (
 func TestClientTypesMatchTheResponses(t *testing.T) {
 	for _, pair := range [][2]any{
 		{api.Error{}, httpapi.Error{}},
-		{api.RequestBody{}, httpapi.RequestBody{}},
-		{api.Host{}, httpapi.HostView{}},
-		{api.Cluster{}, httpapi.ClusterView{}},
-		{api.EventsBody{}, httpapi.EventsBody{}},
+		{api.RequestBody{}, adminapi.RequestBody{}},
+		{api.Host{}, adminapi.HostView{}},
+		{api.Cluster{}, adminapi.ClusterView{}},
+		{api.EventsBody{}, adminapi.EventsBody{}},
 	} {
 		checkSubset(t, reflect.TypeOf(pair[0]), reflect.TypeOf(pair[1]))
 	}

@@ -291,7 +291,7 @@ words:
   - {go: witness/health ^Word$, of: [Health.word, Service.word]}
   - {go: witness/host ^Loss, of: [Loss.what], open: true}
   - {go: witness/host ^Ready, of: [HostView.fenceable]}
-  - {go: witness/httpapi ^Role(Primary|Replica|Absent), of: [MemberView.role]}
+  - {go: witness/api ^Role(Primary|Replica|Absent), of: [MemberView.role]}
   - {go: witness/manifest ^(Added|Removed|Changed)$, of: [Change.op]}
   - {go: witness/member ^Has, of: [Entrant.has]}
   - {go: hw ^Ending$, of: [HardwareBody.last_end]}

@@ -8,6 +8,8 @@
 // a healthy primary.
 //
 // The package makes no decisions. It shows the state, converted by package apiconv, and proposes requests.
+// The request and response bodies are in the packages api and adminapi. Only the daemon imports httpapi.
+//
 // Start with the table in operations.go. The name of every other file starts with its feature:
 //
 //	server     routing, limits, errors and pagination

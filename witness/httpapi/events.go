@@ -10,19 +10,11 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
 )
-
-// EventsBody is a part of the history.
-type EventsBody struct {
-	api.Meta
-	More
-	Last   uint64       `json:"last" doc:"sequence number of the newest event"`
-	Gap    bool         `json:"gap" doc:"events after since are no longer kept, or there is no such event"`
-	Events []*api.Event `json:"events" doc:"oldest first; 1000 without a limit"`
-}
 
 // EventFilter narrows the history.
 type EventFilter struct {
@@ -44,17 +36,17 @@ type eventsInput struct {
 	ReadInput
 }
 
-func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput) (EventsBody, error) {
+func (a *API) listEvents(ctx context.Context, s *witness.State, in *eventsInput) (adminapi.EventsBody, error) {
 	since, err := resume("query.cursor", in.after(), in.Since)
 	if err == nil && since > int64(s.LastEvent()) { // the client comes from a witness that is ahead, or from before a restore
 		s, err = a.read(ctx, true)
 	}
 	if err != nil {
-		return EventsBody{}, err
+		return adminapi.EventsBody{}, err
 	}
 	wanted := a.wanted(ctx, s, in.EventFilter.has)
 	from := start(s, since, wanted)
-	out := EventsBody{Meta: a.meta(s), Last: s.LastEvent(), Gap: from < oldest(s) || from > s.LastEvent()+1, Events: []*api.Event{}}
+	out := adminapi.EventsBody{Meta: a.meta(s), Last: s.LastEvent(), Gap: from < oldest(s) || from > s.LastEvent()+1, Events: []*api.Event{}}
 	for _, ev := range s.Events(from) {
 		if !wanted(ev) {
 			continue

@@ -28,51 +28,14 @@ type Audit interface {
 	Export(ctx context.Context, w io.Writer, since, until time.Time, format string) error
 }
 
-// AuditBody tells how far the history is archived and signed.
-type AuditBody struct {
-	api.Meta
-	Last     uint64       `json:"last" doc:"sequence number of the newest event"`
-	Head     string       `json:"head" doc:"its hash, which covers all events before; equal on all witnesses"`
-	First    uint64       `json:"first" doc:"oldest event in the archive of the witness that answers"`
-	Archived uint64       `json:"archived" doc:"newest one"`
-	Signers  []AuditProof `json:"signers" doc:"up to where each witness has signed"`
-	Warnings []string     `json:"warnings"`
-
-	Collectors []*api.CollectorStatus `json:"collectors" doc:"up to where each has taken the events"`
-}
-
-// AuditProof is the newest signed checkpoint of a witness.
-type AuditProof struct {
-	Witness string    `json:"witness"`
-	Key     string    `json:"key,omitempty" doc:"id of the key that it signs with now"`
-	Seq     uint64    `json:"seq" doc:"newest event that it has archived and signed"`
-	Time    time.Time `json:"time,omitzero"`
-}
-
-// KeysBody has every public key with which a witness signs or has signed.
-type KeysBody struct {
-	api.Meta
-	Cluster string     `json:"cluster" doc:"identity of the witness cluster"`
-	Keys    []AuditKey `json:"keys"`
-}
-
-// AuditKey is one public key.
-type AuditKey struct {
-	Witness string `json:"witness"`
-	ID      string `json:"id"`
-	Public  string `json:"public" doc:"Ed25519, in base64"`
-	Since   uint64 `json:"since" doc:"log index from which it was used"`
-	Until   uint64 `json:"until,omitempty" doc:"log index from which it was not; absent while it is in use"`
-}
-
 type exportInput struct {
 	Since  time.Time `query:"since" doc:"first wall time, RFC 3339"`
 	Until  time.Time `query:"until" doc:"last wall time, RFC 3339"`
 	Format string    `query:"format" enum:"jsonl,cef" default:"jsonl" doc:"only jsonl can be checked"`
 }
 
-func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (AuditBody, error) {
-	out := AuditBody{Last: s.LastEvent(), Head: s.Head(), Signers: []AuditProof{}, Warnings: []string{}, Collectors: []*api.CollectorStatus{}}
+func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (api.AuditBody, error) {
+	out := api.AuditBody{Last: s.LastEvent(), Head: s.Head(), Signers: []api.AuditProof{}, Warnings: []string{}, Collectors: []*api.CollectorStatus{}}
 	if a.sees(ctx, s)("", "") {
 		out.Warnings, out.Collectors = a.auditWarnings(s), apiconv.Each(s.Forwards(), apiconv.CollectorStatus)
 	}
@@ -80,7 +43,7 @@ func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (AuditB
 		out.First, out.Archived = a.opts.Audit.Archived()
 	}
 	for _, g := range s.Signers() {
-		p := AuditProof{Witness: g.Node}
+		p := api.AuditProof{Witness: g.Node}
 		if k := g.InUse(); k != nil {
 			p.Key = k.ID
 		}
@@ -92,11 +55,11 @@ func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (AuditB
 	return out, nil
 }
 
-func (a *API) auditKeys(_ context.Context, s *witness.State, _ *ReadInput) (KeysBody, error) {
-	out := KeysBody{Cluster: fmt.Sprintf("%016x", s.ClusterID), Keys: []AuditKey{}}
+func (a *API) auditKeys(_ context.Context, s *witness.State, _ *ReadInput) (api.KeysBody, error) {
+	out := api.KeysBody{Cluster: fmt.Sprintf("%016x", s.ClusterID), Keys: []api.AuditKey{}}
 	for _, g := range s.Signers() {
 		for _, k := range g.Keys {
-			out.Keys = append(out.Keys, AuditKey{Witness: g.Node, ID: k.ID, Public: k.Public, Since: k.Since, Until: k.Until})
+			out.Keys = append(out.Keys, api.AuditKey{Witness: g.Node, ID: k.ID, Public: k.Public, Since: k.Since, Until: k.Until})
 		}
 	}
 	return out, nil

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/cluster"
@@ -144,7 +145,7 @@ func TestEventList(t *testing.T) {
 		{"?since=5&limit=10", 10, last - 1999, true},
 		{"?since=-99999999", 1000, last - 1999, false},
 	} {
-		got := call[httpapi.EventsBody](d, "/v1/events"+tc.query)
+		got := call[adminapi.EventsBody](d, "/v1/events"+tc.query)
 		if got.Last != last || got.Gap != tc.gap || len(got.Events) != tc.n || tc.n > 0 && got.Events[0].Seq != tc.first {
 			t.Errorf("%q: last %d, gap %v, %d events", tc.query, got.Last, got.Gap, len(got.Events))
 		}
@@ -154,7 +155,7 @@ func TestEventList(t *testing.T) {
 func TestGapsAreEvents(t *testing.T) {
 	d := newDemo(t)
 	url := d.listen()
-	order := want[httpapi.RequestBody](d, 202, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b"}`).Request.ID
+	order := want[adminapi.RequestBody](d, 202, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b"}`).Request.ID
 	d.settle(cluster.Confirmed, host.GradeObserved, "off")
 	last, ofOrder := d.mem.State().LastEvent(), fmt.Sprint("/v1/fences/", order, "/events")
 	if rest := d.expect(200, "GET", ofOrder, "", "Last-Event-ID", fmt.Sprint(last-1)); strings.Count(rest, "data: ") != 1 || !strings.Contains(rest, "request-done") {

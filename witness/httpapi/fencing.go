@@ -6,45 +6,13 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/host"
 )
-
-// HostView is a host as the API shows it.
-type HostView struct {
-	Name      string           `json:"name"`
-	Site      string           `json:"site,omitempty"`
-	Addresses []string         `json:"addresses"`
-	Cluster   string           `json:"cluster,omitempty"`
-	Member    string           `json:"member,omitempty"`
-	Fenced    bool             `json:"fenced" doc:"proven or confirmed off, and not seen on since"`
-	Grade     host.Grade       `json:"grade,omitempty" doc:"how that is known"`
-	FencedFor float64          `json:"fenced_for,omitempty" doc:"seconds of cluster time since the proof"`
-	Devices   []api.DeviceView `json:"devices"`
-	Signals   []api.Signal     `json:"signals" doc:"signs of life, as each witness last reported them"`
-
-	Fenceable string            `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness could power it off now, as they have reported"`
-	Fencers   []string          `json:"fencers" doc:"the witnesses that could"`
-	Paths     []api.FencePath   `json:"paths" doc:"what each witness last reported of each device"`
-	Trust     []api.DeviceTrust `json:"trust" doc:"what each device said beside the host's own signs of life; absent for one that nobody has compared yet"`
-	TakesOff  float64           `json:"takes_off,omitempty" doc:"seconds that a power-off of it usually takes until it is proven"`
-	Warnings  []string          `json:"warnings" doc:"what one failure would take from it, as far as declared, and what the witness that answers found when it last looked"`
-	Pending   *api.Action       `json:"pending,omitempty" doc:"the action under way"`
-
-	Evidence    host.Grade       `json:"evidence,omitempty" doc:"why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have rejoined its cluster since"`
-	SelfFencing *api.SelfFencing `json:"self_fencing,omitempty" doc:"the state of SBD; only for nodes of corosync clusters"`
-}
-
-// FencesBody has the hosts, and what was done to their power.
-type FencesBody struct {
-	api.Meta
-	More
-	Hosts   []HostView    `json:"hosts"`
-	Actions []*api.Action `json:"actions" doc:"the latest, newest last"`
-}
 
 type actionBody struct {
 	api.Meta
@@ -84,14 +52,14 @@ type fencesInput struct {
 	ReadInput
 }
 
-func (a *API) listFences(ctx context.Context, s *witness.State, in *fencesInput) (FencesBody, error) {
+func (a *API) listFences(ctx context.Context, s *witness.State, in *fencesInput) (adminapi.FencesBody, error) {
 	sees := a.sees(ctx, s)
 	wanted := func(_, host string) bool {
 		return in.has(s, "", host) && (in.State == "" || s.Host(host).IsOff() == (in.State == "fenced")) && sees("", host)
 	}
 	all := actions(s, wanted)
-	out := FencesBody{Actions: apiconv.Each(all[max(0, len(all)-maxActions):], apiconv.Action)}
-	out.Hosts, out.More = paged(a.hosts(s, wanted), in.Page, 0, func(h HostView) string { return h.Name })
+	out := adminapi.FencesBody{Actions: apiconv.Each(all[max(0, len(all)-maxActions):], apiconv.Action)}
+	out.Hosts, out.More = paged(a.hosts(s, wanted), in.Page, 0, func(h adminapi.HostView) string { return h.Name })
 	return out, nil
 }
 
@@ -114,7 +82,7 @@ func (a *API) clusterOn(host string) string {
 	return cluster
 }
 
-func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []HostView {
+func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []adminapi.HostView {
 	pending := map[string]*cluster.Action{}
 	for _, act := range s.PendingActions() {
 		pending[act.Host] = act
@@ -124,14 +92,14 @@ func (a *API) hosts(s *witness.State, sees func(cluster, host string) bool) []Ho
 	for _, d := range s.Config.Devices {
 		driver[d.Name] = d.Driver
 	}
-	out := make([]HostView, 0, len(s.Config.Hosts))
+	out := make([]adminapi.HostView, 0, len(s.Config.Hosts))
 	for i := range s.Config.Hosts {
 		spec := &s.Config.Hosts[i]
 		if !sees("", spec.Name) {
 			continue
 		}
 		st := s.Host(spec.Name)
-		hv := HostView{
+		hv := adminapi.HostView{
 			Name: spec.Name, Site: spec.Site, Addresses: spec.Addresses, Fenced: st.IsOff(),
 			Devices: []api.DeviceView{}, Signals: apiconv.Each(st.Signals, apiconv.Signal), Pending: apiconv.Action(pending[spec.Name]),
 		}

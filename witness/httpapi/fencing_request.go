@@ -8,49 +8,16 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 )
 
-// FenceRecord is one power action with the request that led to it, if any did.
-type FenceRecord struct {
-	Action  *api.Action  `json:"action"`
-	Request *api.Request `json:"request,omitempty"`
-}
-
-// FenceHistoryBody has the power actions that are kept.
-type FenceHistoryBody struct {
-	api.Meta
-	More
-	Records []FenceRecord `json:"records" doc:"newest first; 100 without a limit"`
-}
-
-// FenceTest is what one witness found out about the fence devices of a host.
-type FenceTest struct {
-	Host    string       `json:"host"`
-	State   string       `json:"state" doc:"power state of the host, as far as its devices agree"`
-	Devices []DeviceTest `json:"devices"`
-}
-
-// DeviceTest is one device's part of it.
-type DeviceTest struct {
-	Device   string   `json:"device"`
-	Level    int      `json:"level"`
-	Ready    bool     `json:"ready" doc:"whether a power-off by it is expected to work"`
-	State    string   `json:"state"`
-	Found    string   `json:"found,omitempty" doc:"what answered: its model, serial number and the like, as far as it tells"`
-	Certain  bool     `json:"certain,omitempty" doc:"the device itself says so: to ask again would be for nothing"`
-	Follows  bool     `json:"follows" doc:"whether its off once came with the silence of the host: it is surely the right device"`
-	Faults   []string `json:"faults" doc:"each keeps it from being ready"`
-	Warnings []string `json:"warnings" doc:"each deserves attention"`
-	Took     float64  `json:"took" doc:"seconds"`
-}
-
 type fenceTestBody struct {
 	api.Meta
-	Test FenceTest `json:"test"`
+	Test api.FenceTest `json:"test"`
 }
 
 // fenceTestTime bounds one test: it is longer than what a device is given.
@@ -104,7 +71,7 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 	if refused != nil {
 		return nil, refused
 	}
-	return &requestOutput{Status: http.StatusOK, Body: RequestBody{Meta: a.meta(v.State), Fate: api.Fate{Effect: api.EffectNone}, Request: apiconv.Request(&r), Preview: apiconv.Preview(&ver), Would: describe(&v, &ver)}}, nil
+	return &requestOutput{Status: http.StatusOK, Body: adminapi.RequestBody{Meta: a.meta(v.State), Fate: api.Fate{Effect: api.EffectNone}, Request: apiconv.Request(&r), Preview: apiconv.Preview(&ver), Would: describe(&v, &ver)}}, nil
 }
 
 type fenceHistoryInput struct {
@@ -117,14 +84,14 @@ type fenceHistoryInput struct {
 }
 
 // fenceHistory joins the kept power actions with the requests behind them.
-func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHistoryInput) (out FenceHistoryBody, _ error) {
-	all := []FenceRecord{}
+func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHistoryInput) (out api.FenceHistoryBody, _ error) {
+	all := []api.FenceRecord{}
 	for _, act := range actions(s, a.sees(ctx, s)) {
 		if among(in.Kind, act.Kind) && among(in.State, act.Outcome) && in.Place.has(s, act.Cluster, act.Host) && in.Period.has(wallAt(s, act.Planned.Add(act.Leaderless))) {
-			all = append(all, FenceRecord{Action: apiconv.Action(act), Request: apiconv.Request(s.Request(act.Request))})
+			all = append(all, api.FenceRecord{Action: apiconv.Action(act), Request: apiconv.Request(s.Request(act.Request))})
 		}
 	}
-	out.Records, out.More = paged(all, in.Page, 100, func(r FenceRecord) string { return newestFirst(r.Action.Index) + r.Action.Host })
+	out.Records, out.More = paged(all, in.Page, 100, func(r api.FenceRecord) string { return newestFirst(r.Action.Index) + r.Action.Host })
 	return out, nil
 }
 

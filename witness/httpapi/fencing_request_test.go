@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/host"
@@ -21,13 +22,13 @@ func TestDryRunChangesNothing(t *testing.T) {
 	before := d.mem.State()
 	for host, part := range map[string]string{"db3": "would be done by the leader", "db1": "refused by rule fence.holder"} {
 		for _, op := range []string{"off", "reboot"} {
-			got := want[httpapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(`{"op":%q,"host":%q,"by":"a","reason":"b","dry_run":true}`, op, host))
+			got := want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(`{"op":%q,"host":%q,"by":"a","reason":"b","dry_run":true}`, op, host))
 			if !strings.Contains(got.Would, part) || got.Preview == nil || len(got.Preview.Findings) < 2 {
 				t.Errorf("%s of %s: %q, %+v", op, host, got.Would, got.Preview)
 			}
 		}
 	}
-	on := want[httpapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", `{"op":"on","host":"db3","by":"a","reason":"b","dry_run":true}`)
+	on := want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", `{"op":"on","host":"db3","by":"a","reason":"b","dry_run":true}`)
 	if !strings.Contains(on.Would, "would be done by the leader") {
 		t.Errorf("on: %q", on.Would)
 	}
@@ -78,10 +79,10 @@ func TestApproval(t *testing.T) {
 		d.mem.Configure(t, func(cfg *witness.Config) { cfg.Clusters[0].Approval = cluster.ApprovalTwoPerson })
 		settle := func() { d.settle(cluster.Confirmed, host.GradeObserved, "the BMC says Off, twice") }
 
-		first := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
+		first := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
 		settle()
 		// Even a patient client is told at once that a person has to come first.
-		again := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
+		again := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
 		if again.Request.ID != first.Request.ID || again.Request.Status != cluster.StatusApproval || again.Action != nil {
 			t.Fatalf("%+v", again)
 		}
@@ -91,15 +92,15 @@ func TestApproval(t *testing.T) {
 		}
 		want[httpapi.Error](d, http.StatusBadRequest, "POST", path+"approve", `{"by":"bert","reason":" "}`)
 		want[httpapi.Error](d, http.StatusNotFound, "POST", "/v1/requests/9999/approve", `{"by":"bert","reason":"x"}`)
-		want[httpapi.RequestBody](d, http.StatusAccepted, "POST", path+"approve", `{"by":"bert","reason":"I see smoke"}`)
+		want[adminapi.RequestBody](d, http.StatusAccepted, "POST", path+"approve", `{"by":"bert","reason":"I see smoke"}`)
 		settle()
-		done := want[httpapi.RequestBody](d, http.StatusOK, "GET", strings.TrimSuffix(path, "/"), "")
+		done := want[adminapi.RequestBody](d, http.StatusOK, "GET", strings.TrimSuffix(path, "/"), "")
 		if done.Request.Status != cluster.StatusDone || len(done.Request.Approvals) != 1 || done.Request.Approvals[0].By != "bert" {
 			t.Errorf("%+v", done.Request)
 		}
 		want[httpapi.Error](d, http.StatusConflict, "POST", path+"deny", `{"by":"carl","reason":"no"}`)
 
-		history := call[struct{ Records []httpapi.FenceRecord }](d, "/v1/fences/history?host=db3")
+		history := call[struct{ Records []api.FenceRecord }](d, "/v1/fences/history?host=db3")
 		if len(history.Records) != 1 || history.Records[0].Request.By != "anna@ops" || history.Records[0].Action.Rule != "fence.request" {
 			t.Errorf("%+v", history)
 		}
@@ -109,8 +110,8 @@ func TestApproval(t *testing.T) {
 func TestFollowOneFence(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		other := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"on","host":"db2","by":"a","reason":"b"}`)
-		mine := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"reboot","host":"db3","by":"a","reason":"b"}`)
+		other := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"on","host":"db2","by":"a","reason":"b"}`)
+		mine := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"reboot","host":"db3","by":"a","reason":"b"}`)
 		streams := map[uint64]chan string{}
 		for _, id := range []uint64{mine.Request.ID, other.Request.ID} {
 			streams[id] = make(chan string, 1)
@@ -151,7 +152,7 @@ func TestFollowOneFence(t *testing.T) {
 func TestOrderThatComesTooLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		got := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b","timeout":"30s"}`)
+		got := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", `{"op":"off","host":"db3","by":"a","reason":"b","timeout":"30s"}`)
 		d.mem.Advance(31 * time.Second)
 		d.settle(cluster.Confirmed, host.GradeObserved, "read twice")
 		r := d.mem.State().Request(got.Request.ID)

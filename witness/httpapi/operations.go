@@ -4,6 +4,7 @@ import (
 	"strings"
 
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/manifest"
 )
@@ -64,7 +65,7 @@ func (a *API) operations() map[string][]operation {
 			{id: "move-leader", route: "POST /v1/leader", may: access.MayWitnesses, serve: answers(a.moveLeader), absent: alone, summary: "Let another witness lead"},
 			{id: "drift", route: "GET /v1/drift", may: access.MayRead, serve: answers(a.drift), absent: lacks(o.Drift == nil, entry.CodeNotFound, "this witness stands alone: there is nothing to compare"), summary: "What is different between the witnesses"},
 			{id: "hardware", route: "GET /v1/hardware", may: access.MayRead, serve: answers(a.hardware), absent: lacks(o.Hardware == nil, entry.CodeNotFound, "this witness does not look at its machine"), summary: "The machine under this witness"},
-			{id: "put-update", route: "PUT /v1/update", may: access.MayWitnesses, serve: answers(a.putUpdate), absent: noUpdates, maxBody: UpdatePiece + 1, summary: "A piece of a new version, for a witness that is an appliance"},
+			{id: "put-update", route: "PUT /v1/update", may: access.MayWitnesses, serve: answers(a.putUpdate), absent: noUpdates, maxBody: api.UpdatePiece + 1, summary: "A piece of a new version, for a witness that is an appliance"},
 			{id: "install-update", route: "POST /v1/update", may: access.MayWitnesses, serve: answers(a.installUpdate), absent: noUpdates, summary: "Check the new version that has come, and start it"},
 			{id: "get-appliance", route: "GET /v1/appliance", may: access.MayRead, serve: answers(a.settings), absent: noSettings, summary: "The settings of this appliance"},
 			{id: "set-appliance", route: "POST /v1/appliance", may: access.MayWitnesses, serve: answers(trial(a.changeSettings)), absent: noSettings, summary: "Try other settings on this appliance"},

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/golden"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
@@ -78,13 +79,13 @@ func TestProtectionLadder(t *testing.T) {
 				n.Members[i].Alive = i < alive
 			}
 		})
-		got := call[httpapi.StatusBody](d, "/v1/status")
+		got := call[adminapi.StatusBody](d, "/v1/status")
 		if got.Witnesses.Word != want {
 			t.Errorf("%d of 3 alive: %s (%s), want %s", alive, got.Witnesses.Word, got.Witnesses.Why, want)
 		}
 	}
 	d.mem.Describe(func(n *httpapi.NodeInfo) { n.Quorum = false })
-	if got := call[httpapi.StatusBody](d, "/v1/status"); got.Witnesses.Word != health.Down || !got.ReadOnly {
+	if got := call[adminapi.StatusBody](d, "/v1/status"); got.Witnesses.Word != health.Down || !got.ReadOnly {
 		t.Errorf("without quorum: %+v", got)
 	}
 }

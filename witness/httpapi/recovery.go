@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/entry"
@@ -59,54 +60,42 @@ func (a *API) permitAll(ctx context.Context, s *witness.State, may access.Permis
 	return nil
 }
 
-// PlanView is a plan in a list.
-type PlanView struct {
-	Name      string   `json:"name"`
-	Clusters  []string `json:"clusters"`
-	Generated bool     `json:"generated" doc:"nobody has written its steps"`
-	Last      uint64   `json:"last,omitempty" doc:"its latest execution"`
-}
-
-// PlansBody has the declared plans, and that of each cluster.
-type PlansBody struct {
-	api.Meta
-	More
-	Plans []PlanView `json:"plans"`
-}
-
 type plansInput struct {
 	Declared bool `query:"declared" doc:"without the plan that each cluster has"`
 	Page
 	ReadInput
 }
 
-func (a *API) listPlans(ctx context.Context, s *witness.State, in *plansInput) (out PlansBody, _ error) {
-	all, sees, last := []PlanView{}, a.sees(ctx, s), map[string]uint64{}
+func (a *API) listPlans(ctx context.Context, s *witness.State, in *plansInput) (out api.PlansBody, _ error) {
+	all, sees, last := []api.PlanView{}, a.sees(ctx, s), map[string]uint64{}
 	for id, e := range s.Executions() {
 		last[e.Plan] = id
 	}
 	for _, p := range s.Config.Plans {
-		all = append(all, PlanView{p.Name, p.Clusters, len(p.Steps) == 0, last[p.Name]})
+		all = append(all, api.PlanView{
+			Name:      p.Name,
+			Clusters:  p.Clusters,
+			Generated: len(p.Steps) == 0,
+			Last:      last[p.Name],
+		})
 	}
 	for name := range s.Clusters() {
 		if !in.Declared {
-			all = append(all, PlanView{name, []string{name}, true, last[name]})
+			all = append(all, api.PlanView{
+				Name:      name,
+				Clusters:  []string{name},
+				Generated: true,
+				Last:      last[name],
+			})
 		}
 	}
-	all = slices.DeleteFunc(all, func(p PlanView) bool { return !seesAll(sees, p.Clusters) })
-	out.Plans, out.More = paged(all, in.Page, 0, func(p PlanView) string { return p.Name })
+	all = slices.DeleteFunc(all, func(p api.PlanView) bool { return !seesAll(sees, p.Clusters) })
+	out.Plans, out.More = paged(all, in.Page, 0, func(p api.PlanView) string { return p.Name })
 	return out, nil
 }
 
 func seesAll(sees func(cluster, host string) bool, clusters []string) bool {
 	return !slices.ContainsFunc(clusters, func(name string) bool { return !sees(name, "") }) && (len(clusters) > 0 || sees("", ""))
-}
-
-// PlanBody is one plan with its steps, as it could be declared.
-type PlanBody struct {
-	api.Meta
-	Plan      recovery.PlanSpec `json:"plan"`
-	Generated bool              `json:"generated" doc:"nobody has written these steps"`
 }
 
 type planInput struct {
@@ -124,33 +113,22 @@ func (a *API) plan(ctx context.Context, s *witness.State, name string, may acces
 	return nil, errorf(entry.CodeNotFound, "there is no plan or cluster %q; `witnessctl plan list` shows them", name)
 }
 
-func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (PlanBody, error) {
+func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (adminapi.PlanBody, error) {
 	p, err := a.plan(ctx, s, in.Plan, access.MayRead)
 	if err != nil {
-		return PlanBody{}, err
+		return adminapi.PlanBody{}, err
 	}
 	declared := s.Config.Recovery().Plan(in.Plan)
 	if in.Generated {
 		p.Steps = recovery.Generate(s.Config, p.Clusters)
 	}
-	return PlanBody{Plan: *p, Generated: in.Generated || declared == nil || len(declared.Steps) == 0}, nil
-}
-
-// StartOrder asks for an execution.
-type StartOrder struct {
-	To       string   `json:"to,omitempty" maxLength:"63" doc:"the site or member that the clusters go to; without it, the best standby of each"`
-	Mode     string   `json:"mode,omitempty" enum:"planned,failover" doc:"failover: holders that are not at the target are powered off, and what has not reached a standby is lost"`
-	By       string   `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason   string   `json:"reason,omitempty" doc:"why, for the record; only a dry run needs none"`
-	Override []string `json:"override,omitempty" maxItems:"19" doc:"ids of the rules to override; each must be named"`
-	DryRun   bool     `json:"dry_run,omitempty" doc:"say what would be done, judge the gates and ask the endpoints; change nothing"`
-	Hash     string   `json:"hash,omitempty" maxLength:"64" doc:"that of a dry run: start nothing if plan, holders or targets are others by now"`
+	return adminapi.PlanBody{Plan: *p, Generated: in.Generated || declared == nil || len(declared.Steps) == 0}, nil
 }
 
 type startInput struct {
 	Plan string `path:"plan" maxLength:"63" doc:"a declared plan, or a cluster"`
 	Repeatable
-	Body StartOrder
+	Body api.StartOrder
 }
 
 func (a *API) startPlan(ctx context.Context, in *startInput) (*executionOutput, error) {
@@ -163,7 +141,7 @@ func (a *API) startPlan(ctx context.Context, in *startInput) (*executionOutput, 
 type backInput struct {
 	ID uint64 `path:"execution" doc:"number of the execution"`
 	Repeatable
-	Body StartOrder
+	Body api.StartOrder
 }
 
 func (a *API) startBack(ctx context.Context, in *backInput) (*executionOutput, error) {
@@ -185,7 +163,7 @@ func attribution(ctx context.Context, by, reason string) (entry.Attribution, str
 	return who, sig.person
 }
 
-func (a *API) start(ctx context.Context, w recovery.Wish, in Repeatable, o StartOrder) (*executionOutput, error) {
+func (a *API) start(ctx context.Context, w recovery.Wish, in Repeatable, o api.StartOrder) (*executionOutput, error) {
 	s, err := a.read(ctx, true) // a repetition finds the first, and nothing is composed from an old state
 	if err != nil {
 		return nil, err
@@ -240,7 +218,7 @@ func (a *API) started(ctx context.Context, id uint64) *executionOutput {
 // tryTime is how long a dry run waits for endpoints.
 const tryTime = 8 * time.Second
 
-func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, e *recovery.Execution) ExecutionBody {
+func (a *API) dryRun(ctx context.Context, s *witness.State, view recovery.View, e *recovery.Execution) api.ExecutionBody {
 	if checks := view.Checks(e); a.opts.Plans != nil {
 		ctx, cancel := context.WithTimeout(ctx, tryTime)
 		defer cancel()

@@ -15,24 +15,13 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-// ExecutionBody is one execution, and how far it is.
-type ExecutionBody struct {
-	api.Meta
-	Execution *api.Execution     `json:"execution" doc:"that of a dry run has no id, is pending, and has the outcomes of the checks that it would begin with"`
-	Waiting   map[string]string  `json:"waiting,omitempty" doc:"by step: what it waits for"`
-	MayAgree  []string           `json:"may_agree,omitempty" doc:"of a read: the gates that would take the reader's approval now"`
-	Kept      bool               `json:"kept,omitempty" doc:"of an abort: there is no leader; this witness lets clients through by itself, and commits the abort when there is one"`
-	Forecasts []api.PlanForecast `json:"forecasts,omitempty" doc:"of a dry run, by cluster"`
-	Before    []api.Duration     `json:"before,omitempty" doc:"of a dry run: seconds that the last three executions of the plan took without the time of people, the newest first"`
-}
-
 type executionOutput struct {
 	Status int
-	Body   ExecutionBody
+	Body   api.ExecutionBody
 }
 
-func (a *API) executionBody(s *witness.State, e *recovery.Execution) ExecutionBody {
-	return ExecutionBody{Meta: a.meta(s), Execution: apiconv.Execution(e), Waiting: a.plans(s).Waiting(e)}
+func (a *API) executionBody(s *witness.State, e *recovery.Execution) api.ExecutionBody {
+	return api.ExecutionBody{Meta: a.meta(s), Execution: apiconv.Execution(e), Waiting: a.plans(s).Waiting(e)}
 }
 
 // execution returns one to somebody who may do something to all of its clusters.
@@ -49,10 +38,10 @@ type executionInput struct {
 	ReadInput
 }
 
-func (a *API) getExecution(ctx context.Context, s *witness.State, in *executionInput) (ExecutionBody, error) {
+func (a *API) getExecution(ctx context.Context, s *witness.State, in *executionInput) (api.ExecutionBody, error) {
 	e, err := a.execution(ctx, s, in.ID, access.MayRead)
 	if err != nil {
-		return ExecutionBody{}, err
+		return api.ExecutionBody{}, err
 	}
 	out := a.executionBody(s, e)
 	out.MayAgree = only(e.OpenGates(), func(id string) bool { return mayAgree(ctx, s, e, e.Step(id)) })
@@ -71,13 +60,6 @@ func mayAgree(ctx context.Context, s *witness.State, e *recovery.Execution, gate
 	return len(c.Roles) > 0 && s.Objection(e, gate, c, s.Elapsed()) == nil
 }
 
-// ExecutionsBody has the executions that are kept.
-type ExecutionsBody struct {
-	api.Meta
-	More
-	Executions []*api.Execution `json:"executions" doc:"newest first; 20 without a limit"`
-}
-
 type executionsInput struct {
 	Plan    string `query:"plan" maxLength:"63" doc:"only of this plan"`
 	Cluster string `query:"cluster" maxLength:"63" doc:"only those that cover this cluster"`
@@ -86,7 +68,7 @@ type executionsInput struct {
 	ReadInput
 }
 
-func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executionsInput) (out ExecutionsBody, _ error) {
+func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executionsInput) (out api.ExecutionsBody, _ error) {
 	all, sees := []*recovery.Execution{}, a.sees(ctx, s)
 	for _, e := range s.Executions() {
 		if cmp.Or(in.Plan, e.Plan) == e.Plan && (in.Cluster == "" || e.Aim(in.Cluster) != nil) && in.has(time.UnixMilli(e.Wall)) && seesAll(sees, e.Clusters()) {
@@ -98,63 +80,49 @@ func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executio
 	return out, nil
 }
 
-// GateOrder is the word of a person at a gate.
-type GateOrder struct {
-	Step   string `json:"step,omitempty" maxLength:"200" doc:"the gate; needed only if several wait"`
-	By     string `json:"by,omitempty" doc:"the person; another one than who started it; a principal stands by its own name"`
-	Reason string `json:"reason" doc:"the comment, for the record"`
-}
-
 type gateInput struct {
 	ID   uint64 `path:"execution" doc:"number of the execution"`
-	Body GateOrder
+	Body api.GateOrder
 }
 
-func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (ExecutionBody, error) {
-	return func(ctx context.Context, in *gateInput) (ExecutionBody, error) {
+func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (api.ExecutionBody, error) {
+	return func(ctx context.Context, in *gateInput) (api.ExecutionBody, error) {
 		s, err := a.read(ctx, true) // roles that were taken away count no more
 		if err != nil {
-			return ExecutionBody{}, err
+			return api.ExecutionBody{}, err
 		}
 		e, err := a.execution(ctx, s, in.ID, access.MayApprove)
 		if err != nil {
-			return ExecutionBody{}, err
+			return api.ExecutionBody{}, err
 		}
 		if !deny {
 			if err := a.permitAll(ctx, s, access.MayApprove, s.AffectedBy(e)); err != nil {
-				return ExecutionBody{}, err
+				return api.ExecutionBody{}, err
 			}
 		}
 		cmd := recovery.Answer{Execution: e.ID, Step: in.Body.Step, Roles: s.RolesFor(callerOf(ctx).who, access.MayApprove, s.AffectedBy(e))}
 		if open := e.OpenGates(); cmd.Step == "" && len(open) == 1 {
 			cmd.Step = open[0]
 		} else if cmd.Step == "" {
-			return ExecutionBody{}, errorf(entry.CodeConflict, "execution %d waits at %s", e.ID, textutil.Either(len(open) == 0, "no gate: it is "+e.State, textutil.Some(open, 5)+": name one as step"))
+			return api.ExecutionBody{}, errorf(entry.CodeConflict, "execution %d waits at %s", e.ID, textutil.Either(len(open) == 0, "no gate: it is "+e.State, textutil.Some(open, 5)+": name one as step"))
 		}
 		cmd.Approval = recovery.Approval{Deny: deny, Credential: callerOf(ctx).credential}
 		cmd.Approval.Who, cmd.Approval.For = attribution(ctx, in.Body.By, in.Body.Reason)
 		if _, err := a.propose(ctx, cmd); err != nil {
-			return ExecutionBody{}, err
+			return api.ExecutionBody{}, err
 		}
 		return a.executionNow(e), nil
 	}
 }
 
-func (a *API) executionNow(e *recovery.Execution) ExecutionBody {
+func (a *API) executionNow(e *recovery.Execution) api.ExecutionBody {
 	s := a.b.State()
 	return a.executionBody(s, cmp.Or(s.Execution(e.ID), e))
 }
 
-// AbortOrder ends an execution early.
-type AbortOrder struct {
-	Rollback bool   `json:"rollback,omitempty" doc:"move the clusters back, and power on what its fence steps have powered off; it needs what the start needed"`
-	By       string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason   string `json:"reason" minLength:"1" doc:"why, for the record"`
-}
-
 type abortInput struct {
 	ID   uint64 `path:"execution" doc:"number of the execution"`
-	Body AbortOrder
+	Body api.AbortOrder
 }
 
 // abortExecution answers without a leader, too: that is when it is needed most.

@@ -5,6 +5,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/message"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/recovery/report"
@@ -25,19 +26,9 @@ type yearReportInput struct {
 	ReportFormat
 }
 
-// NoteBody is something for a report that only people know.
-type NoteBody struct {
-	Kind   string `json:"kind" enum:"scenario,assumption,third-party,observation,action,done,accepted" doc:"done says what became of an action; by accepted its author accepts the result"`
-	Text   string `json:"text" maxLength:"500"`
-	Owner  string `json:"owner,omitempty" maxLength:"200" doc:"of an action"`
-	Due    string `json:"due,omitempty" maxLength:"10" doc:"of an action, such as 2027-03-31"`
-	By     string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason string `json:"reason,omitempty" doc:"why, for the record"`
-}
-
 type noteInput struct {
 	ID   uint64 `path:"id" doc:"of the execution, or of the result of a drill that was not held"`
-	Body NoteBody
+	Body api.NoteBody
 }
 
 // target is the one cluster that the report is about; other reports are for those whose role is for everything.
@@ -84,9 +75,9 @@ func (a *API) report(ctx context.Context, w report.Wish, format string) (*file, 
 	return &file{"text/html; charset=utf-8", page}, err
 }
 
-func (a *API) addNote(ctx context.Context, in *noteInput) (Recorded, error) {
+func (a *API) addNote(ctx context.Context, in *noteInput) (api.Recorded, error) {
 	b := in.Body
 	who, _ := attribution(ctx, b.By, b.Reason)
 	res, err := a.propose(ctx, drill.AddNote{Note: drill.Note{Of: in.ID, Kind: b.Kind, Text: message.Text(b.Text), Owner: b.Owner, Due: b.Due, Who: who}})
-	return Recorded{ID: res.ID}, err
+	return api.Recorded{ID: res.ID}, err
 }

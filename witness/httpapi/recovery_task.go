@@ -23,24 +23,18 @@ func (in *tasksInput) target(s *witness.State) access.Target {
 	return agentTarget(s, in.Cluster, in.Host)
 }
 
-// TasksBody is the running steps that are for one agent.
-type TasksBody struct {
-	api.Meta
-	Tasks []api.Task `json:"tasks" doc:"begin or end one only by an answer with consistent=true, and each key once"`
-}
-
-func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (TasksBody, error) {
+func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (api.TasksBody, error) {
 	if s.Cluster(in.Cluster) == nil || s.Config.Host(in.Host) == nil {
-		return TasksBody{}, errorf(entry.CodeNotFound, "the cluster %q or the host %q is not declared: mend the task in agent.yaml", in.Cluster, in.Host)
+		return api.TasksBody{}, errorf(entry.CodeNotFound, "the cluster %q or the host %q is not declared: mend the task in agent.yaml", in.Cluster, in.Host)
 	}
 	if err := checkNotOtherHost(ctx, s, in.Host); err != nil {
-		return TasksBody{}, err
+		return api.TasksBody{}, err
 	}
 	tasks := []api.Task{}
 	for _, work := range s.Tasks(in.Cluster, in.Host, a.b.ElapsedAt(time.Now())) {
 		tasks = append(tasks, toTask(&work))
 	}
-	return TasksBody{Tasks: tasks}, nil
+	return api.TasksBody{Tasks: tasks}, nil
 }
 
 func toTask(w *recovery.Work) api.Task {
@@ -76,19 +70,13 @@ func (in *endTaskInput) target(s *witness.State) access.Target {
 	return agentTarget(s, in.Cluster, in.Body.Host)
 }
 
-// TaskEnded says how the step stands in the log, where only the first outcome counts.
-type TaskEnded struct {
-	api.Meta
-	Taken bool `json:"taken" doc:"false: the step was over already"`
-}
-
-func (a *API) endTask(ctx context.Context, in *endTaskInput) (TaskEnded, error) {
+func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskEnded, error) {
 	s, err := a.read(ctx, true) // the agent may have heard of the step from a witness that is ahead
 	if err != nil {
-		return TaskEnded{}, err
+		return api.TaskEnded{}, err
 	}
 	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {
-		return TaskEnded{}, err
+		return api.TaskEnded{}, err
 	}
 	o, step := in.Body, (*recovery.Step)(nil)
 	if e := s.Execution(in.Execution); e != nil {
@@ -97,11 +85,11 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (TaskEnded, error) 
 	// One answer for all of it: the agent of one cluster learns nothing of the steps of another.
 	switch c := s.Cluster(in.Cluster); {
 	case c == nil || step == nil || step.Cluster != in.Cluster || step.Agent != o.Host:
-		return TaskEnded{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.Short(in.Step), in.Cluster, o.Host)
+		return api.TaskEnded{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.Short(in.Step), in.Cluster, o.Host)
 	case o.From != "" && c.Spec.Member(o.From) == nil:
-		return TaskEnded{}, errorf(entry.CodeInvalid, "from: %q is no member of %s", o.From, in.Cluster)
+		return api.TaskEnded{}, errorf(entry.CodeInvalid, "from: %q is no member of %s", o.From, in.Cluster)
 	case step.Over():
-		return TaskEnded{}, nil
+		return api.TaskEnded{}, nil
 	}
 	outcome := recovery.Outcome{OK: o.OK, Text: o.Text, From: o.From}
 	for _, f := range o.Findings {
@@ -110,8 +98,8 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (TaskEnded, error) 
 	_, err = a.propose(ctx, recovery.EndStep{Execution: in.Execution, Step: in.Step, Agent: o.Host, Outcome: outcome})
 	if err != nil {
 		if e := a.b.State().Execution(in.Execution); e != nil && e.Step(in.Step).Over() { // its twin at another witness was faster
-			return TaskEnded{}, nil
+			return api.TaskEnded{}, nil
 		}
 	}
-	return TaskEnded{Taken: err == nil}, err
+	return api.TaskEnded{Taken: err == nil}, err
 }

@@ -67,14 +67,14 @@ type Options struct {
 	// NewZoneKey makes a sealed key for a DNS zone, and the order to use it; nil refuses to.
 	NewZoneKey func(zone string, zsk bool) (zone.AddZoneKey, error)
 	// Propagation returns who fetched new DNS answers; nil if there is no DNS server.
-	Propagation func() []Spread
+	Propagation func() []api.Spread
 	// Trace explains the answer to a DNS question; nil if there is no DNS server.
-	Trace   func(name, typ string, client netip.Addr) (*Trace, error)
+	Trace   func(name, typ string, client netip.Addr) (*api.Trace, error)
 	Metrics http.Handler // served at /metrics
 	// Checks are made of a configuration before it gets into the log.
 	Checks manifest.Checks
 	// Qnetd describes the port for corosync; nil if there is none.
-	Qnetd func() QnetdInfo
+	Qnetd func() api.QnetdInfo
 	// ZoneWarnings returns what deserves attention in the zones of a configuration without faults.
 	ZoneWarnings func(*witness.Config) []host.Fault
 	// Membership changes the set of witnesses; nil refuses to.
@@ -112,10 +112,10 @@ type Options struct {
 	FenceWarnings func(host string) []string
 	// FenceTest asks the fence devices of a host whether they could power it off
 	// now, from this witness; nil refuses to.
-	FenceTest func(ctx context.Context, host string) (FenceTest, error)
+	FenceTest func(ctx context.Context, host string) (api.FenceTest, error)
 	// DeclaredDevices asks fence devices of a configuration that need not hold, from this witness, whether they could switch
 	// their machines off; nil asks none.
-	DeclaredDevices func(ctx context.Context, cfg *witness.Config, names []string) map[string]DeviceTest
+	DeclaredDevices func(ctx context.Context, cfg *witness.Config, names []string) map[string]api.DeviceTest
 	// Receivers tries those who are told of alerts; nil tries none.
 	Receivers Receivers
 	// Checker makes the synthetic checks; nil makes none.
@@ -236,7 +236,7 @@ func (a *API) describe() {
 		}
 	}
 	a.mux.HandleFunc("/", a.notFound)
-	a.schemas.Schema(reflect.TypeFor[LiveEvent](), true, "") // the framework does not see into streams
+	a.schemas.Schema(reflect.TypeFor[api.LiveEvent](), true, "") // the framework does not see into streams
 	schemas := a.schemas.Map()
 	delete(schemas, "ErrorModel") // the framework's own errors, which nobody gets to see
 	delete(schemas, "ErrorDetail")

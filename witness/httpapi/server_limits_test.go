@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/must"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -125,7 +126,7 @@ func TestNoMoreIsReadThanCanBeUsed(t *testing.T) {
 // A whole piece of an update is not too large for the framework's own limit.
 func TestPieceOfAnUpdate(t *testing.T) {
 	d := newDemo(t)
-	for size, want := range map[int]int{httpapi.UpdatePiece: http.StatusNotFound, httpapi.UpdatePiece + 2: http.StatusRequestEntityTooLarge} {
+	for size, want := range map[int]int{api.UpdatePiece: http.StatusNotFound, api.UpdatePiece + 2: http.StatusRequestEntityTooLarge} {
 		d.expect(want, "PUT", "/v1/update", strings.Repeat("x", size))
 	}
 }

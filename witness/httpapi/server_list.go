@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 )
 
@@ -58,23 +59,18 @@ type Page struct {
 // after is the key of the last item that the client has.
 func (p Page) after() string { return strings.TrimPrefix(p.Cursor, "after:") }
 
-func more(after string) More { return More{"after:" + after} }
-
-// More is part of a list that has pages.
-type More struct {
-	Next string `json:"next,omitempty" doc:"there is more: ask again with this as cursor"`
-}
+func more(after string) api.More { return api.More{Next: "after:" + after} }
 
 // paged cuts a page out of a list, in the order of keys; most is its size unless one is asked for, 0 for all. The cursor is
 // the key of the last item, so what comes or goes between two pages shifts nothing.
-func paged[T any](all []T, p Page, most int, key func(T) string) ([]T, More) {
+func paged[T any](all []T, p Page, most int, key func(T) string) ([]T, api.More) {
 	if most = cmp.Or(p.Limit, most); most == 0 && p.Cursor == "" {
-		return all, More{}
+		return all, api.More{}
 	}
 	all = slices.DeleteFunc(all, func(item T) bool { return key(item) <= p.after() })
 	slices.SortFunc(all, func(a, b T) int { return cmp.Compare(key(a), key(b)) })
 	if most == 0 || len(all) <= most {
-		return all, More{}
+		return all, api.More{}
 	}
 	return all[:most], more(key(all[most-1]))
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/quorate/quorate/witness/member"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 // NodeInfo describes a witness as it sees itself.
@@ -16,10 +16,10 @@ type NodeInfo struct {
 	Role    string // leader, follower, candidate
 	Leader  string // "" when none is known
 	Term    uint64
-	Index   uint64        // last applied entry
-	Contact time.Duration // age of the last contact with a quorum
-	Quorum  bool          // whether that contact is recent enough to act on
-	Members []NodeMember  // all witnesses, itself included
+	Index   uint64                // last applied entry
+	Contact time.Duration         // age of the last contact with a quorum
+	Quorum  bool                  // whether that contact is recent enough to act on
+	Members []adminapi.NodeMember // all witnesses, itself included
 
 	Heartbeat time.Duration // after which a silent leader counts as dead
 }
@@ -32,12 +32,9 @@ func (n *NodeInfo) Lost() time.Duration {
 	return max(n.Contact, 1)
 }
 
-// NodeMember is one witness as another one sees it.
-type NodeMember = member.NodeMember
-
 // away names another voter on which this witness cannot count, or none.
 func (n *NodeInfo) away() string {
-	if i := slices.IndexFunc(n.Members, func(m NodeMember) bool { return m.Name != n.Name && m.Voter && !m.Able() }); i >= 0 {
+	if i := slices.IndexFunc(n.Members, func(m adminapi.NodeMember) bool { return m.Name != n.Name && m.Voter && !m.Able() }); i >= 0 {
 		return n.Members[i].Name
 	}
 	return ""

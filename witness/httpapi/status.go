@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
@@ -17,36 +17,9 @@ import (
 	"github.com/quorate/quorate/witness/member"
 )
 
-// StatusBody is the witness cluster at a glance.
-type StatusBody struct {
-	api.Meta
-	Health    health.Health      `json:"health" doc:"the headline: the worst of the witnesses and the clusters"`
-	Witnesses health.Health      `json:"witnesses" doc:"how protected the witnesses themselves are"`
-	Words     map[string]int     `json:"words" doc:"how many clusters are how protected"`
-	Forecasts []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of the ten least protected clusters that are running; GET /v1/clusters has the outcomes of all"`
-	Site      string             `json:"site,omitempty"`
-	Version   string             `json:"version"`
-	Role      string             `json:"role" doc:"of the witness that answers"`
-	Leader    string             `json:"leader,omitempty"`
-	Term      uint64             `json:"term"`
-	ClusterID string             `json:"cluster_id" doc:"identity of the witness cluster"`
-	Digest    string             `json:"digest" doc:"fingerprint of the state: equal on witnesses with the same index"`
-	Level     int                `json:"level" doc:"feature level in use: that of the oldest version that took part when it was last raised"`
-	Config    uint64             `json:"config_version"`
-	LastEvent uint64             `json:"last_event" doc:"sequence number of the newest event"`
-	Head      string             `json:"head,omitempty" doc:"hash of that event, which covers all before it"`
-	Machine   string             `json:"machine,omitempty" doc:"under the witness that answers, in one line; GET /v1/hardware has it all"`
-	Members   []NodeMember       `json:"members"`
-	Attention []api.Condition    `json:"attention" doc:"what is not as it should be: of GET /v1/conditions the first hundred about clusters, hosts and names, and as many others"`
-	Room      []connlimit.Use    `json:"room,omitempty" doc:"how full the witness that answers is"`
-	Pending   []*api.Action      `json:"pending" doc:"actions that wait for an executor"`
-
-	Former []api.FormerAddress `json:"former,omitempty" doc:"addresses that witnesses have left, and that none has now"`
-}
-
-func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (StatusBody, error) {
+func (a *API) status(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.StatusBody, error) {
 	n, sees := a.b.Node(), a.sees(ctx, s)
-	out := StatusBody{
+	out := adminapi.StatusBody{
 		Meta: a.meta(s), Site: n.Site, Version: n.Version, Role: n.Role, Leader: n.Leader, Term: n.Term,
 		ClusterID: fmt.Sprintf("%016x", s.ClusterID), Digest: fmt.Sprintf("%016x", s.Digest()),
 		Level: s.Level, Config: s.ConfigVersion, LastEvent: s.LastEvent(), Head: s.Head(), Members: list(n.Members),

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/topology"
 )
@@ -15,14 +15,7 @@ type mapInput struct {
 	Site    string `query:"site" doc:"only clusters with a member there"`
 }
 
-// MapBody is the map, as far as its reader may see. The witnesses are on it for those who may read about everything.
-type MapBody struct {
-	api.Meta
-	topology.Map
-	Forecasts []ClusterScenarios `json:"forecasts" doc:"the three failure scenarios of the clusters that are drawn and running"`
-}
-
-func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (MapBody, error) {
+func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (adminapi.MapBody, error) {
 	w := topology.Wish{Site: in.Site, Sees: a.sees(ctx, s)}
 	if w.Sees("", "") {
 		w.Sees, w.Witnesses = nil, a.b.Node().Members
@@ -41,5 +34,5 @@ func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (MapBo
 	for _, name := range m.Drawn {
 		healths = append(healths, v.Health(name))
 	}
-	return MapBody{Map: m, Forecasts: a.scenarios(ctx, v, healths, len(healths))}, err
+	return adminapi.MapBody{Map: m, Forecasts: a.scenarios(ctx, v, healths, len(healths))}, err
 }

@@ -13,8 +13,10 @@ import (
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/condition"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
@@ -24,9 +26,9 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
-func (d *demo) overview(who, query string) httpapi.Overview {
+func (d *demo) overview(who, query string) adminapi.Overview {
 	d.t.Helper()
-	return want[httpapi.Overview](d, http.StatusOK, "GET", "/v1/overview"+query, "", "Who", who)
+	return want[adminapi.Overview](d, http.StatusOK, "GET", "/v1/overview"+query, "", "Who", who)
 }
 
 func TestOverviewHasTheWorstFirst(t *testing.T) {
@@ -81,7 +83,7 @@ func TestAnApprovalIsOfferedOnlyToWhomTheGateWouldTake(t *testing.T) {
 	d.settle(cluster.Confirmed, host.GradeObserved, "off")
 	d.apply(d.mem.View().Recovery(time.Now()).Due()...)
 	for who, offered := range map[string]string{"approver": "true true [ask]", "admin": "false true []", "viewer": "false false []"} {
-		gates, one := d.overview(who, "").Gates, want[httpapi.ExecutionBody](d, http.StatusOK, "GET", started.Header.Get("Location"), "", "Who", who)
+		gates, one := d.overview(who, "").Gates, want[api.ExecutionBody](d, http.StatusOK, "GET", started.Header.Get("Location"), "", "Who", who)
 		must.Equal(t, fmt.Sprint(gates[0].MayAgree, gates[1].MayAgree, one.MayAgree), offered, who)
 	}
 }

@@ -5,16 +5,11 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/recovery"
 )
-
-// ClusterScenarios is the forecast of one cluster for the three failure scenarios.
-type ClusterScenarios struct {
-	Cluster   string              `json:"cluster"`
-	Scenarios []forecast.Scenario `json:"scenarios"`
-}
 
 const (
 	// maxForecasts limits the clusters for which one status plays the scenarios.
@@ -24,15 +19,15 @@ const (
 )
 
 // scenarios returns the forecasts of the first clusters that are running, up to limit.
-func (a *API) scenarios(ctx context.Context, v witness.View, healths []health.Health, limit int) []ClusterScenarios {
-	out := []ClusterScenarios{}
+func (a *API) scenarios(ctx context.Context, v witness.View, healths []health.Health, limit int) []adminapi.ClusterScenarios {
+	out := []adminapi.ClusterScenarios{}
 	for i := range healths {
 		h := &healths[i]
 		if len(out) == limit || ctx.Err() != nil {
 			break
 		}
 		if h.Outlook != (health.Outlook{}) {
-			out = append(out, ClusterScenarios{h.Cluster, a.cachedScenarios(v, h)})
+			out = append(out, adminapi.ClusterScenarios{Cluster: h.Cluster, Scenarios: a.cachedScenarios(v, h)})
 		}
 	}
 	return out

@@ -172,7 +172,7 @@ func TestFiltersAndPages(t *testing.T) {
 		var got []string
 		for next, pages := "", 0; pages == 0 || next != "" && pages < 300; pages++ {
 			page := want[struct {
-				httpapi.More
+				api.More
 				Clusters, Hosts, Records, Requests, Events []any
 			}](d, 200, "GET", path+"&limit=1"+strings.TrimSuffix("&cursor="+next, "&cursor="), "")
 			for _, item := range slices.Concat(page.Clusters, page.Hosts, page.Records, page.Requests, page.Events) {

@@ -31,15 +31,6 @@ type liveInput struct {
 	Read []string `query:"read,explode" required:"true" maxItems:"12" doc:"path and query of a read that has an ETag, such as /v1/clusters/demo; once for each"`
 }
 
-// LiveEvent is the data of an event in the stream of reads: what one of them answers now, or without read a pulse.
-type LiveEvent struct {
-	api.Meta
-	Time   time.Time `json:"time" doc:"the time, by the clock of this witness"`
-	Read   string    `json:"read,omitempty" doc:"as it was asked for"`
-	Status int       `json:"status,omitempty" doc:"of its answer"`
-	Body   any       `json:"body,omitempty" doc:"its JSON or its problem; a string for what is no JSON"`
-}
-
 // liveRead is one read of a stream, and what was last sent of it.
 type liveRead struct {
 	asked string
@@ -91,7 +82,7 @@ func (a *API) keepLive(w http.ResponseWriter, r *http.Request, all []*liveRead) 
 	a.watchers.Add(1)
 	defer a.watchers.Add(-1)
 	ctx, pulsed := r.Context(), time.Time{}
-	send := func(ev LiveEvent) bool {
+	send := func(ev api.LiveEvent) bool {
 		pulsed = time.Now()
 		ev.Meta, ev.Time = a.meta(a.b.State()), pulsed.UTC()
 		raw, err := json.Marshal(ev)
@@ -103,11 +94,11 @@ func (a *API) keepLive(w http.ResponseWriter, r *http.Request, all []*liveRead) 
 	for ctx.Err() == nil && !a.over(ctx, a.b.State()) {
 		changed, began := a.b.Changed(), time.Now()
 		for _, read := range all { // one answer at a time is in memory, however slow the client
-			if body := a.look(r, read); body != nil && !send(LiveEvent{Read: read.asked, Status: read.status, Body: body}) {
+			if body := a.look(r, read); body != nil && !send(api.LiveEvent{Read: read.asked, Status: read.status, Body: body}) {
 				return
 			}
 		}
-		if time.Since(pulsed) >= lookEvery && !send(LiveEvent{}) || http.NewResponseController(w).Flush() != nil {
+		if time.Since(pulsed) >= lookEvery && !send(api.LiveEvent{}) || http.NewResponseController(w).Flush() != nil {
 			return
 		}
 		rest := min(time.Since(began)*leisure*time.Duration(a.watchers.Load()), 3*lookEvery)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness/access/authn"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/page"
 )
@@ -23,7 +24,7 @@ func (d *demo) live(header []string, reads ...string) (next func(read string) (s
 	return func(read string) (string, int) {
 		d.t.Helper()
 		for i := 0; i < 60 && lines.Scan(); i++ {
-			var ev httpapi.LiveEvent
+			var ev api.LiveEvent
 			if json.Unmarshal([]byte(strings.TrimPrefix(lines.Text(), "data: ")), &ev) == nil && ev.Read == read {
 				return string(must.Get(json.Marshal(ev.Body))(d.t)), ev.Status
 			}

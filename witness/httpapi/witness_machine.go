@@ -7,20 +7,15 @@ import (
 
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/member"
 )
 
-// HardwareBody is the machine under the witness that answers.
-type HardwareBody struct {
-	api.Meta
-	hw.Report
-}
-
 // hardware is all that is known of the machine; the status has it in one line.
-func (a *API) hardware(context.Context, *struct{}) (HardwareBody, error) {
-	return HardwareBody{Report: a.opts.Hardware()}, nil
+func (a *API) hardware(context.Context, *struct{}) (adminapi.HardwareBody, error) {
+	return adminapi.HardwareBody{Report: a.opts.Hardware()}, nil
 }
 
 // Updates takes new versions of a witness that is a whole machine.
@@ -33,32 +28,22 @@ type Updates interface {
 	Install(ctx context.Context, by string) (string, error)
 }
 
-// UpdatePiece is how many bytes of an update go into one request: a slow line takes
-// them in time, and a witness never holds more.
-const UpdatePiece = 1 << 20
-
 type updateInput struct {
 	Offset  int64  `query:"offset" minimum:"0" doc:"where this piece begins; 0 begins anew"`
 	RawBody []byte `contentType:"application/octet-stream" doc:"at most 1 MiB"`
 }
 
-// UpdateBody says what became of an update.
-type UpdateBody struct {
-	api.Meta
-	Version string `json:"version,omitempty" doc:"that is installed, and starts now"`
+func (a *API) putUpdate(_ context.Context, in *updateInput) (api.UpdateBody, error) {
+	return api.UpdateBody{}, a.opts.Updates.Take(in.Offset, in.RawBody)
 }
 
-func (a *API) putUpdate(_ context.Context, in *updateInput) (UpdateBody, error) {
-	return UpdateBody{}, a.opts.Updates.Take(in.Offset, in.RawBody)
-}
-
-func (a *API) installUpdate(ctx context.Context, _ *struct{}) (UpdateBody, error) {
+func (a *API) installUpdate(ctx context.Context, _ *struct{}) (api.UpdateBody, error) {
 	by := sign(ctx, "", "").by
 	v, err := a.opts.Updates.Install(ctx, by)
 	if err == nil {
 		a.log.Warn("a new version is installed, and the machine starts it", "version", v, "by", by)
 	}
-	return UpdateBody{Version: v}, err
+	return api.UpdateBody{Version: v}, err
 }
 
 // Appliance has the settings of a witness that is a whole machine. Refusals are a *witness.Error.
@@ -71,51 +56,25 @@ type Appliance interface {
 	Confirm(ctx context.Context, id string) (*hw.Trial, error)
 }
 
-// ApplianceBody has the settings of the witness that answers.
-type ApplianceBody struct {
-	api.Meta
-	hw.Settings
-}
-
-// SettingsOrder changes them.
-type SettingsOrder struct {
-	Settings map[string]string `json:"settings" maxProperties:"20" doc:"what is not named stays; an empty text brings the default back"`
-	Limit    float64           `json:"limit,omitempty" minimum:"30" maximum:"1800" doc:"seconds in which the change has to be confirmed; default 180"`
-	Force    bool              `json:"force,omitempty" doc:"also if this witness cannot be spared"`
-	DryRun   bool              `json:"dry_run,omitempty"`
-}
-
-// TrialOrder confirms a change. That it arrives shows that the witness can still be reached.
-type TrialOrder struct {
-	ID    string `json:"id" maxLength:"64"`
-	Force bool   `json:"force,omitempty" doc:"a majority of the witnesses is enough; otherwise it has to hear all"`
-}
-
-// TrialBody says how a change does.
-type TrialBody struct {
-	api.Meta
-	Trial *hw.Trial `json:"trial,omitempty" doc:"absent if nothing is different"`
-}
-
 const trialLimit = 180 // seconds
 
-func trial[I any](f func(context.Context, *I) (*hw.Trial, error)) func(context.Context, *body[I]) (TrialBody, error) {
-	return func(ctx context.Context, in *body[I]) (TrialBody, error) {
+func trial[I any](f func(context.Context, *I) (*hw.Trial, error)) func(context.Context, *body[I]) (adminapi.TrialBody, error) {
+	return func(ctx context.Context, in *body[I]) (adminapi.TrialBody, error) {
 		t, err := f(ctx, &in.Body)
-		return TrialBody{Trial: t}, err
+		return adminapi.TrialBody{Trial: t}, err
 	}
 }
 
-func (a *API) settings(ctx context.Context, _ *struct{}) (ApplianceBody, error) {
+func (a *API) settings(ctx context.Context, _ *struct{}) (adminapi.ApplianceBody, error) {
 	s, err := a.opts.Appliance.Settings(ctx)
 	if err != nil {
-		return ApplianceBody{}, err
+		return adminapi.ApplianceBody{}, err
 	}
-	return ApplianceBody{Settings: *s}, nil
+	return adminapi.ApplianceBody{Settings: *s}, nil
 }
 
 // changeSettings plans, records and executes; the machine records the outcome.
-func (a *API) changeSettings(ctx context.Context, in *SettingsOrder) (*hw.Trial, error) {
+func (a *API) changeSettings(ctx context.Context, in *api.SettingsOrder) (*hw.Trial, error) {
 	c := hw.Change{Named: in.Settings, By: sign(ctx, "", "").by, Limit: cmp.Or(in.Limit, trialLimit), DryRun: true}
 	plan, err := a.opts.Appliance.Change(ctx, c)
 	if plan == nil {
@@ -155,7 +114,7 @@ func (a *API) changeSettings(ctx context.Context, in *SettingsOrder) (*hw.Trial,
 	return t, err
 }
 
-func (a *API) confirmSettings(ctx context.Context, in *TrialOrder) (*hw.Trial, error) {
+func (a *API) confirmSettings(ctx context.Context, in *api.TrialOrder) (*hw.Trial, error) {
 	s, err := a.opts.Appliance.Settings(ctx)
 	if err != nil {
 		return nil, err

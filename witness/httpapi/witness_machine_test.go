@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/hw"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/httpapi"
 )
 
@@ -49,7 +50,7 @@ func TestSettingsNeedTheOthers(t *testing.T) {
 		d.serve(httpapi.Options{Access: door, Appliance: &box{}})
 		post := func(heard int, path, body string) (bool, string) {
 			d.mem.Describe(func(n *httpapi.NodeInfo) {
-				*n = httpapi.NodeInfo{Name: "w1", Leader: "w2", Quorum: heard > 0, Members: []httpapi.NodeMember{
+				*n = httpapi.NodeInfo{Name: "w1", Leader: "w2", Quorum: heard > 0, Members: []adminapi.NodeMember{
 					{Name: "w1", Voter: true, Alive: true}, {Name: "w2", Voter: true, Alive: heard > 0}, {Name: "w3", Peer: "10.0.0.3:7400", Voter: true, Alive: heard > 1},
 				}}
 			})

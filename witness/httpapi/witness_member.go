@@ -7,6 +7,7 @@ import (
 
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/apiconv"
 	"github.com/quorate/quorate/witness/member"
@@ -29,43 +30,6 @@ type Membership interface {
 // memberTime bounds a change of membership; a new witness copies the log in it.
 const memberTime = time.Minute
 
-// MemberOrder says who wants a change of membership, and how.
-type MemberOrder struct {
-	By       string   `json:"by,omitempty" maxLength:"200"`
-	Reason   string   `json:"reason,omitempty" maxLength:"200" doc:"why, for the record"`
-	Override []string `json:"override,omitempty" maxItems:"10" doc:"ids of the rules to override; those that protect the quorum cannot be"`
-	DryRun   bool     `json:"dry_run,omitempty" doc:"say what would be done and change nothing"`
-}
-
-// NewMember names a witness to take in.
-type NewMember struct {
-	Name string `json:"name" minLength:"1" maxLength:"63" doc:"a name that no witness ever had: not that of one whose disk was lost"`
-	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"host:port of its peer port"`
-	MemberOrder
-}
-
-// MembersBody has the witnesses, and what a change of them leads to.
-type MembersBody struct {
-	api.Meta
-	Leader  string                `json:"leader,omitempty"`
-	Members []NodeMember          `json:"members"`
-	Verdict *member.MemberVerdict `json:"verdict,omitempty" doc:"of a change"`
-
-	Entrants []api.Entrant `json:"entrants,omitempty" doc:"who could come in and has not yet; for those who may read everything"`
-}
-
-// VoteOrder gives a vote to a witness, or takes it.
-type VoteOrder struct {
-	Vote bool `json:"vote"`
-	MemberOrder
-}
-
-// AddressOrder says where a witness is now.
-type AddressOrder struct {
-	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"host:port of its peer port; it has to answer there"`
-	MemberOrder
-}
-
 type removeInput struct {
 	Name     string   `path:"name" maxLength:"63"`
 	By       string   `query:"by" maxLength:"200"`
@@ -87,13 +51,13 @@ type leaderInput struct {
 	}
 }
 
-type addMemberInput struct{ Body NewMember }
+type addMemberInput struct{ Body api.NewMember }
 
 func (in *addMemberInput) target(*witness.State) access.Target {
 	return access.Target{Witness: in.Body.Name}
 }
 
-func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (MembersBody, error) {
+func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.MembersBody, error) {
 	out := a.members(nil)
 	if a.sees(ctx, s)("", "") {
 		out.Entrants = apiconv.Each(s.Entrants(a.memberNames(), time.Now().UnixMilli()), apiconv.Entrant)
@@ -101,23 +65,28 @@ func (a *API) listMembers(ctx context.Context, s *witness.State, _ *ReadInput) (
 	return out, nil
 }
 
-func (a *API) addMember(ctx context.Context, in *addMemberInput) (MembersBody, error) {
+func (a *API) addMember(ctx context.Context, in *addMemberInput) (adminapi.MembersBody, error) {
 	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: member.MemberAdd, Name: in.Body.Name, Peer: in.Body.Peer})
 }
 
-func (a *API) removeMember(ctx context.Context, in *removeInput) (MembersBody, error) {
-	return a.changeMember(ctx, MemberOrder{in.By, in.Reason, in.Override, in.DryRun}, member.MemberChange{Op: member.MemberRemove, Name: in.Name})
+func (a *API) removeMember(ctx context.Context, in *removeInput) (adminapi.MembersBody, error) {
+	return a.changeMember(ctx, api.MemberOrder{
+		By:       in.By,
+		Reason:   in.Reason,
+		Override: in.Override,
+		DryRun:   in.DryRun,
+	}, member.MemberChange{Op: member.MemberRemove, Name: in.Name})
 }
 
-func (a *API) replaceMember(ctx context.Context, in *namedInput[NewMember]) (MembersBody, error) {
+func (a *API) replaceMember(ctx context.Context, in *namedInput[api.NewMember]) (adminapi.MembersBody, error) {
 	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: member.MemberReplace, Name: in.Name, With: in.Body.Name, Peer: in.Body.Peer})
 }
 
-func (a *API) updateMember(ctx context.Context, in *namedInput[AddressOrder]) (MembersBody, error) {
+func (a *API) updateMember(ctx context.Context, in *namedInput[api.AddressOrder]) (adminapi.MembersBody, error) {
 	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: member.MemberUpdate, Name: in.Name, Peer: in.Body.Peer})
 }
 
-func (a *API) setVote(ctx context.Context, in *namedInput[VoteOrder]) (MembersBody, error) {
+func (a *API) setVote(ctx context.Context, in *namedInput[api.VoteOrder]) (adminapi.MembersBody, error) {
 	op := member.MemberDemote
 	if in.Body.Vote {
 		op = member.MemberPromote
@@ -125,11 +94,11 @@ func (a *API) setVote(ctx context.Context, in *namedInput[VoteOrder]) (MembersBo
 	return a.changeMember(ctx, in.Body.MemberOrder, member.MemberChange{Op: op, Name: in.Name})
 }
 
-func (a *API) moveLeader(ctx context.Context, in *leaderInput) (MembersBody, error) {
+func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.MembersBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTime)
 	defer cancel()
 	if err := a.opts.Membership.TransferLeadership(ctx, in.Body.To); err != nil {
-		return MembersBody{}, err
+		return adminapi.MembersBody{}, err
 	}
 	led := member.MemberCmd{Op: member.MemberLead, Name: cmp.Or(in.Body.To, a.b.Node().Leader, "another one"), By: sign(ctx, "", "").by}
 	if _, err := a.propose(ctx, led); err != nil {
@@ -138,9 +107,9 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (MembersBody, err
 	return a.changed(ctx, nil), nil
 }
 
-func (a *API) members(v *member.MemberVerdict) MembersBody {
+func (a *API) members(v *member.MemberVerdict) adminapi.MembersBody {
 	n := a.b.Node()
-	return MembersBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Members: list(n.Members), Verdict: v}
+	return adminapi.MembersBody{Meta: a.meta(a.b.State()), Leader: n.Leader, Members: list(n.Members), Verdict: v}
 }
 
 func (a *API) memberNames() []string {
@@ -151,7 +120,7 @@ func (a *API) memberNames() []string {
 	return out
 }
 
-func (a *API) changeMember(ctx context.Context, o MemberOrder, c member.MemberChange) (MembersBody, error) {
+func (a *API) changeMember(ctx context.Context, o api.MemberOrder, c member.MemberChange) (adminapi.MembersBody, error) {
 	ctx, cancel := context.WithTimeout(ctx, memberTime)
 	defer cancel()
 	c.By, c.Reason, c.Override = sign(ctx, o.By, o.Reason).by, o.Reason, o.Override
@@ -161,13 +130,13 @@ func (a *API) changeMember(ctx context.Context, o MemberOrder, c member.MemberCh
 	}
 	v, err := do(ctx, c)
 	if err != nil {
-		return MembersBody{}, err
+		return adminapi.MembersBody{}, err
 	}
 	return a.changed(ctx, &v), nil
 }
 
 // changed is members after a change, which the leader has made: this witness may not have heard of it yet.
-func (a *API) changed(ctx context.Context, v *member.MemberVerdict) MembersBody {
+func (a *API) changed(ctx context.Context, v *member.MemberVerdict) adminapi.MembersBody {
 	if _, err := a.read(ctx, true); err != nil {
 		a.log.Debug("the witnesses after a change may be out of date", "err", err) // it is done all the same
 	}

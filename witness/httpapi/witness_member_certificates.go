@@ -25,47 +25,6 @@ type Identity interface {
 	Issue(ctx context.Context, kind, name, request string, life time.Duration, by string) (cert, authority string, err error)
 }
 
-// InviteOrder asks for an invitation.
-type InviteOrder struct {
-	Name    string  `json:"name,omitempty" maxLength:"63" doc:"whom it is for; anybody without it"`
-	Address string  `json:"address,omitempty" maxLength:"255" doc:"where it will be; that of a member is refused"`
-	TTL     float64 `json:"ttl,omitempty" minimum:"1" doc:"seconds for which it is good; default an hour"`
-	By      string  `json:"by,omitempty" maxLength:"200"`
-}
-
-// InviteAnswer is an invitation. The token is told once and kept nowhere.
-type InviteAnswer struct {
-	api.Meta
-	Token string  `json:"token" doc:"for witnessctl join; whoever has it can become a witness"`
-	TTL   float64 `json:"ttl" doc:"seconds"`
-}
-
-// CertOrder asks for the certificate of a client.
-type CertOrder struct {
-	Kind    string  `json:"kind,omitempty" enum:"principal,qdevice" default:"principal" doc:"qdevice: for the nodes of a corosync cluster, which are no principal"`
-	Name    string  `json:"name" minLength:"1" maxLength:"63" doc:"of the principal, or of the cluster in corosync.conf"`
-	TTL     float64 `json:"ttl,omitempty" minimum:"1" doc:"seconds for which it is good; default a year, for a corosync cluster ten"`
-	Request string  `json:"request" maxLength:"10000" doc:"PKCS#10, PEM"`
-	By      string  `json:"by,omitempty" maxLength:"200"`
-}
-
-// CertAnswer is a new certificate.
-type CertAnswer struct {
-	api.Meta
-	Cert    string   `json:"cert" doc:"PEM"`
-	CA      string   `json:"ca" doc:"that of the authority, PEM"`
-	Servers []string `json:"servers" doc:"URLs of the witnesses"`
-}
-
-// CertsBody lists certificates.
-type CertsBody struct {
-	api.Meta
-	HasCA        bool               `json:"has_ca" doc:"the witnesses have their own certificate authority, and can issue certificates"`
-	Certificates []*api.Certificate `json:"certificates"`
-	Standing     map[string]string  `json:"standing" doc:"of the owner, by serial number: has come, has not come yet, not declared, disabled or removed"`
-	Entrants     []api.Entrant      `json:"entrants,omitempty" doc:"who could come in as a witness and has not yet"`
-}
-
 const defaultInvite = time.Hour
 
 func span(seconds float64, otherwise time.Duration) time.Duration {
@@ -75,12 +34,12 @@ func span(seconds float64, otherwise time.Duration) time.Duration {
 	return time.Duration(min(seconds, 1e9) * float64(time.Second))
 }
 
-func (a *API) invite(ctx context.Context, in *body[InviteOrder]) (InviteAnswer, error) {
+func (a *API) invite(ctx context.Context, in *body[api.InviteOrder]) (api.InviteAnswer, error) {
 	ttl := span(in.Body.TTL, defaultInvite)
 	sig := sign(ctx, in.Body.By, "")
 	by := member.Inviter{By: sig.by, Principal: sig.principal, Credential: callerOf(ctx).credential}
 	token, err := a.opts.Identity.Invite(ctx, in.Body.Name, in.Body.Address, ttl, by)
-	return InviteAnswer{Token: token, TTL: ttl.Seconds()}, err
+	return api.InviteAnswer{Token: token, TTL: ttl.Seconds()}, err
 }
 
 func (a *API) join(ctx context.Context, in *body[enrol.JoinOrder]) (enrol.JoinAnswer, error) {
@@ -97,15 +56,15 @@ func (a *API) join(ctx context.Context, in *body[enrol.JoinOrder]) (enrol.JoinAn
 	return out, err
 }
 
-func (a *API) issueCertificate(ctx context.Context, in *body[CertOrder]) (CertAnswer, error) {
+func (a *API) issueCertificate(ctx context.Context, in *body[api.CertOrder]) (api.CertAnswer, error) {
 	o := in.Body
 	cert, ca, err := a.opts.Identity.Issue(ctx, cmp.Or(o.Kind, "principal"), o.Name, o.Request, span(o.TTL, 0), sign(ctx, o.By, "").by)
-	return CertAnswer{Cert: cert, CA: ca, Servers: a.servers()}, err
+	return api.CertAnswer{Cert: cert, CA: ca, Servers: a.servers()}, err
 }
 
-func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput) (CertsBody, error) {
+func (a *API) listCertificates(_ context.Context, s *witness.State, _ *ReadInput) (api.CertsBody, error) {
 	members := a.memberNames()
-	out := CertsBody{Certificates: apiconv.Each(s.Certificates(), apiconv.Certificate), Standing: map[string]string{}, Entrants: apiconv.Each(s.Entrants(members, time.Now().UnixMilli()), apiconv.Entrant)}
+	out := api.CertsBody{Certificates: apiconv.Each(s.Certificates(), apiconv.Certificate), Standing: map[string]string{}, Entrants: apiconv.Each(s.Entrants(members, time.Now().UnixMilli()), apiconv.Entrant)}
 	out.HasCA = s.Authority() != nil
 	for _, c := range s.Certificates() {
 		out.Standing[c.Serial] = s.Standing(c, members)

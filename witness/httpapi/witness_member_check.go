@@ -5,22 +5,14 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/drift"
 	"github.com/quorate/quorate/witness/member"
 )
 
-// MemberCheck says how well the witnesses are placed.
-type MemberCheck struct {
-	api.Meta
-	Quorum member.QuorumStatus           `json:"quorum"`
-	Trips  map[string]map[string]float64 `json:"round_trips" doc:"shortest round trips of the last half minute in seconds, by who measured and to whom"`
-	Risks  []member.PlacementRisk        `json:"risks"`
-}
-
-func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (MemberCheck, error) {
+func (a *API) checkMembers(_ context.Context, s *witness.State, _ *ReadInput) (adminapi.MemberCheck, error) {
 	n := a.b.Node()
-	out := MemberCheck{Trips: map[string]map[string]float64{}, Risks: list(member.PlacementOf(n.Members, s.Config.Witnesses, n.Heartbeat))}
+	out := adminapi.MemberCheck{Trips: map[string]map[string]float64{}, Risks: list(member.PlacementOf(n.Members, s.Config.Witnesses, n.Heartbeat))}
 	var seats []member.Member
 	for _, m := range n.Members {
 		seats = append(seats, member.Member{Name: m.Name, Voter: m.Voter, Alive: m.Able()})
@@ -42,14 +34,7 @@ type Drift interface {
 	Found() []drift.Difference
 }
 
-// DriftBody is what is different between the witnesses.
-type DriftBody struct {
-	api.Meta
-	Findings []drift.Difference `json:"findings" doc:"the grave ones first; none if the witnesses are alike"`
-	Reports  []drift.Self       `json:"reports" doc:"what each witness says of itself"`
-}
-
-func (a *API) drift(ctx context.Context, _ *struct{}) (DriftBody, error) {
+func (a *API) drift(ctx context.Context, _ *struct{}) (adminapi.DriftBody, error) {
 	reports, found := a.opts.Drift.Look(ctx)
-	return DriftBody{Findings: list(found), Reports: list(reports)}, nil
+	return adminapi.DriftBody{Findings: list(found), Reports: list(reports)}, nil
 }

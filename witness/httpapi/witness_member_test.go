@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
@@ -41,14 +42,14 @@ func TestMembers(t *testing.T) {
 
 	want[httpapi.Error](d, http.StatusNotFound, "DELETE", "/v1/members/w3", "")
 	d.serve(httpapi.Options{Membership: m})
-	if got := call[httpapi.MembersBody](d, "/v1/members"); got.Leader != "w1" || len(got.Members) != 3 {
+	if got := call[adminapi.MembersBody](d, "/v1/members"); got.Leader != "w1" || len(got.Members) != 3 {
 		t.Errorf("members: %+v", got)
 	}
-	want[httpapi.MembersBody](d, http.StatusOK, "POST", "/v1/members", `{"name":"w4","peer":"10.1.0.4:7001"}`)
-	want[httpapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3", "")
-	want[httpapi.MembersBody](d, http.StatusOK, "POST", "/v1/members/w3/replace", `{"name":"w5","peer":"10.1.0.5:7001","by":"anna"}`)
-	want[httpapi.MembersBody](d, http.StatusOK, "POST", "/v1/members/w3/vote", `{"vote":false,"override":["member.spare"]}`)
-	if got := want[httpapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3?dry_run=true", ""); got.Verdict == nil || got.Verdict.Rule != "member.spare" {
+	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/members", `{"name":"w4","peer":"10.1.0.4:7001"}`)
+	want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3", "")
+	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/members/w3/replace", `{"name":"w5","peer":"10.1.0.5:7001","by":"anna"}`)
+	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/members/w3/vote", `{"vote":false,"override":["member.spare"]}`)
+	if got := want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3?dry_run=true", ""); got.Verdict == nil || got.Verdict.Rule != "member.spare" {
 		t.Errorf("a dry run answers %+v", got.Verdict)
 	}
 	want[httpapi.Error](d, http.StatusConflict, "POST", "/v1/members", `{"name":"full","peer":"10.1.0.4:7001"}`)
@@ -84,7 +85,7 @@ func (l *late) Node() httpapi.NodeInfo {
 func TestChangeIsSeenInItsAnswer(t *testing.T) {
 	d := newDemo(t)
 	d.serve(httpapi.Options{Backend: &late{Backend: d.mem}, Membership: &membership{}})
-	if got := want[httpapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3", ""); len(got.Members) != 2 {
+	if got := want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3", ""); len(got.Members) != 2 {
 		t.Errorf("after w3 was removed: %+v", got.Members)
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -24,9 +25,9 @@ const orderOff = `{"op":"off","host":%q,"by":"anna@ops","reason":"smoke","key":%
 func TestFenceAndWait(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
-		done := make(chan httpapi.RequestBody)
+		done := make(chan adminapi.RequestBody)
 		go func() {
-			done <- want[httpapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
+			done <- want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", "60s"))
 		}()
 		synctest.Wait()
 		d.settle(cluster.Confirmed, host.GradeObserved, "the BMC says Off, twice")
@@ -36,7 +37,7 @@ func TestFenceAndWait(t *testing.T) {
 		}
 
 		// The same key is the same order, and it is over.
-		again := want[httpapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
+		again := want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "k1", ""))
 		if again.Request.ID != body.Request.ID {
 			t.Errorf("the same key made request %d after %d", again.Request.ID, body.Request.ID)
 		}
@@ -51,16 +52,16 @@ func TestWaitEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newDemo(t)
 		began := time.Now()
-		got := want[httpapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", "20s"))
+		got := want[adminapi.RequestBody](d, http.StatusAccepted, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", "20s"))
 		if waited := time.Since(began); waited != 20*time.Second || got.Request.Status != cluster.StatusPending {
 			t.Errorf("after %s: %+v", waited, got.Request)
 		}
 		path := fmt.Sprintf("/v1/requests/%d", got.Request.ID)
-		if r := want[httpapi.RequestBody](d, http.StatusOK, "GET", path, ""); r.Request.Status != cluster.StatusPending {
+		if r := want[adminapi.RequestBody](d, http.StatusOK, "GET", path, ""); r.Request.Status != cluster.StatusPending {
 			t.Errorf("%+v", r.Request)
 		}
 		began = time.Now()
-		want[httpapi.RequestBody](d, http.StatusOK, "GET", path+"?wait=30s", "")
+		want[adminapi.RequestBody](d, http.StatusOK, "GET", path+"?wait=30s", "")
 		if waited := time.Since(began); waited != 30*time.Second {
 			t.Errorf("waited %s", waited)
 		}
@@ -172,7 +173,7 @@ func TestReadOnlyTellsTheAge(t *testing.T) {
 	if d.mem.State().Index != before {
 		t.Error("something was written")
 	}
-	if ex := call[httpapi.Explanation](d, "/v1/clusters/demo/explain"); !ex.ReadOnly || !strings.Contains(ex.Sentence, "without contact to a quorum for 42s") {
+	if ex := call[api.Explanation](d, "/v1/clusters/demo/explain"); !ex.ReadOnly || !strings.Contains(ex.Sentence, "without contact to a quorum for 42s") {
 		t.Errorf("explain: %+v", ex)
 	}
 }

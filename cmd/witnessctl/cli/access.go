@@ -14,7 +14,6 @@ import (
 
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) accessCommand() command {
@@ -79,11 +78,11 @@ them theirs first: whoever comes without one loses the leader key.`,
 	}
 }
 
-func (a *app) access(ctx context.Context) (*httpapi.AccessBody, error) {
-	return fetch[httpapi.AccessBody](ctx, a, "/v1/access")
+func (a *app) access(ctx context.Context) (*api.AccessBody, error) {
+	return fetch[api.AccessBody](ctx, a, "/v1/access")
 }
 
-func writeAccess(w io.Writer, body *httpapi.AccessBody) {
+func writeAccess(w io.Writer, body *api.AccessBody) {
 	readOnlyNote(w, &body.Meta)
 	if body.Open {
 		fmt.Fprintln(w, "nobody is declared: on a port in clear everybody may do everything")
@@ -101,7 +100,7 @@ func writeAccess(w io.Writer, body *httpapi.AccessBody) {
 	}
 }
 
-func kindOf(p *httpapi.PrincipalView) string {
+func kindOf(p *api.PrincipalView) string {
 	out := p.Kind
 	if p.Owner != "" {
 		out += " of " + p.Owner
@@ -123,7 +122,7 @@ func usedAt(t time.Time) string {
 	return t.Local().Format("2006-01-02 15h MST") // Only the hour is recorded.
 }
 
-func writeWho(w io.Writer, body *httpapi.WhoBody) {
+func writeWho(w io.Writer, body *api.WhoBody) {
 	if body.Who.Open {
 		fmt.Fprintln(w, "nobody is declared, so everybody may do everything, you too")
 		return
@@ -133,7 +132,7 @@ func writeWho(w io.Writer, body *httpapi.WhoBody) {
 
 // edit changes a principal as it is now. Somebody else's change in between is a
 // conflict, and nothing is lost.
-func (a *app) edit(ctx context.Context, name string, create bool, change func(*httpapi.PrincipalOrder) error) error {
+func (a *app) edit(ctx context.Context, name string, create bool, change func(*api.PrincipalOrder) error) error {
 	if strings.TrimSpace(a.reason) == "" {
 		return errors.New("say why with --reason: it is recorded with the change")
 	}
@@ -141,8 +140,8 @@ func (a *app) edit(ctx context.Context, name string, create bool, change func(*h
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(body.Principals, func(p httpapi.PrincipalView) bool { return p.Name == name })
-	order := httpapi.PrincipalOrder{Roles: []api.Grant{}, By: a.by, Reason: a.reason}
+	i := slices.IndexFunc(body.Principals, func(p api.PrincipalView) bool { return p.Name == name })
+	order := api.PrincipalOrder{Roles: []api.Grant{}, By: a.by, Reason: a.reason}
 	if i >= 0 {
 		p := &body.Principals[i]
 		order.Kind, order.Owner, order.Roles, order.Disabled, order.Base = p.Kind, p.Owner, p.Roles, p.Disabled, p.Version
@@ -153,7 +152,7 @@ func (a *app) edit(ctx context.Context, name string, create bool, change func(*h
 	if err := change(&order); err != nil {
 		return err
 	}
-	return do(ctx, a, put(path("access", "principals", name), order), func(w io.Writer, out *httpapi.TokenBody) {
+	return do(ctx, a, put(path("access", "principals", name), order), func(w io.Writer, out *api.TokenBody) {
 		fmt.Fprintf(w, "%s: %s\n", name, grants(order.Roles))
 		if out.Token != "" {
 			fmt.Fprintf(w, "From now on everybody has to say who they are. This token is shown once; use it as QUORATE_TOKEN:\n%s\n", out.Token)
@@ -181,7 +180,7 @@ func (a *app) grant(c *cobra.Command) action {
 				return err
 			}
 		}
-		return a.edit(ctx, args[0], true, func(o *httpapi.PrincipalOrder) error {
+		return a.edit(ctx, args[0], true, func(o *api.PrincipalOrder) error {
 			_, ofCluster := access.Grant(g).ClusterOf()
 			forPrograms := ofCluster || g.Role == access.RoleEtcdReader
 			switch {
@@ -242,7 +241,7 @@ func (a *app) revoke(c *cobra.Command) action {
 	scopeFlags(c, &g)
 	return func(ctx context.Context, args []string) error {
 		g.Role = args[1]
-		return a.edit(ctx, args[0], false, func(o *httpapi.PrincipalOrder) error {
+		return a.edit(ctx, args[0], false, func(o *api.PrincipalOrder) error {
 			i := slices.Index(o.Roles, g)
 			if i < 0 {
 				return fmt.Errorf("%s does not have %s; it has %s", args[0], g, grants(o.Roles))
@@ -255,7 +254,7 @@ func (a *app) revoke(c *cobra.Command) action {
 
 func (a *app) disable(disabled bool) action {
 	return func(ctx context.Context, args []string) error {
-		return a.edit(ctx, args[0], false, func(o *httpapi.PrincipalOrder) error {
+		return a.edit(ctx, args[0], false, func(o *api.PrincipalOrder) error {
 			o.Disabled = disabled
 			return nil
 		})
@@ -270,5 +269,5 @@ func (a *app) drop(what string) action {
 }
 
 func (a *app) closeCluster(ctx context.Context, args []string) error {
-	return do(ctx, a, post(path("access", "close", args[0]), httpapi.ReasonOrder{By: a.by, Reason: a.reason}), writeAccess)
+	return do(ctx, a, post(path("access", "close", args[0]), api.ReasonOrder{By: a.by, Reason: a.reason}), writeAccess)
 }

@@ -14,7 +14,6 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) certCommand() command {
@@ -61,7 +60,7 @@ func (a *app) issueCert(c *cobra.Command) action {
 		if err := pki.CheckName("name", name); err != nil {
 			return err
 		}
-		key, body, err := a.signed(ctx, httpapi.CertOrder{Name: name, TTL: time.Duration(ttl).Seconds(), By: a.by})
+		key, body, err := a.signed(ctx, api.CertOrder{Name: name, TTL: time.Duration(ttl).Seconds(), By: a.by})
 		if err != nil {
 			return err
 		}
@@ -86,7 +85,7 @@ func (a *app) issueCert(c *cobra.Command) action {
 }
 
 // signed makes a key here, and has the witnesses sign the certificate that is ordered for it.
-func (a *app) signed(ctx context.Context, order httpapi.CertOrder) (crypto.Signer, *httpapi.CertAnswer, error) {
+func (a *app) signed(ctx context.Context, order api.CertOrder) (crypto.Signer, *api.CertAnswer, error) {
 	key, err := pki.NewKey()
 	if err != nil {
 		return nil, nil, err
@@ -96,7 +95,7 @@ func (a *app) signed(ctx context.Context, order httpapi.CertOrder) (crypto.Signe
 		return nil, nil, err
 	}
 	order.Request = string(request)
-	var body httpapi.CertAnswer
+	var body api.CertAnswer
 	return key, &body, a.send(ctx, post("/v1/certificates", order), &body)
 }
 
@@ -110,7 +109,7 @@ func certificates(signed, authority string) (cert, ca *x509.Certificate, err err
 }
 
 func (a *app) listCerts(ctx context.Context, _ []string) error {
-	var body httpapi.CertsBody
+	var body api.CertsBody
 	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil {
 		return err
 	}

@@ -16,9 +16,9 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/access"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/drift"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // review is what a reviewer has to know of one principal, or of another way in.
@@ -47,7 +47,7 @@ func (a *app) review(c *cobra.Command) action {
 			return err
 		}
 		if certify {
-			order := httpapi.ReviewOrder{Principals: names, ReasonOrder: httpapi.ReasonOrder{By: a.by, Reason: a.reason}}
+			order := api.ReviewOrder{Principals: names, ReasonOrder: api.ReasonOrder{By: a.by, Reason: a.reason}}
 			if err := a.send(ctx, post("/v1/access/review", order), nil); err != nil {
 				return err
 			}
@@ -75,7 +75,7 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 	if err != nil {
 		return nil, nil, err
 	}
-	var certs httpapi.CertsBody
+	var certs api.CertsBody
 	if err := a.get(ctx, "/v1/certificates", nil, &certs); err != nil {
 		return nil, nil, err
 	}
@@ -103,7 +103,7 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 }
 
 // inspect lists what a reviewer should check about a principal.
-func inspect(p *httpapi.PrincipalView, now time.Time, unused, expiring time.Duration) review {
+func inspect(p *api.PrincipalView, now time.Time, unused, expiring time.Duration) review {
 	r := review{Principal: p.Name, Kind: kindOf(p), Roles: grants(p.Roles), Used: usedAt(p.Used), Reviewed: "never", Notes: []string{}}
 	if !p.Reviewed.IsZero() {
 		r.Reviewed = when(p.Reviewed)[:10] + " by " + p.Reviewer
@@ -171,7 +171,7 @@ func certificateNote(c *api.Certificate, standing string) string {
 }
 
 // otherRights returns all ways in beside the principals.
-func (a *app) otherRights(ctx context.Context, ac *httpapi.AccessBody, certs *httpapi.CertsBody) ([]review, error) {
+func (a *app) otherRights(ctx context.Context, ac *api.AccessBody, certs *api.CertsBody) ([]review, error) {
 	var out []review
 	for _, e := range certs.Entrants {
 		out = append(out, right(cmp.Or(e.Name, "(anybody)"), e.Has, "witness", "never", fmt.Sprintf("could come in until %s, by %s", when(e.Until), dash(e.By))))
@@ -181,7 +181,7 @@ func (a *app) otherRights(ctx context.Context, ac *httpapi.AccessBody, certs *ht
 		switch {
 		case c.Kind == pki.KindQdevice:
 			out = append(out, right(c.Name, "certificate", "quorum device", "-", note))
-		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(ac.Principals, func(p httpapi.PrincipalView) bool { return p.Name == c.Name }):
+		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(ac.Principals, func(p api.PrincipalView) bool { return p.Name == c.Name }):
 			out = append(out, right(c.Name, "certificate", "-", "-", note, "gets whatever this name is granted"))
 		}
 	}
@@ -207,7 +207,7 @@ func (a *app) otherRights(ctx context.Context, ac *httpapi.AccessBody, certs *ht
 
 // localRights returns what the witnesses grant by their own files, which may differ.
 func (a *app) localRights(ctx context.Context) ([]review, error) {
-	var body httpapi.DriftBody
+	var body adminapi.DriftBody
 	err := a.get(ctx, "/v1/drift", nil, &body)
 	if codeOf(err) == api.CodeNotFound {
 		return nil, nil // an API without a witness around it has no files

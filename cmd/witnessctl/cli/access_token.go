@@ -13,7 +13,6 @@ import (
 
 	"github.com/quorate/quorate/witness/access"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) tokenCommand() command {
@@ -48,7 +47,7 @@ func (a *app) newToken(c *cobra.Command) action {
 	c.Flags().StringArrayVar(&roles, "role", nil, "narrow it to this role, with its scope; may be repeated")
 	c.Flags().StringVar(&text, "text", "", "what it is for")
 	return func(ctx context.Context, args []string) error {
-		order := httpapi.TokenOrder{By: a.by, Text: text}
+		order := api.TokenOrder{By: a.by, Text: text}
 		if ttl != 0 {
 			order.TTL = ttl.String()
 		}
@@ -59,7 +58,7 @@ func (a *app) newToken(c *cobra.Command) action {
 			}
 			order.Roles = append(order.Roles, api.Grant(g))
 		}
-		return do(ctx, a, post(path("access", "principals", args[0], "tokens"), order), func(w io.Writer, body *httpapi.TokenBody) { fmt.Fprintln(w, body.Token) })
+		return do(ctx, a, post(path("access", "principals", args[0], "tokens"), order), func(w io.Writer, body *api.TokenBody) { fmt.Fprintln(w, body.Token) })
 	}
 }
 
@@ -70,7 +69,7 @@ func (a *app) listTokens(ctx context.Context, _ []string) error {
 	}
 	type row struct {
 		Principal string `json:"principal"`
-		httpapi.TokenView
+		api.TokenView
 	}
 	rows := []row{}
 	for _, p := range body.Principals {
@@ -116,7 +115,7 @@ alert. On a witness without a quorum the token is for reading, there alone.`,
 func (a *app) newCodes(c *cobra.Command) action {
 	n := c.Flags().Int("count", 5, "how many, up to 50")
 	return func(ctx context.Context, _ []string) error {
-		return do(ctx, a, post("/v1/access/break-glass", httpapi.BreakGlassCodesOrder{Count: *n, By: a.by}), func(w io.Writer, body *httpapi.BreakGlassCodesBody) {
+		return do(ctx, a, post("/v1/access/break-glass", api.BreakGlassCodesOrder{Count: *n, By: a.by}), func(w io.Writer, body *api.BreakGlassCodesBody) {
 			fmt.Fprintln(w, strings.Join(body.Codes, "\n"))
 		})
 	}
@@ -128,8 +127,8 @@ func (a *app) breakGlass(ctx context.Context, _ []string) error {
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
-	var body httpapi.BreakGlassSession
-	order := httpapi.BreakGlassOrder{Code: strings.TrimSpace(line), By: a.by, Reason: a.reason}
+	var body api.BreakGlassSession
+	order := api.BreakGlassOrder{Code: strings.TrimSpace(line), By: a.by, Reason: a.reason}
 	if err := a.send(ctx, post("/v1/access/break-glass/use", order), &body); err != nil {
 		return err
 	}

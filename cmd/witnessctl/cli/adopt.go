@@ -18,10 +18,11 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/adopt"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/manifest"
 )
 
@@ -100,7 +101,7 @@ func (a *app) takeIn(ctx context.Context, found *adopt.Cluster, bmcs map[string]
 
 // requireCA fails if the witnesses cannot issue the certificate that the cluster's hosts will need.
 func (a *app) requireCA(ctx context.Context) error {
-	var body httpapi.CertsBody
+	var body api.CertsBody
 	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil || body.HasCA {
 		return err
 	}
@@ -117,7 +118,7 @@ func (a *app) witnessAddresses(ctx context.Context) ([]string, error) {
 
 // locateWitnesses returns the IP addresses of the witnesses, and the site of each one that has a site.
 func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites map[string]string, err error) {
-	var body httpapi.MembersBody
+	var body adminapi.MembersBody
 	if err := a.get(ctx, "/v1/members", nil, &body); err != nil {
 		return nil, nil, err
 	}

@@ -11,8 +11,8 @@ import (
 	pkcs12 "software.sslmate.com/src/go-pkcs12"
 
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster/adopt"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // deviceHost is the name by which the nodes of a corosync cluster find all witnesses.
@@ -103,7 +103,7 @@ func (o *adoptedCorosync) next(w io.Writer) {
 
 // certify has the witnesses sign a certificate for a new key of the cluster.
 func (a *app) certify(ctx context.Context, cluster string, d *adopt.Device) error {
-	key, body, err := a.signed(ctx, httpapi.CertOrder{Kind: pki.KindQdevice, Name: cluster, By: a.by})
+	key, body, err := a.signed(ctx, api.CertOrder{Kind: pki.KindQdevice, Name: cluster, By: a.by})
 	if err != nil {
 		return err
 	}

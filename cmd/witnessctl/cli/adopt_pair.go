@@ -21,7 +21,6 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/adopt"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const adoptPairHelp = `With --mariadb, --redis or --valkey, adopt takes over a running primary and its
@@ -261,7 +260,7 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 			"To undo an interrupted adoption, add --rollback.", name)
 		return nil
 	}
-	var history httpapi.History
+	var history api.History
 	err = p.app.get(ctx, path("clusters", name, "history"), nil, &history)
 	if err != nil && codeOf(err) != api.CodeNotFound {
 		return err
@@ -283,8 +282,8 @@ func (p *pairAdoption) planHosts(ctx context.Context) error {
 			p.report.Replication = "sync"
 		}
 	}
-	p.primary.report.Role = httpapi.RolePrimary
-	p.replica.report.Role = httpapi.RoleReplica
+	p.primary.report.Role = api.RolePrimary
+	p.replica.report.Role = api.RoleReplica
 	for _, h := range []*pairHost{p.replica, p.primary} {
 		h.request.Synchronous = p.report.Replication == "sync"
 		p.introduce()

@@ -15,8 +15,8 @@ import (
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/agent/pairproto"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // rollbackTimeout is long enough for a replica to restart.
@@ -102,7 +102,7 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 		isSaved := slices.ContainsFunc(p.hosts[:], func(h *pairHost) bool {
 			return h.isPrepared && h.report.Name == m.Name
 		})
-		if !isSaved && m.Role != httpapi.RoleAbsent {
+		if !isSaved && m.Role != api.RoleAbsent {
 			return fmt.Errorf("nothing was changed: %s is in use on %s, which has no interrupted adoption",
 				name, m.Name)
 		}
@@ -178,7 +178,7 @@ func (p *pairAdoption) restoreWitnesses(ctx context.Context) error {
 	}
 	for _, m := range spec.Members {
 		principal := pairPrincipal(name, m.Name)
-		if !slices.ContainsFunc(access.Principals, func(v httpapi.PrincipalView) bool { return v.Name == principal }) {
+		if !slices.ContainsFunc(access.Principals, func(v api.PrincipalView) bool { return v.Name == principal }) {
 			continue
 		}
 		remove := call{method: http.MethodDelete, path: path("access", "principals", principal)}

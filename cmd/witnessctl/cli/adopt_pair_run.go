@@ -11,10 +11,10 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/agent/pairproto"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const pairPollInterval = 250 * time.Millisecond
@@ -95,7 +95,7 @@ func (p *pairAdoption) issueCredentials(ctx context.Context) error {
 		if err := p.app.openKeys(ctx, principal, p.report.Cluster, h.report.Name); err != nil {
 			return err
 		}
-		key, answer, err := p.app.signed(ctx, httpapi.CertOrder{Name: principal, By: p.app.by})
+		key, answer, err := p.app.signed(ctx, api.CertOrder{Name: principal, By: p.app.by})
 		if err != nil {
 			return err
 		}
@@ -111,14 +111,14 @@ func (p *pairAdoption) issueCredentials(ctx context.Context) error {
 	return nil
 }
 
-func (p *pairAdoption) queryCluster(ctx context.Context) (*httpapi.ClusterView, error) {
-	var body httpapi.ClusterOverview
+func (p *pairAdoption) queryCluster(ctx context.Context) (*adminapi.ClusterView, error) {
+	var body adminapi.ClusterOverview
 	err := p.app.get(ctx, path("clusters", p.report.Cluster, "overview"), query("consistent", "1"), &body)
 	return &body.Cluster, err
 }
 
 // startAgent starts an agent and waits until the witnesses' view of the cluster passes a check.
-func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*httpapi.ClusterView) error) error {
+func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*adminapi.ClusterView) error) error {
 	h.isAgentStarted = true
 	if err := p.runStep(ctx, h, pairproto.StepStartAgent, "Starting the agent on"); err != nil {
 		return err
@@ -141,18 +141,18 @@ func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*
 	}
 }
 
-func memberView(view *httpapi.ClusterView, name string) httpapi.MemberView {
+func memberView(view *adminapi.ClusterView, name string) api.MemberView {
 	for _, m := range view.Members {
 		if m.Name == name {
 			return m
 		}
 	}
-	return httpapi.MemberView{Name: name, Role: httpapi.RoleAbsent}
+	return api.MemberView{Name: name, Role: api.RoleAbsent}
 }
 
-func (p *pairAdoption) checkReplicaReports(view *httpapi.ClusterView) error {
+func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
 	replica := memberView(view, p.replica.report.Name)
-	if replica.Role == httpapi.RoleAbsent || len(replica.Position) == 0 {
+	if replica.Role == api.RoleAbsent || len(replica.Position) == 0 {
 		return fmt.Errorf("%s has not reported its position: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
 	}
 	return nil
@@ -160,7 +160,7 @@ func (p *pairAdoption) checkReplicaReports(view *httpapi.ClusterView) error {
 
 // checkAdopted requires that the original primary has the first lease, and that the replica could
 // take over. The witnesses accept a replica only after it has followed the primary in this epoch.
-func (p *pairAdoption) checkAdopted(view *httpapi.ClusterView) error {
+func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	primary, replica := p.primary.report.Name, memberView(view, p.replica.report.Name)
 	switch {
 	case view.Holder != primary || view.Epoch != 1:

@@ -15,7 +15,6 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/adopt"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // adoptedPatroni is what `cluster adopt` has done.
@@ -146,7 +145,7 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 		if err := a.openKeys(ctx, principal, spec.Name, m.Name); err != nil {
 			return err
 		}
-		key, answer, err := a.signed(ctx, httpapi.CertOrder{Name: principal, By: a.by})
+		key, answer, err := a.signed(ctx, api.CertOrder{Name: principal, By: a.by})
 		if err != nil {
 			return err
 		}
@@ -198,7 +197,7 @@ func (a *app) openKeys(ctx context.Context, principal, cluster, member string) e
 		return err
 	}
 	role := api.Grant{Role: "cluster:" + cluster, Member: member}
-	order := httpapi.PrincipalOrder{Kind: access.Program, Roles: []api.Grant{role}, By: a.by, Reason: "member of " + cluster}
+	order := api.PrincipalOrder{Kind: access.Program, Roles: []api.Grant{role}, By: a.by, Reason: "member of " + cluster}
 	for i := range body.Principals {
 		if p := &body.Principals[i]; p.Name == principal {
 			if slices.Contains(p.Roles, role) && !p.Disabled {

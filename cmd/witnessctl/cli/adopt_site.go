@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster/adopt"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // applySites records the sites that were given with --site.
@@ -29,7 +29,7 @@ func (a *app) askSites(ctx context.Context, found *adopt.Cluster) error {
 	if err != nil {
 		return err
 	}
-	var witnesses httpapi.MembersBody
+	var witnesses adminapi.MembersBody
 	if err := a.get(ctx, "/v1/members", nil, &witnesses); err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (a *app) askSites(ctx context.Context, found *adopt.Cluster) error {
 }
 
 // promptSites asks for the site of each host that has none. An empty answer leaves it unset.
-func (a *app) promptSites(found *adopt.Cluster, witnesses []httpapi.NodeMember) error {
+func (a *app) promptSites(found *adopt.Cluster, witnesses []adminapi.NodeMember) error {
 	var known []string
 	for _, w := range witnesses {
 		if w.Site != "" && !slices.Contains(known, w.Site) {

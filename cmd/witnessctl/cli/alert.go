@@ -11,15 +11,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/doctor"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) alertCommand() command {
 	one, open := cobra.ExactArgs(1), func(ctx context.Context) ([]string, error) {
-		body, err := fetch[httpapi.AlertsBody](ctx, a, "/v1/alerts")
+		body, err := fetch[api.AlertsBody](ctx, a, "/v1/alerts")
 		return each(body.Alerts, func(al *api.Alert) string { return fmt.Sprint(al.ID) }), err
 	}
 	return command{
@@ -53,7 +53,7 @@ could not deliver it; the reason is printed.`,
 func (a *app) listAlerts(c *cobra.Command) action {
 	all, limit := c.Flags().Bool("all", false, "those that have ended too"), c.Flags().Int("limit", alert.MaxOpen, "how many, the newest")
 	return func(ctx context.Context, _ []string) error {
-		return do(ctx, a, get("/v1/alerts", query("all", fmt.Sprint(*all), "limit", fmt.Sprint(*limit))), func(w io.Writer, body *httpapi.AlertsBody) {
+		return do(ctx, a, get("/v1/alerts", query("all", fmt.Sprint(*all), "limit", fmt.Sprint(*limit))), func(w io.Writer, body *api.AlertsBody) {
 			readOnlyNote(w, &body.Meta)
 			t := &table{head: []string{"No.", "Since", "Severity", "State", "Told", "What"}}
 			for _, al := range body.Alerts {
@@ -85,7 +85,7 @@ func alertState(al *api.Alert) string {
 	return textutil.Either(al.Flapping, "flapping", "open")
 }
 
-func writeAlert(w io.Writer, body *httpapi.AlertBody) {
+func writeAlert(w io.Writer, body *api.AlertBody) {
 	readOnlyNote(w, &body.Meta)
 	al := body.Alert
 	fmt.Fprintf(w, "Alert %d, %s, %s: %s\n", al.ID, al.Severity, alertState(al), alert.KindOf(al.Lead().Kind).Title)
@@ -136,7 +136,7 @@ func writeAlert(w io.Writer, body *httpapi.AlertBody) {
 }
 
 func (a *app) acknowledge(ctx context.Context, args []string) error {
-	return do(ctx, a, post(path("alerts", args[0], "acknowledge"), httpapi.AcknowledgeOrder{By: a.by, Reason: a.reason}).repeatable(), func(w io.Writer, body *httpapi.AlertBody) {
+	return do(ctx, a, post(path("alerts", args[0], "acknowledge"), api.AcknowledgeOrder{By: a.by, Reason: a.reason}).repeatable(), func(w io.Writer, body *api.AlertBody) {
 		if ack := body.Alert.Ack; ack != nil {
 			fmt.Fprintf(w, "alert %d is acknowledged by %s, %s\n", body.Alert.ID, textutil.OrUnknown(ack.Who.String()), when(ack.Time))
 		}
@@ -144,7 +144,7 @@ func (a *app) acknowledge(ctx context.Context, args []string) error {
 }
 
 func (a *app) reviewAlerts(ctx context.Context, args []string) error {
-	return do(ctx, a, get("/v1/alert-review", query("month", optional(args, 0))), func(w io.Writer, body *httpapi.AlertReviewBody) {
+	return do(ctx, a, get("/v1/alert-review", query("month", optional(args, 0))), func(w io.Writer, body *adminapi.AlertReviewBody) {
 		readOnlyNote(w, &body.Meta)
 		t, count := &table{head: []string{"Times", "Kind", "Of", "Severity", "Longest", "Last"}}, 0
 		for _, u := range body.Unheeded {

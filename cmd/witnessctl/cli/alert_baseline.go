@@ -11,8 +11,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert/baseline"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) baselineCommand() command {
@@ -31,7 +31,7 @@ would have lost its lease with that TTL.`,
 	}
 }
 
-func writeBaselines(w io.Writer, body *httpapi.BaselinesBody) {
+func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
 	t := &table{head: []string{"Measure", "Of", "Latest", "Usual", "Limit", "Week"}}
 	for _, p := range body.Series {
 		value := func(v float64) string { return textutil.Either(v == 0, "-", baseline.Show(p.Unit, v)) }

@@ -11,12 +11,11 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) checkCommand() command {
 	names := func(ctx context.Context) ([]string, error) {
-		body, err := fetch[httpapi.ChecksBody](ctx, a, "/v1/checks")
+		body, err := fetch[api.ChecksBody](ctx, a, "/v1/checks")
 		return each(body.Checks, func(c api.CheckStatus) string { return c.Name }), err
 	}
 	return command{
@@ -29,7 +28,7 @@ func (a *app) checkCommand() command {
 }
 
 func (a *app) listChecks(ctx context.Context, args []string) error {
-	body, err := fetch[httpapi.ChecksBody](ctx, a, "/v1/checks")
+	body, err := fetch[api.ChecksBody](ctx, a, "/v1/checks")
 	if err != nil {
 		return err
 	}

@@ -11,15 +11,16 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // receiverTestTime is longer than a witness needs to give up on a receiver.
 const receiverTestTime = 20 * time.Second
 
 func (a *app) receivers(ctx context.Context) ([]string, error) {
-	body, err := fetch[httpapi.ConfigBody](ctx, a, "/v1/config")
+	body, err := fetch[adminapi.ConfigBody](ctx, a, "/v1/config")
 	return each(body.Config.Receivers, func(r alert.Receiver) string { return r.Name }), err
 }
 
@@ -33,7 +34,7 @@ func (a *app) testReceivers(ctx context.Context, names []string) (err error) {
 		return errors.New("no receiver is declared, so nobody is told anything: see docs/receivers.md")
 	}
 	var failed []string
-	tests, t := make([]httpapi.ReceiverTestBody, len(names)), &table{head: []string{"Receiver", "From", "Test message"}}
+	tests, t := make([]api.ReceiverTestBody, len(names)), &table{head: []string{"Receiver", "From", "Test message"}}
 	for i, name := range names {
 		if err := a.send(ctx, call{method: http.MethodPost, path: path("receivers", name, "test"), wait: receiverTestTime}, &tests[i]); err != nil {
 			return err

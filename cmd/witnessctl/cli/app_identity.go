@@ -16,7 +16,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/quorate/quorate/internal/pki"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 // clientConfig is how a person or a program finds the witnesses, and proves who
@@ -90,7 +90,7 @@ func (c clientConfig) save(path string) error {
 
 // learn keeps the list of witnesses in the client's configuration up to date, so
 // that a command finds one when the first is down.
-func (a *app) learn(members []httpapi.NodeMember) {
+func (a *app) learn(members []adminapi.NodeMember) {
 	if a.client == nil || a.client.path == "" || !slices.Equal(a.servers, a.client.Servers) {
 		return // somebody has named the witnesses
 	}

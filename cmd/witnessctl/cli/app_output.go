@@ -15,8 +15,8 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // The output formats.
@@ -44,7 +44,7 @@ func (a *app) print(v any, human func(w io.Writer)) error {
 // what was stored, and so does whoever asks for a document.
 func (a *app) decode(raw []byte, out any) error {
 	switch out.(type) {
-	case *[]byte, *httpapi.ConfigBody, *httpapi.CertAnswer:
+	case *[]byte, *adminapi.ConfigBody, *api.CertAnswer:
 	default:
 		if a.format == formatTable {
 			raw = escape.Strings(raw)

@@ -12,13 +12,13 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/pool"
 )
 
@@ -118,12 +118,12 @@ history" goes on answering, and a later declaration goes on where it ended.
 	}
 }
 
-func writeClusterList(w io.Writer, list *httpapi.ClusterList) {
+func writeClusterList(w io.Writer, list *adminapi.ClusterList) {
 	readOnlyNote(w, &list.Meta)
 	writeClusters(w, list.Clusters)
 }
 
-func writeClusters(w io.Writer, clusters []httpapi.ClusterView) {
+func writeClusters(w io.Writer, clusters []adminapi.ClusterView) {
 	t := &table{head: []string{"Cluster", "Holder", "Epoch", "Health", "Members", "Host / BMC / site failure"}}
 	for i := range clusters {
 		c := &clusters[i]
@@ -134,15 +134,15 @@ func writeClusters(w io.Writer, clusters []httpapi.ClusterView) {
 }
 
 // brief is a member in a few characters: its role, its lag, what is wrong.
-func brief(m httpapi.MemberView) string {
+func brief(m api.MemberView) string {
 	switch {
 	case m.Fenced:
 		return m.Name + " fenced"
-	case m.Role == httpapi.RoleAbsent:
+	case m.Role == api.RoleAbsent:
 		return m.Name + " absent"
 	case !m.Ready:
 		return m.Name + " " + m.Unfit
-	case m.Role == httpapi.RolePrimary:
+	case m.Role == api.RolePrimary:
 		return m.Name + " primary"
 	case m.Lag != nil:
 		return m.Name + " replica +" + size(*m.Lag)
@@ -150,7 +150,7 @@ func brief(m httpapi.MemberView) string {
 	return m.Name + " replica"
 }
 
-func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
+func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	readOnlyNote(w, &body.Meta)
 	c := &body.Cluster
 	writeHealth(w, &c.Health)
@@ -234,8 +234,8 @@ func writeCluster(w io.Writer, body *httpapi.ClusterOverview) {
 
 // clusterNames are for the completion of a shell.
 func (a *app) clusterNames(ctx context.Context) ([]string, error) {
-	list, err := fetch[httpapi.ClusterList](ctx, a, "/v1/clusters")
-	return each(list.Clusters, func(c httpapi.ClusterView) string { return c.Name }), err
+	list, err := fetch[adminapi.ClusterList](ctx, a, "/v1/clusters")
+	return each(list.Clusters, func(c adminapi.ClusterView) string { return c.Name }), err
 }
 
 func (a *app) removeCluster(c *cobra.Command) action {
@@ -291,12 +291,12 @@ func (a *app) prepare(c *cobra.Command) action {
 	var undo bool
 	c.Flags().BoolVar(&undo, "clear", false, "take it back")
 	return func(ctx context.Context, args []string) error {
-		order := httpapi.PrepareBody{State: entry.OverridePrepare, By: a.by, Reason: a.reason, For: positive(*span)}
+		order := api.PrepareBody{State: entry.OverridePrepare, By: a.by, Reason: a.reason, For: positive(*span)}
 		text := "a change of %s is prepared"
 		if undo {
 			order.State, text = entry.OverrideClear, "no change of %s is prepared any more"
 		}
-		return do(ctx, a, post(path("clusters", args[0], "prepare"), order).repeatable(), func(w io.Writer, done *httpapi.PoolOrdered) {
+		return do(ctx, a, post(path("clusters", args[0], "prepare"), order).repeatable(), func(w io.Writer, done *api.PoolOrdered) {
 			fmt.Fprintf(w, "entry %d: "+text+"\n", done.ID, args[0])
 		})
 	}

@@ -11,14 +11,14 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/report"
 	"github.com/quorate/quorate/witness/doctor"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
-func writeExplanation(w io.Writer, ex *httpapi.Explanation) {
+func writeExplanation(w io.Writer, ex *api.Explanation) {
 	fmt.Fprintln(w, ex.Sentence)
 	for _, text := range ex.Missing {
 		fmt.Fprintln(w, "?", text)
@@ -51,7 +51,7 @@ func (a *app) history(c *cobra.Command) action {
 		case len(args) == 0:
 			return do(ctx, a, get("/v1/runs", nil), writeRuns)
 		}
-		var h httpapi.History
+		var h api.History
 		if err := a.get(ctx, path("clusters", args[0], "history"), nil, &h); err != nil {
 			return err
 		}
@@ -62,7 +62,7 @@ func (a *app) history(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		body, err := fetch[httpapi.RunBody](ctx, a, path("clusters", args[0], "runs", fmt.Sprint(run.ID)))
+		body, err := fetch[adminapi.RunBody](ctx, a, path("clusters", args[0], "runs", fmt.Sprint(run.ID)))
 		if err != nil {
 			return err
 		}
@@ -83,7 +83,7 @@ func writeStory(w io.Writer, name string, run *report.Story) {
 	}
 }
 
-func writeRuns(w io.Writer, list *httpapi.RunList) {
+func writeRuns(w io.Writer, list *api.RunList) {
 	readOnlyNote(w, &list.Meta)
 	if len(list.Runs) == 0 {
 		fmt.Fprintln(w, "no cluster has had a failover or a switchover")
@@ -96,7 +96,7 @@ func writeRuns(w io.Writer, list *httpapi.RunList) {
 	t.write(w)
 }
 
-func findRun(h *httpapi.History, which string) (*api.Run, error) {
+func findRun(h *api.History, which string) (*api.Run, error) {
 	if len(h.Runs) == 0 {
 		return nil, fmt.Errorf("%s has had no failover and no switchover", h.Cluster)
 	}
@@ -115,7 +115,7 @@ func findRun(h *httpapi.History, which string) (*api.Run, error) {
 	return nil, fmt.Errorf("%s has no run %s; `witnessctl cluster history %s` lists them", h.Cluster, which, h.Cluster)
 }
 
-func writeHistory(w io.Writer, h *httpapi.History) {
+func writeHistory(w io.Writer, h *api.History) {
 	readOnlyNote(w, &h.Meta)
 	if r := h.Removed; r != nil {
 		fmt.Fprintf(w, "%s is declared no more: taken away by %s on %s at epoch %d\n", h.Cluster, dash(r.By), when(r.Time), r.Epoch)

@@ -14,9 +14,9 @@ import (
 
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) testFencingCommand() command {
@@ -145,8 +145,8 @@ func (a *app) confirmFencingTest(report *fencingReport, yes bool) error {
 	return nil
 }
 
-func (t *fencingTest) overview(ctx context.Context) (*httpapi.ClusterOverview, error) {
-	var body httpapi.ClusterOverview
+func (t *fencingTest) overview(ctx context.Context) (*adminapi.ClusterOverview, error) {
+	var body adminapi.ClusterOverview
 	return &body, t.app.get(ctx, path("clusters", t.cluster, "overview"), query("consistent", "1"), &body)
 }
 
@@ -184,7 +184,7 @@ func (t *fencingTest) plan(ctx context.Context) (*fencingReport, error) {
 
 // firstLevel returns the devices that a power-off of a host tries first, and whether all of them
 // are tested. paths is sorted by level.
-func firstLevel(paths []httpapi.PathView, host string) (devices []string, isTested bool) {
+func firstLevel(paths []api.PathView, host string) (devices []string, isTested bool) {
 	level := 0
 	isTested = true
 	for _, p := range paths {
@@ -270,7 +270,7 @@ func isRateLimit(rule string) bool { return rule == "fence.blast-radius" || rule
 func (t *fencingTest) awaitRateLimit(ctx context.Context, order api.FenceRequest) error {
 	order.DryRun = true
 	return t.await(ctx, "the limit on power-offs", func() (string, error) {
-		var body httpapi.RequestBody
+		var body adminapi.RequestBody
 		if err := t.app.send(ctx, post("/v1/fences", order).repeatable(), &body); err != nil {
 			return "", err
 		}
@@ -284,7 +284,7 @@ func (t *fencingTest) awaitRateLimit(ctx context.Context, order api.FenceRequest
 // awaitRejoin waits until a member runs again after its power-off. The state that the member
 // reported before the power-off stays visible until its lease expires, so "running" counts only
 // after the member was seen down, or after that lease must have expired.
-func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *httpapi.HolderLease) error {
+func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *api.HolderLease) error {
 	staleUntil := time.Now()
 	if lease != nil {
 		// A change of the Raft leader can extend a lease by one more ttl.
@@ -295,7 +295,7 @@ func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *ht
 		if err != nil {
 			return "", err
 		}
-		isBack := slices.ContainsFunc(view.Cluster.Members, func(m httpapi.MemberView) bool {
+		isBack := slices.ContainsFunc(view.Cluster.Members, func(m api.MemberView) bool {
 			return m.Name == h.Member && isRunning(&m)
 		})
 		if !isBack {
@@ -308,15 +308,15 @@ func (t *fencingTest) awaitRejoin(ctx context.Context, h *fencingHost, lease *ht
 	})
 }
 
-func isRunning(m *httpapi.MemberView) bool {
-	if m.Fenced || m.Role == httpapi.RoleAbsent {
+func isRunning(m *api.MemberView) bool {
+	if m.Fenced || m.Role == api.RoleAbsent {
 		return false
 	}
 	// A member with the tag nofailover runs, but is never ready.
 	return m.Ready || (&cluster.Member{State: m.State}).Healthy()
 }
 
-func (t *fencingTest) awaitAllRunning(ctx context.Context) (view *httpapi.ClusterOverview, err error) {
+func (t *fencingTest) awaitAllRunning(ctx context.Context) (view *adminapi.ClusterOverview, err error) {
 	err = t.await(ctx, "all members", func() (string, error) {
 		if view, err = t.overview(ctx); err != nil {
 			return "", err
@@ -340,9 +340,9 @@ func (t *fencingTest) switchOver(ctx context.Context, member string) error {
 	target := path("plans", t.cluster, "executions")
 	options := &starting{ordering: &ordering{wait: true, timeout: t.timeout}, yes: true}
 	options.To = member
-	preview := httpapi.StartOrder{To: member, By: t.app.by, Reason: t.app.reason, DryRun: true}
+	preview := api.StartOrder{To: member, By: t.app.by, Reason: t.app.reason, DryRun: true}
 	err := t.await(ctx, "the switchover to become possible", func() (string, error) {
-		var body httpapi.ExecutionBody
+		var body api.ExecutionBody
 		if err := t.app.send(ctx, post(target, preview).repeatable(), &body); err != nil {
 			if apiErr, ok := errors.AsType[*api.Error](err); ok && apiErr.Code == api.CodeRefused {
 				return apiErr.Message, nil

@@ -7,13 +7,13 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const lagColumns = 60
 
 // writeLag draws all standbys on one scale. A column has the highest of its points, a dot none.
-func writeLag(w io.Writer, body *httpapi.LagBody) {
+func writeLag(w io.Writer, body *api.LagBody) {
 	readOnlyNote(w, &body.Meta)
 	from, to, top := int64(math.MaxInt64), int64(0), int64(1)
 	for _, s := range body.Series {

@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 const maintenancePoll = 200 * time.Millisecond
@@ -49,8 +50,8 @@ func (a *app) setMaintenance(verb string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
 		timeout := c.Flags().Duration("timeout", 30*time.Second, "how long to wait for the agents to confirm")
 		return func(ctx context.Context, args []string) error {
-			var response httpapi.MaintenanceResponse
-			request := post(path("clusters", args[0], verb), httpapi.MaintenanceRequest{By: a.by, Reason: a.reason})
+			var response api.MaintenanceResponse
+			request := post(path("clusters", args[0], verb), api.MaintenanceRequest{By: a.by, Reason: a.reason})
 			if err := a.send(ctx, request.repeatable(), &response); err != nil {
 				return err
 			}
@@ -69,16 +70,16 @@ func (a *app) setMaintenance(verb string) func(*cobra.Command) action {
 }
 
 // waitForAgents returns when every member with a session has reported the new mode.
-func (a *app) waitForAgents(ctx context.Context, change *httpapi.MaintenanceResponse, timeout time.Duration) error {
+func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse, timeout time.Duration) error {
 	deadline := time.Now().Add(timeout)
 	for attempt := 0; ; attempt++ {
-		var body struct{ Cluster httpapi.ClusterView }
+		var body struct{ Cluster adminapi.ClusterView }
 		if err := a.get(ctx, path("clusters", change.Cluster), query("consistent", "true"), &body); err != nil {
 			return err
 		}
 		var waiting []string
 		for _, m := range body.Cluster.Members {
-			if m.Role != httpapi.RoleAbsent && m.Maintenance != change.Maintenance {
+			if m.Role != api.RoleAbsent && m.Maintenance != change.Maintenance {
 				waiting = append(waiting, m.Name)
 			}
 		}

@@ -9,7 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 func (a *app) qnetdCommand() command {
@@ -33,11 +33,11 @@ func (a *app) qnetdStatus(c *cobra.Command) action {
 	cluster := c.Flags().StringP("cluster", "c", "", "this cluster only, by its name here or in corosync.conf")
 	verbose := c.Flags().BoolP("verbose", "v", false, "also what a stock corosync-qnetd does not have")
 	return func(ctx context.Context, _ []string) error {
-		return do(ctx, a, get("/v1/qnetd", query("cluster", *cluster)), func(w io.Writer, body *httpapi.QnetdBody) { writeQnetd(w, body, *verbose) })
+		return do(ctx, a, get("/v1/qnetd", query("cluster", *cluster)), func(w io.Writer, body *api.QnetdBody) { writeQnetd(w, body, *verbose) })
 	}
 }
 
-func writeQnetd(w io.Writer, b *httpapi.QnetdBody, verbose bool) {
+func writeQnetd(w io.Writer, b *api.QnetdBody, verbose bool) {
 	readOnlyNote(w, &b.Meta)
 	tls := map[string]string{"required": "Required", "on": "Supported", "off": "Unsupported"}[b.Info.TLS]
 	if b.Info.CertRequired {
@@ -60,7 +60,7 @@ func writeQnetd(w io.Writer, b *httpapi.QnetdBody, verbose bool) {
 	}
 }
 
-func writeQnetdCluster(w io.Writer, c *httpapi.QnetdCluster, verbose bool) {
+func writeQnetdCluster(w io.Writer, c *api.QnetdCluster, verbose bool) {
 	fmt.Fprintf(w, "Cluster %q:\n", c.Name)
 	if len(c.Nodes) > 0 {
 		algorithm := c.Algorithm

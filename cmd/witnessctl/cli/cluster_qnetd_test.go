@@ -6,18 +6,17 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // TestQnetdStatus: the words, the order and the tabs of corosync-qnetd-tool
 // -s -v and -l -v, version 3.0.3.
 func TestQnetdStatus(t *testing.T) {
-	body := httpapi.QnetdBody{
-		Info: httpapi.QnetdInfo{Address: "[::]:5403", TLS: "required", CertRequired: true, Clients: 1}, Clients: 2, Active: 1, MaxSize: 32768,
-		Clusters: []httpapi.QnetdCluster{{
+	body := api.QnetdBody{
+		Info: api.QnetdInfo{Address: "[::]:5403", TLS: "required", CertRequired: true, Clients: 1}, Clients: 2, Active: 1, MaxSize: 32768,
+		Clusters: []api.QnetdCluster{{
 			Cluster: "files", Name: "labcluster", Algorithm: "Fifty-Fifty split", KeepActive: true, TieBreaker: "Node with lowest node ID", Phase: "ack", Run: 812, Epoch: 7,
 			Text: "n1,n2 has the vote of files with epoch 7",
-			Nodes: []httpapi.QnetdNode{{
+			Nodes: []api.QnetdNode{{
 				Node: 1, Member: "n1", Address: "::ffff:10.91.0.1:34046", Heartbeat: api.Duration(8000 * time.Millisecond), Config: []uint32{1, 2}, Ring: "1.5d", Members: []uint32{1, 2},
 				Heuristics: "Undefined", AtMembership: "Undefined", Regular: "Undefined", TLS: true, Verified: true, Vote: "ACK", LastVote: "ACK", Owner: "w1", Age: 61, Quorate: true,
 				Silent: 18.41, OwnerSilent: 23.41,

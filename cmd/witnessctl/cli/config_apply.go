@@ -18,9 +18,9 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/manifest"
 )
 
@@ -44,7 +44,7 @@ func (ch *change) flags(c *cobra.Command) {
 
 // carriedOut is the command that does what a dry run has shown, and nothing else: another
 // version of the configuration in between is refused.
-func (ch *change) carriedOut(plan *httpapi.Applied) string {
+func (ch *change) carriedOut(plan *adminapi.Applied) string {
 	words := append(strings.Fields(ch.given.CommandPath()), ch.given.Flags().Args()...)
 	ch.given.Flags().Visit(func(f *pflag.Flag) {
 		values := []string{f.Value.String()}
@@ -129,9 +129,9 @@ func (a *app) apply(c *cobra.Command) action {
 // whether somebody can be asked; d has the places of what was sent, if it came from files.
 func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manifest.Declared) error {
 	c.path, c.again = "/v1/config", true
-	c.wait = httpapi.OutcomeTime + time.Duration(len(c.body)>>20)*timePerMiB
+	c.wait = api.OutcomeTime + time.Duration(len(c.body)>>20)*timePerMiB
 	names := c.query
-	send := func(dry bool) (*httpapi.Applied, error) {
+	send := func(dry bool) (*adminapi.Applied, error) {
 		q := query("by", a.by, "confirm", strings.Join(ch.yes, ","))
 		maps.Copy(q, names)
 		if ch.base != 0 {
@@ -141,7 +141,7 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 			q.Set("dry_run", "1")
 		}
 		c.query = q
-		var done httpapi.Applied
+		var done adminapi.Applied
 		err := a.send(ctx, c, &done)
 		return &done, inFiles(err, d, c.body)
 	}
@@ -200,7 +200,7 @@ func (a *app) askFor(name string) bool {
 }
 
 // writePlan shows each change with what it means, and what runs and loses something by it.
-func writePlan(w io.Writer, plan *httpapi.Applied) {
+func writePlan(w io.Writer, plan *adminapi.Applied) {
 	for i, c := range plan.Changes {
 		fmt.Fprintln(w, c)
 		if i+1 == len(plan.Changes) || plan.Changes[i+1].Means != c.Means {
@@ -269,8 +269,8 @@ func (a *app) printConfig(ctx context.Context, _ []string) error {
 	return a.print(body, func(w io.Writer) { fmt.Fprintf(w, "# version %d\n%s", body.Version, raw) })
 }
 
-func (a *app) config(ctx context.Context) (*httpapi.ConfigBody, error) {
-	return fetch[httpapi.ConfigBody](ctx, a, "/v1/config")
+func (a *app) config(ctx context.Context) (*adminapi.ConfigBody, error) {
+	return fetch[adminapi.ConfigBody](ctx, a, "/v1/config")
 }
 
 // patch declares some things, unless the configuration has changed since the version base.
@@ -280,7 +280,7 @@ func (a *app) patch(ctx context.Context, cfg *witness.Config, base uint64, q url
 		return 0, err
 	}
 	q.Set("base", strconv.FormatUint(base, 10))
-	var done httpapi.Applied
+	var done adminapi.Applied
 	err = a.send(ctx, call{method: http.MethodPatch, path: "/v1/config", query: q, body: raw, kind: "application/yaml", again: true}, &done)
 	return done.Version, err
 }

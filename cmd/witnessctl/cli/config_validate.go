@@ -16,10 +16,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
 	"github.com/quorate/quorate/witness/host/drivers"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/manifest"
 	"github.com/quorate/quorate/witness/zone/view"
 )
@@ -122,7 +122,7 @@ func (a *app) validate(c *cobra.Command) action {
 		if err != nil {
 			return err
 		}
-		checked := httpapi.Checked{Valid: true, Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}}
+		checked := adminapi.Checked{Valid: true, Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}}
 		left := "left to --online: whether it fits what is declared already and what runs there"
 		if online {
 			left = "the witnesses would take it"
@@ -163,7 +163,7 @@ func alone(d *manifest.Declared) error {
 const devicesTime = 40 * time.Second
 
 // ask lets a witness look at files beside what is declared there.
-func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *httpapi.Checked) error {
+func (a *app) ask(ctx context.Context, d *manifest.Declared, checked *adminapi.Checked) error {
 	raw, err := rendered(d)
 	if err != nil {
 		return err

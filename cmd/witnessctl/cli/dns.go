@@ -10,7 +10,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/zone"
 )
 
@@ -106,7 +107,7 @@ func (a *app) showZone(ctx context.Context, args []string) error {
 	return a.print(map[string]string{"zone": args[0], "text": string(raw)}, func(w io.Writer) { _, _ = w.Write(raw) })
 }
 
-func writeZones(w io.Writer, body *httpapi.ZonesBody) {
+func writeZones(w io.Writer, body *adminapi.ZonesBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Zone", "TTL", "Name servers"}}
 	for _, z := range body.Zones {
@@ -116,7 +117,7 @@ func writeZones(w io.Writer, body *httpapi.ZonesBody) {
 	t.write(w)
 }
 
-func writeExternal(w io.Writer, body *httpapi.ExternalRecordsBody) {
+func writeExternal(w io.Writer, body *adminapi.ExternalRecordsBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Name", "Record", "Provider", "Follows", "Addresses", "Written", "Why not"}}
 	for _, f := range body.Names {
@@ -132,7 +133,7 @@ func (a *app) trace(c *cobra.Command) action {
 	}
 }
 
-func writeTrace(w io.Writer, t *httpapi.Trace) {
+func writeTrace(w io.Writer, t *api.Trace) {
 	readOnlyNote(w, &t.Meta)
 	fmt.Fprintf(w, "%s: %s, by %s from the view of log entry %d\n", t.Question, t.Rcode, t.Node, t.View)
 	for _, rr := range append(t.Answer, t.Authority...) {

@@ -13,7 +13,7 @@ import (
 
 	"github.com/quorate/quorate/internal/retry"
 	"github.com/quorate/quorate/witness"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 // testHere judges this machine: the look-up of its C library, and the connections that last as long as it watches. The witnesses
@@ -43,8 +43,8 @@ func (a *app) testHere(ctx context.Context, own ownAnswer, watch time.Duration) 
 
 // otherMembers returns where the members serve whose addresses the name does not give.
 func (a *app) otherMembers(ctx context.Context, own ownAnswer) (ends []netip.AddrPort, err error) {
-	var cluster httpapi.ClusterBody
-	var fences httpapi.FencesBody // has the addresses of fenced hosts, too, which DNS withholds
+	var cluster adminapi.ClusterBody
+	var fences adminapi.FencesBody // has the addresses of fenced hosts, too, which DNS withholds
 	if err := a.get(ctx, path("clusters", own.cluster), nil, &cluster); err != nil {
 		return nil, err
 	}
@@ -53,7 +53,7 @@ func (a *app) otherMembers(ctx context.Context, own ownAnswer) (ends []netip.Add
 	}
 	for _, m := range cluster.Cluster.Policy.Members {
 		m.Port = cmp.Or(m.Port, witness.Traits(&cluster.Cluster.Policy).DefaultPort)
-		at := slices.IndexFunc(fences.Hosts, func(h httpapi.HostView) bool { return h.Name == m.Host })
+		at := slices.IndexFunc(fences.Hosts, func(h adminapi.HostView) bool { return h.Name == m.Host })
 		if m.Port == 0 || at < 0 {
 			return nil, fmt.Errorf("it is not known where %s of %s serves, so its connections cannot be found: declare its host and port", m.Name, own.cluster)
 		}

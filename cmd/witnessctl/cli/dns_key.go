@@ -11,7 +11,7 @@ import (
 
 	"github.com/quorate/quorate/dnsfailover"
 	"github.com/quorate/quorate/internal/pki"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // dnsKeyCommand is about keys that the witnesses keep, sealed in their log; new and ds work on files and ask no witness.
@@ -35,14 +35,14 @@ other only the keys. It is replaced by the same command, which needs nothing of 
 				example: "  witnessctl dns key add db.example.org\n  witnessctl dns key add db.example.org --zsk",
 			},
 			{
-				use: "ds-seen ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(httpapi.ZoneKeyOrder{Seen: true}, "TTL of the old DS record in the parent zone, or the longest TTL of the zone if that is longer"),
+				use: "ds-seen ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Seen: true}, "TTL of the old DS record in the parent zone, or the longest TTL of the zone if that is longer"),
 				short: "Say that the parent zone has the DS record of the new key",
 				long: `ds-seen is for parent zones that the witnesses cannot ask by themselves, which they do
 every five minutes at first. The old key goes when its DS record is forgotten.`,
 				example: "  witnessctl dns key ds-seen db.example.org --ds-ttl 24h",
 			},
 			{
-				use: "remove ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(httpapi.ZoneKeyOrder{Leave: "begin"}), short: "Let a zone leave DNSSEC, without a moment in which resolvers take it for forged",
+				use: "remove ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyOrder{Leave: "begin"}), short: "Let a zone leave DNSSEC, without a moment in which resolvers take it for forged",
 				long: `remove asks the parent zone to delete the DS records of a zone, by CDS and CDNSKEY records; if
 it does not read those, delete them there yourself. The witnesses look whether they are gone at
 every name server of the parent, and sign the zone until nobody can remember them, a day at
@@ -50,11 +50,11 @@ least. Until then "keep" takes it back. The keys of a zone that is declared no m
 				example: "  witnessctl dns key remove db.example.org",
 			},
 			{
-				use: "keep ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(httpapi.ZoneKeyOrder{Leave: "back"}), short: "Take back that a zone leaves DNSSEC",
+				use: "keep ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyOrder{Leave: "back"}), short: "Take back that a zone leaves DNSSEC",
 				example: "  witnessctl dns key keep db.example.org",
 			},
 			{
-				use: "ds-gone ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(httpapi.ZoneKeyOrder{Leave: "ds-gone"}, "TTL that the DS record had in the parent zone"),
+				use: "ds-gone ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Leave: "ds-gone"}, "TTL that the DS record had in the parent zone"),
 				short: "Say that the parent zone has no DS record any more",
 				long: `ds-gone is for parent zones that the witnesses cannot ask by themselves, after "remove". The
 zone is signed no more when its DS records are forgotten.`,
@@ -118,7 +118,7 @@ func printDS(a *app, zone string, key dnsfailover.SigningKey) error {
 }
 
 // zoneKey gives an order about the keys of the zone that is named.
-func (a *app) zoneKey(o httpapi.ZoneKeyOrder) action {
+func (a *app) zoneKey(o api.ZoneKeyOrder) action {
 	return func(ctx context.Context, args []string) error {
 		o.By = a.by
 		return do(ctx, a, post(path("zone-keys", args[0]), o), writeZoneKeys)
@@ -128,12 +128,12 @@ func (a *app) zoneKey(o httpapi.ZoneKeyOrder) action {
 func (a *app) addZoneKey(c *cobra.Command) action {
 	zsk := c.Flags().Bool("zsk", false, "a zone signing key, beside the one that the parent zone names")
 	return func(ctx context.Context, args []string) error {
-		return a.zoneKey(httpapi.ZoneKeyOrder{ZSK: *zsk})(ctx, args)
+		return a.zoneKey(api.ZoneKeyOrder{ZSK: *zsk})(ctx, args)
 	}
 }
 
 // afterDS is an order that tells of a change in the parent zone, and for how long resolvers may not know of it.
-func (a *app) afterDS(o httpapi.ZoneKeyOrder, usage string) func(*cobra.Command) action {
+func (a *app) afterDS(o api.ZoneKeyOrder, usage string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
 		ttl := c.Flags().Duration("ds-ttl", 24*time.Hour, usage)
 		return func(ctx context.Context, args []string) error {
@@ -143,7 +143,7 @@ func (a *app) afterDS(o httpapi.ZoneKeyOrder, usage string) func(*cobra.Command)
 	}
 }
 
-func writeZoneKeys(w io.Writer, body *httpapi.ZoneKeysBody) {
+func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Zone", "Key", "Signs", "Stage", "Next step"}}
 	for _, k := range body.Keys {

@@ -11,17 +11,17 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) showPools(ctx context.Context, args []string) error {
-	var body httpapi.PoolsBody
+	var body api.PoolsBody
 	if err := a.get(ctx, "/v1/pools", nil, &body); err != nil {
 		return err
 	}
 	if len(args) == 1 {
-		body.Pools = slices.DeleteFunc(body.Pools, func(p httpapi.PoolBody) bool { return p.Name != args[0] })
+		body.Pools = slices.DeleteFunc(body.Pools, func(p api.PoolBody) bool { return p.Name != args[0] })
 		if len(body.Pools) == 0 {
 			return fmt.Errorf("there is no pool %q; `witnessctl dns pool` lists them", args[0])
 		}
@@ -29,7 +29,7 @@ func (a *app) showPools(ctx context.Context, args []string) error {
 	return a.print(body, func(w io.Writer) { writePools(w, &body) })
 }
 
-func writePools(w io.Writer, body *httpapi.PoolsBody) {
+func writePools(w io.Writer, body *api.PoolsBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Pool", "Target", "Health", "Since", "Answered", "Witnesses"}}
 	for _, p := range body.Pools {
@@ -86,11 +86,11 @@ func (a *app) overridePool(c *cobra.Command) action {
 		if strings.TrimSpace(a.reason) == "" {
 			return errNoReason
 		}
-		order := httpapi.PoolOrderBody{State: state, For: positive(*span), By: a.by, Reason: a.reason, Anyway: anyway, DryRun: dry}
+		order := api.PoolOrderBody{State: state, For: positive(*span), By: a.by, Reason: a.reason, Anyway: anyway, DryRun: dry}
 		if len(args) == 3 {
 			order.Target = args[1]
 		}
-		return do(ctx, a, post(path("pools", args[0]), order).repeatable(), func(w io.Writer, done *httpapi.PoolOrdered) {
+		return do(ctx, a, post(path("pools", args[0]), order).repeatable(), func(w io.Writer, done *api.PoolOrdered) {
 			if dry {
 				fmt.Fprintf(w, "nothing is changed; pool %s would say: %s\n", args[0], done.Would)
 				return

@@ -13,7 +13,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // spreading is a change of an answer as all witnesses saw it.
@@ -34,17 +34,17 @@ type lateIn struct {
 }
 
 type fetchedBy struct {
-	httpapi.Fetch
+	api.Fetch
 	From string `json:"from"` // the witness that was asked
 	Late bool   `json:"late"`
 }
 
 func (a *app) propagation(ctx context.Context, args []string) error {
-	var bodies []httpapi.SpreadsBody
+	var bodies []api.SpreadsBody
 	var faults []error
 	for _, server := range a.servers {
 
-		var body httpapi.SpreadsBody
+		var body api.SpreadsBody
 		if err := a.only(server).send(ctx, call{method: http.MethodGet, path: "/v1/propagation", again: true}, &body); err != nil {
 			faults = append(faults, err)
 			continue
@@ -62,7 +62,7 @@ func (a *app) propagation(ctx context.Context, args []string) error {
 }
 
 // merge puts what the witnesses saw of the same change together, newest first.
-func merge(bodies []httpapi.SpreadsBody, only []string) []*spreading {
+func merge(bodies []api.SpreadsBody, only []string) []*spreading {
 	out := []*spreading{}
 	for _, body := range bodies {
 		for _, ch := range body.Changes {

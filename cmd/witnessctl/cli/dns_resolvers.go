@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 // resolverReport says whether a resolver, or this machine, follows a name.
@@ -86,16 +86,16 @@ type ownAnswer struct {
 
 func (a *app) ownAnswer(ctx context.Context, name string) (ownAnswer, error) {
 	own := ownAnswer{name: name}
-	var t httpapi.Trace
+	var t api.Trace
 	for _, typ := range []uint16{dns.TypeAAAA, dns.TypeA} {
-		t = httpapi.Trace{}
+		t = api.Trace{}
 		if err := a.get(ctx, "/v1/trace", url.Values{"name": {name}, "type": {dns.TypeToString[typ]}}, &t); err != nil {
 			return own, err
 		}
 		for _, text := range t.Answer {
 			if rr, err := dns.NewRR(text); err == nil && rr != nil && rr.Header().Rrtype == typ { // the address, not an alias on the way
 				own.ttl, own.ask, own.addrs = rr.Header().Ttl, typ, append(own.addrs, dns.Field(rr, 1))
-				if labels := dns.SplitDomainName(strings.ToLower(rr.Header().Name)); len(labels) > 2 && labels[0] == httpapi.RolePrimary {
+				if labels := dns.SplitDomainName(strings.ToLower(rr.Header().Name)); len(labels) > 2 && labels[0] == api.RolePrimary {
 					own.cluster = labels[1]
 				}
 			}

@@ -18,10 +18,10 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/client"
 	"github.com/quorate/quorate/witness/entry"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) eventsCommand() command {
@@ -40,7 +40,7 @@ func (a *app) events(c *cobra.Command) action {
 		if follow {
 			return a.followEvents(ctx, from)
 		}
-		return do(ctx, a, get("/v1/events", query("since", strconv.FormatInt(from, 10))), func(w io.Writer, body *httpapi.EventsBody) {
+		return do(ctx, a, get("/v1/events", query("since", strconv.FormatInt(from, 10))), func(w io.Writer, body *adminapi.EventsBody) {
 			readOnlyNote(w, &body.Meta)
 			if body.Gap {
 				fmt.Fprintln(w, "(earlier events are no longer kept)")

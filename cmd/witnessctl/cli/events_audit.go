@@ -14,10 +14,10 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/audit"
 	"github.com/quorate/quorate/witness/audit/archive"
 	"github.com/quorate/quorate/witness/client"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery/report"
 )
 
@@ -62,7 +62,7 @@ all of them are in other hands.`,
 	}
 }
 
-func writeAudit(w io.Writer, body *httpapi.AuditBody) {
+func writeAudit(w io.Writer, body *api.AuditBody) {
 	readOnlyNote(w, &body.Meta)
 	fmt.Fprintf(w, "event %d is the newest, with hash %s\n%s has archived events %d to %d\n", body.Last, dash(body.Head), body.Node, body.First, body.Archived)
 	t := &table{head: []string{"Witness", "Signed up to", "At", "Key"}}
@@ -147,7 +147,7 @@ func (a *app) download(ctx context.Context, path string, query url.Values) error
 	return nobodyAnswers(failures)
 }
 
-func writeAuditKeys(w io.Writer, body *httpapi.KeysBody) {
+func writeAuditKeys(w io.Writer, body *api.KeysBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Witness", "Key", "In use", "Ed25519"}}
 	for _, k := range body.Keys {

@@ -10,9 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) fenceCommand() command {
@@ -106,12 +106,12 @@ It ends with 5 if no witness could power the host off.
 }
 
 // fences returns all hosts with their actions, or the one that is named.
-func (a *app) fences(ctx context.Context, only ...string) (*httpapi.FencesBody, error) {
-	body, err := fetch[httpapi.FencesBody](ctx, a, "/v1/fences")
+func (a *app) fences(ctx context.Context, only ...string) (*adminapi.FencesBody, error) {
+	body, err := fetch[adminapi.FencesBody](ctx, a, "/v1/fences")
 	if err != nil || len(only) == 0 {
 		return body, err
 	}
-	body.Hosts = slices.DeleteFunc(body.Hosts, func(h httpapi.HostView) bool { return h.Name != only[0] })
+	body.Hosts = slices.DeleteFunc(body.Hosts, func(h adminapi.HostView) bool { return h.Name != only[0] })
 	body.Actions = slices.DeleteFunc(body.Actions, func(act *api.Action) bool { return act.Host != only[0] })
 	if len(body.Hosts) == 0 {
 		return nil, fmt.Errorf("there is no host %q; `witnessctl fence status` lists them", only[0])
@@ -122,7 +122,7 @@ func (a *app) fences(ctx context.Context, only ...string) (*httpapi.FencesBody, 
 // hostNames are for the completion of a shell.
 func (a *app) hostNames(ctx context.Context) ([]string, error) {
 	body, err := a.fences(ctx)
-	return each(body.Hosts, func(h httpapi.HostView) string { return h.Name }), err
+	return each(body.Hosts, func(h adminapi.HostView) string { return h.Name }), err
 }
 
 func (a *app) fenceStatus(ctx context.Context, args []string) error {
@@ -133,7 +133,7 @@ func (a *app) fenceStatus(ctx context.Context, args []string) error {
 	return a.print(body, func(w io.Writer) { writeFences(w, body) })
 }
 
-func writeFences(w io.Writer, b *httpapi.FencesBody) {
+func writeFences(w io.Writer, b *adminapi.FencesBody) {
 	readOnlyNote(w, &b.Meta)
 	t := &table{head: []string{"Host", "Site", "Runs", "Fenced", "Devices", "Could be fenced by", "Takes", "Silent to"}}
 	for i := range b.Hosts {
@@ -175,7 +175,7 @@ func writeFences(w io.Writer, b *httpapi.FencesBody) {
 	t.write(w)
 }
 
-func writeFenceHistory(w io.Writer, body *httpapi.FenceHistoryBody) {
+func writeFenceHistory(w io.Writer, body *api.FenceHistoryBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Action", "Kind", "Host", "Outcome", "Grade", "Asked by", "Approved by", "Rule", "Why"}}
 	for _, rec := range body.Records {
@@ -205,7 +205,7 @@ func proofOf(act *api.Action) string {
 }
 
 // fencers says who could power a host off now.
-func fencers(h *httpapi.HostView) string {
+func fencers(h *adminapi.HostView) string {
 	switch {
 	case len(h.Fencers) > 0:
 		return strings.Join(h.Fencers, ", ")
@@ -224,7 +224,7 @@ func took(seconds float64) string {
 
 // writePaths names what keeps witnesses from powering hosts off, and what a
 // single failure would take away.
-func writePaths(w io.Writer, b *httpapi.FencesBody) {
+func writePaths(w io.Writer, b *adminapi.FencesBody) {
 	for i := range b.Hosts {
 		h := &b.Hosts[i]
 		var lost findings
@@ -250,7 +250,7 @@ func writePaths(w io.Writer, b *httpapi.FencesBody) {
 }
 
 // neverFollowed lists the devices that could be those of another machine that runs, too.
-func neverFollowed(b *httpapi.FencesBody) []string {
+func neverFollowed(b *adminapi.FencesBody) []string {
 	var out []string
 	for i := range b.Hosts {
 		h := &b.Hosts[i]

@@ -13,15 +13,14 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // fenceTest is what one witness answers to a test.
 type fenceTest struct {
 	api.Meta
-	Server string            `json:"server"`
-	Test   httpapi.FenceTest `json:"test"`
-	Error  string            `json:"error,omitempty"`
+	Server string        `json:"server"`
+	Test   api.FenceTest `json:"test"`
+	Error  string        `json:"error,omitempty"`
 }
 
 // ready says whether some level has all of its devices ready.

@@ -16,9 +16,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // power orders off, on or reboot.
@@ -47,7 +47,7 @@ func (a *app) power(op string) func(*cobra.Command) action {
 }
 
 // writePreview shows what a dry run found.
-func writePreview(w io.Writer, body *httpapi.RequestBody) {
+func writePreview(w io.Writer, body *adminapi.RequestBody) {
 	fmt.Fprintf(w, "dry run: %s\n", body.Would)
 	t := &table{head: []string{"Rule", "Verdict", "Because"}}
 	for _, f := range body.Preview.Findings {
@@ -57,12 +57,12 @@ func writePreview(w io.Writer, body *httpapi.RequestBody) {
 }
 
 // answer is a word about a request: approve, deny or cancel.
-func (a *app) answer(ctx context.Context, request, verb string) (*httpapi.RequestBody, error) {
+func (a *app) answer(ctx context.Context, request, verb string) (*adminapi.RequestBody, error) {
 	if _, err := strconv.ParseUint(request, 10, 64); err != nil {
 		return nil, errors.New("name a request by its number: the order that waits has printed it, and `witnessctl events` shows it")
 	}
-	var body httpapi.RequestBody
-	return &body, a.send(ctx, post(path("requests", request, verb), httpapi.ApprovalOrder{By: a.by, Reason: a.reason}), &body)
+	var body adminapi.RequestBody
+	return &body, a.send(ctx, post(path("requests", request, verb), api.ApprovalOrder{By: a.by, Reason: a.reason}), &body)
 }
 
 func (a *app) approve(c *cobra.Command) action {
@@ -159,7 +159,7 @@ func (o *ordering) idempotencyKey() string { return cmp.Or(o.key, rand.Text()) }
 // order sends a request and follows it to its end. It has an idempotency key, which makes it safe to
 // send it to another witness when the first one does not answer.
 func (a *app) order(ctx context.Context, o *ordering, target string, order any) error {
-	var body httpapi.RequestBody
+	var body adminapi.RequestBody
 	if err := a.send(ctx, post(target, order).repeatable(), &body); err != nil {
 		return err
 	}
@@ -175,7 +175,7 @@ func (a *app) order(ctx context.Context, o *ordering, target string, order any) 
 }
 
 // conclude waits for the end of a request, and makes it that of the program.
-func (a *app) conclude(ctx context.Context, timeout time.Duration, body *httpapi.RequestBody) error {
+func (a *app) conclude(ctx context.Context, timeout time.Duration, body *adminapi.RequestBody) error {
 	if err := a.follow(ctx, timeout, body); err != nil {
 		return err
 	}
@@ -191,7 +191,7 @@ func (a *app) conclude(ctx context.Context, timeout time.Duration, body *httpapi
 
 // follow waits for the end of a request; a witness that dies meanwhile is
 // replaced by the next one.
-func (a *app) follow(ctx context.Context, timeout time.Duration, body *httpapi.RequestBody) error {
+func (a *app) follow(ctx context.Context, timeout time.Duration, body *adminapi.RequestBody) error {
 	until := time.Now().Add(timeout)
 	id := body.Request.ID
 	for body.Request.Open() && body.Request.Status != cluster.StatusApproval {
@@ -200,7 +200,7 @@ func (a *app) follow(ctx context.Context, timeout time.Duration, body *httpapi.R
 			return nil
 		}
 		wait := min(left, pollTime)
-		var next httpapi.RequestBody
+		var next adminapi.RequestBody
 		err := a.send(ctx, call{
 			method: http.MethodGet, path: path("requests", fmt.Sprint(id)), again: true, wait: wait,
 			query: url.Values{"wait": {wait.Round(time.Millisecond).String()}, "consistent": {"1"}},
@@ -218,7 +218,7 @@ func (a *app) follow(ctx context.Context, timeout time.Duration, body *httpapi.R
 }
 
 // verdict turns the end of a request into an exit code.
-func verdict(body *httpapi.RequestBody, timeout time.Duration) error {
+func verdict(body *adminapi.RequestBody, timeout time.Duration) error {
 	r := body.Request
 	fail := &api.Error{Meta: body.Meta, Fate: body.Fate, Rule: r.Rule, Message: r.Msg, Request: r.ID, Explain: body.Explain}
 	switch {

@@ -19,6 +19,7 @@ import (
 	"github.com/quorate/quorate/witness"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/alert/baseline"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -65,30 +66,30 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 	tr.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[0].API = "http://10.1.0.1:8080" })
 	opts := httpapi.Options{
 		Backend: tr.mem, Checks: drivers.Checks(drivers.Offline), Membership: members{}, Checker: checker{}, Baselines: baselines, Receivers: receivers{},
-		FenceTest: func(_ context.Context, host string) (httpapi.FenceTest, error) {
+		FenceTest: func(_ context.Context, host string) (api.FenceTest, error) {
 			if host == "db9" {
-				return httpapi.FenceTest{}, &entry.Error{Code: entry.CodeNotFound, Msg: `there is no host "db9"`}
+				return api.FenceTest{}, &entry.Error{Code: entry.CodeNotFound, Msg: `there is no host "db9"`}
 			}
-			d := httpapi.DeviceTest{Device: "bmc1", Level: 1, Ready: true, State: "on", Found: "https://10.0.9.1/redfish/v1/Systems/1 serial=CZ1 HPE ProLiant DL360", Faults: []string{}, Warnings: []string{"its certificate expires in 9 days"}, Took: 0.12}
+			d := api.DeviceTest{Device: "bmc1", Level: 1, Ready: true, State: "on", Found: "https://10.0.9.1/redfish/v1/Systems/1 serial=CZ1 HPE ProLiant DL360", Faults: []string{}, Warnings: []string{"its certificate expires in 9 days"}, Took: 0.12}
 			if tr.mem.State().NobodyCan(host) {
 				d.Ready, d.State, d.Found, d.Faults = false, "unknown", "", []string{"401: rejects user quorate"}
 			}
-			return httpapi.FenceTest{Host: host, State: d.State, Devices: []httpapi.DeviceTest{d}}, nil
+			return api.FenceTest{Host: host, State: d.State, Devices: []api.DeviceTest{d}}, nil
 		},
-		DeclaredDevices: func(_ context.Context, cfg *witness.Config, names []string) map[string]httpapi.DeviceTest {
-			out := map[string]httpapi.DeviceTest{}
+		DeclaredDevices: func(_ context.Context, cfg *witness.Config, names []string) map[string]api.DeviceTest {
+			out := map[string]api.DeviceTest{}
 			for _, name := range names {
 				switch cfg.Device(name).Settings["serial"] {
 				case "CZ9":
-					out[name] = httpapi.DeviceTest{Certain: true, Faults: []string{`permanent: wrong machine: /redfish/v1/Systems/1 (HPE ProLiant DL360) has serial "CZ1", but "CZ9" is configured; nothing was sent`}}
+					out[name] = api.DeviceTest{Certain: true, Faults: []string{`permanent: wrong machine: /redfish/v1/Systems/1 (HPE ProLiant DL360) has serial "CZ1", but "CZ9" is configured; nothing was sent`}}
 				case "CZ0":
-					out[name] = httpapi.DeviceTest{Faults: []string{"no answer within the 4.9s allowed for first contact"}}
+					out[name] = api.DeviceTest{Faults: []string{"no answer within the 4.9s allowed for first contact"}}
 				}
 			}
 			return out
 		},
-		Propagation: func() []httpapi.Spread {
-			return []httpapi.Spread{{Name: "www.db.example.org.", Index: 19, Time: time.UnixMilli(1_795_000_000_000).UTC(), TTL: 5, Resolvers: []httpapi.Fetch{{Resolver: "10.0.0.53", After: 3.2}, {Resolver: "192.0.2.53", After: 41}}}}
+		Propagation: func() []api.Spread {
+			return []api.Spread{{Name: "www.db.example.org.", Index: 19, Time: time.UnixMilli(1_795_000_000_000).UTC(), TTL: 5, Resolvers: []api.Fetch{{Resolver: "10.0.0.53", After: 3.2}, {Resolver: "192.0.2.53", After: 41}}}}
 		},
 		NewZoneKey: func(zoneName string, zsk bool) (zone.AddZoneKey, error) {
 			tr.keys++
@@ -263,7 +264,7 @@ func (tr *trio) work() {
 }
 
 // trace answers as the DNS server of a witness would.
-func (tr *trio) trace(name, typ string, client netip.Addr) (*httpapi.Trace, error) {
+func (tr *trio) trace(name, typ string, client netip.Addr) (*api.Trace, error) {
 	s := tr.mem.State()
 	v, err := new(view.Builder).View(s)
 	if err != nil {
@@ -273,9 +274,9 @@ func (tr *trio) trace(name, typ string, client netip.Addr) (*httpapi.Trace, erro
 	if err != nil {
 		return nil, err
 	}
-	out := &httpapi.Trace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, View: t.Index}
+	out := &api.Trace{Question: t.Question, Rcode: t.Rcode, Answer: t.Answer, Authority: t.Authority, View: t.Index}
 	for _, st := range t.Steps {
-		step := httpapi.TraceStep{Name: st.Name, How: view.How(s, &st)}
+		step := api.TraceStep{Name: st.Name, How: view.How(s, &st)}
 		step.Why, step.Entry = view.Why(s, st.Cluster, st.Role)
 		out.Steps = append(out.Steps, step)
 	}

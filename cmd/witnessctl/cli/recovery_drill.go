@@ -12,15 +12,14 @@ import (
 
 	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/recovery/report"
 )
 
 func (a *app) drillCommand() command {
 	one, names := cobra.ExactArgs(1), func(ctx context.Context) ([]string, error) {
-		body, err := fetch[httpapi.DrillsBody](ctx, a, "/v1/drills")
-		return each(body.Drills, func(d httpapi.DrillBody) string { return d.Name }), err
+		body, err := fetch[api.DrillsBody](ctx, a, "/v1/drills")
+		return each(body.Drills, func(d api.DrillBody) string { return d.Name }), err
 	}
 	return command{
 		use: "drill", short: "Practise recovery: what is due, and what came of it", example: "  witnessctl drill list\n  witnessctl drill history",
@@ -50,7 +49,7 @@ freezes hold, and nothing may be wrong. It ends with 0 only if the drill has pas
 	}
 }
 
-func writeDrills(w io.Writer, body *httpapi.DrillsBody) {
+func writeDrills(w io.Writer, body *api.DrillsBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Drill", "Kind", "Of", "Every", "Next", "Last"}}
 	for _, d := range body.Drills {
@@ -75,11 +74,11 @@ func (a *app) runDrill(c *cobra.Command) action {
 	o := &ordering{}
 	o.waitFlags(c, 24*time.Hour)
 	return func(ctx context.Context, args []string) error {
-		var begun httpapi.Recorded
-		if err := a.send(ctx, post(path("drills", args[0], "run"), httpapi.DrillOrderBody{By: a.by, Reason: a.reason}), &begun); err != nil {
+		var begun api.Recorded
+		if err := a.send(ctx, post(path("drills", args[0], "run"), api.DrillOrderBody{By: a.by, Reason: a.reason}), &begun); err != nil {
 			return err
 		}
-		var body httpapi.ExecutionBody
+		var body api.ExecutionBody
 		if err := a.get(ctx, path("executions", fmt.Sprint(begun.ID)), query("index", fmt.Sprint(begun.ID-1), "wait", "5s"), &body); err != nil {
 			return fmt.Errorf("it runs as execution %d: %w", begun.ID, err)
 		}
@@ -99,15 +98,15 @@ func (a *app) runDrill(c *cobra.Command) action {
 }
 
 func (a *app) skipDrill(ctx context.Context, args []string) error {
-	all, err := fetch[httpapi.DrillsBody](ctx, a, "/v1/drills")
+	all, err := fetch[api.DrillsBody](ctx, a, "/v1/drills")
 	if err != nil {
 		return err
 	}
-	order := httpapi.DrillSkipBody{DrillOrderBody: httpapi.DrillOrderBody{By: a.by, Reason: a.reason}}
-	if i := slices.IndexFunc(all.Drills, func(d httpapi.DrillBody) bool { return d.Name == args[0] }); i >= 0 {
+	order := api.DrillSkipBody{DrillOrderBody: api.DrillOrderBody{By: a.by, Reason: a.reason}}
+	if i := slices.IndexFunc(all.Drills, func(d api.DrillBody) bool { return d.Name == args[0] }); i >= 0 {
 		order.From = all.Drills[i].From
 	}
-	return do(ctx, a, post(path("drills", args[0], "skip"), order), func(w io.Writer, done *httpapi.Recorded) {
+	return do(ctx, a, post(path("drills", args[0], "skip"), order), func(w io.Writer, done *api.Recorded) {
 		fmt.Fprintf(w, "entry %d: drill %s of %s is left out\n", done.ID, args[0], when(order.From))
 	})
 }
@@ -116,22 +115,22 @@ func (a *app) abortDrill(c *cobra.Command) action {
 	o := &ordering{}
 	o.waitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, _ []string) error {
-		all, err := fetch[httpapi.DrillsBody](ctx, a, "/v1/drills")
+		all, err := fetch[api.DrillsBody](ctx, a, "/v1/drills")
 		if err != nil {
 			return err
 		}
-		i := slices.IndexFunc(all.Drills, func(d httpapi.DrillBody) bool { return d.Running != 0 })
+		i := slices.IndexFunc(all.Drills, func(d api.DrillBody) bool { return d.Running != 0 })
 		if i < 0 {
 			return errors.New("no drill runs, as far as " + all.Node + " knows and you may see")
 		}
-		return a.steer(ctx, o, post(path("executions", fmt.Sprint(all.Drills[i].Running), "abort"), httpapi.AbortOrder{Rollback: true, By: a.by, Reason: a.reason}).repeatable(), true)
+		return a.steer(ctx, o, post(path("executions", fmt.Sprint(all.Drills[i].Running), "abort"), api.AbortOrder{Rollback: true, By: a.by, Reason: a.reason}).repeatable(), true)
 	}
 }
 
 func (a *app) drillHistory(c *cobra.Command) action {
 	year, limit := c.Flags().Int("year", 0, "only this year, in UTC"), c.Flags().Int("limit", 20, "how many results the table has, the newest")
 	return func(ctx context.Context, args []string) error {
-		return do(ctx, a, get("/v1/drills/history", query("drill", optional(args, 0), "year", fmt.Sprint(*year))), func(w io.Writer, body *httpapi.DrillHistoryBody) {
+		return do(ctx, a, get("/v1/drills/history", query("drill", optional(args, 0), "year", fmt.Sprint(*year))), func(w io.Writer, body *api.DrillHistoryBody) {
 			readOnlyNote(w, &body.Meta)
 			t := &table{head: []string{"No.", "When", "Drill", "Result", "Machine", "People", "Recovery", "Lost", "Why"}}
 			span := func(is bool, d api.Duration) string { return textutil.Either(is, textutil.Span(d.Std()), "-") }

@@ -17,7 +17,6 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -60,7 +59,7 @@ func (a *app) listExecutions(c *cobra.Command) action {
 	plan, name := c.Flags().String("plan", "", "only of this plan"), c.Flags().String("cluster", "", "only those that cover this cluster")
 	limit := c.Flags().Int("limit", 20, "how many")
 	return func(ctx context.Context, _ []string) error {
-		return do(ctx, a, get("/v1/executions", query("plan", *plan, "cluster", *name, "limit", fmt.Sprint(*limit))), func(w io.Writer, body *httpapi.ExecutionsBody) {
+		return do(ctx, a, get("/v1/executions", query("plan", *plan, "cluster", *name, "limit", fmt.Sprint(*limit))), func(w io.Writer, body *api.ExecutionsBody) {
 			t := &table{head: []string{"Execution", "Plan", "Mode", "To", "State", "Began", "Took", "By", "Reason"}}
 			for _, e := range body.Executions {
 				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Began), textutil.Either(e.Open(), "-", textutil.Span(e.Ended.Sub(e.Began))), e.Who.String(), e.Who.Reason)
@@ -87,7 +86,7 @@ func (a *app) showExecution(c *cobra.Command) action {
 		if !*follow {
 			return do(ctx, a, get(path("executions", args[0]), nil), writeExecution)
 		}
-		body, err := fetch[httpapi.ExecutionBody](ctx, a, path("executions", args[0]))
+		body, err := fetch[api.ExecutionBody](ctx, a, path("executions", args[0]))
 		if err != nil {
 			return err
 		}
@@ -95,7 +94,7 @@ func (a *app) showExecution(c *cobra.Command) action {
 	}
 }
 
-func writeExecution(w io.Writer, body *httpapi.ExecutionBody) {
+func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	e := body.Execution
 	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s: %s%s\n", e.ID, e.Plan, e.Mode, stateOf(e), when(e.Began), e.Who, e.Who.Reason, textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
 	t, notes := &table{head: []string{"Step", "State", "At", "Took", "What"}}, slices.Clone(e.Gates)
@@ -131,7 +130,7 @@ func (a *app) answerGate(verb string) func(*cobra.Command) action {
 		o, step := &ordering{}, c.Flags().String("step", "", "the gate, if several wait")
 		o.waitFlags(c, 30*time.Minute)
 		return func(ctx context.Context, args []string) error {
-			return a.steer(ctx, o, post(path("executions", args[0], verb), httpapi.GateOrder{Step: *step, By: a.by, Reason: a.reason}), verb == "deny")
+			return a.steer(ctx, o, post(path("executions", args[0], verb), api.GateOrder{Step: *step, By: a.by, Reason: a.reason}), verb == "deny")
 		}
 	}
 }
@@ -140,31 +139,31 @@ func (a *app) abortExecution(c *cobra.Command) action {
 	o, rollback := &ordering{}, c.Flags().Bool("rollback", false, "move the clusters back, and power on what its fence steps have powered off")
 	o.waitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, args []string) error {
-		return a.steer(ctx, o, post(path("executions", args[0], "abort"), httpapi.AbortOrder{Rollback: *rollback, By: a.by, Reason: a.reason}).repeatable(), true)
+		return a.steer(ctx, o, post(path("executions", args[0], "abort"), api.AbortOrder{Rollback: *rollback, By: a.by, Reason: a.reason}).repeatable(), true)
 	}
 }
 
 func (a *app) pauseExecution(ctx context.Context, args []string) error {
-	return do(ctx, a, post(path("executions", args[0], "pause"), httpapi.PauseOrder{By: a.by, Reason: a.reason}), writeExecution)
+	return do(ctx, a, post(path("executions", args[0], "pause"), api.PauseOrder{By: a.by, Reason: a.reason}), writeExecution)
 }
 
 func (a *app) resumeExecution(c *cobra.Command) action {
 	o := &ordering{}
 	o.waitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, args []string) error {
-		return a.steer(ctx, o, post(path("executions", args[0], "resume"), httpapi.PauseOrder{By: a.by, Reason: a.reason}), false)
+		return a.steer(ctx, o, post(path("executions", args[0], "resume"), api.PauseOrder{By: a.by, Reason: a.reason}), false)
 	}
 }
 
 // steer sends a word about an execution, and follows it. ends: that it does not complete is what was wanted.
 func (a *app) steer(ctx context.Context, o *ordering, c call, ends bool) error {
-	var body httpapi.ExecutionBody
+	var body api.ExecutionBody
 	if err := a.send(ctx, c, &body); err != nil {
 		return err
 	}
 	if body.Kept {
 		for _, server := range a.servers { // another one may have a leader, or be the next
-			_ = a.only(server).send(ctx, c, new(httpapi.ExecutionBody))
+			_ = a.only(server).send(ctx, c, new(api.ExecutionBody))
 		}
 		return a.print(body, func(w io.Writer) {
 			fmt.Fprintf(w, "%s knows of no leader: it lets clients through by itself, and commits the abort when there is one\n", body.Node)
@@ -189,7 +188,7 @@ const aftercare = 20 * time.Second
 
 // followExecution prints steps as they end, and makes the end of the execution that of the program. Unless it is patient, it returns
 // where only people can go on, or only aftercare is left.
-func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.ExecutionBody, patient bool) error {
+func (a *app) followExecution(ctx context.Context, o *ordering, body *api.ExecutionBody, patient bool) error {
 	id, until, cared := body.Execution.ID, time.Now().Add(o.timeout), false
 	out := news{textutil.Either(a.format == formatTable && o.wait, shown(a.out), io.Discard), map[string]time.Time{}}
 	fmt.Fprintf(out, "Execution %d:\n", id)
@@ -204,7 +203,7 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *httpapi.Ex
 			return a.concludeExecution(body, !o.wait || cared)
 		}
 		wait := min(time.Until(until), pollTime, textutil.Either(len(body.Waiting) > 0, lasting, pollTime))
-		var next httpapi.ExecutionBody
+		var next api.ExecutionBody
 		err := a.send(ctx, call{
 			method: http.MethodGet, path: path("executions", fmt.Sprint(id)), again: true, wait: wait,
 			query: query("index", fmt.Sprint(body.Index), "wait", max(wait, time.Millisecond).Round(time.Millisecond).String(), "consistent", "1"),
@@ -244,7 +243,7 @@ type news struct {
 }
 
 // write prints the steps that have ended, and what others have waited for since some time.
-func (n news) write(body *httpapi.ExecutionBody, waited time.Duration) {
+func (n news) write(body *api.ExecutionBody, waited time.Duration) {
 	for _, s := range body.Execution.Steps {
 		line := fmt.Sprintf("  %-24s %s: %s\n", s.ID, textutil.Either(s.Over(), s.State, "waits"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text))
 		if _, known := n.since[line]; !known && cmp.Or(body.Waiting[s.ID], s.Outcome.Text) != "" {
@@ -258,7 +257,7 @@ func (n news) write(body *httpapi.ExecutionBody, waited time.Duration) {
 }
 
 // concludeExecution turns how far an execution is into an exit code. left: it is as wanted that it goes on.
-func (a *app) concludeExecution(body *httpapi.ExecutionBody, left bool) error {
+func (a *app) concludeExecution(body *api.ExecutionBody, left bool) error {
 	e := body.Execution
 	failed := slices.IndexFunc(e.Steps, func(s *api.ExecutionStep) bool { return s.State == recovery.Failed })
 	if err := a.print(body, func(w io.Writer) {

@@ -14,10 +14,10 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery"
 )
 
@@ -58,14 +58,14 @@ lease has all data, --to MEMBER --override lease.behind accepts the loss.
 }
 
 func (a *app) planNames(ctx context.Context) ([]string, error) {
-	body, err := fetch[httpapi.PlansBody](ctx, a, "/v1/plans")
+	body, err := fetch[api.PlansBody](ctx, a, "/v1/plans")
 	if err != nil {
 		return nil, err
 	}
-	return each(body.Plans, func(p httpapi.PlanView) string { return p.Name }), nil
+	return each(body.Plans, func(p api.PlanView) string { return p.Name }), nil
 }
 
-func writePlans(w io.Writer, body *httpapi.PlansBody) {
+func writePlans(w io.Writer, body *api.PlansBody) {
 	t := &table{head: []string{"Plan", "Clusters", "Steps", "Last execution"}}
 	for _, p := range body.Plans {
 		t.add(p.Name, strings.Join(p.Clusters, ", "), textutil.Either(p.Generated, "generated", "written"), textutil.Either(p.Last == 0, "-", fmt.Sprint(p.Last)))
@@ -76,7 +76,7 @@ func writePlans(w io.Writer, body *httpapi.PlansBody) {
 func (a *app) showPlan(c *cobra.Command) action {
 	generated := c.Flags().Bool("generated", false, "the steps that would be generated for its clusters, also if it has its own")
 	return func(ctx context.Context, args []string) error {
-		return do(ctx, a, get(path("plans", args[0]), query("generated", textutil.Either(*generated, "true", ""))), func(w io.Writer, body *httpapi.PlanBody) {
+		return do(ctx, a, get(path("plans", args[0]), query("generated", textutil.Either(*generated, "true", ""))), func(w io.Writer, body *adminapi.PlanBody) {
 			p := body.Plan
 			if slices.Contains(p.Clusters, p.Name) {
 				fmt.Fprintf(w, "# The plan of cluster %s. To change it, declare it under a name of its own.\n", p.Name)
@@ -108,7 +108,7 @@ func oneLine(v any) string {
 // starting is how an execution is started.
 type starting struct {
 	*ordering
-	httpapi.StartOrder
+	api.StartOrder
 	failover, yes bool
 }
 
@@ -140,7 +140,7 @@ func (a *app) switchover(c *cobra.Command) action {
 		if o.DryRun || !slices.Equal(o.override, []string{cluster.BehindRule}) {
 			return a.start(ctx, o, path("plans", args[0], "executions"))
 		}
-		return a.order(ctx, o.ordering, path("clusters", args[0], "switchover"), httpapi.SwitchoverOrder{To: o.To, By: a.by, Reason: a.reason, Key: o.idempotencyKey(), Override: o.override})
+		return a.order(ctx, o.ordering, path("clusters", args[0], "switchover"), api.SwitchoverOrder{To: o.To, By: a.by, Reason: a.reason, Key: o.idempotencyKey(), Override: o.override})
 	}
 }
 
@@ -151,7 +151,7 @@ func (a *app) start(ctx context.Context, o *starting, target string) error {
 	if !o.DryRun && strings.TrimSpace(a.reason) == "" {
 		return errNoReason
 	}
-	var body httpapi.ExecutionBody
+	var body api.ExecutionBody
 	if err := a.send(ctx, post(target, order).repeatable(), &body); err != nil && (o.key == "" || o.DryRun || codeOf(err) != api.CodeRefused) {
 		return err
 	} else if err == nil && (o.key == "" || o.DryRun || objection(&body) == nil) { // with its key it may have been started, and stand in its own way
@@ -160,7 +160,7 @@ func (a *app) start(ctx context.Context, o *starting, target string) error {
 		}
 		order.Hash = body.Execution.Hash
 	}
-	order.DryRun, body = false, httpapi.ExecutionBody{}
+	order.DryRun, body = false, api.ExecutionBody{}
 	c := post(target, order).repeatable()
 	c.key = o.idempotencyKey()
 	if err := a.send(ctx, c, &body); err != nil {
@@ -170,7 +170,7 @@ func (a *app) start(ctx context.Context, o *starting, target string) error {
 }
 
 // foretell shows a dry run, and returns why it must not be started, if so.
-func (a *app) foretell(o *starting, body *httpapi.ExecutionBody) error {
+func (a *app) foretell(o *starting, body *api.ExecutionBody) error {
 	refused, asks := objection(body), !o.yes && !o.DryRun && isTerminal(a.stdin)
 	switch {
 	case o.DryRun:
@@ -197,7 +197,7 @@ func (a *app) foretell(o *starting, body *httpapi.ExecutionBody) error {
 }
 
 // objection returns all that a dry run has against an execution, or nil.
-func objection(body *httpapi.ExecutionBody) *api.Error {
+func objection(body *api.ExecutionBody) *api.Error {
 	var texts, rules []string
 	for _, f := range body.Execution.Gates {
 		if f.Verdict == health.No {
@@ -221,7 +221,7 @@ func objection(body *httpapi.ExecutionBody) *api.Error {
 	return &api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: rules[0], Message: strings.Join(texts, "; ")}
 }
 
-func writeForecast(w io.Writer, body *httpapi.ExecutionBody) {
+func writeForecast(w io.Writer, body *api.ExecutionBody) {
 	e, spans := body.Execution, func(all []api.Duration) string {
 		texts := each(all, func(d api.Duration) string { return textutil.Span(d.Std()) })
 		return cmp.Or(strings.Join(texts, ", "), "not known")

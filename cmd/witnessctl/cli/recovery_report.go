@@ -11,8 +11,8 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/audit/archive"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery/drill"
 	"github.com/quorate/quorate/witness/recovery/report"
 )
@@ -36,7 +36,7 @@ of an action. Aims cannot be added: they are declared before the start.`,
 				use: "accept ID", args: cobra.ExactArgs(1), changes: needsReason, short: "Accept a result, good or bad; status then tells of it no more",
 				example: "  witnessctl report accept 812 --reason 'seen by the board'",
 				run: func(ctx context.Context, args []string) error {
-					return a.note(ctx, args[0], httpapi.NoteBody{Kind: drill.NoteAccepted, Text: a.reason})
+					return a.note(ctx, args[0], api.NoteBody{Kind: drill.NoteAccepted, Text: a.reason})
 				},
 			},
 		},
@@ -68,13 +68,13 @@ func (a *app) writeReport(c *cobra.Command) action {
 func (a *app) addNote(c *cobra.Command) action {
 	owner, due := c.Flags().String("owner", "", "who sees to an action"), c.Flags().String("due", "", "until when, such as 2027-03-31")
 	return func(ctx context.Context, args []string) error {
-		return a.note(ctx, args[0], httpapi.NoteBody{Kind: args[1], Text: args[2], Owner: *owner, Due: *due})
+		return a.note(ctx, args[0], api.NoteBody{Kind: args[1], Text: args[2], Owner: *owner, Due: *due})
 	}
 }
 
-func (a *app) note(ctx context.Context, id string, n httpapi.NoteBody) error {
+func (a *app) note(ctx context.Context, id string, n api.NoteBody) error {
 	n.By, n.Reason = a.by, a.reason
-	return do(ctx, a, post(path("reports", id, "notes"), n), func(w io.Writer, done *httpapi.Recorded) {
+	return do(ctx, a, post(path("reports", id, "notes"), n), func(w io.Writer, done *api.Recorded) {
 		fmt.Fprintf(w, "entry %d: reports of %s have it from now on\n", done.ID, id)
 	})
 }

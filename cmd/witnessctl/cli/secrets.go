@@ -6,7 +6,7 @@ import (
 	"io"
 	"strings"
 
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 func (a *app) secretsCommand() command {
@@ -28,10 +28,10 @@ passwords of the devices too if its disk is in other hands.`,
 }
 
 func (a *app) rotateSecrets(ctx context.Context, _ []string) error {
-	return do(ctx, a, post("/v1/secrets/rotate", httpapi.ReasonOrder{By: a.by, Reason: a.reason}), writeSecrets)
+	return do(ctx, a, post("/v1/secrets/rotate", api.ReasonOrder{By: a.by, Reason: a.reason}), writeSecrets)
 }
 
-func writeSecrets(w io.Writer, body *httpapi.SecretsBody) {
+func writeSecrets(w io.Writer, body *api.SecretsBody) {
 	readOnlyNote(w, &body.Meta)
 	fmt.Fprintf(w, "data key %d, which can be opened by %s\n", body.Version, dash(strings.Join(body.Witnesses, ", ")))
 	fmt.Fprintf(w, "%s sealed with it, %d with an older one, %d in clear\n", count(body.Sealed, "secret"), body.Old, body.Clear)

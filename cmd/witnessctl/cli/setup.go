@@ -20,8 +20,8 @@ import (
 
 	"github.com/quorate/quorate/internal/pki"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // The ports of a witness.
@@ -207,8 +207,8 @@ func (a *app) become(c *clientConfig) error {
 func (a *app) invitations(out *[]string) func(context.Context) error {
 	return func(ctx context.Context) error {
 		for len(*out) < 2 {
-			var got httpapi.InviteAnswer
-			if err := a.send(ctx, post("/v1/invites", httpapi.InviteOrder{By: defaultBy()}), &got); err != nil {
+			var got api.InviteAnswer
+			if err := a.send(ctx, post("/v1/invites", api.InviteOrder{By: defaultBy()}), &got); err != nil {
 				return err
 			}
 			*out = append(*out, got.Token)
@@ -218,18 +218,18 @@ func (a *app) invitations(out *[]string) func(context.Context) error {
 }
 
 // votes finds out whether a witness has a vote.
-func (a *app) votes(name string, body *httpapi.MembersBody) func(context.Context) error {
+func (a *app) votes(name string, body *adminapi.MembersBody) func(context.Context) error {
 	return func(ctx context.Context) error {
-		*body = httpapi.MembersBody{}
+		*body = adminapi.MembersBody{}
 		if err := a.get(ctx, "/v1/members", nil, body); err != nil {
 			return err
 		}
-		i := slices.IndexFunc(body.Members, func(m httpapi.NodeMember) bool { return m.Name == name })
+		i := slices.IndexFunc(body.Members, func(m adminapi.NodeMember) bool { return m.Name == name })
 		switch {
 		case i < 0:
 			return errors.New("the others have not taken it in yet: they must reach its TCP port " + peerPort)
 		case !body.Members[i].Voter:
-			if down := slices.IndexFunc(body.Members, func(m httpapi.NodeMember) bool { return m.Voter && !m.Able() }); down >= 0 {
+			if down := slices.IndexFunc(body.Members, func(m adminapi.NodeMember) bool { return m.Voter && !m.Able() }); down >= 0 {
 				return fmt.Errorf("it has no vote yet: it gets one when %s is back, or after `witnessctl member remove %[1]s`", body.Members[down].Name)
 			}
 			return errors.New("it has no vote yet: it copies the log")

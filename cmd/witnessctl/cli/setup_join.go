@@ -20,9 +20,9 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/client"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member/enrol"
 )
 
@@ -71,11 +71,11 @@ func (a *app) join(c *cobra.Command) action {
 			a.say("witnessctl has no configuration here, for: %v", err) // the witness is set up all the same
 		}
 		if w.service {
-			var body httpapi.MembersBody
+			var body adminapi.MembersBody
 			if err := a.begin(ctx, w, s.wait, client, "has a vote", a.votes(w.Name, &body)); err != nil {
 				return err
 			}
-			made.Members = each(body.Members, func(m httpapi.NodeMember) string { return m.Name })
+			made.Members = each(body.Members, func(m adminapi.NodeMember) string { return m.Name })
 		}
 		return a.print(made, func(out io.Writer) { made.next(out) })
 	}

@@ -12,11 +12,11 @@ import (
 
 	"github.com/quorate/quorate/internal/connlimit"
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/doctor"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) statusCommand() command {
@@ -41,7 +41,7 @@ func (a *app) status(c *cobra.Command) action {
 	c.Flags().BoolVar(&strict, "strict", false, "like --exit-code, but exit with 15 if a cluster is partial or unfenced")
 	c.Flags().BoolVar(&byWord, "exit-code", false, "let the exit code say the word")
 	return func(ctx context.Context, _ []string) error {
-		var s httpapi.StatusBody
+		var s adminapi.StatusBody
 		if err := a.get(ctx, "/v1/status", nil, &s); err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ func writeHealth(w io.Writer, h *health.Health) {
 	doctor.WriteSteps(w, h.Do)
 }
 
-func writeStatus(w io.Writer, s *httpapi.StatusBody) {
+func writeStatus(w io.Writer, s *adminapi.StatusBody) {
 	writeNeeds(w, s)
 	t := &table{head: []string{"Witness", "Role", "Alive", "Vote", "Peer", "API"}}
 	for _, m := range s.Members {
@@ -132,7 +132,7 @@ func wordCounts(of map[string]int) string {
 }
 
 // aliveWord says whether a witness does its part, or what keeps it from that.
-func aliveWord(m *httpapi.NodeMember) string {
+func aliveWord(m *adminapi.NodeMember) string {
 	if m.Impaired != nil {
 		return m.Impaired.Cause
 	}
@@ -140,7 +140,7 @@ func aliveWord(m *httpapi.NodeMember) string {
 }
 
 // writeNeeds begins with what needs a person, and how that ends.
-func writeNeeds(w io.Writer, s *httpapi.StatusBody) {
+func writeNeeds(w io.Writer, s *adminapi.StatusBody) {
 	writeHealth(w, &s.Health)
 	if s.ReadOnly {
 		fmt.Fprintf(w, "READ-ONLY: %s has had no contact to a quorum for %s; what follows may be out of date\n", s.Node, since(s.Age))

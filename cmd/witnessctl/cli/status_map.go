@@ -8,7 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 func (a *app) mapCommand() command {
@@ -25,7 +25,7 @@ func (a *app) showMap(c *cobra.Command) action {
 	name := c.Flags().String("cluster", "", "only this one, what it needs, and what needs it")
 	site, file := c.Flags().String("site", "", "only clusters with a member there"), c.Flags().String("svg", "", "write the drawing to this file")
 	return func(ctx context.Context, _ []string) error {
-		var body httpapi.MapBody
+		var body adminapi.MapBody
 		if err := a.get(ctx, "/v1/map", query("cluster", *name, "site", *site), &body); err != nil {
 			return err
 		}

@@ -5,17 +5,17 @@ import (
 	"io"
 	"slices"
 
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/forecast"
 	"github.com/quorate/quorate/witness/doctor"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // writeScenarios prints one table row for each failure scenario of each cluster.
-func writeScenarios(w io.Writer, clusters []httpapi.ClusterScenarios) {
+func writeScenarios(w io.Writer, clusters []adminapi.ClusterScenarios) {
 	if len(clusters) == 0 {
 		return
 	}
@@ -70,7 +70,7 @@ func timeLabel(s *forecast.Scenario) string {
 // writeClusterForecast prints the scenarios of one cluster, each followed by the steps that would
 // improve it. A step is printed once, and not at all if it is among shown.
 func writeClusterForecast(w io.Writer, name string, f *forecast.Forecast, shown []api.Remedy) {
-	writeScenarios(w, []httpapi.ClusterScenarios{{Cluster: name, Scenarios: f.Scenarios}})
+	writeScenarios(w, []adminapi.ClusterScenarios{{Cluster: name, Scenarios: f.Scenarios}})
 	shown = slices.Clone(shown)
 	for i, s := range f.Scenarios {
 		if i == 0 || s.Sentence != f.Scenarios[i-1].Sentence {

@@ -8,16 +8,16 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/alert"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/doctor"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // picture is what watch shows.
 type picture struct {
-	httpapi.Overview
-	Events httpapi.EventsBody `json:"events"`
+	adminapi.Overview
+	Events adminapi.EventsBody `json:"events"`
 }
 
 // parts are what has to be on a screen.
@@ -40,7 +40,7 @@ func (v *picture) writeHead(w io.Writer) {
 }
 
 func (v *picture) writeWitnesses(w io.Writer) {
-	names := each(v.Members, func(m httpapi.NodeMember) string {
+	names := each(v.Members, func(m adminapi.NodeMember) string {
 		switch {
 		case m.Impaired != nil:
 			return m.Name + " " + strings.ToUpper(m.Impaired.Cause)
@@ -49,7 +49,7 @@ func (v *picture) writeWitnesses(w io.Writer) {
 		}
 		return m.Name + textutil.Either(m.Name == v.Leader, " leads", "")
 	})
-	trips := each(v.Trips, func(t httpapi.Trip) string { return fmt.Sprintf("%s-%s %.4g ms", t.From, t.To, 1000*t.RTT) })
+	trips := each(v.Trips, func(t api.Trip) string { return fmt.Sprintf("%s-%s %.4g ms", t.From, t.To, 1000*t.RTT) })
 	fmt.Fprintf(w, "witnesses: %s%s%s\n", strings.Join(names, ", "), textutil.Either(len(trips) > 0, "; ", ""), strings.Join(trips, ", "))
 	fmt.Fprintf(w, "clusters: %s\n", wordCounts(v.Words))
 }

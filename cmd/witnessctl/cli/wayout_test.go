@@ -16,6 +16,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/corosync"
 	"github.com/quorate/quorate/witness/cluster/corosync/vote"
@@ -300,9 +301,9 @@ func (w *walker) membership(args []string) {
 	w.mem.Describe(func(n *httpapi.NodeInfo) {
 		switch args[1] {
 		case "remove":
-			n.Members = slices.DeleteFunc(n.Members, func(m httpapi.NodeMember) bool { return m.Name == args[2] })
+			n.Members = slices.DeleteFunc(n.Members, func(m adminapi.NodeMember) bool { return m.Name == args[2] })
 		case "promote":
-			n.Members[slices.IndexFunc(n.Members, func(m httpapi.NodeMember) bool { return m.Name == args[2] })].Voter = true
+			n.Members[slices.IndexFunc(n.Members, func(m adminapi.NodeMember) bool { return m.Name == args[2] })].Voter = true
 		}
 	})
 }
@@ -346,7 +347,7 @@ func (w *walker) fails(what string) bool {
 		w.connects("n1")
 	case "w4 is removed, and stays":
 		w.mem.Describe(func(n *httpapi.NodeInfo) {
-			n.Members = append(n.Members, httpapi.NodeMember{Name: "w4", Peer: "10.1.0.4:7400", Alive: true})
+			n.Members = append(n.Members, adminapi.NodeMember{Name: "w4", Peer: "10.1.0.4:7400", Alive: true})
 		})
 		w.apply(member.MemberCmd{Op: member.MemberRemove, Name: "w4", By: "anna", Reason: "it is old"})
 	case "w3 has no vote":

@@ -16,8 +16,8 @@ import (
 	"github.com/quorate/quorate/hw"
 	"github.com/quorate/quorate/image/settings"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 // returnTime is how long a machine may take to answer again with its old settings.
@@ -55,12 +55,12 @@ Exit code 2: the change was refused. 1: it was tried and undone.`,
 
 // at returns a client of one witness.
 func (a *app) at(ctx context.Context, name string) (*app, error) {
-	var body httpapi.MembersBody
+	var body adminapi.MembersBody
 	if err := a.get(ctx, "/v1/members", nil, &body); err != nil {
 		return nil, err
 	}
 	a.learn(body.Members)
-	i := slices.IndexFunc(body.Members, func(m httpapi.NodeMember) bool { return m.Name == name })
+	i := slices.IndexFunc(body.Members, func(m adminapi.NodeMember) bool { return m.Name == name })
 	if i < 0 {
 		return nil, fmt.Errorf("there is no witness %q: `witnessctl member list` names them", name)
 	}
@@ -75,7 +75,7 @@ func (a *app) showAppliance(ctx context.Context, args []string) error {
 	if err != nil {
 		return err
 	}
-	return do(ctx, there, get("/v1/appliance", nil), func(w io.Writer, body *httpapi.ApplianceBody) {
+	return do(ctx, there, get("/v1/appliance", nil), func(w io.Writer, body *adminapi.ApplianceBody) {
 		for _, name := range settings.Names {
 			if text := body.Named[name]; text != "" {
 				fmt.Fprintf(w, "%-10s %s\n", name, text)
@@ -100,7 +100,7 @@ func trialText(name string, t *hw.Trial) string {
 }
 
 func (a *app) changeAppliance(c *cobra.Command) action {
-	order := httpapi.SettingsOrder{Settings: map[string]string{}}
+	order := api.SettingsOrder{Settings: map[string]string{}}
 	var limit time.Duration
 	c.Flags().DurationVar(&limit, "limit", 3*time.Minute, "after which the machine goes back, unless it was found well")
 	c.Flags().BoolVar(&order.Force, "force", false, "also while another witness is away: nothing is decided while this one is, too")
@@ -124,8 +124,8 @@ func (a *app) changeAppliance(c *cobra.Command) action {
 	}
 }
 
-func (a *app) setAppliance(ctx context.Context, name string, order httpapi.SettingsOrder) error {
-	var body httpapi.TrialBody
+func (a *app) setAppliance(ctx context.Context, name string, order api.SettingsOrder) error {
+	var body adminapi.TrialBody
 	there, err := a.at(ctx, name)
 	if err == nil {
 		err = there.send(ctx, post("/v1/appliance", order), &body)
@@ -142,7 +142,7 @@ func (a *app) setAppliance(ctx context.Context, name string, order httpapi.Setti
 		return errors.Join(a.print(body, func(io.Writer) {}), errors.New(trialText(name, t)))
 	}
 	moved := t != nil && t.State == hw.TrialKept && t.Address != ""
-	if members := new(httpapi.MembersBody); moved && there.get(ctx, "/v1/members", nil, members) == nil {
+	if members := new(adminapi.MembersBody); moved && there.get(ctx, "/v1/members", nil, members) == nil {
 		a.learn(members.Members)
 	}
 	return a.print(body, func(w io.Writer) {
@@ -153,7 +153,7 @@ func (a *app) setAppliance(ctx context.Context, name string, order httpapi.Setti
 }
 
 // confirmTrial asks the witness, at its new address and its old one, until it has kept a change or gone back.
-func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (httpapi.TrialBody, error) {
+func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (adminapi.TrialBody, error) {
 	if u, err := url.Parse(a.servers[0]); err == nil && t.Address != "" {
 		u.Host = net.JoinHostPort(t.Address, u.Port())
 		a.servers = []string{u.String(), a.servers[0]}
@@ -162,12 +162,12 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (httpap
 	defer cancel()
 	for began, said := time.Now(), ""; ; {
 		if !retry.Sleep(ctx, time.Second) {
-			return httpapi.TrialBody{}, fmt.Errorf("the change was not confirmed, so the machine goes back by itself; `witnessctl events` and its console say more: %w", ctx.Err())
+			return adminapi.TrialBody{}, fmt.Errorf("the change was not confirmed, so the machine goes back by itself; `witnessctl events` and its console say more: %w", ctx.Err())
 		}
-		var body httpapi.TrialBody
+		var body adminapi.TrialBody
 		var apiErr *api.Error
 		why := "it does not answer"
-		switch err := a.send(ctx, post("/v1/appliance/confirm", httpapi.TrialOrder{ID: t.ID, Force: force}).repeatable(), &body); {
+		switch err := a.send(ctx, post("/v1/appliance/confirm", api.TrialOrder{ID: t.ID, Force: force}).repeatable(), &body); {
 		case errors.As(err, &apiErr) && apiErr.Code == api.CodeRefused:
 			return body, err
 		case apiErr != nil:

@@ -16,8 +16,8 @@ import (
 
 	"github.com/quorate/quorate/internal/atomicfile"
 	"github.com/quorate/quorate/internal/pki"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/backup"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member/enrol"
 	"github.com/quorate/quorate/witness/secret/seal"
 )
@@ -104,7 +104,7 @@ func (a *app) createBackup(c *cobra.Command) action {
 	}
 }
 
-func writeBackups(w io.Writer, body *httpapi.BackupBody) {
+func writeBackups(w io.Writer, body *api.BackupBody) {
 	if body.Recipients == 0 {
 		fmt.Fprintln(w, "none are made: nobody is declared who could open them (backup.recipients)")
 		return

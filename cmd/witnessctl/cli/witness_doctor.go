@@ -11,9 +11,9 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/doctor"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 func (a *app) doctorCommand() command {
@@ -70,10 +70,10 @@ func localDoctor(ctx context.Context, config string) (*doctor.Result, error) {
 
 // examine asks every witness for its own view, not just the first that answers.
 func (a *app) examine(ctx context.Context) *doctor.Witnesses {
-	cl := &doctor.Witnesses{Status: map[string]*httpapi.StatusBody{}, Errs: map[string]error{}}
-	best, ask := "", func(server string) (*httpapi.StatusBody, error) {
+	cl := &doctor.Witnesses{Status: map[string]*adminapi.StatusBody{}, Errs: map[string]error{}}
+	best, ask := "", func(server string) (*adminapi.StatusBody, error) {
 		raw, err := a.attempt(ctx, server, call{method: http.MethodGet, path: "/v1/status", again: true})
-		s := &httpapi.StatusBody{}
+		s := &adminapi.StatusBody{}
 		if err == nil {
 			err = a.decode(raw, s)
 		}

@@ -13,8 +13,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/member"
 )
 
@@ -89,16 +89,16 @@ unless member.spare is overridden, if no witness might fail after it.`,
 const memberWait = 40 * time.Second
 
 // memberChange has what all changes of membership share; order makes the call of one.
-func (a *app) memberChange(order func(o httpapi.MemberOrder, args []string) call) func(*cobra.Command) action {
+func (a *app) memberChange(order func(o api.MemberOrder, args []string) call) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
-		var o httpapi.MemberOrder
+		var o api.MemberOrder
 		c.Flags().StringSliceVar(&o.Override, "override", nil, "ids of the rules to override; those that protect the quorum cannot be")
 		c.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would be done, and what may fail after it; change nothing")
 		return func(ctx context.Context, args []string) error {
 			o.By, o.Reason = a.by, a.reason
 			change := order(o, args)
 			change.wait = memberWait
-			var body httpapi.MembersBody
+			var body adminapi.MembersBody
 			if err := a.send(ctx, change, &body); err != nil {
 				return err
 			}
@@ -107,15 +107,15 @@ func (a *app) memberChange(order func(o httpapi.MemberOrder, args []string) call
 	}
 }
 
-func addMember(o httpapi.MemberOrder, args []string) call {
-	return post("/v1/members", httpapi.NewMember{Name: args[0], Peer: args[1], MemberOrder: o}).repeatable()
+func addMember(o api.MemberOrder, args []string) call {
+	return post("/v1/members", api.NewMember{Name: args[0], Peer: args[1], MemberOrder: o}).repeatable()
 }
 
-func updateMember(o httpapi.MemberOrder, args []string) call {
-	return post(path("members", args[0], "address"), httpapi.AddressOrder{Peer: args[1], MemberOrder: o}).repeatable()
+func updateMember(o api.MemberOrder, args []string) call {
+	return post(path("members", args[0], "address"), api.AddressOrder{Peer: args[1], MemberOrder: o}).repeatable()
 }
 
-func removeMember(o httpapi.MemberOrder, args []string) call {
+func removeMember(o api.MemberOrder, args []string) call {
 	q := query("by", o.By, "reason", o.Reason, "override", strings.Join(o.Override, ","))
 	if o.DryRun {
 		q.Set("dry_run", "true")
@@ -123,16 +123,16 @@ func removeMember(o httpapi.MemberOrder, args []string) call {
 	return call{method: http.MethodDelete, path: path("members", args[0]), query: q, again: o.DryRun}
 }
 
-func setVote(vote bool) func(httpapi.MemberOrder, []string) call {
-	return func(o httpapi.MemberOrder, args []string) call {
-		return post(path("members", args[0], "vote"), httpapi.VoteOrder{Vote: vote, MemberOrder: o}).repeatable()
+func setVote(vote bool) func(api.MemberOrder, []string) call {
+	return func(o api.MemberOrder, args []string) call {
+		return post(path("members", args[0], "vote"), api.VoteOrder{Vote: vote, MemberOrder: o}).repeatable()
 	}
 }
 
 func (a *app) replaceMember(c *cobra.Command) action {
 	limit := c.Flags().Duration("timeout", 5*time.Minute, "how long to go on trying while the new witness copies the log")
-	replace := a.memberChange(func(o httpapi.MemberOrder, args []string) call {
-		return post(path("members", args[0], "replace"), httpapi.NewMember{Name: args[1], Peer: args[2], MemberOrder: o}).repeatable()
+	replace := a.memberChange(func(o api.MemberOrder, args []string) call {
+		return post(path("members", args[0], "replace"), api.NewMember{Name: args[1], Peer: args[2], MemberOrder: o}).repeatable()
 	})(c)
 	return func(ctx context.Context, args []string) error {
 		for giveUp := time.Now().Add(*limit); ; {
@@ -153,7 +153,7 @@ func (a *app) moveLeader(ctx context.Context, args []string) error {
 }
 
 // printVerdict shows the witnesses after a change, or what a change would do.
-func (a *app) printVerdict(body *httpapi.MembersBody, dry bool) error {
+func (a *app) printVerdict(body *adminapi.MembersBody, dry bool) error {
 	v := body.Verdict
 	if !dry || v == nil {
 		if v != nil && a.format == formatTable {
@@ -189,7 +189,7 @@ func (a *app) printVerdict(body *httpapi.MembersBody, dry bool) error {
 	return &exitError{ExitRefused, errors.New(text)}
 }
 
-func writeMembers(w io.Writer, body *httpapi.MembersBody) {
+func writeMembers(w io.Writer, body *adminapi.MembersBody) {
 	readOnlyNote(w, &body.Meta)
 	t := &table{head: []string{"Witness", "Leads", "Alive", "Vote", "Peer", "API"}}
 	for _, m := range body.Members {
@@ -211,8 +211,8 @@ func (a *app) invite(c *cobra.Command) action {
 			names = []string{""}
 		}
 		for i, name := range names {
-			order := httpapi.InviteOrder{Name: name, TTL: ttl.Seconds(), By: a.by, Address: address}
-			err := do(ctx, a, post("/v1/invites", order), func(w io.Writer, body *httpapi.InviteAnswer) {
+			order := api.InviteOrder{Name: name, TTL: ttl.Seconds(), By: a.by, Address: address}
+			err := do(ctx, a, post("/v1/invites", order), func(w io.Writer, body *api.InviteAnswer) {
 				if i == 0 {
 					fmt.Fprintf(w, "Within %s, paste the token into the page of a new appliance; or on another machine:\n", since(body.TTL))
 				}

@@ -7,11 +7,11 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/adminapi"
 )
 
 func (a *app) checkMembers(ctx context.Context, _ []string) error {
-	var body httpapi.MemberCheck
+	var body adminapi.MemberCheck
 	if err := a.get(ctx, "/v1/members/check", nil, &body); err != nil {
 		return err
 	}
@@ -26,7 +26,7 @@ func (a *app) checkMembers(ctx context.Context, _ []string) error {
 	return nil
 }
 
-func writeMemberCheck(w io.Writer, body *httpapi.MemberCheck) {
+func writeMemberCheck(w io.Writer, body *adminapi.MemberCheck) {
 	readOnlyNote(w, &body.Meta)
 	s := body.Quorum
 	fmt.Fprintf(w, "%d of %d voters are alive, a decision needs %d: %d may fail\n", s.Alive, s.Voters, s.Majority, max(s.Spare, 0))

@@ -17,9 +17,9 @@ import (
 
 	release "github.com/quorate/quorate/image/update"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const (
@@ -93,7 +93,7 @@ func (u *upgrade) run(ctx context.Context, names []string) ([]upgraded, error) {
 		return done, err
 	}
 	for {
-		var m *httpapi.NodeMember
+		var m *adminapi.NodeMember
 		err := u.persist(ctx, func() (err error) {
 			m, err = u.deliver(ctx, names, done)
 			return err
@@ -108,12 +108,12 @@ func (u *upgrade) run(ctx context.Context, names []string) ([]upgraded, error) {
 	}
 }
 
-func (u *upgrade) runs(m httpapi.NodeMember) bool {
+func (u *upgrade) runs(m adminapi.NodeMember) bool {
 	return release.Number(m.Version) == u.version
 }
 
-func (u *upgrade) look(ctx context.Context) (*httpapi.StatusBody, error) {
-	s, err := fetch[httpapi.StatusBody](ctx, u.app, "/v1/status")
+func (u *upgrade) look(ctx context.Context) (*adminapi.StatusBody, error) {
+	s, err := fetch[adminapi.StatusBody](ctx, u.app, "/v1/status")
 	if err == nil {
 		u.learn(s.Members)
 	}
@@ -139,8 +139,8 @@ func (u *upgrade) wait(ctx context.Context, name string) error {
 
 // outcome reads in a status what became of a witness that has started the new version so
 // long ago.
-func (u *upgrade) outcome(s *httpapi.StatusBody, name string, ago time.Duration) (done bool, err error) {
-	i := slices.IndexFunc(s.Members, func(m httpapi.NodeMember) bool { return m.Name == name })
+func (u *upgrade) outcome(s *adminapi.StatusBody, name string, ago time.Duration) (done bool, err error) {
+	i := slices.IndexFunc(s.Members, func(m adminapi.NodeMember) bool { return m.Name == name })
 	if i < 0 || !s.Members[i].Able() {
 		return false, nil
 	}
@@ -187,7 +187,7 @@ func (u *upgrade) persist(ctx context.Context, step func() error) error {
 
 // next returns the witness whose turn it is, or nil if all is done. It goes by what the
 // witnesses say now: the leader may be another one, and a run before this one may have begun.
-func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*httpapi.NodeMember, error) {
+func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*adminapi.NodeMember, error) {
 	s, err := u.look(ctx)
 	if err != nil {
 		return nil, err
@@ -196,11 +196,11 @@ func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*h
 		return nil, errors.New("the witnesses have no leader")
 	}
 	for _, name := range names {
-		if !slices.ContainsFunc(s.Members, func(m httpapi.NodeMember) bool { return m.Name == name }) {
+		if !slices.ContainsFunc(s.Members, func(m adminapi.NodeMember) bool { return m.Name == name }) {
 			return nil, final{fmt.Errorf("there is no witness %q", name)}
 		}
 	}
-	var turn *httpapi.NodeMember
+	var turn *adminapi.NodeMember
 	for _, m := range s.Members {
 		switch {
 		case len(names) > 0 && !slices.Contains(names, m.Name):
@@ -220,16 +220,16 @@ func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*h
 }
 
 // deliver has the next witness start the new version, and returns it.
-func (u *upgrade) deliver(ctx context.Context, names []string, done []upgraded) (*httpapi.NodeMember, error) {
+func (u *upgrade) deliver(ctx context.Context, names []string, done []upgraded) (*adminapi.NodeMember, error) {
 	m, err := u.next(ctx, names, done)
 	if m == nil {
 		return nil, err
 	}
 	there := u.only(m.API)
-	for at := 0; at < len(u.raw); at += httpapi.UpdatePiece {
+	for at := 0; at < len(u.raw); at += api.UpdatePiece {
 		err := there.send(ctx, call{
 			method: http.MethodPut, path: "/v1/update", query: url.Values{"offset": {strconv.Itoa(at)}},
-			body: u.raw[at:min(at+httpapi.UpdatePiece, len(u.raw))], kind: "application/octet-stream", wait: time.Minute,
+			body: u.raw[at:min(at+api.UpdatePiece, len(u.raw))], kind: "application/octet-stream", wait: time.Minute,
 		}, nil)
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", m.Name, err)

@@ -14,6 +14,8 @@ import (
 	"time"
 
 	"github.com/quorate/quorate/test/lab/memapi"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/httpapi"
@@ -70,7 +72,7 @@ func (f *fleet) elect(looks int) {
 // newFleet has an election after the request with that number, whose answer may be lost.
 func newFleet(t *testing.T, at int, lost bool) *fleet {
 	f := &fleet{Backend: memapi.New(httpapi.NodeInfo{Name: "w1", Leader: "w1", Quorum: true})}
-	f.upgrade = &upgrade{app: &app{err: io.Discard}, raw: make([]byte, httpapi.UpdatePiece+1), version: "0.3.0", limit: time.Minute, patience: time.Minute}
+	f.upgrade = &upgrade{app: &app{err: io.Discard}, raw: make([]byte, api.UpdatePiece+1), version: "0.3.0", limit: time.Minute, patience: time.Minute}
 	for i, name := range []string{"w1", "w2", "w3"} {
 		m := &machines[i]
 		m.fleet, m.i, m.file = f, i, nil
@@ -95,7 +97,7 @@ func newFleet(t *testing.T, at int, lost bool) *fleet {
 		t.Cleanup(server.Close)
 		f.servers = append(f.servers, server.URL)
 		f.Describe(func(n *httpapi.NodeInfo) {
-			n.Members = append(n.Members, httpapi.NodeMember{Name: name, API: server.URL, Version: "v0.2.0", Alive: true, Voter: true})
+			n.Members = append(n.Members, adminapi.NodeMember{Name: name, API: server.URL, Version: "v0.2.0", Alive: true, Voter: true})
 		})
 	}
 	return f
@@ -136,14 +138,14 @@ func TestUpgradeAgain(t *testing.T) {
 // old version, and not after the longest time that an upgrade may take.
 func TestUpgradeGoneBack(t *testing.T) {
 	u := &upgrade{version: "0.3.0"}
-	status := func(version string, alive bool, protection health.Word) *httpapi.StatusBody {
-		s := &httpapi.StatusBody{Witnesses: health.Health{Word: protection}}
-		s.Members = []httpapi.NodeMember{{Name: "w1", Version: "v0.2.0", Alive: true, Voter: true}, {Name: "w2", Version: version, Alive: alive, Voter: true}}
+	status := func(version string, alive bool, protection health.Word) *adminapi.StatusBody {
+		s := &adminapi.StatusBody{Witnesses: health.Health{Word: protection}}
+		s.Members = []adminapi.NodeMember{{Name: "w1", Version: "v0.2.0", Alive: true, Voter: true}, {Name: "w2", Version: version, Alive: alive, Voter: true}}
 		return s
 	}
 	for _, c := range []struct {
 		name string
-		s    *httpapi.StatusBody
+		s    *adminapi.StatusBody
 		ago  time.Duration
 		done bool
 		back bool

@@ -12,7 +12,7 @@ import (
 
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
-	"github.com/quorate/quorate/witness/httpapi"
+	"github.com/quorate/quorate/witness/api"
 )
 
 var full = lab.Full()
@@ -44,7 +44,7 @@ func (r *rig) finds(check, verdict string, says ...string) {
 	r.t.Helper()
 	began, seen := time.Now(), ""
 	lab.WaitText(r.t, time.Minute, func(ctx context.Context) (string, error) {
-		var body httpapi.ChecksBody
+		var body api.ChecksBody
 		err := r.Get(ctx, "/v1/checks", &body)
 		for _, c := range body.Checks {
 			if c.Name == check {

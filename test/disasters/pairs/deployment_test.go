@@ -15,8 +15,8 @@ import (
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/test/pairs"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster/forecast"
-	"github.com/quorate/quorate/witness/httpapi"
 )
 
 const (
@@ -168,7 +168,7 @@ func (d *deployment) testFenceDevices(t *testing.T) {
 	reboot(first)
 }
 
-func (d *deployment) queryOverview(ctx context.Context) (o httpapi.ClusterOverview, err error) {
+func (d *deployment) queryOverview(ctx context.Context) (o adminapi.ClusterOverview, err error) {
 	err = d.witnesses.Get(ctx, "/v1/clusters/"+d.cluster+"/overview?consistent=true", &o)
 	return o, err
 }

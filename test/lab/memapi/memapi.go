@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/test/lab/memlog"
 	"github.com/quorate/quorate/test/must"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/host"
@@ -49,7 +50,7 @@ func New(info httpapi.NodeInfo) *Backend {
 func Trio(port int) *Backend {
 	info := httpapi.NodeInfo{Name: "w1", Site: "north", Version: "0.1.0", Role: "leader", Leader: "w1", Term: 3, Quorum: true}
 	for i := 1; i <= 3; i++ {
-		info.Members = append(info.Members, httpapi.NodeMember{Name: fmt.Sprint("w", i), Peer: fmt.Sprintf("10.1.0.%d:%d", i, port), Alive: true, Voter: true})
+		info.Members = append(info.Members, adminapi.NodeMember{Name: fmt.Sprint("w", i), Peer: fmt.Sprintf("10.1.0.%d:%d", i, port), Alive: true, Voter: true})
 	}
 	return New(info)
 }

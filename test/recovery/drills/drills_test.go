@@ -14,7 +14,6 @@ import (
 	"github.com/quorate/quorate/test/patroni"
 	"github.com/quorate/quorate/test/probe"
 	"github.com/quorate/quorate/witness/api"
-	"github.com/quorate/quorate/witness/httpapi"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
@@ -81,7 +80,7 @@ func TestDrills(t *testing.T) {
 // begin starts a drill as soon as nothing is wrong.
 func (r *rig) begin(t *testing.T, name string) uint64 {
 	return lab.Await(t, lab.Bound, "the start of "+name, func(ctx context.Context) (uint64, error) {
-		var begun httpapi.Recorded
+		var begun api.Recorded
 		err := r.Client.API(5*time.Second, nil).OK(ctx, "POST", r.Nodes[0].URL()+"/v1/drills/"+name+"/run", `{"by":"anna","reason":"practice"}`, &begun)
 		return begun.ID, err
 	})
@@ -90,7 +89,7 @@ func (r *rig) begin(t *testing.T, name string) uint64 {
 // reach waits until a step runs.
 func (r *rig) reach(t *testing.T, id uint64, step string) *api.Execution {
 	return lab.Await(t, lab.Bound, "step "+step, func(ctx context.Context) (*api.Execution, error) {
-		var body httpapi.ExecutionBody
+		var body api.ExecutionBody
 		if err := r.Get(ctx, fmt.Sprintf("/v1/executions/%d?consistent=1", id), &body); err != nil {
 			return nil, err
 		}
@@ -101,7 +100,7 @@ func (r *rig) reach(t *testing.T, id uint64, step string) *api.Execution {
 func (r *rig) ends(t *testing.T, id uint64, verdict string, why ...string) *api.DrillResult {
 	t.Helper()
 	result := lab.Await(t, lab.Bound, "its result", func(ctx context.Context) (*api.DrillResult, error) {
-		var body httpapi.DrillHistoryBody
+		var body api.DrillHistoryBody
 		err := r.Get(ctx, "/v1/drills/history?consistent=1", &body)
 		if n := len(body.Results); n > 0 && body.Results[n-1].ID == id {
 			return body.Results[n-1], nil
@@ -134,7 +133,7 @@ func (r *rig) calendar(t *testing.T) {
 	boots := r.spare(t)
 	r.Apply(t, "drills: [{name: spare, kind: fence-test, cluster: demo, every: 30d, warn: 1s}]")
 	boots()
-	var all httpapi.DrillsBody
+	var all api.DrillsBody
 	must.NoError(t, r.Get(t.Context(), "/v1/drills?consistent=1", &all))
 	var id uint64
 	for _, d := range all.Drills {

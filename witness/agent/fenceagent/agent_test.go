@@ -18,6 +18,7 @@ import (
 	"github.com/quorate/quorate/test/golden"
 	"github.com/quorate/quorate/test/lab/memapi"
 	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/entry"
@@ -42,7 +43,7 @@ func newFixtureOf(t *testing.T, config string) *fixture {
 	t.Helper()
 	w := &fixture{t: t, mem: memapi.New(httpapi.NodeInfo{
 		Name: "w1", Role: "leader", Leader: "w1", Term: 3, Quorum: true,
-		Members: []httpapi.NodeMember{{Name: "w1", Alive: true, Voter: true}},
+		Members: []adminapi.NodeMember{{Name: "w1", Alive: true, Voter: true}},
 	})}
 	w.mem.Declare(t, config)
 	w.server = httptest.NewServer(httpapi.New(httpapi.Options{Backend: w.mem}))

@@ -1,0 +1,13 @@
+package adminapi
+
+import (
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/recovery"
+)
+
+// PlanBody is one plan with its steps, as it could be declared.
+type PlanBody struct {
+	api.Meta
+	Plan      recovery.PlanSpec `json:"plan"`
+	Generated bool              `json:"generated" doc:"nobody has written these steps"`
+}
