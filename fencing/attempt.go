@@ -247,10 +247,11 @@ func (a *attempt) send(ctx context.Context) error {
 }
 
 func (a *attempt) firstSeen() {
-	a.log.DeviceTime = 0
+	a.log.deviceTime = 0
 	if !a.answered.IsZero() {
-		a.log.DeviceTime = time.Since(a.answered)
+		a.log.deviceTime = time.Since(a.answered)
 	}
+	a.log.DeviceTimeSeconds = seconds(a.log.deviceTime)
 }
 
 func (a *attempt) gaveUp(cause error) error {

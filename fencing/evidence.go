@@ -49,9 +49,11 @@ type Evidence struct {
 	// Since is when the first of the readings that prove the outcome was asked for, of the device that was last: the host is
 	// said to be off from here on, so that any sign of life after it voids the proof. Zero: nothing is proven. In the process
 	// that made it, it has a monotonic clock.
-	Since      time.Time     `json:"since,omitzero"`
-	DeviceTime time.Duration `json:"device_time_ns"` // the slowest device's of the proving level
-	Overhead   time.Duration `json:"overhead_ns"`    // the rest: failed levels, connecting, confirming
+	Since time.Time `json:"since,omitzero"`
+	// DeviceTimeSeconds is the device time of the slowest device in the level that confirmed the outcome.
+	DeviceTimeSeconds float64 `json:"device_time_seconds"`
+	// OverheadSeconds is the rest of the operation: failed levels, connecting and confirming.
+	OverheadSeconds float64 `json:"overhead_seconds"`
 }
 
 // DeviceEvidence is what one device was asked and what it answered.
@@ -67,15 +69,23 @@ type DeviceEvidence struct {
 	DroppedReadings int            `json:"dropped_readings,omitempty"` // left out to bound the size
 	Started         time.Time      `json:"started"`
 	Finished        time.Time      `json:"finished"`
-	DeviceTime      time.Duration  `json:"device_time_ns"`    // from the answer to the command until the first Off reading
 	Error           string         `json:"error,omitempty"`   // why this device proved nothing
 	Stopped         bool           `json:"stopped,omitempty"` // because another device of its level had failed
+
+	// DeviceTimeSeconds is the time from the response to the command until the first Off reading.
+	DeviceTimeSeconds float64 `json:"device_time_seconds"`
 
 	// SkippedLinger is set if the host was already off and Timing.Linger was not needed. See History.
 	SkippedLinger bool `json:"skipped_linger,omitempty"`
 
 	since time.Time // as Evidence.Since
+
+	deviceTime time.Duration // The exact value of DeviceTimeSeconds, for calculations.
 }
+
+// seconds converts d with a single rounding step, so that its JSON has at most nine decimal places.
+// [time.Duration.Seconds] rounds twice.
+func seconds(d time.Duration) float64 { return float64(d) / float64(time.Second) }
 
 // PartEvidence is what was read of one outlet: the first reading and the two latest, which are the proof if there is one.
 type PartEvidence struct {

@@ -166,9 +166,10 @@ func (op *operation) finish(outcome Outcome, grade Grade, level int, reason stri
 	op.closing.Wait()
 	e := &op.evidence
 	e.Grade, e.Level = grade, level
+	var deviceTime time.Duration
 	for _, d := range e.Devices {
 		if d.Level == level {
-			e.DeviceTime = max(e.DeviceTime, d.DeviceTime)
+			deviceTime = max(deviceTime, d.deviceTime)
 			if d.since.After(e.Since) {
 				e.Since = d.since
 			}
@@ -180,7 +181,8 @@ func (op *operation) finish(outcome Outcome, grade Grade, level int, reason stri
 	if e.Finished.IsZero() {
 		e.Finished = time.Now()
 	}
-	e.Overhead = e.Finished.Sub(e.Started) - e.DeviceTime
+	e.DeviceTimeSeconds = seconds(deviceTime)
+	e.OverheadSeconds = seconds(e.Finished.Sub(e.Started) - deviceTime)
 	return Result{Outcome: outcome, Reason: clip(reason, maxReason), Evidence: *e}
 }
 

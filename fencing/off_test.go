@@ -37,8 +37,8 @@ func TestPollingSchedule(t *testing.T) {
 		if fmt.Sprint(m.reads) != fmt.Sprint(want) {
 			t.Errorf("read at %v\nwant    %v", m.reads, want)
 		}
-		if e := r.Evidence; e.DeviceTime != 8050*ms || e.Overhead != 50*ms {
-			t.Errorf("device time %v, overhead %v", e.DeviceTime, e.Overhead)
+		if e := r.Evidence; e.DeviceTimeSeconds != 8.05 || e.OverheadSeconds != 0.05 {
+			t.Errorf("device time %v s, overhead %v s", e.DeviceTimeSeconds, e.OverheadSeconds)
 		}
 	})
 }

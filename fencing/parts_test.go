@@ -63,8 +63,8 @@ func TestPartsCostTheSlowest(t *testing.T) {
 		return outlets(offAfter(2*time.Second)(since), offAfter(3*time.Second)(since))
 	}
 	r := fence(t, fencing.Level{m})
-	if r.Outcome != fencing.Confirmed || r.Evidence.DeviceTime != 3*time.Second || len(m.commands) != 1 {
-		t.Fatalf("%s after %v, commands at %v: %s", r.Outcome, r.Evidence.DeviceTime, m.commands, r.Reason)
+	if r.Outcome != fencing.Confirmed || r.Evidence.DeviceTimeSeconds != 3 || len(m.commands) != 1 {
+		t.Fatalf("%s after %v s, commands at %v: %s", r.Outcome, r.Evidence.DeviceTimeSeconds, m.commands, r.Reason)
 	}
 	parts := r.Evidence.Devices[0].Parts
 	if len(parts) != 2 || parts[0].Part != "outlet 3" || parts[1].Part != "outlet 5" {

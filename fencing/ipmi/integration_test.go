@@ -138,7 +138,7 @@ func TestSimulator(t *testing.T) {
 	if r.Outcome != fencing.Confirmed || s.really(t) != "off" {
 		t.Fatalf("%s: %s", r.Outcome, r.Reason)
 	}
-	t.Logf("off: device %v, overhead %v, %s", r.Evidence.DeviceTime, r.Evidence.Overhead, r.Evidence.Devices[0].Identity)
+	t.Logf("off: device %v s, overhead %v s, %s", r.Evidence.DeviceTimeSeconds, r.Evidence.OverheadSeconds, r.Evidence.Devices[0].Identity)
 	again := fencetest.Try(t, fencetest.Patient, open(t, s.config()))
 	if again.Outcome != fencing.Confirmed || !slices.ContainsFunc(again.Evidence.Devices[0].Steps, taken) {
 		t.Errorf("already off: %s, %+v", again.Outcome, again.Evidence.Devices[0].Steps)

@@ -36,12 +36,12 @@ type ClusterOverview struct {
 type RequestBody struct {
 	api.Meta
 	api.Fate
-	Request *api.Request `json:"request"`
-	Action  *api.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
-	Off     *api.Action  `json:"off,omitempty" doc:"of a reboot: the power-off with its proof, once action is the power-on"`
-	Explain string       `json:"explain,omitempty" doc:"command that shows the whole reason, when it was refused or failed"`
-	Preview *api.Preview `json:"preview,omitempty" doc:"of a dry run: every rule that was looked at, and the plan that would follow"`
-	Would   string       `json:"would,omitempty" doc:"of a dry run: what would happen, in one sentence"`
+	Request       *api.Request `json:"request"`
+	Action        *api.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
+	Off           *api.Action  `json:"off,omitempty" doc:"of a reboot: the power-off with its proof, once action is the power-on"`
+	Explain       string       `json:"explain,omitempty" doc:"command that shows the whole reason, when it was refused or failed"`
+	Preview       *api.Preview `json:"preview,omitempty" doc:"of a dry run: every rule that was looked at, and the plan that would follow"`
+	DryRunSummary string       `json:"dry_run_summary,omitempty" doc:"of a dry run: what would happen, in one sentence"`
 }
 
 // RoleAnswer says who has a role. Its HTTP status is what load balancers look

@@ -34,9 +34,9 @@ type PoolOrderBody struct {
 // PoolOrdered answers an order for a pool, or for the names of a cluster.
 type PoolOrdered struct {
 	Meta
-	ID     uint64   `json:"id,omitempty" doc:"log index of the order"`
-	Chosen []string `json:"chosen,omitempty" doc:"of a dry run: the targets that would be answered"`
-	Would  string   `json:"would,omitempty" doc:"of a dry run: what would be answered, and why"`
+	ID            uint64   `json:"id,omitempty" doc:"log index of the order"`
+	Chosen        []string `json:"chosen,omitempty" doc:"of a dry run: the targets that would be answered"`
+	DryRunSummary string   `json:"dry_run_summary,omitempty" doc:"of a dry run: what would be answered, and why"`
 }
 
 // Preparation is the word of somebody that a cluster will change hands.

@@ -37,12 +37,12 @@ const (
 type RequestBody struct {
 	Meta
 	Fate
-	Request *Request `json:"request"`
-	Action  *Action  `json:"action,omitempty"`
-	Off     *Action  `json:"off,omitempty"`     // The power-off of a reboot, once Action is its power-on.
-	Explain string   `json:"explain,omitempty"` // A command that shows why the request was refused or failed.
-	Preview *Preview `json:"preview,omitempty"` // The result of a dry run.
-	Would   string   `json:"would,omitempty"`   // What a dry run would do, in one sentence.
+	Request       *Request `json:"request"`
+	Action        *Action  `json:"action,omitempty"`
+	Off           *Action  `json:"off,omitempty"`             // The power-off of a reboot, once Action is its power-on.
+	Explain       string   `json:"explain,omitempty"`         // A command that shows why the request was refused or failed.
+	Preview       *Preview `json:"preview,omitempty"`         // The result of a dry run.
+	DryRunSummary string   `json:"dry_run_summary,omitempty"` // What a dry run would do, in one sentence.
 }
 
 // Open reports whether the request is still in progress.

@@ -302,6 +302,7 @@ words:
 # says it of api.Duration and entry.Duration.
 units:
   seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
+    device_time_seconds, overhead_seconds,
     owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
     HolderLease.left, LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, RunRow.seconds,
     Gate.left, Service.rto, Service.rpo, LastDrill.rto, LastDrill.rpo, Trip.rtt,

@@ -76,7 +76,7 @@ func (a *API) orderPool(ctx context.Context, in *poolOrderInput) (api.PoolOrdere
 	if refused != nil {
 		return api.PoolOrdered{}, refused
 	}
-	return api.PoolOrdered{Meta: a.meta(v.State), Chosen: next.Chosen, Would: next.Why}, nil
+	return api.PoolOrdered{Meta: a.meta(v.State), Chosen: next.Chosen, DryRunSummary: next.Why}, nil
 }
 
 type prepareInput struct {

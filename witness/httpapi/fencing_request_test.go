@@ -23,14 +23,14 @@ func TestDryRunChangesNothing(t *testing.T) {
 	for host, part := range map[string]string{"db3": "would be done by the leader", "db1": "refused by rule fence.holder"} {
 		for _, op := range []string{"off", "reboot"} {
 			got := want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(`{"op":%q,"host":%q,"by":"a","reason":"b","dry_run":true}`, op, host))
-			if !strings.Contains(got.Would, part) || got.Preview == nil || len(got.Preview.Findings) < 2 {
-				t.Errorf("%s of %s: %q, %+v", op, host, got.Would, got.Preview)
+			if !strings.Contains(got.DryRunSummary, part) || got.Preview == nil || len(got.Preview.Findings) < 2 {
+				t.Errorf("%s of %s: %q, %+v", op, host, got.DryRunSummary, got.Preview)
 			}
 		}
 	}
 	on := want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", `{"op":"on","host":"db3","by":"a","reason":"b","dry_run":true}`)
-	if !strings.Contains(on.Would, "would be done by the leader") {
-		t.Errorf("on: %q", on.Would)
+	if !strings.Contains(on.DryRunSummary, "would be done by the leader") {
+		t.Errorf("on: %q", on.DryRunSummary)
 	}
 	want[httpapi.Error](d, http.StatusNotFound, "POST", "/v1/fences", `{"op":"off","host":"nosuch","by":"a","reason":"b","dry_run":true}`)
 	if d.mem.State() != before {

@@ -19,7 +19,7 @@ type Work struct {
 	Mode      string        `json:"mode"`
 	Step      StepSpec      `json:"step"`
 	Epoch     uint64        `json:"epoch"`           // of the cluster when the step began
-	Left      time.Duration `json:"left"`            // of its time limit
+	Left      time.Duration `json:"-"`               // The remaining time of the step. Webhooks and agents receive it in seconds.
 	Holder    Place         `json:"holder,omitzero"` // now; of a corosync cluster: after its last move in this execution
 	Target    Place         `json:"target,omitzero"` // of a check, a switchover or a failover
 	Members   []Place       `json:"members,omitempty"`

@@ -92,7 +92,7 @@ func (a *app) overridePool(c *cobra.Command) action {
 		}
 		return do(ctx, a, post(path("pools", args[0]), order).repeatable(), func(w io.Writer, done *api.PoolOrdered) {
 			if dry {
-				fmt.Fprintf(w, "nothing is changed; pool %s would say: %s\n", args[0], done.Would)
+				fmt.Fprintf(w, "nothing is changed; pool %s would say: %s\n", args[0], done.DryRunSummary)
 				return
 			}
 			fmt.Fprintf(w, "entry %d: %s in pool %s\n", done.ID, strings.TrimSpace(order.State+" "+order.Target), args[0])

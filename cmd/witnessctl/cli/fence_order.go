@@ -48,7 +48,7 @@ func (a *app) power(op string) func(*cobra.Command) action {
 
 // writePreview shows what a dry run found.
 func writePreview(w io.Writer, body *adminapi.RequestBody) {
-	fmt.Fprintf(w, "dry run: %s\n", body.Would)
+	fmt.Fprintf(w, "dry run: %s\n", body.DryRunSummary)
 	t := &table{head: []string{"Rule", "Verdict", "Because"}}
 	for _, f := range body.Preview.Findings {
 		t.add(f.Rule, f.Verdict, f.Text)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/quorate/quorate/internal/options"
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/recovery"
 	"github.com/quorate/quorate/witness/recovery/drain"
 )
@@ -43,12 +44,19 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	return d, faults.Err()
 }
 
+// stepData is the data of the event that a webhook receives.
+type stepData struct {
+	recovery.Work
+	Left api.Duration `json:"left"` // The remaining time of the step, in seconds.
+}
+
 // Do implements [recovery.Driver].
 func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	if w.Step.Kind != recovery.StepHook && w.Step.Kind != recovery.StepNotify {
 		return recovery.Outcome{Text: "a webhook does not support steps of the kind " + w.Step.Kind}
 	}
-	event := Event(d.url, w.Key, "/quorate/plans/"+url.PathEscape(w.Plan), "quorate.step."+w.Step.Kind, w.Step.ID, w)
+	data := stepData{Work: w, Left: api.Duration(w.Left)}
+	event := Event(d.url, w.Key, "/quorate/plans/"+url.PathEscape(w.Plan), "quorate.step."+w.Step.Kind, w.Step.ID, data)
 	response, err := d.retry(ctx, event)
 	if err != nil {
 		return recovery.Outcome{Text: err.Error()}

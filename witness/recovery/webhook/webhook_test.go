@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	standardwebhooks "github.com/standard-webhooks/standard-webhooks/libraries/go"
 
@@ -19,7 +20,10 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-var work = recovery.Work{Key: "1-2-call", Plan: "site", Step: recovery.StepSpec{ID: "call", Kind: recovery.StepHook}, Epoch: 7}
+var work = recovery.Work{
+	Key: "1-2-call", Plan: "site", Step: recovery.StepSpec{ID: "call", Kind: recovery.StepHook}, Epoch: 7,
+	Left: 90500 * time.Millisecond,
+}
 
 const secret = "whsec_hushKQ9r8GKYqrTwjUPD8ILPZIo2LaLaSw=="
 
@@ -57,9 +61,9 @@ func TestAnswers(t *testing.T) {
 			if err := json.Unmarshal(body, &event); err != nil {
 				t.Error(err)
 			}
-			got := fmt.Sprintln(event.ID, event.Type, event.Data["epoch"], event.Data["plan"],
+			got := fmt.Sprintln(event.ID, event.Type, event.Data["epoch"], event.Data["plan"], event.Data["left"],
 				r.Header.Get("Idempotency-Key"), r.Header.Get("Authorization"))
-			if got != "1-2-call quorate.step.hook 7 site 1-2-call Bearer hush1\n" {
+			if got != "1-2-call quorate.step.hook 7 site 90.5 1-2-call Bearer hush1\n" {
 				t.Errorf("%v %s", r.Header, body)
 			}
 			status := c.answers[min(int(calls.Add(1)), len(c.answers))-1]
