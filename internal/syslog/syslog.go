@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"crypto/tls"
+	"errors"
 	"fmt"
 	"net"
 	"time"
@@ -50,8 +51,11 @@ func Dial(ctx context.Context, network, address string, config *tls.Config) (*Co
 // closeWhenCollectorDoes makes the next write fail. Otherwise the kernel would accept one more
 // message, which would be lost. A collector sends no data, so any result of a read is the end.
 func (c *Conn) closeWhenCollectorDoes() {
-	_, err := c.conn.Read(make([]byte, 1))
-	c.cause = fmt.Errorf("the collector has closed the connection: %w", err)
+	if _, err := c.conn.Read(make([]byte, 1)); err != nil {
+		c.cause = fmt.Errorf("the collector has closed the connection: %w", err)
+	} else {
+		c.cause = errors.New("the server sent data, so it is not a syslog collector; check the port")
+	}
 	close(c.done)
 	_ = c.socket.Close()
 }
@@ -101,6 +105,9 @@ func (c *Conn) Write(message string) error {
 func (c *Conn) Flush() error {
 	if c.stream == nil {
 		return nil
+	}
+	if err := c.Err(); err != nil {
+		return err
 	}
 	return c.explain(c.stream.Flush())
 }
