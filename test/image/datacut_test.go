@@ -40,6 +40,15 @@ ip link set lo up
 ip address add ` + slirp + `/24 dev lo
 exec chroot "$2" /bin/witnessd --config /etc/quorate/witnessd.yaml`
 
+// addNetworkInterface gives a root directory the sysfs files of the virtual machine's network
+// interface. Without its MAC address, the witness concludes that it was moved, and does not vote.
+func addNetworkInterface(t *testing.T, root string) {
+	dir := filepath.Join(root, "sys/class/net/eth0")
+	must.NoError(t, os.MkdirAll(filepath.Join(dir, "device"), 0o755))
+	must.Write(t, filepath.Join(dir, "addr_assign_type"), "0")
+	must.Write(t, filepath.Join(dir, "address"), guestMAC.String())
+}
+
 // votes starts the witness on a disk and returns how long it took until it led.
 func votes(t *testing.T, disk, what string) time.Duration {
 	t.Helper()
@@ -47,6 +56,7 @@ func votes(t *testing.T, disk, what string) time.Duration {
 	for _, dir := range []string{"bin", "etc", "var/lib", "data", "tmp"} {
 		must.NoError(t, os.MkdirAll(filepath.Join(root, dir), 0o755))
 	}
+	addNetworkInterface(t, root)
 	command(t, nil, "cp", filepath.Join(bin, *arch, "v9.2.0", "witnessd"), filepath.Join(root, "bin"))
 	command(t, nil, "ln", "-s", "/data/quorate", filepath.Join(root, "etc/quorate"))
 	command(t, nil, "ln", "-s", "/data/witness", filepath.Join(root, "var/lib/quorate"))
