@@ -50,8 +50,11 @@ func TestTroublesOfTheDemo(t *testing.T) {
 	t.Parallel()
 	demoHosts.Lock()
 	defer demoHosts.Unlock()
-	ctx, cancel := context.WithTimeout(t.Context(), 4*time.Minute)
+	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
+	// Each wait has its own limit, because all steps are slow under the race detector on a busy machine.
+	// The demo keeps running after the limit, so that a failure can report the status.
+	const waitLimit = 3 * time.Minute
 	r, w := io.Pipe()
 	ended := make(chan error, 1)
 	go func() {
@@ -72,6 +75,9 @@ func TestTroublesOfTheDemo(t *testing.T) {
 			orders[strings.Split(url, "/")[3]] = url
 		}
 	}
+	if orders["return"] == "" {
+		t.Fatalf("the demo did not start: %v", <-ended)
+	}
 	go func() { _, _ = io.Copy(io.Discard, r) }()
 	ctl := func(args string) string {
 		var out strings.Builder
@@ -80,9 +86,10 @@ func TestTroublesOfTheDemo(t *testing.T) {
 	}
 	until := func(what string) {
 		t.Helper()
+		deadline := time.Now().Add(waitLimit)
 		var text string
 		for text = ctl("status"); !strings.Contains(text, what); text = ctl("status") {
-			if ctx.Err() != nil {
+			if time.Now().After(deadline) {
 				t.Fatalf("status never says %q:\n%s", what, text)
 			}
 			time.Sleep(200 * time.Millisecond)
@@ -102,15 +109,16 @@ func TestTroublesOfTheDemo(t *testing.T) {
 	do("return")
 	until("3 of 3 witnesses are alive")
 	do("kill")
+	deadline := time.Now().Add(waitLimit)
 	for !strings.Contains(ctl("events"), "is powered on automatically") {
-		if ctx.Err() != nil {
+		if time.Now().After(deadline) {
 			t.Fatalf("the fenced host is never powered on:\n%s", ctl("status"))
 		}
 		time.Sleep(200 * time.Millisecond)
 	}
 	heal := func() {
 		t.Helper()
-		for ctx.Err() == nil {
+		for deadline := time.Now().Add(waitLimit); time.Now().Before(deadline); {
 			text := ctl("status")
 			if strings.HasPrefix(text, "protected: ") {
 				return
@@ -120,7 +128,7 @@ func TestTroublesOfTheDemo(t *testing.T) {
 			}
 			time.Sleep(200 * time.Millisecond)
 		}
-		t.Fatalf("not all is well:\n%s", ctl("status"))
+		t.Fatalf("the cluster did not become protected again:\n%s\n%s", ctl("status"), ctl("events"))
 	}
 	heal()
 	do("freeze")
