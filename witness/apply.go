@@ -134,6 +134,7 @@ func (tx *applier) observe(o host.Observe) {
 			tx.hosts().ObservePath(o.Witness, item)
 		case item.Kind == host.SignalPower:
 			tx.hosts().ObservePower(o.Witness, item)
+			tx.clusters().DoubtPowerOff(item.Host)
 		default:
 			tx.clusters().ObserveMember(o.Witness, item)
 		}

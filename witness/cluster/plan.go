@@ -215,6 +215,7 @@ func (tx Tx) finished(f Finished) {
 	if act.Kind == ActionFenceOff {
 		// Only now: what this attempt says of a device must not count for the attempt itself.
 		tx.TriedPaths(act.Host, f.Executor, f.Paths)
+		tx.DoubtPowerOff(act.Host)
 	}
 	tx.closeAction(act, f, reason)
 }
@@ -284,7 +285,6 @@ func (tx Tx) closeAction(old *Action, f Finished, reason message.Message) {
 			c.kind.Unproven(tx, c, member)
 		}
 	case act.Outcome == Confirmed:
-		tx.trackPowerOn(act.Host)
 		tx.PoweredOn(act.Host)
 		tx.voidConfirmations(act.Host, message.New("host.powered-on"))
 	}

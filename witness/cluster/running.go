@@ -16,6 +16,9 @@ import (
 //
 // Invariant: no member is promoted while the host of a fenced primary is known to have run since it
 // was reported off, unless Quorate powered that host on. Otherwise two primaries could accept writes.
+//
+// A power-on excuses the signs of life that follow it, but it does not end the tracking. A device of
+// another machine confirms a power-on too, and may be found out only later.
 
 // RuleHostRunning blocks a promotion because the host of a fenced primary is running.
 const RuleHostRunning = "grant.host-running"
@@ -66,19 +69,29 @@ func (c *Cluster) dropFenced(drop func(FencedPrimary) bool) {
 	}
 }
 
-// trackPowerOn follows a power-on by Quorate, after which the host is expected to run. A host that
-// was found running before stays suspect, because the device may have started another machine.
-func (tx Tx) trackPowerOn(hostName string) {
-	if tx.State.Host(hostName).Running != message.None {
+// DoubtPowerOff blocks the promotions that rely on a host's last power-off, if the current entry has
+// shown that one of its fence devices reports Off while the host is running. It covers a host that
+// Quorate has powered on since. [host.Tx.ObservePower] covers a host that still counts as off.
+func (tx Tx) DoubtPowerOff(hostName string) {
+	h := *tx.State.Host(hostName)
+	if h.Running != message.None || h.Grade == host.GradePerson {
 		return
 	}
-	for old, member := range tx.State.On(hostName) {
-		if len(old.FencedPrimaries) > 0 {
-			c := tx.CopyOf(old.Name)
-			c.ForgetFenced(member)
-			tx.Put(c, false)
+	for _, device := range tx.State.Misled(hostName) {
+		if device.Index == tx.Entry.Index && tx.State.hasFencedPrimary(hostName) {
+			h.Running = message.Text(device.Wrong)
+			h.RunningIndex = tx.Entry.Index
+			tx.SetHost(&h)
+			return
 		}
 	}
+}
+
+// hasFencedPrimary reports whether any cluster still relies on the last power-off of a host.
+func (s *Registry) hasFencedPrimary(hostName string) bool {
+	return s.firstOn(hostName, func(c *Cluster, member string) bool {
+		return slices.Contains(c.FencedPrimaries, FencedPrimary{Member: member, Host: hostName})
+	}) != nil
 }
 
 // isPoweringOn reports whether Quorate may already have told a device to power the host on.

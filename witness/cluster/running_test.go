@@ -177,3 +177,54 @@ func TestRunningHostAfterThePromotion(t *testing.T) {
 		t.Errorf("the switchover is not refused: %+v", plan)
 	}
 }
+
+// A device that belongs to another machine confirms a power-on just as it confirms a power-off. The
+// former primary therefore stays suspect after a power-on, until it reports that it is a standby.
+func TestPowerOnDoesNotClearAFencedPrimary(t *testing.T) {
+	for name, exposeDevice := range map[string]func(fencedDemo){
+		"a device check": fencedDemo.contradictDevice,
+		"a device check after a second power-off": func(d fencedDemo) {
+			d.request(cluster.RequestFenceOff, "h1", "bmc")
+			d.contradictDevice()
+		},
+		"a probe after a second power-off": func(d fencedDemo) {
+			d.request(cluster.RequestFenceOff, "h1", "bmc")
+			d.answerProbe("h1")
+		},
+		"the result of a second power-off": func(d fencedDemo) {
+			d.Must(cluster.RequestCmd{Request: cluster.Request{
+				Kind: cluster.RequestFenceOff, Host: "h1", By: "anna", Reason: "a test",
+			}})
+			d.Must(cluster.PlanCmd{Plan: *witness.Decide(d.View())})
+			d.Must(cluster.Finished{
+				Action: d.State().PoweringOff("h1").ID, Executor: "w1", Outcome: cluster.Unknown, Grade: host.GradeUnknown,
+				Paths: []host.Observation{{Host: "h1", Kind: host.SignalPower, Device: "bmc", Down: true, Detail: "it answers"}},
+			})
+		},
+	} {
+		for _, hasRejoined := range []bool{false, true} {
+			t.Run(fmt.Sprintf("%s/rejoined=%t", name, hasRejoined), func(t *testing.T) {
+				d := losePrimary(t)
+				d.execute("bmc")
+				d.request(cluster.RequestFenceOn, "h1", "bmc")
+				if hasRejoined {
+					d.report("replica", "running")
+				}
+				exposeDevice(d)
+				if !hasRejoined {
+					d.RefusedAs(entry.CodeGuarded, cluster.RuleHostRunning, promoteStandby)
+					d.report("replica", "running")
+				}
+				d.Must(promoteStandby)
+			})
+		}
+	}
+}
+
+func TestWrongDeviceDoesNotVoidAnOperatorsConfirmation(t *testing.T) {
+	d := losePrimary(t)
+	d.request(cluster.RequestConfirmOff, "h1", "")
+	d.request(cluster.RequestFenceOn, "h1", "bmc")
+	d.contradictDevice()
+	d.Must(promoteStandby)
+}
