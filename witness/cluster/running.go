@@ -15,10 +15,10 @@ import (
 // witnesses may learn this only after they have released the primary.
 //
 // Invariant: no member is promoted while the host of a fenced primary is known to have run since it
-// was reported off, unless Quorate powered that host on. Otherwise two primaries could accept writes.
+// was reported off. Otherwise two primaries could accept writes.
 //
-// A power-on excuses the signs of life that follow it, but it does not end the tracking. A device of
-// another machine confirms a power-on too, and may be found out only later.
+// After Quorate has powered the host on, ordinary signs of life are expected and block nothing. The
+// tracking continues, because a device of another machine confirms a power-on too.
 
 // RuleHostRunning blocks a promotion because the host of a fenced primary is running.
 const RuleHostRunning = "grant.host-running"
@@ -69,29 +69,35 @@ func (c *Cluster) dropFenced(drop func(FencedPrimary) bool) {
 	}
 }
 
-// DoubtPowerOff blocks the promotions that rely on a host's last power-off, if the current entry has
-// shown that one of its fence devices reports Off while the host is running. It covers a host that
-// Quorate has powered on since. [host.Tx.ObservePower] covers a host that still counts as off.
-func (tx Tx) DoubtPowerOff(hostName string) {
-	h := *tx.State.Host(hostName)
+// ReliesOnDevice reports whether a fence device's report is still the only evidence that a former
+// primary on the host has stopped. That remains true after Quorate has powered the host on.
+func (s *Registry) ReliesOnDevice(hostName string) bool {
+	h := s.Host(hostName)
 	if h.Running != message.None || h.Grade == host.GradePerson {
-		return
+		return false
 	}
+	return s.firstOn(hostName, func(c *Cluster, member string) bool {
+		return slices.Contains(c.FencedPrimaries, FencedPrimary{Member: member, Host: hostName})
+	}) != nil
+}
+
+// DoubtPowerOff calls [Tx.RefutePowerOff] if the current entry has shown that one of the host's fence
+// devices reports Off while the host is running.
+func (tx Tx) DoubtPowerOff(hostName string) {
 	for _, device := range tx.State.Misled(hostName) {
-		if device.Index == tx.Entry.Index && tx.State.hasFencedPrimary(hostName) {
-			h.Running = message.Text(device.Wrong)
-			h.RunningIndex = tx.Entry.Index
-			tx.SetHost(&h)
-			return
+		if device.Index == tx.Entry.Index {
+			tx.RefutePowerOff(hostName, message.Text(device.Wrong))
 		}
 	}
 }
 
-// hasFencedPrimary reports whether any cluster still relies on the last power-off of a host.
-func (s *Registry) hasFencedPrimary(hostName string) bool {
-	return s.firstOn(hostName, func(c *Cluster, member string) bool {
-		return slices.Contains(c.FencedPrimaries, FencedPrimary{Member: member, Host: hostName})
-	}) != nil
+// RefutePowerOff blocks the promotions that rely on a device's report about the host. Unlike
+// [Tx.RecordSignOfLife], it is for signs that a power-on cannot explain.
+func (tx Tx) RefutePowerOff(hostName string, sign message.Message) {
+	if tx.State.ReliesOnDevice(hostName) {
+		tx.setRunning(hostName, sign)
+		tx.reportBlock(hostName)
+	}
 }
 
 // isPoweringOn reports whether Quorate may already have told a device to power the host on.
@@ -99,18 +105,6 @@ func (s *Registry) isPoweringOn(hostName string) bool {
 	return slices.ContainsFunc(s.PendingActions(), func(a *Action) bool {
 		return a.Host == hostName && a.Kind == ActionFenceOn && !a.Revocable
 	})
-}
-
-// noteRunning records a sign of life of a host that counts as off, and reports whether it is news.
-func (tx Tx) noteRunning(hostName string, sign message.Message) bool {
-	h := *tx.State.Host(hostName)
-	if !h.IsOff() || tx.State.isPoweringOn(hostName) {
-		return false
-	}
-	h.Running = sign
-	h.RunningIndex = tx.Entry.Index
-	tx.SetHost(&h)
-	return true
 }
 
 // observeAnswer follows a probe that a host has answered after a silence. The probe counts only if
@@ -122,8 +116,8 @@ func (tx Tx) observeAnswer(from string, item host.Observation) {
 	tx.reportRunning(item.Host, message.New("host.accepts-connections", "witness", from))
 }
 
-// inFlightTime is how long after a power-off a call that the host sent before it may still arrive.
-const inFlightTime = 2 * time.Second
+// InFlightTime is how long after a power-off a call that the host sent before it may still arrive.
+const InFlightTime = 2 * time.Second
 
 // IsBelievedOff reports whether a call from a host would contradict the state, because the host is
 // recorded as off or a confirmation for it is waiting.
@@ -134,7 +128,7 @@ func (s *Registry) IsBelievedOff(hostName string, now entry.Time) bool {
 		}
 	}
 	h := s.Host(hostName)
-	return h.IsOff() && now.Sub(h.FencedAt) > inFlightTime && !s.isPoweringOn(hostName)
+	return h.IsOff() && now.Sub(h.FencedAt) > InFlightTime && !s.isPoweringOn(hostName)
 }
 
 // RecordSignOfLife voids the waiting confirmations for a host, and blocks the promotions that rely
@@ -144,11 +138,31 @@ func (tx Tx) RecordSignOfLife(hostName string, sign message.Message) {
 	tx.reportRunning(hostName, sign)
 }
 
+// noteRunning records a sign of life of a host that counts as off, and reports whether it is news.
+func (tx Tx) noteRunning(hostName string, sign message.Message) bool {
+	if !tx.State.Host(hostName).IsOff() || tx.State.isPoweringOn(hostName) {
+		return false
+	}
+	tx.setRunning(hostName, sign)
+	return true
+}
+
+func (tx Tx) setRunning(hostName string, sign message.Message) {
+	h := *tx.State.Host(hostName)
+	h.Running = sign
+	h.RunningIndex = tx.Entry.Index
+	tx.SetHost(&h)
+}
+
 // reportRunning calls noteRunning, and records an event if a promotion is now blocked.
 func (tx Tx) reportRunning(hostName string, sign message.Message) {
-	if !tx.noteRunning(hostName, sign) {
-		return
+	if tx.noteRunning(hostName, sign) {
+		tx.reportBlock(hostName)
 	}
+}
+
+// reportBlock records an event if the running host blocks a promotion.
+func (tx Tx) reportBlock(hostName string) {
 	for c := range tx.State.On(hostName) {
 		if err := tx.State.CheckFencedHosts(c, ""); err != nil {
 			tx.Event(entry.Event{

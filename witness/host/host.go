@@ -89,8 +89,8 @@ type HostState struct {
 
 	Trust []DeviceTrust `json:"trust,omitempty"` // by device
 
-	// Running describes the first sign of life since the proof that Quorate did not cause by a
-	// power-on. It outlasts Fenced, and only the next proof clears it.
+	// Running describes the first sign of life since the proof that a power-on by Quorate does
+	// not explain. It outlasts Fenced, and only the next proof clears it.
 	Running message.Message `json:"running,omitzero"`
 	// RunningIndex is the entry that recorded Running. Evidence from before it is out of date.
 	RunningIndex uint64 `json:"running_index,omitempty"`

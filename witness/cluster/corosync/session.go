@@ -306,7 +306,11 @@ func (Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, _ cluste
 	c = copyOf(tx, c.Name)
 	spec := c.Spec.Member(member)
 	n := Of(c).Node(spec.Node)
-	if n == nil {
+	if n == nil { // The node has never connected, but its running host may have blocked the vote.
+		if Of(c).Phase == PhaseNACK {
+			advance(tx, c)
+			tx.Put(c, true)
+		}
 		return
 	}
 	tx.Phase(c, "proven-off", message.New("corosync.node-fenced", "host", spec.Host))

@@ -113,7 +113,7 @@ func said(tx cluster.Tx, m Said) {
 	}
 	if refusal := m.Refusal(c); refusal != nil {
 		if m.ContradictsOff(tx.State, c, tx.State.Now) {
-			tx.RecordSignOfLife(c.Spec.Member(m.Member).Host, message.New("host.member-calls", "member", m.Member))
+			recordCallOfFencedHost(tx, c, &m)
 		}
 		tx.Err = refusal
 		return

@@ -206,18 +206,45 @@ func (m *Said) IsSignOfLife(s *cluster.Registry, c *cluster.Cluster) bool {
 	if s.SourceOf(c.Spec.Member(m.Member).Host, m.Origin.Address) == host.SourceOwn {
 		return true
 	}
+	return m.isFromEndedSession(s, c) || m.IsFromSessionOrigin(s, c)
+}
+
+// isFromEndedSession reports whether a call comes from the machine and the boot of the member's last
+// session, which has ended.
+func (m *Said) isFromEndedSession(s *cluster.Registry, c *cluster.Cluster) bool {
 	own := Of(c).Copy(m.Member)
 	isLastSession := own.Session == 0 && own.Ended == m.Session
-	if isLastSession && m.isSameMachine(s, c, own.Origin) && m.isSameBoot(own.Origin) {
-		return true
+	return isLastSession && m.isSameMachine(s, c, own.Origin) && m.isSameBoot(own.Origin)
+}
+
+// survivedPowerOff reports whether a call shows that a fenced primary's host was never off, because
+// it is still in the same boot. A power-on by Quorate cannot explain such a call.
+func (m *Said) survivedPowerOff(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	name := c.Spec.Member(m.Member).Host
+	mayBeFromBefore := now.Sub(s.Host(name).FencedAt) <= cluster.InFlightTime
+	if mayBeFromBefore || m.Origin.Boot == "" {
+		return false
 	}
-	return m.IsFromSessionOrigin(s, c)
+	return s.ReliesOnDevice(name) && m.isFromEndedSession(s, c)
 }
 
 // ContradictsOff reports whether a call comes from a host that is recorded as off, or is about to
-// be. Such a call needs an entry even if its session has ended.
+// be, or that has survived its power-off. Such a call needs an entry even if its session has ended.
 func (m *Said) ContradictsOff(s *cluster.Registry, c *cluster.Cluster, now entry.Time) bool {
+	if m.survivedPowerOff(s, c, now) {
+		return true
+	}
 	return s.IsBelievedOff(c.Spec.Member(m.Member).Host, now) && m.IsSignOfLife(s, c)
+}
+
+// recordCallOfFencedHost records a call for which [Said.ContradictsOff] is true.
+func recordCallOfFencedHost(tx cluster.Tx, c *cluster.Cluster, m *Said) {
+	name := c.Spec.Member(m.Member).Host
+	sign := message.New("host.member-calls", "member", m.Member)
+	tx.RecordSignOfLife(name, sign)
+	if m.survivedPowerOff(tx.State, c, tx.State.Now) {
+		tx.RefutePowerOff(name, sign)
+	}
 }
 
 // IsFromSessionOrigin reports whether a call has a current session and comes from its origin.

@@ -219,6 +219,31 @@ func TestACallWithAnEndedSessionShowsThatItsHostRuns(t *testing.T) {
 	}
 }
 
+// A device of another machine confirms both a power-off and a power-on. A call from the boot before
+// them then shows that the former primary has never stopped.
+func TestACallFromTheSameBootRefutesAPowerCycle(t *testing.T) {
+	for _, hasRebooted := range []bool{false, true} {
+		w := heldFrom(t, originAt(addressA))
+		call := w.acquireFrom("job/a", originAt(addressA), serving)
+		w.expireHolder()
+		w.decide(cluster.Confirmed)
+		w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
+		must.Equal(t, w.State().Host("a").Fenced, false)
+
+		w.wait(5 * time.Second)
+		if hasRebooted {
+			call.Origin = rebooted(call.Origin)
+		}
+		w.Refused(call)
+		w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
+		if hasRebooted {
+			w.stands("job", "b", "")
+		} else {
+			w.stands("job", "", "a was reported off but is running")
+		}
+	}
+}
+
 func TestACallWithAnEndedSessionVoidsAWaitingConfirmation(t *testing.T) {
 	w := heldFrom(t, originAt(addressA))
 	w.expireHolder()
