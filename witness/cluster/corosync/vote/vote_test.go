@@ -223,15 +223,27 @@ func check(t *testing.T, b *Ballot) {
 	if b.Algorithm == FFSplit && r.Stable == slices.Contains(r.Votes, WaitForReply) {
 		t.Fatalf("stable=%t, votes %v: %+v", r.Stable, r.Votes, b)
 	}
-	if ring == nil && r.Stable && len(b.Clients) == 2 && b.Clients[0].Ring == b.Clients[1].Ring && !slices.Contains(r.Votes, WaitForReply) && len(b.Clients[0].Members) == 2 {
+	isSettled := r.Stable && !slices.Contains(r.Votes, WaitForReply)
+	if ring == nil && isSettled && isConnectedPair(b) {
 		t.Fatalf("both nodes are together and nobody has the vote: %+v: %v", b, r)
 	}
+}
+
+// isConnectedPair reports whether the cluster has two nodes, and both are in the same partition.
+// Two nodes of a larger cluster can be a minority, which correctly gets no vote.
+func isConnectedPair(b *Ballot) bool {
+	if len(b.Clients) != 2 {
+		return false
+	}
+	first, second := b.Clients[0], b.Clients[1]
+	return len(first.Config) == 2 && len(first.Members) == 2 && first.Ring == second.Ring
 }
 
 // FuzzBallots makes ballots of up to six nodes.
 func FuzzBallots(f *testing.F) {
 	f.Add([]byte{1, 0, 4, 0x11, 0x31, 0x11, 0x31, 0x22, 0xc3, 0x22, 0xc3})
 	f.Add([]byte{3, 1, 5, 0x11, 0x31, 0x21, 0x31, 0x12, 0x1c, 0x22, 0x1c, 0x22, 0x1c})
+	f.Add([]byte("00A0B0A")) // Two of six nodes are connected.
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		if len(raw) < 3 {
 			return
