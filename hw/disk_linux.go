@@ -21,7 +21,7 @@ func (r Root) diskOf(dir string) *Disk {
 	d.Free = -1
 	var fs unix.Statfs_t
 	if err := unix.Statfs(dir, &fs); err == nil {
-		d.Free = int64(fs.Bavail) * fs.Bsize
+		d.Free = int64(fs.Bavail) * int64(fs.Bsize)
 		d.ReadOnly = fs.Flags&unix.ST_RDONLY != 0 || r.gaveUp(unix.Major(dev), unix.Minor(dev))
 	}
 	return d
