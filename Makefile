@@ -15,7 +15,7 @@ LDFLAGS    := -s -w -X main.version=$(DATED)
 
 QUICK      := -gcflags='all=-l -dwarf=false'
 
-.PHONY: help build test race lint fmt vulncheck raft-long check sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
+.PHONY: help build test race lint fmt vulncheck raft-long check cross sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
 
 help: ## this list
 	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
@@ -35,6 +35,9 @@ race: ## the same under the race detector; PKGS=./witness/raft limits it
 
 check: lint ## the linters and the architecture rules
 	$(GO) test ./test/arch
+
+cross: ## compile the released programs for 32-bit ARM, where some system types are narrower
+	CGO_ENABLED=0 GOOS=linux GOARCH=arm $(GO) build $(QUICK) ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness
 
 # The linter is not in go.mod, so that its dependencies do not reach programs that import the client.
 GOLANGCI_VERSION := v2.12.2
