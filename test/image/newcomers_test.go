@@ -58,7 +58,7 @@ func (o *office) newcomers() {
 		{"join", good[:len(good)-4], "a typo or a cut"},
 		{"join", late, "has ended"},
 		{"join", named, "is for witness w7"},
-		{"join", changed(func(t *pki.Token) { t.Secret[0]++ }), "no such invitation"},
+		{"join", changed(func(t *pki.Token) { t.Secret[0]++ }), "the invitation is unknown"},
 		{"join", changed(func(t *pki.Token) { t.Authority[0]++ }), "does not belong"},
 		{"vlan", "7", "the network does not come up"},
 		{"address", "10.0.7.14/24", "no witness lets this one in"},

@@ -47,7 +47,7 @@ func TestNewcomers(t *testing.T) {
 		{good, "w/4", "10.0.9.66", 2, "needs a name"},
 		{good, "w4", "10.0.2.11", 2, "10.0.2.11 is the address of witness w2"},
 		{good, "w4", "10.0.3.11", 2, "10.0.3.11 is the address of witness w3"},
-		{changed(func(t *pki.Token) { t.Secret[0]++ }), "w4", "10.0.9.66", 2, "no such invitation"},
+		{changed(func(t *pki.Token) { t.Secret[0]++ }), "w4", "10.0.9.66", 2, "the invitation is unknown"},
 		{changed(func(t *pki.Token) { t.Authority[0]++ }), "w4", "10.0.9.66", 2, "does not belong"},
 		{changed(func(t *pki.Token) { t.Issued = t.Issued.AddDate(5, 0, 0) }), "w4", "10.0.9.66", 1, "clock of this machine is behind"},
 		{changed(func(t *pki.Token) { t.Servers = t.Servers[2:] }), "w4", "10.0.9.66", 1, "no witness lets this one in"},
