@@ -69,11 +69,11 @@ func (c *Cluster) dropFenced(drop func(FencedPrimary) bool) {
 	}
 }
 
-// ReliesOnDevice reports whether a fence device's report is still the only evidence that a former
-// primary on the host has stopped. That remains true after Quorate has powered the host on.
-func (s *Registry) ReliesOnDevice(hostName string) bool {
-	h := s.Host(hostName)
-	if h.Running != message.None || h.Grade == host.GradePerson {
+// ReliesOnPowerOff reports whether the confirmation of a fence device or an operator is still the
+// only evidence that a former primary on the host has stopped. That remains true after Quorate has
+// powered the host on.
+func (s *Registry) ReliesOnPowerOff(hostName string) bool {
+	if s.Host(hostName).Running != message.None {
 		return false
 	}
 	return s.firstOn(hostName, func(c *Cluster, member string) bool {
@@ -84,6 +84,9 @@ func (s *Registry) ReliesOnDevice(hostName string) bool {
 // DoubtPowerOff calls [Tx.RefutePowerOff] if the current entry has shown that one of the host's fence
 // devices reports Off while the host is running.
 func (tx Tx) DoubtPowerOff(hostName string) {
+	if tx.State.Host(hostName).Grade == host.GradePerson {
+		return // A wrong device does not contradict an operator's confirmation.
+	}
 	for _, device := range tx.State.Misled(hostName) {
 		if device.Index == tx.Entry.Index {
 			tx.RefutePowerOff(hostName, message.Text(device.Wrong))
@@ -91,10 +94,10 @@ func (tx Tx) DoubtPowerOff(hostName string) {
 	}
 }
 
-// RefutePowerOff blocks the promotions that rely on a device's report about the host. Unlike
+// RefutePowerOff blocks the promotions that rely on the host having been off. Unlike
 // [Tx.RecordSignOfLife], it is for signs that a power-on cannot explain.
 func (tx Tx) RefutePowerOff(hostName string, sign message.Message) {
-	if tx.State.ReliesOnDevice(hostName) {
+	if tx.State.ReliesOnPowerOff(hostName) {
 		tx.setRunning(hostName, sign)
 		tx.reportBlock(hostName)
 	}

@@ -225,7 +225,9 @@ func (m *Said) survivedPowerOff(s *cluster.Registry, c *cluster.Cluster, now ent
 	if mayBeFromBefore || m.Origin.Boot == "" {
 		return false
 	}
-	return s.ReliesOnDevice(name) && m.isFromEndedSession(s, c)
+	// A session that has reported since the power-off may belong to the next boot.
+	predatesPowerOff := Of(c).Copy(m.Member).At <= s.Host(name).FencedAt
+	return predatesPowerOff && s.ReliesOnPowerOff(name) && m.isFromEndedSession(s, c)
 }
 
 // ContradictsOff reports whether a call comes from a host that is recorded as off, or is about to

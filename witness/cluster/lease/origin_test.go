@@ -11,6 +11,7 @@ import (
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/cluster/lease"
 	"github.com/quorate/quorate/witness/entry"
+	"github.com/quorate/quorate/witness/host"
 )
 
 const (
@@ -242,6 +243,40 @@ func TestACallFromTheSameBootRefutesAPowerCycle(t *testing.T) {
 			w.stands("job", "", "a was reported off but is running")
 		}
 	}
+}
+
+// After a real power cycle, the agent opens a session in the new boot. If that session expires too,
+// its next call says nothing about the power-off.
+func TestASessionFromAfterThePowerOffDoesNotRefuteIt(t *testing.T) {
+	w := heldFrom(t, originAt(addressA))
+	w.expireHolder()
+	w.decide(cluster.Confirmed)
+	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
+	w.wait(5 * time.Second)
+
+	call := w.acquireFrom("job/a", rebooted(originAt(addressA)), lease.MemberReport{MayBePrimary: true})
+	call.Session += 1000
+	w.Must(call)
+	w.Expire(w.T, call.Session)
+	w.Refused(call)
+	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
+	w.stands("job", "b", "")
+}
+
+// An operator confirms the wrong machine and then requests a power-on, which changes nothing.
+func TestACallFromTheSameBootRefutesAConfirmation(t *testing.T) {
+	w := heldFrom(t, originAt(addressA))
+	call := w.acquireFrom("job/a", originAt(addressA), serving)
+	w.expireHolder()
+	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
+	w.order(cluster.Request{Kind: cluster.RequestFenceOn, Host: "a"})
+	must.Equal(t, w.State().Host("a").Fenced, false)
+	must.Equal(t, w.State().Host("a").Grade, host.GradePerson)
+
+	w.wait(5 * time.Second)
+	w.Refused(call)
+	w.Must(w.acquireFrom("job/b", originAt(addressB), ready))
+	w.stands("job", "", "a was reported off but is running")
 }
 
 func TestACallWithAnEndedSessionVoidsAWaitingConfirmation(t *testing.T) {
