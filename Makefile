@@ -1,4 +1,4 @@
-# Quorate. `make help` lists what there is.
+# Quorate. `make help` lists the targets.
 SHELL      := /bin/bash
 GO         ?= go
 BIN        := bin
@@ -15,26 +15,29 @@ LDFLAGS    := -s -w -X main.version=$(DATED)
 
 QUICK      := -gcflags='all=-l -dwarf=false'
 
-.PHONY: help build test race lint fmt vulncheck raft-long check cross sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
+.PHONY: help build test race lint fmt vulncheck raft-long check docs cross sim sim-mutations fuzz bench bench-dns bench-growth soak demo run integration image image-test oci release release-check nightly clean
 
-help: ## this list
-	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-12s %s\n", $$1, $$2}'
+help: ## list the targets
+	@grep -hE '^[a-z-]+:.*##' $(MAKEFILE_LIST) | awk -F':.*## ' '{printf "  make %-14s %s\n", $$1, $$2}'
 
-build: ## static binaries in bin/
+build: ## build static binaries in bin/
 	@mkdir -p $(BIN)
 	CGO_ENABLED=0 $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o $(BIN)/ ./cmd/...
 
 # The tests are built to run once: without inlining and debug information, they compile in half the time.
 # Many tests wait, so more packages run at once than there are CPU cores. With the default GOGC, the
 # simulations spend up to 40% of their time on garbage collection.
-test: ## all tests that need no root and no network
+test: ## run all tests that need neither root nor a network
 	GOGC=400 $(GO) test -vet=off -p $$((2 * $$(nproc))) $(QUICK) $(PKGS)
 
-race: ## the same under the race detector; PKGS=./witness/raft limits it
+race: ## run the tests with the race detector (PKGS=./witness/raft selects packages)
 	$(GO) test -race -vet=off -timeout 60m -p $$((2 * $$(nproc))) $(PKGS)
 
-check: lint ## the linters and the architecture rules
-	$(GO) test ./test/arch
+check: lint ## run the linters, and check the architecture rules and the links in the documentation
+	$(GO) test ./test/arch ./test/docs
+
+docs: ## build the documentation site in out/site, and check its spelling and search (installs Debian packages as root)
+	test/docs/site.sh
 
 cross: ## compile the released programs for 32-bit ARM, where some system types are narrower
 	CGO_ENABLED=0 GOOS=linux GOARCH=arm $(GO) build $(QUICK) ./cmd/witnessd ./cmd/witnessctl ./cmd/witness-agent ./cmd/fence_witness
@@ -45,89 +48,89 @@ GOLANGCI         ?= out/tools/$(GOLANGCI_VERSION)/golangci-lint
 out/tools/%/golangci-lint:
 	CGO_ENABLED=0 GOBIN=$(abspath $(@D)) $(GO) install $(QUICK) -ldflags=-s github.com/golangci/golangci-lint/v2/cmd/golangci-lint@$*
 
-lint: $(GOLANGCI) ## golangci-lint; GOLANGCI=path uses an installed copy
+lint: $(GOLANGCI) ## run golangci-lint (GOLANGCI=path uses an installed copy)
 	CGO_ENABLED=0 $(GOLANGCI) run $(PKGS)
 
 fmt: $(GOLANGCI) ## format the Go files
 	$(GOLANGCI) fmt
 
-vulncheck: ## known vulnerabilities in the dependencies; needs access to the Go vulnerability database
+vulncheck: ## check the dependencies for known vulnerabilities (requires access to the Go vulnerability database)
 	$(GO) run golang.org/x/vuln/cmd/govulncheck@v1.10.0 $(PKGS)
 
-raft-long: ## the complete Raft fault campaigns, of which `make test` runs a part
+raft-long: ## run the complete Raft fault injection tests, of which `make test` runs a subset
 	CGO_ENABLED=0 $(GO) test ./witness/raft -args -long
 
 STEPS ?= 1e8
-sim: ## STEPS simulated steps (default 1e8); SCENARIO=name limits it, and with SEED=n replays one schedule
+sim: ## run the simulator for STEPS steps (default 1e8). SCENARIO=name selects a scenario, and SEED=n replays one run
 	$(GO) build -o $(BIN)/simulate ./witness/sim/simulate
 	$(BIN)/simulate -scenario '$(SCENARIO)' $(if $(SEED),-seed $(SEED) -trace,-steps $(STEPS))
 
-sim-mutations: ## revert each safety fix in a temporary build, and require that the simulator notices
+sim-mutations: ## revert each safety fix in a temporary build, and check that the simulator detects the bug
 	$(GO) test -tags integration -count=1 -timeout 1h -v ./witness/sim/simulate -args -mutations
 
-fuzz: ## every fuzzer for FUZZTIME
+fuzz: ## run each fuzz test for FUZZTIME (default 10s)
 	@set -e; for t in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs -n1 dirname | sort -u); do \
 	  for f in $$(grep -hoE '^func Fuzz[A-Za-z0-9_]*' $$t/*_test.go | sed 's/func //' | sort -u); do \
 	    echo "== $$t $$f"; $(GO) test $$t -run '^$$' -fuzz "^$$f\$$" -fuzztime $(FUZZTIME); done; done
 
-nightly: ## ten minutes for every fuzzer, a million hostile entries, a million power-offs by PDUs, the race detector, the simulator
+nightly: ## run the long fuzz, random input, PDU, Raft, race and simulator tests
 	$(MAKE) fuzz FUZZTIME=10m
 	$(GO) test ./witness -run TestHostileEntries -timeout 3h -args -hostile 1000000
 	$(GO) test ./fencing/pdu -run TestSchedules -timeout 6h -args -schedules 1000000
 	$(GO) test ./witness/raft -args -long
 	$(MAKE) race sim sim-mutations
 
-demo: ## a site failure on loopback: three witnesses, a simulated database and BMCs
+demo: ## show a site failover on this host, with three witnesses, a simulated database and simulated BMCs
 	@GO=$(GO) cmd/witness-demo/build.sh $(BIN)
 	$(BIN)/witness-demo
 
-run: ## the same trio, left running, with commands to play with
+run: ## start the demo environment, keep it running, and print commands to try
 	@GO=$(GO) cmd/witness-demo/build.sh $(BIN)
 	$(BIN)/witness-demo --stay
 
-integration: ## real peers in network namespaces; RUN=patroni|disasters|etcd|pacemaker|fencing|dns|trust|api|neighbours|moving|stacks|pairs|recovery|alerts|page|peers|sample|all (root)
+integration: ## run the integration tests against real software in network namespaces (requires root). RUN=patroni|disasters|etcd|pacemaker|fencing|dns|trust|api|neighbours|moving|stacks|pairs|recovery|alerts|page|peers|sample|all
 	test/integration.sh $(RUN)
 
-bench: ## us and the peer in one run; AGAINST=rev: another commit is the peer; SHORT=1; results in out/bench.jsonl (root)
+bench: ## run the benchmarks against comparable software, or against the commit AGAINST=rev. SHORT=1 shortens them. Writes out/bench.jsonl (requires root)
 	test/bench.sh
 
-bench-dns: ## our DNS server beside NSD, Knot and gdnsd on one core (root)
+bench-dns: ## compare the DNS server with NSD, Knot and gdnsd on one CPU core (requires root)
 	test/bench-dns.sh
 
-bench-growth: ## 100 to 10,000 clusters, us and etcd in turns; fifteen minutes (root)
+bench-growth: ## compare Quorate with etcd for 100 to 10,000 clusters (takes 15 minutes, requires root)
 	test/install.sh
 	$(GO) vet -tags integration ./test/growth ./cmd/witnessd # fetches what they need, while there is a network
 	unshare -n sh -c 'ip link set lo up && $(GO) test -tags integration -count=1 -v -timeout 40m ./test/growth -args -growth'
 
-soak: ## the long campaigns (root)
+soak: ## run the long soak tests (requires root)
 	test/soak.sh
 
 ifeq ($(BOARD),rpi)
 ARCH := arm64
 endif
-image: ## disk image of the appliance for ARCH=amd64|arm64, or BOARD=rpi; reproducible. FORMAT=qcow2|ova|vhdx for virtual machines
+image: ## build a reproducible appliance disk image for ARCH=amd64|arm64 or BOARD=rpi. FORMAT=qcow2|ova|vhdx builds a VM image
 	@mkdir -p out/bin-$(ARCH)
 	$(if $(BOARD),GO=$(GO) image/$(BOARD).sh out/$(BOARD),image/debian.sh $(ARCH) out/debian-$(ARCH))
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -buildvcs=false -ldflags '$(LDFLAGS) -buildid= -X main.built=$(EPOCH)' -o out/bin-$(ARCH)/ ./cmd/witness-init ./cmd/witnessd
-	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(DATED) $(if $(BOARD),-board $(BOARD)) $(if $(FORMAT),-format $(FORMAT)) $(if $(LEVEL),-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
+	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage disk -arch $(ARCH) -version $(DATED) $(if $(BOARD),-board $(BOARD)) $(if $(FORMAT),-format $(FORMAT)) $(if $(LEVEL),-compression-level $(LEVEL)) $(if $(KEY),-key $(KEY)) $(if $(SECURE_BOOT),-secure-boot $(SECURE_BOOT))
 
-image-test: ## starts the appliance in QEMU: cluster, updates, watchdog (root; needs no KVM)
+image-test: ## test the appliance's clustering, upgrades and watchdog in QEMU (requires root, but not KVM)
 	test/install.sh
 	$(MAKE) image ARCH=amd64 BOARD=
 	GO=$(GO) image/disk-check.sh amd64
 	$(GO) test -tags integration -count=1 -v -timeout 150m ./test/image -args -full
 	$(GO) test -tags integration -count=1 -v -timeout 60m -run 'TestAppliance|TestKernelWithoutFirmware|TestUpdate|TestWatchdog|TestIPv6Only' ./test/image -args -full -arch arm64
 
-oci: ## OCI image from scratch for ARCH, reproducible
+oci: ## build a reproducible OCI container image for ARCH
 	@mkdir -p out/bin-$(ARCH)
 	CGO_ENABLED=0 GOOS=linux GOARCH=$(ARCH) $(GO) build -trimpath -ldflags '$(LDFLAGS)' -o out/bin-$(ARCH)/ ./cmd/witnessd ./cmd/witnessctl
 	SOURCE_DATE_EPOCH=$(EPOCH) $(GO) run ./cmd/mkimage -arch $(ARCH) -bin out/bin-$(ARCH) -version $(VERSION)
 
-release: ## everything that a release ships, in out/release: archives, deb, rpm, OCI images, SBOMs, checksums
+release: ## build the release in out/release: archives, deb and rpm packages, OCI images, SBOMs and checksums
 	GO=$(GO) image/release.sh
 
-release-check: # the same release twice, from two folders with two caches: the same bytes
+release-check: # Builds the release twice, in separate directories with separate caches, and compares the results.
 	GO=$(GO) image/release-check.sh
 
-clean: ## remove what was built
+clean: ## remove bin/ and out/
 	rm -rf $(BIN) out

@@ -75,7 +75,7 @@ type ClusterView struct {
 // Build makes the view of the state at one log index. It is a pure function: all
 // nodes get the same view. It publishes, below each zone,
 //
-//	primary.<cluster>                 A, AAAA, TXT "epoch=N holder=<member>"
+//	primary.<cluster>                 A, AAAA, TXT "epoch=N primary=<member>"
 //	replica.<cluster>                 A, AAAA of all healthy replicas
 //	<member>.<cluster>                A, AAAA
 //	<service>.primary.<cluster>       SRV, and the same for replica
@@ -100,7 +100,7 @@ func addPools(zones []Zone, at map[string]int, pools []PoolView) []error {
 		p := &pools[i]
 		pos, ok := at[fqdn(p.Zone)]
 		if !ok {
-			faults = append(faults, fmt.Errorf("pool %q is not published: there is no zone %q", p.Name, p.Zone))
+			faults = append(faults, fmt.Errorf("pool %q is not published because zone %q does not exist", p.Name, p.Zone))
 			continue
 		}
 		if static[pos] == nil {
@@ -134,19 +134,19 @@ func buildZone(index uint64, spec *ZoneSpec) (*Zone, []error) {
 	zone.stamp(index, spec)
 	var faults []error
 	if _, ok := dns.IsDomainName(zone.Admin); !ok || strings.ContainsAny(zone.Admin, " \t\r\n;()\"") {
-		faults = append(faults, fmt.Errorf("zone %s: admin %q is no mailbox; %s is used", apex, spec.Admin, adminName("", apex)))
+		faults = append(faults, fmt.Errorf("zone %s: admin %q is not a valid email address, so %s is used instead", apex, spec.Admin, adminName("", apex)))
 		zone.Admin = adminName("", apex)
 	}
 	for _, ns := range spec.NS {
 		name := absolute(ns.Name, apex)
 		if err := checkName(name, false); err != nil {
-			faults = append(faults, fmt.Errorf("zone %s: name server left out: %w", apex, err))
+			faults = append(faults, fmt.Errorf("zone %s: ignoring an invalid name server: %w", apex, err))
 			continue
 		}
 		zone.NS = append(zone.NS, NameServer{Name: name, Addrs: ns.Addrs})
 	}
 	if len(zone.NS) == 0 {
-		faults = append(faults, fmt.Errorf("zone %s has no name server: resolvers will not find it", apex))
+		faults = append(faults, fmt.Errorf("zone %s has no name server, so resolvers cannot find the zone. Add name servers to its `ns` list", apex))
 	}
 	records, errs := staticSets(zone, spec.Records)
 	zone.Records = records

@@ -49,7 +49,7 @@ func TestBuildFencedPrimary(t *testing.T) {
 	checkValues(t, view, "hint.example.test.", dns.TypeHTTPS, `2 . ipv4hint="192.0.2.9"`)
 	checkValues(t, view, "_postgresql._tcp.primary.pg.example.test.", dns.TypeSRV)
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeCNAME, "none.primary.pg.example.test.")
-	checkValues(t, view, "none.primary.pg.example.test.", dns.TypeTXT, `"epoch=7 holder="`)
+	checkValues(t, view, "none.primary.pg.example.test.", dns.TypeTXT, `"epoch=7 primary="`)
 	checkValues(t, view, "replica.pg.example.test.", dns.TypeA, "10.0.0.2")
 	ix := mustCompile(t, view)
 	for _, q := range []string{"pg1.pg.example.test. A", "only.example.test. A", "none.primary.pg.example.test. A"} {
@@ -64,7 +64,7 @@ func TestBuildFencedInAnotherCluster(t *testing.T) {
 	view := mustBuild(t, benchZones(), benchCluster(), other)
 	checkValues(t, view, "none.primary.pg.example.test.", dns.TypeA)
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeCNAME, "none.primary.pg.example.test.")
-	checkValues(t, view, "none.primary.pg.example.test.", dns.TypeTXT, `"epoch=7 holder="`)
+	checkValues(t, view, "none.primary.pg.example.test.", dns.TypeTXT, `"epoch=7 primary="`)
 }
 
 func TestBuildSettings(t *testing.T) {
@@ -116,8 +116,8 @@ func TestBuildLeavesOutWhatIsFaulty(t *testing.T) {
 	})
 	wantFaults(t, err,
 		`zone "bad zone" is not served`, "broken.example.test. A is not served", "primary.pg.example.test. A is not served",
-		`member "node.with.dots" gets no name`, `name "replica" is reserved`, `cluster "pg" of zone example.test. appears twice`,
-		`no zone "nowhere.test"`, `cluster "a.b" is not published`, `"sometimes" of primary is unknown`, "fixed without a fallback",
+		`member "node.with.dots" gets no DNS name`, `name "replica" is reserved`, `cluster "pg" of zone example.test. appears twice`,
+		`zone "nowhere.test" does not exist`, `cluster "a.b" is not published`, `"sometimes" for the DNS name of the primary is unknown`, "no fixed address is set",
 	)
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeA, "10.0.0.5")
 	checkValues(t, view, "_postgresql._tcp.primary.pg.example.test.", dns.TypeSRV, "0 1 5432 primary.pg.example.test.")
@@ -152,7 +152,7 @@ func TestHolderIsQuoted(t *testing.T) {
 	}
 	packed := make([]byte, 512)
 	n, err := dns.PackRR(a.answer[0], packed, 0, nil, false)
-	if err != nil || !strings.Contains(string(packed[:n]), "holder="+c.Primary.Name) {
+	if err != nil || !strings.Contains(string(packed[:n]), "primary="+c.Primary.Name) {
 		t.Errorf("wire form %q, %v", packed[:n], err)
 	}
 }
@@ -170,7 +170,7 @@ func TestBuildFindsAllFaults(t *testing.T) {
 		{"names", []ZoneSpec{{Name: ".", NS: ns}, {Name: "-a.test", NS: ns}, {Name: "a..test", NS: ns}}, []string{"root", "hyphen", "empty label"}},
 		{"twice", []ZoneSpec{{Name: "a.test", NS: ns}, {Name: "A.test.", NS: ns}}, []string{"a.test. is configured twice"}},
 		{"no name server", []ZoneSpec{{Name: "a.test"}}, []string{"no name server"}},
-		{"admin", []ZoneSpec{{Name: "a.test", NS: ns, Admin: "no body"}}, []string{"is no mailbox"}},
+		{"admin", []ZoneSpec{{Name: "a.test", NS: ns, Admin: "no body"}}, []string{"is not a valid email address"}},
 		{"delegations", []ZoneSpec{{Name: "a.test", NS: ns, Records: []RRset{
 			rr("sub", dns.TypeNS, "ns.b.test."), rr("sub", dns.TypeTXT, "x"), rr("x.y.sub", dns.TypeMX, "1 x"), rr("ns.sub", dns.TypeA, "192.0.2.1"),
 			rr("old", dns.TypeDNAME, "new"), rr("x.old", dns.TypeA, "192.0.2.1"),
@@ -185,9 +185,9 @@ func TestBuildFindsAllFaults(t *testing.T) {
 			{Name: "g", Type: dns.TypeA, Managed: true, Values: []string{"192.0.2.1"}},
 			rr("huge", dns.TypeTXT, strings.Repeat(`"`+strings.Repeat("x", 255)+`" `, 253)),
 		}}}, []string{
-			"x.a.test. A is not served: it has no values", "outside the zone", "has the character ' '", "makes SOA and NS", "a wildcard cannot have NS",
-			"stands in its parent zone", "there is no NS record", "a DNAME has exactly one value", "DNSSEC", "cannot stand at the apex", "exactly one value", "no data type", "set with the name server", "not an IPv6 address",
-			"line break", "s.a.test. SRV", "2147483647", "appears twice", "beside other records (A)", "cannot be managed", "more than one answer holds",
+			"x.a.test. A is not served: the record has no values", "outside the zone", "contains the character ' '", "SOA and NS records at the apex", "a wildcard cannot have NS",
+			"belongs in its parent zone", "there is no NS record", "a DNAME must have exactly one value", "DNSSEC", "not allowed at the zone apex", "exactly one value", "cannot be stored in a zone", "set in the `ns` list", "not an IPv6 address",
+			"line break", "s.a.test. SRV", "2147483647", "is defined twice", "coexist with other records (A)", "cannot be marked as tracking", "does not fit into one DNS response",
 		}},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -265,7 +265,7 @@ var longLabel = strings.Repeat("y", 63)
 var managedCases = []testCase{
 	{name: "primary", question: "primary.pg.example.test. A", answer: []string{"primary.pg.example.test. 5 A 10.0.0.1"}},
 	{name: "primary has no IPv6", question: "primary.pg.example.test. AAAA", ns: []string{soa7}},
-	{name: "epoch", question: "primary.pg.example.test. TXT", answer: []string{`primary.pg.example.test. 5 TXT "epoch=7 holder=pg1"`}},
+	{name: "epoch", question: "primary.pg.example.test. TXT", answer: []string{`primary.pg.example.test. 5 TXT "epoch=7 primary=pg1"`}},
 	{name: "replicas", question: "replica.pg.example.test. A", answer: []string{"replica.pg.example.test. 5 A 10.0.0.2"}},
 	{name: "replicas IPv6", question: "replica.pg.example.test. AAAA", answer: []string{"replica.pg.example.test. 5 AAAA 2001:db8::3"}},
 	{name: "member", question: "pg4.pg.example.test. A", answer: []string{"pg4.pg.example.test. 5 A 10.0.0.4"}},

@@ -37,7 +37,7 @@ func (s *staticRecords) claim(pool string, sets []RRset) error {
 				same := name == set.Name && (rs.Type == set.Type || rs.Type == dns.TypeCNAME || set.Type == dns.TypeCNAME)
 				if !s.gone[at] && (same || rs.GivesAway(set.Name)) {
 					s.gone[at] = true
-					faults = append(faults, fmt.Errorf("record %s %s is not served: the name belongs to pool %s", rs.Name, typeName(rs.Type), pool))
+					faults = append(faults, fmt.Errorf("record %s %s is not served because the name belongs to pool %s", rs.Name, typeName(rs.Type), pool))
 				}
 			}
 		}

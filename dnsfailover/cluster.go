@@ -66,7 +66,7 @@ func (b *clusterBuild) build() []RRset {
 	of := len(sets)
 
 	primary := b.alive(append(listOf(b.c.Primary), b.c.Primaries...))
-	txt := fmt.Sprintf("epoch=%d holder=", b.c.Epoch)
+	txt := fmt.Sprintf("epoch=%d primary=", b.c.Epoch)
 	for i, t := range primary {
 		if i > 0 {
 			txt += ","
@@ -116,13 +116,13 @@ func (b *clusterBuild) vacant(sets []RRset, from int, role string, p RolePolicy)
 // policy returns p without what cannot be followed.
 func (b *clusterBuild) policy(role string, p RolePolicy) RolePolicy {
 	for i, value := range []*Policy{&p.WhenEmpty, &p.WhenStale} {
-		field := [...]string{"when-empty", "when-stale"}[i]
+		field := [...]string{"when_empty", "when_stale"}[i]
 		if !value.known() {
-			b.faults = append(b.faults, fmt.Errorf("cluster %q: %s policy %q of %s is unknown; the default applies", b.c.Name, field, *value, role))
+			b.faults = append(b.faults, fmt.Errorf("cluster %q: the %s policy %q for the DNS name of the %s is unknown, so the default policy is used", b.c.Name, field, *value, role))
 			*value = ""
 		}
 		if *value == PolicyFixed && len(p.Fallback) == 0 {
-			b.faults = append(b.faults, fmt.Errorf("cluster %q: %s policy of %s is fixed without a fallback address; the default applies", b.c.Name, field, role))
+			b.faults = append(b.faults, fmt.Errorf("cluster %q: the DNS name of the %s uses the default policy. `%s` is `fixed`, but no fixed address is set", b.c.Name, role, field))
 			*value = ""
 		}
 	}
@@ -146,10 +146,10 @@ func (b *clusterBuild) members(primary RolePolicy) []RRset {
 		owner := label + "." + b.origin
 		err := cmp.Or(checkLabel(label), checkName(owner, false))
 		if label == rolePrimary || label == roleReplica || strings.HasPrefix(label, "_") {
-			err = fmt.Errorf("the name %q is reserved", label)
+			err = fmt.Errorf("the name %q is reserved for the DNS names that Quorate generates", label)
 		}
 		if err != nil {
-			b.faults = append(b.faults, fmt.Errorf("cluster %q: member %q gets no name of its own: %w", b.c.Name, t.Name, err))
+			b.faults = append(b.faults, fmt.Errorf("cluster %q: member %q gets no DNS name: %w", b.c.Name, t.Name, err))
 			continue
 		}
 		b.named[label] = true
@@ -171,7 +171,7 @@ func (b *clusterBuild) role(role string, now, last []Target, p RolePolicy) []RRs
 	}
 	srv := b.set(fqdn(cmp.Or(b.c.Service, defaultService))+owner, dns.TypeSRV, role, p)
 	if err := checkName(srv.Name, false); err != nil {
-		b.faults = append(b.faults, fmt.Errorf("cluster %q: no SRV record for %s: %w", b.c.Name, role, err))
+		b.faults = append(b.faults, fmt.Errorf("cluster %q: cannot publish the SRV record for the %s name: %w", b.c.Name, role, err))
 		return b.addresses(owner, role, now, p)
 	}
 	port := cmp.Or(b.c.Port, defaultPort)

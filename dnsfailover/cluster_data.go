@@ -68,7 +68,7 @@ func (b *clusterBuild) merge(sets []RRset, rs RRset) []RRset {
 	case rs.Type == dns.TypeTXT:
 		sets[at].Values = append(sets[at].Values, rs.Values...)
 	case rs.Type == dns.TypeSRV && rs.Role == rolePrimary:
-		b.faults = append(b.faults, fmt.Errorf("cluster %s: %s SRV is made of the ports of the members: set their port instead", b.c.Name, rs.Name))
+		b.faults = append(b.faults, fmt.Errorf("cluster %s: %s SRV is generated from the ports of the members and cannot be set in `dns_records`. Set the port of each member instead", b.c.Name, rs.Name))
 	}
 	return sets
 }

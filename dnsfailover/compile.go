@@ -28,7 +28,7 @@ func compile(v *View, old *index) (*index, error) {
 			continue
 		}
 		if ix.zones[z.apex] != nil {
-			faults = append(faults, fmt.Errorf("zone %s appears twice in the view; the first one is served", z.apex))
+			faults = append(faults, fmt.Errorf("zone %s appears twice in the DNS data. Only the first definition is served", z.apex))
 			continue
 		}
 		ix.zones[z.apex] = z
@@ -50,7 +50,7 @@ func compileZone(spec *Zone, old *zoneIndex) (*zoneIndex, error) {
 	if old != nil && signsAlike(old.spec, spec) {
 		z.signer = old.signer
 	} else if z.signer, err = newZoneSigner(spec); err != nil {
-		return nil, fmt.Errorf("zone %s is not served, as resolvers would take unsigned answers for forged: %w", z.apex, err)
+		return nil, fmt.Errorf("zone %s is not served because it cannot be signed with DNSSEC: %w", z.apex, err)
 	}
 	z.signed = z.signer != nil
 	if old != nil && old.signer != z.signer {

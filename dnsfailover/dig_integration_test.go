@@ -38,7 +38,7 @@ func TestDig(t *testing.T) {
 	}{
 		{args: "+norec primary.pg.example.test A", want: []string{`NOERROR`, `flags: qr aa;`, `primary\.pg\.example\.test\.\s+5\s+IN\s+A\s+10\.0\.0\.1`, `udp: 1232`}},
 		{args: "+norec +tcp primary.pg.example.test A", want: []string{`flags: qr aa;`, `10\.0\.0\.1`}},
-		{args: "+rec primary.pg.example.test TXT", want: []string{`flags: qr aa rd;`, `"epoch=7 holder=pg1"`}},
+		{args: "+rec primary.pg.example.test TXT", want: []string{`flags: qr aa rd;`, `"epoch=7 primary=pg1"`}},
 		{args: "+norec _postgresql._tcp.primary.pg.example.test SRV", want: []string{`SRV\s+0 1 5432 pg1\.pg\.example\.test\.`, `ADDITIONAL: 2`}},
 		{args: "+norec no.example.test", want: []string{`NXDOMAIN`, `example\.test\.\s+7\s+IN\s+SOA`}},
 		{args: "+norec deep.example.test", want: []string{`NOERROR`, `ANSWER: 0, AUTHORITY: 1`}},

@@ -92,18 +92,18 @@ func (k SigningKey) load(apex string, ttl uint32) (loadedKey, error) {
 	case algorithm == dns.ECDSAP256SHA256:
 		private, err := ecdsa.ParseRawPrivateKey(elliptic.P256(), raw)
 		if err != nil {
-			return loadedKey{}, fmt.Errorf("it is no key of P-256: %w", err)
+			return loadedKey{}, fmt.Errorf("the key is not a valid P-256 key: %w", err)
 		}
 		point, err := private.PublicKey.Bytes()
 		if err != nil {
-			return loadedKey{}, fmt.Errorf("it is no key of P-256: %w", err)
+			return loadedKey{}, fmt.Errorf("the key is not a valid P-256 key: %w", err)
 		}
 		public, signer = point[1:], private // RFC 6605 section 4: without the leading byte
 	case algorithm == dns.ED25519 && len(raw) == ed25519.SeedSize:
 		private := ed25519.NewKeyFromSeed(raw)
 		public, signer = private.Public().(ed25519.PublicKey), private
 	default:
-		return loadedKey{}, errors.New("it is not of algorithm 13 (ECDSAP256SHA256) or 15 (ED25519)")
+		return loadedKey{}, errors.New("the key must use algorithm 13 (ECDSAP256SHA256) or 15 (ED25519)")
 	}
 	record.PublicKey = base64.StdEncoding.EncodeToString(public)
 	return loadedKey{SigningKey: k, record: record, signer: deterministic{signer}, tag: record.KeyTag()}, nil
@@ -118,15 +118,15 @@ func parsePrivateKey(text string) (algorithm uint8, key []byte, err error) {
 		}
 	}
 	if !strings.HasPrefix(fields["Private-key-format"], "v1.") {
-		return 0, nil, errors.New("it is no private key file: the line Private-key-format: v1.x is missing")
+		return 0, nil, errors.New("the file is not a DNSSEC private key file. The line `Private-key-format: v1.x` is missing")
 	}
 	number, _, _ := strings.Cut(fields["Algorithm"], " ")
 	n, err := strconv.ParseUint(number, 10, 8)
 	if err != nil {
-		return 0, nil, fmt.Errorf("its algorithm %q is not a number", fields["Algorithm"])
+		return 0, nil, fmt.Errorf("the Algorithm field of the key (%q) is not a number", fields["Algorithm"])
 	}
 	if key, err = base64.StdEncoding.DecodeString(fields["PrivateKey"]); err != nil {
-		return 0, nil, errors.New("its PrivateKey is not base64") // without the key in the message
+		return 0, nil, errors.New("the PrivateKey field of the key is not valid base64") // without the key in the message
 	}
 	return uint8(n), key, nil
 }
@@ -149,7 +149,7 @@ func (k SigningKey) DS(zone string) (string, error) {
 	}
 	ds := loaded.record.ToDS(dns.SHA256)
 	if ds == nil {
-		return "", fmt.Errorf("%q is no name of a zone", zone)
+		return "", fmt.Errorf("%q is not a valid zone name", zone)
 	}
 	return ds.String(), nil
 }
@@ -184,7 +184,8 @@ func newZoneSigner(z *Zone) (*zoneSigner, error) {
 		sep = sep || k.SEP && !k.Published
 	}
 	if len(faults) == 0 && !sep {
-		faults = append(faults, fmt.Errorf("zone %s: no key with sep signs: the parent's DS record would name nothing", zs.apex))
+		faults = append(faults, fmt.Errorf("zone %s has no active key-signing key. "+
+			"In witnessd.yaml, set `ksk: true` on one key in `dns.keys`. That key must not be `publish_only`", zs.apex))
 	}
 	if len(faults) > 0 {
 		return nil, errors.Join(faults...)
@@ -249,7 +250,7 @@ func (zs *zoneSigner) sign(rrs, earlier, sigs []dns.RR) ([]dns.RR, error) {
 	for _, k := range zs.signers(rrs[0].Header().Rrtype) {
 		sig, err := zs.signWith(k, rrs)
 		if err != nil {
-			return nil, fmt.Errorf("zone %s: signing %s %s: %w", zs.apex, rrs[0].Header().Name, typeName(rrs[0].Header().Rrtype), err)
+			return nil, fmt.Errorf("zone %s: cannot sign %s %s: %w", zs.apex, rrs[0].Header().Name, typeName(rrs[0].Header().Rrtype), err)
 		}
 		out = append(out, sig)
 	}

@@ -74,14 +74,14 @@ func NewEditor(zones []ZoneSpec, clusters []ClusterView) *Editor {
 
 func (e *Editor) enrol(c *cluster, zone *Zone) error {
 	if zone == nil {
-		return fmt.Errorf("cluster %q is not published: there is no zone %q", c.view.Name, c.view.Zone)
+		return fmt.Errorf("cluster %q is not published because zone %q does not exist", c.view.Name, c.view.Zone)
 	}
 	if err := cmp.Or(checkLabel(c.view.Name), checkName(fqdn(c.view.Name+"."+zone.Name), false)); err != nil {
 		return fmt.Errorf("cluster %q is not published: %w", c.view.Name, err)
 	}
 	r := e.rosters[zone.Name]
 	if _, twice := r.place[c.label()]; twice {
-		return fmt.Errorf("cluster %q of zone %s appears twice; the first one is published", c.view.Name, zone.Name)
+		return fmt.Errorf("cluster %q of zone %s appears twice. Only the first definition is published", c.view.Name, zone.Name)
 	}
 	c.zone, r.place[c.label()], r.clusters = zone, 0, append(r.clusters, c)
 	return nil
@@ -200,7 +200,7 @@ func (e *Editor) buildZones() {
 			continue
 		}
 		if _, ok := at[zone.Name]; ok {
-			faults = append(faults, fmt.Errorf("zone %s is configured twice; the first one is served", zone.Name))
+			faults = append(faults, fmt.Errorf("zone %s is configured twice. Only the first definition is served", zone.Name))
 			continue
 		}
 		zone.roster = *e.rosters[zone.Name]

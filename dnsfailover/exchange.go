@@ -70,17 +70,17 @@ func (z *Zone) made(rr dns.RR) string {
 	name := rr.Header().Name
 	switch typ := rr.Header().Rrtype; typ {
 	case dns.TypeSOA:
-		return "the witnesses make it, with a serial from their log"
+		return "the witnesses generate the SOA record and its serial number"
 	case dns.TypeNS:
 		if name == z.Name {
-			return "the name servers are those of the zone's declaration"
+			return "the name servers come from the zone configuration"
 		}
 	case dns.TypeA, dns.TypeAAAA:
 		if slices.ContainsFunc(z.NS, func(ns NameServer) bool { return ns.Name == name }) {
-			return "the address of a name server is that of its declaration"
+			return "the addresses of name servers come from the zone configuration"
 		}
 	case dns.TypeRRSIG, dns.TypeNSEC, dns.TypeNSEC3, dns.TypeNSEC3PARAM, dns.TypeDNSKEY, dns.TypeCDS, dns.TypeCDNSKEY, 65534:
-		return "the witnesses sign with keys of their own" // 65534: BIND's private type, about its signing
+		return "the witnesses generate DNSSEC records with their own keys" // 65534: BIND's private type, about its signing
 	}
 	return ""
 }

@@ -62,9 +62,9 @@ func dataKey(owner, declared string) (setKey, error) {
 	typ, known := dns.StringToType[strings.ToUpper(fields[max(0, len(fields)-1)])]
 	switch {
 	case len(fields) == 0 || len(fields) > 2 || !known:
-		return key, fmt.Errorf("data %q is no type, such as MX, or a name and a type, such as _http._tcp SRV", declared)
+		return key, fmt.Errorf("`dns_records` key %q is invalid. Use a record type, such as `MX`, or a name and a type, such as `_http._tcp SRV`", declared)
 	case !slices.Contains(followTypes, typ):
-		return key, fmt.Errorf("%s records cannot follow a pool or a cluster", typeName(typ))
+		return key, fmt.Errorf("%s records are not supported in `dns_records`", typeName(typ))
 	}
 	key.typ = typ
 	return key, checkName(key.name, true)
@@ -111,7 +111,7 @@ func beside(keys []setKey) ([]setKey, error) {
 		if key.typ != dns.TypeCNAME || !slices.ContainsFunc(keys, other) {
 			return false
 		}
-		faults = append(faults, fmt.Errorf("a CNAME cannot stand beside other records of %s", key.name))
+		faults = append(faults, fmt.Errorf("a CNAME cannot coexist with other records at %s", key.name))
 		return true
 	})
 	return left, errors.Join(faults...)

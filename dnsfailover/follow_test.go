@@ -26,7 +26,7 @@ func TestClusterData(t *testing.T) {
 	view := mustBuild(t, benchZones(), richCluster())
 	checkValues(t, view, "primary.pg.example.test.", dns.TypeMX, "10 pg1.pg")
 	checkValues(t, view, "replica.pg.example.test.", dns.TypeMX, "10 pg2.pg")
-	checkValues(t, view, "primary.pg.example.test.", dns.TypeTXT, `"epoch=7 holder=pg1"`, `"rack of pg1"`)
+	checkValues(t, view, "primary.pg.example.test.", dns.TypeTXT, `"epoch=7 primary=pg1"`, `"rack of pg1"`)
 	checkValues(t, view, "_patroni._tcp.primary.pg.example.test.", dns.TypeSRV, "0 0 8008 pg1.pg", "1 0 8009 pg1.pg")
 	ix := mustCompile(t, view)
 	for _, c := range []testCase{
@@ -82,8 +82,8 @@ func TestClusterDataFaults(t *testing.T) {
 		all.WriteString(f.Error() + "\n")
 	}
 	for _, want := range []string{
-		`pg1: NS records cannot follow`, `pg1: data "a b MX"`, "CNAME cannot stand beside other records of primary.pg.example.test.", `pg1: MX: value "mail": bad MX Pref: "mail"` + "\n",
-		"_postgresql._tcp.primary.pg.example.test. SRV is made of the ports", `pg2: data "WHAT"`, `pg2: x CNAME: value "b b"`, "beside other records of x.primary.pg.example.test.",
+		`pg1: NS records are not supported`, "pg1: `dns_records` key \"a b MX\"", "CNAME cannot coexist with other records at primary.pg.example.test.", `pg1: MX: value "mail": bad MX Pref: "mail"` + "\n",
+		"_postgresql._tcp.primary.pg.example.test. SRV is generated from the ports", "pg2: `dns_records` key \"WHAT\"", `pg2: x CNAME: value "b b"`, "coexist with other records at x.primary.pg.example.test.",
 	} {
 		if strings.Count(all.String(), want) != 1 {
 			t.Errorf("not once %q in\n%s", want, &all)

@@ -167,11 +167,11 @@ func apexSets(z *Zone) []*RRset {
 func (z *zoneIndex) add(rs *RRset) error {
 	name := fqdn(rs.Name)
 	if !within(name, z.apex) {
-		return fmt.Errorf("zone %s: record %s %s lies outside the zone and is not served", z.apex, name, typeName(rs.Type))
+		return fmt.Errorf("zone %s: record %s %s is outside the zone and is not served", z.apex, name, typeName(rs.Type))
 	}
 	n := z.ensure(name)
 	if n.find(rs.Type) != nil {
-		return fmt.Errorf("zone %s: %s %s appears twice in the view; the first one is served", z.apex, name, typeName(rs.Type))
+		return fmt.Errorf("zone %s: %s %s appears twice in the DNS data. Only the first definition is served", z.apex, name, typeName(rs.Type))
 	}
 	s := &set{typ: rs.Type, rules: &rules{terms: terms{
 		managed: rs.Managed, cluster: rs.Cluster,
@@ -214,7 +214,7 @@ func (z *zoneIndex) add(rs *RRset) error {
 		}
 	}
 	if err != nil {
-		return fmt.Errorf("zone %s: %s %s is answered with SERVFAIL: %w", z.apex, name, typeName(rs.Type), err)
+		return fmt.Errorf("zone %s: queries for %s %s return SERVFAIL because the record is invalid: %w", z.apex, name, typeName(rs.Type), err)
 	}
 	return nil
 }
@@ -270,7 +270,7 @@ func parseValue(zone, name string, typ uint16, ttl uint32, value string) (dns.RR
 		return &dns.AAAA{Hdr: header, AAAA: addr.AsSlice()}, nil
 	}
 	if strings.TrimSpace(value) == "" {
-		return nil, fmt.Errorf("a %s record without data", typeName(typ))
+		return nil, fmt.Errorf("the %s record has no data", typeName(typ))
 	}
 	if strings.ContainsAny(value, "\r\n") {
 		return nil, fmt.Errorf("value %q has a line break", value)
@@ -283,7 +283,7 @@ func parseValue(zone, name string, typ uint16, ttl uint32, value string) (dns.RR
 		return nil, fmt.Errorf("value %q: %s", value, strings.TrimPrefix(msg, "dns: "))
 	}
 	if !ok || rr.Header().Rrtype != typ {
-		return nil, fmt.Errorf("value %q is not the data of a %s record", value, typeName(typ))
+		return nil, fmt.Errorf("value %q is not valid data for a %s record", value, typeName(typ))
 	}
 	if err := packable(rr); err != nil {
 		return nil, fmt.Errorf("value %q: %w", value, err)

@@ -68,7 +68,7 @@ func closeAll(pairs []socketPair, secure []*net.TCPListener) {
 func listen(addr string, readers int) (socketPair, error) {
 	want, err := netip.ParseAddrPort(addr)
 	if err != nil {
-		return socketPair{}, fmt.Errorf("DNS address %q: %w", addr, err)
+		return socketPair{}, fmt.Errorf("invalid DNS listen address %q: %w", addr, err)
 	}
 	const tries = 20 // a port that is free for UDP may be taken for TCP
 	for try := 1; ; try++ {
@@ -77,7 +77,7 @@ func listen(addr string, readers int) (socketPair, error) {
 			return p, nil
 		}
 		if want.Port() != 0 || try == tries || !errors.Is(err, syscall.EADDRINUSE) {
-			return socketPair{}, fmt.Errorf("DNS cannot listen on %s: %w%s", addr, err, listenHint(err))
+			return socketPair{}, fmt.Errorf("the DNS server cannot listen on %s: %w%s", addr, err, listenHint(err))
 		}
 	}
 }
@@ -113,11 +113,11 @@ func listenOnce(want netip.AddrPort, readers int) (p socketPair, err error) {
 func listenTLS(addr string) (*net.TCPListener, error) {
 	want, err := netip.ParseAddrPort(addr)
 	if err != nil {
-		return nil, fmt.Errorf("DNS over TLS address %q: %w", addr, err)
+		return nil, fmt.Errorf("invalid DNS over TLS listen address %q: %w", addr, err)
 	}
 	l, err := net.ListenTCP(network("tcp", want), net.TCPAddrFromAddrPort(want))
 	if err != nil {
-		return nil, fmt.Errorf("DNS over TLS cannot listen on %s: %w%s", addr, err, listenHint(err))
+		return nil, fmt.Errorf("the DNS over TLS server cannot listen on %s: %w%s", addr, err, listenHint(err))
 	}
 	return l, nil
 }
@@ -137,7 +137,7 @@ func reportDestination(c *net.UDPConn) error {
 	err4 := ipv4.NewPacketConn(c).SetControlMessage(ipv4.FlagDst|ipv4.FlagInterface, true)
 	err6 := ipv6.NewPacketConn(c).SetControlMessage(ipv6.FlagDst|ipv6.FlagInterface, true)
 	if err4 != nil && err6 != nil { // a socket of one family refuses the other's
-		return fmt.Errorf("ask for destination addresses: %w", errors.Join(err4, err6))
+		return fmt.Errorf("cannot enable destination address reporting on the UDP socket: %w", errors.Join(err4, err6))
 	}
 	return nil
 }
@@ -145,11 +145,11 @@ func reportDestination(c *net.UDPConn) error {
 func listenHint(err error) string {
 	switch {
 	case errors.Is(err, syscall.EACCES):
-		return "; ports below 1024 need the capability CAP_NET_BIND_SERVICE"
+		return ". Ports below 1024 require the capability CAP_NET_BIND_SERVICE"
 	case errors.Is(err, syscall.EADDRINUSE):
-		return "; another program has it: see `ss -lnup`, and stop it or choose another address"
+		return ". The address is used by another program. Find it with `ss -lnup` and stop it, or choose another address"
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
-		return "; no interface has this address: correct it, or wait for the network"
+		return ". No network interface has this address. Correct the address, or wait until the network is up"
 	}
 	return ""
 }
@@ -161,6 +161,6 @@ func (s *Server) retry(ctx context.Context, op string, err error) bool {
 	if ctx.Err() != nil || errors.Is(err, net.ErrClosed) {
 		return false
 	}
-	s.cfg.Log.Warn("DNS socket error, trying again", "op", op, "err", err)
+	s.cfg.Log.Warn("DNS socket error, retrying", "op", op, "err", err)
 	return retry.Sleep(ctx, 100*time.Millisecond)
 }

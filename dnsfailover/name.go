@@ -70,16 +70,16 @@ func checkLabel(label string) error {
 		return errors.New("empty label")
 	}
 	if len(label) > 63 {
-		return fmt.Errorf("label %q has %d characters, at most 63 are allowed", label, len(label))
+		return fmt.Errorf("label %q has %d characters, but the limit is 63", label, len(label))
 	}
 	if label[0] == '-' || label[len(label)-1] == '-' {
-		return fmt.Errorf("label %q begins or ends with a hyphen", label)
+		return fmt.Errorf("label %q starts or ends with a hyphen", label)
 	}
 	for i := range len(label) {
 		c := label[i]
 		ok := c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_'
 		if !ok {
-			return fmt.Errorf("label %q has the character %q; use letters, digits, '-' and '_'", label, c)
+			return fmt.Errorf("label %q contains the invalid character %q. Use letters, digits, '-' and '_'", label, c)
 		}
 	}
 	return nil
@@ -90,10 +90,10 @@ func checkLabel(label string) error {
 func checkName(name string, wildcard bool) error {
 	trimmed := strings.TrimSuffix(name, ".")
 	if trimmed == "" {
-		return errors.New("the root is not a name for this server")
+		return errors.New("the DNS root (.) is not allowed as a name")
 	}
 	if len(trimmed) > 253 {
-		return fmt.Errorf("name %q has %d characters, at most 253 are allowed", name, len(trimmed))
+		return fmt.Errorf("name %q has %d characters, but the limit is 253", name, len(trimmed))
 	}
 	for i, label := range strings.Split(trimmed, ".") {
 		if i == 0 && wildcard && label == "*" {
@@ -109,19 +109,19 @@ func checkName(name string, wildcard bool) error {
 // checkOwner reports why no record can stand at a fully qualified name. A label may have any character, RFC 2181 section 11.
 func checkOwner(name string) error {
 	if name == "." {
-		return errors.New("the root is not a name for this server")
+		return errors.New("the DNS root (.) is not allowed as a name")
 	}
 	if strings.Contains(name, "..") || name[0] == '.' {
 		return fmt.Errorf("name %q: empty label", name)
 	}
 	if i := strings.IndexFunc(name, func(r rune) bool { return r <= ' ' || r > '~' }); i >= 0 {
-		return fmt.Errorf("name %q has the character %q: write it as \\%03d", name, name[i], name[i])
+		return fmt.Errorf("name %q contains the character %q, which must be escaped as \\%03d", name, name[i], name[i])
 	}
 	if strings.Contains(strings.TrimPrefix(name, "*."), ".*.") || strings.HasPrefix(name, "*.*.") {
-		return fmt.Errorf("name %q: a label of * is a wildcard, and stands first", name)
+		return fmt.Errorf("name %q: the wildcard label * is allowed only as the first label", name)
 	}
 	if _, err := dns.PackDomainName(name, make([]byte, 256), 0, nil, false); err != nil {
-		return fmt.Errorf("name %q: its labels may have 63 characters, and all of it 255 bytes with one for each label", name)
+		return fmt.Errorf("name %q is too long. The limits are 63 characters per label and 255 bytes in total", name)
 	}
 	return nil
 }

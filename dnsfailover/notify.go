@@ -117,13 +117,13 @@ func (n *notifier) attend(ctx context.Context, e *errand) {
 	case ctx.Err() != nil:
 		return
 	case e.done && e.said:
-		n.log.Info("a secondary has the zone again", "secondary", n.to.Addr, "zone", e.zone.apex, "after", waited.Round(time.Second))
+		n.log.Info("a secondary DNS server has caught up with the zone", "secondary", n.to.Addr, "zone", e.zone.apex, "after", waited.Round(time.Second))
 	case !e.done && waited > expire:
 		e.done = true // it answers for the zone no more, and asks by itself
 	case !e.done && !e.said && (waited > notifyPatient || e.refused):
 		e.said = true
-		n.log.Warn("a secondary does not have the last change, and may name a host that is off: it is told again until it has it",
-			"secondary", n.to.Addr, "key", n.key.Name, "zone", e.zone.apex, "why", e.why)
+		n.log.Warn("a secondary DNS server has an outdated copy of the zone. It may still send clients to a fenced host. Retrying NOTIFY",
+			"secondary", n.to.Addr, "key", n.key.Name, "zone", e.zone.apex, "reason", e.why)
 	}
 	var longest time.Duration
 	for _, e := range n.errands {
@@ -146,11 +146,11 @@ func (n *notifier) tell(ctx context.Context, e *errand) {
 	case ctx.Err() != nil:
 	case err == nil && reply.Rcode == dns.RcodeSuccess:
 		n.sent("acknowledged")
-		e.told, e.refused, e.why = true, false, "it was told, and did not take the zone: it has to reach a witness over TCP"
+		e.told, e.refused, e.why = true, false, "the secondary acknowledged NOTIFY but did not transfer the zone. Check that it can reach a witness over TCP"
 	case reply != nil && reply.Rcode != dns.RcodeSuccess: // one that does not know the key cannot sign this
 		n.sent("refused")
 		e.told, e.refused = true, true
-		e.why = "it refuses NOTIFY (" + dns.RcodeToString[reply.Rcode] + "): it has to allow it from this address with this key"
+		e.why = "the secondary rejected NOTIFY (" + dns.RcodeToString[reply.Rcode] + "). Configure the secondary to accept NOTIFY from the address and TSIG key of this witness"
 	default:
 		n.sent("unanswered")
 		e.why = err.Error()

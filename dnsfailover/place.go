@@ -27,23 +27,23 @@ func (t typesByName) misplaced(apex string, rs *RRset) error {
 	var faults []error
 	for _, typ := range t[rs.Name] {
 		if typ != rs.Type && typ == dns.TypeCNAME {
-			faults = append(faults, fmt.Errorf("a CNAME cannot stand beside other records (%s)", typeName(rs.Type)))
+			faults = append(faults, fmt.Errorf("a CNAME cannot coexist with other records (%s)", typeName(rs.Type)))
 		}
 	}
 	if rs.Type == dns.TypeDS && !t.has(rs.Name, dns.TypeNS) {
-		faults = append(faults, errors.New("a DS record belongs to a delegation, and there is no NS record at this name"))
+		faults = append(faults, errors.New("a DS record requires a delegation, but there is no NS record at this name"))
 	}
 	address := rs.Type == dns.TypeA || rs.Type == dns.TypeAAAA
 	if rs.Name != apex && t.has(rs.Name, dns.TypeNS) && !address && rs.Type != dns.TypeNS && rs.Type != dns.TypeDS {
-		faults = append(faults, errors.New("the name is delegated: only NS, DS and the addresses of its name servers can stand here"))
+		faults = append(faults, errors.New("the name is delegated to other name servers, so only NS, DS and glue (A, AAAA) records are allowed here"))
 	}
 	for name := rs.Name; name != apex && within(name, apex); {
 		name = parent(name)
 		switch {
 		case t.has(name, dns.TypeDNAME):
-			faults = append(faults, fmt.Errorf("nothing can stand below %s, which has a DNAME (RFC 6672 section 2.4)", name))
+			faults = append(faults, fmt.Errorf("no records are allowed below %s, which has a DNAME (RFC 6672 section 2.4)", name))
 		case name != apex && t.has(name, dns.TypeNS) && !address:
-			faults = append(faults, fmt.Errorf("%s is delegated: below it only the addresses of its name servers can stand here", name))
+			faults = append(faults, fmt.Errorf("%s is delegated to other name servers, so only glue (A, AAAA) records are allowed below it", name))
 		}
 	}
 	return errors.Join(faults...)
@@ -54,15 +54,15 @@ func checkAlias(zone *Zone, rs *RRset) error {
 	wild := strings.HasPrefix(rs.Name, "*.")
 	switch {
 	case rs.Type == dns.TypeNS && rs.Name == zone.Name:
-		return errors.New("the server makes SOA and NS at the apex; set them in the zone")
+		return errors.New("the SOA and NS records at the apex are generated from the zone configuration. Remove this record")
 	case rs.Type == dns.TypeDS && rs.Name == zone.Name:
-		return errors.New("the DS record of a zone stands in its parent zone")
+		return errors.New("the DS record of a zone belongs in its parent zone")
 	case rs.Type == dns.TypeCNAME && rs.Name == zone.Name:
-		return errors.New("a CNAME cannot stand at the apex, beside SOA and NS")
+		return errors.New("a CNAME is not allowed at the zone apex")
 	case wild && rs.Type != dns.TypeCNAME: // RFC 4592 sections 4.2 and 4.4
 		return fmt.Errorf("a wildcard cannot have %s records", typeName(rs.Type))
 	case len(rs.Values) > 1 && (rs.Type == dns.TypeCNAME || rs.Type == dns.TypeDNAME):
-		return fmt.Errorf("a %s has exactly one value", typeName(rs.Type))
+		return fmt.Errorf("a %s must have exactly one value", typeName(rs.Type))
 	}
 	return nil
 }

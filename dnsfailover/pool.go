@@ -113,7 +113,7 @@ func poolSets(zone *Zone, p *PoolView) ([]RRset, error) {
 		return nil, fmt.Errorf("pool %q is not published: %w", p.Name, err)
 	}
 	if !within(b.owner, zone.Name) {
-		return nil, fmt.Errorf("pool %q is not published: its name %s lies outside zone %s", p.Name, b.owner, zone.Name)
+		return nil, fmt.Errorf("pool %q is not published because its name %s is outside zone %s", p.Name, b.owner, zone.Name)
 	}
 	keys, err := b.keys()
 	var sets []RRset

@@ -184,7 +184,7 @@ func (c fenceCheck) answer(t *testing.T, name string, typ uint16, a answer) (add
 			}
 			continue
 		case *dns.TXT:
-			_, holder, _ := strings.Cut(rr.Txt[0], "holder=")
+			_, holder, _ := strings.Cut(rr.Txt[0], "primary=")
 			_, cluster, _ := strings.Cut(rr.Hdr.Name, "primary.")
 			if c.names[holder+"."+cluster] {
 				t.Errorf("%s %s names the fenced holder %s", name, typeName(typ), holder)

@@ -103,7 +103,7 @@ func (r *recordReader) entries(text string) []entry {
 		switch {
 		case c == '\n':
 			if quoted {
-				r.fault(line, "a text in quotes does not end in its line")
+				r.fault(line, "missing closing quote on this line")
 			}
 			line++
 			quoted, escaped, comment = false, false, false
@@ -134,7 +134,7 @@ func (r *recordReader) entries(text string) []entry {
 			depth++
 			b.WriteByte(' ')
 		case c == ')' && depth == 0:
-			r.fault(line, "a ) without its (")
+			r.fault(line, "closing parenthesis without an opening parenthesis")
 		case c == ')':
 			depth--
 			b.WriteByte(' ')
@@ -143,9 +143,9 @@ func (r *recordReader) entries(text string) []entry {
 		}
 	}
 	if depth > 0 {
-		r.fault(first, "a ( that begins here has no )")
+		r.fault(first, "the parenthesis opened in this record is never closed")
 	} else if quoted {
-		r.fault(line, "a text in quotes does not end in its line")
+		r.fault(line, "missing closing quote on this line")
 	}
 	flush()
 	return out
@@ -155,17 +155,17 @@ func (r *recordReader) directive(e entry) {
 	fields := fieldsOf(e.text)
 	switch word := strings.ToUpper(fields[0]); {
 	case word == "$INCLUDE":
-		r.fault(e.line, "$INCLUDE is not followed: put the records themselves here")
+		r.fault(e.line, "$INCLUDE is not supported. Paste the included records here")
 	case word == "$GENERATE":
-		r.fault(e.line, "$GENERATE is not expanded: put the records themselves here; `named-compilezone` writes them out")
+		r.fault(e.line, "$GENERATE is not supported. Expand the records with `named-compilezone` and paste them here")
 	case word != "$ORIGIN" && word != "$TTL":
-		r.fault(e.line, "there is no directive %s, only $ORIGIN and $TTL", fields[0])
+		r.fault(e.line, "unknown directive %s. Only $ORIGIN and $TTL are supported", fields[0])
 	case len(fields) != 2:
-		r.fault(e.line, "%s takes one value", word)
+		r.fault(e.line, "%s requires exactly one value", word)
 	case word == "$TTL":
 		ttl, ok := parseTTL(fields[1])
 		if !ok {
-			r.fault(e.line, "%q is no TTL: write seconds, or a number with s, m, h, d or w", fields[1])
+			r.fault(e.line, "%q is not a valid TTL. Use seconds, or a number with the unit s, m, h, d or w", fields[1])
 			return
 		}
 		r.ttl = ttl
@@ -206,7 +206,7 @@ func (r *recordReader) record(e entry) {
 	text := e.text
 	if text[0] == ' ' || text[0] == '\t' {
 		if r.owner == "" {
-			r.fault(e.line, "this record has no name, and none stands before it")
+			r.fault(e.line, "this record has no name, and there is no previous record to inherit a name from")
 			return
 		}
 		text = r.owner + " " + text
@@ -225,7 +225,7 @@ func (r *recordReader) record(e entry) {
 	rr.Header().Name = name
 	if r.foreign != nil {
 		if why := r.foreign(rr); why != "" {
-			r.notes = append(r.notes, RecordFault{e.line, fmt.Sprintf("%s %s is left out: %s", name, typeName(rr.Header().Rrtype), why)})
+			r.notes = append(r.notes, RecordFault{e.line, fmt.Sprintf("%s %s is skipped because %s", name, typeName(rr.Header().Rrtype), why)})
 			return
 		}
 	}
@@ -254,13 +254,13 @@ func (r *recordReader) parse(text string) (dns.RR, error) {
 		return nil, errors.New(worded(strings.TrimPrefix(msg, "dns: ")))
 	}
 	if !ok {
-		return nil, errors.New("this is no record: write name, TTL, type and data")
+		return nil, errors.New("invalid record. Use the format NAME [TTL] TYPE DATA")
 	}
 	if class := rr.Header().Class; class != dns.ClassINET {
-		return nil, fmt.Errorf("class %s is not served, only IN", dns.Class(class))
+		return nil, fmt.Errorf("class %s is not supported. Only class IN is served", dns.Class(class))
 	}
 	if hollow(rr, text) {
-		return nil, fmt.Errorf("%s record without data", typeName(rr.Header().Rrtype))
+		return nil, fmt.Errorf("the %s record has no data", typeName(rr.Header().Rrtype))
 	}
 	return rr, packable(rr)
 }

@@ -90,9 +90,9 @@ $ORIGIN a..b
 z TXT ( "x"
 `, "\n")
 	want := map[int]string{
-		1: "no name", 2: "$INCLUDE is not followed", 3: "$GENERATE is not expanded", 4: "is no TTL", 5: "takes one value", 6: "no directive $NOPE",
-		7: "is no IPv4 address", 8: "class CH", 9: "MX record without data", 10: "quotes", 11: ") without its (", 12: "NOSUCH", 13: "makes SOA", 14: "makes SOA and NS", 15: "", 16: "CNAME cannot stand beside",
-		17: "outside the zone", 18: "set with the name server", 19: "is a wildcard, and stands first", 20: "is too much", 21: "DNSSEC", 22: "empty label", 23: "has no )",
+		1: "no name", 2: "$INCLUDE is not supported", 3: "$GENERATE is not supported", 4: "is not a valid TTL", 5: "requires exactly one value", 6: "unknown directive $NOPE",
+		7: "is not an IPv4 address", 8: "class CH", 9: "MX record has no data", 10: "closing quote", 11: "without an opening parenthesis", 12: "NOSUCH", 13: "SOA and NS records at the apex", 14: "SOA and NS records at the apex", 15: "", 16: "CNAME cannot coexist",
+		17: "outside the zone", 18: "set in the `ns` list", 19: "allowed only as the first label", 20: "is unexpected text", 21: "DNSSEC", 22: "empty label", 23: "is never closed",
 	}
 	_, faults := ParseRecords(recordZone(), text)
 	got := map[int]string{}
@@ -183,7 +183,7 @@ www    CNAME mail.a.test.
 		t.Errorf("got\n%swant\n%s", got, want)
 	}
 	all := fmt.Sprint(notes)
-	for _, want := range []string{"a.test. SOA is left out", "a.test. NS is left out", "RRSIG is left out", "ns.a.test. A is left out"} {
+	for _, want := range []string{"a.test. SOA is skipped", "a.test. NS is skipped", "RRSIG is skipped", "ns.a.test. A is skipped"} {
 		if !strings.Contains(all, want) {
 			t.Errorf("no note %q in\n%s", want, all)
 		}

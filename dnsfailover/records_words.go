@@ -16,21 +16,21 @@ func worded(msg string) string {
 		typ, part, got := m[1], m[2], m[3]
 		switch {
 		case typ == "owner" && part == "name":
-			return fmt.Sprintf("%q is no domain name", got)
+			return fmt.Sprintf("%q is not a valid domain name", got)
 		case strings.TrimSpace(got) == "":
-			return fmt.Sprintf("%s: %s is missing", typ, part)
+			return fmt.Sprintf("%s: the field %s is missing", typ, part)
 		case typ == "A":
-			return fmt.Sprintf("%q is no IPv4 address", got)
+			return fmt.Sprintf("%q is not an IPv4 address", got)
 		case typ == "AAAA":
-			return fmt.Sprintf("%q is no IPv6 address", got)
+			return fmt.Sprintf("%q is not an IPv6 address", got)
 		}
-		return fmt.Sprintf("%s: %q stands where %s is expected", typ, got, part)
+		return fmt.Sprintf("%s: %q is not valid for the field %s", typ, got, part)
 	}
 	if got, ok := strings.CutPrefix(msg, "not a TTL: "); ok {
-		return got + " is no type, class or TTL"
+		return got + " is not a record type, class or TTL"
 	}
 	if got, ok := strings.CutPrefix(msg, "garbage after rdata: "); ok {
-		return got + " is too much: the record is complete before it"
+		return got + " is unexpected text after the end of the record"
 	}
 	return msg
 }

@@ -47,7 +47,7 @@ func resolve(ix *index, age time.Duration, q dns.Question, do bool) answer {
 // resolveFor is resolve for a client: its address, or the network for which a resolver asks.
 func resolveFor(ix *index, age time.Duration, q dns.Question, do bool, client netip.Addr) answer {
 	if ix == nil {
-		return answer{rcode: dns.RcodeServerFailure, ede: &extendedError{dns.ExtendedErrorCodeNotReady, "no state yet"}}
+		return answer{rcode: dns.RcodeServerFailure, ede: &extendedError{dns.ExtendedErrorCodeNotReady, "zone data not loaded yet"}}
 	}
 	name := fqdn(q.Name)
 	z := ix.zoneOf(name)
@@ -55,7 +55,7 @@ func resolveFor(ix *index, age time.Duration, q dns.Question, do bool, client ne
 		return answer{rcode: dns.RcodeRefused, ede: &extendedError{dns.ExtendedErrorCodeNotAuthoritative, ""}}
 	}
 	if q.Qtype == dns.TypeAXFR || q.Qtype == dns.TypeIXFR {
-		return answer{rcode: dns.RcodeRefused, ede: &extendedError{dns.ExtendedErrorCodeProhibited, "no transfers"}}
+		return answer{rcode: dns.RcodeRefused, ede: &extendedError{dns.ExtendedErrorCodeProhibited, "zone transfer not allowed"}}
 	}
 	r := resolution{ix: ix, age: age, do: do, client: client}
 	r.out.authoritative = true
@@ -189,7 +189,7 @@ func (r *resolution) judge(n *node, s *set) (rrs, sigs []dns.RR, ok bool) {
 	if s != nil && len(rrs) == 0 {
 		switch s.whenEmpty {
 		case PolicyServFail:
-			r.note(dns.ExtendedErrorCodeOther, "no target for "+s.cluster)
+			r.note(dns.ExtendedErrorCodeOther, "no target available for "+s.cluster)
 			return nil, nil, false
 		case PolicyFixed:
 			return s.fallback, s.fallbackSigs, true

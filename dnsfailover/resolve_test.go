@@ -112,7 +112,7 @@ const (
 	primarySRV   = "_postgresql._tcp.primary.pg.example.test. "
 	goodRecord   = "primary.pg.example.test. 5 A 10.0.0.1"
 	fixedRecord  = "primary.pg.example.test. 5 A 10.9.9.9"
-	noHolderText = `primary.pg.example.test. 5 TXT "epoch=7 holder="`
+	noHolderText = `primary.pg.example.test. 5 TXT "epoch=7 primary="`
 )
 
 func servfail(q string, ede int) testCase {

@@ -22,7 +22,7 @@ func Rewrite(zone string, declared, written []RRset, changes []dns.RR) (next []R
 		made := typ == dns.TypeSOA || typ == dns.TypeNS && name == w.apex // RFC 2136 section 3.4.2: not for updates to take away
 		switch {
 		case rr.Header().Class == dns.ClassINET && made:
-			err = fmt.Errorf("%w: SOA and NS of the zone are made from its declaration", ErrRefused)
+			err = fmt.Errorf("%w: the SOA and NS records are generated from the zone configuration and cannot be updated", ErrRefused)
 		case rr.Header().Class == dns.ClassINET:
 			w.add(rr)
 		case made:
@@ -99,7 +99,7 @@ func (w *rewriter) remove(name string, typ uint16, rr dns.RR) error {
 	}
 	for i := range w.declared {
 		if hit(&w.declared[i]) {
-			return fmt.Errorf("%w: %s %s is declared in the configuration", ErrRefused, name, typeName(w.declared[i].Type))
+			return fmt.Errorf("%w: %s %s is defined in the configuration and cannot be deleted by a dynamic update", ErrRefused, name, typeName(w.declared[i].Type))
 		}
 	}
 	for i := range w.sets {

@@ -160,7 +160,7 @@ func (z *Zone) clearRecords() error {
 			}
 		}
 		if c != nil {
-			faults = append(faults, fmt.Errorf("record %s %s is not served: the names below %s belong to a cluster", rs.Name, typeName(rs.Type), c.origin()))
+			faults = append(faults, fmt.Errorf("record %s %s is not served. The names below %s are reserved for the records that Quorate generates for a cluster", rs.Name, typeName(rs.Type), c.origin()))
 		}
 		return c != nil
 	})
@@ -173,7 +173,7 @@ func (z *Zone) clearServers() error {
 	for i := range z.NS {
 		if c := z.above(z.NS[i].Name); c != nil {
 			z.NS[i].Addrs = nil
-			faults = append(faults, fmt.Errorf("name server %s gets no address: the names below %s belong to a cluster", z.NS[i].Name, c.origin()))
+			faults = append(faults, fmt.Errorf("name server %s gets no address record. The names below %s are reserved for a cluster. Rename the name server", z.NS[i].Name, c.origin()))
 		}
 	}
 	return errors.Join(faults...)

@@ -89,24 +89,24 @@ type published struct {
 func NewServer(cfg Config) (*Server, error) {
 	var faults []error
 	if cfg.Source == nil {
-		faults = append(faults, errors.New("no source of views"))
+		faults = append(faults, errors.New("no source of zone data is configured"))
 	}
 	if len(cfg.Addrs) == 0 {
-		faults = append(faults, errors.New("no address to listen on"))
+		faults = append(faults, errors.New("no listen address is configured"))
 	}
 	if len(cfg.TLSAddrs) > 0 && cfg.TLS == nil {
-		faults = append(faults, errors.New("DNS over TLS needs a certificate"))
+		faults = append(faults, errors.New("DNS over TLS requires a certificate"))
 	}
 	for _, a := range slices.Concat(cfg.Addrs, cfg.TLSAddrs) {
 		if _, err := netip.ParseAddrPort(a); err != nil {
-			faults = append(faults, fmt.Errorf("address %q is not ip:port: %w", a, err))
+			faults = append(faults, fmt.Errorf("address %q is not of the form ip:port: %w", a, err))
 		}
 	}
 	keys, keysErr := cfg.Transfer.keyring()
 	writers, writersErr := newKeyring(cfg.Updates.Keys)
 	err := errors.Join(append(faults, keysErr, writersErr)...)
 	if err != nil {
-		return nil, fmt.Errorf("DNS server configuration: %w", err)
+		return nil, fmt.Errorf("invalid DNS server configuration: %w", err)
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	if cfg.Registerer == nil {
@@ -130,7 +130,7 @@ func NewServer(cfg Config) (*Server, error) {
 	}
 	s.metrics, s.tallies, err = newMetrics(cfg.Registerer, s.viewAge, cfg.Source.Contact)
 	if err != nil {
-		return nil, fmt.Errorf("DNS server metrics: %w", err)
+		return nil, fmt.Errorf("cannot register the DNS server metrics: %w", err)
 	}
 	for _, to := range cfg.Transfer.Notify {
 		s.notifiers = append(s.notifiers, &notifier{
@@ -157,7 +157,7 @@ func (s *Server) Addrs() []netip.AddrPort { return s.addrs }
 // means that an address cannot be listened on.
 func (s *Server) Run(ctx context.Context) error {
 	if s.running.Swap(true) {
-		return errors.New("this DNS server has been run before; make a new one")
+		return errors.New("this DNS server has already been started")
 	}
 	_ = panics.Catch(func() { s.publish(s.cfg.Source.View()) }) // After a panic, follow tries again.
 	pairs, secure, err := s.listenAll()
@@ -190,7 +190,7 @@ func (s *Server) Run(ctx context.Context) error {
 		return nil
 	})
 	close(s.ready)
-	s.cfg.Log.Info("DNS server listens", "addrs", s.addrs, "tls", s.tlsAddrs)
+	s.cfg.Log.Info("DNS server is listening", "addrs", s.addrs, "tls", s.tlsAddrs)
 	err = group.Wait()
 	for range cap(s.updates) {
 		s.updates <- struct{}{} // when the updates that are under way have ended
@@ -236,7 +236,7 @@ func (s *Server) publish(v *View) {
 		return
 	}
 	if old != nil && v.Index < old.ix.view.Index {
-		s.cfg.Log.Warn("DNS view ignored: it is older than the one being served",
+		s.cfg.Log.Warn("ignoring DNS data that is older than the data being served",
 			"index", v.Index, "serving", old.ix.view.Index)
 		return
 	}
@@ -248,7 +248,7 @@ func (s *Server) publish(v *View) {
 	s.metrics.faults.Set(0)
 	if err != nil {
 		s.metrics.faults.Set(1)
-		s.cfg.Log.Error("DNS view has faults: the names concerned are not served, or answered with SERVFAIL; correct the zone configuration",
+		s.cfg.Log.Error("some DNS names are not served or return SERVFAIL because of errors. Correct the zone configuration",
 			"index", v.Index, "err", err)
 	}
 	if old != nil {
@@ -299,7 +299,7 @@ func (s *Server) handle(query []byte, via transport, client netip.Addr, now cloc
 	var reply []byte
 	var res result
 	if sig != nil && sig.fault != 0 {
-		s.cfg.Denied("", "wrong signature", client.String())
+		s.cfg.Denied("", "invalid TSIG signature", client.String())
 		reply, res = sig.refuse(query)
 	} else {
 		r.reserve, r.transfers = sig.room(), !writer && s.cfg.Transfer.may(client, sig)

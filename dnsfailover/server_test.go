@@ -275,7 +275,7 @@ func TestMetrics(t *testing.T) {
 		`quorate_dns_queries_total{rcode="NOERROR",transport="udp",type="A"}`:      2,
 		`quorate_dns_queries_total{rcode="NXDOMAIN",transport="udp",type="other"}`: 1,
 		`quorate_dns_view_index{}`:          42,
-		`quorate_dns_view_faulty{}`:         0,
+		`quorate_dns_view_has_errors{}`:     0,
 		`quorate_dns_contact_age_seconds{}`: 3,
 	} {
 		// A reply leaves the socket after it has been counted.

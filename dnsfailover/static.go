@@ -18,7 +18,7 @@ func CheckZone(spec ZoneSpec) []error {
 	for _, ns := range spec.NS {
 		for _, addr := range ns.Addrs {
 			if addr.IsUnspecified() {
-				faults = append(faults, fmt.Errorf("zone %s: name server %s has the address %s, which no resolver can reach", spec.Name, ns.Name, addr))
+				faults = append(faults, fmt.Errorf("zone %s: name server %s has the wildcard address %s. Use an address that resolvers can reach", spec.Name, ns.Name, addr))
 			}
 		}
 	}
@@ -53,7 +53,7 @@ func staticSets(zone *Zone, records []RRset) ([]RRset, []error) {
 			rs.TTL = cmp.Or(rs.TTL, zone.TTL)
 			fault := checkStatic(zone, &rs)
 			if types.has(rs.Name, rs.Type) {
-				fault = errors.Join(fault, errors.New("it appears twice; put all values into one record"))
+				fault = errors.Join(fault, errors.New("the record is defined twice. Put all values into one record"))
 			}
 			if fault != nil {
 				report(&rs, fault)
@@ -81,17 +81,17 @@ func staticSets(zone *Zone, records []RRset) ([]RRset, []error) {
 func checkStatic(zone *Zone, rs *RRset) error {
 	faults := []error{checkOwner(rs.Name)}
 	if !within(rs.Name, zone.Name) {
-		faults = append(faults, errors.New("its name lies outside the zone"))
+		faults = append(faults, errors.New("the name is outside the zone"))
 	}
 	if rs.Managed {
-		faults = append(faults, errors.New("a static record cannot be managed"))
+		faults = append(faults, errors.New("a record from the zone configuration cannot be marked as tracking a cluster or a pool"))
 	}
 	if rs.TTL > 1<<31-1 {
-		faults = append(faults, fmt.Errorf("TTL %d is above 2147483647 (RFC 2181 section 8)", rs.TTL))
+		faults = append(faults, fmt.Errorf("TTL %d exceeds the limit of 2147483647 (RFC 2181 section 8)", rs.TTL))
 	}
 	faults = append(faults, checkType(zone, rs))
 	if len(rs.Values) == 0 {
-		faults = append(faults, errors.New("it has no values"))
+		faults = append(faults, errors.New("the record has no values"))
 	}
 	rrs := rs.rrs
 	if rrs == nil {
@@ -100,7 +100,7 @@ func checkStatic(zone *Zone, rs *RRset) error {
 		faults = append(faults, err)
 	}
 	if size := wireSize(rs.Name, rrs); size > dns.MaxMsgSize-1024 {
-		faults = append(faults, fmt.Errorf("its values need %d bytes, more than one answer holds", size))
+		faults = append(faults, fmt.Errorf("the values need %d bytes, which does not fit into one DNS response", size))
 	}
 	return errors.Join(faults...)
 }
@@ -108,9 +108,9 @@ func checkStatic(zone *Zone, rs *RRset) error {
 func checkType(zone *Zone, rs *RRset) error {
 	switch rs.Type {
 	case dns.TypeSOA:
-		return errors.New("the server makes SOA and NS at the apex; set them in the zone")
+		return errors.New("the SOA and NS records at the apex are generated from the zone configuration. Remove this record")
 	case dns.TypeRRSIG, dns.TypeNSEC, dns.TypeNSEC3, dns.TypeNSEC3PARAM, dns.TypeDNSKEY, dns.TypeCDS, dns.TypeCDNSKEY:
-		return errors.New("DNSSEC records cannot be configured: the keys of the zone make them")
+		return errors.New("DNSSEC records cannot be configured because they are generated from the keys of the zone")
 	case dns.TypeNS, dns.TypeDS, dns.TypeDNAME, dns.TypeCNAME:
 		if err := checkAlias(zone, rs); err != nil {
 			return err
@@ -118,12 +118,12 @@ func checkType(zone *Zone, rs *RRset) error {
 	}
 	// RFC 6895 section 3.1: 0 and OPT are not data, 128 to 255 are meta types.
 	if rs.Type == 0 || rs.Type == dns.TypeOPT || rs.Type >= 128 && rs.Type <= 255 {
-		return errors.New("it is no data type")
+		return errors.New("this record type cannot be stored in a zone")
 	}
 	if rs.Type == dns.TypeA || rs.Type == dns.TypeAAAA || rs.Type == dns.TypeCNAME {
 		inside := func(ns NameServer) bool { return ns.Name == rs.Name }
 		if slices.ContainsFunc(zone.NS, inside) {
-			return errors.New("the addresses of a name server are set with the name server")
+			return errors.New("the address of a name server must be set in the `ns` list of the zone, not as a separate record")
 		}
 	}
 	return nil

@@ -13,13 +13,13 @@ import (
 
 // Trace tells how an answer comes about.
 type Trace struct {
-	Index     uint64      `json:"index" doc:"log index of the last change of an answer"`
+	Index     uint64      `json:"index" doc:"Raft log index of the last change to any DNS response"`
 	Question  string      `json:"question"`
 	Rcode     string      `json:"rcode"`
 	Answer    []string    `json:"answer"`
 	Authority []string    `json:"authority"`
-	Notice    string      `json:"notice,omitempty" doc:"extended error that the answer carries (RFC 8914)"`
-	Steps     []TraceStep `json:"steps" doc:"one for each name on the way"`
+	Notice    string      `json:"notice,omitempty" doc:"extended DNS error in the response (RFC 8914)"`
+	Steps     []TraceStep `json:"steps" doc:"one step for each name that was looked up, including CNAME targets"`
 }
 
 // TraceStep is what one name on the way to an answer is.
@@ -28,11 +28,11 @@ type TraceStep struct {
 	Zone string `json:"zone,omitempty"`
 	How  string `json:"how"`
 	// Of names that follow the state:
-	Cluster string `json:"cluster,omitempty" doc:"the cluster, or the pool, that it follows"`
+	Cluster string `json:"cluster,omitempty" doc:"database cluster or pool that determines the value of the record"`
 	Role    string `json:"role,omitempty"`
-	Epoch   uint64 `json:"epoch,omitempty" doc:"of a cluster; of a pool, the log index of the choice"`
-	Why     string `json:"why,omitempty" doc:"the decision behind it"`
-	Entry   uint64 `json:"entry,omitempty" doc:"log index of that decision"`
+	Epoch   uint64 `json:"epoch,omitempty" doc:"epoch (promotion counter) of the cluster. For a pool, the Raft log index at which its targets were chosen"`
+	Why     string `json:"why,omitempty" doc:"decision that led to the current value of the record"`
+	Entry   uint64 `json:"entry,omitempty" doc:"Raft log index of the decision"`
 	// Static is the set that a static answer was made from; nil for others.
 	Static *RRset `json:"-"`
 }
@@ -59,7 +59,7 @@ func (v *View) unsigned() *index {
 func (s *Server) Trace(name, typ string, client netip.Addr) (*Trace, error) {
 	p := s.current.Load()
 	if p == nil {
-		return nil, errors.New("the DNS server has no state to answer from yet")
+		return nil, errors.New("the DNS server has not loaded its zone data yet")
 	}
 	return p.ix.trace(name, typ, s.cfg.Source.Contact(), client)
 }
@@ -68,11 +68,11 @@ func (ix *index) trace(name, typ string, age time.Duration, client netip.Addr) (
 	qtype, known := dns.StringToType[strings.ToUpper(typ)]
 	if !known {
 		if _, err := fmt.Sscanf(strings.ToUpper(typ), "TYPE%d", &qtype); err != nil {
-			return nil, fmt.Errorf("there is no record type %q", typ)
+			return nil, fmt.Errorf("unknown record type %q", typ)
 		}
 	}
 	if _, ok := dns.IsDomainName(name); !ok || name == "" {
-		return nil, errors.New("that is no domain name")
+		return nil, errors.New("the name is not a valid domain name")
 	}
 	q := dns.Question{Name: dns.Fqdn(name), Qtype: qtype, Qclass: dns.ClassINET}
 	a := resolveFor(ix, age, q, false, client)
@@ -81,7 +81,7 @@ func (ix *index) trace(name, typ string, age time.Duration, client netip.Addr) (
 		t.Notice = fmt.Sprintf("%d (%s) %s", a.ede.code, dns.ExtendedErrorCodeToString[a.ede.code], a.ede.text)
 	}
 	if a.silent {
-		t.Notice += "; over UDP there is no answer"
+		t.Notice += " (no response is sent over UDP)"
 	}
 	t.Steps = append(t.Steps, ix.step(q.Name, qtype))
 	for _, rr := range a.answer {
@@ -105,13 +105,13 @@ func (ix *index) step(owner string, qtype uint16) TraceStep {
 	name := fqdn(owner)
 	z := ix.zoneOf(name)
 	if z == nil {
-		return TraceStep{Name: owner, How: "it lies in no zone of the witnesses"}
+		return TraceStep{Name: owner, How: "not in any zone that the witnesses serve"}
 	}
 	st := TraceStep{Name: owner, Zone: z.apex}
 	if exit := z.exit(name); exit != nil && !(exit.cut && exit.name == name && qtype == dns.TypeDS) {
-		st.How = exit.name + " is delegated: its name servers answer"
+		st.How = exit.name + " is delegated to other name servers"
 		if !exit.cut {
-			st.How = exit.name + " has a DNAME: the name is looked for below its target"
+			st.How = exit.name + " has a DNAME record, so the lookup continues below its target"
 		}
 		return st
 	}
@@ -122,7 +122,7 @@ func (ix *index) step(owner string, qtype uint16) TraceStep {
 	}
 	from := ""
 	if n.name != name {
-		from = "by the wildcard " + n.name + ", "
+		from = "matches the wildcard " + n.name + ", "
 	}
 	s := n.find(qtype)
 	if qtype == dns.TypeANY {
@@ -134,20 +134,20 @@ func (ix *index) step(owner string, qtype uint16) TraceStep {
 	rs := z.declared(n.name, s)
 	switch {
 	case s == nil:
-		st.How = from + "the name exists and has no such record"
+		st.How = from + "the name exists but has no record of this type"
 	case rs == nil && !slices.Contains([]uint16{dns.TypeSOA, dns.TypeNS, dns.TypeA, dns.TypeAAAA}, s.typ):
-		st.How = from + "made for DNSSEC"
+		st.How = from + "generated for DNSSEC"
 	case rs == nil:
-		st.How = from + "made from the declaration of the zone"
+		st.How = from + "generated from the zone configuration"
 	case !rs.Managed:
-		st.How, st.Static = from+"a static record of the configuration", rs
+		st.How, st.Static = from+"a static record from the configuration", rs
 	default:
-		st.How = fmt.Sprintf("%sit follows the %s of %s", from, rs.Role, rs.Cluster)
+		st.How = fmt.Sprintf("%stracks the %s of cluster %s", from, rs.Role, rs.Cluster)
 		switch rs.Role {
 		case rolePool:
-			st.How = from + "it follows pool " + rs.Cluster
+			st.How = from + "tracks pool " + rs.Cluster
 		case roleMember:
-			st.How = from + "it is that member of " + rs.Cluster
+			st.How = from + "tracks a member of cluster " + rs.Cluster
 		}
 		st.Cluster, st.Role, st.Epoch = rs.Cluster, rs.Role, rs.Epoch
 	}

@@ -16,18 +16,18 @@ func TestTrace(t *testing.T) {
 		age       time.Duration
 		want      string // rcode, then how each name is explained
 	}{
-		{"db.example.test", "a", 0, "NOERROR|a static record|follows the primary of pg"},
-		{"primary.pg.example.test.", "A", time.Minute, "SERVFAIL|follows the primary of pg"},
-		{"pg1.pg.example.test.", "A", 0, "NOERROR|it is that member of pg"},
-		{"x.wild.example.test.", "A", 0, "NOERROR|by the wildcard *.wild.example.test., a static record"},
-		{"apps.example.test.", "MX", 0, "NOERROR|follows pool apps"},
-		{"cdn.example.test.", "A", 0, "NOERROR|follows pool cdn|follows pool share"},
+		{"db.example.test", "a", 0, "NOERROR|a static record|tracks the primary of cluster pg"},
+		{"primary.pg.example.test.", "A", time.Minute, "SERVFAIL|tracks the primary of cluster pg"},
+		{"pg1.pg.example.test.", "A", 0, "NOERROR|tracks a member of cluster pg"},
+		{"x.wild.example.test.", "A", 0, "NOERROR|matches the wildcard *.wild.example.test., a static record"},
+		{"apps.example.test.", "MX", 0, "NOERROR|tracks pool apps"},
+		{"cdn.example.test.", "A", 0, "NOERROR|tracks pool cdn|tracks pool share"},
 		{"www.sub.example.test.", "A", 0, "NOERROR|sub.example.test. is delegated"},
 		{"a.b.old.example.test.", "A", 0, "NOERROR|old.example.test. has a DNAME|a static record"},
 		{"nx.example.test.", "TYPE4711", 0, "NXDOMAIN|does not exist"},
-		{"mail.example.test.", "MX", 0, "NOERROR|has no such record"},
-		{"example.test.", "SOA", 0, "NOERROR|declaration of the zone"},
-		{"other.test.", "A", 0, "REFUSED|no zone of the witnesses"},
+		{"mail.example.test.", "MX", 0, "NOERROR|has no record of this type"},
+		{"example.test.", "SOA", 0, "NOERROR|generated from the zone configuration"},
+		{"other.test.", "A", 0, "REFUSED|not in any zone that the witnesses serve"},
 	} {
 		got, err := view.Trace(tt.name, tt.typ, tt.age, testClient)
 		if err != nil {
@@ -69,7 +69,7 @@ func TestServerTrace(t *testing.T) {
 			t.Errorf("%v: %+v, %v; want %+v", tt, got, err, want)
 		}
 	}
-	if got, err := server.Trace("example.test", "DNSKEY", testClient); err != nil || got.Steps[0].How != "made for DNSSEC" {
+	if got, err := server.Trace("example.test", "DNSKEY", testClient); err != nil || got.Steps[0].How != "generated for DNSSEC" {
 		t.Errorf("%+v, %v", got, err)
 	}
 	if n := testing.AllocsPerRun(10, func() { _, _ = server.Trace("primary.pg7.example.test", "A", testClient) }); n > 200 {

@@ -45,11 +45,11 @@ func (t *Transfer) keyring() (keyring, error) {
 			faults = append(faults, fmt.Errorf("secondary %d has no address", i+1))
 		}
 		if n.Key != "" && ring[fqdn(n.Key)].Name == "" {
-			faults = append(faults, fmt.Errorf("NOTIFY to %s is to be signed with key %q, which is not configured", n.Addr, n.Key))
+			faults = append(faults, fmt.Errorf("cannot sign NOTIFY to %s because the TSIG key %q is not configured", n.Addr, n.Key))
 		}
 	}
 	if len(t.Notify) > 0 && !t.on() {
-		faults = append(faults, errors.New("secondaries are notified, but nobody may transfer: configure keys or allow networks"))
+		faults = append(faults, errors.New("NOTIFY is configured, but no secondary is allowed to transfer zones. Set `dns.transfer.keys` or `dns.transfer.allow`"))
 	}
 	return ring, errors.Join(faults...)
 }
@@ -92,7 +92,7 @@ func (s *Server) transfer(req *dns.Msg, msg []byte, client netip.AddrPort, via t
 	count := func(rcode int) { s.metrics.count(result{qtype: queryType(q.Qtype), rcode: rcode}, via) }
 	sig := s.keys.signatureOf(msg)
 	if sig != nil && sig.fault != 0 {
-		s.cfg.Denied("", "wrong signature", client.String())
+		s.cfg.Denied("", "invalid TSIG signature", client.String())
 		out, res := sig.refuse(msg)
 		s.metrics.count(res, via)
 		return write(out)

@@ -40,7 +40,7 @@ func newKeyring(keys []Key) (keyring, error) {
 		case !slices.Contains(tsigAlgorithms, k.Algorithm):
 			faults = append(faults, fmt.Errorf("TSIG key %s: algorithm %q is not one of hmac-sha224, hmac-sha256, hmac-sha384, hmac-sha512", k.Name, k.Algorithm))
 		case err != nil || len(secret) < 16:
-			faults = append(faults, fmt.Errorf("TSIG key %s: the secret is not base64 of at least 16 bytes; `tsig-keygen` and `keymgr -t` make one", k.Name))
+			faults = append(faults, fmt.Errorf("TSIG key %s: the secret must be at least 16 bytes, encoded in base64. Generate one with `tsig-keygen` or `keymgr -t`", k.Name))
 		case ring[k.Name].Name != "":
 			faults = append(faults, fmt.Errorf("TSIG key %s is configured twice", k.Name))
 		}

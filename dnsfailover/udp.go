@@ -115,7 +115,7 @@ func (s *Server) limitSlow(reply, query []byte, res result, client netip.Addr, n
 func (s *Server) panicked(fault any, via transport, from fmt.Stringer, packet []byte) {
 	_ = panics.Report(fault)
 	s.metrics.dropped.WithLabelValues("panic", string(via)).Inc()
-	s.cfg.Log.Error("DNS packet dropped: answering it failed inside the server; report this packet as a defect",
+	s.cfg.Log.Error("dropped a DNS packet because of an internal error. Report this as a bug and include the packet",
 		"from", from, "panic", fault, "packet", fmt.Sprintf("%x", packet[:min(len(packet), 512)]))
 }
 

@@ -36,7 +36,7 @@ type Change struct {
 
 // The answers of Updates.Write.
 var (
-	ErrMoved   = errors.New("the zone has changed meanwhile")
+	ErrMoved   = errors.New("the zone changed while the update was being processed")
 	ErrRefused = errors.New("refused")
 )
 
@@ -62,7 +62,7 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 	}
 	sig := s.writers.signatureOf(msg)
 	if sig != nil && sig.fault != 0 {
-		s.cfg.Denied("", "wrong signature", client.String())
+		s.cfg.Denied("", "invalid TSIG signature", client.String())
 		count(dns.RcodeNotAuth)
 		out, _ := sig.refuse(msg)
 		return out
@@ -91,7 +91,7 @@ func (s *Server) update(msg []byte, client netip.Addr, via transport) []byte {
 		s.cfg.Updates.Refused(sig.key.Name, req.Question[0].Name, client.String(), why.Error())
 	}
 	if why != nil && s.warnings.Allow(sig.key.Name) {
-		s.cfg.Log.Warn("DNS update not made", "zone", req.Question[0].Name, "key", sig.key.Name, "client", client, "rcode", dns.RcodeToString[reply.Rcode], "err", why)
+		s.cfg.Log.Warn("dynamic DNS update was not applied", "zone", req.Question[0].Name, "key", sig.key.Name, "client", client, "rcode", dns.RcodeToString[reply.Rcode], "err", why)
 	}
 	count(reply.Rcode)
 	out, err := sig.sign(reply)
@@ -109,17 +109,17 @@ func (s *Server) write(req *dns.Msg, by string) (rcode int, why error) {
 	for range updateTries {
 		p := s.current.Load()
 		if p == nil || s.cfg.Source.Contact() > staleNotice {
-			return dns.RcodeServerFailure, errors.New("no contact with a quorum")
+			return dns.RcodeServerFailure, errors.New("this witness has no contact with a quorum")
 		}
 		z := p.ix.zones[zone]
 		if z == nil {
-			return dns.RcodeNotAuth, fmt.Errorf("there is no zone %s", zone)
+			return dns.RcodeNotAuth, fmt.Errorf("zone %s does not exist", zone)
 		}
 		if rcode := z.prerequisites(req.Answer); rcode != dns.RcodeSuccess {
 			return rcode, nil // an answer, not a failure
 		}
 		if rcode := z.prescan(req.Ns); rcode != dns.RcodeSuccess {
-			return rcode, errors.New("the update section is not as RFC 2136 wants it")
+			return rcode, errors.New("the update section is not valid according to RFC 2136")
 		}
 		index, err := s.cfg.Updates.Write(ctx, Change{Zone: zone, Base: p.ix.view.Index, By: by, Records: req.Ns})
 		switch {

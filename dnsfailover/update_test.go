@@ -83,10 +83,10 @@ func TestRewrite(t *testing.T) {
 			m.RemoveName(records(t, "h.a.test. A 0.0.0.0"))
 			m.Insert(records(t, "h.a.test. 5 CNAME x.", "h.a.test. 5 CNAME y."))
 		}, `_acme.www 60 TXT "one"|h 5 CNAME y.`},
-		{"declared", func(m *dns.Msg) { m.RemoveName(records(t, "www.a.test. A 0.0.0.0")) }, "!declared in the configuration"},
-		{"declared, one value", func(m *dns.Msg) { m.Remove(records(t, "www.a.test. A 192.0.2.1")) }, "!declared in the configuration"},
+		{"declared", func(m *dns.Msg) { m.RemoveName(records(t, "www.a.test. A 0.0.0.0")) }, "!defined in the configuration"},
+		{"declared, one value", func(m *dns.Msg) { m.Remove(records(t, "www.a.test. A 192.0.2.1")) }, "!defined in the configuration"},
 		{"SOA and NS stay", func(m *dns.Msg) { m.RemoveRRset(records(t, "a.test. NS x.", "a.test. SOA a. b. 1 2 3 4 5")) }, before},
-		{"new NS", func(m *dns.Msg) { m.Insert(records(t, "a.test. 5 NS x.")) }, "!made from its declaration"},
+		{"new NS", func(m *dns.Msg) { m.Insert(records(t, "a.test. 5 NS x.")) }, "!generated from the zone configuration"},
 	} {
 		next, _, err := Rewrite("a.test", declared, written, updated(t, tt.fill).Ns)
 		if msg, bad := strings.CutPrefix(tt.want, "!"); bad {

@@ -30,7 +30,7 @@ const (
 	PolicyServFail Policy = "servfail"
 	// PolicySilent, for a node without quorum only, leaves a datagram unanswered, as a dead server would: forwarders
 	// hand a SERVFAIL on instead of asking the next server. Over TCP it is SERVFAIL, with the reason.
-	PolicySilent Policy = "silent"
+	PolicySilent Policy = "drop"
 	// PolicyLastGood answers what was last true. A fenced target is left out even so.
 	PolicyLastGood Policy = "last-good"
 	// PolicyFixed answers the fallback values of the record.
@@ -93,7 +93,7 @@ type RRset struct {
 	// MaxStale is how long after the last quorum contact the values may still be
 	// answered; 0 means DefaultMaxStale.
 	MaxStale time.Duration
-	// WhenStale applies after MaxStale: servfail (default), silent, nodata, last-good, fixed.
+	// WhenStale applies after MaxStale: servfail (default), drop, nodata, last-good, fixed.
 	WhenStale Policy
 }
 

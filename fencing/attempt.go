@@ -82,7 +82,7 @@ func (a *attempt) again(ctx context.Context, until time.Time) error {
 func (a *attempt) end() time.Time { return a.log.Started.Add(a.limit) }
 
 func (a *attempt) tooLong(limit time.Duration) error {
-	return fmt.Errorf("not %s within the %v allowed for one device", a.want, limit)
+	return fmt.Errorf("the device did not confirm power-%s within %v", a.want, limit)
 }
 
 // prove takes reading after reading, from r on, until the state is proven. Once it has to last, the long context holds.
@@ -117,7 +117,7 @@ func (a *attempt) prove(ctx, long context.Context, r Reading) error {
 
 // noContact is why a device that says nothing is given up.
 func noContact(t Timing) error {
-	return fmt.Errorf("no answer within the %v allowed for first contact", t.Contact)
+	return fmt.Errorf("the device did not respond within %v on first contact", t.Contact)
 }
 
 // firstContact has one budget for connecting, logging in and the first reading together.
@@ -169,7 +169,7 @@ func (a *attempt) read(ctx context.Context) (Reading, error) {
 		return r, a.gaveUp(context.Cause(ctx))
 	}
 	if silence := time.Since(a.contact); silence >= a.t.Contact {
-		return r, fmt.Errorf("vanished: no answer for %v (%w)", a.t.Contact, err)
+		return r, fmt.Errorf("the device stopped responding (no response for %v): %w", a.t.Contact, err)
 	}
 	return Reading{State: PowerUnknown}, nil
 }
@@ -220,7 +220,7 @@ func (a *attempt) send(ctx context.Context) error {
 	err := order(call)
 	if errors.Is(err, ErrNotSent) {
 		a.unsent++
-		a.log.step("before the command", err)
+		a.log.step("prepare the command", err)
 		a.next = time.Now().Add(a.t.Retry * time.Duration(a.unsent))
 		return nil
 	}
@@ -256,9 +256,9 @@ func (a *attempt) firstSeen() {
 
 func (a *attempt) gaveUp(cause error) error {
 	if a.want == PowerOff && a.last.State == PowerOff && a.effect == none {
-		cause = fmt.Errorf("%w: it reads off, but took no order, so that it may be off for the moment only", cause)
+		cause = fmt.Errorf("%w. The device reports off but accepted no power-off command, so nothing ensures that the host stays off", cause)
 	}
-	return fmt.Errorf("%w; last state %s %q after %d command(s)", cause, a.last.State, clip(a.last.Raw, maxRaw), a.commands)
+	return fmt.Errorf("%w (last state %s, reported as %q, after %d command(s))", cause, a.last.State, clip(a.last.Raw, maxRaw), a.commands)
 }
 
 // withCause puts the reason why ctx ended, where it has, before the error that this produced, unless that says it already.
@@ -270,7 +270,7 @@ func withCause(ctx context.Context, err error) error {
 }
 
 // errPaused is the end of an operation that was stopped longer than it had time.
-var errPaused = errors.New("this process was stopped for longer than the operation may last: somebody else has taken over by now")
+var errPaused = errors.New("no command was sent, because the operation timed out while the witness was suspended")
 
 // overdue says whether the time of an operation is over, although nothing has ended it yet. A process that was stopped
 // wakes up with all of its timers due at once; a command that it sent then could come after a later one of its successor.

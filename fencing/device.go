@@ -27,11 +27,11 @@ type Grade string
 // The grades. This package gives GradeObservedOff, GradeFeedsOff and GradeUnknown; the other two come from a watchdog's
 // time and from a named operator, and exist here so that every proof is recorded in one shape.
 const (
-	GradeObservedOff Grade = "observed-off"        // the machine's own power state was read Off
-	GradeFeedsOff    Grade = "feeds-off"           // every feed of the machine was read Off
-	GradeSelfFenced  Grade = "self-fenced"         // assumed by time: the machine's watchdog must have fired
-	GradeByPerson    Grade = "confirmed-by-person" // a named person says so
-	GradeUnknown     Grade = "unknown"             // nothing is proven
+	GradeObservedOff Grade = "observed-off"          // the machine's own power state was read Off
+	GradeFeedsOff    Grade = "feeds-off"             // every feed of the machine was read Off
+	GradeSelfFenced  Grade = "self-fenced"           // assumed by time: the machine's watchdog must have fired
+	GradeByPerson    Grade = "confirmed-by-operator" // a named person says so
+	GradeUnknown     Grade = "unknown"               // nothing is proven
 )
 
 // Reading is one answer of a device.
@@ -70,9 +70,9 @@ func (p Part) Metered(watts, amperes float64) Part {
 	switch {
 	case p.State != PowerOff:
 	case math.Abs(watts) > NoiseWatts:
-		p.State, p.Raw = PowerUnknown, fmt.Sprintf("%s, but %g W", p.Raw, watts)
+		p.State, p.Raw = PowerUnknown, fmt.Sprintf("%s, but drawing %g W", p.Raw, watts)
 	case math.Abs(amperes) > NoiseAmperes:
-		p.State, p.Raw = PowerUnknown, fmt.Sprintf("%s, but %g A", p.Raw, amperes)
+		p.State, p.Raw = PowerUnknown, fmt.Sprintf("%s, but drawing %g A", p.Raw, amperes)
 	}
 	return p
 }
@@ -106,20 +106,20 @@ func (r Reading) sober() Reading {
 // ErrPermanent marks a fault that no retry cures: wrong credentials, missing privilege, wrong machine, no way to switch
 // off. The sequence goes to the next level at once, and does not hammer a BMC that might lock the account.
 // An Off or On that returns it has certainly not been carried out.
-var ErrPermanent = errors.New("permanent")
+var ErrPermanent = errors.New("permanent error")
 
 // ErrAlready marks the answer of a device that did not take a command because it believes to be in that state already: a BMC
 // does so after a power-off, and while it is still starting and knows nothing of the machine that runs. So "off" proves
 // something only when it lasts (Timing.Linger). A device of several outlets returns it only if no outlet has another error.
-var ErrAlready = errors.New("already so")
+var ErrAlready = errors.New("the device reports that it is already in the requested state")
 
 // ErrUnanswered marks a command that went out and met silence, not a refusal: some PDUs carry it out and answer later than
 // anybody waits. If the device read "on" before, an "off" proves something when it lasts (Timing.Linger).
-var ErrUnanswered = errors.New("sent and not answered")
+var ErrUnanswered = errors.New("the device did not respond")
 
 // ErrNotSent marks a command that a driver could not give yet, because the device did not say what it takes to: it has
 // certainly not been carried out, and is tried again.
-var ErrNotSent = errors.New("nothing was sent")
+var ErrNotSent = errors.New("no command was sent")
 
 // NotSent marks an error that came before the command. One that is final, or says that the device is so already, stays as it is.
 func NotSent(err error) error {
@@ -153,7 +153,7 @@ type Device interface {
 // Readiness tells whether a device could fence now, found out before it is needed.
 type Readiness struct {
 	Reading  Reading  `json:"reading"`
-	Faults   []string `json:"faults,omitempty"`   // each makes Off impossible; says what to do
+	Faults   []string `json:"errors,omitempty"`   // each makes Off impossible; says what to do
 	Warnings []string `json:"warnings,omitempty"` // each deserves attention; Off would still be tried
 	HostName string   `json:"hostname,omitempty"` // as the machine has told its BMC, if the settings do not name it
 }

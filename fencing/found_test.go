@@ -64,7 +64,7 @@ func TestFoundOff(t *testing.T) {
 			if r.Outcome != fencing.Confirmed || len(m.commands) != 1 || took(r) != 20*time.Second {
 				t.Errorf("%s after %v, orders at %v: %s", r.Outcome, took(r), m.commands, r.Reason)
 			}
-			if !r.Evidence.Since.Equal(r.Evidence.Started) || !strings.Contains(r.Reason, "for 20s after the order") {
+			if !r.Evidence.Since.Equal(r.Evidence.Started) || !strings.Contains(r.Reason, "for 20s after the command") {
 				t.Errorf("off since %v: %s", r.Evidence.Since, r.Reason)
 			}
 		})
@@ -75,7 +75,7 @@ func TestFoundOff(t *testing.T) {
 func TestOrderNeverTaken(t *testing.T) {
 	m := &machine{state: always(fencing.PowerOff), offErr: func(int) error { return errors.New("503") }}
 	r := fence(t, fencing.Level{m})
-	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "took no order") {
+	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "accepted no power-off command") {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
 	}
 }

@@ -13,7 +13,7 @@ import (
 // offReadings is how many consecutive Off readings prove it: power states lag and flicker.
 const offReadings = 2
 
-var errLevelFailed = errors.New("stopped: another device of this level failed, so the level cannot prove anything")
+var errLevelFailed = errors.New("canceled because another device of the same fencing level failed")
 
 // Off powers the host off and proves it. The order goes out whatever the devices say first: a host that is found off is
 // confirmed only if it stays so for Timing.Linger after the order, unless its [History] shortens that.
@@ -32,16 +32,16 @@ func Off(ctx context.Context, host Host, t Timing) Result {
 		runs := op.level(ctx, i+1, level, PowerOff)
 		if grade, ok := op.proven(runs); ok {
 			return op.finish(Confirmed, grade, i+1, fmt.Sprintf(
-				"%s is off: level %d (%s) read Off %s; what it held may be released.", host.Name, i+1, names(level), howOften(runs)))
+				"%s is confirmed off. Fencing level %d (%s) reported off %s.", host.Name, i+1, names(level), howOften(runs)))
 		}
 	}
 	if !op.sent {
 		return op.finish(Refused, GradeUnknown, 0, fmt.Sprintf(
-			"%s was not powered off, because no device accepted the command: %s. %s",
+			"%s was not powered off because no device accepted the command. %s. %s",
 			host.Name, op.failures(), op.advice(host.Name)))
 	}
 	return op.finish(Unknown, GradeUnknown, 0, fmt.Sprintf(
-		"the power-off of %s is not confirmed: %s. %s", host.Name, op.failures(), op.advice(host.Name)))
+		"%s may still be running. %s. %s", host.Name, op.failures(), op.advice(host.Name)))
 }
 
 // operation collects what all levels of one operation did.
@@ -70,7 +70,7 @@ func newOperation(host Host, t Timing) *operation {
 
 func (op *operation) deadline(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeoutCause(ctx, op.t.Operation,
-		fmt.Errorf("the %v allowed for the whole operation are over", op.t.Operation))
+		fmt.Errorf("the power operation timed out after %v", op.t.Operation))
 }
 
 func (op *operation) record(r *run) {
@@ -79,7 +79,7 @@ func (op *operation) record(r *run) {
 	if r.err != nil {
 		r.log.Error = clip(r.err.Error(), maxText)
 		if r.log.Stopped = errors.Is(r.err, errLevelFailed); !r.log.Stopped { // the device that failed first is the one to name
-			op.failed = append(op.failed, fmt.Sprintf("level %d, %s: %s", r.log.Level, r.log.Device, r.log.Error))
+			op.failed = append(op.failed, fmt.Sprintf("Device %s (fencing level %d) failed: %s", r.log.Device, r.log.Level, r.log.Error))
 			op.classifyFailure(r)
 		}
 	} else {
@@ -108,7 +108,7 @@ func (op *operation) advice(host string) string {
 		advice += " A fence device is unreachable, so its site may be down or cut off from the network."
 	}
 	if op.misconfigured {
-		advice += " Correct the settings or privileges that the error names, then fence again."
+		advice += " Correct the device settings or the privileges of the device's user, then fence again."
 	}
 	if !op.unreachable && !op.misconfigured {
 		advice += " Check the fence device and the power state of the host, then fence again."
@@ -136,7 +136,7 @@ func (op *operation) proven(runs []*run) (Grade, bool) {
 		case r.proves == GradeFeedsOff:
 			grade = GradeFeedsOff
 		default:
-			op.failed = append(op.failed, fmt.Sprintf("level %d, %s: it reads off, but its driver does not say what that proves", r.log.Level, r.log.Device))
+			op.failed = append(op.failed, fmt.Sprintf("Device %s (fencing level %d) reports off, but its driver did not say whether the host or an outlet is off", r.log.Device, r.log.Level))
 			return GradeUnknown, false
 		}
 	}
@@ -159,7 +159,7 @@ func howOften(runs []*run) string {
 	if watched {
 		return fmt.Sprintf("for %v, before and after the command", linger)
 	}
-	return fmt.Sprintf("for %v after the order", linger)
+	return fmt.Sprintf("for %v after the command", linger)
 }
 
 func (op *operation) finish(outcome Outcome, grade Grade, level int, reason string) Result {
@@ -189,24 +189,24 @@ func (op *operation) finish(outcome Outcome, grade Grade, level int, reason stri
 // failures lists why each device proved nothing.
 func (op *operation) failures() string {
 	if len(op.failed) == 0 {
-		return "no device was tried before the time was over"
+		return "The operation ended before any device was tried"
 	}
-	return strings.Join(op.failed, "; ")
+	return strings.Join(op.failed, ". ")
 }
 
 func (h Host) validate() error {
 	if len(h.Levels) == 0 {
-		return fmt.Errorf("%s has no fence device, so it cannot be fenced: give it at least one", h.Name)
+		return fmt.Errorf("cannot fence %s because it has no fence device. Configure at least one fence device for the host", h.Name)
 	}
 	devices := 0
 	for i, level := range h.Levels {
 		if len(level) == 0 {
-			return fmt.Errorf("fence level %d of %s is empty and would prove nothing: give it a device or remove it", i+1, h.Name)
+			return fmt.Errorf("fencing level %d of %s has no devices. Add a device to the level, or remove the level", i+1, h.Name)
 		}
 		devices += len(level)
 	}
 	if len(h.Levels) > MaxLevels || devices > MaxDevices {
-		return fmt.Errorf("%s has %d fence levels with %d devices; the limits are %d and %d",
+		return fmt.Errorf("%s has too many fencing levels or devices (%d levels, %d devices). The limits are %d levels and %d devices",
 			h.Name, len(h.Levels), devices, MaxLevels, MaxDevices)
 	}
 	return nil

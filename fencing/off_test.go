@@ -78,18 +78,18 @@ func TestOutcomes(t *testing.T) {
 		commands int
 		reason   string
 	}{
-		"off at once":         {&machine{}, fencing.Confirmed, 50 * ms, 1, "db1 is off"},
-		"off meanwhile":       {&machine{offErr: func(int) error { return fencing.ErrAlready }}, fencing.Confirmed, 20 * time.Second, 1, "for 20s after the order"},
-		"off, with errors":    {&machine{offErr: func(int) error { return errors.New("500") }}, fencing.Confirmed, 20 * time.Second, 8, "for 20s after the order"},
-		"no effect":           {&machine{state: never}, fencing.Unknown, 20 * time.Second, 4, "not off within the 20s"},
+		"off at once":         {&machine{}, fencing.Confirmed, 50 * ms, 1, "db1 is confirmed off"},
+		"off meanwhile":       {&machine{offErr: func(int) error { return fencing.ErrAlready }}, fencing.Confirmed, 20 * time.Second, 1, "for 20s after the command"},
+		"off, with errors":    {&machine{offErr: func(int) error { return errors.New("500") }}, fencing.Confirmed, 20 * time.Second, 8, "for 20s after the command"},
+		"no effect":           {&machine{state: never}, fencing.Unknown, 20 * time.Second, 4, "did not confirm power-off within 20s"},
 		"not ready for it":    {&machine{state: never, offErr: func(int) error { return fencing.ErrNotSent }}, fencing.Refused, 20 * time.Second, 9, "after 0 command(s)"},
-		"stalled":             {&machine{stall: true}, fencing.Refused, 4900 * ms, 0, "no answer within the 4.9s"},
+		"stalled":             {&machine{stall: true}, fencing.Refused, 4900 * ms, 0, "did not respond within 4.9s"},
 		"no route":            {&machine{readErr: func(time.Duration) error { return errors.New("no route") }}, fencing.Refused, time.Second, 0, "no route"},
 		"401 at login":        {&machine{readErr: func(time.Duration) error { return permanent("401") }}, fencing.Refused, 0, 0, "401"},
 		"403 to the command":  {&machine{offErr: func(int) error { return permanent("403") }}, fencing.Refused, 0, 1, "403"},
 		"401 after it":        {&machine{readErr: failAfterCommand(permanent("401"))}, fencing.Unknown, 0, 1, "401"},
-		"vanishes":            {&machine{readErr: failAfterCommand(errors.New("connection refused"))}, fencing.Unknown, 4900 * ms, 1, "vanished"},
-		"proves nothing":      {&machine{proves: fencing.GradeUnknown}, fencing.Unknown, 50 * ms, 1, "does not say what that proves"},
+		"vanishes":            {&machine{readErr: failAfterCommand(errors.New("connection refused"))}, fencing.Unknown, 4900 * ms, 1, "stopped responding"},
+		"proves nothing":      {&machine{proves: fencing.GradeUnknown}, fencing.Unknown, 50 * ms, 1, "did not say whether the host or an outlet is off"},
 		"transition for ever": {&machine{state: always(fencing.PowerTransition)}, fencing.Unknown, 20 * time.Second, 4, "transition"},
 	}
 	for name, c := range cases {
@@ -148,7 +148,7 @@ func TestOneFeedStaysOn(t *testing.T) {
 	a := &machine{name: "a", proves: fencing.GradeFeedsOff}
 	b := &machine{name: "b", proves: fencing.GradeFeedsOff, state: always(fencing.PowerOn)}
 	r := fence(t, fencing.Level{a, b})
-	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "level 1, b:") || strings.Contains(r.Reason, "level 1, a:") {
+	if r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "Device b (fencing level 1) failed") || strings.Contains(r.Reason, "Device a (fencing level 1) failed") {
 		t.Errorf("%s: %s", r.Outcome, r.Reason)
 	}
 }
@@ -182,7 +182,7 @@ func TestOperationDeadlineAndCancel(t *testing.T) {
 		if r.Outcome != fencing.Unknown || took(r) != 10*time.Second {
 			t.Errorf("%s after %v: %s", r.Outcome, took(r), r.Reason)
 		}
-		if !strings.Contains(r.Reason, "the 10s allowed for the whole operation are over") {
+		if !strings.Contains(r.Reason, "the power operation timed out after 10s") {
 			t.Error(r.Reason)
 		}
 		ctx, cancel := context.WithCancel(t.Context())

@@ -125,7 +125,7 @@ func TestOnLeavesPassiveDevicesOut(t *testing.T) {
 func TestOnSaysThatNothingWasSwitched(t *testing.T) {
 	m := &machine{state: always(fencing.PowerOn)}
 	r := powerOn(t, fencing.Level{m})
-	if r.Outcome != fencing.Confirmed || len(m.commands) > 0 || !strings.Contains(r.Reason, "on already") {
+	if r.Outcome != fencing.Confirmed || len(m.commands) > 0 || !strings.Contains(r.Reason, "already on") {
 		t.Errorf("%s, commands %v: %s", r.Outcome, m.commands, r.Reason)
 	}
 }

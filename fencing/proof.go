@@ -74,7 +74,7 @@ func (a *attempt) took(err error) {
 		a.effect = lasting
 		a.counts = a.ordered
 		if a.want == PowerOff && a.row > 0 {
-			a.log.step("off before the order: it has to last for "+a.t.Linger.String(), nil)
+			a.log.step("the device already reported off before the command. To confirm the power-off, it must keep reporting off for "+a.t.Linger.String(), nil)
 		}
 	}
 }

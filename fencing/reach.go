@@ -37,17 +37,18 @@ func CheckRemote(ip netip.Addr) error {
 	what := ""
 	switch {
 	case ip.IsLoopback(), ip.IsUnspecified():
-		what = "this machine itself"
+		what = "a local address"
 	case givesSecrets(ip):
-		what = "a link-local address, or another one at which clouds give out secrets"
+		what = "a link-local or cloud metadata address"
 	case ip.IsMulticast():
-		what = "a group of machines"
+		what = "a multicast address"
 	case ownAddress(ip):
-		what = "this witness itself"
+		what = "an address of this witness"
 	default:
 		return nil
 	}
-	return fmt.Errorf("%w: %s is %s, and no device: set `fencing: {allow_local: true}` in the configuration of the witness if it really is one", ErrPermanent, ip, what)
+	return fmt.Errorf("%w: %s is %s. A fence device at this address requires `fencing: {allow_local: true}` in witnessd.yaml",
+		ErrPermanent, ip, what)
 }
 
 func givesSecrets(ip netip.Addr) bool {
@@ -59,7 +60,7 @@ func givesSecrets(ip netip.Addr) bool {
 // not, the secrets of a cloud could be read as well.
 func NoSecrets(_ context.Context, _, address string, _ syscall.RawConn) error {
 	if ap, err := netip.ParseAddrPort(address); err == nil && givesSecrets(ap.Addr().Unmap().WithZone("")) {
-		return fmt.Errorf("%s is an address at which clouds give out secrets, and is not looked at", ap.Addr())
+		return fmt.Errorf("connections to %s are not allowed because it is a link-local or cloud metadata address", ap.Addr())
 	}
 	return nil
 }
@@ -127,7 +128,7 @@ func Control(ctx context.Context, _, address string, _ syscall.RawConn) error {
 	}
 	ap, err := netip.ParseAddrPort(address)
 	if err != nil {
-		return fmt.Errorf("%w: %q is no address", ErrPermanent, address)
+		return fmt.Errorf("%w: %q is not a valid address", ErrPermanent, address)
 	}
 	return CheckRemote(ap.Addr())
 }

@@ -85,13 +85,13 @@ func TestNoDriverIsLedAstray(t *testing.T) {
 	must.NoError(t, os.WriteFile(filepath.Join(agents, "fence_ipmilan"), []byte("#!/bin/sh\n: >"+agents+"/ran\n"), 0o700))
 	for name, open := range map[string]func() (fencing.Device, error){
 		"redfish": func() (fencing.Device, error) {
-			return redfish.Open(map[string]string{"url": "https://localhost:" + tcp, "username": "a", "password": "b", "cert_sha256": pin})
+			return redfish.Open(map[string]string{"url": "https://localhost:" + tcp, "user": "a", "password": "b", "cert_sha256": pin})
 		},
 		"relay": func() (fencing.Device, error) {
 			return relay.Open(map[string]string{"url": "https://localhost:" + tcp, "model": "shelly-gen2", "output": "0", "identity": "x", "password": "b", "cert_sha256": pin})
 		},
 		"ipmi": func() (fencing.Device, error) {
-			return ipmi.Open(map[string]string{"address": "localhost:" + udp, "username": "a", "password": "b"})
+			return ipmi.Open(map[string]string{"address": "localhost:" + udp, "user": "a", "password": "b"})
 		},
 		"pdu": func() (fencing.Device, error) {
 			return pdu.Open(map[string]string{"address": "localhost:" + udp, "model": "apc-rpdu2", "outlets": "1", "version": "2c", "community": "x"})

@@ -151,7 +151,7 @@ func TestRebootThatStaysOff(t *testing.T) {
 		a := newFeed("a", time.Second)
 		a.stuck = true
 		fencetest.Off(t, fencing.Timing{}, fencing.Confirmed, "", a)
-		if r := fencing.On(t.Context(), host(fencing.Level{a}), fencing.Timing{AttemptOn: 5 * time.Second}); r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "not sure that db1 is on") {
+		if r := fencing.On(t.Context(), host(fencing.Level{a}), fencing.Timing{AttemptOn: 5 * time.Second}); r.Outcome != fencing.Unknown || !strings.Contains(r.Reason, "db1 may still be off") {
 			t.Errorf("%+v", r)
 		}
 	})

@@ -259,7 +259,7 @@ func judge(fail func(string, ...any), s *schedule, host fencing.Host, res fencin
 		if s.isOn(res) && !s.hidden(host.Levels[res.Evidence.Level-1]) {
 			fail("false success: off is confirmed as %s, and it is on: %s%s", res.Evidence.Grade, res.Reason, s.story(res))
 		}
-		if strings.Contains(res.Reason, "after the order") {
+		if strings.Contains(res.Reason, "after the command") && !strings.Contains(res.Reason, "before and after") {
 			sum.Lasting++
 		}
 		if res.Evidence.Grade != fencing.GradeObservedOff && res.Evidence.Grade != fencing.GradeFeedsOff {

@@ -4,9 +4,9 @@ import "strings"
 
 // Board says what machine this is.
 type Board struct {
-	Model   string `json:"model,omitempty" doc:"as its firmware names it"`
-	Serial  string `json:"serial,omitempty" doc:"where the witness may read it"`
-	Virtual bool   `json:"virtual,omitempty" doc:"a virtual machine"`
+	Model   string `json:"model,omitempty" doc:"model name reported by the firmware"`
+	Serial  string `json:"serial,omitempty" doc:"serial number, if the witness has permission to read it"`
+	Virtual bool   `json:"virtual,omitempty" doc:"true if this is a virtual machine"`
 }
 
 // Board reads the device tree of an ARM board or the DMI table of a PC.

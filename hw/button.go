@@ -40,7 +40,7 @@ func (r Root) Buttons() []string {
 func (r Root) Hold(ctx context.Context, button string, enough time.Duration, touched func(down bool)) (power bool, err error) {
 	f, err := os.Open(r.path("dev/input", button))
 	if err != nil {
-		return false, fmt.Errorf("the button cannot be read: %w", err)
+		return false, fmt.Errorf("cannot open the input device of the button: %w", err)
 	}
 	defer f.Close()
 	defer context.AfterFunc(ctx, func() { _ = f.SetReadDeadline(time.Unix(1, 0)) })()

@@ -5,11 +5,11 @@ import "time"
 // Clock is the wall clock of the machine. No decision of the witnesses depends on
 // it, but certificates, signatures and records do.
 type Clock struct {
-	RTC    string  `json:"rtc,omitempty" doc:"the clock that runs on a battery; empty = none, and the time is wrong after a start until the network tells it"`
-	Synced bool    `json:"synced" doc:"the kernel counts the clock as kept right by NTP"`
-	Offset float64 `json:"offset" doc:"seconds that the kernel still corrects"`
-	Steps  int     `json:"steps,omitempty" doc:"how often the clock has jumped since the witness runs"`
-	Jumped float64 `json:"jumped,omitempty" doc:"seconds of the last jump"`
+	RTC    string  `json:"rtc,omitempty" doc:"name of the battery-backed hardware clock. If absent, the time is wrong after boot until it is synchronized"`
+	Synced bool    `json:"synced" doc:"true if the kernel reports that the clock is synchronized"`
+	Offset float64 `json:"offset" doc:"clock offset in seconds that the kernel is still correcting"`
+	Steps  int     `json:"steps,omitempty" doc:"number of clock jumps since the witness started"`
+	Jumped float64 `json:"jumped,omitempty" doc:"size of the last clock jump, in seconds"`
 }
 
 // RTC returns the name of the machine's battery clock, or "".

@@ -11,19 +11,19 @@ import (
 
 // Disk is the device that holds a directory.
 type Disk struct {
-	Name     string `json:"name" doc:"as the kernel names it"`
+	Name     string `json:"name" doc:"kernel name of the device"`
 	Model    string `json:"model,omitempty"`
 	Kind     string `json:"kind" enum:"sd-card,emmc,nvme,virtual,disk,other"`
-	Bytes    int64  `json:"bytes" doc:"its size"`
-	Written  int64  `json:"written" doc:"bytes since the machine was started, by everybody"`
-	Free     int64  `json:"free" doc:"bytes that the witness may still write; -1 = not known"`
-	ReadOnly bool   `json:"read_only,omitempty" doc:"the directory takes no writes"`
+	Bytes    int64  `json:"bytes" doc:"size of the disk, in bytes"`
+	Written  int64  `json:"written" doc:"bytes written to the disk by all processes since boot"`
+	Free     int64  `json:"free" doc:"free bytes available to the witness, or -1 if unknown"`
+	ReadOnly bool   `json:"read_only,omitempty" doc:"true if the data directory is read-only"`
 	// Worn is told by eMMC only, in steps of a tenth. 100 means at its end.
-	Worn  int  `json:"worn,omitempty" doc:"per cent of its life that is used, at most; 0 = not told"`
-	Spare bool `json:"spare_low,omitempty" doc:"it has used up most of its spare blocks"`
+	Worn  int  `json:"worn,omitempty" doc:"upper estimate of the used life of the disk, in percent, or 0 if not reported"`
+	Spare bool `json:"spare_low,omitempty" doc:"true if the disk has used most of its spare blocks"`
 
-	PerDay   int64   `json:"per_day,omitempty" doc:"bytes a day at the rate since the witness runs; 0 = not known yet"`
-	YearsMin float64 `json:"years,omitempty" doc:"how long it lasts at least at this rate, at most 100; for flash only, docs/hardware.md says how it is reckoned"`
+	PerDay   int64   `json:"per_day,omitempty" doc:"average bytes written per day since the witness started, or 0 if not yet known"`
+	YearsMin float64 `json:"years,omitempty" doc:"estimated minimum lifetime in years at the current write rate, capped at 100. Reported only for flash storage"`
 }
 
 const sector = 512 // of the statistics, whatever the disk has; Documentation/block/stat.rst

@@ -30,7 +30,7 @@ func (r Root) openChip(want string) (*gpiocdev.Chip, error) {
 			return nil, err
 		}
 	}
-	return nil, errors.Join(fmt.Errorf("%w: this machine has no chip %q", ErrNoLine, want), last)
+	return nil, errors.Join(fmt.Errorf("%w: this machine has no GPIO chip %q", ErrNoLine, want), last)
 }
 
 // request takes a line without changing its direction or its level, because either could switch a relay.
@@ -46,21 +46,21 @@ func (r Root) request(name string, offset int) (line, error) {
 	defer chip.Close()
 	switch {
 	case errors.Is(err, gpiocdev.ErrInvalidOffset):
-		return nil, fmt.Errorf("%w: %s has no line %d", ErrNoLine, name, offset)
+		return nil, fmt.Errorf("%w: chip %s has no line %d", ErrNoLine, name, offset)
 	case errors.Is(err, unix.EBUSY):
-		return nil, fmt.Errorf("line %d of %s is used by another program or driver", offset, name)
+		return nil, fmt.Errorf("GPIO line %d of chip %s is in use by another program or driver", offset, name)
 	}
-	return nil, fmt.Errorf("line %d of %s: %w", offset, name, err)
+	return nil, fmt.Errorf("cannot request GPIO line %d of chip %s: %w", offset, name, err)
 }
 
 func (l *gpioLine) read() (high, driven bool, err error) {
 	info, err := l.chip.LineInfo(l.line.Offset()) // Unlike Line.Info, this is never cached.
 	if err != nil {
-		return false, false, fmt.Errorf("read the direction of a GPIO line: %w", err)
+		return false, false, fmt.Errorf("cannot read the direction of a GPIO line: %w", err)
 	}
 	value, err := l.line.Value()
 	if err != nil {
-		return false, false, fmt.Errorf("read a GPIO line: %w", err)
+		return false, false, fmt.Errorf("cannot read a GPIO line: %w", err)
 	}
 	return value != 0, info.Config.Direction == gpiocdev.LineDirectionOutput, nil
 }
@@ -72,7 +72,7 @@ func (l *gpioLine) drive(high bool) error {
 		value = 1
 	}
 	if err := l.line.Reconfigure(gpiocdev.AsOutput(value)); err != nil {
-		return fmt.Errorf("drive a GPIO line: %w", err)
+		return fmt.Errorf("cannot set a GPIO line: %w", err)
 	}
 	return nil
 }

@@ -6,8 +6,8 @@ import "strings"
 type Heat struct {
 	Sensor   string  `json:"sensor"`
 	Celsius  float64 `json:"celsius"`
-	Critical float64 `json:"critical,omitempty" doc:"at which the kernel switches the machine off; 0 = not told"`
-	Hot      bool    `json:"hot,omitempty" doc:"the machine is slowed down, or soon will be"`
+	Critical float64 `json:"critical,omitempty" doc:"temperature in °C at which the kernel powers off the machine, or 0 if not reported"`
+	Hot      bool    `json:"hot,omitempty" doc:"true if the CPU is throttled because of heat, or soon will be"`
 }
 
 // firmwareLimit is where the firmware of a Raspberry Pi begins to slow the

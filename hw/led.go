@@ -14,7 +14,7 @@ import (
 // State is what a lamp shows of a witness.
 type State string
 
-// The states, as docs/hardware.md explains them to a technician.
+// The states, as docs/guides/appliance.md explains them to a technician.
 const (
 	Starting State = "starting"
 	Voting   State = "voting"    // it follows a leader
@@ -81,7 +81,7 @@ func (r Root) LED(name string) (*LED, error) {
 		}
 		return l, nil
 	}
-	return nil, fmt.Errorf("%w: %q; there are: %s", ErrNoLED, name, cmp.Or(strings.Join(r.LEDs(), ", "), "none"))
+	return nil, fmt.Errorf("%w: %q (available LEDs: %s)", ErrNoLED, name, cmp.Or(strings.Join(r.LEDs(), ", "), "none"))
 }
 
 // Show lets the lamp tell a state. The same state again costs nothing.
@@ -91,7 +91,7 @@ func (l *LED) Show(s State) error {
 	}
 	blink, ok := blinks[s]
 	if !ok {
-		return fmt.Errorf("a lamp cannot show %q", s)
+		return fmt.Errorf("no LED pattern is defined for the state %q", s)
 	}
 	var err error
 	if blink.off == 0 {

@@ -7,10 +7,10 @@ import (
 
 // Power says whether the supply gives enough, on boards that measure it.
 type Power struct {
-	Measured  bool `json:"measured" doc:"the board measures its supply; low and was_low are false if it does not"`
-	Low       bool `json:"low,omitempty" doc:"the voltage is too low now, or was a moment ago"`
-	WasLow    bool `json:"was_low,omitempty" doc:"it has been too low since the machine was started"`
-	Throttled bool `json:"throttled,omitempty" doc:"the processor is slowed down, for heat or for power"`
+	Measured  bool `json:"measured" doc:"true if the board measures its supply voltage. Otherwise low and was_low are always false"`
+	Low       bool `json:"low,omitempty" doc:"true if the supply voltage is too low now, or was a moment ago"`
+	WasLow    bool `json:"was_low,omitempty" doc:"true if the supply voltage was too low at any time since boot"`
+	Throttled bool `json:"throttled,omitempty" doc:"true if the CPU is throttled because of heat or insufficient power"`
 }
 
 // Bits of get_throttled, as the documentation of vcgencmd lists them.

@@ -11,26 +11,26 @@ import (
 // Report is all that is known of a machine.
 type Report struct {
 	Board     Board      `json:"board"`
-	Protected bool       `json:"protected" doc:"a watchdog restarts the machine if it hangs"`
+	Protected bool       `json:"protected" doc:"true if a watchdog reboots the machine when it hangs"`
 	Watchdogs []Watchdog `json:"watchdogs"`
-	LastEnd   Ending     `json:"last_end,omitempty" enum:"orderly,killed,watchdog,abrupt" doc:"how the witness ended the last time"`
-	Restarts  int        `json:"restarts,omitempty" doc:"how often in a row an appliance was started again because its witness was not well"`
-	Heat      []Heat     `json:"heat"`
+	LastEnd   Ending     `json:"last_shutdown,omitempty" enum:"orderly,killed,watchdog,abrupt" doc:"how the previous witness process stopped"`
+	Restarts  int        `json:"restarts,omitempty" doc:"number of consecutive appliance reboots caused by an unhealthy witness"`
+	Heat      []Heat     `json:"temperatures"`
 	Power     Power      `json:"power"`
-	Disk      *Disk      `json:"disk,omitempty" doc:"that holds the data directory; absent if it is in memory"`
+	Disk      *Disk      `json:"disk,omitempty" doc:"disk that holds the data directory. Absent if the directory is in memory"`
 	Clock     Clock      `json:"clock"`
 	LEDs      []string   `json:"leds"`
-	Button    string     `json:"button,omitempty" doc:"input devices of the buttons"`
-	Secure    SecureBoot `json:"secure_boot,omitempty" enum:"on,off,setup" doc:"what the firmware says of UEFI Secure Boot; setup: it waits for keys"`
-	Troubles  []Trouble  `json:"troubles" doc:"the grave ones first"`
+	Button    string     `json:"button,omitempty" doc:"input devices of the hardware buttons"`
+	Secure    SecureBoot `json:"secure_boot,omitempty" enum:"on,off,setup" doc:"UEFI Secure Boot state. The value setup means that the firmware is waiting for keys to be enrolled"`
+	Troubles  []Trouble  `json:"problems" doc:"hardware problems, with severe problems first"`
 }
 
 // Trouble is something about the machine that a person should know.
 type Trouble struct {
-	Grave bool   `json:"grave" doc:"the witness cannot do its part, or soon will not"`
+	Grave bool   `json:"severe" doc:"true if the problem stops the witness from working, or will do so soon"`
 	Text  string `json:"text"`
-	Do    string `json:"do" doc:"what to do about it"`
-	Run   string `json:"run,omitempty" doc:"command for this machine that belongs to it"`
+	Do    string `json:"next_step" doc:"recommended next step"`
+	Run   string `json:"command,omitempty" doc:"command to run on this machine for the next step"`
 }
 
 // Monitor keeps what can only be known by looking more than once.
@@ -103,21 +103,23 @@ func (r *Report) troubles(wanted bool, known ...Trouble) []Trouble {
 			out = append(out, Trouble{grave, fmt.Sprintf(format, args...), text, run})
 		}
 	}
-	add(r.Restarts > 0, false, "look at what its console said before, which a server with `syslog` has kept; install another version, or replace the machine",
-		"its machine was started again because the witness was not well (%d in a row), and waits longer each time", r.Restarts)
+	add(r.Restarts > 0, false, "check the earlier console output on the syslog server, if `syslog` is set. If the reboots continue, install another version "+
+		"or replace the machine",
+		"the appliance rebooted because the witness was unhealthy (%d in a row). The appliance waits longer before each further reboot", r.Restarts)
 	if d := r.Disk; d != nil {
-		add(d.ReadOnly, true, "after a fault of the disk, which the kernel's log tells of, replace it and let the witness join again: $ dmesg --level=err,warn", "its data directory takes no writes any more: it votes on nothing and only answers reads")
-		add(d.Free >= 0 && d.Free < NeedFree && !d.ReadOnly, true, "remove what nobody needs; this shows what is largest: $ du -xh / | sort -h | tail -20",
-			"only %d MB are free for its data: a witness whose disk is full takes part in nothing", d.Free>>20)
-		add(d.Worn >= 90 || d.Spare, true, "replace the disk; `witnessctl member replace` keeps the vote", "its disk %s is worn out: %d %% of its life is used", d.Name, d.Worn)
-		add(d.YearsMin > 0 && d.YearsMin < shortLife, false, "find out what writes there, or move the data directory to a disk that stands more", "its card %s may last only %.1f years at %d MB a day", d.Name, d.YearsMin, d.PerDay/1e6)
+		add(d.ReadOnly, true, "check the kernel log for disk errors. If the disk has failed, replace the disk and add the witness again: "+
+			"$ dmesg --level=err,warn", "the data directory is read-only, so the witness cannot vote and serves only reads")
+		add(d.Free >= 0 && d.Free < NeedFree && !d.ReadOnly, true, "free up disk space, starting with the largest directories: $ du -xh / | sort -h | tail -20",
+			"only %d MB are free for the data directory, and the witness stops voting when the disk is full", d.Free>>20)
+		add(d.Worn >= 90 || d.Spare, true, "replace the disk. Use `witnessctl witness replace`, so that a new witness takes over before this witness is removed", "disk %s is worn out (%d%% of its rated life used)", d.Name, d.Worn)
+		add(d.YearsMin > 0 && d.YearsMin < shortLife, false, "find out what writes to the disk, or move the data directory to a disk with higher endurance", "flash disk %s may last only %.1f years at %d MB of writes per day", d.Name, d.YearsMin, d.PerDay/1e6)
 	}
-	add(wanted && !r.Protected, true, "load the driver of its watchdog, or softdog, and start the witness again", "no watchdog protects it: if it hangs, it stays so")
-	add(r.Power.Low, true, "use the power supply that its maker names, and a short cable", "its power supply is too weak: the voltage drops, which damages cards and stops machines")
-	add(r.Power.WasLow && !r.Power.Low, false, "use the power supply that its maker names, and a short cable", "its power supply was too weak for a while")
-	add(r.Power.Throttled, false, "give it air, or a better power supply", "its processor is slowed down, for heat or for want of power")
+	add(wanted && !r.Protected, true, "load the machine's watchdog driver or the softdog kernel module, and restart the witness", "no watchdog is armed, so the machine will not restart if it hangs")
+	add(r.Power.Low, true, "use the power supply that the manufacturer recommends, and a short cable", "the supply voltage is too low, which can corrupt SD cards and crash the machine")
+	add(r.Power.WasLow && !r.Power.Low, false, "use the power supply that the manufacturer recommends, and a short cable", "the supply voltage was too low at least once since the machine booted")
+	add(r.Power.Throttled, false, "improve the cooling, or use a stronger power supply", "the CPU is throttled because of overheating or insufficient power")
 	for _, h := range r.Heat {
-		add(h.Hot, true, "give it air", "it is too hot: %s has %.0f °C", h.Sensor, h.Celsius)
+		add(h.Hot, true, "improve the cooling of the machine", "the machine is too hot: sensor %s reads %.0f °C", h.Sensor, h.Celsius)
 	}
 	slices.SortStableFunc(out, func(a, b Trouble) int { return rank(!a.Grave) - rank(!b.Grave) })
 	return out
@@ -135,7 +137,7 @@ func (r *Report) Text() string {
 	if i := slices.IndexFunc(r.Watchdogs, func(w Watchdog) bool { return w.Active }); i >= 0 {
 		parts = append(parts, fmt.Sprintf("watchdog %d s", r.Watchdogs[i].Timeout))
 	} else {
-		parts = append(parts, "unprotected: no watchdog restarts it if it hangs")
+		parts = append(parts, "no watchdog armed")
 	}
 	hottest := Heat{}
 	for _, h := range r.Heat {
@@ -149,10 +151,10 @@ func (r *Report) Text() string {
 	if d := r.Disk; d != nil {
 		text := "disk " + d.Name
 		if d.PerDay > 0 {
-			text += fmt.Sprintf(" takes %.1f MB a day", float64(d.PerDay)/1e6)
+			text += fmt.Sprintf(" (%.1f MB written per day)", float64(d.PerDay)/1e6)
 		}
 		if d.YearsMin > 0 {
-			text += fmt.Sprintf(" and lasts %.0f years or more", d.YearsMin)
+			text += fmt.Sprintf(" expected to last at least %.0f years", d.YearsMin)
 		}
 		parts = append(parts, text)
 	}

@@ -80,7 +80,7 @@ func TestTroubles(t *testing.T) {
 		}
 		got = append(got, tr.Text)
 	}
-	for _, want := range []string{"takes no writes", "no watchdog protects", "not well (3 in a row)", "too weak", "too hot: cpu-thermal has 82", "only 1.5 years at 5000 MB"} {
+	for _, want := range []string{"is read-only", "no watchdog is armed", "unhealthy (3 in a row)", "voltage is too low", "too hot: sensor cpu-thermal reads 82", "only 1.5 years at 5000 MB"} {
 		if !strings.Contains(strings.Join(got, "\n"), want) {
 			t.Errorf("%q is missing in %q", want, got)
 		}
@@ -88,7 +88,7 @@ func TestTroubles(t *testing.T) {
 	if !strings.Contains(got[len(got)-1], "1.5 years") {
 		t.Errorf("the least grave is not the last: %q", got)
 	}
-	if !strings.Contains(r.Text(), "unprotected: no watchdog") {
+	if !strings.Contains(r.Text(), "no watchdog armed") {
 		t.Errorf("%q", r.Text())
 	}
 	r.Disk = &Disk{Name: "vda", Free: 150 << 20}

@@ -5,23 +5,23 @@ import (
 	"strings"
 )
 
-// Settings are those of an appliance, by the names of docs/appliance.md.
+// Settings are those of an appliance, by the names of docs/reference/configuration.md.
 type Settings struct {
-	Named map[string]string `json:"settings" doc:"what its owner has named; lists have commas"`
-	Found map[string]string `json:"found" doc:"what it has from the network for the others"`
-	Trial *Trial            `json:"trial,omitempty" doc:"the last change since the machine started"`
+	Named map[string]string `json:"settings" doc:"explicitly configured settings. Lists are separated by commas"`
+	Found map[string]string `json:"found" doc:"values obtained automatically, such as by DHCP, for settings that are not configured"`
+	Trial *Trial            `json:"trial,omitempty" doc:"most recent settings change since boot"`
 }
 
 // Trial is a change of settings, which is undone unless it is confirmed in time.
 type Trial struct {
-	ID      string  `json:"id" doc:"with which it is confirmed"`
+	ID      string  `json:"id" doc:"ID used to confirm the change"`
 	State   string  `json:"state" enum:"planned,tried,kept,returned"`
-	Change  string  `json:"change" doc:"in words"`
+	Change  string  `json:"change" doc:"description of the change"`
 	By      string  `json:"by"`
-	Risky   bool    `json:"risky" doc:"it can cut the witness off"`
-	Address string  `json:"address,omitempty" doc:"the new one of the witness, if it moves"`
-	Limit   float64 `json:"limit" doc:"seconds from its beginning until it is undone"`
-	Reason  string  `json:"reason,omitempty" doc:"why it is not, or was not, kept"`
+	Risky   bool    `json:"risky" doc:"true if the change can disconnect the witness from the network"`
+	Address string  `json:"address,omitempty" doc:"new address of the witness, if the address changes"`
+	Limit   float64 `json:"limit" doc:"seconds after which the change is rolled back unless it is confirmed"`
+	Reason  string  `json:"reason,omitempty" doc:"why the change is not confirmed yet, or why it was rolled back"`
 }
 
 // The states of a Trial.

@@ -14,17 +14,17 @@ import (
 type Watchdog struct {
 	Name     string `json:"name"`
 	Identity string `json:"identity,omitempty"`
-	Soft     bool   `json:"soft,omitempty" doc:"a timer of the kernel: no help if the kernel itself hangs"`
-	Active   bool   `json:"active" doc:"it counts; whoever armed it feeds it"`
-	Timeout  int    `json:"timeout,omitempty" doc:"seconds, as the device has them"`
-	Reset    bool   `json:"reset,omitempty" doc:"it says that it has restarted the machine; not all can say so"`
+	Soft     bool   `json:"soft,omitempty" doc:"true for a software watchdog, which does not work if the kernel hangs"`
+	Active   bool   `json:"active" doc:"true if the watchdog is armed"`
+	Timeout  int    `json:"timeout,omitempty" doc:"timeout in seconds, as reported by the device"`
+	Reset    bool   `json:"reset,omitempty" doc:"true if the watchdog reports that it caused the last reboot. Not all watchdogs report this"`
 }
 
 // ErrNoWatchdog means that nothing restarts this machine if it hangs.
 var ErrNoWatchdog = errors.New("this machine has no watchdog")
 
 // ErrFed means that another program has armed the watchdog, and feeds it.
-var ErrFed = errors.New("the watchdog is fed by another program")
+var ErrFed = errors.New("the watchdog is in use by another program")
 
 // softdog is how the kernel's own timer calls itself.
 const softdog = "Software Watchdog"

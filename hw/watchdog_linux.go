@@ -19,7 +19,7 @@ func (r Root) arm(w Watchdog, want time.Duration) (*Dog, error) {
 	case errors.Is(err, unix.EBUSY):
 		return nil, fmt.Errorf("%w: %s, %s", ErrFed, path, w.Identity)
 	case err != nil:
-		return nil, fmt.Errorf("the watchdog %s cannot be armed: %w", w.Identity, err)
+		return nil, fmt.Errorf("cannot arm the watchdog %s: %w", w.Identity, err)
 	}
 	fd := int(f.Fd())
 	if info, err := unix.IoctlGetWatchdogInfo(fd); err == nil {

@@ -67,11 +67,11 @@ var boards = strings.Fields(`
 func (a *Appliance) UKI() ([]byte, error) {
 	m, ok := machines[a.Arch]
 	if !ok {
-		return nil, fmt.Errorf("image: there is no appliance for %s, only for amd64 and arm64", a.Arch)
+		return nil, fmt.Errorf("image: unsupported appliance architecture %s. Use amd64 or arm64", a.Arch)
 	}
 	kernels, err := filepath.Glob(filepath.Join(a.Debian, "boot", "vmlinuz-*"))
 	if err == nil && len(kernels) != 1 {
-		err = fmt.Errorf("image: %s has %d kernels, not one", a.Debian, len(kernels))
+		err = fmt.Errorf("image: %s must contain exactly one kernel, but contains %d", a.Debian, len(kernels))
 	}
 	if err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ func zstd(data []byte, level int) ([]byte, error) {
 	var out, complaint bytes.Buffer
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = bytes.NewReader(data), &out, &complaint
 	if err := cmd.Run(); err != nil {
-		return nil, fmt.Errorf("zstd, of Debian's package zstd: %w: %s", err, complaint.String())
+		return nil, fmt.Errorf("zstd failed (Debian package zstd): %w: %s", err, complaint.String())
 	}
 	return out.Bytes(), nil
 }

@@ -66,7 +66,7 @@ const releaseSector = 16
 func (a *Appliance) System(parts string) ([]byte, error) {
 	kernel, err := os.ReadFile(filepath.Join(parts, "kernel/vmlinuz"))
 	if err != nil {
-		return nil, fmt.Errorf("%w: image/rpi.sh brings it", err)
+		return nil, fmt.Errorf("cannot read the Raspberry Pi kernel. Run image/rpi.sh first: %w", err)
 	}
 	// Everything is built in, so there are no modules; but who looks finds that in the list.
 	root, err := a.root([]File{{Path: "/lib/modules/index", Mode: 0o644}})
@@ -97,7 +97,7 @@ func (a *Appliance) system(files []File) ([]byte, error) {
 	size = max(size+size/50, 34*mega) // a table entry for each sector, twice
 	size = (size + mega - 1) / mega * mega
 	if size > SystemSize {
-		return nil, fmt.Errorf("image: a version of %d MB does not fit into its partition", size/mega)
+		return nil, fmt.Errorf("image: the system (%d MB) does not fit into its partition", size/mega)
 	}
 	work, err := os.MkdirTemp("", "quorate-card-")
 	if err != nil {
@@ -113,7 +113,7 @@ func (a *Appliance) system(files []File) ([]byte, error) {
 		return nil, err
 	}
 	if reserved := binary.LittleEndian.Uint16(raw[14:]); reserved <= releaseSector {
-		return nil, fmt.Errorf("image: mkfs.vfat leaves only %d sectors free", reserved)
+		return nil, fmt.Errorf("image: cannot store the version in the FAT file system, because mkfs.vfat reserved only %d sectors", reserved)
 	}
 	copy(raw[releaseSector*SectorSize:], fmt.Sprintf("ID=quorate\nVARIANT_ID=rpi\nVERSION_ID=%s\n", a.number()))
 	return raw, nil
@@ -137,7 +137,7 @@ func piFiles(parts string) ([]File, error) {
 	} {
 		names, err := filepath.Glob(filepath.Join(parts, group[0]))
 		if err == nil && len(names) == 0 {
-			err = fmt.Errorf("image: %s has no %s", parts, group[0])
+			err = fmt.Errorf("image: %s does not contain %s. Run image/rpi.sh to fetch the Raspberry Pi kernel and firmware", parts, group[0])
 		}
 		faults = append(faults, err)
 		slices.Sort(names)

@@ -10,7 +10,7 @@ trap 'rm -rf "$stage"' EXIT
 how=(-secure-boot "$stage/keys")
 [ -z "${2:-}" ] || how=(-board "$2")
 for n in 1 2; do
-	SOURCE_DATE_EPOCH=1700000000 "${GO:-go}" run ./cmd/mkimage disk -arch "$arch" -level 1 -version v0.0.1 "${how[@]}" -out "$stage/$n.img" >/dev/null
+	SOURCE_DATE_EPOCH=1700000000 "${GO:-go}" run ./cmd/mkimage disk -arch "$arch" -compression-level 1 -version v0.0.1 "${how[@]}" -out "$stage/$n.img" >/dev/null
 	sleep 3 # FAT counts in steps of two seconds
 done
 cmp "$stage/1.img" "$stage/2.img"

@@ -59,7 +59,7 @@ func WriteGPT(disk io.WriterAt, sectors uint64, id GUID, parts []Partition) erro
 	next := uint64(2 + tableSectors)
 	for i, p := range parts {
 		if p.First < next || p.Last < p.First || p.Last >= sectors-1-tableSectors {
-			return fmt.Errorf("image: partition %s overlaps another one, or is not on the disk", p.Name)
+			return fmt.Errorf("image: partition %s overlaps another partition or lies outside the disk", p.Name)
 		}
 		next = p.Last + 1
 		e := entries[i*entrySize:]

@@ -35,7 +35,7 @@ func (r *Initramfs) Bytes() ([]byte, error) {
 	all := map[string]entry{}
 	add := func(name string, e entry) error {
 		if _, twice := all[name]; twice && e.mode&modeType != modeDir || !path.IsAbs(name) || path.Clean(name) != name {
-			return fmt.Errorf("image: %q is not a clean absolute path, or there twice", name)
+			return fmt.Errorf("image: %q is a duplicate or is not a clean absolute path", name)
 		}
 		all[name] = e
 		for dir := path.Dir(name); dir != "/"; dir = path.Dir(dir) {

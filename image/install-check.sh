@@ -39,7 +39,7 @@ witnessctl doctor || true # alone it is never well
 setpriv --reuid quorate --regid quorate --clear-groups /usr/bin/witnessd --config /etc/quorate/witnessd.yaml 2>"$home/log" &
 pid=$!
 for _ in $(seq 300); do
-	witnessctl status >"$home/status" 2>/dev/null && grep -q "leader" "$home/status" && break
+	witnessctl status >"$home/status" 2>/dev/null && grep -q "| w1 .*leader" "$home/status" && break
 	kill -0 "$pid" || { cat "$home/log"; fail "the witness has stopped"; }
 	sleep 0.2
 done
@@ -52,6 +52,6 @@ pid=
 say "remove, and purge: the log stays"
 dpkg --remove quorate quorate-agent >/dev/null
 [ ! -e /usr/bin/witnessd ] || fail "a program is left"
-dpkg --purge quorate | grep -q "are kept" || fail "purge says nothing of what it keeps"
+dpkg --purge quorate | grep -q "Kept /var/lib/quorate" || fail "purge says nothing of what it keeps"
 [ -e /var/lib/quorate/node.json ] && [ ! -e /etc/default/witnessd ] || fail "purge keeps and removes the wrong things"
 say "the packages are well"

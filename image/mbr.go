@@ -21,7 +21,7 @@ func WriteMBR(disk io.WriterAt, id uint32, kinds []byte, parts []Partition) erro
 	next := uint64(1)
 	for i, p := range parts {
 		if i == 4 || p.First < next || p.Last < p.First || p.Last > 0xffffffff {
-			return fmt.Errorf("image: partition %s overlaps another one, or is one too many", p.Name)
+			return fmt.Errorf("image: partition %s overlaps another partition or exceeds the limits of an MBR partition table", p.Name)
 		}
 		next = p.Last + 1
 		e := table[446+16*i:]

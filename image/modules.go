@@ -94,7 +94,7 @@ func readModule(file string) (*kernelModule, error) {
 	}
 	section := f.Section(".modinfo")
 	if section == nil {
-		return nil, fmt.Errorf("%s is no kernel module", file)
+		return nil, fmt.Errorf("%s is not a kernel module", file)
 	}
 	info, err := section.Data()
 	if err != nil {

@@ -110,7 +110,7 @@ func (o *OCI) layer() ([]byte, error) {
 	made := map[string]bool{"/": true}
 	for i, f := range files {
 		if !path.IsAbs(f.Path) || path.Clean(f.Path) != f.Path || i > 0 && files[i-1].Path == f.Path {
-			return nil, fmt.Errorf("image: %q is not a clean absolute path, or there twice", f.Path)
+			return nil, fmt.Errorf("image: %q is a duplicate or is not a clean absolute path", f.Path)
 		}
 		if err := o.dirs(tw, path.Dir(f.Path), made); err != nil {
 			return nil, err

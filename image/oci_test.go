@@ -18,7 +18,7 @@ import (
 func sample() *OCI {
 	return &OCI{
 		Arch: "arm64", Name: "quorate:test", Created: time.Unix(1_700_000_000, 0),
-		Files:      []File{{"/bin/witnessd", 0o755, []byte("binary")}, {"/etc/quorate/example.yaml", 0o644, []byte("node: w1\n")}},
+		Files:      []File{{"/bin/witnessd", 0o755, []byte("binary")}, {"/etc/quorate/example.yaml", 0o644, []byte("name: w1\n")}},
 		Entrypoint: []string{"/bin/witnessd"}, Ports: []string{"2379/tcp"}, Volumes: []string{"/var/lib/quorate"},
 	}
 }

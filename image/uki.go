@@ -30,11 +30,11 @@ const (
 func UKI(stub []byte, sections []Section) ([]byte, error) {
 	f, err := pe.NewFile(bytes.NewReader(stub))
 	if err != nil {
-		return nil, fmt.Errorf("image: the stub is no EFI program: %w", err)
+		return nil, fmt.Errorf("image: the boot stub is not an EFI program: %w", err)
 	}
 	opt, ok := f.OptionalHeader.(*pe.OptionalHeader64)
 	if !ok || len(f.Sections) == 0 {
-		return nil, errors.New("image: the stub is no 64-bit EFI program")
+		return nil, errors.New("image: the boot stub is not a 64-bit EFI program")
 	}
 	le := binary.LittleEndian
 	coff := int(le.Uint32(stub[0x3c:])) + 4
@@ -44,7 +44,7 @@ func UKI(stub []byte, sections []Section) ([]byte, error) {
 		end, memory = max(end, s.Offset+s.Size), max(memory, s.VirtualAddress+s.VirtualSize)
 	}
 	if table+len(sections)*sectionHeaderSize > int(opt.SizeOfHeaders) {
-		return nil, fmt.Errorf("image: the stub has no room for %d more sections", len(sections))
+		return nil, fmt.Errorf("image: the header of the boot stub has no space for %d more sections", len(sections))
 	}
 	out := pad(bytes.Clone(stub[:end]), opt.FileAlignment)
 	memory = align(memory, opt.SectionAlignment)

@@ -28,13 +28,13 @@ var envelope string
 // CanConvert says why [Appliance.Convert] would fail, before there is a disk.
 func (a *Appliance) CanConvert(format string) error {
 	if formats[format] == nil {
-		return fmt.Errorf("image: there is no format %q: take qcow2 for Proxmox and libvirt, ova for VMware, vhdx for Hyper-V", format)
+		return fmt.Errorf("image: unknown format %q. Use qcow2 for Proxmox and libvirt, ova for VMware, or vhdx for Hyper-V", format)
 	}
 	if format == "ova" && a.Arch != "amd64" {
-		return fmt.Errorf("image: the OVA describes a machine with amd64: take qcow2 or vhdx for %s", a.Arch)
+		return fmt.Errorf("image: the ova format supports only amd64. Use qcow2 or vhdx for %s", a.Arch)
 	}
 	if _, err := exec.LookPath("qemu-img"); err != nil {
-		return fmt.Errorf("image: install Debian's package qemu-utils: %w", err)
+		return fmt.Errorf("image: qemu-img is required. Install the Debian package qemu-utils: %w", err)
 	}
 	return nil
 }

@@ -6,7 +6,7 @@
 #   QUORATE_BENCH_RUNS=5        how often each fault is brought about on each side
 #   QUORATE_BENCH_PARTS=a,b     of test/etcd: idle, load, json, watch, leases, failover; of test/patroni: power-loss, silent-loss,
 #                               switchover, switchover-quorum, switchover-before-stop; of test/pairs: sentinel; of test/disasters: the
-#                               scenarios in docs/testing.md, such as kernel-panic or site-lost-sync
+#                               scenarios in docs/dev/testing.md, such as kernel-panic or site-lost-sync
 #   QUORATE_BENCH_PEER=only     Patroni over the peer alone
 #   QUORATE_ORCHESTRATOR=path   the program of github.com/openark/orchestrator, which Debian lacks; without it MariaDB is not measured
 set -eu

@@ -37,7 +37,8 @@ func (s *State) Apply(e entry.Entry) (*State, Result, []entry.Event) {
 
 	row, known := commands[a.Entry.Cmd.CommandName()]
 	if !known {
-		panic(fmt.Sprintf("witness: entry %d has command %T, which this version does not know", e.Index, a.Entry.Cmd))
+		panic(fmt.Sprintf("witness: Raft log entry %d has the command %T, which this version does not support", e.Index,
+			a.Entry.Cmd))
 	}
 	if a.chargeQuota() {
 		row.Apply(a, a.Entry.Cmd)
@@ -167,7 +168,7 @@ func (tx *applier) CausedBy(ev entry.Event) string {
 			return tx.State.Program(r.Principal)
 		}
 		// A member's requests use no quota, so all events about the requests themselves have a budget.
-		if r.Requester != "" && (strings.HasPrefix(ev.Kind, "request-") || ev.Kind == "approval-wanted") {
+		if r.Requester != "" && (strings.HasPrefix(ev.Kind, "request-") || ev.Kind == "approval-required") {
 			return tx.State.Program(r.Principal)
 		}
 		return ""
@@ -190,7 +191,7 @@ func (tx *applier) CausedBy(ev entry.Event) string {
 	default:
 		return ""
 	}
-	if ev.Kind == "undeclared" {
+	if ev.Kind == "unconfigured-cluster" {
 		return "unconfigured"
 	}
 	return textutil.Either(ev.Cluster == "", "", "cluster "+ev.Cluster)

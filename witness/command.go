@@ -32,11 +32,11 @@ const (
 func EncodeCommand(c entry.Command, s entry.Stamp) ([]byte, error) {
 	cmd, err := json.Marshal(c)
 	if err != nil {
-		return nil, fmt.Errorf("encode %s: %w", c.CommandName(), err)
+		return nil, fmt.Errorf("cannot encode the command %s: %w", c.CommandName(), err)
 	}
 	stamp, err := json.Marshal(s)
 	if err != nil {
-		return nil, fmt.Errorf("encode %s: %w", c.CommandName(), err)
+		return nil, fmt.Errorf("cannot encode the command %s: %w", c.CommandName(), err)
 	}
 	// As json.Marshal of an envelope, which would read and copy cmd once more.
 	raw := make([]byte, 0, len(cmd)+len(stamp)+64)
@@ -91,15 +91,16 @@ func decodePlain(raw []byte) (entry.Command, entry.Stamp, bool) {
 func decodeAny(raw []byte) (entry.Command, entry.Stamp, error) {
 	var env envelope
 	if err := json.Unmarshal(raw, &env); err != nil {
-		return nil, entry.Stamp{}, fmt.Errorf("decode log entry: %w", err)
+		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry: %w", err)
 	}
 	row, ok := commands[env.Kind]
 	if !ok {
-		return nil, entry.Stamp{}, fmt.Errorf("decode log entry: unknown kind %q: this witness is older than the one that wrote it; upgrade it", env.Kind)
+		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry of the unknown kind %q. A newer version of Quorate wrote it. Upgrade this witness",
+			env.Kind)
 	}
 	c, err := row.Decode(env.Cmd)
 	if err != nil {
-		return nil, entry.Stamp{}, fmt.Errorf("decode log entry %s: %w", env.Kind, err)
+		return nil, entry.Stamp{}, fmt.Errorf("cannot decode a Raft log entry of kind %s: %w", env.Kind, err)
 	}
 	var s entry.Stamp
 	if env.Stamp != nil {
@@ -149,14 +150,14 @@ func (c *Attributed) UnmarshalJSON(raw []byte) error {
 	}
 	row, known := commands[in.Kind]
 	if !known {
-		return fmt.Errorf("unknown kind %q: this witness is older than the one that wrote it; upgrade it", in.Kind)
+		return fmt.Errorf("unknown command kind %q. A newer version of Quorate wrote it. Upgrade this witness", in.Kind)
 	}
 	cmd, err := row.Decode(in.Cmd)
 	if err != nil {
 		return err
 	}
 	if _, ok := cmd.(entry.Attributable); !ok {
-		return fmt.Errorf("a command of kind %q is in nobody's name", in.Kind)
+		return fmt.Errorf("a command of kind %q cannot have an author", in.Kind)
 	}
 	c.Who, c.Cmd = in.Who, cmd
 	return nil

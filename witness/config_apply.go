@@ -56,7 +56,7 @@ func (tx *applier) replaceConfig(cmd Configure) {
 	}
 	cfg := cmd.Config.Indexed()
 	if faults := cfg.Validate(nil); len(faults) > 0 {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "%s (and %d more faults)", faults[0], len(faults)-1)
+		tx.Err = entry.Errorf(entry.CodeInvalid, "%s (and %d more errors)", faults[0], len(faults)-1)
 		return
 	}
 	if err := cmp.Or(tx.clusters().MayReplace(cfg, cfg.Clusters), tx.State.Book.MayReplace(cfg)); err != nil {
@@ -64,7 +64,10 @@ func (tx *applier) replaceConfig(cmd Configure) {
 		return
 	}
 	if names := host.Unconfirmed(tx.State.Losses(cfg), cmd.Confirmed); len(names) > 0 {
-		tx.Err = entry.Refusedf(api.RuleConfirm, "it takes something from %s while that runs, and nobody has confirmed it by that name", strings.Join(names, ", "))
+		tx.Err = entry.Refusedf(api.RuleConfirm,
+			"the configuration was not applied. It would disrupt these services or weaken their protection: %s. "+
+				"To apply it anyway, confirm each service by name",
+			strings.Join(names, ", "))
 		return
 	}
 	before := tx.State.Config
@@ -105,7 +108,9 @@ func (tx *applier) setConfig(cfg *Config) {
 
 func (tx *applier) reseal(c secret.Reseal) {
 	if c.Base != tx.State.ConfigVersion {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the configuration is at version %d by now", tx.State.ConfigVersion)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the device secrets were not re-encrypted. "+
+			"The configuration has changed in the meantime, and is now at version %d",
+			tx.State.ConfigVersion)
 		return
 	}
 	changed := make(map[string]bool, len(c.Settings))
@@ -122,7 +127,8 @@ func (tx *applier) reseal(c secret.Reseal) {
 	for _, item := range c.Settings {
 		settings, ok := at[item.Device]
 		if !ok || entry.SealedVersion(item.Value) != tx.State.KeyVersion() || tx.State.KeyVersion() == 0 {
-			tx.Err = entry.Errorf(entry.CodeInvalid, "%s of device %s is not sealed with the newest data key", item.Setting, item.Device)
+			tx.Err = entry.Errorf(entry.CodeInvalid,
+				"setting %s of device %s is not encrypted with the latest data key", item.Setting, item.Device)
 			return
 		}
 		if _, has := settings[item.Setting]; !has {

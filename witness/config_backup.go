@@ -13,10 +13,10 @@ import (
 // them writes one to its own disk.
 type BackupSpec struct {
 	Recipients []string       `json:"recipients" yaml:"recipients"`                       // public keys of age
-	Every      entry.Duration `json:"every,omitempty" yaml:"every,omitempty"`             // default 24h
+	Every      entry.Duration `json:"interval,omitempty" yaml:"interval,omitempty"`       // default 24h
 	Keep       int            `json:"keep,omitempty" yaml:"keep,omitempty"`               // newest copies on each witness; default 7
 	MaxAge     entry.Duration `json:"max_age,omitempty" yaml:"max_age,omitempty"`         // of a copy; default: none is too old
-	AlarmAfter entry.Duration `json:"alarm_after,omitempty" yaml:"alarm_after,omitempty"` // without a success; default: three times every
+	AlarmAfter entry.Duration `json:"alert_after,omitempty" yaml:"alert_after,omitempty"` // without a success; default: three times every
 }
 
 // Defaults of a BackupSpec.
@@ -59,15 +59,17 @@ func validateBackup(v *host.Validator, b *BackupSpec) {
 		return
 	}
 	if len(b.Recipients) == 0 {
-		v.Add("backup.recipients", "nobody could open the backups: `witnessctl backup key new` makes a key")
+		v.Add("backup.recipients",
+			"backups are encrypted, so `recipients` must list at least one public key. Create a key with `witnessctl backup key create`")
 	}
 	for i, r := range b.Recipients {
 		if !ageRecipient(r) {
-			v.Add(fmt.Sprintf("backup.recipients[%d]", i), "%q is no public key of age, or has a typing error: it begins with age1 and has 62 characters", r)
+			v.Add(fmt.Sprintf("backup.recipients[%d]", i),
+				"%q is not a valid age public key. Check for typos: a key starts with age1 and has 62 characters", r)
 		}
 	}
 	if b.Every != 0 && time.Duration(b.Every) < minBackupEvery || b.Keep < 0 || b.Keep > 1000 || b.MaxAge < 0 || b.AlarmAfter < 0 {
-		v.Add("backup", "every is at least %s, keep at most 1000, and nothing is negative", minBackupEvery)
+		v.Add("backup", "`interval` must be at least %s, `keep` must be at most 1000, and no value may be negative", minBackupEvery)
 	}
 }
 

@@ -168,17 +168,22 @@ func (s *State) partsBefore(p *ConfigPart) (edits []ConfigEdit, err *entry.Error
 	}
 	switch {
 	case !textutil.GoodName(p.ID) || p.Number < 0 || p.Number >= maxParts:
-		return nil, entry.Errorf(entry.CodeInvalid, "a change of the configuration has an id and at most %d parts: apply fewer files at a time", maxParts)
+		return nil, entry.Errorf(entry.CodeInvalid,
+			"the configuration upload has an invalid ID or more than %d parts. Apply fewer files at a time",
+			maxParts)
 	case p.Base != s.ConfigVersion:
 		return nil, s.staleBase(p.Base)
 	case p.Number > len(edits):
-		return nil, entry.Errorf(entry.CodeConflict, "the first parts of this configuration were dropped after a long wait, so nothing is applied: apply again")
+		return nil, entry.Errorf(entry.CodeConflict,
+			"the configuration was not applied, because its upload timed out. Apply it again")
 	}
 	return slices.Clip(edits), nil
 }
 
 func (s *State) staleBase(base uint64) *entry.Error {
-	return entry.Errorf(entry.CodeConflict, "the configuration is at version %d, yours is based on %d: look at `witnessctl apply --dry-run` and apply again", s.ConfigVersion, base)
+	return entry.Errorf(entry.CodeConflict,
+		"the configuration is now at version %d, but your change is based on version %d. Review it with `witnessctl apply --dry-run`, and apply it again",
+		s.ConfigVersion, base)
 }
 
 func (tx *applier) configPart(p ConfigPart) {
@@ -188,7 +193,9 @@ func (tx *applier) configPart(p ConfigPart) {
 		tx.Err = err
 	case p.Number < len(edits): // it came twice
 	case p.Number == 0 && len(tx.State.changes.Drafts) >= maxDrafts:
-		tx.Err = entry.Errorf(entry.CodeExhausted, "%d large configurations are on their way already, so nothing is applied: apply again in a minute", maxDrafts)
+		tx.Err = entry.Errorf(entry.CodeExhausted,
+			"the configuration was not applied, because %d other large uploads are in progress. Try again in a minute",
+			maxDrafts)
 	default:
 		tx.dropDraft(p.ID)
 		tx.State.changes.Drafts = append(tx.State.changes.Drafts, configDraft{p.ID, tx.State.Now, append(edits, p.Edit)})
@@ -210,7 +217,9 @@ func (tx *applier) configureEdited(c Configure) {
 	}
 	var fits bool
 	if c.Config, fits = c.Config.edited(tx.State.Config, append(edits, p.Edit)); !fits || p.Number != len(edits) {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no change of configuration version %d, so nothing is applied", p.Base)
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"the configuration was not applied. "+
+				"The uploaded change is incomplete or does not match version %d of the stored configuration", p.Base)
 		return
 	}
 	tx.Entry.Cmd = c // a refusal tells of all that was asked for

@@ -20,13 +20,13 @@ type Tier struct {
 	// RPO is the span of writes that may be lost. 0 allows no loss, and nil sets no objective.
 	RPO *entry.Duration `json:"rpo,omitempty" yaml:"rpo,omitempty"`
 
-	Approval     string         `json:"approval,omitempty" yaml:"approval,omitempty"`           // of its clusters, unless they say otherwise
-	ApprovalTime entry.Duration `json:"approval_time,omitempty" yaml:"approval_time,omitempty"` // as of a cluster
+	Approval     string         `json:"approval,omitempty" yaml:"approval,omitempty"`                 // of its clusters, unless they say otherwise
+	ApprovalTime entry.Duration `json:"approval_timeout,omitempty" yaml:"approval_timeout,omitempty"` // as of a cluster
 
 	// Roles that may do it; empty = all that can. An admin always may.
-	Fence      []string `json:"fence,omitempty" yaml:"fence,omitempty"`
-	Switchover []string `json:"switchover,omitempty" yaml:"switchover,omitempty"`
-	Approve    []string `json:"approve,omitempty" yaml:"approve,omitempty"`
+	Fence      []string `json:"fence_roles,omitempty" yaml:"fence_roles,omitempty"`
+	Switchover []string `json:"switchover_roles,omitempty" yaml:"switchover_roles,omitempty"`
+	Approve    []string `json:"approve_roles,omitempty" yaml:"approve_roles,omitempty"`
 }
 
 // Tier returns the declared tier called name, or nil.
@@ -92,26 +92,29 @@ func validateTiers(v *host.Validator, cfg *Config) {
 		for _, d := range [...]struct {
 			name string
 			n    *entry.Duration
-		}{{"rto", &t.RTO}, {"rpo", t.RPO}, {"approval_time", &t.ApprovalTime}} {
+		}{{"rto", &t.RTO}, {"rpo", t.RPO}, {"approval_timeout", &t.ApprovalTime}} {
 			if d.n != nil && *d.n < 0 {
-				v.Add(p+"."+d.name, "%s of tier %q is negative", d.name, t.Name)
+				v.Add(p+"."+d.name, "%s of tier %q must not be negative", d.name, t.Name)
 			}
 		}
 		for _, l := range [...]struct {
 			name  string
 			roles []string
 			p     access.Permission
-		}{{"fence", t.Fence, access.MayFence}, {"switchover", t.Switchover, access.MaySwitch}, {"approve", t.Approve, access.MayApprove}} {
+		}{{"fence_roles", t.Fence, access.MayFence}, {"switchover_roles", t.Switchover, access.MaySwitch}, {"approve_roles", t.Approve, access.MayApprove}} {
 			for j, role := range l.roles {
 				if !(access.Grant{Role: role}).Allows(l.p) {
-					v.Add(fmt.Sprintf("%s.%s[%d]", p, l.name, j), "role %q cannot do that in any tier; those that can are %s", role, strings.Join(access.RolesWith(l.p), ", "))
+					v.Add(fmt.Sprintf("%s.%s[%d]", p, l.name, j),
+						"role %q cannot be listed here. A tier cannot give a role a permission that the role lacks. Use one of %s", role,
+						strings.Join(access.RolesWith(l.p), ", "))
 				}
 			}
 		}
 	}
 	for i := range cfg.Clusters {
 		if c := &cfg.Clusters[i]; c.Tier != "" && !seen[c.Tier] {
-			v.Missing("tier", c.Tier, fmt.Sprintf("clusters[%d].tier", i), "cluster %q is of tier %q, which is not declared", c.Name, c.Tier)
+			v.Missing("tier", c.Tier, fmt.Sprintf("clusters[%d].tier", i),
+				"cluster %q refers to tier %q, which is not configured", c.Name, c.Tier)
 		}
 	}
 }

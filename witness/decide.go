@@ -111,7 +111,10 @@ func (v View) Witnesses() health.Health {
 func PreviewConfigure(s *State, cfg *Config) *entry.Error {
 	cmd := Configure{Config: *cfg}
 	if need := Needs(cmd); s.Level > 0 && need > s.Level {
-		return entry.Refusedf("upgrade.level", "this needs feature level %d, and the witnesses use %d: all of them have to be upgraded first", need, s.Level)
+		return entry.Refusedf("upgrade.level",
+			"this configuration needs features that are enabled only when all witnesses are upgraded. "+
+				"It requires feature level %d, but the witnesses use level %d. Upgrade all witnesses first",
+			need, s.Level)
 	}
 	for _, l := range s.Losses(cfg) {
 		cmd.Confirmed = append(cmd.Confirmed, l.Name)

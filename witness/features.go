@@ -100,7 +100,9 @@ var commands = func() map[string]entry.Row[*applier] {
 		entry.On((*applier).reseal),
 		entry.On((*applier).observe),
 		entry.On((*applier).restore),
-		entry.On(func(*applier, Attributed) { panic("witness: a command is in the name of two") }), // Apply unwraps it
+		entry.On(func(*applier, Attributed) {
+			panic("witness: an attributed command contains another attributed command")
+		}), // Apply unwraps it
 	}
 	for _, s := range subjects {
 		rows = append(rows, s.commands...)
@@ -111,7 +113,7 @@ var commands = func() map[string]entry.Row[*applier] {
 	byName := map[string]entry.Row[*applier]{}
 	for _, row := range rows {
 		if _, twice := byName[row.Name]; twice {
-			panic("witness: two commands are called " + row.Name)
+			panic("witness: duplicate command name " + row.Name)
 		}
 		byName[row.Name] = row
 	}

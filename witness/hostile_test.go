@@ -213,7 +213,7 @@ func orders() []entry.Entry {
 		drill.Schedule{Date: drill.Date{Drill: "d", Due: 1, From: 2, Until: 3}, Verdict: drill.Missed, Why: "x", Jump: time.Hour},
 		drill.Announce{Drill: "d", Version: 49, Held: "x"},
 		drill.Skip{Drill: "d", From: 2, By: "anna", Reason: "x"},
-		alert.Revise{Why: alert.Raised, To: []string{"ops"}, Verdict: alert.Verdict{Root: "pager-drill/1", Severity: alert.Critical, Worst: []alert.Condition{{Kind: alert.PagerDrill}}}},
+		alert.Revise{Why: alert.Raised, To: []string{"ops"}, Verdict: alert.Verdict{Root: "alert-drill/1", Severity: alert.Critical, Worst: []alert.Condition{{Kind: alert.PagerDrill}}}},
 		alert.Delivered{Alert: 52, Notice: 1, Receiver: "ops", Via: "w1"},
 		alert.Acknowledge{Alert: 52, Who: entry.Attribution{By: "anna"}},
 		drill.AddNote{Note: drill.Note{Of: 49, Kind: drill.NoteAction, Text: message.Text("x"), Owner: "bob", Due: "2027-01-01", Who: entry.Attribution{By: "anna"}}},

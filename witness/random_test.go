@@ -109,7 +109,7 @@ func (g *nonsense) command() entry.Command {
 		return cluster.RequestCmd{Request: cluster.Request{
 			Kind: pick(g, "fence-off", "fence-on", "confirm-off", "switchover", "reboot"), Requester: pick(g, "", "", "", g.host(), "pg1"),
 			Timeout: time.Duration(g.rng.IntN(3)) * 20 * time.Second, Host: g.host(), Cluster: g.cluster(), To: g.member(),
-			By: "x", Reason: "y", Key: pick(g, "", "", "k1", "k2"), Override: pick(g, nil, []string{"fence.holder", "fence.blast-radius", "fence.rate"}),
+			By: "x", Reason: "y", Key: pick(g, "", "", "k1", "k2"), Override: pick(g, nil, []string{"fence.primary", "fence.blast-radius", "fence.rate"}),
 		}}
 	case 10, 11:
 		if p := witness.Decide(witness.View{State: g.s, Presence: host.Presence{Now: g.now, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w1"}}}); p != nil {
@@ -133,7 +133,7 @@ func (g *nonsense) config() witness.Config {
 	}
 	spec := cluster.ClusterSpec{
 		Name: "pg", Kind: patroni.Name, Fencing: pick(g, "", "", "none"),
-		OnUnproven: pick(g, "hold", "lease-expiry"), Approval: pick(g, "", "", "overrides", "two-person"), FenceLimit: g.rng.IntN(4), ReleaseAfter: entry.Duration(20 * time.Second),
+		OnUnproven: pick(g, "block", "lease-expiry"), Approval: pick(g, "", "", "overrides", "two-person"), FenceLimit: g.rng.IntN(4), ReleaseAfter: entry.Duration(20 * time.Second),
 		Members: []cluster.MemberSpec{{Name: "pg1", Host: "h1"}, {Name: "pg2", Host: pick(g, "h2", "h3")}},
 	}
 	if witness.AllKinds.Of(&spec).Guarded(&spec) {

@@ -125,13 +125,13 @@ func (s *State) Standing(c *member.Certificate, members []string) string {
 	case "qdevice":
 		cluster := s.QnetdCluster(c.Name)
 		if cluster == nil {
-			return "not declared"
+			return "not configured"
 		}
 		came = cluster.Epoch > 0 || cluster.Kind().Status(cluster).InTouch > 0
 	default:
 		p := s.Principal(c.Name)
 		if p == nil {
-			return "not declared"
+			return "not configured"
 		}
 		if p.Disabled {
 			return "disabled"
@@ -141,8 +141,8 @@ func (s *State) Standing(c *member.Certificate, members []string) string {
 	if came {
 		return StandingCame
 	}
-	return "has not come yet"
+	return "not connected yet"
 }
 
 // StandingCame is the one standing that needs no look.
-const StandingCame = "has come"
+const StandingCame = "has connected"

@@ -15,7 +15,7 @@ import (
 // has a log, and never proposed. Its index is that of [State.Beginning], from which
 // all epochs and the revision of the keys go on: nobody has seen these, whatever was
 // decided since the state was written. What the state says of holders is old, so
-// nobody is one any more; docs/backup.md has the reason for each part.
+// nobody is one any more; docs/dev/witness-lifecycle.md has the reason for each part.
 type Restore struct {
 	ClusterID uint64 `json:"id"` // new: witnesses of the old cluster are refused
 	Level     int    `json:"level"`
@@ -34,18 +34,19 @@ func (Restore) CommandName() string { return "reborn" }
 
 func (tx *applier) restore(c Restore) {
 	if c.ClusterID == 0 || c.ClusterID == tx.State.ClusterID || tx.State.ClusterID == 0 {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a new life needs a state with a cluster, and another id for it")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a restore requires the state of a witness cluster and a new cluster ID")
 		return
 	}
 	entry.MustKnow(c.Level)
 	if tx.State.Highest() >= tx.Entry.Index {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a new life needs an index above all numbers of the one before")
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"a restore requires a Raft index above every epoch and revision of the restored state")
 		return
 	}
 	old := tx.State.ClusterID
 	tx.State.ClusterID, tx.State.Level, tx.State.Incarnation = c.ClusterID, max(tx.State.Level, c.Level), tx.State.Incarnation+1
 	tx.Event(entry.Event{
-		Kind: "reborn", Level: entry.LevelAlert,
+		Kind: "restored", Level: entry.LevelAlert,
 		Message: message.New("log.restored",
 			"old_id", fmt.Sprintf("%016x", old), "id", fmt.Sprintf("%016x", c.ClusterID),
 			"incarnation", tx.State.Incarnation+1, "source", c.From, "by", c.By, "epoch", tx.Entry.Index),
@@ -69,7 +70,9 @@ var firstDay = time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
 func (s *State) Beginning(now time.Time, made int64) (uint64, error) {
 	show := func(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 	if last := time.UnixMilli(max(made, s.Wall)); now.Before(last.Add(-time.Minute)) { // clocks differ a little
-		return 0, fmt.Errorf("this clock says %s, but the state is of %s: every epoch and serial begins with the time of the restore, and must not begin lower than before; set the clock, or give the time with --clock", show(now), show(last))
+		return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. The backup contains a later time (%s). "+
+			"Quorate derives epochs (the numbers of successive primaries) and DNS serials from the time, and they must not go backward. "+
+			"Set the clock, or pass the time with --clock", show(now), show(last))
 	}
 	index := uint64(max(0, now.Sub(firstDay)/(time.Second/zone.PerSecond)))
 	top := max(s.Index, s.Highest())
@@ -77,5 +80,8 @@ func (s *State) Beginning(now time.Time, made int64) (uint64, error) {
 		return index, nil
 	}
 	reached := firstDay.Add(time.Duration(top) * (time.Second / zone.PerSecond))
-	return 0, fmt.Errorf("this clock says %s, but the epochs and serials of the state have reached those of %s, as an earlier restore had a clock that was ahead: give a later time with --clock", show(now), show(reached.Add(time.Second)))
+	return 0, fmt.Errorf("cannot restore, because the clock (%s) is too early. "+
+		"Quorate derives epochs (the numbers of successive primaries) and DNS serials from the time, and they must not go backward. "+
+		"The backup has higher values, because an earlier restore ran with a clock that was ahead. "+
+		"Pass a time of %s or later with --clock", show(now), show(reached.Add(time.Second)))
 }

@@ -110,16 +110,20 @@ func (s *State) Marshal() ([]byte, error) {
 func Unmarshal(raw []byte) (*State, error) {
 	snap := snapshot{KV: kv.New()}
 	if err := json.Unmarshal(raw, &snap); err != nil {
-		return nil, fmt.Errorf("read state: %w", err)
+		return nil, fmt.Errorf("cannot read the state: %w", err)
 	}
 	if snap.Format != snapshotFormat {
-		return nil, fmt.Errorf("read state: format %d, this version reads %d: use the version of Quorate that wrote it", snap.Format, snapshotFormat)
+		return nil, fmt.Errorf("cannot read the witness's saved state. It has format %d, and this version supports format %d. "+
+			"Use the version of Quorate that wrote it",
+			snap.Format, snapshotFormat)
 	}
 	if snap.Level > entry.Level {
-		return nil, fmt.Errorf("read state: it uses feature level %d, this version knows %d: start the newer version of Quorate again", snap.Level, entry.Level)
+		return nil, fmt.Errorf("cannot read the witness's saved state, because a newer version wrote it. "+
+			"It uses feature level %d, and this version supports only level %d. Start the newer version of Quorate",
+			snap.Level, entry.Level)
 	}
 	if snap.Config == nil || snap.KV == nil {
-		return nil, fmt.Errorf("read state: the configuration or the key space is missing")
+		return nil, fmt.Errorf("cannot read the state, because its configuration or its key-value store is missing")
 	}
 	s := &State{digest: snap.Digest, changes: snap.configChanges, Log: entry.Log{
 		Index: snap.Index, Term: snap.Term, Now: snap.Now, Wall: snap.Wall, ClusterID: snap.ClusterID, Incarnation: snap.Incarnation, Level: snap.Level,
@@ -141,7 +145,7 @@ func Unmarshal(raw []byte) (*State, error) {
 		s.Diary.Load(snap.Drills),
 		s.Alerts.Load(snap.Alerts),
 	); err != nil {
-		return nil, fmt.Errorf("read state: %w", err)
+		return nil, fmt.Errorf("cannot read the state: %w", err)
 	}
 	return s, nil
 }
@@ -151,7 +155,7 @@ func Unmarshal(raw []byte) (*State, error) {
 func (s *State) Hash() string {
 	raw, err := s.Marshal()
 	if err != nil {
-		panic(fmt.Sprintf("witness: state cannot be encoded: %v", err))
+		panic(fmt.Sprintf("witness: cannot encode the state: %v", err))
 	}
 	return HashOf(raw)
 }

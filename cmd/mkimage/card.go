@@ -14,10 +14,10 @@ import (
 func card(a *image.Appliance, board, out string, signer ed25519.PrivateKey, more []image.File) error {
 	parts := "out/" + board
 	if board != "rpi" || a.Arch != "arm64" {
-		return fmt.Errorf("there is no image for the board %q with %s, only for rpi with arm64; most others start the one with UEFI", board, a.Arch)
+		return fmt.Errorf("unsupported board %q with architecture %s. Only rpi with arm64 is supported. Most other boards can boot the UEFI image", board, a.Arch)
 	}
 	if a.Owner != nil {
-		return fmt.Errorf("the board %s knows no Secure Boot as UEFI has it", board)
+		return fmt.Errorf("board %s does not support UEFI Secure Boot. Omit -secure-boot", board)
 	}
 	system, err := a.System(parts)
 	if err != nil {
@@ -33,7 +33,7 @@ func card(a *image.Appliance, board, out string, signer ed25519.PrivateKey, more
 	if err := sign(out, system, signer); err != nil {
 		return err
 	}
-	fmt.Printf("%s: write it to a card; %.1f MB of it are the version\n", out, float64(len(system))/1e6)
+	fmt.Printf("%s: disk image to write to an SD card (the system partition holds %.1f MB)\n", out, float64(len(system))/1e6)
 	return nil
 }
 
@@ -50,6 +50,6 @@ func sign(out string, version []byte, signer ed25519.PrivateKey) error {
 	if err := os.WriteFile(name, signed, 0o644); err != nil {
 		return err
 	}
-	fmt.Printf("%s: for `witnessctl upgrade --image`\n", name)
+	fmt.Printf("%s: update file for `witnessctl appliance upgrade --image`\n", name)
 	return nil
 }

@@ -18,8 +18,8 @@ import (
 	"github.com/quorate/quorate/image/update"
 )
 
-const diskUsage = `mkimage disk makes the disk image of an appliance, and beside it the EFI file that
-holds kernel and programs.
+const diskUsage = `mkimage disk builds the disk image of an appliance. It also writes the EFI file that
+contains the kernel and the programs.
 
 Example:
   image/debian.sh amd64 out/debian-amd64
@@ -32,23 +32,24 @@ func disk(args []string) error {
 	f := flag.NewFlagSet("mkimage disk", flag.ExitOnError)
 	a := &image.Appliance{Created: image.Created()}
 	f.StringVar(&a.Arch, "arch", "amd64", "architecture: amd64 or arm64")
-	f.StringVar(&a.Version, "version", "dev", "version, by which the boot loader finds the newest")
-	f.StringVar(&a.Debian, "debian", "", "folder that image/debian.sh made; default out/debian-ARCH")
-	f.StringVar(&a.Options, "options", "", "more options for the kernel's command line")
-	f.IntVar(&a.Level, "level", maxZstdLevel, "how hard zstd compresses, 1 to 22")
-	bin := f.String("bin", "", "folder with the static binaries of that architecture; default out/bin-ARCH")
-	out := f.String("out", "", "file to write; default out/quorate-ARCH.img")
-	key := f.String("key", "", "private key that signs updates; the image takes only those of this key. Without it, it takes none over the network")
-	owner := f.String("secure-boot", "", "folder that `mkimage keys` made: signs for machines with Secure Boot, and lets them learn the keys")
-	board := f.String("board", "", "rpi for the card of a Raspberry Pi; image/rpi.sh out/rpi brings its parts")
-	boot := f.String("boot", "", "folder whose files go onto the boot partition, such as appliance.yaml")
-	format := f.String("format", "", "also a file for virtual machines: qcow2, ova or vhdx, or several with commas")
+	f.StringVar(&a.Version, "version", "dev", "version of the image; the boot loader starts the newest version")
+	f.StringVar(&a.Debian, "debian", "", "directory created by image/debian.sh (default out/debian-ARCH)")
+	f.StringVar(&a.Options, "kernel-args", "", "additional arguments for the kernel command line")
+	f.IntVar(&a.Level, "compression-level", maxZstdLevel, "zstd compression level, 1 to 22")
+	bin := f.String("bin", "", "directory with the static binaries for the architecture (default out/bin-ARCH)")
+	out := f.String("out", "", "output file (default out/quorate-ARCH.img)")
+	key := f.String("key", "", "private key file for signing updates. The appliance accepts only updates signed with this key. "+
+		"Without a key, it cannot be updated over the network")
+	owner := f.String("secure-boot", "", "key directory created by 'mkimage keys', used to sign the image for Secure Boot and to enroll the keys")
+	board := f.String("board", "", "board to build an SD card image for: rpi (Raspberry Pi). Run 'image/rpi.sh out/rpi' first")
+	boot := f.String("boot", "", "directory with files to copy to the boot partition, such as appliance.yaml")
+	format := f.String("format", "", "additional image formats for virtual machines, separated by commas: qcow2, ova, vhdx")
 	f.Usage = func() { fmt.Fprint(f.Output(), diskUsage); f.PrintDefaults() }
 	_ = f.Parse(args) // it exits
 	formats := strings.FieldsFunc(*format, func(r rune) bool { return r == ',' })
 	for _, format := range formats {
 		if *board != "" {
-			return errors.New("no virtual machine starts the card of a board: leave out the board or the format")
+			return errors.New("-board and -format cannot be combined. A virtual machine cannot boot the SD card image of a board")
 		}
 		if err := a.CanConvert(format); err != nil {
 			return err
@@ -59,7 +60,7 @@ func disk(args []string) error {
 	for from, to := range map[string]string{"witness-init": "/init", "witnessd": "/bin/witnessd"} {
 		data, err := os.ReadFile(filepath.Join(*bin, from))
 		if err != nil {
-			return fmt.Errorf("%w: build the binaries first, `make image` does both", err)
+			return fmt.Errorf("cannot read a required binary. Build the binaries first, or run `make image`. Cause: %w", err)
 		}
 		a.Programs = append(a.Programs, image.File{Path: to, Mode: 0o755, Data: data})
 	}
@@ -106,13 +107,13 @@ func disk(args []string) error {
 	if err := sign(*out, uki, signer); err != nil {
 		return err
 	}
-	fmt.Printf("%s: %.1f MB, version %s\n%s: write it to a disk or a card\n", efi, float64(len(uki))/1e6, update.Number(a.Version), *out)
+	fmt.Printf("%s: %.1f MB, version %s\n%s: disk image to write to a disk or an SD card\n", efi, float64(len(uki))/1e6, update.Number(a.Version), *out)
 	for _, format := range formats {
 		file := strings.TrimSuffix(*out, ".img") + "." + format
 		if err := a.Convert(*out, format, file); err != nil {
 			return err
 		}
-		fmt.Printf("%s: for a virtual machine with UEFI, see docs/virtual-machines.md\n", file)
+		fmt.Printf("%s: image for a virtual machine with UEFI (see docs/guides/appliance.md)\n", file)
 	}
 	return nil
 }

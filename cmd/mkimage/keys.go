@@ -9,10 +9,9 @@ import (
 	"github.com/quorate/quorate/image/secureboot"
 )
 
-const keysUsage = `mkimage keys makes the keys with which machines of yours start nothing but what you
-have signed: UEFI Secure Boot. docs/appliance.md says how they get into a machine.
-
-Lock PK.key and KEK.key away; each new version needs db.key.
+const keysUsage = `mkimage keys creates UEFI Secure Boot keys, so that your machines boot only images
+that you have signed. docs/guides/appliance.md explains how to enroll the keys.
+Store PK.key and KEK.key offline. You need db.key to sign each new version.
 
 Example:
   mkimage keys -dir secure-boot -owner "Northern Hospital"
@@ -23,10 +22,11 @@ Example:
 // keys makes the keys of Secure Boot.
 func keys(args []string) error {
 	f := flag.NewFlagSet("mkimage keys", flag.ExitOnError)
-	dir := f.String("dir", "secure-boot", "folder for the keys")
-	owner := f.String("owner", "Quorate", "name that the firmware shows for them")
+	dir := f.String("dir", "secure-boot", "output directory for the keys")
+	owner := f.String("owner", "Quorate", "owner name that the firmware shows for the keys")
 	var trust []*x509.Certificate
-	f.Func("trust", "certificate whose programs may start as well, in PEM or DER; may be repeated. Cards with firmware of their own need that of Microsoft", func(file string) error {
+	f.Func("trust", "additional certificate file (PEM or DER) to trust; can be repeated. "+
+		"Expansion cards with their own firmware need Microsoft's certificate", func(file string) error {
 		raw, err := os.ReadFile(file)
 		if err != nil {
 			return err
@@ -40,6 +40,6 @@ func keys(args []string) error {
 	if err := secureboot.Make(*dir, *owner, trust); err != nil {
 		return err
 	}
-	fmt.Printf("%s: the keys are made. Lock PK.key and KEK.key away, and keep db.key for new versions\n", *dir)
+	fmt.Printf("Created the Secure Boot keys in %s. Store PK.key and KEK.key offline, and keep db.key to sign new versions.\n", *dir)
 	return nil
 }

@@ -30,16 +30,19 @@ func run() error {
 		}
 	}
 	arch := flag.String("arch", "amd64", "architecture: amd64, arm64 or arm")
-	bin := flag.String("bin", "bin", "folder with the static binaries of that architecture")
-	out := flag.String("out", "", "file to write; default out/quorate-ARCH.oci.tar")
+	bin := flag.String("bin", "bin", "directory with the static binaries for the architecture")
+	out := flag.String("out", "", "output file (default out/quorate-ARCH.oci.tar)")
 	version := flag.String("version", "dev", "tag of the image")
 	flag.Usage = func() {
-		fmt.Fprint(flag.CommandLine.Output(), "mkimage packs static binaries into an OCI image from scratch: no shell, no package manager.\n\nExample:\n  mkimage -arch arm64 -bin out/bin-arm64 -version v0.1.0\n  mkimage disk -help          # the image of an appliance\n  mkimage keys -help          # keys for Secure Boot\n\n")
+		fmt.Fprint(flag.CommandLine.Output(), "mkimage builds a minimal OCI image from the static binaries, without a shell or package manager.\n\n"+
+			"Example:\n  mkimage -arch arm64 -bin out/bin-arm64 -version v0.1.0\n"+
+			"  mkimage disk -help          # build an appliance image\n"+
+			"  mkimage keys -help          # create Secure Boot keys\n\n")
 		flag.PrintDefaults()
 	}
 	flag.Parse()
 	if flag.NArg() > 0 {
-		return fmt.Errorf("there is no %q: disk, keys, or only options for an OCI image; -help shows examples", flag.Arg(0))
+		return fmt.Errorf("unknown command %q. Use disk or keys, or no command to build an OCI image. Run `mkimage -help` for examples", flag.Arg(0))
 	}
 	*out = cmp.Or(*out, filepath.Join("out", "quorate-"+*arch+".oci.tar"))
 	o := &image.OCI{
@@ -54,7 +57,7 @@ func run() error {
 	for _, name := range []string{"witnessd", "witnessctl"} {
 		data, err := os.ReadFile(filepath.Join(*bin, name))
 		if err != nil {
-			return fmt.Errorf("%w: build the binaries first, `make oci` does both", err)
+			return fmt.Errorf("cannot read a required binary. Build the binaries first, or run `make oci`. Cause: %w", err)
 		}
 		o.Files = append(o.Files, image.File{Path: "/bin/" + name, Mode: 0o755, Data: data})
 	}

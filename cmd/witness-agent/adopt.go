@@ -24,7 +24,8 @@ func adoptCommand() *cobra.Command {
 			decoder := json.NewDecoder(c.InOrStdin())
 			decoder.DisallowUnknownFields()
 			if err := decoder.Decode(&request); err != nil {
-				return fmt.Errorf("witnessctl and witness-agent must have the same version: %w", err)
+				return fmt.Errorf("cannot read the adoption request from witnessctl. "+
+					"Check that witnessctl and witness-agent have the same version. Cause: %w", err)
 			}
 			return json.NewEncoder(c.OutOrStdout()).Encode(pairhost.Run(c.Context(), pairproto.Step(args[0]), &request))
 		},

@@ -14,10 +14,11 @@ func agentCheckCommand() *cobra.Command {
 	var listen, ca, output string
 	s := &agentcheck.Server{}
 	c := &cobra.Command{
-		Use: "agent-check", Short: "Tell the HAProxy of this machine which member has a role",
-		Long: `Runs beside HAProxy and answers its agent-check, for every kind of cluster. It asks all witnesses and
-believes the newest state; while none answers, it repeats what it knew. It needs no principal.
-One line for each member in haproxy.cfg, here for the member a of the cluster shop:
+		Use: "agent-check", Short: "Answer HAProxy's agent checks with the current role of each member",
+		Long: `Runs on the HAProxy host and answers HAProxy's agent checks for any kind of cluster. It queries all witnesses
+and uses the newest state. While no witness is reachable, it repeats its last answer. It needs no credentials.
+
+Add one line for each member to haproxy.cfg. This example is for member a of the cluster shop:
 
   server a 10.0.1.21:3306 disabled on-marked-down shutdown-sessions agent-check agent-inter 1s agent-addr 127.0.0.1 agent-port 7480 agent-send "shop primary a\n"
 
@@ -36,13 +37,13 @@ One line for each member in haproxy.cfg, here for the member a of the cluster sh
 				return err
 			}
 			s.Log = log
-			s.Log.Info("waiting for HAProxy", "listen", l.Addr(), "witnesses", s.Witnesses)
+			s.Log.Info("listening for HAProxy agent checks", "listen", l.Addr(), "witnesses", s.Witnesses)
 			return s.Serve(c.Context(), l)
 		},
 	}
-	c.Flags().StringVar(&listen, "listen", "127.0.0.1:7480", "address and port for HAProxy")
-	c.Flags().StringSliceVar(&s.Witnesses, "witness", nil, "URL of each witness")
-	c.Flags().StringVar(&ca, "ca", "", "certificate of the authority of the witnesses, PEM; without it those of this machine")
-	c.Flags().StringVarP(&output, "output", "o", "text", "log as text or json")
+	c.Flags().StringVar(&listen, "listen", "127.0.0.1:7480", "address and port to listen on for HAProxy")
+	c.Flags().StringSliceVar(&s.Witnesses, "witness", nil, "URLs of the witnesses, separated by commas")
+	c.Flags().StringVar(&ca, "ca", "", "PEM file with the CA certificate of the witnesses (default: the system's CAs)")
+	c.Flags().StringVarP(&output, "output", "o", "text", "log format: text or json")
 	return c
 }

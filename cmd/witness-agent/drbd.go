@@ -20,36 +20,40 @@ func drbdCommand() *cobra.Command {
 	var path, name string
 	handler := func() drbd.Handler { return drbd.Handler{Resource: os.Getenv("DRBD_RESOURCE"), Marks: drbd.Marks} }
 	fence := &cobra.Command{
-		Use: "fence-peer", Short: "Tell DRBD whether it may write without its peer",
-		Long: `DRBD calls this on a Primary that loses its peer, and on a lone Secondary that is to become Primary. On the holder
-of the lease it waits until the agent has told the witnesses that no other member may take over. It powers nobody
-off, and logs to syslog.
+		Use: "fence-peer", Short: "Decide whether DRBD may write without its peer",
+		Long: `DRBD calls this handler when a Primary loses its peer, and before it promotes a disconnected Secondary.
+On the lease holder, the handler waits until the witnesses have recorded that no other member may take over.
+The handler does not power off any host. It logs to syslog.
 
 Exit codes:
-  4  go on: the peer is outdated at the witnesses
-  6  refused: another member holds the lease and writes alone, so this copy is outdated
-  1  refused, and I/O stays frozen: no lease, no answer, or wrong usage. It is never 5, after which both would write`,
+  4  DRBD may write, because the witnesses treat the peer as outdated
+  6  refused: another member holds the lease and writes without this peer, so the local data is outdated
+  1  refused, and I/O stays frozen: this host has no lease, the wait timed out, or the usage is invalid
+
+The handler never exits with 5 (peer unreachable), because both nodes could then write.`,
 		Example: `  handlers { fence-peer "/usr/sbin/witness-agent drbd fence-peer --lease store"; }`, Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			code, why := fencePeer(c.Context(), handler(), path, name)
 			if log, err := syslog.New(syslog.LOG_DAEMON|syslog.LOG_WARNING, "witness-agent"); err == nil { // the kernel drops what a handler prints
-				_ = errors.Join(log.Warning(escape.Line(fmt.Sprintf("fence-peer answers %d: %s", code, why))), log.Close())
+				_ = errors.Join(log.Warning(escape.Line(fmt.Sprintf("the DRBD fence-peer handler exits with code %d: %s", code, why))), log.Close())
 			}
 			return &exitError{code: int(code), err: errors.New(why)}
 		},
 	}
-	fence.Flags().StringVar(&path, "config", defaultConfig, "the agent's configuration")
-	fence.Flags().StringVar(&name, "lease", "", "its name (default: that of the resource)")
+	fence.Flags().StringVar(&path, "config", defaultConfig, "path of the agent's configuration file")
+	fence.Flags().StringVar(&name, "lease", "", "name of the lease (default: the name of the DRBD resource)")
 	unfence := &cobra.Command{
-		Use: "unfence-peer", Short: "Have DRBD wait for the witnesses again when it next loses its peer",
-		Long:    "DRBD calls this after a resync. The agent then tells the witnesses that the peer can take over.\n\nExit codes:\n  0  done\n  1  wrong usage",
+		Use: "unfence-peer", Short: "Reset the fence-peer handler after a DRBD resync",
+		Long: "DRBD calls this handler after a resync. The agent then reports to the witnesses that the peer can take over.\n" +
+			"If DRBD loses its peer again, the fence-peer handler must first ask the witnesses before DRBD may write alone.\n\n" +
+			"Exit codes:\n  0  success\n  1  invalid usage",
 		Example: `  handlers { unfence-peer "/usr/sbin/witness-agent drbd unfence-peer"; }`, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error { return handler().UnfencePeer() },
 	}
 	c := &cobra.Command{
-		Use: "drbd", Short: "The handlers of DRBD 8.4 and 9, for a resource under a lease", Example: fence.Example, Args: cobra.NoArgs,
+		Use: "drbd", Short: "Run a DRBD 8.4 or 9 handler for a resource that a lease protects", Example: fence.Example, Args: cobra.NoArgs,
 		RunE: func(*cobra.Command, []string) error {
-			return errors.New("name the handler: fence-peer or unfence-peer")
+			return errors.New("specify a handler: fence-peer or unfence-peer")
 		},
 	}
 	c.AddCommand(fence, unfence)
@@ -67,7 +71,7 @@ func fencePeer(ctx context.Context, h drbd.Handler, path, name string) (drbd.Cod
 	h.Held = func() (uint64, error) {
 		s, _, err := agent.ReadState(config.StateDir, name)
 		if member = s.Member; !s.Holds {
-			return 0, cmp.Or(err, fmt.Errorf("%w %s", errNotHeld, name))
+			return 0, cmp.Or(err, fmt.Errorf("%w the lease %s", errNotHeld, name))
 		}
 		return s.Epoch, nil
 	}

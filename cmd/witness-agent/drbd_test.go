@@ -18,12 +18,12 @@ func TestFencePeerWithoutTheLease(t *testing.T) {
 		says, args string // the witnesses; more for the command line
 		want       int
 	}{
-		{`{"cluster": {"holder": "b", "mode": "alone"}}`, "", 6},
-		{`{"cluster": {"holder": "b", "mode": "sync"}}`, "", 1},
-		{`{"cluster": {"holder": "a", "mode": "alone"}}`, "", 1},
+		{`{"cluster": {"primary": "b", "mode": "alone"}}`, "", 6},
+		{`{"cluster": {"primary": "b", "mode": "sync"}}`, "", 1},
+		{`{"cluster": {"primary": "a", "mode": "alone"}}`, "", 1},
 		{`{"cluster": {"mode": "alone"}}`, "", 1},
 		{`no witness`, "", 1},
-		{`{"cluster": {"holder": "b", "mode": "alone"}}`, "--lease other", 1},
+		{`{"cluster": {"primary": "b", "mode": "alone"}}`, "--lease other", 1},
 		{`{}`, "--config /nowhere", 1},
 		{`{}`, "--wrong", 1},
 	} {

@@ -31,23 +31,23 @@ func execCommand() *cobra.Command {
 	var config leaseclient.Config
 	var plain, verbose bool
 	c := &cobra.Command{
-		Use: "exec --lease NAME -- COMMAND [ARGUMENT...]", Short: "Run a command that may run only once, on whichever machine gets the lease",
-		Long: `Takes the lease, runs the command, and releases the lease when that has ended with all that it has started.
-The command has QUORATE_EPOCH and QUORATE_EPOCH_TOKEN in its environment.
+		Use: "exec --lease NAME -- COMMAND [ARGUMENT...]", Short: "Run a command under a lease, so that it runs on only one host at a time",
+		Long: `Acquires the lease and runs the command. The lease is released when the command and all of its child
+processes have exited. The command gets QUORATE_EPOCH and QUORATE_EPOCH_TOKEN in its environment.
 
-If the lease cannot be renewed, the command gets SIGTERM at 0.8 of its ttl and SIGKILL at 0.95. If the agent
-is stopped or killed, the kernel ends the command. SIGTERM and SIGINT are passed on as SIGTERM; SIGHUP,
-SIGUSR1 and SIGUSR2 as they are.
+If the lease cannot be renewed, the command receives SIGTERM after 80% of the lease's TTL and SIGKILL after 95%.
+If the agent is frozen or killed, the kernel kills the command. The agent forwards SIGTERM and SIGINT to the
+command as SIGTERM. It forwards SIGHUP, SIGUSR1 and SIGUSR2 unchanged.
 
-If the lease is lost, the agent exits and its standard output is closed before another member is granted the
-lease. If the witnesses are unreachable, a background process delivers the release when they return.
+If the lease is lost, the agent exits and its standard output is closed before another member can acquire the
+lease. If the witnesses are unreachable, a background process releases the lease when they are reachable again.
 
-Exit codes: that of the command, 128 + N if it died of signal N, or
-   75  the lease was not granted, and the command was not run
-  124  the command was ended, since the lease was lost or is moved
-  125  wrong usage, or refused by the witnesses
-  126  the command cannot be run
-  127  it is not found`,
+Exit codes: the exit code of the command, 128 + N if signal N killed the command, or one of these:
+   75  the lease was not acquired, and the command was not run
+  124  the command was stopped, because the lease was lost or is being moved to another member
+  125  the usage is invalid, or the witnesses refused the request
+  126  the command cannot be executed
+  127  the command was not found`,
 		Example: "  witness-agent exec --lease backup --member a --witness https://10.0.1.11:8080,https://10.0.2.11:8080 --ca ca.crt --token-file token -- /usr/local/bin/backup\n" +
 			"  QUORATE_SERVER=https://10.0.1.11:8080 witness-agent exec --lease mailer --wait -- mailer --foreground",
 		RunE: func(c *cobra.Command, argv []string) error {
@@ -60,7 +60,7 @@ Exit codes: that of the command, 128 + N if it died of signal N, or
 			config.Token = os.Getenv("QUORATE_TOKEN")
 			witnesses, err := leaseclient.New(config)
 			if e.Lease == "" || len(argv) == 0 {
-				err = errors.Join(err, errors.New("name a lease and a command: witness-agent exec --lease NAME -- COMMAND"))
+				err = errors.Join(err, errors.New("specify a lease and a command, as in `witness-agent exec --lease NAME -- COMMAND`"))
 			}
 			if err != nil {
 				return &exitError{ExitExec, err}
@@ -96,19 +96,19 @@ Exit codes: that of the command, 128 + N if it died of signal N, or
 	c.SetFlagErrorFunc(func(_ *cobra.Command, err error) error { return &exitError{ExitExec, err} })
 	f := c.Flags()
 	f.SetInterspersed(false)
-	f.StringVar(&e.Lease, "lease", "", "its name")
-	f.StringVar(&e.Member, "member", "", "as which this machine is declared (default: its host name)")
-	f.DurationVar(&e.Wait, "wait", 0, "wait while another member holds the lease: for good, or as long as --wait=10m says")
+	f.StringVar(&e.Lease, "lease", "", "name of the lease")
+	f.StringVar(&e.Member, "member", "", "name under which this host is listed as a member of the cluster (default: the short host name)")
+	f.DurationVar(&e.Wait, "wait", 0, "how long to wait while another member holds the lease, as in --wait=10m (without a value: no limit)")
 	f.Lookup("wait").NoOptDefVal = "876000h"
-	f.StringSliceVar(&config.Witnesses, "witness", nil, "URL of each witness (environment: QUORATE_SERVER)")
-	f.StringVar(&config.CA, "ca", "", "authority of the witnesses, PEM (environment: QUORATE_CA)")
-	f.StringVar(&config.Cert, "cert", "", "this machine's certificate, PEM (environment: QUORATE_CERT)")
-	f.StringVar(&config.Key, "key", "", "its key, PEM (environment: QUORATE_KEY)")
-	f.StringVar(&config.TokenFile, "token-file", "", "a token instead (environment: QUORATE_TOKEN, the token itself)")
-	f.StringVar(&e.StateDir, "state-dir", "", "directory that keeps the session until it is released "+
-		"(environment: QUORATE_STATE_DIR; default: /var/lib/witness-agent/exec for root, else ~/.local/state/witness-agent)")
-	f.BoolVar(&plain, "no-namespace", false, "let the command see and signal other processes, and mount for them")
-	f.BoolVarP(&verbose, "verbose", "v", false, "say what the witnesses answer")
+	f.StringSliceVar(&config.Witnesses, "witness", nil, "URLs of the witnesses, separated by commas (environment: QUORATE_SERVER)")
+	f.StringVar(&config.CA, "ca", "", "PEM file with the CA certificate of the witnesses (environment: QUORATE_CA)")
+	f.StringVar(&config.Cert, "cert", "", "PEM file with the client certificate of this host (environment: QUORATE_CERT)")
+	f.StringVar(&config.Key, "key", "", "PEM file with the private key for --cert (environment: QUORATE_KEY)")
+	f.StringVar(&config.TokenFile, "token-file", "", "file with an access token to use instead of a certificate (or set QUORATE_TOKEN to the token)")
+	f.StringVar(&e.StateDir, "state-dir", "", "directory for the agent's state, which lets a restarted agent release the lease of its previous run "+
+		"(environment: QUORATE_STATE_DIR; default: /var/lib/witness-agent/exec for root, otherwise ~/.local/state/witness-agent)")
+	f.BoolVar(&plain, "no-namespace", false, "run the command without its own PID and mount namespaces")
+	f.BoolVarP(&verbose, "verbose", "v", false, "log the responses of the witnesses")
 	return c
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/usererror"
 )
 
 // version is set at build time.
@@ -35,8 +36,8 @@ const (
 )
 
 const exitHelp = `Exit codes:
-  0  ended by a signal
-  1  could not start: wrong usage, bad input, an address that is taken`
+  0  stopped by a signal
+  1  could not start: invalid usage, invalid input, or the address is already in use`
 
 // exitError is an end with a code of its own. Without err nothing is printed.
 type exitError struct {
@@ -55,11 +56,11 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	err := root.ExecuteContext(ctx)
 	if e, ok := errors.AsType[*exitError](err); ok {
 		if e.err != nil {
-			fmt.Fprintln(stderr, "witness-agent:", escape.Lines(e.Error()))
+			usererror.Print(stderr, "witness-agent", e.err)
 		}
 		return e.code
 	} else if err != nil {
-		fmt.Fprintln(stderr, "witness-agent:", escape.Lines(err.Error()))
+		usererror.Print(stderr, "witness-agent", err)
 		if errors.Is(err, errStranded) || errors.Is(err, errNotHeld) {
 			return ExitNo
 		}
@@ -70,9 +71,10 @@ func Run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 
 func newRoot() *cobra.Command {
 	root := &cobra.Command{
-		Use:               "witness-agent",
-		Short:             "The part of Quorate that runs on cluster nodes",
-		Long:              "witness-agent is the part of Quorate that runs on cluster nodes. It holds leases for services and commands.\nPatroni and Pacemaker do not need it.\n\n" + exitHelp,
+		Use:   "witness-agent",
+		Short: "Run services and commands under a Quorate lease on a cluster node",
+		Long: "witness-agent is the part of Quorate that runs on cluster nodes. It holds leases for services and commands.\n" +
+			"It is optional for Patroni and Pacemaker clusters.\n\n" + exitHelp,
 		Example:           "  witness-agent run\n  witness-agent exec --lease backup -- /usr/local/bin/backup\n  witness-agent qdevice-proxy --witness 10.0.1.11:5403 --ca ca.crt --cert hacluster.crt --key hacluster.key",
 		Version:           version,
 		SilenceUsage:      true,
@@ -86,7 +88,7 @@ func newRoot() *cobra.Command {
 
 func logger(c *cobra.Command, output string) (*slog.Logger, error) {
 	if output != "text" && output != "json" {
-		return nil, fmt.Errorf("--output %q: choose text or json", output)
+		return nil, fmt.Errorf("--output must be text or json, not %q", output)
 	}
 	return escape.Logger(c.ErrOrStderr(), slog.LevelInfo, output == "json"), nil
 }

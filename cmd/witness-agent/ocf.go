@@ -18,25 +18,31 @@ import (
 
 func ocfCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "ocf ACTION", Short: "Be Pacemaker's resource agent ocf:quorate:lease",
-		Long: `Pacemaker calls this through /usr/lib/ocf/resource.d/quorate/lease, with the parameters lease and state_dir
-in the environment. start waits until "witness-agent run" holds the lease on this machine, monitor fails when
-it is about to end, and stop tells the agent that everything has stopped: never call stop by hand.
-meta-data and validate-all change nothing.
+		Use: "ocf ACTION", Short: "Run an action of the Pacemaker resource agent ocf:quorate:lease",
+		Long: `Pacemaker calls this command through /usr/lib/ocf/resource.d/quorate/lease, and passes the parameters lease
+and state_dir in the environment.
 
-Exit codes, those of OCF:
-  0  done; monitor: it runs
-  1  failed
-  3  there is no such action
-  6  the parameter lease is missing or wrong
-  7  monitor: it does not run`,
+Actions:
+  start         wait until "witness-agent run" holds the lease on this node
+  monitor       fail if the lease is about to expire or is being released
+  stop          tell the agent that all dependent resources have stopped (never run this action manually)
+  meta-data     print the description of the resource agent
+  validate-all  check the parameters
+
+Exit codes, as defined by OCF:
+  0  success (monitor: the resource is running)
+  1  the action failed
+  3  the action is unknown
+  6  the parameter lease is missing or invalid
+  7  monitor: the resource is not running`,
 		Example: "  witness-agent ocf meta-data\n  OCF_RESKEY_lease=shop witness-agent ocf monitor", Args: cobra.ExactArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			name, dir := os.Getenv("OCF_RESKEY_lease"), cmp.Or(os.Getenv("OCF_RESKEY_state_dir"), "/var/lib/witness-agent")
 			r := pacemaker.Resource{Lease: name, Holds: func() error {
 				s, _, err := agent.ReadState(dir, name)
 				if errors.Is(err, os.ErrNotExist) {
-					return fmt.Errorf("witness-agent does not run with the lease %s, or has another state_dir than %s", name, dir)
+					return fmt.Errorf("witness-agent has no state file for the lease %s. "+
+						"Check that the agent is running with that lease, and that its `state_dir` is %s", name, dir)
 				} else if err == nil && !s.Holds {
 					return fmt.Errorf("this node does not hold the lease %s", name)
 				}

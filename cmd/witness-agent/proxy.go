@@ -32,21 +32,20 @@ type proxyOptions struct {
 func proxyCommand() *cobra.Command {
 	o := &proxyOptions{}
 	c := &cobra.Command{
-		Use: "qdevice-proxy", Short: "Keep corosync-qdevice connected while witnesses come and go",
-		Long: `Stand between the corosync-qdevice of this node and the witnesses, and keep its
-connection when a witness is lost, for as long as --lease. A node that is alone
-with the vote of the quorum device then does not lose quorum for it.
+		Use: "qdevice-proxy", Short: "Keep corosync-qdevice connected when a witness fails or restarts",
+		Long: `Runs as a proxy between corosync-qdevice on this node and the witnesses. If a witness fails, the proxy
+connects to another witness and keeps the connection of corosync-qdevice open for up to --grace-period. A node that
+depends on the vote of the quorum device therefore keeps its quorum.
 
-In corosync.conf, point the device at the proxy, and leave TLS to it:
+In corosync.conf, point the quorum device at the proxy and turn TLS off. The proxy uses TLS to the witnesses:
 
   quorum { device { net { host: 127.0.0.1  tls: off } } }
 
-The proxy votes for nobody: it passes on what the witnesses decide. When none has
-confirmed the session within the lease, it closes the connection of qdevice.
-Connections from users other than root are refused.
+The proxy only forwards the votes of the witnesses. If no witness confirms the session within --grace-period, the
+proxy closes the connection of corosync-qdevice. It refuses connections from users other than root.
 
-The certificate's common name is the cluster_name of corosync.conf. Export it from the
-NSS database of corosync-qdevice. The file is read again for every connection.
+The common name of the certificate must be the cluster_name in corosync.conf. Export the certificate from the
+NSS database of corosync-qdevice. The proxy reads the file again for every connection.
 
 ` + exitHelp,
 		Example: "  witness-agent qdevice-proxy --witness 10.0.1.11:5403,10.0.2.11:5403,10.0.3.11:5403 --ca ca.crt --cert hacluster.crt --key hacluster.key\n" +
@@ -55,15 +54,15 @@ NSS database of corosync-qdevice. The file is read again for every connection.
 		RunE: func(c *cobra.Command, _ []string) error { return o.run(c) },
 	}
 	flags := c.Flags()
-	flags.StringVar(&o.listen, "listen", "127.0.0.1:5403", "loopback address and port for corosync-qdevice")
-	flags.StringSliceVar(&o.witnesses, "witness", nil, "host:port of each witness")
-	flags.DurationVar(&o.lease, "lease", proxy.DefaultLease, "how long qdevice's connection is kept without a witness")
-	flags.StringVar(&o.ca, "ca", "", "certificate of the authority of the witnesses, PEM")
-	flags.StringVar(&o.cert, "cert", "", "certificate of the cluster, PEM")
-	flags.StringVar(&o.key, "key", "", "its key, PEM")
-	flags.BoolVar(&o.plaintext, "plaintext", false, "go without TLS: whoever can write on the network can take the vote")
-	flags.StringVar(&o.cluster, "cluster", "", "cluster_name of corosync.conf, with --plaintext")
-	flags.StringVarP(&o.output, "output", "o", "text", "log as text or json")
+	flags.StringVar(&o.listen, "listen", "127.0.0.1:5403", "loopback address and port to listen on for corosync-qdevice")
+	flags.StringSliceVar(&o.witnesses, "witness", nil, "host:port of each witness, separated by commas")
+	flags.DurationVar(&o.lease, "grace-period", proxy.DefaultLease, "how long to keep corosync-qdevice connected while no witness is reachable")
+	flags.StringVar(&o.ca, "ca", "", "PEM file with the CA certificate of the witnesses")
+	flags.StringVar(&o.cert, "cert", "", "PEM file with the certificate of the corosync cluster")
+	flags.StringVar(&o.key, "key", "", "PEM file with the private key for --cert")
+	flags.BoolVar(&o.plaintext, "plaintext", false, "connect to the witnesses unencrypted (any host on the network can then obtain the quorum device's vote)")
+	flags.StringVar(&o.cluster, "cluster", "", "cluster_name from corosync.conf (required with --plaintext)")
+	flags.StringVarP(&o.output, "output", "o", "text", "log format: text or json")
 	return c
 }
 
@@ -76,7 +75,7 @@ func (o *proxyOptions) run(c *cobra.Command) error {
 	if err = errors.Join(o.identify(p), p.Open()); err != nil {
 		return err
 	}
-	log.Info("waiting for corosync-qdevice", "listen", p.Addr(), "cluster", p.Cluster, "witnesses", p.Witnesses, "lease", p.Lease)
+	log.Info("listening for corosync-qdevice", "listen", p.Addr(), "cluster", p.Cluster, "witnesses", p.Witnesses, "grace_period", p.Lease)
 	g, ctx := errgroup.WithContext(c.Context())
 	g.Go(func() error { return p.Run(ctx) })
 	g.Go(func() error { o.watchExpiry(ctx, log); return nil })
@@ -88,11 +87,11 @@ func (o *proxyOptions) identify(p *proxy.Proxy) error {
 	named := o.ca != "" || o.cert != "" || o.key != ""
 	switch {
 	case o.plaintext && named:
-		return errors.New("--plaintext and certificates exclude each other")
+		return errors.New("--plaintext cannot be combined with --ca, --cert or --key")
 	case o.plaintext:
 		return nil
 	case o.ca == "" || o.cert == "" || o.key == "":
-		return errors.New("name --ca, --cert and --key; docs/qdevice-proxy.md shows how to export them on a node")
+		return errors.New("--ca, --cert and --key are required. See docs/guides/pacemaker.md for how to export these files on a node")
 	}
 	ca, caErr := readCert(o.ca)
 	pair, err := tls.LoadX509KeyPair(o.cert, o.key)
@@ -101,14 +100,15 @@ func (o *proxyOptions) identify(p *proxy.Proxy) error {
 	}
 	name := pair.Leaf.Subject.CommonName
 	if o.cluster != "" && o.cluster != name {
-		return fmt.Errorf("the certificate in %s is of cluster %q, not of %q", o.cert, name, o.cluster)
+		return fmt.Errorf("the certificate in %s belongs to cluster %q, but --cluster is %q", o.cert, name, o.cluster)
 	}
 	pool := x509.NewCertPool()
 	pool.AddCert(ca)
 	if _, err := pair.Leaf.Verify(x509.VerifyOptions{
 		Roots: pool, CurrentTime: pair.Leaf.NotAfter, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageAny},
 	}); err != nil {
-		return fmt.Errorf("the certificate in %s is not signed by the authority in %s: the witnesses would refuse it: %w", o.cert, o.ca, err)
+		return fmt.Errorf("the witnesses would reject the certificate in %s. "+
+			"The certificate cannot be verified with the CA in %s: %w", o.cert, o.ca, err)
 	}
 	p.Cluster = name
 	p.TLS = client.TLSConfig(pool, pair, func(s string) { p.Log.Warn(s) })
@@ -128,9 +128,9 @@ func (o *proxyOptions) watchExpiry(ctx context.Context, log *slog.Logger) {
 	defer tick.Stop()
 	for o.cert != "" {
 		if cert, err := readCert(o.cert); err != nil {
-			log.Warn("the certificate cannot be read any more", "err", err)
+			log.Warn("cannot read the corosync cluster's certificate (--cert) to check when it expires", "err", err)
 		} else if time.Until(cert.NotAfter) < expiryWarning {
-			log.Warn("the certificate has expired or expires soon; replace it", "file", o.cert, "expires", cert.NotAfter)
+			log.Warn("the corosync cluster's certificate has expired or expires soon, and must be replaced", "file", o.cert, "expires", cert.NotAfter)
 		}
 		select {
 		case <-ctx.Done():
@@ -155,7 +155,7 @@ func readCert(path string) (*x509.Certificate, error) {
 	}
 	cert, err := x509.ParseCertificate(raw)
 	if err != nil {
-		return nil, fmt.Errorf("%s holds no certificate: %w", path, err)
+		return nil, fmt.Errorf("%s contains no valid certificate: %w", path, err)
 	}
 	return cert, nil
 }

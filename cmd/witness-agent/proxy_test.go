@@ -32,18 +32,18 @@ func TestRefusals(t *testing.T) {
 		return []string{"--witness", "127.0.0.1:1", "--listen", "127.0.0.1:0", "--ca", filepath.Join(ca, qnetdca.CertFile), "--cert", cert, "--key", key}
 	}
 	for want, args := range map[string][]string{
-		"no witness":        {"--plaintext", "--cluster", "x"},
-		"--ca":              {"--witness", "a:1"},
-		"exclude":           append(with("one-ca", "one.crt", "one.key"), "--plaintext"),
-		"not signed by":     with("two-ca", "one.crt", "one.key"),
-		"does not match":    with("one-ca", "one.crt", "two.key"),
-		"no such file":      with("one-ca", "none.crt", "one.key"),
-		"not of \"other\"":  append(with("one-ca", "one.crt", "one.key"), "--cluster", "other"),
-		"loopback":          {"--plaintext", "--cluster", "x", "--witness", "a:1", "--listen", "0.0.0.0:0"},
-		"has no name":       {"--plaintext", "--witness", "a:1", "--listen", "127.0.0.1:0"},
-		"choose text":       {"-o", "yaml"},
-		"unknown flag":      {"--hold"},
-		"a lease of 1h0m0s": {"--plaintext", "--cluster", "x", "--witness", "a:1", "--listen", "127.0.0.1:0", "--lease", "1h"},
+		"no witness":                     {"--plaintext", "--cluster", "x"},
+		"--ca":                           {"--witness", "a:1"},
+		"cannot be combined":             append(with("one-ca", "one.crt", "one.key"), "--plaintext"),
+		"cannot be verified with the CA": with("two-ca", "one.crt", "one.key"),
+		"does not match":                 with("one-ca", "one.crt", "two.key"),
+		"no such file":                   with("one-ca", "none.crt", "one.key"),
+		"but --cluster is \"other\"":     append(with("one-ca", "one.crt", "one.key"), "--cluster", "other"),
+		"loopback":                       {"--plaintext", "--cluster", "x", "--witness", "a:1", "--listen", "0.0.0.0:0"},
+		"cluster name is missing":        {"--plaintext", "--witness", "a:1", "--listen", "127.0.0.1:0"},
+		"must be text or json":           {"-o", "yaml"},
+		"unknown flag":                   {"--hold"},
+		"--grace-period is 1h0m0s":       {"--plaintext", "--cluster", "x", "--witness", "a:1", "--listen", "127.0.0.1:0", "--grace-period", "1h"},
 	} {
 		var out, errs bytes.Buffer
 		code := Run(context.Background(), append([]string{"qdevice-proxy"}, args...), &out, &errs)

@@ -22,20 +22,20 @@ func runCommand() *cobra.Command {
 	var path, output string
 	var check bool
 	c := &cobra.Command{
-		Use: "run", Short: "Hold leases for services, promote, demote and stop them; do the tasks of plans",
-		Long: `Starts the service of each lease in the configuration as a replica, promotes it when the witnesses grant
-the lease, and demotes it before the lease can end. A second process, the guard, stops the service if the
-agent cannot, and resets the machine if that fails.
+		Use: "run", Short: "Run the agent, which manages services under a lease and runs recovery plan tasks",
+		Long: `Starts the service of each configured lease as a replica. The agent promotes the service when it acquires the
+lease, and demotes the service before the lease can expire. If the agent hangs or dies, a separate self-fencing
+process (witness-guard) stops the service. If the service cannot be stopped, that process resets the host.
 
-With tasks in the configuration it does the steps of recovery plans that happen on this machine: Pacemaker's
-move, a backup, a restore, commands of your own. It needs no lease for that.
+If the configuration has tasks, the agent also runs the steps of recovery plans on this host: Pacemaker resource
+moves, backups, restore tests and your own commands. Tasks do not require a lease.
 
-SIGTERM is a planned handover: demote, release, leave. The service stays up as a replica.
-If the witnesses are unreachable, a background process delivers the release when they return.
+On SIGTERM, the agent demotes the service, releases the lease and exits. The service keeps running as a replica.
+If the witnesses are unreachable, a background process releases the lease when they are reachable again.
 
 Exit codes:
-  0  ended by a signal; with --check, the configuration is good
-  1  could not start, lost its guard, or could not take a service down`,
+  0  stopped by a signal (with --check: the configuration is valid)
+  1  the agent could not start, its self-fencing process exited, or a service could not be stopped`,
 		Example: "  witness-agent run\n  witness-agent run --config agent.yaml --check", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			log, err := logger(c, output)
@@ -62,7 +62,7 @@ Exit codes:
 			defer endTasks()
 			healthy, run := func(context.Context) error { return nil }, func(ctx context.Context) error { <-ctx.Done(); return nil }
 			if len(config.Leases) > 0 { // tasks need no guard
-				a, err := agent.Open(c.Context(), config, witnesses, self(c, "guard", "-o", output), log)
+				a, err := agent.Open(c.Context(), config, witnesses, self(c, "self-fencing", "-o", output), log)
 				if err != nil {
 					return err
 				}
@@ -75,9 +75,9 @@ Exit codes:
 			return run(c.Context())
 		},
 	}
-	c.Flags().StringVar(&path, "config", defaultConfig, "the configuration")
-	c.Flags().BoolVar(&check, "check", false, "only say what is wrong with it")
-	c.Flags().StringVarP(&output, "output", "o", "text", "log as text or json")
+	c.Flags().StringVar(&path, "config", defaultConfig, "path of the configuration file")
+	c.Flags().BoolVar(&check, "check", false, "validate the configuration and exit")
+	c.Flags().StringVarP(&output, "output", "o", "text", "log format: text or json")
 	return c
 }
 
@@ -95,13 +95,13 @@ func releaseCommand() *cobra.Command {
 
 func guardCommand() *cobra.Command {
 	var output string
-	c := &cobra.Command{Use: "guard", Hidden: true, RunE: func(c *cobra.Command, _ []string) error {
+	c := &cobra.Command{Use: "self-fencing", Hidden: true, RunE: func(c *cobra.Command, _ []string) error {
 		log, err := logger(c, output)
 		if err != nil {
 			return err
 		}
 		return agent.ServeGuard(log)
 	}}
-	c.Flags().StringVarP(&output, "output", "o", "text", "log as text or json")
+	c.Flags().StringVarP(&output, "output", "o", "text", "log format: text or json")
 	return c
 }

@@ -14,33 +14,33 @@ import (
 	"github.com/quorate/quorate/witness/agent"
 )
 
-var errNotHeld = errors.New("this machine does not hold")
+var errNotHeld = errors.New("this host does not hold")
 
 func statusCommand() *cobra.Command {
 	var path, dir, output string
 	var leases []string
 	c := &cobra.Command{
-		Use: "status", Short: "Say whether this machine surely holds a lease now",
-		Long: `Reads what the agent has written, and asks nobody. It is for scripts: keepalived's track_script, an
-ExecStartPre=, a cron job that is to run on the holder alone.
+		Use: "status", Short: "Check whether this host currently holds a lease",
+		Long: `Reads the agent's state files and does not contact the witnesses. Use it in scripts, such as a keepalived
+track_script, a systemd ExecStartPre= line, or a cron job that must run only on the lease holder.
 
 Exit codes:
-  0  it holds the lease; without --lease, all of them
-  1  not known: wrong usage, or the files cannot be read
-  2  it does not, or not surely`,
+  0  this host holds the lease (without --lease: all of its leases)
+  1  unknown: the usage is invalid, or the state files cannot be read
+  2  this host does not hold the lease, or the lease may have expired`,
 		Example: "  witness-agent status\n  witness-agent status --lease shop --state-dir /var/lib/witness-agent -o json", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			if output != "text" && output != "json" {
-				return fmt.Errorf("-o %s: it can be text or json", output)
+				return fmt.Errorf("--output must be text or json, not %q", output)
 			}
 			if dir == "" {
 				raw, err := os.ReadFile(path)
 				if err != nil && (c.Flags().Changed("config") || !errors.Is(err, os.ErrNotExist)) {
-					return fmt.Errorf("%w; --state-dir needs no configuration", err)
+					return fmt.Errorf("cannot read the agent's configuration. To check the lease without that file, use --state-dir. Cause: %w", err)
 				}
 				config, _ := agent.Parse(raw) // its faults are those of the next start
 				if dir = config.StateDir; dir == "" {
-					return fmt.Errorf("%s is no YAML; --state-dir needs no configuration", path)
+					return fmt.Errorf("%s is not valid YAML. Fix the file, or specify the agent's state directory with --state-dir", path)
 				}
 			}
 			if len(leases) == 0 {
@@ -52,35 +52,35 @@ Exit codes:
 			return status(c, dir, leases, output)
 		},
 	}
-	c.Flags().StringVar(&path, "config", defaultConfig, "the agent's configuration, for its state_dir")
-	c.Flags().StringVar(&dir, "state-dir", "", "that folder itself")
-	c.Flags().StringSliceVar(&leases, "lease", nil, "its name (default: all)")
-	c.Flags().StringVarP(&output, "output", "o", "text", "text, or json with one line for each lease")
+	c.Flags().StringVar(&path, "config", defaultConfig, "path of the agent's configuration file, from which state_dir is read")
+	c.Flags().StringVar(&dir, "state-dir", "", "state directory of the agent (overrides --config)")
+	c.Flags().StringSliceVar(&leases, "lease", nil, "names of the leases to check (default: all)")
+	c.Flags().StringVarP(&output, "output", "o", "text", "output format: text, or json with one line for each lease")
 	return c
 }
 
 func status(c *cobra.Command, dir string, leases []string, output string) error {
 	if len(leases) == 0 {
-		return fmt.Errorf("%w any lease: no agent has written to %s", errNotHeld, dir)
+		return fmt.Errorf("%w any lease. The agent has written no state files to %s", errNotHeld, dir)
 	}
 	var lacks []string
 	for _, name := range leases {
 		s, left, err := agent.ReadState(dir, name)
 		if err != nil && !errors.Is(err, os.ErrNotExist) {
-			return fmt.Errorf("the state of %s: %w", name, err)
+			return fmt.Errorf("cannot read the state of the lease %s: %w", name, err)
 		}
 		if !s.Holds {
 			lacks = append(lacks, name)
 		}
 		if output == "json" {
 			_ = json.NewEncoder(escape.Writer(c.OutOrStdout(), escape.Quoted)).Encode(
-				map[string]any{"lease": name, "member": s.Member, "epoch": s.Epoch, "holds": s.Holds, "left": left.Seconds()})
+				map[string]any{"lease": name, "member": s.Member, "epoch": s.Epoch, "holds": s.Holds, "seconds_left": left.Seconds()})
 		} else if s.Holds {
-			fmt.Fprintln(c.OutOrStdout(), escape.Line(fmt.Sprintf("%s holds %s with epoch %d, for %.1f s at least", s.Member, name, s.Epoch, left.Seconds())))
+			fmt.Fprintln(c.OutOrStdout(), escape.Line(fmt.Sprintf("%s holds the lease %s in epoch %d for at least another %.1f s", s.Member, name, s.Epoch, left.Seconds())))
 		}
 	}
 	if len(lacks) > 0 {
-		return fmt.Errorf("%w %s", errNotHeld, strings.Join(lacks, ", "))
+		return fmt.Errorf("%w the lease %s", errNotHeld, strings.Join(lacks, ", "))
 	}
 	return nil
 }

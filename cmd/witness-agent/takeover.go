@@ -13,25 +13,26 @@ import (
 	"github.com/quorate/quorate/witness/agent/qdevice/takeover"
 )
 
-var errStranded = errors.New("this node could not take over")
+var errStranded = errors.New("this node cannot take over")
 
 func takeOverCommand() *cobra.Command {
 	var output string
 	var ignore []string
 	c := &cobra.Command{
-		Use: "can-take-over", Short: "Say whether Pacemaker would run everything on this node alone",
-		Long: `Asks Pacemaker's own scheduler what it would do if the other nodes were lost, and changes nothing.
-As a heuristic of corosync-qdevice in a cluster of two, it keeps the vote from a node that is in standby or
-maintenance, or on which a resource may not run.
+		Use: "can-take-over", Short: "Check whether Pacemaker could run all resources on this node alone",
+		Long: `Uses Pacemaker's scheduler to simulate the loss of all other nodes. It changes nothing.
+
+Use it as a corosync-qdevice heuristic in a two-node cluster. The quorum vote then avoids a node that is in
+standby or maintenance mode, or on which a resource is not allowed to run.
 
 Exit codes:
-  0  it could
-  1  not known: Pacemaker does not answer here, or wrong usage
-  2  it could not`,
+  0  this node can take over
+  1  unknown: Pacemaker does not respond on this node, or the usage is invalid
+  2  this node cannot take over`,
 		Example: "  witness-agent can-take-over\n  witness-agent can-take-over --ignore backup-n1,backup-n2", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if output != "text" && output != "json" {
-				return fmt.Errorf("-o %s: it can be text or json", output)
+				return fmt.Errorf("--output must be text or json, not %q", output)
 			}
 			node, stranded, err := takeover.Simulate(c.Context())
 			stranded = slices.DeleteFunc(stranded, func(id string) bool { return slices.Contains(ignore, strings.TrimSuffix(id, takeover.Promoted)) })
@@ -41,15 +42,16 @@ Exit codes:
 			case output == "json":
 				err = json.NewEncoder(escape.Writer(c.OutOrStdout(), escape.Quoted)).Encode(map[string]any{"node": node, "stranded": stranded})
 			case len(stranded) == 0:
-				fmt.Fprintln(c.OutOrStdout(), escape.Line(node), "could run all that runs now")
+				fmt.Fprintln(c.OutOrStdout(), escape.Line(node), "can run all resources that are currently running")
 			}
 			if len(stranded) > 0 {
-				return fmt.Errorf("%w: %s would not run on %s; `crm_mon -1 --include=bans` shows standby, maintenance, bans and failures", errStranded, escape.Line(strings.Join(stranded, ", ")), escape.Line(node))
+				return fmt.Errorf("%w. Pacemaker would not run %s on %s. "+
+					"Run `crm_mon -1 --include=bans` to check for standby, maintenance mode, bans and failures", errStranded, escape.Line(strings.Join(stranded, ", ")), escape.Line(node))
 			}
 			return err
 		},
 	}
-	c.Flags().StringVarP(&output, "output", "o", "text", "text or json")
-	c.Flags().StringSliceVar(&ignore, "ignore", nil, "resources that need not move, such as one that belongs to the other node")
+	c.Flags().StringVarP(&output, "output", "o", "text", "output format: text or json")
+	c.Flags().StringSliceVar(&ignore, "ignore", nil, "resources that do not have to fail over, such as those pinned to the other node")
 	return c
 }

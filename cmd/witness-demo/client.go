@@ -100,7 +100,7 @@ func lookup(ctx context.Context, server, name string) (string, error) {
 		return "", err
 	}
 	if res.Rcode != dns.RcodeSuccess {
-		return "", fmt.Errorf("%s answers %s", server, strings.ToLower(dns.RcodeToString[res.Rcode]))
+		return "", fmt.Errorf("the DNS server %s returned %s", server, strings.ToLower(dns.RcodeToString[res.Rcode]))
 	}
 	for _, rr := range res.Answer {
 		if a, ok := rr.(*dns.A); ok {

@@ -87,7 +87,7 @@ func (m *member) useWitness(ctx context.Context, endpoint string) error {
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(dial)},
 	})
 	if err != nil {
-		return fmt.Errorf("%s: connect to the witnesses: %w", m.name, err)
+		return fmt.Errorf("%s cannot connect to the witnesses: %w", m.name, err)
 	}
 	var watch sync.WaitGroup
 	defer watch.Wait()

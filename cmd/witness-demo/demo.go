@@ -126,7 +126,7 @@ func (d *demo) scene(ctx context.Context, g *errgroup.Group) error {
 // watched says whether somebody has opened the page.
 func (d *demo) watched(context.Context) error {
 	if !d.opened.Load() {
-		return errors.New("nobody has opened the page")
+		return errors.New("the web UI has not been opened")
 	}
 	return nil
 }
@@ -219,10 +219,10 @@ func (d *demo) request(ctx context.Context, path string, order any) error {
 	if err := d.api.do(ctx, "POST", path, order, &body); err != nil {
 		return err
 	}
-	err := d.until(ctx, 30*time.Second, "the request ends", func(ctx context.Context) error {
+	err := d.until(ctx, 30*time.Second, "the request finishes", func(ctx context.Context) error {
 		err := d.api.do(ctx, "GET", fmt.Sprintf("/v1/requests/%d?consistent=true", body.Request.ID), nil, &body)
 		if err == nil && body.Request.Open() {
-			return fmt.Errorf("it is %s", body.Request.Status)
+			return fmt.Errorf("the status of the request is %s", body.Request.Status)
 		}
 		return err
 	})
@@ -252,14 +252,18 @@ func (d *demo) cluster(ctx context.Context) (*adminapi.ClusterView, error) {
 func (d *demo) until(ctx context.Context, limit time.Duration, what string, ok func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
+	var cause error
 	for {
 		err := ok(ctx)
 		if err == nil {
 			return nil
 		}
+		if cause == nil || ctx.Err() == nil { // An attempt that the timeout interrupted would hide the cause.
+			cause = err
+		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("timed out after %s while waiting until %s: %w", limit, what, err)
+			return fmt.Errorf("timed out after %s while waiting until %s: %w", limit, what, cause)
 		case <-time.After(20 * time.Millisecond):
 		}
 	}
@@ -274,7 +278,7 @@ func (d *demo) stay(ctx context.Context) error {
   export QUORATE_SERVER=%s
   bin/witnessctl status
   bin/witnessctl cluster show demo
-  bin/witnessctl cluster history demo --run last
+  bin/witnessctl cluster history demo --id last
   bin/witnessctl switchover demo --reason "trying it"
   bin/witnessctl fence off db2 --reason "trying it"    # db2 is the replica; fencing the primary is refused
   bin/witnessctl fence on db2 --reason "back again"

@@ -22,6 +22,7 @@ import (
 var demoHosts sync.Mutex
 
 // TestDemo runs the whole demo, which checks the evidence and the acknowledged commits itself.
+// The same run checks the picture in the README.
 func TestDemo(t *testing.T) {
 	t.Parallel()
 	demoHosts.Lock()
@@ -37,8 +38,9 @@ func TestDemo(t *testing.T) {
 		return daemon.Run(ctx, daemon.Options{Config: demoConfig(n), Log: log})
 	}})
 	if err != nil {
-		t.Errorf("%v\n%s\nlog of w1:\n%s", err, out.String(), logs.String())
+		t.Fatalf("%v\n%s\nlog of w1:\n%s", err, out.String(), logs.String())
 	}
+	checkPicture(t, out.String())
 	if testing.Verbose() {
 		_, _ = os.Stdout.Write(out.Bytes())
 	}
@@ -107,10 +109,10 @@ func TestTroublesOfTheDemo(t *testing.T) {
 	do("lose")
 	until("w3$ systemctl restart witnessd")
 	do("return")
-	until("3 of 3 witnesses are alive")
+	until("3 of 3 witnesses are up")
 	do("kill")
 	deadline := time.Now().Add(waitLimit)
-	for !strings.Contains(ctl("events"), "is powered on automatically") {
+	for !strings.Contains(ctl("events"), "is being powered on automatically") {
 		if time.Now().After(deadline) {
 			t.Fatalf("the fenced host is never powered on:\n%s", ctl("status"))
 		}

@@ -49,7 +49,7 @@ func (d *demo) failSite(ctx context.Context) error {
 		return err
 	}
 	if after.Release == nil || after.Release.Grade != api.GradeSync {
-		return fmt.Errorf("the demo FAILED: the evidence was not %s: %+v", api.GradeSync, after.Release)
+		return fmt.Errorf("the demo FAILED. The failover was expected to rely on synchronous replication (%s), but it recorded: %+v", api.GradeSync, after.Release)
 	}
 	if err := d.printTimeline(run, cut, after.Release.Grade); err != nil {
 		return err
@@ -68,14 +68,14 @@ func (d *demo) failSite(ctx context.Context) error {
 func (d *demo) moveRaftLeader(ctx context.Context) error {
 	return d.until(ctx, 30*time.Second, "the Raft leader is not at site1", func(ctx context.Context) error {
 		var members adminapi.MembersBody
-		if err := d.api.do(ctx, "GET", "/v1/members?consistent=true", nil, &members); err != nil {
+		if err := d.api.do(ctx, "GET", "/v1/witnesses?consistent=true", nil, &members); err != nil {
 			return err
 		}
 		if members.Leader != "" && members.Leader != d.nodes[0].Name {
 			return nil
 		}
 		err := d.api.do(ctx, "POST", "/v1/leader", map[string]string{"to": d.nodes[2].Name}, nil)
-		return errors.Join(fmt.Errorf("the leader is %q", members.Leader), err)
+		return errors.Join(fmt.Errorf("the Raft leader is %q", members.Leader), err)
 	})
 }
 
@@ -94,11 +94,11 @@ func (d *demo) awaitFailover(ctx context.Context, member string) (run *api.Run, 
 			return err
 		}
 		for _, run = range slices.Backward(doc.Runs) {
-			if run.Kind == cluster.RunFailover && run.Phase("granted") != nil {
+			if run.Kind == cluster.RunFailover && run.Phase("promoted") != nil {
 				return nil
 			}
 		}
-		return errors.New("the history has no failover")
+		return errors.New("the witnesses have not recorded a completed failover of the demo cluster")
 	})
 	return run, err
 }
@@ -108,11 +108,11 @@ func (d *demo) printTimeline(run *api.Run, cut time.Time, evidence api.Grade) er
 	for _, step := range []struct{ phase, text string }{
 		{"decided", "The other two witnesses agree that pg1 is unreachable, and revoke its lease."},
 		{"released", fmt.Sprintf("The power-off is unconfirmed, but pg1 cannot commit without pg2. Evidence: %s.", evidence)},
-		{"granted", "pg2 is promoted."},
+		{"promoted", "pg2 is promoted."},
 	} {
 		phase := run.Phase(step.phase)
 		if phase == nil {
-			return fmt.Errorf("the demo FAILED: the failover has no phase %q: %+v", step.phase, run.Phases)
+			return fmt.Errorf("the demo FAILED. The witnesses did not record the failover phase %q. Recorded phases: %+v", step.phase, run.Phases)
 		}
 		d.sayAt(phase.Time.Sub(cut), step.text)
 	}
@@ -130,7 +130,7 @@ func (d *demo) checkCommits(old, next *member, silentSince time.Time, tried int)
 		}
 	}
 	if lost := next.storage.countMissing(rows); lost > 0 || stale > 0 {
-		return fmt.Errorf("the demo FAILED: %d acknowledged commits are lost, and %s acknowledged %d while it was cut off",
+		return fmt.Errorf("the demo FAILED. %d acknowledged commits were lost, and %s acknowledged %d commits while it was cut off",
 			lost, old.name, stale)
 	}
 	d.say("\nNo data loss: %s has all %d acknowledged commits.", next.name, len(rows))

@@ -32,7 +32,7 @@ func newHost(ctx context.Context, name, bmcAddr string, m *member) (*machine, er
 		OnOn:    func(context.Context, string) error { h.boot(); return nil },
 	})
 	if err != nil {
-		return nil, fmt.Errorf("BMC of %s: %w", name, err)
+		return nil, fmt.Errorf("cannot start the simulated BMC of %s: %w", name, err)
 	}
 	h.bmc = bmc
 	return h, nil

@@ -3,7 +3,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -14,6 +13,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/quorate/quorate/cmd/witnessctl/cli"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/daemon"
 )
 
@@ -21,7 +21,7 @@ func main() {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := command().ExecuteContext(ctx); err != nil && !errors.Is(err, context.Canceled) {
-		fmt.Fprintln(os.Stderr, "witness-demo:", err)
+		usererror.Print(os.Stderr, "witness-demo", err)
 		os.Exit(1)
 	}
 }
@@ -38,7 +38,7 @@ func command() *cobra.Command {
 their BMCs on loopback addresses. It then cuts off the primary's site and prints the
 timeline of the failover. It exits with 0 only if no acknowledged commit was lost.
 
-It also prints the address of the web UI. If you open that, the demo keeps running.`,
+It also prints the address of the web UI. If you open the web UI, the demo keeps running.`,
 		Example: "  witness-demo\n  witness-demo --stay",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -57,9 +57,9 @@ It also prints the address of the web UI. If you open that, the demo keeps runni
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&stay, "stay", false, "leave everything running and print commands to play with")
-	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for you to open the page (default 15s on a terminal, else not at all)")
-	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "log what the witnesses do")
+	cmd.Flags().BoolVar(&stay, "stay", false, "skip the site failure, keep everything running, and print commands to try")
+	cmd.Flags().DurationVar(&wait, "wait", 0, "how long to wait for you to open the web UI (default: 15s on a terminal, otherwise 0)")
+	cmd.Flags().BoolVarP(&verbose, "verbose", "v", false, "show the logs of the witnesses")
 	return cmd
 }
 

@@ -25,7 +25,7 @@ func newBlackhole(addresses []netip.Addr) (*blackhole, error) {
 	for range 2 {
 		files, err := os.ReadDir("/proc/self/fd")
 		if err != nil {
-			return b, fmt.Errorf("list the sockets of the demo: %w", err)
+			return b, fmt.Errorf("cannot list the sockets of the demo: %w", err)
 		}
 		for _, file := range files {
 			number, _ := strconv.Atoi(file.Name())
@@ -46,7 +46,7 @@ func newBlackhole(addresses []netip.Addr) (*blackhole, error) {
 			}
 			b.sockets = append(b.sockets, fd)
 			if err := dropPackets(fd); err != nil {
-				return b, fmt.Errorf("silence a socket: %w", err)
+				return b, fmt.Errorf("cannot drop the packets of a socket: %w", err)
 			}
 		}
 	}

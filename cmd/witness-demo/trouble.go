@@ -121,7 +121,8 @@ func (d *demo) trouble(ctx context.Context, g *errgroup.Group, what, name string
 			return w.Name + " is running again.", nil
 		}
 	}
-	return "", fmt.Errorf("%s %s is not possible now", what, name)
+	return "", fmt.Errorf("cannot %s %s. Check the spelling of the action and the name. "+
+		"If both are correct, the action is not possible in the current state", what, name)
 }
 
 // cutSite silently drops all traffic of a site: its witness, and its host and BMC if it has them.
@@ -155,7 +156,7 @@ func (d *demo) restoreSite(ctx context.Context, g *errgroup.Group, i int) error 
 }
 
 // troubleHelp lists the commands that cause failures, each with the command that ends the failure.
-const troubleHelp = `Cause a failure, and follow it with witnessctl status or witnessctl watch:
+const troubleHelp = `Cause a failure, and follow it with witnessctl status --watch:
 
   curl -X POST %[1]s/kill/primary    # crash the primary's host
   curl -X POST %[1]s/cut/site1       # cut a site off; undo with:

@@ -34,7 +34,7 @@ func planNodes(ctx context.Context, dir string) ([]Node, error) {
 		for _, addr := range []*string{&n.Peer, &n.Etcd, &n.HTTP, &n.DNS} {
 			port, held, err := ports.Reserve()
 			if err != nil {
-				return nil, fmt.Errorf("the demo needs Linux, and free ports: %w", err)
+				return nil, fmt.Errorf("cannot reserve a port. The demo requires Linux and free TCP and UDP ports. Cause: %w", err)
 			}
 			context.AfterFunc(ctx, func() { _ = held.Close() })
 			*addr = fmt.Sprintf("127.77.0.1%d:%d", i, port)
@@ -88,7 +88,7 @@ func config(hosts []*machine, nodes []Node) witness.Config {
 	for i, h := range hosts {
 		device := "bmc-" + h.name
 		cfg.Devices = append(cfg.Devices, host.Device{Name: device, Driver: "redfish", Settings: map[string]string{
-			"url": h.bmc.URL(), "username": "admin", "password": "password", "cert_sha256": h.bmc.Fingerprint(),
+			"url": h.bmc.URL(), "user": "admin", "password": "password", "cert_sha256": h.bmc.Fingerprint(),
 		}})
 		cfg.Hosts = append(cfg.Hosts, host.Host{
 			Name: h.name, Site: nodes[i].Site, Addresses: []string{h.member.addr}, Fence: []host.FenceStep{{Level: 1, Device: device}},

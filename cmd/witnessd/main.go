@@ -5,7 +5,6 @@ package main
 import (
 	"context"
 	"errors"
-	"fmt"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -13,7 +12,7 @@ import (
 
 	"github.com/quorate/quorate/cmd/witnessctl/cli"
 	"github.com/quorate/quorate/cmd/witnessd/command"
-	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/doctor"
 )
 
@@ -28,7 +27,7 @@ func main() {
 	defer stop()
 	if err := command.New(version).ExecuteContext(ctx); err != nil && !errors.Is(err, context.Canceled) {
 		if !errors.Is(err, doctor.ErrUnwell) {
-			fmt.Fprintln(os.Stderr, "witnessd:", escape.Lines(err.Error()))
+			usererror.Print(os.Stderr, "witnessd", err)
 		}
 		os.Exit(1)
 	}

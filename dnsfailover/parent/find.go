@@ -14,14 +14,14 @@ import (
 func (a *Asker) find(ctx context.Context, zone string) ([]server, error) {
 	resolvers, err := a.Resolvers()
 	if err != nil || len(resolvers) == 0 {
-		return nil, errors.Join(errors.New("this machine has no resolver: declare `parent: [address, …]` for the zone"), err)
+		return nil, errors.Join(errors.New("this machine has no DNS resolver. List the name servers of the parent zone in `parent_servers` of the zone"), err)
 	}
 	names, err := a.nameServers(ctx, resolvers, zone)
 	if err != nil {
 		return nil, err
 	}
 	if len(names) > maxServers {
-		return nil, fmt.Errorf("it has %d name servers; at most %d are asked", len(names), maxServers)
+		return nil, fmt.Errorf("the parent zone has %d name servers, but the witnesses query at most %d. List the servers in `parent_servers` of the zone", len(names), maxServers)
 	}
 	var out []server
 	for _, name := range names {
@@ -41,11 +41,11 @@ func (a *Asker) find(ctx context.Context, zone string) ([]server, error) {
 			}
 		}
 		if len(out) == known {
-			return nil, fmt.Errorf("%s has no address", name)
+			return nil, fmt.Errorf("name server %s has no address", name)
 		}
 	}
 	if len(out) > maxServers {
-		return nil, fmt.Errorf("it has %d addresses; at most %d are asked", len(out), maxServers)
+		return nil, fmt.Errorf("the name servers of the parent zone have %d addresses, but the witnesses query at most %d", len(out), maxServers)
 	}
 	return out, nil
 }
@@ -72,7 +72,7 @@ func (a *Asker) nameServers(ctx context.Context, resolvers []string, zone string
 			return out, nil
 		}
 	}
-	return nil, errors.New("the resolvers know no zone above it")
+	return nil, errors.New("the resolvers found no parent zone")
 }
 
 // resolve returns the answer of the first resolver that has one.
@@ -84,9 +84,9 @@ func (a *Asker) resolve(ctx context.Context, resolvers []string, name string, ty
 			return reply, nil
 		}
 		if err == nil {
-			err = fmt.Errorf("it answers %s", dns.RcodeToString[reply.Rcode])
+			err = fmt.Errorf("the resolver returned %s", dns.RcodeToString[reply.Rcode])
 		}
-		faults = append(faults, fmt.Errorf("resolver %s, asked for %s %s: %w", address, name, dns.TypeToString[typ], err))
+		faults = append(faults, fmt.Errorf("resolver %s cannot look up %s %s: %w", address, name, dns.TypeToString[typ], err))
 	}
 	return nil, errors.Join(faults...)
 }

@@ -61,11 +61,11 @@ func (a *Asker) Names(ctx context.Context, zone string, servers []string, ours f
 	return a.all(ctx, zone, servers, func(reply *dns.Msg, records []*dns.DS) error {
 		switch {
 		case reply.Rcode != dns.RcodeSuccess:
-			return fmt.Errorf("it answers %s", dns.RcodeToString[reply.Rcode])
+			return fmt.Errorf("the server returned %s", dns.RcodeToString[reply.Rcode])
 		case len(records) == 0:
-			return errors.New("it has no DS record")
+			return errors.New("the server has no DS record for the zone")
 		case !slices.ContainsFunc(records, ours):
-			return fmt.Errorf("its DS records name other keys: %s", tags(records))
+			return fmt.Errorf("the server has DS records only for other keys: %s", tags(records))
 		}
 		return nil
 	})
@@ -77,9 +77,9 @@ func (a *Asker) Forgot(ctx context.Context, zone string, servers []string) (Answ
 	return a.all(ctx, zone, servers, func(reply *dns.Msg, records []*dns.DS) error {
 		switch {
 		case len(records) > 0:
-			return fmt.Errorf("it still has DS records: %s", tags(records))
+			return fmt.Errorf("the server still has DS records: %s", tags(records))
 		case reply.Rcode != dns.RcodeSuccess && reply.Rcode != dns.RcodeNameError:
-			return fmt.Errorf("it answers %s", dns.RcodeToString[reply.Rcode])
+			return fmt.Errorf("the server returned %s", dns.RcodeToString[reply.Rcode])
 		}
 		// A server of the zone itself has no DS record either. Who denies one for the parent zone shows
 		// the SOA record of that (RFC 2308 section 3).
@@ -88,7 +88,7 @@ func (a *Asker) Forgot(ctx context.Context, zone string, servers []string) (Answ
 			return rr.Header().Rrtype == dns.TypeSOA && name != dns.CanonicalName(zone) && dns.IsSubDomain(name, dns.CanonicalName(zone))
 		}
 		if !slices.ContainsFunc(reply.Ns, above) {
-			return errors.New("it does not answer for the parent zone")
+			return errors.New("the server is not authoritative for the parent zone")
 		}
 		return nil
 	})
@@ -118,7 +118,7 @@ func (a *Asker) all(ctx context.Context, zone string, servers []string, judged v
 	if len(servers) == 0 {
 		var err error
 		if asked, err = a.find(ctx, zone); err != nil {
-			return Answer{}, fmt.Errorf("the name servers of the parent of %s are not known: %w", zone, err)
+			return Answer{}, fmt.Errorf("cannot find the name servers of the parent zone of %s: %w", zone, err)
 		}
 	}
 	var wg panics.Group
@@ -166,7 +166,7 @@ func (s *server) ask(ctx context.Context, a *Asker, zone string, judged verdict)
 		s.err = err
 		return
 	case !reply.Authoritative && (reply.Rcode == dns.RcodeSuccess || reply.Rcode == dns.RcodeNameError):
-		s.err = errors.New("it does not answer for the parent zone")
+		s.err = errors.New("the server is not authoritative for the parent zone")
 		return
 	}
 	var records []*dns.DS

@@ -26,7 +26,7 @@ type api struct {
 }
 
 // errMissing is ErrRefused because what the request is about is not there.
-var errMissing = fmt.Errorf("%w as missing", ErrRefused)
+var errMissing = fmt.Errorf("%w (not found)", ErrRefused)
 
 const (
 	maxAnswer = 8 << 20
@@ -83,9 +83,9 @@ func (a *api) judge(answer *http.Response, raw []byte) error {
 		if seconds, err := strconv.Atoi(answer.Header.Get("Retry-After")); err == nil && seconds >= 0 {
 			after = min(time.Duration(min(seconds, 1e6))*time.Second, maxBusy)
 		}
-		return &BusyError{After: after, Text: a.failed("it takes no more requests for %s: %s", after, text).Error()}
+		return &BusyError{After: after, Text: a.failed("the provider is busy or rate-limiting requests, retrying in %s: %s", after, text).Error()}
 	case code == http.StatusUnauthorized || code == http.StatusForbidden:
-		return a.failed("the credentials of this provider are not taken, or may not do this: %s", text)
+		return a.failed("the provider rejected the credentials, or they lack permission for this request: %s", text)
 	case code == http.StatusNotFound:
 		return fmt.Errorf("%w by %w", errMissing, a.failed("%s", text))
 	case code/100 == 4:
@@ -117,7 +117,7 @@ func (a *api) exchange(ctx context.Context, method, path string, in, out any) er
 		return err
 	}
 	if err := json.Unmarshal(raw, out); err != nil {
-		return a.failed("its answer cannot be read: %v", err)
+		return a.failed("cannot parse the response: %v", err)
 	}
 	return nil
 }

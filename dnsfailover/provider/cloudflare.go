@@ -31,10 +31,10 @@ const (
 
 func openCloudflare(o *options) Provider {
 	p := &cloudflare{zones: zoneIDs{set: o.may("zone_id", ""), known: map[string]string{}}}
-	p.api = o.bearer("Cloudflare", "https://api.cloudflare.com/client/v4", "an API token that may edit DNS of the zone", explainCloudflare)
+	p.api = o.bearer("Cloudflare", "https://api.cloudflare.com/client/v4", "an API token with permission to edit the DNS records of the zone", explainCloudflare)
 	var err error
 	if p.proxied, err = strconv.ParseBool(o.may("proxied", "false")); err != nil {
-		o.fault("proxied: it is true or false")
+		o.fault("proxied: must be true or false")
 	}
 	return p
 }
@@ -68,7 +68,7 @@ func explainCloudflare(body []byte) (string, bool) {
 	for _, e := range answer.Errors {
 		out = append(out, fmt.Sprintf("%s (%d)", e.Message, e.Code))
 		if e.Code == 9021 {
-			out = append(out, "Cloudflare takes a ttl from 60 s, in Enterprise zones from 30 s")
+			out = append(out, "Cloudflare requires a TTL of at least 60 s, or 30 s in Enterprise zones")
 		}
 	}
 	return strings.Join(out, "; "), false
@@ -83,7 +83,8 @@ func (p *cloudflare) find(ctx context.Context, name string) (string, error) {
 		return "", err
 	}
 	if len(answer.Result) != 1 || answer.Result[0].Name != name {
-		return "", p.failed("this token sees %d zones called %s: it needs the permissions Zone Read and DNS Write for the zone; or set zone_id", len(answer.Result), name)
+		return "", p.failed("the API token can access %d zones named %s instead of exactly one. "+
+			"Grant it the permissions Zone Read and DNS Write for the zone, or set `zone_id`", len(answer.Result), name)
 	}
 	return answer.Result[0].ID, nil
 }
@@ -128,10 +129,11 @@ func (p *cloudflare) Swap(ctx context.Context, zone string, old, next []libdns.R
 	for _, r := range old {
 		known, ok := dataOf(r).(cloudflareRecord)
 		if !ok {
-			return p.failed("%s has no id", r.RR().Name)
+			return p.failed("cannot replace record %s because its Cloudflare record ID is unknown", r.RR().Name)
 		}
 		if known.Proxied && !p.proxied {
-			return p.failed("%s is proxied, and would show its addresses to everybody as a plain record: set proxied to true for this provider, or switch the proxy off there", known.Name)
+			return p.failed("%s is proxied by Cloudflare. Replacing it with a DNS-only record would expose its addresses. "+
+				"Set `proxied` to true for this provider, or turn off the proxy for the record in Cloudflare", known.Name)
 		}
 		batch.Deletes = append(batch.Deletes, cloudflareRecord{ID: known.ID})
 	}

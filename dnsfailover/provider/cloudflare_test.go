@@ -132,9 +132,9 @@ func TestCloudflareExplains(t *testing.T) {
 		return err
 	}
 	for want, err := range map[string]error{
-		"is proxied":                        write(map[string]string{}, "corp.example", 0),
-		"sees 0 zones called other.example": write(map[string]string{}, "other.example", 0),
-		"from 60 s, in Enterprise":          write(map[string]string{"proxied": "true"}, "corp.example", 30*time.Second),
+		"is proxied":                             write(map[string]string{}, "corp.example", 0),
+		"can access 0 zones named other.example": write(map[string]string{}, "other.example", 0),
+		"at least 60 s, or 30 s in Enterprise":   write(map[string]string{"proxied": "true"}, "corp.example", 30*time.Second),
 	} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q: %v", want, err)

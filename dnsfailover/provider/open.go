@@ -39,12 +39,12 @@ func LookAgain(driver string) time.Duration { return drivers[driver].look }
 func Open(driver string, settings map[string]string, dial Dial) (Provider, error) {
 	found, known := drivers[driver]
 	if !known {
-		return nil, fmt.Errorf("there is no driver %q for a provider; this witness has %s", driver, strings.Join(slices.Sorted(maps.Keys(drivers)), ", "))
+		return nil, fmt.Errorf("unknown DNS provider driver %q. This witness supports %s", driver, strings.Join(slices.Sorted(maps.Keys(drivers)), ", "))
 	}
 	o := &options{dial: dial, settings: maps.Clone(settings)}
 	p := found.open(o)
 	for _, name := range slices.Sorted(maps.Keys(o.settings)) {
-		o.fault("%s: there is no such setting", name)
+		o.fault("%s: unknown setting", name)
 	}
 	return p, errors.Join(o.faults...)
 }
@@ -64,7 +64,7 @@ func (o *options) fault(format string, args ...any) {
 func (o *options) need(name, what string) string {
 	value := o.may(name, "")
 	if value == "" {
-		o.fault("%s is missing: %s", name, what)
+		o.fault("%s is missing. Set it to %s", name, what)
 	}
 	return value
 }
@@ -81,14 +81,14 @@ func (o *options) api(name, address, secret string) *api {
 	if pem := o.may("ca", ""); pem != "" {
 		config.RootCAs = x509.NewCertPool()
 		if !config.RootCAs.AppendCertsFromPEM([]byte(pem)) {
-			o.fault("ca: there is no certificate in it; it is the text of a PEM file")
+			o.fault("ca: no certificate found. Set it to the contents of a PEM file")
 		}
 	}
 	switch u, err := url.Parse(address); {
 	case strings.Contains(address, "@"):
-		o.fault("url: a user and a password do not belong into it, where everybody sees them")
+		o.fault("url: must not contain a user name or password, because Quorate stores the URL unencrypted")
 	case err != nil || u.Host == "" || u.Scheme != "https" && u.Scheme != "http":
-		o.fault("url: %q is no address such as https://dns.example:8081", address)
+		o.fault("url: %q is not a valid URL. Use a form such as https://dns.example:8081", address)
 	}
 	client := httpclient.New(httpclient.Options{Dial: o.dial, TLS: config, KeepAlive: true})
 	return &api{name: name, base: strings.TrimSuffix(address, "/"), secret: secret, client: client}

@@ -16,8 +16,8 @@ type powerDNS struct {
 }
 
 func openPowerDNS(o *options) Provider {
-	address := o.need("url", "the address of its API, such as https://dns.example:8081")
-	token := o.need("token", "the api-key of its configuration")
+	address := o.need("url", "the URL of the PowerDNS API, such as https://dns.example:8081")
+	token := o.need("token", "the api-key from the PowerDNS configuration")
 	p := &powerDNS{api: o.api("PowerDNS", address, token), server: o.may("server", "localhost")}
 	p.sign, p.explain = tokenIn("X-API-Key", token), textAt("error")
 	return p

@@ -83,7 +83,7 @@ func (t *Target) Write(ctx context.Context, entry uint64, addresses []string) (c
 		case err != nil:
 			return changed, err
 		case now.entry > entry:
-			return changed, fmt.Errorf("entry %d has written it, which this witness does not know yet", now.entry)
+			return changed, fmt.Errorf("the DNS record was not changed because this witness has older data. The record was written by the newer Raft log entry %d. This witness has not applied that entry yet", now.entry)
 		case now.entry == entry && slices.Equal(now.addresses, want):
 			return changed, nil
 		case refused != nil && slices.EqualFunc(now.records, before, func(a, b libdns.Record) bool { return a.RR() == b.RR() }):
@@ -105,7 +105,7 @@ func (t *Target) Write(ctx context.Context, entry uint64, addresses []string) (c
 	if refused != nil {
 		return changed, refused
 	}
-	return changed, errors.New("others write the same name all the time, or the provider takes changes and does not show them")
+	return changed, errors.New("the DNS record still differs after repeated updates. Another client may be overwriting the record, or the provider may be ignoring the updates")
 }
 
 func canonical(addresses []string) ([]string, error) {
@@ -141,13 +141,14 @@ func (t *Target) look(ctx context.Context) (*present, error) {
 			number, ours := strings.CutPrefix(rr.Data, marker)
 			entry, err := strconv.ParseUint(number, 10, 64)
 			if !ours || err != nil {
-				return nil, fmt.Errorf("the TXT record %s.%s is not the witnesses' own: %.60q. Take it away, they need that name", rr.Name, t.Zone, rr.Data)
+				return nil, fmt.Errorf("the TXT record %s.%s blocks updates. Quorate needs this name to track its "+
+					"updates, but did not write the record. Delete the record, which contains %.60q", rr.Name, t.Zone, rr.Data)
 			}
 			out.marked, out.entry = true, max(out.entry, entry)
 		case rr.Name == t.Record && (rr.Type == "A" || rr.Type == "AAAA"):
 			out.addresses = append(out.addresses, rr.Data)
 		case rr.Name == t.Record && rr.Type == "CNAME":
-			return nil, fmt.Errorf("a CNAME record stands at %s.%s, which excludes addresses: take it away", rr.Name, t.Zone)
+			return nil, fmt.Errorf("cannot write address records because %s.%s has a CNAME record. Delete the CNAME record", rr.Name, t.Zone)
 		default:
 			continue
 		}

@@ -88,7 +88,7 @@ func conform(t *testing.T, p Provider, conditional bool, shown func() []string) 
 	write(8, "192.0.2.2")
 	write(8, "192.0.2.2") // the answer was lost, and somebody tries again
 	write(9)
-	if _, err := at(p, "db").Write(t.Context(), 8, []string{"192.0.2.2"}); err == nil || !strings.Contains(err.Error(), "entry 9 has written it") {
+	if _, err := at(p, "db").Write(t.Context(), 8, []string{"192.0.2.2"}); err == nil || !strings.Contains(err.Error(), "written by the newer Raft log entry 9") {
 		t.Errorf("an old entry: %v", err)
 	}
 	write(10, "192.0.2.3")
@@ -133,11 +133,11 @@ func TestOpenFindsAllFaults(t *testing.T) {
 		settings map[string]string
 		faults   []string
 	}{
-		"cloudflare": {map[string]string{"proxied": "maybe", "tokn": "x", "url": "https://me:hush@api.example"}, []string{"url: a user and a password", "token is missing", "proxied: it is", "tokn: there is no such setting"}},
-		"powerdns":   {map[string]string{"url": "dns.example", "ca": "x"}, []string{"token is missing", `url: "dns.example"`, "ca: there is no certificate"}},
+		"cloudflare": {map[string]string{"proxied": "maybe", "tokn": "x", "url": "https://me:hush@api.example"}, []string{"url: must not contain a user name or password", "token is missing", "proxied: must be", "tokn: unknown setting"}},
+		"powerdns":   {map[string]string{"url": "dns.example", "ca": "x"}, []string{"token is missing", `url: "dns.example"`, "ca: no certificate found"}},
 		"rfc2136":    {map[string]string{"server": "dns.example"}, []string{"key is missing", "secret is missing", "server: "}},
 		"route53":    {map[string]string{}, []string{"access_key is missing", "secret is missing"}},
-		"godaddy":    {nil, []string{"this witness has cloudflare, "}},
+		"godaddy":    {nil, []string{"This witness supports cloudflare, "}},
 	} {
 		_, err := Open(driver, c.settings, nil)
 		for _, want := range c.faults {
@@ -176,9 +176,9 @@ func TestErrors(t *testing.T) {
 			after  time.Duration
 			want   string
 		}{
-			{401, "no", 0, "credentials of this provider are not taken"},
-			{429, "slow down", 17 * time.Second, "takes no more requests for 17s"},
-			{503, "slow down", busyTime, "takes no more requests for 30s"},
+			{401, "no", 0, "the provider rejected the credentials"},
+			{429, "slow down", 17 * time.Second, "rate-limiting requests, retrying in 17s"},
+			{503, "slow down", busyTime, "rate-limiting requests, retrying in 30s"},
 			{302, "", 0, "302"},
 			{500, strings.Repeat("x", 10000), 0, "500"},
 			{500, strings.Repeat("x", 180), 0, "500"}, // the text is cut in the middle of the token

@@ -28,8 +28,8 @@ const route53PageSize = 100
 
 func openRoute53(o *options) Provider {
 	credentials := aws.Credentials{
-		AccessKeyID:     o.need("access_key", "the id of an access key"),
-		SecretAccessKey: o.need("secret", "the secret access key"),
+		AccessKeyID:     o.need("access_key", "an AWS access key ID"),
+		SecretAccessKey: o.need("secret", "the AWS secret access key"),
 	}
 	const defaultURL = "https://route53.amazonaws.com"
 	p := &route53{zones: zoneIDs{set: o.may("zone_id", ""), known: map[string]string{}}}
@@ -104,7 +104,7 @@ func (p *route53) findZone(ctx context.Context, name string) (string, error) {
 		}
 	}
 	if len(ids) != 1 {
-		return "", p.failed("this account has %d public hosted zones called %s %v: set zone_id", len(ids), name, ids)
+		return "", p.failed("this AWS account has %d public hosted zones named %s %v instead of exactly one. Set `zone_id` to the ID of the hosted zone", len(ids), name, ids)
 	}
 	return ids[0], nil
 }
@@ -150,7 +150,7 @@ func (p *route53) Find(ctx context.Context, zone string, names ...string) ([]lib
 				continue
 			}
 			if set.SetIdentifier != nil || set.AliasTarget != nil {
-				return nil, p.failed("%s %s has a routing policy or is an alias, which the witnesses do not replace: delete it",
+				return nil, p.failed("cannot replace %s %s because it has a routing policy or is an alias. Delete the record in Route 53",
 					*set.Name, set.Type)
 			}
 			for _, r := range set.ResourceRecords {

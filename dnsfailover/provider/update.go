@@ -21,13 +21,13 @@ type updates struct {
 
 func openUpdates(o *options) Provider {
 	u := &updates{
-		server: o.need("server", "the ip:port of a name server that takes updates"), dial: o.dial,
-		key:       dns.CanonicalName(o.need("key", "the name of its TSIG key")),
-		secret:    o.need("secret", "the TSIG key, in base64"),
+		server: o.need("server", "the ip:port of a name server that accepts dynamic updates"), dial: o.dial,
+		key:       dns.CanonicalName(o.need("key", "the name of the TSIG key")),
+		secret:    o.need("secret", "the secret of the TSIG key, in base64"),
 		algorithm: dns.CanonicalName(o.may("algorithm", dns.HmacSHA256)),
 	}
 	if _, err := netip.ParseAddrPort(u.server); err != nil && u.server != "" {
-		o.fault("server: %q is not ip:port", u.server)
+		o.fault("server: %q is not of the form ip:port", u.server)
 	}
 	return u
 }
@@ -64,11 +64,11 @@ func (u *updates) worded(reply *dns.Msg, err error) error {
 	}
 	switch reply.IsTsig().Error {
 	case dns.RcodeBadKey:
-		return fmt.Errorf("it does not know the TSIG key %s with %s", u.key, u.algorithm)
+		return fmt.Errorf("the name server does not know the TSIG key %s with the algorithm %s", u.key, u.algorithm)
 	case dns.RcodeBadSig:
-		return fmt.Errorf("it has another secret for the TSIG key %s", u.key)
+		return fmt.Errorf("the name server has a different secret for the TSIG key %s", u.key)
 	case dns.RcodeBadTime:
-		return errors.New("its clock and that of this witness differ by more than five minutes")
+		return errors.New("the clocks of the name server and this witness differ by more than five minutes, so TSIG fails. Synchronize the clocks")
 	}
 	return err
 }
@@ -88,7 +88,7 @@ func (u *updates) Find(ctx context.Context, zone string, names ...string) ([]lib
 	var out []libdns.Record
 	for i, reply := range replies {
 		if reply.Rcode != dns.RcodeSuccess && reply.Rcode != dns.RcodeNameError {
-			return nil, fmt.Errorf("%s answers %s", u.server, dns.RcodeToString[reply.Rcode])
+			return nil, fmt.Errorf("name server %s returned %s", u.server, dns.RcodeToString[reply.Rcode])
 		}
 		for _, rr := range reply.Answer {
 			head, asked := rr.Header(), questions[i].Question[0]
@@ -129,7 +129,7 @@ func (u *updates) Swap(ctx context.Context, zone string, old, next []libdns.Reco
 	case err != nil:
 		return err
 	case replies[0].Rcode != dns.RcodeSuccess:
-		return fmt.Errorf("%w: %s answers the update with %s", ErrRefused, u.server, dns.RcodeToString[replies[0].Rcode])
+		return fmt.Errorf("%w: name server %s responded to the update with %s", ErrRefused, u.server, dns.RcodeToString[replies[0].Rcode])
 	}
 	return nil
 }

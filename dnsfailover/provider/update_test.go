@@ -11,7 +11,7 @@ import (
 // What is wrong with a key has to be told: "bad authentication" is said of all of it.
 func TestUpdateSaysWhatIsWrongWithTheKey(t *testing.T) {
 	for code, want := range map[uint16]string{
-		dns.RcodeBadKey: "does not know the TSIG key k.test.", dns.RcodeBadSig: "another secret", dns.RcodeBadTime: "its clock",
+		dns.RcodeBadKey: "does not know the TSIG key k.test.", dns.RcodeBadSig: "a different secret", dns.RcodeBadTime: "the clocks of the name server",
 	} {
 		server := &dns.Server{Addr: "127.0.0.1:0", Net: "tcp"}
 		ready, ended := make(chan struct{}), make(chan error, 1)

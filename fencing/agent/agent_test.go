@@ -93,7 +93,7 @@ func TestOff(t *testing.T) {
 		"off already, and sends nothing": {
 			script: strings.Replace(strings.Replace(honest, "off | on)", `off) echo "Success: Already OFF"; exit 0 ;;
 on)`, 1), "|| echo on", "|| echo off", 1),
-			config: patient, outcome: fencing.Confirmed, reason: "for 1s after the order",
+			config: patient, outcome: fencing.Confirmed, reason: "for 1s after the command",
 		},
 		"says success and does nothing": {
 			script: strings.Replace(honest, `echo $action >"$dir/state$plug"`, `echo Success: Powered OFF`, 1),
@@ -235,12 +235,12 @@ func TestNotRun(t *testing.T) {
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	fencetest.Refuses(t, agent.Open, map[string]string{
-		"agent": "fence_ipmilan", "plug": "1,1", "proves": "hope", "parallel": "maybe", "status_timeout": "0s", "ip": "10.0.0.1",
+		"agent": "fence_ipmilan", "plug": "1,1", "evidence": "hope", "parallel": "maybe", "status_timeout": "0s", "ip": "10.0.0.1",
 		"option.action": "reboot", "option.method": "cycle", "option.delay": "5", "option.debug_file": "/tmp/x",
 		"option.password": "a\naction=on", "option.password_script": "/tmp/evil",
 	}, "",
-		"plug: ", "proves: ", "parallel: ", "status_timeout: ", "written option.ip", "option.action ", "option.method=cycle",
-		"option.delay ", "option.debug_file ", "option.password has more", "option.password_script ",
+		"plug: ", "evidence: ", "parallel: ", "status_timeout: ", "write option.ip", "option.action ", "option.method=cycle",
+		"option.delay ", "option.debug_file ", "option.password must be a single line", "option.password_script ",
 	)
 	for _, name := range []string{"../../bin/sh", "fence_scsi", "fence_ack_manual", "sh", ""} {
 		fencetest.Refuses(t, agent.Open, map[string]string{"agent": name}, "")

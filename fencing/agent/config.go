@@ -42,7 +42,7 @@ type Config struct {
 func Open(settings map[string]string) (fencing.Device, error) {
 	c := Config{Options: map[string]string{}}
 	fields := options.Fields{
-		"name": &c.Name, "agent": &c.Agent, "proves": (*string)(&c.Proves), "parallel": options.Parsed(&c.Parallel, parseBool),
+		"name": &c.Name, "agent": &c.Agent, "evidence": (*string)(&c.Proves), "parallel": options.Parsed(&c.Parallel, parseBool),
 		"plug":           func(value string) error { c.Plugs = options.List(value); return nil },
 		"status_timeout": &c.StatusTimeout, "call_timeout": &c.CallTimeout, "attempt_timeout": &c.AttemptTimeout,
 	}
@@ -51,7 +51,7 @@ func Open(settings map[string]string) (fencing.Device, error) {
 			fields[key] = func(value string) error { c.Options[option] = value; return nil }
 		} else if fields[key] == nil {
 			fields[key] = func(string) error {
-				return fmt.Errorf("no such setting; what is meant for the agent is written %s%s", optionPrefix, key)
+				return fmt.Errorf("unknown setting. To pass an option to the fence agent, write %s%s", optionPrefix, key)
 			}
 		}
 	}
@@ -60,7 +60,7 @@ func Open(settings map[string]string) (fencing.Device, error) {
 
 func parseBool(value string) (*bool, error) {
 	if value != "true" && value != "false" {
-		return nil, fmt.Errorf("%q is neither true nor false", value)
+		return nil, fmt.Errorf("must be true or false, not %q", value)
 	}
 	return new(value == "true"), nil
 }
@@ -72,23 +72,23 @@ func New(c Config) (*Device, error) {
 	t := traitOf(c.Agent)
 	faults := options.Errors{Driver: "agent"}
 	if !agentName.MatchString(c.Agent) {
-		faults.Add("agent: %q is not the name of a fence agent, such as fence_ipmilan", c.Agent)
+		faults.Add("agent: %q is not a valid fence agent name. Use a name such as fence_ipmilan", c.Agent)
 	}
 	if t.useless != "" {
-		faults.Add("agent: %s cannot be used: %s", c.Agent, t.useless)
+		faults.Add("agent: %s is not supported because %s", c.Agent, t.useless)
 	}
 	if len(c.Plugs) > fencing.MaxParts {
-		faults.Add("plug: %d plugs; the limit is %d: declare a second device", len(c.Plugs), fencing.MaxParts)
+		faults.Add("plug: %d plugs are listed, but the limit is %d. Configure a second fence device for the remaining plugs", len(c.Plugs), fencing.MaxParts)
 	}
 	t.checkOptions(&faults, c.Options)
 	for i, plug := range c.Plugs {
 		if slices.Contains(c.Plugs[:i], plug) || plug == "" || strings.ContainsAny(plug, "\r\n\x00=,") {
-			faults.Add("plug: %q is named twice or is no plug", plug)
+			faults.Add("plug: %q is invalid or listed twice", plug)
 		}
 	}
 	c.Proves = cmp.Or(c.Proves, t.proves)
 	if t.useless == "" && c.Proves != fencing.GradeObservedOff && c.Proves != fencing.GradeFeedsOff {
-		faults.Add("proves: %q is neither %s nor %s", c.Proves, fencing.GradeObservedOff, fencing.GradeFeedsOff)
+		faults.Add("evidence: %q is invalid. Use %s if the agent reads the power state of the host, or %s if it reads outlets", c.Proves, fencing.GradeObservedOff, fencing.GradeFeedsOff)
 	}
 	if err := faults.Err(); err != nil {
 		return nil, err

@@ -47,13 +47,14 @@ func (d *Device) installed() error {
 	info, err := os.Stat(d.path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return fmt.Errorf("%w: %s is not installed on this witness: install it (Debian: fence-agents), or fence this host by another device", fencing.ErrPermanent, d.path)
+		return fmt.Errorf("%w: the fence agent %s is not installed on this witness. "+
+			"Install it (Debian package fence-agents), or use another fence device", fencing.ErrPermanent, d.path)
 	case err != nil:
 		return err
 	case !info.Mode().IsRegular() || info.Mode().Perm()&0o111 == 0:
-		return fmt.Errorf("%w: %s is not a program", fencing.ErrPermanent, d.path)
+		return fmt.Errorf("%w: the fence agent %s is not an executable file", fencing.ErrPermanent, d.path)
 	case info.Mode().Perm()&0o002 != 0:
-		return fmt.Errorf("%w: everybody may change %s, so it is not run: take the permission away (chmod o-w)", fencing.ErrPermanent, d.path)
+		return fmt.Errorf("%w: refusing to run the fence agent %s because it is world-writable. Fix the permissions with `chmod o-w`", fencing.ErrPermanent, d.path)
 	}
 	return nil
 }
@@ -84,7 +85,7 @@ func (d *Device) run(ctx context.Context, action, plug string, limit time.Durati
 	for _, name := range slices.Sorted(maps.Keys(d.config.Options)) {
 		fmt.Fprintf(&input, "%s=%s\n", name, d.config.Options[name])
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s took longer than %v", d.config.Agent, limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("%s timed out after %v", d.config.Agent, limit))
 	defer cancel()
 	return execute(ctx, d.path, input.String(), proxyEnvironment(d.config.Agent)...)
 }
@@ -157,7 +158,7 @@ func (d *Device) status(ctx context.Context, plug string) (fencing.Part, error) 
 	case code == 2:
 		part.State = fencing.PowerOff
 	case code == 1:
-		return part, fmt.Errorf("%s: exit 1, the device was not reached: %s", d.what("status", plug), says)
+		return part, fmt.Errorf("%s: the fence agent cannot reach the device (exit 1): %s", d.what("status", plug), says)
 	}
 	return part, nil
 }
@@ -171,7 +172,7 @@ func (d *Device) doubtAbsent(ctx context.Context, parts []fencing.Part) error {
 	}
 	code, output, err := d.run(ctx, "list", "", d.config.StatusTimeout)
 	if err == nil && code != 0 {
-		err = fmt.Errorf("exit %d", code)
+		err = fmt.Errorf("exit code %d", code)
 	}
 	if err != nil {
 		return fmt.Errorf("%s: %w (%s)", d.what("list", ""), err, d.mask.hide(lastWords(output)))
@@ -184,7 +185,7 @@ func (d *Device) doubtAbsent(ctx context.Context, parts []fencing.Part) error {
 	for i, part := range parts {
 		if isOff(part) && (part.Name == "" || !there[part.Name]) {
 			parts[i].State = fencing.PowerUnknown
-			parts[i].Raw += fmt.Sprintf(", but %s list does not name the plug %q: correct the setting plug, or the agent", d.config.Agent, part.Name)
+			parts[i].Raw += fmt.Sprintf(", but %s does not list plug %q. Check the settings `plug` and `agent`", d.config.Agent, part.Name)
 		}
 	}
 	return nil
@@ -223,7 +224,7 @@ func (d *Device) switchAll(ctx context.Context, action string) error {
 		case err != nil:
 			errs[i] = fmt.Errorf("%s: %w (%s)", d.what(action, plug), err, says)
 		case code != 0:
-			errs[i] = fmt.Errorf("%s: exit %d: %s", d.what(action, plug), code, says)
+			errs[i] = fmt.Errorf("%s failed with exit code %d: %s", d.what(action, plug), code, says)
 		case alreadyWord.MatchString(says):
 			already[i] = fmt.Errorf("%w: %s: %s", fencing.ErrAlready, d.what(action, plug), says)
 		}
@@ -242,22 +243,22 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		return ready, err
 	}
 	if reading.State == fencing.PowerUnknown {
-		ready.Faults = append(ready.Faults, fmt.Sprintf("the agent tells no state that can be believed: %s", reading.Raw))
+		ready.Faults = append(ready.Faults, fmt.Sprintf("the fence agent did not report a valid power state: %s", reading.Raw))
 	}
 	if d.trait.risk != low {
-		ready.Warn("%s: risk of a false success %s: %s", d.config.Agent, d.trait.risk, d.trait.why)
+		ready.Warn("%s may report a power-off that did not happen (risk: %s). %s", d.config.Agent, d.trait.risk, d.trait.why)
 	}
 	if demand := d.trait.demand; demand != "" && d.config.Options[demand] == "" {
-		ready.Warn("set %s%s: without it the agent chooses which machine it switches", optionPrefix, demand)
+		ready.Warn("%s%s is not set, so the fence agent may power off the wrong machine. Set this option in the device settings", optionPrefix, demand)
 	}
 	names, err := d.options(ctx)
 	if err != nil {
-		ready.Warn("its options could not be checked: %v", err)
+		ready.Warn("cannot check the options of the fence agent for spelling errors: %v", err)
 		return ready, nil
 	}
 	for _, option := range slices.Sorted(maps.Keys(d.config.Options)) {
 		if !slices.Contains(names, option) {
-			ready.Warn("%s has no option %s and ignores it: is it misspelt?", d.config.Agent, option)
+			ready.Warn("%s does not have the option %s and ignores it. Check the spelling in the device settings", d.config.Agent, option)
 		}
 	}
 	return ready, nil
@@ -268,11 +269,14 @@ func (d *Device) options(ctx context.Context) ([]string, error) {
 	if err := d.installed(); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, d.config.StatusTimeout, fmt.Errorf("metadata took longer than %v", d.config.StatusTimeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, d.config.StatusTimeout, fmt.Errorf("the metadata action timed out after %v", d.config.StatusTimeout))
 	defer cancel()
 	code, output, err := execute(ctx, d.path, "action=metadata\n")
-	if err != nil || code != 0 {
-		return nil, fmt.Errorf("metadata: exit %d: %w", code, err)
+	if err != nil {
+		return nil, fmt.Errorf("the metadata action failed: %w", err)
+	}
+	if code != 0 {
+		return nil, fmt.Errorf("the metadata action failed with exit code %d", code)
 	}
 	var metadata struct {
 		Parameters []struct {
@@ -280,7 +284,7 @@ func (d *Device) options(ctx context.Context) ([]string, error) {
 		} `xml:"parameters>parameter"`
 	}
 	if err := xml.Unmarshal([]byte(output), &metadata); err != nil {
-		return nil, fmt.Errorf("its metadata cannot be read: %w", err)
+		return nil, fmt.Errorf("cannot parse the metadata of the fence agent: %w", err)
 	}
 	var names []string
 	for _, p := range metadata.Parameters {

@@ -89,7 +89,7 @@ func TestFenceDummy(t *testing.T) {
 		t.Errorf("off again: %v; want that the agent sends nothing to what is off already", err)
 	}
 	ready, err := open(t, c).Check(t.Context())
-	if err != nil || !strings.Contains(strings.Join(ready.Warnings, " "), "false success high") {
+	if err != nil || !strings.Contains(strings.Join(ready.Warnings, " "), "did not happen (risk: high)") {
 		t.Errorf("%+v, %v", ready, err)
 	}
 }

@@ -36,29 +36,32 @@ var (
 	outlet = trait{proves: fencing.GradeFeedsOff, risk: low}
 	snmp   = trait{
 		proves: fencing.GradeFeedsOff, risk: medium, parallel: true, lists: true,
-		why: "with several plugs in one call it switches the first and reports success for all (ran); each plug gets calls of its own here",
+		why: "When it is given several plugs, this agent switches only the first but reports success for all. " +
+			"Quorate therefore runs the agent once per plug",
 	}
 	blades = trait{
 		proves: fencing.GradeObservedOff, risk: medium, parallel: true, lists: true,
-		why: "it takes every answer but \"on\" for off; a blade counts as off only if the enclosure lists it",
+		why: "This agent reports \"off\" for every response except \"on\", even if the blade does not exist. " +
+			"Quorate therefore also checks that the enclosure lists the blade",
 	}
 	machine = trait{proves: fencing.GradeObservedOff, risk: low}
 	ipmi    = trait{
 		proves: fencing.GradeObservedOff, risk: medium, forbid: []string{"method"},
-		why: "method=cycle cannot be verified and is refused",
+		why: "Quorate rejects method=cycle because a power cycle cannot be verified",
 	}
 	cloud = trait{
 		proves: fencing.GradeObservedOff, risk: medium,
-		why: "it tells what the cloud's interface says, and a stop can take minutes: give it attempt_timeout",
+		why: "This agent relies on the cloud API, and stopping an instance can take minutes. Increase `attempt_timeout` to allow for that",
 	}
-	fabric = trait{useless: "it cuts a machine off from storage and leaves it running; no grade of evidence stands for that"}
+	fabric = trait{useless: "it only cuts off access to storage and leaves the host running"}
 )
 
 // known names the agents that were assessed. Others can be used, with a warning.
 var known = map[string]trait{
 	"fence_redfish": {
 		proves: fencing.GradeObservedOff, risk: medium, demand: "systems_uri",
-		why: "it takes the last of several systems, and never returns from a silent BMC (ran): it is killed here; prefer the driver redfish",
+		why: "If the BMC manages several systems, this agent picks the last one in the list. If the BMC does not respond, " +
+			"the agent hangs until Quorate kills it. Use the redfish driver instead",
 	},
 	"fence_apc_snmp": snmp, "fence_eaton_snmp": snmp, "fence_tripplite_snmp": snmp, "fence_ipdu": snmp, "fence_emerson": snmp,
 	"fence_ibmblade": blades, "fence_intelmodular": blades,
@@ -72,16 +75,16 @@ var known = map[string]trait{
 	"fence_aws": cloud, "fence_azure_arm": cloud, "fence_gce": cloud, "fence_openstack": cloud, "fence_ibm_vpc": cloud, "fence_aliyun": cloud,
 	"fence_dummy": {
 		proves: fencing.GradeObservedOff, risk: high,
-		why: "it writes \"off\" into a file and reads it back: for trying things out only",
+		why: "This agent only writes \"off\" to a file and reads it back. Use it only for testing",
 	},
 	"fence_scsi": fabric, "fence_mpath": fabric, "fence_brocade": fabric, "fence_ifmib": fabric, "fence_cisco_mds": fabric, "fence_sanbox2": fabric,
-	"fence_evacuate":        {useless: "it moves machines and switches none off"},
-	"fence_compute":         {useless: "it moves machines and switches none off"},
-	"fence_heuristics_ping": {useless: "it decides who may fence and switches nothing off; here the log decides that"},
-	"fence_kdump":           {useless: "it waits for a crash dump and switches nothing off"},
-	"fence_ack_manual":      {useless: "a person confirms with witnessctl fence confirm-off, under a name: use the driver manual"},
-	"fence_sbd":             {useless: "it writes a request to a shared disk; evidence by time is what the driver watchdog gives"},
-	"fence_watchdog":        {useless: "it does nothing itself; evidence by time is what the driver watchdog gives"},
+	"fence_evacuate":        {useless: "it moves virtual machines and does not power anything off"},
+	"fence_compute":         {useless: "it moves virtual machines and does not power anything off"},
+	"fence_heuristics_ping": {useless: "it only decides which node may fence and does not power anything off"},
+	"fence_kdump":           {useless: "it only waits for a crash dump and does not power anything off"},
+	"fence_ack_manual":      {useless: "it does not power anything off. Use the driver `manual`, and confirm each power-off with `witnessctl fence confirm-off`"},
+	"fence_sbd":             {useless: "it only writes a request to a shared disk. For self-fencing, use the driver `watchdog`"},
+	"fence_watchdog":        {useless: "it does not power anything off. For self-fencing, use the driver `watchdog`"},
 }
 
 // traitOf is what is known about an agent, by its name.
@@ -89,18 +92,19 @@ func traitOf(name string) trait {
 	if t, ok := known[name]; ok {
 		return t
 	}
-	return trait{proves: fencing.GradeObservedOff, risk: unassessed, why: "nobody has assessed this agent: test it by pulling the plug behind its back"}
+	return trait{proves: fencing.GradeObservedOff, risk: unassessed, why: "This agent has not been assessed for Quorate. " +
+		"Power the host off and on manually, and check that the agent reports each state correctly"}
 }
 
 // reserved are options that are set here, or that would undo what is promised: a delay, a log file with the password in it,
 // a script to run, a way to fence that cannot be verified.
 var reserved = map[string]string{
-	"action": "this driver sets it", "option": "this driver sets it", "plug": "use the setting plug", "port": "use the setting plug",
-	"nodename": "this driver sets it", "delay": "the decision has been made: nothing is delayed", "debug": "the password would be in the file",
-	"debug_file": "the password would be in the file", "verbose": "the password would be in the output", "verbose_level": "the password would be in the output",
-	"password_script": "programs are not run from the settings", "passwd_script": "programs are not run from the settings",
-	"snmp_priv_passwd_script": "programs are not run from the settings",
-	"help":                    "it does nothing but print", "version": "it does nothing but print", "quiet": "what the agent says is evidence",
+	"action": "Quorate sets this option itself", "option": "Quorate sets this option itself", "plug": "Use the setting `plug` instead", "port": "Use the setting `plug` instead",
+	"nodename": "Quorate sets this option itself", "delay": "Fencing must not be delayed after the witnesses have decided to fence", "debug": "The debug file would contain the password",
+	"debug_file": "The debug file would contain the password", "verbose": "The output would contain the password", "verbose_level": "The output would contain the password",
+	"password_script": "Device settings are not allowed to run programs", "passwd_script": "Device settings are not allowed to run programs",
+	"snmp_priv_passwd_script": "Device settings are not allowed to run programs",
+	"help":                    "The fence agent would only print text and exit", "version": "The fence agent would only print text and exit", "quiet": "Quorate needs the output of the fence agent to record the result of a power-off",
 }
 
 // checkOptions notes what is wrong with the options for this agent.
@@ -108,16 +112,16 @@ func (t trait) checkOptions(faults *options.Errors, options map[string]string) {
 	for _, name := range slices.Sorted(maps.Keys(options)) {
 		value := options[name]
 		if why := reserved[name]; why != "" {
-			faults.Add("option.%s cannot be set: %s", name, why)
+			faults.Add("option.%s is not allowed. %s", name, why)
 		}
 		if slices.Contains(t.forbid, name) && value != "onoff" {
-			faults.Add("option.%s=%s cannot be verified: leave it out", name, value)
+			faults.Add("option.%s=%s is not allowed because Quorate could not confirm the power-off. Remove the option", name, value)
 		}
 		if strings.ContainsAny(value, "\r\n\x00") {
-			faults.Add("option.%s has more than one line, which the agent would read as further options", name)
+			faults.Add("option.%s must be a single line. The fence agent would read further lines as additional options", name)
 		}
 		if name == "" || strings.ContainsAny(name, " \t=#\r\n\x00") {
-			faults.Add("option.%q is not a name of an option", name)
+			faults.Add("option.%q is not a valid option name", name)
 		}
 	}
 }

@@ -46,7 +46,7 @@ func execute(ctx context.Context, path, input string, env ...string) (code int, 
 	var exit *exec.ExitError
 	switch {
 	case ctx.Err() != nil:
-		return 0, out.String(), fmt.Errorf("killed: %w", context.Cause(ctx))
+		return 0, out.String(), fmt.Errorf("the fence agent was killed: %w", context.Cause(ctx))
 	case err == nil, errors.Is(err, exec.ErrWaitDelay):
 		return 0, out.String(), nil
 	case errors.As(err, &exit) && exit.Exited():

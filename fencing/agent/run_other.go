@@ -8,5 +8,5 @@ import (
 )
 
 func execute(context.Context, string, string, ...string) (int, string, error) {
-	return 0, "", errors.New("fence agents are run on Linux only")
+	return 0, "", errors.New("fence agents are supported only on Linux")
 }

@@ -42,22 +42,22 @@ func Open(settings map[string]string, here string, lines Lines) (fencing.Device,
 	}
 	return fencing.Open("gpio", settings, &c, build, options.Fields{
 		"name": &c.Name, "witness": &c.Witness, "chip": &c.Chip,
-		"line": options.Parsed(&c.Line, parseLine), "off": options.Parsed(&c.Off, parseLevel),
-		"sense": options.Parsed(&c.Sense, parseLine), "sense_off": options.Parsed(&c.SenseOff, parseLevel),
+		"line": options.Parsed(&c.Line, parseLine), "off_level": options.Parsed(&c.Off, parseLevel),
+		"sense_line": options.Parsed(&c.Sense, parseLine), "sense_off_level": options.Parsed(&c.SenseOff, parseLevel),
 	})
 }
 
 func parseLine(value string) (int, error) {
 	n, err := strconv.Atoi(value)
 	if err == nil && (n < 0 || n > 1023) {
-		err = fmt.Errorf("%d is no number of a line", n)
+		err = fmt.Errorf("%d is not a valid GPIO line number (0 to 1023)", n)
 	}
 	return n, err
 }
 
 func parseLevel(value string) (high bool, err error) {
 	if value != "high" && value != "low" {
-		err = fmt.Errorf("%q is neither high nor low", value)
+		err = fmt.Errorf("must be high or low, not %q", value)
 	}
 	return value == "high", err
 }
@@ -65,18 +65,19 @@ func parseLevel(value string) (high bool, err error) {
 func (c Config) validate(settings map[string]string) error {
 	faults := options.Errors{Driver: "gpio"}
 	if c.Witness == "" {
-		faults.Add("witness: say on whose board the relay is; the same line of another witness may switch another machine")
+		faults.Add("witness: this setting is required. Set it to the witness that the relay is wired to")
 	}
 	if c.Chip == "" {
-		faults.Add("chip: say which, by its label, as `gpiodetect` shows it")
+		faults.Add("chip: this setting is required. Set it to the label of the GPIO chip, as shown by `gpiodetect`")
 	}
 	if settings["line"] == "" {
-		faults.Add("line: say which line of the chip drives the relay")
+		faults.Add("line: this setting is required. Set it to the GPIO line that drives the relay")
 	}
-	if settings["sense"] == "" {
-		faults.Add("sense: say which line tells whether there is power behind the relay; without one, off could never be proven")
+	if settings["sense_line"] == "" {
+		faults.Add("sense_line: this setting is required to confirm a power-off. " +
+			"Set it to the GPIO line that detects power on the load side of the relay")
 	} else if c.Line == c.Sense {
-		faults.Add("sense: it must be another line than the one that drives the relay")
+		faults.Add("sense_line: must differ from `line`. One GPIO line drives the relay, and another must detect whether power is present")
 	}
 	return faults.Err()
 }
@@ -98,7 +99,7 @@ func (d *Device) elsewhere() error {
 	if d.here == d.config.Witness {
 		return nil
 	}
-	return fmt.Errorf("%w: the relay is on the board of witness %s, and this is %s; nothing was switched", fencing.ErrPermanent, d.config.Witness, d.here)
+	return fmt.Errorf("%w: the relay is wired to witness %s, so witness %s cannot control it. No command was sent", fencing.ErrPermanent, d.config.Witness, d.here)
 }
 
 // Read tells what the relay was told, and whether there is power behind it. Both must say off.
@@ -128,7 +129,7 @@ func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	sense := fencing.Part{Name: "sense", State: fencing.PowerOn, Raw: word(high)}
 	switch {
 	case driven:
-		sense.State, sense.Raw = fencing.PowerUnknown, "an output: it senses nothing"
+		sense.State, sense.Raw = fencing.PowerUnknown, "configured as an output"
 	case high == d.config.SenseOff:
 		sense.State = fencing.PowerOff
 	}
@@ -164,7 +165,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	ready := fencing.Readiness{Reading: reading}
 	for _, p := range reading.Parts {
 		if p.Name == "sense" && p.State == fencing.PowerUnknown {
-			ready.Faults = append(ready.Faults, "the sense line is an output: it cannot tell anything")
+			ready.Faults = append(ready.Faults, "the sense line cannot detect power because it is configured as an output. Set `sense_line` to a GPIO input")
 		}
 	}
 	return ready, err

@@ -38,7 +38,7 @@ func (w *wired) Drive(_ string, line int, high bool) error {
 }
 
 func settings(change ...string) map[string]string {
-	s := map[string]string{"witness": "w3", "chip": "pinctrl-bcm2711", "line": "17", "sense": "27"}
+	s := map[string]string{"witness": "w3", "chip": "pinctrl-bcm2711", "line": "17", "sense_line": "27"}
 	for i := 0; i < len(change); i += 2 {
 		if s[change[i]] = change[i+1]; change[i+1] == "" {
 			delete(s, change[i])
@@ -98,9 +98,9 @@ func TestCheck(t *testing.T) {
 
 func TestEveryFaultAtOnce(t *testing.T) {
 	open := func(s map[string]string) (fencing.Device, error) { return Open(s, "w3", newWired()) }
-	fencetest.Refuses(t, open, map[string]string{"off": "up", "sense": "-3", "relay": "1"}, "",
-		"off: \"up\" is neither", "sense: -3", "relay: no such setting", "gpio: witness:", "gpio: chip:", "gpio: line:")
+	fencetest.Refuses(t, open, map[string]string{"off_level": "up", "sense_line": "-3", "relay": "1"}, "",
+		"off_level: must be high or low, not \"up\"", "sense_line: -3", "relay: no such setting", "gpio: witness:", "gpio: chip:", "gpio: line:")
 	for _, sense := range []string{"17", ""} {
-		fencetest.Refuses(t, open, settings("sense", sense), "") // the relay would sense itself
+		fencetest.Refuses(t, open, settings("sense_line", sense), "") // the relay would sense itself
 	}
 }

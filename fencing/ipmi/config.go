@@ -44,16 +44,16 @@ type Config struct {
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
 	return fencing.Open("ipmi", settings, &c, New, options.Fields{
-		"name": &c.Name, "address": &c.Address, "username": &c.Username, "password": &c.Password, "guid": &c.GUID,
+		"name": &c.Name, "address": &c.Address, "user": &c.Username, "password": &c.Password, "guid": &c.GUID,
 		"privilege": &c.Privilege, "cipher_suites": options.Parsed(&c.CipherSuites, parseSuites),
-		"call_timeout": &c.CallTimeout, "resend": &c.Resend,
+		"call_timeout": &c.CallTimeout, "resend_interval": &c.Resend,
 	})
 }
 
 func parseSuites(value string) ([]int, error) {
 	suites, err := options.Numbers(value)
 	if err != nil {
-		err = fmt.Errorf("%w: write 17,3", err)
+		err = fmt.Errorf("%w. Use a list such as 17,3", err)
 	}
 	return suites, err
 }
@@ -67,13 +67,13 @@ func New(c Config) (*Device, error) {
 		faults.Add("address: %w", err)
 	}
 	if c.Username == "" || c.Password == "" {
-		faults.Add("username and password are both needed")
+		faults.Add("the settings `user` and `password` are required")
 	}
 	if len(c.Username) > maxUser {
-		faults.Add("username: IPMI allows %d bytes", maxUser)
+		faults.Add("user: IPMI allows at most %d bytes", maxUser)
 	}
 	if len(c.Password) > maxPassword {
-		faults.Add("password: IPMI allows %d bytes; a longer one would be cut off silently", maxPassword)
+		faults.Add("password: IPMI allows at most %d bytes", maxPassword)
 	}
 	guid, err := parseGUID(c.GUID)
 	if err != nil {
@@ -84,14 +84,14 @@ func New(c Config) (*Device, error) {
 	}
 	for _, suite := range c.CipherSuites {
 		if _, ok := suites[suite]; !ok {
-			faults.Add("cipher_suites: %d is refused, because without authentication or encryption anybody can fake \"off\": only 17 and 3", suite)
+			faults.Add("cipher_suites: cipher suite %d is not allowed. Use 17 or 3, which authenticate and encrypt every message", suite)
 		}
 	}
 	privilege, ok := map[string]types.PrivilegeLevel{
 		"": types.PrivilegeLevelOperator, "operator": types.PrivilegeLevelOperator, "administrator": types.PrivilegeLevelAdministrator,
 	}[c.Privilege]
 	if !ok {
-		faults.Add("privilege: %q is neither operator nor administrator", c.Privilege)
+		faults.Add("privilege: must be operator or administrator, not %q", c.Privilege)
 	}
 	if err := faults.Err(); err != nil {
 		return nil, err
@@ -120,7 +120,7 @@ func parseGUID(s string) ([]byte, error) {
 	}
 	guid, err := hex.DecodeString(strings.ReplaceAll(s, "-", ""))
 	if err != nil || len(guid) != 16 {
-		return nil, errors.New("not 32 hexadecimal digits, as ipmitool mc guid prints them")
+		return nil, errors.New("must be 32 hexadecimal digits, as shown by `ipmitool mc guid`")
 	}
 	return guid, nil
 }

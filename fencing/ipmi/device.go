@@ -59,12 +59,12 @@ func (d *Device) read(ctx context.Context) (fencing.Reading, *chassis.GetChassis
 		return reading, nil, nil
 	case err != nil:
 		d.lost(ctx)
-		return reading, nil, fmt.Errorf("reading the chassis status: %w", err)
+		return reading, nil, fmt.Errorf("cannot read the chassis status: %w", err)
 	case status.PowerIsOn:
 		reading.State, reading.Raw = fencing.PowerOn, "on"
 		d.sound = !status.PowerControlFault
 	case status.PowerControlFault && d.sound: // a fault from before may be that of a machine that does not start
-		reading.Raw = "off, but the BMC failed to switch it off"
+		reading.Raw = "off, but the BMC reports that the power-off failed"
 	default:
 		reading.State, reading.Raw = fencing.PowerOff, "off"
 	}
@@ -97,7 +97,7 @@ func (d *Device) open(ctx context.Context) error {
 	if d.guid == nil || slices.ContainsFunc(orders(d.session.guid), func(guid []byte) bool { return bytes.Equal(guid, d.guid) }) {
 		return nil
 	}
-	return fmt.Errorf("%w: wrong machine: %s has GUID %s, but %s is configured; nothing was sent",
+	return fmt.Errorf("%w: this is the wrong machine. The BMC at %s has GUID %s, but %s is configured. No command was sent",
 		fencing.ErrPermanent, d.address, format(d.session.guid[:]), format(d.guid))
 }
 
@@ -141,7 +141,7 @@ func (d *Device) control(ctx context.Context, what chassis.ChassisControl, name 
 	})
 	code, refused := completion(err)
 	if refused && sent > 1 {
-		return fmt.Errorf("%s was refused when it was repeated; the first one may have been carried out: %w", name, err)
+		return fmt.Errorf("the BMC may have executed the %s command. The command was sent more than once, and the BMC rejected the last attempt: %w", name, err)
 	} else if code == types.CodeNotSupported { // "in present state" (IPMI 2.0, table 5-2): BMCs say so of a machine that is off
 		return fmt.Errorf("%w: %s: %w", fencing.ErrAlready, name, err)
 	} else if refused {
@@ -152,7 +152,7 @@ func (d *Device) control(ctx context.Context, what chassis.ChassisControl, name 
 	}
 	if err != nil {
 		d.lost(ctx)
-		return fmt.Errorf("%s was sent, but not answered: %w", name, err)
+		return fmt.Errorf("the BMC did not respond to the %s command: %w", name, err)
 	}
 	return nil
 }
@@ -164,7 +164,7 @@ func (d *Device) refused(ctx context.Context, err error) error {
 	if code, _ := completion(err); code == types.CodeInsufficientPrivilege && d.session.worked && !d.renewed {
 		_ = d.Close(ctx) // if it fails, the session ends by itself
 		d.renewed = true
-		return fmt.Errorf("the session has lost its privilege, and is begun anew: %w", err)
+		return fmt.Errorf("the IPMI session lost its privilege level, so the witness will log in again: %w", err)
 	}
 	if errors.Is(final, fencing.ErrPermanent) {
 		return final
@@ -188,22 +188,26 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		return ready, err
 	}
 	if reading.State == fencing.PowerUnknown {
-		ready.Warn("the BMC answers, but tells no power state (%s)", reading.Raw)
+		ready.Warn("the BMC responds but does not report a power state (%s)", reading.Raw)
 	}
 	if d.guid == nil {
-		ready.Warn("the machine is not pinned: set guid %q, so that a swapped board or cable cannot fence another one", format(d.session.guid[:]))
+		ready.Warn("the identity of the machine is not pinned. "+
+			"Set `guid` to %q so that a swapped board or cable cannot cause the wrong machine to be fenced", format(d.session.guid[:]))
 	}
 	if d.session.suite == 3 {
-		ready.Warn("cipher suite 3 authenticates by SHA-1: enable 17 on the BMC")
+		ready.Warn("the session uses cipher suite 3, which relies on SHA-1. Enable cipher suite 17 on the BMC")
 	}
 	if d.privilege == types.PrivilegeLevelAdministrator {
-		ready.Warn("the login asks for administrator; operator is enough to switch a machine off")
+		ready.Warn("the IPMI login requests the administrator privilege. The operator privilege is normally enough for fencing, " +
+			"so consider setting `privilege` to operator")
 	}
 	if status != nil && status.PowerRestorePolicy == chassis.PowerRestorePolicyAlwaysOn {
-		ready.Warn("the machine starts by itself when its outlets are switched on again (power restore policy always-on)")
+		ready.Warn("a fenced host boots automatically as soon as its outlets are powered on again. " +
+			"The cause is the BMC's power restore policy, which is always-on")
 	}
 	if n := d.session.guard.droppedSoFar(); n > 0 {
-		ready.Warn("%d answers from %s were dropped because they were not authentic or belonged to no request", n, d.address)
+		ready.Warn("%d IPMI responses from %s were ignored. They failed authentication or matched no request, "+
+			"so they may have been delayed or forged", n, d.address)
 	}
 	return ready, nil
 }

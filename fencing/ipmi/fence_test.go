@@ -70,7 +70,7 @@ func TestFaults(t *testing.T) {
 		"slow off":                    {set: func(m *machine) { m.delay = 700 * time.Millisecond }, outcome: fencing.Confirmed},
 		"already off":                 {set: func(m *machine) { m.on = false }, outcome: fencing.Confirmed},
 		"already off, and says so":    {set: func(m *machine) { m.on, m.control = false, types.CodeNotSupported }, outcome: fencing.Confirmed},
-		"off, but not switched off":   {set: failsToSwitch, outcome: fencing.Unknown, on: true, reason: "failed to switch it off"},
+		"off, but not switched off":   {set: failsToSwitch, outcome: fencing.Unknown, on: true, reason: "the power-off failed"},
 		"SHA-1 only":                  {options: options{suites: []types.CipherSuiteID{3}}, outcome: fencing.Confirmed},
 		"right GUID":                  {config: func(c *ipmi.Config) { c.GUID = "00112233-4455-6677-8899-aabbccddeeff" }, outcome: fencing.Confirmed},
 		"every request is lost once":  {set: func(m *machine) { m.wire = lossy(false) }, outcome: fencing.Confirmed},
@@ -86,13 +86,13 @@ func TestFaults(t *testing.T) {
 		"low privilege":              {options: options{privilege: bmc.PrivilegeLevelUser}, outcome: fencing.Refused, on: true, reason: "privilege"},
 		"no suite":                   {config: func(c *ipmi.Config) { c.CipherSuites = []int{17} }, options: options{suites: []types.CipherSuiteID{3}}, outcome: fencing.Refused, on: true, reason: "cipher suites"},
 		"wrong GUID":                 {config: func(c *ipmi.Config) { c.GUID = strings.Repeat("ab", 16) }, outcome: fencing.Refused, on: true, reason: "wrong machine"},
-		"downgraded":                 {set: func(m *machine) { m.wire = downgrade }, outcome: fencing.Refused, on: true, reason: "other algorithms"},
+		"downgraded":                 {set: func(m *machine) { m.wire = downgrade }, outcome: fencing.Refused, on: true, reason: "algorithms that do not match"},
 		"busy for ever":              {set: func(m *machine) { m.status = func() ([]byte, types.CompletionCode) { return nil, types.CodeNodeBusy } }, outcome: fencing.Unknown, on: false, reason: "last state unknown"},
 		"short answers":              {set: func(m *machine) { m.status = func() ([]byte, types.CompletionCode) { return []byte{0}, types.CodeOK } }, outcome: fencing.Unknown, on: false, reason: "last state unknown"},
 		"lie":                        {set: func(m *machine) { m.deaf = true }, outcome: fencing.Unknown, on: true, reason: "last state on"},
-		"no power control":           {set: func(m *machine) { m.control = types.CodeInvalidCommand }, outcome: fencing.Refused, on: true, reason: "does not offer"},
-		"not now":                    {set: func(m *machine) { m.control = types.CodeNotSupported }, outcome: fencing.Refused, on: true, reason: "not off within"},
-		"vanishes after the command": {set: vanish, outcome: fencing.Unknown, on: false, reason: "vanished"},
+		"no power control":           {set: func(m *machine) { m.control = types.CodeInvalidCommand }, outcome: fencing.Refused, on: true, reason: "does not support this command"},
+		"not now":                    {set: func(m *machine) { m.control = types.CodeNotSupported }, outcome: fencing.Refused, on: true, reason: "did not confirm power-off within"},
+		"vanishes after the command": {set: vanish, outcome: fencing.Unknown, on: false, reason: "stopped responding"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
@@ -107,7 +107,7 @@ func TestFaults(t *testing.T) {
 			}
 			tm := fencetest.Patient
 			switch {
-			case c.reason == "first contact" || c.reason == "vanished":
+			case c.reason == "first contact" || c.reason == "stopped responding":
 				tm = fencetest.Brief
 			case c.outcome == fencing.Unknown || name == "not now":
 				tm = fencetest.Impatient
@@ -280,7 +280,7 @@ func TestSessions(t *testing.T) {
 	m.set(func() { m.on = true })
 	other := open(t, config(m))
 	must.Get(other.Read(t.Context()))(t)
-	fencetest.Off(t, fencetest.Patient, fencing.Refused, "no session left", open(t, config(m)))
+	fencetest.Off(t, fencetest.Patient, fencing.Refused, "no free session", open(t, config(m)))
 	must.NoError(t, other.Close(t.Context()))
 }
 
@@ -342,7 +342,7 @@ func TestCheck(t *testing.T) {
 	if err != nil || !ready.Ready() || ready.Reading.State != fencing.PowerOn {
 		t.Fatalf("%+v, %v", ready, err)
 	}
-	for _, want := range []string{`guid "33221100-5544-7766-8899-aabbccddeeff"`, "cipher suite 3"} {
+	for _, want := range []string{"`guid` to \"33221100-5544-7766-8899-aabbccddeeff\"", "cipher suite 3"} {
 		if !strings.Contains(strings.Join(ready.Warnings, "\n"), want) {
 			t.Errorf("no warning about %s: %q", want, ready.Warnings)
 		}
@@ -356,10 +356,10 @@ func TestCheck(t *testing.T) {
 func TestSettings(t *testing.T) {
 	t.Parallel()
 	fencetest.Refuses(t, ipmi.Open, map[string]string{
-		"address": "http://bmc/", "username": strings.Repeat("u", 17), "password": fencetest.Secret + strings.Repeat("p", 15), "guid": "12",
+		"address": "http://bmc/", "user": strings.Repeat("u", 17), "password": fencetest.Secret + strings.Repeat("p", 15), "guid": "12",
 		"cipher_suites": "0,x", "privilege": "god", "call_timeout": "-1s", "colour": "red",
-	}, "ipmi: ", "address", "username", "password", "guid", "cipher_suites", "privilege", "call_timeout", "colour")
-	d, err := ipmi.Open(map[string]string{"address": "bmc.example", "username": "fence", "password": "p", "cipher_suites": "17"})
+	}, "ipmi: ", "address", "user", "password", "guid", "cipher_suites", "privilege", "call_timeout", "colour")
+	d, err := ipmi.Open(map[string]string{"address": "bmc.example", "user": "fence", "password": "p", "cipher_suites": "17"})
 	if err != nil || d.Name() != "bmc.example" {
 		t.Fatal(d, err)
 	}

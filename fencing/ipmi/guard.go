@@ -93,7 +93,7 @@ func (g *guard) Write(p []byte) (int, error) {
 		g.awaited = inSession
 	default:
 		g.mu.Unlock()
-		return 0, fmt.Errorf("refused to send payload type %#x outside of a protected session", kind)
+		return 0, fmt.Errorf("refusing to send IPMI payload type %#x outside an encrypted session", kind)
 	}
 	g.mu.Unlock()
 	return g.Conn.Write(p)
@@ -110,7 +110,7 @@ func (g *guard) Read(p []byte) (int, error) {
 			return n, nil
 		}
 	}
-	return 0, fmt.Errorf("%d answers in a row belonged to no request: something else sends from the BMC's address", maxDatagrams)
+	return 0, fmt.Errorf("%d consecutive IPMI responses matched no request. Another system may be sending from the address of the BMC", maxDatagrams)
 }
 
 func (g *guard) passes(p []byte) bool {
@@ -152,7 +152,7 @@ func (g *guard) derive(role byte) error {
 	defer g.mu.Unlock()
 	_, k1, k2, err := crypto.DeriveSessionKeys(g.suite.auth, g.consoleRand, g.bmcRand, role, g.user, crypto.PadPassword20([]byte(g.password)))
 	if err != nil {
-		return fmt.Errorf("deriving the session's keys: %w", err)
+		return fmt.Errorf("cannot derive the IPMI session keys: %w", err)
 	}
 	g.k1, g.k2 = k1, k2
 	return nil

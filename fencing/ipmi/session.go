@@ -16,7 +16,7 @@ import (
 )
 
 // errIgnored: the BMC does not answer to this cipher suite, or not at all.
-var errIgnored = errors.New("no answer to this cipher suite")
+var errIgnored = errors.New("the BMC did not respond to this cipher suite")
 
 // maxLogins bounds the logins that one call tries with one cipher suite.
 const maxLogins = 3
@@ -62,7 +62,7 @@ func (d *Device) connect(ctx context.Context) error {
 	}
 	err := errors.Join(faults...)
 	if suiteRefused(faults[len(faults)-1]) {
-		err = fmt.Errorf("%w: the BMC has none of the cipher suites %v: enable 17 or 3 there", fencing.ErrPermanent, d.config.CipherSuites)
+		err = fmt.Errorf("%w: the BMC supports none of the cipher suites %v. Enable cipher suite 17 or 3 on the BMC", fencing.ErrPermanent, d.config.CipherSuites)
 	}
 	return fmt.Errorf("cannot log in to %s: %w", d.address, d.permanently(err))
 }
@@ -102,14 +102,14 @@ func (d *Device) login(ctx context.Context, number int, patient bool) (s *sessio
 		}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("opening a session: %w", err)
+		return nil, fmt.Errorf("cannot open a session: %w", err)
 	}
 	if got := (suite{types.AuthAlg(opened.AuthAlg), types.IntegrityAlg(opened.IntegrityAlg), types.CryptAlg(opened.CryptAlg)}); got != s.guard.suite {
-		return nil, fmt.Errorf("%w: the answer wants other algorithms than cipher suite %d: somebody may be in between", fencing.ErrPermanent, number)
+		return nil, fmt.Errorf("%w: the BMC responded with algorithms that do not match cipher suite %d. This may be a man-in-the-middle attack", fencing.ErrPermanent, number)
 	}
 	challenge, err := answer(ctx, d, func(ctx context.Context) (*rmcpplus.RAKPMessage2, error) { return s.client.RAKPMessage1(ctx) })
 	if err != nil {
-		return nil, fmt.Errorf("logging in: %w", err)
+		return nil, fmt.Errorf("login failed: %w", err)
 	}
 	s.guid = challenge.ManagedSystemGUID
 	request := rmcpplus.RAKPMessage1{RequestedMaximumPrivilegeLevel: d.privilege, NameOnlyLookup: true}
@@ -120,12 +120,12 @@ func (d *Device) login(ctx context.Context, number int, patient bool) (s *sessio
 	call, cancel := context.WithTimeout(ctx, d.config.Resend)
 	defer cancel()
 	if _, err = s.client.RAKPMessage3(call); err != nil {
-		return nil, fmt.Errorf("logging in: %w", err)
+		return nil, fmt.Errorf("login failed: %w", err)
 	}
 	if _, err = answer(ctx, d, func(ctx context.Context) (*app.SetSessionPrivilegeLevelResponse, error) {
 		return s.client.SetSessionPrivilegeLevel(ctx, d.privilege)
 	}); err != nil {
-		return nil, fmt.Errorf("asking for the privilege %s: %w", d.privilege, err)
+		return nil, fmt.Errorf("cannot obtain the privilege level %s: %w", d.privilege, err)
 	}
 	return s, nil
 }
@@ -183,24 +183,24 @@ func completion(err error) (types.CompletionCode, bool) {
 func (d *Device) permanently(err error) error {
 	user := d.config.Username
 	if errors.Is(err, client.ErrRAKPAuthentication) {
-		return fmt.Errorf("%w: the user name %q or its password is wrong: correct them, or look whether the account is locked (%w)", fencing.ErrPermanent, user, err)
+		return fmt.Errorf("%w: the BMC rejected the user name %q or its password. Check both, and whether the account is locked. Cause: %w", fencing.ErrPermanent, user, err)
 	}
 	switch statusOf(err) {
 	case types.RmcpStatusCodeUnauthorizedName, types.RmcpStatusCodeInvalidNameLength:
-		return fmt.Errorf("%w: the BMC has no user %q that may use IPMI over LAN: create it, or enable it for the channel (%w)", fencing.ErrPermanent, user, err)
+		return fmt.Errorf("%w: the BMC has no user %q with access to IPMI over LAN. Create the user, or enable it for the LAN channel. Cause: %w", fencing.ErrPermanent, user, err)
 	case types.RmcpStatusCodeInvalidRole, types.RmcpStatusCodeUnauthorizedRoleOfPriLevel:
-		return fmt.Errorf("%w: user %q may not have the privilege %s: raise its limit on the LAN channel (%w)", fencing.ErrPermanent, user, d.privilege, err)
+		return fmt.Errorf("%w: BMC user %q is not allowed the privilege level %s. Raise the user's privilege limit on the BMC's LAN channel. Cause: %w", fencing.ErrPermanent, user, d.privilege, err)
 	case types.RmcpStatusCodeInvalidIntegrityCheckValue:
-		return fmt.Errorf("%w: the BMC rejects the password of user %q (%w)", fencing.ErrPermanent, user, err)
+		return fmt.Errorf("%w: the BMC rejected the password of user %q: %w", fencing.ErrPermanent, user, err)
 	case types.RmcpStatusCodeNoResToCreateSess, types.RmcpStatusCodeNoResToCreateSessAtRole:
-		return fmt.Errorf("the BMC has no session left; those of others end after a minute of silence (%w)", err)
+		return fmt.Errorf("the BMC has no free session for another IPMI login. Idle sessions normally expire after one minute. Cause: %w", err)
 	}
 	code, refused := completion(err)
 	switch {
 	case refused && (code == types.CodeInsufficientPrivilege || code == 0x80 || code == 0x81): // 22.18: level not available, exceeds limit
-		return fmt.Errorf("%w: user %q lacks the privilege %s on the LAN channel (%w)", fencing.ErrPermanent, user, d.privilege, err)
+		return fmt.Errorf("%w: BMC user %q lacks the privilege level %s. Raise the user's privilege limit on the BMC's LAN channel. Cause: %w", fencing.ErrPermanent, user, d.privilege, err)
 	case refused && (code == types.CodeInvalidCommand || code == types.CodeSubFnDisabled || code == types.CodeIllegalCommand):
-		return fmt.Errorf("%w: the BMC does not offer this command: fence this host by another device (%w)", fencing.ErrPermanent, err)
+		return fmt.Errorf("%w: the BMC does not support this command. Use another fence device for this host. Cause: %w", fencing.ErrPermanent, err)
 	default:
 		return err
 	}
@@ -217,7 +217,7 @@ func (d *Device) Close(ctx context.Context) error {
 	defer stop()
 	if err := s.client.Close(ctx); err != nil {
 		_ = s.guard.Close()
-		return fmt.Errorf("cannot log out of %s, its session stays until it times out: %w", d.address, err)
+		return fmt.Errorf("cannot log out of %s, so the session stays open until it times out: %w", d.address, err)
 	}
 	return nil
 }

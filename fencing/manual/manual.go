@@ -20,7 +20,7 @@ const (
 
 // Config says where the machine is, and who can be asked.
 type Config struct {
-	Name         string // in evidence; default: by hand
+	Name         string // in evidence; default: manual
 	Instructions string // "rack 4, left PDU, outlets 3 and 5: pull both"
 	Contact      string // "on-call, +49 30 …"
 }
@@ -35,23 +35,23 @@ func Open(settings map[string]string) (fencing.Device, error) {
 func New(c Config) (*Device, error) {
 	faults := options.Errors{Driver: "manual"}
 	if strings.TrimSpace(c.Instructions) == "" {
-		faults.Add("instructions: say where the machine is and what to pull; whoever reads it is in a hurry")
+		faults.Add("instructions: this setting is required. Describe where the host is and how an operator can power it off")
 	}
 	for _, text := range []struct {
 		setting, value string
 		limit          int
 	}{{"instructions", c.Instructions, maxInstructions}, {"contact", c.Contact, maxContact}} {
 		if len(text.value) > text.limit {
-			faults.Add("%s: %d bytes; the limit is %d", text.setting, len(text.value), text.limit)
+			faults.Add("%s: the text has %d bytes, but the limit is %d", text.setting, len(text.value), text.limit)
 		}
 		if strings.ContainsFunc(text.value, unicode.IsControl) {
-			faults.Add("%s: one line only", text.setting)
+			faults.Add("%s: must be a single line", text.setting)
 		}
 	}
 	if err := faults.Err(); err != nil {
 		return nil, err
 	}
-	c.Name = cmp.Or(c.Name, "by hand")
+	c.Name = cmp.Or(c.Name, "manual")
 	return &Device{config: c}, nil
 }
 
@@ -69,29 +69,29 @@ func (d *Device) Passive() {}
 // Read never proves anything: what a person has seen is recorded under that person's name, in the log, and not read back.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	return fencing.Reading{
-		State: fencing.PowerUnknown, Raw: "waits for a person", At: time.Now(), Device: d.config.Name, Identity: d.config.Instructions, Proves: fencing.GradeUnknown,
+		State: fencing.PowerUnknown, Raw: "waiting for an operator", At: time.Now(), Device: d.config.Name, Identity: d.config.Instructions, Proves: fencing.GradeUnknown,
 	}, ctx.Err()
 }
 
 // Off says what to do by hand. Nothing has been carried out.
-func (d *Device) Off(context.Context) error { return d.order("switched off") }
+func (d *Device) Off(context.Context) error { return d.order("manual power-off") }
 
 // On says what to do by hand. Nothing has been carried out.
-func (d *Device) On(context.Context) error { return d.order("switched on") }
+func (d *Device) On(context.Context) error { return d.order("manual power-on") }
 
 func (d *Device) order(what string) error {
-	text := fmt.Sprintf("%s by hand only: %s", what, d.config.Instructions)
+	text := fmt.Sprintf("%s required: %s", what, d.config.Instructions)
 	if d.config.Contact != "" {
 		text += " (" + d.config.Contact + ")"
 	}
-	return fmt.Errorf("%w: %s; then witnessctl fence confirm-off", fencing.ErrPermanent, text)
+	return fmt.Errorf("%w: %s. Confirm a power-off with `witnessctl fence confirm-off`", fencing.ErrPermanent, text)
 }
 
 // Check warns that this level needs somebody to be there.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
 	return fencing.Readiness{Reading: reading, Warnings: []string{
-		"this level waits for a person: " + d.config.Instructions,
+		"this fencing level requires manual action by an operator: " + d.config.Instructions,
 	}}, err
 }
 

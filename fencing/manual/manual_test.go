@@ -27,7 +27,7 @@ func TestNeverProves(t *testing.T) {
 func TestSettings(t *testing.T) {
 	fencetest.Refuses(t, manual.Open, map[string]string{"contact": "a\nb", "colour": "red"}, "manual: ", "instructions", "contact", "colour")
 	fencetest.Refuses(t, manual.Open, map[string]string{"instructions": strings.Repeat("x", 161)}, "")
-	if d, err := manual.Open(map[string]string{"instructions": "pull it"}); err != nil || d.Name() != "by hand" {
+	if d, err := manual.Open(map[string]string{"instructions": "pull it"}); err != nil || d.Name() != "manual" {
 		t.Error(d, err)
 	}
 }

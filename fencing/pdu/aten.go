@@ -3,7 +3,7 @@ package pdu
 // The states of an ATEN outlet.
 var atenStates = states{
 	off: 1, on: 2, moving: []word{{3, "pending"}, {4, "reboot"}},
-	others: []word{{5, "fault"}, {6, "noauth"}, {8, "pop"}, {-3000000, "station away"}}, absent: []word{{7, "not-support"}},
+	others: []word{{5, "fault"}, {6, "noauth"}, {8, "pop"}, {-3000000, "station offline"}}, absent: []word{{7, "not-support"}},
 }
 
 // The recorded sysObjectID is 21317, which a BMC of Supermicro tells too; that has no such objects.

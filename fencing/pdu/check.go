@@ -25,19 +25,21 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	for _, p := range r.Parts {
 		if p.State != fencing.PowerOn && p.State != fencing.PowerOff {
-			ready.Warn("%s is %s: it may be locked, in error, or waiting for a delayed command", p.Name, p.Raw)
+			ready.Warn("%s reports the state %s. The outlet may be locked, faulty, or waiting for a delayed command", p.Name, p.Raw)
 		}
 	}
 	ready.Reading.Identity += d.labels(ctx)
 	if d.countsFromZero(ctx) {
-		ready.Warn("the PDU counts outlets from 0: outlet %s is the one after it on the panel, where that counts from 1", d.outlets[0].name)
+		ready.Warn("check that outlet %s is the right outlet. In SNMP, this PDU numbers its outlets from 0. "+
+			"If the printed labels start at 1, configure the printed number minus 1", d.outlets[0].name)
 	}
 	if d.config.Version != "3" {
-		ready.Warn("SNMP version %s sends the write community in clear text: whoever is on the path can switch every outlet of %s and fake what it says; use version 3",
+		ready.Warn("SNMP version %s sends the write community unencrypted. "+
+			"An attacker on the network can switch every outlet of %s and forge its responses. Use version 3",
 			d.config.Version, d.config.Address)
 	}
 	if d.config.SysName == "" {
-		ready.Warn("the PDU is not pinned: set sysname, so that an exchanged address cannot switch another one")
+		ready.Warn("the identity of the PDU is not pinned. Set `sysname` so that an address mix-up cannot switch the wrong PDU")
 	}
 	return ready, nil
 }

@@ -57,7 +57,7 @@ func (d *Device) prepare(ctx context.Context) error {
 			return err
 		}
 		if !d.seen {
-			return d.named(errors.New("the state of its outlets cannot be read"))
+			return d.named(errors.New("cannot read the state of the outlets"))
 		}
 	}
 	return d.mayWrite(ctx)
@@ -66,7 +66,9 @@ func (d *Device) prepare(ctx context.Context) error {
 // mayWrite keeps commands from places that may be something else, and from carrying out what others have prepared.
 func (d *Device) mayWrite(ctx context.Context) error {
 	if i := slices.Index(d.shown, false); i >= 0 && d.model.readsBack() {
-		return d.named(fmt.Errorf("outlet %s has not been on or off yet where %s has its state, and what is written there would be read back: is the model right?",
+		return d.named(fmt.Errorf("no command was sent because the state of outlet %s cannot be read. "+
+			"The status OID of model %s returned neither on nor off. "+
+			"Check the setting `model`",
 			d.outlets[i].name, d.model.name))
 	}
 	if !d.model.marks {
@@ -82,7 +84,8 @@ func (d *Device) mayWrite(ctx context.Context) error {
 			return err
 		}
 		if n, ok := integer(values[0]); ok && n >= 1 && n <= marked {
-			return d.named(fmt.Errorf("somebody has marked outlet %d to be switched (%d), and any command would carry that out too; carry it out or take it back",
+			return d.named(fmt.Errorf("no command was sent because outlet %d has a pending action (value %d). "+
+				"This PDU runs all pending actions with the next command. Run or cancel the action on the PDU first",
 				o.row, n))
 		}
 	}
@@ -122,7 +125,8 @@ func (d *Device) set(ctx context.Context, want fencing.PowerState, c command, ou
 		d.refused = d.named(err)
 		return withoutMark(d.refused)
 	case err != nil:
-		return d.named(fmt.Errorf("%s of outlet %s was %w, so it may have been carried out: %w", want, join(outlets), fencing.ErrUnanswered, err))
+		return d.named(fmt.Errorf("%w to the %s command for outlet %s, but may have executed it: %w",
+			fencing.ErrUnanswered, want, join(outlets), err))
 	}
 	if a.status == gosnmp.NoError {
 		return nil
@@ -159,9 +163,9 @@ func (r *refusal) Error() string {
 	why := ""
 	switch {
 	case slices.Contains(noRight, r.status):
-		why = ": the user or community may only read, or the outlet is locked or cannot be switched"
+		why = ". The SNMP user or community is read-only, or the outlet is locked or not switchable"
 	case slices.Contains(wrongKind, r.status):
-		why = ": it takes no such command there, is the model right?"
+		why = ". The PDU does not support this command at this OID. Check the setting `model`"
 	}
-	return fmt.Sprintf("the PDU refuses %s of outlet %s (%s)%s", r.what, r.outlets, r.status, why)
+	return fmt.Sprintf("the PDU rejected the %s command for outlet %s (%s)%s", r.what, r.outlets, r.status, why)
 }

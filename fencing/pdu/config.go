@@ -73,10 +73,10 @@ func Open(settings map[string]string) (fencing.Device, error) {
 	number := func(to **int) any { return options.Parsed(to, parseNumber) }
 	return fencing.Open("pdu", settings, &c, New, options.Fields{
 		"name": &c.Name, "address": &c.Address, "model": &c.Model, "outlets": &c.Outlets, "sysname": &c.SysName,
-		"version": &c.Version, "community": &c.Community, "username": &c.Username, "context": &c.Context,
+		"version": &c.Version, "community": &c.Community, "user": &c.Username, "context": &c.Context,
 		"auth_protocol": &c.AuthProtocol, "auth_password": &c.AuthPassword,
 		"priv_protocol": &c.PrivProtocol, "priv_password": &c.PrivPassword,
-		"timeout": &c.Timeout, "call_timeout": &c.CallTimeout, "linger": &c.Linger,
+		"timeout": &c.Timeout, "call_timeout": &c.CallTimeout, "confirm_off_time": &c.Linger,
 
 		"object_id": &c.Custom.ObjectID, "off_oid": &c.Custom.OffOID, "on_oid": &c.Custom.OnOID, "status_oid": &c.Custom.StatusOID,
 		"off_value": number(&c.Custom.OffValue), "on_value": number(&c.Custom.OnValue),
@@ -127,7 +127,7 @@ func (f *faultList) address(text string) (host string, port uint16) {
 	}
 	number, err := strconv.ParseUint(service, 10, 16)
 	if err != nil || number == 0 || host == "" || strings.ContainsAny(host, "/ @") {
-		f.Add("address: %q is not of the form host[:port], without a scheme", text)
+		f.Add("address: %q is not of the form host[:port]. Do not include a URL scheme", text)
 	}
 	return host, uint16(number)
 }
@@ -138,7 +138,7 @@ func (f *faultList) rows(c *Config) []*model {
 		return []*model{f.custom(&c.Custom)}
 	}
 	if c.Custom != (Custom{}) {
-		f.Add("object_id, off_oid, on_oid, status_oid and their values: only with model custom")
+		f.Add("`object_id`, `off_oid`, `on_oid`, `status_oid` and the related value settings are allowed only with `model: custom`")
 	}
 	if list := forms(c.Model); list != nil {
 		return list
@@ -147,14 +147,15 @@ func (f *faultList) rows(c *Config) []*model {
 	for _, m := range models {
 		known = append(known, m.name)
 	}
-	f.Add("model: %q is not one of %s, custom", c.Model, strings.Join(slices.Compact(slices.Sorted(slices.Values(known))), ", "))
+	f.Add("model: %q is unknown. Use one of %s, custom", c.Model, strings.Join(slices.Compact(slices.Sorted(slices.Values(known))), ", "))
 	return nil
 }
 
 func (f *faultList) outlets(forms []*model, text string) []outlet {
 	var list []outlet
 	if strings.TrimSpace(text) == "" {
-		f.Add("outlets: list every outlet of this PDU that feeds the host; one that is missing keeps it running")
+		f.Add("outlets: this setting is required. List every outlet of this PDU that powers the host. " +
+			"If you omit an outlet, the host keeps running when it is fenced")
 		return nil
 	}
 	if forms == nil {
@@ -172,7 +173,7 @@ func (f *faultList) outlets(forms []*model, text string) []outlet {
 		}
 	}
 	if len(list) > fencing.MaxParts {
-		f.Add("outlets: %d are more than the limit of %d", len(list), fencing.MaxParts)
+		f.Add("outlets: %d outlets are listed, but the limit is %d", len(list), fencing.MaxParts)
 	}
 	return list
 }
@@ -181,23 +182,23 @@ func (f *faultList) outlets(forms []*model, text string) []outlet {
 func (f *faultList) access(c *Config) {
 	c.Version = cmp.Or(c.Version, "3")
 	if _, ok := versions[c.Version]; !ok {
-		f.Add("version: %q is not one of 3, 2c, 1", c.Version)
+		f.Add("version: must be 3, 2c or 1, not %q", c.Version)
 		return
 	}
 	if c.Version != "3" {
 		if c.Community == "" {
-			f.Add("community: version %s needs the write community", c.Version)
+			f.Add("community: SNMP version %s requires the write community", c.Version)
 		}
 		if c.Username+c.AuthProtocol+c.AuthPassword+c.PrivProtocol+c.PrivPassword+c.Context != "" {
-			f.Add("username, auth_*, priv_* and context belong to version 3, but version is %s", c.Version)
+			f.Add("`user`, `auth_*`, `priv_*` and `context` apply only to SNMP version 3, but `version` is %s", c.Version)
 		}
 		return
 	}
 	if c.Community != "" {
-		f.Add("community belongs to versions 1 and 2c, but version is 3")
+		f.Add("`community` applies only to SNMP versions 1 and 2c, but `version` is 3")
 	}
 	if c.Username == "" {
-		f.Add("username: version 3 needs one")
+		f.Add("user: this setting is required for SNMP version 3")
 	}
 	c.AuthProtocol = cmp.Or(c.AuthProtocol, "SHA")
 	c.PrivProtocol = cmp.Or(c.PrivProtocol, "AES")
@@ -209,7 +210,7 @@ func (f *faultList) access(c *Config) {
 	}
 	for key, value := range map[string]string{"auth_password": c.AuthPassword, "priv_password": c.PrivPassword} {
 		if len(value) < 8 { // RFC 3414, section 11.2
-			f.Add("%s: needs at least 8 characters", key)
+			f.Add("%s: must have at least 8 characters", key)
 		}
 	}
 }

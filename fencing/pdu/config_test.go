@@ -21,14 +21,14 @@ func TestOpenReportsEveryFault(t *testing.T) {
 		"auth_protocol": "MD5", "auth_password": fencetest.Secret, "priv_protocol": "DES", "timeout": "soon", "call_timeout": "-1s",
 		"off_value": "many", "colour": "blue",
 	}, "",
-		"address:", "model:", "outlets:", "community belongs", "username:", "auth_protocol:", "auth_password:", "priv_protocol:",
-		"priv_password:", "timeout:", "call_timeout:", "off_value:", "only with model custom", "colour: no such setting",
+		"address:", "model:", "outlets:", "`community` applies only", "user:", "auth_protocol:", "auth_password:", "priv_protocol:",
+		"priv_password:", "timeout:", "call_timeout:", "off_value:", "only with `model: custom`", "colour: no such setting",
 	)
 }
 
 // minimal are the settings that a device needs.
 func minimal(more map[string]string) map[string]string {
-	s := map[string]string{"address": "pdu-a", "model": "apc-rpdu", "outlets": "3, 5", "username": "fence", "auth_password": "authpass123", "priv_password": "privpass123"}
+	s := map[string]string{"address": "pdu-a", "model": "apc-rpdu", "outlets": "3, 5", "user": "fence", "auth_password": "authpass123", "priv_password": "privpass123"}
 	maps.Copy(s, more)
 	return s
 }
@@ -57,18 +57,18 @@ func TestOpenAccepts(t *testing.T) {
 
 func TestOpenRefuses(t *testing.T) {
 	for want, more := range map[string]map[string]string{
-		"listed twice":                          {"outlets": "3,3"},
-		"more than the limit":                   {"outlets": "1,2,3,4,5,6,7,8,9"},
-		"not of the form":                       {"outlets": "1.3"},
-		"belong to version 3":                   {"version": "1", "community": "private"},
-		"needs the write community":             {"version": "2c"},
-		"not one of 3, 2c, 1":                   {"version": "4"},
-		"not of the form host[:port]":           {"address": "pdu-a:none"},
-		"is not one of AES, AES-192":            {"priv_protocol": "AES-512"},
-		"model apc-rpdu has its commands there": {"model": "custom", "object_id": "318.1.3.4.5", "off_oid": ".1.3.6.1.4.1.318.1.1.12.3.3.1.1.4", "off_value": "5"},
-		"status_on: model custom needs":         {"model": "custom", "object_id": ".1.3.6.1.4.1.28507.58", "off_oid": ".1.3.6.1.4.1.28507.58.1.3.1.2.1.3", "status_oid": ".1.3.6.1.4.1.28507.58.1.3.1.2.1.3", "off_value": "0", "on_value": "1", "status_off": "0"},
-		"are the same value":                    {"model": "custom", "status_off": "1", "status_on": "1"},
-		"is not an OID":                         {"model": "custom", "off_oid": "sysName.0"},
+		"listed twice":                        {"outlets": "3,3"},
+		"but the limit is":                    {"outlets": "1,2,3,4,5,6,7,8,9"},
+		"not of the form":                     {"outlets": "1.3"},
+		"apply only to SNMP version 3":        {"version": "1", "community": "private"},
+		"requires the write community":        {"version": "2c"},
+		"must be 3, 2c or 1":                  {"version": "4"},
+		"not of the form host[:port]":         {"address": "pdu-a:none"},
+		"is not one of AES, AES-192":          {"priv_protocol": "AES-512"},
+		"the built-in model apc-rpdu.":        {"model": "custom", "object_id": "318.1.3.4.5", "off_oid": ".1.3.6.1.4.1.318.1.1.12.3.3.1.1.4", "off_value": "5"},
+		"status_on: this setting is required": {"model": "custom", "object_id": ".1.3.6.1.4.1.28507.58", "off_oid": ".1.3.6.1.4.1.28507.58.1.3.1.2.1.3", "status_oid": ".1.3.6.1.4.1.28507.58.1.3.1.2.1.3", "off_value": "0", "on_value": "1", "status_off": "0"},
+		"must differ, but both are":           {"model": "custom", "status_off": "1", "status_on": "1"},
+		"is not an OID":                       {"model": "custom", "off_oid": "sysName.0"},
 	} {
 		fencetest.Refuses(t, Open, minimal(more), "", want)
 	}
@@ -102,7 +102,7 @@ func silent(t *testing.T) net.PacketConn {
 // not wait for a PDU that is silent.
 func TestCancelEndsACall(t *testing.T) {
 	for _, version := range []map[string]string{
-		{}, {"version": "2c", "community": "private", "username": "", "auth_password": "", "priv_password": ""},
+		{}, {"version": "2c", "community": "private", "user": "", "auth_password": "", "priv_password": ""},
 	} {
 		settings := minimal(version)
 		pdu := silent(t)
@@ -130,14 +130,14 @@ func TestSilentPDU(t *testing.T) {
 	settings := minimal(nil)
 	settings["address"], settings["timeout"] = silent(t).LocalAddr().String(), "20ms"
 	d := fencetest.Open(t, Open, settings)
-	fencetest.Off(t, fencing.Timing{Contact: 200 * time.Millisecond}, fencing.Refused, "no answer", d)
+	fencetest.Off(t, fencing.Timing{Contact: 200 * time.Millisecond}, fencing.Refused, "did not respond", d)
 }
 
 func TestNothingSpeaksSNMPThere(t *testing.T) {
 	address := ports.Addr(t)
 	d := fencetest.Open(t, Open, minimal(map[string]string{"address": address}))
 	defer d.Close(t.Context())
-	if _, err := d.Read(t.Context()); err == nil || !strings.Contains(err.Error(), "nothing speaks SNMP there") {
+	if _, err := d.Read(t.Context()); err == nil || !strings.Contains(err.Error(), "the SNMP port is closed") {
 		t.Errorf("%v", err)
 	}
 }

@@ -13,7 +13,7 @@ func (f *faultList) custom(c *Custom) *model {
 	}
 	number := func(key string, v *int) int {
 		if v == nil {
-			f.Add("%s: model custom needs it", key)
+			f.Add("%s: this setting is required with `model: custom`", key)
 			return 0
 		}
 		return *v
@@ -26,7 +26,7 @@ func (f *faultList) custom(c *Custom) *model {
 	}
 	if c.OnlyIfOID != "" || c.OnlyIfValue != nil {
 		m.beside = []beside{pending("", int64(number("only_if_value", c.OnlyIfValue)))}
-		m.beside[0].says = "but only_if_oid speaks against it"
+		m.beside[0].says = "but only_if_oid does not match only_if_value"
 	}
 	type setting struct {
 		key, value string
@@ -55,13 +55,14 @@ func (f *faultList) custom(c *Custom) *model {
 		}
 	}
 	if m.states.off == m.states.on {
-		f.Add("status_off and status_on are the same value, %d", m.states.off)
+		f.Add("`status_off` and `status_on` must differ, but both are %d", m.states.off)
 	}
 	if m.off == m.on {
-		f.Add("off_value and on_value are the same value, %d, of the same column", m.off.value)
+		f.Add("`off_value` and `on_value` must differ when they use the same OID, but both are %d", m.off.value)
 	}
 	if known := m.contradicts(); known != "" {
-		f.Add("off_oid, on_oid: model %s has its commands there, and other values or another column of states: name that model", known)
+		f.Add("off_oid, on_oid: these OIDs belong to the built-in model %s. Your custom values or status OID "+
+			"contradict that model. Use the built-in model instead of `model: custom`", known)
 	}
 	return m
 }

@@ -92,7 +92,7 @@ func (d *Device) open(ctx context.Context) error {
 		return d.failed(err)
 	}
 	if a.status != gosnmp.NoError {
-		return d.named(fmt.Errorf("%w: it does not tell what it is (%s): the user or community must be allowed to read the system group",
+		return d.named(fmt.Errorf("%w: cannot identify the PDU (%s). Allow the SNMP user or community to read the SNMP system group",
 			fencing.ErrPermanent, a.status))
 	}
 	return d.identify(ctx, a.values[0], text(a.values[1]))
@@ -149,7 +149,7 @@ func raw(parts []fencing.Part) string {
 }
 
 func (d *Device) limit(ctx context.Context) (context.Context, context.CancelFunc) {
-	return context.WithTimeoutCause(ctx, d.config.CallTimeout, fmt.Errorf("no answer within %v", d.config.CallTimeout))
+	return context.WithTimeoutCause(ctx, d.config.CallTimeout, fmt.Errorf("no response within %v", d.config.CallTimeout))
 }
 
 // Close drops the connection; SNMP has no session to log out of.

@@ -16,7 +16,7 @@ import (
 func (d *Device) identify(ctx context.Context, id gosnmp.SnmpPDU, name string) error {
 	objectID, ok := objectID(id)
 	if !ok {
-		return d.named(errors.New("it does not tell what it is (no sysObjectID)"))
+		return d.named(errors.New("cannot identify the PDU because it reports no sysObjectID"))
 	}
 	fits := slices.DeleteFunc(identify(objectID), func(m *model) bool { return m.name != d.forms[0].name })
 	if own := d.forms[0]; own.name == customModel && own.matches(objectID) > 0 {
@@ -26,7 +26,7 @@ func (d *Device) identify(ctx context.Context, id gosnmp.SnmpPDU, name string) e
 		return d.wrongModel(ctx, objectID)
 	}
 	if d.config.SysName != "" && name != d.config.SysName {
-		return d.named(fmt.Errorf("%w: wrong PDU: its sysName is %q, but %q is configured; nothing was sent", fencing.ErrPermanent, name, d.config.SysName))
+		return d.named(fmt.Errorf("%w: this is the wrong PDU. Its sysName is %q, but %q is configured. No command was sent", fencing.ErrPermanent, name, d.config.SysName))
 	}
 	m, err := d.form(ctx, fits)
 	if err != nil {
@@ -88,7 +88,7 @@ func (d *Device) form(ctx context.Context, fits []*model) (*model, error) {
 	case len(sure) == 1:
 		return sure[0], nil
 	default:
-		return nil, d.named(fmt.Errorf("%w: it cannot be told where this %s has the state of its outlets: its signs do not say the same (%s); nothing was sent",
+		return nil, d.named(fmt.Errorf("%w: cannot determine the firmware variant of this %s PDU. Its responses conflict (%s). No command was sent",
 			fencing.ErrPermanent, d.forms[0].name, strings.Join(saw, ", ")))
 	}
 }
@@ -129,11 +129,11 @@ func (d *Device) peek(ctx context.Context, oids []string) ([]gosnmp.SnmpPDU, err
 // wrongModel says what the PDU is instead.
 func (d *Device) wrongModel(ctx context.Context, objectID string) error {
 	if advice := d.instead(ctx, identify(objectID)); advice != "" {
-		return d.named(fmt.Errorf("%w: wrong model: it is %s, but %s is configured (sysObjectID %s); nothing was sent",
-			fencing.ErrPermanent, advice, d.forms[0].name, objectID))
+		return d.named(fmt.Errorf("%w: the wrong model (%s) is configured. The PDU (sysObjectID %s) is %s. No command was sent",
+			fencing.ErrPermanent, d.forms[0].name, objectID, advice))
 	}
-	return d.named(fmt.Errorf("%w: wrong model: sysObjectID %s is not of %s, nor of any model that is known; "+
-		"is this the PDU? One that is not in the table is described with model custom; nothing was sent",
+	return d.named(fmt.Errorf("%w: wrong model. The PDU's sysObjectID %s matches neither %s nor any other built-in model. "+
+		"Check the address, or describe the PDU with `model: custom`. No command was sent",
 		fencing.ErrPermanent, objectID, d.forms[0].name))
 }
 
@@ -154,7 +154,7 @@ func (d *Device) instead(ctx context.Context, candidates []*model) string {
 	if len(names) == 0 {
 		return ""
 	}
-	return strings.Join(titles, " or ") + ": set model " + strings.Join(names, " or ")
+	return strings.Join(titles, " or ") + ", so set model " + strings.Join(names, " or ")
 }
 
 // noOutlet says which outlets there are.
@@ -162,10 +162,10 @@ func (d *Device) noOutlet(ctx context.Context, o outlet) error {
 	for _, m := range d.fits {
 		list, err := d.survey(ctx, m, maxSurvey)
 		if err != nil {
-			return d.named(fmt.Errorf("%w: no outlet %s, and it did not tell which it has (%v); correct the setting outlets", fencing.ErrPermanent, o.name, err))
+			return d.named(fmt.Errorf("%w: the PDU has no outlet %s. Correct the setting `outlets`. Listing the available outlets failed: %v", fencing.ErrPermanent, o.name, err))
 		}
 		if len(list) > 0 {
-			return d.named(fmt.Errorf("%w: no outlet %s: it has %s; correct the setting outlets (%s numbers them %s)",
+			return d.named(fmt.Errorf("%w: the PDU has no outlet %s. Its outlets are %s. Correct the setting `outlets` (model %s uses the format %s)",
 				fencing.ErrPermanent, o.name, m.ranges(list), m.name, m.form()))
 		}
 	}
@@ -176,8 +176,9 @@ func (d *Device) noOutlet(ctx context.Context, o outlet) error {
 		}
 	}
 	if advice := d.instead(ctx, others); advice != "" {
-		return d.named(fmt.Errorf("%w: wrong model: it has no outlets of %s, it is %s; nothing was sent", fencing.ErrPermanent, d.model.name, advice))
+		return d.named(fmt.Errorf("%w: the wrong model (%s) is configured, so no outlets were found. The PDU is %s. No command was sent", fencing.ErrPermanent, d.model.name, advice))
 	}
-	return d.named(fmt.Errorf("%w: no outlet %s, nor any other of %s, or it does not show them to this user: correct the setting model or outlets, or the user's view",
+	return d.named(fmt.Errorf("%w: cannot find outlet %s. The PDU reports no outlets at the OIDs of model %s. "+
+		"Check the settings `model` and `outlets`, and that the SNMP user may read the outlets",
 		fencing.ErrPermanent, o.name, d.model.name))
 }

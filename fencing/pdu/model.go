@@ -111,7 +111,7 @@ func relay(oid string, fine int64) beside {
 // power is the column of an outlet's own meter, in watts; negative where it has none. A meter that lags makes off wait for it,
 // even while it shows just what it did before the order: so does one behind contacts that are stuck, and nothing tells them apart sooner.
 func power(oid string) beside {
-	return beside{oid: oid, most: fencing.NoiseWatts, says: "but %d W", state: fencing.PowerUnknown}
+	return beside{oid: oid, most: fencing.NoiseWatts, says: "but drawing %d W", state: fencing.PowerUnknown}
 }
 
 // sign tells the forms of a product line apart.
@@ -149,7 +149,7 @@ func (m *model) parseOutlet(text string) (outlet, error) {
 	parts := strings.Split(strings.TrimSpace(text), ".")
 	missing := len(m.index) - len(parts)
 	if missing < 0 || m.index[max(missing-1, 0)].fallback == "" && missing > 0 {
-		return outlet{}, fmt.Errorf("%q is not of the form %s, in which outlets of %s are numbered", text, m.form(), m.name)
+		return outlet{}, fmt.Errorf("%q is not of the form %s, which model %s uses for outlets", text, m.form(), m.name)
 	}
 	o := outlet{name: strings.TrimSpace(text)}
 	for i, c := range m.index {

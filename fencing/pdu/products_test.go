@@ -115,8 +115,8 @@ func TestMissingOutlet(t *testing.T) {
 			address := serve(t, &snmppdu.Agent{PDU: p})
 			for _, version := range []string{"1", "2c"} {
 				r := fencetest.Try(t, roomy, openDevice(t, address, p.Profile.Model, outlet, "version", version))
-				_, has, found := strings.Cut(r.Reason, "no outlet "+outlet+": it has ")
-				has = strings.Split(has, ";")[0]
+				_, has, found := strings.Cut(r.Reason, "no outlet "+outlet+". Its outlets are ")
+				has = strings.Split(has, ". ")[0]
 				to := has[strings.LastIndex(has, " ")+1:] // a unit that has a default is left out
 				if r.Outcome != fencing.Refused || !found || to == "" || !strings.HasSuffix("."+last, "."+to) {
 					t.Errorf("version %s: %s: %s", version, r.Outcome, r.Reason)
@@ -196,7 +196,7 @@ func TestWrongModel(t *testing.T) {
 				d := openDevice(t, address, m.name, strings.Repeat("1.", len(m.index)-1)+"1")
 				r, err := d.Read(t.Context())
 				if err == nil || r.State == fencing.PowerOff || !strings.Contains(err.Error(), "set model "+p.Profile.Model+" ") &&
-					!strings.Contains(err.Error(), "set model "+p.Profile.Model+",") && !strings.Contains(err.Error(), "set model "+p.Profile.Model+";") {
+					!strings.Contains(err.Error(), "set model "+p.Profile.Model+",") && !strings.Contains(err.Error(), "set model "+p.Profile.Model+".") {
 					t.Errorf("%s: %s %q: %v", m.name, r.State, r.Raw, err)
 				}
 				if err := d.Off(t.Context()); err == nil {

@@ -37,7 +37,7 @@ func (m *model) columnsToRead() []column {
 // absentError is about an outlet that is not where it should be.
 type absentError struct{ at int }
 
-func (absentError) Error() string { return "there is no such outlet" }
+func (absentError) Error() string { return "the outlet does not exist" }
 
 // readAll asks for everything about every outlet in one request. Before the first answer it finds out what the PDU has.
 func (d *Device) readAll(ctx context.Context) ([]fencing.Part, error) {
@@ -105,7 +105,7 @@ func (d *Device) readOnce(ctx context.Context) ([]fencing.Part, error) {
 		d.columns = slices.Delete(d.columns, at, at+1)
 		return d.readOnce(ctx)
 	case a.status == gosnmp.AuthorizationError || a.status == gosnmp.NoAccess:
-		return nil, d.named(fmt.Errorf("%w: it refuses to tell the state of outlets (%s): the user or community may not read them", fencing.ErrPermanent, a.status))
+		return nil, d.named(fmt.Errorf("%w: the SNMP user or community is not allowed to read the outlet states (%s)", fencing.ErrPermanent, a.status))
 	default:
 		return d.unread(a.status.String()), nil
 	}
@@ -246,7 +246,7 @@ func (u *uptime) doubt(parts []fencing.Part) {
 	}
 	for i, p := range parts {
 		if p.State == fencing.PowerOff {
-			parts[i].State, parts[i].Raw = fencing.PowerTransition, p.Raw+" restarted"
+			parts[i].State, parts[i].Raw = fencing.PowerTransition, p.Raw+" (PDU restarted)"
 		}
 	}
 }

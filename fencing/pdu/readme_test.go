@@ -33,7 +33,7 @@ func TestDocumentation(t *testing.T) {
 
 func modelTable() string {
 	var b strings.Builder
-	b.WriteString("| `model` | Product line | Outlets are numbered | Somebody's reboot shows |\n|---|---|---|---|\n")
+	b.WriteString("| `model` | Product line | Outlet numbers | Reports a reboot in progress |\n|---|---|---|---|\n")
 	list := slices.Clone(models)
 	slices.SortStableFunc(list, func(a, b *model) int { return strings.Compare(a.name, b.name) })
 	last := ""
@@ -45,7 +45,7 @@ func modelTable() string {
 		numbered := "`" + m.form() + "`"
 		for _, c := range m.index {
 			if c.fallback != "" {
-				numbered += ", " + c.name + " " + c.fallback + " if left out"
+				numbered += ", " + c.name + " " + c.fallback + " by default"
 			}
 		}
 		shows := "no"

@@ -101,11 +101,11 @@ func (s *session) ask(ctx context.Context, oids []string, request func() (*gosnm
 		return a, err
 	}
 	if len(a.values) != len(oids) {
-		return answer{}, fmt.Errorf("the answer has %d values, asked for were %d", len(a.values), len(oids))
+		return answer{}, fmt.Errorf("the SNMP response has %d values, but %d were requested", len(a.values), len(oids))
 	}
 	for i, v := range a.values {
 		if v.Name != oids[i] {
-			return answer{}, fmt.Errorf("the answer is about %s, asked for was %s", v.Name, oids[i])
+			return answer{}, fmt.Errorf("the SNMP response is for OID %s, but %s was requested", v.Name, oids[i])
 		}
 	}
 	return a, nil
@@ -123,19 +123,19 @@ func (s *session) send(ctx context.Context, request func() (*gosnmp.SnmpPacket, 
 	case report != "" && (err != nil || packet.PDUType == gosnmp.Report):
 		return answer{}, fmt.Errorf("%w: %s", fencing.ErrPermanent, report)
 	case ctx.Err() != nil:
-		return answer{}, fmt.Errorf("no answer: %w", context.Cause(ctx))
+		return answer{}, fmt.Errorf("no response: %w", context.Cause(ctx))
 	case errors.Is(err, gosnmp.ErrMaxRetriesExceeded), errors.Is(err, context.DeadlineExceeded):
 		tries := s.snmp.Retries + 1
 		if s.snmp.ExponentialTimeout { // the second one has twice the time
 			tries++
 		}
-		return answer{}, fmt.Errorf("no answer within %v", s.snmp.Timeout*time.Duration(tries))
+		return answer{}, fmt.Errorf("no response within %v", s.snmp.Timeout*time.Duration(tries))
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return answer{}, errors.New("nothing speaks SNMP there: switch it on at the PDU, or correct the address")
+		return answer{}, errors.New("the SNMP port is closed. Enable SNMP on the PDU, or correct the address")
 	case err != nil:
 		return answer{}, err
 	case packet.PDUType != gosnmp.GetResponse || packet.RequestID == 0: // gosnmp takes a zero for the answer to anything
-		return answer{}, fmt.Errorf("the answer is a %v with id %d, and no answer to the request", packet.PDUType, packet.RequestID)
+		return answer{}, fmt.Errorf("the received SNMP packet (type %v, ID %d) is not a response to the request", packet.PDUType, packet.RequestID)
 	}
 	return answer{status: packet.Error, index: int(packet.ErrorIndex) - 1, values: packet.Variables}, nil
 }
@@ -193,7 +193,7 @@ func (c *conn) Read(p []byte) (int, error) {
 var usmStats = []byte{0x06, 0x0a, 0x2b, 0x06, 0x01, 0x06, 0x03, 0x0f, 0x01, 0x01}
 
 // errStale: the PDU has restarted with another engine id, or with its time lost. A new session finds out which.
-var errStale = errors.New("the PDU has restarted: its SNMP engine is another one than before")
+var errStale = errors.New("the PDU appears to have restarted because its SNMP engine ID or engine time changed")
 
 // report is the reason for which the latest packet rejects the user, in the operator's words; empty if it does not. stale
 // is for a PDU that does not know its own engine any more. Nobody vouches for a report, so it only ever makes a call fail.
@@ -206,15 +206,15 @@ func (c *conn) report() (why string, stale bool) {
 	}
 	switch c.latest[i+len(usmStats)] {
 	case 1:
-		return "the PDU does not let this user log in with authentication and privacy", false
+		return "the PDU does not allow this user to log in with authentication and privacy. Set the user's SNMPv3 security level to authPriv", false
 	case 2, 4: // notInTimeWindows, unknownEngineIDs: what gosnmp could not take care of itself
 		return "", true
 	case 3:
-		return "the PDU does not know this user: check username", false
+		return "the PDU does not know this user. Check the setting `user`", false
 	case 5:
-		return "the PDU rejects the login: check auth_password and auth_protocol", false
+		return "the PDU rejects the login. Check the settings `auth_password` and `auth_protocol`", false
 	case 6:
-		return "the PDU cannot decrypt the request: check priv_password and priv_protocol", false
+		return "the PDU cannot decrypt the request. Check the settings `priv_password` and `priv_protocol`", false
 	default:
 		return "", false
 	}

@@ -32,7 +32,7 @@ func TestUnitLeavesTheChain(t *testing.T) {
 		}
 		written := len(p.Sets())
 		r := fencetest.Try(t, brief, first)
-		if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "no outlet 3: it has 2.1 to 2.") || len(p.Sets()) != written {
+		if r.Outcome != fencing.Refused || !strings.Contains(r.Reason, "no outlet 3. Its outlets are 2.1 to 2.") || len(p.Sets()) != written {
 			t.Errorf("%s: %s: %s", name, r.Outcome, r.Reason)
 		}
 	}
@@ -48,7 +48,7 @@ func TestMarkedPlugs(t *testing.T) {
 		t.Errorf("%s, on are %v: %s", r.Outcome, p.On(), r.Reason)
 	}
 	ready, err := d.Check(t.Context())
-	if err != nil || !strings.Contains(strings.Join(ready.Faults, " "), "marked outlet 5") {
+	if err != nil || !strings.Contains(strings.Join(ready.Faults, " "), "outlet 5 has a pending action") {
 		t.Errorf("%+v, %v", ready, err)
 	}
 	p.Mark("5", 0)
@@ -87,7 +87,7 @@ func TestWrittenAndReadBack(t *testing.T) {
 	d := openDevice(t, serve(t, &snmppdu.Agent{PDU: p}), customModel, "3", "object_id", ".1.3.6.1.4.1.47952.1",
 		"off_oid", ".1.3.6.1.4.1."+column, "status_oid", ".1.3.6.1.4.1."+column, "off_value", "0", "on_value", "1", "status_off", "0", "status_on", "1")
 	r := fencetest.Try(t, brief, d)
-	if r.Outcome == fencing.Confirmed || len(p.Sets()) > 0 || !strings.Contains(r.Evidence.Devices[0].Steps[1].Error, "is the model right?") {
+	if r.Outcome == fencing.Confirmed || len(p.Sets()) > 0 || !strings.Contains(r.Evidence.Devices[0].Steps[1].Error, "Check the setting `model`") {
 		t.Errorf("%s: %s; written: %+v; %+v", r.Outcome, r.Reason, p.Sets(), r.Evidence.Devices[0].Steps)
 	}
 }

@@ -21,7 +21,7 @@ func (d *Device) action(kind gofishsystem.ResetType) (resource, target string, e
 	}
 	target, chassisErr := d.chassisAction(kind)
 	if chassisErr != nil {
-		return "", "", fmt.Errorf("the system itself offers no %s, and its chassis cannot be used: %w", kind, chassisErr)
+		return "", "", fmt.Errorf("the BMC does not support %s for this system, and the configured chassis cannot be used instead: %w", kind, chassisErr)
 	}
 	return d.config.Chassis, target, nil
 }
@@ -29,11 +29,11 @@ func (d *Device) action(kind gofishsystem.ResetType) (resource, target string, e
 // usable checks one action.
 func (d *Device) usable(resource, name string, action resetAction, kind gofishsystem.ResetType) (string, error) {
 	if action.target == "" {
-		return "", fmt.Errorf("%w: %s offers no action %s, so this BMC cannot switch it", fencing.ErrPermanent, resource, name)
+		return "", fmt.Errorf("%w: the BMC cannot control the power of %s because that resource has no action %s", fencing.ErrPermanent, resource, name)
 	}
 	target, err := localPath(d.origin, action.target)
 	if err != nil {
-		return "", fmt.Errorf("%w: the target of %s: %w", fencing.ErrPermanent, name, err)
+		return "", fmt.Errorf("%w: invalid target for action %s: %w", fencing.ErrPermanent, name, err)
 	}
 	allowed := action.allowed
 	if action.actionInfo != "" && !slices.Contains(allowed, string(kind)) {
@@ -43,11 +43,11 @@ func (d *Device) usable(resource, name string, action resetAction, kind gofishsy
 	case len(allowed) == 0 || slices.Contains(allowed, string(kind)):
 		return target, nil
 	case kind == gofishsystem.OnResetType:
-		return "", fmt.Errorf("%w: the BMC does not offer On, only %s: switch this host on by hand", fencing.ErrPermanent, strings.Join(allowed, ", "))
+		return "", fmt.Errorf("%w: the BMC does not support the reset type On (supported: %s). Power this host on manually", fencing.ErrPermanent, strings.Join(allowed, ", "))
 	case d.last.power == "Off" && onlyOn(allowed):
-		return "", fmt.Errorf("%w: the BMC offers only %s now", fencing.ErrAlready, strings.Join(allowed, ", "))
+		return "", fmt.Errorf("%w (the BMC currently allows only %s)", fencing.ErrAlready, strings.Join(allowed, ", "))
 	default:
-		return "", fmt.Errorf("%w: the BMC does not offer %s, only %s: fence this host by another device",
+		return "", fmt.Errorf("%w: the BMC does not support %s (supported: %s). Use another fence device for this host",
 			fencing.ErrPermanent, kind, strings.Join(allowed, ", "))
 	}
 }
@@ -67,18 +67,18 @@ func (d *Device) chassisAction(kind gofishsystem.ResetType) (string, error) {
 		return "", fmt.Errorf("%w: %s: %w", errOdd, d.config.Chassis, err)
 	}
 	if kind := o.text("@odata.type"); !strings.HasPrefix(kind, "#Chassis.") {
-		return "", fmt.Errorf("%w: %s is no chassis", fencing.ErrPermanent, d.config.Chassis)
+		return "", fmt.Errorf("%w: %s is not a chassis. Correct the setting `chassis`", fencing.ErrPermanent, d.config.Chassis)
 	}
 	var systems []string
 	for _, system := range o.object("Links").objects("ComputerSystems") {
 		path, err := localPath(d.origin, system.text("@odata.id"))
 		if err != nil {
-			return "", fmt.Errorf("%w: a system of %s: %w", fencing.ErrPermanent, d.config.Chassis, err)
+			return "", fmt.Errorf("%w: invalid system link in chassis %s: %w", fencing.ErrPermanent, d.config.Chassis, err)
 		}
 		systems = append(systems, strings.TrimSuffix(path, "/"))
 	}
 	if len(systems) != 1 || systems[0] != strings.TrimSuffix(d.uri, "/") {
-		return "", fmt.Errorf("%w: %s must hold this system and nothing else, but holds %q", fencing.ErrPermanent, d.config.Chassis, systems)
+		return "", fmt.Errorf("%w: cannot fence through chassis %s. The chassis must contain only the system to fence, but the BMC lists %q", fencing.ErrPermanent, d.config.Chassis, systems)
 	}
 	return d.usable(d.config.Chassis, "Chassis.Reset", o.resetAction("#Chassis.Reset"), kind)
 }

@@ -21,7 +21,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		return ready, err
 	}
 	if !d.answered {
-		ready.Fault(fmt.Errorf("the BMC answers, but not with a system that can be read (%s)", reading.Raw))
+		ready.Fault(fmt.Errorf("the BMC responds, but its system resource cannot be read (%s), so the power state of the host is unknown", reading.Raw))
 		return ready, nil
 	}
 	if reading.State == fencing.PowerOn {
@@ -33,7 +33,8 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	ready.Fault(d.verify(d.last))
 	ready.Fault(d.guest())
 	if d.pinned() && !d.known && reading.State != fencing.PowerOn {
-		ready.Warn("the machine does not tell its %s while it is off: whether it is the right one is seen when it is on", strings.Join(d.pins(), " and "))
+		ready.Warn("cannot verify the identity of the machine because it does not report its %s while it is off. "+
+			"Run `witnessctl fence test` again when the machine is on", strings.Join(d.pins(), " and "))
 	}
 	_, _, err = d.action(gofishsystem.ForceOffResetType)
 	switch {
@@ -42,24 +43,25 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		ready.Fault(err)
 	default:
 		if len(d.last.allowed) == 0 && d.last.actionInfo == "" {
-			ready.Warn("the BMC lists no reset types: ForceOff will be tried without knowing that it is offered")
+			ready.Warn("the BMC lists no reset types, so it may not support a forced power-off (ForceOff). Fencing will try ForceOff anyway")
 		}
 		if _, _, err := d.action(gofishsystem.OnResetType); err != nil {
-			ready.Warn("once it is off, the machine cannot be switched on again from here: %v", err)
+			ready.Warn("this BMC can power the machine off, but cannot power it on again: %v", err)
 		}
 	}
 	switch {
 	case reading.State != fencing.PowerUnknown:
 	case reading.Raw == "":
-		ready.Fault(errors.New("the system has no PowerState: that it is off could never be proven; fence this host by its outlets"))
+		ready.Fault(errors.New("a power-off cannot be confirmed because the BMC's system resource has no PowerState. Use a PDU to fence this host"))
 	default:
-		ready.Fault(fmt.Errorf("the power state %q is not one of Redfish's: that it is off could not be proven", reading.Raw))
+		ready.Fault(fmt.Errorf("a power-off cannot be confirmed because the BMC reports %q, which is not a valid Redfish power state", reading.Raw))
 	}
 	if d.last.virtual() {
-		ready.Warn("%s is a virtual machine: when it is off, the machine that it runs on is not", describe(d.uri, d.last))
+		ready.Warn("%s is a virtual machine. Fencing it does not power off the physical host", describe(d.uri, d.last))
 	}
 	if d.config.Insecure {
-		ready.Warn("the BMC's certificate is not verified: whoever is on the path can read the password and fake the power state; pin it by cert_sha256 %s", d.wire.fingerprint())
+		ready.Warn("the BMC's certificate is not verified. An attacker on the network can read the password and forge the power state. "+
+			"To pin the certificate, set `cert_sha256` to %s", d.wire.fingerprint())
 	}
 	for _, why := range d.wire.aging(time.Now()) {
 		ready.Warn("%s", why)
@@ -87,13 +89,13 @@ func (w *wire) aging(now time.Time) []string {
 		until := leaf.NotAfter.UTC().Format(time.DateOnly)
 		switch {
 		case left < 0:
-			warnings = append(warnings, fmt.Sprintf("the BMC's certificate expired on %s: renew it; where its fingerprint is pinned, correct that too", until))
+			warnings = append(warnings, fmt.Sprintf("the BMC's certificate expired on %s. Renew the certificate, and update the fingerprint if you have pinned it", until))
 		case left < expiresSoon:
-			warnings = append(warnings, fmt.Sprintf("the BMC's certificate expires on %s: renew it; where its fingerprint is pinned, correct that too", until))
+			warnings = append(warnings, fmt.Sprintf("the BMC's certificate expires on %s. Renew the certificate, and update the fingerprint if you have pinned it", until))
 		}
 	}
 	if ahead := w.ahead.Load(); ahead != nil && ahead.Abs() > clockOff {
-		warnings = append(warnings, fmt.Sprintf("the BMC's clock is %v off: its own log will not fit ours", ahead.Abs()))
+		warnings = append(warnings, fmt.Sprintf("the BMC's clock is %v off, so its log timestamps will not match those of the witnesses. Set the BMC's clock", ahead.Abs()))
 	}
 	return warnings
 }
@@ -102,7 +104,8 @@ func (w *wire) aging(now time.Time) []string {
 // It returns a warning and no fault: not every account may look itself up, and vendors differ.
 func (d *Device) privilege() string {
 	unknown := func(err error) string {
-		return fmt.Sprintf("it cannot be seen whether user %q may switch the machine off (%v): try it once", d.config.Username, err)
+		return fmt.Sprintf("cannot determine whether BMC user %q is allowed to power off the machine. "+
+			"To find out, fence the host once in a maintenance window. Cause: %v", d.config.Username, err)
 	}
 	account, err := d.account()
 	if err != nil {
@@ -110,14 +113,15 @@ func (d *Device) privilege() string {
 	}
 	link := account.object("Links").object("Role").text("@odata.id")
 	if link == "" {
-		return unknown(errors.New("its account has no link to a role"))
+		return unknown(errors.New("the account has no link to a role"))
 	}
 	role, err := d.follow(link)
 	if err != nil {
 		return unknown(err)
 	}
 	if !slices.Contains(role.texts("AssignedPrivileges"), "ConfigureComponents") {
-		return fmt.Sprintf("user %q has role %s without the privilege ConfigureComponents: the BMC will probably refuse to switch the machine off; give it role Operator",
+		return fmt.Sprintf("the BMC will probably reject a power-off. User %q has the role %s, which lacks the privilege ConfigureComponents. "+
+			"Give the user the role Operator",
 			d.config.Username, account.text("RoleId"))
 	}
 	return ""
@@ -143,7 +147,7 @@ func (d *Device) account() (object, error) {
 			return account, nil
 		}
 	}
-	return nil, errors.New("it is not among the BMC's accounts")
+	return nil, errors.New("the user was not found among the BMC's accounts")
 }
 
 // follow fetches what a link leads to.

@@ -48,7 +48,7 @@ func (d *Device) connectBy(auth Auth) error {
 	return nil
 }
 
-var errNoToken = errors.New("the BMC made a session without a token")
+var errNoToken = errors.New("the BMC created a session but returned no token")
 
 func (d *Device) login(auth Auth) (*gofish.APIClient, error) {
 	client, err := gofish.ConnectContext(context.Background(), gofish.ClientConfig{ // the real context is in d.wire
@@ -83,9 +83,9 @@ func sessionless(err error) bool {
 func (d *Device) permanently(err error) error {
 	switch status := statusOf(err); {
 	case status == http.StatusUnauthorized:
-		return fmt.Errorf("%w: the BMC rejects user %q (401): check user name and password, and whether the account is locked", fencing.ErrPermanent, d.config.Username)
+		return fmt.Errorf("%w: the BMC rejects user %q (HTTP 401). Check the user name and password, and whether the account is locked", fencing.ErrPermanent, d.config.Username)
 	case status == http.StatusForbidden:
-		return fmt.Errorf("%w: user %q may not do this (403): give it the privilege ConfigureComponents (role Operator)", fencing.ErrPermanent, d.config.Username)
+		return fmt.Errorf("%w: the BMC denied access to user %q (HTTP 403). Give the user the privilege ConfigureComponents (role Operator)", fencing.ErrPermanent, d.config.Username)
 	case distrusted(err):
 		return fmt.Errorf("%w: %w", fencing.ErrPermanent, err)
 	default:
@@ -162,7 +162,7 @@ func (d *Device) reply(resp *http.Response, err error) (reply, error) {
 	defer resp.Body.Close()
 	data, err := io.ReadAll(resp.Body)
 	if err != nil {
-		return reply{}, fmt.Errorf("the answer broke off: %w", err)
+		return reply{}, fmt.Errorf("the response is incomplete: %w", err)
 	}
 	r := reply{status: resp.StatusCode, body: data, etag: resp.Header.Get("ETag")}
 	if date, err := http.ParseTime(resp.Header.Get("Date")); err == nil {
@@ -172,19 +172,19 @@ func (d *Device) reply(resp *http.Response, err error) (reply, error) {
 }
 
 // errOdd marks answers of a BMC that lives but says nothing usable, as many do in mid-transition.
-var errOdd = errors.New("the BMC answers oddly")
+var errOdd = errors.New("unexpected BMC response")
 
 // failure describes a refused request; nil if it was not refused.
 func (d *Device) failure(what string, r reply) error {
 	if r.status < 300 {
 		return nil
 	}
-	err := fmt.Errorf("%w: %d to %s: %s", errOdd, r.status, what, cmp.Or(r.fault, http.StatusText(r.status)))
+	err := fmt.Errorf("%w: HTTP %d for %s: %s", errOdd, r.status, what, cmp.Or(r.fault, http.StatusText(r.status)))
 	switch r.status {
 	case http.StatusUnauthorized, http.StatusForbidden:
 		return fmt.Errorf("%s: %w", what, d.permanently(&common.Error{HTTPReturnedStatusCode: r.status}))
 	case http.StatusMethodNotAllowed, http.StatusNotImplemented:
-		return fmt.Errorf("%w: %w: it does not implement it", fencing.ErrPermanent, err)
+		return fmt.Errorf("%w: %w (the BMC does not implement this request)", fencing.ErrPermanent, err)
 	default:
 		return err
 	}
@@ -209,7 +209,7 @@ func (d *Device) Close(ctx context.Context) error {
 	d.wire.call = ctx
 	resp, err := client.Delete(session) // gofish's Logout hides its error
 	if r, err := d.reply(resp, err); err != nil || r.status >= 300 {
-		return fmt.Errorf("cannot log out of %s, its session stays until it times out: %w", d.origin, cmp.Or(err, d.failure("logout", r)))
+		return fmt.Errorf("cannot log out of %s, so the session stays open until it times out: %w", d.origin, cmp.Or(err, d.failure("logout", r)))
 	}
 	return nil
 }

@@ -56,7 +56,7 @@ func Open(settings map[string]string) (fencing.Device, error) {
 // fields are the settings that every Redfish device has, and more.
 func (c *Config) fields(more options.Fields) options.Fields {
 	maps.Copy(more, options.Fields{
-		"name": &c.Name, "url": &c.URL, "username": &c.Username, "password": &c.Password, "auth": (*string)(&c.Auth),
+		"name": &c.Name, "url": &c.URL, "user": &c.Username, "password": &c.Password, "auth": (*string)(&c.Auth),
 		"ca_file": &c.CAFile, "cert_sha256": &c.CertSHA256, "spki_sha256": &c.SPKISHA256, "insecure": &c.Insecure,
 		"dial_timeout": &c.DialTimeout, "call_timeout": &c.CallTimeout,
 	})
@@ -73,12 +73,12 @@ func New(c Config) (*Device, error) {
 		faults.Add("url: %q is not of the form https://host[:port]", redact(c.URL))
 		origin = &url.URL{}
 	case origin.Scheme == "http" && !c.Insecure:
-		faults.Add("url: http sends the password in clear text: use https, or set insecure")
+		faults.Add("url: http sends the password unencrypted. Use https, or set `insecure` to accept this risk")
 	case origin.User != nil || strings.Trim(origin.Path, "/") != "" || origin.RawQuery != "" || origin.Fragment != "":
-		faults.Add("url: give only https://host[:port]; the login has settings of its own")
+		faults.Add("url: must contain only https://host[:port]. Put the credentials in `user` and `password`")
 	}
 	if c.Username == "" || c.Password == "" {
-		faults.Add("username and password are both needed")
+		faults.Add("the settings `user` and `password` are required")
 	}
 	for _, pin := range []*string{&c.System, &c.Chassis, &c.UUID, &c.Serial, &c.HostName} {
 		*pin = strings.TrimSpace(*pin)
@@ -88,7 +88,7 @@ func New(c Config) (*Device, error) {
 		c.Auth = AuthBasic
 	case AuthBasic, AuthSession:
 	default:
-		faults.Add("auth: %q is neither %s nor %s", c.Auth, AuthBasic, AuthSession)
+		faults.Add("auth: %q is invalid. Use %s or %s", c.Auth, AuthBasic, AuthSession)
 	}
 	if c.System != "" {
 		if c.System, err = localPath(origin, c.System); err != nil {
@@ -113,10 +113,10 @@ func New(c Config) (*Device, error) {
 func localPath(origin *url.URL, link string) (string, error) {
 	u, err := url.Parse(link)
 	if err != nil {
-		return "", fmt.Errorf("the link %q cannot be parsed", link)
+		return "", fmt.Errorf("cannot parse the link %q", link)
 	}
 	if (u.Host != "" || u.Scheme != "") && (u.Scheme != origin.Scheme || u.Host != origin.Host) {
-		return "", fmt.Errorf("the link %q leads to another origin and is not followed", redact(link))
+		return "", fmt.Errorf("the link %q points to another origin than the setting `url`. It is not followed, to protect the password", redact(link))
 	}
 	path := u.EscapedPath()
 	if !strings.HasPrefix(path, "/") || strings.HasPrefix(path, "//") {

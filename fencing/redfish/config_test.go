@@ -11,7 +11,7 @@ import (
 
 func TestOpenReportsEveryFault(t *testing.T) {
 	fencetest.Refuses(t, redfish.Open, map[string]string{
-		"url": "ftp://user:" + fencetest.Secret + "@bmc/path", "username": "admin", "auth": "kerberos", "cert_sha256": "abc", "insecure": "true",
+		"url": "ftp://user:" + fencetest.Secret + "@bmc/path", "user": "admin", "auth": "kerberos", "cert_sha256": "abc", "insecure": "true",
 		"ca_file": "/does/not/exist", "dial_timeout": "soon", "call_timeout": "-1s", "system": "https://elsewhere/redfish/v1/Systems/1",
 		"colour": "blue",
 	}, "",
@@ -30,11 +30,11 @@ func TestOpenAccepts(t *testing.T) {
 		"clear":     {"url": "http://bmc", "insecure": "true"},
 		"same host": {"system": "https://bmc/redfish/v1/Systems/1"},
 	} {
-		settings := map[string]string{"url": "https://bmc", "username": "admin", "password": "p"}
+		settings := map[string]string{"url": "https://bmc", "user": "admin", "password": "p"}
 		maps.Copy(settings, more)
 		if d, err := redfish.Open(settings); err != nil || d.Name() == "" {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	fencetest.Refuses(t, redfish.Open, map[string]string{"url": "http://bmc", "username": "admin", "password": "p"}, "")
+	fencetest.Refuses(t, redfish.Open, map[string]string{"url": "http://bmc", "user": "admin", "password": "p"}, "")
 }

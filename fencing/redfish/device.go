@@ -97,7 +97,7 @@ func (d *Device) judge(r reply) (fencing.Reading, error) {
 	}
 	sys, err := parseSystem(r.body)
 	if err != nil { // BMCs send empty bodies in mid-transition
-		reading.Raw = "unparseable answer: " + err.Error()
+		reading.Raw = "cannot parse the response: " + err.Error()
 		return reading, nil
 	}
 	if err := d.contradicts(sys); err != nil {
@@ -183,12 +183,12 @@ func (d *Device) act(what, uri, target string, payload any) (reply, error) {
 	if err == nil && (r.status == http.StatusPreconditionFailed || r.status == http.StatusPreconditionRequired) {
 		fresh, getErr := d.get(uri)
 		if getErr != nil {
-			return r, fmt.Errorf("the BMC wants an ETag with %s, but gives none: %w", what, getErr)
+			return r, fmt.Errorf("the BMC requires an ETag for %s, but reading the ETag failed: %w", what, getErr)
 		}
 		r, err = d.post(target, payload, cmp.Or(fresh.etag, "*"))
 	}
 	if err != nil {
-		return r, fmt.Errorf("%s was sent, but not answered: %w", what, err)
+		return r, fmt.Errorf("the BMC did not respond to the command %s: %w", what, err)
 	}
 	return r, nil
 }
@@ -200,7 +200,7 @@ func (d *Device) reread() error {
 	}
 	reading, err := d.judge(r)
 	if err == nil && !d.answered {
-		err = fmt.Errorf("the system cannot be read (%s)", reading.Raw)
+		err = fmt.Errorf("cannot read the system resource (%s)", reading.Raw)
 	}
 	return err
 }

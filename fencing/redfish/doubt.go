@@ -24,7 +24,7 @@ func (d *Device) doubt(sys system) string {
 	case d.ran || powerState(sys.power) != fencing.PowerOff:
 		return ""
 	case sys.state == "Starting":
-		return sys.power + ", but Starting"
+		return sys.power + ", but Status.State is Starting"
 	}
 	if d.restarted.IsZero() {
 		var uptime time.Duration
@@ -32,7 +32,7 @@ func (d *Device) doubt(sys system) string {
 		d.restarted = time.Now().Add(-uptime)
 	}
 	if since := time.Since(d.restarted); since < settles {
-		return fmt.Sprintf("%s, but the BMC restarted %v ago", sys.power, since.Round(time.Second))
+		return fmt.Sprintf("%s, but the BMC restarted %v ago and may be wrong", sys.power, since.Round(time.Second))
 	}
 	return ""
 }

@@ -37,7 +37,7 @@ func (d *Device) find() (string, error) {
 	}
 	switch len(members) {
 	case 0:
-		return "", fmt.Errorf("%w: it lists no system, as some do after a restart", errOdd)
+		return "", fmt.Errorf("%w: the BMC's list of systems is empty, which can happen after a BMC restart", errOdd)
 	case 1: // nothing to choose from: what it says is compared by every reading
 		return members[0], nil
 	}
@@ -89,22 +89,24 @@ func (d *Device) choose(all []neighbour) (string, error) {
 	case len(found) == 1 && (d.pinned() || len(silent) == 0):
 		return found[0].path, nil
 	case len(found) <= 1 && len(silent) > 0:
-		return "", fmt.Errorf("%w: %s cannot be read, and may be the one of its %d systems that is meant (%w): %s",
-			errOdd, silent[0].path, len(all), silent[0].err, d.hint())
+		// The path comes first because the evidence keeps only the start of this text.
+		return "", fmt.Errorf("%w: %s cannot be read, so Quorate cannot tell which of the BMC's %d systems to fence. %s. Cause: %w",
+			errOdd, silent[0].path, len(all), d.hint(), silent[0].err)
 	case d.pinned() && len(found) == 0:
-		return "", fmt.Errorf("%w: none of the BMC's %d systems has the configured %s; it has %s", fencing.ErrPermanent, len(all), strings.Join(d.pins(), " and "), list(all))
+		return "", fmt.Errorf("%w: none of the BMC's %d systems has the configured %s. Available systems: %s", fencing.ErrPermanent, len(all), strings.Join(d.pins(), " and "), list(all))
 	case len(found) == 0:
-		return "", fmt.Errorf("%w: none of the BMC's %d systems can be switched: %s", fencing.ErrPermanent, len(all), list(all))
+		return "", fmt.Errorf("%w: none of the BMC's %d systems supports power control: %s", fencing.ErrPermanent, len(all), list(all))
 	default:
-		return "", fmt.Errorf("%w: the BMC has %d systems that could be meant: %s: %s", fencing.ErrPermanent, len(found), list(found), d.hint())
+		return "", fmt.Errorf("%w: the device settings match %d systems of the BMC, but must match exactly one. %s. Matching systems: %s",
+			fencing.ErrPermanent, len(found), d.hint(), list(found))
 	}
 }
 
 func (d *Device) hint() string {
 	if d.pinned() {
-		return "say which one by the setting system"
+		return "Select one with the setting `system`"
 	}
-	return "say which one by system, uuid, serial or hostname"
+	return "Select one with the setting `system`, `uuid`, `serial` or `hostname`"
 }
 
 // eligible reports whether a system is a machine that somebody can mean without saying so. An unreadable one may be.
@@ -159,19 +161,20 @@ func (d *Device) guest() error {
 	if err != nil || !strings.EqualFold(host.word("UUID"), d.config.UUID) {
 		return nil
 	}
-	return fmt.Errorf("%w: %s is a virtual machine on %s, and both have uuid %s: give system %s if that is the host, and no uuid if the virtual machine is; nothing was sent",
+	return fmt.Errorf("%w: %s is a virtual machine on %s. VM and host share uuid %s. "+
+		"To fence the host, set `system` to %s. To fence the VM, remove `uuid`",
 		fencing.ErrPermanent, d.uri, path, d.config.UUID, path)
 }
 
 // absent is the error for a system that the BMC does not have.
 func (d *Device) absent() error {
-	err := fmt.Errorf("%w: the BMC has no %s: correct the setting system", fencing.ErrPermanent, d.uri)
+	err := fmt.Errorf("%w: the BMC has no system %s. Correct the setting `system`", fencing.ErrPermanent, d.uri)
 	members, listErr := d.members()
 	if listErr != nil || len(members) == 0 {
 		return err
 	}
 	all, _ := d.look(members)
-	return fmt.Errorf("%w; it has %s", err, list(all))
+	return fmt.Errorf("%w. Available systems: %s", err, list(all))
 }
 
 // members lists the systems, following the links from the service root.
@@ -182,9 +185,9 @@ func (d *Device) members() ([]string, error) {
 	}
 	next := root.object("Systems").text("@odata.id")
 	if next == "" {
-		return nil, fmt.Errorf("%w: the BMC's service root names no Systems", fencing.ErrPermanent)
+		return nil, fmt.Errorf("%w: the Redfish service root of the BMC has no Systems collection. Check that `url` points to a server's BMC", fencing.ErrPermanent)
 	}
-	members, err := d.collection(next, "systems", "name one by the setting system")
+	members, err := d.collection(next, "systems", ". Select one with the setting `system`")
 	return members, err
 }
 
@@ -193,11 +196,11 @@ func (d *Device) collection(next, what, instead string) ([]string, error) {
 	var members []string
 	for page := 0; next != ""; page++ {
 		if page == maxPages || len(members) > maxSystems {
-			return nil, fmt.Errorf("%w: there are more %s than can be searched: %s", fencing.ErrPermanent, what, instead)
+			return nil, fmt.Errorf("%w: there are too many %s to search%s", fencing.ErrPermanent, what, instead)
 		}
 		list, err := localPath(d.origin, next)
 		if err != nil {
-			return nil, fmt.Errorf("%w: the list of %s: %w", fencing.ErrPermanent, what, err)
+			return nil, fmt.Errorf("%w: invalid link to the list of %s: %w", fencing.ErrPermanent, what, err)
 		}
 		r, err := d.get(list)
 		if err != nil {
@@ -208,12 +211,12 @@ func (d *Device) collection(next, what, instead string) ([]string, error) {
 		}
 		var links []string
 		if links, next, err = parseMembers(r.body); err != nil {
-			return nil, fmt.Errorf("%w: the list of %s cannot be parsed: %w", errOdd, what, err)
+			return nil, fmt.Errorf("%w: cannot parse the list of %s: %w", errOdd, what, err)
 		}
 		for _, link := range links {
 			member, err := localPath(d.origin, link)
 			if err != nil {
-				return nil, fmt.Errorf("%w: one of the %s: %w", fencing.ErrPermanent, what, err)
+				return nil, fmt.Errorf("%w: invalid link in the list of %s: %w", fencing.ErrPermanent, what, err)
 			}
 			members = append(members, member)
 		}

@@ -27,7 +27,7 @@ func (d *Device) pinned() bool { return len(d.claims(system{})) > 0 }
 func (d *Device) contradicts(sys system) error {
 	for _, c := range d.claims(sys) {
 		if c.got != "" && c.got != c.want {
-			return fmt.Errorf("%w: wrong machine: %s has %s %q, but %q is configured; nothing was sent",
+			return fmt.Errorf("%w: this is the wrong machine. %s has %s %q, but %q is configured. No command was sent",
 				fencing.ErrPermanent, describe(d.uri, sys), c.setting, c.got, c.want)
 		}
 	}
@@ -47,11 +47,11 @@ func (d *Device) verify(sys system) error {
 		return err
 	}
 	if d.pinned() && !d.known && !d.matches(sys) && powerState(sys.power) != fencing.PowerOff {
-		return fmt.Errorf("%w: the machine is not proven to be the right one: %s tells no %s; nothing was sent",
+		return fmt.Errorf("%w: cannot verify the identity of the machine. %s reports no %s to compare with the settings. No command was sent",
 			fencing.ErrPermanent, describe(d.uri, sys), strings.Join(d.pins(), " and no "))
 	}
 	if sys.card() {
-		return fmt.Errorf("%w: %s is a network card with a BMC of its own, and not the machine that it sits in: give url and system of the machine's own BMC; nothing was sent",
+		return fmt.Errorf("%w: %s is a network card with its own BMC, not the host. Set `url` and `system` to the BMC of the host",
 			fencing.ErrPermanent, describe(d.uri, sys))
 	}
 	return nil

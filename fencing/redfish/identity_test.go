@@ -85,15 +85,15 @@ func TestCheck(t *testing.T) {
 	}{
 		"good":             {ready: true},
 		"read-only":        {config: simulated.Config{Role: "ReadOnly"}, ready: true, mention: "ConfigureComponents"},
-		"no accounts":      {faults: faults(simulated.NoAccounts), ready: true, mention: "it cannot be seen whether"},
-		"no ForceOff":      {faults: faults(simulated.NoForceOff), mention: "does not offer ForceOff"},
+		"no accounts":      {faults: faults(simulated.NoAccounts), ready: true, mention: "cannot determine whether"},
+		"no ForceOff":      {faults: faults(simulated.NoForceOff), mention: "does not support ForceOff"},
 		"no values":        {faults: faults(simulated.NoValues), ready: true, mention: "lists no reset types"},
 		"unauthorized":     {faults: faults(simulated.Unauthorized), mention: "401"},
-		"empty body":       {faults: faults(simulated.EmptyBodyAlways), mention: "not with a system that can be read"},
+		"empty body":       {faults: faults(simulated.EmptyBodyAlways), mention: "system resource cannot be read"},
 		"insecure":         {change: func(c *redfish.Config) { c.CertSHA256, c.Insecure = "", true }, ready: true, mention: "not verified"},
 		"not pinned":       {change: func(c *redfish.Config) { c.Serial = "" }, ready: true, mention: "not pinned"},
 		"wrong serial":     {change: func(c *redfish.Config) { c.Serial = "SN9" }, mention: "wrong machine"},
-		"pins are unknown": {config: systems(simulated.System{SerialNumber: "", HostName: "x"}), change: func(c *redfish.Config) { c.System = "/redfish/v1/Systems/1" }, mention: "not proven to be the right one"},
+		"pins are unknown": {config: systems(simulated.System{SerialNumber: "", HostName: "x"}), change: func(c *redfish.Config) { c.System = "/redfish/v1/Systems/1" }, mention: "cannot verify the identity of the machine"},
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {

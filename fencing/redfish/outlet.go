@@ -151,7 +151,7 @@ func parseOutlet(data []byte, kind string) (outletResource, error) {
 		return outletResource{}, err
 	}
 	if t := o.text("@odata.type"); t != "" && !strings.HasPrefix(t, "#"+kind+".") {
-		return outletResource{}, fmt.Errorf("the answer is no %s", kind)
+		return outletResource{}, fmt.Errorf("the response is not an %s resource", kind)
 	}
 	control := o.object("Actions").object("#" + kind + ".PowerControl")
 	res := outletResource{
@@ -191,7 +191,7 @@ func (d *Outlets) control(ctx context.Context, state string, want fencing.PowerS
 	var already, faults []error
 	refused := 0
 	for i, s := range to {
-		what := state + " of " + s.name
+		what := state + " for " + s.name
 		r, err := d.link.act(what, s.uri, targets[i], map[string]string{"PowerState": state})
 		switch {
 		case err != nil:
@@ -231,22 +231,22 @@ func (d *Outlets) target(s *socket, state string) (string, error) {
 			return "", err
 		}
 		if !s.seen {
-			return "", fmt.Errorf("%s cannot be read (%s)", s.name, part.Raw)
+			return "", fmt.Errorf("cannot read %s (%s)", s.name, part.Raw)
 		}
 	}
 	if s.last.target == "" {
-		return "", fmt.Errorf("%w: %s offers no action %s.PowerControl, so it cannot be switched", fencing.ErrPermanent, s.uri, s.kind)
+		return "", fmt.Errorf("%w: %s cannot be switched because it has no action %s.PowerControl", fencing.ErrPermanent, s.uri, s.kind)
 	}
 	target, err := localPath(d.link.origin, s.last.target)
 	if err != nil {
-		return "", fmt.Errorf("%w: the target of %s.PowerControl: %w", fencing.ErrPermanent, s.kind, err)
+		return "", fmt.Errorf("%w: invalid target for action %s.PowerControl: %w", fencing.ErrPermanent, s.kind, err)
 	}
 	allowed := s.last.allowed
 	if s.last.actionInfo != "" && !slices.Contains(allowed, state) {
 		allowed = append(slices.Clone(allowed), d.link.actionInfo(s.last.actionInfo, "PowerState")...)
 	}
 	if len(allowed) > 0 && !slices.Contains(allowed, state) {
-		return "", fmt.Errorf("%w: %s does not offer %s, only %s: fence this host by another device",
+		return "", fmt.Errorf("%w: %s does not support %s (supported: %s). Use another fence device for this host",
 			fencing.ErrPermanent, s.name, state, strings.Join(allowed, ", "))
 	}
 	return target, nil

@@ -49,17 +49,18 @@ func NewOutlets(c OutletConfig) (*Outlets, error) {
 	}
 	switch {
 	case len(c.outlets) == 0 && c.Group == "":
-		faults.Add("outlets or group: list every outlet of this PDU that feeds the host, or name a group of them; one that is missing keeps it running")
+		faults.Add("`outlets` or `group` is required. Include every outlet of this PDU that powers the host. " +
+			"If you omit an outlet, the host keeps running when it is fenced")
 	case len(c.outlets) > 0 && c.Group != "":
-		faults.Add("outlets and group: give one of them")
+		faults.Add("`outlets` and `group` cannot both be set. Either list the outlets or name an outlet group")
 	case len(c.outlets) > fencing.MaxParts:
-		faults.Add("outlets: %d are more than the limit of %d", len(c.outlets), fencing.MaxParts)
+		faults.Add("outlets: %d outlets are listed, but the limit is %d", len(c.outlets), fencing.MaxParts)
 	}
 	for _, name := range append([]string{c.PDU, c.Group}, c.outlets...) {
 		if strings.HasPrefix(name, "/") || !strings.Contains(name, "/") {
 			continue
 		}
-		faults.Add("pdu, outlets, group: %q is neither an ID nor a path that begins with a slash", redact(name))
+		faults.Add("pdu, outlets, group: %q is neither an ID nor a full Redfish path. A path must begin with a slash", redact(name))
 	}
 	link, err := New(c.Config)
 	if err = errors.Join(err, faults.Err()); err != nil {
@@ -92,23 +93,25 @@ func (d *Outlets) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	for _, s := range d.all() {
 		if s.last.locked {
-			ready.Warn("%s is locked: the PDU may refuse to switch it off", s.name)
+			ready.Warn("%s is locked, so the PDU may reject a power-off", s.name)
 		}
 		if s.last.delay > 0 {
-			ready.Warn("%s goes off %g s after the command (PowerOffDelaySeconds): set it to 0", s.name, s.last.delay)
+			ready.Warn("%s waits %g s before it powers off, which delays fencing. Set PowerOffDelaySeconds to 0 on the PDU", s.name, s.last.delay)
 		}
 		if s.last.cycle > longestCycle {
-			ready.Warn("%s is off for %g s in a power cycle, which looks like a lasting off: set PowerCycleDelaySeconds to %d at most", s.name, s.last.cycle, longestCycle)
+			ready.Warn("%s stays off for %g s during a power cycle. Quorate could mistake that for a lasting power-off. "+
+				"Set PowerCycleDelaySeconds to at most %d on the PDU", s.name, s.last.cycle, longestCycle)
 		}
 	}
 	if d.group != nil && len(d.outlets) == 0 {
-		ready.Warn("%s does not list its outlets, so its own word has to be taken for all of them: list them by the setting outlets", d.group.name)
+		ready.Warn("%s does not list its outlets, so they cannot be checked individually. Use the setting `outlets` instead of `group`", d.group.name)
 	}
 	if d.config.Insecure {
-		ready.Warn("the PDU's certificate is not verified: whoever is on the path can read the password and fake the power state; pin it by cert_sha256 %s", d.link.wire.fingerprint())
+		ready.Warn("the PDU's certificate is not verified. An attacker on the network can read the password and forge the power state. "+
+			"To pin the certificate, set `cert_sha256` to %s", d.link.wire.fingerprint())
 	}
 	if d.config.Serial == "" {
-		ready.Warn("the PDU is not pinned: set serial %q, so that an exchanged address cannot switch another one", d.serial)
+		ready.Warn("the identity of the PDU is not pinned. Set `serial` to %q so that an address mix-up cannot switch the wrong PDU", d.serial)
 	}
 	return ready, nil
 }

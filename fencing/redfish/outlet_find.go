@@ -57,18 +57,18 @@ func (d *Outlets) findGroup() error {
 		return err
 	}
 	if !group.seen {
-		return fmt.Errorf("%w: the outlet group cannot be read (%s)", errOdd, part.Raw)
+		return fmt.Errorf("%w: cannot read the outlet group (%s)", errOdd, part.Raw)
 	}
 	// Its own word is not taken for the whole: every outlet in it is read too.
 	if n := len(group.last.members); n >= fencing.MaxParts {
-		return fmt.Errorf("%w: outlet group %s has %d outlets, more than one host has: list the outlets by the setting outlets",
+		return fmt.Errorf("%w: outlet group %s has too many outlets for one host (%d). List the host's outlets in the setting `outlets`",
 			fencing.ErrPermanent, uri, n)
 	}
 	var members []*socket
 	for _, link := range group.last.members {
 		member, err := localPath(d.link.origin, link)
 		if err != nil {
-			return fmt.Errorf("%w: an outlet of %s: %w", fencing.ErrPermanent, uri, err)
+			return fmt.Errorf("%w: invalid outlet link in group %s: %w", fencing.ErrPermanent, uri, err)
 		}
 		members = append(members, &socket{name: path.Base(member), uri: member, kind: "Outlet"})
 	}
@@ -95,7 +95,7 @@ func (d *Outlets) findPDU() error {
 		case len(pdus) == 1:
 			uri = pdus[0]
 		default:
-			return fmt.Errorf("%w: there are %d PDUs (%s): say which one by the setting pdu", fencing.ErrPermanent, len(pdus), strings.Join(pdus, ", "))
+			return fmt.Errorf("%w: the Redfish service has %d PDUs (%s). Select one with the setting `pdu`", fencing.ErrPermanent, len(pdus), strings.Join(pdus, ", "))
 		}
 	}
 	o, err := d.link.fetch(uri)
@@ -104,7 +104,7 @@ func (d *Outlets) findPDU() error {
 	}
 	serial := o.text("SerialNumber")
 	if d.config.Serial != "" && serial != d.config.Serial {
-		return fmt.Errorf("%w: wrong PDU: %s has serial %q, but %q is configured; nothing was sent", fencing.ErrPermanent, uri, serial, d.config.Serial)
+		return fmt.Errorf("%w: this is the wrong PDU. %s has serial %q, but %q is configured. No command was sent", fencing.ErrPermanent, uri, serial, d.config.Serial)
 	}
 	d.pdu, d.serial = uri, serial
 	return nil
@@ -117,11 +117,12 @@ func (d *Outlets) pdus() ([]string, error) {
 	}
 	equipment := root.object("PowerEquipment").text("@odata.id")
 	if equipment == "" {
-		return nil, fmt.Errorf("%w: the service root names no PowerEquipment: this is no PDU that speaks Redfish, or it is older; give outlets by their paths",
+		return nil, fmt.Errorf("%w: the Redfish service root has no PowerEquipment. The device is not a Redfish PDU, or its firmware is old. "+
+			"If it is a PDU, list the full Redfish paths in `outlets`",
 			fencing.ErrPermanent)
 	}
 	if equipment, err = localPath(d.link.origin, equipment); err != nil {
-		return nil, fmt.Errorf("%w: PowerEquipment: %w", fencing.ErrPermanent, err)
+		return nil, fmt.Errorf("%w: invalid PowerEquipment link: %w", fencing.ErrPermanent, err)
 	}
 	return d.collection(equipment, "RackPDUs")
 }
@@ -134,16 +135,16 @@ func (d *Outlets) collection(uri, name string) ([]string, error) {
 	}
 	list := o.object(name).text("@odata.id")
 	if list == "" {
-		return nil, fmt.Errorf("%w: %s has no %s", fencing.ErrPermanent, uri, name)
+		return nil, fmt.Errorf("%w: the Redfish resource %s has no %s collection", fencing.ErrPermanent, uri, name)
 	}
-	return d.link.collection(list, name, "give their paths")
+	return d.link.collection(list, name, ". Specify full paths instead of IDs")
 }
 
 // absent is the error for an outlet or a group that the PDU does not have, with those that stand where it was looked for.
 func (d *Outlets) absent(s *socket) error {
-	err := fmt.Errorf("%w: the PDU has no %s: correct the settings pdu, outlets or group", fencing.ErrPermanent, s.uri)
+	err := fmt.Errorf("%w: the PDU has no resource %s. Check the settings `pdu`, `outlets` and `group`", fencing.ErrPermanent, s.uri)
 	if members, listErr := d.link.collection(path.Dir(s.uri), "outlets", ""); listErr == nil && len(members) > 0 {
-		err = fmt.Errorf("%w; there it has %s", err, ids(members))
+		err = fmt.Errorf("%w. Available IDs: %s", err, ids(members))
 	}
 	return err
 }
@@ -157,7 +158,7 @@ func pick(what, name string, members []string) (string, error) {
 		}
 	}
 	if len(found) != 1 {
-		return "", fmt.Errorf("%w: %d of them are the %s %q: correct the setting; there are %s", fencing.ErrPermanent, len(found), what, name, ids(members))
+		return "", fmt.Errorf("%w: the PDU has %d matches for %s %q, but exactly one is required. Correct the device settings. Available IDs: %s", fencing.ErrPermanent, len(found), what, name, ids(members))
 	}
 	return found[0], nil
 }

@@ -52,10 +52,10 @@ func TestOutlets(t *testing.T) {
 		"nothing listed":          {faults: faults(simulated.NoValues), want: confirmed},
 		"a foreign target":        {faults: faults(simulated.ForeignTarget), want: refused, says: "another origin"},
 		"a foreign target, group": {pdu: simulated.PDU{Groups: pair}, change: group, faults: faults(simulated.ForeignTarget), want: refused, says: "another origin"},
-		"no Off offered":          {faults: faults(simulated.NoForceOff), want: refused, says: "does not offer Off, only On, PowerCycle"},
+		"no Off offered":          {faults: faults(simulated.NoForceOff), want: refused, says: "does not support Off (supported: On, PowerCycle"},
 		"locked":                  {faults: faults(simulated.OutletLocked), want: unknown, says: "On locked"},
-		"welded":                  {faults: faults(simulated.OutletWelded, simulated.Lie), want: unknown, says: "A1=Off, but 181.5 W"},
-		"lies":                    {faults: faults(simulated.Lie), want: unknown, says: "not off within"},
+		"welded":                  {faults: faults(simulated.OutletWelded, simulated.Lie), want: unknown, says: "A1=Off, but drawing 181.5 W"},
+		"lies":                    {faults: faults(simulated.Lie), want: unknown, says: "did not confirm power-off within"},
 		"one of two lies":         {pdu: simulated.PDU{Outlets: []string{"A1", "A2", "A3"}}, faults: faults(simulated.LastOutletOn), want: unknown, says: "A1=Off A3=On"},
 		"one of a group":          {pdu: simulated.PDU{Groups: pair}, change: group, faults: faults(simulated.LastOutletOn), want: unknown, says: "A1=Off A3=On group db1=On"},
 		"the group lies":          {pdu: simulated.PDU{Groups: pair}, change: group, faults: faults(simulated.LastOutletOn, simulated.GroupLies), want: unknown, says: "A1=Off A3=On group db1=Off"},
@@ -65,7 +65,7 @@ func TestOutlets(t *testing.T) {
 		"401":                     {faults: faults(simulated.Unauthorized), want: refused, says: "401"},
 		"403":                     {faults: faults(simulated.Forbidden), want: refused, says: "403"},
 		"vanishes":                {faults: faults(simulated.VanishAfterPost), want: unknown},
-		"stalls":                  {faults: faults(simulated.StallTLS), want: refused, says: "no answer within"},
+		"stalls":                  {faults: faults(simulated.StallTLS), want: refused, says: "did not respond within"},
 		"wrong serial":            {pdu: simulated.PDU{SerialNumber: "PDU77"}, change: func(c *redfish.OutletConfig) { c.Serial = "PDU78" }, want: refused, says: "wrong PDU"},
 		"no such outlet":          {change: func(c *redfish.OutletConfig) { c.Outlets = "A1,B9" }, want: refused, says: `outlet "B9"`},
 		"no such path":            {change: func(c *redfish.OutletConfig) { c.Outlets = base + "/Outlets/B9" }, want: refused, says: "A1, A2, A3, A4"},
@@ -132,7 +132,7 @@ func TestOutletCheck(t *testing.T) {
 		ready    bool
 		warnings string
 	}{
-		"healthy": {ready: true, warnings: `set serial "PDU77"`},
+		"healthy": {ready: true, warnings: "Set `serial` to \"PDU77\""},
 		"locked":  {faults(simulated.OutletLocked), true, "A1 is locked"},
 		"foreign": {faults(simulated.ForeignTarget), false, ""},
 		"no Off":  {faults(simulated.NoForceOff), false, ""},
@@ -154,10 +154,10 @@ func TestOutletCheck(t *testing.T) {
 
 func TestOpenOutletsReportsEveryFault(t *testing.T) {
 	fencetest.Refuses(t, redfish.OpenOutlets, map[string]string{
-		"url": "ftp://pdu", "username": "admin", "outlets": "A1,A1,Outlets/B", "group": "db1", "system": "/redfish/v1/Systems/1", "colour": "blue",
-	}, "", "url", "password", "A1 is listed twice", "give one of them", "neither an ID", "system: no such setting", "colour: no such setting")
-	fencetest.Refuses(t, redfish.OpenOutlets, map[string]string{"url": "https://pdu", "username": "u", "password": "p"}, "", "outlets or group")
-	d, err := redfish.OpenOutlets(map[string]string{"url": "https://pdu", "username": "u", "password": "p", "outlets": "A1, A3"})
+		"url": "ftp://pdu", "user": "admin", "outlets": "A1,A1,Outlets/B", "group": "db1", "system": "/redfish/v1/Systems/1", "colour": "blue",
+	}, "", "url", "password", "A1 is listed twice", "cannot both be set", "neither an ID", "system: no such setting", "colour: no such setting")
+	fencetest.Refuses(t, redfish.OpenOutlets, map[string]string{"url": "https://pdu", "user": "u", "password": "p"}, "", "`outlets` or `group`")
+	d, err := redfish.OpenOutlets(map[string]string{"url": "https://pdu", "user": "u", "password": "p", "outlets": "A1, A3"})
 	if err != nil || d.Name() != "pdu outlet A1, A3" {
 		t.Errorf("%v, %v", d, err)
 	}

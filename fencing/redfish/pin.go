@@ -35,11 +35,11 @@ func unique(value string) bool {
 func (d *Device) unpinned(others []neighbour) []string {
 	useless := func(setting, value string) string {
 		if !unique(value) {
-			return fmt.Sprintf("%s %q is what every machine of its series has", setting, value)
+			return fmt.Sprintf("%s %q is a placeholder that many machines share", setting, value)
 		}
 		for _, o := range others {
 			if o.path != d.uri && slices.ContainsFunc([]string{o.sys.uuid, o.sys.serial, o.sys.hostName}, func(v string) bool { return strings.EqualFold(v, value) }) {
-				return fmt.Sprintf("%s %q is also that of %s", setting, value, describe(o.path, o.sys))
+				return fmt.Sprintf("%s %q also belongs to %s", setting, value, describe(o.path, o.sys))
 			}
 		}
 		return ""
@@ -52,9 +52,9 @@ func (d *Device) unpinned(others []neighbour) []string {
 		}
 		reasons = append(reasons, reason)
 	}
-	why := "the machine is not pinned"
+	why := "the identity of the machine is not pinned"
 	if len(reasons) > 0 {
-		why += ", since " + strings.Join(reasons, " and ")
+		why += ". The configured " + strings.Join(reasons, " and ")
 	}
 	var fit []string
 	for _, f := range [][2]string{{"uuid", d.last.uuid}, {"serial", d.last.serial}} {
@@ -64,13 +64,14 @@ func (d *Device) unpinned(others []neighbour) []string {
 	}
 	switch {
 	case d.last.uuid+d.last.serial == "" && d.last.power != "On":
-		return []string{why + ", and tells no uuid and no serial while it is off: check again when it is on"}
+		return []string{why + ". The machine reports no UUID or serial number while it is off. Run `witnessctl fence test` again when it is on"}
 	case len(fit) > 0:
-		return []string{why + ": set " + strings.Join(fit, " or ") + ", so that a swapped board or cable cannot fence another one"}
+		return []string{why + ". Set " + strings.Join(fit, " or ") + " so that a swapped board or cable cannot cause the wrong machine to be fenced"}
 	case d.config.CertSHA256 == "" && d.config.SPKISHA256 == "":
-		return []string{fmt.Sprintf("%s, and tells nothing by which it differs from others of its series: pin its BMC by cert_sha256 %s, so that a swapped cable cannot fence another one", why, d.wire.fingerprint())}
+		return []string{fmt.Sprintf("%s. The machine reports no unique identifier. "+
+			"Set `cert_sha256` to %s so that a swapped cable cannot cause the wrong machine to be fenced", why, d.wire.fingerprint())}
 	case len(reasons) > 0:
-		return []string{why + ": leave that away; the certificate pins its BMC"}
+		return []string{why + ". Remove that setting, because the pinned certificate already identifies the BMC"}
 	}
 	return nil // its BMC is pinned, and there is nothing better
 }

@@ -43,12 +43,12 @@ func (w *wire) redirected(req *http.Request, resp *http.Response) (*http.Request
 	}
 	to, err := req.URL.Parse(resp.Header.Get("Location"))
 	if err != nil || resp.Header.Get("Location") == "" {
-		return nil, errors.New("the BMC redirects, and does not say where to")
+		return nil, errors.New("the BMC returned a redirect without a valid Location header")
 	}
 	slash := strings.TrimRight(to.EscapedPath(), "/") == strings.TrimRight(req.URL.EscapedPath(), "/")
 	elsewhere := to.Scheme != w.origin.Scheme || port(to) != port(w.origin) || to.User != nil
 	if elsewhere || !slash && (to.Host != w.origin.Host || req.Method != http.MethodGet) {
-		return nil, fmt.Errorf("%w: it is %s://%s; if its Redfish is there, correct the setting url", errOrigin, to.Scheme, to.Host)
+		return nil, fmt.Errorf("%w (%s://%s). If the Redfish service is at that address, correct the setting `url`", errOrigin, to.Scheme, to.Host)
 	}
 	next := req.Clone(req.Context())
 	next.URL.Path, next.URL.RawPath, next.URL.RawQuery = to.Path, to.RawPath, to.RawQuery

@@ -64,7 +64,7 @@ type object map[string]json.RawMessage
 func parseObject(data []byte) (object, error) {
 	var o object
 	if err := json.Unmarshal(data, &o); err != nil {
-		return nil, fmt.Errorf("the answer is no JSON object: %w", err)
+		return nil, fmt.Errorf("the response is not a JSON object: %w", err)
 	}
 	return o, nil
 }
@@ -127,7 +127,7 @@ func (o object) objects(name string) []object {
 	return list
 }
 
-var errNotSystem = errors.New("the answer is not a computer system")
+var errNotSystem = errors.New("the response is not a ComputerSystem resource")
 
 func parseSystem(data []byte) (system, error) {
 	o, err := parseObject(data)

@@ -113,7 +113,7 @@ func TestReadmeListsSettings(t *testing.T) {
 			t.Errorf("README.md lists %q, which Open does not know", key)
 		}
 	}
-	for _, key := range []string{"name", "url", "username", "password", "auth", "system", "uuid", "serial", "hostname", "ca_file", "cert_sha256", "spki_sha256", "insecure", "dial_timeout", "call_timeout"} {
+	for _, key := range []string{"name", "url", "user", "password", "auth", "system", "uuid", "serial", "hostname", "ca_file", "cert_sha256", "spki_sha256", "insecure", "dial_timeout", "call_timeout"} {
 		if !strings.Contains(string(readme), "\n| `"+key+"` |") {
 			t.Errorf("README.md does not list the setting %q", key)
 		}

@@ -20,9 +20,10 @@ import (
 const maxBody = 1 << 20
 
 var (
-	errPin    = errors.New("the BMC's certificate does not have the pinned fingerprint: it was renewed, or somebody is in between; compare it at the machine and correct the setting")
-	errOrigin = errors.New("the BMC redirects to another origin, where the credentials must not go")
-	errCircle = errors.New("the BMC redirects in a circle")
+	errPin = errors.New("the BMC's certificate does not match the pinned fingerprint. " +
+		"Someone may be intercepting the connection. If the certificate was renewed, update the fingerprint")
+	errOrigin = errors.New("refusing to send credentials because the BMC redirects to another origin")
+	errCircle = errors.New("the BMC returned too many redirects")
 )
 
 const maxRedirects = 3
@@ -53,7 +54,7 @@ func newWire(c Config, origin *url.URL, config *tls.Config) *wire {
 func (w *wire) fingerprint() string {
 	leaf := w.cert.Load()
 	if leaf == nil {
-		return "(none seen)"
+		return "(no certificate seen)"
 	}
 	return fmt.Sprintf("%x", sha256.Sum256(leaf.Raw))
 }
@@ -80,7 +81,7 @@ func (w *wire) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err := w.check(req.URL); err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(w.call, w.limit, fmt.Errorf("no complete answer within %v", w.limit))
+	ctx, cancel := context.WithTimeoutCause(w.call, w.limit, fmt.Errorf("no complete response within %v", w.limit))
 	req = req.Clone(ctx)
 	req.Close = false
 	resp, err := w.follow(req)

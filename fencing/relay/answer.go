@@ -65,7 +65,7 @@ func (p protocol) judge(data []byte, output int) fencing.Part {
 	part := fencing.Part{Name: fmt.Sprintf("output %d", output), State: fencing.PowerUnknown}
 	state := p.lookup(data, p.state, output)
 	if state == nil {
-		part.Raw = "no state in the answer"
+		part.Raw = "no state in the response"
 		return part
 	}
 	part.Raw = string(state)

@@ -34,7 +34,7 @@ type Config struct {
 func Open(settings map[string]string) (fencing.Device, error) {
 	var c Config
 	return fencing.Open("relay", settings, &c, New, options.Fields{
-		"name": &c.Name, "model": &c.Model, "url": &c.URL, "username": &c.Username, "password": &c.Password, "identity": &c.Identity,
+		"name": &c.Name, "model": &c.Model, "url": &c.URL, "user": &c.Username, "password": &c.Password, "identity": &c.Identity,
 		"output":  options.Parsed(&c.Outputs, options.Numbers),
 		"ca_file": &c.CAFile, "cert_sha256": &c.CertSHA256, "insecure": &c.Insecure,
 		"dial_timeout": &c.DialTimeout, "call_timeout": &c.CallTimeout,
@@ -47,34 +47,34 @@ func New(c Config) (*Device, error) {
 
 	p, ok := protocols[c.Model]
 	if !ok {
-		faults.Add("model: %q is none of %s", c.Model, strings.Join(slices.Sorted(maps.Keys(protocols)), ", "))
+		faults.Add("model: %q is unknown. Use one of %s", c.Model, strings.Join(slices.Sorted(maps.Keys(protocols)), ", "))
 	}
 	origin, err := url.Parse(c.URL)
 	switch {
 	case err != nil || origin.Host == "" || (origin.Scheme != "https" && origin.Scheme != "http"):
-		faults.Add("url: not of the form https://host[:port]") // it may hold a password, so it is not repeated
+		faults.Add("url: must be of the form https://host[:port]") // it may hold a password, so it is not repeated
 		origin = &url.URL{}
 	case origin.Scheme == "http" && !c.Insecure:
-		faults.Add("url: over http whoever is on the path can fake \"off\" and switch the outlet: use https, or set insecure")
+		faults.Add("url: with http, an attacker on the network can switch the outlet and forge its state. Use https, or set `insecure` to accept this risk")
 	case origin.User != nil || strings.Trim(origin.Path, "/") != "" || origin.RawQuery != "" || origin.Fragment != "":
-		faults.Add("url: give only http[s]://host[:port]; the login has settings of its own")
+		faults.Add("url: must contain only http[s]://host[:port]. Put the credentials in `user` and `password`")
 	}
 	if len(c.Outputs) == 0 || len(c.Outputs) > fencing.MaxParts {
-		faults.Add("output: name 1 to %d outputs, separated by commas", fencing.MaxParts)
+		faults.Add("output: list 1 to %d outputs, separated by commas", fencing.MaxParts)
 	}
 	for i, n := range c.Outputs {
 		if ok && (n < p.first || n > p.last) {
-			faults.Add("output: %s has outputs %d to %d, but not %d", c.Model, p.first, p.last, n)
+			faults.Add("output: model %s has outputs %d to %d, so output %d does not exist", c.Model, p.first, p.last, n)
 		}
 		if slices.Contains(c.Outputs[:i], n) {
-			faults.Add("output: %d is named twice", n)
+			faults.Add("output: %d is listed twice", n)
 		}
 	}
 	if c.Identity != "" && ok && p.identity == nil {
-		faults.Add("identity: a %s cannot be asked who it is", c.Model)
+		faults.Add("identity: model %s does not report a MAC address or serial number to compare with. Remove this setting", c.Model)
 	}
 	if c.Username != "" && c.Password == "" {
-		faults.Add("password: a user name alone is no login")
+		faults.Add("password: required when `user` is set")
 	}
 	trust := c.TLS(&faults, errPin)
 	if err := faults.Err(); err != nil {

@@ -43,9 +43,10 @@ func (d *Device) recognise(ctx context.Context) error {
 	got := d.protocol.identityIn(body)
 	switch {
 	case got == "":
-		return fmt.Errorf("%s does not tell who it is (HTTP %d)", d.origin.Host, status)
+		return fmt.Errorf("relay %s did not report its identity (HTTP %d). Quorate sends no command until it can "+
+			"compare the MAC address or serial number with the setting `identity`. Check the settings `url` and `model`", d.origin.Host, status)
 	case got != plain(d.config.Identity):
-		return fmt.Errorf("%w: wrong device: %s is %q, but %q is configured; nothing was sent", fencing.ErrPermanent, d.origin.Host, got, d.config.Identity)
+		return fmt.Errorf("%w: this is the wrong device. Relay %s has the MAC address or serial number %q, but %q is configured. No command was sent", fencing.ErrPermanent, d.origin.Host, got, d.config.Identity)
 	}
 	d.identity = got
 	return nil
@@ -58,10 +59,10 @@ func (d *Device) refused(status int, body []byte) error {
 	}
 	switch status {
 	case http.StatusUnauthorized, http.StatusForbidden:
-		return fmt.Errorf("%w: %s rejects the login of %q (%d): check user name and password, and that the interface is enabled",
+		return fmt.Errorf("%w: %s rejects the login of user %q (HTTP %d). Check the user name and password, and that the HTTP API is enabled",
 			fencing.ErrPermanent, d.origin.Host, d.config.Username, status)
 	case http.StatusNotFound, http.StatusMethodNotAllowed:
-		return fmt.Errorf("%w: %s has no such interface (%d): is it a %s, and is the output right?", fencing.ErrPermanent, d.origin.Host, status, d.config.Model)
+		return fmt.Errorf("%w: %s does not have the expected API endpoint (HTTP %d). Check that the model is %s and that the output exists", fencing.ErrPermanent, d.origin.Host, status, d.config.Model)
 	}
 	return nil
 }
@@ -145,7 +146,7 @@ func (d *Device) switchAll(ctx context.Context, value string) error {
 		status, body, err := d.send(ctx, d.protocol.set.filled(output, value))
 		if err == nil {
 			if err = d.refused(status, body); err == nil && (status != http.StatusOK || d.protocol.lookup(body, d.protocol.taken, output) == nil) {
-				err = fmt.Errorf("%s answers %d, and not that it took the order", d.origin.Host, status)
+				err = fmt.Errorf("relay %s did not acknowledge the command (HTTP %d)", d.origin.Host, status)
 			}
 		}
 		switch {
@@ -168,7 +169,7 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	}
 	for _, part := range reading.Parts {
 		if part.State == fencing.PowerUnknown {
-			ready.Faults = append(ready.Faults, fmt.Sprintf("%s tells no state that can be read (%s): %s", part.Name, part.Raw, d.present(ctx)))
+			ready.Faults = append(ready.Faults, fmt.Sprintf("cannot read the state of %s (%s). %s", part.Name, part.Raw, d.present(ctx)))
 		}
 	}
 	for _, output := range d.config.Outputs {
@@ -177,22 +178,25 @@ func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 		}
 		answers, err := d.ask(ctx, d.protocol.settings, output)
 		if err != nil {
-			ready.Warn("its settings cannot be read: %v", err)
+			ready.Warn("cannot read the settings of the relay: %v", err)
 		} else if advice := d.protocol.advise(answers, output); advice != "" {
 			ready.Warn("%s", advice)
 		}
 	}
 	if d.config.Insecure {
-		ready.Warn("the connection is not protected: whoever is on the path can fake \"off\" and switch the outlets; keep it on a network of its own")
+		ready.Warn("the connection to the relay is not protected because `insecure` is set. " +
+			"An attacker on the network can switch the outlets and forge their state. " +
+			"Keep the relay on an isolated network")
 	}
 	if d.config.Password == "" {
-		ready.Warn("the device takes commands without a login: set a password there and here")
+		ready.Warn("the relay accepts commands without a login. Set a password on the relay and in the device settings")
 	}
 	if d.config.Identity == "" && d.protocol.identity != nil {
-		ready.Warn("the device is not pinned: set identity to its MAC address or serial number, so that an exchanged address cannot fence another machine")
+		ready.Warn("the identity of the relay is not pinned. Set `identity` to its MAC address or serial number " +
+			"so that an address mix-up cannot cause the wrong machine to be fenced")
 	}
 	if d.protocol.lacking != "" {
-		ready.Warn("the model %s is experimental: %s", d.config.Model, d.protocol.lacking)
+		ready.Warn("support for model %s is experimental. %s", d.config.Model, d.protocol.lacking)
 	}
 	return ready, nil
 }
@@ -208,11 +212,11 @@ func (d *Device) present(ctx context.Context) string {
 	}
 	switch n -= d.protocol.first; n {
 	case 0:
-		return fmt.Sprintf("is it a %s?", d.config.Model)
+		return fmt.Sprintf("Check that the device model is %s", d.config.Model)
 	case 1:
-		return fmt.Sprintf("its only output is %d", d.protocol.first)
+		return fmt.Sprintf("The relay has only output %d", d.protocol.first)
 	default:
-		return fmt.Sprintf("its outputs are %d to %d", d.protocol.first, d.protocol.first+n-1)
+		return fmt.Sprintf("The outputs of the relay are %d to %d", d.protocol.first, d.protocol.first+n-1)
 	}
 }
 

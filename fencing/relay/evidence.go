@@ -23,10 +23,10 @@ func (e evidence) weigh(part fencing.Part) fencing.Part {
 	metered := part.Metered(e.watts, e.amperes)
 	switch {
 	case e.timer != "" && (off || part.State == fencing.PowerOn):
-		part.State, part.Raw = fencing.PowerTransition, part.Raw+", and "+e.timer
+		part.State, part.Raw = fencing.PowerTransition, part.Raw+", but "+e.timer
 	case !off:
 	case metered.State != fencing.PowerOff:
-		metered.Raw += ": its contacts are stuck, or the meter lags"
+		metered.Raw += " (stuck contacts or a lagging meter)"
 		return metered
 	case len(e.errors) > 0:
 		part.State, part.Raw = fencing.PowerUnknown, fmt.Sprintf("%s, but it reports %s", part.Raw, strings.Join(e.errors, ", "))
@@ -88,7 +88,7 @@ func shellyGen2(answer, _ []byte, _ int) (e evidence) {
 	}
 	for _, err := range e.errors {
 		if strings.HasSuffix(err, "voltage") && !a.Result.Output {
-			e.timer = "it may come back after the " + err
+			e.timer = "it may switch on again after the " + err
 		}
 	}
 	return e
@@ -124,7 +124,8 @@ func tasmotaMeter(answers []byte, _ int) string {
 	if find(answers, []string{"StatusSNS", "ENERGY"}, 0, 0) == nil || string(field(answers, "SetOption21")) != `"OFF"` {
 		return ""
 	}
-	return "its meter is off with the relay, so that stuck contacts stay unseen: send it the command SetOption21 1"
+	return "stuck relay contacts cannot be detected, because the power meter stops while the relay is off. " +
+		"To keep the meter running, send the Tasmota command `SetOption21 1` to the relay"
 }
 
 // channel is the value of one relay: that at its place in a list, or the only one of a device with one relay.
@@ -151,7 +152,8 @@ func netioDelay(answers []byte, output int) string {
 	var a struct{ Delay float64 } // milliseconds
 	read(find(answers, []string{"Outputs", "#ID"}, output, 1), &a)
 	if delay := time.Duration(a.Delay) * time.Millisecond; delay > longestRestart {
-		return fmt.Sprintf("a short off of output %d lasts %v, and looks like a lasting one: set its delay to %v at most", output, delay, longestRestart)
+		return fmt.Sprintf("a \"short off\" (power cycle) of output %d lasts %v. Quorate could mistake that for a lasting power-off. "+
+			"On the NETIO device, set the delay of the output to at most %v", output, delay, longestRestart)
 	}
 	return ""
 }

@@ -89,6 +89,6 @@ var protocols = map[string]protocol{
 		taken:    []string{"outputs", "@"},
 		identify: request{method: http.MethodGet, path: "/status.json?components=8"}, identity: []string{"ethernet", "mac"},
 		source:  "wiki.gude-systems.com: EPC HTTP Interface, HTTP JSON Sensor Data; labgrid's drivers gude8031, gude8225 and gude8316, tested by their authors",
-		lacking: "it must be in Basic Compatible mode",
+		lacking: "Set the GUDE device to its Basic Compatible mode",
 	},
 }

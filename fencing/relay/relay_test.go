@@ -70,7 +70,7 @@ func TestFaults(t *testing.T) {
 		"state null":     {answer: "null", outcome: fencing.Unknown},
 		"state a word":   {answer: `"of"`, outcome: fencing.Unknown},
 		"state a number": {answer: "2", outcome: fencing.Unknown},
-		"vanishes":       {fault: "vanish", outcome: fencing.Unknown, reason: "vanished"},
+		"vanishes":       {fault: "vanish", outcome: fencing.Unknown, reason: "stopped responding"},
 		"wrong device":   {config: func(c *relay.Config) { c.Identity = "00:00:00:00:00:01" }, outcome: fencing.Refused, on: true, reason: "wrong device"},
 	}
 	for model, outputs := range models {

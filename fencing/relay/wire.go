@@ -50,7 +50,7 @@ func newWire(c Config, p protocol, config *tls.Config) *wire {
 // send sends a request, again while the device is too busy for a login. Its error means that there was no answer.
 func (d *Device) send(ctx context.Context, r request) (status int, body []byte, err error) {
 	limit := d.config.CallTimeout
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no complete answer within %v", limit))
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no complete response within %v", limit))
 	defer cancel()
 	for pause := time.Duration(0); ; pause = busyPause { // at once without the old login
 		status, body, err = d.exchange(ctx, r)
@@ -78,7 +78,7 @@ func (d *Device) exchange(ctx context.Context, r request) (status int, body []by
 	}
 	req, err := http.NewRequestWithContext(ctx, r.method, address, strings.NewReader(r.body))
 	if err != nil {
-		return 0, nil, errors.New("the request cannot be made")
+		return 0, nil, errors.New("cannot build the HTTP request")
 	}
 	if login && d.protocol.auth == "basic" {
 		req.SetBasicAuth(d.config.Username, d.config.Password)
@@ -93,7 +93,7 @@ func (d *Device) exchange(ctx context.Context, r request) (status int, body []by
 	defer resp.Body.Close()
 	body, err = io.ReadAll(io.LimitReader(resp.Body, maxBody))
 	if err != nil {
-		return 0, nil, fmt.Errorf("%s: the answer broke off: %w", d.origin.Host, d.unreached(ctx, err))
+		return 0, nil, fmt.Errorf("%s: the response is incomplete: %w", d.origin.Host, d.unreached(ctx, err))
 	}
 	return resp.StatusCode, body, nil
 }
@@ -115,4 +115,5 @@ func (d *Device) unreached(ctx context.Context, err error) error {
 	}
 }
 
-var errPin = errors.New("its certificate does not have the pinned fingerprint: it was renewed, or somebody is in between")
+var errPin = errors.New("the relay's certificate does not match the pinned fingerprint. " +
+	"Someone may be intercepting the connection. If the certificate was renewed, update the fingerprint")

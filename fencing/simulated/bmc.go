@@ -117,7 +117,7 @@ func New(c Config) (*BMC, error) {
 	if c.Certificate != nil {
 		b.cert = *c.Certificate
 	} else if b.cert, err = selfSigned(); err != nil {
-		return nil, fmt.Errorf("simulated BMC: making its certificate: %w", err)
+		return nil, fmt.Errorf("simulated BMC: cannot create a certificate: %w", err)
 	}
 	if c.InMemory {
 		b.listener = &pipes{conns: make(chan net.Conn), closed: make(chan struct{})}
@@ -136,7 +136,7 @@ func (b *BMC) addSystems() error {
 			s.AllowableValues = []string{On, "ForceOff"}
 		}
 		if b.find(s.ID) != nil || (s.Power != On && s.Power != Off) {
-			return fmt.Errorf("simulated BMC: system %q is named twice, or starts in a state other than On and Off", s.ID)
+			return fmt.Errorf("simulated BMC: system %q is defined twice, or its initial state is neither On nor Off", s.ID)
 		}
 		b.systems = append(b.systems, &machine{System: s, on: s.Power == On, reported: s.Power})
 	}

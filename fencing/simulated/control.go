@@ -40,7 +40,7 @@ func (b *BMC) postFault(w http.ResponseWriter, r *http.Request) {
 	if body.Delay != "" {
 		delay, err := time.ParseDuration(body.Delay)
 		if err != nil || delay < 0 {
-			http.Error(w, "delay: not a duration such as 2s", http.StatusBadRequest)
+			http.Error(w, "delay: must be a duration such as 2s", http.StatusBadRequest)
 			return
 		}
 		b.SetDelay(delay)
@@ -79,7 +79,7 @@ func decode(w http.ResponseWriter, r *http.Request, into any) bool {
 	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequest))
 	d.DisallowUnknownFields()
 	if err := d.Decode(into); err != nil {
-		http.Error(w, "the body is not the JSON expected: "+err.Error(), http.StatusBadRequest)
+		http.Error(w, "invalid JSON in the request body: "+err.Error(), http.StatusBadRequest)
 		return false
 	}
 	return true

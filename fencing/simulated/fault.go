@@ -79,7 +79,7 @@ func Faults() []Fault {
 func (b *BMC) SetFault(faults ...Fault) error {
 	for _, f := range faults {
 		if !slices.Contains(Faults(), f) {
-			return fmt.Errorf("simulated BMC: there is no fault %q; there are %v", f, Faults())
+			return fmt.Errorf("simulated BMC: unknown fault %q. The available faults are %v", f, Faults())
 		}
 	}
 	b.mu.Lock()

@@ -46,7 +46,7 @@ func (b *BMC) addPDUs() error {
 		for _, o := range p.Outlets {
 			id := p.ID + "/" + o
 			if b.find(id) != nil {
-				return fmt.Errorf("simulated BMC: outlet %q is named twice", id)
+				return fmt.Errorf("simulated BMC: outlet %q is defined twice", id)
 			}
 			b.outlets = append(b.outlets, &machine{
 				System: System{ID: id, AllowableValues: []string{On, "ForceOff"}}, on: true, reported: On,
@@ -55,7 +55,7 @@ func (b *BMC) addPDUs() error {
 		for group, outlets := range p.Groups {
 			for _, o := range outlets {
 				if !slices.Contains(p.Outlets, o) {
-					return fmt.Errorf("simulated BMC: group %q has an outlet %q that PDU %q does not have", group, o, p.ID)
+					return fmt.Errorf("simulated BMC: group %q contains outlet %q, which PDU %q does not have", group, o, p.ID)
 				}
 			}
 		}

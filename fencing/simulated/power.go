@@ -60,7 +60,7 @@ func (b *BMC) SetPower(system, state string) error {
 	defer b.mu.Unlock()
 	m := b.find(system)
 	if m == nil || (state != On && state != Off) {
-		return fmt.Errorf("simulated BMC: no system %q, or state %q is neither On nor Off", system, state)
+		return fmt.Errorf("simulated BMC: system %q does not exist, or state %q is neither On nor Off", system, state)
 	}
 	m.set(state == On)
 	return nil
@@ -75,7 +75,7 @@ func (b *BMC) Cycle(system string, pause time.Duration) error {
 	defer b.mu.Unlock()
 	m, ctx := b.find(system), b.run
 	if b.stopped {
-		return errors.New("simulated BMC: it has ended")
+		return errors.New("simulated BMC: the simulator has stopped")
 	}
 	if ctx == nil { // Run is about to begin
 		ctx = context.Background()
@@ -184,7 +184,7 @@ func (b *BMC) settle(ctx context.Context, m *machine, order int, on bool, delay 
 		return
 	}
 	if err != nil {
-		b.config.Logger.Error("the power hook failed, the system stays as it was", slog.String("system", m.ID), slog.Any("error", err))
+		b.config.Logger.Error("the power hook failed, so the power state of the system is unchanged", slog.String("system", m.ID), slog.Any("error", err))
 		m.set(!on)
 		return
 	}

@@ -48,16 +48,16 @@ const (
 func (c Contract) Validate() error {
 	faults := options.Errors{Driver: "watchdog"}
 	if c.Kind != Hardware && c.Kind != Software {
-		faults.Add("kind: %q is neither %s nor %s", c.Kind, Hardware, Software)
+		faults.Add("kind: %q is invalid. Use %s or %s", c.Kind, Hardware, Software)
 	}
 	if c.Timeout < minTimeout || c.Timeout > maxTimeout {
 		faults.Add("timeout: %v is not between %v and %v", c.Timeout, minTimeout, maxTimeout)
 	}
 	if c.Feed < 0 || c.Feed > maxTimeout {
-		faults.Add("feed: %v is not between 0 and %v", c.Feed, maxTimeout)
+		faults.Add("feed_interval: %v is not between 0 and %v", c.Feed, maxTimeout)
 	}
 	if least := c.leastMargin(); c.Margin != 0 && c.Margin < least {
-		faults.Add("margin: %v is less than the %v that clocks and the reset need", c.Margin, least)
+		faults.Add("margin: %v is too short. At least %v is required to allow for clock drift and for the watchdog to reset the host", c.Margin, least)
 	}
 	return faults.Err()
 }
@@ -94,21 +94,21 @@ func (c Contract) Proven(s Silent) (bool, time.Duration, error) {
 	}
 	switch {
 	case !s.Armed:
-		return false, 0, errors.New("the machine never said that its watchdog is armed: its silence proves nothing")
+		return false, 0, errors.New("cannot assume self-fencing because the host never reported an armed watchdog")
 	case s.Maintenance:
-		return false, 0, errors.New("in maintenance the watchdog is not armed, or is fed without witnesses: silence proves nothing")
+		return false, 0, errors.New("cannot assume self-fencing in maintenance mode. In this mode, the watchdog may not reset a host that has lost its lease")
 	case !s.Refusing:
-		return false, 0, errors.New("its renewals are still accepted: another one may be under way")
+		return false, 0, errors.New("cannot assume self-fencing because the witnesses still accept lease renewals from the host")
 	case !s.Tried:
-		return false, 0, errors.New("self-fencing is the last resort: the other levels come first")
+		return false, 0, errors.New("cannot assume self-fencing until the other fencing levels have been tried")
 	case c.Kind == Software && !c.Nowayout:
-		return false, 0, errors.New("a software watchdog that can be disarmed proves nothing: load softdog with nowayout=1")
+		return false, 0, errors.New("cannot assume self-fencing because the software watchdog can be disarmed. Load softdog with nowayout=1")
 	case s.Now < s.Acknowledged:
-		return false, 0, errors.New("the clock is behind the last renewal: these times are of different clocks")
+		return false, 0, errors.New("cannot assume self-fencing because the clock is inconsistent. The last lease renewal appears to be in the future")
 	}
 	left := c.Silence() - (s.Now - s.Acknowledged)
 	if left > 0 {
-		return false, left, fmt.Errorf("%v of silence are lacking", left)
+		return false, left, fmt.Errorf("cannot assume self-fencing yet. The watchdog may need another %v to reset the host", left)
 	}
 	return true, 0, nil
 }

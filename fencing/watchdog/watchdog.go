@@ -22,7 +22,7 @@ func Open(settings map[string]string) (fencing.Device, error) {
 	duration := func(to *time.Duration) any { return options.Parsed(to, time.ParseDuration) } // zero is allowed
 	return fencing.Open("watchdog", settings, &c, New, options.Fields{
 		"name": &c.Name, "kind": (*string)(&c.Kind), "nowayout": &c.Nowayout,
-		"timeout": duration(&c.Timeout), "feed": duration(&c.Feed), "margin": duration(&c.Margin),
+		"timeout": duration(&c.Timeout), "feed_interval": duration(&c.Feed), "margin": duration(&c.Margin),
 	})
 }
 
@@ -49,32 +49,35 @@ func (d *Device) Passive() {}
 // Read never proves anything: silence is judged on the log's clock, which a driver does not have.
 func (d *Device) Read(ctx context.Context) (fencing.Reading, error) {
 	return fencing.Reading{
-		State: fencing.PowerUnknown, Raw: "by time only", At: time.Now(), Device: d.config.Name,
+		State: fencing.PowerUnknown, Raw: "cannot be queried", At: time.Now(), Device: d.config.Name,
 		Identity: fmt.Sprintf("%s watchdog timeout=%v silence=%v", d.config.Kind, d.config.Timeout, d.config.Silence()), Proves: fencing.GradeUnknown,
 	}, ctx.Err()
 }
 
 // Off says when the machine will have fenced itself. Nothing has been carried out.
 func (d *Device) Off(context.Context) error {
-	return fmt.Errorf("%w: the machine fences itself, which nobody can read back: %v after its last renewal, a cluster with on_unproven: lease-expiry may fail over",
+	return fmt.Errorf("%w: the witnesses cannot confirm that the watchdog reset the host. "+
+		"With `on_unconfirmed_fencing: lease-expiry`, a cluster can still fail over once the host has not renewed its lease for %v",
 		fencing.ErrPermanent, d.config.Silence())
 }
 
 // On: a machine that was reset starts by itself.
 func (d *Device) On(context.Context) error {
-	return fmt.Errorf("%w: a watchdog switches nothing on", fencing.ErrPermanent)
+	return fmt.Errorf("%w: a watchdog cannot power on a host", fencing.ErrPermanent)
 }
 
 // Check names what weakens the promise.
 func (d *Device) Check(ctx context.Context) (fencing.Readiness, error) {
 	reading, err := d.Read(ctx)
 	ready := fencing.Readiness{Reading: reading, Warnings: []string{fmt.Sprintf(
-		"evidence by time only: the cluster's release_after must be at least %v", d.config.Silence())}}
+		"the witnesses cannot check whether this watchdog has reset the host. They can only wait until the "+
+			"reset is due. To wait long enough, set the cluster's `self_fencing_margin` to at least %v", d.config.Silence())}}
 	if d.config.Kind == Software && d.config.Nowayout {
-		ready.Warnings = append(ready.Warnings, "a software watchdog does not bite when the kernel hangs or the machine is paused: use the hardware's")
+		ready.Warnings = append(ready.Warnings, "a software watchdog does not reset the host if the kernel hangs or the VM is paused. Use a hardware watchdog")
 	}
 	if d.config.Kind == Software && !d.config.Nowayout {
-		ready.Faults = append(ready.Faults, "a software watchdog that can be disarmed proves nothing: load softdog with nowayout=1, and set nowayout")
+		ready.Faults = append(ready.Faults, "this software watchdog is unsafe for fencing because it can be disarmed. "+
+			"Load softdog with nowayout=1, and set `nowayout` in the device settings")
 	}
 	return ready, err
 }

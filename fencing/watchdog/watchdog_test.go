@@ -90,7 +90,7 @@ func TestNeverProves(t *testing.T) {
 }
 
 func TestSettings(t *testing.T) {
-	fencetest.Refuses(t, watchdog.Open, map[string]string{"timeout": "1h", "feed": "-1s", "margin": "x", "kind": "cat", "nowayout": "perhaps", "colour": "red"}, "watchdog: ", "timeout", "feed", "margin", "kind", "nowayout", "colour")
+	fencetest.Refuses(t, watchdog.Open, map[string]string{"timeout": "1h", "feed_interval": "-1s", "margin": "x", "kind": "cat", "nowayout": "perhaps", "colour": "red"}, "watchdog: ", "timeout", "feed_interval", "margin", "kind", "nowayout", "colour")
 	fencetest.Refuses(t, watchdog.Open, map[string]string{"timeout": "10s", "margin": "1s"}, "")
 	soft := fencetest.Open(t, watchdog.Open, map[string]string{"timeout": "10s", "kind": "software"})
 	if ready, err := soft.Check(t.Context()); err != nil || ready.Ready() {

@@ -26,10 +26,10 @@ import (
 type Config struct {
 	// Watchdog arms the machine's watchdog with this timeout. Default: it is left to
 	// others, such as systemd or the appliance's first process.
-	Watchdog time.Duration `yaml:"watchdog" zero:"ok"`
+	Watchdog time.Duration `yaml:"watchdog_timeout" zero:"ok"`
 	LED      string        `yaml:"led"` // that shows the state of the witness: a name below /sys/class/leds, or auto
 	// IgnoreGeneration is for a virtual machine without a generation ID, or whose ID changes without a restore.
-	IgnoreGeneration bool `yaml:"ignore_generation"`
+	IgnoreGeneration bool `yaml:"ignore_vm_generation_id"`
 
 	Root hw.Root `yaml:"-"` // default /; tests have boards of their own
 }
@@ -40,7 +40,7 @@ const shortestWatchdog = 6 * time.Second
 // Validate returns the fault of the settings, or nil.
 func (c *Config) Validate() error {
 	if c.Watchdog != 0 && c.Watchdog < shortestWatchdog {
-		return fmt.Errorf("hardware.watchdog: %s is too short for a busy disk: take %s or more", c.Watchdog, shortestWatchdog)
+		return fmt.Errorf("hardware.watchdog_timeout: %s is too short, because a slow disk write could make the watchdog reboot the machine. Use %s or more", c.Watchdog, shortestWatchdog)
 	}
 	return nil
 }
@@ -86,9 +86,9 @@ func Open(c Config, data string, log *slog.Logger) *Machine {
 	if c.Watchdog > 0 {
 		var err error
 		if m.dog, err = root.Arm(c.Watchdog); errors.Is(err, hw.ErrFed) {
-			log.Warn("hardware.watchdog is set, but the watchdog belongs to somebody else already: leave it out", "err", err)
+			log.Warn("this witness cannot use the watchdog because another program has armed it. To leave the watchdog to that program, remove `hardware.watchdog_timeout` from witnessd.yaml", "err", err)
 		} else if err != nil {
-			log.Error("this witness feeds no watchdog: if it hangs, the machine stays as it is", "err", err)
+			log.Error("cannot arm the watchdog, so the machine will not restart if this witness hangs", "err", err)
 		} else {
 			log.Info("watchdog armed", "device", m.dog.Identity, "timeout", m.dog.Timeout, "wanted", c.Watchdog)
 		}
@@ -97,7 +97,7 @@ func Open(c Config, data string, log *slog.Logger) *Machine {
 	if c.LED != "" && !m.tells {
 		var err error
 		if m.lamp, err = root.LED(c.LED); err != nil {
-			log.Warn("no lamp shows the state of this witness", "err", err)
+			log.Warn("cannot open the status LED", "err", err)
 		}
 	}
 	m.show(hw.Starting)
@@ -116,16 +116,16 @@ func (m *Machine) spare(d time.Duration) { m.spared.Store(time.Now().Add(d).Unix
 func (m *Machine) Begin() {
 	last, end, err := m.root.Running(m.data)
 	if err != nil {
-		m.log.Warn("it will not be known how this run ended", "err", err)
+		m.log.Warn("cannot record that the witness is running, so the next start cannot detect a crash", "err", err)
 	}
 	m.monitor.LastEnd, m.end = last, end
 	switch last {
 	case hw.EndWatchdog:
-		m.log.Error("the watchdog has restarted this machine")
+		m.log.Error("the watchdog rebooted this machine")
 	case hw.EndAbrupt:
-		m.log.Warn("this machine stopped without notice: its power failed, it crashed, or its watchdog restarted it")
+		m.log.Warn("this machine was not shut down cleanly. It lost power, crashed, or was reset by its watchdog")
 	case hw.EndKilled:
-		m.log.Warn("this witness was killed, or crashed, the last time")
+		m.log.Warn("the previous witness process crashed or was killed")
 	}
 }
 
@@ -145,7 +145,7 @@ func (m *Machine) guard(ctx context.Context) {
 		}
 		if err := m.well(ctx, every); err != nil {
 			if m.missed.Add(1) == 1 {
-				m.log.Error("not healthy: the watchdog, if there is one, restarts this machine if it stays so", "err", err)
+				m.log.Error("the witness is unhealthy. If a watchdog is armed, it reboots this machine unless the witness recovers", "err", err)
 			}
 			continue
 		}
@@ -154,7 +154,7 @@ func (m *Machine) guard(ctx context.Context) {
 			continue
 		}
 		if err := m.dog.Feed(); err != nil {
-			m.log.Error("the watchdog cannot be fed", "err", err)
+			m.log.Error("cannot feed the watchdog, so it may reboot this machine", "err", err)
 		}
 	}
 }
@@ -165,7 +165,7 @@ func (m *Machine) well(ctx context.Context, within time.Duration) error {
 	}
 	ask := m.healthy.Load()
 	if ask == nil {
-		return fmt.Errorf("the witness has not started within %s", startTime)
+		return fmt.Errorf("the witness did not start within %s", startTime)
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
@@ -208,14 +208,14 @@ func (m *Machine) show(s hw.State) {
 	if m.tells && s != m.told {
 		m.told = s
 		if _, err := daemon.SdNotify(false, hw.NotifyState+string(s)); err != nil {
-			m.log.Warn("nobody shows the state of this witness", "err", err)
+			m.log.Warn("cannot report the witness state to the appliance, so the status LED may be wrong", "err", err)
 		}
 	}
 	if m.lamp == nil {
 		return
 	}
 	if err := m.lamp.Show(s); err != nil {
-		m.log.Warn("the lamp cannot be used", "led", m.lamp.Name, "err", err)
+		m.log.Warn("cannot control the status LED", "led", m.lamp.Name, "err", err)
 		m.lamp = nil
 	}
 }
@@ -247,7 +247,7 @@ func (m *Machine) Close(orderly bool) {
 		err = errors.Join(err, m.lamp.Close())
 	}
 	if err != nil {
-		m.log.Warn("the machine was not left as it was found", "err", err)
+		m.log.Warn("cannot disarm the watchdog, restore the status LED or record the clean shutdown", "err", err)
 	}
 }
 

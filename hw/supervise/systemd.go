@@ -17,12 +17,12 @@ import (
 func Systemd(ctx context.Context, healthy func(context.Context) error, log *slog.Logger) error {
 	interval, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		log.Warn("the watchdog of systemd is not fed: its environment is unreadable", "err", err)
+		log.Warn("systemd may restart this witness because it sends no watchdog keep-alives. The environment variable WATCHDOG_USEC or WATCHDOG_PID is invalid", "err", err)
 	}
 	every := interval / 2 // 0 = nobody waits for a sign of life
 	notify := func(state string) {
 		if _, err := daemon.SdNotify(false, state); err != nil {
-			log.Warn("systemd cannot be told", "state", state, "err", err)
+			log.Warn("cannot notify systemd", "state", state, "err", err)
 		}
 	}
 	if every > 0 {
@@ -52,12 +52,12 @@ func Systemd(ctx context.Context, healthy func(context.Context) error, log *slog
 		switch {
 		case err == nil && unwell:
 			unwell = false
-			notify("STATUS=well again\n" + daemon.SdNotifyWatchdog)
+			notify("STATUS=healthy again\n" + daemon.SdNotifyWatchdog)
 		case err == nil:
 			notify(daemon.SdNotifyWatchdog)
 		case ctx.Err() == nil:
 			unwell = true
-			log.Error("not healthy: systemd will restart this witness if it stays so", "err", err)
+			log.Error("the witness is unhealthy. systemd restarts it unless it recovers", "err", err)
 			notify("STATUS=" + err.Error())
 		}
 	}
@@ -73,7 +73,7 @@ func oneAtATime(ask func(context.Context) error) func(context.Context) error {
 			defer func() { <-turn }()
 			return ask(ctx)
 		case <-ctx.Done():
-			return fmt.Errorf("another question about the health of this witness is not answered: %w", ctx.Err())
+			return fmt.Errorf("an earlier health check of this witness has not finished: %w", ctx.Err())
 		}
 	}
 }
@@ -97,11 +97,11 @@ func Health(node func(context.Context) error, api http.Handler) func(context.Con
 		select {
 		case status := <-answered:
 			if status >= http.StatusInternalServerError {
-				return fmt.Errorf("the HTTP API answers with status %d", status)
+				return fmt.Errorf("the HTTP API returned status %d", status)
 			}
 			return nil
 		case <-ctx.Done():
-			return fmt.Errorf("the HTTP API does not answer: %w", ctx.Err())
+			return fmt.Errorf("the HTTP API did not respond: %w", ctx.Err())
 		}
 	})
 }

@@ -58,7 +58,7 @@ func Repair(disk Disk, scrap string) (freed int64, err error) {
 		return 0, err
 	}
 	if string(boot[82:87]) != "FAT32" || le.Uint16(boot[11:]) != sector || boot[13] == 0 {
-		return 0, errors.New("it has no file system FAT32 with sectors of 512 bytes")
+		return 0, errors.New("the partition has no FAT32 file system with 512-byte sectors")
 	}
 	f := &fat{
 		disk: disk, scrap: scrap, table: sector * int64(le.Uint16(boot[14:])), tables: int64(boot[16]),
@@ -94,7 +94,7 @@ func Repair(disk Disk, scrap string) (freed int64, err error) {
 
 func (f *fat) read(clusters int64) error {
 	if clusters <= 0 || 4*(clusters+2) > f.length || f.length > 64<<20 {
-		return fmt.Errorf("its table of %d bytes does not fit to %d clusters", f.length, clusters)
+		return fmt.Errorf("the file allocation table (%d bytes) does not match the number of clusters (%d)", f.length, clusters)
 	}
 	raw := make([]byte, 4*(clusters+2))
 	if _, err := f.disk.ReadAt(raw, f.table); err != nil {
@@ -112,7 +112,7 @@ func (f *fat) chain(c uint32) ([]uint32, error) {
 	var out []uint32
 	for ; c < badMark; c = f.next[c] {
 		if c < 2 || int(c) >= len(f.next) || f.used[c] {
-			return nil, fmt.Errorf("a file leads to cluster %d, which is not its own", c)
+			return nil, fmt.Errorf("a file refers to FAT cluster %d, which is invalid or already in use", c)
 		}
 		f.used[c] = true
 		out = append(out, c)
@@ -127,7 +127,7 @@ func (f *fat) walk(first uint32, depth int) error {
 		return err
 	}
 	if depth > 16 {
-		return errors.New("its folders are too deep")
+		return errors.New("the directories are nested too deeply")
 	}
 	var long []int64 // entries with the long name of the next one
 	raw := make([]byte, f.cluster)

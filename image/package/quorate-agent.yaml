@@ -10,11 +10,11 @@ maintainer: The authors of Quorate <maintainers@quorate.example>
 vendor: Quorate
 license: Apache-2.0
 description: |-
-  agent for leases, fence agent and proxy for corosync-qdevice
-  What the nodes of a cluster may run beside the witnesses of Quorate:
-  fence_witness, a fence agent that asks the witnesses to power a node off, and
-  witness-agent, which runs services and commands under a lease, and keeps
-  corosync-qdevice connected while witnesses come and go.
+  lease agent, fence agent and corosync-qdevice proxy for Quorate
+  Install this package on the nodes of a cluster that Quorate protects.
+  fence_witness is a Pacemaker fence agent that powers off nodes through the
+  witnesses. witness-agent runs services and commands under a lease, and keeps
+  corosync-qdevice connected when a witness fails.
 mtime: ${MTIME}
 umask: 0o022
 rpm: {buildhost: quorate, group: System Environment/Daemons}

@@ -10,11 +10,12 @@ maintainer: The authors of Quorate <maintainers@quorate.example>
 vendor: Quorate
 license: Apache-2.0
 description: |-
-  failover witness: votes, fencing, DNS and evidence in one log
-  Three witnesses at three sites decide together who may run a database or a
-  storage service, power off whoever lost, point DNS at whoever won, and can
-  prove every step afterwards.
-  This package has the witness, witnessd, and witnessctl, which commands it.
+  quorum witness and fencing service for high availability
+  Three witnesses at three sites agree on the primary of a database or storage
+  cluster. They fence a failed primary, point DNS at the new primary, and
+  record every step in an audit log.
+  This package contains the witness server, witnessd, and its command-line
+  client, witnessctl.
 mtime: ${MTIME}
 depends: [passwd]
 suggests: [fence-agents]

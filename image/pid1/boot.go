@@ -32,11 +32,11 @@ var version, built = "dev", "0"
 // restTime is how long drivers that no vote needs wait for the vote.
 const restTime = time.Minute
 
-const help = `witness-init is the first process of the appliance image (docs/appliance.md).
-It mounts the disk, sets up network, clock and firewall, lets a new machine join
-its cluster, and keeps witnessd running. It does nothing on any other machine.
+const help = `witness-init is the init process of the appliance image (docs/guides/appliance.md).
+It mounts the disk, configures the network, clock and firewall, joins a new machine
+to the witness cluster, and keeps witnessd running. It does nothing on other machines.
 
-Example, as the kernel's command line:
+Example kernel command line:
   rdinit=/init quorate.name=w2 quorate.join=TOKEN`
 
 // Main is the whole program, of a version and a time of its build. As process 1 it does not return.
@@ -55,7 +55,7 @@ func Main(programVersion, programBuilt string) {
 	stop()
 	if err != nil {
 		say("%v", err)
-		say("the machine starts again in a minute")
+		say("the machine will reboot in one minute")
 		time.Sleep(time.Minute)
 	}
 	unix.Sync()
@@ -78,7 +78,7 @@ func run(ctx context.Context) (*guard, error) {
 		return nil, err
 	}
 	openLog()
-	say("quorate %s starts", version)
+	say("quorate %s is starting", version)
 	setKernel()
 	go gatherRandomness()
 	drivers, err := readDrivers()
@@ -100,14 +100,14 @@ func run(ctx context.Context) (*guard, error) {
 	go g.watchPoweroff(ctx, restart)
 	g.loader = findLoader(partition(bootName))
 	name := g.loader.trial()
-	sayFault("the log does not hear of this version", recall(g.loader, update.Number(version), name != ""))
+	sayFault("cannot record the running version for the event log", recall(g.loader, update.Number(version), name != ""))
 	if name != "" {
 		go g.trial(ctx, name, restart)
 	}
 	g.leave.Store(0) // the disk answers
 	context.AfterFunc(ctx, func() { g.leave.Store(g.now()) })
 	sayFirmware()
-	sayFault("no updates and no settings are taken", g.takeOrders(ctx, settings.WitnessSocket, restart))
+	sayFault("`witnessctl appliance upgrade` and `witnessctl appliance set` will not work until the next reboot", g.takeOrders(ctx, settings.WitnessSocket, restart))
 	return g, g.bringUp(ctx, drivers)
 }
 
@@ -118,12 +118,12 @@ func (g *guard) bringUp(ctx context.Context, drivers *drivers) error {
 	}
 	set, told := importSettings(drivers)
 	if len(told.Faults) > 0 {
-		say("settings: %v", told.Faults) // the rest holds: a wrong line must not lock anybody out
+		say("ignoring invalid settings: %v", told.Faults) // the rest holds: a wrong line must not lock anybody out
 	}
-	sayFault("host name", unix.Sethostname([]byte(set.hostname())))
+	sayFault("cannot set the host name", unix.Sethostname([]byte(set.hostname())))
 	drivers.load("nf_tables", "nft_ct")
 	if err := closeFirewall(); err != nil {
-		return fmt.Errorf("the firewall cannot be closed, so the network stays down: %w", err)
+		return fmt.Errorf("the network stays down because the firewall cannot be enabled: %w", err)
 	}
 	set, err := g.setUp(ctx, set, told, drivers)
 	if err != nil {

@@ -23,7 +23,7 @@ const (
 	mostAsked  = 16               // neighbours, by a witness that is cut off
 )
 
-var errNoCard = errors.New("the network card is gone, and a new start may bring it back")
+var errNoCard = errors.New("the network interface has disappeared. A reboot may restore it")
 
 // attend brings the network up, and again whenever cables or cards change; each time it calls up.
 // It returns when ctx ends, a new machine gives its fixed address up (*conflict), or with errNoCard.
@@ -35,7 +35,7 @@ func (s *machineSettings) attend(ctx context.Context, d *drivers, cutOff func() 
 			now := s.uplink.Load()
 			for _, p := range now.Address {
 				if n, err := listenToNeighbours(now.link, p.Addr()); err != nil {
-					say("nobody listens for a double of %s: %v", p.Addr(), err)
+					say("cannot monitor %s for address conflicts: %v", p.Addr(), err)
 				} else {
 					s.work.Go(func() { end(s.defend(round, n, p)) })
 				}
@@ -48,8 +48,8 @@ func (s *machineSettings) attend(ctx context.Context, d *drivers, cutOff func() 
 		if err != nil || ctx.Err() != nil {
 			return context.Cause(round)
 		}
-		say("%v: the network is set up again", context.Cause(round))
-		sayFault("network", clearNetwork())
+		say("reconfiguring the network because %v", context.Cause(round))
+		sayFault("cannot reset the network configuration", clearNetwork())
 		retry.Sleep(ctx, cardEvery)
 	}
 }
@@ -60,7 +60,7 @@ func (s *machineSettings) watch(ctx context.Context, cutOff func() bool) error {
 	for first, alone := s.uplink.Load(), time.Duration(0); retry.Sleep(ctx, cardEvery); {
 		now := s.uplink.Load()
 		if !slices.Equal(first.Address, now.Address) {
-			return fmt.Errorf("DHCP has replaced %s", first.Address[0])
+			return fmt.Errorf("DHCP assigned a new address to replace %s", first.Address[0])
 		}
 		cards, err := wired()
 		if err != nil {
@@ -68,7 +68,7 @@ func (s *machineSettings) watch(ctx context.Context, cutOff func() bool) error {
 		}
 		link, err := netlink.LinkByIndex(now.link.Attrs().Index)
 		if errors.As(err, new(netlink.LinkNotFoundError)) { // one on USB comes back as another
-			return fmt.Errorf("%s is gone", now.link.Attrs().Name)
+			return fmt.Errorf("network interface %s has disappeared", now.link.Attrs().Name)
 		} else if err != nil {
 			continue
 		}
@@ -82,7 +82,7 @@ func (s *machineSettings) watch(ctx context.Context, cutOff func() bool) error {
 			})
 		}
 		if !cabled(link) && len(spare) > 0 {
-			return fmt.Errorf("%s has no cable, and %s has one", link.Attrs().Name, spare[0].Attrs().Name)
+			return fmt.Errorf("%s has no link and %s has a link", link.Attrs().Name, spare[0].Attrs().Name)
 		}
 		if alone += cardEvery; !cutOff() {
 			alone = 0
@@ -114,25 +114,25 @@ func (s *machineSettings) investigate(ctx context.Context, link netlink.Link, sp
 			near = append(near, a.Unmap())
 		}
 	}
-	found, do := "its own network works", "look at the other witnesses, and at the routers and firewalls in between"
+	found, do := "no problem was found on the local network", "check the other witnesses, and the routers and firewalls between them"
 	switch {
 	case !cabled(link):
-		found, do = name+" has no cable", "look at cable and switch"
+		found, do = name+" has no link", "check the cable and the switch"
 	case len(near) == 0:
-		found, do = "it has no gateway, and nobody in its own network talks to it", "if the others are elsewhere, name its `gateway` in appliance.yaml"
+		found, do = "no gateway is configured, and no other machine was seen on the local network", "if the other witnesses are on other networks, set `gateway` in appliance.yaml"
 	case answers(ctx, link, own, near...) != nil:
 		for _, other := range spare {
 			if s.answersOn(ctx, other, own, near) {
 				s.port = other.Attrs().Name
-				return fmt.Errorf("nobody answers on %s, but somebody on %s", name, s.port)
+				return fmt.Errorf("the local network does not respond on the interface %s, but responds on %s", name, s.port)
 			}
 		}
-		found, do = name+" has a cable, but nobody answers there", "look at the port of the switch, and its VLAN"
+		found, do = name+" has a link, but no machine responds on it", "check the switch port and its VLAN"
 	case len(gateways) > 0 && answers(ctx, link, own, gateways...) != nil:
-		found, do = fmt.Sprintf("its gateway %s does not answer", gateways[0]), "if there is a new one, name it in appliance.yaml"
+		found, do = fmt.Sprintf("the gateway %s does not respond", gateways[0]), "check the gateway, and if it has changed, set `gateway` in appliance.yaml"
 	}
 	if ctx.Err() == nil {
-		report("cut off", hw.Trouble{Text: "it hears no majority of the witnesses; " + found, Do: do})
+		report("cut off", hw.Trouble{Text: "this witness cannot reach a quorum (" + found + ")", Do: do})
 	}
 	return nil
 }

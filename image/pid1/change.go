@@ -99,7 +99,7 @@ func revise(s, given *settings.Settings, named map[string]string) (*settings.Set
 	faults := settings.FaultsOf(err)
 	for _, name := range []string{"name", "site", "join"} {
 		if s.Differs(next, name) && faults.Of(name) == "" {
-			faults = append(faults, settings.Fault{Setting: name, Text: "that is for a new machine, and this one is the witness " + s.Name + " already"})
+			faults = append(faults, settings.Fault{Setting: name, Text: "this setting cannot be changed after setup. This machine is already set up as witness " + s.Name})
 		}
 	}
 	if len(s.Address) == 0 {
@@ -113,7 +113,7 @@ func (c *changes) begin(ctx context.Context, order hw.Change) (*hw.Trial, error)
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.open() {
-		return nil, fmt.Errorf("%s is trying another change (%s): wait until it is kept or undone", c.last.By, c.last.Change)
+		return nil, fmt.Errorf("%s is already testing another settings change (%s). Wait until that change is confirmed or rolled back", c.last.By, c.last.Change)
 	}
 	given, was := c.machine.now()
 	next, err := revise(&c.kept, given, order.Named)
@@ -139,7 +139,7 @@ func (c *changes) begin(ctx context.Context, order hw.Change) (*hw.Trial, error)
 	if err := save(filepath.Join(c.dir, changeFile), t); err != nil {
 		return nil, err
 	}
-	say("%s has settings tried for %s: %s", t.By, limit, t.Change)
+	say("testing new settings for up to %s, requested by %s: %s", limit, t.By, t.Change)
 	c.last = t
 	go c.try(ctx, t, to, limit)
 	return new(t.Trial), nil
@@ -159,7 +159,7 @@ func (c *changes) try(ctx context.Context, t *change, to netip.Addr, limit time.
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if t.State == hw.TrialTried {
-		t.Reason = settings.Line(cmp.Or(c.machine.works(ctx, &t.Before), errors.New("nobody has reached the witness and found it well in time")))
+		t.Reason = settings.Line(cmp.Or(c.machine.works(ctx, &t.Before), errors.New("the change was not confirmed in time")))
 		c.machine.use(&t.Before, t.Was)
 		c.end(t, hw.TrialReturned)
 	}
@@ -171,12 +171,12 @@ func (c *changes) confirm(ctx context.Context, id string) (*hw.Trial, error) {
 	defer c.mu.Unlock()
 	t := c.last
 	if t == nil || t.ID != id {
-		return nil, errors.New("that change is not on trial: `witnessctl events` says what became of it")
+		return nil, errors.New("this settings change is not waiting for confirmation. Run `witnessctl events` to see its outcome")
 	}
 	if !c.open() {
 		return new(t.Trial), nil
 	}
-	err := errors.New("it is too early to tell")
+	err := errors.New("the new settings are still being tested and cannot be confirmed yet")
 	if !t.used.IsZero() && (!t.Risky || time.Since(t.used) >= riskTime) {
 		err = c.machine.works(ctx, &t.Before)
 	}
@@ -194,11 +194,11 @@ func (c *changes) confirm(ctx context.Context, id string) (*hw.Trial, error) {
 
 func (c *changes) end(t *change, state string) {
 	if t.State = state; state == hw.TrialKept {
-		say("the new settings are kept")
+		say("the new settings are confirmed and saved")
 	} else {
-		say("the settings are as before: %s", t.Reason)
+		say("the new settings were rolled back: %s", t.Reason)
 	}
-	sayFault("the log may not hear of that", errors.Join(c.tell(t.note()), os.Remove(filepath.Join(c.dir, changeFile)), flush(os.Open(c.dir))))
+	sayFault("the outcome of the settings change may be missing from the event log", errors.Join(c.tell(t.note()), os.Remove(filepath.Join(c.dir, changeFile)), flush(os.Open(c.dir))))
 }
 
 // start takes the kept settings, and ends a trial that the last start has left open.
@@ -214,12 +214,12 @@ func (c *changes) start() {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
-		say("a change was on trial, and cannot be read: %v", err)
+		say("cannot read the unconfirmed settings change from before the reboot: %v", err)
 	case c.kept.Diff(&t.After) == "":
 		c.last = t
 		defer c.end(t, hw.TrialKept)
 	default:
-		c.last, was, t.Reason = t, t.Was, "the machine has started again before they were confirmed"
+		c.last, was, t.Reason = t, t.Was, "the machine rebooted before the change was confirmed"
 		defer c.end(t, hw.TrialReturned)
 	}
 	c.machine.use(&c.kept, addressWith(&c.kept, was))

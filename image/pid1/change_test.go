@@ -120,7 +120,7 @@ func TestClockByToken(t *testing.T) {
 func TestGatewayInsteadOfDHCP(t *testing.T) {
 	given, _ := new(bench).now()
 	next, err := revise(&settings.Settings{}, given, map[string]string{"gateway": "10.0.2.2"})
-	if err != nil || given.Diff(next) != "gateway 10.0.2.2 instead of 10.0.2.1" {
+	if err != nil || given.Diff(next) != "gateway 10.0.2.2 (was 10.0.2.1)" {
 		t.Errorf("%+v, %v", next, err)
 	}
 }

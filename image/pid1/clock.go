@@ -96,7 +96,8 @@ func (c *clock) first(ctx context.Context) {
 	if !now.Before(floor.Add(-time.Minute)) { // a battery clock has whole seconds, and errors
 		return // good enough for certificates; run corrects it in a moment
 	}
-	say("the clock says %s, which is long gone: it goes on from %s", now.UTC().Format(time.DateOnly), floor.UTC().Format(time.DateTime))
+	say("the clock shows %s, which is in the past. "+
+		"Advancing the clock to the last known time, %s, until the correct time is available", now.UTC().Format(time.DateOnly), floor.UTC().Format(time.DateTime))
 	guessed.Store(true)
 	sayFault("clock", setClock(floor))
 	wait, cancel := context.WithTimeout(ctx, firstWait)
@@ -138,8 +139,8 @@ func (c *clock) ask(ctx context.Context) bool {
 	}
 	if err != nil {
 		report("time", hw.Trouble{
-			Text: fmt.Sprintf("its time servers (%s) are of no use: %v", strings.Join(servers, ", "), err),
-			Do:   "its clock drifts; name one that it reaches on UDP port 123: `witnessctl appliance set " + cmp.Or(c.Name, "NAME") + " ntp=SERVER`",
+			Text: fmt.Sprintf("cannot synchronize the clock with the time servers (%s): %v", strings.Join(servers, ", "), err),
+			Do:   "configure a time server that is reachable on UDP port 123 with `witnessctl appliance set " + cmp.Or(c.Name, "NAME") + " ntp=SERVER`",
 		})
 		return false
 	}
@@ -165,7 +166,7 @@ func measure(servers []string) (time.Duration, error) {
 	wg.Wait()
 	offset, err := choose(offsets)
 	if err == nil && time.Now().Add(offset).Before(earliest()) {
-		err = errors.New("they tell a time before this version was made")
+		err = errors.New("the time servers report a time before the build date of this Quorate version")
 	}
 	return offset, err
 }
@@ -173,7 +174,7 @@ func measure(servers []string) (time.Duration, error) {
 // choose returns the median of the offsets that agree, if they are most of them.
 func choose(offsets []time.Duration) (time.Duration, error) {
 	if len(offsets) == 0 {
-		return 0, errors.New("none answers")
+		return 0, errors.New("no server responds")
 	}
 	slices.Sort(offsets)
 	var best []time.Duration
@@ -187,7 +188,7 @@ func choose(offsets []time.Duration) (time.Duration, error) {
 		}
 	}
 	if 2*len(best) <= len(offsets) {
-		return 0, fmt.Errorf("they do not agree, by %s", (offsets[len(offsets)-1] - offsets[0]).Round(time.Second))
+		return 0, fmt.Errorf("the servers disagree by %s", (offsets[len(offsets)-1] - offsets[0]).Round(time.Second))
 	}
 	return best[len(best)/2], nil
 }
@@ -195,18 +196,18 @@ func choose(offsets []time.Duration) (time.Duration, error) {
 // correct steps the clock if it is far off, and turns it slowly if not.
 func (c *clock) correct(offset time.Duration) error {
 	if offset.Abs() >= stepFrom {
-		say("the clock is set by %s", offset.Round(time.Millisecond))
+		say("adjusting the clock by %s", offset.Round(time.Millisecond))
 		if err := setClock(time.Now().Add(offset)); err != nil {
 			return err
 		}
 	} else if _, err := unix.Adjtimex(&unix.Timex{Modes: unix.ADJ_OFFSET_SINGLESHOT, Offset: offset.Microseconds()}); err != nil {
-		return fmt.Errorf("adjust the clock: %w", err)
+		return fmt.Errorf("cannot adjust the clock: %w", err)
 	}
 	// The kernel now counts it as right, and copies it to the battery clock.
 	_, err := unix.Adjtimex(&unix.Timex{Modes: unix.ADJ_STATUS | unix.ADJ_MAXERROR | unix.ADJ_ESTERROR, Maxerror: 100_000, Esterror: 10_000})
 	if err == nil && !c.set {
 		c.set = true
-		say("the clock is right")
+		say("the clock is synchronized")
 	}
 	return err
 }
@@ -214,7 +215,7 @@ func (c *clock) correct(offset time.Duration) error {
 func setClock(t time.Time) error {
 	tv := unix.NsecToTimeval(t.UnixNano())
 	if err := unix.Settimeofday(&tv); err != nil {
-		return fmt.Errorf("set the clock: %w", err)
+		return fmt.Errorf("cannot set the clock: %w", err)
 	}
 	return nil
 }

@@ -42,9 +42,9 @@ type conflict struct {
 func (c *conflict) Error() string {
 	verb := "has"
 	if c.probe {
-		verb = "asks for"
+		verb = "is requesting"
 	}
-	return fmt.Sprintf("the machine %s %s the address %s, so this one (%s) leaves it alone", c.by, verb, c.address, c.own)
+	return fmt.Sprintf("address conflict: machine %s %s the address %s, so this machine (%s) will not use it", c.by, verb, c.address, c.own)
 }
 
 // acquire asks the network before the machine takes an address. near are machines that would
@@ -69,7 +69,8 @@ func (s *machineSettings) acquire(ctx context.Context, link netlink.Link, p neti
 			break
 		}
 		if !said {
-			say("none of %v answers on %s: it waits up to %s for the switch, before it asks whether %s is free", near, link.Attrs().Name, blockedTime, a)
+			say("no response from %v on %s, so the port may still be blocked. "+
+				"Waiting up to %s for the switch before checking that the address %s is unused", near, link.Attrs().Name, blockedTime, a)
 		}
 	}
 	witness := there(nodeFile) // of two who ask at the same time it is the one that stays
@@ -153,13 +154,13 @@ func (s *machineSettings) defend(ctx context.Context, n *neighbours, p netip.Pre
 			return found
 		case found.probe:
 			report(subject[true], hw.Trouble{
-				Text: fmt.Sprintf("the machine %s wants the address %s, which %s (%s) has", found.by, a, s.hostname(), n.mac),
-				Do:   "it was told so; give it another one",
+				Text: fmt.Sprintf("machine %s tried to use the address %s, which belongs to %s (%s)", found.by, a, s.hostname(), n.mac),
+				Do:   "give the other machine a different address",
 			})
 		default:
 			report(subject[false], hw.Trouble{
 				Grave: true, Text: fmt.Sprintf("two machines have the address %s: %s (%s) and %s", a, s.hostname(), n.mac, found.by),
-				Do: "switch the other one off, or give it another address; the switch knows its port",
+				Do: "power off the other machine or give it a different address. To find that machine, look up its MAC address on the switch",
 			})
 		}
 	}

@@ -54,7 +54,7 @@ func (s *machineSettings) request(ctx context.Context, link netlink.Link, had *n
 	}
 	got, err := client.Request(ctx, s.introduce)
 	if err != nil {
-		return nil, fmt.Errorf("DHCP on %s: %w", name, err)
+		return nil, fmt.Errorf("DHCP failed on %s: %w", name, err)
 	}
 	return got, nil
 }
@@ -97,18 +97,19 @@ func given(ack *dhcpv4.DHCPv4) *settings.Settings {
 func (s *machineSettings) use(ctx context.Context, link netlink.Link, ack *dhcpv4.DHCPv4) (netip.Addr, error) {
 	g := given(ack)
 	if len(g.Address) == 0 {
-		return netip.Addr{}, fmt.Errorf("DHCP on %s: the answer has no address, or no network", link.Attrs().Name)
+		return netip.Addr{}, fmt.Errorf("the DHCP response on %s has no address or no netmask", link.Attrs().Name)
 	}
 	offered := g.Address[0]
 	if _, never := remembered(leaseFile, s.known); offered.Addr() == s.known || never != nil && !offered.Contains(s.known) {
 		resolve("dhcp") // also a new machine, and a witness that is known by the address of a router in front
 	} else {
 		report("dhcp", hw.Trouble{
-			Text: fmt.Sprintf("DHCP gives it the address %s, but it keeps %s, by which it is known", offered.Addr(), s.known),
-			Do:   fmt.Sprintf("reserve %s for %s in the DHCP server, or set `address`", s.known, link.Attrs().HardwareAddr),
+			Text: fmt.Sprintf("DHCP offers a different address (%s). "+
+				"This witness keeps %s, because the other witnesses connect to that address", offered.Addr(), s.known),
+			Do: fmt.Sprintf("reserve %s for %s in the DHCP server, or set `address`", s.known, link.Attrs().HardwareAddr),
 		})
 		if !offered.Contains(s.known) {
-			return netip.Addr{}, fmt.Errorf("DHCP on %s is that of another network", link.Attrs().Name)
+			return netip.Addr{}, fmt.Errorf("the DHCP server on %s offers a subnet that does not contain this witness's address", link.Attrs().Name)
 		}
 		g.Address[0] = netip.PrefixFrom(s.known, offered.Bits())
 	}
@@ -117,7 +118,7 @@ func (s *machineSettings) use(ctx context.Context, link netlink.Link, ack *dhcpv
 		decline(ctx, link, ack)
 	}
 	if err == nil {
-		sayFault("the next start needs the DHCP server", save(leaseFile, g))
+		sayFault("cannot save the DHCP lease, so the next boot depends on the DHCP server", save(leaseFile, g))
 	}
 	return addr, err
 }
@@ -152,7 +153,7 @@ func remembered(file string, known netip.Addr) (*settings.Settings, error) {
 		return nil, err
 	}
 	if len(g.Address) == 0 || g.Address[0].Addr() != known {
-		return nil, fmt.Errorf("DHCP gave another address the last time, not %s", known)
+		return nil, fmt.Errorf("the saved DHCP lease is not for the address %s", known)
 	}
 	return g, nil
 }
@@ -177,11 +178,11 @@ func (s *machineSettings) renew(ctx context.Context, link netlink.Link, got *ncl
 			_, err = s.use(ctx, link, got.ACK)
 		}
 		if err != nil && !lost && ctx.Err() == nil {
-			say("DHCP does not renew the address %s, which stays: %v", before.Address[0].Addr(), err)
+			say("cannot renew the DHCP lease. Keeping the address %s: %v", before.Address[0].Addr(), err)
 		}
 		lost = err != nil
 		if news := before.Diff(&s.uplink.Load().Settings); news != "" {
-			say("DHCP tells %s", news)
+			say("DHCP changed the network settings: %s", news)
 		}
 	}
 }

@@ -72,7 +72,7 @@ func (d *drivers) take(names []string) {
 		d.loaded[name] = true
 		d.take(needs)
 		if err := insert(name); err != nil && !errors.Is(err, unix.EEXIST) && !errors.Is(err, unix.ENODEV) && !errors.Is(err, unix.EOPNOTSUPP) {
-			say("driver %s: %v", name, err)
+			say("cannot load the kernel module %s: %v", name, err)
 		}
 	}
 }

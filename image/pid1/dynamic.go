@@ -40,7 +40,8 @@ func (s *machineSettings) dynamic(ctx context.Context, link netlink.Link) (netip
 		return address, errors.Join(err, err6)
 	}
 	if address.Is6() {
-		say("no DHCP server answers, so this witness will have the IPv6 address %s. If the others have IPv4 only, start this machine again with a DHCP server, or name an `address`", address)
+		say("no DHCP server responds, so this witness will use the IPv6 address %s. "+
+			"If the other witnesses have only IPv4, reboot this machine when a DHCP server is available, or set `address`", address)
 	}
 	return address, nil
 }
@@ -51,7 +52,7 @@ func (s *machineSettings) goOn(ctx context.Context, link netlink.Link, silent er
 	if err != nil {
 		return netip.Addr{}, errors.Join(silent, err)
 	}
-	say("%v: this witness goes on with the address %s, which it had", silent, s.known)
+	say("continuing with the previous address %s: %v", s.known, silent)
 	address, err := s.take(ctx, link, *g)
 	if err == nil {
 		s.work.Go(func() { s.renew(ctx, link, nil) })

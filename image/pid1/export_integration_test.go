@@ -27,7 +27,7 @@ func TestLinksOfTheWitness(t *testing.T) {
 	if err := export(own, "versions/1.yaml", []byte("news")); err == nil {
 		t.Error("a folder that is none is no error")
 	}
-	must.NoError(t, export(own, "witnessd.yaml", []byte("node: w1")))
+	must.NoError(t, export(own, "witnessd.yaml", []byte("name: w1")))
 	raw, err := os.ReadFile(disk)
 	if err != nil || string(raw) != "boot loader" {
 		t.Errorf("the disk has %q, %v", raw, err)
@@ -36,7 +36,7 @@ func TestLinksOfTheWitness(t *testing.T) {
 	if owner := info.Sys().(*syscall.Stat_t).Uid; owner == uid {
 		t.Error("the witness owns the disk now")
 	}
-	if raw, err := readOwn(own, "witnessd.yaml"); err != nil || string(raw) != "node: w1" {
+	if raw, err := readOwn(own, "witnessd.yaml"); err != nil || string(raw) != "name: w1" {
 		t.Errorf("%q, %v", raw, err)
 	}
 }
@@ -61,9 +61,9 @@ func TestCopiedTwice(t *testing.T) {
 	if err := copyNode(from, to); err == nil || there(to, nodeName) {
 		t.Errorf("a folder without a configuration is taken: %v", err)
 	}
-	putFile(t, from, nodeName, "node: w1\n")
+	putFile(t, from, nodeName, "name: w1\n")
 	must.NoError(t, copyNode(from, to))
-	must.NoError(t, export(to, nodeName, []byte("node: w1\nqnetd: {}\n")))
+	must.NoError(t, export(to, nodeName, []byte("name: w1\nqnetd: {}\n")))
 	if !isCopied(from, to) {
 		t.Error("the whole folder is still there, and counts as another witness")
 	}

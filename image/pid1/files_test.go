@@ -43,15 +43,15 @@ func TestForgetAttempt(t *testing.T) {
 // TestRevisedConfiguration: the owner of an appliance can change how its witness works,
 // but not turn it into another one by accident.
 func TestRevisedConfiguration(t *testing.T) {
-	to := folderWith(t, map[string]string{nodeName: "node: w1\n"})
+	to := folderWith(t, map[string]string{nodeName: "name: w1\n"})
 	for _, c := range []struct {
 		files map[string]string
 		want  bool
 	}{
-		{map[string]string{nodeName: "node: w1\nlog: {level: debug}\n"}, true},
-		{map[string]string{nodeName: "node: w2\n"}, false},
+		{map[string]string{nodeName: "name: w1\nlog: {level: debug}\n"}, true},
+		{map[string]string{nodeName: "name: w2\n"}, false},
 		{map[string]string{nodeName: "log: {level: debug}\n"}, false},
-		{map[string]string{nodeName: "node: w1\n", "node.key": "another"}, false},
+		{map[string]string{nodeName: "name: w1\n", "node.key": "another"}, false},
 		{map[string]string{}, false},
 	} {
 		if got := isRevised(folderWith(t, c.files), to); got != c.want {
@@ -61,7 +61,7 @@ func TestRevisedConfiguration(t *testing.T) {
 }
 
 func TestQnetdPart(t *testing.T) {
-	const config = "node: w2\nhttp: {listen: \"10.0.2.12:8080\"}\n"
+	const config = "name: w2\nhttp: {listen: \"10.0.2.12:8080\"}\n"
 	more := must.Get(withQnetd([]byte(config)))(t)
 	whole := append([]byte(config), more...)
 	open, err := ports(whole)

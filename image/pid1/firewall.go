@@ -71,7 +71,7 @@ func ports(config []byte) ([]port, error) {
 		}
 		number, err := strconv.ParseUint(text, 10, 16)
 		if err != nil {
-			return nil, fmt.Errorf("port %q: %w", text, err)
+			return nil, fmt.Errorf("invalid port %q: %w", text, err)
 		}
 		for _, p := range l.protocols {
 			if opened := (port{p, uint16(number)}); !slices.Contains(out, opened) {

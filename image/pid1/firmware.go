@@ -55,7 +55,7 @@ func listInFirmware(device string) error {
 	}
 	raw, err := os.ReadFile(variables + "BootOrder" + global)
 	if err != nil || len(raw) < 4 {
-		return errors.Join(errors.New("BootOrder cannot be read"), err)
+		return errors.Join(errors.New("cannot read the UEFI variable BootOrder"), err)
 	}
 	return setVariable("BootOrder", mergeOrder(order, raw[4:]))
 }
@@ -104,7 +104,7 @@ func findPlace(device string) (place, error) {
 	p := place{number: uint32(number("partition")), start: number("start"), size: number("size")}
 	real, err := filepath.EvalSymlinks(class)
 	if err != nil || p.number == 0 {
-		return p, errors.Join(fmt.Errorf("%s is no partition", device), err)
+		return p, errors.Join(fmt.Errorf("%s is not a partition", device), err)
 	}
 	disk, err := os.Open("/dev/" + filepath.Base(filepath.Dir(real)))
 	if err != nil {
@@ -120,7 +120,7 @@ func partitionID(disk io.ReaderAt, number int) (id [16]byte, err error) {
 	const sector, atTable, atSize, atID = 512, 72, 84, 16
 	header := make([]byte, 92)
 	if _, err := disk.ReadAt(header, sector); err != nil || string(header[:8]) != "EFI PART" {
-		return id, errors.Join(errors.New("the disk has no partition table of UEFI"), err)
+		return id, errors.Join(errors.New("the disk has no GPT partition table"), err)
 	}
 	table := int64(binary.LittleEndian.Uint64(header[atTable:])) * sector
 	size := int64(binary.LittleEndian.Uint32(header[atSize:]))

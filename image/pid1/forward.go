@@ -18,14 +18,14 @@ const againTime = 10 * time.Second
 // ends. A process of its own does it, which can neither hold this one up nor take it down.
 func (s *machineSettings) forward(ctx context.Context, log *os.File) {
 	for wait := time.Duration(0); s.Syslog != "" && retry.Sleep(ctx, wait); wait = againTime {
-		pid, ended, err := launch(log, nil, func(out *os.File) { relay(out, writeLine) }, "/bin/witnessctl", "console-log", s.Syslog)
+		pid, ended, err := launch(log, nil, func(out *os.File) { relay(out, writeLine) }, "/bin/witnessctl", "appliance", "forward-log", s.Syslog)
 		if err != nil {
-			say("syslog: %v", err)
+			say("cannot start forwarding to the syslog server: %v", err)
 			continue
 		}
 		select {
 		case status := <-ended:
-			say("console-log has ended with %s, and starts again", describe(status))
+			say("the syslog forwarder exited with %s and will be restarted", describe(status))
 		case <-ctx.Done():
 			_ = unix.Kill(pid, unix.SIGKILL)
 			<-ended

@@ -38,7 +38,7 @@ func (l *lamp) show(s hw.State) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if s != l.state {
-		say("state: %s", s)
+		say("witness state: %s", s)
 	}
 	l.state = s
 	l.light()
@@ -63,7 +63,7 @@ func (l *lamp) light() {
 		led, err := l.root.LED(name)
 		if err != nil {
 			if name != hw.AnyLED && !l.missed { // most machines have none
-				say("no lamp shows the state: %v", err)
+				say("cannot open the status LED: %v", err)
 				l.missed = true
 			}
 			return
@@ -75,7 +75,7 @@ func (l *lamp) light() {
 		s = hw.Held
 	}
 	if err := l.led.Show(s); err != nil {
-		say("the lamp %s: %v", l.led.Name, err)
+		say("cannot control the status LED %s: %v", l.led.Name, err)
 	}
 }
 
@@ -115,13 +115,13 @@ func (g *guard) watchButton(ctx context.Context, button string, restart func()) 
 			switch {
 			case down:
 				began = time.Now()
-				say("the button is held: who lets go of it after %s makes this machine forget who it is", holdTime)
+				say("the reset button is pressed. Hold it for %s and release it to perform a factory reset", holdTime)
 			case time.Since(began) < holdTime:
-				say("the button was let go: nothing happens")
+				say("the reset button was released early, so no factory reset is performed")
 			}
 		})
 		if power {
-			say("the power button was pressed: this machine switches itself off")
+			say("the power button was pressed, so this machine is powering off")
 			g.off.Store(true)
 			restart()
 			return
@@ -130,15 +130,15 @@ func (g *guard) watchButton(ctx context.Context, button string, restart func()) 
 			return
 		}
 		if err != nil {
-			say("nobody listens to the button %s any more: %v", button, err)
+			say("the button %s no longer works because its input device cannot be read: %v", button, err)
 			return
 		}
 		if err = orderReset(); err == nil {
-			say("the button was held for %s: the machine starts again as a new one", holdTime)
+			say("the reset button was held for %s. Rebooting to perform a factory reset", holdTime)
 			restart()
 			return
 		}
-		say("the button was held, but this machine cannot forget who it is: %v", err)
+		say("cannot start the factory reset that was requested with the reset button: %v", err)
 		g.lamp.hold(false)
 	}
 }

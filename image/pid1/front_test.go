@@ -60,7 +60,7 @@ func TestWantedLamp(t *testing.T) {
 	if got := wantedLED(dir); got != hw.AnyLED {
 		t.Errorf("without a configuration: %s", got)
 	}
-	for text, want := range map[string]string{"node: w1\n": hw.AnyLED, "node: w1\nhardware: {led: \"blue:status\"}\n": "blue:status"} {
+	for text, want := range map[string]string{"name: w1\n": hw.AnyLED, "name: w1\nhardware: {led: \"blue:status\"}\n": "blue:status"} {
 		must.Write(t, filepath.Join(dir, nodeName), text)
 		if got := wantedLED(dir); got != want {
 			t.Errorf("%q: %s", text, got)

@@ -60,10 +60,10 @@ func newGuard(ctx context.Context, d *drivers) *guard {
 		dog, err = hw.Root("/").Arm(dogTime)
 	}
 	if err != nil {
-		say("if this machine hangs, it stays so: %v", err)
+		say("cannot arm a watchdog, so this machine will not reboot if it hangs: %v", err)
 		return g
 	}
-	say("watchdog: %s, %d s", dog.Identity, dog.Timeout)
+	say("watchdog armed: %s, timeout %d s", dog.Identity, dog.Timeout)
 	g.dog = dog
 	go g.run(ctx)
 	return g
@@ -107,7 +107,7 @@ func (g *guard) run(ctx context.Context) {
 func (g *guard) givesUp(file string) bool {
 	before := g.gaveUp
 	if g.gaveUp = g.hopeless(); g.gaveUp && !before {
-		say("the witness does not become well again, or the machine does not end: the watchdog starts it")
+		say("the watchdog will reboot this machine because the witness has not recovered, or because boot or shutdown is stuck")
 		if g.leave.Load() == 0 && !g.trying.Load() { // the tries of a new version are few, and no fault of the old one
 			go g.countRestart(file) // which may wait for a dead disk for ever
 		}

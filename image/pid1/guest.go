@@ -20,7 +20,7 @@ func (g *guard) watchPoweroff(ctx context.Context, restart func()) {
 	signal.Notify(asked, syscall.SIGUSR2)
 	select {
 	case <-asked:
-		say("its hypervisor or its kernel asks for it: this machine switches itself off")
+		say("the hypervisor or the kernel requested a shutdown, so this machine is powering off")
 		g.off.Store(true)
 		restart()
 	case <-ctx.Done():

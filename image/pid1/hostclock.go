@@ -41,7 +41,7 @@ func hostOffset(floor time.Time) (time.Duration, error) {
 	}
 	host := time.Unix(now.Unix())
 	if host.Before(floor) {
-		return 0, errors.New("the hypervisor tells a time that is gone")
+		return 0, errors.New("the clock of the hypervisor is wrong. It is behind the last known time of this machine")
 	}
 	return time.Until(host), nil
 }

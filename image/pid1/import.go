@@ -35,7 +35,7 @@ const (
 )
 
 var (
-	errKnown  = errors.New("this machine is a witness already; with a file factory-reset beside it forgets that")
+	errKnown  = errors.New("this machine is already a witness. To erase it, put a file named factory-reset on the boot partition (QUORATE)")
 	seedNames = []string{"cidata", "CIDATA"}
 )
 
@@ -112,11 +112,11 @@ func (s *machineSettings) importFile(witness bool) (map[string]string, error) {
 		return named, err
 	}
 	if change := s.Diff(next); witness && change != "" {
-		say("%s says: %s", settingsFile, change)
+		say("%s changes these settings: %s", settingsFile, change)
 		err = tell(update.Note{Step: update.Found, Change: change})
 	}
 	if s.Settings = *next; err != nil {
-		say("the log does not hear of that: %v", err)
+		say("cannot record the settings change for the event log: %v", err)
 	}
 	if err := s.keep(); err != nil {
 		return named, err
@@ -129,7 +129,7 @@ func importReset() error {
 	if !there(file) {
 		return nil
 	}
-	say("factory reset: this machine forgets who it was")
+	say("factory reset: erasing the identity, settings and data of this witness")
 	if err := forget(); err != nil {
 		return err
 	}
@@ -173,7 +173,7 @@ func importBoot() error {
 			err = errKnown
 		}
 		if err != nil {
-			faults = append(faults, fmt.Errorf("folder %s: %w", nodeFolder, err))
+			faults = append(faults, fmt.Errorf("cannot import the directory %s: %w", nodeFolder, err))
 		} else {
 			taken = append(taken, node)
 		}
@@ -204,7 +204,7 @@ func removeBoot(names []string) error {
 		return errors.Join(faults...)
 	})
 	if err != nil {
-		return fmt.Errorf("remove %s there yourself, it has secrets: %w", strings.Join(names, " "), err)
+		return fmt.Errorf("cannot delete %s from the boot partition. Delete these files manually, because they may contain secrets: %w", strings.Join(names, " "), err)
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (s *machineSettings) configure6(ctx context.Context, link netlink.Link) (ne
 		err = s.use6(link, got)
 	}
 	if err != nil {
-		return netip.Addr{}, errors.Join(fmt.Errorf("IPv6 on %s: %w", link.Attrs().Name, err), conn.Close())
+		return netip.Addr{}, errors.Join(fmt.Errorf("IPv6 autoconfiguration failed on %s: %w", link.Attrs().Name, err), conn.Close())
 	}
 	context.AfterFunc(ctx, func() { _ = conn.Close() })
 	s.work.Go(func() { s.hold6(ctx, conn, link, got, said.dns) })
@@ -80,9 +80,9 @@ func (c *routers) find(ctx context.Context, known netip.Addr) (*router, error) {
 		}
 	}
 	if !known.IsValid() {
-		return nil, errors.New("no router answers")
+		return nil, errors.New("no IPv6 router responds")
 	}
-	say("no router answers on %s: this witness keeps the address %s", c.card.Name, known)
+	say("no IPv6 router responds on %s. This witness keeps the address %s", c.card.Name, known)
 	return &router{prefixes: []netip.Prefix{netip.PrefixFrom(known, 64).Masked()}}, nil
 }
 
@@ -95,7 +95,7 @@ func follow(ctx context.Context, link netlink.Link, r *router, known netip.Addr)
 			err = last6(link, got.address)
 		}
 		if err != nil {
-			say("DHCPv6 on %s: %v", link.Attrs().Name, err) // the router's own word may be enough
+			say("DHCPv6 failed on %s: %v", link.Attrs().Name, err) // the router's own word may be enough
 		}
 	}
 	own := netip.PrefixFrom(known, known.BitLen())
@@ -123,9 +123,9 @@ func follow(ctx context.Context, link netlink.Link, r *router, known netip.Addr)
 		if !retry.Sleep(ctx, 100*time.Millisecond) {
 			if known.IsValid() { // the kernel asks only once whether somebody else has it
 				_ = netlink.AddrDel(link, &netlink.Addr{IPNet: ipNet(own)}) // so that it asks again
-				return got, fmt.Errorf("somebody else has the address %s, by which the others know this witness", known)
+				return got, fmt.Errorf("another machine is using %s, the registered address of this witness", known)
 			}
-			return got, errors.New("a router answers, but gives no address")
+			return got, errors.New("an IPv6 router responds, but this machine received no address")
 		}
 	}
 }
@@ -198,7 +198,7 @@ func (a *automatic) ask(ctx context.Context, link netlink.Link, address bool) er
 	}
 	given := reply.Options.OneIANA()
 	if given == nil || given.Options.OneAddress() == nil {
-		return errors.New("the answer has no address")
+		return errors.New("the DHCPv6 response contains no address")
 	}
 	one := given.Options.OneAddress()
 	ip, _ := netip.AddrFromSlice(one.IPv6Addr) // it has 16 bytes
@@ -226,12 +226,13 @@ func (s *machineSettings) use6(link netlink.Link, got automatic) error {
 func (s *machineSettings) hold6(ctx context.Context, conn *routers, link netlink.Link, got automatic, dns []netip.Addr) {
 	for ctx.Err() == nil {
 		if err := last6(link, got.address); err != nil {
-			say("the address %s: %v", got.address.Addr(), err)
+			say("cannot refresh the address %s: %v", got.address.Addr(), err)
 		}
 		if !got.renew.IsZero() && time.Now().After(got.renew) {
 			next := automatic{}
 			if err := next.ask(ctx, link, true); err == nil && next.address != got.address {
-				say("DHCPv6 has another address now, %s, but the others know this witness by %s: reserve that in the DHCP server", next.address.Addr(), got.address.Addr())
+				say("DHCPv6 now offers the address %s, but the registered address of this witness is %s. "+
+					"Reserve the registered address in the DHCPv6 server", next.address.Addr(), got.address.Addr())
 			}
 			got.renew = time.Now().Add(max(time.Until(next.renew), holdAddress))
 		}
@@ -244,7 +245,7 @@ func (s *machineSettings) hold6(ctx context.Context, conn *routers, link netlink
 			continue
 		}
 		if dns = r.dns; ctx.Err() == nil {
-			sayFault("name servers", writeResolver(dns))
+			sayFault("cannot update the DNS servers", writeResolver(dns))
 		}
 	}
 }

@@ -26,10 +26,10 @@ func (n *newcomer) enroll() error {
 	case errors.As(err, new(*conflict)):
 		n.giveUp("address", err.Error())
 		return nil // the token is good for the page, and for the next start
-	case len(s.Address) > 0 && strings.Contains(said, "rule join.address:"):
-		n.giveUp("address", "the cluster does not let this machine in: "+said)
+	case len(s.Address) > 0 && strings.Contains(said, "rule join.address"):
+		n.giveUp("address", "the witness cluster rejected this machine: "+said)
 	case said != "":
-		n.giveUp("join", "the cluster does not let this machine in: "+said)
+		n.giveUp("join", "the witness cluster rejected this machine: "+said)
 	case err != nil:
 		return err
 	}
@@ -66,12 +66,12 @@ func (s *machineSettings) enroll(ctx context.Context, d *drivers) error {
 	})()
 	<-up.Done()
 	for wait := time.Second; ctx.Err() == nil; wait = retry.Backoff(wait, 20*time.Second) {
-		say("joins the cluster as %s", s.Name)
+		say("joining the witness cluster as %s", s.Name)
 		err := s.join(ctx, s.uplink.Load().Address[0].Addr())
 		if err == nil || refused(err) != "" {
 			return err
 		}
-		say("it has not joined, and tries again in %s: %v", wait, err)
+		say("cannot join the witness cluster, retrying in %s: %v", wait, err)
 		retry.Sleep(ctx, wait)
 	}
 	return context.Cause(ctx)
@@ -124,5 +124,6 @@ func (s *machineSettings) reaches(ctx context.Context, address netip.Addr) error
 			}
 		}
 	}
-	return fmt.Errorf("no witness lets this one in: none of %s answers to %s. Are address and gateway right, and do the firewalls let it through?", strings.Join(t.Servers, ", "), address)
+	return fmt.Errorf("cannot join because no witness is reachable. Tried %s from the address %s. "+
+		"Check the address, the gateway and the firewalls", strings.Join(t.Servers, ", "), address)
 }

@@ -145,7 +145,7 @@ func (l *lan) givesUp(want string) {
 	l.Helper()
 	select {
 	case err := <-l.ended:
-		if !strings.Contains(fmt.Sprint(err), otherMAC+" "+want+", so this one ("+ownMAC) || kernel() != "[]" {
+		if !strings.Contains(fmt.Sprint(err), otherMAC+" "+want+", so this machine ("+ownMAC) || kernel() != "[]" {
 			l.Fatalf("%v; it has %s", err, kernel())
 		}
 	case <-time.After(time.Minute):

@@ -32,7 +32,7 @@ func (s *machineSettings) link() (netlink.Link, error) {
 		}
 	}
 	if err == nil && !cabled(link) { // nobody would hear the question for the address
-		return nil, fmt.Errorf("%s has no cable", link.Attrs().Name)
+		return nil, fmt.Errorf("%s has no link", link.Attrs().Name)
 	}
 	if err != nil || s.VLAN == 0 {
 		return link, err
@@ -66,7 +66,7 @@ func tag(link netlink.Link, name string, vlan int) (netlink.Link, error) {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.ParentIndex, attrs.Flags = name, link.Attrs().Index, net.FlagUp
 	if err := netlink.LinkAdd(&netlink.Vlan{LinkAttrs: attrs, VlanId: vlan}); err != nil {
-		return nil, fmt.Errorf("make VLAN %d: %w", vlan, err)
+		return nil, fmt.Errorf("cannot create VLAN %d: %w", vlan, err)
 	}
 	return netlink.LinkByName(name)
 }
@@ -113,12 +113,12 @@ func pick(cards []netlink.Link, want string) (netlink.Link, error) {
 		seen = append(seen, fmt.Sprintf("%s (%s)", a.Name, a.HardwareAddr))
 	}
 	if want != "" {
-		return nil, fmt.Errorf("there is no interface %s; there are: %s", want, strings.Join(seen, ", "))
+		return nil, fmt.Errorf("network interface %s does not exist (available: %s)", want, strings.Join(seen, ", "))
 	}
 	if silent != nil {
 		return silent, nil
 	}
-	return nil, fmt.Errorf("no interface has a cable; there are: %s", strings.Join(seen, ", "))
+	return nil, fmt.Errorf("no network interface has a link (available: %s)", strings.Join(seen, ", "))
 }
 
 // bond joins cards: one works, the others wait for it to fail. One that is missing is taken when it comes.
@@ -131,7 +131,7 @@ func (s *machineSettings) bond(cards []netlink.Link) (netlink.Link, error) {
 		made := netlink.NewLinkBond(attrs)
 		made.Mode, made.Miimon = netlink.BOND_MODE_ACTIVE_BACKUP, 100
 		if err := netlink.LinkAdd(made); err != nil {
-			return nil, fmt.Errorf("make a bond: %w", err)
+			return nil, fmt.Errorf("cannot create the network bond: %w", err)
 		}
 		bond = made
 	}
@@ -146,12 +146,12 @@ func (s *machineSettings) bond(cards []netlink.Link) (netlink.Link, error) {
 		}
 	}
 	if bond.Attrs().OperState != netlink.OperUp {
-		return nil, errors.New(strings.Join(append(missed, "no interface of the bond has a cable"), "; "))
+		return nil, errors.New(strings.Join(append(missed, "no interface of the bond has a link"), "; "))
 	}
 	if len(missed) == 0 {
 		resolve("bond")
 	} else {
-		report("bond", hw.Trouble{Text: "its bond lacks a card: " + missed[0], Do: "replace the card, or set `bond`"})
+		report("bond", hw.Trouble{Text: "an interface of the network bond is missing: " + missed[0], Do: "replace the network adapter, or correct the setting `bond`"})
 	}
 	return bond, nil
 }

@@ -37,7 +37,7 @@ func findLoader(boot string) loader {
 		return newTryboot(boot)
 	}
 	if _, err := os.Stat(variables); err != nil {
-		say("this machine was not started by UEFI: %v", err)
+		say("this machine was not booted with UEFI: %v", err)
 	}
 	return uefi{}
 }
@@ -70,7 +70,7 @@ func writable(dir string, f func() error) error {
 	writing.Lock()
 	defer writing.Unlock()
 	if err := unix.Mount("", dir, "", guarded|unix.MS_REMOUNT, ""); err != nil {
-		return fmt.Errorf("the boot partition cannot be written: %w", err)
+		return fmt.Errorf("cannot make the boot partition writable: %w", err)
 	}
 	err := f()
 	unix.Sync()

@@ -49,7 +49,7 @@ func mountKernel() error {
 		{"tmpfs", "/tmp", guarded, "size=16m,mode=1777"},
 	} {
 		if err := unix.Mount(m.kind, m.dir, m.kind, m.flags, m.options); err != nil && !errors.Is(err, unix.EBUSY) {
-			return fmt.Errorf("mount %s: %w", m.dir, err)
+			return fmt.Errorf("cannot mount %s: %w", m.dir, err)
 		}
 	}
 	return unix.Mount("", "/", "", unix.MS_REMOUNT|unix.MS_RDONLY, "")
@@ -59,7 +59,7 @@ func mountKernel() error {
 // no fault.
 func setKernel() {
 	// The kernel gives 4096, and each client takes one.
-	sayFault("kernel", unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: openFiles, Max: openFiles}))
+	sayFault("cannot raise the limit on open files", unix.Setrlimit(unix.RLIMIT_NOFILE, &unix.Rlimit{Cur: openFiles, Max: openFiles}))
 	for _, s := range [][2]string{
 		{"kernel/ctrl-alt-del", "0"},      // it asks us, and does not cut the machine off
 		{"user/max_user_namespaces", "0"}, // nobody here needs one, but most ways from a user to root
@@ -77,7 +77,7 @@ func setKernel() {
 			err = errors.Join(err, f.Close())
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
-			say("kernel: %v", err)
+			say("cannot set a kernel parameter: %v", err)
 		}
 	}
 }
@@ -107,16 +107,18 @@ func mountDisk(ctx context.Context, d *drivers) error {
 	}
 	for d.probe(found); !found(); d.probe(found) {
 		if !retry.Sleep(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("no disk with a partition %q has appeared in %s: is the image on the disk, and does the kernel know its controller?", dataName, diskWait)
+			return fmt.Errorf("no disk with the partition %q appeared within %s. "+
+				"Check that the image was written to the disk and that the disk controller is supported", dataName, diskWait)
 		}
 	}
 	if boot := partition(bootName); boot != "" {
-		sayFault("the boot partition cannot be read", mountBoot(boot))
-		sayFault("the firmware does not take the boot loader into its list", listInFirmware(boot))
+		sayFault("cannot mount the boot partition", mountBoot(boot))
+		sayFault("cannot add the boot loader to the UEFI boot order", listInFirmware(boot))
 	}
 	// The witness syncs what it promises. Times of access would wear the flash.
 	if err := unix.Mount(data, dataDir, "ext4", guarded|unix.MS_NOATIME, "errors=remount-ro"); err != nil {
-		return fmt.Errorf("the data partition %s cannot be mounted: write the image to another disk, and let the witness join under a new name: %w", data, err)
+		return fmt.Errorf("cannot mount the data partition %s. Write the appliance image to another disk. "+
+			"Then join this machine to the witness cluster under a new name. Cause: %w", data, err)
 	}
 	for _, dir := range []string{configDir, logDir} {
 		if err := errors.Join(os.MkdirAll(dir, 0o700), os.Chown(dir, uid, gid)); err != nil {

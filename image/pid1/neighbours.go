@@ -180,7 +180,7 @@ func answers(ctx context.Context, link netlink.Link, own netip.Addr, addresses .
 	}
 	defer n.Close()
 	if n.whoHas(ctx, own, addresses...) == nil {
-		return errors.New("no answer on " + link.Attrs().Name)
+		return errors.New("no response on " + link.Attrs().Name)
 	}
 	return nil
 }

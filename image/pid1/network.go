@@ -65,7 +65,7 @@ func (s *machineSettings) network(ctx context.Context, d *drivers) (netip.Addr, 
 			if len(s.Address) > 0 && !there(nodeFile) {
 				return netip.Addr{}, err
 			}
-			report("address", hw.Trouble{Grave: true, Text: err.Error(), Do: "it keeps asking; give one of the two another address"})
+			report("address", hw.Trouble{Grave: true, Text: err.Error(), Do: "give one of the two machines a different address (this machine keeps retrying)"})
 			said, wait = true, defendEvery // RFC 2131, 3.1
 		}
 		if link == nil && s.uplink.Load() != nil && time.Since(began) > cardTime && s.lacksCard() {
@@ -73,7 +73,7 @@ func (s *machineSettings) network(ctx context.Context, d *drivers) (netip.Addr, 
 		}
 		if !said && time.Since(began) > patience {
 			said, wait = true, time.Second // it may take days
-			say("no network yet, it keeps trying: %v", err)
+			say("the network is not up yet, retrying: %v", err)
 		}
 		d.probe(carded)
 		if !retry.Sleep(ctx, wait) {
@@ -116,7 +116,7 @@ func (s *machineSettings) configure(ctx context.Context, link netlink.Link, with
 		case err == nil:
 			with.Address = append(with.Address, a)
 		case needed.IsValid() && a.Addr() != needed && errors.As(err, new(*conflict)): // that must not cost the vote
-			report("second address", hw.Trouble{Text: err.Error(), Do: "it goes on without that one; set `address`"})
+			report("second address", hw.Trouble{Text: err.Error(), Do: "correct the setting `address`. Until then, the witness runs with its other addresses"})
 			with.Gateway = slices.DeleteFunc(slices.Clone(with.Gateway), func(g netip.Addr) bool { return a.Contains(g) && !a.Contains(needed) })
 		default:
 			return netip.Addr{}, err
@@ -124,7 +124,7 @@ func (s *machineSettings) configure(ctx context.Context, link netlink.Link, with
 	}
 	for _, a := range with.Address {
 		if err := netlink.AddrReplace(link, &netlink.Addr{IPNet: ipNet(a), Flags: unix.IFA_F_NODAD}); err != nil {
-			return netip.Addr{}, fmt.Errorf("address %s: %w", a, err)
+			return netip.Addr{}, fmt.Errorf("cannot assign the address %s: %w", a, err)
 		}
 	}
 	if err := route(link, with.Gateway); err != nil {
@@ -138,7 +138,7 @@ func (s *machineSettings) configure(ctx context.Context, link netlink.Link, with
 func route(link netlink.Link, gateways []netip.Addr) error {
 	for _, g := range gateways {
 		if err := netlink.RouteReplace(&netlink.Route{LinkIndex: link.Attrs().Index, Gw: g.AsSlice()}); err != nil {
-			return fmt.Errorf("gateway %s: %w", g, err)
+			return fmt.Errorf("cannot set the gateway %s: %w", g, err)
 		}
 	}
 	routes, err := netlink.RouteList(link, netlink.FAMILY_ALL)

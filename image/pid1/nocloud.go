@@ -68,7 +68,7 @@ func readCloud(seed fs.FS, name string, into any) error {
 		err = yaml.Unmarshal(raw, into)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("%s of the NoCloud disk: %w", name, err)
+		return fmt.Errorf("cannot read %s from the cloud-init (NoCloud) disk: %w", name, err)
 	}
 	return nil
 }

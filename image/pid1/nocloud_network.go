@@ -77,7 +77,8 @@ func cloudNetwork(seed fs.FS) (map[string]string, error) {
 
 // cards returns those of either version in the form of version 2.
 func (n *networkConfig) cards() (cards []cloudCard, err error) {
-	const unread = "network-config of the NoCloud disk has a %s, which is not read there: write the network below the key quorate of user-data"
+	const unread = "network-config on the cloud-init (NoCloud) disk contains an unsupported entry (%s). " +
+		"Configure the network under the key `quorate` in user-data instead"
 	if len(n.Bonds)+len(n.VLANs)+len(n.Bridges) > 0 {
 		return nil, fmt.Errorf(unread, "bond, VLAN or bridge")
 	}

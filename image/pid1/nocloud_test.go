@@ -44,7 +44,7 @@ config:
 			want:    "map[address:10.0.3.11/24 gateway:10.0.3.1 interface:eth1 name:w3 ntp:a, b]",
 		},
 		"DHCP":         {network: "ethernets: {ens18: {dhcp4: yes, addresses: ['fd00::11/64'], nameservers: {addresses: [10.0.0.53]}}}", want: "map[dns:10.0.0.53]"},
-		"a bond":       {user: "quorate: {name: w3, join: x}", network: "bonds: {bond0: {}}", want: "map[name:w3]", fault: "below the key quorate"},
+		"a bond":       {user: "quorate: {name: w3, join: x}", network: "bonds: {bond0: {}}", want: "map[name:w3]", fault: "under the key `quorate`"},
 		"no netmask":   {network: "config: [{type: physical, subnets: [{type: static, address: 10.0.3.11, netmask: 255.0.255.0}]}]", want: "map[]", fault: "255.0.255.0"},
 		"not readable": {vendor: "a: [", fault: "vendor-data"},
 	} {

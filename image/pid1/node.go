@@ -21,7 +21,7 @@ func copyNode(from, to string) error {
 		return err
 	}
 	if files[nodeName] == nil {
-		return fmt.Errorf("it has no %s", nodeName)
+		return fmt.Errorf("%s is missing", nodeName)
 	}
 	names := slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(name string) bool { return name == nodeName })
 	for _, name := range append(names, nodeName) {
@@ -72,9 +72,9 @@ func isRevised(from, to string) bool {
 
 // nodeOf returns the name of the witness that a configuration is for.
 func nodeOf(config []byte) string {
-	var c struct{ Node string }
+	var c struct{ Name string }
 	if yaml.Unmarshal(config, &c) != nil {
 		return ""
 	}
-	return c.Node
+	return c.Name
 }

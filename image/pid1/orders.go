@@ -54,11 +54,12 @@ func (g *guard) obey(ctx context.Context, order, text string) (string, error) {
 	case order == settings.OrderInstall:
 		return g.install(fmt.Sprintf("%.200s", text))
 	case g.onTrial() && (order == settings.OrderKept || order == settings.OrderChange):
-		return "", errors.New("the version that runs is on trial: wait until it is well")
+		return "", errors.New("the last upgrade may still be rolled back. " +
+			"It becomes permanent when the witness is healthy. Try again then")
 	case order == settings.OrderKept:
 		return "", nil
 	case c == nil:
-		return "", errors.New("this machine is no witness yet")
+		return "", errors.New("this machine is not set up as a witness yet")
 	case order == settings.OrderSettings:
 		answer = c.show()
 	case order == settings.OrderConfirm:
@@ -69,7 +70,7 @@ func (g *guard) obey(ctx context.Context, order, text string) (string, error) {
 			answer, err = c.begin(ctx, change)
 		}
 	default:
-		err = fmt.Errorf("there is no order %.20q of %d bytes", order, len(text))
+		err = fmt.Errorf("unknown or oversized request %.20q (%d bytes)", order, len(text))
 	}
 	if err != nil {
 		return "", err

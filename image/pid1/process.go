@@ -13,6 +13,8 @@ import (
 	"syscall"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/quorate/quorate/internal/usererror"
 )
 
 // The witness runs as a user of its own.
@@ -76,7 +78,7 @@ func launch(input *os.File, env []string, hear func(*os.File), args ...string) (
 	})
 	if err != nil {
 		_ = out.Close()
-		return 0, nil, fmt.Errorf("start %s: %w", args[0], err)
+		return 0, nil, fmt.Errorf("cannot start %s: %w", args[0], err)
 	}
 	go hear(out)
 	c := make(chan unix.WaitStatus, 1)
@@ -92,7 +94,7 @@ type exit struct {
 	said    string // the end of it
 }
 
-func (e *exit) Error() string { return e.program + " ended with " + describe(e.status) }
+func (e *exit) Error() string { return e.program + " exited with " + describe(e.status) }
 
 // refused returns what witnessctl said if a rule forbids what it was to do: then there
 // is no use to try again.
@@ -135,7 +137,7 @@ func call(ctx context.Context, args ...string) error {
 		return nil
 	}
 	<-heard
-	return &exit{args[0] + " " + args[1], status, status.ExitStatus(), strings.Join(said, "\n")}
+	return &exit{args[0] + " " + args[1], status, status.ExitStatus(), usererror.Unfold(strings.Join(said, "\n"))}
 }
 
 func describe(s unix.WaitStatus) string {

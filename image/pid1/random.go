@@ -19,6 +19,6 @@ func gatherRandomness() {
 		}
 	}
 	if took := time.Since(began); took > 5*time.Second {
-		say("this machine had no randomness for %s; if it is a virtual one, give it virtio-rng", took.Round(100*time.Millisecond))
+		say("the kernel needed %s to gather entropy. If this is a virtual machine, add a virtio-rng device", took.Round(100*time.Millisecond))
 	}
 }

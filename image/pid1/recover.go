@@ -42,10 +42,10 @@ func parseRecovery(raw []byte, name string) (*recovery, error) {
 	r, dec := &recovery{}, yaml.NewDecoder(bytes.NewReader(raw))
 	dec.KnownFields(true)
 	if err := dec.Decode(r); err != nil || r.Witness == "" || r.Cluster == "" || len(r.Lost) == 0 {
-		return nil, errors.Join(errors.New("it needs the lines `witness:`, `cluster:` and `i_have_lost:`"), err)
+		return nil, errors.Join(errors.New("the file must contain the keys `witness`, `cluster` and `i_have_lost`"), err)
 	}
 	if r.Witness != name {
-		return nil, fmt.Errorf("it is for %s, and this is %s", r.Witness, name)
+		return nil, fmt.Errorf("the file is for witness %s, but this witness is %s", r.Witness, name)
 	}
 	return r, nil
 }
@@ -55,7 +55,7 @@ func parseRecovery(raw []byte, name string) (*recovery, error) {
 // is tried until it is done, also after a power cut; then those that it names are no members, and it fits no more.
 func recoverAlone(ctx context.Context) {
 	refuse := func(err error) {
-		report("recover", hw.Trouble{Text: recoverName + " changes nothing: " + err.Error(), Do: "if the others are lost for good, write it anew on the partition QUORATE (docs/backup.md)"})
+		report("recover", hw.Trouble{Text: recoverName + " was not applied: " + err.Error(), Do: "if the other witnesses are permanently lost, put a corrected file on the partition QUORATE (docs/guides/backup.md)"})
 	}
 	const order = bootDir + "/" + recoverName
 	if there(order) {
@@ -73,7 +73,7 @@ func recoverAlone(ctx context.Context) {
 	}
 	err := tryRecovery(ctx)
 	for ; err != nil && there(halfWay); err = tryRecovery(ctx) {
-		say("the recovery has begun, and the witness does not start without it; it is tried again in %s: %v", recoverWait, err)
+		say("the witness cannot start until the interrupted recovery is complete, retrying in %s: %v", recoverWait, err)
 		if !retry.Sleep(ctx, recoverWait) {
 			return
 		}
@@ -86,7 +86,7 @@ func recoverAlone(ctx context.Context) {
 	}
 	unix.Sync()
 	if err := os.Remove(recoverFile); err != nil {
-		say("%s: %v", recoverName, err)
+		say("cannot delete %s: %v", recoverName, err)
 	}
 	unix.Sync()
 }
@@ -101,11 +101,11 @@ func tryRecovery(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := trustClock(ctx, r.Clock, "`clock:` in "+recoverName); err != nil {
+	if err := trustClock(ctx, r.Clock, "the key `clock` in "+recoverName); err != nil {
 		return err
 	}
 	lost := strings.Join(r.Lost, ",")
-	say("%s says that %s will never run again", recoverName, lost)
+	say("starting recovery because %s lists these witnesses as permanently lost: %s", recoverName, lost)
 	return lastWords(call(ctx, "/bin/witnessd", "setup", "recover", "--config="+etcDir+"/"+nodeName,
-		"--cluster="+r.Cluster, "--i-have-lost="+lost, "--by="+cmp.Or(r.By, "whoever wrote "+recoverName)))
+		"--cluster="+r.Cluster, "--i-have-lost="+lost, "--by="+cmp.Or(r.By, "the author of "+recoverName)))
 }

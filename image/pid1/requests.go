@@ -40,7 +40,7 @@ func repairArguments(file string, raw []byte, witness string) ([]string, error) 
 	decoder := yaml.NewDecoder(bytes.NewReader(raw))
 	decoder.KnownFields(true)
 	if err := decoder.Decode(&r); err != nil || r.Witness != witness {
-		return nil, errors.Join(fmt.Errorf("it must contain the line `witness: %s`", witness), err)
+		return nil, errors.Join(fmt.Errorf("the file must be valid YAML and contain the line `witness: %s`", witness), err)
 	}
 	args := []string{strings.TrimSuffix(file, ".yaml"), "--config=" + etcDir + "/" + nodeName}
 	switch {
@@ -67,8 +67,8 @@ func runRepairRequests(ctx context.Context) {
 		}
 		if err != nil {
 			report(file, hw.Trouble{
-				Text: file + " was not carried out: " + err.Error(),
-				Do:   "correct the file and put it on the partition QUORATE again (docs/witness-repair.md)",
+				Text: file + " was not applied: " + err.Error(),
+				Do:   "correct the file and put it on the partition QUORATE again (docs/guides/appliance.md)",
 			})
 		}
 	}
@@ -90,7 +90,8 @@ func runRepairRequest(ctx context.Context, file string, raw []byte) error {
 func grantIdentity() {
 	for _, file := range hw.IdentityFiles {
 		if err := os.Chown(file, uid, gid); err != nil && !errors.Is(err, os.ErrNotExist) {
-			say("machine identity: %v", err)
+			say("the witness may not detect that its disk was copied to another machine. "+
+				"The system UUID or serial number cannot be made readable: %v", err)
 		}
 	}
 }

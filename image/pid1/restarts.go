@@ -48,24 +48,24 @@ func (g *guard) recallRestarts(file, news string) {
 	}
 	n, nerr := strconv.Atoi(strings.TrimSpace(string(raw)))
 	if err = errors.Join(err, nerr); err != nil || n < 1 {
-		say("it is not known how often this machine was started again for its witness: %v", err)
+		say("cannot read the count of automatic reboots: %v", err)
 		return
 	}
 	g.restarts.Store(int64(n))
-	sayFault("restarts", os.WriteFile(news, raw, 0o644)) // the witness tells it to the others
+	sayFault("cannot pass the count of automatic reboots to the witness", os.WriteFile(news, raw, 0o644)) // the witness tells it to the others
 }
 
 // sayRestarts tells whoever looks at the console why nothing happens for so long.
 func (g *guard) sayRestarts() {
 	if n := g.restarts.Load(); n > 0 {
-		say("this machine was started again because its witness was not well (%d in a row): the next time it waits for %s", n, g.limit())
+		say("this machine rebooted because the witness was unhealthy (%d in a row). The timeout before the next reboot is %s", n, g.limit())
 	}
 }
 
 // countRestart notes that the watchdog is about to start the machine.
 func (g *guard) countRestart(file string) {
 	g.counted.Store(true)
-	sayFault("this start is not counted", write(file, fmt.Appendln(nil, g.restarts.Load()+1)))
+	sayFault("cannot update the count of automatic reboots", write(file, fmt.Appendln(nil, g.restarts.Load()+1)))
 }
 
 // calm forgets the starts that did not help when the witness was well, without a break, for
@@ -81,12 +81,12 @@ func (g *guard) calm(file, news string) {
 	}
 	for _, name := range []string{file, news} {
 		if err := os.Remove(name); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			say("restarts: %v", err)
+			say("cannot reset the count of automatic reboots: %v", err)
 		}
 	}
 	g.restarts.Store(0)
 	g.counted.Store(false)
-	say("the witness stays well: it is started again as soon as usual, after %s", g.limit())
+	say("the witness is stable again. The timeout before an automatic reboot is back to %s", g.limit())
 }
 
 // restartsNews is where the witness finds the number.

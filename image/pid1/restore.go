@@ -27,14 +27,15 @@ const (
 	restoringFile = dataDir + "/restoring"
 )
 
-var errRestores = errors.New("the backup in the folder restore brings an identity of its own: remove one of the two folders")
+var errRestores = errors.New("the boot partition has both a witness configuration (`quorate` directory) " +
+	"and a backup (`restore` directory). Remove one of them")
 
 // restoreFromBoot restores the backup on the boot partition. If that cannot be, the files stay, and the page says why.
 func (n *newcomer) restoreFromBoot() {
 	s := &machineSettings{Settings: n.known.Load().Settings}
 	files, err := restoreFiles(restoreDir)
 	if s.Name == "" || len(n.told.Load().Faults) > 0 {
-		err = errors.Join(err, fmt.Errorf("it needs a name for this witness in %s, and no fault on the partition", settingsFile))
+		err = errors.Join(err, fmt.Errorf("set `name` in %s, and correct any errors in the files on the boot partition", settingsFile))
 	}
 	for name, raw := range files {
 		err = errors.Join(err, export(filepath.Dir(settings.Restoring), restoring(name), raw))
@@ -44,13 +45,13 @@ func (n *newcomer) restoreFromBoot() {
 		err = n.become(ctx, s)
 		cancel()
 		s.work.Wait()
-		sayFault("network", clearNetwork())
+		sayFault("cannot reset the network configuration", clearNetwork())
 	}
 	_ = os.RemoveAll(settings.Restoring) // the page does it again
 	if errors.As(err, new(*conflict)) {
-		n.giveUp("address", "nothing is restored: "+err.Error())
+		n.giveUp("address", "the backup was not restored: "+err.Error())
 	} else if err != nil {
-		n.giveUp("", "nothing is restored from the folder restore: "+err.Error())
+		n.giveUp("", "the backup in the `restore` directory was not restored: "+err.Error())
 	}
 }
 
@@ -70,11 +71,11 @@ func restoreFiles(dir string) (map[string][]byte, error) {
 			continue
 		}
 		if len(found) != 1 {
-			return nil, fmt.Errorf("it has %d files *%s, and needs one", len(found), ext)
+			return nil, fmt.Errorf("found %d files matching *%s in the `restore` directory, but exactly one is required", len(found), ext)
 		}
 		info, err := os.Stat(found[0])
 		if limit := settings.RestoreLimits[name]; err == nil && info.Size() > limit {
-			return nil, fmt.Errorf("%s is longer than the %d bytes that an appliance takes", info.Name(), limit)
+			return nil, fmt.Errorf("%s is larger than the appliance's limit of %d bytes", info.Name(), limit)
 		}
 		if files[name], err = os.ReadFile(found[0]); err != nil {
 			return nil, err
@@ -100,16 +101,17 @@ func (s *machineSettings) restore(ctx context.Context, address netip.Addr) error
 	defer os.RemoveAll(settings.Restoring)
 	defer os.RemoveAll(settings.Founded)
 	if there(logDir, "raft") {
-		return errors.New("this machine has the log of a witness; with a file factory-reset on its partition it forgets that")
+		return errors.New("this machine already has the Raft log of a witness. " +
+			"To erase it, put a file named factory-reset on the boot partition (QUORATE)")
 	}
 	now, _ := readOwn(filepath.Dir(settings.Restoring), restoring(settings.ClockFile)) // most need none
-	if err := trustClock(ctx, string(now), "a file restore/"+settings.ClockFile); err != nil {
+	if err := trustClock(ctx, string(now), "the file restore/"+settings.ClockFile); err != nil {
 		return err
 	}
 	if err := errors.Join(os.RemoveAll(settings.Founded), write(restoringFile, nil)); err != nil {
 		return err
 	}
-	say("restores a backup as %s", s.Name)
+	say("restoring the backup as witness %s", s.Name)
 	err := call(ctx, "/bin/witnessd", "setup", "restore", "--name="+s.Name, "--address="+address.String(), "--site="+s.Site)
 	if unix.Sync(); err == nil {
 		err = copyNode(settings.Founded, configDir)
@@ -136,7 +138,7 @@ func undoRestore() error {
 		return nil
 	}
 	if err := errors.Join(os.RemoveAll(logDir), os.Mkdir(logDir, 0o700), os.Chown(logDir, uid, gid), forgetAttempt(configDir)); err != nil {
-		return fmt.Errorf("half a restore cannot be removed: %w", err)
+		return fmt.Errorf("cannot remove the data of an incomplete restore: %w", err)
 	}
 	unix.Sync()
 	return os.Remove(restoringFile)
@@ -150,11 +152,12 @@ func endRestore() {
 	if there(restoringFile) && there(restoreDir) {
 		gone = append(gone, restoreDir)
 	} else if len(keys) > 0 {
-		say("this machine is a witness, so nothing is restored: the key in the folder restore is removed")
+		say("the backup is not restored because this machine is already a witness. " +
+			"Deleting the backup key from the `restore` directory")
 	}
 	if len(gone) > 0 {
 		if err := errors.Join(writable(bootDir, func() error { return shred(keys) }), removeBoot(gone)); err != nil {
-			report("restore", hw.Trouble{Grave: true, Text: "the key of a backup may still be on its partition QUORATE: " + err.Error(), Do: "remove the folder restore there"})
+			report("restore", hw.Trouble{Grave: true, Text: "a backup key may still be on the partition QUORATE: " + err.Error(), Do: "delete the `restore` directory from that partition, because anyone with the key can decrypt your backups"})
 			return
 		}
 	}
@@ -200,20 +203,21 @@ func trustClock(ctx context.Context, given, where string) error {
 	}
 	if given == "" {
 		if guessed.Load() {
-			return fmt.Errorf("this machine does not know the time, from which all epochs go on: name a time server with `ntp`, or give the time with %s", where)
+			return fmt.Errorf("this machine does not know the time. A restore or recovery requires the correct time. "+
+				"Set a time server with `ntp`, or provide the current time in %s", where)
 		}
 		return nil
 	}
 	now, err := time.Parse(time.RFC3339, given)
 	if err != nil {
-		return fmt.Errorf("%s needs a time such as 2026-12-24T18:00:00Z", where)
+		return fmt.Errorf("%s must contain a time such as 2026-12-24T18:00:00Z", where)
 	}
 	if guessed.Load() && now.Before(earliest()) {
-		return fmt.Errorf("%s says %s, when this version was not made yet: write the time of now", where, given)
+		return fmt.Errorf("%s contains %s, which is before the build date of this Quorate version. Provide the current time", where, given)
 	}
 	if time.Until(now) <= 0 {
 		return nil
 	}
-	say("no time server answers: the clock is set to %s, as it was told", now.UTC().Format(time.DateTime))
+	say("no time server responds. Setting the clock to the provided time %s", now.UTC().Format(time.DateTime))
 	return setClock(now)
 }

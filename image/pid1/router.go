@@ -21,7 +21,7 @@ type router struct {
 	dns            []netip.Addr   // RFC 8106
 }
 
-var errRouter = errors.New("that is no word of a router")
+var errRouter = errors.New("invalid IPv6 router advertisement")
 
 // parseRouter reads a Router Advertisement. card is where it came from.
 func parseRouter(b []byte, card string) (*router, error) {

@@ -75,7 +75,7 @@ func (r *running) use(next *settings.Settings, address netip.Addr) {
 	r.endNetwork = background(r.ctx, func(ctx context.Context) {
 		err := s.attend(ctx, r.drivers, r.guard.lamp.cutOff, func(address netip.Addr) {
 			say("%s has the address %s", s.hostname(), address)
-			sayFault("the next start takes longer", write(heldFile, []byte(address.String())))
+			sayFault("cannot save the address, so the next boot will take longer", write(heldFile, []byte(address.String())))
 			s.keepTime(ctx)
 			isUp()
 		})
@@ -94,12 +94,12 @@ func (r *running) rewire(clear bool, address netip.Addr) {
 	r.endWitness()
 	r.guard.well.Store(0) // a new start does not help one that waits for a network
 	if clear {
-		sayFault("network", clearNetwork())
+		sayFault("cannot reset the network configuration", clearNetwork())
 	}
 	if raw, _ := readOwn(configDir, nodeName); address.IsValid() && address != listenOf(raw) {
-		say("the witness moves from %s to %s", listenOf(raw), address)
+		say("changing the address of the witness from %s to %s", listenOf(raw), address)
 		if err := export(configDir, nodeName, readdress(raw, listenOf(raw), address)); err != nil {
-			say("%s: %v", nodeName, err)
+			say("cannot write the new address to %s: %v", nodeName, err)
 		}
 	}
 	up := make(chan struct{})
@@ -154,7 +154,7 @@ func (r *running) free(ctx context.Context, next *settings.Settings) error {
 	for _, p := range next.Address {
 		if !now.Has(p.Addr()) {
 			if err := r.set.acquire(ctx, now.link, p, nil); err != nil {
-				return fmt.Errorf("address: %w; take another one", err)
+				return fmt.Errorf("address: %w. Choose another address", err)
 			}
 		}
 	}
@@ -164,7 +164,7 @@ func (r *running) free(ctx context.Context, next *settings.Settings) error {
 func (r *running) works(ctx context.Context, before *settings.Settings) error {
 	s, now := r.set, r.set.uplink.Load()
 	if now == nil {
-		return errors.New("the network does not come up")
+		return errors.New("the network did not come up")
 	}
 	var faults settings.Faults
 	check := func(setting string, try func() error) {
@@ -212,5 +212,5 @@ func resolves(servers []netip.Addr) error {
 			return nil
 		}
 	}
-	return errors.New("none answers")
+	return errors.New("no DNS server responds")
 }

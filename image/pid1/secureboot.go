@@ -8,10 +8,10 @@ import "github.com/quorate/quorate/hw"
 func sayFirmware() {
 	switch hw.Root("/").SecureBoot() {
 	case hw.SecureBootOn:
-		say("Secure Boot is on: this machine starts only what the owner of its keys has signed")
+		say("Secure Boot is on. This machine boots only software signed with an enrolled key")
 	case hw.SecureBootSetup:
-		say("Secure Boot is off, and the firmware waits for keys: whoever can write to the disk can start anything")
+		say("Secure Boot is off, and the firmware is in setup mode. Anyone who can write to the disk can boot any software")
 	case hw.SecureBootOff:
-		say("Secure Boot is off: whoever can write to the disk can start anything")
+		say("Secure Boot is off. Anyone who can write to the disk can boot any software")
 	}
 }

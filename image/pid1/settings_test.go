@@ -108,7 +108,7 @@ func TestFaults(t *testing.T) {
 // TestPorts opens what a configuration listens on, and nothing else.
 func TestPorts(t *testing.T) {
 	got, err := ports([]byte(`
-node: w1
+name: w1
 peer: {listen: "10.0.2.15:7400", advertise: "10.0.2.15:9999", gossip: "10.0.2.15:7401"}
 http: {listen: "10.0.2.15:8080"}
 dns: {listen: "10.0.2.15:53"}

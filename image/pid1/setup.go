@@ -33,7 +33,7 @@ const (
 	pageTime = 15 * time.Second // for the page to say good-bye
 )
 
-var errNoNetwork = fmt.Errorf("the network does not come up within %s with these settings", takeTime)
+var errNoNetwork = fmt.Errorf("the network did not come up within %s with these settings", takeTime)
 
 // newcomer is this machine while it is no witness yet: the page tells it who it is.
 type newcomer struct {
@@ -53,7 +53,7 @@ type newcomer struct {
 func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.Known, d *drivers) (*machineSettings, error) {
 	if there(nodeFile) {
 		if len(told.Faults) > 0 {
-			report("file", hw.Trouble{Text: "what is on its partition QUORATE was not taken: " + settings.Line(told.Faults), Do: "mend or remove it there"})
+			report("file", hw.Trouble{Text: "files on the partition QUORATE were not applied: " + settings.Line(told.Faults), Do: "correct or delete the files on that partition"})
 		}
 		return s, nil
 	}
@@ -69,7 +69,8 @@ func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.Kno
 			return s, nil
 		}
 	}
-	say("this machine is no witness yet: its screen shows how to set it up with a browser. A file %s on its boot partition (QUORATE) does it, too", settingsFile)
+	say("this machine is not set up yet. Open the setup page shown on the console in a browser, "+
+		"or put a file %s on the boot partition (QUORATE)", settingsFile)
 	g.proven.Store(true) // a new version can do no more here
 	l, err := net.ListenUnix("unix", &net.UnixAddr{Name: settings.SetupSocket, Net: "unix"})
 	if err != nil {
@@ -85,7 +86,7 @@ func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.Kno
 		if err := n.page(); ctx.Err() != nil {
 			return s, ctx.Err()
 		} else if n.taken.Load() == nil {
-			say("the set-up page has ended, and starts again: %v", err)
+			say("the setup page stopped and will be restarted: %v", err)
 			retry.Sleep(ctx, joinWait)
 		}
 	}
@@ -95,7 +96,7 @@ func (g *guard) setUp(ctx context.Context, s *machineSettings, told settings.Kno
 			say("%v", err)
 		}
 	}
-	sayFault("network", clearNetwork())
+	sayFault("cannot reset the network configuration", clearNetwork())
 	return s, errors.Join(os.RemoveAll(settings.Founded), closeFirewall(), unix.Sethostname([]byte(s.hostname())))
 }
 
@@ -134,7 +135,7 @@ func (n *newcomer) order(order, text string) (string, error) {
 		defer n.turn.Unlock()
 		return "", n.take(text)
 	}
-	return "", fmt.Errorf("there is no order %q", order)
+	return "", fmt.Errorf("unknown request %q", order)
 }
 
 // connect brings up the network that is known, in the background: a cable may come any
@@ -188,7 +189,7 @@ func (n *newcomer) take(text string) error {
 		time.AfterFunc(pageTime, n.over)
 		return nil
 	}
-	say("it did not become a witness: %v", err)
+	say("setup failed: %v", err)
 	if before != nil {
 		err = errors.Join(err, write(kept, before))
 	} else if rerr := os.Remove(kept); !errors.Is(rerr, fs.ErrNotExist) {
@@ -223,7 +224,7 @@ func (n *newcomer) become(ctx context.Context, s *machineSettings) error {
 		return err
 	}
 	s.Join = "" // it was good for once
-	sayFault("a token that is used up stays on the disk", s.keep())
+	sayFault("cannot delete the used join token from the disk", s.keep())
 	return nil
 }
 

@@ -40,9 +40,9 @@ func (g *guard) supervise(ctx context.Context) error {
 	go g.listen(signs, well)
 	recoverAlone(ctx)
 	runRepairRequests(ctx)
-	sayFault("corosync is not served", serveQnetd())
+	sayFault("cannot enable the corosync quorum device (qnetd)", serveQnetd())
 	for wait := time.Second; ctx.Err() == nil; wait = retry.Backoff(wait, 30*time.Second) {
-		sayFault("firewall", openFirewall())
+		sayFault("cannot open the witness ports in the firewall", openFirewall())
 		began := time.Now()
 		err := watch(ctx, well)
 		say("witnessd: %v", err)
@@ -106,21 +106,21 @@ func watch(ctx context.Context, well <-chan struct{}) error {
 	for {
 		select {
 		case status := <-ended:
-			return fmt.Errorf("it has ended with %s", describe(status))
+			return fmt.Errorf("the process exited with %s", describe(status))
 		case <-well:
 			limit.Reset(silence)
 		case <-limit.C:
 			_ = unix.Kill(pid, unix.SIGABRT) // its log shows where it hangs
-			return cmp.Or(stop(pid, ended), errors.New("it hung, and was ended"))
+			return cmp.Or(stop(pid, ended), errors.New("the process was killed because it stopped reporting that it is healthy"))
 		case <-ctx.Done():
 			_ = unix.Kill(pid, unix.SIGTERM)
-			return cmp.Or(stop(pid, ended), errors.New("it was told to end"))
+			return cmp.Or(stop(pid, ended), errors.New("the process was stopped on request"))
 		}
 	}
 }
 
 // errStuck is the state of a process that waits for a disk which does not answer.
-var errStuck = errors.New("it cannot even be killed: only a new start of the machine helps")
+var errStuck = errors.New("the process cannot be killed, probably because the disk hangs. The machine must reboot")
 
 // stop waits for a process that was told to end, and kills it if it does not.
 func stop(pid int, ended <-chan unix.WaitStatus) error {

@@ -53,20 +53,21 @@ func (g *guard) onTrial() bool { return !g.kept.Load() && g.loader.trial() != ""
 func (g *guard) trial(ctx context.Context, file string, restart func()) {
 	g.trying.Store(true)
 	defer g.trying.Store(false)
-	say("this version is on trial: %s", path.Base(file))
+	say("this version is on trial (%s). It will be rolled back unless the witness becomes healthy", path.Base(file))
 	for retry.Sleep(ctx, time.Second) {
 		if g.proven.Load() {
 			if err := g.loader.keep(); err != nil {
-				say("this version is well, but cannot be kept for good: %v", err)
+				say("the new version is healthy but cannot be made the default: %v", err)
 				return
 			}
-			say("this version is well, and is kept")
-			sayFault("the log does not hear that this version is kept", recall(g.loader, update.Number(version), false))
+			say("the new version is healthy and is now the default")
+			sayFault("cannot record the successful upgrade for the event log", recall(g.loader, update.Number(version), false))
 			g.kept.Store(true)
 			return
 		}
 		if time.Since(g.boot) > trialTime {
-			say("this version does not become well: the machine starts again, in the end with the old one")
+			say("the new version did not become healthy in time. Rebooting. " +
+				"If the new version has used up its boot attempts, the previous version starts")
 			restart()
 			return
 		}

@@ -28,14 +28,14 @@ func report(subject string, t hw.Trouble) {
 	if troubles.now[subject] = t; t.Text == "" {
 		delete(troubles.now, subject)
 	} else {
-		say("%s: %s", t.Text, t.Do)
+		say("%s. Next step: %s", t.Text, t.Do)
 	}
 	var all []byte
 	for _, subject := range slices.Sorted(maps.Keys(troubles.now)) {
 		all = append(all, troubles.now[subject].Line()...)
 	}
 	const file = "/" + hw.TroublesFile
-	sayFault("the witness does not hear of that", atomicfile.Write(file, all, 0o644))
+	sayFault("cannot pass the list of appliance problems to the witness, so `witnessctl status` may not show them", atomicfile.Write(file, all, 0o644))
 }
 
 func resolve(subject string) { report(subject, hw.Trouble{}) }

@@ -116,7 +116,7 @@ func (t *tryboot) trial() string {
 func (t *tryboot) keep() error {
 	runs, _ := t.where()
 	if runs == 0 {
-		return errors.New("no partition of the card has this version")
+		return errors.New("the running version was not found on any partition of the SD card")
 	}
 	return writable(t.dir, func() error { return t.start(runs) })
 }
@@ -137,14 +137,15 @@ func (t *tryboot) start(part int) error {
 func (t *tryboot) stage(running, _ string, from source) error {
 	runs, first := t.where()
 	if runs == 0 || runs != first {
-		return fmt.Errorf("version %s runs, but the card starts another one by itself, so it is not clear what to go back to: write the card anew", running)
+		return fmt.Errorf("cannot upgrade, because a rollback would be impossible. The SD card does not boot the running version %s by default. "+
+			"Write the appliance image to the SD card again", running)
 	}
 	f, err := t.open(systemA + systemB - runs)
 	if err != nil {
 		return err
 	}
 	if err := errors.Join(writeSystem(f, from), f.Close()); err != nil {
-		return fmt.Errorf("the new version is not on the card: %w", err)
+		return fmt.Errorf("cannot write the new version to the SD card: %w", err)
 	}
 	t.tries.Store(true)
 	return nil
@@ -169,7 +170,7 @@ func writeSystem(to storage, from source) error {
 		return err
 	}
 	if err := from.check(io.NewSectionReader(headed{to, first}, 0, int64(len(first))+n)); err != nil {
-		return fmt.Errorf("it reads back as something else: %w", err)
+		return fmt.Errorf("verification after writing failed: %w", err)
 	}
 	if _, err := to.WriteAt(first, 0); err != nil {
 		return err
@@ -177,7 +178,7 @@ func writeSystem(to storage, from source) error {
 	back := make([]byte, len(first))
 	err = to.Sync()
 	if _, rerr := to.ReadAt(back, 0); err == nil && !bytes.Equal(back, first) {
-		err = errors.Join(errors.New("its first sector reads back as something else"), rerr)
+		err = errors.Join(errors.New("verification of the first sector failed after writing"), rerr)
 	}
 	return err
 }

@@ -36,12 +36,12 @@ func (g *guard) install(by string) (string, error) {
 	n.Step = update.Installed
 	if err != nil {
 		n.Step, n.Reason = update.Refused, err.Error()
-		say("an update is refused: %v", err)
+		say("the update was not installed: %v", err)
 	} else {
-		say("version %s is installed: the machine starts it", n.Version)
+		say("version %s is installed. The machine will reboot into it", n.Version)
 	}
 	if terr := tell(n); terr != nil {
-		say("the log does not hear of version %s: %v", n.Version, terr)
+		say("cannot record the update to version %s for the event log: %v", n.Version, terr)
 	}
 	return n.Version, err
 }
@@ -49,11 +49,12 @@ func (g *guard) install(by string) (string, error) {
 // put checks the update and writes it to the boot partition.
 func (g *guard) put(n *update.Note) error {
 	if g.onTrial() {
-		return errors.New("the version that runs is on trial itself: wait until it is well")
+		return errors.New("the last upgrade may still be rolled back. " +
+			"It becomes permanent when the witness is healthy. Try again then")
 	}
 	key, err := os.ReadFile(updateKey)
 	if err != nil {
-		return errors.New("this image was built without a key, so it takes no updates over the network")
+		return errors.New("this appliance cannot be updated over the network because its image was built without a signing key")
 	}
 	f, err := os.Open(updateFile)
 	if err != nil {
@@ -75,10 +76,11 @@ func (g *guard) put(n *update.Note) error {
 	}
 	n.Version, n.Key = r.Version, update.KeyID(key)
 	if r.Arch != runtime.GOARCH || r.Variant != g.loader.variant() {
-		return fmt.Errorf("it is for %s, this machine has %s", kind(r.Arch, r.Variant), kind(runtime.GOARCH, g.loader.variant()))
+		return fmt.Errorf("the update is for %s, but this machine is %s", kind(r.Arch, r.Variant), kind(runtime.GOARCH, g.loader.variant()))
 	}
 	if !update.Newer(r.Version, n.Before) {
-		return fmt.Errorf("it is version %s, and this machine runs %s already: an older one may have faults that are known to everybody", r.Version, n.Before)
+		return fmt.Errorf("the update (version %s) is not newer than version %s, which this machine already runs. "+
+			"Downgrades are not allowed because older versions may have known vulnerabilities", r.Version, n.Before)
 	}
 	if firmware := hw.Root("/"); firmware.SecureBoot() == hw.SecureBootOn {
 		if err := update.Bootable(efi, firmware.MayStart()); err != nil {
@@ -111,7 +113,8 @@ func stage(dir, running, version string, efi source) error {
 		return ours && update.Number(name) == running // a person may have named it after the tag
 	}
 	if !slices.ContainsFunc(files, runs) {
-		return fmt.Errorf("the boot partition has no quorate-%s.efi, so it is not clear what to go back to: give the file of the version that runs this name", running)
+		return fmt.Errorf("cannot upgrade, because a rollback would be impossible. The boot partition has no file quorate-%s.efi. "+
+			"Find the .efi file of the running version, and give it that name", running)
 	}
 	for _, f := range files {
 		if !runs(f) {
@@ -123,7 +126,7 @@ func stage(dir, running, version string, efi source) error {
 	name := filepath.Join(dir, "quorate-"+version+tries+".efi")
 	part := filepath.Join(dir, unfinished)
 	if err := writeChecked(part, efi); err != nil {
-		return errors.Join(fmt.Errorf("the new version is not on the disk: %w", err), os.Remove(part))
+		return errors.Join(fmt.Errorf("cannot write the new version to the disk: %w", err), os.Remove(part))
 	}
 	return rename(part, name)
 }
@@ -158,7 +161,7 @@ func (o offered) check(copied *io.SectionReader) error {
 		return err
 	}
 	if r, err := update.Read(copied); err != nil || r != o.release {
-		return errors.Join(fmt.Errorf("it is version %s now, and was %s", r.Version, o.release.Version), err)
+		return errors.Join(fmt.Errorf("the update that was written to the disk reads back as version %s instead of %s", r.Version, o.release.Version), err)
 	}
 	return nil
 }
@@ -184,7 +187,7 @@ func writeChecked(name string, from source) error {
 		return err
 	}
 	if err := from.check(io.NewSectionReader(back, 0, info.Size())); err != nil {
-		return fmt.Errorf("%s reads back as something else: %w", path.Base(name), err)
+		return fmt.Errorf("verification of %s failed after writing: %w", path.Base(name), err)
 	}
 	return nil
 }

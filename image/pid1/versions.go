@@ -35,7 +35,7 @@ func readPast() (p past) {
 		err = yaml.Unmarshal(raw, &p)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		say("what this machine knew of its versions is lost: %v", err)
+		say("cannot read the version history of this machine: %v", err)
 	}
 	return p
 }
@@ -88,7 +88,7 @@ func tell(n update.Note) error {
 	}
 	waiting, err := filepath.Glob(filepath.Join(logDir, newsFolder, "*.yaml"))
 	if err != nil || len(waiting) >= mostNews {
-		return errors.Join(fmt.Errorf("%d news wait for the log already", len(waiting)), err)
+		return errors.Join(fmt.Errorf("the event was not queued. %d earlier events are still waiting to be written to the Raft log", len(waiting)), err)
 	}
 	number := 0
 	if len(waiting) > 0 { // the names are in order

@@ -52,7 +52,8 @@ func Make(dir, owner string, trust []*x509.Certificate) error {
 	}
 	for _, name := range names {
 		if _, err := os.Stat(filepath.Join(dir, name+".key")); !errors.Is(err, fs.ErrNotExist) {
-			return errors.Join(fmt.Errorf("%s has keys already: machines that know them start nothing else, so they are not replaced", dir), err)
+			return errors.Join(fmt.Errorf("%s already contains keys. They are not overwritten, because machines that trust the old keys would not boot images "+
+				"that are signed with new keys. Use another directory", dir), err)
 		}
 	}
 	id := make([]byte, util.SizeofEFIGUID)
@@ -71,7 +72,7 @@ func Make(dir, owner string, trust []*x509.Certificate) error {
 		}
 		for _, c := range certs {
 			if err := list.Append(signature.CERT_X509_GUID, *util.BytesToGUID(id), c.Raw); err != nil {
-				return fmt.Errorf("certificate of %s: %w", c.Subject, err)
+				return fmt.Errorf("cannot add the certificate of %s: %w", c.Subject, err)
 			}
 		}
 		_, signed, err := signature.SignEFIVariable(variables[name], list, above.key, above.cert)

@@ -38,23 +38,23 @@ func Load(dir string) (*Signer, error) {
 	}
 	key, cert := read("db.key"), read("db.crt")
 	if err := errors.Join(faults...); err != nil {
-		return nil, fmt.Errorf("%w\n`mkimage keys` makes the keys of Secure Boot", err)
+		return nil, fmt.Errorf("cannot read the Secure Boot keys. Create them with `mkimage keys`: %w", err)
 	}
 	block, _ := pem.Decode(key)
 	if block == nil {
-		return nil, fmt.Errorf("%s has no key in PEM in db.key", dir)
+		return nil, fmt.Errorf("db.key in %s is not a PEM key", dir)
 	}
 	private, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
-		return nil, fmt.Errorf("db.key: %w", err)
+		return nil, fmt.Errorf("cannot parse db.key: %w", err)
 	}
 	if s.cert, err = Certificate(cert); err != nil {
-		return nil, fmt.Errorf("db.crt: %w", err)
+		return nil, fmt.Errorf("cannot parse db.crt: %w", err)
 	}
 	signer, ok := private.(crypto.Signer)
 	public, fits := s.cert.PublicKey.(interface{ Equal(crypto.PublicKey) bool })
 	if !ok || !fits || !public.Equal(signer.Public()) {
-		return nil, fmt.Errorf("db.crt in %s is not the certificate of db.key", dir)
+		return nil, fmt.Errorf("db.crt in %s does not match db.key", dir)
 	}
 	s.key = signer
 	return s, nil
@@ -65,10 +65,10 @@ func Load(dir string) (*Signer, error) {
 func (s *Signer) Sign(efi []byte) ([]byte, error) {
 	program, err := authenticode.Parse(bytes.NewReader(efi))
 	if err != nil {
-		return nil, fmt.Errorf("sign for Secure Boot: %w", err)
+		return nil, fmt.Errorf("cannot sign the program for Secure Boot: %w", err)
 	}
 	if _, err := program.Sign(s.key, s.cert, pkcs7.NoAttr()); err != nil {
-		return nil, fmt.Errorf("sign for Secure Boot: %w", err)
+		return nil, fmt.Errorf("cannot sign the program for Secure Boot: %w", err)
 	}
 	return program.Bytes(), nil
 }

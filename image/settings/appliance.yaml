@@ -1,37 +1,37 @@
-# Settings of this Quorate witness.
+# Settings for this Quorate witness.
 #
-# You can leave this file alone: the machine then shows an address and a code on its
-# screen, and you set it up with a browser.
+# Editing this file is optional. If you leave it unchanged, the console shows a URL and a
+# setup code, and you set up the witness in a browser.
 #
-# Or take the # away before the lines that you need, and write your own values. The machine
-# reads the file when it starts, and removes it. If something is wrong in it, the file
-# stays, and screen and page say what. What you do not name stays as it is.
+# Otherwise, uncomment the lines that you need and enter your own values. The machine applies
+# the file at boot and then deletes it. If the file has errors, it is kept, and the console and
+# the setup page show the errors. Settings that you omit keep their current values.
 
-# What it is called, for its whole life, and where it stands.
+# The name of the witness, which cannot be changed later, and its site.
 #name: w2
 #site: south
 
-# The token that `witnessctl member invite` has printed. It is good for one hour.
+# The join token from `witnessctl witness invite`. By default, it expires after one hour.
 #join: TOKEN
 
-# A fixed address, with the length of its network. Without these three, DHCP tells them:
-# reserve the address there.
+# A static address with its prefix length, the gateway and the DNS servers. The default is DHCP.
+# If you use DHCP, reserve the address in the DHCP server.
 #address: 10.0.2.11/24
 #gateway: 10.0.2.1
 #dns: 10.0.2.1, 10.0.2.2
 
-# Time servers. Without them: those of DHCP, or pool.ntp.org.
+# NTP servers. The default is the servers from DHCP, or else pool.ntp.org.
 #ntp: ntp1.example.org, ntp2.example.org
 
-# The network port, by name or MAC address. Without it: whichever has a cable.
+# The network interface, by name or MAC address. The default is the first interface with a link.
 #interface: eth0
-# Or two ports, of which one waits for the other to fail.
+# Alternatively, two interfaces in an active-backup bond.
 #bond: eth0, eth1
-# The number of a tagged network.
+# The VLAN ID, if the network is tagged.
 #vlan: 30
 
-# A syslog server that gets all that the screen shows.
+# A syslog server that receives the console output.
 #syslog: udp 10.0.1.5
 
-# How long the witness may be unwell until the machine starts again.
-#patience: 5m
+# How long the witness can be unhealthy before the machine reboots.
+#unhealthy_timeout: 5m

@@ -24,23 +24,24 @@ var collectorPorts = map[string]string{"udp": "514", "tcp": "514", "tls": "6514"
 func ParseCollector(text string) (*Collector, error) {
 	words := strings.Fields(text)
 	if len(words) < 2 || collectorPorts[words[0]] == "" {
-		return nil, errors.New("write udp, tcp or tls, and the address: udp 10.0.1.5")
+		return nil, errors.New("specify the protocol (udp, tcp or tls) and the address, for example `udp 10.0.1.5`")
 	}
 	c := &Collector{Protocol: words[0], Address: words[1]}
 	if host, port, err := net.SplitHostPort(c.Address); err != nil {
 		c.Address = net.JoinHostPort(strings.Trim(c.Address, "[]"), collectorPorts[c.Protocol])
 	} else if host == "" || port == "" {
-		return nil, fmt.Errorf("%q is no address; write it as 10.0.1.5:514", words[1])
+		return nil, fmt.Errorf("%q is not a valid address. Use a form such as 10.0.1.5:514", words[1])
 	}
 	if c.Protocol != "tls" {
 		if len(words) > 2 {
-			return nil, fmt.Errorf("%q is too much: only tls knows a certificate", strings.Join(words[2:], " "))
+			return nil, fmt.Errorf("unexpected %q after the address. Only tls accepts a certificate fingerprint", strings.Join(words[2:], " "))
 		}
 		return c, nil
 	}
 	sum, err := hex.DecodeString(strings.ReplaceAll(strings.Join(words[2:], ""), ":", ""))
 	if err != nil || len(sum) != sha256.Size {
-		return nil, errors.New("tls needs the SHA-256 of the collector's certificate behind the address; `openssl x509 -noout -fingerprint -sha256 -in FILE` prints it")
+		return nil, errors.New("tls requires the SHA-256 fingerprint of the syslog server's certificate after the address. " +
+			"Print it with `openssl x509 -noout -fingerprint -sha256 -in FILE`")
 	}
 	copy(c.Certificate[:], sum)
 	return c, nil

@@ -39,7 +39,7 @@ func texts(mapping *yaml.Node) (map[string]string, error) {
 	for pair := range slices.Chunk(mapping.Content, 2) {
 		name, items := pair[0].Value, pair[1:]
 		if _, twice := out[name]; twice {
-			faults = append(faults, Fault{name, "it is there twice"})
+			faults = append(faults, Fault{name, "this setting appears twice"})
 		}
 		if pair[1].Kind == yaml.SequenceNode {
 			items = pair[1].Content
@@ -47,7 +47,7 @@ func texts(mapping *yaml.Node) (map[string]string, error) {
 		var parts []string
 		for _, item := range items {
 			if item.Kind != yaml.ScalarNode {
-				faults = append(faults, Fault{name, "write one value behind it, or several with commas"})
+				faults = append(faults, Fault{name, "must be a single value, or several values separated by commas"})
 			}
 			parts = append(parts, item.Value)
 		}
@@ -101,7 +101,7 @@ func (s *Settings) Has(a netip.Addr) bool {
 }
 
 // Names are all settings, in the order in which they are shown.
-var Names = []string{"name", "site", "join", "address", "gateway", "dns", "ntp", "interface", "bond", "vlan", "syslog", "patience"}
+var Names = []string{"name", "site", "join", "address", "gateway", "dns", "ntp", "interface", "bond", "vlan", "syslog", "unhealthy_timeout"}
 
 // Wiring are the settings with which a witness is away for a moment.
 var Wiring = []string{"address", "interface", "bond", "vlan"}
@@ -118,7 +118,7 @@ func (s *Settings) Diff(next *Settings) string {
 	var parts []string
 	for _, name := range Names {
 		if name != "join" && before[name] != after[name] {
-			parts = append(parts, fmt.Sprintf("%s %s instead of %s", name, cmp.Or(after[name], "the default"), cmp.Or(before[name], "the default")))
+			parts = append(parts, fmt.Sprintf("%s %s (was %s)", name, cmp.Or(after[name], "unset"), cmp.Or(before[name], "unset")))
 		}
 	}
 	return strings.Join(parts, "; ")

@@ -10,21 +10,21 @@ import (
 
 // TestMerge: a file that named a time server took the fixed address away.
 func TestMerge(t *testing.T) {
-	before, err := Parse([]byte("{name: w2, address: 10.0.2.12/24, gateway: 10.0.2.1, vlan: 7, patience: 2m}"))
+	before, err := Parse([]byte("{name: w2, address: 10.0.2.12/24, gateway: 10.0.2.1, vlan: 7, unhealthy_timeout: 2m}"))
 	must.NoError(t, err)
 	for file, want := range map[string]string{
 		string(Template):          "",
-		"\ufeffntp: [a, b]\r\n":   "ntp a, b instead of the default",
-		"gateway: 10.0.2.2":       "gateway 10.0.2.2 instead of 10.0.2.1",
-		"vlan:":                   "vlan the default instead of 7",
-		"address:":                "address the default instead of 10.0.2.12/24; gateway the default instead of 10.0.2.1",
-		"address: 10.0.3.12/24":   "gateway: 10.0.2.1 lies in no network of address, so it cannot be reached",
-		"address: 10.0.2.255/24":  "address: 10.0.2.255 is no address of a single machine in a network",
-		"address: 10.0.2.1/24":    "gateway: 10.0.2.1 is the address of this machine; write that of the router",
-		"address: 10.0.2.21":      `address: "10.0.2.21" is not an address with its network, such as 10.0.2.11/24`,
-		"npt:":                    "npt: there is no such setting",
-		"ntp: a\nntp: b":          "ntp: it is there twice",
-		"address: {ip: 10.0.2.3}": "address: write one value behind it, or several with commas",
+		"\ufeffntp: [a, b]\r\n":   "ntp a, b (was unset)",
+		"gateway: 10.0.2.2":       "gateway 10.0.2.2 (was 10.0.2.1)",
+		"vlan:":                   "vlan unset (was 7)",
+		"address:":                "address unset (was 10.0.2.12/24); gateway unset (was 10.0.2.1)",
+		"address: 10.0.3.12/24":   "gateway: 10.0.2.1 is unreachable because it is outside the subnet of `address`",
+		"address: 10.0.2.255/24":  "address: 10.0.2.255 is not a valid host address",
+		"address: 10.0.2.1/24":    "gateway: 10.0.2.1 is the address of this machine. Use the address of the router",
+		"address: 10.0.2.21":      `address: "10.0.2.21" is not an address with a prefix length, such as 10.0.2.11/24`,
+		"npt:":                    "npt: unknown setting",
+		"ntp: a\nntp: b":          "ntp: this setting appears twice",
+		"address: {ip: 10.0.2.3}": "address: must be a single value, or several values separated by commas",
 	} {
 		named, err := Read([]byte(file))
 		next := before
@@ -44,7 +44,7 @@ func TestTemplate(t *testing.T) {
 		t.Fatalf("%v, %v", named, err)
 	}
 	_, err = new(Settings).Merge(named)
-	if f := FaultsOf(err); len(f) != 2 || f.Of("join") == "" || !strings.Contains(f.Of("bond"), "leave interface out") {
+	if f := FaultsOf(err); len(f) != 2 || f.Of("join") == "" || !strings.Contains(f.Of("bond"), "cannot be combined with `interface`") {
 		t.Error(err)
 	}
 }

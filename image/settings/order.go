@@ -72,7 +72,7 @@ func Ask(ctx context.Context, socket, order, text string) (string, error) {
 	case "refused":
 		return "", Refusal(answer)
 	}
-	return "", errors.New("the machine has not answered: its console says why")
+	return "", errors.New("the init process of the appliance did not respond. Check the console of the appliance")
 }
 
 // Answer reads one order, and answers with what f returns.

@@ -16,11 +16,11 @@ import (
 	"github.com/quorate/quorate/internal/pki"
 )
 
-// Settings is what the owner tells a new appliance; docs/appliance.md explains it.
+// Settings is what the owner tells a new appliance; docs/reference/configuration.md explains it.
 type Settings struct {
 	Name string `yaml:"name,omitempty"`
 	Site string `yaml:"site,omitempty"`
-	Join string `yaml:"join,omitempty"` // token of `witnessctl member invite`
+	Join string `yaml:"join,omitempty"` // token of `witnessctl witness invite`
 
 	Interface string             `yaml:"interface,omitempty"` // name or MAC address; default the first with a cable
 	Bond      List[string]       `yaml:"bond,omitempty"`      // interfaces of which one works at a time
@@ -30,7 +30,7 @@ type Settings struct {
 	DNS       List[netip.Addr]   `yaml:"dns,omitempty"`
 	NTP       List[string]       `yaml:"ntp,omitempty"`
 
-	Patience time.Duration `yaml:"patience,omitempty"` // with a witness that runs and is not well; default 5m
+	Patience time.Duration `yaml:"unhealthy_timeout,omitempty"` // with a witness that runs and is not well; default 5m
 
 	Syslog string `yaml:"syslog,omitempty"` // where the console's lines go, too: see ParseCollector
 }
@@ -38,11 +38,11 @@ type Settings struct {
 // forms says how a setting is written that is more than a word.
 var forms = map[string]string{
 	"vlan":    "a number from 1 to 4094",
-	"address": "an address with its network, such as 10.0.2.11/24",
+	"address": "an address with a prefix length, such as 10.0.2.11/24",
 	"gateway": "an IP address, such as 10.0.2.1",
 	"dns":     "an IP address, such as 10.0.2.1",
 
-	"patience": "a time such as 5m",
+	"unhealthy_timeout": "a duration such as 5m",
 }
 
 // leastPatience lets a witness that hangs be started again, before the machine is.
@@ -96,7 +96,7 @@ func (f Faults) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-const noSetting, noSuch = "there is no setting in it; write one on a line, such as name: w2", "there is no such setting"
+const noSetting, noSuch = "the file contains no settings. Write one setting per line, such as `name: w2`", "unknown setting"
 
 // FaultsOf returns the faults of any error; none for nil.
 func FaultsOf(err error) (f Faults) {
@@ -142,7 +142,7 @@ func Parse(raw []byte) (*Settings, error) {
 	for i := 0; i+1 < len(pairs); i += 2 {
 		name := pairs[i].Value
 		if seen[name] {
-			faults = append(faults, Fault{name, "it is there twice"})
+			faults = append(faults, Fault{name, "this setting appears twice"})
 			continue
 		}
 		seen[name] = true
@@ -166,7 +166,7 @@ func (s *Settings) set(name, value *yaml.Node) string {
 	case err == nil:
 		return ""
 	case form == "":
-		return fmt.Sprintf("it cannot be read: %v", err)
+		return fmt.Sprintf("invalid value: %v", err)
 	case value.Kind == yaml.ScalarNode:
 		return fmt.Sprintf("%q is not %s", value.Value, form)
 	default:
@@ -211,7 +211,7 @@ func (s *Settings) check(before Faults) Faults {
 		}
 	}
 	if s.Join != "" && s.Name == "" {
-		add("name", "a witness that joins needs a name, one that no witness ever had")
+		add("name", "a name is required to join. Choose a name that no witness has used before")
 	}
 	if s.Join != "" { // half a token is seen here, before the file that has it is removed
 		if _, err := pki.ParseToken(s.Join); err != nil {
@@ -220,35 +220,35 @@ func (s *Settings) check(before Faults) Faults {
 		}
 	}
 	if s.Name != "" && pki.CheckName("name", s.Name) != nil {
-		add("name", "%q is none: use 1 to 63 letters, digits, dots, dashes and underscores", s.Name)
+		add("name", "%q is not a valid name. Use 1 to 63 letters, digits, dots, dashes and underscores", s.Name)
 	}
 	if s.VLAN < 0 || s.VLAN > 4094 {
 		add("vlan", "%d is not %s", s.VLAN, forms["vlan"])
 	}
 	if len(s.Bond) > 0 && s.Interface != "" {
-		add("bond", "it names its interfaces; leave interface out")
+		add("bond", "cannot be combined with `interface`, because the bond lists its own interfaces")
 	}
 	if len(s.Gateway) > 0 && len(s.Address) == 0 && before.Of("address") == "" {
-		add("gateway", "without an address it comes from DHCP, too")
+		add("gateway", "requires `address`. Without a static address, the gateway comes from DHCP")
 	}
 	for _, a := range s.Address {
 		if a.IsSingleIP() && a.Addr().Is4() {
-			add("address", "%s has no network; write %s/24, or whatever yours is", a, a.Addr())
+			add("address", "%s leaves no room for other hosts. Use the prefix length of your network, such as %s/24", a, a.Addr())
 		} else if a.Addr().Is4() && a.Bits() < 31 && a == a.Masked() {
-			add("address", "%s is the network itself; write the address that the machine has in it", a)
+			add("address", "%s is a network address. Use the address of this machine in that network", a)
 		} else if ip := a.Addr(); ip.Is4() && a.Bits() < 31 && !a.Contains(ip.Next()) || !ip.IsGlobalUnicast() && !ip.IsLinkLocalUnicast() {
-			add("address", "%s is no address of a single machine in a network", ip)
+			add("address", "%s is not a valid host address", ip)
 		}
 	}
 	for _, g := range s.Gateway {
 		if s.Has(g) {
-			add("gateway", "%s is the address of this machine; write that of the router", g)
+			add("gateway", "%s is the address of this machine. Use the address of the router", g)
 		} else if (g.Is4() || !g.IsLinkLocalUnicast()) && len(s.Address) > 0 && !s.OnLink(g) { // nobody could reach the machine to mend it
-			add("gateway", "%s lies in no network of address, so it cannot be reached", g)
+			add("gateway", "%s is unreachable because it is outside the subnet of `address`", g)
 		}
 	}
 	if s.Patience != 0 && s.Patience < leastPatience {
-		add("patience", "within %s a witness that hangs cannot be started again; take %s or more", s.Patience, leastPatience)
+		add("unhealthy_timeout", "%s is too short. The appliance needs time to restart a hung witness before it reboots the machine. Use %s or more", s.Patience, leastPatience)
 	}
 	if s.Syslog != "" {
 		if _, err := ParseCollector(s.Syslog); err != nil {

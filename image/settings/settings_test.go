@@ -22,7 +22,7 @@ bond: [eth0]
 interface: eth1
 interface: eth2
 syslog: tls 10.0.1.5
-patience: 5s
+unhealthy_timeout: 5s
 `))
 	var faults Faults
 	if !errors.As(err, &faults) {
@@ -33,10 +33,10 @@ patience: 5s
 		got = append(got, f.Setting)
 	}
 	slices.Sort(got)
-	if want := []string{"address", "adress", "bond", "gateway", "interface", "join", "name", "patience", "syslog", "vlan"}; !slices.Equal(got, want) {
+	if want := []string{"address", "adress", "bond", "gateway", "interface", "join", "name", "syslog", "unhealthy_timeout", "vlan"}; !slices.Equal(got, want) {
 		t.Errorf("faults of %v, want %v:\n%v", got, want, err)
 	}
-	if !strings.Contains(err.Error(), `"10.0.2.11, here" is not an address with its network`) {
+	if !strings.Contains(err.Error(), `"10.0.2.11, here" is not an address with a prefix length`) {
 		t.Errorf("the wrong addresses are not named:\n%v", err)
 	}
 	if s == nil || s.Site != "south" || len(s.Address) != 1 {
@@ -72,7 +72,7 @@ func TestNetworkThatCannotWork(t *testing.T) {
 
 func TestTexts(t *testing.T) {
 	texts := map[string]string{
-		"name": "7", "site": "a: b # c", "vlan": "30", "address": "10.0.2.11/24, fd00::11/64", "gateway": "10.0.2.1", "dns": "10.0.2.1, 10.0.2.2", "patience": "2m0s", "syslog": "udp 10.0.1.5",
+		"name": "7", "site": "a: b # c", "vlan": "30", "address": "10.0.2.11/24, fd00::11/64", "gateway": "10.0.2.1", "dns": "10.0.2.1, 10.0.2.2", "unhealthy_timeout": "2m0s", "syslog": "udp 10.0.1.5",
 	}
 	s, err := ParseTexts(texts)
 	if err != nil || s.Name != "7" || s.Site != "a: b # c" || s.VLAN != 30 || len(s.Address) != 2 {

@@ -30,8 +30,8 @@ type lock struct {
 }
 
 var (
-	errCode = errors.New("that is not the code on the machine's screen")
-	errWait = errors.New("the last code was wrong: wait a second")
+	errCode = errors.New("wrong setup code. Enter the code shown on the machine's console")
+	errWait = errors.New("the previous setup code was wrong. Wait one second and try again")
 )
 
 // fresh returns the code, a new one if the old one has ended.

@@ -110,7 +110,7 @@ func (p *Page) guarded(f func(http.ResponseWriter, *http.Request, *order)) http.
 	return func(w http.ResponseWriter, r *http.Request) {
 		var o order
 		if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, longest)).Decode(&o); err != nil {
-			reply(w, http.StatusBadRequest, answer{Faults: settings.Faults{{Text: "that is no order of this page: " + err.Error()}}})
+			reply(w, http.StatusBadRequest, answer{Faults: settings.Faults{{Text: "invalid setup request: " + err.Error()}}})
 			return
 		}
 		if p.admits(w, r, o.Code) {
@@ -166,7 +166,7 @@ func (o *order) check(own netip.Addr) (*settings.Settings, error) {
 	}
 	faults := settings.FaultsOf(err)
 	if faults.Of("name") == "" && s.Name == "" {
-		faults = append(faults, settings.Fault{Setting: "name", Text: "a witness has a name for life, one that no witness ever had"})
+		faults = append(faults, settings.Fault{Setting: "name", Text: "a name is required. Choose a name that no witness has used before. It cannot be changed later"})
 	}
 	if !o.Found && !o.Restore && faults.Of("join") == "" {
 		if _, err := pki.ParseToken(s.Join); err != nil {
@@ -177,9 +177,10 @@ func (o *order) check(own netip.Addr) (*settings.Settings, error) {
 		moves := s.VLAN != 0 || len(s.Bond) > 0 || s.Interface != ""
 		switch {
 		case moves && o.Found:
-			faults = append(faults, settings.Fault{Setting: "address", Text: "the certificate of the first witness has its address, and behind another port it may be another one: write it here"})
+			faults = append(faults, settings.Fault{Setting: "address", Text: "enter a static address. The certificate of the first witness contains its address, " +
+				"and DHCP may assign a different address on another interface or VLAN"})
 		case !moves && (!own.IsValid() || own.IsLinkLocalUnicast()):
-			faults = append(faults, settings.Fault{Setting: "address", Text: "no DHCP server gives this machine an address: write one here"})
+			faults = append(faults, settings.Fault{Setting: "address", Text: "enter a static address, because no DHCP server has assigned an address to this machine"})
 		}
 	}
 	if len(faults) > 0 {
@@ -220,7 +221,7 @@ func (p *Page) take(w http.ResponseWriter, r *http.Request, o *order) {
 	defer p.turn.Unlock()
 	s, err := o.check(p.address())
 	if err == nil && o.Found && !maps.Equal(p.founded, o.Settings) {
-		err = errors.New("the settings have changed since your identity was made: make it again")
+		err = errors.New("the settings changed after you downloaded the admin credentials. Download the credentials again")
 	}
 	if err == nil {
 		err = p.stage(o)

@@ -23,14 +23,14 @@ func (p *Page) upload(w http.ResponseWriter, r *http.Request) {
 	name := r.PathValue("file")
 	limit, known := settings.RestoreLimits[name]
 	if !known {
-		refuse(w, errors.New("a restore has no such file"))
+		refuse(w, errors.New("the uploaded file is not one of the files that a restore uses"))
 		return
 	}
 	p.turn.Lock()
 	defer p.turn.Unlock()
 	raw, err := io.ReadAll(http.MaxBytesReader(w, r.Body, limit))
 	if errors.As(err, new(*http.MaxBytesError)) {
-		err = fmt.Errorf("an appliance takes %d bytes of it at most: is it the right file?", limit)
+		err = fmt.Errorf("the file is larger than the limit of %d bytes. Check that you selected the correct file", limit)
 	}
 	if err == nil && name == settings.BackupFile {
 		err = os.RemoveAll(p.Restoring)
@@ -54,7 +54,7 @@ func (p *Page) stage(o *order) error {
 	p.founded = nil // the restored witness takes its folder
 	for _, name := range []string{settings.BackupFile, settings.KeyFile} {
 		if _, err := os.Stat(filepath.Join(p.Restoring, name)); err != nil {
-			return settings.Faults{{Setting: name, Text: "a restore needs this file: choose it"}}
+			return settings.Faults{{Setting: name, Text: "this file is required for a restore"}}
 		}
 	}
 	return nil

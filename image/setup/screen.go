@@ -30,7 +30,7 @@ func screen(url, code, fingerprint string) string {
 	text := []string{
 		"", "Set up this witness with a browser", "",
 		where, "Code: " + readable(code), "",
-		"The browser will warn that it does not", "know this machine. Go on if it shows", "this certificate (SHA-256):", "",
+		"The browser will show a certificate", "warning. Continue only if the SHA-256", "fingerprint matches:", "",
 	}
 	for i := 0; i < len(fingerprint); i += 16 {
 		part := fingerprint[i:min(i+16, len(fingerprint))]
@@ -78,11 +78,11 @@ func picture(text string) []string {
 // noNetwork is shown while there is no address.
 func noNetwork(cards []card) string {
 	var b strings.Builder
-	fmt.Fprint(&b, "\nThis witness is to be set up with a browser, but it has no network yet.\nPlug in a cable, if none has one. Its network ports:\n")
+	fmt.Fprint(&b, "\nThis witness cannot be set up with a browser yet because it has no network.\nConnect a network cable if no interface has a link. Network interfaces:\n")
 	for _, c := range cards {
-		state := "no cable"
+		state := "no link"
 		if c.Cable {
-			state = "has a cable, and no address yet"
+			state = "link up, no address yet"
 		}
 		fmt.Fprintf(&b, "  %s  %s  %s\n", c.Name, c.MAC, state)
 	}

@@ -74,7 +74,7 @@ func (p *Page) Serve(ctx context.Context, l net.Listener) error {
 		}
 		if text != shown {
 			if err := p.Machine.Show(ctx, text); err != nil {
-				slog.Warn("the consoles do not show how to set this machine up", "err", err)
+				slog.Warn("cannot show the setup instructions on the console", "err", err)
 			}
 			shown = text
 		}

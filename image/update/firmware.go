@@ -9,7 +9,8 @@ import (
 )
 
 // ErrUnsigned means that a firmware with Secure Boot does not start a version.
-var ErrUnsigned = errors.New("this machine starts only what its owner's key has signed (Secure Boot), and this version is not: build it with that key, `make image SECURE_BOOT=DIR`")
+var ErrUnsigned = errors.New("the update is not signed with a Secure Boot key that this machine trusts. " +
+	"Rebuild the update with `make image SECURE_BOOT=DIR`, where DIR contains a trusted key")
 
 // x509List is the type EFI_CERT_X509_GUID, UEFI specification 2.10, section 32.4.1.
 var x509List = []byte{0xa1, 0x59, 0xc0, 0xa5, 0xe4, 0x94, 0xa7, 0x4a, 0x87, 0xb5, 0xab, 0x15, 0x5c, 0x2b, 0xf0, 0x72}

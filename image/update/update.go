@@ -45,7 +45,7 @@ type Update struct {
 func Open(r io.ReaderAt, size int64, key ed25519.PublicKey) (*Update, error) {
 	n := size - ed25519.SignatureSize
 	if n <= 0 {
-		return nil, errors.New("this is no update: it is too short")
+		return nil, errors.New("the file is too short to be an appliance update")
 	}
 	u := &Update{io.NewSectionReader(r, 0, n), make([]byte, ed25519.SignatureSize), key}
 	if _, err := r.ReadAt(u.signature, n); err != nil && !errors.Is(err, io.EOF) {
@@ -61,7 +61,7 @@ func (u *Update) Check(efi io.Reader) error {
 		return err
 	}
 	if err := ed25519.VerifyWithOptions(u.key, h.Sum(nil), u.signature, scheme); err != nil {
-		return errors.New("its signature is not that of the key in this machine: it is altered, cut off, or somebody else's")
+		return errors.New("the signature of the update is invalid. The file was modified, is truncated, or was signed with a different key")
 	}
 	return nil
 }
@@ -81,12 +81,12 @@ func Read(efi io.ReaderAt) (Release, error) {
 	}
 	f, err := pe.NewFile(efi)
 	if err != nil {
-		return Release{}, fmt.Errorf("this is no EFI file: %w", err)
+		return Release{}, fmt.Errorf("the update is not an EFI file: %w", err)
 	}
 	r := Release{Arch: map[uint16]string{pe.IMAGE_FILE_MACHINE_AMD64: "amd64", pe.IMAGE_FILE_MACHINE_ARM64: "arm64"}[f.Machine]}
 	section := f.Section(".osrel")
 	if section == nil {
-		return r, errors.New("this EFI file is no version of the appliance")
+		return r, errors.New("the EFI file is not a Quorate appliance image")
 	}
 	text, err := section.Data()
 	if err != nil {
@@ -106,7 +106,7 @@ func (r *Release) parse(text []byte) error {
 		}
 	}
 	if r.Version == "" || r.Arch == "" || strings.ContainsAny(r.Version, `/\+ `) {
-		return fmt.Errorf("it has no version that can be used: %q, %q", r.Version, r.Arch)
+		return fmt.Errorf("the update has an invalid version or architecture: %q, %q", r.Version, r.Arch)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func (r *Release) parse(text []byte) error {
 func ParseKey(text []byte) (ed25519.PrivateKey, error) {
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return nil, errors.New("this is no key in PEM")
+		return nil, errors.New("the file is not a PEM key")
 	}
 	key, err := x509.ParsePKCS8PrivateKey(block.Bytes)
 	if err != nil {
@@ -123,7 +123,7 @@ func ParseKey(text []byte) (ed25519.PrivateKey, error) {
 	}
 	private, ok := key.(ed25519.PrivateKey)
 	if !ok {
-		return nil, errors.New("this is no key of Ed25519: make one with `openssl genpkey -algorithm ed25519`")
+		return nil, errors.New("the key is not an Ed25519 key. Create one with `openssl genpkey -algorithm ed25519`")
 	}
 	return private, nil
 }

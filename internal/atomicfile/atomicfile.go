@@ -30,7 +30,7 @@ func Write(path string, data []byte, mode fs.FileMode) error {
 func WriteWith(path string, data []byte, mode fs.FileMode, prepare func(*os.File) error) error {
 	root, err := os.OpenRoot(filepath.Dir(path))
 	if err != nil {
-		return fmt.Errorf("write %s: %w", path, err)
+		return fmt.Errorf("cannot write %s: %w", path, err)
 	}
 	defer root.Close()
 	return WriteIn(root, filepath.Base(path), data, mode, prepare)
@@ -49,7 +49,7 @@ func WriteIn(root *os.Root, name string, data []byte, mode fs.FileMode, prepare 
 	}
 	if err != nil {
 		_ = root.Remove(temporary) // The file may not exist, and the first error explains more.
-		return fmt.Errorf("write %s: %w", filepath.Join(root.Name(), name), err)
+		return fmt.Errorf("cannot write %s: %w", filepath.Join(root.Name(), name), err)
 	}
 	return nil
 }

@@ -39,10 +39,11 @@ func Parse(settings map[string]string) (Policy, error) {
 	if !slices.Contains([]string{"", "off", "prefer", "require"}, mode) {
 		errs = append(errs, fmt.Errorf("tls: %q is not valid. Use off, prefer or require", mode))
 	} else if needsTLS && (mode == "off" || mode == "prefer") {
-		errs = append(errs, fmt.Errorf("tls: %s contradicts ca and client_cert, which require TLS. Remove one", mode))
+		errs = append(errs, fmt.Errorf("tls: %s conflicts with `ca` and `client_cert`, which require TLS. Set `tls: require`, or remove those settings", mode))
 	}
 	if !p.hasCA && len(p.names) > 0 {
-		errs = append(errs, errors.New("server_name cannot be verified without ca. Set both"))
+		errs = append(errs, errors.New("server_name is set without ca, so the server's name cannot be verified. "+
+			"Set `ca` to the CA certificate of the server, or remove `server_name`"))
 	}
 	// Members are reached by address, which their certificates seldom contain. Like libpq's verify-ca,
 	// verify therefore checks the chain, and the name only if one is configured.

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrFull ends a body for which its sender has no room.
-var ErrFull = errors.New("this client has too many unfinished requests or unread answers at this witness")
+var ErrFull = errors.New("this client has too many unfinished requests or unread responses on this witness")
 
 // Bodies counts what a handler has read of a request until it returns.
 func (l *Lobby) Bodies(next http.Handler) http.Handler {

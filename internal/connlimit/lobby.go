@@ -129,7 +129,7 @@ func (l *Lobby) RecogniseShares(remote, owner string, shares int) {
 func (l *Lobby) unlock(out *Guest) {
 	if out != nil {
 		l.evicted++
-		out.turnAway("no place for its connection")
+		out.turnAway("connection limit reached")
 		out.leave()
 		defer out.evict()
 	}

@@ -76,7 +76,7 @@ func TestWhoGetsNoMemoryIsNamed(t *testing.T) {
 	told := ""
 	l := &Lobby{TurnedAway: func(remote, _, why string) { told += remote + " " + why }}
 	g := l.Enter(&net.TCPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 1}, nil)
-	if !g.Take(2*strangerBytes) || g.Take(1) || told != "192.0.2.1:1 no memory for its calls" {
+	if !g.Take(2*strangerBytes) || g.Take(1) || told != "192.0.2.1:1 memory limit for requests reached" {
 		t.Errorf("told %q", told)
 	}
 }

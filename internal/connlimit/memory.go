@@ -59,7 +59,7 @@ func (g *Guest) Take(n int) bool {
 		return false
 	}
 	if all, own, together := g.ceilings(); g.held+n > Allowance && (g.in.held[g.party] >= own || *all >= together) {
-		g.turnAway("no memory for its calls")
+		g.turnAway("memory limit for requests reached")
 		return false
 	}
 	g.hold(n)

@@ -4,9 +4,9 @@ import "cmp"
 
 // Use says how full something is.
 type Use struct {
-	What  string `json:"what" doc:"what is counted; memory and keys in bytes"`
+	What  string `json:"what" doc:"the resource that the quota limits (memory and keys are measured in bytes)"`
 	Port  string `json:"port"`
-	Owner string `json:"owner,omitempty" doc:"who has used most of their own limit; nobody for a limit of all"`
+	Owner string `json:"owner,omitempty" doc:"the client that has used the largest share of its own quota, or empty for a quota that all clients share"`
 	Used  int64  `json:"used"`
 	Limit int64  `json:"limit"`
 }

@@ -90,7 +90,7 @@ func (t *Transport) route(target *url.URL, do func(*http.Transport) error) error
 		return do(t.direct)
 	}
 	if err := do(t.proxied); err != nil {
-		return fmt.Errorf("through the proxy %s: %w", proxy.Host, err)
+		return fmt.Errorf("the request through the proxy %s failed: %w", proxy.Host, err)
 	}
 	return nil
 }

@@ -74,7 +74,7 @@ func Numbers(value string) ([]int, error) {
 	for _, text := range List(value) {
 		n, err := strconv.Atoi(text)
 		if err != nil {
-			return nil, fmt.Errorf("%q is no number", text)
+			return nil, fmt.Errorf("%q is not a whole number", text)
 		}
 		numbers = append(numbers, n)
 	}

@@ -50,14 +50,14 @@ func (t Trust) TLS(faults *Errors, mismatch error) *tls.Config {
 		if pem, err := ReadFile(t.CAFile); err != nil {
 			faults.Add("ca_file: %w", err)
 		} else if !config.RootCAs.AppendCertsFromPEM(pem) {
-			faults.Add("ca_file: %s holds no certificate in PEM form", t.CAFile)
+			faults.Add("ca_file: %s contains no certificate in PEM format", t.CAFile)
 		}
 	}
 	if t.Insecure {
 		ways = append(ways, "insecure")
 	}
 	if len(ways) > 1 {
-		faults.Add("give only one of %s", strings.Join(ways, " and "))
+		faults.Add("set only one of %s. Each of these settings selects a different way to check the server's certificate", strings.Join(ways, " and "))
 	}
 	return config
 }
@@ -80,5 +80,5 @@ func parseFingerprint(s string) ([]byte, error) {
 	if sum, err := base64.StdEncoding.DecodeString(s); err == nil && len(sum) == 32 {
 		return sum, nil
 	}
-	return nil, errors.New("not a SHA-256 fingerprint: give 64 hex digits or 44 characters of base64")
+	return nil, errors.New("must be a SHA-256 fingerprint of 64 hex digits or 44 base64 characters")
 }

@@ -37,7 +37,7 @@ type Error struct {
 
 // Error omits the panic's value, which may contain data that the receiver must not see.
 func (e *Error) Error() string {
-	return "internal error (panic in " + e.Function + "); the log of the witness has the stack trace"
+	return "internal error (panic in " + e.Function + "). The log of the witness has the stack trace"
 }
 
 // Record summarizes the panics of one function.
@@ -93,7 +93,7 @@ func Report(value any) *Error {
 	log := cmp.Or(registry.log, slog.Default())
 	registry.Unlock()
 	if shouldLog {
-		log.Error("a job failed with a panic, and the witness keeps running; report this as a bug",
+		log.Error("a background job panicked, but the witness keeps running. Report this as a bug",
 			"function", function, "panic", fmt.Sprint(value), "stack", string(debug.Stack()))
 	}
 	return &Error{Function: function}

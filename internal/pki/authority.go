@@ -47,11 +47,11 @@ func NewAuthority(cluster string, life time.Duration, now time.Time, permitted .
 func ParseAuthority(cert, key []byte) (*Authority, error) {
 	certs, err := ParseCerts(cert)
 	if err != nil {
-		return nil, fmt.Errorf("the certificate of the authority: %w", err)
+		return nil, fmt.Errorf("cannot read the CA certificate: %w", err)
 	}
 	signer, err := ParseKey(key)
 	if err != nil {
-		return nil, fmt.Errorf("the key of the authority: %w", err)
+		return nil, fmt.Errorf("cannot read the CA key: %w", err)
 	}
 	a := new(Authority)
 	for _, u := range certs[0].URIs {
@@ -60,7 +60,7 @@ func ParseAuthority(cert, key []byte) (*Authority, error) {
 		}
 	}
 	if a.Cluster == "" {
-		return nil, errors.New("this is not the certificate of the authority of a witness cluster")
+		return nil, errors.New("the certificate is not the CA certificate of a witness cluster")
 	}
 	if a.Issuer, err = IssuerOf(certs[0], signer); err != nil {
 		return nil, err
@@ -114,7 +114,7 @@ func (a *Authority) signClient(kind, name string, public crypto.PublicKey, life 
 func (a *Authority) Renew(old *x509.Certificate, now time.Time) (*x509.Certificate, error) {
 	cluster, kind, name, ok := PrincipalOf(old)
 	if !ok || kind != KindWitness || cluster != a.Cluster {
-		return nil, fmt.Errorf("this is not the certificate of a witness of cluster %s", a.Cluster)
+		return nil, fmt.Errorf("the certificate does not belong to a witness of the witness cluster %s", a.Cluster)
 	}
 	return a.sign(name, &x509.Certificate{
 		Subject: old.Subject, DNSNames: old.DNSNames, IPAddresses: old.IPAddresses, URIs: old.URIs, ExtKeyUsage: old.ExtKeyUsage,
@@ -127,7 +127,7 @@ func (a *Authority) sign(name string, t *x509.Certificate, public crypto.PublicK
 	}
 	cert, err := a.Issue(t, public, life, now)
 	if errors.Is(err, ErrEnded) {
-		err = fmt.Errorf("%w: docs/identity.md tells how to replace it", err)
+		err = fmt.Errorf("%w. See docs/guides/certificates.md for how to replace the CA", err)
 	}
 	return cert, err
 }

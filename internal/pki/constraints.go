@@ -31,7 +31,7 @@ func constrain(root *x509.Certificate, permitted []string) error {
 			continue
 		}
 		if CheckName("domain", name) != nil || net.ParseIP(name) != nil {
-			faults = append(faults, fmt.Errorf("%q cannot be permitted: give a DNS domain such as example.com, "+
+			faults = append(faults, fmt.Errorf("the CA cannot be restricted to %q. Specify a DNS domain such as example.com, "+
 				"or an IP range such as 10.0.0.0/8", name))
 		}
 		if !slices.Contains(root.PermittedDNSDomains, name) {
@@ -58,8 +58,8 @@ func (a *Authority) checkPermitted(address string) error {
 		if len(ranges) == 0 || slices.ContainsFunc(ranges, func(r *net.IPNet) bool { return r.Contains(ip) }) {
 			return nil
 		}
-		return fmt.Errorf("no certificate can be issued for %s, because the certificate authority permits only %v: "+
-			"use such an address, or replace the authority (docs/identity.md)", address, ranges)
+		return fmt.Errorf("cannot issue a certificate for %s. The CA permits only the IP ranges %v. "+
+			"Use an address in those ranges, or replace the CA (docs/guides/certificates.md)", address, ranges)
 	}
 	domains := a.Cert.PermittedDNSDomains
 	contains := func(domain string) bool {
@@ -68,8 +68,8 @@ func (a *Authority) checkPermitted(address string) error {
 	if len(domains) == 0 || slices.ContainsFunc(domains, contains) {
 		return nil
 	}
-	return fmt.Errorf("no certificate can be issued for %s, because the certificate authority permits only the "+
-		"domains %s: use an IP address, or replace the authority (docs/identity.md)", address, strings.Join(domains, ", "))
+	return fmt.Errorf("cannot issue a certificate for %s. The CA permits only the "+
+		"domains %s. Use an IP address, or replace the CA (docs/guides/certificates.md)", address, strings.Join(domains, ", "))
 }
 
 // QdeviceRoot returns a root certificate with the same name and key but without name constraints,

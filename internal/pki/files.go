@@ -22,7 +22,7 @@ func RequireClients(c *tls.Config, file string) error {
 	c.ClientAuth, c.ClientCAs = tls.RequireAndVerifyClientCert, x509.NewCertPool()
 	pem, err := os.ReadFile(file)
 	if err == nil && !c.ClientCAs.AppendCertsFromPEM(pem) {
-		return fmt.Errorf("%s holds no certificate in PEM form", file)
+		return fmt.Errorf("%s contains no certificate in PEM format", file)
 	}
 	return err
 }

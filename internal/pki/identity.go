@@ -148,7 +148,8 @@ func (m *Material) CheckWitness(cluster, name string, now time.Time) error {
 	var faults []error
 	uri := nameURI(cluster, KindWitness, name)
 	if c, kind, n, ok := PrincipalOf(m.Leaf); !ok || c != cluster || kind != KindWitness || n != name {
-		faults = append(faults, fmt.Errorf("it does not carry the URI %s as subject alternative name", uri))
+		faults = append(faults, fmt.Errorf("the certificate does not have the URI %s as a subject alternative name. "+
+			"Witnesses identify each other by this URI, so issue a certificate that includes it", uri))
 	}
 	between := x509.NewCertPool()
 	for _, der := range m.Cert.Certificate[1:] {
@@ -159,7 +160,7 @@ func (m *Material) CheckWitness(cluster, name string, now time.Time) error {
 	for _, use := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
 		_, err := m.Leaf.Verify(x509.VerifyOptions{Roots: m.Pool, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{use}})
 		if err != nil {
-			faults = append(faults, fmt.Errorf("it is not good for %s: %w", map[x509.ExtKeyUsage]string{x509.ExtKeyUsageServerAuth: "a server", x509.ExtKeyUsageClientAuth: "a client"}[use], err))
+			faults = append(faults, fmt.Errorf("the certificate is not valid for %s: %w", map[x509.ExtKeyUsage]string{x509.ExtKeyUsageServerAuth: "a TLS server", x509.ExtKeyUsageClientAuth: "a TLS client"}[use], err))
 		}
 	}
 	return errors.Join(faults...)

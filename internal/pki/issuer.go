@@ -25,7 +25,7 @@ type Issuer struct {
 }
 
 // ErrEnded is wrapped by the error of an issuer whose own certificate has expired.
-var ErrEnded = errors.New("signs nothing any more")
+var ErrEnded = errors.New("cannot issue certificates")
 
 // NewIssuer makes a key and a root with these names. It signs leaves only, no other authority.
 func NewIssuer(subject pkix.Name, uris []*url.URL, life time.Duration, now time.Time) (Issuer, error) {
@@ -51,9 +51,9 @@ func newIssuer(template *x509.Certificate, life time.Duration, now time.Time) (I
 func IssuerOf(cert *x509.Certificate, key crypto.Signer) (Issuer, error) {
 	switch {
 	case !cert.IsCA:
-		return Issuer{}, errors.New("this is not the certificate of an authority")
+		return Issuer{}, errors.New("the certificate is not a CA certificate")
 	case !SameKey(cert.PublicKey, key.Public()):
-		return Issuer{}, errors.New("the certificate and the key of the authority do not belong together")
+		return Issuer{}, errors.New("the CA certificate does not match the CA key")
 	}
 	return Issuer{Cert: cert, key: key}, nil
 }
@@ -68,10 +68,10 @@ func (i *Issuer) KeyPEM() ([]byte, error) { return EncodeKey(i.key) }
 // so that the date in it is the one on which it stops working.
 func (i *Issuer) Issue(t *x509.Certificate, public crypto.PublicKey, life time.Duration, now time.Time) (*x509.Certificate, error) {
 	if life <= 0 {
-		return nil, errors.New("a certificate must be good for some time")
+		return nil, errors.New("the validity period of a certificate must be positive")
 	}
 	if !now.Before(i.Cert.NotAfter) {
-		return nil, fmt.Errorf("the authority ended on %s and %w", i.Cert.NotAfter.Format(time.DateOnly), ErrEnded)
+		return nil, fmt.Errorf("the CA expired on %s and %w", i.Cert.NotAfter.Format(time.DateOnly), ErrEnded)
 	}
 	t.KeyUsage |= x509.KeyUsageDigitalSignature
 	t.NotAfter = now.Add(min(life, i.Cert.NotAfter.Sub(now)))

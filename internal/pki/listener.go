@@ -61,7 +61,7 @@ func (l *Listener) shake(raw net.Conn) {
 	if err := conn.HandshakeContext(ctx); err != nil {
 		if clear, ok := errors.AsType[tls.RecordHeaderError](err); ok && clear.Conn != nil && speaksHTTP(clear.RecordHeader) {
 			_ = raw.SetWriteDeadline(time.Now().Add(time.Second))
-			_, _ = io.WriteString(raw, "HTTP/1.0 400 Bad Request\r\n\r\nThis port speaks TLS: use https.\n")
+			_, _ = io.WriteString(raw, "HTTP/1.0 400 Bad Request\r\n\r\nThis port requires TLS. Use https.\n")
 		}
 		_ = raw.Close()
 		if l.ctx.Err() == nil {
@@ -100,36 +100,36 @@ func (l *Listener) Close() error {
 
 // HungUp is the [Reason] of who went away without a word: a witness that did not wait for one that
 // starts, or the check of a load balancer. Nobody was refused.
-const HungUp = "hung up"
+const HungUp = "closed by peer"
 
 // Reason says in a few words, of which there are few, why a handshake failed.
 func Reason(err error) string {
 	var invalid x509.CertificateInvalidError
 	switch {
 	case errors.Is(err, net.ErrClosed): // by us, to make room
-		return "too many at once"
+		return "too many connections"
 	case errors.Is(err, ErrNotRecorded):
 		return "unrecorded certificate"
 	case errors.Is(err, errNoWitness):
 		return "not a witness"
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return "another authority"
+		return "unknown CA"
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return "expired certificate"
 	case errors.As(err, new(x509.HostnameError)):
-		return "another name"
+		return "name mismatch"
 	case errors.As(err, &invalid):
-		return "wrong certificate"
+		return "invalid certificate"
 	case errors.As(err, new(tls.RecordHeaderError)):
 		return "no TLS"
 	case errors.As(err, new(tls.AlertError)), strings.Contains(err.Error(), "remote error: tls:"):
-		return "it does not believe us"
+		return "rejected by peer"
 	case errors.Is(err, os.ErrDeadlineExceeded), errors.Is(err, context.DeadlineExceeded):
-		return "silence"
+		return "timeout"
 	case strings.Contains(err.Error(), "didn't provide a certificate"): // an error without a type
 		return "no certificate"
 	case errors.Is(err, io.EOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
 		return HungUp
 	}
-	return "bad protocol"
+	return "protocol error"
 }

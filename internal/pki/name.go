@@ -51,7 +51,7 @@ func CheckName(what, name string) error {
 		ok = ok && (c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '.')
 	}
 	if !ok || strings.Contains(name, "..") || strings.HasSuffix(name, ".") {
-		return fmt.Errorf("%s %q: use 1 to 63 letters, digits, dots, dashes and underscores", what, name)
+		return fmt.Errorf("%s %q is not valid. Use 1 to 63 letters, digits, dots, dashes and underscores", what, name)
 	}
 	return nil
 }

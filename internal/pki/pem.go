@@ -47,7 +47,7 @@ func ParseCerts(raw []byte) ([]*x509.Certificate, error) {
 		out = append(out, cert)
 	}
 	if len(out) == 0 {
-		return nil, errors.New("no certificate in PEM form")
+		return nil, errors.New("found no certificate in PEM format")
 	}
 	return out, nil
 }
@@ -68,7 +68,7 @@ func ParseKey(raw []byte) (crypto.Signer, error) {
 			return key, nil
 		}
 	}
-	return nil, errors.New("no private key in PEM without a password")
+	return nil, errors.New("found no unencrypted private key in PEM format")
 }
 
 // SameKey says whether two public keys are the same.

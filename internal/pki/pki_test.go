@@ -120,7 +120,7 @@ func TestWitnessOfAnotherClusterOfTheSameAuthority(t *testing.T) {
 	must.NoError(t, Replace(a.Files().CA, both, 0o644))
 	mine := b.Peer()
 	mine.RootCAs, mine.VerifyConnection = a.Now().Pool, nil
-	if s, _ := shake(t, a.Peer(), named(mine, "a")); s == nil || !strings.Contains(s.Error(), `cluster "y", this is "x"`) {
+	if s, _ := shake(t, a.Peer(), named(mine, "a")); s == nil || !strings.Contains(s.Error(), `cluster "y", not to "x"`) {
 		t.Errorf("a witness of cluster y: %v", s)
 	}
 }
@@ -174,7 +174,7 @@ func TestCheckWitness(t *testing.T) {
 		t.Error(err)
 	}
 	err := principal(t, ca, "a").Now().CheckWitness("quorate", "a", time.Now())
-	for _, want := range []string{"quorate://quorate/witness/a", "good for a server"} {
+	for _, want := range []string{"quorate://quorate/witness/a", "not valid for a TLS server"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("nothing about %q in %v", want, err)
 		}
@@ -268,7 +268,7 @@ func TestListener(t *testing.T) {
 		t.Errorf("a client from elsewhere is shut out: %v", err)
 	}
 	silent = append(silent, must.Get(net.Dial("tcp", raw.Addr().String()))(t))
-	if got := <-why; got != "too many at once" {
+	if got := <-why; got != "too many connections" {
 		t.Errorf("one too many is refused: %s", got)
 	}
 	for _, c := range silent {
@@ -288,7 +288,7 @@ func TestEveryTypoAndCutOfATokenIsNamed(t *testing.T) {
 			damaged = append(damaged, text[:i]+string(c)+text[i+1:])
 		}
 		for _, bad := range damaged {
-			if _, err := ParseToken(bad); bad != text && (err == nil || !strings.Contains(err.Error(), "damaged")) {
+			if _, err := ParseToken(bad); bad != text && (err == nil || !strings.Contains(err.Error(), "incomplete or has a typo")) {
 				t.Fatalf("%s: %v", bad, err)
 			}
 		}

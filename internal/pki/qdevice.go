@@ -41,7 +41,7 @@ func noQdevice(chain []*x509.Certificate) error {
 	for _, c := range chain[:min(len(chain), 1)] {
 		for _, u := range c.URIs {
 			if u.Scheme == Scheme && strings.HasPrefix(u.Path, "/"+KindQdevice+"/") {
-				return fmt.Errorf("the certificate is that of the corosync cluster %q, and is for its quorum device alone", c.Subject.CommonName)
+				return fmt.Errorf("the certificate of the corosync cluster %q is valid only for the quorum device port", c.Subject.CommonName)
 			}
 		}
 	}
@@ -52,11 +52,12 @@ func noQdevice(chain []*x509.Certificate) error {
 // at the witness cluster of this name.
 func CheckQdevice(chain []*x509.Certificate, witnesses string) error {
 	if len(chain) == 0 {
-		return errors.New("there is no certificate")
+		return errors.New("the client presented no certificate")
 	}
 	want := nameURI(witnesses, KindQdevice, chain[0].Subject.CommonName).String()
 	if len(chain[0].URIs) != 1 || chain[0].URIs[0].String() != want {
-		return fmt.Errorf("the certificate of %q is not that of a corosync cluster: it has no URI %s", chain[0].Subject.CommonName, want)
+		return fmt.Errorf("the certificate of %q is not a corosync cluster certificate. "+
+			"The quorum device port requires the URI %s as a subject alternative name", chain[0].Subject.CommonName, want)
 	}
 	return nil
 }

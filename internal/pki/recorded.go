@@ -9,8 +9,9 @@ import (
 )
 
 // ErrNotRecorded is returned for a certificate that a removed witness could have signed.
-var ErrNotRecorded = errors.New("the witnesses have no record of issuing it, and a removed witness has the key " +
-	"of its certificate authority; get a new certificate from the witnesses")
+var ErrNotRecorded = errors.New("the witnesses have no record of issuing this certificate. " +
+	"A removed witness still has the CA key and could have forged the certificate. " +
+	"Get a new certificate from the witnesses")
 
 // Records are the certificates that the witnesses have issued.
 type Records interface {

@@ -40,19 +40,19 @@ func ReadRequest(raw []byte) (*x509.CertificateRequest, error) {
 	}
 	req, err := x509.ParseCertificateRequest(raw)
 	if err != nil {
-		return nil, fmt.Errorf("not a request for a certificate (PKCS#10): %w", err)
+		return nil, fmt.Errorf("cannot parse the certificate signing request (PKCS#10): %w", err)
 	}
 	if err := req.CheckSignature(); err != nil {
-		return nil, fmt.Errorf("the request is not signed by the key that it is for: %w", err)
+		return nil, fmt.Errorf("the certificate signing request has an invalid signature: %w", err)
 	}
 	switch key := req.PublicKey.(type) {
 	case *ecdsa.PublicKey, ed25519.PublicKey:
 	case *rsa.PublicKey:
 		if bits := key.N.BitLen(); bits < 2048 || bits > 8192 {
-			return nil, fmt.Errorf("the RSA key has %d bits; make one with 2048 to 8192", bits)
+			return nil, fmt.Errorf("the RSA key has %d bits, but must have 2048 to 8192", bits)
 		}
 	default:
-		return nil, errors.New("use a key for ECDSA, Ed25519 or RSA")
+		return nil, errors.New("the key type is not supported. Use an ECDSA, Ed25519 or RSA key")
 	}
 	return req, nil
 }

@@ -43,21 +43,21 @@ func verifyServer(s tls.ConnectionState, roots *x509.CertPool) error {
 	return CheckWitnessName(s.PeerCertificates[0], s.ServerName)
 }
 
-var errNoWitness = errors.New("that is no witness of this cluster")
+var errNoWitness = errors.New("the peer is not a witness of this witness cluster")
 
 // onlyWitness refuses everybody but witnesses of a cluster.
 func onlyWitness(chain []*x509.Certificate, cluster string) error {
 	if len(chain) == 0 {
-		return fmt.Errorf("%w: there is no certificate", errNoWitness)
+		return fmt.Errorf("%w. The peer presented no certificate", errNoWitness)
 	}
 	c, kind, name, ok := PrincipalOf(chain[0])
 	switch {
 	case !ok:
-		return fmt.Errorf("%w: the certificate of %q has no URI %s", errNoWitness, chain[0].Subject.CommonName, nameURI(cluster, KindWitness, "NAME"))
+		return fmt.Errorf("%w. The certificate of %q does not have the URI %s, which identifies a witness", errNoWitness, chain[0].Subject.CommonName, nameURI(cluster, KindWitness, "NAME"))
 	case kind != KindWitness:
-		return fmt.Errorf("%w: the certificate is that of %s %q, and no client takes part in decisions", errNoWitness, kind, name)
+		return fmt.Errorf("%w. The peer presented the client certificate of %s %q", errNoWitness, kind, name)
 	case c != cluster:
-		return fmt.Errorf("%w: it is one of cluster %q, this is %q", errNoWitness, c, cluster)
+		return fmt.Errorf("%w. The peer's certificate belongs to the witness cluster %q, not to %q", errNoWitness, c, cluster)
 	}
 	return nil
 }
@@ -100,10 +100,10 @@ func Pinned(authority [sha256.Size]byte, found func(*x509.Certificate)) *tls.Con
 				roots := x509.NewCertPool()
 				roots.AddCert(ca)
 				if _, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}); err != nil {
-					return fmt.Errorf("the certificate of the witness: %w", err)
+					return fmt.Errorf("cannot verify the certificate of the witness: %w", err)
 				}
 				if _, kind, _, ok := PrincipalOf(s.PeerCertificates[0]); !ok || kind != KindWitness {
-					return errors.New("whoever answers is no witness")
+					return errors.New("the server at this address did not present a witness certificate")
 				}
 				found(ca)
 				return nil
@@ -115,5 +115,5 @@ func Pinned(authority [sha256.Size]byte, found func(*x509.Certificate)) *tls.Con
 
 // ErrOtherAuthority says that somebody answered who is not of the cluster that a
 // token names.
-var ErrOtherAuthority = errors.New("whoever answers does not belong to the witness cluster that the token is of: " +
-	"the address is wrong, or somebody sits in between. Nothing secret was sent")
+var ErrOtherAuthority = errors.New("the server does not belong to the witness cluster that issued the join token. " +
+	"The address is wrong, or the connection is being intercepted. No secret was sent")

@@ -42,13 +42,13 @@ func (t *Token) String() string {
 	return tokenPrefix + base64.RawURLEncoding.EncodeToString(binary.BigEndian.AppendUint32(raw, crc32.ChecksumIEEE(raw)))
 }
 
-var errDamaged = errors.New("this token is damaged, by a typo or a cut: copy all of it, and nothing else, from what `witnessctl member invite` has printed")
+var errDamaged = errors.New("the join token is incomplete or has a typo. Copy the exact token that `witnessctl witness invite` printed")
 
 // ParseToken reads what String wrote. A checksum finds typos and cuts; it proves nothing else.
 func ParseToken(text string) (*Token, error) {
 	encoded, ok := strings.CutPrefix(strings.TrimSpace(text), tokenPrefix)
 	if !ok {
-		return nil, errors.New("that is no token to join: `witnessctl member invite` prints one, take all of it")
+		return nil, errors.New("the value is not a join token. Run `witnessctl witness invite`, and copy the whole token")
 	}
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(encoded)
 	t, end := &Token{}, len(raw)-crc32.Size
@@ -70,7 +70,8 @@ func ParseToken(text string) (*Token, error) {
 // CheckClock says so if a clock is too far behind to believe a certificate that is signed now.
 func (t *Token) CheckClock(now time.Time) error {
 	if now.Before(t.Issued.Add(-Early)) {
-		return fmt.Errorf("the clock of this machine is behind: it says %s UTC, and the token was made on %s UTC. Certificates would seem not to be valid yet: set the clock, and try again with the same token",
+		return fmt.Errorf("cannot join, because the clock of this host is behind. It shows %s UTC, but the token was created "+
+			"at %s UTC, so new certificates would not be valid yet. Set the clock, and try again with the same token",
 			now.UTC().Format(time.DateTime), t.Issued.UTC().Format(time.DateTime))
 	}
 	return nil

@@ -13,7 +13,7 @@ import (
 
 // ZeroError describes a number that is set to 0 although its field uses 0 for "not set".
 func ZeroError(key, value string) error {
-	return fmt.Errorf("%s cannot be %s, which would have the same effect as no value. "+
+	return fmt.Errorf("%s cannot be %s, because zero is treated as if the key were missing. "+
 		"Set a positive value, or remove the key", key, value)
 }
 

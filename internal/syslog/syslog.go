@@ -39,7 +39,7 @@ func Dial(ctx context.Context, network, address string, config *tls.Config) (*Co
 		secure := tls.Client(socket, config)
 		if err := secure.HandshakeContext(ctx); err != nil {
 			_ = socket.Close()
-			return nil, fmt.Errorf("TLS: %w", err)
+			return nil, fmt.Errorf("the TLS handshake failed: %w", err)
 		}
 		c.conn = secure
 	}
@@ -52,9 +52,9 @@ func Dial(ctx context.Context, network, address string, config *tls.Config) (*Co
 // message, which would be lost. A collector sends no data, so any result of a read is the end.
 func (c *Conn) closeWhenCollectorDoes() {
 	if _, err := c.conn.Read(make([]byte, 1)); err != nil {
-		c.cause = fmt.Errorf("the collector has closed the connection: %w", err)
+		c.cause = fmt.Errorf("the syslog collector closed the connection: %w", err)
 	} else {
-		c.cause = errors.New("the server sent data, so it is not a syslog collector; check the port")
+		c.cause = errors.New("the server does not appear to be a syslog collector, because it sent data back. Check the address and port")
 	}
 	close(c.done)
 	_ = c.socket.Close()

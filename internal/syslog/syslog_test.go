@@ -36,5 +36,5 @@ func TestServerThatSendsDataIsRejected(t *testing.T) {
 	must.Get(io.WriteString(server, "220 mail.example ESMTP\r\n"))(t)
 	<-sender.Done()
 	must.NoError(t, sender.Write("message"))
-	must.Contain(t, fmt.Sprint(sender.Flush()), "it is not a syslog collector")
+	must.Contain(t, fmt.Sprint(sender.Flush()), "does not appear to be a syslog collector")
 }

@@ -47,7 +47,7 @@ func Either[T any](first bool, a, b T) T {
 func Span(d time.Duration) string {
 	switch {
 	case d > 10*365*24*time.Hour:
-		return "as long as it runs"
+		return "an unknown time"
 	case d < time.Minute:
 		return d.Round(100 * time.Millisecond).String()
 	}
@@ -73,7 +73,7 @@ func Because(reason string) string {
 // OrUnknown names whoever has not said who they are.
 func OrUnknown(by string) string {
 	if by == "" {
-		return "an unnamed person"
+		return "an unnamed user"
 	}
 	return by
 }

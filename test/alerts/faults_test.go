@@ -40,7 +40,7 @@ type rig struct {
 }
 
 const (
-	leaseEnd = "lease-dead"
+	leaseEnd = "lease-lost"
 	// lasts is how long a fault is left after its message: longer than any of its effects needs to prove itself.
 	lasts = 7 * time.Second
 	// echo is how long a message is waited for that should not come.
@@ -85,7 +85,7 @@ func TestFaults(t *testing.T) {
 // connect declares the pager, when all that was set up is well.
 func (r *rig) connect(t *testing.T) {
 	r.waitCalm(t)
-	r.Apply(t, fmt.Sprintf("alerts: {resolve_after: 2s, flap_window: 1s}\nreceivers: [{name: pager, driver: alertmanager, settings: {url: %q, resend: 2s}}]",
+	r.Apply(t, fmt.Sprintf("alerts: {resolve_after: 2s, flap_window: 1s}\nreceivers: [{name: pager, driver: alertmanager, settings: {url: %q, resend_interval: 2s}}]",
 		strings.Join(lab.Map(r.managers, (*manager).url), ", ")))
 }
 

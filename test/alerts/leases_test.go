@@ -33,7 +33,7 @@ type leases struct {
 
 func newLeases(t *testing.T) *leases {
 	l := lab.Open(t)
-	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites + "fencing: {check: 2s}"})
+	w := l.Witnesses(t, lab.Setup{Config: lab.OwnSites + "fencing: {check_interval: 2s}"})
 	r, hosts, devices, clusters := &leases{rig: &rig{w, newPager(t, w, 1)}, t: t}, "", "", ""
 	for i, lease := range []string{"shop", "shop", "mail", "mail"} {
 		m := &member{lease: lease, name: fmt.Sprint("h", i+1), site: 1 + i%2}

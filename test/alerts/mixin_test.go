@@ -37,7 +37,7 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// TestPrometheus is set up as docs/metrics.md says, but that rules wait for two seconds only.
+// TestPrometheus is set up as docs/guides/monitoring.md says, but that rules wait for two seconds only.
 func TestPrometheus(t *testing.T) {
 	t.Parallel()
 	l := lab.Open(t)
@@ -47,12 +47,12 @@ func TestPrometheus(t *testing.T) {
 	r.WaitSays(t, lab.Bound, "", "cert", "issue", "prometheus", "--out", filepath.Join(dir, "quorate"))
 	r.Apply(t, `hosts: [{name: h1, addresses: [10.0.9.21]}]
 clusters: [{name: shop, kind: lease, fencing: self, members: [{name: a, host: h1}]}]
-checks: [{name: pager, driver: tcp, every: 1s, settings: {address: "10.0.9.70:9000"}}]`)
+checks: [{name: pager, driver: tcp, interval: 1s, settings: {address: "10.0.9.70:9000"}}]`)
 	for _, file := range mixin(t, "*.yaml") {
 		lab.Write(t, dir, "quorate/"+filepath.Base(file), regexp.MustCompile(`for: \w+`).ReplaceAllString(lab.Read(t, file), "for: 2s"))
 	}
 	host.Spawn(t, lab.Command{Argv: []string{"prometheus", "--storage.tsdb.path", filepath.Join(dir, "tsdb"), "--config.file", lab.Write(t, dir, "prometheus.yml",
-		lab.PageBlock(t, "metrics.md", "## The job", "yaml")+`
+		lab.PageBlock(t, "guides/monitoring.md", "### 3. Add the scrape job", "yaml")+`
 global: {scrape_interval: 1s, evaluation_interval: 1s}
 alerting: {alertmanagers: [{static_configs: [{targets: ["10.0.9.71:9093"]}]}]}`)}})
 	ask := func(ctx context.Context, query string) (series int, err error) {
@@ -74,7 +74,7 @@ alerting: {alertmanagers: [{static_configs: [{targets: ["10.0.9.71:9093"]}]}]}`)
 	r.take()
 	n.Kill()
 	m := r.wait(t, "firing", "")
-	must.Equal(t, m.Labels["alertname"]+" "+m.Labels["kind"], "QuorateWarning witness-lost")
+	must.Equal(t, m.Labels["alertname"]+" "+m.Labels["kind"], "QuorateWarning witness-down")
 	must.NoError(t, r.Get(t.Context(), must.Get(url.Parse(m.Annotations["runbook_url"]))(t).Path, nil))
 
 	variables := strings.NewReplacer("$job", "quorate", "$cluster", ".*", "$__rate_interval", "1m")

@@ -13,7 +13,7 @@ import (
 
 func openPatroni(t *testing.T) (*rig, []fault) {
 	l := lab.Open(t)
-	w := &patroni.Witnesses{Trio: l.Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeEtcd + `dns: {listen: "$IP:53"}` + "\nfencing: {check: 2s}"})}
+	w := &patroni.Witnesses{Trio: l.Witnesses(t, lab.Setup{Config: lab.OwnSites + lab.ServeEtcd + `dns: {listen: "$IP:53"}` + "\nfencing: {check_interval: 2s}"})}
 	r, bmcs := &rig{w.Trio, newPager(t, w.Trio, 1)}, map[string]*lab.BMC{}
 	db := patroni.NewCluster(t, l, r.Client, patroni.Settings{Endpoints: r.Addrs(lab.EtcdPort), Size: 2, Loop: 2})
 	for i, m := range db.Members {
@@ -21,7 +21,7 @@ func openPatroni(t *testing.T) (*rig, []fault) {
 	}
 	w.Declare(t, db, bmcs, patroni.Policy{Fast: "off", Cluster: "fence_window: 1s"})
 	db.Bootstrap(t)
-	db.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql"))
+	db.Exec(t, lab.Example(t, "measuring/postgres.sql"))
 
 	primary := func() *patroni.Member { return lab.Await(t, lab.Bound, "a primary", db.Leader) }
 	boot := func(m *patroni.Member) {
@@ -40,7 +40,7 @@ func openPatroni(t *testing.T) (*rig, []fault) {
 		}
 	}
 	check := func() {
-		r.Apply(t, "checks: [{name: sql, driver: postgres, cluster: demo, every: 1s, settings: {database: postgres}}]")
+		r.Apply(t, "checks: [{name: sql, driver: postgres, cluster: demo, interval: 1s, settings: {database: postgres}}]")
 	}
 	return r, []fault{
 		{name: "planned switchover", bring: func() func() {

@@ -19,9 +19,9 @@ zones: [{name: db.test., ns: [{name: ns1.db.test., address: 10.0.1.11}]}]
 pools:
 - {name: www, zone: db.test., check: {kind: http}, targets: [{name: north, addresses: [10.0.9.21]}, {name: south, addresses: [10.0.9.22]}]}
 checks:
-- {name: queue, driver: tcp, every: 1s, settings: {address: "10.0.9.23:5672"}}
-- {name: login, driver: http, every: 1s, settings: {url: "http://10.0.9.23/"}}
-- {name: portal, driver: tls, every: 1s, settings: {address: "10.0.9.24:443", insecure: "true"}}
+- {name: queue, driver: tcp, interval: 1s, settings: {address: "10.0.9.23:5672"}}
+- {name: login, driver: http, interval: 1s, settings: {url: "http://10.0.9.23/"}}
+- {name: portal, driver: tls, interval: 1s, settings: {address: "10.0.9.24:443", insecure: "true"}}
 `
 
 // openServices has witnesses as `witnessctl init` makes them, and what they look at beside clusters.
@@ -70,7 +70,7 @@ func openServices(t *testing.T) (*rig, []fault) {
 			certify("3")
 			return func() { certify("365") }
 		}},
-		{name: "the certificate of a client is near its end", kind: alert.Certificate, says: "patroni", known: "certificate-ends", bring: func() func() {
+		{name: "the certificate of a client is near its end", kind: alert.Certificate, says: "patroni", known: "certificate-expiring", bring: func() func() {
 			r.Ctl(t, "cert", "issue", "patroni", "--ttl", "20s", "--out", t.TempDir())
 			return func() { r.Issue(t, "patroni") }
 		}},

@@ -70,7 +70,7 @@ func openWitnesses(t *testing.T) (*rig, []fault) {
 			restart(n, aside)
 			return func() { restart(n, back) }
 		}},
-		{name: "a witness is rolled back", kind: alert.WitnessRolledBack, says: "put back", bring: func() func() {
+		{name: "a witness is rolled back", kind: alert.WitnessRolledBack, says: "rolled back", bring: func() func() {
 			n := r.follower(t)
 			restart(n, func(data string) error { return exec.Command("cp", "-a", data, data+".old").Run() })
 			r.WaitCurrent(t)

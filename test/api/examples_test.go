@@ -19,7 +19,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-const examplesPage = "api-examples.md"
+const examplesPage = "reference/api-examples.md"
 
 // reader is somebody who has copied the examples into a folder, and has a certificate there and a token.
 type reader struct {
@@ -27,13 +27,13 @@ type reader struct {
 	dir, token string
 }
 
-// newReader follows "Who asks".
+// newReader follows "Credentials".
 func newReader(t *testing.T) *reader {
 	t.Helper()
 	r := &reader{rig: newRig(t), dir: t.TempDir()}
 	r.Issue(t, "nobody") // from now on certificates can be had
 	env := []string{"QUORATE_CONFIG=" + filepath.Join(r.Admin.Dir, "client.yaml"), "PATH=/usr/bin:/bin:" + filepath.Dir(r.Control)}
-	out := must.Get(r.Client.Exec(t.Context(), lab.Command{Argv: []string{"sh", "-ec", lab.PageBlock(t, examplesPage, "## Who asks", "sh")}, Dir: r.dir, Env: env}))(t)
+	out := must.Get(r.Client.Exec(t.Context(), lab.Command{Argv: []string{"sh", "-ec", lab.PageBlock(t, examplesPage, "## Credentials", "sh")}, Dir: r.dir, Env: env}))(t)
 	r.token = regexp.MustCompile(`qt_\S+`).FindString(out)
 	r.WaitCurrent(t)
 	return r
@@ -162,9 +162,9 @@ func TestExampleWatchers(t *testing.T) {
 	t.Parallel()
 	r := newReader(t)
 	demo := r.demo()
-	events := r.start("events", "sh", r.copy("### Following the events", "sh", "events.sh"))
-	holder := r.start("holder", "python3", r.copy("### Watching a cluster", "python", "watch.py"), "demo")
-	prints(t, holder, "pg1 holds epoch 1\n")
+	events := r.start("events", "sh", r.copy("### Follow the events", "sh", "events.sh"))
+	holder := r.start("holder", "python3", r.copy("### Watch a cluster", "python", "watch.py"), "demo")
+	prints(t, holder, "pg1 is primary (epoch 1)\n")
 	// mark makes an event.
 	marks := 0
 	mark := func() string {
@@ -176,7 +176,7 @@ func TestExampleWatchers(t *testing.T) {
 	lab.WaitFor(t, lab.Bound, "the stream to begin", func() bool { return mark() != "" && strings.Contains(events.Output(), "mark-") })
 	first := marks
 	must.NoError(t, demo.handOver(t.Context(), 1))
-	prints(t, holder, "pg2 holds epoch 2\n")
+	prints(t, holder, "pg2 is primary (epoch 2)\n")
 
 	// What happens while they are stopped can only be learned from the next witness.
 	for _, p := range []*lab.Process{events, holder} {
@@ -188,10 +188,10 @@ func TestExampleWatchers(t *testing.T) {
 	for _, p := range []*lab.Process{events, holder} {
 		must.NoError(t, syscall.Kill(-p.PID, syscall.SIGCONT))
 	}
-	prints(t, holder, "pg1 holds epoch 3\n")
-	prints(t, events, mark()+" is declared")
+	prints(t, holder, "pg1 is primary (epoch 3)\n")
+	prints(t, events, "created principal "+mark()+" and")
 	for i := first; i <= marks; i++ {
-		if n := strings.Count(events.Output(), fmt.Sprintf("mark-%d is declared", i)); n != 1 {
+		if n := strings.Count(events.Output(), fmt.Sprintf("created principal mark-%d and", i)); n != 1 {
 			t.Errorf("mark %d was printed %d times", i, n)
 		}
 	}

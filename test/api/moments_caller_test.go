@@ -17,7 +17,7 @@ import (
 )
 
 // caller has a host rebooted through a library that repeats requests, at one witness, and then finds out what became of it
-// as docs/http-api.md says.
+// as docs/reference/http-api.md says.
 type caller struct {
 	*rig
 	host, token, key string
@@ -135,11 +135,11 @@ func (c *caller) judge(lost time.Time) {
 	case c.failed != nil:
 		c.t.Errorf("%s: the caller cannot find out: %v", c.host, c.failed)
 	// The one case in which the witnesses do not know either: the majority went between the entry that begins an order and
-	// its proof, and came back after its deadline (docs/benchmarks.md).
+	// its proof, and came back after its deadline (docs/dev/benchmarks.md).
 	case c.effect == "unknown" && c.timeout != 0 && c.at.Before(lost):
 	case c.effect != truth:
 		c.t.Errorf("%s: the caller believes %q; the truth is %q", c.host, c.effect, truth)
-	case !on && !strings.Contains(c.text, "not sure that it is on again"):
+	case !on && !strings.Contains(c.text, "the power-on is unconfirmed"):
 		c.t.Errorf("%s stays off, and the caller is not told: %s", c.host, c.text)
 	case !on:
 		c.effect += " but not on again"

@@ -78,7 +78,11 @@ func newPolled(t *testing.T, l *lab.Lab, s lab.Setup) *polled {
 		index = s.Index
 		return errors.Join(err, lab.Unless(rests, index))
 	}))
-	var list struct{ Clusters []struct{ Holder string } }
+	var list struct {
+		Clusters []struct {
+			Holder string `json:"primary"`
+		}
+	}
 	must.NoError(t, p.clients[0].OK(t.Context(), "GET", p.witness.URL()+"/v1/clusters", "", &list))
 	if len(list.Clusters) != polledClusters || list.Clusters[polledClusters-1].Holder != "pg1" {
 		t.Fatalf("%d clusters, not all held", len(list.Clusters))

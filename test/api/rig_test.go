@@ -113,7 +113,7 @@ func (r *rig) principal(name, kind string, roles ...api.Grant) string {
 	url := r.url("/v1/access/principals/" + name)
 	var made api.TokenBody
 	must.NoError(r.t, r.admin().OK(r.t.Context(), "PUT", url, string(order), nil))
-	must.NoError(r.t, r.admin().OK(r.t.Context(), "POST", url+"/tokens", `{"text":"the laboratory"}`, &made))
+	must.NoError(r.t, r.admin().OK(r.t.Context(), "POST", url+"/tokens", `{"description":"the laboratory"}`, &made))
 	r.WaitCurrent(r.t)
 	return made.Token
 }
@@ -121,7 +121,7 @@ func (r *rig) principal(name, kind string, roles ...api.Grant) string {
 // The rig itself: a power-off is counted at its BMC alone, and one that needs a second person waits.
 func TestRig(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, "access: {rate: 1000}", "timing: {heartbeat: 500ms}")
+	r := newRig(t, "access: {rate_limit: 1000}", "timing: {heartbeat: 500ms}")
 	r.hosts(names("db", 2)...)
 	r.guarded("pay")
 	token := r.principal("anna", access.Person, api.Grant{Role: "fencer"})

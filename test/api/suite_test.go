@@ -34,7 +34,7 @@ pools: [{name: web, zone: db.example.org, check: {kind: none}, targets: [{name: 
 clusters:
 - {name: demo, kind: patroni, zone: db.example.org, fence_limit: 1000, members: [{name: a, host: db1}, {name: b, host: db2}]}
 - {name: held, kind: patroni, zone: db.example.org, members: [{name: a, host: db6}, {name: b, host: db7}]}
-- {name: ring, kind: corosync, members: [{name: a, host: db3, node: 1}, {name: b, host: db4, node: 2}]}
+- {name: ring, kind: corosync, members: [{name: a, host: db3, node_id: 1}, {name: b, host: db4, node_id: 2}]}
 - {name: job, kind: lease, fencing: none, ttl: 2s, members: [{name: a, host: db8}, {name: b, host: db9}]}
 plans: [{name: gated, clusters: [held], steps: [{id: gate, kind: approve, timeout: 2s}]}]
 `
@@ -48,9 +48,9 @@ func known(t *testing.T) map[string][]string {
 		"host": {"db1", "db2", "db3", "db5", "pay", "pay"}, "cluster": {"demo", "held", "ring", "pay-cluster"}, "member": {"a", "b"}, "to": {"a", "b"},
 		"plan": {"gated", "gated", "held", "ring"}, "step": {"gate"}, "mode": {"planned"},
 		"lease": {"job"}, "session": names("session-", 20), "zone": {"db.example.org"}, "pool": {"web"}, "target": {"a", "b"}, "role": {"viewer", "fencer", "cluster:demo"}, "reason": {"a test"},
-		"override": {"fence.holder", "fence.rate", "fence.blast-radius"}, "nonce": {"0123456789abcdef"}, "peer": {"10.0.2.11:7400", "10.0.9.30:7400"},
-		"name": people, "drop-principal.name": people[1:], "principals": people, "owner": people, "by": people, "close-cluster.name": {"demo"}, "trace-name.name": {"web.db.example.org", "demo.db.example.org"},
-		"add-member.name": witnesses, "remove-member.name": witnesses, "replace-member.name": witnesses, "update-member.name": witnesses, "set-vote.name": witnesses,
+		"override": {"fence.primary", "fence.rate", "fence.blast-radius"}, "nonce": {"0123456789abcdef"}, "peer": {"10.0.2.11:7400", "10.0.9.30:7400"},
+		"name": people, "delete-principal.name": people[1:], "principals": people, "owner": people, "by": people, "enforce-access.name": {"demo"}, "trace-name.name": {"web.db.example.org", "demo.db.example.org"},
+		"add-witness.name": witnesses, "remove-witness.name": witnesses, "replace-witness.name": witnesses, "set-witness-address.name": witnesses, "set-vote.name": witnesses,
 		"delete-config.name": {"pool/web", "host/db5"}, "confirm": {"web"}, "file": {"sites: [{name: east}]"},
 		"key": names("key", 100), "Idempotency-Key": names("key", 100), "Last-Event-ID": {"0", "50", "99999999"},
 		"problem.code": {"refused"}, "read": {"/v1/status", "/v1/clusters/demo"}, "Traceparent": {"00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01"},
@@ -74,7 +74,7 @@ func (r *rig) holds(cluster string) {
 
 // outOfReach are the operations that cannot succeed here: these witnesses are no appliances, stay who they are, and never were open.
 var outOfReach = []string{
-	"put-update", "install-update", "get-appliance", "set-appliance", "confirm-appliance", "join", "move-leader", "close-cluster",
+	"put-update", "install-update", "get-appliance", "set-appliance", "confirm-appliance", "join", "move-leader", "enforce-access",
 	"run-drill", "skip-drill", "get-report", "add-note", // something is always wrong here, so there is no drill: see test/recovery/drills
 	"get-alert", "acknowledge-alert", "test-receiver", // no receiver is declared, so there is no alert
 	"sign-in", "to-provider", "from-provider", // it knows no token to send, and there is no identity provider: see test/page
@@ -87,7 +87,7 @@ var outOfReach = []string{
 func TestSuite(t *testing.T) {
 	t.Parallel()
 	program := strings.TrimSpace(inTools(t, `go build -buildvcs=false -o bin/ ./suite; echo "$PWD/bin/suite"`))
-	r := newRig(t, "access: {rate: 100000}", "timing: {heartbeat: 2s}")
+	r := newRig(t, "access: {rate_limit: 100000}", "timing: {heartbeat: 2s}")
 	r.hosts(names("db", 9)...)
 	r.declare(suiteConfig)
 	r.guarded("pay")

@@ -82,7 +82,7 @@ var uses = map[string][]string{
 	"image/settings":          {"internal/pki"},
 	"image/setup":             {"image/settings", "internal/pki", "internal/escape"},
 	"image/pid1":              {"image", "hw", "internal/pki", "internal/escape"},
-	"cmd":                     {"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports"},
+	"cmd":                     {"witness", "fencing", "dnsfailover", "hw", "image", "cmd", "test/ports", "docs/reference/schema"},
 	"test":                    {"witness", "fencing", "dnsfailover", "test", "cmd"},
 
 	"witness/agent":         {"witness/client", "hw"},
@@ -93,6 +93,8 @@ var uses = map[string][]string{
 	"witness/alert/check": {"dnsfailover/parent", "witness/pool/check", "witness/recovery/postgres", "witness/recovery/mariadb", "witness/recovery/redis", "witness/recovery/synthetic"}, // it has no clients of its own
 
 	"witness/recovery/report": {"witness/topology"},
+
+	"docs/reference/schema": nil,
 
 	"witness/alert/send": {"witness/recovery/webhook", "witness/recovery/drain"}, // and receivers are called as webhooks are
 }

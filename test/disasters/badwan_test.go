@@ -148,7 +148,7 @@ func (d *deployment) addPacemaker(t *testing.T) []*pacemaker.Node {
 	for i, n := range c.Nodes {
 		d.addServer(t, sites[i], n.Host, func() {})
 		d.declareServer(t, n.Host)
-		members += fmt.Sprintf("  - {name: %s, host: %[1]s, node: %d}\n", n.Name, n.ID)
+		members += fmt.Sprintf("  - {name: %s, host: %[1]s, node_id: %d}\n", n.Name, n.ID)
 	}
 	d.store.Apply(t, "clusters:\n- name: "+corosyncName+"\n  kind: corosync\n  members:\n"+members)
 	c.Start(t, c.Nodes...)

@@ -168,7 +168,7 @@ pools:
 - name: www
   zone: %s
   check: {kind: http, port: %d, interval: 1s, fall: 1, rise: 1}
-  targets: [{name: a, addresses: [%s], level: 1}, {name: b, addresses: [%s], level: 2}]
+  targets: [{name: a, addresses: [%s], priority: 1}, {name: b, addresses: [%s], priority: 2}]
 `, Apex, Apex, port, first, second))
 	return trio
 }

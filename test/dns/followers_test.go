@@ -20,8 +20,8 @@ import (
 
 const (
 	insideVariable  = "QUORATE_FOLLOWERS_INSIDE"
-	chosenVariable  = "QUORATE_ONLY" // columns to run, such as "nodata,cut-silent", or "all"; without it the test is skipped
-	allColumns      = "last-good,nodata,empty,servfail,cut-servfail,cut-silent,cut-last-good,switch"
+	chosenVariable  = "QUORATE_ONLY" // columns to run, such as "nodata,cut-drop", or "all"; without it the test is skipped
+	allColumns      = "last-good,nodata,empty,servfail,cut-servfail,cut-drop,cut-last-good,switch"
 	coreDNSVariable = "QUORATE_FOLLOWERS_COREDNS"
 	followed        = "primary.pg." + Apex
 	oldHolder       = "10.71.1.1"
@@ -33,7 +33,7 @@ var witnessAddrs = []string{"10.71.0.1", "10.71.0.2", "10.71.0.3"}
 
 // TestFollowers measures for how long the programs that follow a name are without the database after a new holder has it:
 // for each answer that a name can give while nobody holds the cluster, and for each way in which a witness that is cut off can behave.
-// It prints the table of docs/followers.md.
+// It prints the tables of docs/dev/dns.md.
 func TestFollowers(t *testing.T) {
 	if os.Getenv(insideVariable) == "" {
 		chosen := os.Getenv(chosenVariable)

@@ -30,7 +30,7 @@ func TestParents(t *testing.T) {
 	if err != nil || answer.TTL != time.Hour || len(answer.Servers) != 2 {
 		t.Errorf("the key that both name: %+v, %v", answer, err)
 	}
-	if _, err := asker.Names(t.Context(), child, servers, keys[1].NamedBy); err == nil || strings.Contains(err.Error(), servers[0]) || !strings.Contains(err.Error(), servers[1]+"): its DS records name other keys") {
+	if _, err := asker.Names(t.Context(), child, servers, keys[1].NamedBy); err == nil || strings.Contains(err.Error(), servers[0]) || !strings.Contains(err.Error(), servers[1]+"): the server has DS records only for other keys") {
 		t.Errorf("the key that only NSD names: %v", err)
 	}
 }

@@ -33,7 +33,7 @@ func TestFaults(t *testing.T) {
 		},
 		"lies": {
 			profile: "apc-rpdu", outlets: "3,5", first: "3", second: "5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Lie}}, want: fencing.Unknown, says: "not off within",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Lie}}, want: fencing.Unknown, says: "did not confirm power-off within",
 		},
 		"lies about one outlet": {
 			profile: "apc-rpdu2", outlets: "3,5", first: "3", second: "5",
@@ -66,7 +66,7 @@ func TestFaults(t *testing.T) {
 		},
 		"refuses for now": {
 			profile: "servertech-sentry3", outlets: "1.1.3,1.1.5", first: "1.1.3", second: "1.1.5",
-			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Busy}}, want: fencing.Unknown, says: "not off within",
+			settings: snmppdu.Settings{Faults: []snmppdu.Fault{snmppdu.Busy}}, want: fencing.Unknown, says: "did not confirm power-off within",
 		},
 		"an outlet disappears": {
 			profile: "apc-rpdu", outlets: "3,5", first: "3", second: "5",
@@ -121,7 +121,7 @@ func TestLostAnswer(t *testing.T) {
 		t.Fatalf("%s: %s; outlets are %s", res.Outcome, res.Reason, p.really("3", "5"))
 	}
 	steps := res.Evidence.Devices[0].Steps
-	if len(steps) < 2 || !strings.Contains(steps[1].Error, "may have been carried out") {
+	if len(steps) < 2 || !strings.Contains(steps[1].Error, "may have executed it") {
 		t.Errorf("%+v", steps)
 	}
 }

@@ -25,7 +25,7 @@ func device(t testing.TB, p *pdu, model, outlets string, more map[string]string)
 	t.Helper()
 	settings := map[string]string{
 		"address": p.address(), "model": model, "outlets": outlets,
-		"username": userName, "auth_password": authPassword, "priv_password": privPassword,
+		"user": userName, "auth_password": authPassword, "priv_password": privPassword,
 	}
 	if v := more["version"]; v == "1" || v == "2c" {
 		settings = map[string]string{"address": p.address(), "model": model, "outlets": outlets, "community": writeCommunity}
@@ -94,7 +94,7 @@ func TestEveryTable(t *testing.T) {
 			expect(false, first, second)
 			expect(true, others(p, first, second)...)
 			again := fencing.Off(t.Context(), host(d), patient(bound))
-			if again.Outcome != fencing.Confirmed || !strings.Contains(again.Reason, "after the order") {
+			if again.Outcome != fencing.Confirmed || !strings.Contains(again.Reason, "after the command") {
 				t.Errorf("off again: %s: %s", again.Outcome, again.Reason)
 			}
 			if on := fencing.On(t.Context(), host(d), patient(bound)); on.Outcome != fencing.Confirmed {
@@ -131,7 +131,7 @@ func TestAlgorithms(t *testing.T) {
 		"sha512": {"SHA-512", "AES-256"}, "reeder192": {"SHA", "AES-192-C"}, "reeder256": {"SHA-256", "AES-256-C"},
 	}
 	for _, name := range slices.Sorted(maps.Keys(ours)) {
-		d := device(t, p, "apc-rpdu", "3", map[string]string{"username": name, "auth_protocol": ours[name][0], "priv_protocol": ours[name][1]})
+		d := device(t, p, "apc-rpdu", "3", map[string]string{"user": name, "auth_protocol": ours[name][0], "priv_protocol": ours[name][1]})
 		off := fencing.Off(t.Context(), host(d), patient(bound))
 		if off.Outcome != fencing.Confirmed || p.on("3") {
 			t.Errorf("%s %v: %s: %s", name, ours[name], off.Outcome, off.Reason)
@@ -151,17 +151,17 @@ func TestRefusals(t *testing.T) {
 		more           map[string]string
 		want           string
 	}{
-		"unknown user":         {"apc-rpdu", "3", map[string]string{"username": "nobody"}, "check username"},
-		"wrong auth password":  {"apc-rpdu", "3", map[string]string{"auth_password": "wrongpass123"}, "check auth_password"},
+		"unknown user":         {"apc-rpdu", "3", map[string]string{"user": "nobody"}, "Check the setting `user`"},
+		"wrong auth password":  {"apc-rpdu", "3", map[string]string{"auth_password": "wrongpass123"}, "Check the settings `auth_password`"},
 		"wrong auth algorithm": {"apc-rpdu", "3", map[string]string{"auth_protocol": "SHA-256"}, ""},
-		"may only read, v3":    {"apc-rpdu", "3", map[string]string{"username": "reader"}, "may only read"},
-		"may only read, v2c":   {"apc-rpdu", "3", map[string]string{"version": "2c", "community": readCommunity}, "may only read"},
-		"may only read, v1":    {"apc-rpdu", "3", map[string]string{"version": "1", "community": readCommunity}, "may only read"},
-		"wrong model":          {"apc-rpdu2", "3", nil, "it is APC Rack PDU AP79xx: set model apc-rpdu, but apc-rpdu2 is configured"},
+		"may only read, v3":    {"apc-rpdu", "3", map[string]string{"user": "reader"}, "is read-only"},
+		"may only read, v2c":   {"apc-rpdu", "3", map[string]string{"version": "2c", "community": readCommunity}, "is read-only"},
+		"may only read, v1":    {"apc-rpdu", "3", map[string]string{"version": "1", "community": readCommunity}, "is read-only"},
+		"wrong model":          {"apc-rpdu2", "3", nil, "(apc-rpdu2) is configured. The PDU (sysObjectID .1.3.6.1.4.1.318.1.3.4.5) is APC Rack PDU AP79xx, so set model apc-rpdu."},
 		"another vendor":       {"cyberpower-epdu", "3", nil, "wrong model"},
-		"another PDU":          {"apc-rpdu", "3", map[string]string{"sysname": "pdu-b"}, `its sysName is "pdu-a", but "pdu-b" is configured`},
-		"no such outlet":       {"apc-rpdu", "3,24", nil, "no outlet 24: it has 1 to 8"},
-		"no such outlet, v1":   {"apc-rpdu", "3,24", map[string]string{"version": "1"}, "no outlet 24: it has 1 to 8"},
+		"another PDU":          {"apc-rpdu", "3", map[string]string{"sysname": "pdu-b"}, `Its sysName is "pdu-a", but "pdu-b" is configured`},
+		"no such outlet":       {"apc-rpdu", "3,24", nil, "no outlet 24. Its outlets are 1 to 8"},
+		"no such outlet, v1":   {"apc-rpdu", "3,24", map[string]string{"version": "1"}, "no outlet 24. Its outlets are 1 to 8"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := fencing.Off(t.Context(), host(device(t, p, c.model, c.outlets, c.more)), patient(bound))
@@ -199,7 +199,7 @@ func TestCheckWarns(t *testing.T) {
 		if err = errors.Join(err, d.Close(t.Context())); err != nil || !r.Ready() || len(r.Warnings) != warnings {
 			t.Errorf("version %s: %+v, %v", version, r, err)
 		}
-		if clear := strings.Contains(strings.Join(r.Warnings, " "), "clear text"); clear == (version == "3") {
+		if clear := strings.Contains(strings.Join(r.Warnings, " "), "unencrypted"); clear == (version == "3") {
 			t.Errorf("version %s: %v", version, r.Warnings)
 		}
 	}

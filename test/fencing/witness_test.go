@@ -17,7 +17,7 @@ func TestWitnessFencesByPDU(t *testing.T) {
 	a, b := startPDU(t, "apc-rpdu2", 300*time.Millisecond), startPDU(t, "raritan-px2", 300*time.Millisecond)
 	w := lab.Loopback(t).Witnesses(t, lab.Setup{Single: true, Config: "site: north\nfencing: {allow_local: true}"})
 	manifest := func(outlets, more string) string {
-		login := fmt.Sprintf("username: %s, auth_password: %s, priv_password: %s", userName, authPassword, privPassword)
+		login := fmt.Sprintf("user: %s, auth_password: %s, priv_password: %s", userName, authPassword, privPassword)
 		return fmt.Sprintf(`devices:
 - {name: feed-a, driver: pdu, settings: {address: %q, model: apc-rpdu2, outlets: %q, %s%s}}
 - {name: feed-b, driver: pdu, settings: {address: %q, model: raritan-px2, outlets: "4", %s}}

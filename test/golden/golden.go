@@ -4,6 +4,7 @@ package golden
 import (
 	"flag"
 	"os"
+	"regexp"
 	"testing"
 
 	"github.com/quorate/quorate/test/must"
@@ -14,10 +15,20 @@ var update = flag.Bool("update", false, "rewrite the golden files; commit the ch
 // Equal fails the test unless the file holds got.
 func Equal(t testing.TB, file, got string) {
 	t.Helper()
+	EqualIgnoring(t, file, got, nil)
+}
+
+// EqualIgnoring is like [Equal], but does not compare the parts that match varying, such as measured times.
+func EqualIgnoring(t testing.TB, file, got string, varying *regexp.Regexp) {
+	t.Helper()
 	if *update {
 		must.NoError(t, os.WriteFile(file, []byte(got), 0o644))
 	}
-	if want := string(must.Read(t, file)); got != want {
+	want := string(must.Read(t, file))
+	if varying != nil {
+		got, want = varying.ReplaceAllString(got, "…"), varying.ReplaceAllString(want, "…")
+	}
+	if got != want {
 		t.Errorf("%s differs; -update rewrites it.\ngot:\n%s\nwant:\n%s", file, got, want)
 	}
 }

@@ -85,7 +85,7 @@ func TestViewers(t *testing.T) {
 		body := must.Get(io.ReadAll(res.Body))(t)
 		first = append(first, 1000*time.Since(began).Seconds())
 		must.NoError(t, res.Body.Close())
-		must.Contain(t, string(body), `"words":{"unprotected":1000}`)
+		must.Contain(t, string(body), `"status_counts":{"unprotected":1000}`)
 		more := measure(viewers) - without
 		idle, sum, squares = idle+without, sum+more, squares+more*more
 	}
@@ -111,7 +111,7 @@ func TestViewers(t *testing.T) {
 	turn, end := context.WithTimeout(ctx, ttl+loopWait)
 	defer end()
 	var streams sync.WaitGroup
-	streams.Go(func() { stream(turn, "/v1/events/stream?kind=lease-dead", note(-1, `"cluster":%q`)) })
+	streams.Go(func() { stream(turn, "/v1/events/stream?kind=lease-lost", note(-1, `"cluster":%q`)) })
 	for v := range viewers {
 		streams.Go(func() { stream(turn, live, note(v, "failover of %s ")) })
 	}

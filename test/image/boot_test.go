@@ -38,7 +38,7 @@ func TestAppliance(t *testing.T) {
 	disk, size := flash(t, a, files...)
 	began := time.Now()
 	m := start(t, disk, slirp, "-no-reboot")
-	votes := m.says("this witness leads")
+	votes := m.says("this witness is now the Raft leader")
 	t.Logf("votes %.1f s after the kernel's start, %.1f s after power-on; EFI file %.1f MB with little compression", votes.Seconds(), time.Since(began).Seconds(), float64(size)/1e6)
 
 	who := identity(t, client)
@@ -61,7 +61,7 @@ func TestAppliance(t *testing.T) {
 	// The first start makes the log; those after it show how long a vote is away.
 	m.cut()
 	began = time.Now()
-	again := start(t, disk, slirp, "-no-reboot").says("this witness leads")
+	again := start(t, disk, slirp, "-no-reboot").says("this witness is now the Raft leader")
 	t.Logf("after a power cut it votes %.1f s after the kernel's start, %.1f s after power-on", again.Seconds(), time.Since(began).Seconds())
 }
 
@@ -168,5 +168,5 @@ func (m *vm) checkSettings(ctx context.Context, t *testing.T, who *tls.Config) {
 	if err != nil || body.Trial.State != hw.TrialKept {
 		t.Fatalf("%+v, %v", body.Trial, err)
 	}
-	m.says("is well with its new settings")
+	m.says("is healthy with its new settings")
 }

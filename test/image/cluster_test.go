@@ -27,16 +27,16 @@ func TestCluster(t *testing.T) {
 	ca, corosync := certificates(t)
 	disk, _ := flash(t, a, append(r.founding(), corosync...)...)
 	machines, disks := []*vm{r.start(1, disk)}, []string{disk}
-	machines[0].says("this witness leads")
+	machines[0].says("this witness is now the Raft leader")
 
 	for number := 2; number <= 3; number++ {
 		name := fmt.Sprint("w", number)
 		token := r.invite(name)
 		if number == 3 {
-			disk, _ := flash(t, a, append(corosync, settingsAt(number, "patience: 4m\n"))...)
+			disk, _ := flash(t, a, append(corosync, settingsAt(number, "unhealthy_timeout: 4m\n"))...)
 			m := r.start(number, disk)
 			machines, disks = append(machines, m), append(disks, disk)
-			settings := map[string]string{"name": name, "site": "west", "join": token, "address": m.address + "/24", "patience": "4m"}
+			settings := map[string]string{"name": name, "site": "west", "join": token, "address": m.address + "/24", "unhealthy_timeout": "4m"}
 			if answer, err := m.readConsole().post(t.Context(), "/take", false, settings); err != nil {
 				t.Fatalf("%s, %v", answer, err)
 			}

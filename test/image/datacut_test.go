@@ -69,7 +69,7 @@ func votes(t *testing.T, disk, what string) time.Duration {
 	defer bound.Stop()
 	var said []string
 	for in := bufio.NewScanner(out); in.Scan(); {
-		if said = append(said, in.Text()); strings.Contains(in.Text(), "this witness leads") {
+		if said = append(said, in.Text()); strings.Contains(in.Text(), "this witness is now the Raft leader") {
 			took := time.Since(began)
 			_ = cmd.Process.Kill()
 			for in.Scan() { // to its end

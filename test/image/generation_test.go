@@ -30,7 +30,7 @@ func restoreMachine(t *testing.T, memory bool) {
 	r, dir := newRack(t), t.TempDir()
 	disk, _ := flash(t, appliance(t, "v9.1.0"), r.founding()...)
 	w1 := r.start(1, disk, "-device", device+"1", "-qmp", "unix:"+dir+"/qmp,server=on,wait=off")
-	w1.says("this witness leads")
+	w1.says("this witness is now the Raft leader")
 	w2, w3 := r.process(2), r.process(3)
 	r.votes(w1, w2.vm, w3.vm)
 
@@ -51,20 +51,20 @@ func restoreMachine(t *testing.T, memory bool) {
 		qemu := r.monitor(dir + "/qmp2")
 		qemu("info status", "paused\\r")
 		qemu("cont", "")
-		w1.says("another generation ID")
+		w1.says("VM generation ID changed")
 	}
-	w1.says("witness runs")
+	w1.says("witness started")
 	runs := time.Now()
 	// A witness that has not heard a majority since its start knows no admin, and only says why.
 	for _, who := range []string{w3.client, r.client} {
 		for _, m := range []*vm{w3.vm, w1} {
-			text := r.shows(who, m, "waits for w2,", "status")
+			text := r.shows(who, m, "is waiting for w2 to report the latest Raft log position", "status")
 			t.Logf("status at %s, %.1f s after the restore and %.1f s after witnessd began:\n%s", m.address, time.Since(began).Seconds(), time.Since(runs).Seconds(), text)
 		}
 	}
 	for range 10 { // time for many elections
 		time.Sleep(time.Second)
-		if text := r.shows(w3.client, w3.vm, "answered by", "status"); !strings.Contains(text, "index 0,") {
+		if text := r.shows(w3.client, w3.vm, "reported by", "status"); !strings.Contains(text, "index 0,") {
 			t.Fatalf("w1 and w3 are a majority:\n%s", text)
 		}
 	}
@@ -73,7 +73,7 @@ func restoreMachine(t *testing.T, memory bool) {
 	began = time.Now()
 	r.votes(w1, w2.vm, w3.vm)
 	t.Logf("all three vote %.1f s after the start of w2", time.Since(began).Seconds())
-	r.shows(r.client, w3.vm, "nothing is known to be lost", "events")
+	r.shows(r.client, w3.vm, "No entries are known to be lost", "events")
 	w2.off() // one more may fail, and what only that one had is still there
 	r.writes([]*vm{w1, w3.vm}, "without w2")
 	r.serves(w1)

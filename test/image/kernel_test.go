@@ -35,6 +35,6 @@ func TestKernelWithoutFirmware(t *testing.T) {
 	m := &vm{t: t, address: slirp, kernel: []string{"-kernel", kernel, "-initrd", initial, "-append", strings.TrimRight(line, "\x00")}}
 	began := time.Now()
 	m.start(disk, nil)
-	votes := m.says("this witness leads")
+	votes := m.says("this witness is now the Raft leader")
 	t.Logf("votes %.1f s after the kernel's start, %.1f s after power-on", votes.Seconds(), time.Since(began).Seconds())
 }

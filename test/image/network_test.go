@@ -24,7 +24,7 @@ func TestIPv6Only(t *testing.T) {
 	m := &vm{t: t, address: address}
 	m.run(disk, guestMAC, append(cable("user", "user,restrict=on,ipv4=off"), "-qmp", "unix:"+qmp+",server=on,wait=off"))
 	m.says("has the address " + address)
-	m.says("this witness leads")
+	m.says("this witness is now the Raft leader")
 	m.press(qmp)
 	m.goesOff()
 }
@@ -64,8 +64,8 @@ func TestSeedTagsAndTime(t *testing.T) {
 	m := start(t, disk, slirp, "-no-reboot", "-drive", "if=none,id=cd,format=raw,readonly=on,file="+iso, "-device", "ide-cd,drive=cd")
 	go m.wire.tellTime(tag, late)
 	m.says("this machine has the address " + slirp)
-	m.says("the clock is set by 1h0m")
-	m.says("the clock is right")
+	m.says("adjusting the clock by 1h0m")
+	m.says("the clock is synchronized")
 	m.says("https://" + slirp)
 }
 

@@ -14,7 +14,7 @@ import (
 // newcomers gives a fourth machine wrong settings in each way, while the third is off.
 func (o *office) newcomers() {
 	ctx, ways := o.t.Context(), 0
-	invite := func(more string) string { return tokens.FindString(o.types("member invite "+more, "qj")) }
+	invite := func(more string) string { return tokens.FindString(o.types("witness invite "+more, "qj")) }
 	good, late, named := invite(""), invite("--ttl 1s"), invite("w7")
 	changed := func(change func(*pki.Token)) string {
 		t, err := pki.ParseToken(good)
@@ -40,28 +40,28 @@ func (o *office) newcomers() {
 	o.w[3].cut()
 
 	o.plug(4, "name: w4\nadress: 10.0.2.14/24\nvlan: seven\n")
-	both("there is no such setting", `"vlan":"seven"`)
+	both("unknown setting", `"vlan":"seven"`)
 	o.plug(4, "name: w4\naddress: 10.0.2.11/24\njoin: "+good)
-	p := both(fmt.Sprintf("the machine %s has the address 10.0.2.11, so this one (%s) leaves it alone", card(1), card(4)))
-	o.looks("doctor", fmt.Sprintf(`the machine %s wants the address 10.0.2.11, which w1 \(%s\) has`, card(4), card(1)))
+	p := both(fmt.Sprintf("machine %s has the address 10.0.2.11, so this machine (%s) will not use it", card(1), card(4)))
+	o.looks("doctor", fmt.Sprintf(`machine %s tried to use the address 10.0.2.11, which belongs to w1 \(%s\)`, card(4), card(1)))
 	for _, c := range [][3]string{
 		{"address", "10.0.2.12/24", card(2).String() + " has the address"},
 		{"address", "10.0.2.11/16", card(1).String() + " has the address"},
 		{"address", "10.0.2.40/24, 10.0.2.11/24", card(1).String() + " has the address"},
 		{"address", "10.0.2.100/24", "has the address 10.0.2.100"},
-		{"address", "10.0.2.13/24", "is the address of witness w3"},
-		{"address", "10.0.2.255/24", "no address of a single machine"},
-		{"address", "10.0.2.40", "an address with its network"},
+		{"address", "10.0.2.13/24", "is already the address of witness w3"},
+		{"address", "10.0.2.255/24", "not a valid host address"},
+		{"address", "10.0.2.40", "an address with a prefix length"},
 		{"gateway", "10.0.2.11", "comes from DHCP"},
-		{"name", "w1", "new name"},
-		{"name", "w3", "new name"},
-		{"join", good[:len(good)-4], "a typo or a cut"},
-		{"join", late, "has ended"},
-		{"join", named, "is for witness w7"},
+		{"name", "w1", "a name that was never used"},
+		{"name", "w3", "a name that was never used"},
+		{"join", good[:len(good)-4], "incomplete or has a typo"},
+		{"join", late, "this invitation has expired"},
+		{"join", named, "is valid only for witness w7"},
 		{"join", changed(func(t *pki.Token) { t.Secret[0]++ }), "the invitation is unknown"},
 		{"join", changed(func(t *pki.Token) { t.Authority[0]++ }), "does not belong"},
-		{"vlan", "7", "the network does not come up"},
-		{"address", "10.0.7.14/24", "no witness lets this one in"},
+		{"vlan", "7", "the network did not come up"},
+		{"address", "10.0.7.14/24", "no witness is reachable"},
 	} {
 		ways++
 		form, began := map[string]string{"name": "w4", "join": good}, time.Now()
@@ -78,17 +78,17 @@ func (o *office) newcomers() {
 		return []string{"-rtc", "base=2020-01-01", "-drive", "if=virtio,format=raw,readonly=on,file=" + iso}
 	}
 	o.plug(4, "", seed(late)...)
-	both("has ended")
+	both("this invitation has expired")
 	o.restart(4, "", seed(invite(""))...)
-	o.shows(4, "which is long gone")
-	o.shows(1, "witness w4 at 10.0.2.14:7400 is taken in")
+	o.shows(4, "which is in the past")
+	o.shows(1, "witness w4 at 10.0.2.14:7400 was added")
 
 	// It dies at once, and the next one sits on the address of the third when that comes back.
 	o.plug(4, "address: 10.0.2.13/24\n")
-	o.types("member remove w4", "w1")
+	o.types("witness remove w4", "w1")
 	o.w[4].says("https://10.0.2.13")
 	o.restart(3, "")
-	both("asks for the address 10.0.2.13")
+	both("is requesting the address 10.0.2.13")
 	o.w[4].cut()
 	o.looks("status", allVote)
 	o.t.Logf("%d ways", ways)

@@ -66,15 +66,15 @@ func (f *recording) record(t *testing.T, in func(string) string) {
 
 	m := &vm{t: t, address: slirp, log: in("log")}
 	m.start(disk, nil)
-	m.says("this witness leads")
+	m.says("this witness is now the Raft leader")
 	command(t, nil, "cp", disk+".vars", f.base+".vars")
 	head := must.Read(t, in("log"))
 	command(t, nil, "cp", "-r", client, in("client"))
 	command(t, nil, "cp", pub.update(next), in("update"))
-	if out, err := m.operator(t, client)("upgrade", "--image", in("update"), "--limit", "5m"); err != nil {
+	if out, err := m.operator(t, client)("appliance", "upgrade", "--image", in("update"), "--timeout", "5m"); err != nil {
 		t.Fatalf("%s, %v", out, err)
 	}
-	m.says("is well with version 9.2.0")
+	m.says("to 9.2.0. It keeps the new version")
 	m.cut()
 	must.Write(t, in("began"), head[16:24]) // the number of writes in the log
 }
@@ -122,7 +122,7 @@ func (f *recording) start(t *testing.T, moment uint64) {
 	disk, what := f.after(t, moment)
 	began := time.Now()
 	m := start(t, disk, slirp)
-	m.says("this witness leads")
+	m.says("this witness is now the Raft leader")
 	runs := ""
 	for _, line := range m.console() {
 		if _, after, ok := strings.Cut(line, "quorate: quorate "); ok {
@@ -163,13 +163,13 @@ func (f *recording) onceMore(t *testing.T) {
 		n++
 	}
 	m := start(t, f.disk(t, n, func(int) bool { return false }), slirp)
-	m.says("this witness leads")
+	m.says("this witness is now the Raft leader")
 	dir := filepath.Dir(f.base)
-	out, err := m.operator(t, filepath.Join(dir, "client"))("upgrade", "--image", filepath.Join(dir, "update"), "--limit", "5m")
-	if err != nil || !strings.Contains(out, "w1 runs 9.2.0") {
+	out, err := m.operator(t, filepath.Join(dir, "client"))("appliance", "upgrade", "--image", filepath.Join(dir, "update"), "--timeout", "5m")
+	if err != nil || !strings.Contains(out, "w1 now runs 9.2.0") {
 		t.Errorf("%s, %v", out, err)
 	}
-	m.says("the power was cut while a version was written") // before it wrote it again
+	m.says("an upgrade that was interrupted by a power loss") // before it wrote it again
 	m.cut()
 }
 

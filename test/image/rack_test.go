@@ -114,7 +114,7 @@ func (r *rack) votes(machines ...*vm) {
 const declared = `sites: [{name: s}]
 hosts: [{name: h1, site: s, addresses: [192.0.2.1]}, {name: h2, site: s, addresses: [192.0.2.2]}]
 clusters:
-- {name: files, kind: corosync, members: [{name: n1, host: h1, node: 1}, {name: n2, host: h2, node: 2}]}
+- {name: files, kind: corosync, members: [{name: n1, host: h1, node_id: 1}, {name: n2, host: h2, node_id: 2}]}
 zones:
 - {name: box.test, ns: [{name: ns, address: 10.0.2.11}], records: "www A 192.0.2.7\n"}
 `
@@ -220,6 +220,6 @@ func (r *rack) founding() []image.File {
 // invite returns a token for a new witness.
 func (r *rack) invite(name string) string {
 	var answer api.InviteAnswer
-	r.until("an invitation", func(context.Context) error { return r.ctl(&answer, "member", "invite", name) })
+	r.until("an invitation", func(context.Context) error { return r.ctl(&answer, "witness", "invite", name) })
 	return answer.Token
 }

@@ -45,7 +45,7 @@ func TestAllAreLost(t *testing.T) {
 	disk, second, third := l.withBackup("w4"), l.blank(), l.blank()
 	began := time.Now()
 	first := l.start(1, disk)
-	first.says("restored state")
+	first.says("Restored the backup of")
 	l.isBack(first, 2)
 	serves := time.Since(began)
 	machines := l.grow(first, second, third, "w5", "w6")
@@ -90,7 +90,7 @@ func (l *disaster) status(m *vm) (s adminapi.StatusBody) {
 
 // grow lets two more machines join the first.
 func (l *disaster) grow(first *vm, second, third string, names ...string) []*vm {
-	first.says("this witness leads")
+	first.says("this witness is now the Raft leader")
 	machines := []*vm{first}
 	for i, disk := range []string{second, third} {
 		token := l.invite(names[i])
@@ -105,7 +105,7 @@ func (l *disaster) grow(first *vm, second, third string, names ...string) []*vm 
 func (l *disaster) save(m *vm) {
 	private, public, err := backup.NewKey("test")
 	must.NoError(l.t, err)
-	config := strings.NewReplacer("files, kind: corosync", "demo, kind: patroni, fencing: none", ", node: 1", "", ", node: 2", "").Replace(declared) +
+	config := strings.NewReplacer("files, kind: corosync", "demo, kind: patroni, fencing: none", ", node_id: 1", "", ", node_id: 2", "").Replace(declared) +
 		"backup: {recipients: [" + public + "]}\n"
 	l.until("the configuration", func(ctx context.Context) error {
 		_, err := m.ask(ctx, l.who, "PUT", "/v1/config?by=test", config)
@@ -140,7 +140,7 @@ func (l *disaster) isBack(m *vm, life int) {
 	if len(now.Members) != 1 || now.ClusterID == l.before.ClusterID || now.Index <= l.before.Index {
 		l.t.Fatalf("now: %+v\nbefore: %+v", now, l.before)
 	}
-	l.shows(l.client, m, fmt.Sprintf("goes on as %s, life %d,", now.ClusterID, life), "events")
+	l.shows(l.client, m, fmt.Sprintf("new ID is %s (incarnation %d)", now.ClusterID, life), "events")
 	l.before = now
 }
 
@@ -167,22 +167,22 @@ func (l *disaster) recovers(disk string) {
 		return l.start(2, disk)
 	}
 	m := order("w4")
-	m.says("recover.yaml changes nothing: w6 may still live")
-	m.says("witness runs")
+	m.says("recover.yaml was not applied: cannot recover unless all other witnesses are listed as lost (missing: w6)")
+	m.says("witness started")
 	m.cut()
 	l.lacks(disk, "recover.yaml")
 
 	m = order("w4, w6")
-	m.says("will never run again")
+	m.says("lists these witnesses as permanently lost")
 	m.cut()
 	l.lacks(disk, "recover.yaml")
 	m = l.start(2, disk)
-	m.says("this witness leads")
+	m.says("this witness is now the Raft leader")
 	l.isBack(m, 3)
 	m.cut()
 
 	m = order("w4, w6")
-	m.says("recover.yaml changes nothing")
+	m.says("recover.yaml was not applied")
 	m.says("earlier, at ")
 	if now := l.status(m); now.ClusterID != l.before.ClusterID {
 		l.t.Errorf("it has recovered twice: %s after %s", now.ClusterID, l.before.ClusterID)
@@ -194,11 +194,11 @@ func (l *disaster) recovers(disk string) {
 func (l *disaster) restoresAfterACut() {
 	disk := l.withBackup("w7")
 	m := l.start(1, disk)
-	m.says("restored state")
+	m.says("Restored the backup of")
 	m.cut()
 	m = l.start(1, disk)
-	m.says("this witness leads")
-	l.t.Logf("after the power cut it has begun anew: %t", strings.Contains(strings.Join(m.console(), "\n"), "restored state"))
+	m.says("this witness is now the Raft leader")
+	l.t.Logf("after the power cut it has begun anew: %t", strings.Contains(strings.Join(m.console(), "\n"), "Restored the backup of"))
 	l.isBack(m, 2)
 	m.cut()
 	l.hasNoKey(disk)
@@ -228,9 +228,9 @@ func (l *disaster) restoresByThePage() {
 	}
 	other, _, err := backup.NewKey("other")
 	must.NoError(l.t, err)
-	restore([]byte(other), "this key does not open the backup")
+	restore([]byte(other), "this key cannot decrypt the backup")
 	restore(l.safe["backup.key"], `"name":"w9"`)
-	m.says("this witness leads")
+	m.says("this witness is now the Raft leader")
 	l.isBack(m, 2)
 	m.cut()
 	l.hasNoKey(disk)

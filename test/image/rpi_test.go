@@ -93,7 +93,7 @@ func TestRaspberryPi(t *testing.T) {
 
 	began := time.Now()
 	m := p.start(false)
-	t.Logf("votes %.1f s after the kernel's start, %.1f s after power-on", m.says("this witness leads").Seconds(), time.Since(began).Seconds())
+	t.Logf("votes %.1f s after the kernel's start, %.1f s after power-on", m.says("this witness is now the Raft leader").Seconds(), time.Since(began).Seconds())
 	ctx, cancel := context.WithTimeout(t.Context(), bootBound)
 	defer cancel()
 	who := identity(t, client)
@@ -108,12 +108,12 @@ func TestRaspberryPi(t *testing.T) {
 	m.cut()
 
 	m = p.start(true)
-	m.says("quorate v9.2.0 starts")
+	m.says("quorate v9.2.0 is starting")
 	m.says("this version is on trial")
-	m.says("this version is well, and is kept")
+	m.says("the new version is healthy and is now the default")
 	m.cut() // right now
 
 	m = p.start(false)
-	m.says("quorate v9.2.0 starts")
-	m.says("this witness leads")
+	m.says("quorate v9.2.0 is starting")
+	m.says("this witness is now the Raft leader")
 }

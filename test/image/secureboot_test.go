@@ -39,15 +39,15 @@ func TestSecureBoot(t *testing.T) {
 	}
 	m := start()
 	m.says("Secure Boot is on")
-	m.says("this witness leads")
+	m.says("this witness is now the Raft leader")
 	ctl := m.operator(t, client)
-	if out, err := ctl("upgrade", "--image", unsignedUpdate); err == nil || !strings.Contains(out, "SECURE_BOOT=") {
+	if out, err := ctl("appliance", "upgrade", "--image", unsignedUpdate); err == nil || !strings.Contains(out, "SECURE_BOOT=") {
 		t.Errorf("an unsigned version: %s, %v", out, err)
 	}
-	if out, err := ctl("upgrade", "--image", next, "--limit", "5m"); err != nil || !strings.Contains(out, "w1 runs 9.2.0") {
+	if out, err := ctl("appliance", "upgrade", "--image", next, "--timeout", "5m"); err != nil || !strings.Contains(out, "w1 now runs 9.2.0") {
 		t.Fatalf("a signed version: %s, %v", out, err)
 	}
-	m.says("this version is well, and is kept")
+	m.says("the new version is healthy and is now the default")
 	if hardware, err := m.ask(t.Context(), identity(t, client), "GET", "/v1/hardware", ""); err != nil || !strings.Contains(hardware, `"secure_boot":"on"`) {
 		t.Errorf("hardware: %s, %v", hardware, err)
 	}
@@ -65,8 +65,8 @@ func TestSecureBoot(t *testing.T) {
 	for range 3 {
 		m.says("Access Denied")
 	}
-	m.says("quorate v9.2.0 starts")
-	m.says("this witness leads")
+	m.says("quorate v9.2.0 is starting")
+	m.says("this witness is now the Raft leader")
 	left := command(t, nil, "mdir", "-b", "-i", disk+"@@1M", "::/EFI/Linux")
 	if !strings.Contains(left, "unsigned+0-2.efi") || !strings.Contains(left, "altered+0-1.efi") {
 		t.Errorf("not both were tried: %s", left)

@@ -118,7 +118,7 @@ func TestSetupPage(t *testing.T) {
 	token, err := pki.NewToken(ca.Cert, []string{"https://10.0.2.200:8080"})
 	must.NoError(t, err)
 	_, err = p.post(ctx, "/take", false, map[string]string{"join": token.String(), "name": "w7", "address": "10.0.2.77/24"})
-	if err == nil || !strings.Contains(err.Error(), "no witness lets this one in") {
+	if err == nil || !strings.Contains(err.Error(), "no witness is reachable") {
 		t.Fatalf("a token of nobody: %v", err)
 	}
 	if now, err := p.post(ctx, "/open", false, nil); err != nil || strings.Contains(now, "w7") {
@@ -133,7 +133,7 @@ func TestSetupPage(t *testing.T) {
 	if answer, err := p.post(ctx, "/take", true, first); err != nil || !strings.Contains(answer, "w1") {
 		t.Fatalf("%s, %v", answer, err)
 	}
-	lines := m.wire.hear(t, 514, "this witness leads")
+	lines := m.wire.hear(t, 514, "this witness is now the Raft leader")
 	if !strings.Contains(lines[0], " w1 kernel - - - Linux version ") {
 		t.Errorf("the syslog server hears %d lines, and first: %s", len(lines), lines[0])
 	}

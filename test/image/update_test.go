@@ -75,38 +75,38 @@ func TestUpdate(t *testing.T) {
 	crash := pub.update(broken)
 
 	m := start(t, disk, slirp)
-	m.says("this witness leads")
+	m.says("this witness is now the Raft leader")
 	ctl := m.operator(t, client)
 	// A processor that is emulated and busy takes seconds for the first connection.
 	until(t, time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err })
 	upgrade := func(file string, more ...string) (string, error) {
-		return ctl(append([]string{"upgrade", "--image", file}, more...)...)
+		return ctl(append([]string{"appliance", "upgrade", "--image", file}, more...)...)
 	}
 	if out, err := upgrade(foreign); err == nil || !strings.Contains(out, "signature") {
 		t.Errorf("an update with another signature: %s, %v", out, err)
 	}
-	if out, err := upgrade(old); err != nil || strings.Contains(out, "starts it") {
+	if out, err := upgrade(old); err != nil || strings.Contains(out, "is starting it") {
 		t.Errorf("the version that runs already: %s, %v", out, err)
 	}
-	if out, err := upgrade(next, "--limit", "5m"); err != nil || !strings.Contains(out, "w1 runs 20261225101440-0.2.0~rc1") {
+	if out, err := upgrade(next, "--timeout", "5m"); err != nil || !strings.Contains(out, "w1 now runs 20261225101440-0.2.0~rc1") {
 		t.Fatalf("a good update: %s, %v", out, err)
 	}
-	m.says("this version is well, and is kept")
+	m.says("the new version is healthy and is now the default")
 	if out, err := upgrade(old); err == nil || !strings.Contains(out, "already") {
 		t.Errorf("an older version: %s, %v", out, err)
 	}
 
-	if out, err := upgrade(crash, "--limit", "1s"); err == nil || !strings.Contains(out, "starts it") {
+	if out, err := upgrade(crash, "--timeout", "1s"); err == nil || !strings.Contains(out, "is starting it") {
 		t.Fatalf("an update that crashes: %s, %v", out, err)
 	}
 	for range 3 {
 		m.says("Kernel panic")
 	}
-	m.says("quorate v0.2.0-rc1+20261225101440 starts")
-	m.says("this witness leads")
+	m.says("quorate v0.2.0-rc1+20261225101440 is starting")
+	m.says("this witness is now the Raft leader")
 	expectEvents(t, ctl,
-		"refuses a version that it was offered: its signature", "version 20261225101440-0.2.0~rc1 is installed", "is well with version 20261225101440-0.2.0~rc1",
-		"refuses a version that it was offered: it is version 9.1.0", "version 20261225101441 is installed", "has gone back to version 20261225101440-0.2.0~rc1 by itself")
+		"rejected an upgrade: the signature of the update", "installed version 20261225101440-0.2.0~rc1", "to 20261225101440-0.2.0~rc1. It keeps the new version",
+		"rejected an upgrade: the update (version 9.1.0)", "installed version 20261225101441", "automatically rolled back to version 20261225101440-0.2.0~rc1")
 }
 
 // TestUpdateThatHangs brings versions to a machine that neither crash nor work: the watchdog ends each
@@ -125,27 +125,27 @@ func TestUpdateThatHangs(t *testing.T) {
 
 	disk, client := flashWitness(t, pub.version("v9.1.0"))
 	m := start(t, disk, slirp)
-	m.says("this witness leads")
+	m.says("this witness is now the Raft leader")
 	ctl := m.operator(t, client)
 	for _, tt := range []struct {
 		file, sign string
 	}{
 		{pub.update(stuck), "faultinjector: hang: <nil>"},
-		{pub.update(deaf), "quorate v9.3.0 starts"},
+		{pub.update(deaf), "quorate v9.3.0 is starting"},
 	} {
 		until(t, time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err })
-		if out, err := ctl("upgrade", "--image", tt.file, "--limit", "1s"); err == nil || !strings.Contains(out, "starts it") {
+		if out, err := ctl("appliance", "upgrade", "--image", tt.file, "--timeout", "1s"); err == nil || !strings.Contains(out, "is starting it") {
 			t.Fatalf("%s, %v", out, err)
 		}
 		for range 3 {
 			m.says(tt.sign)
 		}
-		m.says("quorate v9.1.0 starts")
-		m.says("this witness leads")
+		m.says("quorate v9.1.0 is starting")
+		m.says("this witness is now the Raft leader")
 	}
 	expectEvents(t, ctl,
-		"version 9.2.0 is installed", "has gone back to version 9.1.0 by itself",
-		"version 9.3.0 is installed", "has gone back to version 9.1.0 by itself")
+		"installed version 9.2.0", "automatically rolled back to version 9.1.0",
+		"installed version 9.3.0", "automatically rolled back to version 9.1.0")
 }
 
 // expectEvents wants texts among the events about versions, in this order.
@@ -171,13 +171,13 @@ func TestDamagedVersion(t *testing.T) {
 	a := appliance(t, "v9.1.0")
 	disk, _ := flashWitness(t, a)
 	m := start(t, disk, slirp)
-	m.says("this witness leads")
+	m.says("this witness is now the Raft leader")
 	m.cut()
 
 	uki := ukiOf(t, appliance(t, "v9.2.0"))
 	put(t, disk, image.File{Path: "/EFI/Linux/quorate-9.2.0+3.efi", Data: uki[:len(uki)*2/3]})
 	m = start(t, disk, slirp)
 	m.says("Error loading")
-	m.says("quorate v9.1.0 starts")
-	m.says("this witness leads")
+	m.says("quorate v9.1.0 is starting")
+	m.says("this witness is now the Raft leader")
 }

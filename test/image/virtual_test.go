@@ -38,7 +38,7 @@ func TestVirtualMachines(t *testing.T) {
 	// QEMU has none of Hyper-V's devices.
 	disk := convert(besideInjector(t, *a), "vhdx", r.founding()...)
 	w1 := r.start(1, disk, append(strings.Fields(scsi+"1"), "-drive", "if=none,id=disk,format=vhdx,file="+disk, "-serial", "unix:"+dir+"/orders,server=on,wait=off")...)
-	w1.says("this witness leads")
+	w1.says("this witness is now the Raft leader")
 
 	// Devices and files as Proxmox has them.
 	command(t, nil, "genisoimage", "-quiet", "-iso-level", "3", "-R", "-V", "cidata", "-o", dir+"/w2.iso",
@@ -66,7 +66,7 @@ func TestVirtualMachines(t *testing.T) {
 
 func (m *vm) goesOff() {
 	m.t.Helper()
-	m.says("this machine switches itself off")
+	m.says("this machine is powering off")
 	select {
 	case <-m.ended:
 	case <-time.After(bootBound):

@@ -25,8 +25,8 @@ func TestWatchdog(t *testing.T) {
 	const (
 		patience = time.Minute
 		dog      = 30 * time.Second
-		starts   = "quorate v9.1.0 starts"
-		votes    = "this witness leads"
+		starts   = "quorate v9.1.0 is starting"
+		votes    = "this witness is now the Raft leader"
 	)
 	a := withInjector(t)
 	without := new(*a)
@@ -38,7 +38,7 @@ func TestWatchdog(t *testing.T) {
 	}{
 		{"the witness is stopped", a, func(t *testing.T, v *victim) {
 			v.order("stop")
-			v.says("it hung, and was ended")
+			v.says("killed because it stopped reporting that it is healthy")
 			v.says(votes)
 			v.started(t, 1)
 		}},
@@ -49,18 +49,18 @@ func TestWatchdog(t *testing.T) {
 			if _, err := v.ask(ctx, v.who, "PUT", "/v1/config?by=test", "sites: [{name: s}]"); err == nil {
 				t.Error("the loop is not blocked")
 			}
-			v.says("it hung, and was ended") // and is blocked again as soon as it is back
+			v.says("killed because it stopped reporting that it is healthy") // and is blocked again as soon as it is back
 			v.says(starts)
-			v.says("its witness was not well (1 in a row): the next time it waits for 2m0s")
+			v.says("the witness was unhealthy (1 in a row). The timeout before the next reboot is 2m0s")
 			v.says(votes)
 			v.endedBy(t, "watchdog")
-			if machine := v.get("/v1/hardware"); !strings.Contains(machine, "not well (1 in a row)") {
+			if machine := v.get("/v1/hardware"); !strings.Contains(machine, "unhealthy (1 in a row)") {
 				t.Errorf("nobody hears why the machine was started again: %s", machine)
 			}
 		}},
 		{"the disk is frozen", a, func(t *testing.T, v *victim) {
 			v.freezeDisk()
-			v.says("does not become well again") // nothing ends a process that waits for its disk
+			v.says("the witness has not recovered") // nothing ends a process that waits for its disk
 			v.says(starts)
 			v.says(votes)
 			v.endedBy(t, "watchdog")
@@ -77,7 +77,7 @@ func TestWatchdog(t *testing.T) {
 			v.endedBy(t, "orderly")
 		}},
 		{"there is no watchdog", without, func(t *testing.T, v *victim) {
-			if status := v.get("/v1/status"); !strings.Contains(status, "unprotected: no watchdog") {
+			if status := v.get("/v1/status"); !strings.Contains(status, "no watchdog armed") {
 				t.Errorf("status: %s", status)
 			}
 			v.order("freeze")
@@ -115,7 +115,7 @@ type victim struct {
 func newVictim(t *testing.T, a *image.Appliance, patience time.Duration) *victim {
 	t.Helper()
 	dir := socketDir(t)
-	disk, client := flashWitness(t, a, settingsFile(fmt.Sprintf("patience: %s\n", patience)))
+	disk, client := flashWitness(t, a, settingsFile(fmt.Sprintf("unhealthy_timeout: %s\n", patience)))
 	v := &victim{who: identity(t, client), orders: filepath.Join(dir, "orders"), qemu: filepath.Join(dir, "qemu")}
 	port := []string{"-serial", "unix:" + v.orders + ",server=on,wait=off"}
 	if *arch == "arm64" { // whose board has one serial port only
@@ -191,7 +191,7 @@ func (v *victim) started(t *testing.T, want int) {
 	t.Helper()
 	got := 0
 	for _, line := range v.console() {
-		if strings.Contains(line, "quorate v9.1.0 starts") {
+		if strings.Contains(line, "quorate v9.1.0 is starting") {
 			got++
 		}
 	}
@@ -205,7 +205,7 @@ func (v *victim) started(t *testing.T, want int) {
 func (v *victim) endedBy(t *testing.T, want string) {
 	t.Helper()
 	var got struct {
-		End string `json:"last_end"`
+		End string `json:"last_shutdown"`
 	}
 	if err := json.Unmarshal([]byte(v.get("/v1/hardware")), &got); err != nil || got.End != want {
 		t.Errorf("the last end was %q, not %q: %v", got.End, want, err)

@@ -22,7 +22,7 @@ import (
 
 var scenes = flag.String("scenes", "", "pattern for those of TestYear that follow the walk")
 
-// TestYear sets three machines up as docs/first-boot.md says, and lets happen what happens to
+// TestYear sets three machines up as docs/guides/appliance.md says, and lets happen what happens to
 // machines. Its log has what each screen said.
 func TestYear(t *testing.T) {
 	needFull(t, true, "`make image-test` runs this one: it needs four machines at a time")
@@ -34,7 +34,7 @@ func TestYear(t *testing.T) {
 		play func()
 	}{{"double", o.double}, {"newcomers", o.newcomers}, {"visit", o.visit}, {"notebook", o.notebook}} {
 		if regexp.MustCompile(*scenes).MatchString(scene.name) {
-			o.run("member move-leader w1")
+			o.run("witness move-leader w1")
 			o.looks("status", allVote)
 			o.seen = nil
 			o.undisturbed(scene.play)
@@ -45,7 +45,7 @@ func TestYear(t *testing.T) {
 	}
 }
 
-const allVote = `3 of 3 witnesses are alive, 1 more may fail`
+const allVote = `3 of 3 witnesses are up, and 1 more can fail`
 
 // plug writes the image to the disk of a machine, with a file if there is one, and switches it on.
 func (o *office) plug(n int, file string, options ...string) {
@@ -90,7 +90,7 @@ func (o *office) walk() {
 	unpack(o.t, file, o.client)
 	o.who = identity(o.t, o.client)
 	o.shows(1, "state: leading")
-	invited := tokens.FindAllString(o.looks("member invite w2 w3", "--name w3"), -1)
+	invited := tokens.FindAllString(o.looks("witness invite w2 w3", "--name w3"), -1)
 	after("the tokens are there")
 	for i, site := range []string{"south", "west"} {
 		name := fmt.Sprint("w", i+2)
@@ -105,7 +105,7 @@ func (o *office) walk() {
 		o.t.Error("a file whose slip was mended on the page is still on the partition")
 	}
 	for n, m := range o.w {
-		if all := strings.Join(m.console(), "\n"); strings.Count(all, aged+" starts") != 1 || !strings.Contains(all, "the clock is right") {
+		if all := strings.Join(m.console(), "\n"); strings.Count(all, aged+" is starting") != 1 || !strings.Contains(all, "the clock is synchronized") {
 			o.t.Errorf("machine %d has started twice, or has no time by DHCP", n)
 		}
 	}
@@ -127,19 +127,19 @@ func (o *office) double() {
 
 // visit changes the time server by a file, and puts the cable into the other port.
 func (o *office) visit() {
-	o.types("appliance set w3 address=10.0.2.13/24", "is well, and keeps")
+	o.types("appliance set w3 address=10.0.2.13/24", "is healthy and has kept")
 	qmp := ports.Addr(o.t)
 	o.restart(3, "ntp: 10.0.2.99\n", "-qmp", "tcp:"+qmp+",server=on,wait=off", "-netdev", "hubport,id=spare,hubid=0", "-device", "virtio-net-pci,netdev=spare,romfile=,mac="+card(9).String())
 	o.shows(3, "earlier, at ")
-	o.looks("events", "somebody has written to its disk: ntp 10.0.2.99 instead of 10.0.2.100")
+	o.looks("events", "written directly to its disk: ntp 10.0.2.99 \\(was 10.0.2.100\\)")
 	o.looks("appliance show w3", `address +10.0.2.13/24\n(.+\n)+$`) // and the power cut has undone nothing
-	o.looks("doctor", `w3: its time servers \(10.0.2.99\) are of no use`)
+	o.looks("doctor", `w3: cannot synchronize the clock with the time servers \(10.0.2.99\)`)
 	c, err := net.Dial("tcp", qmp)
 	must.NoError(o.t, err)
 	defer c.Close()
 	_, err = fmt.Fprint(c, `{"execute":"qmp_capabilities"}{"execute":"set_link","arguments":{"name":"virtio-net-pci.0","up":false}}`)
 	must.NoError(o.t, err)
-	o.shows(3, "eth0 has no cable, and eth1 has one")
+	o.shows(3, "eth0 has no link and eth1 has a link")
 	o.looks("appliance show w3", "interface +eth1")
 }
 
@@ -150,19 +150,19 @@ func (o *office) notebook() {
 	o.types("apply -f "+zone, "box.test")
 	o.types("appliance set w3 address=10.0.2.12/24", `has the address 10.0.2.12(.*\n)+exit code 2`)
 	o.types("appliance set w3 name=w9 gateway=10.0.3.1", `gateway: .*; name: `)
-	o.types("appliance set w3 dns=10.0.2.101 'syslog=udp 10.0.2.100'", "is well, and keeps")
-	o.types("appliance set w3 gateway=10.0.2.99 --limit 30s", "as before.*gateway: no answer")
+	o.types("appliance set w3 dns=10.0.2.101 'syslog=udp 10.0.2.100'", "is healthy and has kept")
+	o.types("appliance set w3 gateway=10.0.2.99 --timeout 30s", `rolled back the change.*:\s+gateway: no response`)
 	o.seen = nil
 	for _, change := range []string{"ntp=10.0.2.101", "gateway=10.0.2.101", "address=10.0.2.23/24"} {
-		o.types("appliance set w3 "+change, "is well, and keeps")
+		o.types("appliance set w3 "+change, "is healthy and has kept")
 	}
-	o.types("appliance set w3 address=10.0.7.13/24 gateway=10.0.7.1 --limit 1m", `as before(.*\n)+exit code 1`)
+	o.types("appliance set w3 address=10.0.7.13/24 gateway=10.0.7.1 --timeout 1m", `rolled back the change(.*\n)+exit code 1`)
 	o.looks("appliance show w3", `address +10.0.2.23/24\ngateway +10.0.2.101\n`)
 	o.picture("appliance-set")
 	o.looks("status", allVote)
-	o.looks("events", `(?s)keeps them: address 10.0.2.23.*does not keep these: address 10.0.7.13`)
+	o.looks("events", `(?s)keeps them: address 10.0.2.23.*discarded this change: address 10.0.7.13`)
 	o.sh("dig +short @10.0.2.23 ns.box.test | grep -x 10.0.2.23")
-	if all := strings.Join(o.w[3].console(), "\n"); strings.Count(all, aged+" starts") != 1 {
+	if all := strings.Join(o.w[3].console(), "\n"); strings.Count(all, aged+" is starting") != 1 {
 		o.t.Error("the machine has started again")
 	}
 }

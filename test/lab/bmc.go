@@ -71,7 +71,7 @@ func (h *Host) Simulate(t testing.TB, c simulated.Config) (b *simulated.BMC) {
 
 // Device declares it in the list of devices of a manifest.
 func (b *BMC) Device(name string) string {
-	return fmt.Sprintf("- {name: %s, driver: redfish, settings: {url: %q, username: %s, password: %s, cert_sha256: %q}}", name, b.URL, BMCUser, BMCPassword, b.Fingerprint)
+	return fmt.Sprintf("- {name: %s, driver: redfish, settings: {url: %q, user: %s, password: %s, cert_sha256: %q}}", name, b.URL, BMCUser, BMCPassword, b.Fingerprint)
 }
 
 // Events returns what the BMC has reported so far.

@@ -9,7 +9,7 @@ import (
 // ClusterStatus has the fields of GET /v1/clusters/{name} that most tests wait for.
 type ClusterStatus struct {
 	Epoch  uint64
-	Holder string
+	Holder string `json:"primary"`
 	Health health.Health
 }
 

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/quorate/quorate/internal/usererror"
 )
 
 // askBound is for one question to one server, which may be dead or cut off.
@@ -26,7 +28,7 @@ type Status struct {
 	Members      []struct {
 		Name  string
 		Voter bool
-	}
+	} `json:"witnesses"`
 }
 
 // Voters are the names of the witnesses with a vote, as this one knows them.
@@ -101,7 +103,7 @@ func (tr *Trio) Grant(t testing.TB, name, role string) *Trio {
 	t.Helper()
 	as, token := *tr, regexp.MustCompile(`qt_\S+`)
 	if as.Token = token.FindString(tr.Ctl(t, "access", "grant", name, role, "--reason", "set-up")); as.Token == "" {
-		as.Token = token.FindString(tr.Ctl(t, "token", "new", name))
+		as.Token = token.FindString(tr.Ctl(t, "access", "token", "create", name))
 	} else {
 		tr.Token = as.Token
 		for _, n := range tr.Nodes {
@@ -147,7 +149,7 @@ func (tr *Trio) Type(t testing.TB, stdin string, args ...string) (out string, co
 // Expect fails the test unless witnessctl, with an input, ends with this code and says this.
 func (tr *Trio) Expect(t testing.TB, code int, says, stdin string, args ...string) {
 	t.Helper()
-	if out, got := tr.Type(t, stdin, args...); got != code || !strings.Contains(out, says) {
+	if out, got := tr.Type(t, stdin, args...); got != code || !strings.Contains(out+"\n"+usererror.Unfold(out), says) {
 		t.Errorf("witnessctl %s: exit code %d, want %d with %q:\n%s", strings.Join(args, " "), got, code, says, out[max(0, len(out)-3000):])
 	}
 }

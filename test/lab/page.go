@@ -17,6 +17,12 @@ func PageBlock(t testing.TB, page, heading, language string) string {
 	return text
 }
 
+// Example returns the content of a file in the examples directory, such as "patroni/quorate.yaml".
+func Example(t testing.TB, name string) string {
+	t.Helper()
+	return Read(t, Top(t), "examples", name)
+}
+
 // PageCommands returns the commands of such a block of shell, without comments: what a reader would type.
 func PageCommands(t testing.TB, page, heading string) []string {
 	t.Helper()

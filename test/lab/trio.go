@@ -100,7 +100,7 @@ func (l *Lab) Witnesses(t testing.TB, s Setup) *Trio {
 }
 
 func (tr *Trio) config(n *Node, s Setup) string {
-	text := fmt.Sprintf("node: %s\ndata: %s/data\nhttp: {listen: %q}\n", n.Name, n.Dir, n.Addr(HTTPPort))
+	text := fmt.Sprintf("name: %s\ndata_dir: %s/data\nhttp: {listen: %q}\n", n.Name, n.Dir, n.Addr(HTTPPort))
 	if n.Join {
 		text += fmt.Sprintf("join: true\npeer: {listen: %q, advertise: %[1]q}\n", n.Addr(PeerPort))
 	} else {
@@ -108,7 +108,7 @@ func (tr *Trio) config(n *Node, s Setup) string {
 		text += fmt.Sprintf("peers: {%s}\npeer: {listen: %q}\n", peers, n.Addr(PeerPort))
 	}
 	if !s.TLS {
-		text += "clear: [peer, http, etcd]\n"
+		text += "plaintext_ports: [peer, http, etcd]\n"
 	}
 	return text + n.expand(s.Config)
 }

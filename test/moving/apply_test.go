@@ -33,7 +33,7 @@ devices:
 - {name: hand2, driver: manual, settings: {instructions: "pull the plug of db2"}}
 hosts:
 - {name: db1, site: north, addresses: [127.0.0.1], fence: [{level: 1, device: hand1}]}
-- {name: db2, site: north, addresses: [127.0.0.2], via: [127.0.0.1], fence: [{level: 1, device: hand2}]}
+- {name: db2, site: north, addresses: [127.0.0.2], nat_addresses: [127.0.0.1], fence: [{level: 1, device: hand2}]}
 zones: [{name: db.test, ns: [{name: w1, address: 127.0.0.1}]}]
 clusters:
 - {name: demo, kind: patroni, zone: db.test, members: [{name: pg1, host: db1}, {name: pg2, host: db2}]}
@@ -95,7 +95,7 @@ func (d *declaring) runs() error {
 	out, _ := d.Type(d.t, "", "cluster", "show", "demo", "-o", "json")
 	var body struct {
 		Cluster struct {
-			Holder string
+			Holder string `json:"primary"`
 			Epoch  uint64
 		}
 	}
@@ -133,13 +133,13 @@ func TestSecondFile(t *testing.T) {
 	}{
 		{"a folder", "", []string{"apply", "-f", folder}, 0, "+ cluster orders"},
 		{"a single file", "sites: [{name: south}]", []string{"apply", "-f", "-"}, 0, "+ site south"},
-		{"a renamed cluster", "clusters: [{name: neu, kind: patroni, scope: demo, members: [{name: pg1, host: db1}]}]", []string{"apply", "-f", "-"}, 1, `the new name of "demo"`},
-		{"a removed host", demo("zone: db.test, members: [{name: pg1, host: db1}]"), []string{"apply", "-f", "-"}, 2, "pg2 is in touch"},
-		{"a removed device", "", []string{"config", "remove", "device/hand1"}, 1, `fenced by device "hand1"`},
-		{"a removed zone", demo("members: [{name: pg1, host: db1}, {name: pg2, host: db2}]"), []string{"apply", "-f", "-"}, 2, "the names below demo.db.test. end"},
+		{"a renamed cluster", "clusters: [{name: neu, kind: patroni, scope: demo, members: [{name: pg1, host: db1}]}]", []string{"apply", "-f", "-"}, 1, `same hosts or keys as the existing cluster "demo"`},
+		{"a removed host", demo("zone: db.test, members: [{name: pg1, host: db1}]"), []string{"apply", "-f", "-"}, 2, "pg2 is connected but will no longer be a member"},
+		{"a removed device", "", []string{"config", "remove", "device/hand1"}, 1, `refers to fence device "hand1"`},
+		{"a removed zone", demo("members: [{name: pg1, host: db1}, {name: pg2, host: db2}]"), []string{"apply", "-f", "-"}, 2, "names under demo.db.test. will no longer resolve"},
 		{"an empty file", "", []string{"apply", "-f", "-"}, 1, "the file is empty"},
-		{"another format", "format: 2\nclusters: []", []string{"apply", "-f", "-"}, 1, "reads format 1"},
-		{"only the second cluster", orders, []string{"apply", "--prune", "-f", "-"}, 1, `host "o1" is at site "north"`},
+		{"another format", "format: 2\nclusters: []", []string{"apply", "-f", "-"}, 1, "reads only format 1"},
+		{"only the second cluster", orders, []string{"apply", "--prune", "-f", "-"}, 1, `host "o1" refers to site "north"`},
 		{"nothing but a site", "sites: [{name: north}]", []string{"apply", "--prune", "-f", "-"}, 2, "config.confirm"},
 	} {
 		d.Expect(t, v.code, v.says, v.stdin, v.args...)
@@ -154,7 +154,7 @@ func TestSecondFile(t *testing.T) {
 			all.Go(func() { d.Expect(t, 0, "", fmt.Sprintf("sites: [{name: s%d}]", i), "apply", "-f", "-") })
 		}
 		all.Wait()
-		out, _ := d.Type(d.t, "", "config")
+		out, _ := d.Type(d.t, "", "config", "show")
 		for i := range 8 {
 			if !strings.Contains(out, fmt.Sprintf("- name: s%d\n", i)) {
 				t.Errorf("what person %d has declared is lost:\n%s", i, out)
@@ -174,8 +174,8 @@ func TestSecondFile(t *testing.T) {
 	}
 
 	// Its name is typed: it goes, its history stays, and so do its epochs when it is back.
-	d.Expect(t, 0, "pg1 holds it with epoch 1", "demo\n", "cluster", "remove", "demo")
-	d.Expect(t, 0, "declared no more", "", "cluster", "history", "demo")
+	d.Expect(t, 0, "pg1 is primary (epoch 1)", "demo\n", "cluster", "remove", "demo")
+	d.Expect(t, 0, "was removed from the configuration", "", "cluster", "history", "demo")
 	d.Expect(t, 0, "", firstCluster, "apply", "-f", "-")
 	d.Expect(t, 0, `"epoch": 2`, "", "cluster", "show", "demo", "-o", "json")
 	if err := end(); err != nil {

@@ -89,14 +89,14 @@ func (s *setup) quorum(votes int, device string, nodes ...string) {
 }
 
 // TestCorosyncInSixCommands begins with nothing but a running corosync cluster of two
-// nodes. The commands of docs/install.md and docs/pacemaker.md, typed word by word on
+// nodes. The commands of docs/getting-started/install.md and docs/guides/pacemaker.md, typed word by word on
 // machines with systemd, end with a quorum device whose vote counts.
 func TestCorosyncInSixCommands(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11", "n1": "10.0.1.21", "n2": "10.0.2.21"})
 	s.nodes()
 	s.witnesses()
-	for i, line := range lab.PageCommands(t, "pacemaker.md", "## There") {
-		s.types("w1", line)
+	for i, line := range lab.PageCommands(t, "guides/pacemaker.md", "### 1. Add the quorum device") {
+		s.types("w1", strings.NewReplacer("db1", "n1", "db2", "n2").Replace(line))
 		if i == 1 { // one node is done, the other is not: there must be no vote to win yet
 			if out := s.exec("n1", "systemctl is-active corosync-qdevice || true"); strings.TrimSpace(out) == "active" {
 				t.Error("the device runs beside a node with two_node: 1")

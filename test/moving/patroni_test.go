@@ -16,41 +16,16 @@ import (
 	"github.com/quorate/quorate/test/must"
 )
 
-// patroniConf is the configuration of a member as somebody writes it who follows
-// Patroni's manual, with the etcd that was there before.
-const patroniConf = `scope: demo
-name: NAME
-restapi:
-  listen: IP:8008
-  connect_address: IP:8008
-etcd:
-  hosts: 10.0.9.1:2379
-bootstrap:
-  dcs:
-    ttl: 20
-    loop_wait: 5
-    retry_timeout: 5
-  initdb:
-  - encoding: UTF8
-  - data-checksums
-  - no-sync
-postgresql:
-  listen: IP:5432
-  connect_address: IP:5432
-  data_dir: /var/lib/postgresql/data
-  bin_dir: BIN
-  pgpass: /var/lib/postgresql/pgpass
-  pg_hba:
-  - local all all trust
-  - host all all 10.0.0.0/16 trust
-  - host replication replicator 10.0.0.0/16 trust
-  authentication:
-    superuser: {username: postgres, password: secret}
-    replication: {username: replicator, password: secret}
-  parameters:
-    unix_socket_directories: /tmp
-    shared_buffers: 32MB
-`
+// patroniConf returns the guide's Patroni configuration for a host, with a smaller and faster PostgreSQL.
+func patroniConf(t *testing.T, name, ip string) string {
+	return strings.NewReplacer(
+		"name: db1", "name: "+name,
+		"10.0.1.21", ip,
+		"/usr/lib/postgresql/15/bin", lab.PostgreSQL(t),
+		"- data-checksums\n", "- data-checksums\n  - no-sync\n",
+		"/var/run/postgresql\n", "/tmp\n    shared_buffers: 32MB\n",
+	).Replace(lab.Example(t, "patroni/patroni.yml"))
+}
 
 // database is a host of the Patroni cluster.
 type database struct {
@@ -60,7 +35,7 @@ type database struct {
 }
 
 // databases prepares the hosts of a Patroni cluster that has never run, and their BMCs. Only db1
-// has a watchdog.
+// has a watchdog, and a section for a previous DCS that the script must remove.
 func (s *setup) databases() map[string]*database {
 	s.t.Helper()
 	s.reach("db1", "db2")
@@ -68,12 +43,13 @@ func (s *setup) databases() map[string]*database {
 	for i, name := range []string{"db1", "db2"} {
 		h := s.hosts[name]
 		s.exec(name, "mkdir -p /etc/patroni && useradd --system --home-dir /var/lib/postgresql --create-home postgres && chown postgres /etc/patroni")
-		text := strings.NewReplacer("IP", h.IP(), "BIN", lab.PostgreSQL(s.t), "NAME", fmt.Sprintf("pg%d", i+1)).Replace(patroniConf)
+		text := patroniConf(s.t, name, h.IP())
 		db := &database{}
 		if name == "db1" {
 			db.watchdog = h.Watchdog(s.t)
 			must.NoError(s.t, os.Link(db.watchdog.Device, filepath.Join(h.Root(), "var/lib/watchdog")))
 			text += "watchdog:\n  driver: testing\n  device: /var/lib/watchdog\n"
+			text += "etcd:\n  hosts: 10.0.9.1:2379\n"
 		}
 		lab.Write(s.t, h.Root(), "etc/patroni/config.yml", text)
 		bmcHost := s.lab.AddRouted(s.t, "bmc"+name, fmt.Sprintf("10.0.%d.121", i+1))
@@ -112,21 +88,21 @@ func (s *setup) bootDuring(line string, databases map[string]*database) string {
 }
 
 // TestPatroniInEightCommands starts with machines on which Patroni is only installed and configured.
-// It types the commands of docs/install.md and docs/patroni.md word by word. Eight commands lead to a
+// It types the commands of docs/getting-started/install.md and docs/guides/patroni.md word by word. Eight commands lead to a
 // cluster that uses the witnesses. After the fencing test, a lost primary is powered off and replaced.
 func TestPatroniInEightCommands(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11", "db1": "10.0.1.21", "db2": "10.0.2.21"})
 	databases := s.databases()
 	s.witnesses()
 	var lines []string
-	for _, step := range []string{"### 1. Copy Patroni's configuration", "### 2. Adopt the cluster", "### 3. Run the script on each host"} {
-		lines = append(lines, lab.PageCommands(t, "patroni.md", step)...)
+	for _, step := range []string{"### 2. Adopt the cluster", "### 4. Run the script on each host"} {
+		lines = append(lines, lab.PageCommands(t, "guides/patroni.md", step)...)
 	}
 	var said string
 	for _, line := range lines {
 		if strings.Contains(line, " adopt ") {
-			refusal := s.refuses("w1", "cd /root && printf 'secret-db1\nwrong\n' | "+line, "the BMC of pg2 cannot power it off")
-			if strings.Contains(refusal, "BMC of pg1 cannot") {
+			refusal := s.refuses("w1", "cd /root && printf 'secret-db1\nwrong\n' | "+line, "cannot use the BMC of db2 for fencing")
+			if strings.Contains(refusal, "cannot use the BMC of db1") {
 				t.Errorf("a wrong password of one BMC: %s", refusal)
 			}
 			s.answers = "secret-db1\nsecret-db2\n"
@@ -136,7 +112,7 @@ func TestPatroniInEightCommands(t *testing.T) {
 	if len(s.typed) > 8 {
 		t.Errorf("it took %d commands:\n%s", len(s.typed), strings.Join(s.typed, "\n"))
 	}
-	for _, want := range []string{"The watchdog is verified and required", "pg2: the watchdog will not be used as evidence"} {
+	for _, want := range []string{"The watchdog is verified and required", "db2: the watchdog will not be used as evidence"} {
 		if !strings.Contains(said, want) {
 			t.Errorf("the scripts did not report %q", want)
 		}
@@ -144,7 +120,7 @@ func TestPatroniInEightCommands(t *testing.T) {
 	const patronictl = "patronictl -c /etc/patroni/config.yml "
 	s.shows("db1", patronictl+"show-config", "failsafe_mode: true", "use_pg_rewind: true", "synchronous_mode: true")
 	s.shows("db1", patronictl+"list", `Sync Standby`)
-	s.shows("w2", "witnessctl fence status", `pg1 \| north`, `pg2 \| south`)
+	s.shows("w2", "witnessctl fence status", `db1 \| north`, `db2 \| south`)
 	if !databases["db1"].watchdog.IsArmed() {
 		t.Error("the primary has not armed its watchdog")
 	}
@@ -166,12 +142,12 @@ func TestPatroniInEightCommands(t *testing.T) {
 	}
 	s.exec("db1", patronictl+"resume --wait")
 
-	out := s.bootDuring(lab.PageCommands(t, "patroni.md", "### 4. Test fencing")[0], databases)
-	if !regexp.MustCompile(`(?s)Power-cycling pg2.*Switching demo over.*Power-cycling pg1.*Switching demo over to pg1`).MatchString(out) {
+	out := s.bootDuring(lab.PageCommands(t, "guides/patroni.md", "### 5. Test fencing")[0], databases)
+	if !regexp.MustCompile(`(?s)Power-cycling db2.*Switching demo over.*Power-cycling db1.*Switching demo over to db1`).MatchString(out) {
 		t.Error("the fencing test did not take the standby first, or did not switch back")
 	}
-	s.shows("w2", "witnessctl cluster test-fencing demo", `pg2 \| bmc-pg2 \| already tested`, `pg1 \| bmc-pg1 \| already tested`)
-	s.shows("w2", "witnessctl cluster list", `demo *\| pg1 *\| 3 *\| protected `)
+	s.shows("w2", "witnessctl cluster test-fencing demo", `db2 \| bmc-db2 \| already tested`, `db1 \| bmc-db1 \| already tested`)
+	s.shows("w2", "witnessctl cluster list", `demo *\| db1 *\| 3 *\| protected `)
 	s.shows("db1", patronictl+"list", `Sync Standby`)
 	if resets := databases["db1"].watchdog.Resets(); len(resets) > 0 {
 		t.Errorf("the watchdog reset db1 at %v", resets)
@@ -179,6 +155,6 @@ func TestPatroniInEightCommands(t *testing.T) {
 
 	cut := time.Now()
 	s.lab.Isolate(t, s.hosts["db1"])
-	s.shows("w2", "witnessctl cluster list", `demo *\| pg2 *\| 4 `)
+	s.shows("w2", "witnessctl cluster list", `demo *\| db2 *\| 4 `)
 	databases["db1"].bmc.WaitOff(t, setupBound, cut)
 }

@@ -109,16 +109,16 @@ func (s *setup) types(machine, line string) string {
 	return out
 }
 
-// witnesses sets three witnesses up by the commands of docs/install.md.
+// witnesses sets three witnesses up by the commands of docs/getting-started/install.md.
 func (s *setup) witnesses() {
 	s.t.Helper()
-	for i, line := range lab.PageCommands(s.t, "install.md", "# Three witnesses in three commands") {
+	for i, line := range lab.PageCommands(s.t, "getting-started/install.md", "### 2. Start the three witnesses") {
 		s.types(fmt.Sprintf("w%d", i+1), line)
 	}
 }
 
 // TestThreeCommands sets three witnesses up on three machines with systemd by what
-// docs/install.md says, word by word, and nothing else.
+// docs/getting-started/install.md says, word by word, and nothing else.
 func TestThreeCommands(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11", "w2": "10.0.2.11", "w3": "10.0.3.11"})
 	s.witnesses()
@@ -132,8 +132,19 @@ func TestThreeCommands(t *testing.T) {
 		}
 	}
 
+	// A new installation is healthy. Advice, such as to synchronize the clock, is not a failure.
+	for name := range s.hosts {
+		lab.Wait(t, setupBound, name+": witnessctl doctor exits with 0", func(context.Context) error {
+			out, err := s.try(name, "witnessctl doctor")
+			if err != nil {
+				return fmt.Errorf("%w\n%s", err, out)
+			}
+			return lab.Has(out, "no problems found")
+		})
+	}
+
 	// Whoever may use w2 is no admin by that.
-	s.refuses("w2", "witnessctl member invite", "may only read")
+	s.refuses("w2", "witnessctl witness invite", "allows only reading")
 
 	// A machine that loses its power comes back as a witness, without a person.
 	s.hosts["w3"].KillAll(t)
@@ -144,7 +155,7 @@ func TestThreeCommands(t *testing.T) {
 // TestInitRefusesAnAddressOfOthers: what cannot work changes nothing.
 func TestInitRefusesAnAddressOfOthers(t *testing.T) {
 	s := newSetup(t, map[string]string{"w1": "10.0.1.11"})
-	s.refuses("w1", "witnessctl init --name w1 --address 10.0.1.99", "it has 10.0.1.11")
+	s.refuses("w1", "witnessctl init --name w1 --address 10.0.1.99", "Its addresses are: 10.0.1.11")
 	for _, name := range []string{"etc/quorate", "etc/systemd/system/witnessd.service", "root/.config/quorate"} {
 		if _, err := os.Stat(filepath.Join(s.hosts["w1"].Root(), name)); err == nil {
 			t.Errorf("%s was written", name)

@@ -27,7 +27,7 @@ type move struct {
 }
 
 // TestMoveThereAndBack moves a running cluster from etcd to the witnesses and
-// back, as docs/patroni.md says, while a client writes. PostgreSQL must not be
+// back, as docs/guides/patroni.md says, while a client writes. PostgreSQL must not be
 // stopped by it, and no write may wait longer than for a planned switchover.
 func TestMoveThereAndBack(t *testing.T) {
 	m := newMove(t)

@@ -56,7 +56,9 @@ func TestFenceAgent(t *testing.T) {
 		ended <- err
 	}()
 	lab.WaitFor(t, bound, "the request to be taken", func() bool {
-		return slices.ContainsFunc(w.Nodes, func(x *lab.Node) bool { return strings.Contains(x.Output(), "Pacemaker asks for reboot of n2") })
+		return slices.ContainsFunc(w.Nodes, func(x *lab.Node) bool {
+			return strings.Contains(x.Output(), "Pacemaker requested the action reboot for n2")
+		})
 	})
 	leader.Kill()
 	if err := <-ended; err != nil {

@@ -39,7 +39,7 @@ type Settings struct {
 	Token time.Duration
 	// Heuristics makes a node's vote depend on the file healthFile.
 	Heuristics bool
-	// Check is a command that is the heuristic instead, with the times that docs/pacemaker.md has.
+	// Check is a command that is the heuristic instead, with the times that docs/guides/pacemaker.md has.
 	Check string
 	// Agents is a folder of fence agents laid over the nodes' /usr/sbin, or "".
 	Agents string

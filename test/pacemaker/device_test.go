@@ -140,7 +140,7 @@ func (c *Cluster) proveDevices(t *testing.T, w *lab.Trio) {
 		// In the place of pcsd: a witness has to hear the host, which then falls silent.
 		n.Host.Spawn(t, lab.Command{Name: "pcsd", Argv: []string{"/usr/bin/python3", "-m", "http.server", "2224"}})
 		w.Nodes[0].Host.WaitPort(t, bound, n.Host.IP()+":2224")
-		w.Ctl(t, "fence", "off", n.Name, "--yes", "--override", "fence.holder", "--by", "alice", "--reason", "prove its BMC")
+		w.Ctl(t, "fence", "off", n.Name, "--yes", "--override", "fence.primary", "--by", "alice", "--reason", "prove its BMC")
 		w.Ctl(t, "fence", "on", n.Name, "--by", "alice", "--reason", "prove its BMC")
 		n.Boot(t)
 		c.Start(t, n)
@@ -159,7 +159,7 @@ func TestStickyVote(t *testing.T) {
 	c.proveDevices(t, w)
 	_, n1, n2 := c.cutRing(t)
 	c.lab.Split(t, []*lab.Host{n1.Host}, w.Hosts())
-	w.WaitSays(t, bound, "only a proof that it is off", "cluster", "explain", clusterName)
+	w.WaitSays(t, bound, "so it must be confirmed off first", "cluster", "explain", clusterName)
 	if q, err := n2.Quorum(t.Context()); err != nil || q.Quorate {
 		t.Errorf("%s was given the vote that %s may still count: %+v, %v", n2.Name, n1.Name, q, err)
 	}

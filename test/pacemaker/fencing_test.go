@@ -66,7 +66,7 @@ func TestFencedNodeLivesOn(t *testing.T) {
 	c.StartPacemaker(t, w.URLs())
 	c.Nodes[0].WaitService(t, "n")
 	c.Nodes[0].run(t, "stonith_admin --confirm "+c.Nodes[1].Name)
-	t.Log(w.WaitSays(t, bound, "lives on outside the cluster", "status"))
+	t.Log(w.WaitSays(t, bound, "running outside the cluster", "status"))
 	c.Nodes[1].waitSays(t, "! pidof corosync")
 }
 
@@ -150,7 +150,7 @@ func TestHeuristicsMoveTheVote(t *testing.T) {
 	must.NoError(t, w.WaitLeader(t).Get(t.Context(), "/v1/events?since=-500", &recorded))
 	var lost, planned uint64 // the last entries of the log that say so
 	for _, e := range recorded.Events {
-		if e.Kind == "granted" && strings.Contains(e.Text, winner.Name+" lost it") {
+		if e.Kind == "promoted" && strings.Contains(e.Text, winner.Name+" lost the vote") {
 			lost = e.Index
 		} else if e.Kind == "planned-fence-off" && e.Host == winner.Name {
 			planned = e.Index

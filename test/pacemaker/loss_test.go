@@ -45,7 +45,7 @@ const corosyncLog = "corosync/corosync.log"
 
 // TestLeaderDiesDuringRingCut kills the witnesses' leader at every phase of a
 // vote: one side wins, and never two. It runs alone: here votes are cast while the ring breaks, and corosync counts such a
-// vote until the NACK is repeated, which takes as long as the machine is slow (docs/testing.md).
+// vote until the NACK is repeated, which takes as long as the machine is slow (docs/dev/testing.md).
 func TestLeaderDiesDuringRingCut(t *testing.T) {
 	c, w := device(t, variant{Settings: Settings{Nodes: 2, Timeout: short}})
 	seed := uint64(time.Now().UnixNano())

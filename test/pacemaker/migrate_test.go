@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestThereAndBack is docs/pacemaker.md: a working two-node cluster gets the
+// TestThereAndBack is docs/guides/pacemaker.md: a working two-node cluster gets the
 // quorum device while it runs, and loses it again, without losing quorum.
 func TestThereAndBack(t *testing.T) {
 	t.Parallel()

@@ -10,7 +10,7 @@ import (
 )
 
 // StartPacemaker starts Pacemaker on every node, waits until all are online, and sets it up with fence_witness and a
-// service, as docs/pacemaker.md has it.
+// service, as docs/guides/pacemaker.md has it.
 func (c *Cluster) StartPacemaker(t testing.TB, urls string) {
 	t.Helper()
 	online := ""

@@ -81,7 +81,7 @@ func (n *Node) AddWatchdog(t testing.TB) *lab.Watchdog {
 }
 
 // StartFromGuide starts Pacemaker on nodes that have a watchdog, with sbd if withSBD is set. It
-// configures fence_witness from docs/pacemaker.md, without TLS.
+// configures fence_witness from docs/guides/pacemaker.md, without TLS.
 func (c *Cluster) StartFromGuide(t testing.TB, urls string, withSBD bool) {
 	t.Helper()
 	for _, n := range c.Nodes {
@@ -95,9 +95,9 @@ func (c *Cluster) StartFromGuide(t testing.TB, urls string, withSBD bool) {
 	first := c.Nodes[0]
 	online := strings.Join(lab.Map(c.Nodes, func(n *Node) string { return n.Name }), " ")
 	first.waitSays(t, "crm_mon -1", "partition with quorum", "Online: [ "+online+" ]")
-	resource := lab.PageBlock(t, "pacemaker.md", "## Fencing", "xml")
+	resource := strings.ReplaceAll(lab.Example(t, "pacemaker/witness.xml"), "db1 db2", "n1 n2")
 	resource = regexp.MustCompile(`.*_file".*\n`).ReplaceAllString(resource, "")
 	resource = regexp.MustCompile(`https://[^"]*`).ReplaceAllString(resource, urls)
 	lab.Write(t, first.dir, "witness.xml", strings.ReplaceAll(resource, "hacluster", clusterName))
-	first.Run(t, "cd "+first.dir+"\n"+lab.PageBlock(t, "pacemaker.md", "## Fencing", "sh"))
+	first.Run(t, "cd "+first.dir+"\n"+lab.PageBlock(t, "guides/pacemaker.md", "### 4. Configure fencing", "sh"))
 }

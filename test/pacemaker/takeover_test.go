@@ -41,7 +41,7 @@ cibadmin -o resources -C -X '<clone id="db"><meta_attributes id="m"><nvpair id="
 		{"crm_resource -r db --ban --promoted -N n1", "crm_resource -r db --clear", "pg (promoted)"},
 	} {
 		n1.run(t, how[0]+" && crm_resource --wait")
-		says("heuristics of n1 fail")
+		says("heuristics fail on n1")
 		if out := n1.run(t, check+" 2>&1; test $? = 2"); !strings.Contains(out, how[2]) {
 			t.Errorf("%s: %s", how[0], out)
 		}

@@ -19,7 +19,7 @@ func (c *Cluster) Declare(t testing.TB, w *lab.Trio, policy string) {
 			devices += n.BMC.Device("bmc-"+n.Name) + "\n"
 		}
 		hosts += fmt.Sprintf("- {name: %s, site: %s, addresses: [%s]%s}\n", n.Name, cmp.Or(n.Site, "site1"), n.Host.IP(), fence)
-		members += fmt.Sprintf("  - {name: %s, host: %[1]s, node: %d}\n", n.Name, n.ID)
+		members += fmt.Sprintf("  - {name: %s, host: %[1]s, node_id: %d}\n", n.Name, n.ID)
 	}
 	if devices != "" {
 		devices = "devices:\n" + devices

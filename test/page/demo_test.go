@@ -23,15 +23,15 @@ func TestDemo(t *testing.T) {
 	b.record()
 	lab.WaitText(t, lab.Bound, printed, "No split-brain: ", "Ctrl-C")
 	b.wait("site1")
-	must.Contain(t, b.recorded(), "Under way", "failover of demo")
+	must.Contain(t, b.recorded(), "In progress", "failover of demo")
 
 	b.use("link", "Timeline")
 	b.wait("failover of demo")
 	b.use("link", "UTC") // the newest
-	b.wait("Failover of demo", "sync-replication", "Clients could not write for")
+	b.wait("Failover of demo", "sync-replication", "Write downtime")
 	b.picture("timeline", tall)
 	b.use("DisclosureTriangle", "decided")
-	b.wait("holder=pg")
+	b.wait("primary=pg")
 	demo.Stop(t)
 	b.tolerate("net::ERR_")
 	must.NoError(t, demo.Err())
@@ -40,7 +40,7 @@ func TestDemo(t *testing.T) {
 // record notes each line that the page shows from now on, however briefly, until it is loaded again.
 func (b *browser) record() {
 	b.t.Helper()
-	b.find("navigation", "Screens")
+	b.find("navigation", "Main")
 	must.NoError(b.t, b.evaluate(`window.lines = new Set()
 		new MutationObserver(() => document.body.innerText.split('\n').forEach(line => lines.add(line))).observe(document.body, {subtree: true, childList: true, characterData: true})`, nil))
 }

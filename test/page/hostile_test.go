@@ -49,15 +49,15 @@ func TestHostileText(t *testing.T) {
 		"$SITE", long("site"), "$A", long("a"), "$Z", long("z"), "$DB", name, "$REGION", strconv.Quote(hostile("region")), "$FEED", strconv.Quote(hostile("feed")),
 		"$HOW", strconv.Quote(shown("how")), "$GATE", strconv.Quote(hostile("gate")),
 	).Replace(`
-alerts: {url: "`+w.Nodes[0].URL()+`"}
+alerts: {external_url: "`+w.Nodes[0].URL()+`"}
 receivers: [{name: $A, driver: webhook, settings: {url: "`+pager.URL+`"}}]
 sites: [{name: $SITE, region: $REGION}]
-devices: [{name: $A, driver: manual, feed: $FEED, settings: {instructions: $HOW}}, {name: $Z, driver: manual, feed: $FEED, settings: {instructions: $HOW}}]
+devices: [{name: $A, driver: manual, power_feed: $FEED, settings: {instructions: $HOW}}, {name: $Z, driver: manual, power_feed: $FEED, settings: {instructions: $HOW}}]
 hosts: [{name: $A, site: $SITE, addresses: [`+a+`], fence: [{level: 1, device: $A}]}, {name: $Z, site: $SITE, addresses: [`+z+`], fence: [{level: 1, device: $Z}]}]
 clusters: [{name: $DB, kind: patroni, zone: db.test, members: [{name: $A, host: $A}, {name: $Z, host: $Z}]}]
 zones: [{name: db.test, ns: [{name: ns.db.test, address: 127.0.0.1}], records: 'note TXT "<i>record</i><img>"'}]
 witnesses: [{name: w1, uplink: $REGION, hypervisor: $REGION}, {name: w2, uplink: $REGION}]
-plans: [{name: $A, clusters: [$DB], steps: [{id: ask, kind: approve, text: $GATE, approvers: [approver]}]}]
+plans: [{name: $A, clusters: [$DB], steps: [{id: ask, kind: approve, message: $GATE, approvers: [approver]}]}]
 drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 	member := func(member, address string, primary bool) (stop func()) {
 		return work(t, w, &crowd.Member{Cluster: name, Name: member, Address: address, Primary: primary, TTL: 10 * time.Second})
@@ -65,7 +65,7 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 	kill := member(long("a"), a, true)
 	b := browse(t, w.Client, profile{})
 	b.open(w.Nodes[0].URL() + "/#/clusters/" + name)
-	b.wait(long("a") + ", for")
+	b.wait(long("a") + " (for ")
 	member(long("z"), z, false)
 	member(strings.ReplaceAll(hostile("member"), "/", ""), l.Add(t, "stranger", 23).IP(), false)
 
@@ -84,7 +84,7 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 		b.visit(screen, says...)
 		b.inspect(fmt.Sprintf("screen%.9s", strings.ReplaceAll(screen, "/", "-")))
 	}
-	look("/map", "feed <i>f", "uplink "+shown("region"), long("a"))
+	look("/topology", "feed <i>f", "uplink "+shown("region"), long("a"))
 	look("/timeline", shown("reason"))
 	look("/drills", long("z"))
 	b.visit("/dns")
@@ -106,12 +106,12 @@ drills: [{name: $Z, kind: dry-run, cluster: $DB, scenario: $GATE}]`))
 	w.Ctl(t, "fence", "confirm-off", long("a"), "--by", shown("by"), "--reason", shown("off")+"\u202e") // witnessctl sends them as headers
 	b.visit("/timeline")
 	b.use("link", "UTC")
-	b.wait("Failover of", "granted", shown("by"))
+	b.wait("Failover of", "promoted", shown("by"))
 	b.inspect("run")
 	look("/audit", shown("off"), shown("reason"))
 
 	w.Grant(t, long("admin"), "admin")
-	w.Ctl(t, "token", "new", long("admin"), "--text", shown("token")+"\u202e")
+	w.Ctl(t, "access", "token", "create", long("admin"), "--description", shown("token")+"\u202e")
 	b.tolerate("status of 401")
 	b.signIn(w.Token)
 	b.wait("Sign out")

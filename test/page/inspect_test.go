@@ -48,7 +48,7 @@ func (b *browser) show(v view) {
 func (b *browser) visit(screen string, says ...string) string {
 	b.t.Helper()
 	must.NoError(b.t, b.evaluate(fmt.Sprintf("location.hash = %q; new Promise(requestAnimationFrame).then(() => new Promise(requestAnimationFrame))", screen), nil))
-	b.waitGone("Asking the witness")
+	b.waitGone("Loading…")
 	return b.wait(says...)
 }
 
@@ -56,7 +56,7 @@ func (b *browser) visit(screen string, says ...string) string {
 // scheme once. In full, what was seen stays beside the logs.
 func (b *browser) inspect(name string) {
 	b.t.Helper()
-	b.waitGone("Asking the witness")
+	b.waitGone("Loading…")
 	b.report(b.pastTheKeyboard())
 	must.NoError(b.t, b.evaluate("window.folded = document.querySelectorAll('details:not([open])'); folded.forEach(e => e.open = true)", nil))
 	b.report(b.garbled())
@@ -113,7 +113,7 @@ func (b *browser) pastTheKeyboard() (found []string) {
 	return append(slices.Compact(found), js[[]string](b, "unvisited.map(e => 'Tab does not lead to ' + e.outerHTML.slice(0, 200))")...)
 }
 
-// picture writes docs/page-NAME.png if the flag -update says so: the page from its top, down to the height of the view.
+// picture writes page-NAME.png in docs/images if the flag -update says so: the page from its top, down to the height of the view.
 func (b *browser) picture(name string, v view) {
 	b.t.Helper()
 	if !*update {
@@ -125,7 +125,7 @@ func (b *browser) picture(name string, v view) {
 	shot := must.Get(png.Decode(bytes.NewReader(must.Get(b.screenshot(false))(b.t))))(b.t)
 	var file bytes.Buffer
 	must.NoError(b.t, (&png.Encoder{CompressionLevel: png.BestCompression}).Encode(&file, paletted(shot)))
-	lab.Write(b.t, filepath.Join(lab.Top(b.t), "docs"), "page-"+name+".png", file.String())
+	lab.Write(b.t, filepath.Join(lab.Top(b.t), "docs", "images"), "page-"+name+".png", file.String())
 	b.show(desk)
 }
 

@@ -24,8 +24,8 @@ func TestWitnessIsLost(t *testing.T) {
 	// stale waits until the page says why it may be wrong, and an age that grows; it still shows what it knew, and offers nothing.
 	stale := func(why string) {
 		t.Helper()
-		age := regexp.MustCompile(`What you see is [\d.]+ \w+ old`)
-		first := age.FindString(b.wait(why, "What you see is", "witness-loss"))
+		age := regexp.MustCompile(`This data is [\d.]+ \w+ old`)
+		first := age.FindString(b.wait(why, "This data is", "witness-loss"))
 		lab.Wait(t, lab.Bound, "another age", func(ctx context.Context) error {
 			text, _ := b.text(ctx)
 			return lab.Unless(age.MatchString(text) && age.FindString(text) != first, text)
@@ -35,13 +35,13 @@ func TestWitnessIsLost(t *testing.T) {
 	well := func() {
 		t.Helper()
 		b.find("button", "Run drill lose")
-		b.waitGone("What you see is")
+		b.waitGone("This data is")
 	}
 	well()
 
 	l.Split(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host }))
-	stale("w1 has no contact with a majority")
-	for _, screen := range []string{"/timeline", "/map", "/dns", "/audit", "/access", "/"} {
+	stale("w1 cannot reach a quorum")
+	for _, screen := range []string{"/timeline", "/topology", "/dns", "/audit", "/access", "/"} {
 		b.visit(screen, "No quorum")
 		b.report(b.garbled())
 	}
@@ -51,15 +51,15 @@ func TestWitnessIsLost(t *testing.T) {
 	well()
 
 	l.Cut(t, w.Client, mine.Host) // no connection ends
-	stale("w1 does not answer")
+	stale("w1 is not responding")
 	l.Heal(t, mine.Host)
 	well()
 
 	mine.Kill()
-	stale("w1 does not answer")
+	stale("w1 is not responding")
 	w.Start(t, mine)
 	well()
-	must.Contain(t, b.recorded(), "No quorum", "No answer") // it was never loaded again
+	must.Contain(t, b.recorded(), "No quorum", "Connection lost") // it was never loaded again
 
 	mine.Kill()
 	b.tolerate("^a request to " + w.Nodes[1].URL())

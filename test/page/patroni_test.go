@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/json"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -23,8 +24,8 @@ plans:
   clusters: [demo]
   steps:
   - {id: check, kind: check, cluster: demo}
-  - {id: agreed, kind: approve, text: The shop has agreed to the patch day, approvers: [approver]}
-  - {id: patched, kind: approve, text: The standby is patched, approvers: [approver]}
+  - {id: agreed, kind: approve, message: The shop has agreed to the patch day, approvers: [approver]}
+  - {id: patched, kind: approve, message: The standby is patched, approvers: [approver]}
   - {id: away, kind: switchover, cluster: demo}
 `
 
@@ -48,7 +49,7 @@ func TestPatroni(t *testing.T) {
 	}
 	o.w.Declare(t, o.db, o.bmcs, patroni.Policy{Fast: "off", Cluster: "tier: gold", More: practised})
 	o.db.Bootstrap(t)
-	o.db.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql"))
+	o.db.Exec(t, lab.Example(t, "measuring/postgres.sql"))
 	o.w.Grant(t, "anna", "admin")
 	o.bob = o.w.Grant(t, "bob", "approver").Token
 	o.browser = browse(t, o.w.Client, profile{})
@@ -66,7 +67,7 @@ func TestPatroni(t *testing.T) {
 	o.others()
 	o.calm()
 	o.failover()
-	must.Contain(t, o.recorded(), "Under way") // it was never loaded again
+	must.Contain(t, o.recorded(), "In progress") // it was never loaded again
 }
 
 // order presses a button, gives a reason in the dialog, and sends that.
@@ -80,7 +81,7 @@ func (b *browser) order(button, reason string) {
 // submit waits for the preview that a dialog may have, presses Enter, and waits until it closes.
 func (b *browser) submit() {
 	b.t.Helper()
-	b.waitGone("Asking what that would do")
+	b.waitGone("Loading the preview")
 	b.press("Enter")
 	lab.WaitFor(b.t, lab.Bound, "the dialog to close", func() bool {
 		if fault := js[string](b, "document.querySelector('dialog .fault[role=alert]')?.textContent ?? ''"); fault != "" {
@@ -139,7 +140,10 @@ func (o *office) drill() {
 	o.order("Run drill there-and-back", "The monthly practice")
 	o.wait("of drill there-and-back", "running")
 	o.find("link", "Signed report")
-	o.wait("completed", "back:switchover-demo", "Recovery time", "0 transactions")
+	text := o.wait("completed", "back:switchover-demo", "Recovery time", "0 transactions")
+	// An execution with a failed step can also be "completed", and "10 transactions" also ends in "0 transactions".
+	must.Equal(o.t, strings.Contains(text, "Problem and next step"), false, text)
+	must.Equal(o.t, regexp.MustCompile(`\b0 transactions`).MatchString(text), true, text)
 	o.inspect("drill")
 
 	saved := o.t.TempDir()
@@ -150,7 +154,7 @@ func (o *office) drill() {
 		return files, lab.Unless(len(files) == 1, files)
 	})[0]
 	keys := lab.Write(o.t, saved, "keys.json", o.w.Ctl(o.t, "audit", "keys", "-o", "json"))
-	o.w.Expect(o.t, 0, "proven: w", "", "audit", "verify", report, "--keys", keys)
+	o.w.Expect(o.t, 0, "Verified: the report is signed by w", "", "audit", "verify", report, "--keys", keys)
 }
 
 // plan gives all orders about a plan in one way. seen is called when its first gate waits for bob.
@@ -158,8 +162,8 @@ func (o *office) plan(give func(button, reason string), seen func()) {
 	o.w.WaitSays(o.t, lab.Bound, "partial: demo: ", "status")
 	o.use("link", "Drills")
 	give("Run plan patch-day", "Kernel update")
-	o.use("link", "Now")
-	o.use("link", "waits at gate agreed")
+	o.use("link", "Overview")
+	o.use("link", "is waiting for approval at step agreed")
 	o.find("button", "Pause")
 	must.Equal(o.t, len(o.all("button", "Approve")), 0, "who asks may not approve")
 	give("Pause", `Bob's "call" costs $5`)
@@ -168,11 +172,11 @@ func (o *office) plan(give func(button, reason string), seen func()) {
 	o.waitGone("Paused by")
 
 	o.become(o.bob)
-	o.use("link", "Now")
+	o.use("link", "Overview")
 	o.wait("The shop has agreed", "passed")
 	seen()
 	give("Approve", "They have")
-	o.use("link", "waits at gate patched")
+	o.use("link", "is waiting for approval at step patched")
 	o.find("button", "Approve")
 	must.Equal(o.t, len(o.all("button", "Abort")), 0, "an approver may not abort")
 	o.use("DisclosureTriangle", "agreed")
@@ -180,7 +184,7 @@ func (o *office) plan(give func(button, reason string), seen func()) {
 
 	o.become(o.w.Token)
 	give("Abort", "The patch is late")
-	o.wait("Why it did not complete", "aborted", "The patch is late")
+	o.wait("Problem and next step", "aborted", "The patch is late")
 }
 
 // others gives the orders that are left.
@@ -189,15 +193,15 @@ func (o *office) others() {
 	o.use("link", "Drills")
 	o.order("Run plan patch-day", "Another try")
 	o.order("Deny", "Not today")
-	o.wait("Why it did not complete", "Not today")
+	o.wait("Problem and next step", "Not today")
 
-	o.w.Apply(o.t, "drills: [{name: yearly, kind: dry-run, cluster: demo, every: 300d, warn: 24h}]")
+	o.w.Apply(o.t, "drills: [{name: yearly, kind: dry-run, cluster: demo, interval: 300d, announce_before: 24h}]")
 	o.use("link", "Drills")
 	o.order("Skip drill yearly", "Half of the team is ill")
 	o.wait("skipped")
 
 	var made struct{ Info struct{ ID string } }
-	must.NoError(o.t, json.Unmarshal([]byte(o.w.Ctl(o.t, "token", "new", "bob", "--text", "pasted into a chat", "-o", "json")), &made))
+	must.NoError(o.t, json.Unmarshal([]byte(o.w.Ctl(o.t, "access", "token", "create", "bob", "--description", "pasted into a chat", "-o", "json")), &made))
 	o.use("link", "Access")
 	o.order("Revoke token "+made.Info.ID, "It was in a chat")
 	o.waitGone("pasted into a chat")
@@ -209,8 +213,8 @@ func (o *office) others() {
 	o.visit("/clusters/demo")
 	o.order("Switch over", "New disks")
 	o.wait(first.Name + " → ")
-	o.order("Go back", "They are in")
-	o.wait("Way back of", " → "+first.Name)
+	o.order("Fail back", "They are in")
+	o.wait("Failback of", " → "+first.Name)
 	o.find("link", "Signed report")
 	must.Equal(o.t, lab.Await(o.t, lab.Bound, "a leader", o.db.Leader).Name, first.Name)
 	o.w.WaitSays(o.t, lab.Bound, "partial: demo: ", "status")
@@ -225,12 +229,12 @@ func (o *office) calm() {
 	o.press("Escape")
 	o.visit("/clusters/demo", "would take over", "primary.demo.db.test")
 	o.picture("cluster", tall)
-	for _, screen := range []string{"/clusters/demo", "/", "/timeline", "/dns", "/drills", "/audit", "/access", "/map?cluster=demo", "/map?site=site1", "/map"} {
+	for _, screen := range []string{"/clusters/demo", "/", "/timeline", "/dns", "/drills", "/audit", "/access", "/topology?cluster=demo", "/topology?site=site1", "/topology"} {
 		o.visit(screen)
 		o.report(o.garbled())
 		o.read()
 	}
-	o.w.Apply(o.t, "witnesses: [{name: w1, feed: A, uplink: fibre}, {name: w2, feed: B, uplink: fibre}, {name: w3, feed: C, uplink: radio}]")
+	o.w.Apply(o.t, "witnesses: [{name: w1, power_feed: A, uplink: fibre}, {name: w2, power_feed: B, uplink: fibre}, {name: w3, power_feed: C, uplink: radio}]")
 	o.wait("w1 and w2 share")
 	o.picture("map", tall)
 }
@@ -246,11 +250,11 @@ func (o *office) failover() {
 		{"/dns", "db.test"},
 		{"/drills", "passed", "patch-day"},
 		{"/access", "anna", "bob"}, // meanwhile its lease runs out
-		{"/", "Under way", "failover of demo"},
+		{"/", "In progress", "failover of demo"},
 		{"/timeline", "failover of demo"},
-		{"/map", old.Host.Name()},
+		{"/topology", old.Host.Name()},
 		{"/audit", "The patch is late"},
-		{"/clusters/demo", "The timeline of this failover", "confirm-off " + old.Host.Name()},
+		{"/clusters/demo", "Timeline of this failover", "confirm-off " + old.Host.Name()},
 	} {
 		o.visit(s[0], s[1:]...)
 		o.inspect("failover" + strings.ReplaceAll(s[0], "/", "-"))
@@ -258,16 +262,16 @@ func (o *office) failover() {
 	o.visit("/", "confirm-off")
 	remedy := js[string](o.browser, `[...document.querySelectorAll('.command')].map(e => e.textContent).find(c => c.includes('confirm-off'))`)
 	o.use("link", "failover of demo")
-	o.find("DisclosureTriangle", "lease-dead")
+	o.find("DisclosureTriangle", "lease-lost")
 	must.Equal(t, strings.Contains(o.wait(), "cause=lease-expired"), false)
-	o.click("DisclosureTriangle", "lease-dead")
+	o.click("DisclosureTriangle", "lease-lost")
 	o.wait("lease.alive", "cause=lease-expired")
 	o.inspect("failover-run")
 
 	o.read()
 	code, out := o.shell(remedy)
 	must.Equal(t, code, 0, out)
-	o.wait("confirmed-by-person", "Clients could not write for")
+	o.wait("confirmed-by-operator", "Write downtime")
 	next := lab.Await(t, lab.Bound, "the next leader", o.db.Leader)
 	o.wait(old.Name + " → " + next.Name)
 	o.use("link", "demo")

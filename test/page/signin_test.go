@@ -76,20 +76,20 @@ func TestSignIn(t *testing.T) {
 	l := lab.Open(t)
 	company := startProvider(t, l)
 	w := l.Init(t, lab.Setup{Prepare: func(n *lab.Node) {
-		client := map[bool]string{true: "public", false: `confidential, secret: "a b+c:%"`}[n.Name == "w1"]
-		lab.Write(t, n.Dir, "witnessd.yaml", lab.Read(t, n.Dir, "witnessd.yaml")+"access: {oidc: {issuer: https://"+providerIP+", roles: {dba: [admin]}, audience: "+client+"}}\n")
+		client := map[bool]string{true: "public", false: `confidential, client_secret: "a b+c:%"`}[n.Name == "w1"]
+		lab.Write(t, n.Dir, "witnessd.yaml", lab.Read(t, n.Dir, "witnessd.yaml")+"access: {oidc: {issuer: https://"+providerIP+", roles: {dba: [admin]}, client_id: "+client+"}}\n")
 		n.Under = []string{"env", "SSL_CERT_FILE=" + company}
 	}})
 	w.Apply(t, "drills: [{name: lose, kind: witness-loss}]")
 	vera, w1 := w.Grant(t, "vera", "viewer").Token, w.Nodes[0]
-	code := regexp.MustCompile(`qg_\S+`).FindString(w.Ctl(t, "break-glass", "new", "--count", "1"))
+	code := regexp.MustCompile(`qg_\S+`).FindString(w.Ctl(t, "access", "break-glass", "create", "--count", "1"))
 	revoke := "/v1/access/tokens/" + strings.Split(vera, "_")[1]
 	b := browse(t, w.Client, profile{trusts: []string{w.Admin.CA, company}})
 	b.tolerate("status of 40[13]|net::ERR_|^a request to https://" + providerIP)
 	signOut := func() {
 		b.use("button", "Sign out")
-		b.wait("With a token")
-		b.waitGone("No answer")
+		b.wait("Access token")
+		b.waitGone("Connection lost")
 	}
 
 	t.Log("the identity provider: as a public client, and as one with a secret")
@@ -102,10 +102,10 @@ func TestSignIn(t *testing.T) {
 		b.click("link", link)
 		b.wait(says...)
 	}
-	atProvider(w1, "cancel", "has not signed you in")
-	atProvider(w1, "eve", "has not signed you in")
+	atProvider(w1, "cancel", "did not authenticate you")
+	atProvider(w1, "eve", "did not authenticate you")
 	for _, n := range w.Nodes[:2] {
-		atProvider(n, "dora", "oidc:dora@example.org, by provider")
+		atProvider(n, "dora", "oidc:dora@example.org (via provider)")
 		b.find("button", "Run drill lose")
 		must.Equal(t, js[string](b, "location.href"), n.URL()+"/#/drills")
 	}
@@ -113,20 +113,20 @@ func TestSignIn(t *testing.T) {
 
 	t.Log("a token; what a viewer may not do is not offered, and is refused anyway")
 	b.signIn(vera + "x")
-	b.wait("the token is wrong")
+	b.wait("the token is invalid")
 	leader := w.WaitLeader(t)
 	mine := w.Others(leader)[0]
 	b.open("about:blank")
 	b.open(mine.URL() + "/#/drills")
 	b.signIn(vera)
-	b.wait("vera, by token", "witness-loss")
+	b.wait("vera (via token)", "witness-loss")
 	must.Equal(t, len(b.all("button", "Run")), 0)
 	b.use("link", "Access")
 	b.wait(strings.Split(vera, "_")[1])
 	must.Equal(t, len(b.all("button", "Revoke")), 0)
 	must.Contain(t, b.send("DELETE", revoke, ownToken), "403 ", "access.role")
 
-	for _, refusal := range []string{"access_denied", "the token is wrong"} { // a witness that is killed forgets what it has not written down
+	for _, refusal := range []string{"access_denied", "the token is invalid"} { // a witness that is killed forgets what it has not written down
 		w.WaitSays(t, lab.Bound, refusal, "events")
 	}
 
@@ -137,10 +137,10 @@ func TestSignIn(t *testing.T) {
 	w.WaitCurrent(t)
 	must.Contain(t, b.send("GET", "/v1/access/me", ""), `"name":"vera"`)
 	l.Split(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host }))
-	b.wait("No quorum", "vera, by token")
+	b.wait("No quorum", "vera (via token)")
 	signOut()
 	b.signIn(vera)
-	b.wait("No quorum", "vera, by token")
+	b.wait("No quorum", "vera (via token)")
 	l.Heal(t, mine.Host)
 	lab.WaitFor(t, lab.Bound, "the others to hear of the signing out", func() bool {
 		b.plant(stolen, leader)
@@ -148,9 +148,9 @@ func TestSignIn(t *testing.T) {
 		return strings.HasPrefix(b.send("GET", "/v1/status", ""), "401")
 	})
 	b.open(mine.URL())
-	b.wait(mine.Name + " · vera, by token")
+	b.wait(mine.Name + " · vera (via token)")
 	mine.Kill()
-	b.wait("No answer")
+	b.wait("Connection lost")
 	b.tolerate("status of 503")                                                                                // while it catches up
 	l.Split(t, []*lab.Host{mine.Host}, lab.Map(w.Others(mine), func(n *lab.Node) *lab.Host { return n.Host })) // so it stays for a while without its log
 	w.Start(t, mine)
@@ -158,9 +158,9 @@ func TestSignIn(t *testing.T) {
 	l.Heal(t, mine.Host)
 	w.WaitCurrent(t)
 	b.waitGone("No quorum")
-	b.wait(mine.Name + " · vera, by token")
+	b.wait(mine.Name + " · vera (via token)")
 	b.plant(b.cookie(), leader)
-	b.wait(leader.Name + " · vera, by token")
+	b.wait(leader.Name + " · vera (via token)")
 	signOut()
 
 	t.Log("a break-glass code")
@@ -169,7 +169,7 @@ func TestSignIn(t *testing.T) {
 	b.fill("Your name", "Bob")
 	b.fill("Reason", "the provider is down")
 	b.press("Enter")
-	b.wait("by break-glass")
+	b.wait("(via break-glass)")
 
 	t.Log("forged: by a page at another port, which gets the cookie, and by one at another site, with a certificate")
 	admin := browse(t, w.Client, profile{trusts: []string{w.Admin.CA, company}, shows: w.Admin})
@@ -190,16 +190,16 @@ func TestSignIn(t *testing.T) {
 	t.Log("a certificate; a token that is revoked takes its viewer off the page")
 	signOut()
 	b.signIn(vera)
-	b.wait("vera, by token")
-	admin.wait("admin, by certificate")
+	b.wait("vera (via token)")
+	admin.wait("admin (via certificate)")
 	admin.use("button", "Revoke token "+strings.Split(vera, "_")[1])
 	admin.fill("Reason", "she has left")
 	admin.press("Enter")
-	b.wait("With a token")
+	b.wait("Access token")
 
 	leader.Stop(t) // it writes down whom it has refused
-	told := w.WaitSays(t, lab.Bound, "without the token against forgery", "events", "-o", "json")
-	must.Contain(t, told, "for a page of another site")
+	told := w.WaitSays(t, lab.Bound, "no valid CSRF token", "events", "-o", "json")
+	must.Contain(t, told, "from a page of another site")
 	for _, n := range w.Nodes {
 		told += n.Output()
 	}
@@ -215,8 +215,8 @@ func TestSignInInClear(t *testing.T) {
 	b := browse(t, w.Client, profile{})
 	b.tolerate("status of 40[13]|net::ERR_")
 	b.open(w.Nodes[0].URL())
-	b.wait("nobody has to sign in")
+	b.wait("access control disabled")
 	must.Contain(t, b.send("POST", "/v1/secrets/rotate", ""), "403 ", "http.csrf")
 	b.signIn(w.Grant(t, "anna", "admin").Token)
-	b.wait("anna, by token")
+	b.wait("anna (via token)")
 }

@@ -44,11 +44,11 @@ func TestThousandClusters(t *testing.T) {
 	b.use("button", "Next")
 	b.wait("51 to 100 of 1000")
 	b.report(b.axe())
-	b.reach("searchbox", "Find")
+	b.reach("searchbox", "Search")
 	b.do("Input.insertText", object{"text": "c777"}, nil)
 	b.use("link", "c777")
 	b.wait("c777a", "c777b", "would take over")
-	for _, screen := range []string{"/timeline", "/dns", "/drills", "/audit", "/access", "/map"} {
+	for _, screen := range []string{"/timeline", "/dns", "/drills", "/audit", "/access", "/topology"} {
 		b.visit(screen)
 		b.report(b.garbled())
 	}

@@ -28,7 +28,7 @@ const campaignTTL = 5 * time.Second
 // that a power-off with self-fencing would be noticed.
 var fencingModes = map[string]string{
 	cluster.FencingRequired: "fencing: required",
-	cluster.FencingSelf:     "fencing: self, guard: software",
+	cluster.FencingSelf:     "fencing: self, self_fencing: software",
 }
 
 // Variant is one configuration of a service.
@@ -40,7 +40,7 @@ type Variant struct {
 
 // Campaign injects random faults into pairs that run in parallel. A full run has 100 faults for each
 // variant and four pairs, half of them in each fencing mode. A sample has one pair and one fault for
-// each variant. docs/testing.md describes the checks and the environment variables.
+// each variant. docs/dev/testing.md describes the checks and the environment variables.
 func Campaign(t *testing.T, variants ...Variant) {
 	variants = selectByName(variants, func(v Variant) string { return v.Name })
 	modes := selectByName(slices.Sorted(maps.Keys(fencingModes)), func(s string) string { return s })

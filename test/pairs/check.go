@@ -53,7 +53,7 @@ func (p *Pair) Check(t testing.TB) (loss Loss) {
 		}
 		loss.Printed = nil
 		for _, ev := range p.events[p.printed:] {
-			if ev.Kind == "lease-loss" {
+			if ev.Kind == "data-lost" {
 				loss.Printed = append(loss.Printed, ev.Text)
 			}
 		}
@@ -103,7 +103,7 @@ func (p *Pair) readEvents(ctx context.Context) error {
 		since = p.events[n-1].Seq
 	}
 	var body struct{ Events []*api.Event }
-	err := p.Witnesses.Get(ctx, fmt.Sprint("/v1/events?consistent=true&kind=granted,lease-loss&since=", since), &body)
+	err := p.Witnesses.Get(ctx, fmt.Sprint("/v1/events?consistent=true&kind=promoted,data-lost&since=", since), &body)
 	p.events = append(p.events, body.Events...)
 	return err
 }
@@ -111,7 +111,7 @@ func (p *Pair) readEvents(ctx context.Context) error {
 // Usurpers returns the acknowledged writes during all of which the last grant was to another member, or there was none. That is
 // stricter than to look for two writes at one instant, and no delay can make it wrong: witnesses and client read one clock.
 func Usurpers(writes []Write, events []*api.Event) (found []Write) {
-	grants := slices.DeleteFunc(slices.Clone(events), func(ev *api.Event) bool { return ev.Kind != "granted" })
+	grants := slices.DeleteFunc(slices.Clone(events), func(ev *api.Event) bool { return ev.Kind != "promoted" })
 	hosts := map[string]string{"a": "h1", "b": "h2"}
 	for _, w := range writes {
 		allowed := !w.Acked

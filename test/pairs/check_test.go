@@ -8,7 +8,7 @@ import (
 )
 
 func TestUsurpers(t *testing.T) {
-	grants := []*api.Event{{Kind: "granted", Host: "h1", Time: time.UnixMilli(100)}, {Kind: "lease-loss", Host: "h1", Time: time.UnixMilli(150)}, {Kind: "granted", Host: "h2", Time: time.UnixMilli(200)}}
+	grants := []*api.Event{{Kind: "promoted", Host: "h1", Time: time.UnixMilli(100)}, {Kind: "data-lost", Host: "h1", Time: time.UnixMilli(150)}, {Kind: "promoted", Host: "h2", Time: time.UnixMilli(200)}}
 	for _, c := range []struct {
 		member     string
 		start, end int64

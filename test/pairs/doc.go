@@ -41,7 +41,7 @@ type Options struct {
 	Service Service
 	Port    int           // of the service, as it is declared
 	TTL     time.Duration // 4 s if zero
-	Lease   string        // more keys of the cluster, such as "max_lag: 5, grace: 1s"
+	Lease   string        // more keys of the cluster, such as "max_lag: 5, grace_period: 1s"
 	Every   time.Duration // between two writes at one host; 50 ms if zero
 
 	// Exact says whether a loss was printed rightly. Without it the service promises that no acknowledged write is lost.
@@ -57,5 +57,5 @@ type Loss struct {
 	Acked   []int64  // rows that were acknowledged, and are gone
 	Unsure  []int64  // rows that were neither acknowledged nor refused, and are not there
 	Kept    []int64  // rows that a forked copy had before its rebuild, and the holder had not
-	Printed []string // the texts of the events lease-loss
+	Printed []string // the texts of the events data-lost
 }

@@ -55,7 +55,7 @@ func Failsafe(t testing.TB, o Options) {
 	failures := &failureLog{Service: o.Service, errors: map[string][]error{}}
 	o.Service = failures
 	o.TTL = 10 * time.Second // The default of the product.
-	o.Lease = "guard: software"
+	o.Lease = "self_fencing: software"
 	r := &failsafeRun{Pair: Open(t, o), failures: failures}
 	r.primary = r.Heal(t)
 	r.awaitFailsafe(t)
@@ -87,7 +87,7 @@ func Failsafe(t testing.TB, o Options) {
 
 	// The witnesses keep their quorum, so the lease expires.
 	r.Lab.Split(t, []*lab.Host{r.primary.Host, standby.Host}, r.Witnesses.Hosts())
-	r.Witnesses.WaitSays(t, lab.Bound, "there is no primary with a live lease", "cluster", "show", Lease)
+	r.Witnesses.WaitSays(t, lab.Bound, "there is no primary with a valid lease", "cluster", "show", Lease)
 	lab.Sleep(t, 2*r.TTL)
 	for _, h := range append(r.Witnesses.Hosts(), r.primary.Host, standby.Host) {
 		r.Lab.Heal(t, h)

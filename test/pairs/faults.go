@@ -31,7 +31,7 @@ type Fault struct {
 	PrimaryOnly   bool
 	Planned       bool // The fault must lose no write, even with asynchronous replication.
 	NeedsDatabase bool // The service must be a [Database].
-	NeedsPowerOff bool // Self-fencing does not protect against the fault (docs/agent.md).
+	NeedsPowerOff bool // Self-fencing does not protect against the fault (docs/dev/lease-agent.md).
 }
 
 func (f Fault) scenario() string { return cmp.Or(f.Scenario, cluster.ScenarioHost) }
@@ -124,7 +124,7 @@ func pauseCluster(t testing.TB, p *Pair, _ *Member) {
 	p.repairs = append(p.repairs, func() {
 		out, err := p.Witnesses.Try(t.Context(), "cluster", "resume", Lease, "--timeout", "0s", "--by", "anna", "--reason", "down")
 		if err != nil { // The primary's agent is down, and cannot confirm the change.
-			must.NoError(t, lab.Has(out+err.Error(), "have changed the mode"))
+			must.NoError(t, lab.Has(out+err.Error(), "was changed, but the agents"))
 		}
 	})
 }

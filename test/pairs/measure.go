@@ -27,7 +27,7 @@ type Endpoint struct {
 func (p *Pair) CompareMeasurements(t testing.TB, e Endpoint) {
 	p.Witnesses.Apply(t, fmt.Sprintf(`
 endpoints: [{name: client, driver: %s, cluster: %s, settings: {interval: 100ms, %s}}]
-checks: [{name: commit, driver: %[1]s, cluster: %[2]s, every: 1s, settings: {%[3]s}}]
+checks: [{name: commit, driver: %[1]s, cluster: %[2]s, interval: 1s, settings: {%[3]s}}]
 `, e.Driver, Lease, e.Settings))
 	lab.Wait(t, lab.Bound/4, "the check to pass", func(ctx context.Context) error {
 		var body struct{ Checks []api.CheckStatus }

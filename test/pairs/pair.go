@@ -75,7 +75,8 @@ type View struct {
 	lab.ClusterStatus
 	Release *api.Release
 	Members []struct {
-		Name, Unfit   string
+		Name          string
+		Unfit         string `json:"ineligible_reason"`
 		Fenced, Ready bool
 	}
 }
@@ -98,7 +99,7 @@ func (p *Pair) Member(name string) *Member {
 }
 
 // PowerLoss is silent: nobody sees the host's connections being closed. Its BMC says "On" until it is told otherwise, as in the
-// other laboratories. After m.BMC.Press(t, "Off") the proof takes 20 s more (docs/fencing.md).
+// other laboratories. After m.BMC.Press(t, "Off") the proof takes 20 s more (docs/concepts/fencing.md).
 func (p *Pair) PowerLoss(t testing.TB, m *Member) {
 	t.Helper()
 	p.Lab.Isolate(t, m.Host)

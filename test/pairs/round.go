@@ -39,7 +39,7 @@ func (c *campaign) round(t testing.TB) outcome {
 	o.poweredOff = c.powerOffs()
 	for _, event := range c.events {
 		during := event.Epoch > o.epoch && !event.Time.After(o.ended)
-		if event.Kind == "granted" && during && event.Host == primary.Peer.Host.Name() {
+		if event.Kind == "promoted" && during && event.Host == primary.Peer.Host.Name() {
 			o.successor = primary.Peer.Name
 		}
 	}
@@ -72,7 +72,7 @@ func (c *campaign) administer(t testing.TB, task Task) {
 	}
 	for _, event := range c.events {
 		isExpected := task.restartsPrimary && event.Host == primary.Host.Name()
-		if event.Kind == "granted" && event.Epoch > before.Epoch && !isExpected {
+		if event.Kind == "promoted" && event.Epoch > before.Epoch && !isExpected {
 			t.Errorf("%s has caused a promotion: %s", task.Name, event.Text)
 		}
 	}
@@ -140,7 +140,7 @@ func (c *campaign) forecast(t testing.TB, f Fault) forecast.Scenario {
 		for _, s := range body.Forecast.Scenarios {
 			if s.ID == f.scenario() && s.Outcome != forecast.Unknown {
 				// All witnesses are running, but one that has just restarted still counts as down.
-				missesWitness := strings.Contains(s.Sentence, "not a majority")
+				missesWitness := strings.Contains(s.Sentence, "not a quorum")
 				return s, lab.Unless(!missesWitness, s.Sentence)
 			}
 		}

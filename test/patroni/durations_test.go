@@ -61,7 +61,7 @@ var failures = []failure{
 		s.witnesses.Ctl(t, "fence", "confirm-off", old.Host.Name(), "--by", "alice", "--reason", "pulled both power cords")
 	}},
 	{name: "PostgreSQL killed", sample: true, kind: cluster.RunInterruption, bring: func(t *testing.T, s *stack, old *Member) {
-		// Right after a turn of Patroni, which starts it again at the next: a shorter outage can be missed (docs/durations.md).
+		// Right after a turn of Patroni, which starts it again at the next: a shorter outage can be missed (docs/dev/fencing.md).
 		old.waitTurn(t)
 		must.NoError(t, syscall.Kill(postmaster(t, old), syscall.SIGKILL))
 	}},
@@ -138,7 +138,7 @@ func cutOff(t *testing.T, s *stack, old *Member) {
 
 func moveAway(t *testing.T, s *stack, old *Member) {
 	t.Helper()
-	s.witnesses.Ctl(t, "switchover", scope, "--to", s.cluster.Replica(old).Name, "--by", "alice", "--reason", "measurement")
+	s.switchTo(t, s.cluster.Replica(old).Name, "measurement")
 }
 
 func moveByPatronictl(t *testing.T, s *stack, old *Member) {

@@ -5,6 +5,7 @@ package patroni
 import (
 	"maps"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,8 +29,7 @@ func (s *stack) plannedSwitchover(t *testing.T) {
 	old := s.cluster.Member(t, before.Holder)
 	to := s.cluster.Replica(old)
 	start := time.Now()
-	s.witnesses.Ctl(t, "switchover", scope, "--to", to.Name,
-		"--by", "alice", "--reason", "moving to the new rack")
+	s.switchTo(t, to.Name, "moving to the new rack")
 	lab.WaitFor(t, bound, "DNS on every witness to name "+to.Name, func() bool {
 		return len(o.names.FirstAnswer(to.Host.IP(), start)) == len(s.witnesses.Nodes)
 	})
@@ -44,7 +44,7 @@ func (s *stack) plannedSwitchover(t *testing.T) {
 	o.assertNoneLost(t)
 	o.assertOneWriter(t)
 	assertHolder(t, after, to.Name, before.Epoch+1)
-	assertPhases(t, run, "switchover", "decided", "released", "granted")
+	assertPhases(t, run, "switchover", "decided", "released", "promoted")
 	if run.From != old.Name || run.To != to.Name || run.By != "alice" || run.Reason != "moving to the new rack" {
 		t.Errorf("the history does not tell who moved what where and why: %+v", run)
 	}
@@ -125,7 +125,7 @@ func (s *stack) assertOffFirst(t *testing.T, old *Member, l loss) time.Time {
 	if pids, err := old.Host.Pids(); err != nil || len(pids) > 0 {
 		t.Errorf("%s still runs %v (%v)", old.Host.Name(), pids, err)
 	}
-	assertPhases(t, s.lastRun(t), "failover", "lease-dead", "decided", "proven-off", "released", "granted")
+	assertPhases(t, s.lastRun(t), "failover", "lease-lost", "decided", "fenced", "released", "promoted")
 	s.assertPowered(t, l.start, old)
 	return off.At
 }
@@ -146,6 +146,30 @@ func TestPowerLossOfThePrimary(t *testing.T) {
 	})
 	assertHolder(t, s.view(t), l.by.Name, before.Epoch+1)
 	s.revive(t, l.old)
+}
+
+// TestManualFailover fails over a healthy primary with `witnessctl failover`.
+func TestManualFailover(t *testing.T) {
+	t.Parallel()
+	s := witnessStack(t, variant{})
+	o := s.observe(t)
+	before := s.view(t)
+	old := s.leader(t)
+	start := time.Now()
+	s.witnesses.Expect(t, 2, "witnessctl switchover "+scope, "", "failover", scope, "--yes", "--reason", "test")
+	s.assertPowered(t, start, nil)
+
+	out := s.witnesses.Ctl(t, "failover", scope, "--force", "--yes", "--by", "alice", "--reason", "test")
+	after := s.view(t) // The command must not return before the promotion.
+	if after.Holder == old.Name || !strings.Contains(out, "Failover completed: "+after.Holder+" is the primary") {
+		t.Fatalf("the primary is %q, and the command printed:\n%s", after.Holder, out)
+	}
+	assertHolder(t, after, after.Holder, before.Epoch+1)
+	o.waitWrite(t, start, "writes on another host", elsewhere(old))
+	o.stop()
+	o.assertOneWriter(t)
+	s.assertPowered(t, start, old)
+	s.revive(t, old)
 }
 
 func TestPrimaryCutOff(t *testing.T) {

@@ -37,11 +37,16 @@ func TestUnreachableBMCHolds(t *testing.T) {
 	assertHolder(t, s.view(t), old.Name, held.Epoch)
 
 	explanation := s.witnesses.Ctl(t, "cluster", "explain", scope, "-o", "json")
-	for _, part := range []string{"the leader key stays", old.Host.Name(), "not proven off", "witnessctl fence confirm-off " + old.Host.Name()} {
+	for _, part := range []string{"No replica is promoted until", old.Host.Name(), "is unconfirmed after", "witnessctl fence confirm-off " + old.Host.Name()} {
 		if !strings.Contains(explanation, part) {
 			t.Errorf("explain does not say %q:\n%s", part, explanation)
 		}
 	}
+
+	// A manual failover names the next step, and does not take it.
+	s.witnesses.WaitSays(t, bound, "down: "+scope, "status")
+	s.witnesses.Expect(t, 5, "witnessctl fence confirm-off "+old.Host.Name(), "", "failover", scope, "--force", "--yes", "--reason", "test")
+	assertHolder(t, s.view(t), old.Name, held.Epoch)
 
 	confirmed := time.Now()
 	s.witnesses.Ctl(t, "fence", "confirm-off", old.Host.Name(),
@@ -52,7 +57,7 @@ func TestUnreachableBMCHolds(t *testing.T) {
 	o.assertOneWriter(t)
 
 	run := s.lastRun(t)
-	assertPhases(t, run, "failover", "lease-dead", "held", "proven-off", "released", "granted")
+	assertPhases(t, run, "failover", "lease-lost", "blocked", "fenced", "released", "promoted")
 	var story strings.Builder
 	for _, p := range run.Phases {
 		story.WriteString(p.Text + "\n")

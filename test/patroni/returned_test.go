@@ -28,5 +28,5 @@ func TestHolderReturnsToAHeldCluster(t *testing.T) {
 	o.stop()
 	t.Logf("writes again %s after the network healed", o.outageAt(healed).To.Sub(healed).Round(time.Millisecond))
 	o.assertOneWriter(t)
-	assertPhases(t, s.lastRun(t), "failover", "lease-dead", "reinstated") // and no run of its own for the time until it writes again
+	assertPhases(t, s.lastRun(t), "failover", "lease-lost", "reinstated") // and no run of its own for the time until it writes again
 }

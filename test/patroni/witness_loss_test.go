@@ -164,11 +164,11 @@ func TestWitnessReturns(t *testing.T) {
 	t.Run("with a wiped disk", func(t *testing.T) {
 		back.Host.KillAll(t)
 		// A change of the members is refused while another one is not finished.
-		s.witnesses.WaitSays(t, bound, "", "member", "remove", back.Name) // its address goes to the new one
+		s.witnesses.WaitSays(t, bound, "", "witness", "remove", back.Name) // its address goes to the new one
 		must.NoError(t, os.RemoveAll(filepath.Join(back.Dir, "data")))
 		back.Name, back.Join = "w4", true // the vote of the old one must not be cast twice
 		s.witnesses.Start(t, back)
-		s.witnesses.WaitSays(t, bound, "", "member", "add", back.Name, back.Addr(lab.PeerPort))
+		s.witnesses.WaitSays(t, bound, "", "witness", "add", back.Name, back.Addr(lab.PeerPort))
 		s.waitSameDigest(t)
 	})
 	o.stop()

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -69,7 +70,7 @@ func (s *stack) proveDevices(t *testing.T) {
 			next = m.Name
 		}
 	}
-	s.witnesses.Ctl(t, "switchover", scope, "--to", next, "--by", "alice", "--reason", "prove the last BMC")
+	s.switchTo(t, next, "prove the last BMC")
 	s.waitProtected(t)
 	off(s.cluster.Member(t, first))
 }
@@ -86,6 +87,19 @@ func (s *stack) waitProtected(t *testing.T) {
 			}
 		}
 		return v.SurvivesHostFailure() && ready == len(s.cluster.Members)
+	})
+}
+
+// switchTo performs a switchover. A replica that has just started is eligible for a failover up to
+// one loop_wait before Patroni reports it as streaming, so that one refusal is retried.
+func (s *stack) switchTo(t *testing.T, member, reason string) {
+	t.Helper()
+	lab.Wait(t, bound, "Patroni to report that "+member+" is streaming", func(context.Context) error {
+		out, err := s.witnesses.Try(t.Context(), "switchover", scope, "--to", member, "--by", "alice", "--reason", reason)
+		if err != nil && !strings.Contains(err.Error(), "it is not replicating from") {
+			t.Fatalf("%v\n%s", err, out)
+		}
+		return err
 	})
 }
 
@@ -128,7 +142,7 @@ func (s *stack) waitRun(t *testing.T, what string, want func(*api.Run) bool) *ap
 // lastRun waits until the newest run is over and returns it.
 func (s *stack) lastRun(t *testing.T) *api.Run {
 	t.Helper()
-	return s.waitRun(t, "the end of the run", func(r *api.Run) bool { return r != nil && r.State != "running" && r.State != "held" })
+	return s.waitRun(t, "the end of the run", func(r *api.Run) bool { return r != nil && r.State != "running" && r.State != "blocked" })
 }
 
 // assertPhases fails the test unless the run completed and has the named phases

@@ -83,8 +83,8 @@ func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, 
 	add("  scope: %s", scope)
 	add("  zone: %s", zone)
 	add("  fencing: required")
-	add("  fast: %q", p.Fast)
-	add("  on_unproven: hold")
+	add("  fast_failover: %q", p.Fast)
+	add("  on_unconfirmed_fencing: block")
 	add("  power_on: manual") // These tests inspect the fenced host and bring it back themselves.
 	add("  %s", p.Cluster)
 	add("  members:")
@@ -92,7 +92,7 @@ func (w *Witnesses) Declare(t testing.TB, c *Cluster, bmcs map[string]*lab.BMC, 
 		add("  - {name: %s, host: %s}", m.Name, m.Host.Name())
 	}
 	if p.Quorum {
-		add("- {name: %s, kind: corosync, members: [{name: n1, host: web1, node: 1}, {name: n2, host: web2, node: 2}]}", QuorumCluster)
+		add("- {name: %s, kind: corosync, members: [{name: n1, host: web1, node_id: 1}, {name: n2, host: web2, node_id: 2}]}", QuorumCluster)
 	}
 	add("zones:")
 	add("- name: %s", zone)

@@ -22,7 +22,7 @@ func TestWrongBMCMakesNoSecondPrimary(t *testing.T) {
 	wrong := maps.Clone(s.bmcs)
 	wrong[old.Name] = spare
 	s.witnesses.Declare(t, s.cluster, wrong, Policy{Fast: "off"})
-	s.witnesses.WaitSays(t, bound, "bmc-"+old.Host.Name()+" is not its device", "status")
+	s.witnesses.WaitSays(t, bound, "bmc-"+old.Host.Name()+" seems to control another machine", "status")
 
 	o := s.observe(t)
 	start := time.Now()

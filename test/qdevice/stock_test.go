@@ -11,9 +11,7 @@ import (
 	"net"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
@@ -91,11 +89,11 @@ func TestStockTLS(t *testing.T) {
 }
 
 // TestNodeTools creates certificates with the tools of corosync, and exports them with the commands in
-// the guides. A proxy with the exported node certificate must get a TLS session with a witness that has
+// the guide. A proxy with the exported node certificate must get a TLS session with a witness that has
 // the exported server certificate.
 func TestNodeTools(t *testing.T) {
-	exportCommands := func(guide string) string {
-		return regexp.MustCompile("(?s)db=/etc/corosync.*?\n```").FindString(lab.Read(t, lab.Top(t), "docs", guide))
+	exportCommands := func(heading string) string {
+		return lab.PageBlock(t, "guides/pacemaker.md", heading, "sh")
 	}
 	dir := t.TempDir()
 	script := `mkdir -p etc/qnetd etc/qdevice/net
@@ -105,8 +103,8 @@ corosync-qdevice-net-certutil -i -c /etc/corosync/qnetd/nssdb/qnetd-cacert.crt
 corosync-qdevice-net-certutil -r -n hacluster
 corosync-qnetd-certutil -s -c /etc/corosync/qdevice/net/nssdb/qdevice-net-node.crq -n hacluster
 corosync-qdevice-net-certutil -M -c /etc/corosync/qnetd/nssdb/cluster-hacluster.crt
-` + exportCommands("pacemaker.md") + exportCommands("qdevice-proxy.md")
-	lab.Write(t, dir, "export.sh", strings.ReplaceAll(script, "```", ""))
+` + exportCommands("## Keep the certificates of corosync-qnetd") + exportCommands("## Keep quorum when a witness fails")
+	lab.Write(t, dir, "export.sh", script)
 	run(t, "cd "+dir+" && unshare -m --propagation private sh -e export.sh")
 
 	in := func(name string) string { return filepath.Join(dir, name) }

@@ -55,7 +55,7 @@ func (tr *trio) declare(clusters int) {
 	}
 	b.WriteString("clusters:\n")
 	for c := 1; c <= clusters; c++ {
-		fmt.Fprintf(&b, "- {name: c%d, kind: corosync, members: [{name: n1, host: h%d-1, node: 1}, {name: n2, host: h%d-2, node: 2}]}\n", c, c, c)
+		fmt.Fprintf(&b, "- {name: c%d, kind: corosync, members: [{name: n1, host: h%d-1, node_id: 1}, {name: n2, host: h%d-2, node_id: 2}]}\n", c, c, c)
 	}
 	tr.Apply(tr.t, b.String())
 }

@@ -23,9 +23,9 @@ import (
 // rtoTolerance is the largest accepted difference between the reported RTO and a client's outage.
 const rtoTolerance = 500 * time.Millisecond
 
-// configureEndpoints follows docs/measuring.md and docs/draining.md.
+// configureEndpoints follows docs/guides/measuring.md and docs/guides/connection-draining.md.
 func (s *stack) configureEndpoints(t *testing.T) {
-	role := lab.PageBlock(t, "measuring.md", "## The role and its table", "sql")
+	role := lab.Example(t, "measuring/postgres.sql")
 	s.sql(t, s.primary, strings.ReplaceAll(role, "change me", "secret"))
 	s.Apply(t, fmt.Sprintf(`endpoints:
 - {name: proxy, driver: haproxy, cluster: shop, settings: {address: %q, backend: primary}}
@@ -153,7 +153,7 @@ func (s *stack) switchOverWithSessionPooling(t *testing.T) {
 	reported := s.switchOver(t)
 	lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
 		return s.Try(ctx, "switchover", "shop", "--dry-run")
-	}, "downtime of previous executions: "+textutil.Span(reported))
+	}, "downtime of previous primary changes: "+textutil.Span(reported))
 	pooled.requireNoErrors(t, "the switchover")
 	for _, c := range sessions {
 		c.waitForWrite(t)

@@ -19,7 +19,8 @@ import (
 // says waits until w1 tells what ails a witness.
 func (a *auditTrio) says(name, cause string) {
 	a.t.Helper()
-	a.status("unprotected: no other witness may fail: 2 of 3 witnesses can be relied on; "+name, cause)
+	const impact = "unprotected: one more witness failure would cause a loss of quorum:\n"
+	a.status(impact+"  - 2 of 3 witnesses are healthy; "+name, cause)
 }
 
 // put stores a value through w1, or says why that fails.
@@ -37,8 +38,8 @@ func TestAliveIsNotAble(t *testing.T) {
 	t.Parallel()
 	a := newAuditTrio(t, "")
 	for _, name := range []string{"w2", "w3"} { // w1 shall lead, and be asked
-		if strings.Contains(a.Ctl(a.t, "member", "list"), name+"      | yes") {
-			a.Ctl(a.t, "member", "move-leader", "w1")
+		if strings.Contains(a.Ctl(a.t, "witness", "list"), name+"      | yes") {
+			a.Ctl(a.t, "witness", "move-leader", "w1")
 		}
 	}
 
@@ -46,7 +47,7 @@ func TestAliveIsNotAble(t *testing.T) {
 	a.w3.Kill()
 	a.w3.Host = a.Lab.Add(t, "moved", 33)
 	a.Start(a.t, a.w3)
-	a.WaitSays(t, lab.Bound, a.w3.Addr(lab.PeerPort), "member", "list") // the others follow
+	a.WaitSays(t, lab.Bound, a.w3.Addr(lab.PeerPort), "witness", "list") // the others follow
 	a.status("protected")
 
 	// A full disk: small, so that it is full soon.

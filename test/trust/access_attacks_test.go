@@ -98,7 +98,7 @@ func (r *accessRig) escalation(t *testing.T) {
 	bot.want(422, "fence.vote", "POST", "/v1/fences", `{"op":"off","host":"crm1","requester":"crm2","reason":"x","wait":"60s"}`)
 	for _, c := range []*caller{fencer, bot} {
 		c.want(403, "access.role", "PUT", "/v1/config", accessConfig)
-		c.want(403, "access.role", "PUT", "/v1/access/principals/crm-fencer", `{"kind":"person","roles":[{"role":"admin"}]}`)
+		c.want(403, "access.role", "PUT", "/v1/access/principals/crm-fencer", `{"kind":"user","roles":[{"role":"admin"}]}`)
 		c.want(403, "access.role", "POST", "/v1/access/principals/admin/tokens", `{}`)
 		c.want(403, "access.role", "POST", "/v1/access/break-glass", `{"count":1}`)
 	}
@@ -107,7 +107,7 @@ func (r *accessRig) escalation(t *testing.T) {
 	// The certificate of a witness is for reading, and for joining and leaving itself.
 	machine := r.machine("w9")
 	machine.want(200, "", "GET", "/v1/config", "")
-	machine.want(403, "access.witness", "DELETE", "/v1/members/w2", "")
+	machine.want(403, "access.witness", "DELETE", "/v1/witnesses/w2", "")
 	machine.want(403, "access.witness", "POST", "/v1/leader", `{}`)
 	machine.want(403, "access.witness", "POST", "/v1/fences", `{"op":"off","host":"crm1","reason":"x"}`)
 	// What somebody writes as their name stands beside who they are, and never in its place.
@@ -197,7 +197,7 @@ func (r *accessRig) twoTokens(t *testing.T) {
 		approve := fmt.Sprintf("/v1/requests/%d/approve", out.Request.ID)
 		r.with(r.token("anna")).want(422, "approval.two-person", "POST", approve, `{"by":"bob","reason":"x"}`)
 		r.certified("anna").want(422, "approval.two-person", "POST", approve, `{"reason":"x"}`)
-		r.with(bot).want(403, "access.person", "POST", approve, `{"reason":"x"}`)
+		r.with(bot).want(403, "access.user-required", "POST", approve, `{"reason":"x"}`)
 		r.with(bob).want(200, "", "POST", strings.Replace(approve, "approve", "deny", 1), `{"reason":"not now"}`)
 	}
 }
@@ -208,7 +208,7 @@ func (r *accessRig) forgedDevices(t *testing.T) {
 	for _, url := range []string{
 		"https://" + r.http[1], "https://127.0.0.1:2379", "https://localhost", "https://[::1]:8080", "https://169.254.169.254", "https://[fd00:ec2::254]", "https://0.0.0.0:8080",
 	} {
-		config := fmt.Sprintf("devices: [{name: x, driver: redfish, settings: {url: %q, username: a, password: b, cert_sha256: %q}}]", url, strings.Repeat("ab", 32))
+		config := fmt.Sprintf("devices: [{name: x, driver: redfish, settings: {url: %q, user: a, password: b, cert_sha256: %q}}]", url, strings.Repeat("ab", 32))
 		if code, raw := r.admin.call("PUT", "/v1/config?dry_run=1", config, nil); code != 400 || !strings.Contains(raw, "allow_local") {
 			t.Errorf("%s: %d %s", url, code, raw)
 		}
@@ -367,7 +367,7 @@ func TestFirstPrincipalTakesNothingDown(t *testing.T) {
 	}
 	must.NoError(t, write("/service/crm/config"))
 	var first api.TokenBody
-	if code, raw := r.admin.call("PUT", "/v1/access/principals/anna", `{"kind":"person","roles":[{"role":"admin"}],"reason":"x"}`, &first); code != 200 || first.Token == "" {
+	if code, raw := r.admin.call("PUT", "/v1/access/principals/anna", `{"kind":"user","roles":[{"role":"admin"}],"reason":"x"}`, &first); code != 200 || first.Token == "" {
 		t.Fatalf("%d %s", code, raw)
 	}
 	r.caller().want(403, "access.role", "PUT", "/v1/config", accessConfig)
@@ -380,7 +380,7 @@ func TestFirstPrincipalTakesNothingDown(t *testing.T) {
 		t.Errorf("keys of no cluster: %v", err)
 	}
 	anna := r.with(first.Token)
-	anna.want(200, "", "POST", "/v1/access/close/crm", `{"reason":"its Patroni has a token"}`)
+	anna.want(200, "", "POST", "/v1/access/enforce/crm", `{"reason":"its Patroni has a token"}`)
 	if err := write("/service/crm/config"); !errors.Is(err, rpctypes.ErrUserEmpty) {
 		t.Errorf("the cluster is closed: %v", err)
 	}

@@ -176,7 +176,7 @@ func (r *accessRig) principal(name, kind, owner string, roles ...api.Grant) stri
 func (r *accessRig) token(name string) string {
 	r.t.Helper()
 	var out api.TokenBody
-	must.NoError(r.t, r.admin.answers(200, "POST", "/v1/access/principals/"+name+"/tokens", `{"text":"test"}`, &out))
+	must.NoError(r.t, r.admin.answers(200, "POST", "/v1/access/principals/"+name+"/tokens", `{"description":"test"}`, &out))
 	return out.Token
 }
 

@@ -19,7 +19,7 @@ func manyDeclared(n int) string {
 	var devices, hosts, clusters strings.Builder
 	for i := range 2 * n {
 		ip := fmt.Sprintf("127.89.%d.%d", i/250, i%250+1)
-		fmt.Fprintf(&devices, "- {name: bmc%d, driver: redfish, settings: {url: 'https://%s:1', username: fence, password: secret-%040[1]d}}\n", i, ip)
+		fmt.Fprintf(&devices, "- {name: bmc%d, driver: redfish, settings: {url: 'https://%s:1', user: fence, password: secret-%040[1]d}}\n", i, ip)
 		fmt.Fprintf(&hosts, "- {name: h%d, addresses: [%s], fence: [{level: 1, device: bmc%[1]d}]}\n", i, ip)
 	}
 	for i := range n {
@@ -47,7 +47,7 @@ func TestApplyMany(t *testing.T) {
 	all, first := manyDeclared(*manyClusters), term(0)
 	run(0, all, fmt.Sprintf("applied: %d changes", 5**manyClusters+1), "apply", "-f", "-")
 	term(1)
-	run(1, strings.Replace(all, "kind: patroni", "kind: patroni, fast: observe", 1), "applied: 1 change,", "apply", "--prune", "-f", "-")
+	run(1, strings.Replace(all, "kind: patroni", "kind: patroni, fast_failover: observe", 1), "applied: 1 change,", "apply", "--prune", "-f", "-")
 	term(2)
 	run(2, "hosts: [{name: spare, addresses: [127.90.0.1]}]", "applied: 1 change,", "apply", "-f", "-")
 	run(0, "", "", "status")

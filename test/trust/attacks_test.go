@@ -158,14 +158,14 @@ func (a *attacker) tokens() {
 	if err := join("x", used, "w8"); err != nil {
 		a.t.Errorf("an invited machine: %v", err)
 	}
-	if err := mentions(join("x", used, "w8"), "is there already"); err != nil {
+	if err := mentions(join("x", used, "w8"), "is already a witness"); err != nil {
 		a.t.Errorf("a machine that is a witness: %v", err)
 	}
-	if err := mentions(join("again", used, "w7"), "was used by w8"); err != nil {
+	if err := mentions(join("again", used, "w7"), "was already used by witness w8"); err != nil {
 		a.t.Errorf("a used token: %v", err)
 	}
-	a.until("the end of a token", func() error { return mentions(join("again", over, "w2"), "has ended") })
-	if err := mentions(join("again", a.invite(""), "w2"), "new name"); err != nil {
+	a.until("the end of a token", func() error { return mentions(join("again", over, "w2"), "this invitation has expired") })
+	if err := mentions(join("again", a.invite(""), "w2"), "a name that was never used"); err != nil {
 		a.t.Errorf("the name of a member: %v", err)
 	}
 	a.between(func(token, name string) error { return join("again", token, name) })
@@ -261,9 +261,9 @@ func (a *attacker) seen(before uint64) {
 		if refused > 200 {
 			a.t.Errorf("%d events of refusals: they are not taken together", refused)
 		}
-		return lab.Has(all, "peer: another authority", "peer: expired certificate", "peer: not a witness", "peer: no TLS", "gossip: ", "http: another authority", "http: no TLS", "etcd: no TLS", "join.used", "join.expired")
+		return lab.Has(all, "peer: unknown CA", "peer: expired certificate", "peer: not a witness", "peer: no TLS", "gossip: ", "http: unknown CA", "http: no TLS", "etcd: no TLS", "join.used", "join.expired")
 	})
-	if status, body, err := a.call(a.client("admin"), "GET", "/metrics", ""); err != nil || !strings.Contains(body, `quorate_refused_connections_total{port="peer",reason="another authority"}`) {
+	if status, body, err := a.call(a.client("admin"), "GET", "/metrics", ""); err != nil || !strings.Contains(body, `quorate_connections_rejected_total{port="peer",reason="unknown CA"}`) {
 		a.t.Errorf("no metric of refused connections: status %d, %v", status, err)
 	}
 }

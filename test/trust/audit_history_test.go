@@ -14,6 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/test/lab"
 	"github.com/quorate/quorate/test/lab/etcdclient"
 	"github.com/quorate/quorate/witness/api"
@@ -122,7 +123,7 @@ func (a *auditTrio) export(n *lab.Node) string {
 // in the middle, and tampers with what they export.
 func TestAuditTrail(t *testing.T) {
 	t.Parallel()
-	a := newAuditTrio(t, "audit: {checkpoint: 10}\n")
+	a := newAuditTrio(t, "audit: {checkpoint_events: 10}\n")
 	a.declare("")
 	p := a.patroni()
 	p.lead("pg1")
@@ -146,7 +147,7 @@ func TestAuditTrail(t *testing.T) {
 	files := map[string][]string{}
 	for _, n := range a.Nodes {
 		file := a.export(n)
-		a.Expect(t, 0, "proven: nothing was changed", "", "audit", "verify", file, "--keys", keys)
+		a.Expect(t, 0, "verified: no event was changed", "", "audit", "verify", file, "--keys", keys)
 		for line := range strings.Lines(lab.Read(t, file)) {
 			if strings.HasPrefix(line, `{"event"`) {
 				files[n.Name] = append(files[n.Name], line)
@@ -186,7 +187,7 @@ func (a *auditTrio) tamper(file, keys string) {
 		out, code := a.Type(a.t, "", "audit", "verify", bad, "--keys", keys)
 		found := name == "cut off"
 		for line := bob + 1; line <= next+1; line++ {
-			found = found || strings.Contains(out, fmt.Sprintf("line %d: ", line))
+			found = found || strings.Contains(usererror.Unfold(out), fmt.Sprintf("line %d: ", line))
 		}
 		if code != 2 || !found {
 			a.t.Errorf("%s at line %d: exit %d\n%s", name, bob+1, code, out)
@@ -210,7 +211,7 @@ func TestEpochTokens(t *testing.T) {
 	})
 	epoch := func(code int, says, verb, member string, more ...string) {
 		t.Helper()
-		a.Expect(t, code, says, "", append([]string{"epoch", verb, "demo", "--member", member, "--file", filepath.Join(a.dir, member+".token"), "--keys", keys, "--seen", seen}, more...)...)
+		a.Expect(t, code, says, "", append([]string{"epoch", verb, "demo", "--member", member, "--file", filepath.Join(a.dir, member+".token"), "--keys", keys, "--state-file", seen}, more...)...)
 	}
 	epoch(2, "", "get", "pg2") // who does not hold is given no token
 	epoch(0, "", "get", "pg1", "--wait", "30s")
@@ -228,21 +229,22 @@ func TestEpochTokens(t *testing.T) {
 	epoch(4, "", "get", "pg2") // a witness alone gives none
 }
 
-// documented runs what the units of the page run, one after the other, with files
-// of the test.
+// documented runs the commands of the example units in docs/guides/custom-services.md, in order and
+// with the test's files.
 func (a *auditTrio) documented(keys, seen string) {
 	a.t.Helper()
 
 	ran := 0
-	for line := range strings.Lines(lab.Read(a.t, "../../docs/epoch-tokens.md")) {
-		key, command, ok := strings.Cut(strings.TrimSpace(line), "=/usr/bin/witnessctl ")
+	units := lab.Example(a.t, "custom-services/service-drop-in.conf") + lab.Example(a.t, "custom-services/billing-epoch.service")
+	for line := range strings.Lines(strings.ReplaceAll(units, "billing --member a", "demo --member pg1")) {
+		key, command, ok := strings.Cut(strings.TrimSpace(line), "/usr/bin/witnessctl ")
 		if !ok || !strings.HasPrefix(key, "ExecStart") {
 			continue
 		}
 		ran++
-		a.Ctl(a.t, append(strings.Fields(command), "--file", filepath.Join(a.dir, "unit.token"), "--keys", keys, "--seen", seen)...)
+		a.Ctl(a.t, append(strings.Fields(command), "--file", filepath.Join(a.dir, "unit.token"), "--keys", keys, "--state-file", seen)...)
 	}
 	if ran != 4 {
-		a.t.Errorf("the page has %d commands in units", ran)
+		a.t.Errorf("the units have %d commands, want 4", ran)
 	}
 }

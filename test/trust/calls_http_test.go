@@ -21,16 +21,16 @@ import (
 // of admins fail afterwards, or do no harm.
 var httpInputs = map[string]string{
 	"set-appliance": `{"settings":{}}`, "confirm-appliance": `{"id":"x"}`,
-	"put-update": "x", "add-member": `{"name":"w4","peer":"127.88.99.9:1","dry_run":true}`, "replace-member": `{"name":"w4","peer":"127.88.99.9:1"}`,
-	"set-vote": `{"vote":true}`, "update-member": `{"peer":"127.88.99.9:1"}`, "move-leader": `{"to":"nosuch"}`,
+	"put-update": "x", "add-witness": `{"name":"w4","peer":"127.88.99.9:1","dry_run":true}`, "replace-witness": `{"name":"w4","peer":"127.88.99.9:1"}`,
+	"set-vote": `{"vote":true}`, "set-witness-address": `{"peer":"127.88.99.9:1"}`, "move-leader": `{"to":"nosuch"}`,
 	"pause-cluster": `{"reason":"test"}`, "resume-cluster": `{"reason":"test"}`,
-	"prepare-cluster": `{"state":"clear","reason":"test"}`, "order-pool": `{"state":"clear","reason":"test"}`,
-	"fence": `{"op":"off","host":"crm1","requester":"crm1","reason":"test","dry_run":true}`, "order-zone-key": `{"seen":true}`,
+	"prepare-cluster": `{"state":"clear","reason":"test"}`, "override-pool": `{"state":"clear","reason":"test"}`,
+	"fence": `{"op":"off","host":"crm1","requester":"crm1","reason":"test","dry_run":true}`, "update-zone-key": `{"ds_published":true}`,
 	"delete-config": "?dry_run=1&name=site/nosuch", "epoch-token": "?member=c1&nonce=0123456789abcdef", "trace-name": "?name=a.test", "list-events": "?since=0", "follow-reads": "?read=/v1/status",
 	"report-backup": `{"host":"crm1"}`, "list-tasks": "?host=crm1", "end-task": `{"host":"crm1","text":"test"}`,
-	"invite": `{}`, "new-token": `{}`, "new-break-glass-codes": `{"count":1}`, "issue-certificate": `{"name":"eve","request":""}`,
+	"invite": `{}`, "create-token": `{}`, "create-break-glass-codes": `{"count":1}`, "issue-certificate": `{"name":"eve","request":""}`,
 	"join":          `{"secret":"00000000000000000000000000000000","name":"w9","address":"a","peer":"a:1","request":""}`,
-	"set-principal": `{"kind":"person","roles":[],"base":99}`, "review-access": `{"principals":["nosuch"],"reason":"test"}`,
+	"set-principal": `{"kind":"user","roles":[],"base":99}`, "review-access": `{"principals":["nosuch"],"reason":"test"}`,
 	"acquire": leaseCall, "renew": leaseCall, "release": leaseCall, "renew-all": `{"calls":[{"lease":"crm",` + leaseCall[1:] + `]}`,
 	"report-sbd":  `{}`,
 	"add-note":    `{"kind":"observation","text":"test"}`,
@@ -48,7 +48,7 @@ func (r *callsRig) httpDoor() door {
 		}
 	}
 	var waits api.ExecutionBody
-	r.admin.want(200, "", "PATCH", "/v1/config", "plans: [{name: rest, clusters: [crm], steps: [{id: rest, kind: wait, for: 1h}]}]")
+	r.admin.want(200, "", "PATCH", "/v1/config", "plans: [{name: rest, clusters: [crm], steps: [{id: rest, kind: wait, duration: 1h}]}]")
 	if _, text := r.admin.call("POST", "/v1/plans/rest/executions", `{"reason":"test"}`, &waits); waits.Execution == nil {
 		r.t.Fatal(text)
 	}
@@ -60,7 +60,7 @@ func (r *callsRig) httpDoor() door {
 		body := httpInputs[id]
 		if strings.HasPrefix(body, "?") {
 			path, body = path+body, ""
-		} else if method[0] == 'P' && !slices.Contains([]string{"fence-test", "install-update", "make-backup", "test-receiver"}, id) {
+		} else if method[0] == 'P' && !slices.Contains([]string{"fence-test", "install-update", "create-backup", "test-receiver"}, id) {
 			body = cmp.Or(body, `{"reason":"test"}`)
 		}
 		d[pattern] = func(who string) bool {

@@ -35,7 +35,7 @@ hosts:
 clusters:
 - {name: crm, kind: patroni, approval: two-person, members: [{name: c1, host: crm1}]}
 - {name: pay, kind: patroni, approval: two-person, members: [{name: p1, host: pay1}]}
-- {name: payfiles, kind: corosync, fencing: "off", members: [{name: f1, host: files1, node: 1}, {name: f2, host: files2, node: 2}]}
+- {name: payfiles, kind: corosync, fencing: "off", members: [{name: f1, host: files1, node_id: 1}, {name: f2, host: files2, node_id: 2}]}
 zones: [{name: a.test, ns: [{name: ns.b.test., address: 127.88.99.9}], records: "pay A 127.88.99.2"}]
 pools: [{name: payweb, zone: a.test, check: {kind: tcp, port: 9}, targets: [{name: a, host: pay1}]}]
 collectors: [{name: paylogs, address: "127.88.99.9:6514"}]
@@ -52,12 +52,12 @@ type callsRig struct {
 	who map[string]*caller
 }
 
-// Every cell of docs/calls.md is tried. The rows come from the services' own lists.
+// Every cell of docs/reference/permissions.md is tried. The rows come from the services' own lists.
 func TestNeighboursWhoMayCall(t *testing.T) {
 	r := newCallsRig(t)
 	doors := map[string]func() door{"etcd": r.etcdDoor, "HTTP": r.httpDoor, "Quorum device": r.qnetdDoor, "DNS": r.dnsDoor, "Peers": r.peerDoor}
 	r.guards()
-	page := string(must.Get(os.ReadFile("../../docs/calls.md"))(t))
+	page := string(must.Get(os.ReadFile("../../docs/reference/permissions.md"))(t))
 	for _, name := range slices.Sorted(maps.Keys(doors)) {
 		columns, rows := table(page, name)
 		calls := doors[name]()
@@ -67,7 +67,7 @@ func TestNeighboursWhoMayCall(t *testing.T) {
 				got = append(got, map[bool]string{true: "yes", false: "–"}[calls[call](who)])
 			}
 			if len(got) == 0 || !slices.Equal(got, rows[call]) {
-				t.Errorf("%s: docs/calls.md has decided %v, the witnesses do: | %s | %s |", name, rows[call], call, strings.Join(got, " | "))
+				t.Errorf("%s: docs/reference/permissions.md has decided %v, the witnesses do: | %s | %s |", name, rows[call], call, strings.Join(got, " | "))
 			}
 			delete(rows, call)
 		}
@@ -113,7 +113,7 @@ func newCallsRig(t *testing.T) *callsRig {
 	// The quorum device has an authority of its own, as it has with every user who brings their own.
 	ca, key, files := must.Get(pki.NewAuthority("lab", time.Hour, time.Now()))(t), must.Get(pki.NewKey())(t), pki.NodeFiles(filepath.Join(t.TempDir(), "qnetd"))
 	must.NoError(t, pki.WriteIdentity(files, ca.Cert, must.Get(ca.SignQnetd(wire.ServerName, key.Public(), time.Now()))(t), key))
-	r := &callsRig{accessRig: newAccessRig(t, false, dnsKeys, "access: {rate: 20}",
+	r := &callsRig{accessRig: newAccessRig(t, false, dnsKeys, "access: {rate_limit: 20}",
 		fmt.Sprintf(`qnetd: {listen: "$IP:5403", cert: %q, key: %q, client_ca: %q}`, files.Cert, files.Key, files.CA))}
 	r.eventually("w1 leads", func() error { // at a follower each of some hundred writes would wait to hear of its commit
 		if _, status := r.admin.call("GET", "/v1/status?consistent=1", "", nil); strings.Contains(status, `"role":"leader"`) {

@@ -22,7 +22,7 @@ func (r *rig) rewrite(machine string, pairs ...string) {
 	lab.Write(r.t, r.etc(machine), "witnessd.yaml", strings.NewReplacer(pairs...).Replace(lab.Read(r.t, r.etc(machine), "witnessd.yaml")))
 }
 
-// move does what docs/members.md says.
+// move does what docs/guides/replace-witness.md says.
 func (r *rig) move(machine, from, to string) {
 	r.t.Helper()
 	r.stop(machine)
@@ -36,7 +36,7 @@ func (r *rig) arrives(machine, at string) {
 	r.t.Helper()
 	began := time.Now()
 	r.until(machine+" at "+at, func() error {
-		_, err := r.try("w1", "witnessctl member invite --server https://"+at+":8080")
+		_, err := r.try("w1", "witnessctl witness invite --server https://"+at+":8080")
 		return err
 	})
 	r.t.Logf("%s is well at %s after %.1f s", machine, at, time.Since(began).Seconds())
@@ -65,8 +65,8 @@ func TestMoveOfAJoinedWitness(t *testing.T) {
 	followed := func(at string) {
 		t.Helper()
 		r.arrives("w2", at)
-		r.shows("witnessctl member list --server https://10.0.3.11:8080", at+":7400", "https://"+at+":8080")
-		r.shows("witnessctl events", "witness w2 is at "+at+":7400 from here on, also as a name server")
+		r.shows("witnessctl witness list --server https://10.0.3.11:8080", at+":7400", "https://"+at+":8080")
+		r.shows("witnessctl events", "the address of witness w2 is now "+at+":7400. Its name server address was also updated")
 		r.until("the name server", func() error {
 			out, err := r.stranger.Try(t.Context(), "dig", "+short", "@10.0.3.11", "ns2.db.example.")
 			return errors.Join(err, lab.Has(out, at))
@@ -80,11 +80,11 @@ func TestMoveOfAJoinedWitness(t *testing.T) {
 	followed("10.0.2.12")
 	r.run("w1", "witnessctl apply -f "+file) // as it was
 	r.shows("witnessctl doctor --server https://10.0.1.11:8080,https://10.0.2.11:8080",
-		"`ns` names 10.0.2.11, where witness w2 was until it moved to 10.0.2.12", "this client still asks 10.0.2.11")
+		"`ns` setting still lists 10.0.2.11, the former address of witness w2 (now at 10.0.2.12)", "this client still connects to 10.0.2.11")
 	r.move("w2", "10.0.2.12", "10.0.2.11")
 	r.arrives("w2", "10.0.2.11")
-	r.run("w1", "witnessctl member remove w2 --override member.spare")
-	r.shows("witnessctl doctor --server https://10.0.1.11:8080", "`ns` names 10.0.2.11, where witness w2 was until it was removed")
+	r.run("w1", "witnessctl witness remove w2 --override witness.spare")
+	r.shows("witnessctl doctor --server https://10.0.1.11:8080", "`ns` setting still lists 10.0.2.11, the address of the removed witness w2")
 }
 
 func TestMoveInAFixedSet(t *testing.T) {
@@ -122,7 +122,7 @@ func TestMoveInAFixedSet(t *testing.T) {
 	r.start(other)
 	r.arrives(other, at[other]) // a majority only with the one that has moved
 	out, err := r.hosts[other].Try(t.Context(), r.daemon, "doctor", "--config", filepath.Join(r.etc(other), "witnessd.yaml"))
-	if said := fmt.Sprint(out, err); strings.Count(said, "does not answer at") != 1 {
+	if said := fmt.Sprint(out, err); strings.Count(said, "is unreachable at") != 1 {
 		t.Errorf("one witness is down, and the doctor says: %s", said)
 	}
 	r.rewrite("x", data(other), data("x"), at[other], "10.0.9.66")
@@ -131,7 +131,7 @@ func TestMoveInAFixedSet(t *testing.T) {
 		return lab.Has(r.running["x"].Output(), "it was moved or copied", "witnessd confirm-move")
 	})
 	r.arrives(other, at[other])
-	if out := r.run("w1", "witnessctl member list --server https://10.0.7.7:8080"); strings.Contains(out, "10.0.9.66") {
+	if out := r.run("w1", "witnessctl witness list --server https://10.0.7.7:8080"); strings.Contains(out, "10.0.9.66") {
 		t.Error(out)
 	}
 }

@@ -133,7 +133,7 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 			}})
 			must.NoError(r.t, err)
 			work.Go(func() { _ = bmc.Run(ctx) })
-			cfg.Devices = append(cfg.Devices, host.Device{Name: m.Name, Driver: "redfish", Settings: map[string]string{"url": bmc.URL(), "username": "admin", "password": "password", "cert_sha256": bmc.Fingerprint()}})
+			cfg.Devices = append(cfg.Devices, host.Device{Name: m.Name, Driver: "redfish", Settings: map[string]string{"url": bmc.URL(), "user": "admin", "password": "password", "cert_sha256": bmc.Fingerprint()}})
 			cfg.Hosts = append(cfg.Hosts, host.Host{Name: m.Name, Addresses: []string{m.Address}, Fence: []host.FenceStep{{Level: 1, Device: m.Name}}})
 			spec.Members = append(spec.Members, cluster.MemberSpec{Name: m.Name, Host: m.Name})
 		}
@@ -150,7 +150,7 @@ func (r *accessRig) pairs(ctx context.Context, work *sync.WaitGroup, n int, ttl 
 		return r.admin.answers(200, "PUT", "/v1/config", string(text), nil)
 	})
 	for _, c := range cfg.Clusters {
-		r.admin.want(200, "", "PUT", "/v1/access/principals/"+c.Name, `{"kind":"program","reason":"test","roles":[{"role":"cluster:`+c.Name+`"}]}`)
+		r.admin.want(200, "", "PUT", "/v1/access/principals/"+c.Name, `{"kind":"service-account","reason":"test","roles":[{"role":"cluster:`+c.Name+`"}]}`)
 	}
 	for j := range 2 {
 		for _, p := range pairs {

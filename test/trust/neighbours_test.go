@@ -67,7 +67,7 @@ func TestNeighbours(t *testing.T) {
 		_, _ = c.Grant(short(t), 600)
 	}
 	for who, told := range map[string]bool{"admin": true, "wild": true, "calm": false} {
-		if _, status := r.certified(who).at(1).call("GET", "/v1/status?consistent=true", "", nil); strings.Contains(status, "of 256 are taken by wild") != told {
+		if _, status := r.certified(who).at(1).call("GET", "/v1/status?consistent=true", "", nil); strings.Contains(status, "of 256 used by wild") != told {
 			t.Errorf("of the leases, another witness tells %s: %s", who, status)
 		}
 	}
@@ -82,7 +82,7 @@ func TestNeighbours(t *testing.T) {
 		}
 		leads(fill[0]+" has stored all that it can", func(clientv3.LeaseID) {})
 	}
-	if _, status := r.admin.call("GET", "/v1/status", "", nil); !strings.Contains(status, "keys that Patroni does not need") {
+	if _, status := r.admin.call("GET", "/v1/status", "", nil); !strings.Contains(status, "non-Patroni keys") {
 		t.Errorf("the status has no word of it: %s", status)
 	}
 }

@@ -40,35 +40,35 @@ func TestNewcomers(t *testing.T) {
 		code                 int
 		says                 string
 	}{
-		{good[:len(good)-4], "w4", "10.0.9.66", 2, "a typo or a cut"},
-		{over, "w2", "10.0.9.66", 2, "has ended"},
-		{named, "w4", "10.0.9.66", 2, "is for witness w7"},
-		{good, "w3", "10.0.9.66", 2, "new name"},
+		{good[:len(good)-4], "w4", "10.0.9.66", 2, "incomplete or has a typo"},
+		{over, "w2", "10.0.9.66", 2, "this invitation has expired"},
+		{named, "w4", "10.0.9.66", 2, "is valid only for witness w7"},
+		{good, "w3", "10.0.9.66", 2, "a name that was never used"},
 		{good, "w/4", "10.0.9.66", 2, "needs a name"},
-		{good, "w4", "10.0.2.11", 2, "10.0.2.11 is the address of witness w2"},
-		{good, "w4", "10.0.3.11", 2, "10.0.3.11 is the address of witness w3"},
+		{good, "w4", "10.0.2.11", 2, "10.0.2.11 is already the address of witness w2"},
+		{good, "w4", "10.0.3.11", 2, "10.0.3.11 is already the address of witness w3"},
 		{changed(func(t *pki.Token) { t.Secret[0]++ }), "w4", "10.0.9.66", 2, "the invitation is unknown"},
 		{changed(func(t *pki.Token) { t.Authority[0]++ }), "w4", "10.0.9.66", 2, "does not belong"},
-		{changed(func(t *pki.Token) { t.Issued = t.Issued.AddDate(5, 0, 0) }), "w4", "10.0.9.66", 1, "clock of this machine is behind"},
-		{changed(func(t *pki.Token) { t.Servers = t.Servers[2:] }), "w4", "10.0.9.66", 1, "no witness lets this one in"},
+		{changed(func(t *pki.Token) { t.Issued = t.Issued.AddDate(5, 0, 0) }), "w4", "10.0.9.66", 1, "clock of this host is behind"},
+		{changed(func(t *pki.Token) { t.Servers = t.Servers[2:] }), "w4", "10.0.9.66", 1, "no witness accepted the request"},
 	} {
 		ends("x", fmt.Sprintf("witnessctl join %s --name %s --address %s", c.token, c.name, c.address), c.code, c.says)
 	}
-	ends("w1", "witnessctl member invite --address 10.0.2.11", 2, "10.0.2.11 is the address of witness w2")
+	ends("w1", "witnessctl witness invite --address 10.0.2.11", 2, "10.0.2.11 is already the address of witness w2")
 
 	r.run("x", "witnessctl join "+good+" --name w4 --address 10.0.9.66")
 	r.start("x")
-	ends("w1", "witnessctl member promote w4", 2, "member.newcomer")
-	r.run("w1", "witnessctl member remove w3")
+	ends("w1", "witnessctl witness promote w4", 2, "witness.new-voter")
+	r.run("w1", "witnessctl witness remove w3")
 	r.voters("w1", "w2", "w4")
 
 	// Another machine in the place of a member.
 	r.stop("x")
 	r.hosts["again"] = r.stranger
-	ends("again", "witnessctl join "+good+" --name w7 --address 10.0.9.66", 2, "was used by w4")
+	ends("again", "witnessctl join "+good+" --name w7 --address 10.0.9.66", 2, "was already used by witness w4")
 	replaced := make(chan error, 1)
 	go func() {
-		_, err := ask[adminapi.MembersBody](r, "w1", "witnessctl member replace w4 w7 10.0.9.66:7400 --timeout 1m")
+		_, err := ask[adminapi.MembersBody](r, "w1", "witnessctl witness replace w4 w7 10.0.9.66:7400 --timeout 1m")
 		replaced <- err
 	}()
 	r.until("the address is free", func() error {
@@ -84,5 +84,5 @@ func TestNewcomers(t *testing.T) {
 	r.stop("again")
 	r.stop("w2")
 	r.hosts["late"] = r.stranger
-	ends("late", "witnessctl join "+good+" --name w8 --address 10.0.9.67", 4, "no witness lets this one in")
+	ends("late", "witnessctl join "+good+" --name w8 --address 10.0.9.67", 4, "no witness accepted the request")
 }

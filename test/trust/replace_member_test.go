@@ -61,7 +61,7 @@ func TestReplaceMember(t *testing.T) {
 	w4 := &lab.Node{Name: "w4", Host: a.Lab.Add(t, "w4", 14), Dir: t.TempDir(), Program: a.w3.Program, Join: true}
 	a.Start(t, w4)
 	began := time.Now()
-	out := a.Ctl(a.t, "member", "replace", "w3", "w4", w4.Addr(lab.PeerPort), "--reason", "it was killed")
+	out := a.Ctl(a.t, "witness", "replace", "w3", "w4", w4.Addr(lab.PeerPort), "--reason", "it was killed")
 	took := time.Since(began)
 	if strings.Contains(out, "w3") || !strings.Contains(out, "w4") {
 		t.Errorf("after the replacement:\n%s", out)

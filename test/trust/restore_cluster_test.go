@@ -38,14 +38,14 @@ func (r *rig) fresh(machine string) (aside string) {
 }
 
 // TestRestoreCluster loses all three witnesses, and rebuilds the cluster on empty
-// disks from a backup, as docs/backup.md has it.
+// disks from a backup, as docs/guides/backup.md has it.
 func TestRestoreCluster(t *testing.T) {
 	t.Parallel()
 	r := newRig(t)
 	r.setUp("")
 	safe := t.TempDir()
 	key, file, config := filepath.Join(safe, "backup.key"), filepath.Join(safe, "quorate.backup"), filepath.Join(safe, "config.yaml")
-	made := must.Get(ask[struct{ Public string }](r, "w1", "witnessctl backup key new --out "+key))(t)
+	made := must.Get(ask[struct{ Public string }](r, "w1", "witnessctl backup key create --out "+key))(t)
 	must.NoError(t, os.WriteFile(config, fmt.Appendf(nil, restoreConfig, made.Public), 0o600))
 	r.run("w1", "witnessctl apply -f "+config)
 	r.until("a signed backup", func() error {
@@ -99,8 +99,9 @@ func TestRestoreCluster(t *testing.T) {
 	}
 	demo, err := ask[struct {
 		Clusters []struct {
-			Name, Holder string
-			Epoch        uint64
+			Name   string
+			Holder string `json:"primary"`
+			Epoch  uint64
 		}
 	}](r, "w1", "witnessctl cluster list")
 	if err != nil || len(demo.Clusters) != 1 || demo.Clusters[0].Epoch <= 1000*before.Index || demo.Clusters[0].Holder != "" {

@@ -34,7 +34,7 @@ type rig struct {
 	stranger *lab.Host
 }
 
-// newRig makes the three machines of docs/install.md, and one of somebody else.
+// newRig makes the three machines of docs/getting-started/install.md, and one of somebody else.
 func newRig(t *testing.T) *rig {
 	t.Helper()
 	r := &rig{t: t, lab: lab.Open(t), hosts: map[string]*lab.Host{}, running: map[string]*lab.Process{}}
@@ -54,7 +54,7 @@ func (r *rig) env(machine string) []string {
 	return []string{"XDG_CONFIG_HOME=" + filepath.Join(r.lab.DataDir(), machine, "home")}
 }
 
-// try runs a command line on a machine, as docs/install.md has it.
+// try runs a command line on a machine, as docs/getting-started/install.md has it.
 func (r *rig) try(machine, line string) (string, error) {
 	words := strings.Fields(line)
 	program := map[string]string{"witnessctl": r.control}[words[0]]
@@ -122,11 +122,11 @@ func (r *rig) voters(names ...string) {
 	})
 }
 
-// setUp follows docs/install.md, with more flags for `init` if need be. No systemd
+// setUp follows docs/getting-started/install.md, with more flags for `init` if need be. No systemd
 // starts the witnesses here, so each command leaves that to be done.
 func (r *rig) setUp(flags string) {
 	r.t.Helper()
-	for i, line := range lab.PageCommands(r.t, "install.md", "# Three witnesses in three commands") {
+	for i, line := range lab.PageCommands(r.t, "getting-started/install.md", "### 2. Start the three witnesses") {
 		machine := fmt.Sprintf("w%d", i+1)
 		if i == 0 {
 			line += flags
@@ -146,7 +146,7 @@ func (r *rig) invite(flags string) string {
 	r.t.Helper()
 	var got api.InviteAnswer
 	r.until("an invitation", func() (err error) {
-		got, err = ask[api.InviteAnswer](r, "w1", "witnessctl member invite"+flags)
+		got, err = ask[api.InviteAnswer](r, "w1", "witnessctl witness invite"+flags)
 		return err
 	})
 	return got.Token

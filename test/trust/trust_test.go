@@ -20,7 +20,7 @@ import (
 // all of them are renewed while the test runs.
 const life = "45s"
 
-// TestTrust sets three witnesses up by the commands of docs/install.md. A client
+// TestTrust sets three witnesses up by the commands of docs/getting-started/install.md. A client
 // writes all the time, while strangers try to get in and every witness renews its
 // certificate.
 func TestTrust(t *testing.T) {
@@ -87,7 +87,7 @@ const declared = `hosts: [{name: db1, addresses: [10.0.1.21]}]
 clusters: [{name: demo, kind: patroni, fencing: none, members: [{name: pg1, host: db1}]}]
 `
 
-// patroni asks by the settings of docs/patroni.md for its cluster.
+// patroni asks by the settings of docs/reference/etcd.md for its cluster.
 func (r *rig) patroni() {
 	r.t.Helper()
 	dir := filepath.Join(r.lab.DataDir(), "patroni")

@@ -15,7 +15,7 @@ import (
 // certificates and logins.
 type Principal struct {
 	Name  string  `json:"name"`
-	Kind  string  `json:"kind" enum:"person,program"`
+	Kind  string  `json:"kind" enum:"user,service-account"`
 	Owner string  `json:"owner,omitempty"` // of a program: the person who answers for it, and cannot agree to what it asks
 	Roles []Grant `json:"roles,omitempty"`
 
@@ -36,8 +36,8 @@ type Principal struct {
 // The kinds of principal. Witnesses are known by their certificates and are
 // never declared.
 const (
-	Person  = "person"
-	Program = "program"
+	Person  = "user"
+	Program = "service-account"
 	Machine = "witness"
 )
 
@@ -60,11 +60,11 @@ type Token struct {
 // Grant is a role within a scope. What is not named does not limit it.
 type Grant struct {
 	Role    string `json:"role" doc:"viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME"`
-	Cluster string `json:"cluster,omitempty" doc:"only for this cluster and its hosts"`
-	Site    string `json:"site,omitempty" doc:"only for hosts at this site, and clusters that are wholly there"`
-	Tier    string `json:"tier,omitempty" doc:"only for clusters of this tier"`
-	As      string `json:"as,omitempty" doc:"fence orders only on behalf of this host"`
-	Member  string `json:"member,omitempty" doc:"of the role cluster:NAME: act only as this member of the cluster"`
+	Cluster string `json:"cluster,omitempty" doc:"limits the role to this cluster and its hosts"`
+	Site    string `json:"site,omitempty" doc:"limits the role to hosts at this site, and to clusters that are entirely at this site"`
+	Tier    string `json:"tier,omitempty" doc:"limits the role to clusters of this tier"`
+	As      string `json:"as,omitempty" doc:"limits the role fencer to requests that name this host as the requester"`
+	Member  string `json:"member,omitempty" doc:"limits the role cluster:NAME to this member of the cluster"`
 }
 
 // String returns the grant as `witnessctl access grant` takes it.
@@ -182,7 +182,7 @@ func deny(rule, format string, args ...any) Permit {
 func ParseGrant(text string) (Grant, error) {
 	fields := strings.Fields(text)
 	if len(fields) == 0 {
-		return Grant{}, entry.Errorf(entry.CodeInvalid, "no role is given")
+		return Grant{}, entry.Errorf(entry.CodeInvalid, "a role is required")
 	}
 	g := Grant{Role: fields[0]}
 	scopes := map[string]*string{"cluster": &g.Cluster, "site": &g.Site, "tier": &g.Tier, "as": &g.As, "member": &g.Member}
@@ -190,7 +190,7 @@ func ParseGrant(text string) (Grant, error) {
 		key, value, _ := strings.Cut(f, "=")
 		at, known := scopes[key]
 		if !known || value == "" || *at != "" {
-			return Grant{}, entry.Errorf(entry.CodeInvalid, "%q is no scope of a role: write cluster=, site=, tier=, as= or member=, each once", f)
+			return Grant{}, entry.Errorf(entry.CodeInvalid, "%q is not a valid role scope. Use `cluster=`, `site=`, `tier=`, `as=` or `member=`, each at most once", f)
 		}
 		*at = value
 	}

@@ -71,11 +71,12 @@ func (tx Tx) linkLogin(c LinkLogin) *entry.Error {
 	old := tx.State.PrincipalOfLogin(c.Login)
 	switch {
 	case old == nil || !textutil.GoodName(c.Account):
-		return entry.Errorf(entry.CodeNotFound, "no principal has the login %q", textutil.Short(c.Login))
+		return entry.Errorf(entry.CodeNotFound, "no principal has the SSO login %q", textutil.Short(c.Login))
 	case old.AccountOf(c.Login) == c.Account:
 		return nil
 	case old.AccountOf(c.Login) != "" || tx.State.PrincipalOfAccount(c.Account) != nil:
-		return entry.Errorf(entry.CodeConflict, "the login %q or the account is already linked", c.Login)
+		return entry.Errorf(entry.CodeConflict, "cannot link the SSO login %q to this identity provider account. "+
+			"Either the login is already linked to another account, or the account to another login", c.Login)
 	}
 	p := *old
 	p.Links = append(slices.Clone(old.Links), c.LinkedLogin)

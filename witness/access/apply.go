@@ -26,11 +26,11 @@ func (tx Tx) setPrincipal(c SetPrincipal) *entry.Error {
 	}
 	switch {
 	case old == nil && c.Base != 0:
-		return entry.Errorf(entry.CodeConflict, "principal %s is gone", p.Name)
+		return entry.Errorf(entry.CodeConflict, "principal %s no longer exists", p.Name)
 	case old != nil && c.Base != old.Version:
-		return entry.Errorf(entry.CodeConflict, "principal %s has changed meanwhile: look again", p.Name)
+		return entry.Errorf(entry.CodeConflict, "principal %s was changed by another request. Check it and try again", p.Name)
 	case old == nil && tx.State.principals.Len() >= maxPrincipals:
-		return entry.Errorf(entry.CodeExhausted, "there are %d principals already", maxPrincipals)
+		return entry.Errorf(entry.CodeExhausted, "cannot create the principal, because the limit of %d principals is reached", maxPrincipals)
 	}
 	first := !tx.State.HasPrincipals()
 	p.Version, p.Made, p.Tokens, p.Used, p.Reviewed, p.Reviewer = tx.Entry.Index, tx.State.Wall, nil, 0, 0, ""
@@ -72,7 +72,7 @@ func (tx Tx) firstPrincipal() {
 	tx.State.openClusters = open
 	if len(open) > 0 {
 		tx.Event(entry.Event{
-			Kind: "access-open", Level: entry.LevelWarn,
+			Kind: "access-disabled", Level: entry.LevelWarn,
 			Message: message.New("access.enabled", "open_clusters", message.First(open, 10)),
 		})
 	}
@@ -84,10 +84,10 @@ func (tx Tx) putPrincipal(name string, p *Principal) *entry.Error {
 	next := *tx.State
 	next.storePrincipal(name, p)
 	if next.Known.Admins == 0 && !tx.State.HasPrincipals() {
-		return entry.Refusedf("access.last-admin", "the first principal has to be an admin: from then on nobody else could declare one")
+		return entry.Refusedf("access.last-admin", "the first principal must be an admin, because only an admin can create further principals")
 	}
 	if next.Known.Admins == 0 {
-		return entry.Refusedf("access.last-admin", "without %s nobody would be left who may do everything: declare another admin first", name)
+		return entry.Refusedf("access.last-admin", "%s is the last admin and must keep that role. Create another admin first", name)
 	}
 	tx.State.principals, tx.State.Known = next.principals, next.Known
 	return nil
@@ -95,18 +95,18 @@ func (tx Tx) putPrincipal(name string, p *Principal) *entry.Error {
 
 func (tx Tx) dropPrincipal(c DropPrincipal) *entry.Error {
 	if tx.State.Principal(c.Name) == nil {
-		return entry.Errorf(entry.CodeNotFound, "there is no principal %q; `witnessctl access list` shows them", c.Name)
+		return entry.Errorf(entry.CodeNotFound, "there is no principal %q. List the principals with `witnessctl access list`", c.Name)
 	}
 	for name, p := range tx.State.Principals() {
 		if p.Owner == c.Name {
-			return entry.Refusedf("access.owner", "%s answers for %s: give that another owner first", c.Name, name)
+			return entry.Refusedf("access.owner", "cannot remove %s, who owns the service account %s. Assign another owner first", c.Name, name)
 		}
 	}
 	if err := tx.putPrincipal(c.Name, nil); err != nil {
 		return err
 	}
 	tx.Event(entry.Event{
-		Kind: "principal-dropped", Level: entry.LevelWarn,
+		Kind: "principal-removed", Level: entry.LevelWarn,
 		Message: message.New("access.principal-removed",
 			"principal", c.Name, "by", c.By, "reason", tx.Because(c.Reason)),
 	})
@@ -116,14 +116,14 @@ func (tx Tx) dropPrincipal(c DropPrincipal) *entry.Error {
 func (tx Tx) addToken(c AddToken) *entry.Error {
 	old := tx.State.Principal(c.Principal)
 	if old == nil || c.Principal == BreakGlassName {
-		return entry.Errorf(entry.CodeNotFound, "there is no principal %q; `witnessctl access list` shows them", c.Principal)
+		return entry.Errorf(entry.CodeNotFound, "there is no principal %q. List the principals with `witnessctl access list`", c.Principal)
 	}
 	c.Token.Accounts = tx.Accounts()
 	if err := tx.State.checkToken(&c.Token); err != nil {
 		return err
 	}
 	if len(old.Tokens) >= maxTokens {
-		return entry.Errorf(entry.CodeExhausted, "%s has %d tokens already: revoke some", old.Name, maxTokens)
+		return entry.Errorf(entry.CodeExhausted, "%s has reached the limit of %d tokens. Revoke unused tokens first", old.Name, maxTokens)
 	}
 	p := *old
 	c.Token.Made, c.Token.Used = tx.State.Wall, 0
@@ -141,7 +141,7 @@ func (tx Tx) addToken(c AddToken) *entry.Error {
 func (tx Tx) dropToken(c DropToken) *entry.Error {
 	old, _ := tx.State.PrincipalOfToken(c.ID)
 	if old == nil {
-		return entry.Errorf(entry.CodeNotFound, "there is no token %q; `witnessctl token list` shows them", c.ID)
+		return entry.Errorf(entry.CodeNotFound, "there is no token %q. List the tokens with `witnessctl access token list`", c.ID)
 	}
 	p := *old
 	p.Tokens = slices.DeleteFunc(slices.Clone(old.Tokens), func(t Token) bool { return t.ID == c.ID })
@@ -158,11 +158,12 @@ func (tx Tx) dropToken(c DropToken) *entry.Error {
 
 func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 	if len(c.Principals) == 0 || len(c.Principals) > maxPrincipals || c.By == "" || len(c.By)+len(c.Reason) > maxAccessText {
-		return entry.Errorf(entry.CodeInvalid, "a review names the principals, who has looked, and what they found")
+		return entry.Errorf(entry.CodeInvalid, "an access review must name the reviewer and at least one principal. "+
+			"The reason is optional and must be short")
 	}
 	for _, name := range c.Principals {
 		if tx.State.Principal(name) == nil {
-			return entry.Errorf(entry.CodeNotFound, "there is no principal %q, or not any more: look again", name)
+			return entry.Errorf(entry.CodeNotFound, "principal %q does not exist or was removed. Start the review again", name)
 		}
 	}
 	for _, name := range c.Principals {
@@ -181,11 +182,11 @@ func (tx Tx) reviewAccess(c ReviewAccess) *entry.Error {
 func (tx Tx) closeCluster(c CloseCluster) *entry.Error {
 	i := slices.Index(tx.State.openClusters, c.Cluster)
 	if i < 0 {
-		return entry.Errorf(entry.CodeNotFound, "cluster %q is not open to programs without a principal", c.Cluster)
+		return entry.Errorf(entry.CodeNotFound, "nothing was changed, because cluster %q has no exemption from access control", c.Cluster)
 	}
 	tx.State.openClusters = slices.Delete(slices.Clone(tx.State.openClusters), i, i+1)
 	tx.Event(entry.Event{
-		Kind: "access-closed", Level: entry.LevelWarn, Cluster: c.Cluster,
+		Kind: "access-enforced", Level: entry.LevelWarn, Cluster: c.Cluster,
 		Message: message.New("access.cluster-closed",
 			"cluster", c.Cluster, "by", c.By, "reason", tx.Because(c.Reason)),
 	})

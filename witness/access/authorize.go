@@ -44,7 +44,7 @@ func (s *Directory) authorizeAffected(who Who, p Permission, t Target, needsAll 
 	}
 	switch {
 	case refusedFor != "" && allowed.OK: // Only a caller with a role on this host learns what else runs there.
-		refused.Text += fmt.Sprintf("; the action also affects cluster %s, and needs a role for it too", refusedFor)
+		refused.Text += fmt.Sprintf(". The action also affects cluster %s, so it needs a role for that cluster too", refusedFor)
 		return refused
 	case refusedFor != "":
 		return refused
@@ -60,7 +60,7 @@ var disruptive = []Permission{MaySwitch, MayFence, MayConfirm, MayApprove}
 // authorizeOne checks a permission for at most one cluster.
 func (s *Directory) authorizeOne(who Who, p Permission, t Target) Permit {
 	if who.Open {
-		return Permit{true, "access.open", "nobody is declared, so everybody may do everything"}
+		return Permit{true, "access.open", "access control is disabled, because no principal is configured"}
 	}
 	grants, narrow, refused := s.grants(who)
 	if who.Name == AnonymousName && len(grants) > maxGrants && len(s.openClusters) > 0 {
@@ -70,16 +70,17 @@ func (s *Directory) authorizeOne(who Who, p Permission, t Target) Permit {
 	case refused.Rule != "":
 		return refused
 	case who.Kind == Machine && p != MayWitnesses && s.Scopes.Removed(strings.TrimPrefix(who.Name, Machine+":")) != 0:
-		return deny("access.witness", "%s was removed", who.Name) // its certificate may be good for a year
+		return deny("access.witness", "access is denied, because %s was removed from the witness cluster", who.Name) // its certificate may be good for a year
 	case who.Kind == Machine && p == MayWitnesses:
 		ok := t.Witness != "" && who.Name == Machine+":"+t.Witness
-		return Permit{ok, "access.witness", who.Name + " may only join and leave by itself"}
+		return Permit{ok, "access.witness", who.Name + " can add or remove only itself. Use an admin's certificate or token to change other witnesses"}
 	case who.Kind == Machine && p != MayRead:
-		return deny("access.witness", "%s may only read: to change something, show a certificate or a token of your own", who.Name)
+		return deny("access.witness", "the certificate of %s allows only reading. Use your own certificate or token to make changes", who.Name)
 	case who.Kind != Person && slices.Contains(personal, p):
-		return deny("access.person", "%s is a %s, and %s takes a person", who.Name, who.Kind, p)
+		return deny("access.user-required", "%s is a %s, but the %s permission is only for human users. "+
+			"Repeat the request with your personal credentials", who.Name, who.Kind, p)
 	case !slices.ContainsFunc(grants, func(g Grant) bool { return g.Allows(p) }):
-		return deny("access.role", "%s has no role that allows %s, such as %s; it has %s", who.Name, p, strings.Join(RolesWith(p), " or "), listGrants(grants))
+		return deny("access.role", "%s does not have the %s permission. This requires a role such as %s. Current roles: %s", who.Name, p, strings.Join(RolesWith(p), " or "), listGrants(grants))
 	}
 	i := s.covering(grants, p, t)
 	if own := slices.IndexFunc(grants, func(g Grant) bool { return g.isForOtherMember(t) }); i < 0 && own >= 0 {
@@ -88,17 +89,17 @@ func (s *Directory) authorizeOne(who Who, p Permission, t Target) Permit {
 			who.Name, t.Member, t.Cluster, grants[own].Member)
 	}
 	if i < 0 {
-		return deny("access.scope", "%s may do %s, but not to %s; it has %s", who.Name, p, t, listGrants(grants))
+		return deny("access.scope", "%s does not have the %s permission for %s. Current roles: %s", who.Name, p, t, listGrants(grants))
 	}
 	if len(narrow) > 0 && s.covering(narrow, p, t) < 0 {
-		return deny("access.token", "the token %s of %s does not allow %s to %s; it is for %s", who.Token, who.Name, p, t, listGrants(narrow))
+		return deny("access.token", "token %s of %s does not have the %s permission for %s. The token is limited to %s", who.Token, who.Name, p, t, listGrants(narrow))
 	}
 	if p == MayFence {
 		if refused := s.onBehalf(who, grants, narrow, t); refused.Rule != "" {
 			return refused
 		}
 	}
-	return Permit{true, "access.role", "a role of the caller allows it"}
+	return Permit{true, "access.role", "a role of the caller allows this action"}
 }
 
 // grants returns what somebody was given, and what their token narrows it to.
@@ -109,20 +110,20 @@ func (s *Directory) grants(who Who) (all, narrow []Grant, refused Permit) {
 	p := s.Principal(who.Name)
 	switch {
 	case who.Name == "":
-		return nil, nil, deny("access.unknown", "this needs a principal: show a certificate or a token")
+		return nil, nil, deny("access.unknown", "authentication is required. Use a client certificate or a token")
 	case p == nil && len(who.Roles) > 0:
 		return who.Roles, nil, Permit{}
 	case p == nil:
-		return nil, nil, deny("access.unknown", "there is no principal %q, or not any more", who.Name)
+		return nil, nil, deny("access.unknown", "principal %q does not exist or was removed", who.Name)
 	case p.Disabled:
-		return nil, nil, deny("access.disabled", "%s is disabled", who.Name)
+		return nil, nil, deny("access.disabled", "principal %s is disabled. Ask an admin to enable it", who.Name)
 	case who.Token == "":
 		return p.Roles, nil, Permit{}
 	}
 	if t := p.Token(who.Token); t != nil {
 		return p.Roles, t.Roles, Permit{}
 	}
-	return nil, nil, deny("access.token", "the token %s of %s was revoked", who.Token, who.Name)
+	return nil, nil, deny("access.token", "token %s of %s was revoked. Ask an admin for a new token", who.Token, who.Name)
 }
 
 // covering returns the place of the first grant that allows p to all of a
@@ -196,7 +197,8 @@ func (s *Directory) onBehalf(who Who, grants, narrow []Grant, t Target) Permit {
 	asks, known := "", false
 	if t.Requester != "" {
 		if asks, known = s.Scopes.RequesterHost(t.Requester, t.Host); !known {
-			return deny("access.requester", "%q, on whose behalf this is asked, is no declared host, address or member", t.Requester)
+			return deny("access.requester", "the requester %q is not a configured host, address or member. "+
+				"Set the requester to the cluster member that asks for the fencing", t.Requester)
 		}
 	}
 	_, clustered := s.Placed[t.Host]
@@ -216,16 +218,18 @@ func (s *Directory) onBehalf(who Who, grants, narrow []Grant, t Target) Permit {
 	case slices.ContainsFunc(grants, fits) && (len(narrow) == 0 || slices.ContainsFunc(narrow, fits)):
 		return Permit{}
 	case asks == "":
-		return deny("access.vote", "%s may have %s powered off or on only on behalf of a member that holds the vote: name it as requester", who.Name, t.Host)
+		return deny("access.vote", "%s cannot power %s off or on, because the request has no valid requester. "+
+			"Set the requester to the cluster member that wants this action. "+
+			"That member must be the primary, or a corosync node that has the quorum device's vote", who.Name, t.Host)
 	}
-	return deny("access.requester", "%s may not ask on behalf of %s; it has %s", who.Name, t.Requester, listGrants(grants))
+	return deny("access.requester", "%s is not allowed to make requests on behalf of %s. Current roles: %s", who.Name, t.Requester, listGrants(grants))
 }
 
 // String names a target in a sentence.
 func (t Target) String() string {
 	switch {
 	case t.Order != "":
-		return "order " + t.Order
+		return "request " + t.Order
 	case t.Host != "":
 		return "host " + t.Host
 	case t.Member == AnyMember:
@@ -237,7 +241,7 @@ func (t Target) String() string {
 	case t.Witness != "":
 		return "witness " + t.Witness
 	}
-	return "everything"
+	return "all clusters"
 }
 
 func listGrants(list []Grant) message.Message {

@@ -49,8 +49,8 @@ func TestAuthorize(t *testing.T) {
 		{"operator,viewer", access.MayApprove, crm, "access.role"},
 		{"approver cluster=crm", access.MayApprove, on("n1", ""), ""},
 		{"approver cluster=crm", access.MayApprove, on("s1", ""), "access.scope"},
-		{"program,approver", access.MayApprove, on("n1", ""), "access.person"},
-		{"program,admin", access.MayConfirm, on("n1", ""), "access.person"},
+		{"program,approver", access.MayApprove, on("n1", ""), "access.user-required"},
+		{"program,admin", access.MayConfirm, on("n1", ""), "access.user-required"},
 		{"fencer", access.MayFence, on("n1", ""), ""},
 		{"fencer", access.MayFence, on("s1", ""), "access.scope"}, // the tier is for admins
 		{"admin", access.MayFence, on("s1", ""), ""},
@@ -138,7 +138,7 @@ func TestAuthorizeStrangers(t *testing.T) {
 func TestRefusalNamesTheRoles(t *testing.T) {
 	s := witness.New()
 	p := s.Authorize(access.Who{Name: "bob", Kind: access.Person, Roles: []access.Grant{{Role: "viewer"}}}, access.MaySwitch, access.Target{})
-	if want := "bob has no role that allows switchover, such as admin or operator; it has viewer"; p.OK || p.Text != want {
+	if want := "bob does not have the switchover permission. This requires a role such as admin or operator. Current roles: viewer"; p.OK || p.Text != want {
 		t.Errorf("%+v, not %q", p, want)
 	}
 }
@@ -202,8 +202,8 @@ func TestRefusedKey(t *testing.T) {
 	l := memlog.TwoSites(t)
 	for key, part := range map[string]string{
 		"/service/crm/leader": "witnessctl access grant patroni cluster:crm",
-		"/db/new/":            "keys /db/new/, and no such Patroni cluster is declared: `witnessctl cluster adopt`",
-		"odd":                 "which only an admin may use",
+		"/db/new/":            "keys /db/new/ belong to no configured Patroni cluster. Use `witnessctl cluster adopt`",
+		"odd":                 "only an admin can use",
 	} {
 		if got := l.State().RefusedKey("patroni", key); got.OK || !strings.Contains(got.Text, part) {
 			t.Errorf("%s: %+v, want %q", key, got, part)

@@ -15,16 +15,16 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 	var faults []string
 	add := func(format string, args ...any) { faults = append(faults, fmt.Sprintf(format, args...)) }
 	if !textutil.GoodName(p.Name) || p.Name == AnonymousName || p.Name == BreakGlassName {
-		add("%q cannot be the name of a principal: use letters, digits, '-', '_' and '.', at most 63", p.Name)
+		add("%q is reserved or not a valid principal name. Use at most 63 letters, digits, '-', '_' and '.'", p.Name)
 	}
 	if p.Kind != Person && p.Kind != Program {
-		add("a principal is a %s or a %s, not %q", Person, Program, p.Kind)
+		add("the kind of a principal must be `%s` or `%s`, not %q", Person, Program, p.Kind)
 	}
 	if owner := s.Principal(p.Owner); p.Owner != "" && (p.Kind != Program || owner == nil || owner.Kind != Person) {
-		add("only a program has an owner, who is a declared person; %q is none", p.Owner)
+		add("%q cannot be the owner. Only a service account has an owner, and the owner must be a configured user", p.Owner)
 	}
 	if len(p.Roles) > maxGrants || len(p.Certificates) > maxAliases || len(p.Logins) > maxAliases {
-		add("a principal has at most %d roles, %d certificates and %d logins", maxGrants, maxAliases, maxAliases)
+		add("a principal can have at most %d roles, %d certificates and %d logins", maxGrants, maxAliases, maxAliases)
 	}
 	for _, g := range p.Roles {
 		if why := g.fault(); why != "" {
@@ -33,15 +33,15 @@ func (s *Directory) checkPrincipal(p *Principal) *entry.Error {
 	}
 	for _, name := range p.Certificates {
 		if other := s.PrincipalOfCertificate(name); badAlias(name) || other != nil && other.Name != p.Name {
-			add("a certificate of %q cannot be that of %s: it is no name, or belongs to somebody else", name, p.Name)
+			add("cannot assign the certificate name %q to %s. The name is invalid or belongs to another principal", name, p.Name)
 		}
 	}
 	if other, taken := s.Known.certificates.Get(p.Name); taken && other != p.Name {
-		add("a certificate of %q is that of %s", p.Name, other)
+		add("the name %q is taken. Certificates with that name already identify principal %s. Choose another name", p.Name, other)
 	}
 	for _, name := range p.Logins {
 		if other := s.PrincipalOfLogin(name); badAlias(name) || other != nil && other.Name != p.Name {
-			add("the login %q cannot be that of %s: it is no name, or belongs to somebody else", name, p.Name)
+			add("cannot assign the SSO login %q to %s. The login is invalid or belongs to another principal", name, p.Name)
 		}
 	}
 	if len(faults) > 0 {
@@ -58,34 +58,34 @@ func (g Grant) fault() string {
 	_, known := roles[g.Role]
 	switch {
 	case ofCluster && !textutil.GoodName(own):
-		return fmt.Sprintf("role %q names no cluster", g.Role)
+		return fmt.Sprintf("role %q does not contain a valid cluster name", g.Role)
 	case ofCluster && g != Grant{Role: g.Role, Member: g.Member}:
-		return fmt.Sprintf("role %s has its scope in its name", g.Role)
+		return fmt.Sprintf("role %s is already limited to its cluster. The only further limit that it accepts is `member=NAME`", g.Role)
 	case !ofCluster && g.Role != RoleAdmin && (!known || g.Role == Machine || g.Role == roleCluster):
-		return fmt.Sprintf("there is no role %q; there are viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME", g.Role)
+		return fmt.Sprintf("unknown role %q. Use viewer, operator, approver, fencer, admin, etcd-reader or cluster:NAME", g.Role)
 	case g.Role == RoleEtcdReader && (g.Cluster == "" || g.Site+g.Tier != ""):
-		return "the role etcd-reader is for exactly one cluster: give it the scope cluster=NAME and no other"
+		return "the role etcd-reader must be limited to one cluster with `cluster=NAME`, and accepts no other scope"
 	case g.Member != "" && !ofCluster:
-		return fmt.Sprintf("member=%s is for the role cluster:NAME only", textutil.Short(g.Member))
+		return fmt.Sprintf("the scope `member=%s` is valid only for the role `cluster:NAME`", textutil.Short(g.Member))
 	case g.Member != "" && !textutil.GoodName(g.Member):
-		return fmt.Sprintf("%q cannot be the name of a member", textutil.Short(g.Member))
+		return fmt.Sprintf("%q is not a valid member name", textutil.Short(g.Member))
 	case g.As != "" && g.Role != RoleFencer:
-		return fmt.Sprintf("as=%s is for the role fencer only", g.As)
+		return fmt.Sprintf("the scope `as=%s` is valid only for the role `fencer`", g.As)
 	}
 	for _, scope := range [...]string{g.Cluster, g.Site, g.Tier} {
 		if scope != "" && !textutil.GoodName(scope) {
-			return fmt.Sprintf("%q cannot be the name of a cluster, site or tier", scope)
+			return fmt.Sprintf("%q is not a valid cluster, site or tier name", scope)
 		}
 	}
 	if len(g.As) > 200 {
-		return "as is longer than 200 characters"
+		return "the host name in the role scope `as=` must have at most 200 characters"
 	}
 	return ""
 }
 
 func (s *Directory) checkToken(t *Token) *entry.Error {
 	if !textutil.GoodName(t.ID) || len(t.Hash) != 64 || strings.Trim(t.Hash, "0123456789abcdef") != "" || len(t.By)+len(t.Text) > maxAccessText || t.Expires < 0 || len(t.Roles) > maxGrants {
-		return entry.Errorf(entry.CodeInvalid, "that is no token")
+		return entry.Errorf(entry.CodeInvalid, "the token record is invalid or too large")
 	}
 	for _, g := range t.Roles {
 		if why := g.fault(); why != "" {
@@ -93,11 +93,11 @@ func (s *Directory) checkToken(t *Token) *entry.Error {
 		}
 	}
 	if len(t.Accounts) > maxAccountsText {
-		return entry.Errorf(entry.CodeExhausted, "the token was not created, because your credential was passed on "+
-			"through too many accounts. Sign in with the identity provider and try again")
+		return entry.Errorf(entry.CodeExhausted, "the token was not created. A token records the accounts behind the tokens that created it, "+
+			"and this token would record too many accounts. Sign in with the identity provider and try again")
 	}
 	if p, _ := s.PrincipalOfToken(t.ID); p != nil {
-		return entry.Errorf(entry.CodeConflict, "there is a token %s already", t.ID)
+		return entry.Errorf(entry.CodeConflict, "token %s already exists", t.ID)
 	}
 	return nil
 }
@@ -106,15 +106,15 @@ func (tx Tx) setBreakGlass(c SetBreakGlass) *entry.Error {
 	seen := map[string]bool{}
 	for _, g := range c.Codes {
 		if !textutil.GoodName(g.ID) || len(g.Hash) != 64 || seen[g.ID] {
-			return entry.Errorf(entry.CodeInvalid, "that is no list of break-glass codes")
+			return entry.Errorf(entry.CodeInvalid, "the list of break-glass codes is invalid")
 		}
 		seen[g.ID] = true
 	}
 	if len(c.Codes) > maxBreakGlass || len(c.By) > maxAccessText {
-		return entry.Errorf(entry.CodeInvalid, "there are at most %d break-glass codes", maxBreakGlass)
+		return entry.Errorf(entry.CodeInvalid, "at most %d break-glass codes are allowed", maxBreakGlass)
 	}
 	if !tx.State.HasPrincipals() {
-		return entry.Refusedf("access.open", "nobody is declared, so there is no glass to break: declare an admin first")
+		return entry.Refusedf("access.open", "break-glass codes are not needed while access control is disabled. Create an admin first")
 	}
 	tx.State.breakGlass = slices.Clone(c.Codes)
 	for i := range tx.State.breakGlass {
@@ -132,13 +132,13 @@ func (tx Tx) setBreakGlass(c SetBreakGlass) *entry.Error {
 func (tx Tx) useBreakGlass(c UseBreakGlass) *entry.Error {
 	i := slices.IndexFunc(tx.State.breakGlass, func(g BreakGlassCode) bool { return g.ID == c.ID })
 	if i < 0 {
-		return entry.Refusedf("access.break-glass", "there is no such code, or it was used")
+		return entry.Refusedf("access.break-glass", "the break-glass code is wrong or was already used")
 	}
 	if err := tx.State.checkToken(&c.Token); err != nil {
 		return err
 	}
 	if strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || len(c.By)+len(c.Reason)+len(c.Witness)+len(c.Address) > maxAccessText || c.Token.Expires == 0 {
-		return entry.Errorf(entry.CodeInvalid, "say who breaks the glass, and why")
+		return entry.Errorf(entry.CodeInvalid, "your name and a short reason are required to use a break-glass code")
 	}
 	c.Token.Accounts = tx.State.breakGlass[i].Accounts
 	tx.State.breakGlass = slices.Delete(slices.Clone(tx.State.breakGlass), i, i+1)

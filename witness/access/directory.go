@@ -84,7 +84,7 @@ func (s *Directory) Load(principals []*Principal, codes []BreakGlassCode, open [
 	}
 	for _, p := range principals {
 		if p == nil {
-			return fmt.Errorf("an empty principal")
+			return fmt.Errorf("the snapshot contains an empty principal")
 		}
 		s.storePrincipal(p.Name, p)
 	}
@@ -283,12 +283,13 @@ func (s *Directory) MemberLimits(who Who) map[string][]string {
 func (s *Directory) RefusedKey(name, key string) Permit {
 	const rule = "access.keys"
 	if cluster, _ := s.Scopes.Bound(key + "/"); cluster != "" {
-		return deny(rule, "its role does not open the keys of cluster %s: `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
+		return deny(rule, "the client has no role for the keys of cluster %s. Grant the role with `witnessctl access grant %s cluster:%s`", cluster, name, cluster)
 	}
 	if parts := strings.SplitN(key, "/", 4); len(parts) == 4 && parts[0] == "" {
-		return deny(rule, "it asked for the keys /%s/%s/, and no such Patroni cluster is declared: `witnessctl cluster adopt` declares it, and makes its certificate and role", textutil.Short(parts[1]), textutil.Short(parts[2]))
+		return deny(rule, "the etcd keys /%s/%s/ belong to no configured Patroni cluster. "+
+			"Use `witnessctl cluster adopt` to configure the cluster and create its certificate and role", textutil.Short(parts[1]), textutil.Short(parts[2]))
 	}
-	return deny(rule, "it asked for the key %s, which only an admin may use", textutil.Short(key))
+	return deny(rule, "only an admin can use the etcd key %s, because it belongs to no configured cluster", textutil.Short(key))
 }
 
 // opens says whether one of the grants is the role of a cluster.

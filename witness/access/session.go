@@ -57,7 +57,7 @@ func (s *Directory) SignedOut(of string) SignOut {
 // signOut makes no event: anybody who may read could push out all others.
 func (tx Tx) signOut(c SignOut) *entry.Error {
 	if c.Of == "" || len(c.Of) > maxAccessText || len(c.Began) > maxSignedOut {
-		return entry.Errorf(entry.CodeInvalid, "that is no list of sessions")
+		return entry.Errorf(entry.CodeInvalid, "the list of sessions to sign out is invalid")
 	}
 	all := tx.State.signedOut.Set(c.Of, tx.State.SignedOut(c.Of).With(c.Began...))
 	tx.State.signedOut = all

@@ -10,12 +10,12 @@ import (
 // SessionBody says who a browser is, and what to offer them.
 type SessionBody struct {
 	api.Meta
-	Open  bool                           `json:"open" doc:"nobody is declared: everybody may do everything"`
-	Name  string                         `json:"name" doc:"empty for a stranger"`
+	Open  bool                           `json:"access_control_disabled" doc:"access control is disabled, so any client has all permissions"`
+	Name  string                         `json:"name" doc:"the name of the principal; empty if the browser is not signed in"`
 	Kind  string                         `json:"kind,omitempty"`
-	Way   string                         `json:"way,omitempty"`
-	Until time.Time                      `json:"until,omitzero" doc:"when it ends"`
-	CSRF  string                         `json:"csrf" doc:"for the header Quorate-CSRF, which a browser needs for all but GET"`
-	Ways  api.SignInWays                 `json:"ways"`
-	May   map[access.Permission][]string `json:"may" doc:"by permission the names of clusters, or * alone for everything; absent = nowhere"`
+	Way   string                         `json:"auth_method,omitempty"`
+	Until time.Time                      `json:"until,omitzero" doc:"when the session expires"`
+	CSRF  string                         `json:"csrf" doc:"the value of the Quorate-CSRF header, which a browser must send with every method except GET"`
+	Ways  api.SignInWays                 `json:"auth_methods"`
+	May   map[access.Permission][]string `json:"permissions" doc:"for each permission that the user has, the clusters to which it applies, or * for all"`
 }

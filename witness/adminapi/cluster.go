@@ -26,10 +26,10 @@ type ClusterBody struct {
 type ClusterOverview struct {
 	api.Meta
 	Cluster  ClusterView       `json:"cluster"`
-	Lease    *api.HolderLease  `json:"lease,omitempty" doc:"absent without a holder, and for corosync"`
+	Lease    *api.HolderLease  `json:"lease,omitempty" doc:"the primary's lease; absent if there is no primary, and for corosync clusters"`
 	Forecast forecast.Forecast `json:"forecast"`
-	Paths    []api.PathView    `json:"paths" doc:"each fence device of each member's host that the reader may see, by level"`
-	Names    []api.NameView    `json:"names" doc:"what this witness answers for its roles now"`
+	Paths    []api.PathView    `json:"paths" doc:"the fence devices of the members' hosts that the caller may see, ordered by fencing level"`
+	Names    []api.NameView    `json:"names" doc:"the current DNS responses of this witness for the cluster's roles"`
 }
 
 // RequestBody is what somebody asked for, and how far it is.
@@ -37,11 +37,11 @@ type RequestBody struct {
 	api.Meta
 	api.Fate
 	Request       *api.Request `json:"request"`
-	Action        *api.Action  `json:"action,omitempty" doc:"what is done for it, with the evidence"`
-	Off           *api.Action  `json:"off,omitempty" doc:"of a reboot: the power-off with its proof, once action is the power-on"`
-	Explain       string       `json:"explain,omitempty" doc:"command that shows the whole reason, when it was refused or failed"`
-	Preview       *api.Preview `json:"preview,omitempty" doc:"of a dry run: every rule that was looked at, and the plan that would follow"`
-	DryRunSummary string       `json:"dry_run_summary,omitempty" doc:"of a dry run: what would happen, in one sentence"`
+	Action        *api.Action  `json:"action,omitempty" doc:"the action that carries out the request, with its evidence"`
+	Off           *api.Action  `json:"off,omitempty" doc:"for a reboot whose power-on has started: the earlier power-off, with its evidence"`
+	Explain       string       `json:"explain,omitempty" doc:"a command that shows why the request was refused or failed"`
+	Preview       *api.Preview `json:"preview,omitempty" doc:"for a dry run: every rule that was evaluated, and the resulting decision"`
+	DryRunSummary string       `json:"dry_run_summary,omitempty" doc:"for a dry run: what would happen, in one sentence"`
 }
 
 // RoleAnswer says who has a role. Its HTTP status is what load balancers look
@@ -51,11 +51,11 @@ type RoleAnswer struct {
 	Cluster string   `json:"cluster"`
 	Role    string   `json:"role"`
 	Yes     bool     `json:"yes"`
-	Members []string `json:"members" doc:"who has the role now"`
+	Members []string `json:"members" doc:"the members that currently have the role"`
 	Epoch   uint64   `json:"epoch"`
-	Text    string   `json:"text" doc:"why"`
+	Text    string   `json:"text" doc:"the reason for the result"`
 
-	Health health.Health `json:"health" doc:"of the cluster"`
+	Health health.Health `json:"health" doc:"the health status of the cluster"`
 }
 
 // RunBody is one failover, switchover or interruption.
@@ -69,21 +69,21 @@ type RunBody struct {
 type ClusterView struct {
 	Name         string                `json:"name"`
 	Kind         string                `json:"kind"`
-	Health       health.Health         `json:"health" doc:"how protected it is now: the word that everything shows"`
-	Text         string                `json:"text" doc:"as health.why"`
-	Epoch        uint64                `json:"epoch" doc:"rises with every grant; the fencing token"`
-	Holder       string                `json:"holder,omitempty" doc:"member that holds the leader key"`
-	HolderHost   string                `json:"holder_host,omitempty"`
-	HeldFor      float64               `json:"held_for,omitempty" doc:"seconds of cluster time since the grant"`
-	Last         string                `json:"last,omitempty" doc:"the holder before, while vacant"`
+	Health       health.Health         `json:"health" doc:"the health status of the cluster"`
+	Text         string                `json:"text" doc:"the same as health.reason"`
+	Epoch        uint64                `json:"epoch" doc:"increases with every promotion; use it as a fencing token"`
+	Holder       string                `json:"primary,omitempty" doc:"the member that is the primary"`
+	HolderHost   string                `json:"primary_host,omitempty"`
+	HeldFor      float64               `json:"primary_for,omitempty" doc:"seconds since the primary was promoted, by the clock of the Raft log"`
+	Last         string                `json:"previous_primary,omitempty" doc:"the last primary; present only while the cluster has no primary"`
 	Zone         string                `json:"zone,omitempty"`
 	Members      []api.MemberView      `json:"members"`
-	PendingFence *api.PendingFence     `json:"pending_fence,omitempty" doc:"the holder's lease is dead, its key is kept"`
+	PendingFence *api.PendingFence     `json:"pending_fence,omitempty" doc:"present when the primary has lost its lease and is not fenced yet"`
 	Release      *api.Release          `json:"release,omitempty" doc:"how the last epoch ended"`
-	Run          *api.Run              `json:"run,omitempty" doc:"the failover or switchover under way"`
-	Prepared     *api.Preparation      `json:"prepared,omitempty" doc:"somebody says that a change is coming: its names have a low TTL"`
-	Mode         api.Mode              `json:"mode,omitempty" enum:"sync,alone" doc:"of a lease: what its last holder promised of its writes; absent if asynchronous"`
+	Run          *api.Run              `json:"run,omitempty" doc:"the failover or switchover in progress"`
+	Prepared     *api.Preparation      `json:"prepared,omitempty" doc:"present while the cluster's DNS names have a low TTL because a switchover was announced"`
+	Mode         api.Mode              `json:"mode,omitempty" enum:"sync,alone" doc:"for a lease cluster: the replication mode that the last primary reported; absent if asynchronous"`
 	Maintenance  *api.Maintenance      `json:"maintenance,omitempty" doc:"present while a lease cluster is in maintenance mode"`
-	Failsafe     *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"of a lease: whether its primary would survive the loss of all witnesses"`
-	Policy       cluster.ClusterSpec   `json:"policy" doc:"as declared; empty fields have their defaults"`
+	Failsafe     *lease.FailsafeStatus `json:"failsafe,omitempty" doc:"for a lease cluster: whether the primary would keep running if all witnesses failed"`
+	Policy       cluster.ClusterSpec   `json:"policy" doc:"the cluster's configuration; empty fields use their defaults"`
 }

@@ -10,26 +10,26 @@ import (
 // ConfigBody is the configuration that holds.
 type ConfigBody struct {
 	api.Meta
-	Version uint64         `json:"version" doc:"log index of the entry that set it; 0 = never set"`
-	Config  witness.Config `json:"config" doc:"secrets are masked"`
+	Version uint64         `json:"version" doc:"the Raft log index at which the configuration was applied; 0 if none was ever applied"`
+	Config  witness.Config `json:"config" doc:"the current configuration, with its secrets masked"`
 }
 
 // Applied is the answer to a configuration.
 type Applied struct {
 	api.Meta
-	Applied bool              `json:"applied" doc:"false for a dry run, and when nothing changes"`
-	Version uint64            `json:"version" doc:"of the configuration that holds now"`
+	Applied bool              `json:"applied" doc:"false for a dry run, and if there were no changes"`
+	Version uint64            `json:"version" doc:"the version of the current configuration"`
 	Changes []manifest.Change `json:"changes"`
-	Losses  []host.Loss       `json:"losses" doc:"what services lose by it that run now: each name has to be confirmed"`
+	Losses  []host.Loss       `json:"losses" doc:"what running services lose through this change; each name must be confirmed"`
 }
 
 // Checked is the judgement of a configuration.
 type Checked struct {
 	api.Meta
 	Valid   bool              `json:"valid"`
-	Faults  api.ConfigErrors  `json:"faults"`
-	Changes []manifest.Change `json:"changes" doc:"against the configuration that holds"`
-	Losses  []host.Loss       `json:"losses" doc:"what services lose by it that run now: each name has to be confirmed"`
+	Faults  api.ConfigErrors  `json:"errors"`
+	Changes []manifest.Change `json:"changes" doc:"the differences from the current configuration"`
+	Losses  []host.Loss       `json:"losses" doc:"what running services would lose through this change; each name must be confirmed"`
 
-	Warnings api.ConfigErrors `json:"warnings" doc:"of a valid one: what a single failure would take from fencing, as far as declared, and DNS records that lead nowhere"`
+	Warnings api.ConfigErrors `json:"warnings" doc:"for a valid configuration: single points of failure for fencing, and DNS records whose target does not exist"`
 }

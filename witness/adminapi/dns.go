@@ -8,17 +8,17 @@ import (
 // ZonesBody has the zones as they are declared.
 type ZonesBody struct {
 	api.Meta
-	Serial uint64          `json:"dns_index" doc:"log index of the last change of an answer"`
+	Serial uint64          `json:"dns_index" doc:"the Raft log index of the last change to a DNS response"`
 	Zones  []zone.ZoneSpec `json:"zones"`
 }
 
 // ExternalRecord is a name in a zone of another name server.
 type ExternalRecord struct {
 	zone.ExternalSpec
-	Values []string `json:"values" doc:"addresses that it shall have"`
-	Done   bool     `json:"done" doc:"they were written, and read back"`
-	Index  uint64   `json:"index" doc:"log index of the plan"`
-	Reason string   `json:"reason,omitempty" doc:"why not, as last tried"`
+	Values []string `json:"values" doc:"the addresses that the record should have"`
+	Done   bool     `json:"done" doc:"the addresses were written to the DNS provider and read back"`
+	Index  uint64   `json:"index" doc:"the Raft log index of the decision to write these addresses"`
+	Reason string   `json:"reason,omitempty" doc:"why the last attempt failed"`
 }
 
 // ExternalRecordsBody has all external records.

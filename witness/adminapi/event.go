@@ -6,7 +6,7 @@ import "github.com/quorate/quorate/witness/api"
 type EventsBody struct {
 	api.Meta
 	api.More
-	Last   uint64       `json:"last" doc:"sequence number of the newest event"`
-	Gap    bool         `json:"gap" doc:"events after since are no longer kept, or there is no such event"`
-	Events []*api.Event `json:"events" doc:"oldest first; 1000 without a limit"`
+	Last   uint64       `json:"last" doc:"the sequence number of the newest event"`
+	Gap    bool         `json:"gap" doc:"some events after the requested sequence number are no longer stored, or that sequence number does not exist"`
+	Events []*api.Event `json:"events" doc:"oldest first; the default limit is 1000"`
 }

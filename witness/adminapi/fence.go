@@ -12,19 +12,19 @@ type HostView struct {
 	Addresses []string         `json:"addresses"`
 	Cluster   string           `json:"cluster,omitempty"`
 	Member    string           `json:"member,omitempty"`
-	Fenced    bool             `json:"fenced" doc:"proven or confirmed off, and not seen on since"`
-	Grade     host.Grade       `json:"grade,omitempty" doc:"how that is known"`
-	FencedFor float64          `json:"fenced_for,omitempty" doc:"seconds of cluster time since the proof"`
+	Fenced    bool             `json:"fenced" doc:"a fence device or an operator has confirmed that the host is off, and it has not been seen running since"`
+	Grade     host.Grade       `json:"grade,omitempty" doc:"the kind of evidence that the host is off"`
+	FencedFor float64          `json:"fenced_for,omitempty" doc:"seconds since the host was confirmed off, by the clock of the Raft log"`
 	Devices   []api.DeviceView `json:"devices"`
-	Signals   []api.Signal     `json:"signals" doc:"signs of life, as each witness last reported them"`
+	Signals   []api.Signal     `json:"signals" doc:"the latest observations of the host by each witness"`
 
-	Fenceable string            `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness could power it off now, as they have reported"`
-	Fencers   []string          `json:"fencers" doc:"the witnesses that could"`
-	Paths     []api.FencePath   `json:"paths" doc:"what each witness last reported of each device"`
-	Trust     []api.DeviceTrust `json:"trust" doc:"what each device said beside the host's own signs of life; absent for one that nobody has compared yet"`
-	TakesOff  float64           `json:"takes_off,omitempty" doc:"seconds that a power-off of it usually takes until it is proven"`
-	Warnings  []string          `json:"warnings" doc:"what one failure would take from it, as far as declared, and what the witness that answers found when it last looked"`
-	Pending   *api.Action       `json:"pending,omitempty" doc:"the action under way"`
+	Fenceable string            `json:"fenceable" enum:"yes,no,unknown" doc:"whether any witness reports that it could power the host off now"`
+	Fencers   []string          `json:"fencers" doc:"the witnesses that could power the host off"`
+	Paths     []api.FencePath   `json:"paths" doc:"each witness's latest check of each fence device"`
+	Trust     []api.DeviceTrust `json:"trust" doc:"whether each fence device's power readings have matched the state of the host; a device that was never compared is not listed"`
+	TakesOff  float64           `json:"power_off_seconds,omitempty" doc:"the typical time in seconds until a power-off of this host is confirmed"`
+	Warnings  []string          `json:"warnings" doc:"single points of failure for fencing this host, and warnings from this witness's latest device check"`
+	Pending   *api.Action       `json:"pending,omitempty" doc:"the power action in progress"`
 
 	Evidence    host.Grade       `json:"evidence,omitempty" doc:"why Pacemaker may treat the host as fenced now; absent if there is no such evidence, or if the host may have rejoined its cluster since"`
 	SelfFencing *api.SelfFencing `json:"self_fencing,omitempty" doc:"the state of SBD; only for nodes of corosync clusters"`
@@ -35,5 +35,5 @@ type FencesBody struct {
 	api.Meta
 	api.More
 	Hosts   []HostView    `json:"hosts"`
-	Actions []*api.Action `json:"actions" doc:"the latest, newest last"`
+	Actions []*api.Action `json:"actions" doc:"the most recent power actions, newest last"`
 }

@@ -25,30 +25,30 @@ type ApplianceBody struct {
 // TrialBody says how a change does.
 type TrialBody struct {
 	api.Meta
-	Trial *hw.Trial `json:"trial,omitempty" doc:"absent if nothing is different"`
+	Trial *hw.Trial `json:"trial,omitempty" doc:"the change that is being tried; absent if the settings are unchanged"`
 }
 
 // MembersBody has the witnesses, and what a change of them leads to.
 type MembersBody struct {
 	api.Meta
 	Leader  string                `json:"leader,omitempty"`
-	Members []NodeMember          `json:"members"`
-	Verdict *member.MemberVerdict `json:"verdict,omitempty" doc:"of a change"`
+	Members []NodeMember          `json:"witnesses"`
+	Verdict *member.MemberVerdict `json:"verdict,omitempty" doc:"for a membership change: its steps and its effect on the quorum"`
 
-	Entrants []api.Entrant `json:"entrants,omitempty" doc:"who could come in and has not yet; for those who may read everything"`
+	Entrants []api.Entrant `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet; requires unrestricted read permission"`
 }
 
 // MemberCheck says how well the witnesses are placed.
 type MemberCheck struct {
 	api.Meta
 	Quorum member.QuorumStatus           `json:"quorum"`
-	Trips  map[string]map[string]float64 `json:"round_trips" doc:"shortest round trips of the last half minute in seconds, by who measured and to whom"`
+	Trips  map[string]map[string]float64 `json:"round_trips" doc:"the shortest round-trip times of the last half minute, in seconds, by source and then by destination witness"`
 	Risks  []member.PlacementRisk        `json:"risks"`
 }
 
 // DriftBody is what is different between the witnesses.
 type DriftBody struct {
 	api.Meta
-	Findings []drift.Difference `json:"findings" doc:"the grave ones first; none if the witnesses are alike"`
-	Reports  []drift.Self       `json:"reports" doc:"what each witness says of itself"`
+	Findings []drift.Difference `json:"findings" doc:"the differences between the witnesses, severe ones first"`
+	Reports  []drift.Self       `json:"reports" doc:"the report of each witness about itself"`
 }

@@ -1,5 +1,5 @@
 // Package agent holds leases for services on this machine, and sees to it that they take writes only meanwhile. What to do is
-// decided in core; this is its shell. docs/agent.md is the manual.
+// decided in core; this is its shell. docs/guides/custom-services.md is the manual.
 package agent
 
 import (
@@ -42,9 +42,9 @@ func Open(ctx context.Context, c *Config, witnesses *leaseclient.Client, command
 	if a.guard, err = guard.Start(command, locked, c.raw); err != nil {
 		return nil, err
 	}
-	log.Info("self-fencing is active", "guard", a.guard.Guard, "within", time.Duration(a.guard.Within)*time.Second, "reset", c.Guard.Reset)
+	log.Info("self-fencing is active", "method", a.guard.Guard, "within", time.Duration(a.guard.Within)*time.Second, "reset", c.Guard.Reset)
 	for _, lack := range a.guard.Lacks {
-		log.Warn("self-fencing may be late on an overloaded machine, because the guard process has no " + lack)
+		log.Warn("self-fencing may be late if this host is overloaded. The self-fencing process could not get " + lack)
 	}
 	a.socket = listenFailsafe(c.Failsafe, log)
 	for _, l := range c.Leases {
@@ -84,7 +84,8 @@ func (a *Agent) Run(ctx context.Context, releaser *exec.Cmd) error {
 		if errors.Join(faults...) != nil {
 			faults = append(faults, guard.Reset(a.config.Guard))
 		}
-		faults = append(faults, fmt.Errorf("%w, so the agent has stepped down; start it again", guard.ErrGone))
+		faults = append(faults, fmt.Errorf("the agent stopped, because %w. "+
+			"The agent first stepped down from its leases. Start the agent again", guard.ErrGone))
 	}
 	wait, cancel := context.WithTimeout(context.Background(), a.config.Guard.StopTimeout)
 	defer cancel()
@@ -106,7 +107,8 @@ func (a *Agent) Healthy(ctx context.Context) error {
 		case h.events <- func(time.Duration) {}:
 		case <-h.ended:
 		case <-ctx.Done():
-			return fmt.Errorf("the loop of %s hangs, perhaps on the disk of %s", h.Name, a.config.StateDir)
+			return fmt.Errorf("the agent has stopped responding while managing the lease %s. A stalled disk can cause this. "+
+				"Check the disk that contains %s", h.Name, a.config.StateDir)
 		}
 	}
 	return nil
@@ -138,6 +140,6 @@ func (l *Lease) demoted(ctx context.Context, log *slog.Logger) {
 		defer cancel()
 	}
 	if err := hook.Shell(ctx, l.Hooks.Demoted); err != nil {
-		go log.Warn("the hook `demoted` has failed", "err", err)
+		go log.Warn("the `demoted` hook failed", "err", err)
 	}
 }

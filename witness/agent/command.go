@@ -42,7 +42,7 @@ func (c *command) Tell(_ context.Context, o guard.Order) error {
 		c.over = o.Term
 		return c.alarm.Set(0)
 	case o.Term <= c.over:
-		return errors.New("the time of this term is over")
+		return errors.New("the self-fencing deadline has already passed, so the command is not allowed to run")
 	case o.Strike > 0:
 		c.strike.Store(int64(o.Strike))
 		c.tellKeeper()
@@ -59,7 +59,7 @@ func (c *command) tellKeeper() {
 
 func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 	if c.kept.Load() != nil {
-		return errors.New("the command has run")
+		return errors.New("the command has already been started")
 	} else if err := cmp.Or(ctx.Err(), c.ended()); err != nil {
 		return err
 	}
@@ -85,7 +85,8 @@ func (c *command) Promote(ctx context.Context, h driver.Holder) error {
 		c.store.update(func(r *execRecord) { r.Keeper = findProcess(k.PID) })
 	}
 	if c.Namespace && !k.Namespace {
-		c.log.Warn("no PID namespace is allowed: if agent and keeper are both killed, children of the command live on; --no-namespace accepts that")
+		c.log.Warn("cannot create a PID namespace. Child processes of the command may survive if witness-agent is killed. " +
+			"Use --no-namespace to accept this risk and hide this warning")
 	}
 	go func() {
 		for {
@@ -145,6 +146,6 @@ func (c *command) down(ctx context.Context, how func(*guard.Kept)) error {
 	case <-k.Done:
 		return nil
 	case <-ctx.Done():
-		return errors.New("the command does not end")
+		return errors.New("the command did not exit in time")
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/quorate/quorate/witness/agent/leaseclient"
 )
 
-// Config is agent.yaml. docs/agent.md describes it.
+// Config is agent.yaml. docs/reference/configuration.md describes it.
 type Config struct {
 	Client   leaseclient.Config `yaml:",inline"`
 	Guard    guard.Config       `yaml:",inline"`
@@ -87,7 +87,7 @@ func Decode(raw []byte, into any) error {
 	d.KnownFields(true)
 	err := d.Decode(into)
 	if e, ok := errors.AsType[*yaml.TypeError](err); ok {
-		return errors.New(unknown.ReplaceAllString(strings.Join(e.Errors, "\n"), "there is no setting $1"))
+		return errors.New(unknown.ReplaceAllString(strings.Join(e.Errors, "\n"), "unknown setting $1"))
 	} else if err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
@@ -104,7 +104,7 @@ func Parse(raw []byte) (*Config, error) {
 	c.StateDir = cmp.Or(c.StateDir, "/var/lib/witness-agent")
 	faults, seen := []error{err, c.Guard.Check(), c.Failsafe.check()}, map[string]bool{}
 	if len(c.Leases)+len(c.Tasks) == 0 {
-		faults = append(faults, errors.New("leases: there is none, and no tasks, so there is nothing to do"))
+		faults = append(faults, errors.New("the configuration has no leases and no tasks. Add at least one lease or task"))
 	}
 	for i, l := range c.Leases {
 		l = cmp.Or(l, &Lease{})
@@ -117,13 +117,13 @@ func Parse(raw []byte) (*Config, error) {
 
 func (l *Lease) check(seen map[string]bool) (faults []string) {
 	if !fileName.MatchString(l.Name) || seen[l.Name] {
-		faults = append(faults, "name: needs that of a declared cluster, once")
+		faults = append(faults, "name: must be the name of a cluster in the Quorate configuration, and must be unique in this file")
 	}
 	if seen[l.Name] = true; l.Member == "" {
-		faults = append(faults, "member: needs the name of this machine's member, as it is declared")
+		faults = append(faults, "member: is missing. Set it to this host's member name from the Quorate configuration")
 	}
 	if l.Timeout = cmp.Or(l.Timeout, 10*time.Minute); l.Timeout < time.Second {
-		faults = append(faults, "timeout: has to be 1s at least")
+		faults = append(faults, "timeout: must be at least 1s")
 	}
 	if l.BusyTimeout = cmp.Or(l.BusyTimeout, time.Minute); l.BusyTimeout < time.Second {
 		faults = append(faults, "busy_timeout: must be at least 1s")
@@ -132,7 +132,7 @@ func (l *Lease) check(seen map[string]bool) (faults []string) {
 	for _, name := range textutil.SortedKeys(l.Sections) {
 		var err error
 		if drivers[name] == nil {
-			faults = append(faults, "there is no setting or driver "+name)
+			faults = append(faults, "unknown setting or driver "+name)
 			continue
 		}
 		found++
@@ -145,7 +145,7 @@ func (l *Lease) check(seen map[string]bool) (faults []string) {
 		}
 	}
 	if found != 1 {
-		faults = append(faults, "needs exactly one of "+strings.Join(textutil.SortedKeys(drivers), ", "))
+		faults = append(faults, "must have exactly one of these driver sections: "+strings.Join(textutil.SortedKeys(drivers), ", "))
 	}
 	return faults
 }

@@ -20,7 +20,7 @@ import (
 // Why [Exec] has no exit code of its command.
 var (
 	ErrNotGranted = errors.New("the command was not run")
-	ErrLost       = errors.New("the command was ended, since the lease was lost or is moved")
+	ErrLost       = errors.New("the command was stopped, because the lease was lost or is being moved to another member")
 )
 
 const (
@@ -96,13 +96,14 @@ func (e Exec) Run(outer context.Context, witnesses *leaseclient.Client, log *slo
 	if len(job.Releases) > 0 {
 		job.start(e.Releaser, log)
 		if e.Releaser.Process != nil && releaserWouldBeKilled() {
-			log.Warn("the command has stopped; waiting for the release, because exiting would end this container or unit")
+			log.Warn("the command has stopped. The agent keeps running until the witnesses confirm the lease release. " +
+				"It cannot release the lease in the background, because this container or systemd unit stops with the agent")
 			_ = e.Releaser.Wait() // The exit code to return is that of the command.
 		}
 	}
 	switch k := c.kept.Load(); {
 	case k == nil && errors.Is(context.Cause(ctx), context.Canceled):
-		return 0, fmt.Errorf("%w: interrupted", ErrNotGranted)
+		return 0, fmt.Errorf("%w, because the agent was interrupted", ErrNotGranted)
 	case k == nil:
 		return 0, context.Cause(ctx)
 	case c.lost.Load(), k.Code == 128+int(syscall.SIGKILL) && k.End >= time.Duration(c.strike.Load()) && outer.Err() == nil:

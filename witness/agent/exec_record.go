@@ -139,7 +139,8 @@ func (s *execStore) write(durable bool) (err error) {
 func (s *execStore) fail(err error) {
 	s.failed = true
 	s.remove()
-	s.log.Warn("the session cannot be saved, so a later agent cannot release it. Set --state-dir", "err", err)
+	s.log.Warn("cannot save the lease state. After a crash, a restarted agent could not release the lease. "+
+		"Set --state-dir to a writable directory", "err", err)
 }
 
 func (s *execStore) remove() {
@@ -192,11 +193,11 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		return nil
 	}
 	call := api.ReleaseCall{LeaseCall: api.LeaseCall{Member: old.Member, Session: old.Session}, Leave: true}
-	call.Report.Why = "its previous agent has exited"
+	call.Report.Why = "the previous agent process exited"
 	pending := pendingRelease{Lease: old.Lease, Call: from.addTo(call)}
 	for ctx.Err() == nil {
 		if mayRun && old.Keeper.isRunning() {
-			err = errors.New("the command of the previous agent is still running")
+			err = errors.New("the command that the previous witness-agent process started is still running")
 		} else if err = pending.send(ctx, witnesses); err == nil {
 			_ = os.Remove(path)
 			return nil
@@ -205,7 +206,8 @@ func (s *execStore) releaseFile(ctx context.Context, witnesses *leaseclient.Clie
 		}
 		retry.Sleep(ctx, releasePause)
 	}
-	return fmt.Errorf("%w: the session of the previous agent is not released yet: %w", ErrNotGranted, errors.Join(err, ctx.Err()))
+	return fmt.Errorf("%w. A previous witness-agent process on this host exited without releasing the lease. "+
+		"The attempt to release it now timed out: %w", ErrNotGranted, errors.Join(err, ctx.Err()))
 }
 
 // readAbandoned locks and reads a record. It returns false if the record's agent is running, or if

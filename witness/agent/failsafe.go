@@ -60,11 +60,13 @@ func listenFailsafe(c FailsafeConfig, log *slog.Logger) *failsafeSocket {
 	}
 	conn, fallbackErr := net.ListenUDP("udp", &net.UDPAddr{})
 	if fallbackErr != nil {
-		log.Warn("failsafe mode is unavailable, because the agent cannot open a UDP port", "err", fallbackErr)
+		log.Warn("failsafe mode is unavailable, because the agent cannot open a UDP port. "+
+			"A primary steps down if it cannot reach the witnesses", "err", fallbackErr)
 		return nil
 	}
 	s := &failsafeSocket{conn}
-	log.Warn("failsafe mode uses a random UDP port, which a firewall may block; set failsafe_port to a free port",
+	log.Warn("cannot open the UDP port for failsafe mode. The agent uses a random port instead, which a firewall may "+
+		"block. Set `failsafe_port` in agent.yaml to a free port",
 		"port", s.port(), "err", err)
 	return s
 }
@@ -142,8 +144,9 @@ func (h *holder) openFailsafe(socket *failsafeSocket, store *disk) error {
 		err = json.Unmarshal(raw, &file)
 	}
 	if err != nil && !errors.Is(err, os.ErrNotExist) {
-		return fmt.Errorf("the agent cannot start, because it cannot read its failsafe promises. "+
-			"Wait for the ttl of %s and the primary's self-fencing time, then delete %s: %w", h.Name, link.path, err)
+		return fmt.Errorf("the agent cannot start, because its failsafe state file is unreadable. "+
+			"This member may have promised the primary not to take over, and that promise must expire first. "+
+			"Wait for the TTL of the lease %s plus the primary's self-fencing time. Then delete %s. Cause: %w", h.Name, link.path, err)
 	}
 	h.failsafe = link
 	h.core.FailsafePort = socket.port()
@@ -192,7 +195,8 @@ func (h *holder) sendRequests(requests []core.Request) {
 	if active := h.core.InFailsafeMode(); active != h.failsafe.active {
 		h.failsafe.active = active
 		if active {
-			h.log.Warn("entering failsafe mode: the witnesses do not answer, and every standby has promised not to take over")
+			h.log.Warn("entering failsafe mode: the witnesses are unreachable, but this primary stays writable, " +
+				"because every replica has promised not to take over")
 		} else {
 			h.log.Info("failsafe mode has ended")
 		}

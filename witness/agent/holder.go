@@ -131,9 +131,9 @@ func (h *holder) begin(do func() func(time.Duration)) {
 func (h *holder) save() error {
 	err := h.store.save(h.core.Record())
 	if err != nil {
-		err = fmt.Errorf("the agent cannot write its state: %w", err)
+		err = fmt.Errorf("the agent cannot write its state file: %w", err)
 	}
-	h.fault("disk", "no lease is taken up", err)
+	h.fault("disk", "the agent will not acquire the lease until it can save its state", err)
 	return err
 }
 
@@ -157,7 +157,7 @@ func (h *holder) arm(a *core.Arm) error {
 
 func (h *holder) armed(now time.Duration, a *core.Arm, err error) {
 	if h.core.OpenUntil() != 0 { // else the order to disarm may have been first
-		h.fault("guard", "the guard is not armed", err)
+		h.fault("guard", "cannot arm self-fencing", err)
 	}
 	h.core.Armed(now, a, err)
 }
@@ -197,10 +197,10 @@ func (h *holder) updateCluster(a api.LeaseResponse) {
 
 func (h *holder) done(now time.Duration, j *core.Job, r core.Result) {
 	if j.Verb != core.Look || !h.core.Cancelled() {
-		h.fault(string(j.Verb), string(j.Verb)+" has failed", r.Err)
+		h.fault(string(j.Verb), jobMessages[j.Verb].failed, r.Err)
 	}
 	if r.Lost != "" {
-		h.say("lost", slog.LevelError, "this copy had what the holder has not: "+r.Lost)
+		h.say("lost", slog.LevelError, "this member had data that the primary lacks: "+r.Lost)
 	}
 	h.core.Done(now, r)
 }

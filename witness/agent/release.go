@@ -72,12 +72,12 @@ type releaseJob struct {
 // start runs a command that calls [ServeReleaser], detached from this process and from its caller.
 func (j *releaseJob) start(cmd *exec.Cmd, log *slog.Logger) {
 	if err := j.spawn(cmd); err != nil {
-		log.Error("the lease is not released, so this host may be fenced when the witnesses return. "+
-			"Start the agent again before then", "err", err)
+		log.Error("the agent is exiting without releasing its lease. The witnesses may treat this host as "+
+			"failed and fence it. To prevent that, start the agent again", "err", err)
 		return
 	}
 	log.Warn("the lease is not released yet, because no witness has confirmed the release. "+
-		"A background process keeps trying", "pid", cmd.Process.Pid)
+		"A background process keeps trying to release the lease", "pid", cmd.Process.Pid)
 }
 
 // releaserWouldBeKilled reports whether all processes of this one's container or systemd unit are
@@ -130,7 +130,7 @@ func closeInheritedFilesOnExec() {
 func ServeReleaser(ctx context.Context, input io.Reader) error {
 	var job releaseJob
 	if err := json.NewDecoder(input).Decode(&job); err != nil {
-		return fmt.Errorf("read the releases: %w", err)
+		return fmt.Errorf("cannot read the list of leases to release: %w", err)
 	}
 	witnesses, err := leaseclient.New(job.Client)
 	if err != nil {

@@ -101,7 +101,8 @@ func lock(ctx context.Context, dir string, log *slog.Logger) (*os.File, error) {
 			break
 		}
 		if tries == 20 {
-			log.Warn("waiting: another agent has this folder, or the guard of the last one still stops its services", "folder", dir)
+			log.Warn("waiting for the lock on the state directory. "+
+				"Another agent is running, or the previous agent's self-fencing process has not exited yet", "directory", dir)
 		}
 		time.Sleep(50 * time.Millisecond)
 		err = ctx.Err()

@@ -22,7 +22,7 @@ func (h *holder) tend(ctx context.Context) {
 		err := d.Tend(turn)
 		cancel()
 		if err != nil && !failed && ctx.Err() == nil {
-			h.log.Warn("a chore of the driver has failed, and is tried again", "err", err)
+			h.log.Warn("a periodic check or repair of the service failed, and will be retried", "err", err)
 		}
 		failed = err != nil
 	}

@@ -15,6 +15,18 @@ import (
 	"github.com/quorate/quorate/witness/client"
 )
 
+// jobMessages has the log messages for the result of each job. A job whose success is not logged has no done message.
+var jobMessages = map[core.Verb]struct{ done, failed string }{
+	core.Look:     {failed: "cannot check the status of the service"},
+	core.Start:    {"started the service", "cannot start the service"},
+	core.Promote:  {"promoted the service to primary", "cannot promote the service"},
+	core.Follow:   {"configured the service to replicate from the primary", "cannot configure the service to replicate from the primary"},
+	core.Down:     {"demoted the service", "cannot demote or stop the service"},
+	core.Disarm:   {failed: "cannot disarm self-fencing"},
+	core.Alone:    {"the primary no longer waits for a replica before it acknowledges writes", "cannot turn off synchronous replication"},
+	core.NotAlone: {"the primary now waits for a replica before it acknowledges writes", "cannot turn on synchronous replication"},
+}
+
 // work does a job, beside the loop.
 func (h *holder) work(parent context.Context, j *core.Job) (r core.Result) {
 	parent = hook.With(parent, h.scope(j.Holder))
@@ -31,7 +43,7 @@ func (h *holder) work(parent context.Context, j *core.Job) (r core.Result) {
 		r.Untouched = true
 		r.Err = h.promote(ctx, j, &r.Untouched)
 	case core.Alone, core.NotAlone:
-		r.Err = errors.New("the driver cannot")
+		r.Err = errors.New("the driver does not support synchronous replication")
 		if d, ok := h.Driver.(driver.Synchronous); ok {
 			r.Err = d.SetAlone(ctx, j.Verb == core.Alone)
 		}
@@ -45,7 +57,7 @@ func (h *holder) work(parent context.Context, j *core.Job) (r core.Result) {
 		h.disarm(j)
 	}
 	if r.Err == nil && j.Verb != core.Look && j.Verb != core.Disarm {
-		h.log.Info(string(j.Verb)+" is done", "epoch", j.Holder.Epoch)
+		h.log.Info(jobMessages[j.Verb].done, "epoch", j.Holder.Epoch)
 	}
 	return r
 }
@@ -57,12 +69,12 @@ func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) erro
 		if holder.Token, err = h.witnesses.Token(ctx, h.Name, h.Member, holder.Epoch); err == nil {
 			break
 		} else if client.Final(err) { // the lease does not depend on it
-			h.log.Warn("there is no epoch token for the hooks", "err", err)
+			h.log.Warn("cannot get an epoch token (fencing token), so the promotion and its hooks run without the token", "err", err)
 			break
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("no epoch token: %w", err)
+			return fmt.Errorf("cannot get an epoch token (fencing token) from the witnesses: %w", err)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
@@ -86,7 +98,7 @@ func (h *holder) promote(ctx context.Context, j *core.Job, untouched *bool) erro
 		return err
 	}
 	if err := hook.Shell(ctx, h.Hooks.Promoted); err != nil {
-		return fmt.Errorf("the hook `promoted`: %w", err)
+		return fmt.Errorf("the `promoted` hook failed: %w", err)
 	}
 	return nil
 }
@@ -101,7 +113,7 @@ func (h *holder) down(parent, inTime context.Context, j *core.Job) (killed bool,
 	ctx, cancel := context.WithTimeout(parent, h.stopLimit)
 	defer cancel()
 	if killed = err != nil; killed {
-		go h.log.Warn("the service is stopped, since it was not demoted", "err", err)
+		go h.log.Warn("stopping the service, because it could not be demoted", "err", err)
 		if err := h.Driver.Stop(ctx); err != nil {
 			return false, err
 		}

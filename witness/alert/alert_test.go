@@ -117,16 +117,16 @@ func TestOneMessageAndOneEnd(t *testing.T) {
 func TestWorseIsToldThoughAcknowledged(t *testing.T) {
 	w := newWorld(t)
 	w.hold(10*second, failover).hold(5*minute, unprotected).ack()
-	w.hold(10*second, failover).says("ops raised cluster/shop warning", "ops worse cluster/shop warning")
+	w.hold(10*second, failover).says("ops raised cluster/shop warning", "ops worsened cluster/shop warning")
 	must.Equal(t, w.last().Heeded(), false)
 	w.hold(second, down).hold(second, failover).says() // each election is one for a moment
-	w.hold(10*second, down).says("ops worse cluster/shop critical")
+	w.hold(10*second, down).says("ops worsened cluster/shop critical")
 }
 
 func TestLouder(t *testing.T) {
 	w := newWorld(t, alert.Receiver{Name: "pager", Severity: alert.Critical})
 	w.hold(40*minute, unprotected).elect().hold(19*minute, unprotected).says("ops raised cluster/shop warning")
-	w.hold(2*minute, unprotected).says("ops louder cluster/shop critical", "pager louder cluster/shop critical")
+	w.hold(2*minute, unprotected).says("ops escalated cluster/shop critical", "pager escalated cluster/shop critical")
 	w.elect().hold(3*hour, unprotected).says()
 	w.hold(hour, unprotected).says("ops reminder cluster/shop critical", "pager reminder cluster/shop critical")
 	w.ack()
@@ -154,9 +154,9 @@ func TestALostSiteIsOneMessage(t *testing.T) {
 	w := newWorld(t)
 	w.hold(20*second, witness, site).hold(10*second, witness, site, of(alert.Failover, "shop", site.Subject), of(alert.Unprotected, "crm", site.Subject))
 	must.Equal(t, fmt.Sprint(w.last().Clusters, w.last().Scope()), "[crm shop] []")
-	w.hold(5*minute, unprotected).says("ops raised site-lost/north critical") // what it has left behind
-	w.hold(10*second, unprotected, site).says("ops worse site-lost/north critical")
-	w.hold(2 * minute).says("ops resolved site-lost/north critical")
+	w.hold(5*minute, unprotected).says("ops raised site-down/north critical") // what it has left behind
+	w.hold(10*second, unprotected, site).says("ops worsened site-down/north critical")
+	w.hold(2 * minute).says("ops resolved site-down/north critical")
 }
 
 func TestManyAreOne(t *testing.T) {
@@ -226,10 +226,10 @@ func TestWhatComesAfterTheFlapWindowIsNew(t *testing.T) {
 func TestFlappingHidesNothingThatStays(t *testing.T) {
 	w := newWorld(t)
 	w.hold(minute, unprotected).hold(5*minute).hold(minute, unprotected).hold(5 * minute).told = nil
-	w.hold(61*minute, unprotected).says("ops louder cluster/shop critical")
-	w.hold(10*second, down).says("ops worse cluster/shop critical")
+	w.hold(61*minute, unprotected).says("ops escalated cluster/shop critical")
+	w.hold(10*second, down).says("ops worsened cluster/shop critical")
 	w.hold(30*minute).hold(10*second, down).says() // it has said that it flaps
-	w.hold(30*minute).hold(10*minute, down).says("ops worse cluster/shop critical")
+	w.hold(30*minute).hold(10*minute, down).says("ops worsened cluster/shop critical")
 }
 
 func TestReview(t *testing.T) {
@@ -237,7 +237,7 @@ func TestReview(t *testing.T) {
 	w.step = minute
 	w.hold(10*minute, down).hold(3*hour).hold(20*minute, down).hold(3*hour).hold(10*minute, of(alert.ClusterDown, "crm")).ack()
 	april := time.Date(2027, 4, 1, 9, 0, 0, 0, time.UTC)
-	must.Equal(t, w.s.Alerts.Monthly(april)[0].Text, "nobody has acknowledged 2 of the 3 alerts of 2027-03: 2 times cluster/shop")
+	must.Equal(t, w.s.Alerts.Monthly(april)[0].Text, "no operator acknowledged 2 of the 3 alerts in 2027-03: cluster/shop (2 times)")
 	must.Equal(t, len(w.s.Alerts.Monthly(april.AddDate(0, 0, 9)))+len(w.s.Alerts.Monthly(april.AddDate(0, 1, 0))), 0)
 }
 
@@ -249,14 +249,14 @@ func TestAllFaultsAtOnce(t *testing.T) {
 		},
 		Receivers: []alert.Receiver{{Name: "a", Driver: "opsgenie", Clusters: []string{"shop"}}},
 	}
-	memlog.Faults(t, cfg, "alerts.url", "alerts.flap_window", "would never end", `tier "gold"`, "during[0]", `"page"`, `"opsgenie"`, `cluster "shop"`)
-	must.Contain(t, fmt.Sprint(alert.Unknown(cfg.Alerting())), `"fire" is no kind`)
+	memlog.Faults(t, cfg, "alerts.external_url", "alerts.flap_window", "has no times", `tier "gold"`, "during[0]", `"page"`, `"opsgenie"`, `cluster "shop"`)
+	must.Contain(t, fmt.Sprint(alert.Unknown(cfg.Alerting())), `unknown alert kind "fire"`)
 }
 
 func TestFlappingHidesNoOutageOfWhatWasNeverWell(t *testing.T) {
 	w := newWorld(t)
 	w.hold(minute, down).hold(5*minute).hold(minute, down).told = nil
-	w.hold(30*minute, of(alert.Degraded, "shop")).hold(10*minute, down).says("ops worse cluster/shop critical")
+	w.hold(30*minute, of(alert.Degraded, "shop")).hold(10*minute, down).says("ops worsened cluster/shop critical")
 }
 
 func TestOneOutageHidesNoOther(t *testing.T) {
@@ -265,7 +265,7 @@ func TestOneOutageHidesNoOther(t *testing.T) {
 	w := newWorld(t)
 	w.hold(hour, all...).ack()
 	all[2], w.told = of(alert.ClusterDown, "crm"), nil
-	w.hold(10*second, all...).says("ops worse site-lost/north critical")
+	w.hold(10*second, all...).says("ops worsened site-down/north critical")
 	w.elect().hold(hour, all...).says()
 }
 
@@ -276,7 +276,7 @@ func TestOneStormHidesNoOther(t *testing.T) {
 	}
 	w := newWorld(t)
 	w.hold(10*minute, all[:12]...).says("ops raised many/cluster-down critical")
-	w.hold(10*minute, all...).says("ops worse many/cluster-down critical")
+	w.hold(10*minute, all...).says("ops worsened many/cluster-down critical")
 	w.elect().hold(10*minute, all[1:]...).says()
 }
 

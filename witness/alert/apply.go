@@ -107,7 +107,7 @@ func (tx Tx) acknowledge(c Acknowledge) {
 	old := tx.Board.Alert(c.Alert)
 	switch {
 	case old == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no alert %d: `witnessctl alert list` shows those that are open", c.Alert)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "alert %d does not exist. Run `witnessctl alert list` to see the open alerts", c.Alert)
 	case old.Heeded(): // the first has it
 	default:
 		a := *old
@@ -142,10 +142,11 @@ func (b *Board) Revise(c Revise, now Moment) (*Alert, *entry.Error) {
 	a := *cmp.Or(old, &Alert{})
 	switch {
 	case a.ID != c.ID || a.Version != c.Version:
-		return nil, entry.Errorf(entry.CodeConflict, "that was concluded from another version of the alert")
+		return nil, entry.Errorf(entry.CodeConflict, "the Raft leader's update to an alert was ignored. The update is based on an outdated version "+
+			"of the alert")
 	case len(c.Worst) == 0 || len(c.Worst) > maxWorst || level(c.Severity) < 0 || len(c.To) > maxReceivers || (old == nil) != (c.Why == Raised),
 		!slices.Contains([]string{"", Raised, Worse, Louder, Flapping, Reminder, Resolved}, c.Why):
-		return nil, entry.Errorf(entry.CodeInvalid, "that is no revision of an alert")
+		return nil, entry.Errorf(entry.CodeInvalid, "the Raft leader's update to an alert is malformed and was ignored")
 	}
 	a.Verdict, a.Version = c.Verdict, now.Index
 	if c.Why != "" {
@@ -179,7 +180,8 @@ func (b *Board) Delivered(c Delivered, wall int64) (*Alert, *entry.Error) {
 	a := *cmp.Or(b.Alert(c.Alert), &Alert{})
 	d := a.Delivery(c.Receiver)
 	if c.Notice <= d.Told || c.Notice > a.Notice || d.Owed == 0 {
-		return nil, entry.Errorf(entry.CodeConflict, "notice %d of alert %d is not owed to %s", c.Notice, c.Alert, textutil.Short(c.Receiver))
+		return nil, entry.Errorf(entry.CodeConflict, "cannot mark notification %d of alert %d as delivered to receiver %s. The notification is not "+
+			"waiting for delivery to that receiver", c.Notice, c.Alert, textutil.Short(c.Receiver))
 	}
 	d.From = cmp.Or(d.From, c.Notice)
 	d.Told, d.First, d.Last, d.Via = c.Notice, cmp.Or(d.First, wall), wall, textutil.Short(c.Via)

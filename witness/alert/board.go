@@ -15,33 +15,33 @@ import (
 // Alert is all that is wrong for one cause, from when it has proven itself until it has been well for a while. It is never
 // changed, only replaced. Wall times are Unix milliseconds by the clock of a leader.
 type Alert struct {
-	ID      uint64 `json:"id" doc:"index of the entry that raised it"`
-	Version uint64 `json:"version" doc:"index of its last revision or acknowledgement"`
+	ID      uint64 `json:"id" doc:"Raft log index of the entry that raised the alert"`
+	Version uint64 `json:"version" doc:"Raft log index of the last update or acknowledgment"`
 	Verdict
 
 	Raised int64      `json:"raised" doc:"Unix milliseconds"`
-	Ended  int64      `json:"ended,omitempty" doc:"Unix milliseconds; absent while it is open"`
-	At     entry.Time `json:"at" doc:"elapsed time of the log at its last notice"`
-	Begun  entry.Time `json:"begun" doc:"elapsed time of the log at its last stage, or at its end"`
-	Waits  entry.Time `json:"waits" doc:"elapsed time of the log since which it waits for an acknowledgement"`
+	Ended  int64      `json:"resolved,omitempty" doc:"time of resolution in Unix milliseconds; absent while the alert is open"`
+	At     entry.Time `json:"at" doc:"time of the last notification, on the monotonic clock of the Raft log"`
+	Begun  entry.Time `json:"begun" doc:"time at which the alert was last raised, worsened, escalated or resolved, on the monotonic clock of the Raft log"`
+	Waits  entry.Time `json:"waits" doc:"time since which the alert has been waiting for acknowledgment, on the monotonic clock of the Raft log"`
 
-	Notice     int        `json:"notice" doc:"how often there was something to tell of it"`
-	Why        string     `json:"why" enum:"raised,worse,louder,flapping,reminder,resolved" doc:"what the last notice says"`
-	Stages     []Stage    `json:"stages" doc:"as what it was raised, and each time that it got worse or louder"`
+	Notice     int        `json:"notification" doc:"sequence number of the latest notification"`
+	Why        string     `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"type of the latest notification"`
+	Stages     []Stage    `json:"stages" doc:"severity history, with one entry for when the alert was raised and one for each time it worsened or escalated"`
 	Ack        *Ack       `json:"acknowledged,omitempty"`
 	Deliveries []Delivery `json:"deliveries,omitempty"`
 }
 
 // Verdict is what the leader says is wrong.
 type Verdict struct {
-	Root     string      `json:"root" doc:"subject of the condition that explains the others"`
-	Severity string      `json:"severity" enum:"info,warning,critical" doc:"the highest that it has had"`
-	Rank     int         `json:"rank" doc:"of the worst that was wrong lately; a higher one is told"`
-	Since    int64       `json:"since" doc:"Unix milliseconds at which the first of it was seen"`
-	Flapping bool        `json:"flapping,omitempty" doc:"it comes and goes, and stays open meanwhile"`
-	Worst    []Condition `json:"conditions" doc:"the worst first; ten at most, as they were at the last revision"`
-	Subjects []string    `json:"subjects,omitempty" doc:"of all conditions that have belonged to it; dropped at its end"`
-	Clusters []string    `json:"clusters,omitempty" doc:"all that it is about"`
+	Root     string      `json:"root" doc:"identifier of the problem that is the root cause of the alert, such as site-down/north"`
+	Severity string      `json:"severity" enum:"info,warning,critical" doc:"highest severity that the alert has reached"`
+	Rank     int         `json:"rank" doc:"urgency of the alert's worst recent problem as a number; receivers are notified again when it increases"`
+	Since    int64       `json:"since" doc:"time at which the problem was first detected, in Unix milliseconds"`
+	Flapping bool        `json:"flapping,omitempty" doc:"true if the problem keeps recurring; the alert stays open in between"`
+	Worst    []Condition `json:"conditions" doc:"up to ten problems that are grouped in this alert, as of its last update, most severe first"`
+	Subjects []string    `json:"subjects,omitempty" doc:"identifiers of all problems that have been grouped in this alert; empty after the alert is resolved"`
+	Clusters []string    `json:"clusters,omitempty" doc:"all affected clusters"`
 	Tiers    []string    `json:"tiers,omitempty"`
 }
 
@@ -52,15 +52,15 @@ type Stage struct {
 	Cluster  string `json:"cluster,omitempty"`
 	Site     string `json:"site,omitempty"`
 	Tier     string `json:"tier,omitempty"`
-	Notice   int    `json:"notice" doc:"with which it began"`
+	Notice   int    `json:"notification" doc:"sequence number of the notification that announced this entry of the severity history"`
 	Wall     int64  `json:"wall" doc:"Unix milliseconds"`
 }
 
 // What a notice says.
 const (
 	Raised   = "raised"
-	Worse    = "worse"
-	Louder   = "louder"
+	Worse    = "worsened"
+	Louder   = "escalated"
 	Flapping = "flapping"
 	Reminder = "reminder"
 	Resolved = "resolved"
@@ -70,18 +70,18 @@ const (
 type Ack struct {
 	Who    entry.Attribution `json:"who"`
 	Wall   int64             `json:"wall" doc:"Unix milliseconds"`
-	Notice int               `json:"notice" doc:"the last that they could know of"`
+	Notice int               `json:"notification" doc:"sequence number of the latest notification at the time of the acknowledgment"`
 }
 
 // Delivery is how far one receiver is with an alert. It has something to get while Told < Owed; only the newest notice is sent.
 type Delivery struct {
 	Receiver string `json:"receiver"`
-	Owed     int    `json:"owed" doc:"the last notice that is for it"`
-	Told     int    `json:"told,omitempty" doc:"the last that it has taken"`
-	From     int    `json:"from,omitempty" doc:"the first that it has taken"`
-	First    int64  `json:"first,omitempty" doc:"Unix milliseconds at which it took the first"`
-	Last     int64  `json:"last,omitempty" doc:"and the last"`
-	Via      string `json:"via,omitempty" doc:"the witness that reached it last"`
+	Owed     int    `json:"last_due" doc:"sequence number of the latest notification that this receiver should get"`
+	Told     int    `json:"last_delivered,omitempty" doc:"sequence number of the latest notification that the receiver has accepted"`
+	From     int    `json:"first_delivered,omitempty" doc:"sequence number of the first notification that the receiver accepted"`
+	First    int64  `json:"first_delivered_at,omitempty" doc:"time of the first delivery, in Unix milliseconds"`
+	Last     int64  `json:"last_delivered_at,omitempty" doc:"time of the latest delivery, in Unix milliseconds"`
+	Via      string `json:"via,omitempty" doc:"witness that made the latest delivery"`
 }
 
 // Lead returns the worst of its conditions.
@@ -154,7 +154,7 @@ func (b *Board) Save() []*Alert { return textutil.Values(b.alerts.All()) }
 func (b *Board) Load(stored []*Alert) error {
 	for _, a := range stored {
 		if a == nil || len(a.Worst) == 0 || len(a.Stages) == 0 {
-			return entry.Errorf(entry.CodeInvalid, "an alert is about nothing")
+			return entry.Errorf(entry.CodeInvalid, "cannot load the stored alerts, because one alert has no conditions or no severity history")
 		}
 		b.put(a)
 	}

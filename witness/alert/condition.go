@@ -25,35 +25,46 @@ func level(severity string) int { return slices.Index(Severities, severity) }
 
 // Kind is a row of the table of conditions.
 type Kind struct {
-	ID       string        `json:"id"`               // stable: it is in labels, in rules of the configuration and in the log
-	Topic    string        `json:"topic,omitempty"`  // kinds of one topic are states of one thing, and follow each other within one alert; default ID
-	Severity string        `json:"severity"`         // unless a [SeverityRule] says otherwise
-	Weight   int           `json:"weight,omitempty"` // 0, [Notable] or [Outage]: a heavier condition is told even where one as severe was told before
-	For      time.Duration `json:"for,omitempty"`    // that it has to last before anybody is told
-	Louder   bool          `json:"louder,omitempty"` // something is unprotected: it gets more severe while nobody acknowledges it
-	Once     bool          `json:"once,omitempty"`   // it is news rather than a fault: its end is told to no person
-	Title    string        `json:"title"`            // what is wrong, in a few words without names
-	Next     string        `json:"next"`             // what will happen if nobody does anything
+	ID       string        `json:"id"`                     // stable: it is in labels, in rules of the configuration and in the log
+	Topic    string        `json:"topic,omitempty"`        // kinds of one topic are states of one thing, and follow each other within one alert; default ID
+	Severity string        `json:"severity"`               // unless a [SeverityRule] says otherwise
+	Weight   int           `json:"weight,omitempty"`       // 0, [Notable] or [Outage]: a heavier condition is told even where one as severe was told before
+	For      time.Duration `json:"notify_after,omitempty"` // that it has to last before anybody is told
+	Louder   bool          `json:"escalates,omitempty"`    // something is unprotected: it gets more severe while nobody acknowledges it
+	Once     bool          `json:"once,omitempty"`         // it is news rather than a fault: its end is told to no person
+	Title    string        `json:"title"`                  // what is wrong, in a few words without names
+	Next     string        `json:"if_ignored"`             // what will happen if nobody does anything
 
 	// The rest of its runbook.
-	Means string `json:"means"` // whole sentences
-	Ends  string `json:"ends"`  // completes "It ends"
-	Do    string `json:"do"`    // whole sentences
+	Means  string `json:"impact"`        // This describes the impact in full sentences.
+	Causes string `json:"likely_causes"` // This is shown after "Likely causes:".
+	Ends   string `json:"clears"`        // This completes the sentence "The condition clears".
+	Do     string `json:"steps"`         // Each line is one step.
 }
 
 // Runbook returns all that a person has to know of the kind, as text that is Markdown too.
 func (k *Kind) Runbook() string {
-	told := "told at once"
+	notified := "Receivers are notified immediately."
 	switch {
 	case slices.Contains(DoctorsKinds, *k):
-		told = "found by the doctor only"
+		notified = "Only the `doctor` command detects this problem, so no notification is sent."
 	case k.Severity == Info:
-		told = "told only to those who ask for it"
+		notified = "Only receivers with `min_severity: info` are notified."
 	case k.For > 0:
-		told = "told after " + textutil.Span(k.For)
+		notified = "Receivers are notified when the problem has lasted " + textutil.Span(k.For) + "."
 	}
-	return fmt.Sprintf("## %s\n%s (%s, %s%s)\n\n- What it means: %s\n- If nobody acts: %s.\n- It ends %s.\n- What to do: %s\n",
-		k.ID, k.Title, k.Severity, told, textutil.Either(k.Louder, ", louder while it lasts", ""), k.Means, k.Next, k.Ends, k.Do)
+	if k.Louder {
+		notified += " The severity is raised if the alert stays unacknowledged for `alerts.escalate_after` " +
+			"(1 hour by default)."
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "## %s\n%s%s.\n\n", k.ID, strings.ToUpper(k.Title[:1]), k.Title[1:])
+	fmt.Fprintf(&b, "- Impact: %s\n- Likely causes: %s\n- If no action is taken: %s.\n", k.Means, k.Causes, k.Next)
+	fmt.Fprintf(&b, "- Default severity: %s. %s\n- The condition clears %s.\n\nSteps:\n\n", k.Severity, notified, k.Ends)
+	for i, step := range strings.Split(k.Do, "\n") {
+		fmt.Fprintf(&b, "%d. %s\n", i+1, step)
+	}
+	return b.String()
 }
 
 // The weights of a kind.
@@ -80,31 +91,31 @@ func KindOf(id string) *Kind {
 
 // Condition is one thing that is wrong now. Whoever finds it makes it by [New], and adds what it is about.
 type Condition struct {
-	Kind    string `json:"kind" doc:"its row in the table of conditions; witnessctl explain KIND says more"`
-	Subject string `json:"subject" doc:"topic/name; the same for as long as it lasts"`
+	Kind    string `json:"kind" doc:"kind of problem, such as site-down; 'witnessctl explain KIND' shows its runbook"`
+	Subject string `json:"subject" doc:"identifier of the problem, such as site-down/north, which does not change while the problem lasts"`
 
 	Cluster string `json:"cluster,omitempty"`
 	Host    string `json:"host,omitempty"`
 	Witness string `json:"witness,omitempty"`
-	DNS     string `json:"dns,omitempty" doc:"a name that follows a pool, or stands in a zone of others"`
+	DNS     string `json:"dns,omitempty" doc:"affected DNS name, such as that of a pool or an external record"`
 	Site    string `json:"site,omitempty"`
-	Tier    string `json:"tier,omitempty" doc:"of its cluster"`
+	Tier    string `json:"tier,omitempty" doc:"tier of the affected cluster"`
 
-	Affects      []string `json:"affects,omitempty" doc:"the clusters that something bigger than one, such as a site, is about"`
-	AffectsTiers []string `json:"affects_tiers,omitempty" doc:"and their tiers"`
+	Affects      []string `json:"affects,omitempty" doc:"clusters affected by a wider problem, such as a site failure"`
+	AffectsTiers []string `json:"affects_tiers,omitempty" doc:"tiers of the affected clusters"`
 
-	Grave bool         `json:"grave,omitempty" doc:"a service is down, or would be down after the next failure"`
+	Grave bool         `json:"severe,omitempty" doc:"true if a service is down, or would be down after the next failure"`
 	Text  string       `json:"text"`
-	Next  string       `json:"next,omitempty" doc:"what will happen if nobody does anything"`
-	Do    []api.Remedy `json:"do,omitempty" doc:"what ends it, step by step; nothing if it goes on by itself"`
+	Next  string       `json:"if_ignored,omitempty" doc:"what happens if no action is taken"`
+	Do    []api.Remedy `json:"next_steps,omitempty" doc:"steps that resolve the condition; empty if no action is needed"`
 
-	Causes []string `json:"causes,omitempty" doc:"subjects that would explain it, the nearest last; it is told with the first that is wrong too"`
-	Held   string   `json:"held,omitempty" doc:"why nobody is told now: a plan runs, or a window is open"`
+	Causes []string `json:"causes,omitempty" doc:"identifiers of other problems that could cause this problem, the most direct last; this problem is grouped into the alert of the first active cause"`
+	Held   string   `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
 
 	// [Tracker.Describe] adds these, and Next and Held where they follow from the kind and the policy.
 	Severity string `json:"severity,omitempty" enum:"info,warning,critical"`
-	Since    int64  `json:"since,omitempty" doc:"Unix milliseconds at which it was first seen"`
-	Alert    uint64 `json:"alert,omitempty" doc:"the open alert that it belongs to"`
+	Since    int64  `json:"since,omitempty" doc:"time at which the condition was first detected, in Unix milliseconds"`
+	Alert    uint64 `json:"alert,omitempty" doc:"ID of the open alert that contains this condition"`
 }
 
 // New returns a condition of a kind. name tells it from others of its topic, and holds nothing that changes while it lasts.

@@ -5,49 +5,118 @@ import "time"
 // The kinds of checks and baselines.
 const (
 	CheckFailing = "check-failing"
-	CheckPath    = "check-path"
+	CheckPath    = "check-partly-failing"
 	TLSExpiring  = "tls-expiring"
 	BackupStale  = "cluster-backup-stale"
 	LagHigh      = "lag-high"
 	LagRising    = "lag-rising"
-	Abnormal     = "abnormal"
+	Abnormal     = "baseline-anomaly"
 )
 
 // tried are the kinds that the witnesses find by trying and measuring.
 var tried = []Kind{
 	{
-		ID: CheckFailing, Topic: "check", Severity: Critical, For: 3 * time.Second, Title: "a check fails from most witnesses", Next: "clients fail too; no failover follows from a check",
-		Means: "More than half of the witnesses try a service as its clients do, and fail.",
-		Ends:  "when all witnesses pass", Do: "`witnessctl check list` has what each one met. Mend the service, or the check; docs/checks.md has its settings.",
+		ID:       CheckFailing,
+		Topic:    "check",
+		Severity: Critical,
+		For:      3 * time.Second,
+		Title:    "a health check fails on most witnesses",
+		Next: "the service probably stays unavailable, because a failed health check does not trigger a " +
+			"failover",
+		Means: "The service is probably unavailable to clients, because its health check fails on more than " +
+			"half of the witnesses. Quorate only reports a failed health check, and does not start a " +
+			"failover because of it.",
+		Causes: "The service is down or unreachable, or the check is misconfigured.",
+		Ends:   "when the check passes on all witnesses",
+		Do: "Run `witnessctl check list` to see the error from each witness.\n" +
+			"Fix the service or the check. See docs/guides/monitoring.md for the check settings.",
 	},
 	{
-		ID: CheckPath, Topic: "check", Severity: Warning, For: 4 * time.Second, Title: "a check fails from some witnesses only", Next: "clients near those witnesses may fail too",
-		Means: "The service works for another witness, so the fault is on the way to it.",
-		Ends:  "when all witnesses pass", Do: "Look at the routes, firewalls and resolvers of the witness that fails, and whether the service lets its address in.",
+		ID:       CheckPath,
+		Topic:    "check",
+		Severity: Warning,
+		For:      4 * time.Second,
+		Title:    "a health check fails on some witnesses",
+		Next:     "clients in the same networks as the failing witnesses may be unable to reach the service",
+		Means: "Clients in the same networks as the failing witnesses may be unable to reach the service. The service " +
+			"itself works, because the check passes on at least one witness.",
+		Causes: "There is a routing, firewall or DNS problem between the failing witnesses and the service.",
+		Ends:   "when the check passes on all witnesses",
+		Do: "Check the routes, firewalls and DNS resolvers of each failing witness.\n" +
+			"Check that the service accepts connections from the address of each failing witness.",
 	},
 	{
-		ID: TLSExpiring, Severity: Warning, Title: "a checked certificate ends soon", Next: "clients refuse the service from then on",
-		Means: "A certificate in the chain of a service ends within the `warn_days` of its check.",
-		Ends:  "at the first attempt that is shown a newer one", Do: "Renew the certificate that is named, and let the service load it.",
+		ID:       TLSExpiring,
+		Severity: Warning,
+		Title:    "the TLS certificate of a monitored service expires soon",
+		Next:     "clients reject the service after the certificate expires",
+		Means: "Clients will reject the service when a certificate in its chain expires. The check's `warn_days` " +
+			"setting determines how early this alert is raised.",
+		Causes: "The certificate has not been renewed, or the service has not loaded the renewed certificate.",
+		Ends:   "when the check sees a newer certificate",
+		Do: "Renew the certificate that the alert names.\n" +
+			"Make the service load the new certificate.",
 	},
 	{
-		ID: BackupStale, Severity: Warning, For: 3 * time.Second, Louder: true, Title: "a cluster has no fresh backup", Next: "a restore would take longer, or lose more",
-		Means: "The newest backup that an agent has told of is older than the `max_age` of its check, or there is none.",
-		Ends:  "within five minutes of a new backup", Do: "Ask `pgbackrest info` or `barman check`, and take a backup. If there is a fresh one, read the log of witness-agent there.",
+		ID:       BackupStale,
+		Severity: Warning,
+		For:      3 * time.Second,
+		Louder:   true,
+		Title:    "a cluster has no recent backup",
+		Next:     "a restore would take longer or lose more data",
+		Means:    "A restore of the database would take longer, lose more data or be impossible.",
+		Causes: "No backup has been reported within the check's `max_age`. Backups are failing or not scheduled, or " +
+			"witness-agent is not reporting them.",
+		Ends: "within five minutes after a new backup",
+		Do: "Run `pgbackrest info` or `barman check`, and take a backup if there is no recent backup.\n" +
+			"If a recent backup exists, check the log of witness-agent on the backup host.",
 	},
 	{
-		ID: LagHigh, Topic: "lag", Severity: Warning, Weight: Notable, For: 3 * time.Second, Louder: true, Title: "a standby is too far behind", Next: "a failover would pass it over, or lose more than was promised",
-		Means: "It lacks more bytes than its cluster allows a successor, or older writes than the RPO of its tier.",
-		Ends:  "when it is within its limits again", Do: "Read its log for a broken stream or a missing segment, then look at its disk and the link. If a batch job does it each night, declare a window.",
+		ID:       LagHigh,
+		Topic:    "lag",
+		Severity: Warning,
+		Weight:   Notable,
+		For:      3 * time.Second,
+		Louder:   true,
+		Title:    "replication lag is too high",
+		Next:     "a failover would skip this replica, or lose more data than the RPO allows",
+		Means:    "A failover would skip this replica, or lose more data than the RPO allows.",
+		Causes: "Replication is broken, a WAL segment is missing, the replica's disk or network is slow, or a " +
+			"batch job is writing heavily.",
+		Ends: "when the lag is within its limits again",
+		Do: "Check the replica's log for replication errors or a missing WAL segment.\n" +
+			"Check the replica's disk and its network connection to the primary.\n" +
+			"If a regular batch job causes the lag, you can suppress notifications while the job runs. Add the " +
+			"job's schedule to `alerts.maintenance_windows`.",
 	},
 	{
-		ID: LagRising, Topic: "lag", Severity: Warning, For: 5 * time.Second, Title: "a standby falls behind", Next: "it passes its limit within 15 minutes",
-		Means: "Its lag has grown for more than two minutes without a pause.",
-		Ends:  "when the lag stops growing", Do: "Slow down what writes so much, or find what slows the standby: its disk, or the link.",
+		ID:       LagRising,
+		Topic:    "lag",
+		Severity: Warning,
+		For:      5 * time.Second,
+		Title:    "replication lag is rising",
+		Next:     "the lag is expected to exceed its limit within 15 minutes",
+		Means: "At the current rate, the replica's lag will exceed its limit within 15 minutes. A failover would " +
+			"then skip this replica, or lose more data than the RPO allows.",
+		Causes: "The lag has grown steadily for more than two minutes. The write load on the primary is high, or the " +
+			"replica's disk or network is slow.",
+		Ends: "when the lag stops growing",
+		Do: "Reduce the write load on the primary.\n" +
+			"Check the replica's disk and its network connection to the primary.",
 	},
 	{
-		ID: Abnormal, Severity: Warning, Title: "something is much slower than usual", Next: "it still works, and fails if that goes on",
-		Means: "A round trip, a connection, a check, a lag or the pause between renewals has been far beyond what is usual at this hour, in 15 of the last 20 minutes.",
-		Ends:  "when it is usual again; or after three weeks, when it has become the normal", Do: "`witnessctl baseline` shows it beside its week. Find what has changed since: a route, a disk, the load. If that was meant, acknowledge the alert.",
+		ID:       Abnormal,
+		Severity: Warning,
+		Title:    "a latency or replication lag is far above its usual value",
+		Next:     "the service may fail if the slowdown gets worse",
+		Means: "Clients may see slow responses, and the slowdown may be an early sign of a failure. The " +
+			"alert names the affected value: a round-trip time, connection time, check duration, " +
+			"replication lag or lease renewal interval.",
+		Causes: "Network routing, disk performance or load has changed. The value was far above its baseline (its usual " +
+			"value at this hour) in 15 of the last 20 minutes.",
+		Ends: "when the value returns to normal. If the value stays high for three weeks, Quorate treats it " +
+			"as the new normal",
+		Do: "Run `witnessctl check baselines` to compare the value with its weekly baseline.\n" +
+			"Find out what has changed. If the change was intended, acknowledge the alert.",
 	},
 }

@@ -11,19 +11,19 @@ import (
 
 // Review is what came of the alerts that were raised in one month and sent to somebody. Drills and news do not count.
 type Review struct {
-	Month    string     `json:"month" doc:"2027-03, in UTC"`
+	Month    string     `json:"month" doc:"month in UTC, such as 2027-03"`
 	Alerts   int        `json:"alerts"`
-	Unheeded []Unheeded `json:"unheeded" doc:"those that nobody has acknowledged, the most frequent first"`
+	Unheeded []Unheeded `json:"unacknowledged" doc:"alerts that were never acknowledged, most frequent first"`
 }
 
 // Unheeded are the alerts of one kind and cause that nobody has acknowledged: each is noise, or was missed.
 type Unheeded struct {
 	Kind     string       `json:"kind"`
 	Root     string       `json:"root"`
-	Severity string       `json:"severity" enum:"info,warning,critical" doc:"the highest"`
+	Severity string       `json:"severity" enum:"info,warning,critical" doc:"highest severity among these alerts"`
 	Count    int          `json:"count"`
-	Longest  api.Duration `json:"longest" doc:"the longest time for which one of the alerts was open"`
-	Last     uint64       `json:"last" doc:"the newest of them"`
+	Longest  api.Duration `json:"longest" doc:"longest time for which one of these alerts was open"`
+	Last     uint64       `json:"last" doc:"ID of the most recent of these alerts"`
 }
 
 // MonthLayout is that of a month, for package time.
@@ -70,12 +70,12 @@ func (b *Board) Monthly(now time.Time) []Condition {
 	var count int
 	var names []string
 	for _, u := range r.Unheeded {
-		count, names = count+u.Count, append(names, textutil.Count(u.Count, "time")+" "+u.Root)
+		count, names = count+u.Count, append(names, u.Root+" ("+textutil.Count(u.Count, "time")+")")
 	}
 	if count == 0 {
 		return nil
 	}
-	c := New(AlertsUnheeded, r.Month, "nobody has acknowledged %d of the %s of %s: %s", count, textutil.Count(r.Alerts, "alert"), r.Month, textutil.Some(names, 10))
-	c.Do = []api.Remedy{{Text: "mend what comes again and again, and lower the severity of what needs nobody; this has the list:", Run: "witnessctl alert review " + r.Month}}
+	c := New(AlertsUnheeded, r.Month, "no operator acknowledged %d of the %s in %s: %s", count, textutil.Count(r.Alerts, "alert"), r.Month, textutil.Some(names, 10))
+	c.Do = []api.Remedy{{Text: "review these alerts, fix recurring causes, and lower the severity of alerts that need no action:", Run: "witnessctl alert review " + r.Month}}
 	return []Condition{c}
 }

@@ -11,15 +11,15 @@ import (
 
 // Policy declares how conditions become alerts.
 type Policy struct {
-	URL      string `json:"url,omitempty" yaml:"url,omitempty"`           // at which people reach the witnesses, for links; default that of the one that sends
-	Runbooks string `json:"runbooks,omitempty" yaml:"runbooks,omitempty"` // a URL in which {kind} is replaced; default those that the witnesses serve
+	URL      string `json:"external_url,omitempty" yaml:"external_url,omitempty"` // at which people reach the witnesses, for links; default that of the one that sends
+	Runbooks string `json:"runbook_url,omitempty" yaml:"runbook_url,omitempty"`   // a URL in which {kind} is replaced; default those that the witnesses serve
 
-	ResolveAfter entry.Duration `json:"resolve_after,omitempty" yaml:"resolve_after,omitempty"` // all is well for so long before an alert ends; default 1m
-	FlapWindow   entry.Duration `json:"flap_window,omitempty" yaml:"flap_window,omitempty"`     // what comes back within it flaps, and ends only after as long; default 2h
-	LouderAfter  entry.Duration `json:"louder_after,omitempty" yaml:"louder_after,omitempty"`   // see [Kind.Louder]; default 1h
+	ResolveAfter entry.Duration `json:"resolve_after,omitempty" yaml:"resolve_after,omitempty"`   // all is well for so long before an alert ends; default 1m
+	FlapWindow   entry.Duration `json:"flap_window,omitempty" yaml:"flap_window,omitempty"`       // what comes back within it flaps, and ends only after as long; default 2h
+	LouderAfter  entry.Duration `json:"escalate_after,omitempty" yaml:"escalate_after,omitempty"` // see [Kind.Louder]; default 1h
 
 	Severities []SeverityRule `json:"severities,omitempty" yaml:"severities,omitempty"` // the first that matches counts
-	Windows    []Window       `json:"windows,omitempty" yaml:"windows,omitempty"`
+	Windows    []Window       `json:"maintenance_windows,omitempty" yaml:"maintenance_windows,omitempty"`
 }
 
 // IsZero says whether nothing is declared.
@@ -59,11 +59,11 @@ type Receiver struct {
 	Driver   string            `json:"driver" yaml:"driver"`
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 
-	Severity string         `json:"severity,omitempty" yaml:"severity,omitempty"` // at least; default warning
+	Severity string         `json:"min_severity,omitempty" yaml:"min_severity,omitempty"` // at least; default warning
 	Tiers    []string       `json:"tiers,omitempty" yaml:"tiers,omitempty"`
 	Clusters []string       `json:"clusters,omitempty" yaml:"clusters,omitempty"`
-	During   []string       `json:"during,omitempty" yaml:"during,omitempty"`         // what is raised at other times waits for these
-	After    entry.Duration `json:"after,omitempty" yaml:"after,omitempty" zero:"ok"` // the next in line: only if nobody has acknowledged by then
+	During   []string       `json:"during,omitempty" yaml:"during,omitempty"`                               // what is raised at other times waits for these
+	After    entry.Duration `json:"escalation_delay,omitempty" yaml:"escalation_delay,omitempty" zero:"ok"` // the next in line: only if nobody has acknowledged by then
 }
 
 // Place returns what its secrets are sealed for.
@@ -119,7 +119,7 @@ func (p *Policy) grader(t time.Time) func(*Condition) {
 		}
 		for _, w := range windows {
 			if matches(w.Kinds, c.Kind) && matches(w.Tiers, c.Tier) && matches(w.Clusters, c.Cluster) {
-				c.Held = "window " + w.Name + " is open"
+				c.Held = "maintenance window " + w.Name + " is active"
 			}
 		}
 	}

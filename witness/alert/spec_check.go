@@ -13,8 +13,8 @@ import (
 type Check struct {
 	Name     string            `json:"name" yaml:"name"`
 	Driver   string            `json:"driver" yaml:"driver"`
-	Cluster  string            `json:"cluster,omitempty" yaml:"cluster,omitempty"` // whose service it looks at
-	Every    entry.Duration    `json:"every,omitempty" yaml:"every,omitempty"`     // see [Check.Period]
+	Cluster  string            `json:"cluster,omitempty" yaml:"cluster,omitempty"`   // whose service it looks at
+	Every    entry.Duration    `json:"interval,omitempty" yaml:"interval,omitempty"` // see [Check.Period]
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 }
 
@@ -58,15 +58,15 @@ func validateChecks(v *host.Validator, checks []Check) {
 		v.Name(v.Declared("check"), at+".name", c.Name, "check")
 		oneOf(v, at+".driver", c.Driver, CheckDrivers)
 		if every := c.Period(); every < time.Second || every > 24*time.Hour {
-			v.Add(at+".every", "%s is no time from 1s to 24h", every)
+			v.Add(at+".interval", "the interval must be between 1s and 24h, but is %s", every)
 		}
 		switch {
 		case c.Cluster == "" && (c.Driver == CheckLag || c.Driver == CheckBackup):
-			v.Add(at+".cluster", "check %q needs the cluster whose %s it watches", c.Name, c.Driver)
+			v.Add(at+".cluster", "check %q must set `cluster`, because the %s driver monitors a cluster", c.Name, c.Driver)
 		case c.Cluster != "" && !v.Declared("cluster")[c.Cluster]:
-			v.Missing("cluster", c.Cluster, at+".cluster", "cluster %q is not declared", c.Cluster)
+			v.Missing("cluster", c.Cluster, at+".cluster", "cluster %q is not configured", c.Cluster)
 		case c.Driver == CheckLag && limits[c.Cluster] != "":
-			v.Add(at+".cluster", "check %q has the limits of lag of %q already: keep one", limits[c.Cluster], c.Cluster)
+			v.Add(at+".cluster", "check %q already sets the lag limits for cluster %q. A cluster can have only one lag check", limits[c.Cluster], c.Cluster)
 		case c.Driver == CheckLag:
 			limits[c.Cluster] = c.Name
 		}
@@ -77,16 +77,16 @@ func validateChecks(v *host.Validator, checks []Check) {
 type CheckResult struct {
 	Witness string `json:"witness"`
 	OK      bool   `json:"ok"`
-	Text    string `json:"text" doc:"what it found"`
+	Text    string `json:"text" doc:"result or error message of the check"`
 
-	Age     float64 `json:"age" doc:"seconds since the attempt began"`
-	Took    float64 `json:"took" doc:"seconds"`
-	Failing float64 `json:"failing,omitempty" doc:"seconds since the first of the failures in a row"`
+	Age     float64 `json:"age" doc:"seconds since the attempt started"`
+	Took    float64 `json:"took" doc:"duration of the attempt in seconds"`
+	Failing float64 `json:"failing,omitempty" doc:"seconds for which the check has been failing continuously"`
 
-	Expires  int64 `json:"expires,omitempty" doc:"Unix seconds at which the first certificate of the chain ends"`
-	Expiring bool  `json:"expiring,omitempty" doc:"that is nearer than warn_days"`
-	BackedUp int64 `json:"backed_up,omitempty" doc:"Unix seconds at which the newest backup ended"`
-	Refused  bool  `json:"refused,omitempty" doc:"the service itself refuses the credentials, or was not prepared"`
+	Expires  int64 `json:"expires,omitempty" doc:"earliest expiry time in the certificate chain, in Unix seconds"`
+	Expiring bool  `json:"expiring,omitempty" doc:"true if a certificate expires within warn_days"`
+	BackedUp int64 `json:"backed_up,omitempty" doc:"time at which the newest backup finished, in Unix seconds"`
+	Refused  bool  `json:"refused,omitempty" doc:"true if the service rejects the credentials, or lacks the table or privileges that the check needs"`
 }
 
 // CheckStatus is what the witnesses find of one check.
@@ -94,18 +94,18 @@ type CheckStatus struct {
 	Name    string        `json:"name"`
 	Driver  string        `json:"driver"`
 	Cluster string        `json:"cluster,omitempty"`
-	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"failing: from most witnesses; path: from some, while another passes"`
-	Results []CheckResult `json:"results" doc:"of the witnesses that are heard from, and have tried lately"`
+	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"overall result; 'failing' means that the check fails on most witnesses, and 'path' means that it fails on some witnesses but passes on at least one"`
+	Results []CheckResult `json:"results" doc:"recent results from the reachable witnesses"`
 }
 
 // LagHistory is how far the standbys of one cluster were behind. It is in the memory of one witness, and never in the log.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"seconds between two points; it grows from 2 to 32 in the first hour"`
+	Step   int64       `json:"step" doc:"interval between data points in seconds; it grows from 2 to 32 during the first hour of recording"`
 	Series []LagSeries `json:"series"`
 }
 
 // LagSeries is that of one member.
 type LagSeries struct {
 	Member string     `json:"member"`
-	Points [][2]int64 `json:"points" doc:"when a step began, in Unix milliseconds, and the highest lag in it, to 1 %; oldest first. None while it was no standby that runs"`
+	Points [][2]int64 `json:"points" doc:"[time, lag] pairs, oldest first, with the start of each interval in Unix milliseconds and the highest lag in that interval (accurate to 1%); there are no points for times when the member was not a running replica"`
 }

@@ -19,23 +19,23 @@ const (
 // Validate checks what is declared about alerts. Clusters and tiers come before it.
 func Validate(v *host.Validator, d Declared) {
 	p := &d.Policy
-	link(v, "alerts.url", p.URL)
-	link(v, "alerts.runbooks", p.Runbooks)
+	link(v, "alerts.external_url", p.URL)
+	link(v, "alerts.runbook_url", p.Runbooks)
 	notNegative(v, "alerts.resolve_after", p.ResolveAfter)
 	notNegative(v, "alerts.flap_window", p.FlapWindow)
-	notNegative(v, "alerts.louder_after", p.LouderAfter)
+	notNegative(v, "alerts.escalate_after", p.LouderAfter)
 	atMost(v, "alerts.severities", len(p.Severities), maxRules)
 	for i, r := range p.Severities {
 		at := fmt.Sprintf("alerts.severities[%d]", i)
 		oneOf(v, at+".severity", r.Severity, Severities)
 		matcher(v, at, r.Tiers, r.Clusters, r.During)
 	}
-	atMost(v, "alerts.windows", len(p.Windows), maxRules)
+	atMost(v, "alerts.maintenance_windows", len(p.Windows), maxRules)
 	for i, w := range p.Windows {
-		at := fmt.Sprintf("alerts.windows[%d]", i)
+		at := fmt.Sprintf("alerts.maintenance_windows[%d]", i)
 		v.Name(v.Declared("window"), at+".name", w.Name, "window")
 		if len(w.During) == 0 {
-			v.Add(at+".during", "window %q would never end: give its times, as in Sat 22:00-04:00 Europe/Dublin", w.Name)
+			v.Add(at+".during", "maintenance window %q has no times. Set `during`, for example to [\"Sat 22:00-04:00 Europe/Dublin\"]", w.Name)
 		}
 		matcher(v, at, w.Tiers, w.Clusters, w.During)
 	}
@@ -45,9 +45,9 @@ func Validate(v *host.Validator, d Declared) {
 		v.Name(v.Declared("receiver"), at+".name", r.Name, "receiver")
 		oneOf(v, at+".driver", r.Driver, Drivers)
 		if r.Severity != "" {
-			oneOf(v, at+".severity", r.Severity, Severities)
+			oneOf(v, at+".min_severity", r.Severity, Severities)
 		}
-		notNegative(v, at+".after", r.After)
+		notNegative(v, at+".escalation_delay", r.After)
 		matcher(v, at, r.Tiers, r.Clusters, r.During)
 	}
 	validateChecks(v, d.Checks)
@@ -59,7 +59,7 @@ func Unknown(d Declared) (out []host.Fault) {
 	look := func(at string, kinds []string) {
 		for j, id := range kinds {
 			if kindsByID[id] == nil {
-				out = append(out, host.Fault{Path: fmt.Sprintf("%s.kinds[%d]", at, j), Msg: fmt.Sprintf("%q is no kind of condition: `witnessctl alert kinds` lists them", id)})
+				out = append(out, host.Fault{Path: fmt.Sprintf("%s.kinds[%d]", at, j), Msg: fmt.Sprintf("unknown alert kind %q. Run `witnessctl alert kinds` to list the valid kinds", id)})
 			}
 		}
 	}
@@ -67,7 +67,7 @@ func Unknown(d Declared) (out []host.Fault) {
 		look(fmt.Sprintf("alerts.severities[%d]", i), r.Kinds)
 	}
 	for i, w := range d.Policy.Windows {
-		look(fmt.Sprintf("alerts.windows[%d]", i), w.Kinds)
+		look(fmt.Sprintf("alerts.maintenance_windows[%d]", i), w.Kinds)
 	}
 	return out
 }
@@ -85,7 +85,7 @@ func matcher(v *host.Validator, at string, tiers, clusters, times []string) {
 func declared(v *host.Validator, at, sort string, names []string) {
 	for j, name := range names {
 		if !v.Declared(sort)[name] {
-			v.Missing(sort, name, fmt.Sprintf("%s[%d]", at, j), "%s %q is not declared", sort, name)
+			v.Missing(sort, name, fmt.Sprintf("%s[%d]", at, j), "%s %q is not configured", sort, name)
 		}
 	}
 }
@@ -98,18 +98,18 @@ func oneOf(v *host.Validator, at, got string, allowed []string) {
 
 func atMost(v *host.Validator, at string, n, most int) {
 	if n > most {
-		v.Add(at, "%d are declared, the limit is %d", n, most)
+		v.Add(at, "the list has %d entries, but the limit is %d", n, most)
 	}
 }
 
 func notNegative(v *host.Validator, at string, d entry.Duration) {
 	if d < 0 {
-		v.Add(at, "it is negative")
+		v.Add(at, "the duration must not be negative")
 	}
 }
 
 func link(v *host.Validator, at, text string) {
 	if u, err := url.Parse(text); text != "" && (err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || u.User != nil) {
-		v.Add(at, "it stands in every message: write it as https://HOST/PATH, without a user")
+		v.Add(at, "the URL must have the form https://HOST/PATH. It appears in every notification, so it must not contain credentials")
 	}
 }

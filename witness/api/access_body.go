@@ -5,26 +5,26 @@ import "time"
 // AccessBody is who may do what.
 type AccessBody struct {
 	Meta
-	Now        time.Time       `json:"now" doc:"the time of the last log entry"`
-	Open       bool            `json:"open" doc:"nobody is declared: on a port in clear everybody may do everything"`
+	Now        time.Time       `json:"now" doc:"the time of the last Raft log entry"`
+	Open       bool            `json:"access_control_disabled" doc:"no principal is configured, so any client on an unencrypted port has all permissions"`
 	Principals []PrincipalView `json:"principals"`
-	OpenFor    []string        `json:"open_clusters" doc:"clusters whose programs need no principal on ports in clear, since they ran before the first one was declared"`
-	Glass      int             `json:"break_glass_codes" doc:"that were not used yet"`
+	OpenFor    []string        `json:"unenforced_clusters" doc:"clusters whose clients need no credentials on unencrypted ports, because they were running before access control was enabled"`
+	Glass      int             `json:"break_glass_codes" doc:"the number of unused break-glass codes"`
 }
 
 // PrincipalView is a principal without anything that could be guessed from.
 type PrincipalView struct {
 	Name         string      `json:"name"`
-	Kind         string      `json:"kind" enum:"person,program"`
-	Owner        string      `json:"owner,omitempty" doc:"the person who answers for a program"`
+	Kind         string      `json:"kind" enum:"user,service-account"`
+	Owner        string      `json:"owner,omitempty" doc:"for a service account: the user who is responsible for it"`
 	Roles        []Grant     `json:"roles"`
 	Tokens       []TokenView `json:"tokens"`
-	Certificates []string    `json:"certificates,omitempty" doc:"common names by your own CA, beside the name itself"`
-	Logins       []string    `json:"logins,omitempty" doc:"verified e-mail addresses at the identity provider, or sub:SUBJECT"`
+	Certificates []string    `json:"certificates,omitempty" doc:"additional common names that identify this principal in certificates from your own CA"`
+	Logins       []string    `json:"logins,omitempty" doc:"verified email addresses at the identity provider, or sub:SUBJECT"`
 	Disabled     bool        `json:"disabled,omitempty"`
-	Version      uint64      `json:"version" doc:"changes with every change; give it back as base"`
-	Made         time.Time   `json:"made"`
-	Used         time.Time   `json:"used,omitzero" doc:"the hour of the last login"`
+	Version      uint64      `json:"version" doc:"changes with every update; send it as base when you update the principal"`
+	Made         time.Time   `json:"created"`
+	Used         time.Time   `json:"last_used,omitzero" doc:"the time of the last login, rounded down to the hour"`
 	Reviewed     time.Time   `json:"reviewed,omitzero"`
 	Reviewer     string      `json:"reviewer,omitempty"`
 }
@@ -32,32 +32,32 @@ type PrincipalView struct {
 // TokenView is a token without its secret, which nobody has but its owner.
 type TokenView struct {
 	ID      string    `json:"id"`
-	Roles   []Grant   `json:"roles,omitempty" doc:"narrows what the principal may do"`
-	Expires time.Time `json:"expires,omitzero" doc:"absent if it never expires"`
+	Roles   []Grant   `json:"roles,omitempty" doc:"restricts the token to a subset of the principal's roles"`
+	Expires time.Time `json:"expires,omitzero" doc:"absent if the token never expires"`
 	By      string    `json:"by"`
-	Made    time.Time `json:"made"`
-	Used    time.Time `json:"used,omitzero"`
-	Text    string    `json:"text,omitempty"`
+	Made    time.Time `json:"created"`
+	Used    time.Time `json:"last_used,omitzero"`
+	Text    string    `json:"description,omitempty"`
 }
 
 // PrincipalOrder declares a principal as it shall be.
 type PrincipalOrder struct {
-	Kind         string   `json:"kind" enum:"person,program"`
+	Kind         string   `json:"kind" enum:"user,service-account"`
 	Owner        string   `json:"owner,omitempty" maxLength:"63"`
 	Roles        []Grant  `json:"roles" maxItems:"100"`
 	Certificates []string `json:"certificates,omitempty" maxItems:"20"`
 	Logins       []string `json:"logins,omitempty" maxItems:"20"`
 	Disabled     bool     `json:"disabled,omitempty"`
-	Base         uint64   `json:"base,omitempty" doc:"version that this one is based on; 0 for a new principal"`
+	Base         uint64   `json:"base,omitempty" doc:"the version on which this update is based; 0 for a new principal"`
 	By           string   `json:"by,omitempty" maxLength:"200"`
 	Reason       string   `json:"reason,omitempty" maxLength:"200"`
 }
 
 // TokenOrder asks for a token.
 type TokenOrder struct {
-	Roles []Grant `json:"roles,omitempty" maxItems:"100" doc:"narrows what the principal may do"`
-	TTL   string  `json:"ttl,omitempty" doc:"how long it is good, such as 720h; without it for ever"`
-	Text  string  `json:"text,omitempty" maxLength:"200" doc:"what it is for"`
+	Roles []Grant `json:"roles,omitempty" maxItems:"100" doc:"restricts the token to a subset of the principal's roles"`
+	TTL   string  `json:"ttl,omitempty" doc:"how long the token is valid, such as 720h; by default it never expires"`
+	Text  string  `json:"description,omitempty" maxLength:"200" doc:"what the token is for"`
 	By    string  `json:"by,omitempty" maxLength:"200"`
 }
 
@@ -65,7 +65,7 @@ type TokenOrder struct {
 type TokenBody struct {
 	Meta
 	Principal string    `json:"principal"`
-	Token     string    `json:"token,omitempty" doc:"the secret: it is shown once"`
+	Token     string    `json:"token,omitempty" doc:"the secret token; it is shown only once"`
 	Info      TokenView `json:"info"`
 }
 
@@ -83,7 +83,7 @@ type ReviewOrder struct {
 
 // BreakGlassCodesOrder asks for new break-glass codes.
 type BreakGlassCodesOrder struct {
-	Count int    `json:"count" minimum:"0" maximum:"50" doc:"all earlier codes are void"`
+	Count int    `json:"count" minimum:"0" maximum:"50" doc:"how many codes to create; all earlier codes become invalid"`
 	By    string `json:"by,omitempty" maxLength:"200"`
 }
 
@@ -96,15 +96,15 @@ type BreakGlassCodesBody struct {
 // BreakGlassOrder opens the door when nothing else does.
 type BreakGlassOrder struct {
 	Code   string `json:"code" maxLength:"200"`
-	By     string `json:"by" minLength:"1" maxLength:"200" doc:"the person"`
-	Reason string `json:"reason" minLength:"1" maxLength:"200" doc:"why, for the record"`
+	By     string `json:"by" minLength:"1" maxLength:"200" doc:"the name of the operator who uses the code"`
+	Reason string `json:"reason" minLength:"1" maxLength:"200" doc:"recorded in the audit log"`
 }
 
 // BreakGlassSession is what a code gives.
 type BreakGlassSession struct {
-	Token    string    `json:"token" doc:"for the header Authorization: Bearer"`
+	Token    string    `json:"token" doc:"send it in the header Authorization: Bearer"`
 	Expires  time.Time `json:"expires"`
-	ReadOnly bool      `json:"read_only_session" doc:"this witness has no quorum: the token is good for reading, here alone"`
+	ReadOnly bool      `json:"read_only_session" doc:"this witness has no quorum, so the token allows only reads, and only on this witness"`
 }
 
 // WhoBody says who asks.
@@ -124,13 +124,13 @@ type SignInWays struct {
 	Token       bool   `json:"token"`
 	BreakGlass  bool   `json:"break_glass"`
 	Certificate bool   `json:"certificate"`
-	Provider    string `json:"provider,omitempty" doc:"host of the identity provider; a browser goes there by /v1/session/provider"`
+	Provider    string `json:"provider,omitempty" doc:"the host name of the identity provider; a browser signs in there through /v1/session/provider"`
 }
 
 // SignInOrder has a token, or a break-glass code with who uses it and why.
 type SignInOrder struct {
 	Token  string `json:"token,omitempty" maxLength:"16384"`
 	Code   string `json:"code,omitempty" maxLength:"200"`
-	By     string `json:"by,omitempty" maxLength:"200" doc:"the person"`
-	Reason string `json:"reason,omitempty" maxLength:"200" doc:"why, for the record"`
+	By     string `json:"by,omitempty" maxLength:"200" doc:"with a break-glass code: the name of the operator who uses it"`
+	Reason string `json:"reason,omitempty" maxLength:"200" doc:"with a break-glass code: the reason, which is recorded in the audit log"`
 }

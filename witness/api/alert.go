@@ -8,46 +8,46 @@ import (
 
 // Alert groups the conditions that have one cause.
 type Alert struct {
-	ID         uint64          `json:"id" doc:"index of the entry that raised it"`
-	Version    uint64          `json:"version" doc:"index of its last revision or acknowledgement"`
-	Root       string          `json:"root" doc:"subject of the condition that explains the others"`
-	Severity   string          `json:"severity" enum:"info,warning,critical" doc:"the highest that it has had"`
-	Rank       int             `json:"rank" doc:"of the worst that was wrong lately; a higher one is told"`
-	Flapping   bool            `json:"flapping,omitempty" doc:"it comes and goes, and stays open meanwhile"`
-	Worst      []Condition     `json:"conditions" doc:"the worst first; ten at most, as they were at the last revision"`
-	Subjects   []string        `json:"subjects,omitempty" doc:"of all conditions that have belonged to it; dropped at its end"`
-	Clusters   []string        `json:"clusters,omitempty" doc:"all that it is about"`
+	ID         uint64          `json:"id" doc:"the Raft log index at which the alert was raised"`
+	Version    uint64          `json:"version" doc:"the Raft log index of the alert's last update or acknowledgment"`
+	Root       string          `json:"root" doc:"the subject of the condition that is the root cause"`
+	Severity   string          `json:"severity" enum:"info,warning,critical" doc:"the highest severity that the alert has had"`
+	Rank       int             `json:"rank" doc:"ranks the worst recent condition; a condition with a higher rank causes a new notification"`
+	Flapping   bool            `json:"flapping,omitempty" doc:"the problem keeps appearing and disappearing, and the alert stays open meanwhile"`
+	Worst      []Condition     `json:"conditions" doc:"up to ten conditions as of the last update, most severe first"`
+	Subjects   []string        `json:"subjects,omitempty" doc:"the subjects of all conditions that have belonged to the alert; absent once it is resolved"`
+	Clusters   []string        `json:"clusters,omitempty" doc:"all affected clusters"`
 	Tiers      []string        `json:"tiers,omitempty"`
 	Since      time.Time       `json:"since,omitzero"`
 	Raised     time.Time       `json:"raised,omitzero"`
-	Ended      time.Time       `json:"ended,omitzero"`
-	Notice     int             `json:"notice" doc:"how often there was something to tell of it"`
-	Why        string          `json:"why" enum:"raised,worse,louder,flapping,reminder,resolved" doc:"what the last notice says"`
-	Stages     []AlertStage    `json:"stages" doc:"as what it was raised, and each time that it got worse or louder"`
+	Ended      time.Time       `json:"resolved,omitzero"`
+	Notice     int             `json:"notification" doc:"the number of the latest notification; it increases with each change that receivers are notified of"`
+	Why        string          `json:"notification_type" enum:"raised,worsened,escalated,flapping,reminder,resolved" doc:"the type of the latest notification"`
+	Stages     []AlertStage    `json:"stages" doc:"one entry for when the alert was raised, and one for each time it worsened or was escalated"`
 	Ack        *AlertAck       `json:"acknowledged,omitempty"`
 	Deliveries []AlertDelivery `json:"deliveries,omitempty"`
 }
 
 // Condition is a problem that the witnesses have detected.
 type Condition struct {
-	Kind         string    `json:"kind" doc:"its row in the table of conditions; witnessctl explain KIND says more"`
-	Subject      string    `json:"subject" doc:"topic/name; the same for as long as it lasts"`
+	Kind         string    `json:"kind" doc:"the kind of problem; witnessctl explain KIND shows its runbook"`
+	Subject      string    `json:"subject" doc:"identifies the problem as topic/name, and does not change while the problem lasts"`
 	Cluster      string    `json:"cluster,omitempty"`
 	Host         string    `json:"host,omitempty"`
 	Witness      string    `json:"witness,omitempty"`
-	DNS          string    `json:"dns,omitempty" doc:"a name that follows a pool, or stands in a zone of others"`
+	DNS          string    `json:"dns,omitempty" doc:"the affected DNS name of a pool or an external record"`
 	Site         string    `json:"site,omitempty"`
-	Tier         string    `json:"tier,omitempty" doc:"of its cluster"`
-	Affects      []string  `json:"affects,omitempty" doc:"the clusters that something bigger than one, such as a site, is about"`
-	AffectsTiers []string  `json:"affects_tiers,omitempty" doc:"and their tiers"`
-	Grave        bool      `json:"grave,omitempty" doc:"a service is down, or would be down after the next failure"`
+	Tier         string    `json:"tier,omitempty" doc:"the tier of the cluster"`
+	Affects      []string  `json:"affects,omitempty" doc:"the affected clusters, if the problem is wider than one cluster, such as a site failure"`
+	AffectsTiers []string  `json:"affects_tiers,omitempty" doc:"the tiers of the affected clusters"`
+	Grave        bool      `json:"severe,omitempty" doc:"a service is down, or would be down after the next failure"`
 	Text         string    `json:"text"`
-	Next         string    `json:"next,omitempty" doc:"what will happen if nobody does anything"`
-	Do           []Remedy  `json:"do,omitempty" doc:"what ends it, step by step; nothing if it goes on by itself"`
-	Causes       []string  `json:"causes,omitempty" doc:"subjects that would explain it, the nearest last; it is told with the first that is wrong too"`
-	Held         string    `json:"held,omitempty" doc:"why nobody is told now: a plan runs, or a window is open"`
+	Next         string    `json:"if_ignored,omitempty" doc:"what will happen if no operator acts"`
+	Do           []Remedy  `json:"next_steps,omitempty" doc:"the steps that fix the problem; absent if no action is needed"`
+	Causes       []string  `json:"causes,omitempty" doc:"subjects that could be the cause, the most direct one last; the condition joins the alert of the first one that also has a problem"`
+	Held         string    `json:"suppressed_by,omitempty" doc:"why notifications are suppressed, such as a running plan or a maintenance window"`
 	Severity     string    `json:"severity,omitempty" enum:"info,warning,critical"`
-	Alert        uint64    `json:"alert,omitempty" doc:"the open alert that it belongs to"`
+	Alert        uint64    `json:"alert,omitempty" doc:"the ID of the open alert that includes this condition"`
 	Since        time.Time `json:"since,omitzero"`
 }
 
@@ -58,26 +58,26 @@ type AlertStage struct {
 	Cluster  string    `json:"cluster,omitempty"`
 	Site     string    `json:"site,omitempty"`
 	Tier     string    `json:"tier,omitempty"`
-	Notice   int       `json:"notice" doc:"with which it began"`
+	Notice   int       `json:"notification" doc:"the number of the first notification of this stage"`
 	Time     time.Time `json:"time"`
 }
 
 // AlertAck is the acknowledgment of an alert.
 type AlertAck struct {
 	Who    Attribution `json:"who"`
-	Notice int         `json:"notice" doc:"the last that they could know of"`
+	Notice int         `json:"notification" doc:"the number of the latest notification when the alert was acknowledged"`
 	Time   time.Time   `json:"time"`
 }
 
 // AlertDelivery is the progress of notifying one receiver of an alert.
 type AlertDelivery struct {
 	Receiver string    `json:"receiver"`
-	Owed     int       `json:"owed" doc:"the last notice that is for it"`
-	Told     int       `json:"told,omitempty" doc:"the last that it has taken"`
-	From     int       `json:"from,omitempty" doc:"the first that it has taken"`
-	Via      string    `json:"via,omitempty" doc:"the witness that reached it last"`
-	First    time.Time `json:"first,omitzero"`
-	Last     time.Time `json:"last,omitzero"`
+	Owed     int       `json:"last_due" doc:"the number of the latest notification that this receiver should get"`
+	Told     int       `json:"last_delivered,omitempty" doc:"the number of the latest notification that this receiver has accepted"`
+	From     int       `json:"first_delivered,omitempty" doc:"the number of the first notification that this receiver has accepted"`
+	Via      string    `json:"via,omitempty" doc:"the witness that sent the latest delivered notification"`
+	First    time.Time `json:"first_delivered_at,omitzero"`
+	Last     time.Time `json:"last_delivered_at,omitzero"`
 }
 
 // CheckStatus combines the results of one health check from all witnesses.
@@ -85,34 +85,34 @@ type CheckStatus struct {
 	Name    string        `json:"name"`
 	Driver  string        `json:"driver"`
 	Cluster string        `json:"cluster,omitempty"`
-	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"failing: from most witnesses; path: from some, while another passes"`
-	Results []CheckResult `json:"results" doc:"of the witnesses that are heard from, and have tried lately"`
+	Verdict string        `json:"verdict" enum:"passing,expiring,path,failing,unknown" doc:"failing: the check fails from most witnesses. path: it fails from some witnesses and passes from another"`
+	Results []CheckResult `json:"results" doc:"the recent results of the reachable witnesses"`
 }
 
 // CheckResult is one witness's latest result of a health check.
 type CheckResult struct {
 	Witness  string    `json:"witness"`
 	OK       bool      `json:"ok"`
-	Text     string    `json:"text" doc:"what it found"`
-	Age      float64   `json:"age" doc:"seconds since the attempt began"`
-	Took     float64   `json:"took" doc:"seconds"`
-	Failing  float64   `json:"failing,omitempty" doc:"seconds since the first of the failures in a row"`
-	Expiring bool      `json:"expiring,omitempty" doc:"that is nearer than warn_days"`
-	Refused  bool      `json:"refused,omitempty" doc:"the service itself refuses the credentials, or was not prepared"`
+	Text     string    `json:"text" doc:"a description of the result"`
+	Age      float64   `json:"age" doc:"seconds since the attempt started"`
+	Took     float64   `json:"duration" doc:"seconds that the attempt took"`
+	Failing  float64   `json:"failing_for,omitempty" doc:"seconds since the first of the consecutive failures"`
+	Expiring bool      `json:"expiring,omitempty" doc:"the server's certificate expires within warn_days"`
+	Refused  bool      `json:"refused,omitempty" doc:"the service rejected the credentials, or is not set up for this check"`
 	Expires  time.Time `json:"expires,omitzero" doc:"when the server's certificate expires"`
 	BackedUp time.Time `json:"backed_up,omitzero" doc:"when the last backup was made"`
 }
 
 // LagHistory is the recent replication lag of the replicas of a cluster.
 type LagHistory struct {
-	Step   int64       `json:"step" doc:"seconds between two points; it grows from 2 to 32 in the first hour"`
+	Step   int64       `json:"step" doc:"seconds between two points; it grows from 2 to 32 during the first hour"`
 	Series []LagSeries `json:"series"`
 }
 
 // LagSeries is the recent replication lag of one replica.
 type LagSeries struct {
 	Member string     `json:"member"`
-	Points []LagPoint `json:"points" doc:"the oldest comes first"`
+	Points []LagPoint `json:"points" doc:"oldest first"`
 }
 
 // LagPoint is one sample of replication lag. The response gives the unit.

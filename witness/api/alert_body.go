@@ -5,7 +5,7 @@ type AlertsBody struct {
 	Meta
 	More
 	Alerts    []*Alert `json:"alerts"`
-	Receivers int      `json:"receivers" doc:"how many are declared; without one no alert is raised"`
+	Receivers int      `json:"receivers" doc:"the number of configured receivers; without a receiver, no alert is raised"`
 }
 
 // AlertBody is one alert.
@@ -16,14 +16,14 @@ type AlertBody struct {
 
 // AcknowledgeOrder says who sees to an alert.
 type AcknowledgeOrder struct {
-	By     string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason string `json:"reason,omitempty" doc:"a comment, for the record"`
+	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	Reason string `json:"reason,omitempty" doc:"a comment for the audit log"`
 }
 
 // ChecksBody is the checks that its reader may see.
 type ChecksBody struct {
 	Meta
-	Witnesses []string      `json:"witnesses" doc:"those whose results count; one that a check has none of is silent, or has not tried yet"`
+	Witnesses []string      `json:"witnesses" doc:"the witnesses whose results count; if a check has no result from one of them, that witness is unreachable or has not run the check yet"`
 	Checks    []CheckStatus `json:"checks"`
 }
 
@@ -35,19 +35,19 @@ type BackupReported struct {
 // ConditionsBody is all that is wrong now, as far as the reader may see it.
 type ConditionsBody struct {
 	Meta
-	Conditions []Condition `json:"conditions" doc:"the grave ones first, and advice last"`
+	Conditions []Condition `json:"conditions" doc:"severe problems first, recommendations last"`
 }
 
 // ReceiverTestBody says what has become of the test messages to a receiver.
 type ReceiverTestBody struct {
 	Meta
 	Receiver string        `json:"receiver"`
-	Messages []TestMessage `json:"messages" doc:"one for each witness"`
+	Messages []TestMessage `json:"messages" doc:"one result for each witness"`
 }
 
 // TestMessage is that of one witness.
 type TestMessage struct {
 	Witness string `json:"witness"`
-	Taken   bool   `json:"taken" doc:"by the receiver; whether a person got it, only they can say"`
-	Fault   string `json:"fault,omitempty"`
+	Taken   bool   `json:"accepted" doc:"the receiver accepted the message; this does not show that a person has received it"`
+	Fault   string `json:"error,omitempty"`
 }

@@ -6,60 +6,60 @@ import "time"
 type Explanation struct {
 	Meta
 	Cluster  string    `json:"cluster"`
-	Sentence string    `json:"sentence" doc:"the outcome in one sentence"`
-	Decisive string    `json:"decisive" doc:"the rule that settled it"`
+	Sentence string    `json:"summary" doc:"the result in one sentence"`
+	Decisive string    `json:"deciding_rule" doc:"the ID of the rule that determined the result"`
 	Findings []Finding `json:"findings" doc:"all rules that were evaluated"`
-	Plan     *Decision `json:"plan,omitempty" doc:"what the leader decides from here"`
-	Missing  []string  `json:"missing,omitempty" doc:"members that could not take over, each with the reason"`
-	Do       []Remedy  `json:"do,omitempty" doc:"what a person has to do; nothing if it goes on by itself"`
+	Plan     *Decision `json:"plan,omitempty" doc:"the decision that the Raft leader makes in this state"`
+	Missing  []string  `json:"ineligible,omitempty" doc:"the members that cannot be promoted, each with the reason"`
+	Do       []Remedy  `json:"next_steps,omitempty" doc:"what an operator has to do; absent if no action is needed"`
 }
 
 // History is what happened to a cluster.
 type History struct {
 	Meta
 	Cluster string   `json:"cluster"`
-	Runs    []*Run   `json:"runs" doc:"newest last; docs/durations.md has the meaning of each phase"`
-	Removed *Removed `json:"removed,omitempty" doc:"it is declared no more"`
+	Runs    []*Run   `json:"runs" doc:"failovers and switchovers, newest last"`
+	Removed *Removed `json:"removed,omitempty" doc:"present if the cluster was removed from the configuration"`
 }
 
 // Removed says how a cluster was taken away whose history is kept.
 type Removed struct {
 	By    string    `json:"by,omitempty"`
 	Time  time.Time `json:"time,omitzero"`
-	Epoch uint64    `json:"epoch" doc:"the last one; a later declaration goes on from it"`
+	Epoch uint64    `json:"epoch" doc:"the last epoch; if the cluster is configured again, it continues from this epoch"`
 }
 
 // QnetdInfo is what a witness knows of its own qnetd port.
 type QnetdInfo struct {
-	Address      string  `json:"address" doc:"on which this witness listens; empty = it does not serve corosync"`
+	Address      string  `json:"address" doc:"the address on which this witness listens; empty if its qnetd port is disabled"`
 	TLS          string  `json:"tls" enum:"off,on,required"`
 	CertRequired bool    `json:"client_certificate_required"`
-	Clients      int     `json:"clients" doc:"connected to this witness"`
-	Contact      float64 `json:"contact_limit" doc:"seconds without the leader after which it ends its sessions"`
+	Clients      int     `json:"clients" doc:"the number of clients connected to this witness"`
+	Contact      float64 `json:"contact_limit" doc:"seconds without contact with the Raft leader after which this witness closes its sessions"`
 }
 
 // QnetdBody is the quorum device as corosync-qnetd-tool shows it, and more.
 type QnetdBody struct {
 	Meta
 	Info     QnetdInfo      `json:"info"`
-	Clients  int            `json:"clients" doc:"connected to all witnesses"`
-	Active   int            `json:"active_clusters" doc:"clusters with a connected client"`
-	MaxSize  int            `json:"max_size" doc:"bytes of a message, either way"`
+	Clients  int            `json:"clients" doc:"the number of clients connected to all witnesses"`
+	Active   int            `json:"active_clusters" doc:"the number of clusters that have a connected client"`
+	MaxSize  int            `json:"max_size" doc:"the maximum size of a sent or received message, in bytes"`
 	Clusters []QnetdCluster `json:"clusters"`
 }
 
 // QnetdCluster is one corosync cluster.
 type QnetdCluster struct {
-	Cluster    string      `json:"cluster" doc:"as declared here"`
-	Name       string      `json:"name" doc:"cluster_name of corosync"`
+	Cluster    string      `json:"cluster" doc:"the name of the cluster in Quorate"`
+	Name       string      `json:"name" doc:"the cluster_name in corosync.conf"`
 	Algorithm  string      `json:"algorithm"`
-	KeepActive bool        `json:"keep_active_partition" doc:"all clients ask for it"`
+	KeepActive bool        `json:"keep_active_partition" doc:"all clients have enabled keep_active_partition_tie_breaker"`
 	TieBreaker string      `json:"tie_breaker"`
 	Phase      string      `json:"phase" enum:"idle,waiting,nack,ack"`
-	Run        uint64      `json:"run,omitempty" doc:"log index that began the present run"`
+	Run        uint64      `json:"run,omitempty" doc:"the Raft log index at which the current voting round started"`
 	Epoch      uint64      `json:"epoch"`
-	Holder     string      `json:"holder,omitempty" doc:"nodes of the partition that has the vote"`
-	NotVoting  string      `json:"not_voting,omitempty" doc:"why the device gives no full vote"`
+	Holder     string      `json:"partition,omitempty" doc:"the nodes of the partition that has the vote"`
+	NotVoting  string      `json:"not_voting,omitempty" doc:"why the quorum device does not give its full vote"`
 	Text       string      `json:"text" doc:"the decision in one sentence"`
 	Nodes      []QnetdNode `json:"nodes"`
 }
@@ -79,13 +79,13 @@ type QnetdNode struct {
 	Regular       string   `json:"heuristics_regular"`
 	TLS           bool     `json:"tls"`
 	Verified      bool     `json:"certificate_verified"`
-	Vote          string   `json:"vote" doc:"last vote of any message"`
-	LastVote      string   `json:"last_vote" doc:"last ACK or NACK"`
-	Owner         string   `json:"owner" doc:"witness that has the connection"`
-	Age           float64  `json:"age" doc:"seconds of cluster time since it connected"`
-	Quorate       bool     `json:"quorate" doc:"what it says of itself"`
-	Silent        float64  `json:"silent_limit" doc:"seconds of silence after which its witness ends the session"`
-	OwnerSilent   float64  `json:"owner_limit" doc:"seconds of silence of its witness after which the leader ends it"`
+	Vote          string   `json:"vote" doc:"the last vote of any kind that was sent to the node"`
+	LastVote      string   `json:"last_vote" doc:"the last ACK or NACK that was sent to the node"`
+	Owner         string   `json:"witness" doc:"the witness to which the node is connected"`
+	Age           float64  `json:"age" doc:"seconds since the node connected, by the clock of the Raft log"`
+	Quorate       bool     `json:"quorate" doc:"whether the node reports that it has quorum"`
+	Silent        float64  `json:"node_timeout" doc:"seconds without a message from the node after which its witness closes the session"`
+	OwnerSilent   float64  `json:"witness_timeout" doc:"seconds without contact with the node's witness after which the Raft leader closes the session"`
 }
 
 // LeaseAnswer is what a member of a lease is told.
@@ -115,20 +115,20 @@ type MaintenanceResponse struct {
 // RequestView is a request in a list.
 type RequestView struct {
 	*Request
-	Effect Effect `json:"effect" enum:"none,pending,begun,done,unknown" doc:"as in the answer to an order"`
+	Effect Effect `json:"effect" enum:"none,pending,started,done,unknown" doc:"what the request has changed so far; see effect in the response to POST /v1/fences"`
 }
 
 // RequestsBody has the requests that are kept.
 type RequestsBody struct {
 	Meta
 	More
-	Requests []RequestView `json:"requests" doc:"newest first; 100 without a limit"`
+	Requests []RequestView `json:"requests" doc:"newest first; the default limit is 100"`
 }
 
 // HolderLease is the lease by which the holder lives.
 type HolderLease struct {
-	TTL  int64    `json:"ttl" doc:"seconds"`
-	Left *float64 `json:"left,omitempty" doc:"seconds until it ends without a renewal; 0 if it is dead. Only the leader knows that of a living one"`
+	TTL  int64    `json:"ttl" doc:"the time to live of the lease, in seconds"`
+	Left *float64 `json:"seconds_left,omitempty" doc:"seconds until the lease expires unless it is renewed; 0 if it has expired or was revoked. Only the Raft leader reports it for a valid lease"`
 }
 
 // PathView is one way to power a host off.
@@ -137,8 +137,8 @@ type PathView struct {
 	Device string `json:"device"`
 	Driver string `json:"driver"`
 	Level  int    `json:"level,omitempty"`
-	Proven bool   `json:"proven" doc:"its reading has followed the host, so it is surely its own"`
-	Word   string `json:"word" enum:"proven,unproven,wrong,unreachable,passive,none" doc:"passive: a person or a watchdog, which no witness can switch; none: the host has no device"`
+	Proven bool   `json:"tested" doc:"the device has reported off when the host stopped, so it is known to control this host"`
+	Word   string `json:"status" enum:"tested,untested,wrong,unreachable,passive,none" doc:"passive: a manual procedure or a watchdog, which no witness can switch. wrong: the device reported off while the host was running. none: the host has no fence device"`
 	Text   string `json:"text"`
 }
 
@@ -146,34 +146,34 @@ type PathView struct {
 type NameView struct {
 	Name   string   `json:"name"`
 	Type   string   `json:"type"`
-	TTL    int      `json:"ttl" doc:"seconds; 0 without values"`
+	TTL    int      `json:"ttl" doc:"in seconds; 0 if there are no values"`
 	Values []string `json:"values"`
-	Text   string   `json:"text,omitempty" doc:"why it is not the usual answer"`
+	Text   string   `json:"text,omitempty" doc:"why the response differs from the normal one"`
 }
 
 // LagBody is how far the standbys of a cluster were behind, as this witness has seen it.
 type LagBody struct {
 	Meta
-	Unit string `json:"unit" doc:"bytes of WAL; or positions, whatever the members of a lease count"`
+	Unit string `json:"unit" doc:"bytes of WAL, or positions in the unit that the members of a lease cluster report"`
 	LagHistory
 }
 
 // SwitchoverOrder asks for the holder of a cluster to change in good order.
 type SwitchoverOrder struct {
-	To       string   `json:"to,omitempty" maxLength:"63" doc:"the member that shall take over; without it, the one with the least lag"`
-	By       string   `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason   string   `json:"reason" doc:"why, for the record"`
-	Key      string   `json:"key,omitempty" maxLength:"500" doc:"as the header Idempotency-Key, but shared by all who give orders for the cluster, and kept only with the latest 500 requests"`
-	Override []string `json:"override,omitempty" doc:"ids of the rules to override; each must be named"`
-	Wait     string   `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 60s; at most 5m"`
-	Timeout  string   `json:"timeout,omitempty" doc:"give the order up if it is not begun this long after it came; 30s without it, at most 24h"`
+	To       string   `json:"to,omitempty" maxLength:"63" doc:"the member to promote; by default, the replica with the least lag"`
+	By       string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	Reason   string   `json:"reason" doc:"recorded in the audit log"`
+	Key      string   `json:"key,omitempty" maxLength:"500" doc:"an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the latest 500 requests"`
+	Override []string `json:"override,omitempty" doc:"the IDs of the rules to override"`
+	Wait     string   `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 60s; the maximum is 5m"`
+	Timeout  string   `json:"timeout,omitempty" doc:"cancel the request if it has not started within this time; the default is 30s and the maximum is 24h"`
 }
 
 // ApprovalOrder is the word of a second person.
 type ApprovalOrder struct {
-	By     string `json:"by,omitempty" doc:"the person who agrees, or does not; another one than who asked; a principal stands by its own name"`
-	Reason string `json:"reason" doc:"why, for the record"`
-	Wait   string `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 90s; at most 5m"`
+	By     string `json:"by,omitempty" doc:"the user who approves or denies, who must not be the author of the request; an authenticated principal is recorded under its own name"`
+	Reason string `json:"reason" doc:"recorded in the audit log"`
+	Wait   string `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 90s; the maximum is 5m"`
 }
 
 // RunList has the latest runs of all clusters that its reader may see.
@@ -190,9 +190,9 @@ type RunRow struct {
 	Time    time.Time `json:"time" doc:"the time of its first phase"`
 	From    string    `json:"from,omitempty"`
 	To      string    `json:"to,omitempty"`
-	Outcome string    `json:"outcome" doc:"running, held, completed or failed"`
-	Seconds float64   `json:"seconds" doc:"from the first phase to the last"`
-	Outage  float64   `json:"outage_seconds,omitempty" doc:"how long clients could not write; absent if no witness could see that"`
+	Outcome string    `json:"outcome" doc:"running, blocked, completed or failed"`
+	Seconds float64   `json:"seconds" doc:"the time from the first phase to the last"`
+	Outage  float64   `json:"outage_seconds,omitempty" doc:"how long clients could not write; absent if no witness observed the outage"`
 }
 
 // The roles of a member.
@@ -207,15 +207,15 @@ type MemberView struct {
 	Name     string   `json:"name"`
 	Host     string   `json:"host,omitempty"`
 	Role     string   `json:"role" enum:"primary,replica,absent"`
-	State    string   `json:"state,omitempty" doc:"as Patroni says"`
-	Lag      *int64   `json:"lag,omitempty" doc:"bytes of WAL that it is behind at least, by what the members report; nothing when unknown"`
-	Position Position `json:"position,omitempty" doc:"of a member of a lease, as it said last; its lag is in the same unit"`
+	State    string   `json:"state,omitempty" doc:"the state that Patroni reports"`
+	Lag      *int64   `json:"lag,omitempty" doc:"the minimum replication lag in bytes of WAL, based on the members' reports; absent if unknown"`
+	Position Position `json:"position,omitempty" doc:"for a lease cluster: the last replication position that the member reported; lag uses the same unit"`
 	Timeline int64    `json:"timeline,omitempty"`
-	Version  string   `json:"version,omitempty" doc:"of Patroni"`
-	Fenced   bool     `json:"fenced,omitempty" doc:"its host is proven or confirmed off"`
-	Ready    bool     `json:"ready" doc:"it serves, or could take over"`
-	Unfit    string   `json:"unfit,omitempty" doc:"why it could not take over"`
+	Version  string   `json:"version,omitempty" doc:"the Patroni version"`
+	Fenced   bool     `json:"fenced,omitempty" doc:"the member's host is confirmed off"`
+	Ready    bool     `json:"ready" doc:"the member is a working primary, or a replica that can be promoted"`
+	Unfit    string   `json:"ineligible_reason,omitempty" doc:"why the member cannot be promoted"`
 
-	Warnings    []string `json:"warnings,omitempty" doc:"of a member of a lease cluster: questionable settings and conditions that do not block a failover"`
+	Warnings    []string `json:"warnings,omitempty" doc:"for a lease cluster: questionable settings and conditions that do not block a failover"`
 	Maintenance bool     `json:"maintenance,omitempty" doc:"the member's agent has confirmed maintenance mode"`
 }

@@ -8,9 +8,9 @@ const OutcomeTime = 30 * time.Second
 // SecretsBody tells how the secrets of devices are kept.
 type SecretsBody struct {
 	Meta
-	Version   uint64   `json:"version" doc:"of the newest data key; 0 = there is none"`
-	Witnesses []string `json:"witnesses" doc:"those that can open it"`
-	Sealed    int      `json:"sealed" doc:"secrets that are sealed with the newest data key"`
-	Old       int      `json:"old" doc:"secrets that are sealed with an older one"`
-	Clear     int      `json:"clear" doc:"secrets in clear: none, but for moments after an upgrade"`
+	Version   uint64   `json:"version" doc:"the version of the newest data key; 0 if there is none"`
+	Witnesses []string `json:"witnesses" doc:"the witnesses that can decrypt the newest data key"`
+	Sealed    int      `json:"encrypted" doc:"the number of secrets that are encrypted with the newest data key"`
+	Old       int      `json:"encrypted_with_old_key" doc:"the number of secrets that are encrypted with an older data key"`
+	Clear     int      `json:"unencrypted" doc:"the number of unencrypted secrets; it is 0 except briefly after an upgrade"`
 }

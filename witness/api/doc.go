@@ -1,5 +1,5 @@
 // Package api defines request and response types of the HTTP API. It depends on no server package,
-// and other modules may import it. Package client sends the requests, and docs/http-api.md
+// and other modules may import it. Package client sends the requests, and docs/reference/http-api.md
 // describes them.
 //
 // Bodies that contain the configuration schema or a model that the server computes are in package

@@ -12,19 +12,19 @@ type Code string
 
 // The error codes.
 const (
-	CodeInvalid   Code = "invalid"         // The request is invalid, and nothing has changed.
-	CodeNotFound  Code = "not-found"       // The request names something that does not exist.
-	CodeConflict  Code = "conflict"        // The state has changed. Read it again.
-	CodeRefused   Code = "refused"         // A rule forbids the request.
-	CodeForbidden Code = "forbidden"       // The caller lacks a permission.
-	CodeUnknown   Code = "unauthenticated" // The caller has no valid credentials.
-	CodeGuarded   Code = "guarded"         // The leader key belongs to a primary that is not fenced yet.
-	CodeNoQuorum  Code = "no-quorum"       // This witness cannot reach a leader.
-	CodeUnproven  Code = "unproven"        // Fencing was not confirmed. Treat the host as running.
-	CodeInDoubt   Code = "in-doubt"        // A request without an idempotency key may have been accepted.
-	CodeKV        Code = "kv"              // The key-value store returned an etcd error.
-	CodeExhausted Code = "exhausted"       // A quota or rate limit is reached.
-	CodeInternal  Code = "internal"        // The witness has a bug.
+	CodeInvalid   Code = "invalid"              // The request is invalid, and nothing has changed.
+	CodeNotFound  Code = "not-found"            // The request names something that does not exist.
+	CodeConflict  Code = "conflict"             // The state has changed. Read it again.
+	CodeRefused   Code = "refused"              // A rule forbids the request.
+	CodeForbidden Code = "forbidden"            // The caller lacks a permission.
+	CodeUnknown   Code = "unauthenticated"      // The caller has no valid credentials.
+	CodeGuarded   Code = "leader-key-protected" // The leader key belongs to a primary that is not fenced yet.
+	CodeNoQuorum  Code = "no-quorum"            // This witness cannot reach a leader.
+	CodeUnproven  Code = "unconfirmed"          // Fencing was not confirmed. Treat the host as running.
+	CodeInDoubt   Code = "in-doubt"             // A request without an idempotency key may have been accepted.
+	CodeKV        Code = "kv"                   // The key-value store returned an etcd error.
+	CodeExhausted Code = "exhausted"            // A quota or rate limit is reached.
+	CodeInternal  Code = "internal"             // The witness has a bug.
 )
 
 // Error is the body of a response whose status is not 2xx, without the generic fields of RFC 9457.
@@ -36,7 +36,7 @@ type Error struct {
 	Message string       `json:"message"`
 	Explain string       `json:"explain,omitempty"` // A command that shows the full reason.
 	Request uint64       `json:"request,omitempty"` // The ID of the request that failed.
-	Faults  ConfigErrors `json:"faults,omitempty"`
+	Faults  ConfigErrors `json:"errors,omitempty"`
 	Losses  []Loss       `json:"losses,omitempty"`
 	Key     string       `json:"key,omitempty"` // The idempotency key of a request whose effect is unknown.
 }
@@ -54,21 +54,21 @@ func (e *Error) Error() string {
 
 // Loss is something that a new configuration would take from a running service.
 type Loss struct {
-	Kind string `json:"kind"` // One of cluster, zone, pool and external_record.
-	Name string `json:"name"` // The operator confirms the loss with this name.
-	What string `json:"what"` // One of vote, protection and names.
-	Now  string `json:"now"`  // What is running now.
-	Text string `json:"text"` // What would happen to it.
+	Kind string `json:"kind"`          // One of cluster, zone, pool and external_record.
+	Name string `json:"name"`          // The operator confirms the loss with this name.
+	What string `json:"what"`          // One of vote, protection and names.
+	Now  string `json:"current_state"` // What is running now.
+	Text string `json:"text"`          // What would happen to it.
 }
 
 // ConfigError is one validation error in a configuration.
 type ConfigError struct {
-	File string `json:"file" doc:"name of the file as the caller gave it"`
-	Line int    `json:"line" doc:"line in the file, from 1; 0 when it concerns the whole file"`
-	Path string `json:"path,omitempty" doc:"place in the document, such as clusters[0].members[1].host"`
-	Msg  string `json:"msg" doc:"what is wrong"`
+	File string `json:"file" doc:"the file name that the caller gave"`
+	Line int    `json:"line" doc:"the line number, starting at 1; 0 if the error concerns the whole file"`
+	Path string `json:"path,omitempty" doc:"the location in the document, such as clusters[0].members[1].host"`
+	Msg  string `json:"message" doc:"a description of the error"`
 
-	Missing string `json:"missing,omitempty" doc:"what is named and not declared, such as: site north"`
+	Missing string `json:"missing,omitempty" doc:"an object that is referenced but not configured, such as: site north"`
 }
 
 // String returns "file:line: message".

@@ -40,9 +40,9 @@ type Attribution struct {
 	Principal string `json:"principal,omitempty" doc:"the authenticated identity"`
 	By        string `json:"by,omitempty" doc:"the name that the client gave"`
 	Reason    string `json:"reason,omitempty"`
-	Ticket    string `json:"ticket,omitempty" doc:"number of the change or incident elsewhere"`
-	RequestID string `json:"request_id,omitempty" doc:"X-Request-Id, if its sender gave one"`
-	Trace     string `json:"traceparent,omitempty" doc:"W3C trace context, if its sender gave one"`
+	Ticket    string `json:"ticket,omitempty" doc:"the ID of the change or incident in your ticket system"`
+	RequestID string `json:"request_id,omitempty" doc:"the X-Request-Id header, if the client sent one"`
+	Trace     string `json:"traceparent,omitempty" doc:"the W3C trace context, if the client sent one"`
 	Accounts  string `json:"accounts,omitempty" doc:"the identity provider accounts that could have used the credential"`
 }
 

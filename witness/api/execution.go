@@ -12,26 +12,26 @@ type Execution struct {
 	Hash          string           `json:"hash"`
 	Mode          string           `json:"mode"`
 	Drill         string           `json:"drill,omitempty"`
-	BackOf        uint64           `json:"back_of,omitempty"`
+	BackOf        uint64           `json:"failback_of,omitempty"`
 	To            string           `json:"to,omitempty"`
 	Key           string           `json:"key,omitempty"`
 	Who           Attribution      `json:"who"`
-	For           string           `json:"for,omitempty"`
+	For           string           `json:"on_behalf_of,omitempty"`
 	Override      []string         `json:"override,omitempty"`
 	Config        uint64           `json:"config"`
-	Aims          []ClusterTarget  `json:"aims"`
-	Gates         []Finding        `json:"gates,omitempty"`
+	Aims          []ClusterTarget  `json:"targets"`
+	Gates         []Finding        `json:"preconditions,omitempty"`
 	Steps         []*ExecutionStep `json:"steps"`
 	State         string           `json:"state"`
 	Ending        string           `json:"ending,omitempty"`
-	Why           string           `json:"why,omitempty" doc:"why the execution did not complete"`
-	WayOut        string           `json:"way_out,omitempty" doc:"what an operator should do next"`
+	Why           string           `json:"reason,omitempty" doc:"why the execution did not complete"`
+	WayOut        string           `json:"next_step,omitempty" doc:"what an operator should do next"`
 	Verdict       string           `json:"verdict,omitempty" doc:"the result of a drill that has ended"`
 	VerdictReason string           `json:"verdict_reason,omitempty" doc:"why the drill did not pass"`
-	Aftercare     bool             `json:"aftercare,omitempty" doc:"the remaining steps do not affect clients"`
+	Aftercare     bool             `json:"finalizing,omitempty" doc:"only steps that do not affect clients remain"`
 	Paused        *Pause           `json:"paused,omitempty"`
 	Pauses        []Pause          `json:"pauses,omitempty"`
-	Began         time.Time        `json:"began,omitzero"`
+	Began         time.Time        `json:"started,omitzero"`
 	Ended         time.Time        `json:"ended,omitzero"`
 	Deadline      time.Time        `json:"deadline,omitzero" doc:"when the execution is aborted"`
 	FirstEvent    uint64           `json:"first_event"`
@@ -50,7 +50,7 @@ type ClusterTarget struct {
 	Epoch   uint64    `json:"epoch"`
 }
 
-// ExecutionStep is one step of an execution. docs/plans.md explains the settings.
+// ExecutionStep is one step of an execution. docs/guides/recovery-plans.md explains the settings.
 type ExecutionStep struct {
 	ID          string         `json:"id"`
 	Kind        string         `json:"kind"`
@@ -67,16 +67,16 @@ type ExecutionStep struct {
 	Action      string         `json:"action,omitempty"`
 	Command     string         `json:"command,omitempty"`
 	Checks      []string       `json:"checks,omitempty"`
-	For         Duration       `json:"for,omitempty"`
+	For         Duration       `json:"duration,omitempty"`
 	Until       string         `json:"until,omitempty"`
-	Text        string         `json:"text,omitempty"`
+	Text        string         `json:"message,omitempty"`
 	Approvers   []string       `json:"approvers,omitempty"`
-	Count       int            `json:"count,omitempty"`
-	NextAfter   Duration       `json:"next_after,omitempty"`
+	Count       int            `json:"required_approvals,omitempty"`
+	NextAfter   Duration       `json:"escalate_after,omitempty"`
 	Undoes      string         `json:"undoes,omitempty"`
 	State       string         `json:"state"`
-	Begun       bool           `json:"begun,omitempty"`
-	Began       time.Time      `json:"began,omitzero"`
+	Begun       bool           `json:"dispatched,omitempty"`
+	Began       time.Time      `json:"started,omitzero"`
 	Ended       time.Time      `json:"ended,omitzero"`
 	Epoch       uint64         `json:"epoch,omitempty"`
 	From        string         `json:"from,omitempty"`
@@ -84,16 +84,16 @@ type ExecutionStep struct {
 	Agent       string         `json:"agent,omitempty"`
 	Off         string         `json:"off,omitempty"`
 	Request     uint64         `json:"request,omitempty"`
-	Gates       []Finding      `json:"gates,omitempty"`
+	Gates       []Finding      `json:"preconditions,omitempty"`
 	Approvals   []StepApproval `json:"approvals,omitempty"`
-	Asked       int            `json:"asked,omitempty"`
+	Asked       int            `json:"approvers_notified,omitempty"`
 	Outcome     StepOutcome    `json:"outcome,omitzero"`
 }
 
 // StepApproval is one user's decision at an approval step.
 type StepApproval struct {
 	Who  Attribution `json:"who"`
-	For  string      `json:"for,omitempty"`
+	For  string      `json:"on_behalf_of,omitempty"`
 	Deny bool        `json:"deny,omitempty"`
 	Hash string      `json:"hash"`
 	Time time.Time   `json:"time"`
@@ -105,7 +105,7 @@ type Pause struct {
 	Reason    string    `json:"reason"`
 	Index     uint64    `json:"index"`
 	ResumedBy string    `json:"resumed_by,omitempty"`
-	Began     time.Time `json:"began,omitzero"`
+	Began     time.Time `json:"started,omitzero"`
 	Until     time.Time `json:"until,omitzero" doc:"when the execution is aborted unless it is resumed"`
 	Ended     time.Time `json:"ended,omitzero"`
 }

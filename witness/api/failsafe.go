@@ -3,23 +3,23 @@ package api
 // FailsafeReport is what a member reports about failsafe mode. It is empty for a client that does
 // not take part.
 type FailsafeReport struct {
-	Port uint16 `json:"port,omitempty" doc:"the UDP port on which the member's agent accepts failsafe requests. Absent if it does not take part"`
+	Port uint16 `json:"port,omitempty" doc:"the UDP port on which the member's agent accepts failsafe requests. Absent if the member does not use failsafe mode"`
 
-	Generation uint64 `json:"generation,omitempty" doc:"of the primary: the generation of the last answer that it has received"`
-	Reached    bool   `json:"reached,omitempty" doc:"of the primary: every standby has recently answered a failsafe request"`
-	Error      string `json:"error,omitempty" maxLength:"500" doc:"of the primary: which standby does not answer"`
-	Active     bool   `json:"active,omitempty" doc:"of the primary: its renewal is overdue, and it is running on the promises of the standbys"`
+	Generation uint64 `json:"generation,omitempty" doc:"for the primary: the generation in the last response that it received"`
+	Reached    bool   `json:"reached,omitempty" doc:"for the primary: every standby has recently responded to a failsafe request"`
+	Error      string `json:"error,omitempty" maxLength:"500" doc:"for the primary: which standby does not respond"`
+	Active     bool   `json:"active,omitempty" doc:"for the primary: its lease renewal is overdue, and it keeps running because the standbys have promised not to take over"`
 
-	Stopped   uint64   `json:"stopped,omitempty" doc:"of a standby: the generation in which it was told to stop giving promises, and has done so"`
-	Remaining Duration `json:"remaining,omitempty" minimum:"0" maximum:"86400" doc:"seconds until the last promise of a standby that has stopped expires, including the primary's self-fencing time"`
+	Stopped   uint64   `json:"stopped,omitempty" doc:"for a standby: the generation in which it stopped promising not to take over, as the witnesses instructed"`
+	Remaining Duration `json:"remaining,omitempty" minimum:"0" maximum:"86400" doc:"for a standby that has stopped promising: seconds until its last promise expires, including the primary's self-fencing time"`
 }
 
 // FailsafeAnswer tells a member how to take part in failsafe mode. Each answer replaces the one before.
 type FailsafeAnswer struct {
 	Generation uint64         `json:"generation" doc:"changes with the epoch and with the members of the cluster"`
-	Peers      []FailsafePeer `json:"peers,omitempty" doc:"for the primary: it may continue only while all of them give a promise"`
-	Key        string         `json:"key,omitempty" doc:"for a standby: the secret that authenticates the primary's requests. Without it, give no promise"`
-	Stop       bool           `json:"stop,omitempty" doc:"for a standby: the primary's lease has expired. Give no more promises, and report that"`
+	Peers      []FailsafePeer `json:"peers,omitempty" doc:"for the primary: it may keep running without the witnesses only while all of these standbys promise not to take over"`
+	Key        string         `json:"key,omitempty" doc:"for a standby: the secret that authenticates the primary's failsafe requests. If it is absent, do not promise anything"`
+	Stop       bool           `json:"stop,omitempty" doc:"for a standby: the primary's lease has expired. Stop promising not to take over, and report that in stopped"`
 
 	Standby string `json:"-"` // The member for which the witness derives Key. It is not sent.
 }

@@ -6,14 +6,14 @@ import "time"
 type FenceRequest struct {
 	Op        string   `json:"op" enum:"off,on,reboot"`
 	Host      string   `json:"host" maxLength:"63"`
-	By        string   `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name, and a program may add for whom it works"`
-	Reason    string   `json:"reason" doc:"why, for the record"`
-	Requester string   `json:"requester,omitempty" maxLength:"200" doc:"host, address or member on whose behalf a program asks; refused if it does not hold the vote of its cluster"`
-	Key       string   `json:"key,omitempty" maxLength:"500" doc:"as the header Idempotency-Key, but shared by all who give orders for the cluster, and kept only with the latest 500 requests"`
-	Override  []string `json:"override,omitempty" maxItems:"20" doc:"ids of the rules to override; each must be named"`
-	Wait      string   `json:"wait,omitempty" doc:"answer when it is over, or after this time, such as 90s; at most 5m"`
-	Timeout   string   `json:"timeout,omitempty" doc:"give the order up if it is not begun this long after it came; 30s without it, at most 24h"`
-	DryRun    bool     `json:"dry_run,omitempty" doc:"say what would happen, rule by rule, and change nothing"`
+	By        string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name, and a service account can name the user for whom it acts"`
+	Reason    string   `json:"reason" doc:"recorded in the audit log"`
+	Requester string   `json:"requester,omitempty" maxLength:"200" doc:"the host, address or member on whose behalf a service account sends the request; the request is refused if that node is not in the partition that has the vote"`
+	Key       string   `json:"key,omitempty" maxLength:"500" doc:"an idempotency key like the Idempotency-Key header, but shared by all clients of the cluster and stored only for the latest 500 requests"`
+	Override  []string `json:"override,omitempty" maxItems:"20" doc:"the IDs of the rules to override"`
+	Wait      string   `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 90s; the maximum is 5m"`
+	Timeout   string   `json:"timeout,omitempty" doc:"cancel the request if it has not started within this time; the default is 30s and the maximum is 24h"`
+	DryRun    bool     `json:"dry_run,omitempty" doc:"show the result of each rule without changing anything"`
 }
 
 // The values of FenceRequest.Op.
@@ -55,12 +55,12 @@ type Grade string
 
 // The grades that a host can have.
 const (
-	GradeObserved Grade = "observed-off"        // A device reported the power state as off.
-	GradeFeeds    Grade = "feeds-off"           // Every power outlet of the host was reported as off.
-	GradeSync     Grade = "sync-replication"    // The old primary cannot commit without its synchronous standby.
-	GradeUnknown  Grade = "unknown"             // There is no evidence.
-	GradeSelf     Grade = "self-fenced"         // An armed watchdog has had time to reset the host.
-	GradePerson   Grade = "confirmed-by-person" // An operator confirmed that the host is off.
+	GradeObserved Grade = "observed-off"          // A device reported the power state as off.
+	GradeFeeds    Grade = "feeds-off"             // Every power outlet of the host was reported as off.
+	GradeSync     Grade = "sync-replication"      // The old primary cannot commit without its synchronous standby.
+	GradeUnknown  Grade = "unknown"               // There is no evidence.
+	GradeSelf     Grade = "self-fenced"           // An armed watchdog has had time to reset the host.
+	GradePerson   Grade = "confirmed-by-operator" // An operator confirmed that the host is off.
 )
 
 // IsPowerOff reports whether a fence device confirmed the power-off.
@@ -85,15 +85,15 @@ type Effect string
 const (
 	EffectNone    Effect = "none"    // nothing was done, and nothing will be
 	EffectPending Effect = "pending" // nothing was done yet; it may be begun until its deadline, and can be taken back
-	EffectBegun   Effect = "begun"   // a device was told; the outcome follows
+	EffectBegun   Effect = "started" // a device was told; the outcome follows
 	EffectDone    Effect = "done"
 	EffectUnknown Effect = "unknown" // something may have been done, and there is no proof of all of it
 )
 
 // Fate is what an order has done, and may still do.
 type Fate struct {
-	Effect   Effect    `json:"effect,omitempty" enum:"none,pending,begun,done,unknown" doc:"none: nothing was done, and nothing will be; pending: no device was told yet, and it can be taken back; begun: the outcome follows; unknown: something may have been done, or may be until the deadline. Absent: the order was not looked at"`
-	Deadline time.Time `json:"deadline,omitzero" doc:"it is not begun after this time; absent if it cannot be begun any more"`
+	Effect   Effect    `json:"effect,omitempty" enum:"none,pending,started,done,unknown" doc:"none: nothing was changed, and nothing will be. pending: no command was sent to a device yet, and the request can be canceled. started: the result is not known yet. done: the request succeeded. unknown: something may have changed, or may still change until the deadline. Absent if the request was not evaluated"`
+	Deadline time.Time `json:"deadline,omitzero" doc:"the request will not start after this time; absent if it can no longer start"`
 }
 
 // DeviceView is a fence device of a host, without its settings.

@@ -10,13 +10,13 @@ type FenceRecord struct {
 type FenceHistoryBody struct {
 	Meta
 	More
-	Records []FenceRecord `json:"records" doc:"newest first; 100 without a limit"`
+	Records []FenceRecord `json:"records" doc:"newest first; the default limit is 100"`
 }
 
 // FenceTest is what one witness found out about the fence devices of a host.
 type FenceTest struct {
 	Host    string       `json:"host"`
-	State   string       `json:"state" doc:"power state of the host, as far as its devices agree"`
+	State   string       `json:"state" doc:"the power state of the host, if its fence devices agree"`
 	Devices []DeviceTest `json:"devices"`
 }
 
@@ -24,12 +24,12 @@ type FenceTest struct {
 type DeviceTest struct {
 	Device   string   `json:"device"`
 	Level    int      `json:"level"`
-	Ready    bool     `json:"ready" doc:"whether a power-off by it is expected to work"`
+	Ready    bool     `json:"ready" doc:"whether a power-off through this device is expected to work"`
 	State    string   `json:"state"`
-	Found    string   `json:"found,omitempty" doc:"what answered: its model, serial number and the like, as far as it tells"`
-	Certain  bool     `json:"certain,omitempty" doc:"the device itself says so: to ask again would be for nothing"`
-	Follows  bool     `json:"follows" doc:"whether its off once came with the silence of the host: it is surely the right device"`
-	Faults   []string `json:"faults" doc:"each keeps it from being ready"`
-	Warnings []string `json:"warnings" doc:"each deserves attention"`
-	Took     float64  `json:"took" doc:"seconds"`
+	Found    string   `json:"found,omitempty" doc:"the identity that the device reported, such as its model and serial number"`
+	Certain  bool     `json:"permanent,omitempty" doc:"the device itself reported the error, so a retry would not help"`
+	Follows  bool     `json:"tested" doc:"the device has reported off when the host stopped, so it is known to control this host"`
+	Faults   []string `json:"errors" doc:"problems that prevent a power-off through this device"`
+	Warnings []string `json:"warnings" doc:"problems that do not prevent a power-off"`
+	Took     float64  `json:"duration" doc:"seconds that the check took"`
 }

@@ -16,15 +16,15 @@ type FencePath struct {
 	Ready   bool   `json:"ready"`
 	Index   uint64 `json:"index"`
 	Detail  string `json:"detail,omitempty"`
-	Tried   bool   `json:"tried,omitempty" doc:"a power-off failed although the periodic check passes"`
+	Tried   bool   `json:"power_off_failed,omitempty" doc:"a power-off failed although the periodic check passes"`
 }
 
 // DeviceTrust is the evidence that a fence device controls the configured host.
 type DeviceTrust struct {
 	Device  string `json:"device"`
-	Alive   bool   `json:"alive,omitempty" doc:"the device reported on while the host was running"`
-	Follows bool   `json:"follows,omitempty" doc:"the device reported off when the host stopped"`
-	Wrong   string `json:"wrong,omitempty" doc:"why the device is not trusted"`
+	Alive   bool   `json:"reported_on,omitempty" doc:"the device reported power on while the host was running"`
+	Follows bool   `json:"tested,omitempty" doc:"the device reported power off when the host stopped"`
+	Wrong   string `json:"distrust_reason,omitempty" doc:"why the device is not trusted"`
 	Witness string `json:"witness,omitempty"`
 	Index   uint64 `json:"index"`
 }

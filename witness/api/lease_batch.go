@@ -6,7 +6,7 @@ const MaxBatch = 200
 // BatchCall is a renewal among others.
 type BatchCall struct {
 	Lease   string `json:"lease" maxLength:"63"`
-	Acquire bool   `json:"acquire,omitempty" doc:"it is an acquire"`
+	Acquire bool   `json:"acquire,omitempty" doc:"acquire the lease instead of only renewing the session"`
 	LeaseCall
 }
 

@@ -5,10 +5,10 @@ import "time"
 // Standby is the replication state of the member that would be promoted.
 type Standby struct {
 	Member   string   `json:"member"`
-	Unfit    string   `json:"unfit,omitempty"`
+	Unfit    string   `json:"ineligible_reason,omitempty"`
 	LagBytes uint64   `json:"lag_bytes"`
 	Lag      Duration `json:"lag"`
-	Timed    bool     `json:"timed,omitempty" doc:"lag and sync were measured"`
+	Timed    bool     `json:"measured,omitempty" doc:"lag and sync were measured"`
 	Sync     bool     `json:"sync,omitempty"`
 	Text     string   `json:"text"`
 }
@@ -37,7 +37,7 @@ type MeasuredPhase struct {
 	At   Duration `json:"at" doc:"the time since the last acknowledged write"`
 }
 
-// DataLoss is the data that a failover lost. docs/measuring.md explains the fields.
+// DataLoss is the data that a failover lost. docs/guides/measuring.md explains the fields.
 type DataLoss struct {
 	Confirmed    int64    `json:"confirmed"`
 	Survived     int64    `json:"survived"`
@@ -59,35 +59,35 @@ type PlanForecast struct {
 
 // DrillResult is the result of one drill.
 type DrillResult struct {
-	ID           uint64    `json:"id" doc:"of its execution; of one that was not held, the index of the entry that says so"`
+	ID           uint64    `json:"id" doc:"the ID of the drill's execution; if the drill did not run, the Raft log index of this result"`
 	Drill        string    `json:"drill"`
 	Kind         string    `json:"kind"`
 	Clusters     []string  `json:"clusters,omitempty"`
-	Subject      string    `json:"subject,omitempty" doc:"the spare, the witness or the scratch host"`
+	Subject      string    `json:"subject,omitempty" doc:"the replica's host, the witness or the scratch host that the drill used"`
 	Verdict      string    `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
-	Why          string    `json:"why,omitempty"`
-	Again        int       `json:"repeats,omitempty" doc:"dry runs before it in the same month that ended alike, and are not kept by themselves"`
+	Why          string    `json:"reason,omitempty"`
+	Again        int       `json:"repeats,omitempty" doc:"the number of earlier dry runs in the same month that had the same result and are not stored separately"`
 	Text         string    `json:"text"`
 	Ran          bool      `json:"ran" doc:"false if the drill was missed, refused or skipped"`
 	Planned      time.Time `json:"planned,omitzero" doc:"absent if an operator started the drill"`
 	Time         time.Time `json:"time"`
-	Machine      Duration  `json:"machine,omitempty" doc:"the time spent on automatic steps"`
-	People       Duration  `json:"people,omitempty" doc:"the time spent waiting for operators"`
+	Machine      Duration  `json:"automatic_time,omitempty" doc:"the time spent on automatic steps"`
+	People       Duration  `json:"manual_time,omitempty" doc:"the time spent waiting for operators"`
 	Measured     bool      `json:"measured,omitempty"`
 	RecoveryTime Duration  `json:"recovery_time,omitempty"`
-	Counted      bool      `json:"counted,omitempty"`
+	Counted      bool      `json:"loss_measured,omitempty"`
 	LostTime     Duration  `json:"lost_time,omitempty"`
-	Lost         int64     `json:"lost,omitempty"`
+	Lost         int64     `json:"lost_transactions,omitempty"`
 }
 
 // DrillTrend summarizes the results of a drill.
 type DrillTrend struct {
-	Verdicts map[string]int `json:"verdicts" doc:"how many ended in each way"`
-	Figure   string         `json:"figure" doc:"what the rest is about"`
-	Count    int            `json:"count" doc:"of those that have the figure"`
+	Verdicts map[string]int `json:"verdicts" doc:"the number of drills with each verdict"`
+	Figure   string         `json:"metric" doc:"the measurement that count, median, worst and sparkline refer to"`
+	Count    int            `json:"count" doc:"the number of drills that have this measurement"`
 	Median   Duration       `json:"median"`
 	Worst    Duration       `json:"worst"`
-	Line     string         `json:"line" doc:"the last 24 as a sparkline from 0 to their worst; x did not pass, ? was not measured, and . was not held"`
+	Line     string         `json:"sparkline" doc:"the last 24 results, scaled from 0 to the worst; x means did not pass, ? means not measured, and . means did not run"`
 }
 
 // DrillSummary is the trend of one configured drill.

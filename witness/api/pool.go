@@ -10,8 +10,8 @@ type Pool struct {
 	Chosen    []string     `json:"chosen,omitempty"`
 	Last      []string     `json:"last,omitempty"`
 	Index     uint64       `json:"index,omitempty"`
-	Why       string       `json:"why,omitempty"`
-	Low       bool         `json:"low,omitempty"`
+	Why       string       `json:"reason,omitempty"`
+	Low       bool         `json:"degraded_ttl_active,omitempty"`
 	Overrides []Override   `json:"overrides,omitempty"`
 	Since     time.Time    `json:"since,omitzero"`
 }
@@ -20,7 +20,7 @@ type Pool struct {
 type PoolTarget struct {
 	Name    string        `json:"name"`
 	Up      bool          `json:"up"`
-	Judged  bool          `json:"judged,omitempty"`
+	Judged  bool          `json:"checked,omitempty"`
 	Results []ProbeResult `json:"results,omitempty"`
 	Since   time.Time     `json:"since,omitzero"`
 }

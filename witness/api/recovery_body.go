@@ -6,8 +6,8 @@ import "time"
 type PlanView struct {
 	Name      string   `json:"name"`
 	Clusters  []string `json:"clusters"`
-	Generated bool     `json:"generated" doc:"nobody has written its steps"`
-	Last      uint64   `json:"last,omitempty" doc:"its latest execution"`
+	Generated bool     `json:"generated" doc:"the steps were generated, because none are configured"`
+	Last      uint64   `json:"last,omitempty" doc:"the ID of the plan's latest execution"`
 }
 
 // PlansBody has the declared plans, and that of each cluster.
@@ -19,13 +19,13 @@ type PlansBody struct {
 
 // StartOrder asks for an execution.
 type StartOrder struct {
-	To       string   `json:"to,omitempty" maxLength:"63" doc:"the site or member that the clusters go to; without it, the best standby of each"`
-	Mode     string   `json:"mode,omitempty" enum:"planned,failover" doc:"failover: holders that are not at the target are powered off, and what has not reached a standby is lost"`
-	By       string   `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason   string   `json:"reason,omitempty" doc:"why, for the record; only a dry run needs none"`
-	Override []string `json:"override,omitempty" maxItems:"19" doc:"ids of the rules to override; each must be named"`
-	DryRun   bool     `json:"dry_run,omitempty" doc:"say what would be done, judge the gates and ask the endpoints; change nothing"`
-	Hash     string   `json:"hash,omitempty" maxLength:"64" doc:"that of a dry run: start nothing if plan, holders or targets are others by now"`
+	To       string   `json:"to,omitempty" maxLength:"63" doc:"the site or member to move the clusters to; by default, the best replica of each cluster"`
+	Mode     string   `json:"mode,omitempty" enum:"planned,failover" doc:"failover powers off the primaries that are not at the target, and loses any writes that have not reached a replica"`
+	By       string   `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	Reason   string   `json:"reason,omitempty" doc:"recorded in the audit log; required except for a dry run"`
+	Override []string `json:"override,omitempty" maxItems:"19" doc:"the IDs of the rules to override"`
+	DryRun   bool     `json:"dry_run,omitempty" doc:"show the steps, and check the preconditions and endpoints, without changing anything"`
+	Hash     string   `json:"hash,omitempty" maxLength:"64" doc:"the hash from a dry run; the execution is refused if the plan, the primaries or the targets have changed since"`
 }
 
 // DrillBody is one declared drill.
@@ -33,11 +33,11 @@ type DrillBody struct {
 	Name     string       `json:"name"`
 	Kind     string       `json:"kind"`
 	Clusters []string     `json:"clusters"`
-	Every    string       `json:"every,omitempty" doc:"absent if it is only run by hand"`
-	From     time.Time    `json:"from,omitzero" doc:"from when its next date is; absent if it has none"`
-	Until    time.Time    `json:"until,omitzero" doc:"after when that is missed"`
-	Held     string       `json:"held,omitempty" doc:"why it could not begin when its date came"`
-	Running  uint64       `json:"running,omitempty" doc:"its execution, while it runs"`
+	Every    string       `json:"interval,omitempty" doc:"how often the drill runs; absent if it only runs manually"`
+	From     time.Time    `json:"from,omitzero" doc:"the earliest start of the next scheduled run; absent if none is scheduled"`
+	Until    time.Time    `json:"until,omitzero" doc:"the latest start of the next scheduled run, after which it counts as missed"`
+	Held     string       `json:"blocked_by,omitempty" doc:"why the drill could not start at its scheduled time"`
+	Running  uint64       `json:"running,omitempty" doc:"the ID of the drill's execution while it runs"`
 	Last     *DrillResult `json:"last,omitempty"`
 }
 
@@ -50,86 +50,86 @@ type DrillsBody struct {
 // DrillHistoryBody is what came of drills.
 type DrillHistoryBody struct {
 	Meta
-	Results   []*DrillResult `json:"results" doc:"the oldest first"`
+	Results   []*DrillResult `json:"results" doc:"oldest first"`
 	Drills    []DrillSummary `json:"drills"`
-	Year      int            `json:"year" doc:"that not_tested is about"`
+	Year      int            `json:"year" doc:"the year that not_tested refers to"`
 	NotTested []string       `json:"not_tested"`
 }
 
 // DrillOrderBody says who wants something of a drill.
 type DrillOrderBody struct {
-	By     string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason string `json:"reason" doc:"why, for the record"`
+	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	Reason string `json:"reason" doc:"recorded in the audit log"`
 }
 
 // DrillSkipBody says who leaves which date out.
 type DrillSkipBody struct {
 	DrillOrderBody
-	From time.Time `json:"from,omitzero" doc:"the date that is meant; without it, whichever is next"`
+	From time.Time `json:"from,omitzero" doc:"the start time of the scheduled run to skip; by default, the next run"`
 }
 
 // Recorded answers what has made an entry.
 type Recorded struct {
 	Meta
-	ID uint64 `json:"id" doc:"log index of the entry; of a drill that begins, its execution"`
+	ID uint64 `json:"id" doc:"the Raft log index of the change; for a drill that was started, this is the ID of its execution"`
 }
 
 // ExecutionBody is one execution, and how far it is.
 type ExecutionBody struct {
 	Meta
-	Execution *Execution        `json:"execution" doc:"that of a dry run has no id, is pending, and has the outcomes of the checks that it would begin with"`
-	Waiting   map[string]string `json:"waiting,omitempty" doc:"by step: what it waits for"`
-	MayAgree  []string          `json:"may_agree,omitempty" doc:"of a read: the gates that would take the reader's approval now"`
-	Kept      bool              `json:"kept,omitempty" doc:"of an abort: there is no leader; this witness lets clients through by itself, and commits the abort when there is one"`
-	Forecasts []PlanForecast    `json:"forecasts,omitempty" doc:"of a dry run, by cluster"`
-	Before    []Duration        `json:"before,omitempty" doc:"of a dry run: seconds that the last three executions of the plan took without the time of people, the newest first"`
+	Execution *Execution        `json:"execution" doc:"for a dry run, the execution has no ID, is pending, and contains the results of its initial checks"`
+	Waiting   map[string]string `json:"waiting,omitempty" doc:"what each waiting step is waiting for, by step ID"`
+	MayAgree  []string          `json:"can_approve,omitempty" doc:"when reading an execution: the approval steps that the caller can approve now"`
+	Kept      bool              `json:"queued,omitempty" doc:"for an abort without a Raft leader: this witness resumes client traffic on its own, and commits the abort when there is a leader again"`
+	Forecasts []PlanForecast    `json:"forecasts,omitempty" doc:"for a dry run: the expected effect on each cluster"`
+	Before    []Duration        `json:"previous_durations,omitempty" doc:"for a dry run: the durations of the plan's last three executions in seconds, newest first, without the time spent waiting for operators"`
 }
 
 // ExecutionsBody has the executions that are kept.
 type ExecutionsBody struct {
 	Meta
 	More
-	Executions []*Execution `json:"executions" doc:"newest first; 20 without a limit"`
+	Executions []*Execution `json:"executions" doc:"newest first; the default limit is 20"`
 }
 
 // GateOrder is the word of a person at a gate.
 type GateOrder struct {
-	Step   string `json:"step,omitempty" maxLength:"200" doc:"the gate; needed only if several wait"`
-	By     string `json:"by,omitempty" doc:"the person; another one than who started it; a principal stands by its own name"`
-	Reason string `json:"reason" doc:"the comment, for the record"`
+	Step   string `json:"step,omitempty" maxLength:"200" doc:"the ID of the approval step; required only if several are waiting"`
+	By     string `json:"by,omitempty" doc:"the user who approves or denies, who must not be the user who started the execution; an authenticated principal is recorded under its own name"`
+	Reason string `json:"reason" doc:"a comment for the audit log"`
 }
 
 // AbortOrder ends an execution early.
 type AbortOrder struct {
-	Rollback bool   `json:"rollback,omitempty" doc:"move the clusters back, and power on what its fence steps have powered off; it needs what the start needed"`
-	By       string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason   string `json:"reason" minLength:"1" doc:"why, for the record"`
+	Rollback bool   `json:"rollback,omitempty" doc:"also move the clusters back, and power on the hosts that fence steps have powered off; this requires the same permissions as starting the execution"`
+	By       string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	Reason   string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
 }
 
 // PauseOrder pauses an execution, or lets it go on.
 type PauseOrder struct {
-	By     string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason string `json:"reason" minLength:"1" doc:"why, for the record"`
+	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	Reason string `json:"reason" minLength:"1" doc:"recorded in the audit log"`
 }
 
 // NoteBody is something for a report that only people know.
 type NoteBody struct {
-	Kind   string `json:"kind" enum:"scenario,assumption,third-party,observation,action,done,accepted" doc:"done says what became of an action; by accepted its author accepts the result"`
+	Kind   string `json:"kind" enum:"scenario,assumption,third-party,observation,action,done,accepted" doc:"done records the result of an action item. accepted records that the author accepts the result of the report"`
 	Text   string `json:"text" maxLength:"500"`
-	Owner  string `json:"owner,omitempty" maxLength:"200" doc:"of an action"`
-	Due    string `json:"due,omitempty" maxLength:"10" doc:"of an action, such as 2027-03-31"`
-	By     string `json:"by,omitempty" doc:"the person or program that asks; a principal stands by its own name"`
-	Reason string `json:"reason,omitempty" doc:"why, for the record"`
+	Owner  string `json:"owner,omitempty" maxLength:"200" doc:"the owner of an action item"`
+	Due    string `json:"due,omitempty" maxLength:"10" doc:"the due date of an action item, such as 2027-03-31"`
+	By     string `json:"by,omitempty" doc:"the author of the request; an authenticated principal is recorded under its own name"`
+	Reason string `json:"reason,omitempty" doc:"recorded in the audit log"`
 }
 
 // TasksBody is the running steps that are for one agent.
 type TasksBody struct {
 	Meta
-	Tasks []Task `json:"tasks" doc:"begin or end one only by an answer with consistent=true, and each key once"`
+	Tasks []Task `json:"tasks" doc:"start or stop a task only after a read with consistent=true, and run each key at most once"`
 }
 
 // TaskEnded says how the step stands in the log, where only the first outcome counts.
 type TaskEnded struct {
 	Meta
-	Taken bool `json:"taken" doc:"false: the step was over already"`
+	Taken bool `json:"accepted" doc:"false if the step had already ended"`
 }

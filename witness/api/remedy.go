@@ -2,9 +2,9 @@ package api
 
 // Remedy is one step by which a person ends a state that does not end by itself.
 type Remedy struct {
-	Text string `json:"text,omitempty" doc:"what to know, or to look at, before"`
-	On   string `json:"on,omitempty" doc:"host on which the command is to run; without it, wherever witnessctl works"`
-	Run  string `json:"run,omitempty" doc:"the command, complete, with the names of this case; nothing if no command ends it"`
+	Text string `json:"text,omitempty" doc:"what to know or check before you run the command"`
+	On   string `json:"host,omitempty" doc:"the host on which to run the command; if absent, run it anywhere that witnessctl works"`
+	Run  string `json:"command,omitempty" doc:"the complete command; absent if no command fixes the problem"`
 }
 
 // Prompt is the command behind the prompt of the machine that it is for: what

@@ -15,7 +15,7 @@ type Request struct {
 	To        string     `json:"to,omitempty"`
 	By        string     `json:"by"`
 	Principal string     `json:"principal,omitempty"`
-	For       string     `json:"for,omitempty"`
+	For       string     `json:"on_behalf_of,omitempty"`
 	Requester string     `json:"requester,omitempty"`
 	Reason    string     `json:"reason"`
 	Ticket    string     `json:"ticket,omitempty"`
@@ -23,12 +23,12 @@ type Request struct {
 	Override  []string   `json:"override,omitempty"`
 	Status    string     `json:"status,omitempty"`
 	Rule      string     `json:"rule,omitempty" doc:"the rule that refused the request"`
-	Msg       string     `json:"msg,omitempty"`
+	Msg       string     `json:"message,omitempty"`
 	Action    string     `json:"action,omitempty" doc:"the power action that the request waits for"`
 	Off       string     `json:"off,omitempty" doc:"the action that powered the host off during a reboot"`
 	Approvals []Approval `json:"approvals,omitempty"`
 	Execution uint64     `json:"execution,omitempty"`
-	Begun     bool       `json:"begun,omitempty"`
+	Begun     bool       `json:"dispatched,omitempty"`
 	Timeout   Duration   `json:"timeout,omitempty"`
 	Time      time.Time  `json:"time,omitzero" doc:"when the request was recorded"`
 	Ended     time.Time  `json:"ended,omitzero"`
@@ -52,11 +52,11 @@ type Action struct {
 	Host      string          `json:"host,omitempty"`
 	Cluster   string          `json:"cluster,omitempty"`
 	Epoch     uint64          `json:"epoch,omitempty"`
-	Executor  string          `json:"executor,omitempty" doc:"the witness that was assigned; absent for the leader"`
+	Executor  string          `json:"executor,omitempty" doc:"the witness that was assigned to run the action; absent if the Raft leader runs it"`
 	By        string          `json:"by,omitempty" doc:"the witness that ran the action"`
-	Request   uint64          `json:"request,omitempty" doc:"absent if the witnesses decided on the action"`
+	Request   uint64          `json:"request,omitempty" doc:"the ID of the request; absent if the witnesses started the action automatically"`
 	Rule      string          `json:"rule,omitempty"`
-	Why       string          `json:"why,omitempty"`
+	Why       string          `json:"decision_reason,omitempty"`
 	Outcome   string          `json:"outcome" doc:"only confirmed means that the action succeeded"`
 	Grade     Grade           `json:"grade,omitempty"`
 	Reason    string          `json:"reason,omitempty"`
@@ -70,8 +70,8 @@ type Action struct {
 // Preview is the result of a dry run.
 type Preview struct {
 	Subject  string    `json:"subject"`
-	Sentence string    `json:"sentence"`
-	Decisive string    `json:"decisive"`
+	Sentence string    `json:"summary"`
+	Decisive string    `json:"deciding_rule"`
 	Findings []Finding `json:"findings"`
 	Plan     *Decision `json:"plan,omitempty" doc:"absent if the request would have to wait"`
 }
@@ -81,13 +81,13 @@ type Decision struct {
 	Cluster string          `json:"cluster"`
 	Epoch   uint64          `json:"epoch"`
 	Rule    string          `json:"rule"`
-	Why     string          `json:"why"`
+	Why     string          `json:"reason"`
 	Rules   []Finding       `json:"rules,omitempty"`
 	Actions []PlannedAction `json:"actions,omitempty"`
 	Request uint64          `json:"request,omitempty"`
 	Refuse  bool            `json:"refuse,omitempty"`
-	Await   bool            `json:"await,omitempty" doc:"the request needs an approval"`
-	Join    string          `json:"join,omitempty" doc:"a pending action that already does what the request asks for"`
+	Await   bool            `json:"needs_approval,omitempty" doc:"the request needs an approval"`
+	Join    string          `json:"joins_action,omitempty" doc:"a pending action that already does what the request asks for"`
 }
 
 // PlannedAction is one action of a decision.

@@ -4,10 +4,10 @@ import "time"
 
 // BackupReport is what an agent says of the backups of a cluster. It is never in the log.
 type BackupReport struct {
-	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"whose agent reports"`
-	Label string  `json:"label,omitempty" maxLength:"100" doc:"of the newest backup that is complete; none if there is a fault"`
-	Age   float64 `json:"age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since it ended, by the clock of that host"`
-	Fault string  `json:"fault,omitempty" maxLength:"2000" doc:"why it knows of none"`
+	Host  string  `json:"host" minLength:"1" maxLength:"63" doc:"the host of the reporting agent"`
+	Label string  `json:"label,omitempty" maxLength:"100" doc:"the label of the newest complete backup; absent if there is an error"`
+	Age   float64 `json:"age,omitempty" minimum:"0" maximum:"2000000000" doc:"seconds since that backup finished, by the host's clock"`
+	Fault string  `json:"error,omitempty" maxLength:"2000" doc:"why the agent found no backup"`
 }
 
 // Values in a [Task] that an agent has to recognize.
@@ -29,8 +29,8 @@ type Task struct {
 	Mode      string       `json:"mode"`
 	Step      TaskStep     `json:"step"`
 	Epoch     uint64       `json:"epoch" doc:"the epoch of the cluster when the step started"`
-	Left      float64      `json:"left" doc:"seconds until the step times out"`
-	Holder    TaskMember   `json:"holder,omitzero" doc:"the current primary"`
+	Left      float64      `json:"seconds_left" doc:"seconds until the step times out"`
+	Holder    TaskMember   `json:"primary,omitzero" doc:"the current primary"`
 	Target    TaskMember   `json:"target,omitzero" doc:"the member to which the resources move"`
 	Members   []TaskMember `json:"members,omitempty"`
 }

@@ -9,8 +9,8 @@ type PendingFence struct {
 	Host     string `json:"host"`
 	Action   string `json:"action,omitempty"`
 	Attempts int    `json:"attempts"`
-	Held     string `json:"held,omitempty" doc:"the rule that blocks the failover"`
-	LastWhy  string `json:"last_why,omitempty" doc:"why the last attempt was not confirmed"`
+	Held     string `json:"blocked_by,omitempty" doc:"the rule that blocks the failover"`
+	LastWhy  string `json:"last_error,omitempty" doc:"why the last attempt was not confirmed"`
 }
 
 // Release describes how the last epoch ended.
@@ -31,7 +31,7 @@ type Maintenance struct {
 	Reason string `json:"reason"`
 }
 
-// Run is one failover or switchover. docs/durations.md explains its phases.
+// Run is one failover or switchover. docs/reference/health.md explains its phases.
 type Run struct {
 	ID       uint64   `json:"id"`
 	Kind     string   `json:"kind"`
@@ -45,10 +45,10 @@ type Run struct {
 	Ticket   string   `json:"ticket,omitempty"`
 	Request  uint64   `json:"request,omitempty"`
 	Phases   []Phase  `json:"phases"`
-	Blackout bool     `json:"blackout,omitempty" doc:"all witnesses were off for a while, so the durations come from wall clocks"`
+	Blackout bool     `json:"blackout,omitempty" doc:"all witnesses were down for a while, so the durations come from wall clocks"`
 	Outage   Duration `json:"outage_seconds,omitempty" doc:"how long clients could not write, if that was observed"`
 	Within   Duration `json:"outage_within_seconds,omitempty" doc:"how much shorter the outage may have been"`
-	Took     Duration `json:"took_seconds" doc:"the time from the first phase to the last"`
+	Took     Duration `json:"duration_seconds" doc:"the time from the first phase to the last"`
 }
 
 // Phase is one point in a failover or switchover.

@@ -4,13 +4,13 @@ import "time"
 
 // BackupStatus is what a witness knows of its own backups.
 type BackupStatus struct {
-	Recipients int       `json:"recipients" doc:"keys that open the backups; 0 = none are made"`
-	Dir        string    `json:"dir,omitempty" doc:"on the disk of this witness"`
+	Recipients int       `json:"recipients" doc:"the number of keys that can decrypt the backups; 0 means that backups are disabled"`
+	Dir        string    `json:"dir,omitempty" doc:"the backup directory on this witness"`
 	Copies     int       `json:"copies"`
-	Last       time.Time `json:"last,omitzero" doc:"when the newest copy was last known to hold everything"`
-	LastAge    float64   `json:"last_age,omitempty" doc:"seconds since then"`
-	Late       bool      `json:"late" doc:"it is older than the configuration allows"`
-	Fault      string    `json:"fault,omitempty" doc:"why the last attempt failed"`
+	Last       time.Time `json:"last,omitzero" doc:"when the newest backup was last known to be up to date"`
+	LastAge    float64   `json:"last_age,omitempty" doc:"seconds since that time"`
+	Late       bool      `json:"late" doc:"the newest backup is older than the configuration allows"`
+	Fault      string    `json:"error,omitempty" doc:"why the last attempt failed"`
 }
 
 // BackupBody is the answer of GET /v1/backup.
@@ -26,35 +26,35 @@ const UpdatePiece = 1 << 20
 // UpdateBody says what became of an update.
 type UpdateBody struct {
 	Meta
-	Version string `json:"version,omitempty" doc:"that is installed, and starts now"`
+	Version string `json:"version,omitempty" doc:"the version that was installed and is starting now"`
 }
 
 // SettingsOrder changes them.
 type SettingsOrder struct {
-	Settings map[string]string `json:"settings" maxProperties:"20" doc:"what is not named stays; an empty text brings the default back"`
-	Limit    float64           `json:"limit,omitempty" minimum:"30" maximum:"1800" doc:"seconds in which the change has to be confirmed; default 180"`
-	Force    bool              `json:"force,omitempty" doc:"also if this witness cannot be spared"`
+	Settings map[string]string `json:"settings" maxProperties:"20" doc:"the settings to change; omitted settings keep their values, and an empty string restores the default"`
+	Limit    float64           `json:"limit,omitempty" minimum:"30" maximum:"1800" doc:"seconds within which the change must be confirmed; the default is 180"`
+	Force    bool              `json:"force,omitempty" doc:"apply the change even if the witness cluster would lose quorum without this witness"`
 	DryRun   bool              `json:"dry_run,omitempty"`
 }
 
 // TrialOrder confirms a change. That it arrives shows that the witness can still be reached.
 type TrialOrder struct {
 	ID    string `json:"id" maxLength:"64"`
-	Force bool   `json:"force,omitempty" doc:"a majority of the witnesses is enough; otherwise it has to hear all"`
+	Force bool   `json:"force,omitempty" doc:"confirm if this witness reaches a majority of the witnesses; by default it must reach all of them"`
 }
 
 // MemberOrder says who wants a change of membership, and how.
 type MemberOrder struct {
 	By       string   `json:"by,omitempty" maxLength:"200"`
-	Reason   string   `json:"reason,omitempty" maxLength:"200" doc:"why, for the record"`
-	Override []string `json:"override,omitempty" maxItems:"10" doc:"ids of the rules to override; those that protect the quorum cannot be"`
-	DryRun   bool     `json:"dry_run,omitempty" doc:"say what would be done and change nothing"`
+	Reason   string   `json:"reason,omitempty" maxLength:"200" doc:"recorded in the audit log"`
+	Override []string `json:"override,omitempty" maxItems:"10" doc:"the IDs of the rules to override; rules that protect the quorum cannot be overridden"`
+	DryRun   bool     `json:"dry_run,omitempty" doc:"show the steps without changing anything"`
 }
 
 // NewMember names a witness to take in.
 type NewMember struct {
-	Name string `json:"name" minLength:"1" maxLength:"63" doc:"a name that no witness ever had: not that of one whose disk was lost"`
-	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"host:port of its peer port"`
+	Name string `json:"name" minLength:"1" maxLength:"63" doc:"a name that no witness has had before; do not reuse the name of a witness whose disk was lost"`
+	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"the host:port of the new witness's peer port"`
 	MemberOrder
 }
 
@@ -66,40 +66,40 @@ type VoteOrder struct {
 
 // AddressOrder says where a witness is now.
 type AddressOrder struct {
-	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"host:port of its peer port; it has to answer there"`
+	Peer string `json:"peer" minLength:"1" maxLength:"255" doc:"the new host:port of the witness's peer port; the witness must be reachable there"`
 	MemberOrder
 }
 
 // InviteOrder asks for an invitation.
 type InviteOrder struct {
-	Name    string  `json:"name,omitempty" maxLength:"63" doc:"whom it is for; anybody without it"`
-	Address string  `json:"address,omitempty" maxLength:"255" doc:"where it will be; that of a member is refused"`
-	TTL     float64 `json:"ttl,omitempty" minimum:"1" doc:"seconds for which it is good; default an hour"`
+	Name    string  `json:"name,omitempty" maxLength:"63" doc:"the name of the new witness; if omitted, any witness can use the invitation"`
+	Address string  `json:"address,omitempty" maxLength:"255" doc:"the address of the new witness; the address of an existing witness is refused"`
+	TTL     float64 `json:"ttl,omitempty" minimum:"1" doc:"seconds for which the invitation is valid; the default is one hour"`
 	By      string  `json:"by,omitempty" maxLength:"200"`
 }
 
 // InviteAnswer is an invitation. The token is told once and kept nowhere.
 type InviteAnswer struct {
 	Meta
-	Token string  `json:"token" doc:"for witnessctl join; whoever has it can become a witness"`
-	TTL   float64 `json:"ttl" doc:"seconds"`
+	Token string  `json:"token" doc:"the token for witnessctl join. Keep it secret, because it lets any machine become a witness"`
+	TTL   float64 `json:"ttl" doc:"seconds for which the invitation is valid"`
 }
 
 // CertOrder asks for the certificate of a client.
 type CertOrder struct {
-	Kind    string  `json:"kind,omitempty" enum:"principal,qdevice" default:"principal" doc:"qdevice: for the nodes of a corosync cluster, which are no principal"`
-	Name    string  `json:"name" minLength:"1" maxLength:"63" doc:"of the principal, or of the cluster in corosync.conf"`
-	TTL     float64 `json:"ttl,omitempty" minimum:"1" doc:"seconds for which it is good; default a year, for a corosync cluster ten"`
-	Request string  `json:"request" maxLength:"10000" doc:"PKCS#10, PEM"`
+	Kind    string  `json:"kind,omitempty" enum:"principal,qdevice" default:"principal" doc:"qdevice issues a certificate for the nodes of a corosync cluster, which are not principals"`
+	Name    string  `json:"name" minLength:"1" maxLength:"63" doc:"the name of the principal, or the cluster_name in corosync.conf"`
+	TTL     float64 `json:"ttl,omitempty" minimum:"1" doc:"seconds for which the certificate is valid; the default is one year, or ten years for a corosync cluster"`
+	Request string  `json:"request" maxLength:"10000" doc:"a PKCS#10 certificate signing request, in PEM format"`
 	By      string  `json:"by,omitempty" maxLength:"200"`
 }
 
 // CertAnswer is a new certificate.
 type CertAnswer struct {
 	Meta
-	Cert    string   `json:"cert" doc:"PEM"`
-	CA      string   `json:"ca" doc:"that of the authority, PEM"`
-	Servers []string `json:"servers" doc:"URLs of the witnesses"`
+	Cert    string   `json:"cert" doc:"the certificate, in PEM format"`
+	CA      string   `json:"ca" doc:"the CA certificate, in PEM format"`
+	Servers []string `json:"servers" doc:"the URLs of the witnesses"`
 }
 
 // CertsBody lists certificates.
@@ -107,6 +107,6 @@ type CertsBody struct {
 	Meta
 	HasCA        bool              `json:"has_ca" doc:"the witnesses have their own certificate authority, and can issue certificates"`
 	Certificates []*Certificate    `json:"certificates"`
-	Standing     map[string]string `json:"standing" doc:"of the owner, by serial number: has come, has not come yet, not declared, disabled or removed"`
-	Entrants     []Entrant         `json:"entrants,omitempty" doc:"who could come in as a witness and has not yet"`
+	Standing     map[string]string `json:"owner_status" doc:"the status of each certificate's owner, by serial number, such as disabled or removed"`
+	Entrants     []Entrant         `json:"pending_witnesses,omitempty" doc:"witnesses that may join but have not joined yet"`
 }

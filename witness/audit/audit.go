@@ -35,7 +35,7 @@ var Commands = []entry.Row[Tx]{
 func (tx Tx) auditNote(c AuditNote) {
 	level, ok := auditNotes[c.Kind]
 	if !ok || c.Text == "" || len(c.Text) > textutil.MaxNote || len(c.Node) > textutil.MaxNamed {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no note on an archive")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness sent an invalid note for the audit log (unknown kind or invalid length)")
 		return
 	}
 	tx.Event(entry.Event{Kind: c.Kind, Level: level, Message: message.New("audit.note", "text", c.Text)})

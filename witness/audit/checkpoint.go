@@ -94,7 +94,7 @@ func KeyID(public ed25519.PublicKey) string {
 func ParsePublic(text string) (ed25519.PublicKey, error) {
 	raw, err := base64.StdEncoding.DecodeString(text)
 	if err != nil || len(raw) != ed25519.PublicKeySize {
-		return nil, fmt.Errorf("%.60q is no Ed25519 public key in base64", text)
+		return nil, fmt.Errorf("%.60q is not an Ed25519 public key in base64", text)
 	}
 	return raw, nil
 }
@@ -153,7 +153,7 @@ func (tx Tx) signKey(c SignKey) {
 	used := next.InUse()
 	if c.Retire {
 		if used == nil {
-			tx.Err = entry.Errorf(entry.CodeNotFound, "witness %s has no key in use", textutil.Short(c.Node))
+			tx.Err = entry.Errorf(entry.CodeNotFound, "witness %s has no active key for signing the audit log", textutil.Short(c.Node))
 			return
 		}
 		used.Until = tx.Entry.Index
@@ -169,12 +169,12 @@ func (tx Tx) signKey(c SignKey) {
 	public, err := ParsePublic(c.Public)
 	switch {
 	case err != nil || c.Node == "" || len(c.Node) > textutil.MaxNamed || old == nil && tx.State.signers.Len() >= maxSigners:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no key for a witness to sign with")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot publish the audit signing key, because the key or the witness name is invalid")
 		return
 	case used != nil && used.Public == c.Public:
 		return
 	case slices.ContainsFunc(next.Keys, func(k SignerKey) bool { return k.Public == c.Public }):
-		tx.Err = entry.Errorf(entry.CodeConflict, "key %s of witness %s is retired: make a new one", KeyID(public), c.Node)
+		tx.Err = entry.Errorf(entry.CodeConflict, "audit signing key %s of witness %s is retired and cannot be used again. Create a new key", KeyID(public), c.Node)
 		return
 	}
 	if used != nil {
@@ -198,16 +198,18 @@ func (tx Tx) auditCheckpoint(c Checkpoint) {
 	old := tx.State.Signer(c.Node)
 	used := old.InUse()
 	if used == nil || used.ID != c.Key || c.Cluster != fmt.Sprintf("%016x", tx.State.ClusterID) || len(c.Head) != 2*sha256.Size {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a checkpoint is signed by a witness of this cluster, with the key that it has published")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the signature of the audit log was rejected. "+
+			"It must come from a witness of this witness cluster, with that witness's published key")
 		return
 	}
 	public, err := ParsePublic(used.Public)
 	if err != nil || !c.SignedBy(public) {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "the checkpoint is not signed with key %s", used.ID)
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the signature of the audit log was rejected, because it does not match key %s", used.ID)
 		return
 	}
 	if c.Seq > tx.State.LastEvent() || old.Last != nil && c.Seq <= old.Last.Seq {
-		tx.Err = entry.Errorf(entry.CodeConflict, "event %d is not there yet, or witness %s has signed it before", c.Seq, c.Node)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the signature of audit event %d was rejected. "+
+			"Either the event does not exist yet, or witness %s has already signed this event or a later one", c.Seq, c.Node)
 		return
 	}
 	next := *old

@@ -31,22 +31,22 @@ const (
 // Validate checks the declared collectors.
 func Validate(v *host.Validator, list []Collector) {
 	if len(list) > maxCollectors {
-		v.Add("collectors", "%d are declared, the limit is %d", len(list), maxCollectors)
+		v.Add("collectors", "%d audit collectors are configured, but the limit is %d", len(list), maxCollectors)
 	}
 	seen := map[string]bool{}
 	for i := range list {
 		c, path := &list[i], fmt.Sprintf("collectors[%d]", i)
 		v.Name(seen, path+".name", c.Name, "collector")
 		if host, port, err := net.SplitHostPort(c.Address); err != nil || host == "" || port == "" {
-			v.Add(path+".address", "%q is not host:port; syslog over TLS has port 6514", c.Address)
+			v.Add(path+".address", "%q must have the form host:port. Syslog over TLS usually uses port 6514", c.Address)
 		}
 		if c.Format != "" && c.Format != "rfc5424" && c.Format != "cef" {
-			v.Add(path+".format", "%q: choose rfc5424 or cef", c.Format)
+			v.Add(path+".format", "the format must be `rfc5424` or `cef`, not %q", c.Format)
 		}
 		// What is in it, the leader sees: a parser may change between versions, and
 		// every version has to take the same configurations.
 		if c.CA != "" && (len(c.CA) > maxCA || !strings.Contains(c.CA, "-----BEGIN CERTIFICATE-----")) {
-			v.Add(path+".ca", "this is no certificate in PEM, or longer than %d bytes", maxCA)
+			v.Add(path+".ca", "`ca` must be a PEM certificate of at most %d bytes", maxCA)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func (s *Trail) Forwards() []*Forward { return textutil.Values(s.forwards.All())
 func (s *Trail) LateCollectors() (out []string) {
 	for _, f := range s.forwards.All() {
 		if f.Stage != ForwardFine {
-			out = append(out, fmt.Sprintf("collector %s has taken the events up to %d of %d: %s", f.Collector, f.Seq, s.LastEvent(), f.Text))
+			out = append(out, fmt.Sprintf("audit collector %s has received the events only up to number %d of %d: %s", f.Collector, f.Seq, s.LastEvent(), f.Text))
 		}
 	}
 	return out
@@ -111,13 +111,14 @@ func (tx Tx) forwarded(c Forwarded) {
 	old := tx.State.Forward(c.Collector)
 	switch {
 	case old == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "collector %q is not declared", textutil.Short(c.Collector))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "audit collector %q is not configured", textutil.Short(c.Collector))
 		return
 	case c.Seq < old.Seq || c.Seq > tx.State.LastEvent():
-		tx.Err = entry.Errorf(entry.CodeConflict, "collector %s has taken the events up to %d", c.Collector, old.Seq)
+		tx.Err = entry.Errorf(entry.CodeConflict, "a progress report for audit collector %s was rejected. "+
+			"Its event number must be between %d (already delivered) and the latest event", c.Collector, old.Seq)
 		return
 	case c.Stage < ForwardFine || c.Stage > ForwardLost:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "there is no stage %d", c.Stage)
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a progress report for an audit collector has the unknown status %d", c.Stage)
 		return
 	}
 	c.Text = textutil.Short(c.Text)

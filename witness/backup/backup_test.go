@@ -59,7 +59,7 @@ func TestBackup(t *testing.T) {
 	other, second := newKey(t)
 	stranger, _ := newKey(t)
 	var file bytes.Buffer
-	content := &backup.Content{State: s, Keys: map[uint64][]byte{3: []byte("data key")}, Files: map[string][]byte{"witnessd.yaml": []byte("node: w1\n")}}
+	content := &backup.Content{State: s, Keys: map[uint64][]byte{3: []byte("data key")}, Files: map[string][]byte{"witnessd.yaml": []byte("name: w1\n")}}
 	m, err := backup.Write(&file, content, backup.Manifest{Cluster: "quorate", Witness: "w1", Version: "test", Wall: 5}, []string{public, second}, signer(key))
 	if err != nil || m.Index != s.Index {
 		t.Fatal(m, err)
@@ -73,7 +73,7 @@ func TestBackup(t *testing.T) {
 	}
 	for _, k := range []string{mine, other} {
 		c, err := b.Open(strings.NewReader(k))
-		if err != nil || c.State.Hash() != s.Hash() || string(c.Keys[3]) != "data key" || string(c.Files["witnessd.yaml"]) != "node: w1\n" {
+		if err != nil || c.State.Hash() != s.Hash() || string(c.Keys[3]) != "data key" || string(c.Files["witnessd.yaml"]) != "name: w1\n" {
 			t.Fatal(c, err)
 		}
 	}
@@ -97,7 +97,7 @@ func TestBackup(t *testing.T) {
 	forger := ed25519.NewKeyFromSeed(bytes.Repeat([]byte{2}, 32))
 	must.Get(backup.Write(&file, content, backup.Manifest{Witness: "w1"}, []string{public}, signer(forger)))(t)
 	b = must.Get(backup.Read(&file))(t)
-	if _, err := b.Open(strings.NewReader(mine)); err == nil || !strings.Contains(err.Error(), "not signed by w1") {
+	if _, err := b.Open(strings.NewReader(mine)); err == nil || !strings.Contains(err.Error(), "no valid signature of witness w1") {
 		t.Errorf("a made-up backup: %v", err)
 	}
 	testMadeUp(t, key, forger, mine, public)

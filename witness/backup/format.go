@@ -115,13 +115,14 @@ func Write(w io.Writer, c *Content, m Manifest, recipients []string, sign Sign) 
 // seal packs and encrypts the content.
 func seal(c *Content, state []byte, recipients []string) ([]byte, error) {
 	if len(recipients) == 0 {
-		return nil, errors.New("nobody could open the backup: declare backup.recipients; `witnessctl backup key new` makes one")
+		return nil, errors.New("no backup encryption key is configured. " +
+			"Create one with `witnessctl backup key create`, and add its public key to `backup.recipients`")
 	}
 	var to []age.Recipient
 	for _, text := range recipients {
 		r, err := age.ParseX25519Recipient(text)
 		if err != nil {
-			return nil, fmt.Errorf("recipient %q: %w", text, err)
+			return nil, fmt.Errorf("%q in `backup.recipients` is not a valid public key: %w", text, err)
 		}
 		to = append(to, r)
 	}
@@ -140,7 +141,7 @@ func seal(c *Content, state []byte, recipients []string) ([]byte, error) {
 		err = errors.Join(err, put(t, fileFolder+name, raw))
 	}
 	if err = errors.Join(err, t.Close(), zip.Close(), enc.Close()); err != nil {
-		return nil, fmt.Errorf("pack the backup: %w", err)
+		return nil, fmt.Errorf("cannot create the backup archive: %w", err)
 	}
 	return out.Bytes(), nil
 }
@@ -165,22 +166,22 @@ type Backup struct {
 func Read(r io.Reader) (*Backup, error) {
 	files, err := unpack(r)
 	if err != nil {
-		return nil, fmt.Errorf("this is no backup of witnesses, or it is damaged: %w", err)
+		return nil, fmt.Errorf("the file is damaged or is not a Quorate backup: %w", err)
 	}
 	b := &Backup{manifest: files[manifestName], sealed: files[contentName]}
 	if err := json.Unmarshal(b.manifest, &b.Manifest); err != nil || b.sealed == nil {
-		return nil, errors.New("this is no backup of witnesses: its manifest or its content is missing")
+		return nil, errors.New("the file is not a Quorate backup, because its manifest or content is missing")
 	}
 	if b.Format != format {
-		return nil, fmt.Errorf("the backup has format %d, this version reads %d: use the version that wrote it, %s", b.Format, format, b.Version)
+		return nil, fmt.Errorf("the backup has format %d, but this version reads only format %d. Use Quorate %s, which wrote the backup", b.Format, format, b.Version)
 	}
 	if sum := sha256.Sum256(b.sealed); hex.EncodeToString(sum[:]) != b.SHA256 {
-		return nil, errors.New("the backup is damaged: its content is not what the manifest says; take another one")
+		return nil, errors.New("the backup is damaged, because its checksum does not match. Use another backup")
 	}
 	if raw := files[signatureName]; raw != nil {
 		b.Signature = &Signature{}
 		if err := json.Unmarshal(raw, b.Signature); err != nil {
-			return nil, fmt.Errorf("the signature is not readable: %w", err)
+			return nil, fmt.Errorf("cannot read the signature of the backup: %w", err)
 		}
 	}
 	return b, nil
@@ -198,7 +199,7 @@ func unpack(r io.Reader) (map[string][]byte, error) {
 		}
 		raw, err := io.ReadAll(io.LimitReader(t, left+1))
 		if left -= int64(len(raw)); err == nil && left < 0 {
-			err = fmt.Errorf("more than %d MB", maxBytes>>20)
+			err = fmt.Errorf("the content is larger than %d MB", maxBytes>>20)
 		}
 		if err != nil {
 			return nil, err
@@ -207,18 +208,18 @@ func unpack(r io.Reader) (map[string][]byte, error) {
 	}
 }
 
-// Open decrypts a backup with a private key, as `witnessctl backup key new` or
+// Open decrypts a backup with a private key, as `witnessctl backup key create` or
 // age-keygen writes it, makes the state anew in memory, and compares its hash
 // with the one that the witness had. A signature must be by a key that the state
 // knows; see [Backup.Trusted] for what that does not prove.
 func (b *Backup) Open(key io.Reader) (*Content, error) {
 	ids, err := age.ParseIdentities(key)
 	if err != nil {
-		return nil, fmt.Errorf("the key file is not readable: %w", err)
+		return nil, fmt.Errorf("cannot read the key file: %w", err)
 	}
 	plain, err := age.Decrypt(bytes.NewReader(b.sealed), ids...)
 	if err != nil {
-		return nil, fmt.Errorf("this key does not open the backup, which is for %s: %w", strings.Join(b.Recipients, ", "), err)
+		return nil, fmt.Errorf("this key cannot decrypt the backup. Use the private key that belongs to %s: %w", strings.Join(b.Recipients, ", "), err)
 	}
 	zip, err := gzip.NewReader(plain)
 	if err != nil {
@@ -233,13 +234,14 @@ func (b *Backup) Open(key io.Reader) (*Content, error) {
 		return nil, err
 	}
 	if got := c.State.Hash(); got != b.StateHash {
-		return nil, fmt.Errorf("the state has hash %s, the witness had %s: do not restore it; take another backup", got, b.StateHash)
+		return nil, fmt.Errorf("the backup is damaged, because its state does not match its manifest. Use another backup. "+
+			"The state hash is %s, but the manifest has %s", got, b.StateHash)
 	}
 	for name, raw := range files {
 		if text, ok := strings.CutPrefix(name, keyFolder); ok {
 			version, verr := strconv.ParseUint(text, 10, 64)
 			if c.Keys[version], err = base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw))); errors.Join(err, verr) != nil {
-				return nil, fmt.Errorf("data key %q is not readable: %w", text, errors.Join(err, verr))
+				return nil, fmt.Errorf("the backup is damaged. Key %q for decrypting its secrets cannot be read: %w", text, errors.Join(err, verr))
 			}
 		}
 		if text, ok := strings.CutPrefix(name, fileFolder); ok {
@@ -295,5 +297,5 @@ func (b *Backup) signedWith(node, id, key string) bool {
 }
 
 func (b *Backup) madeUp() error {
-	return fmt.Errorf("the backup is not signed by %s, which it names: somebody has changed it, or made it up", b.Witness)
+	return fmt.Errorf("the backup has no valid signature of witness %s. It may have been modified or forged", b.Witness)
 }

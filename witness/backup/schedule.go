@@ -53,8 +53,8 @@ type mark struct {
 type Status struct {
 	Dir    string    `json:"dir,omitempty"`
 	Copies int       `json:"copies"`
-	Last   time.Time `json:"last,omitzero" doc:"when the newest copy was last known to hold everything"`
-	Late   bool      `json:"late" doc:"it is older than the configuration allows"`
+	Last   time.Time `json:"last,omitzero" doc:"last time at which the newest backup was known to be up to date"`
+	Late   bool      `json:"late" doc:"true if the newest backup is older than the configuration allows"`
 	Fault  string    `json:"fault,omitempty" doc:"why the last attempt failed"`
 }
 
@@ -91,7 +91,7 @@ func (s *Schedule) look(now, started time.Time) {
 		if err = s.write(state, files, now); err == nil {
 			st.Last = now
 		} else {
-			s.Log.Error("no backup was written", "dir", s.Dir, "err", err)
+			s.Log.Error("the scheduled backup failed", "dir", s.Dir, "err", err)
 		}
 		st.Fault = ""
 	}
@@ -124,7 +124,7 @@ func (s *Schedule) copies() ([]stored, error) {
 		return nil, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the directory of backups: %w", err)
+		return nil, fmt.Errorf("cannot read the backup directory: %w", err)
 	}
 	var out []stored
 	for _, e := range entries {

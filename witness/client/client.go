@@ -70,15 +70,15 @@ func New(urls []string, id Identity, o Options) (*Client, error) {
 	if id.CA != "" {
 		config.RootCAs = x509.NewCertPool()
 		if pem, err := os.ReadFile(id.CA); err != nil {
-			faults = append(faults, fmt.Errorf("the authority of the witnesses: %w", err))
+			faults = append(faults, fmt.Errorf("cannot read the CA certificate of the witnesses: %w", err))
 		} else if !config.RootCAs.AppendCertsFromPEM(pem) {
-			faults = append(faults, fmt.Errorf("the authority of the witnesses: %s holds no certificate in PEM", id.CA))
+			faults = append(faults, fmt.Errorf("the CA file %s contains no certificate in PEM format", id.CA))
 		}
 	}
 	if id.Cert != "" || id.Key != "" {
 		first, err := tls.LoadX509KeyPair(id.Cert, id.Key)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("the certificate and its key: %w", err))
+			faults = append(faults, fmt.Errorf("cannot load the client certificate and its key: %w", err))
 		}
 		// Read for each connection: a restart for a renewed certificate would cost an agent its leases.
 		config.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
@@ -91,17 +91,17 @@ func New(urls []string, id Identity, o Options) (*Client, error) {
 	if id.TokenFile != "" {
 		raw, err := os.ReadFile(id.TokenFile)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("the token: %w", err))
+			faults = append(faults, fmt.Errorf("cannot read the token file: %w", err))
 		}
 		c.token = strings.TrimSpace(string(raw))
 	}
 	if len(urls) == 0 {
-		faults = append(faults, errors.New("witnesses: none is named; give the URL of each, such as https://10.0.1.11:8080"))
+		faults = append(faults, errors.New("no witness is specified. Provide the URL of each witness, such as https://10.0.1.11:8080"))
 	}
 	var bases []string
 	for _, u := range urls {
 		if !isHTTPURL(u) {
-			faults = append(faults, fmt.Errorf("witnesses: %q is no URL such as https://10.0.1.11:8080", u))
+			faults = append(faults, fmt.Errorf("%q is not a valid witness URL. Use a URL such as https://10.0.1.11:8080", u))
 		}
 		bases = append(bases, strings.TrimSuffix(u, "/"))
 	}

@@ -129,7 +129,7 @@ func TestFenceRejectsRequestsThatWouldNotPowerOff(t *testing.T) {
 	keyed.Key = "used before"
 	for _, request := range []api.FenceRequest{dryRun, keyed} {
 		_, err := c.Fence(bounded(t), request)
-		must.Contain(t, fmt.Sprint(err), "nothing was sent")
+		must.Contain(t, fmt.Sprint(err), "the request was not sent")
 	}
 }
 

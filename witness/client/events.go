@@ -16,7 +16,7 @@ const eventPoll = 10 * time.Second
 
 // ErrEventGap means that the next event is no longer kept, or that the witnesses have fewer events than
 // the caller has seen. Call [Client.LastEvent], read the current state again, and continue from there.
-var ErrEventGap = errors.New("events are missing, because they are no longer kept or the witnesses were restored")
+var ErrEventGap = errors.New("some events cannot be delivered. They are no longer kept, or the witnesses were restored from a backup")
 
 // LastEvent returns the sequence number of the newest event.
 func (c *Client) LastEvent(ctx context.Context) (uint64, error) {

@@ -29,7 +29,8 @@ const requestPoll = 5 * time.Second
 func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.RequestBody, error) {
 	// A dry run, or the replay of an old request with the same key, would look like a confirmed power-off.
 	if request.DryRun || request.Key != "" {
-		return nil, errors.New("nothing was sent: Fence supports neither DryRun nor Key; use InTurn with POST /v1/fences")
+		return nil, errors.New("the request was not sent, because Client.Fence does not support the fields DryRun and Key. " +
+			"To use them, call POST /v1/fences with Client.InTurn")
 	}
 	request.Wait = ""
 	body, err := json.Marshal(request)
@@ -46,7 +47,7 @@ func (c *Client) Fence(ctx context.Context, request api.FenceRequest) (*api.Requ
 		id := result.Request.ID
 		poll := Request{Method: http.MethodGet, Path: fmt.Sprintf("/v1/requests/%d?consistent=1&wait=%s", id, requestPoll)}
 		if result, err = c.callForRequest(ctx, poll, requestPoll); err != nil {
-			err = fmt.Errorf("the result of request %d is unknown, and it may still run: %w", id, err)
+			err = fmt.Errorf("the result of request %d is unknown. The request may still be carried out. Cause: %w", id, err)
 		}
 	}
 	if err != nil {
@@ -64,7 +65,7 @@ func (c *Client) callForRequest(ctx context.Context, r Request, wait time.Durati
 		return nil, err
 	}
 	if result.Request == nil {
-		return nil, errors.New("the response is not from a witness, so check the URL")
+		return nil, errors.New("the response is not from a witness. Check the URL")
 	}
 	return &result, nil
 }

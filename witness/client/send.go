@@ -67,7 +67,7 @@ func decodeError(status int, body []byte) error {
 	var refusal api.Error
 	// An error page of a load balancer must not count as a refusal, which would stop all retries.
 	if json.Unmarshal(body, &refusal) != nil || refusal.Code == "" {
-		return fmt.Errorf("the response is not from a witness, so check the URL: status %d, %.200q", status, body)
+		return fmt.Errorf("the response is not from a witness. Check the URL. The server returned status %d: %.200q", status, body)
 	}
 	return &refusal
 }
@@ -90,7 +90,7 @@ func (c *Client) attempt(ctx context.Context, witness string, r Request, wait ti
 	}
 	var meta api.Meta
 	if json.Unmarshal(body, &meta) == nil && meta.ReadOnly {
-		return nil, errors.New("it has no quorum")
+		return nil, errors.New("the witness has no quorum")
 	}
 	return body, nil
 }

@@ -113,9 +113,9 @@ func (w *Guide) adviseActualHost() bool {
 		return false
 	}
 	w.Miss(&MemberSpec{Name: c.Holder, Host: c.HolderHost}, "ran on "+actual+" instead of its configured host")
-	w.Add("power off the host on which the primary really runs:", "",
+	w.Add("power off the host on which the primary actually runs:", "",
 		"witnessctl fence off "+actual+" --reason 'it runs the failed primary'")
-	w.Add(fmt.Sprintf("then, after you have verified that no primary runs on %s:", c.HolderHost), "",
+	w.Add(fmt.Sprintf("then verify that no primary runs on %s, and confirm this:", c.HolderHost), "",
 		"witnessctl fence confirm-off "+c.HolderHost+" --reason 'verified that it runs no primary'")
 	return true
 }

@@ -103,7 +103,7 @@ func (tx Tx) awaitApproval(id uint64) {
 	}
 	tx.editRequest(id, func(r *Request) { r.Status, r.Expires = StatusApproval, tx.State.Now.Add(wait) })
 	tx.Event(entry.Event{
-		Kind: "approval-wanted", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
+		Kind: "approval-required", Level: entry.LevelWarn, Cluster: r.Cluster, Host: r.Host, Request: id,
 		Rule: "approval.two-person",
 		Message: message.New("request.needs-approval",
 			"request", id, "by", r.By, "kind", r.Kind, "target", cmp.Or(r.Host, r.Cluster),
@@ -124,11 +124,11 @@ func (tx Tx) approve(c Approve) {
 	r := tx.State.Request(c.Request)
 	switch {
 	case r == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no request %d, or not any more", c.Request)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "request %d does not exist or is no longer stored", c.Request)
 	case r.Status != StatusApproval:
-		tx.Err = entry.Errorf(entry.CodeConflict, "request %d does not wait for approval: it is %s", r.ID, r.Status)
+		tx.Err = entry.Errorf(entry.CodeConflict, "request %d is not waiting for approval. Its status is %s", r.ID, r.Status)
 	case tx.State.Now >= r.Expires:
-		tx.Err = entry.Refusedf("approval.expired", "request %d has waited too long for a second person; ask again", r.ID)
+		tx.Err = entry.Refusedf("approval.expired", "request %d expired before it was approved. Submit the request again", r.ID)
 		tx.endRequest(r.ID, StatusRefused, "approval.expired", message.New("request.approval-expired"))
 	case c.Deny:
 		tx.endRequest(r.ID, StatusRefused, "approval.denied", message.New("request.denied", "by", c.By, "reason", c.Reason))
@@ -168,13 +168,13 @@ func (tx Tx) agree(id uint64, c Approve) {
 func (c *Approve) validate() *entry.Error {
 	var faults []string
 	if strings.TrimSpace(c.By) == "" {
-		faults = append(faults, "say who agrees (--by)")
+		faults = append(faults, "the name of the approver is required (--by)")
 	}
 	if strings.TrimSpace(c.Reason) == "" {
-		faults = append(faults, "say why (--reason)")
+		faults = append(faults, "a reason is required (--reason)")
 	}
 	if len(c.By) > 500 || len(c.Reason) > 500 {
-		faults = append(faults, "by and reason have at most 500 characters")
+		faults = append(faults, "--by and --reason can have at most 500 characters each")
 	}
 	if len(faults) > 0 {
 		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))

@@ -119,5 +119,5 @@ func TestSecondPersonAfterTheFirstIsOut(t *testing.T) {
 }
 
 func TestApprovalTimeOfATier(t *testing.T) {
-	memlog.OneFault(t, witness.Config{Tiers: []witness.Tier{{Name: "gold", ApprovalTime: -1}}}, "tiers[0].approval_time: ")
+	memlog.OneFault(t, witness.Config{Tiers: []witness.Tier{{Name: "gold", ApprovalTime: -1}}}, "tiers[0].approval_timeout: ")
 }

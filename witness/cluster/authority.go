@@ -38,22 +38,28 @@ func judgeVote(s *Registry, r *Request) (bool, string) {
 	host, known := s.RequesterHost(r.Requester, r.Host)
 	switch {
 	case !known:
-		return false, fmt.Sprintf("%q, on whose behalf this is asked, is no declared host, address or member: declare it, or ask in your own name", r.Requester)
+		return false, fmt.Sprintf("the request names %q as its requester, but no configured host, address or member has that name. "+
+			"Add it to the configuration, or omit the requester",
+			r.Requester)
 	case s.Host(host).Fenced:
-		return false, fmt.Sprintf("%s is fenced itself, so it asks for nothing", host)
+		return false, fmt.Sprintf("%s is fenced, so it is not allowed to request a power action", host)
 	}
 	about := r.Host // each cluster that the power-off would hit; without any, those of whoever asks
 	if _, aims := s.Placed[about]; !aims {
 		about = host
 	}
-	text := fmt.Sprintf("neither %s nor %s belongs to a cluster: there is no vote to hold", host, r.Host)
+	text := fmt.Sprintf("%[1]s is allowed to make this request. Neither %[1]s nor %[2]s belongs to a cluster", host, r.Host)
 	for c := range s.On(about) {
 		if c.Spec.MemberOn(host) == nil {
-			return false, fmt.Sprintf("%s is no member of %s, to which %s belongs, and has no say in it", host, c.Name, r.Host)
+			return false, fmt.Sprintf("%[1]s is not allowed to request a power action on %[3]s. "+
+				"%[1]s is not a member of cluster %[2]s",
+				host, c.Name, r.Host)
 		}
 		var ok bool
 		if ok, text = c.kind.Votes(s, c, host); !ok {
-			return false, fmt.Sprintf("%s does not hold the vote of %s (%s): the side without the vote powers nobody off", host, c.Name, text)
+			return false, fmt.Sprintf("%s is not allowed to request a power action. "+
+				"It is not on the active side of cluster %s: %s",
+				host, c.Name, text)
 		}
 	}
 	return true, text
@@ -104,10 +110,11 @@ func (s *Registry) late(a *Action) string {
 	r := s.Request(a.Request)
 	proving := r != nil && r.Begun && s.Elapsed() <= r.Deadline && !s.BlackoutSince(a.Leaderless)
 	if absence, yes := s.Forsaken(a.Leaderless); yes && !proving {
-		return absence.String() + " after it was ordered, so nobody waits for it any more; ask again if it is still wanted"
+		return absence.String() + " after the request was made, so the request has expired. Repeat it if it is still needed"
 	}
 	if gap := s.Leaderless - a.Leaderless; a.Limit > 0 && gap > 0 && s.Now.Sub(a.Planned)+gap > a.Limit {
-		return fmt.Sprintf("its time of %s was over before it could be begun; ask again if it is still wanted", textutil.Span(a.Limit))
+		return fmt.Sprintf("the request did not start within its timeout of %s. Repeat it if it is still needed",
+			textutil.Span(a.Limit))
 	}
 	return ""
 }
@@ -118,23 +125,25 @@ func (s *Registry) late(a *Action) string {
 func (s *Registry) Holds(cluster, member string) (host string, err error) {
 	c := s.Cluster(cluster)
 	if c == nil {
-		return "", entry.Errorf(entry.CodeNotFound, "there is no cluster %q; `witnessctl cluster list` shows them", cluster)
+		return "", entry.Errorf(entry.CodeNotFound,
+			"cluster %q does not exist. Run `witnessctl cluster list` to list the clusters", cluster)
 	}
 	spec := c.Spec.Member(member)
 	if spec == nil {
-		return "", entry.Errorf(entry.CodeNotFound, "%q is no declared member of %s", member, cluster)
+		return "", entry.Errorf(entry.CodeNotFound, "%q is not a configured member of %s", member, cluster)
 	}
 	if ok, why := c.kind.Votes(s, c, spec.Host); !ok {
-		return "", entry.Refusedf("token.holder", "%s does not hold %s: %s", member, cluster, why)
+		return "", entry.Refusedf("token.primary", "%s is not the primary of %s: %s", member, cluster, why)
 	}
 	if lease, ok := s.KV.Lease(c.HolderLease); c.Traits().SinglePrimary && (!ok || lease.Dead || c.Holder != member) {
-		return "", entry.Refusedf("token.lease", "%s has no living lease on %s", member, cluster)
+		return "", entry.Refusedf("token.lease", "%s is not the primary of %s, because it has no valid lease", member, cluster)
 	}
 	if s.Host(spec.Host).Fenced {
-		return "", entry.Refusedf("token.fenced", "%s, on which %s runs, was proven off and has not been seen on since", spec.Host, member)
+		return "", entry.Refusedf("token.fenced", "%s, the host of %s, was fenced and has not been seen running since",
+			spec.Host, member)
 	}
 	if s.PoweringOff(spec.Host) != nil {
-		return "", entry.Refusedf("token.fencing", "%s, on which %s runs, is being powered off", spec.Host, member)
+		return "", entry.Refusedf("token.fencing", "%s, the host of %s, is being powered off", spec.Host, member)
 	}
 	return spec.Host, nil
 }

@@ -12,11 +12,14 @@ func (s *Registry) Check(p *Plan) *entry.Error {
 	var c *Cluster
 	if p.Cluster != "" {
 		if c = s.Cluster(p.Cluster); c == nil {
-			return entry.Errorf(entry.CodeConflict, "plan for cluster %s, which is not declared", p.Cluster)
+			return entry.Errorf(entry.CodeConflict, "the Raft leader's decision was discarded, because cluster %s is not configured", p.Cluster)
 		}
 		// Compare and swap: whatever a rule has read of the cluster raises its version when it changes.
 		if p.Parent != c.Version || p.Epoch != c.Epoch {
-			return entry.Errorf(entry.CodeConflict, "plan for %s is stale: made for version %d and epoch %d, now %d and %d", c.Name, p.Parent, p.Epoch, c.Version, c.Epoch)
+			return entry.Errorf(entry.CodeConflict,
+				"the Raft leader's decision for %s is outdated and was discarded. "+
+					"It was made for version %d and epoch %d, but the cluster is at version %d and epoch %d",
+				c.Name, p.Parent, p.Epoch, c.Version, c.Epoch)
 		}
 	}
 	if p.Request != 0 {
@@ -41,19 +44,23 @@ func checkForm(s *Registry, c *Cluster, p *Plan) *entry.Error {
 	answer := p.Refuse || p.Join != "" || p.Await
 	switch {
 	case answer && (p.Request == 0 || len(p.Actions) > 0):
-		return entry.Errorf(entry.CodeInvalid, "a plan that refuses or joins answers a request and does nothing else")
+		return entry.Errorf(entry.CodeInvalid,
+			"the Raft leader's decision is invalid. It refuses or merges a request, "+
+				"but has no request ID or also starts an action. Report this as a bug")
 	case !answer && len(p.Actions) == 0 && (p.Request != 0 || c == nil):
-		return entry.Errorf(entry.CodeInvalid, "a plan without actions and without an answer says nothing")
+		return entry.Errorf(entry.CodeInvalid, "the Raft leader's decision is invalid. It has no action and answers no request")
 	}
 	if p.Join != "" {
 		if a := s.Action(p.Join); a == nil || a.Outcome != Pending {
-			return entry.Errorf(entry.CodeConflict, "action %s is not pending any more", p.Join)
+			return entry.Errorf(entry.CodeConflict, "cannot merge the request into power action %s, which has already ended", p.Join)
 		}
 	}
 	for i := range p.Actions {
 		for j := range i {
 			if p.Actions[i].Host == p.Actions[j].Host || p.Actions[i].Host == "" || p.Actions[i].Kind == ActionRelease {
-				return entry.Errorf(entry.CodeInvalid, "a plan has at most one action for each host, and a release or a switchover stands alone")
+				return entry.Errorf(entry.CodeInvalid,
+					"the Raft leader's decision is invalid. It contains actions that cannot run together, "+
+						"such as two actions on one host. Report this as a bug")
 			}
 		}
 	}
@@ -64,7 +71,7 @@ func checkForm(s *Registry, c *Cluster, p *Plan) *entry.Error {
 // judged by the leader, but on a state that may be some entries older.
 func checkRequest(s *Registry, p *Plan) *entry.Error {
 	if _, ok := s.openRequests.Get(p.Request); !ok {
-		return entry.Errorf(entry.CodeConflict, "request %d is over", p.Request)
+		return entry.Errorf(entry.CodeConflict, "request %d has already ended", p.Request)
 	}
 	// An action that only changes hands was judged when it was planned, and its request is running already.
 	replaces := len(p.Actions) > 0 && p.Actions[0].Replaces != ""
@@ -76,11 +83,11 @@ func checkRequest(s *Registry, p *Plan) *entry.Error {
 	case late && !p.Refuse && !replaces: // the leader has stalled since it decided
 		return entry.Errorf(entry.CodeConflict, "request %d: %s", r.ID, why)
 	case r.Status != StatusPending && !replaces && !withdraws:
-		return entry.Errorf(entry.CodeConflict, "request %d is already planned", p.Request)
+		return entry.Errorf(entry.CodeConflict, "request %d has already been accepted or refused", p.Request)
 	case p.Await && !s.wantsApproval(r):
-		return entry.Unsafe("request %d needs no second person", p.Request)
+		return entry.Unsafe("request %d does not need approval", p.Request)
 	case len(p.Actions) > 0 && !replaces && s.wantsApproval(r):
-		return entry.Unsafe("request %d needs the word of a second person", p.Request)
+		return entry.Unsafe("request %d needs approval from a second user", p.Request)
 	case (len(p.Actions) > 0 && !replaces || p.Join != "") && r.Requester != "" && r.Off == "":
 		if ok, f := ruleVote(s, r); !ok {
 			return entry.Unsafe("%s", f.Text)
@@ -100,14 +107,14 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 				return err
 			}
 		} else if !asked(s, p, item) {
-			return entry.Unsafe("a host is powered on only when somebody asks")
+			return entry.Unsafe("the power-on was not started, because it does not match the request")
 		}
 		if item.Condemn {
-			return entry.Unsafe("a power-on ends nobody's lease")
+			return entry.Unsafe("the Raft leader's decision is invalid, because a power-on cannot revoke a lease")
 		}
 		// An on that overtakes the off would make the proof one about a machine that is running again.
 		if s.pendingFenceOf(item.Host) != nil {
-			return entry.Unsafe("%s must be proven off before it is powered on", item.Host)
+			return entry.Unsafe("cannot power %s on yet. A failover is waiting for confirmation that it is off", item.Host)
 		}
 		return checkAction(s, item)
 	case ActionRelease:
@@ -119,14 +126,15 @@ func checkItem(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 			return nil
 		}
 		if c == nil || p.Request == 0 || !asked(s, p, item) || c.PendingFence != nil || c.Holder != item.Member || c.Current() != nil {
-			return entry.Unsafe("a switchover needs a request, a living holder and no other change under way")
+			return entry.Unsafe("the switchover was not started. It requires a request, a running primary, " +
+				"and no other failover or switchover in progress")
 		}
 		return nil
 	case ActionSelfFenced:
 		return checkSelfFenced(s, c, p, item)
 	case RequestConfirmOff:
 		if p.Request == 0 || !asked(s, p, item) || s.HostSpec(item.Host) == nil {
-			return entry.Unsafe("nobody has confirmed that %s is off", item.Host)
+			return entry.Unsafe("no operator has confirmed that %s is off", item.Host)
 		}
 		return nil
 	}
@@ -151,11 +159,11 @@ func asked(s *Registry, p *Plan, item *PlanItem) bool {
 // Devices do not order what they are told: an on and an off at the same time could end either way.
 func checkAction(s *Registry, item *PlanItem) *entry.Error {
 	if s.HostSpec(item.Host) == nil {
-		return entry.Errorf(entry.CodeConflict, "host %s is not declared", item.Host)
+		return entry.Errorf(entry.CodeConflict, "host %s is not configured", item.Host)
 	}
 	for id := range s.pendingActions.All() {
 		if a := s.Action(id); a.Host == item.Host && id != item.Replaces {
-			return entry.Errorf(entry.CodeConflict, "action %s on %s is still pending", id, item.Host)
+			return entry.Errorf(entry.CodeConflict, "another power action (%s) on %s is still pending", id, item.Host)
 		}
 	}
 	return nil
@@ -168,12 +176,12 @@ func checkFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 	}
 	if p.Request != 0 {
 		if item.Condemn || !asked(s, p, item) {
-			return entry.Unsafe("request %d does not ask for that", p.Request)
+			return entry.Unsafe("the power-off was not started, because it does not match request %d", p.Request)
 		}
 		return checkAsked(s, p, item) // asked for by name, and judged by the rules that it may override
 	}
 	if c == nil {
-		return entry.Unsafe("nobody asked for %s to be powered off", item.Host)
+		return entry.Unsafe("%s is not powered off, because no request or failover requires that", item.Host)
 	}
 	if c.FormerPrimaryOn(item.Host) != nil {
 		return checkFormerFence(s, c, item)

@@ -104,7 +104,7 @@ func RenewalLimit(p Settings) time.Duration {
 }
 
 // SettleRule is the rule by which a holder may come back first.
-const SettleRule = "guard.settle"
+const SettleRule = "failover.settle"
 
 // SettleTime is what a holder gets to come back first, when a hold ends that
 // was not its fault: one turn of Patroni's loop.

@@ -52,13 +52,25 @@ func (tx Tx) MayReplace(cfg Config, specs []ClusterSpec) *entry.Error {
 		case spec == nil && c.PendingFence == nil:
 			continue
 		case spec != nil && (spec.Kind != c.Spec.Kind || spec.QnetdName() != c.Spec.QnetdName()):
-			return entry.Refusedf("config.rebind", "cluster %s is of kind %s and known to corosync as %q; to manage another one declare a cluster with another name", name, c.Spec.Kind, c.Spec.QnetdName())
+			return entry.Refusedf("config.rebind",
+				"cannot change the kind or the corosync cluster name of the existing cluster %[1]s. "+
+					"Its kind is %[2]s, and its corosync cluster name is %[3]q. "+
+					"Configure a new cluster with another name instead",
+				name, c.Spec.Kind, c.Spec.QnetdName())
 		case spec != nil && spec.Prefix() != c.Spec.Prefix():
-			return entry.Refusedf("config.rebind", "cluster %s has the keys %s; to manage %s declare a cluster with another name", name, c.Spec.Prefix(), spec.Prefix())
+			return entry.Refusedf("config.rebind",
+				"cannot change the `namespace` or `scope` of cluster %s. Its etcd keys would move from %s to %s. "+
+					"Configure a new cluster with another name instead",
+				name, c.Spec.Prefix(), spec.Prefix())
 		case c.PendingFence != nil && (spec == nil || !tx.State.guarded(spec) || hostOf(spec, c.Holder) != c.HolderHost):
-			return entry.Refusedf("config.guarded", "cluster %s is in the middle of a failover: its fencing and its holder %s must stay until that is over", name, c.Holder)
+			return entry.Refusedf("config.failover-in-progress",
+				"cannot apply this change while cluster %s is failing over. "+
+					"Keep its fencing and its primary %s in the configuration until the failover has finished",
+				name, c.Holder)
 		case c.Holder != "" && (tx.State.guarded(spec) || c.Traits().AgentSessions) && (hostOf(spec, c.Holder) == "" || c.HolderHost != "" && hostOf(spec, c.Holder) != c.HolderHost):
-			return entry.Refusedf("config.holder", "%s holds %s and must stay one of its members, on the same host; switch over first", c.Holder, name)
+			return entry.Refusedf("config.primary",
+				"cannot remove %s or move it to another host, because it is the primary of %s. Switch over first",
+				c.Holder, name)
 		}
 	}
 	return cmp.Or(tx.mayGuard(specs), tx.mayAdopt(specs))
@@ -92,17 +104,27 @@ func (tx Tx) mayGuard(specs []ClusterSpec) *entry.Error {
 		}
 		host := hostOf(spec, textutil.Text(leader.Value))
 		if host == "" {
-			return entry.Refusedf("config.unknown-holder", "cluster %s is led by %s, which is not one of its declared members: nobody could power it off", spec.Name, textutil.Text(leader.Value))
+			return entry.Refusedf("config.unknown-primary",
+				"cannot enable fencing for cluster %s. "+
+					"Its primary %s is not a configured member and could not be fenced. Add the primary to `members`",
+				spec.Name, textutil.Text(leader.Value))
 		}
 		c := tx.State.Cluster(spec.Name)
 		if lease, ok := tx.State.KV.Lease(leader.Lease); !ok || lease.Dead && (c == nil || c.PendingFence == nil) {
-			return entry.Refusedf("config.no-lease", "the leader key of cluster %s has no living lease, so it would never expire: let Patroni write it, or delete it, before fencing is required", spec.Name)
+			return entry.Refusedf("config.no-lease",
+				"cannot enable fencing for cluster %s. Its leader key has no valid lease and would never expire. "+
+					"Let Patroni rewrite the key, or delete it", spec.Name)
 		}
 		if tx.State.Host(host).Fenced && !tx.youngerThanProof(host, leader.Lease) {
-			return entry.Refusedf("config.fenced-holder", "the leader key of cluster %s names %s on %s, which was proven off: let that lease end before fencing is required", spec.Name, textutil.Text(leader.Value), host)
+			return entry.Refusedf("config.fenced-primary",
+				"cannot enable fencing for cluster %s yet. Its leader key names %s as the primary, "+
+					"but that member's host %s is fenced. Wait until the leader key has expired",
+				spec.Name, textutil.Text(leader.Value), host)
 		}
 		if other, shared := leads[leader.Lease]; shared {
-			return entry.Refusedf("config.shared-lease", "the leader keys of clusters %s and %s hang on the same lease: the end of one would end the other", other, spec.Name)
+			return entry.Refusedf("config.shared-lease",
+				"cannot enable fencing, because the leader keys of clusters %s and %s share a lease. "+
+					"A failover of one cluster would revoke the lease of the other", other, spec.Name)
 		}
 		leads[leader.Lease] = spec.Name
 	}

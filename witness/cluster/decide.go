@@ -9,6 +9,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // View is what a cluster is judged from: the agreed state, and what whoever looks knows of the witnesses.
@@ -145,7 +146,7 @@ func (s *Registry) Busy() bool {
 func (v View) Judge(cluster string) Verdict {
 	c := v.State.Cluster(cluster)
 	if c == nil {
-		return Verdict{Subject: cluster, Sentence: "there is no such cluster", Decisive: "cluster.exists"}
+		return Verdict{Subject: cluster, Sentence: "the cluster does not exist", Decisive: "cluster.exists"}
 	}
 	j := &Judge{View: v, Cluster: c, Verdict: Verdict{Subject: cluster}}
 	c.kind.Judge(j)
@@ -238,7 +239,8 @@ func reassign(v View, a *Action) *Plan {
 	if a.Kind == ActionFenceOn {
 		next = host.OnExecutor(v.Hosts(), a.Host, a.Executor)
 	}
-	p.Why = fmt.Sprintf("witness %s did not report on %s of %s in time; %s does it", orLeader(a.Executor), a.Kind, a.Host, orTheLeader(next))
+	p.Why = fmt.Sprintf("%s did not report a result in time. The %s of %s is reassigned to %s",
+		orLeader(a.Executor), message.ActionName(a.Kind), a.Host, orTheLeader(next))
 	p.Actions = []PlanItem{{Kind: a.Kind, Host: a.Host, Executor: next, Replaces: a.ID, DeferIf: a.DeferIf}}
 	if c := v.State.Cluster(a.Cluster); c != nil {
 		p.Parent, p.Epoch = c.Version, c.Epoch
@@ -268,14 +270,14 @@ func (v View) Abandoned() []*Action {
 
 func orTheLeader(executor string) string {
 	if executor == "" {
-		return "the leader"
+		return "the Raft leader"
 	}
 	return executor
 }
 
 func orLeader(executor string) string {
 	if executor == "" {
-		return "(the leader of then)"
+		return "the responsible witness"
 	}
 	return executor
 }

@@ -12,7 +12,7 @@ import (
 )
 
 // Evidence describes one way, other than a confirmed power-off, to know that the current primary
-// can no longer commit once it has lost its lease. docs/site-failures.md explains each kind.
+// can no longer commit once it has lost its lease. docs/concepts/site-failures.md explains each kind.
 type Evidence struct {
 	// Grade is host.GradeSync, host.GradeSelf or host.GradeAssumed.
 	Grade host.Grade
@@ -66,8 +66,8 @@ func (s *Registry) Evidence(c *Cluster) []Evidence {
 		if e.Grade != host.GradeAssumed && !c.Spec.Unlocks(e.Grade) {
 			*e = Evidence{
 				Grade: e.Grade,
-				Why:   fmt.Sprintf("the unlock policy of %s does not accept %s", c.Name, e.Grade),
-				Fix:   []api.Remedy{{Text: fmt.Sprintf("add %s to the unlock list of %s", e.Grade, c.Name)}},
+				Why:   fmt.Sprintf("%s does not accept %s as evidence that a failed member has stopped (see `accepted_evidence`)", c.Name, e.Grade),
+				Fix:   []api.Remedy{{Text: fmt.Sprintf("add %s to `accepted_evidence` in the configuration of %s", e.Grade, c.Name)}},
 			}
 		}
 		if e.Grade == host.GradeSelf && e.Holds {
@@ -189,7 +189,7 @@ func (j *Judge) ExplainEvidence() (ready *Evidence) {
 // ProposeRelease proposes to release the primary on the given evidence.
 func (j *Judge) ProposeRelease(e *Evidence) {
 	c, rule := j.Cluster, EvidenceRule(e.Grade)
-	j.Settle(rule, "%s fails over without a confirmed power-off of %s: %s", c.Name, c.HolderHost, e.Why)
+	j.Settle(rule, "%s is failing over without waiting for %s to be fenced: %s", c.Name, c.HolderHost, e.Why)
 	j.Propose(rule, j.Verdict.Sentence, PlanItem{Kind: ActionRelease, Host: c.HolderHost, Member: c.Holder, Grade: e.Grade})
 }
 
@@ -197,14 +197,16 @@ func (j *Judge) ProposeRelease(e *Evidence) {
 // end an epoch without a power-off or the word of the primary or an operator (safety rule 2).
 func checkRelease(s *Registry, c *Cluster, item *PlanItem) *entry.Error {
 	if c == nil || c.PendingFence == nil {
-		return entry.Unsafe("only a primary whose lease is dead can be released")
+		return entry.Unsafe("a failover without fencing cannot start, because the primary has not lost its lease")
 	}
 	e, holds := s.EvidenceOf(c, item.Grade)
 	switch {
 	case !holds:
-		return entry.Unsafe("evidence %q does not hold for %s", item.Grade, c.Name)
+		return entry.Unsafe("the failover cannot continue without fencing. "+
+			"There is no evidence of type %q that the primary of %s has stopped", item.Grade, c.Name)
 	case s.Now < e.ReadyAt:
-		return entry.Unsafe("evidence %q for %s needs another %s", item.Grade, c.Name, e.ReadyAt.Sub(s.Now))
+		return entry.Unsafe("the failover has to wait another %s. "+
+			"Only then does the primary of %s count as stopped (evidence type %q)", e.ReadyAt.Sub(s.Now), c.Name, item.Grade)
 	}
 	return nil
 }
@@ -213,13 +215,13 @@ func checkRelease(s *Registry, c *Cluster, item *PlanItem) *entry.Error {
 // unreachable and that synchronous replication will allow a failover at once.
 func checkRevoke(s *Registry, c *Cluster) *entry.Error {
 	if c == nil || c.Lost() || !s.FastFailover(c.Spec) {
-		return entry.Unsafe("there is no live lease that fast failover may revoke")
+		return entry.Unsafe("fast failover cannot start, because it is disabled or the primary has no valid lease")
 	}
 	if !suspected(s, c) {
-		return entry.Unsafe("no two kinds of signal show that %s is down", c.HolderHost)
+		return entry.Unsafe("fast failover requires two independent signals that %s is down", c.HolderHost)
 	}
 	if _, holds := s.EvidenceOf(c, host.GradeSync); !holds {
-		return entry.Unsafe("%s has no synchronous standby", c.Name)
+		return entry.Unsafe("fast failover without fencing is not possible, because %s has no synchronous standby", c.Name)
 	}
 	return nil
 }
@@ -238,7 +240,9 @@ func (s *Registry) checkNamedEvidence(c *Cluster, next *ClusterSpec) *entry.Erro
 			continue
 		}
 		if err := rules.RulesOut(s, c, g); err != nil {
-			return entry.Refusedf("config.evidence", "cluster %s cannot use %s: %v, or remove %[2]s from unlock", c.Name, g, err)
+			return entry.Refusedf("config.evidence",
+				"cluster %s cannot use %s as evidence that a failed primary has stopped. "+
+					"Reason: %v. Alternatively, remove %[2]s from `accepted_evidence`", c.Name, g, err)
 		}
 	}
 	return nil

@@ -122,7 +122,7 @@ const applyConfig = "witnessctl apply -f quorate.yaml"
 
 // MajorityLoss explains why no failover follows if [Failure.LosesMajority] is true.
 func (f *Failure) MajorityLoss(p host.Presence) string {
-	return fmt.Sprintf("only %d of %d witnesses would be left, which is not a majority", len(f.Survivors(p)), len(p.Voters))
+	return fmt.Sprintf("only %d of %d witnesses would be left, which is not a quorum", len(f.Survivors(p)), len(p.Voters))
 }
 
 // usesFenceDevices reports whether the policy lets the witnesses power a host off.

@@ -146,13 +146,13 @@ func (s *Registry) maySucceed(c *Cluster, member *MemberSpec) *entry.Error {
 	// withdrawn by a grant instead, until it has begun.
 	if a := s.PoweringOff(member.Host); a != nil {
 		if a.Request == 0 || c.FormerPrimaryOn(member.Host) != nil {
-			return entry.Refuse("grant.fenced", message.New("promotion.powering-off", "member", member.Name, "host", member.Host))
+			return entry.Refuse("promotion.fenced", message.New("promotion.powering-off", "member", member.Name, "host", member.Host))
 		}
 	}
 	if former := c.FormerPrimaryOn(member.Host); former != nil {
 		// A former primary lacks everything that a successor has committed.
 		if former.Epoch != c.Epoch {
-			return entry.Refuse("grant.former-primary", message.New("promotion.former-primary", "member", member.Name, "cluster", c.Name))
+			return entry.Refuse("promotion.former-primary", message.New("promotion.former-primary", "member", member.Name, "cluster", c.Name))
 		}
 		return nil
 	}
@@ -270,7 +270,9 @@ func (s *Registry) mayRedeclare(c *Cluster, next *ClusterSpec) *entry.Error {
 		return nil
 	}
 	if next == nil || !s.guarded(next) || hostOf(next, former.Member) != former.Host {
-		return entry.Refusedf("config.guarded", "cluster %s is failing over: keep its fencing and its member %s until a standby is promoted",
+		return entry.Refusedf("config.failover-in-progress",
+			"cannot apply this change while cluster %s is failing over. "+
+				"Until a replica is promoted, do not disable fencing, and do not remove or move member %s",
 			c.Name, former.Member)
 	}
 	return nil

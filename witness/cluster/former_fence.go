@@ -58,7 +58,8 @@ func (j *Judge) WaitsForReturn() bool {
 	}
 	j.Gate(false, health.Finding{
 		Rule: RuleReturned, Verdict: health.Wait, Inputs: "left=" + left.Round(100*time.Millisecond).String(),
-		Text: fmt.Sprintf("%s is reachable again; %s has %s to step down or reclaim its lease before it is powered off",
+		Text: fmt.Sprintf("%s is reachable again. Primary %s has %s to step down or reclaim its lease. "+
+			"Otherwise its host will be fenced",
 			pending.Host, c.Holder, ReturnGrace(c.Settings)),
 	})
 	return true
@@ -112,33 +113,36 @@ func (j *Judge) judgeFormerPrimaries() {
 func (v View) fenceFormerPrimary(c *Cluster, f *FormerPrimary) (*PlanItem, string) {
 	subject := fmt.Sprintf("the former primary %s on %s", f.Member, f.Host)
 	if obstacle := v.formerFenceObstacle(c, f); obstacle != "" {
-		return nil, subject + " is not confirmed off: " + obstacle
+		return nil, subject + " is not fenced yet: " + obstacle
 	}
 	item := &PlanItem{Kind: ActionFenceOff, Host: f.Host, Member: f.Member, Executor: ExecutorFor(v, f.Host, f.Attempts)}
 	bootGraceEnded := f.ReturnedAt != 0 && v.Now >= f.ReturnedAt.Add(BootGrace)
 	switch {
 	case f.MayWrite(v.Now) && v.Now < f.WritableSince.Add(ReturnGrace(c.Settings)):
-		return nil, fmt.Sprintf("%s may still accept writes and has %s to step down", subject, ReturnGrace(c.Settings))
+		return nil, fmt.Sprintf("%s may still accept writes. It has %s to step down, or it will be fenced", subject, ReturnGrace(c.Settings))
 	case f.MayWrite(v.Now):
-		return item, subject + " may still accept writes and has not stepped down, so it is powered off"
+		return item, subject + " is being fenced. It may still accept writes and has not stepped down"
 	case c.MemberNamed(f.Member) != nil:
-		return nil, subject + " reports to the witnesses again and has not stepped down yet"
+		return nil, subject + " has not stepped down yet, but is connected to the witnesses again"
 	case f.Watchdog:
-		return nil, subject + " is reset by its watchdog; it is powered off only if it is found to accept writes"
+		return nil, subject + " is expected to be stopped by its watchdog. " +
+			"It will be fenced only if it is found to accept writes"
 	case f.Grade == host.GradeAssumed && (f.Attempts == 0 || bootGraceEnded):
 		// Nothing shows that it has stopped, and the witnesses may be unable to probe its database.
-		return item, subject + " is only assumed to have stopped, so it is powered off"
+		return item, subject + " is being fenced. The failover assumed that it had stopped, but this is unconfirmed"
 	case f.Attempts == 0:
 		item.DeferIf = DeferIfHostAnswers
-		return item, subject + " is not confirmed off, so it is powered off unless it answers"
+		return item, subject + " is not confirmed off. It will be fenced unless it responds"
 	case f.ReturnedAt == 0:
 		item.DeferIf = DeferIfDeviceAnswers
-		return item, subject + " is not confirmed off; checking whether its fence device is reachable again"
+		return item, subject + " is not confirmed off. The witnesses are checking whether its fence device is reachable again"
 	case !bootGraceEnded:
-		return nil, fmt.Sprintf("%s has %s to boot and rejoin, because its fence device is reachable again", subject, BootGrace)
+		return nil, fmt.Sprintf("%s has %s to boot and rejoin. "+
+			"Its fence device is reachable again, so the host may be starting", subject, BootGrace)
 	}
 	item.DeferIf = DeferIfHostAnswers
-	return item, subject + " has not rejoined although its fence device is reachable, so it is powered off unless it answers"
+	return item, subject + " will be fenced unless it responds. " +
+		"Its fence device is reachable again, but the member has not rejoined in time"
 }
 
 // formerFenceObstacle describes what prevents a power-off of a former primary now, or returns "".
@@ -153,13 +157,13 @@ func (v View) formerFenceObstacle(c *Cluster, f *FormerPrimary) string {
 	case s.PoweringOff(f.Host) != nil:
 		return "a power-off is in progress"
 	case c.Settings.Pause:
-		return "the cluster is paused"
+		return "the cluster is in maintenance mode"
 	case c.Holder == "" && !slices.ContainsFunc(c.Members, canSucceed):
 		return "no other member can be promoted"
 	case s.firstOn(f.Host, servesOther) != nil:
-		return "its host is the primary of another cluster"
+		return "its host runs the primary of another cluster"
 	case v.Now < f.LeaseEnd && !s.Proven(f.Host):
-		return "its fence device is untested and is not used before the lease has expired"
+		return "its fence device is untested, so the witnesses first wait for the former primary's lease to expire"
 	case v.Now < f.RetryAt:
 		return fmt.Sprintf("the next attempt is in %s", f.RetryAt.Sub(v.Now).Round(time.Second))
 	}

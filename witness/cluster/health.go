@@ -8,6 +8,7 @@ import (
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // Health says how protected a cluster is now, from all that is known.
@@ -15,7 +16,7 @@ import (
 func (v View) Health(cluster string) health.Health {
 	c := v.State.Cluster(cluster)
 	if c == nil {
-		return health.Of(cluster, health.CauseNeverHeld, "", "there is no cluster %q", cluster)
+		return health.Of(cluster, health.CauseNeverHeld, "", "cluster %q does not exist", cluster)
 	}
 	if v.Lost > 0 { // as it was: who lives is not known any more
 		v.Alive = append(slices.Clone(v.Alive), v.Voters...)
@@ -25,13 +26,15 @@ func (v View) Health(cluster string) health.Health {
 		h = c.kind.Health(v, c)
 	}
 	if v.Lost > 0 {
-		return health.Of(cluster, health.CauseCutOff, "ask another witness", "%s knows nothing newer than %s; then it was %s: %s", v.Self(), textutil.Span(v.Lost), h.Word, h.Why)
+		return health.Of(cluster, health.CauseCutOff, "query another witness",
+			"the status may be outdated, because %s has had no quorum for %s. The last known status was %s: %s",
+			v.Self(), textutil.Span(v.Lost), h.Word, h.Why)
 	}
 	if h.Outlook == (health.Outlook{}) {
 		h.Outlook = v.defaultOutlook(c, &h)
 	}
 	if site := v.lostSite(c); site != "" {
-		h.Why = fmt.Sprintf("site %s is unreachable; %s", site, h.Why)
+		h.Why = fmt.Sprintf("site %s is unreachable. Failover status: %s", site, h.Why)
 	}
 	if h.Word == health.Down || h.Word == health.Unprotected {
 		h.Do = append(h.Do, v.WayOut(cluster).Do...)
@@ -40,7 +43,8 @@ func (v View) Health(cluster string) health.Health {
 		for id := range v.State.openRequests.All() {
 			if r := v.State.Request(id); r.Status == StatusApproval && (r.Cluster == cluster || c.Spec.MemberOn(r.Host) != nil) {
 				h.Do = health.SecondPerson(id)
-				h.Why += fmt.Sprintf("; request %d of %s, %s of %s, waits for a second person", id, r.By, r.Kind, r.Host+r.Cluster)
+				h.Why += fmt.Sprintf(". Request %d by %s (%s of %s) needs approval from a second user",
+					id, r.By, message.ActionName(r.Kind), r.Host+r.Cluster)
 				break
 			}
 		}
@@ -69,25 +73,36 @@ func (v View) NextPowerOff(c *Cluster) health.Health {
 	blast, tooMany := RuleBlast(s, c, name)
 	rate, tooOften := RuleRate(s, v.Now, name, false)
 	rightHost, wrongHost := s.RuleHolderAddress(name)
+	unavailable := func(cause, do, format string, args ...any) health.Health {
+		reason := fmt.Sprintf(format, args...)
+		return health.Of(c.Name, cause, do, "automatic failover is unavailable. %s", reason)
+	}
 	switch {
 	case !rightHost:
-		return health.Of(c.Name, health.CauseWrongHost, "correct the hosts of the members", "%s", wrongHost.Text)
+		return unavailable(health.CauseWrongHost, "correct the host of each member in the configuration",
+			"The primary is not on its configured host, so %s", wrongHost.Text)
 	case !device:
-		return health.Of(c.Name, health.CauseNoDevice, "declare a fence device for "+textutil.OrName(name, c.Holder), "%s", noDevice.Text)
+		return unavailable(health.CauseNoDevice, "configure a fence device for "+textutil.OrName(name, c.Holder),
+			"The primary's host %s", noDevice.Text)
 	case len(s.PathWitnesses(name)) == 0:
-		return health.Of(c.Name, health.CauseUnchecked, "witnessctl fence test "+name, "no witness has looked at the fence devices of %s yet", name)
+		return health.Of(c.Name, health.CauseUnchecked, "witnessctl fence test "+name,
+			"no witness has yet checked the fence devices of the primary's host %s", name)
 	case len(v.Hosts().AbleToFence(name)) == 0 && len(s.Misled(name)) > 0:
-		h := health.Of(c.Name, health.CauseWrongDevice, "", "%s, on which %s holds %s, could not be proven off: %s", name, c.Holder, c.Name, v.Hosts().BrokenPaths(name))
+		h := unavailable(health.CauseWrongDevice, "", "The primary's host %s cannot be fenced, because %s",
+			name, v.Hosts().BrokenPaths(name))
 		h.Do = host.RightDevice(name, s.Misled(name)...)
 		return h
 	case len(v.Hosts().AbleToFence(name)) == 0:
-		return health.Of(c.Name, health.CauseNoPath, "witnessctl fence test "+name, "no living witness could power %s off, on which %s holds %s: %s", name, c.Holder, c.Name, v.Hosts().BrokenPaths(name))
+		return unavailable(health.CauseNoPath, "witnessctl fence test "+name, "No witness can fence the primary's host %s%s",
+			name, textutil.Because(v.Hosts().BrokenPaths(name)))
 	case !blast:
-		return health.Of(c.Name, health.CauseFenceLimit, "", "%s would not be powered off: %s", name, tooMany.Text)
+		return unavailable(health.CauseFenceLimit, "", "A safety limit blocks the next power-off: %s", tooMany.Text)
 	case !rate:
-		return health.Of(c.Name, health.CauseFenceLimit, "wait, or raise fence_limit", "%s would not be powered off: %s", name, tooOften.Text)
+		return unavailable(health.CauseFenceLimit, "wait until `fence_window` has passed, or raise `fence_limit`",
+			"A safety limit blocks the next power-off: %s", tooOften.Text)
 	}
-	return health.Of(c.Name, health.CauseReady, "", "%s holds %s; if it is lost, %s is powered off and another member takes over", c.Holder, c.Name, name)
+	return health.Of(c.Name, health.CauseReady, "",
+		"%s is the primary of %s. If it fails, %s is fenced and a replica is promoted", c.Holder, c.Name, name)
 }
 
 // Way is what keeps a cluster from being whole, and the steps that end it.
@@ -124,16 +139,16 @@ func (w *Guide) Add(text, on, run string) {
 
 // ConfirmOff adds the manual step for a primary that cannot be fenced, and how to avoid that step.
 func (w *Guide) ConfirmOff(name string) {
-	w.Add(fmt.Sprintf("%[1]s may only be cut off and still accept writes. Establish that it has no power, or that its database "+
-		"is stopped and cannot start, for example through the staff or the provider of its site. "+
-		"A wrong confirmation causes split-brain and loses writes. Then confirm:", name),
+	w.Add(fmt.Sprintf("%[1]s may be running behind a network partition and still accept writes. Verify that it has no power, or that its database "+
+		"is stopped and cannot start, for example by asking the staff or the provider at its site. "+
+		"A wrong confirmation causes split-brain and loses writes. When you are sure, confirm that it is off:", name),
 		"", "witnessctl fence confirm-off "+name+" --reason 'verified that it is off'")
 	evidence := "a watchdog"
 	if w.Cluster.Traits().SyncEvidence {
 		evidence = "synchronous replication or a watchdog"
 	}
-	w.Add(fmt.Sprintf("to avoid this manual step next time, set up %s; after the recovery, "+
-		"`witnessctl cluster show %s` lists the steps", evidence, w.Cluster.Name), "", "")
+	w.Add(fmt.Sprintf("to avoid this manual step next time, set up %s. After the recovery, "+
+		"run `witnessctl cluster show %s` for instructions", evidence, w.Cluster.Name), "", "")
 }
 
 // Miss notes a member that could not take over; why completes a sentence about it.
@@ -156,9 +171,10 @@ func (w *Guide) Off(spec *MemberSpec) bool {
 		return true
 	}
 	if ok, _ := w.State.RuleDevice(spec.Host); ok {
-		w.Add(fmt.Sprintf("when it is known why %s failed, power it on:", spec.Host), "", "witnessctl fence on "+spec.Host+" --reason 'back in service'")
+		w.Add(fmt.Sprintf("when you know why %s failed, power it on:", spec.Host), "",
+			"witnessctl fence on "+spec.Host+" --reason 'back in service'")
 	} else {
-		w.Add(fmt.Sprintf("power %s on by its button: it has no fence device", spec.Host), "", "")
+		w.Add(fmt.Sprintf("power %s on manually, because it has no fence device", spec.Host), "", "")
 	}
 	return true
 }

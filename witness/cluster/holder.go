@@ -38,7 +38,7 @@ func (tx Tx) endLease(lease *kv.Lease, cause string) {
 	}
 	next, evs, err := tx.State.KV.Revoke(lease.ID)
 	if err != nil {
-		panic(fmt.Sprintf("witness: revoke of live lease %d: %v", lease.ID, err))
+		panic(fmt.Sprintf("witness: cannot revoke the valid lease %d: %v", lease.ID, err))
 	}
 	tx.forgetLease(lease.ID)
 	tx.commit(next, evs, Release{Grade: host.GradeUnguarded, Reason: message.Text(cause)})
@@ -70,7 +70,7 @@ func (tx Tx) leads(id int64) bool {
 func (tx Tx) startPendingFence(old *Cluster, cause string) {
 	next, err := tx.State.KV.Kill(old.HolderLease)
 	if err != nil {
-		panic(fmt.Sprintf("witness: kill of holder lease %d: %v", old.HolderLease, err))
+		panic(fmt.Sprintf("witness: cannot end the primary's lease %d: %v", old.HolderLease, err))
 	}
 	tx.State.KV = next
 	tx.State.remaining = tx.State.remaining.Delete(old.HolderLease) // should it live again, then with its full time
@@ -80,9 +80,9 @@ func (tx Tx) startPendingFence(old *Cluster, cause string) {
 		"member", c.Holder, "cause", cause, "host", c.HolderHost)
 	tx.StartRun(&c, Run{Kind: RunFailover, From: c.Holder})
 	tx.suspected(&c)
-	tx.Phase(&c, "lease-dead", text)
+	tx.Phase(&c, "lease-lost", text)
 	tx.Event(entry.Event{
-		Kind: "lease-dead", Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
+		Kind: "lease-lost", Level: entry.LevelAlert, Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch,
 		Message: text,
 	})
 	tx.Put(&c, true)
@@ -203,10 +203,10 @@ func (tx Tx) grant(c *Cluster, member string, lease int64) {
 		c.Runs[len(c.Runs)-1].Epoch = c.Epoch - 1
 		tx.lastWrite(c, c.Epoch-1)
 	}
-	tx.Phase(c, "granted", message.New("phase.promoted", "promotion", text))
+	tx.Phase(c, "promoted", message.New("phase.promoted", "promotion", text))
 	tx.EndRun(c, RunCompleted, member)
 	c.Last = "" // DNS has no use for the holder before any more
-	tx.Event(entry.Event{Kind: "granted", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Message: text})
+	tx.Event(entry.Event{Kind: "promoted", Cluster: c.Name, Host: c.HolderHost, Epoch: c.Epoch, Message: text})
 	tx.Put(c, true)
 }
 

@@ -27,36 +27,38 @@ func stepFault(old, next *Cluster) string {
 	granted := next.Epoch != old.Epoch
 	switch {
 	case next.Epoch < old.Epoch:
-		return fmt.Sprintf("epoch of %s falls from %d to %d", next.Name, old.Epoch, next.Epoch)
+		return fmt.Sprintf("the epoch of %s decreases from %d to %d", next.Name, old.Epoch, next.Epoch)
 	case next.Epoch > old.Epoch+1:
-		return fmt.Sprintf("epoch of %s jumps from %d to %d", next.Name, old.Epoch, next.Epoch)
+		return fmt.Sprintf("the epoch of %s jumps from %d to %d", next.Name, old.Epoch, next.Epoch)
 	case next.Holder != "" && next.Holder != old.Holder && !granted:
-		return fmt.Sprintf("%s becomes holder of %s without a new epoch", next.Holder, next.Name)
+		return fmt.Sprintf("%s becomes the primary of %s without a new epoch", next.Holder, next.Name)
 	case next.Holder != "" && next.PendingFence != nil && next.PendingFence.Host != next.HolderHost:
-		return fmt.Sprintf("the guard of %s waits for %s, its holder is on %s", next.Name, next.PendingFence.Host, next.HolderHost)
+		return fmt.Sprintf("the failover of %s waits for %s to be fenced, but its primary is on %s", next.Name,
+			next.PendingFence.Host, next.HolderHost)
 	case next.Holder == "" && next.PendingFence != nil:
-		return fmt.Sprintf("%s is guarded without a holder", next.Name)
+		return fmt.Sprintf("%s waits for fencing but has no primary", next.Name)
 	}
 	// What follows is safety rule 2. With fencing: none a cluster has declared that it does without.
 	if !next.Guarded() {
 		return ""
 	}
 	if granted && old.Holder != "" {
-		return fmt.Sprintf("%s is granted to %s while %s is not released", next.Name, next.Holder, old.Holder)
+		return fmt.Sprintf("%[2]s is promoted in %[1]s while %[3]s is still the primary", next.Name, next.Holder, old.Holder)
 	}
 	if granted && old.Epoch > 0 && (next.Release == nil || next.Release.Epoch != old.Epoch || next.Release.Grade == host.GradeUnknown || next.Release.Grade == "") {
-		return fmt.Sprintf("%s is granted epoch %d, but nothing says how epoch %d ended", next.Name, next.Epoch, old.Epoch)
+		return fmt.Sprintf("%s starts epoch %d without a record of how epoch %d ended", next.Name, next.Epoch, old.Epoch)
 	}
 	if old.Holder != "" && next.Holder == "" && (next.Release == nil || next.Release.Epoch != old.Epoch) {
-		return fmt.Sprintf("%s loses its holder %s without a recorded release", next.Name, old.Holder)
+		return fmt.Sprintf("%s loses its primary %s without a recorded release", next.Name, old.Holder)
 	}
 	// Anybody can delete a key, but only the holder knows its session: see Tx.GiveUp.
 	stoodDown := next.Release != nil && next.Release.Grade == host.GradeClean && next.Release.By == old.Holder
 	if old.PendingFence != nil && next.Holder == "" && next.Release.Grade == host.GradeClean && !stoodDown {
-		return fmt.Sprintf("%s is released from %s as clean while it is guarded", old.Holder, next.Name)
+		return fmt.Sprintf("%s is recorded as having stepped down from %s while it waits to be fenced", old.Holder, next.Name)
 	}
 	if old.PendingFence != nil && next.Holder == "" && !stoodDown && !next.Spec.Unlocks(next.Release.Grade) {
-		return fmt.Sprintf("%s is released from %s as %s, which its policy does not take", old.Holder, next.Name, next.Release.Grade)
+		return fmt.Sprintf("%s is released from %s on the evidence %s, which the policy does not accept", old.Holder,
+			next.Name, next.Release.Grade)
 	}
 	return ""
 }
@@ -79,14 +81,15 @@ func Violations(prev, next *Registry) []string {
 	for name, c := range next.clusters.All() {
 		old := prev.Cluster(name)
 		if old != nil && old.Spec == c.Spec && outgrows(prev, next, c) {
-			out = append(out, name+" grows beyond its room")
+			out = append(out, name+" grows beyond its quota")
 		}
 		if old == c {
 			continue
 		}
 		if old != nil && next.Incarnation != prev.Incarnation { // see Restore
 			if c.Epoch != next.Index || c.Epoch <= old.Epoch || c.Holder != "" {
-				out = append(out, fmt.Sprintf("%s begins a new life with epoch %d after %d, and the holder %q", name, c.Epoch, old.Epoch, c.Holder))
+				out = append(out,
+					fmt.Sprintf("%s is restored with epoch %d after epoch %d, and with the primary %q", name, c.Epoch, old.Epoch, c.Holder))
 			}
 			old = nil
 		}
@@ -94,14 +97,14 @@ func Violations(prev, next *Registry) []string {
 	}
 	for id := range next.remaining.All() {
 		if _, ok := next.RemainingTTL(id); !ok {
-			out = append(out, fmt.Sprintf("lease %d is gone, dead or another one, but the time it has left is kept", id))
+			out = append(out, fmt.Sprintf("lease %d has ended or was replaced, but its remaining TTL is still stored", id))
 		}
 	}
 	if next.Now < prev.Now {
-		out = append(out, "cluster time runs backwards")
+		out = append(out, "cluster time runs backward")
 	}
 	if next.KV.Revision() < prev.KV.Revision() {
-		out = append(out, "the key space revision falls")
+		out = append(out, "the revision of the key-value store decreases")
 	}
 	return out
 }

@@ -37,10 +37,12 @@ func (v View) JudgeRequest(r *Request) Verdict {
 // confirmOff records the word of a person. Its rules are those of Apply.
 func (q *RequestJudge) confirmOff() {
 	if q.State.HostSpec(q.Request.Host) == nil {
-		q.Plan("host.exists", "the host is declared no more").Refuse = true
+		q.Plan("host.exists", "the host is no longer configured").Refuse = true
 		return
 	}
-	q.Plan("confirm.person", fmt.Sprintf("%s confirms that %s is off: %s", q.Request.By, q.Request.Host, q.Request.Reason), PlanItem{Kind: q.Request.Kind, Host: q.Request.Host})
+	q.Plan("confirm.operator",
+		fmt.Sprintf("%s confirmed that %s is off: %s", q.Request.By, q.Request.Host, q.Request.Reason),
+		PlanItem{Kind: q.Request.Kind, Host: q.Request.Host})
 }
 
 // expired refuses what nobody waits for any more.
@@ -70,7 +72,7 @@ type RequestJudge struct {
 func (q *RequestJudge) Gate(ok bool, f health.Finding) bool {
 	if !ok && q.Request.Overrides(f.Rule) {
 		f.Verdict = health.Overridden
-		f.Text += "; overridden by " + q.Request.By + ": " + q.Request.Reason
+		f.Text += ". Overridden by " + q.Request.By + ": " + q.Request.Reason
 		if !slices.Contains(q.overrode, f.Rule) {
 			q.overrode = append(q.overrode, f.Rule)
 		}
@@ -109,7 +111,8 @@ func (q *RequestJudge) Plan(rule, why string, items ...PlanItem) *Plan {
 func (q *RequestJudge) join(kind string) bool {
 	for id := range q.State.pendingActions.All() {
 		if a := q.State.Action(id); a.Host == q.Request.Host && a.Kind == kind && (kind == ActionFenceOn || !q.State.ofReboot(a)) {
-			q.Plan("fence.dedupe", fmt.Sprintf("%s of %s is under way already as action %s", kind, a.Host, id)).Join = id
+			q.Plan("fence.dedupe", fmt.Sprintf("a %s of %s is already in progress (action %s)",
+				message.ActionName(kind), a.Host, id)).Join = id
 			return true
 		}
 	}
@@ -123,7 +126,7 @@ func (q *RequestJudge) fenceOff() {
 	if !q.mayAsk() || q.join(ActionFenceOff) || !q.mayOff(name) {
 		return
 	}
-	q.Plan("fence.request", fmt.Sprintf("%s asks for power-off of %s: %s", q.Request.By, name, q.Request.Reason),
+	q.Plan("fence.request", fmt.Sprintf("%s requested a power-off of %s: %s", q.Request.By, name, q.Request.Reason),
 		PlanItem{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
 }
 
@@ -167,7 +170,7 @@ func (q *RequestJudge) Approved() bool {
 	if !q.State.wantsApproval(q.Request) {
 		return true
 	}
-	text := "the policy wants a second person to agree to this"
+	text := "the approval policy requires approval from a second user"
 	q.Verdict.Findings = append(q.Verdict.Findings, health.Finding{Rule: "approval.two-person", Verdict: health.Wait, Text: text})
 	q.Plan("approval.two-person", text).Await = true
 	return false
@@ -179,27 +182,28 @@ func (q *RequestJudge) fenceOn() {
 	if !q.mayAsk() || q.join(ActionFenceOn) || !q.Gate(q.State.RuleDevice(name)) || !q.Gate(ruleUnfence(q.State, name)) {
 		return
 	}
-	q.Plan("unfence.request", fmt.Sprintf("%s asks for power-on of %s: %s", q.Request.By, name, q.Request.Reason),
+	q.Plan("unfence.request", fmt.Sprintf("%s requested a power-on of %s: %s", q.Request.By, name, q.Request.Reason),
 		PlanItem{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(q.View.Hosts(), name, "")})
 }
 
 // ruleUnfence: does a cluster wait for the proof that this host is off?
 func ruleUnfence(s *Registry, host string) (bool, health.Finding) {
 	c := s.pendingFenceOf(host)
-	text := "no cluster waits for a proof that " + host + " is off"
+	text := "no failover is waiting for confirmation that " + host + " is off"
 	if ref, ok := s.Placed[host]; ok {
-		text = ref.Cluster + " does not wait for a proof that " + host + " is off"
+		text = ref.Cluster + " is not waiting for confirmation that " + host + " is off"
 	}
 	if c != nil {
-		text = fmt.Sprintf("%s waits for the proof that %s is off; power it on after the release", c.Name, host)
+		text = fmt.Sprintf("the failover of %s is waiting for confirmation that %s is off. Power the host on after the failover",
+			c.Name, host)
 	}
-	return c == nil, health.Finding{Rule: "unfence.guarded", Verdict: health.YesOrNo(c == nil), Text: text}
+	return c == nil, health.Finding{Rule: "unfence.failover-in-progress", Verdict: health.YesOrNo(c == nil), Text: text}
 }
 
 func (q *RequestJudge) switchover() {
 	c := q.State.Cluster(q.Request.Cluster)
 	if c == nil {
-		q.Plan("cluster.exists", "the cluster is declared no more").Refuse = true
+		q.Plan("cluster.exists", "the cluster is no longer configured").Refuse = true
 		return
 	}
 	if q.passesPolicy() {
@@ -219,8 +223,11 @@ func (q *RequestJudge) voteMoves() bool {
 	if st := c.kind.Status(c); !st.Moving && !st.Deciding {
 		return false
 	}
-	q.Verdict.Findings = append(q.Verdict.Findings, health.Finding{Rule: "fence.vote", Verdict: health.Wait, Text: "the vote of " + c.Name + " is being decided"})
-	q.Verdict.Decisive, q.Verdict.Sentence = "fence.vote", fmt.Sprintf("%s asks to power off %s while the vote of %s is being decided: it waits for that", ref.Member, q.Request.Host, c.Name)
+	q.Verdict.Findings = append(q.Verdict.Findings,
+		health.Finding{Rule: "fence.vote", Verdict: health.Wait, Text: "the quorum device has not decided yet which partition of " + c.Name + " gets its vote"})
+	q.Verdict.Decisive, q.Verdict.Sentence = "fence.vote", fmt.Sprintf("the request by %s to power off %s is waiting. "+
+		"The quorum device must first decide which partition of %s gets its vote",
+		ref.Member, q.Request.Host, c.Name)
 	return true
 }
 

@@ -71,7 +71,7 @@ func (tx Tx) txn(c Txn) {
 }
 
 // RuleStandbysAttached refuses the leader key until enough standbys have left the former primary.
-const RuleStandbysAttached = "grant.standbys-attached"
+const RuleStandbysAttached = "promotion.standbys-attached"
 
 // isLostRace reports whether a refusal is answered as a failed comparison instead of an error.
 // Patroni stops replicating from the former primary after a lost race, but not after an error.
@@ -133,7 +133,10 @@ func (tx Tx) guard(ch *change) *entry.Error {
 		}
 		c := tx.State.Cluster(name)
 		if !c.Traits().ClientsWriteKeys {
-			return &entry.Error{Code: entry.CodeGuarded, Rule: "guard.kind", Msg: fmt.Sprintf("the keys of %s can be read, not written: its members acquire and release it by /v1/leases/%[1]s", name)}
+			return &entry.Error{
+				Code: entry.CodeGuarded, Rule: "leader-key.read-only",
+				Msg: fmt.Sprintf("the etcd keys of %s are read-only. Its members acquire and release the lease through /v1/leases/%[1]s", name),
+			}
 		}
 		err := tx.State.checkSender(c, ch.txn, rest, &ch.evs[i])
 		switch kind, guardsKeys := c.kind.(SuccessionKind); {
@@ -149,7 +152,7 @@ func (tx Tx) guard(ch *change) *entry.Error {
 		if err != nil {
 			err.Code = entry.CodeGuarded
 			tx.Event(entry.Event{
-				Kind: "guard-refused", Level: entry.LevelWarn, Cluster: name, Epoch: c.Epoch, Rule: err.Rule,
+				Kind: "leader-key-refused", Level: entry.LevelWarn, Cluster: name, Epoch: c.Epoch, Rule: err.Rule,
 				Message: err.Cause(),
 			})
 			return err
@@ -165,9 +168,9 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 		case c.Holder == "":
 			return nil
 		case c.PendingFence != nil: // whoever deletes it cannot know that the holder has stopped
-			return entry.Refuse("guard.fencing", message.New("promotion.awaits-fencing", "cluster", c.Name, "member", c.Holder))
+			return entry.Refuse("leader-key.fencing", message.New("promotion.awaits-fencing", "cluster", c.Name, "member", c.Holder))
 		case !ch.done || !compares(ch.req, ev.KV.Key):
-			return entry.Refuse("guard.unconditional-delete", message.New("promotion.unconditional-delete", "cluster", c.Name, "member", c.Holder))
+			return entry.Refuse("leader-key.unconditional-delete", message.New("promotion.unconditional-delete", "cluster", c.Name, "member", c.Holder))
 		}
 		return nil
 	}
@@ -175,21 +178,21 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 	// The end of the lease is what starts a failover, so the key needs one, and one of its own.
 	lease, ok := ch.next.Lease(ev.KV.Lease)
 	if !ok || lease.Dead {
-		return entry.Refuse("guard.no-lease", message.New("promotion.no-lease", "cluster", c.Name))
+		return entry.Refuse("leader-key.no-lease", message.New("promotion.no-lease", "cluster", c.Name))
 	}
 	if other := tx.State.AlsoLeads(lease, c.Name); other != "" {
-		return entry.Refuse("guard.shared-lease", message.New("promotion.shared-lease", "cluster", c.Name, "other", other))
+		return entry.Refuse("leader-key.shared-lease", message.New("promotion.shared-lease", "cluster", c.Name, "other", other))
 	}
 	if c.Holder == "" {
 		return tx.State.MayGrant(c, value)
 	}
 	switch {
 	case value != c.Holder:
-		return entry.Refuse("guard.leader-taken", message.New("promotion.key-taken",
+		return entry.Refuse("leader-key.taken", message.New("promotion.key-taken",
 			"primary", c.Holder, "cluster", c.Name, "epoch", c.Epoch, "member", value))
 	// The order may have reached the device: a holder that came back now would be switched off while it writes.
 	case c.PendingFence != nil && c.PendingFence.Action != "":
-		return entry.Refuse("guard.fencing", message.New("promotion.primary-powering-off", "member", c.Holder, "cluster", c.Name))
+		return entry.Refuse("leader-key.fencing", message.New("promotion.primary-powering-off", "member", c.Holder, "cluster", c.Name))
 	}
 	return nil
 }
@@ -199,10 +202,10 @@ func (tx Tx) guardKey(c *Cluster, ch *change, ev *kv.Event) *entry.Error {
 func (s *Registry) MayGrant(c *Cluster, member string) *entry.Error {
 	spec := c.Spec.Member(member)
 	if spec == nil {
-		return entry.Refuse("grant.unknown-member", message.New("promotion.unknown-member", "member", member, "cluster", c.Name))
+		return entry.Refuse("promotion.unknown-member", message.New("promotion.unknown-member", "member", member, "cluster", c.Name))
 	}
 	if h := s.Host(spec.Host); h.Fenced {
-		return entry.Refuse("grant.fenced", message.New("promotion.fenced", "member", member, "host", spec.Host))
+		return entry.Refuse("promotion.fenced", message.New("promotion.fenced", "member", member, "host", spec.Host))
 	}
 	if err := s.CheckFencedHosts(c, member); err != nil {
 		return err
@@ -256,7 +259,11 @@ func (tx Tx) PayAnswers(name string, holder bool) *entry.Error {
 		return nil
 	}
 	if budget, ok := tx.Pay(textutil.Either(holder, entry.HolderMoves, entry.OtherMoves), "cluster "+name); !ok {
-		return &entry.Error{Code: entry.CodeGuarded, Rule: "budget.answers", Msg: fmt.Sprintf("too many %s: each makes DNS compute its answers anew, and one a second is taken; find out what writes them", budget)}
+		return &entry.Error{
+			Code: entry.CodeGuarded, Rule: "budget.answers",
+			Msg: fmt.Sprintf("the write was refused by a rate limit. There are too many %s. "+
+				"The limit is one per second, because each change updates DNS. Find out which client is writing these keys", budget),
+		}
 	}
 	return nil
 }

@@ -35,7 +35,7 @@ type LeaseExpire struct {
 // LeaseCheckpoint records how long leases have left that were not renewed for
 // a while, so that a change of leader does not give them their full time
 // again. What it says is void when Term is not the term of its entry, except
-// that marks may be taken back in any term. See docs/consensus.md.
+// that marks may be taken back in any term. See docs/dev/consensus.md.
 type LeaseCheckpoint struct {
 	Remaining []RemainingTTL `json:"remaining"`
 	Term      uint64         `json:"term"`

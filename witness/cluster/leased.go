@@ -34,7 +34,7 @@ func (Leased) Adopt(tx Tx, c *Cluster) {
 	prefix := spec.Prefix()
 	res, err := tx.State.KV.Range(kv.RangeRequest{Key: []byte(prefix), RangeEnd: []byte(kv.PrefixEnd(prefix))})
 	if err != nil {
-		panic(fmt.Sprintf("witness: range %s: %v", prefix, err))
+		panic(fmt.Sprintf("witness: cannot read the keys below %s: %v", prefix, err))
 	}
 	if leader := tx.State.KV.Get(prefix + "leader"); leader != nil {
 		tx.SeenOn(hostOf(spec, textutil.Text(leader.Value)), leader.Lease)
@@ -68,13 +68,13 @@ func (Leased) CheckFence(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entr
 	switch {
 	// The lease is dead, or this is fast fencing, which the policy must allow and the state must bear out.
 	case c.HolderHost != item.Host:
-		return entry.Unsafe("%s does not hold %s", item.Host, c.Name)
+		return entry.Unsafe("%s does not run the primary of %s", item.Host, c.Name)
 	case c.PendingFence != nil:
 		return nil
 	case !item.Condemn || !s.FastFailover(c.Spec) || c.Settings.Pause:
-		return entry.Unsafe("the lease of %s is alive", c.Holder)
+		return entry.Unsafe("primary %s is not fenced, because its lease is still valid", c.Holder)
 	case !suspected(s, c):
-		return entry.Unsafe("no two kinds of signal say that %s is gone", item.Host)
+		return entry.Unsafe("fast failover requires two independent signals that %s is down", item.Host)
 	}
 	return nil
 }
@@ -85,9 +85,9 @@ func (Leased) Traits() Traits { return Traits{SinglePrimary: true, ClientsWriteK
 // RemovalEffect depends on whether the members can still use their keys. See KeysOf.
 func (Leased) RemovalEffect(s *Registry, c *Cluster) string {
 	if s.People.HasPrincipals() && c.Spec.Prefix() != (&ClusterSpec{Name: c.Name}).Prefix() {
-		return "Patroni may not use its keys any more, and stops the primary within seconds: point it elsewhere first"
+		return "Patroni will lose access to its etcd keys and stop the primary within seconds. Move Patroni to another DCS first"
 	}
-	return fmt.Sprintf("its leader key is guarded no more: somebody else can take it while %s may still write", c.lastHolder())
+	return fmt.Sprintf("split-brain protection will end, so a replica could be promoted while %s still accepts writes", c.lastHolder())
 }
 
 // Obsolete returns "": Registry.Obsolete has the only reason that applies to a lease.
@@ -97,9 +97,10 @@ func (Leased) Obsolete(*Cluster, string) string { return "" }
 func (Leased) MayOff(q *RequestJudge, c *Cluster, member string) bool {
 	host, live := q.Request.Host, c.Holder == member && c.PendingFence == nil
 	return q.Gate(!live, health.Finding{
-		Rule: "fence.holder", Verdict: health.YesOrNo(!live),
-		Text: textutil.Either(live, fmt.Sprintf("%s runs %s, which holds %s with a live lease: powering it off would end a healthy service", host, member, c.Name),
-			fmt.Sprintf("%s runs %s, which does not hold %s with a live lease", host, member, c.Name)),
+		Rule: "fence.primary", Verdict: health.YesOrNo(!live),
+		Text: textutil.Either(live,
+			fmt.Sprintf("powering off %[1]s would cause an outage. It runs %[2]s, the primary of %[3]s, whose lease is valid", host, member, c.Name),
+			fmt.Sprintf("%s runs %s, which is not an active primary of %s", host, member, c.Name)),
 	}) && q.Gate(RuleBlast(q.State, c, host))
 }
 
@@ -117,7 +118,7 @@ func (Leased) ProvenOff(tx Tx, c *Cluster, member string, how Release) {
 		tx.startPendingFence(c, "operator")
 	}
 	c = tx.CopyOf(c.Name)
-	tx.Phase(c, "proven-off", message.New("phase.fenced",
+	tx.Phase(c, "fenced", message.New("phase.fenced",
 		"host", hostOf(c.Spec, member), "grade", how.Grade, "reason", how.Reason))
 	tx.Put(c, true)
 	if c.Guarded() {
@@ -164,13 +165,13 @@ func (Leased) Link(*Cluster, string) Link { return Link{} }
 func (Leased) Votes(_ *Registry, c *Cluster, host string) (bool, string) {
 	switch {
 	case c.Holder == "":
-		return false, fmt.Sprintf("nobody holds %s now", c.Name)
+		return false, fmt.Sprintf("%s has no primary", c.Name)
 	case c.HolderHost != host:
-		return false, fmt.Sprintf("%s holds %s, not %s", c.HolderHost, c.Name, host)
+		return false, fmt.Sprintf("the primary of %[2]s runs on %[1]s, not on %[3]s", c.HolderHost, c.Name, host)
 	case c.PendingFence != nil:
-		return false, fmt.Sprintf("the lease of %s, which held %s, is dead", host, c.Name)
+		return false, fmt.Sprintf("the primary on %s has lost the lease of %s", host, c.Name)
 	}
-	return true, fmt.Sprintf("%s holds %s", host, c.Name)
+	return true, fmt.Sprintf("%s runs the primary of %s", host, c.Name)
 }
 
 // Leading: a holder steps down when the time of its lease is over; while the lease is alive nobody knows the end.
@@ -193,7 +194,7 @@ func (k Leased) ProofCost(c *Cluster) string {
 	if !fast || !k.Fences(c.Spec) {
 		return ""
 	}
-	return "a failover waits for the end of the lease, in spite of `fast: on`"
+	return "a failover waits for the lease to expire, despite `fast_failover: on`"
 }
 
 // StepFault has nothing to add to what holds for all kinds.
@@ -209,19 +210,19 @@ func (Leased) Faults(s *Registry, old, c *Cluster) (out []string) {
 	leader := s.KV.Get(c.Spec.Prefix() + "leader")
 	switch {
 	case leader == nil && c.Holder != "":
-		out = append(out, fmt.Sprintf("%s has holder %s, but no leader key", c.Name, c.Holder))
+		out = append(out, fmt.Sprintf("%s has the primary %s, but no leader key", c.Name, c.Holder))
 	case leader != nil && textutil.Text(leader.Value) != c.Holder:
-		out = append(out, fmt.Sprintf("%s has holder %s, but its leader key says %s", c.Name, c.Holder, leader.Value))
+		out = append(out, fmt.Sprintf("%s has the primary %s, but its leader key names %s", c.Name, c.Holder, leader.Value))
 	case leader != nil && c.Holder != "" && leader.Lease != c.HolderLease:
 		out = append(out, fmt.Sprintf("%s has lease %d, but its leader key has %d", c.Name, c.HolderLease, leader.Lease))
 	}
 	if leader != nil && c.Guarded() {
 		if lease, ok := s.KV.Lease(leader.Lease); c.Holder != "" && (!ok || lease.Dead != (c.PendingFence != nil)) {
-			out = append(out, fmt.Sprintf("%s: guard and the death of the holder's lease disagree", c.Name))
+			out = append(out, fmt.Sprintf("%s: the pending fencing does not match the state of the primary's lease", c.Name))
 		}
 	}
 	if c.Guarded() && c.Holder != "" && s.Host(c.HolderHost).Fenced {
-		out = append(out, fmt.Sprintf("%s has holder %s on %s, which is fenced", c.Name, c.Holder, c.HolderHost))
+		out = append(out, fmt.Sprintf("%s has the primary %s on %s, which is fenced", c.Name, c.Holder, c.HolderHost))
 	}
 	return out
 }

@@ -45,7 +45,8 @@ func RuleRate(s *Registry, now entry.Time, host string, asked bool) (bool, healt
 	ok := n < limit
 	return ok, health.Finding{
 		Rule: "fence.rate", Verdict: health.YesOrNo(ok), Inputs: fmt.Sprintf("offs=%d limit=%d window=%s", n, limit, window),
-		Text: fmt.Sprintf("%s was powered off %s in %s; %d %s allowed", host, textutil.Count(n, "time"), window, limit, textutil.Is(limit)),
+		Text: fmt.Sprintf("%s was powered off %s in the last %s, and the limit is %d (`fence_limit`)",
+			host, textutil.Count(n, "time"), window, limit),
 	}
 }
 
@@ -69,7 +70,8 @@ func ruleSpread(s *Registry, c *Cluster, now entry.Time, host string) (bool, hea
 	ok := hit <= max(n/2, 2)
 	return ok, health.Finding{
 		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok), Inputs: fmt.Sprintf("hosts=%d members=%d window=%s", hit, n, window),
-		Text: fmt.Sprintf("with %s, %d of %d hosts of %s would have been powered off within %s; more than half, and more than two, must not be", host, hit, n, c.Name, window),
+		Text: fmt.Sprintf("including %s, %d of the %d hosts of %s would have been powered off within %s. The limit is %d",
+			host, hit, n, c.Name, window, max(n/2, 2)),
 	}
 }
 
@@ -118,8 +120,7 @@ func offPending(s *Registry, c *Cluster, host string) int {
 // off. Pending power-offs count, and one host may always be fenced. If more hosts appear to be down, the
 // witnesses are more likely at fault than all of those hosts.
 func RuleBlast(s *Registry, c *Cluster, host string) (bool, health.Finding) {
-	pending := offPending(s, c, host)
-	fenced := pending
+	fenced := offPending(s, c, host)
 	for _, m := range c.Spec.Members {
 		if m.Host != host && s.Host(m.Host).Fenced {
 			fenced++
@@ -127,13 +128,20 @@ func RuleBlast(s *Registry, c *Cluster, host string) (bool, health.Finding) {
 	}
 	n := len(c.Spec.Members)
 	ok := fenced+1 <= max(n/2, 1)
-	already := "off already"
-	if pending > 0 {
-		already = "off already or being powered off"
-	}
 	return ok, health.Finding{
 		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok),
 		Inputs: fmt.Sprintf("off_now=%d members=%d", fenced, n),
-		Text:   fmt.Sprintf("%d of %d hosts of %s %s %s; more than half must never be", fenced, n, c.Name, textutil.Is(fenced), already),
+		Text:   BlastText(ok, c, host, fenced),
 	}
+}
+
+// BlastText explains the verdict of a blast-radius rule. off counts the other hosts of the cluster that
+// are off or being powered off.
+func BlastText(ok bool, c *Cluster, host string, off int) string {
+	total := len(c.Spec.Members)
+	if ok {
+		return fmt.Sprintf("fencing %s would leave %d of %d hosts of %s powered on", host, total-off-1, total, c.Name)
+	}
+	return fmt.Sprintf("fencing %s would leave only %d of %d hosts of %s powered on, and at least half must stay on",
+		host, total-off-1, total, c.Name)
 }

@@ -55,7 +55,7 @@ func TestSuccessorCanBeGranted(t *testing.T) {
 			sc.Must(sc.Principal(name, access.Program, role))
 		}
 		sc.Must(cluster.LeaseRevoke{ID: 1})
-		if ver := witness.Judge(witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}, "pg"); (ver.Decisive == "candidate.grantable") != c.held {
+		if ver := witness.Judge(witness.View{State: sc.State(), Presence: host.Presence{Now: entry.Time(c.after)}}, "pg"); (ver.Decisive == "candidate.promotable") != c.held {
 			t.Errorf("%s: [%s] %s", name, ver.Decisive, ver.Sentence)
 		}
 	}
@@ -96,7 +96,7 @@ func TestFloodLeavesTheHistory(t *testing.T) {
 		for _, ev := range sc.State().Events(0) {
 			all += ev.Text() + "\n"
 		}
-		if sc.State().LastEvent() > 350 || sc.State().Request(asked) == nil || strings.Count(all, "there are too many") != 1 || !strings.Contains(all, "pg2 holds pg") {
+		if sc.State().LastEvent() > 350 || sc.State().Request(asked) == nil || strings.Count(all, "now record one of these events per minute") != 1 || !strings.Contains(all, "pg2 became the primary of pg") {
 			t.Errorf("%s: %d events, request %v, and last\n%s", name, sc.State().LastEvent(), sc.State().Request(asked), all[len(all)-600:])
 		}
 	}
@@ -162,7 +162,7 @@ func TestKeysApart(t *testing.T) {
 	}
 	slash := outer
 	slash.Scope = "a/b"
-	if faults := (&witness.Config{Clusters: []cluster.ClusterSpec{slash}}).Validate(nil); !strings.Contains(faults[0].Msg, "without slashes") {
+	if faults := (&witness.Config{Clusters: []cluster.ClusterSpec{slash}}).Validate(nil); !strings.Contains(faults[0].Msg, "must not contain a slash") {
 		t.Errorf("a scope with a slash: %v", faults)
 	}
 	// A group of Citus is a cluster of its own, and Patroni shows it as "shop/0".

@@ -40,7 +40,7 @@ func (c *Cluster) lastHolder() string {
 	if c.Holder != "" {
 		return c.Holder
 	}
-	return "the last holder"
+	return "the last primary"
 }
 
 // levels counts the ways to power a host off.
@@ -55,7 +55,7 @@ func levels(h *host.Host) int {
 func (l clusterLosses) removed(c *Cluster) {
 	l.Add(host.LossVote, "%s", c.kind.RemovalEffect(l.s, c))
 	if l.s.Kinds.Of(c.Spec).Fences(c.Spec) {
-		l.Add(host.LossProtection, "none of its hosts is powered off any more when it loses")
+		l.Add(host.LossProtection, "the witnesses will no longer fence the cluster's hosts")
 	}
 	l.names(c.Spec)
 }
@@ -70,15 +70,18 @@ func (l clusterLosses) renamed(specs []ClusterSpec) {
 			if c.Name == u.Scope || c.Scope != u.Scope || l.s.Kinds.Prefix(c) != own.Prefix() || !u.keeps(own.Prefix()) || !l.s.People.NeedsRole(u.Scope, c.Name) {
 				continue
 			}
-			l.Kind, l.Name, l.Now = "cluster", c.Name, u.Leader+" leads it, and it is not declared"
-			l.Add(host.LossVote, "its Patroni has the role cluster:%s, which opens its keys no more, and stops the primary within seconds: name the cluster %s, or grant cluster:%s first", u.Scope, u.Scope, c.Name)
+			l.Kind, l.Name, l.Now = "cluster", c.Name, u.Leader+" is primary, and the cluster is not configured yet"
+			l.Add(host.LossVote,
+				"Patroni will lose access to its etcd keys and stop the primary within seconds. "+
+					"Patroni's credential has only the role cluster:%[1]s, but the new cluster requires the role cluster:%[2]s. "+
+					"Grant that role first, or name the cluster %[1]s", u.Scope, c.Name)
 		}
 	}
 }
 
 func (l clusterLosses) names(spec *ClusterSpec) {
 	if spec.Zone != "" {
-		l.Add(host.LossNames, "the names below %s.%s end: clients that ask for them find nothing", spec.Name, textutil.FQDN(spec.Zone))
+		l.Add(host.LossNames, "the DNS names under %s.%s will no longer resolve", spec.Name, textutil.FQDN(spec.Zone))
 	}
 }
 
@@ -89,17 +92,19 @@ func (l clusterLosses) changed(c *Cluster, spec *ClusterSpec) {
 		m := spec.Member(old.Name)
 		if m == nil {
 			if c.kind.Standing(l.s, c, old.Name).InTouch {
-				l.Add(host.LossVote, "%s is in touch and would be no member any more: it can neither hold %s nor take it over", old.Name, spec.Name)
+				l.Add(host.LossVote,
+					"%s is connected but will no longer be a member. It will not be allowed to run as the primary of %s",
+					old.Name, spec.Name)
 			}
 			continue
 		}
 		before, after := levels(l.s.HostSpec(old.Host)), levels(l.next.Host(m.Host))
 		if l.s.Kinds.Of(spec).Fences(spec) && after < before {
-			l.Add(host.LossProtection, "%s can be powered off in %s now, and in %d then", m.Host, textutil.Count(before, "way"), after)
+			l.Add(host.LossProtection, "host %s has %s now, but will have only %d after this change", m.Host, textutil.Count(before, "fencing level"), after)
 		}
 	}
 	if l.s.Kinds.Of(c.Spec).Fences(c.Spec) && !l.s.Kinds.Of(spec).Fences(spec) {
-		l.Add(host.LossProtection, "none of its hosts is powered off any more when it loses")
+		l.Add(host.LossProtection, "the witnesses will no longer fence the cluster's hosts")
 	}
 	if c.Spec.Zone != "" && (spec.Zone == "" || textutil.FQDN(spec.Zone) != textutil.FQDN(c.Spec.Zone)) {
 		l.names(c.Spec)

@@ -9,7 +9,7 @@ import (
 	"github.com/quorate/quorate/witness/message"
 )
 
-// The phases of a run that say when clients could write; docs/durations.md defines
+// The phases of a run that say when clients could write; docs/reference/health.md defines
 // these and the others.
 const (
 	PhaseLastWrite = "last-write" // the old primary took writes until here
@@ -165,7 +165,7 @@ func (tx Tx) lastWrite(c *Cluster, epoch uint64) {
 		// A former primary may keep running after a failover without a power-off. Its standbys leave
 		// it from the release on, and its later commits do not reach the new primary.
 		after = min(after, released.At)
-		if granted := r.Phase("granted"); granted != nil {
+		if granted := r.Phase("promoted"); granted != nil {
 			before = min(before, granted.At)
 		}
 	}
@@ -198,7 +198,7 @@ func (r *Run) credibleEnds(reports []WritesSeen) []WritesSeen {
 	if len(inQuorum) > 1 {
 		reports = inQuorum
 	}
-	dead := r.Phase("lease-dead")
+	dead := r.Phase("lease-lost")
 	if dead == nil {
 		return reports
 	}

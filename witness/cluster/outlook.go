@@ -52,7 +52,10 @@ func (v View) NextFailure(c *Cluster) health.Health {
 	evidence := v.State.Evidence(c)
 	if c.Traits().SinglePrimary && !slices.ContainsFunc(evidence, func(e Evidence) bool { return e.Holds }) {
 		if !c.Spec.usesFenceDevices() {
-			h := health.Of(c.Name, health.CauseNoDevice, "", "a failure of %s needs an operator: %s uses no fence devices, and no other evidence holds", c.HolderHost, c.Name)
+			h := health.Of(c.Name, health.CauseNoDevice, "",
+				"automatic failover is unavailable. The cluster uses no fence devices, "+
+					"and the witnesses have no other way to confirm that %s has stopped after a failure",
+				c.HolderHost)
 			h.Do = EvidenceFixes(evidence)
 			return h
 		}
@@ -68,19 +71,23 @@ func (v View) NextFailure(c *Cluster) health.Health {
 	}
 	for _, e := range evidence {
 		if e.Lost {
-			why := fmt.Sprintf("the evidence %s no longer holds: %s", e.Grade, e.Why)
+			why := fmt.Sprintf("a failover can no longer rely on %s to prevent split-brain. "+
+				"Reason: %s", e.Grade, e.Why)
 			assessments = append(assessments, Assessment{Cause: health.CauseEvidenceLost, Why: why, Fix: e.Fix})
 		}
 	}
 	worst := slices.MinFunc(assessments, func(a, b Assessment) int { return a.rank() - b.rank() })
-	role := c.Holder + " is primary"
-	if !c.Traits().SinglePrimary {
-		role = fmt.Sprintf("%s has the vote of %s", c.Holder, c.Name)
-	}
-	h := health.Of(c.Name, health.CauseReady, "", "%s; failover is automatic if a host, its BMC or its site fails", role)
+	conjunction := "and"
+	h := health.Of(c.Name, health.CauseReady, "", "failover is automatic if a host, its BMC or its site fails")
 	if worst.Cause != "" {
-		h = health.Of(c.Name, worst.Cause, "", "%s; %s", role, worst.Why)
+		conjunction = "but"
+		h = health.Of(c.Name, worst.Cause, "", "%s", worst.Why)
 		h.Do = worst.Fix
+	}
+	if c.Traits().SinglePrimary {
+		h.Why = fmt.Sprintf("%s is primary, %s %s", c.Holder, conjunction, h.Why)
+	} else {
+		h.Why += ". The quorum device votes for " + c.Holder
 	}
 	h.Outlook = outlook
 	return h
@@ -140,8 +147,8 @@ func (v View) Assess(c *Cluster, f *Failure, evidence []Evidence) Assessment {
 		return Assessment{
 			Outcome: health.OutcomeManual,
 			Cause:   health.CauseWitnessMajority,
-			Why:     fmt.Sprintf("%s needs an operator, because %s", f, f.MajorityLoss(v.Presence)),
-			Fix:     []api.Remedy{{Text: "keep a majority of the witnesses running outside site " + f.Site + "; a small third site is enough"}},
+			Why:     fmt.Sprintf("%s would need a manual failover. Reason: %s", f, f.MajorityLoss(v.Presence)),
+			Fix:     []api.Remedy{{Text: "keep a majority of the witnesses running outside site " + f.Site + ". A small third site is enough"}},
 		}
 	}
 	if model, ok := c.kind.(FailureModel); ok && (len(f.Hosts) > 1 || !c.Traits().SinglePrimary) {
@@ -149,7 +156,7 @@ func (v View) Assess(c *Cluster, f *Failure, evidence []Evidence) Assessment {
 			return Assessment{
 				Outcome: health.OutcomeManual,
 				Cause:   health.CauseManualFailover,
-				Why:     fmt.Sprintf("%s needs an operator, because %v", f, err),
+				Why:     fmt.Sprintf("%s would need a manual failover. Reason: %v", f, err),
 				Fix:     f.placementFix(c),
 			}
 		}
@@ -164,9 +171,9 @@ func (v View) Assess(c *Cluster, f *Failure, evidence []Evidence) Assessment {
 func (f *Failure) placementFix(c *Cluster) []api.Remedy {
 	switch {
 	case len(f.Hosts) == 1:
-		return []api.Remedy{{Text: "use the algorithm ffsplit, with which the vote of a lost node expires"}}
+		return []api.Remedy{{Text: "use `algorithm: ffsplit` in corosync.conf, so that a failed node loses the quorum device's vote automatically"}}
 	case c.Traits().SinglePrimary:
-		return []api.Remedy{{Text: "run a standby outside site " + f.Site + ", and keep the synchronous standbys outside that site"}}
+		return []api.Remedy{{Text: "run a replica outside site " + f.Site + ", and keep the synchronous standbys outside that site"}}
 	}
 	return []api.Remedy{{Text: "run at least half of the nodes outside site " + f.Site}}
 }
@@ -180,7 +187,7 @@ func (v View) assessSites(f *Failure) Assessment {
 	return Assessment{
 		Outcome: health.OutcomeUnknown,
 		Cause:   health.CauseUnknownSite,
-		Why:     "the effect of a site failure is unknown, because " + why,
+		Why:     "the effect of a site failure is unknown. Reason: " + why,
 		Fix:     fix,
 	}
 }
@@ -206,25 +213,30 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assess
 			a.Outcome = health.OutcomeAssumed
 		}
 		a.Cause = health.CauseAssumed
-		a.Why = "failover without a confirmed power-off rests on an assumption; if that is wrong, there are two primaries"
+		a.Why = "a failover risks split-brain if fencing fails. " +
+			"A replica would then be promoted without confirmation that the primary has stopped"
 		a.Fix = EvidenceFixes(evidence)
 		return a
 	case !canPowerOff && len(unreached) > 0:
 		a.Outcome = health.OutcomeUnknown
 		a.Cause = health.CauseUnreachedStandby
-		a.Why = "a failover with quorum commit needs Patroni's REST API, and no witness has reached that of " + strings.Join(unreached, ", ")
+		a.Why = "a failover may not complete. With quorum commit, the witnesses need Patroni's REST API to fail over. " +
+			"No witness has reached that API on " + strings.Join(unreached, ", ")
 		a.Fix = []api.Remedy{{Text: "let the witnesses send GET /patroni to every member without a client certificate, or set up a watchdog"}}
 		return a
 	case !canPowerOff && !hasDevice && !c.Traits().SinglePrimary:
 		a.Outcome = health.OutcomeUnknown
 		a.Cause = health.CauseUnknownFencing
-		a.Why = fmt.Sprintf("the witnesses do not fence %s, and do not know whether Pacemaker can", f.Host)
+		a.Why = fmt.Sprintf("it is unknown whether %s can be fenced. "+
+			"The witnesses do not fence it, and cannot see Pacemaker's own fence devices", f.Host)
 		a.Fix = append(EvidenceFixes(evidence), api.Remedy{Text: "configure a fence device for " + f.Host})
 		return a
 	case !canPowerOff:
 		a.Outcome = health.OutcomeManual
 		a.Cause = health.CauseManualFailover
-		a.Why = fmt.Sprintf("%s needs an operator, because no witness could fence %s and no other evidence holds", f, f.Host)
+		a.Why = fmt.Sprintf("%s would need a manual failover. "+
+			"The witnesses would be unable to fence %s, and would have no other evidence that it has stopped",
+			f, f.Host)
 		a.Fix = f.fencingFix(c, evidence)
 		return a
 	case !off.Tested:
@@ -233,11 +245,11 @@ func (v View) assessEvidence(c *Cluster, f *Failure, evidence []Evidence) Assess
 	switch {
 	case canPowerOff && !off.Tested:
 		a.Cause = health.CauseUntested
-		a.Why = fmt.Sprintf("a fence device of %s is untested, so it may be connected to another machine", f.Host)
+		a.Why = fmt.Sprintf("a fence device of %s is untested. It may be connected to the wrong machine", f.Host)
 		_, a.Fix = v.State.untestedDevices(c)
 	case !canPowerOff && hasDevice && f.Scenario == ScenarioHost:
 		a.Cause = health.CauseFenceUnavailable
-		a.Why = fmt.Sprintf("failover is automatic, but no witness could power %s off at the moment", f.Host)
+		a.Why = fmt.Sprintf("no witness can fence %s at the moment. Failover is still automatic without fencing", f.Host)
 		a.Fix = []api.Remedy{{Run: "witnessctl fence test " + f.Host}}
 	}
 	return a
@@ -281,13 +293,14 @@ func (s *Registry) hasSwitchingDevice(c *Cluster, name string) bool {
 func (f *Failure) fencingFix(c *Cluster, evidence []Evidence) []api.Remedy {
 	fix := EvidenceFixes(evidence)
 	if len(evidence) == 0 && !c.Traits().SinglePrimary {
-		fix = []api.Remedy{{Text: "set up SBD with a watchdog on every node, as described in docs/pacemaker.md"}}
+		fix = []api.Remedy{{Text: "set up SBD with a watchdog on every node, as described in docs/guides/pacemaker.md"}}
 	}
 	switch f.Scenario {
 	case ScenarioHost:
 		return []api.Remedy{{Run: "witnessctl fence test " + f.Host}}
 	case ScenarioHostAndBMC:
-		return append(fix, api.Remedy{Text: "a PDU as a second fencing level also covers a failed BMC, but not a site failure"})
+		return append(fix,
+			api.Remedy{Text: "add a PDU as a second fencing level. It covers a failed BMC, but not a site failure"})
 	}
 	return fix
 }
@@ -299,7 +312,7 @@ func EvidenceFixes(evidence []Evidence) (fix []api.Remedy) {
 		switch {
 		case e.Holds || e.Grade == host.GradeAssumed:
 		case len(e.Fix) == 0:
-			fix = append(fix, api.Remedy{Text: fmt.Sprintf("the evidence %s does not hold now: %s", e.Grade, e.Why)})
+			fix = append(fix, api.Remedy{Text: fmt.Sprintf("a failover cannot rely on %s at the moment: %s", e.Grade, e.Why)})
 		default:
 			fix = append(fix, e.Fix...)
 		}
@@ -324,6 +337,7 @@ func (s *Registry) SyncPlacement(c *Cluster) string {
 	if len(standbys) == 0 || slices.ContainsFunc(standbys, func(member string) bool { return !atSite(member) }) {
 		return ""
 	}
-	return fmt.Sprintf("a failure of site %s can lose acknowledged commits: the primary %s and all its synchronous standbys (%s) are there",
+	return fmt.Sprintf("a failure of site %s can lose acknowledged commits. "+
+		"Primary %s and all its synchronous standbys (%s) are at that site",
 		site, c.Holder, strings.Join(standbys, ", "))
 }

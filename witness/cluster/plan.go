@@ -44,7 +44,7 @@ func (tx Tx) plan(c PlanCmd) {
 // That is written once for each reason, and the state remembers that it was.
 func (tx Tx) note(p *Plan) {
 	c := tx.CopyOf(p.Cluster)
-	kind := "held"
+	kind := "blocked"
 	if c.PendingFence != nil {
 		g := *c.PendingFence
 		g.Held = p.Rule
@@ -52,7 +52,7 @@ func (tx Tx) note(p *Plan) {
 			g.RetryAt = tx.State.Now.Add(SettleTime(c.Settings))
 		}
 		c.PendingFence = &g
-		tx.planned(c, "held", p)
+		tx.planned(c, "blocked", p)
 		tx.editRun(c, func(r *Run) { r.State = RunHeld })
 	} else {
 		kind = "would-fence"
@@ -162,7 +162,7 @@ func (tx Tx) planSwitchover(p *Plan, item *PlanItem) {
 	tx.markBegun(p.Request)
 	value, err := json.Marshal(map[string]string{"leader": item.Member, "member": item.To})
 	if err != nil {
-		panic(fmt.Sprintf("witness: encode failover key: %v", err))
+		panic(fmt.Sprintf("witness: cannot encode the failover key: %v", err))
 	}
 	tx.write(kv.PutTxn(kv.PutRequest{Key: []byte(c.Spec.Prefix() + "failover"), Value: value}), Release{Grade: host.GradeClean})
 	if kind, ok := c.kind.(ExternalSwitchovers); ok {
@@ -187,7 +187,7 @@ func (tx Tx) finished(f Finished) {
 	}
 	act := tx.State.Action(f.Action)
 	if act == nil || act.Outcome != Pending { // so an outcome may be proposed until it is surely there
-		tx.Err = entry.Errorf(entry.CodeConflict, "action %s is not pending any more", f.Action)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the power action %s is no longer pending", f.Action)
 		return
 	}
 	reason := message.Text(f.Reason)
@@ -306,7 +306,7 @@ func (tx Tx) unproven(act *Action) {
 	g.Attempts++
 	g.RetryAt = tx.State.Now.Add(FenceBackoff(g.Attempts))
 	c.PendingFence = &g
-	tx.Phase(c, "unproven", message.New("phase.fencing-unconfirmed",
+	tx.Phase(c, "fencing-unconfirmed", message.New("phase.fencing-unconfirmed",
 		"attempt", g.Attempts, "host", act.Host, "reason", act.Reason))
 	tx.Put(c, true)
 }

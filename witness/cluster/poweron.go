@@ -60,12 +60,12 @@ type Booter interface {
 // CheckStartsReadOnly returns nil if no service on the host can start writable after a boot.
 func (s *Registry) CheckStartsReadOnly(name string) error {
 	if _, placed := s.Placed[name]; !placed {
-		return errors.New(name + " belongs to no cluster, so it is not known what starts on it")
+		return errors.New(name + " belongs to no cluster, so the witnesses do not know which services start on it")
 	}
 	for c, member := range s.On(name) {
 		booter, ok := c.kind.(Booter)
 		if !ok {
-			return fmt.Errorf("it is not known how a member of %s starts", c.Name)
+			return fmt.Errorf("the witnesses do not know whether a member of %s starts read-only", c.Name)
 		}
 		if err := booter.CheckStartsReadOnly(c, member); err != nil {
 			return err
@@ -78,8 +78,8 @@ func (s *Registry) CheckStartsReadOnly(name string) error {
 func validatePowerOn(v *host.Validator, path string, c *ClusterSpec, kind Kind) {
 	v.OneOf(path+".power_on", c.PowerOn, "", PowerOnAuto, PowerOnManual)
 	if _, keyed := kind.(Keyed); !keyed && c.PowerOn == PowerOnAuto {
-		v.Add(path+".power_on", "hosts of %q cannot be powered on automatically, because the witnesses cannot see "+
-			"whether its resources run. Remove power_on, and use stonith-action=reboot in Pacemaker", c.Name)
+		v.Add(path+".power_on", "hosts of %q cannot be powered on automatically. The witnesses cannot see "+
+			"whether Pacemaker's resources run. Remove `power_on`, and use stonith-action=reboot in Pacemaker", c.Name)
 	}
 }
 
@@ -96,12 +96,12 @@ type powerOnBlocker struct {
 func (s *Registry) checkPowerOnPolicy(name string) *powerOnBlocker {
 	for c := range s.On(name) {
 		if c.Spec.PowerOn == PowerOnManual {
-			return &powerOnBlocker{rule: rulePowerOnPolicy, why: c.Name + " has power_on: manual"}
+			return &powerOnBlocker{rule: rulePowerOnPolicy, why: c.Name + " has `power_on: manual`"}
 		}
 		// A Pacemaker node that boots during a partition may fence the survivor, depending on
 		// corosync settings (two_node, wait_for_all) that the witnesses cannot see.
 		if !c.Traits().SinglePrimary {
-			return &powerOnBlocker{rule: rulePowerOnPolicy, why: "Pacemaker decides when a node of " + c.Name + " returns"}
+			return &powerOnBlocker{rule: rulePowerOnPolicy, why: "Pacemaker manages when a node of " + c.Name + " is powered on"}
 		}
 	}
 	return nil
@@ -124,11 +124,12 @@ func (s *Registry) checkPowerOnSafe(name string) *powerOnBlocker {
 		return &powerOnBlocker{rule: rulePowerOnReadOnly, why: err.Error()}
 	}
 	if !h.AwaitsPowerOn() {
-		return &powerOnBlocker{rule: rulePowerOnPolicy, why: "no power-on was scheduled when it was fenced"}
+		return &powerOnBlocker{rule: rulePowerOnPolicy, why: "no automatic power-on was scheduled at the time the host was fenced"}
 	}
 	for c := range s.On(name) {
 		if !hasPromotedPrimary(c, name) {
-			return &powerOnBlocker{rule: rulePowerOnSuccessor, why: c.Name + " has no new primary yet", temporary: true}
+			why := "no new primary of " + c.Name + " has completed its promotion yet"
+			return &powerOnBlocker{rule: rulePowerOnSuccessor, why: why, temporary: true}
 		}
 	}
 	return nil
@@ -158,7 +159,7 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 	switch {
 	case state.Last != 0 && now.Sub(state.Last) < window:
 		blocker.rule = rulePowerOnRate
-		blocker.why = fmt.Sprintf("the limit is one automatic power-on in %s (fence_window)", window)
+		blocker.why = fmt.Sprintf("a host is powered on automatically at most once in %s (`fence_window`)", window)
 	case now >= state.NotBefore:
 		return nil
 	case state.Attempts == 0:
@@ -171,10 +172,10 @@ func (s *Registry) checkPowerOnDue(name string, now entry.Time) *powerOnBlocker 
 
 func (b *powerOnBlocker) finding(name string) health.Finding {
 	if b.temporary {
-		text := fmt.Sprintf("%s will be powered on automatically, but %s", name, b.why)
+		text := fmt.Sprintf("%s will be powered on automatically, but not yet: %s", name, b.why)
 		return health.Finding{Rule: b.rule, Verdict: health.Wait, Text: text}
 	}
-	text := fmt.Sprintf("%s is not powered on automatically, because %s", name, b.why)
+	text := fmt.Sprintf("%s is not powered on automatically: %s", name, b.why)
 	return health.Finding{Rule: b.rule, Verdict: health.No, Text: text}
 }
 
@@ -183,7 +184,7 @@ func (s *Registry) explainPowerOn(name string, now entry.Time) health.Finding {
 	if blocker := s.checkPowerOnDue(name, now); blocker != nil {
 		return blocker.finding(name)
 	}
-	text := name + " is powered on automatically, because its successor is primary and it will start read-only"
+	text := name + " is being powered on automatically. A new primary was promoted, and the host will start read-only"
 	return health.Finding{Rule: RulePowerOn, Verdict: health.Yes, Text: text}
 }
 
@@ -220,7 +221,7 @@ func (v View) planPowerOn(name string) *Plan {
 // checkAutoPowerOn is the part of Check for a power-on that has no request.
 func checkAutoPowerOn(s *Registry, item *PlanItem) *entry.Error {
 	if !s.Host(item.Host).Fenced {
-		return entry.Unsafe("a host is powered on only when somebody asks")
+		return entry.Unsafe("the host is not powered on automatically, because it is not fenced")
 	}
 	if blocker := s.checkPowerOnDue(item.Host, s.Now); blocker != nil {
 		return entry.Unsafe("%s", blocker.finding(item.Host).Text)
@@ -327,7 +328,7 @@ func (tx Tx) recordPowerRequest(r *Request) {
 // override for that. Such a request is refused, and must not affect a failover months later.
 func (s *Registry) protectsPrimaryFrom(r *Request) bool {
 	healthyPrimary := func(c *Cluster, member string) bool { return c.Holder == member && !c.Lost() && c.Overdue == nil }
-	if r.Overrides("fence.holder") || len(s.SilentTo(s.Now, r.Host, 0)) > 0 {
+	if r.Overrides("fence.primary") || len(s.SilentTo(s.Now, r.Host, 0)) > 0 {
 		return false
 	}
 	return s.firstOn(r.Host, healthyPrimary) != nil

@@ -39,15 +39,15 @@ func (tx Tx) prepareCluster(c PrepareCluster) {
 	}
 	switch {
 	case old == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no cluster %q", c.Cluster)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", c.Cluster)
 	case c.State != entry.OverridePrepare && c.State != entry.OverrideClear:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "%q is neither prepare nor clear", c.State)
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the state must be prepare or clear, not %q", c.State)
 	case c.For < 0:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "an order cannot hold for a negative time")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the duration must not be negative")
 	case strings.TrimSpace(c.Reason) == "" || strings.TrimSpace(c.By) == "":
-		tx.Err = entry.Errorf(entry.CodeInvalid, "say who asks, and why: it is recorded with the decision")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the request needs an author and a reason for the audit log")
 	case old.Spec.Zone == "":
-		tx.Err = entry.Errorf(entry.CodeInvalid, "cluster %s has no names in a zone, so there is no TTL to lower", c.Cluster)
+		tx.Err = entry.Errorf(entry.CodeInvalid, "cluster %s has no DNS zone, so there is no TTL to lower", c.Cluster)
 	}
 	if tx.Err != nil {
 		return

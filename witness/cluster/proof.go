@@ -14,7 +14,7 @@ import (
 )
 
 // unlockable lists the grades that the unlock policy may name. GradeAssumed is not among them,
-// because it is chosen with on_unproven or guard.
+// because it is chosen with on_unconfirmed_fencing or guard.
 var unlockable = []host.Grade{host.GradeObserved, host.GradeFeeds, host.GradeSync, host.GradeSelf, host.GradePerson}
 
 // Unlocking returns the grades of evidence that may end the epoch of a primary. The default is
@@ -46,11 +46,11 @@ func ruleUnlock(spec *ClusterSpec, g host.Grade) (bool, health.Finding) {
 	for _, u := range spec.Unlocking() {
 		names = append(names, string(u))
 	}
-	text := fmt.Sprintf("%s unlocks %s", g, spec.Name)
+	text := fmt.Sprintf("%s is accepted as evidence that a failed member of %s has stopped", g, spec.Name)
 	if !ok {
 		text = gradeNotAccepted(spec, g).String()
 	}
-	return ok, health.Finding{Rule: "unlock.grade", Verdict: health.YesOrNo(ok), Inputs: "unlock=" + strings.Join(names, ","), Text: text}
+	return ok, health.Finding{Rule: "unlock.grade", Verdict: health.YesOrNo(ok), Inputs: "accepted_evidence=" + strings.Join(names, ","), Text: text}
 }
 
 // pendingFenceOf returns the cluster whose dead holder a host has to be proven off
@@ -83,7 +83,7 @@ func (s *Registry) notProof(name string, g host.Grade) message.Message {
 
 // provenRule is the rule by which nobody is taken for off while its old life may still
 // serve, on the word of a device that was never seen to follow it.
-const provenRule = "fence.proven"
+const provenRule = "fence.confirmed"
 
 // Leading returns for how long the member on a host may still take itself for the holder
 // of its cluster, though no witness hears it. Patroni steps down when the time of its
@@ -121,15 +121,16 @@ func (s *Registry) RuleProven(host string) (bool, health.Finding) {
 	ok := s.Proven(host)
 	text := "the fence device of " + host + " has been tested"
 	if !ok {
-		text = fmt.Sprintf("the fence device of %[1]s is untested and may belong to another machine, so it is not trusted while %[1]s may %[2]s. "+
-			"Test it in a maintenance window with `%[3]s`",
+		text = fmt.Sprintf("the fence device of %[1]s is untested and might control another machine. "+
+			"Its power-off report is not trusted while %[1]s may %[2]s. "+
+			"Test the device in a maintenance window with `%[3]s`",
 			host, s.leads(host), proveBy(host))
 	}
 	return ok, health.Finding{Rule: provenRule, Verdict: health.YesOrNo(ok), Text: text}
 }
 
 func proveBy(host string) string {
-	return "witnessctl fence reboot " + host + " --reason 'prove its fence device'"
+	return "witnessctl fence reboot " + host + " --reason 'test the fence device'"
 }
 
 // Unproven returns the hosts of a cluster whose fence devices are not proven although its
@@ -167,18 +168,22 @@ func (s *Registry) untestedDevices(c *Cluster) (hosts []string, do []api.Remedy)
 	if next == nil {
 		return nil, nil
 	}
-	r := api.Remedy{Text: "in a maintenance window, power-cycle one host after another:", Run: proveBy(next.Host)}
+	r := api.Remedy{
+		Text: "in a maintenance window, test the fence devices by power-cycling one host at a time:",
+		Run:  proveBy(next.Host),
+	}
 	switch {
 	case !holds(next):
 	case !c.Traits().SinglePrimary:
-		r.Text = "in a maintenance window, when the resources of " + next.Host + " are elsewhere; this cuts its power for a moment:"
-		r.Run += " --override fence.holder"
+		r.Text = "in a maintenance window, move the resources off " + next.Host + ", and then power-cycle it to test its fence device:"
+		r.Run += " --override fence.primary"
 	default:
-		do = append(do, api.Remedy{Text: "in a maintenance window, move " + c.Name + " to another member:", Run: "witnessctl switchover " + c.Name + " --reason 'prove a fence device'"})
-		r.Text = "and then, which cuts the power of " + next.Host + " for a moment:"
+		do = append(do,
+			api.Remedy{Text: "in a maintenance window, switch " + c.Name + " over to another member:", Run: "witnessctl switchover " + c.Name + " --reason 'test a fence device'"})
+		r.Text = "then power-cycle " + next.Host + " to test its fence device:"
 	}
 	if ok, _ := ruleSpread(s, c, s.Now, next.Host); !ok {
-		r.Text = "not before ten minutes after the other hosts, or it is refused as too many at once. This cuts the power of " + next.Host + " for a moment:"
+		r.Text = "wait until `fence_window` (10 minutes by default) has passed since the other hosts were powered off. Then power-cycle " + next.Host + " to test its fence device:"
 	}
 	return hosts, append(do, r)
 }

@@ -22,18 +22,22 @@ func (q *RequestJudge) reboot() {
 		if q.join(ActionFenceOn) || !q.Gate(ruleUnfence(q.State, name)) {
 			return
 		}
-		q.Plan("reboot.on", fmt.Sprintf("%s is proven off by action %s; %s asked for a reboot: it is powered on", name, q.Request.Off, q.Request.By),
+		q.Plan("reboot.on",
+			fmt.Sprintf("%[1]s is being powered on to complete the reboot that %[3]s requested. Its power-off (action %[2]s) is confirmed", name, q.Request.Off, q.Request.By),
 			PlanItem{Kind: ActionFenceOn, Host: name, Executor: host.OnExecutor(q.View.Hosts(), name, "")})
 		return
 	}
 	held := q.State.Host(name).Fenced
 	if !q.mayAsk() || q.joinReboot() || !q.Gate(!held, health.Finding{
-		Rule: "reboot.held-off", Verdict: health.YesOrNo(!held),
-		Text: textutil.Either(held, name+" is held off: a reboot would power on what somebody wants off; ask for `fence on`", name+" is not held off"),
+		Rule: "reboot.kept-off", Verdict: health.YesOrNo(!held),
+		Text: textutil.Either(held,
+			name+" is fenced and is meant to stay off, so it cannot be rebooted. Use `witnessctl fence on` to power it on",
+			name+" is not fenced, so it may be rebooted"),
 	}) || !q.mayOff(name) {
 		return
 	}
-	q.Plan("reboot.off", fmt.Sprintf("%s asks for a reboot of %s: %s; first it is powered off", q.Request.By, name, q.Request.Reason),
+	q.Plan("reboot.off",
+		fmt.Sprintf("%[2]s is being powered off for a reboot that %[1]s requested: %[3]s", q.Request.By, name, q.Request.Reason),
 		PlanItem{Kind: ActionFenceOff, Host: name, Executor: host.BestExecutor(q.View.Hosts(), name, "")})
 }
 
@@ -42,7 +46,7 @@ func (q *RequestJudge) reboot() {
 func (q *RequestJudge) joinReboot() bool {
 	for id := range q.State.pendingActions.All() {
 		if a := q.State.Action(id); a.Host == q.Request.Host && q.State.ofReboot(a) {
-			q.Plan("fence.dedupe", fmt.Sprintf("a reboot of %s is under way already as action %s", a.Host, id)).Join = id
+			q.Plan("fence.dedupe", fmt.Sprintf("a reboot of %s is already in progress (action %s)", a.Host, id)).Join = id
 			return true
 		}
 	}

@@ -77,7 +77,7 @@ func (tx Tx) checkAnnounced(c Txn, leases []int64) *entry.Error {
 			return &entry.Error{
 				Code: entry.CodeGuarded,
 				Rule: "release.late",
-				Msg:  "the leader key was not deleted, because the primary has reclaimed it since the request",
+				Msg:  "the leader key was not deleted, because the primary reclaimed it before the deletion took effect",
 			}
 		}
 		if !marked {
@@ -86,7 +86,7 @@ func (tx Tx) checkAnnounced(c Txn, leases []int64) *entry.Error {
 		err = &entry.Error{
 			Code: entry.CodeNoQuorum,
 			Rule: RuleReleaseAnnounced,
-			Msg:  "the leader key was not deleted, because the witnesses took too long to agree; repeat the request",
+			Msg:  "the leader key was not deleted, because the witnesses took too long to agree. Repeat the request",
 		}
 	}
 	return err

@@ -23,7 +23,7 @@ func announceRelease(t *testing.T) (*memlog.Log, cluster.Txn) {
 
 func TestLateReleaseEndsAsAnExpiredLease(t *testing.T) {
 	l, _ := announceRelease(t)
-	l.RefusedAs(entry.CodeGuarded, "guard.leader-taken", memlog.Put("leader", "pg2", 2))
+	l.RefusedAs(entry.CodeGuarded, "leader-key.taken", memlog.Put("leader", "pg2", 2))
 	l.Expire(t, 1)
 	plan := witness.Decide(l.View())
 	if plan == nil || len(plan.Actions) != 1 || plan.Actions[0].Kind != cluster.ActionFenceOff {

@@ -102,7 +102,9 @@ func (tx Tx) request(c RequestCmd) {
 	if old := tx.State.Keyed(&r); old != nil {
 		tx.ID = old.ID // the same wish again
 		if !r.repeats(old) {
-			tx.Err = entry.Errorf(entry.CodeConflict, "the key %q belongs to request %d, %s of %s%s: another order needs another key", r.Key, old.ID, old.Kind, old.Host, old.Cluster)
+			tx.Err = entry.Errorf(entry.CodeConflict,
+				"the idempotency key %q belongs to request %d (%s of %s%s). Use a new key for a different request",
+				r.Key, old.ID, message.ActionName(old.Kind), old.Host, old.Cluster)
 		}
 		return
 	}
@@ -156,10 +158,10 @@ const maxTimeout = 24 * time.Hour
 func (r *Request) validate(s *Registry) *entry.Error {
 	var faults []string
 	if strings.TrimSpace(r.By) == "" {
-		faults = append(faults, "say who asks (--by)")
+		faults = append(faults, "the name of the requester is required (--by)")
 	}
 	if strings.TrimSpace(r.Reason) == "" {
-		faults = append(faults, "say why (--reason)")
+		faults = append(faults, "a reason is required (--reason)")
 	}
 	for name, v := range map[string]string{"by": r.By, "reason": r.Reason, "key": r.Key} {
 		if len(v) > 500 {
@@ -167,13 +169,13 @@ func (r *Request) validate(s *Registry) *entry.Error {
 		}
 	}
 	if r.Timeout < 0 || r.Timeout > maxTimeout {
-		faults = append(faults, fmt.Sprintf("timeout is not within 0s and %s", maxTimeout))
+		faults = append(faults, fmt.Sprintf("timeout must be between 0s and %s", maxTimeout))
 	}
 	if len(r.Requester) > 200 {
 		faults = append(faults, "requester is longer than 200 characters")
 	}
 	if r.Host != "" && r.Cluster != "" {
-		faults = append(faults, "a request names a host or a cluster, not both")
+		faults = append(faults, "a request must name a host or a cluster, not both")
 	}
 	faults = append(faults, s.OverrideErrors(r)...)
 	missing := false
@@ -181,15 +183,17 @@ func (r *Request) validate(s *Registry) *entry.Error {
 	case RequestFenceOff, RequestFenceOn, RequestConfirmOff, RequestReboot:
 		if s.HostSpec(r.Host) == nil {
 			missing = true
-			faults = append(faults, fmt.Sprintf("there is no host %q; `witnessctl fence status` lists them", r.Host))
+			faults = append(faults,
+				fmt.Sprintf("host %q does not exist. Run `witnessctl fence status` to list the hosts", r.Host))
 		}
 	case RequestSwitchover:
 		if s.Cluster(r.Cluster) == nil {
 			missing = true
-			faults = append(faults, fmt.Sprintf("there is no cluster %q; `witnessctl cluster list` shows them", r.Cluster))
+			faults = append(faults,
+				fmt.Sprintf("cluster %q does not exist. Run `witnessctl cluster list` to list the clusters", r.Cluster))
 		}
 	default:
-		faults = append(faults, fmt.Sprintf("unknown kind of request %q", r.Kind))
+		faults = append(faults, fmt.Sprintf("unknown request kind %q", r.Kind))
 	}
 	if len(faults) == 0 {
 		return nil

@@ -118,7 +118,7 @@ func (tx Tx) begin(c Begin) {
 	tx.withdrawLate(c.Action)
 	act := tx.State.Action(c.Action)
 	if act == nil || act.Outcome != Pending {
-		tx.Err = entry.Errorf(entry.CodeConflict, "action %s is not pending any more", c.Action)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the power action %s is no longer pending", c.Action)
 		return
 	}
 	begun := *act
@@ -148,15 +148,17 @@ func (tx Tx) cancel(c Cancel) {
 	tx.ID = c.Request
 	switch gone := tx.State.People.StillThere(c.Principal); {
 	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "" || max(len(c.By), len(c.Reason)) > textutil.MaxNote:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "say who takes it back (--by) and why (--reason), in at most %d characters each", textutil.MaxNote)
+		tx.Err = entry.Errorf(entry.CodeInvalid,
+			"canceling requires a name (--by) and a reason (--reason) of at most %d characters each", textutil.MaxNote)
 	case gone != nil:
 		tx.Err = gone
 	case r == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no request %d, or not any more", c.Request)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "request %d does not exist or is no longer stored", c.Request)
 	case r.Effect() == api.EffectPending:
 		tx.withdraw(r, RuleCancelled, message.New("request.cancelled", "by", c.By, "reason", c.Reason))
 	case r.Effect() != api.EffectNone:
-		tx.Err = entry.Errorf(entry.CodeConflict, "request %d was begun, so it cannot be taken back: what it does or did can only be undone by another order", r.ID)
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"cannot cancel request %d, because it has already started. Submit a new request to undo its effect", r.ID)
 	}
 }
 

@@ -45,7 +45,7 @@ func TestRequesterMustStillHoldTheVoteAtTheStart(t *testing.T) {
 }
 
 func TestJoinedRequestDoesNotInheritAnOverride(t *testing.T) {
-	overrides := []string{"fence.holder"}
+	overrides := []string{"fence.primary"}
 	for name, tc := range map[string]struct {
 		override []string
 		status   string

@@ -55,7 +55,11 @@ func (tx Tx) roomForKey(principal string) *entry.Error {
 	}
 	i := slices.IndexFunc(own, func(r *Request) bool { return r.Effect() == api.EffectNone })
 	if i < 0 {
-		return &entry.Error{Code: entry.CodeExhausted, Rule: api.RuleKeys, Msg: "too many orders with an Idempotency-Key within a day, and none of them may be forgotten yet: nothing is done; ask later, or with the field key instead"}
+		return &entry.Error{
+			Code: entry.CodeExhausted, Rule: api.RuleKeys,
+			Msg: "the request was refused, because you have used too many Idempotency-Key values in the last 24 hours. " +
+				"Try again later, or set the `key` field in the request body instead of the header",
+		}
 	}
 	tx.State.requests = tx.State.requests.Delete(own[i].ID)
 	return nil

@@ -14,12 +14,12 @@ const (
 	BehindRule = "lease.behind"
 	// NeighboursRule refuses to power off a shared host while it runs the healthy primary of another
 	// lease that has no successor.
-	NeighboursRule = "lease.neighbours"
+	NeighboursRule = "lease.shared-host"
 )
 
 // Overridable lists the built-in rules that a power-off or a reboot may override by name. The other
 // built-in rules protect the safety rules and cannot be overridden.
-var Overridable = []string{"fence.blast-radius", "fence.holder", "fence.rate", NeighboursRule, "reboot.held-off"}
+var Overridable = []string{"fence.blast-radius", "fence.primary", "fence.rate", NeighboursRule, "reboot.kept-off"}
 
 // Overrides reports whether the request overrides a rule.
 func (r *Request) Overrides(rule string) bool { return slices.Contains(r.Override, rule) }
@@ -49,13 +49,14 @@ func (s *Registry) overridable(r *Request) []string {
 // UnknownOverrides returns a validation error for each override that is not one of the known rules.
 // The subject names what was requested, such as "this request".
 func UnknownOverrides(overrides, known []string, subject string) (errs []string) {
-	choices := "it accepts no override"
+	choices := "It accepts no override"
 	if len(known) > 0 {
-		choices = "use one of " + strings.Join(known, ", ")
+		choices = "Use one of " + strings.Join(known, ", ")
 	}
 	for _, rule := range overrides {
 		if !slices.Contains(known, rule) {
-			errs = append(errs, fmt.Sprintf("override: %s cannot override %q; %s", subject, textutil.Clip(rule), choices))
+			errs = append(errs,
+				fmt.Sprintf("override: %s cannot override the rule %q. %s", subject, textutil.Clip(rule), choices))
 		}
 	}
 	return errs

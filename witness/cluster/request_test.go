@@ -81,12 +81,12 @@ func TestPrepareCluster(t *testing.T) {
 		edit func(*cluster.PrepareCluster)
 		want string
 	}{
-		{func(c *cluster.PrepareCluster) { c.Cluster = "no" }, `no cluster "no"`},
-		{func(c *cluster.PrepareCluster) { c.Cluster = "bare" }, "no names in a zone"},
-		{func(c *cluster.PrepareCluster) { c.State = entry.OverrideUp }, "neither prepare nor clear"},
-		{func(c *cluster.PrepareCluster) { c.For = -1 }, "negative time"},
-		{func(c *cluster.PrepareCluster) { c.Reason = " " }, "say who asks, and why"},
-		{func(c *cluster.PrepareCluster) { c.By = "" }, "say who asks, and why"},
+		{func(c *cluster.PrepareCluster) { c.Cluster = "no" }, `cluster "no" does not exist`},
+		{func(c *cluster.PrepareCluster) { c.Cluster = "bare" }, "has no DNS zone"},
+		{func(c *cluster.PrepareCluster) { c.State = entry.OverrideUp }, "must be prepare or clear"},
+		{func(c *cluster.PrepareCluster) { c.For = -1 }, "must not be negative"},
+		{func(c *cluster.PrepareCluster) { c.Reason = " " }, "needs an author and a reason"},
+		{func(c *cluster.PrepareCluster) { c.By = "" }, "needs an author and a reason"},
 	} {
 		c := good
 		tt.edit(&c)

@@ -37,7 +37,7 @@ const (
 
 	RunRunning   = "running"
 	RunCompleted = "completed"
-	RunHeld      = "held"
+	RunHeld      = "blocked"
 	RunFailed    = "failed"
 )
 

@@ -21,7 +21,7 @@ import (
 // tracking continues, because a device of another machine confirms a power-on too.
 
 // RuleHostRunning blocks a promotion because the host of a fenced primary is running.
-const RuleHostRunning = "grant.host-running"
+const RuleHostRunning = "promotion.host-running"
 
 // FencedPrimary is a member that may have been primary when its host was reported off. That report
 // is the only evidence that the member accepts no writes.
@@ -233,13 +233,13 @@ func (w *Guide) adviseRunning() bool {
 		return false
 	}
 	w.Miss(&MemberSpec{Name: f.Member, Host: f.Host}, "is running although it was reported off")
-	w.Add(fmt.Sprintf("stop the service on %s, then let %s rejoin. The block ends when it reports that it is a standby",
+	w.Add(fmt.Sprintf("stop the service on %s, then let %s rejoin as a replica. The failover continues after that member has rejoined",
 		f.Host, f.Member), "", "")
 	if len(w.State.Fencers(f.Host)) > 0 {
 		w.Add("or power the host off with a fence device that works:", "",
 			"witnessctl fence off "+f.Host+" --reason 'it is running after it was fenced'")
 	}
-	w.Add("or, only after you have verified that the service is stopped and cannot start:", "",
+	w.Add("or verify that the service is stopped and cannot start, and only then confirm this:", "",
 		"witnessctl fence confirm-off "+f.Host+" --reason 'verified that it is off'")
 	w.Do = append(w.Do, host.RightDevice(f.Host, w.State.Misled(f.Host)...)...)
 	return true

@@ -16,7 +16,7 @@ type SelfFencer interface {
 
 func checkSelfFenced(s *Registry, c *Cluster, p *Plan, item *PlanItem) *entry.Error {
 	if c == nil || p.Request != 0 || len(p.Actions) != 1 {
-		return entry.Unsafe("self-fencing must be the only action of a plan for a cluster")
+		return entry.Unsafe("the Raft leader's decision is invalid. Recording a watchdog reset must be its only action")
 	}
 	kind, ok := c.kind.(SelfFencer)
 	if !ok || c.Spec.Member(item.Member) == nil {

@@ -77,7 +77,7 @@ func (tx Tx) DeleteKey(c *Cluster, key string) {
 func (tx Tx) write(req kv.TxnRequest, how Release) {
 	next, _, evs, err := tx.State.KV.Txn(req)
 	if err != nil {
-		panic(fmt.Sprintf("witness: write of our own: %v", err))
+		panic(fmt.Sprintf("witness: cannot write an internal key: %v", err))
 	}
 	tx.commit(next, evs, how)
 }

@@ -91,11 +91,13 @@ func validateSharing(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 			at := fmt.Sprintf("clusters[%d].members[%d].host", i, j)
 			switch o := before[len(before)-1]; {
 			case o == c || !shares(o) || !shares(c):
-				v.Add(at, "host %q is already in cluster %q: powering it off for one cluster would hit the other", m.Host, o.Name)
+				v.Add(at, "host %q already belongs to cluster %q. Fencing it for one cluster would also stop the other",
+					m.Host, o.Name)
 			case o.Tier != c.Tier || o.Approval != c.Approval || o.ApprovalTime != c.ApprovalTime || o.FenceLimit != c.FenceLimit || o.FenceWindow != c.FenceWindow || !slices.Equal(o.Unlock, c.Unlock):
-				v.Add(at, "%q and %q share host %q, which can be powered off by one policy only: give them the same tier, approval, approval_time, fence_limit, fence_window and unlock", o.Name, c.Name, m.Host)
+				v.Add(at, "clusters %q and %q share host %q, so they need the same fencing policy. "+
+					"Give them the same `tier`, `approval`, `approval_timeout`, `fence_limit`, `fence_window` and `accepted_evidence`", o.Name, c.Name, m.Host)
 			case len(before) == maxShared:
-				v.Add(at, "host %q has more than %d leases", m.Host, maxShared)
+				v.Add(at, "host %q belongs to more than %d lease clusters", m.Host, maxShared)
 			}
 		}
 	}

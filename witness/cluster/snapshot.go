@@ -35,7 +35,7 @@ func (s *Registry) Save() ([]*Cluster, []*Retired, []*Action, []*Request, []Leas
 func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Action, requests []*Request, births []LeaseGrantedAt, rests []RemainingTTL) error {
 	for _, c := range clusters {
 		if c == nil || s.Config.Cluster(c.Name) == nil {
-			return fmt.Errorf("a cluster that is not declared")
+			return fmt.Errorf("the snapshot contains a cluster that is not configured")
 		}
 		c.Spec = s.Config.Cluster(c.Name)
 		c.kind = s.Kinds.Of(c.Spec)
@@ -44,7 +44,7 @@ func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Acti
 			own = *raw
 		}
 		if c.Own = nil; !c.kind.Load(c, own) {
-			return fmt.Errorf("cluster %s is not what its kind says", c.Name)
+			return fmt.Errorf("the stored state of cluster %s does not match its kind", c.Name)
 		}
 		s.clusters = s.clusters.Set(c.Name, c)
 		Tx{State: s}.attend(c)
@@ -72,7 +72,7 @@ func (s *Registry) Load(clusters []*Cluster, retired []*Retired, actions []*Acti
 	return cmp.Or(
 		entry.Fill(&s.actions, "action", actions, func(a *Action) string { return a.ID }),
 		entry.Fill(&s.requests, "request", requests, func(r *Request) uint64 { return r.ID }),
-		entry.Fill(&s.retired, "cluster of the past", retired, func(r *Retired) string { return r.Name }),
+		entry.Fill(&s.retired, "removed cluster", retired, func(r *Retired) string { return r.Name }),
 	)
 }
 

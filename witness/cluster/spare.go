@@ -28,7 +28,7 @@ func (s *Registry) NoSpare(host string) message.Message {
 func (s *Registry) checkNotPoweringOff(member, host string) *entry.Error {
 	a := s.PoweringOff(host)
 	if a != nil && slices.ContainsFunc(s.waitingFor(a.ID), func(r *Request) bool { return r.Begun }) {
-		return entry.Refuse("grant.fenced", message.New("promotion.powering-off", "member", member, "host", host))
+		return entry.Refuse("promotion.fenced", message.New("promotion.powering-off", "member", member, "host", host))
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ const (
 	FastObserve = "observe" // say what fast fencing would have done
 	FastOn      = "on"      // fail over as soon as two kinds of signal agree; the default
 
-	UnprovenHold        = "hold"         // without evidence the failover is blocked; the default
+	UnprovenHold        = "block"        // without evidence the failover is blocked; the default
 	UnprovenLeaseExpiry = "lease-expiry" // assume that the primary has stopped when its lease has expired
 )
 
@@ -34,25 +34,25 @@ type ClusterSpec struct {
 	Name         string `json:"name" yaml:"name"`
 	Kind         string `json:"kind" yaml:"kind"` // see Kind; it cannot be changed later
 	PatroniSpec  `yaml:",inline"`
-	Zone         string         `json:"zone,omitempty" yaml:"zone,omitempty"`                   // in which DNS names its roles; "" = none
-	Fencing      string         `json:"fencing,omitempty" yaml:"fencing,omitempty"`             // its values, and its default, depend on the kind
-	Fast         string         `json:"fast,omitempty" yaml:"fast,omitempty"`                   // whether a power-off waits for the end of the lease
-	OnUnproven   string         `json:"on_unproven,omitempty" yaml:"on_unproven,omitempty"`     // what happens when there is no evidence that the primary has stopped
-	ReleaseAfter entry.Duration `json:"release_after,omitempty" yaml:"release_after,omitempty"` // extra delay before evidence that rests on time is accepted
-	NoHolder     string         `json:"no_holder,omitempty" yaml:"no_holder,omitempty"`         // DNS: nodata, servfail, last-good
-	MaxStale     entry.Duration `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`         // DNS: how old an answer may be
-	Tier         string         `json:"tier,omitempty" yaml:"tier,omitempty"`                   // how much it matters; see Tier
-	Approval     string         `json:"approval,omitempty" yaml:"approval,omitempty"`           // by a second person: none, overrides, two-person
-	ApprovalTime entry.Duration `json:"approval_time,omitempty" yaml:"approval_time,omitempty"` // how long an order waits for it; default 15m
-	FenceLimit   int            `json:"fence_limit,omitempty" yaml:"fence_limit,omitempty"`     // power-offs of one host within FenceWindow
-	FenceWindow  entry.Duration `json:"fence_window,omitempty" yaml:"fence_window,omitempty"`   // default 10m
-	Unlock       []host.Grade   `json:"unlock,omitempty" yaml:"unlock,omitempty"`               // grades of evidence that end an epoch; see Unlocking
+	Zone         string         `json:"zone,omitempty" yaml:"zone,omitempty"`                                     // in which DNS names its roles; "" = none
+	Fencing      string         `json:"fencing,omitempty" yaml:"fencing,omitempty"`                               // its values, and its default, depend on the kind
+	Fast         string         `json:"fast_failover,omitempty" yaml:"fast_failover,omitempty"`                   // whether a power-off waits for the end of the lease
+	OnUnproven   string         `json:"on_unconfirmed_fencing,omitempty" yaml:"on_unconfirmed_fencing,omitempty"` // what happens when there is no evidence that the primary has stopped
+	ReleaseAfter entry.Duration `json:"self_fencing_margin,omitempty" yaml:"self_fencing_margin,omitempty"`       // extra delay before evidence that rests on time is accepted
+	NoHolder     string         `json:"dns_when_no_primary,omitempty" yaml:"dns_when_no_primary,omitempty"`       // DNS: nodata, servfail, last-good
+	MaxStale     entry.Duration `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`                           // DNS: how old an answer may be
+	Tier         string         `json:"tier,omitempty" yaml:"tier,omitempty"`                                     // how much it matters; see Tier
+	Approval     string         `json:"approval,omitempty" yaml:"approval,omitempty"`                             // by a second person: none, overrides, two-person
+	ApprovalTime entry.Duration `json:"approval_timeout,omitempty" yaml:"approval_timeout,omitempty"`             // how long an order waits for it; default 15m
+	FenceLimit   int            `json:"fence_limit,omitempty" yaml:"fence_limit,omitempty"`                       // power-offs of one host within FenceWindow
+	FenceWindow  entry.Duration `json:"fence_window,omitempty" yaml:"fence_window,omitempty"`                     // default 10m
+	Unlock       []host.Grade   `json:"accepted_evidence,omitempty" yaml:"accepted_evidence,omitempty"`           // grades of evidence that end an epoch; see Unlocking
 	CorosyncSpec `yaml:",inline"`
 	Members      []MemberSpec `json:"members" yaml:"members"`
 
 	// What its names answer on a bad day; what is not said follows NoHolder and MaxStale.
-	PrimaryAnswers host.AnswerPolicy `json:"primary_answers,omitzero" yaml:"primary_answers,omitempty"`
-	ReplicaAnswers host.AnswerPolicy `json:"replica_answers,omitzero" yaml:"replica_answers,omitempty"`
+	PrimaryAnswers host.AnswerPolicy `json:"primary_dns_policy,omitzero" yaml:"primary_dns_policy,omitempty"`
+	ReplicaAnswers host.AnswerPolicy `json:"replica_dns_policy,omitzero" yaml:"replica_dns_policy,omitempty"`
 
 	LeaseSpec `yaml:",inline"`
 
@@ -70,20 +70,20 @@ type PatroniSpec struct {
 
 // CorosyncSpec has the settings that only clusters of the kind corosync accept.
 type CorosyncSpec struct {
-	Qnetd      string `json:"qnetd,omitempty" yaml:"qnetd,omitempty"`               // corosync's cluster_name; default Name
-	WaitForAll string `json:"wait_for_all,omitempty" yaml:"wait_for_all,omitempty"` // corosync's; "no" = declared to be off; default "yes"
-	StrictLMS  string `json:"strict_lms,omitempty" yaml:"strict_lms,omitempty"`     // "yes" = lms as stock corosync-qnetd has it
+	Qnetd      string `json:"corosync_cluster_name,omitempty" yaml:"corosync_cluster_name,omitempty"` // corosync's cluster_name; default Name
+	WaitForAll string `json:"wait_for_all,omitempty" yaml:"wait_for_all,omitempty"`                   // corosync's; "no" = declared to be off; default "yes"
+	StrictLMS  string `json:"strict_lms,omitempty" yaml:"strict_lms,omitempty"`                       // "yes" = lms as stock corosync-qnetd has it
 }
 
 // LeaseSpec has the settings that only clusters of the kind lease accept.
 type LeaseSpec struct {
-	TTL     entry.Duration `json:"ttl,omitempty" yaml:"ttl,omitempty"`               // of a member's session; default 10s
-	Grace   entry.Duration `json:"grace,omitempty" yaml:"grace,omitempty" zero:"ok"` // from the end of the lease to the power-off
-	Guard   string         `json:"guard,omitempty" yaml:"guard,omitempty"`           // the weakest self-fencing that is accepted: watchdog, or software as an assumption
-	Prefer  string         `json:"prefer,omitempty" yaml:"prefer,omitempty"`         // site whose members have a head start
-	Group   string         `json:"group,omitempty" yaml:"group,omitempty"`           // leases of one group are never held on different hosts
-	MaxLag  uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"`       // that a successor may have, in the unit of positions; 0 = any
-	Service string         `json:"service,omitempty" yaml:"service,omitempty"`       // in the names of its SRV records
+	TTL     entry.Duration `json:"ttl,omitempty" yaml:"ttl,omitempty"`                             // of a member's session; default 10s
+	Grace   entry.Duration `json:"grace_period,omitempty" yaml:"grace_period,omitempty" zero:"ok"` // from the end of the lease to the power-off
+	Guard   string         `json:"self_fencing,omitempty" yaml:"self_fencing,omitempty"`           // the weakest self-fencing that is accepted: watchdog, or software as an assumption
+	Prefer  string         `json:"preferred_site,omitempty" yaml:"preferred_site,omitempty"`       // site whose members have a head start
+	Group   string         `json:"colocation_group,omitempty" yaml:"colocation_group,omitempty"`   // leases of one group are never held on different hosts
+	MaxLag  uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"`                     // that a successor may have, in the unit of positions; 0 = any
+	Service string         `json:"srv_service,omitempty" yaml:"srv_service,omitempty"`             // in the names of its SRV records
 
 	// MaxLagTime is how long a replica may be disconnected or behind and still be promoted.
 	MaxLagTime entry.Duration `json:"max_lag_time,omitempty" yaml:"max_lag_time,omitempty"`
@@ -95,11 +95,11 @@ type LeaseSpec struct {
 type MemberSpec struct {
 	Name string `json:"name" yaml:"name"`
 	Host string `json:"host" yaml:"host"`
-	Port uint16 `json:"port,omitempty" yaml:"port,omitempty"` // of the service; default 5432
-	Node uint32 `json:"node,omitempty" yaml:"node,omitempty"` // corosync's nodeid
+	Port uint16 `json:"port,omitempty" yaml:"port,omitempty"`       // of the service; default 5432
+	Node uint32 `json:"node_id,omitempty" yaml:"node_id,omitempty"` // corosync's nodeid
 
 	// Data has further records for the names of the roles that the member has, as TargetSpec.Data.
-	Data map[string]string `json:"data,omitempty" yaml:"data,omitempty"`
+	Data map[string]string `json:"dns_records,omitempty" yaml:"dns_records,omitempty"`
 }
 
 // Prefix returns the key prefix that a Patroni cluster lives under, ending in

@@ -76,7 +76,10 @@ func patroniAPI(member *kv.KeyValue) string {
 
 // Do is what ends it.
 func (u Undeclared) Do() []api.Remedy {
-	return []api.Remedy{{Text: "declare it; any member of it says the rest:", Run: "witnessctl cluster adopt " + textutil.OrName(u.API, "http://HOST:8008")}}
+	return []api.Remedy{{
+		Text: "add the cluster to the configuration, using the REST API of any of its members:",
+		Run:  "witnessctl cluster adopt " + textutil.OrName(u.API, "http://HOST:8008"),
+	}}
 }
 
 // undeclared reads a leader key and the parts of its name. Nobody has checked how
@@ -110,5 +113,5 @@ func (tx Tx) undeclaredLeads(ev *kv.Event) {
 		len(parts) != 4 || parts[0] != "" || parts[3] != "leader" || ev.Prev != nil && string(ev.Prev.Value) == string(ev.KV.Value) {
 		return
 	}
-	tx.Event(entry.Event{Kind: "undeclared", Level: entry.LevelWarn, Message: undeclared(parts, ev.KV).message()})
+	tx.Event(entry.Event{Kind: "unconfigured-cluster", Level: entry.LevelWarn, Message: undeclared(parts, ev.KV).message()})
 }

@@ -21,22 +21,25 @@ const (
 func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 	seen := v.Declared("cluster")
 	if len(list) > maxClusters {
-		v.Add("clusters", "%d clusters are more than the limit of %d", len(list), maxClusters)
+		v.Add("clusters", "the configuration has %d clusters, but the limit is %d", len(list), maxClusters)
 	}
 	for i := range list {
 		c := &list[i]
 		p := fmt.Sprintf("clusters[%d]", i)
 		v.Name(seen, p+".name", c.Name, "cluster")
-		v.Answers(p+".primary_answers", &c.PrimaryAnswers, "last-good")
+		v.Answers(p+".primary_dns_policy", &c.PrimaryAnswers, "last-good")
 		replicas := c.ReplicaAnswers
 		if replicas.WhenEmpty == "last-good" {
-			v.Add(p+".replica_answers.when_empty", "replicas have no last-good: the log remembers who led last, not who was a healthy replica, and one that is not may have old data. Use fixed, with the addresses that may be asked even so")
+			v.Add(p+".replica_dns_policy.when_empty",
+				"`last-good` is not supported for replicas. The witnesses do not record which replicas were healthy. "+
+					"Use `fixed` instead, and list servers that clients may read from even if the data there is stale")
 			replicas.WhenEmpty = ""
 		}
-		v.Answers(p+".replica_answers", &replicas)
+		v.Answers(p+".replica_dns_policy", &replicas)
 		kind := kinds.Of(c)
 		if kind.Name() != c.Kind {
-			v.Add(p+".kind", "cluster %q has kind %q; known kinds: %s", c.Name, c.Kind, strings.Join(kinds.Names(), ", "))
+			v.Add(p+".kind", "cluster %q has the unknown kind %q. Use one of %s", c.Name, c.Kind,
+				strings.Join(kinds.Names(), ", "))
 		}
 		kind.Validate(v, p, c)
 		validatePowerOn(v, p, c, kind)
@@ -47,9 +50,9 @@ func Validate(v *host.Validator, list []ClusterSpec, kinds Kinds) {
 // ValidateOrders checks the policies of fence orders.
 func ValidateOrders(v *host.Validator, p string, c *ClusterSpec) {
 	v.OneOf(p+".approval", c.Approval, "", ApprovalNone, ApprovalOverrides, ApprovalTwoPerson)
-	for name, n := range map[string]int64{"fence_limit": int64(c.FenceLimit), "fence_window": int64(c.FenceWindow), "approval_time": int64(c.ApprovalTime)} {
+	for name, n := range map[string]int64{"fence_limit": int64(c.FenceLimit), "fence_window": int64(c.FenceWindow), "approval_timeout": int64(c.ApprovalTime)} {
 		if n < 0 {
-			v.Add(p+"."+name, "%s of cluster %q is negative", name, c.Name)
+			v.Add(p+"."+name, "%s of cluster %q must not be negative", name, c.Name)
 		}
 	}
 }
@@ -61,15 +64,20 @@ func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
 	own := c.Prefix()
 	if above, group, ok := strings.Cut(strings.Trim(c.Scope, "/"), "/"); ok && above != "" && group != "" && !strings.Contains(group, "/") {
 		ns := strings.Trim(c.Namespace, "/")
-		v.Add(p+".scope", "cluster %q: a scope is one part without slashes; for a group of Citus write `namespace: %s/%s` and `scope: %q`", c.Name, textutil.Either(ns != "", ns, "service"), above, group)
+		v.Add(p+".scope",
+			"the scope of cluster %q must not contain a slash. For a Citus group, use `namespace: %s/%s` and `scope: %q`",
+			c.Name, textutil.Either(ns != "", ns, "service"), above, group)
 		return
 	}
 	if strings.Contains(c.Scope, "/") || strings.Contains(own, "//") || strings.HasPrefix(own, "/./") || strings.Contains(own, "/../") {
-		v.Add(p+".scope", "cluster %q has the keys %s: a scope is one part without slashes, a namespace has no empty part", c.Name, own)
+		v.Add(p+".scope",
+			"cluster %q has the invalid etcd key prefix %s. "+
+				"`scope` must not contain a slash, and `namespace` must not have an empty segment",
+			c.Name, own)
 		return
 	}
 	if other, dup := seen[own]; dup {
-		v.Add(p+".scope", "cluster %q has the same keys %s as cluster %q", c.Name, own, other)
+		v.Add(p+".scope", "cluster %q has the same etcd key prefix %s as cluster %q. Give the clusters different scopes", c.Name, own, other)
 		return
 	}
 	// Every proper prefix of the key path that ends in a slash is looked up both
@@ -79,12 +87,16 @@ func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
 			continue
 		}
 		if other, ok := seen[own[:i+1]]; ok {
-			v.Add(p+".scope", "the keys %s of cluster %q lie within those of cluster %q: give them different scopes", own, c.Name, other)
+			v.Add(p+".scope",
+				"the key prefix %s of cluster %q is inside the prefix of cluster %q. Give the clusters different scopes",
+				own, c.Name, other)
 			return
 		}
 	}
 	if below, ok := seen["<"+own]; ok {
-		v.Add(p+".scope", "the keys of cluster %q lie within %s of cluster %q: give them different scopes", below, own, c.Name)
+		v.Add(p+".scope",
+			"the key prefix of cluster %q is inside the prefix %s of cluster %q. Give the clusters different scopes",
+			below, own, c.Name)
 		return
 	}
 	seen[own] = c.Name
@@ -98,24 +110,25 @@ func ValidatePrefix(v *host.Validator, p string, c *ClusterSpec) {
 // ValidateMembers checks who is in a cluster, and the zone in which they are named. In a guarded one each needs a fence device.
 func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) {
 	if c.Zone != "" && !v.Declared("zone")[textutil.FQDN(c.Zone)] {
-		v.Missing("zone", textutil.FQDN(c.Zone), p+".zone", "cluster %q is named in zone %s, which is not declared", c.Name, textutil.FQDN(c.Zone))
+		v.Missing("zone", textutil.FQDN(c.Zone), p+".zone", "cluster %q refers to zone %s, which is not configured",
+			c.Name, textutil.FQDN(c.Zone))
 	}
 	if len(c.Members) == 0 {
 		v.Add(p+".members", "cluster %q has no members", c.Name)
 	}
 	if len(c.Members) > maxMembers {
-		v.Add(p+".members", "cluster %q has %d members; the limit is %d", c.Name, len(c.Members), maxMembers)
+		v.Add(p+".members", "cluster %q has %d members, but the limit is %d", c.Name, len(c.Members), maxMembers)
 	}
 	seen := map[string]bool{}
 	for j, m := range c.Members {
 		mp := fmt.Sprintf("%s.members[%d]", p, j)
 		v.Name(seen, mp+".name", m.Name, "member")
 		if !v.Declared("host")[m.Host] {
-			v.Missing("host", m.Host, mp+".host", "member %q runs on host %q, which is not declared", m.Name, m.Host)
+			v.Missing("host", m.Host, mp+".host", "member %q refers to host %q, which is not configured", m.Name, m.Host)
 			continue
 		}
 		if h := v.Config.Host(m.Host); guarded && len(h.Fence) == 0 {
-			v.Add(mp+".host", "cluster %q has fencing: required, but host %q has no fence device", c.Name, m.Host)
+			v.Add(mp+".host", "cluster %q has `fencing: required`, but host %q has no fence device", c.Name, m.Host)
 		}
 	}
 }
@@ -124,7 +137,7 @@ func ValidateMembers(v *host.Validator, p string, c *ClusterSpec, guarded bool) 
 func Meaningless(v *host.Validator, p string, c *ClusterSpec, set map[string]string) {
 	for _, key := range textutil.SortedKeys(set) {
 		if set[key] != "" {
-			v.Add(p+"."+key, "%s means nothing for a cluster of kind %s", key, c.Kind)
+			v.Add(p+"."+key, "%s does not apply to a cluster of kind %s", key, c.Kind)
 		}
 	}
 }
@@ -133,14 +146,14 @@ func Meaningless(v *host.Validator, p string, c *ClusterSpec, set map[string]str
 func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec, traits Traits) {
 	seen := map[host.Grade]bool{}
 	for i, g := range c.Unlock {
-		at := fmt.Sprintf("%s.unlock[%d]", p, i)
+		at := fmt.Sprintf("%s.accepted_evidence[%d]", p, i)
 		switch {
 		case !slices.Contains(unlockable, g):
 			v.Add(at, "%q is not one of %s, %s, %s, %s, %s", g, host.GradeObserved, host.GradeFeeds, host.GradeSync, host.GradeSelf, host.GradePerson)
 		case seen[g]:
 			v.Add(at, "%q is listed twice", g)
 		case g == host.GradeSync && !traits.SyncEvidence:
-			v.Add(at, "%s is evidence only for Patroni, which keeps its synchronous standbys in a key that the witnesses can freeze; remove it", g)
+			v.Add(at, "the evidence %s is supported only for Patroni clusters. Remove it", g)
 		}
 		seen[g] = true
 	}
@@ -148,40 +161,54 @@ func ValidateUnlock(v *host.Validator, p string, c *ClusterSpec, traits Traits) 
 		return
 	}
 	if c.Fencing == FencingNone {
-		v.Add(p+".unlock", "cluster %q has fencing: none, so no evidence is asked for; remove unlock", c.Name)
+		v.Add(p+".accepted_evidence", "`accepted_evidence` has no effect, because cluster %q has `fencing: none`. Remove `accepted_evidence`", c.Name)
 	}
 	byPowerOff := seen[host.GradeObserved] || seen[host.GradeFeeds]
 	withoutPowerOff := seen[host.GradeSelf] || seen[host.GradeSync] || c.Assumes()
 	switch {
 	case withoutPowerOff:
 	case c.Fencing == FencingSelf:
-		v.Add(p+".unlock", "cluster %q has fencing: self, so no power-off is ever confirmed and it could not fail over; add %s", c.Name, host.GradeSelf)
+		v.Add(p+".accepted_evidence",
+			"with these settings, cluster %q can never fail over. With `fencing: self`, no fence device confirms that the primary is off. "+
+				"Add %s to `accepted_evidence`",
+			c.Name, host.GradeSelf)
 	case !byPowerOff:
-		v.Add(p+".unlock", "cluster %q would fail over only by a person's word: name %s or %s too", c.Name, host.GradeObserved, host.GradeFeeds)
+		v.Add(p+".accepted_evidence",
+			"with these settings, every failover of cluster %q needs an operator's confirmation. "+
+				"To fail over automatically after a fence device powers the primary off, add %s or %s to `accepted_evidence`",
+			c.Name, host.GradeObserved, host.GradeFeeds)
 	}
 }
 
-// ValidateTimedEvidence checks on_unproven and release_after of a Patroni or lease cluster.
+// ValidateTimedEvidence checks on_unconfirmed_fencing and self_fencing_margin of a Patroni or lease cluster.
 func ValidateTimedEvidence(v *host.Validator, p string, c *ClusterSpec) {
 	if c.OnUnproven == "release-after" {
-		v.Add(p+".on_unproven", "release-after does not exist, because a delay is no evidence that the primary has stopped. "+
-			"Remove on_unproven to rely on a watchdog or synchronous replication, or set it to %s to accept an assumption", UnprovenLeaseExpiry)
+		v.Add(p+".on_unconfirmed_fencing",
+			"`release-after` is not supported, because a delay does not show that the primary has stopped. "+
+				"Remove `on_unconfirmed_fencing` to rely on a watchdog or synchronous replication, "+
+				"or set it to `%s` to accept the risk of split-brain", UnprovenLeaseExpiry)
 		return
 	}
-	v.OneOf(p+".on_unproven", c.OnUnproven, "", UnprovenHold, UnprovenLeaseExpiry)
+	v.OneOf(p+".on_unconfirmed_fencing", c.OnUnproven, "", UnprovenHold, UnprovenLeaseExpiry)
 	delay := time.Duration(c.ReleaseAfter)
 	if delay < 0 || delay > time.Hour {
-		v.Add(p+".release_after", "release_after of cluster %q must be between 0s and 1h", c.Name)
+		v.Add(p+".self_fencing_margin", "self_fencing_margin of cluster %q must be between 0s and 1h", c.Name)
 	}
 	usesTime := c.Assumes() || c.Unlocks(host.GradeSelf)
 	switch {
 	case c.Fencing == FencingNone && (c.Assumes() || delay != 0):
-		v.Add(p+".fencing", "cluster %q has fencing: none, so it fails over as soon as its lease expires; remove on_unproven, guard and release_after", c.Name)
+		v.Add(p+".fencing", "cluster %q has `fencing: none`, so it fails over as soon as its lease expires. "+
+			"Remove `on_unconfirmed_fencing`, `self_fencing` and `self_fencing_margin`, which have no effect", c.Name)
 	case delay != 0 && !usesTime:
-		v.Add(p+".release_after", "cluster %q accepts no evidence that rests on time; remove release_after, or add %s to unlock", c.Name, host.GradeSelf)
+		v.Add(p+".self_fencing_margin",
+			"`self_fencing_margin` has no effect, because cluster %q never waits for self-fencing. "+
+				"Remove the setting, or add %s to `accepted_evidence`",
+			c.Name, host.GradeSelf)
 	case c.OnUnproven == UnprovenLeaseExpiry:
 		if on, timeout := longestWatchdog(v.Config, c); delay < timeout {
-			v.Add(p+".release_after", "cluster %q would promote a standby %s after the lease expires, but the watchdog of %s needs %s; set release_after to at least %[4]s",
+			v.Add(p+".self_fencing_margin",
+				"cluster %q could promote a replica before the old primary is reset. It would wait %s after the lease expires, "+
+					"but the watchdog of %s needs %s. Set `self_fencing_margin` to at least %[4]s",
 				c.Name, delay, on, timeout)
 		}
 	}

@@ -39,9 +39,9 @@ func TestDrillOfThePager(t *testing.T) {
 	c.apply(0, fmt.Sprintf(`
 drills: [{name: pager, kind: alert}]
 receivers:
-- {name: anna, driver: webhook, severity: critical, settings: {url: %s/anna}}
-- {name: bob, driver: webhook, severity: critical, after: 3s, settings: {url: %[1]s/bob}}
-- {name: carl, driver: webhook, severity: critical, after: 20m, settings: {url: %[1]s/carl}}`, pagers.URL))
+- {name: anna, driver: webhook, min_severity: critical, settings: {url: %s/anna}}
+- {name: bob, driver: webhook, min_severity: critical, escalation_delay: 3s, settings: {url: %[1]s/bob}}
+- {name: carl, driver: webhook, min_severity: critical, escalation_delay: 20m, settings: {url: %[1]s/carl}}`, pagers.URL))
 	c.until(http.StatusOK, 0, "POST", "/v1/drills/pager/run", `{"by":"dora","reason":"practice"}`)
 	waitFor(t, "the test alert", func() bool { return len(get[api.AlertsBody](t, c.nodes[0], "/v1/alerts").Alerts) > 0 })
 	c.move()
@@ -63,7 +63,7 @@ receivers:
 		result = get[api.DrillsBody](t, c.nodes[0], "/v1/drills").Drills[0].Last
 		return result != nil
 	})
-	must.Contain(t, ctl(fmt.Sprint("report ", result.ID)), "PASSED", "bob has acknowledged the test alert: awake", "receiver anna accepted", "receiver bob accepted")
+	must.Contain(t, ctl(fmt.Sprint("report ", result.ID)), "PASSED", "bob acknowledged the test alert: awake", "receiver anna accepted", "receiver bob accepted")
 }
 
 // After a power failure one witness comes back alone. It may apply nothing of its log, and has to know whom to tell.
@@ -72,7 +72,7 @@ func TestNoQuorumIsToldAfterARestart(t *testing.T) {
 	var told atomic.Bool
 	pager := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
-		if bytes.Contains(body, []byte("no majority")) && r.Header.Get("Authorization") == "Bearer hush" {
+		if bytes.Contains(body, []byte("has lost quorum")) && r.Header.Get("Authorization") == "Bearer hush" {
 			told.Store(true)
 		}
 	}))

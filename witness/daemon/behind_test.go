@@ -50,8 +50,8 @@ func TestBehindAtEveryDoor(t *testing.T) {
 		return fmt.Sprint(pb.NewKVClient(conn).Range(metadata.AppendToOutgoingContext(c.ctx, "token", token), &pb.RangeRequest{Key: []byte("x"), Serializable: true}))
 	}
 	doors := map[string]func() string{ // by what a witness in touch says
-		"the token is wrong": func() string { return answerOf(t, "GET", api+"/v1/status", other, "") },
-		"no break-glass code": func() string {
+		"the token is invalid": func() string { return answerOf(t, "GET", api+"/v1/status", other, "") },
+		"break-glass code is wrong": func() string {
 			return answerOf(t, "POST", api+"/v1/access/break-glass/use", "", `{"by":"eve","reason":"fire","code":"`+secret(access.BreakGlassPrefix, "one")+`"}`)
 		},
 		"authentication failed": func() string {
@@ -108,7 +108,7 @@ func TestAdviceForAnAppliance(t *testing.T) {
 	c.stop[2]()
 	waitFor(t, "w3 is missed", func() bool { return !c.nodes[0].node.View().Witnesses().Word.OK() })
 	for _, path := range []string{"/v1/drift", "/v1/status"} {
-		if got := answerOf(t, "GET", c.nodes[0].HTTP+path, "", ""); strings.Contains(got, `"on":"w3"`) || !strings.Contains(got, "power button") {
+		if got := answerOf(t, "GET", c.nodes[0].HTTP+path, "", ""); strings.Contains(got, `"host":"w3"`) || !strings.Contains(got, "power button") {
 			t.Errorf("%s: %s", path, got)
 		}
 	}

@@ -31,11 +31,11 @@ import (
 // Config is what one witness needs to know of itself. Everything that holds
 // for the whole cluster is declared once, through the API, and is in the log.
 type Config struct {
-	Node    string            `yaml:"node"`    // name of this witness for its whole life
+	Node    string            `yaml:"name"`    // name of this witness for its whole life
 	Cluster string            `yaml:"cluster"` // name of the witness cluster; default "quorate"
 	Site    string            `yaml:"site"`
-	Data    string            `yaml:"data"` // directory of the log; created if missing
-	Join    bool              `yaml:"join"` // wait to be added by `witnessctl member add`
+	Data    string            `yaml:"data_dir"` // directory of the log; created if missing
+	Join    bool              `yaml:"join"`     // wait to be added by `witnessctl witness add`
 	Peers   map[string]string `yaml:"peers"`
 	Peer    PeerConfig        `yaml:"peer"`
 	Etcd    EtcdConfig        `yaml:"etcd"`
@@ -56,7 +56,7 @@ type Config struct {
 	// TLS names the files of this witness's certificate, in PEM form. The default is the folder
 	// "identity" beside the configuration, which `witnessctl init` and `witnessctl join` write.
 	TLS   pki.Files `yaml:"tls"`
-	Clear []string  `yaml:"clear"` // ports that speak plain text: peer, http, etcd
+	Clear []string  `yaml:"plaintext_ports"` // ports that speak plain text: peer, http, etcd
 
 	file      string        // that it was read from
 	identity  *pki.Identity // nil = none
@@ -82,12 +82,12 @@ var originForm = regexp.MustCompile(`^https?://([a-z0-9.-]+|\[[0-9a-f:]+\])(:[0-
 // HTTPConfig is the port of the HTTP API.
 type HTTPConfig struct {
 	ListenConfig `yaml:",inline"`
-	Origins      []string `yaml:"origins"` // whose pages may read, such as https://status.example.org
+	Origins      []string `yaml:"cors_origins"` // whose pages may read, such as https://status.example.org
 }
 
 // FencingConfig is how this witness looks after the fence devices.
 type FencingConfig struct {
-	Check time.Duration `yaml:"check"` // how often the devices of a host are checked; default 5m
+	Check time.Duration `yaml:"check_interval"` // how often the devices of a host are checked; default 5m
 	// AllowLocal lets devices be at addresses of this machine, and at loopback,
 	// link-local and metadata addresses: for tests.
 	AllowLocal bool `yaml:"allow_local"`
@@ -121,7 +121,7 @@ func LoadRestoreConfig(path string) (*Config, error) {
 func readConfig(path string, cfg *Config) (*Config, error) {
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("read the node configuration: %w", err)
+		return nil, fmt.Errorf("cannot read the witness configuration: %w", err)
 	}
 	dec := yaml.NewDecoder(bytes.NewReader(raw))
 	dec.KnownFields(true)
@@ -181,45 +181,48 @@ func (c *Config) Validate() error {
 	var faults []error
 	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  "+format, args...)) }
 	if c.Node == "" {
-		add("node: give this witness a name; it keeps it for its whole life")
+		add("name: a witness name is required, and it cannot be changed later")
 	}
 	if c.Data == "" {
-		add("data: say where the log is kept; it must survive a restart")
+		add("data_dir: a directory on persistent storage is required for the Raft log")
 	}
 	if c.Peer.Listen == "" {
-		add("peer.listen: say on which address the other witnesses reach this one")
+		add("peer.listen: a listen address (host:port) is required for connections from the other witnesses")
 	}
 	if !c.Join && c.Peers[c.Node] == "" {
-		add("peers: list all first witnesses with their peer addresses, this one (%q) too, the same on each; or set join: true", c.Node)
+		add("peers: this witness (%q) is not listed. "+
+			"List all initial witnesses with their peer addresses, identically on each witness. "+
+			"To join an existing witness cluster instead, set `join: true`", c.Node)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Peers)) {
 		if _, _, err := net.SplitHostPort(c.Peers[name]); err != nil {
-			add("peers: %q of %s is not host:port", c.Peers[name], name)
+			add("peers: the address %q of %s must have the form host:port", c.Peers[name], name)
 		}
 	}
 	for _, p := range c.ports() {
 		if _, _, err := net.SplitHostPort(p.Addr); p.Addr != "" && p.Network == "tcp" && err != nil {
-			add("%s: %q is not host:port", p.Setting, p.Addr)
+			add("%s: %q must have the form host:port", p.Setting, p.Addr)
 		}
 	}
 	if c.HTTP.Listen == "" {
-		add("http.listen: without it nobody can configure or ask this witness")
+		add("http.listen: an address is required for the HTTP API, which witnessctl and the web UI use")
 	}
 	for _, origin := range c.HTTP.Origins {
 		if !originForm.MatchString(origin) {
-			add("http.origins: %q is not an origin as browsers send it: scheme, host in lower case and perhaps a port, such as https://status.example.org", origin)
+			add("http.cors_origins: %q is not a valid origin. "+
+				"Use a scheme, a lowercase host name and an optional port, such as https://status.example.org", origin)
 		}
 	}
 	if c.Etcd.Connections < 0 || c.Probe.Rate < 0 {
-		add("etcd.connections and probe.rate cannot be negative; leave them out for their defaults")
+		add("`etcd.max_connections` and `probe.clusters_per_second` must not be negative. Omit them to use the defaults")
 	}
 	for name, url := range map[string]string{"etcd.advertise": c.Etcd.Advertise, "http.advertise": c.HTTP.Advertise} {
 		if url != "" && !strings.HasPrefix(url, "http://") && !strings.HasPrefix(url, "https://") {
-			add("%s: %q is not a URL", name, url)
+			add("%s: %q must start with http:// or https://", name, url)
 		}
 	}
 	if !c.inClear(portEtcd) && strings.HasPrefix(c.Etcd.Advertise, "http://") {
-		add("etcd.advertise: %q is plain text but the port speaks TLS, and Patroni follows what it is told", c.Etcd.Advertise)
+		add("etcd.advertise: %q must use https://, because the etcd port uses TLS and Patroni connects to this URL", c.Etcd.Advertise)
 	}
 	faults = append(faults, c.portFaults()...)
 	_, keys := c.DNS.signingKeys()
@@ -250,7 +253,7 @@ var (
 
 // typeWords are the types of Go that settings have, in words.
 var typeWords = map[string]string{
-	"time.Duration": "a time with its unit, such as 15s", "bool": "true or false", "string": "a text", "int": "a number", "uint32": "a number", "[]string": "a list",
+	"time.Duration": "a duration with a unit, such as 15s", "bool": "true or false", "string": "a string", "int": "a number", "uint32": "a number", "[]string": "a list",
 }
 
 // readable words what the parser found for people who know the file and not the program.
@@ -261,11 +264,11 @@ func readable(err error) error {
 	}
 	var out []error
 	for _, text := range found.Errors {
-		text = unknownKey.ReplaceAllString(text, "there is no setting $1 here")
+		text = unknownKey.ReplaceAllString(text, "unknown setting $1")
 		if m := wrongType.FindStringSubmatch(text); m != nil {
-			want := cmp.Or(typeWords[m[2]], "something else")
+			want := cmp.Or(typeWords[m[2]], "a value of another type")
 			at, _, _ := strings.Cut(text, ": ")
-			text = fmt.Sprintf("%s: %q has to be %s", at, m[1], want)
+			text = fmt.Sprintf("%s: %q must be %s", at, m[1], want)
 		}
 		out = append(out, errors.New("  "+text))
 	}

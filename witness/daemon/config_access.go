@@ -12,22 +12,22 @@ import (
 // the log, the same on all witnesses.
 type AccessConfig struct {
 	// RoleChecks says who may ask for the role of a member, as load balancers do:
-	// everybody (open, the default), or principals only (closed).
+	// everybody (public, the default), or principals only (authenticated).
 	RoleChecks string `yaml:"role_checks"`
 	// Rate is how many requests a second one principal may send to this witness;
 	// default 200.
-	Rate float64     `yaml:"rate"`
+	Rate float64     `yaml:"rate_limit"`
 	OIDC *OIDCConfig `yaml:"oidc"`
 }
 
 // OIDCConfig is an identity provider. Give all witnesses the same one.
 type OIDCConfig struct {
-	Issuer   string              `yaml:"issuer"`   // URL, as in its tokens
-	Audience string              `yaml:"audience"` // the client id that tokens are made for
-	Secret   string              `yaml:"secret"`   // of that client, if it has one: for signing in to the page
-	Name     string              `yaml:"name"`     // claim that names a person; default email; used only if verified
-	Groups   string              `yaml:"groups"`   // claim with their groups; default groups
-	Roles    map[string][]string `yaml:"roles"`    // group → roles, such as "operator site=north"
+	Issuer   string              `yaml:"issuer"`         // URL, as in its tokens
+	Audience string              `yaml:"client_id"`      // the client id that tokens are made for
+	Secret   string              `yaml:"client_secret"`  // of that client, if it has one: for signing in to the page
+	Name     string              `yaml:"username_claim"` // claim that names a person; default email; used only if verified
+	Groups   string              `yaml:"groups_claim"`   // claim with their groups; default groups
+	Roles    map[string][]string `yaml:"roles"`          // group → roles, such as "operator site=north"
 }
 
 // provider returns nil if there is none.
@@ -55,11 +55,11 @@ func (c *AccessConfig) provider() (*authn.Provider, error) {
 
 func (c *AccessConfig) validate() error {
 	var faults []error
-	if c.RoleChecks != "" && c.RoleChecks != "open" && c.RoleChecks != "closed" {
-		faults = append(faults, fmt.Errorf("access.role_checks: %q is neither open nor closed", c.RoleChecks))
+	if c.RoleChecks != "" && c.RoleChecks != "public" && c.RoleChecks != "authenticated" {
+		faults = append(faults, fmt.Errorf("access.role_checks: %q must be `public` or `authenticated`", c.RoleChecks))
 	}
 	if c.Rate < 0 {
-		faults = append(faults, errors.New("access.rate: it is negative"))
+		faults = append(faults, errors.New("access.rate_limit: the value must not be negative"))
 	}
 	_, err := c.provider()
 	return errors.Join(append(faults, err)...)

@@ -35,9 +35,9 @@ type DNSConfig struct {
 // DNSKeyConfig is one key of a zone.
 type DNSKeyConfig struct {
 	Zone      string `yaml:"zone"`
-	File      string `yaml:"file"`      // private key file, as `witnessctl dns key new` makes it
-	SEP       bool   `yaml:"sep"`       // the parent's DS record names this key
-	Published bool   `yaml:"published"` // in the DNSKEY set only: it signs nothing
+	File      string `yaml:"file"`         // private key file, as `witnessctl dns key generate` makes it
+	SEP       bool   `yaml:"ksk"`          // the parent's DS record names this key
+	Published bool   `yaml:"publish_only"` // in the DNSKEY set only: it signs nothing
 }
 
 // signingKeys reads the keys of all zones.
@@ -73,7 +73,7 @@ func (c *DNSTLSConfig) load() (*tls.Config, error) {
 		return nil, nil
 	}
 	if c.Listen == "" || c.Cert == "" || c.Key == "" {
-		return nil, errors.New("dns.tls: listen, cert and key belong together")
+		return nil, errors.New("dns.tls: DNS over TLS requires all of `listen`, `cert` and `key`")
 	}
 	out, err := pki.ServeFiles(c.Cert, c.Key)
 	if err != nil {
@@ -127,7 +127,7 @@ func (n *network) UnmarshalYAML(v *yaml.Node) error {
 	}
 	var err error
 	if n.Prefix, err = netip.ParsePrefix(v.Value); err != nil {
-		return misread(v, "%q is no network, such as 10.0.9.0/24, and no address", v.Value)
+		return misread(v, "%q must be an IP address or a network such as 10.0.9.0/24", v.Value)
 	}
 	return nil
 }
@@ -142,7 +142,7 @@ func (e *endpoint) UnmarshalYAML(v *yaml.Node) error {
 	}
 	var err error
 	if e.AddrPort, err = netip.ParseAddrPort(v.Value); err != nil {
-		return misread(v, "%q is no address, such as 10.0.9.53 or \"10.0.9.53:5353\"", v.Value)
+		return misread(v, "%q must be an IP address with an optional port, such as 10.0.9.53 or \"10.0.9.53:5353\"", v.Value)
 	}
 	return nil
 }

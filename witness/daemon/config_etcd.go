@@ -25,7 +25,7 @@ func (t *TLSConfig) load() (*tls.Config, error) {
 	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  etcd.tls."+format, args...)) }
 	out, err := pki.ServeFiles(t.Cert, t.Key)
 	if t.Cert == "" || t.Key == "" {
-		add("cert, key: TLS needs both files")
+		add("cert, key: both files are required for TLS")
 	} else if err != nil {
 		add("cert, key: %w", err)
 	}
@@ -38,13 +38,13 @@ func (t *TLSConfig) load() (*tls.Config, error) {
 	case "":
 	case "required", "optional":
 		if t.ClientCA == "" {
-			add("client_cert: certificates cannot be verified without client_ca")
+			add("client_cert: client certificates cannot be verified without a CA. Set `etcd.tls.client_ca`")
 		}
 		if t.ClientCert == "optional" {
 			out.ClientAuth = tls.VerifyClientCertIfGiven
 		}
 	default:
-		add("client_cert: %q is neither required nor optional", t.ClientCert)
+		add("client_cert: %q must be `required` or `optional`", t.ClientCert)
 	}
 	return out, errors.Join(faults...)
 }
@@ -52,8 +52,8 @@ func (t *TLSConfig) load() (*tls.Config, error) {
 // EtcdConfig is the port of the etcd API.
 type EtcdConfig struct {
 	ListenConfig `yaml:",inline"`
-	TLS          *TLSConfig `yaml:"tls"`         // nil = the certificate of this witness
-	Connections  int        `yaml:"connections"` // of known clients; default: by files and memory
+	TLS          *TLSConfig `yaml:"tls"`             // nil = the certificate of this witness
+	Connections  int        `yaml:"max_connections"` // of known clients; default: by files and memory
 
 	tls *tls.Config
 }

@@ -13,8 +13,8 @@ import (
 )
 
 const nodeText = `
-node: w1
-data: state
+name: w1
+data_dir: state
 peers: {w1: 10.0.0.1:7400}
 peer: {listen: 10.0.0.1:7400}
 http: {listen: 10.0.0.1:8080}
@@ -25,7 +25,7 @@ func TestEtcdErrorsAreReportedTogether(t *testing.T) {
 peer: {listen: here}
 etcd: {listen: 10.0.0.1:2379, advertise: 'http://a', tls: {cert: no.pem, client_ca: no.pem, client_cert: perhaps}}
 `)
-	wantFaults(t, err, "node:", "peer.listen:", "etcd.advertise:", "etcd.tls.cert, key:", "etcd.tls.client_ca:", "etcd.tls.client_cert:")
+	wantFaults(t, err, "name:", "peer.listen:", "etcd.advertise:", "etcd.tls.cert, key:", "etcd.tls.client_ca:", "etcd.tls.client_cert:")
 }
 
 // pemPair writes a self-signed certificate for a name.
@@ -40,7 +40,7 @@ func pemPair(t *testing.T, dir, name string) {
 func TestCertificateIsRenewed(t *testing.T) {
 	dir := t.TempDir()
 	pemPair(t, dir, "first")
-	cfg := must.Get(loadIn(t, dir, nodeText+"clear: [peer, http]\netcd: {listen: 10.0.0.1:2379, tls: {cert: cert.pem, key: key.pem, client_ca: cert.pem}}\n"))(t)
+	cfg := must.Get(loadIn(t, dir, nodeText+"plaintext_ports: [peer, http]\netcd: {listen: 10.0.0.1:2379, tls: {cert: cert.pem, key: key.pem, client_ca: cert.pem}}\n"))(t)
 	if cfg.Etcd.Advertise != "https://10.0.0.1:2379" || cfg.Etcd.tls.ClientAuth != tls.RequireAndVerifyClientCert {
 		t.Errorf("%+v", cfg.Etcd)
 	}

@@ -30,7 +30,7 @@ func (c *Config) loadIdentity(dir string) error {
 	named := c.TLS != (pki.Files{})
 	if named {
 		if c.TLS.CA == "" || c.TLS.Cert == "" || c.TLS.Key == "" {
-			return errors.New("  tls: ca, cert and key belong together")
+			return errors.New("  tls: `ca`, `cert` and `key` must all be set")
 		}
 		files = c.TLS
 	} else if _, err := os.Stat(files.Cert); errors.Is(err, os.ErrNotExist) {
@@ -45,7 +45,7 @@ func (c *Config) loadIdentity(dir string) error {
 		return nil // the fault is reported already
 	}
 	if err := id.Now().CheckWitness(c.Cluster, c.Node, time.Now()); err != nil && !c.inClear(portPeer) {
-		return fmt.Errorf("  tls: with %s this witness cannot talk to the others:\n    %s", files.Cert, strings.ReplaceAll(err.Error(), "\n", "\n    "))
+		return fmt.Errorf("  tls: this witness cannot connect to the other witnesses with the certificate %s:\n    %s", files.Cert, strings.ReplaceAll(err.Error(), "\n", "\n    "))
 	}
 	return nil
 }
@@ -58,19 +58,19 @@ func (c *Config) portFaults() []error {
 	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf("  "+format, args...)) }
 	for _, name := range c.Clear {
 		if !slices.Contains([]string{portPeer, portHTTP, portEtcd}, name) {
-			add("clear: %q is none of %s, %s, %s", name, portPeer, portHTTP, portEtcd)
+			add("plaintext_ports: %q must be `%s`, `%s` or `%s`", name, portPeer, portHTTP, portEtcd)
 		}
 	}
 	if c.Etcd.TLS != nil && c.inClear(portEtcd) {
-		add("clear: etcd.tls is there, so %s cannot be in clear", portEtcd)
+		add("plaintext_ports: the %s port cannot be unencrypted while `etcd.tls` is set. Remove one of the two settings", portEtcd)
 	}
 	for _, p := range []struct {
 		name, listen string
 		own          bool // it has files of its own
 	}{{portPeer, c.Peer.Listen, false}, {portHTTP, c.HTTP.Listen, false}, {portEtcd, c.Etcd.Listen, c.Etcd.TLS != nil}} {
 		if p.listen != "" && !p.own && c.identity == nil && !c.restoring && !c.inClear(p.name) {
-			add("%s.listen: this witness has no certificate, and nothing is in clear unless you say so: `witnessctl init` or `witnessctl join` makes one, "+
-				"`tls:` names your own, `clear: [%s]` goes without", p.name, p.name)
+			add("%s.listen: this port requires TLS, but the witness has no certificate. Create one with `witnessctl init` or `witnessctl join`, "+
+				"set your own files under `tls`, or turn TLS off with `plaintext_ports: [%s]`", p.name, p.name)
 		}
 	}
 	return faults
@@ -92,11 +92,11 @@ func (c *Config) gossipKey() ([]byte, error) {
 	name := filepath.Join(filepath.Dir(c.identity.Files().Cert), pki.GossipKeyFile)
 	raw, err := os.ReadFile(name)
 	if err != nil {
-		return nil, fmt.Errorf("peer.gossip: the hints between witnesses are sealed with a key, the same on each: %w", err)
+		return nil, fmt.Errorf("peer.gossip: cannot read the gossip encryption key. Copy the key file from another witness. Cause: %w", err)
 	}
 	key, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
 	if err != nil || len(key) != 32 {
-		return nil, fmt.Errorf("peer.gossip: %s holds no key of 32 bytes in base64", name)
+		return nil, fmt.Errorf("peer.gossip: %s must contain a 32-byte key in base64. Copy the key file from another witness", name)
 	}
 	return key, nil
 }

@@ -20,13 +20,13 @@ func identify(t *testing.T, dir, cluster, name string) *pki.Authority {
 	return ca
 }
 
-const securedText = "node: w1\ndata: state\npeers: {w1: 10.0.0.1:7400}\npeer: {listen: 10.0.0.1:7400}\nhttp: {listen: 10.0.0.1:8080}\netcd: {listen: 10.0.0.1:2379}\n"
+const securedText = "name: w1\ndata_dir: state\npeers: {w1: 10.0.0.1:7400}\npeer: {listen: 10.0.0.1:7400}\nhttp: {listen: 10.0.0.1:8080}\netcd: {listen: 10.0.0.1:2379}\n"
 
 // Nothing is in clear unless the configuration says so.
 func TestNothingInClearByDefault(t *testing.T) {
 	_, err := load(t, securedText)
-	wantFaults(t, err, "peer.listen:", "http.listen:", "etcd.listen:", "witnessctl init", "clear: [peer]")
-	if _, err := load(t, securedText+"clear: [peer, http, dns]\n"); err == nil || !strings.Contains(err.Error(), `"dns"`) || strings.Contains(err.Error(), "peer.listen") {
+	wantFaults(t, err, "peer.listen:", "http.listen:", "etcd.listen:", "witnessctl init", "plaintext_ports: [peer]")
+	if _, err := load(t, securedText+"plaintext_ports: [peer, http, dns]\n"); err == nil || !strings.Contains(err.Error(), `"dns"`) || strings.Contains(err.Error(), "peer.listen") {
 		t.Errorf("%v", err)
 	}
 	dir := t.TempDir()
@@ -35,8 +35,8 @@ func TestNothingInClearByDefault(t *testing.T) {
 	if err != nil || cfg.HTTP.Advertise != "https://10.0.0.1:8080" || cfg.Etcd.Advertise != "https://10.0.0.1:2379" {
 		t.Errorf("with an identity: %v %+v", err, cfg)
 	}
-	_, err = loadIn(t, dir, strings.Replace(securedText, "node: w1", "node: w2", 1)) // the identity of another witness
+	_, err = loadIn(t, dir, strings.Replace(securedText, "name: w1", "name: w2", 1)) // the identity of another witness
 	wantFaults(t, err, "quorate://quorate/witness/w2")
 	_, err = loadIn(t, dir, securedText+"tls: {ca: x.pem}\n")
-	wantFaults(t, err, "belong together")
+	wantFaults(t, err, "must all be set")
 }

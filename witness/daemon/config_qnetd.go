@@ -57,12 +57,12 @@ func (q *QnetdConfig) load(dir string, signs bool) error {
 		return nil
 	case qnetd.TLSOn, qnetd.TLSRequired:
 	default:
-		add("tls: %q is none of required, on, off", q.TLS)
+		add("tls: %q must be `required`, `on` or `off`", q.TLS)
 	}
 	var err error
 	q.tls, err = pki.ServeFiles(q.Cert, q.Key)
 	if q.Cert == "" || q.Key == "" {
-		add("cert, key: TLS needs both files; see docs/pacemaker.md, or set `tls: off`")
+		add("cert, key: both files are required for TLS. See docs/guides/pacemaker.md, or set `tls: off`")
 	} else if err != nil {
 		add("cert, key: %w", err)
 	}
@@ -70,12 +70,12 @@ func (q *QnetdConfig) load(dir string, signs bool) error {
 	case "off":
 	case "required":
 		if q.ClientCA == "" {
-			add("client_ca: the certificates of the clusters cannot be verified without the CA that signed them")
+			add("client_ca: a CA certificate is required to verify the certificates of the corosync clusters")
 		} else if err := pki.RequireClients(q.tls, q.ClientCA); err != nil {
 			add("client_ca: %w", err)
 		}
 	default:
-		add("client_cert: %q is neither required nor off", q.ClientCert)
+		add("client_cert: %q must be `required` or `off`", q.ClientCert)
 	}
 	return errors.Join(faults...)
 }

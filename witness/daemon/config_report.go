@@ -20,13 +20,13 @@ func (c *Config) rights() []drift.Right {
 	var out []drift.Right
 	add := func(name, kind, opens string) { out = append(out, drift.Right{Name: name, Kind: kind, Opens: opens}) }
 	for _, k := range c.DNS.Update.Keys {
-		add(k.Name, "DNS key", "writes to "+cmp.Or(strings.Join(k.Zones, ", "), "all zones"))
+		add(k.Name, "DNS key", "DNS updates in "+cmp.Or(strings.Join(k.Zones, ", "), "all zones"))
 	}
 	for _, k := range c.DNS.Transfer.Keys {
-		add(k.Name, "DNS key", "takes all zones")
+		add(k.Name, "DNS key", "transfer of all zones")
 	}
 	for _, n := range c.DNS.Transfer.Allow {
-		add(n.String(), "network", "takes all zones")
+		add(n.String(), "network", "transfer of all zones")
 	}
 	if o := c.Access.OIDC; o != nil {
 		for _, group := range slices.Sorted(maps.Keys(o.Roles)) {
@@ -72,17 +72,17 @@ func (c *Config) secretFiles() []string {
 func (c *Config) common() map[string]string {
 	on := func(yes bool) string { return map[bool]string{true: "on", false: "off"}[yes] }
 	return map[string]string{
-		"timing.heartbeat": c.Timing.Heartbeat.String(),
-		"timing.election":  c.Timing.Election.String(),
-		"etcd":             on(c.Etcd.Listen != ""),
-		"clear":            strings.Join(slices.Sorted(slices.Values(c.Clear)), "+"),
-		"dns":              on(c.DNS.Listen != ""),
-		"dns.tls":          on(c.DNS.TLS.Listen != ""),
-		"dns.rate_limit":   strconv.FormatUint(uint64(c.DNS.rateLimit()), 10),
-		"dns.keys":         c.keyFingerprint(),
-		"qnetd":            on(c.Qnetd.Listen != ""),
-		"probe":            fmt.Sprintf("%s/%s/%d", c.Probe.Interval, c.Probe.Timeout, c.Probe.Fall),
-		"fencing.check":    c.Fencing.Check.String(),
+		"timing.heartbeat":       c.Timing.Heartbeat.String(),
+		"timing.election":        c.Timing.Election.String(),
+		"etcd":                   on(c.Etcd.Listen != ""),
+		"plaintext_ports":        strings.Join(slices.Sorted(slices.Values(c.Clear)), "+"),
+		"dns":                    on(c.DNS.Listen != ""),
+		"dns.tls":                on(c.DNS.TLS.Listen != ""),
+		"dns.rate_limit":         strconv.FormatUint(uint64(c.DNS.rateLimit()), 10),
+		"dns.keys":               c.keyFingerprint(),
+		"qnetd":                  on(c.Qnetd.Listen != ""),
+		"probe":                  fmt.Sprintf("%s/%s/%d", c.Probe.Interval, c.Probe.Timeout, c.Probe.Fall),
+		"fencing.check_interval": c.Fencing.Check.String(),
 	}
 }
 

@@ -20,9 +20,9 @@ func loadIn(t *testing.T, dir, text string) (*Config, error) {
 
 func TestConfigDefaults(t *testing.T) {
 	cfg, err := load(t, `
-clear: [peer, http, etcd]
-node: w1
-data: state
+plaintext_ports: [peer, http, etcd]
+name: w1
+data_dir: state
 peers: {w1: 10.0.0.1:7400, w2: 10.0.0.2:7400, w3: 10.0.0.3:7400}
 peer: {listen: 0.0.0.0:7400}
 etcd: {listen: 10.0.0.1:2379}
@@ -37,31 +37,31 @@ http: {listen: 10.0.0.1:8080}
 
 func TestConfigFaultsAllAtOnce(t *testing.T) {
 	_, err := load(t, "peer: {listen: here}\netcd: {advertise: nowhere}\n")
-	wantFaults(t, err, "node:", "data:", "peers:", "peer.listen:", "http.listen:", "etcd.advertise:")
+	wantFaults(t, err, "name:", "data_dir:", "peers:", "peer.listen:", "http.listen:", "etcd.advertise:")
 }
 
 func TestConfigUnknownKeys(t *testing.T) {
-	_, err := load(t, "node: w1\nnodes: w2\npeer: {lisen: x}\n")
+	_, err := load(t, "name: w1\nnodes: w2\npeer: {lisen: x}\n")
 	wantFaults(t, err, "line 2", "line 3")
 }
 
 func TestInstallPageExample(t *testing.T) {
-	raw := must.Read(t, "../../docs/install.md")
+	raw := must.Read(t, "../../docs/getting-started/install.md")
 	_, rest, _ := strings.Cut(string(raw), "```yaml\n")
 	example, _, ok := strings.Cut(rest, "```")
 	if !ok {
-		t.Fatal("docs/install.md has no example")
+		t.Fatal("docs/getting-started/install.md has no example")
 	}
 	dir := t.TempDir()
 	identify(t, dir, "quorate", "w1")
 	if _, err := loadIn(t, dir, example); err != nil {
-		t.Errorf("the example in docs/install.md does not load: %v", err)
+		t.Errorf("the example in docs/getting-started/install.md does not load: %v", err)
 	}
 }
 
 func TestDNSTransferConfig(t *testing.T) {
 	load := func(dns string) (*Config, error) {
-		return load(t, "clear: [peer, http]\nnode: w1\ndata: d\npeers: {w1: 127.0.0.1:1}\npeer: {listen: 127.0.0.1:1}\nhttp: {listen: 127.0.0.1:2}\ndns:\n  listen: 127.0.0.1:53\n"+dns)
+		return load(t, "plaintext_ports: [peer, http]\nname: w1\ndata_dir: d\npeers: {w1: 127.0.0.1:1}\npeer: {listen: 127.0.0.1:1}\nhttp: {listen: 127.0.0.1:2}\ndns:\n  listen: 127.0.0.1:53\n"+dns)
 	}
 	cfg, err := load("  rate_limit: 0\n  transfer:\n    keys: [{name: xfr.test, secret: c2VjcmV0c2VjcmV0c2VjcmV0c2VjcmV0}]\n    allow: [10.0.0.0/8]\n    notify: [{address: \"10.0.0.1:53\", key: xfr.test}]\n")
 	must.NoError(t, err)
@@ -77,13 +77,13 @@ func TestDNSTransferConfig(t *testing.T) {
 
 // A mistyped address was told alone, without its line, and what Go calls its types helps nobody.
 func TestConfigSaysWhereAValueIsWrong(t *testing.T) {
-	_, err := load(t, `clear: [peer, http]
+	_, err := load(t, `plaintext_ports: [peer, http]
 nod: w1
-data: d
+data_dir: d
 peers: {w1: "127.0.0.1:1", w2: 127.0.0.2}
 peer: {listen: "127.0.0.1:1"}
 http: {listen: "127.0.0.1:2"}
-hardware: {watchdog: 15}
+hardware: {watchdog_timeout: 15}
 dns:
   listen: 127.0.0.1:53
   rate_limit: many
@@ -94,8 +94,8 @@ dns:
     keys: [{name: acme.test, secret: short}]
 `)
 	wantFaults(t, err,
-		"line 2: there is no setting nod here", "node: give this witness a name", `"127.0.0.2" of w2 is not host:port`, `line 7: "15" has to be a time with its unit`, `line 10: "many" has to be a number`,
-		`line 12: "10.0.9.0/33" is no network`, `line 13: "nowhere" is no address`, "dns.update: TSIG key acme.test.",
+		"line 2: unknown setting nod", "name: a witness name is required", `"127.0.0.2" of w2 must have the form host:port`, `line 7: "15" must be a duration with a unit`, `line 10: "many" must be a number`,
+		`line 12: "10.0.9.0/33" must be an IP address or a network`, `line 13: "nowhere" must be an IP address with an optional port`, "dns.update: TSIG key acme.test.",
 	)
 }
 
@@ -112,6 +112,6 @@ func TestTrustPublic(t *testing.T) {
 
 // TestRestoreNeedsNoCertificates: a machine that lost everything has none; its authority comes with the backup.
 func TestRestoreNeedsNoCertificates(t *testing.T) {
-	text := "node: w1\ndata: data\npeers: {w1: 127.0.0.1:7400}\npeer: {listen: 127.0.0.1:7400}\nqnetd: {listen: 127.0.0.1:5403}\nhttp: {listen: 127.0.0.1:8080}\n"
+	text := "name: w1\ndata_dir: data\npeers: {w1: 127.0.0.1:7400}\npeer: {listen: 127.0.0.1:7400}\nqnetd: {listen: 127.0.0.1:5403}\nhttp: {listen: 127.0.0.1:8080}\n"
 	must.Get(readConfig(must.Write(t, filepath.Join(t.TempDir(), "witnessd.yaml"), text), &Config{restoring: true}))(t)
 }

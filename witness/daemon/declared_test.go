@@ -46,17 +46,17 @@ func TestDeclaredDevicesAreAsked(t *testing.T) {
 		return out
 	}
 	device := func(name, driver, more string) string {
-		return fmt.Sprintf(`- {name: %s, driver: %s, settings: {url: %q, username: admin, password: password, cert_sha256: %s, %s}}`, name, driver, bmc.URL(), bmc.Fingerprint(), more)
+		return fmt.Sprintf(`- {name: %s, driver: %s, settings: {url: %q, user: admin, password: password, cert_sha256: %s, %s}}`, name, driver, bmc.URL(), bmc.Fingerprint(), more)
 	}
 	person := `- {name: person, driver: manual, settings: {instructions: "call"}}`
-	relay := `- {name: relay, driver: gpio, settings: {witness: w2, chip: c, line: "1", sense: "2"}}`
-	silent := `- {name: silent, driver: redfish, settings: {url: "https://127.0.0.1:1", username: admin, password: password, serial: X}}`
-	if got := validate(device("good", "redfish", "serial: SN-A"), person, relay, silent); !got.Valid || len(got.Warnings) != 1 || got.Warnings[0].Line != 5 || !strings.Contains(got.Warnings[0].Msg, "not seen from w1") {
+	relay := `- {name: relay, driver: gpio, settings: {witness: w2, chip: c, line: "1", sense_line: "2"}}`
+	silent := `- {name: silent, driver: redfish, settings: {url: "https://127.0.0.1:1", user: admin, password: password, serial: X}}`
+	if got := validate(device("good", "redfish", "serial: SN-A"), person, relay, silent); !got.Valid || len(got.Warnings) != 1 || got.Warnings[0].Line != 5 || !strings.Contains(got.Warnings[0].Msg, "the test failed from witness w1") {
 		t.Errorf("%+v", got)
 	}
 	hosts := "hosts: [{name: db1, addresses: [10.0.0.1], fence: [{level: 1, device: one}]}, {name: db2, addresses: [10.0.0.2], fence: [{level: 1, device: %s}]}]"
 	swapped := []string{device("one", "redfish", "serial: SN-B"), device("two", "redfish", "serial: SN-A"), fmt.Sprintf(hosts, "two")}
-	if got := validate(swapped...); got.Valid || len(got.Faults) != 1 || got.Faults[0].Line != 2 || !strings.Contains(got.Faults[0].Msg, "another host, db2") {
+	if got := validate(swapped...); got.Valid || len(got.Faults) != 1 || got.Faults[0].Line != 2 || !strings.Contains(got.Faults[0].Msg, "another host (db2)") {
 		t.Errorf("exchanged BMCs: %+v", got)
 	}
 	swapped[0] = device("one", "redfish", "serial: SN-B, hostname: db2.example.org")

@@ -20,12 +20,12 @@ func askDoctor(t *testing.T, config string) string {
 	t.Helper()
 	out, err := run(t, "", "doctor", "-o", "json", "--config", config)
 	var r doctor.Result
-	if json.Unmarshal([]byte(out), &r) != nil || errors.Is(err, doctor.ErrUnwell) != (len(r.Problems) > 0) {
+	if json.Unmarshal([]byte(out), &r) != nil || errors.Is(err, doctor.ErrUnwell) != (r.Failures() > 0) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	var ids []string
 	for _, p := range r.Problems {
-		if p.Kind != "clock" && p.Kind != "data-write" && p.Kind != "data-space" && p.Kind != "hardware" {
+		if p.Kind != "clock" && p.Kind != "disk-writes" && p.Kind != "disk-space" && p.Kind != "witness-hardware" {
 			ids = append(ids, p.Kind)
 			t.Log(p)
 		}
@@ -40,7 +40,7 @@ func TestDoctor(t *testing.T) {
 	defer peer.Close()
 	write := func(http, other string) {
 		t.Helper()
-		text := "node: w1\ndata: data\npeers: {w1: " + ports.Addr(t) + ", w2: '" + other + "'}\npeer: {listen: '127.0.0.1:0'}\nhttp: {listen: '" + http + "'}\nclear: [peer, http]\n"
+		text := "name: w1\ndata_dir: data\npeers: {w1: " + ports.Addr(t) + ", w2: '" + other + "'}\npeer: {listen: '127.0.0.1:0'}\nhttp: {listen: '" + http + "'}\nplaintext_ports: [peer, http]\n"
 		must.Write(t, config, text)
 	}
 	want := func(when, ids string) {
@@ -60,8 +60,8 @@ func TestDoctor(t *testing.T) {
 	must.NoError(t, cfg.DescribeMachine(t.Context()).OpenLog()) // it makes the data directory as the witness does
 	want("after a run", "")
 	must.NoError(t, os.Chmod(data, 0o755))
-	want("others may read the keys", "data-owner")
+	want("others may read the keys", "data-dir-permissions")
 	must.NoError(t, os.Chmod(data, 0o700))
 	must.Write(t, filepath.Join(data, "raft", "stable.db"), "no database")
-	want("a damaged log", "log")
+	want("a damaged log", "raft-log")
 }

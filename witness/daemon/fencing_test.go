@@ -27,7 +27,7 @@ func withBMC(t *testing.T, cfg simulated.Config) (*simulated.BMC, string) {
 	must.Run(t, bmc.Run)
 	return bmc, fmt.Sprintf(`
 devices:
-- {name: bmc1, driver: redfish, settings: {url: %q, username: %s, password: %s, cert_sha256: %q}}
+- {name: bmc1, driver: redfish, settings: {url: %q, user: %s, password: %s, cert_sha256: %q}}
 hosts:
 - {name: db1, addresses: [127.0.0.9], fence: [{level: 1, device: bmc1}]}
 `, bmc.URL(), cfg.User, cfg.Password, bmc.Fingerprint())
@@ -159,9 +159,9 @@ func TestWrongDeviceIsNoProof(t *testing.T) {
 	c.apply(1, config)
 	c.eventually("the wrong device stands in the status", func() error {
 		_, raw := c.call(2, "GET", "/v1/status", "")
-		return unless(bytes.Contains(raw, []byte("bmc1 says off of db1, which is alive: db1 still answers w2")), string(raw))
+		return unless(bytes.Contains(raw, []byte("bmc1 reports db1 as off, but the host is running: db1 still responds to w2")), string(raw))
 	})
-	if status, raw := c.call(0, "POST", "/v1/fences", `{"op":"off","host":"db1","by":"anna","reason":"test","wait":"2m"}`); status == http.StatusOK || !bytes.Contains(raw, []byte("db1 still answers w2")) {
+	if status, raw := c.call(0, "POST", "/v1/fences", `{"op":"off","host":"db1","by":"anna","reason":"test","wait":"2m"}`); status == http.StatusOK || !bytes.Contains(raw, []byte("db1 still responds to w2")) {
 		t.Errorf("off by the BMC of another machine: %d %s", status, raw)
 	}
 }

@@ -84,7 +84,7 @@ func (p *parts) openQnetd() error {
 		return err
 	}
 	if cfg.TLS != qnetd.TLSRequired {
-		p.log.Warn("the quorum device can be used without TLS: whoever reaches the port can claim to be any node", "tls", cfg.TLS)
+		p.log.Warn("the quorum device port does not require TLS, so any client can pose as a corosync node", "tls", cfg.TLS)
 	}
 	p.node.Handle(qnetd.AliveMethod, s.Alive)
 	p.qnetd, p.Qnetd, p.servers = s, s.Addr(), append(p.servers, s.Run)
@@ -154,7 +154,7 @@ func (p *parts) openHTTP() error {
 func listenOn(addr, what string) (net.Listener, error) {
 	l, err := net.Listen("tcp", addr)
 	if err != nil {
-		return nil, fmt.Errorf("%s cannot listen on %s: is the address on this machine, and is another program there? %w", what, addr, err)
+		return nil, fmt.Errorf("the %s cannot listen on %s. Check that the address belongs to this machine and that the port is free. Cause: %w", what, addr, err)
 	}
 	return l, nil
 }

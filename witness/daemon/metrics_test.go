@@ -37,7 +37,7 @@ func exported(t *testing.T) map[string]string {
 func TestMetricsPageAndMixin(t *testing.T) {
 	t.Parallel()
 	rows := exported(t)
-	const page, head = "../../docs/metrics.md", "| Metric | Labels | Meaning |\n|---|---|---|\n"
+	const page, head = "../../docs/reference/metrics.md", "| Metric | Labels | Meaning |\n|---|---|---|\n"
 	before, _, _ := strings.Cut(string(must.Read(t, page)), head)
 	golden.Equal(t, page, before+head+strings.Join(slices.Sorted(maps.Values(rows)), ""))
 

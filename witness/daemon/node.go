@@ -71,7 +71,7 @@ func generation(c supervise.Config, log *slog.Logger) func() string {
 		return id
 	}
 	if id := read(); id != "" {
-		log.Info("this machine has a generation ID", "id", id, "ignored", c.IgnoreGeneration)
+		log.Info("this machine has a VM generation ID, which changes if the VM is restored from a snapshot", "id", id, "ignored", c.IgnoreGeneration)
 	}
 	for _, p := range doctor.Generation(c) {
 		log.Info(p.Text, "do", health.Told(p.Do))
@@ -142,7 +142,7 @@ func (c candidates) Peers() map[string]string {
 
 // AddMember takes a witness in that has used an invitation.
 func (c candidates) AddMember(ctx context.Context, name, peer string) error {
-	_, err := c.ChangeMember(ctx, member.MemberChange{Op: member.MemberAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "it has used an invitation"})
+	_, err := c.ChangeMember(ctx, member.MemberChange{Op: member.MemberAdd, Name: name, Peer: peer, By: "witness " + c.Name(), Reason: "the witness used an invitation"})
 	return err
 }
 

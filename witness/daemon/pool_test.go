@@ -74,10 +74,10 @@ zones:
 pools:
 - name: app
   zone: web.test
-  check: {kind: http, port: %d, text: well, interval: 200ms, rise: 1}
+  check: {kind: http, port: %d, body_contains: well, interval: 200ms, rise: 1}
   targets:
-  - {name: a, addresses: [127.0.0.21], level: 1}
-  - {name: b, addresses: [127.0.0.22], level: 2}
+  - {name: a, addresses: [127.0.0.21], priority: 1}
+  - {name: b, addresses: [127.0.0.22], priority: 2}
 `, port)
 	c.apply(0, config)
 	c.answered("www.web.test.", "127.0.0.21")

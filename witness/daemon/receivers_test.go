@@ -26,10 +26,10 @@ func TestReceiversAreTried(t *testing.T) {
 	c.apply(1, fmt.Sprintf(config, chat.URL, chat.URL))
 	c.eventually("all deliver", func() error {
 		_, raw := c.call(0, "POST", "/v1/receivers/chat/test", "")
-		return unless(bytes.Count(raw, []byte(`"taken":true`)) == 3, string(raw))
+		return unless(bytes.Count(raw, []byte(`"accepted":true`)) == 3, string(raw))
 	})
 	_, tested := c.call(2, "POST", "/v1/receivers/typo/test", "")
-	must.Equal(t, bytes.Count(tested, []byte("answered 404")), 3, string(tested))
+	must.Equal(t, bytes.Count(tested, []byte("returned 404")), 3, string(tested))
 	_, shown := c.call(0, "GET", "/v1/config", "")
 	_, checked := c.call(0, "POST", "/v1/config/validate?receivers=true", strings.Replace(fmt.Sprintf(config, "X", untrusted.URL), "X/hush", `"********"`, 1))
 	must.Contain(t, string(checked), `"valid":false`, `"line":3`, "is not trusted")

@@ -35,8 +35,10 @@ func rebirth(s *witness.State, index uint64, now time.Time, cmd witness.Restore)
 
 // sayBegin says from where everything goes on, and that this was taken from a clock.
 func sayBegin(w io.Writer, who string, s *witness.State) {
-	fmt.Fprintf(w, "%s as cluster %016x, incarnation %d\n", who, s.ClusterID, s.Incarnation+1)
-	fmt.Fprintf(w, "epochs, revisions and serials go on from those of %s, the time now: if that is wrong, begin again with --clock, or a later restore begins below this one\n",
+	fmt.Fprintf(w, "%s has the new witness cluster ID %016x.\n", who, s.ClusterID)
+	fmt.Fprintf(w, "Epochs, etcd revisions and DNS serials must never decrease. They are now based on the current time, %s.\n"+
+		"If that time is wrong, start over and give the correct time with --clock.\n"+
+		"A wrong time could make these numbers decrease in a later restore.\n",
 		time.UnixMilli(s.Wall).UTC().Format("2006-01-02 15:04:05 UTC"))
 }
 
@@ -44,7 +46,7 @@ func sayBegin(w io.Writer, who string, s *witness.State) {
 // by as the operator, and writes the result and the next steps to w.
 func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by string, now time.Time) error {
 	if b.Cluster != cfg.Cluster {
-		return fmt.Errorf("the backup is one of the witness cluster %q, this one is called %q: correct `cluster:`, by which the witnesses know each other", b.Cluster, cfg.Cluster)
+		return fmt.Errorf("the backup is from witness cluster %q, but %q is configured. Correct `cluster` in the witness configuration", b.Cluster, cfg.Cluster)
 	}
 	if err := sameAuthority(cfg, c.State.Authority()); err != nil {
 		return err
@@ -54,10 +56,10 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 		return err
 	}
 	if err := os.MkdirAll(cfg.Data, 0o700); err != nil {
-		return fmt.Errorf("cannot create the data directory, check its path and owner: %w", err)
+		return fmt.Errorf("cannot create the data directory. Check its path and owner. Cause: %w", err)
 	}
 	made := time.UnixMilli(b.Wall).UTC().Format("2006-01-02 15:04:05 UTC")
-	cmd := witness.Restore{From: "a backup of " + made + " by " + b.Witness, By: by, Node: cfg.Node}
+	cmd := witness.Restore{From: "the backup of " + made + " taken on " + b.Witness, By: by, Node: cfg.Node}
 	if cmd.Public, cmd.Keys, err = seal.Adopt(cfg.Data, cfg.Node, c.State, c.Keys); err != nil {
 		return err
 	}
@@ -71,13 +73,14 @@ func Restore(w io.Writer, cfg *Config, b *backup.Backup, c *backup.Content, by s
 	if err := certify(cfg, filepath.Join(filepath.Dir(cfg.file), identityFolder), s, c.Keys); err != nil {
 		return err
 	}
-	fmt.Fprintf(w, "restored state %s of %s\n", b.StateHash, made)
-	sayBegin(w, "it goes on", s)
-	others := "`witnessctl member invite` for each further witness, under a name that was never used"
+	fmt.Fprintf(w, "Restored the backup of %[2]s (state hash %[1]s).\n", b.StateHash, made)
+	sayBegin(w, "This witness", s)
+	others := "Add each further witness with `witnessctl witness invite`, under a name that was never used."
 	if s.Authority() == nil {
-		others = "start the others with join: true and an empty data directory; witnessctl member add NAME ADDRESS"
+		others = "Start each further witness with `join: true` and an empty data directory, " +
+			"and add it with `witnessctl witness add NAME ADDRESS`."
 	}
-	fmt.Fprintln(w, "next: start witnessd here; "+others)
+	fmt.Fprintln(w, "Next steps: Start witnessd on this machine. "+others)
 	return nil
 }
 
@@ -98,7 +101,9 @@ func sameAuthority(cfg *Config, ca *member.Authority) error {
 	if same {
 		return nil
 	}
-	return fmt.Errorf("%s is of another authority than the backup: with it no certificate of people and databases would be good any more. Nothing is changed; move that folder away, and restore makes a new one by the authority of the backup", folder)
+	return fmt.Errorf("nothing was restored, because the certificates in %s are from a different CA than the backup. "+
+		"Existing client certificates would stop working. "+
+		"Move that directory away and repeat the restore. The witness then gets a new certificate from the backup's CA", folder)
 }
 
 // certify gives the witness a certificate, if it needs one and has none.
@@ -123,13 +128,14 @@ func certify(cfg *Config, folder string, s *witness.State, keys map[uint64][]byt
 func Recover(ctx context.Context, w io.Writer, cfg *Config, lost []string, by string, now time.Time) error {
 	s, err := raft.Recover(ctx, cfg.RaftOptions(), lost, func(s *witness.State) (entry.Entry, error) {
 		index, err := s.Beginning(now, 0)
-		from := "what " + cfg.Node + " knew when " + strings.Join(lost, " and ") + " were lost"
+		from := "the state of " + cfg.Node + " after the loss of " + strings.Join(lost, " and ")
 		return rebirth(s, index, now, witness.Restore{From: from, By: by, Lost: lost}), err
 	})
 	if err != nil {
 		return err
 	}
-	sayBegin(w, cfg.Node+" goes on alone", s)
-	fmt.Fprintln(w, "next: start witnessd here; let new witnesses join under names that were never used; witnessctl secrets rotate")
+	sayBegin(w, cfg.Node+" is now the only witness, and", s)
+	fmt.Fprintln(w, "Next steps: Start witnessd on this machine. "+
+		"Add new witnesses under names that were never used. Then run `witnessctl secrets rotate`.")
 	return nil
 }

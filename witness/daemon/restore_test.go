@@ -21,7 +21,7 @@ func TestRestoreAndRecover(t *testing.T) {
 	dir := t.TempDir()
 	node := func(name, more string) (string, *Config) {
 		path := filepath.Join(dir, name+".yaml")
-		text := fmt.Sprintf("node: %s\ndata: %s\nclear: [peer, http, etcd]\npeer: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\nhttp: {listen: \"127.0.0.1:0\"}\ntiming: {heartbeat: 300ms}\n%s\n", name, name, more)
+		text := fmt.Sprintf("name: %s\ndata_dir: %s\nplaintext_ports: [peer, http, etcd]\npeer: {listen: \"127.0.0.1:0\", advertise: \"127.0.0.1:1\"}\nhttp: {listen: \"127.0.0.1:0\"}\ntiming: {heartbeat: 300ms}\n%s\n", name, name, more)
 		return path, must.Get(LoadConfig(must.Write(t, path, text)))(t)
 	}
 	private, public, err := backup.NewKey("test")
@@ -59,7 +59,7 @@ func TestRestoreAndRecover(t *testing.T) {
 	foreign := filepath.Join(dir, "keys.json")
 	must.Write(t, foreign, `{"keys":[{"witness":"w1","id":"00","public":""}]}`)
 	path, fresh := node("n1", "peers: {n1: \"127.0.0.1:1\"}")
-	if _, err := run(t, "", "restore", "--config", path, "--backup", file, "--key", key, "--keys", foreign); err == nil || !strings.Contains(err.Error(), "made it up") {
+	if _, err := run(t, "", "restore", "--config", path, "--backup", file, "--key", key, "--keys", foreign); err == nil || !strings.Contains(err.Error(), "modified or forged") {
 		t.Errorf("a backup that no known witness signed: %v", err)
 	}
 	out, err := run(t, "", "restore", "--config", path, "--backup", file, "--key", key, "--by", "anna")
@@ -77,7 +77,7 @@ func TestRestoreAndRecover(t *testing.T) {
 	}
 	stop()
 
-	for input, want := range map[string]string{"": "nothing was typed", "other\n": "not called", "quorate\n": `"w9" is no other witness`} {
+	for input, want := range map[string]string{"": "no witness cluster name was entered", "other\n": "not named", "quorate\n": `"w9" is not one of the other witnesses`} {
 		if out, err := run(t, input, "recover", "--config", path, "--i-have-lost", "w9"); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("input %q: %v\n%s", input, err, out)
 		}

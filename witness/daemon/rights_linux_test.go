@@ -32,7 +32,7 @@ func TestRightsAreListed(t *testing.T) {
 	ip, _, _ := strings.Cut(api, ":")
 	t.Log(ctl("init --name w1 --dir etc --address " + ip))
 	t.Setenv("QUORATE_SERVER", "https://"+api)
-	config := fmt.Sprintf("node: w1\ndata: data\npeers: {w1: %[1]q}\npeer: {listen: %[1]q}\nhttp: {listen: %q}\n", ports.Addr(t), api)
+	config := fmt.Sprintf("name: w1\ndata_dir: data\npeers: {w1: %[1]q}\npeer: {listen: %[1]q}\nhttp: {listen: %q}\n", ports.Addr(t), api)
 	cfg, err := loadIn(t, "etc", config)
 	if err = errors.Join(err, os.Chmod("etc/witnessd.yaml", 0o644)); err != nil || len(doctor.ExposedSecrets(cfg.secretFiles())) > 0 {
 		t.Fatalf("a configuration without a secret may be read by all: %v", err)
@@ -46,25 +46,25 @@ func TestRightsAreListed(t *testing.T) {
 	s, stop := serve(t, cfg, escape.Logger(log, 0, false))
 	defer stop()
 	said, _ := os.ReadFile("log")
-	want(string(said), `ERROR.*witnessd.yaml holds a secret.*chmod`, `ERROR.*node.key holds a secret`)
-	want(askDoctor(t, "etc/witnessd.yaml"), "secret-files secret-files")
+	want(string(said), `ERROR.*can read the secret in .*witnessd.yaml.*chmod`, `ERROR.*can read the secret in .*node.key`)
+	want(askDoctor(t, "etc/witnessd.yaml"), "secret-permissions secret-permissions")
 
 	waitFor(t, "the authority is in the state", func() bool {
 		_, err := os.Stat("etc/identity/ca.key")
 		return err != nil && s.node.State().HasPrincipals()
 	})
 	var invited struct{ Token string }
-	_ = json.Unmarshal([]byte(ctl("member invite -o json")), &invited)
+	_ = json.Unmarshal([]byte(ctl("witness invite -o json")), &invited)
 	for _, line := range []string{
-		"join " + invited.Token + " --name w2 --dir etc2 --address 127.0.0.2", "member invite",
-		"cert issue eve --out eve", "cert issue bob --out bob", "access grant bob viewer --reason r", "token new bob", "break-glass new --count 2",
+		"join " + invited.Token + " --name w2 --dir etc2 --address 127.0.0.2", "witness invite",
+		"cert issue eve --out eve", "cert issue bob --out bob", "access grant bob viewer --reason r", "access token create bob", "access break-glass create --count 2",
 	} {
 		t.Log(ctl(line))
 	}
-	entrants := []string{`w2 +\| certificate`, `\(anybody\) +\| invitation`}
-	want(ctl("member list"), entrants...)
-	want(ctl("cert list"), append(entrants, `principal +\| admin`, `w1 .*has come`, `w2 .*has not come yet`, `bob .*has not come yet`, `eve .*not declared`)...)
-	want(ctl("access review"), append(entrants, `bob .*token \w+ was never used.*certificate.*has not come yet`, `eve .*not declared`, `dhcp +\| DNS key.*w1`, `break-glass +\| 2 codes`)...)
-	t.Log(ctl("member remove w2 --reason r"))
+	entrants := []string{`w2 +\| certificate`, `\(any name\) +\| invitation`}
+	want(ctl("witness list"), entrants...)
+	want(ctl("cert list"), append(entrants, `principal +\| admin`, `w1 .*has connected`, `w2 .*not connected yet`, `bob .*not connected yet`, `eve .*not configured`)...)
+	want(ctl("access review"), append(entrants, `bob .*token \w+ was never used.*certificate.*not connected yet`, `eve .*not configured`, `dhcp +\| DNS key.*w1`, `break-glass +\| 2 codes`)...)
+	t.Log(ctl("witness remove w2 --reason r"))
 	want(ctl("cert list"), `w2 .*removed`)
 }

@@ -19,7 +19,7 @@ var trustPublic = sync.OnceFunc(func() {
 	for c := range bundle.Roots() {
 		cert, err := x509.ParseCertificate(c.Certificate)
 		if err != nil {
-			panic(fmt.Sprintf("a certificate of Mozilla's list cannot be read: %v", err)) // a test reads them all
+			panic(fmt.Sprintf("cannot parse a certificate in the bundled Mozilla CA list: %v", err)) // a test reads them all
 		}
 		if c.Constraint == nil {
 			pool.AddCert(cert)

@@ -142,7 +142,7 @@ func (p *parts) serve(ctx context.Context) error {
 	for _, work := range p.workers() {
 		g.Go(func() error { return work(gctx) })
 	}
-	p.log.Info("witness runs", "version", p.cfg.version, "etcd", p.Etcd, "http", p.HTTP, "dns", p.DNS)
+	p.log.Info("witness started", "version", p.cfg.version, "etcd", p.Etcd, "http", p.HTTP, "dns", p.DNS)
 	workersDone := make(chan error, 1)
 	panics.Go(func() { workersDone <- g.Wait() })
 
@@ -156,7 +156,7 @@ func (p *parts) serve(ctx context.Context) error {
 	if p.node.IsLeader() {
 		tctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 		if terr := p.node.TransferLeadership(tctx, ""); terr != nil {
-			p.log.Info("leadership not handed over; the others will elect", "err", terr)
+			p.log.Info("cannot transfer the Raft leadership, so the other witnesses will hold an election", "err", terr)
 		}
 		cancel()
 	}

@@ -102,7 +102,7 @@ func TestMovedDataDirectoryNeedsConfirmation(t *testing.T) {
 	}
 
 	file := filepath.Join(t.TempDir(), "witnessd.yaml")
-	must.Write(t, file, fmt.Sprintf("node: w3\ndata: %s\npeers: {w3: %q}\npeer: {listen: %[2]q}\nclear: [peer, http, etcd]\n"+
+	must.Write(t, file, fmt.Sprintf("name: w3\ndata_dir: %s\npeers: {w3: %q}\npeer: {listen: %[2]q}\nplaintext_ports: [peer, http, etcd]\n"+
 		"http: {listen: '127.0.0.1:8080'}\n",
 		cfg.Data, cfg.Peer.Listen))
 	out, err := run(t, "", "confirm-move", "--config", file, "--by", "anna", "-o", "json")

@@ -37,8 +37,8 @@ func TestHardware(t *testing.T) {
 			t.Errorf("%+v", told)
 		}
 		status := get[adminapi.StatusBody](t, s, "/v1/status")
-		if !strings.Contains(status.Machine, "unprotected") ||
-			!slices.ContainsFunc(status.Attention, func(a api.Condition) bool { return strings.Contains(a.Sentence(), "w1: no watchdog protects it") }) {
+		if !strings.Contains(status.Machine, "no watchdog armed") ||
+			!slices.ContainsFunc(status.Attention, func(a api.Condition) bool { return strings.Contains(a.Sentence(), "w1: no watchdog is armed") }) {
 			t.Errorf("%q %+v", status.Machine, status.Attention)
 		}
 		stop()
@@ -74,7 +74,9 @@ func TestDrift(t *testing.T) {
 		t.Errorf("with w3 away: %+v", found)
 	}
 	status := get[adminapi.StatusBody](t, c.nodes[0], "/v1/status")
-	if !slices.ContainsFunc(status.Attention, func(a api.Condition) bool { return strings.Contains(a.Text, "w3 gives no report") }) {
+	if !slices.ContainsFunc(status.Attention, func(a api.Condition) bool {
+		return strings.Contains(a.Text, "cannot compare w3 with the other witnesses")
+	}) {
 		t.Errorf("the status does not tell: %+v", status.Attention)
 	}
 }

@@ -51,7 +51,7 @@ func TestRestoreKeepsTheAuthority(t *testing.T) {
 		if keyless { // as after its first start
 			must.NoError(t, os.Remove(filepath.Join(filepath.Dir(other.file), "identity", "ca.key")))
 		}
-		if _, err := run(t, "", "restore", "--config", other.file, "--backup", file, "--key", key); err == nil || !strings.Contains(err.Error(), "another authority") {
+		if _, err := run(t, "", "restore", "--config", other.file, "--backup", file, "--key", key); err == nil || !strings.Contains(err.Error(), "a different CA") {
 			t.Errorf("into the folder of another cluster: %v", err)
 		}
 		if left, _ := os.ReadDir(other.Data); len(left) > 0 {

@@ -104,8 +104,8 @@ func (d *doors) people(i int, say func(input string) string) {
 	name, by, reason := fmt.Sprint("p", i), say("by"), say("reason")
 	d.send("POST", d.HTTP+"/v1/fences", object{"op": "off", "host": "db2", "by": by, "reason": reason})
 	d.send("POST", d.HTTP+"/v1/clusters/demo/switchover", object{"to": say("target"), "by": by, "reason": reason})
-	d.send("PUT", d.HTTP+"/v1/access/principals/"+name, object{"kind": "person", "roles": []object{{"role": "viewer"}}, "by": by, "reason": reason})
-	d.send("POST", d.HTTP+"/v1/access/principals/"+name+"/tokens", object{"text": say("token"), "by": by})
+	d.send("PUT", d.HTTP+"/v1/access/principals/"+name, object{"kind": "user", "roles": []object{{"role": "viewer"}}, "by": by, "reason": reason})
+	d.send("POST", d.HTTP+"/v1/access/principals/"+name+"/tokens", object{"description": say("token"), "by": by})
 	d.send("POST", d.HTTP+"/v1/access/review", object{"principals": []string{name}, "by": by, "reason": reason})
 	d.send("DELETE", d.HTTP+"/v1/access/tokens/"+url.PathEscape(say("path")), nil)
 	d.send("POST", d.Etcd+"/v3/auth/authenticate", object{"name": say("login"), "password": say("password")})
@@ -131,7 +131,7 @@ func TestHostileText(t *testing.T) {
 	defer bmc.Close()
 	dir := t.TempDir()
 	ca := identify(t, dir, "quorate", "w1")
-	cfg, err := loadIn(t, dir, fmt.Sprintf(`{node: w1, data: data, peers: {w1: %[1]q}, peer: {listen: %[1]q}, clear: [peer, http], fencing: {allow_local: true},
+	cfg, err := loadIn(t, dir, fmt.Sprintf(`{name: w1, data_dir: data, peers: {w1: %[1]q}, peer: {listen: %[1]q}, plaintext_ports: [peer, http], fencing: {allow_local: true},
 http: {listen: %q}, etcd: {listen: %q}, qnetd: {listen: %q, tls: "off"}, dns: {listen: %q, update: {keys: [{name: dhcp, algorithm: hmac-sha256, secret: %q}]}}}`,
 		ports.Addr(t), ports.Addr(t), ports.Addr(t), ports.Addr(t), ports.Addr(t), textSecret))
 	must.NoError(t, err)
@@ -142,7 +142,7 @@ http: {listen: %q}, etcd: {listen: %q}, qnetd: {listen: %q, tls: "off"}, dns: {l
 	d := &doors{T: t, parts: services, ca: ca}
 	waitFor(t, "the configuration is applied", func() bool {
 		d.ctl(fmt.Sprintf(`
-devices: [{name: bmc, driver: redfish, settings: {url: %q, username: op, password: secret, cert_sha256: "%x"}}]
+devices: [{name: bmc, driver: redfish, settings: {url: %q, user: op, password: secret, cert_sha256: "%x"}}]
 hosts: [{name: db1, addresses: [127.0.0.8]}, {name: db2, addresses: [127.0.0.9], fence: [{level: 1, device: bmc}]}]
 zones: [{name: example.org, ns: [{name: w1, address: 127.0.0.1}]}]
 clusters: [{name: demo, kind: patroni, fencing: none, zone: example.org, members: [{name: pg1, host: db1}]}]`, bmc.URL, sha256.Sum256(bmc.Certificate().Raw)), "apply -f -")
@@ -157,7 +157,7 @@ clusters: [{name: demo, kind: patroni, fencing: none, zone: example.org, members
 	tell(d.programs)
 	d.programs(0, func(input string) string { return escapetest.Marked(input, "\n\x1b[2K\u202e|\xff") }) // of a state or holder only the last is shown
 	var first struct{ Token string }
-	_ = json.Unmarshal(d.send("PUT", d.HTTP+"/v1/access/principals/anna", object{"kind": "person", "roles": []object{{"role": "admin"}}}), &first)
+	_ = json.Unmarshal(d.send("PUT", d.HTTP+"/v1/access/principals/anna", object{"kind": "user", "roles": []object{{"role": "admin"}}}), &first)
 	d.token = first.Token
 	tell(d.people)
 	waitFor(t, "refused logins are in the archive", func() bool { return strings.Contains(d.ctl("", "audit export --format cef"), "Qalogin") })
@@ -189,9 +189,9 @@ func (d *doors) outputs(log string) string {
 	}
 	for _, line := range []string{
 		"fence test db2", "doctor --config none", "status", "events --since 0", "cluster list", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history", "cluster lag demo",
-		"fence status", "fence status db2", "fence history", "switchover demo --to pg1 --reason r", "cluster remove demo", "cluster remove demo --dry-run", "config",
-		"qnetd status", "dns show example.org", "dns export example.org", "dns trace t0.example.org TXT", "member list", "cert list",
-		"access list", "access review", "access review --markdown", "token list", "audit export --format cef",
+		"fence status", "fence status db2", "fence history", "switchover demo --to pg1 --reason r", "cluster remove demo", "cluster remove demo --dry-run", "config show",
+		"qnetd status", "dns show example.org", "dns export example.org", "dns trace t0.example.org TXT", "witness list", "cert list",
+		"access list", "access review", "access review --markdown", "access token list", "audit export --format cef",
 	} {
 		for _, format := range []string{"table", "json", "yaml"} {
 			out := d.ctl("", line+" -o "+format)

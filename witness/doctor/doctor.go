@@ -54,25 +54,54 @@ func (r *Result) Write(w io.Writer) {
 	for _, p := range r.Problems {
 		mark := "warning"
 		if p.Grave {
-			mark = "WRONG"
+			mark = "ERROR"
+		} else if isAdvice(&p) {
+			mark = "advice"
 		}
 		fmt.Fprintf(w, "%s %s: %s\n", mark, p.Kind, p.Sentence())
 		switch {
 		case len(p.Do) == 0 && slices.Contains([]string{alert.Suspect, alert.Failover, alert.Switchover}, p.Kind):
-			fmt.Fprintln(w, "    do: nothing now: it goes on by itself; `witnessctl watch` shows how")
+			fmt.Fprintln(w, "    no action is needed now, because the witnesses handle this automatically. "+
+				"Follow the progress with `witnessctl status --watch`")
 		case len(p.Do) == 0:
-			fmt.Fprintf(w, "    do: %s\n", alert.KindOf(p.Kind).Do)
+			fmt.Fprintf(w, "    next step: %s\n", alert.KindOf(p.Kind).Do)
 		case len(p.Do) == 1 && p.Do[0].Run == "":
-			fmt.Fprintf(w, "    do: %s\n", p.Do[0].Text)
+			fmt.Fprintf(w, "    next step: %s\n", p.Do[0].Text)
 		default:
 			WriteSteps(w, p.Do)
 		}
 	}
-	if len(r.Problems) == 0 {
-		fmt.Fprintf(w, "nothing is wrong: %s\n", textutil.Count(r.Checks, "check"))
-		return
+	problems, advice := "no problems", ""
+	if n := r.Failures(); n > 0 {
+		problems = textutil.Count(n, "problem")
 	}
-	fmt.Fprintf(w, "%s in %s\n", textutil.Count(len(r.Problems), "problem"), textutil.Count(r.Checks, "check"))
+	if n := len(r.Problems) - r.Failures(); n > 0 {
+		advice = ", " + textutil.Count(n, "recommendation")
+	}
+	fmt.Fprintf(w, "%s found in %s%s\n", problems, textutil.Count(r.Checks, "check"), advice)
+}
+
+// Failures returns the number of findings that are more than advice. Only those change the exit code.
+func (r *Result) Failures() (n int) {
+	for i := range r.Problems {
+		if !isAdvice(&r.Problems[i]) {
+			n++
+		}
+	}
+	return n
+}
+
+func isAdvice(p *api.Condition) bool { return !p.Grave && p.Severity == alert.Info }
+
+// asAdvice marks findings that suggest an improvement to a system that works. A severe finding
+// remains a failure.
+func asAdvice(findings []api.Condition) []api.Condition {
+	for i := range findings {
+		if !findings[i].Grave {
+			findings[i].Severity = alert.Info
+		}
+	}
+	return findings
 }
 
 // WriteSteps prints what ends a state: each command on a line of its own, behind a
@@ -101,4 +130,4 @@ func one(grave bool, do, format string, args ...any) []api.Condition {
 }
 
 // ErrUnwell ends the program with code 1; what is wrong has been said.
-var ErrUnwell = errors.New("something is wrong")
+var ErrUnwell = errors.New("the checks found problems")

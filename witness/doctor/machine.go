@@ -53,25 +53,25 @@ func (p *Machine) Examine(ctx context.Context) *Result {
 
 // MachineChecks need no running witness. They run with the rights of the daemon.
 var MachineChecks = []Check[*Machine]{
-	{ID: "config", What: "the configuration file: all its faults, and the files that it names", Look: checkConfig},
-	{ID: "data-owner", What: "owner and mode of the data directory", Look: checkOwner},
-	{ID: "secret-files", What: "files with a key or another secret that others can read", Look: checkSecrets},
-	{ID: "data-space", What: "free space for the log", Look: checkSpace},
-	{ID: "data-write", What: "how long the disk takes for a small write that must last", Look: checkWrite},
-	{ID: "log", What: "identity and log of the witness: every entry is read, if the witness does not run", Look: checkLog},
-	{ID: "ports", What: "the addresses that it listens on: taken by another program, or not on this machine", Look: checkPorts},
-	{ID: "answers", What: "if it runs: does its DNS port answer", Look: checkDNS},
-	{ID: "peers", What: "the peer ports of the other witnesses, and the way there beside the heartbeat", Look: checkPeers},
-	{ID: "clock", What: "whether something keeps the clock right", Look: checkClock},
-	{ID: alert.Certificate, What: "when the certificates that the configuration names end", Look: checkCertificates},
-	{ID: alert.Hardware, What: "power, heat, wear of the disk, the generation ID of a virtual machine, and a watchdog that the configuration asks for", Look: checkHardware},
+	{ID: "config", What: "the configuration file is valid, and the files that it names are usable", Look: checkConfig},
+	{ID: "data-dir-permissions", What: "the data directory exists with safe permissions", Look: checkOwner},
+	{ID: "secret-permissions", What: "other users cannot read keys and other secret files", Look: checkSecrets},
+	{ID: "disk-space", What: "the disk has enough free space for the Raft log", Look: checkSpace},
+	{ID: "disk-writes", What: "small disk writes with fsync succeed and are fast enough", Look: checkWrite},
+	{ID: "raft-log", What: "the identity file and every Raft log entry are readable (checked only while the witness is stopped)", Look: checkLog},
+	{ID: "ports", What: "the listen addresses belong to this machine and are not in use", Look: checkPorts},
+	{ID: "dns-port", What: "the DNS port responds (checked only while the witness is running)", Look: checkDNS},
+	{ID: "peers", What: "the other witnesses are reachable, with a round-trip time well below the heartbeat timeout", Look: checkPeers},
+	{ID: "clock", What: "the clock is synchronized", Look: checkClock},
+	{ID: alert.Certificate, What: "the configured certificates are not about to expire", Look: checkCertificates},
+	{ID: alert.Hardware, What: "the power supply, temperature, disk wear, VM generation ID and configured watchdog show no problem", Look: checkHardware},
 }
 
 func checkConfig(_ context.Context, p *Machine) []api.Condition {
 	if p.Fault == nil {
 		return nil
 	}
-	return one(true, "correct the file; docs/install.md shows one", "the witness cannot start: %v", p.Fault)
+	return one(true, "correct the configuration file (docs/getting-started/install.md has an example)", "the witness cannot start: %v", p.Fault)
 }
 
 func checkSpace(_ context.Context, p *Machine) []api.Condition {
@@ -79,9 +79,9 @@ func checkSpace(_ context.Context, p *Machine) []api.Condition {
 	if !ok || free >= lowSpace {
 		return nil
 	}
-	return []api.Condition{{Grave: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s: a witness whose disk is full takes part in nothing", free>>20, p.Data), Do: []api.Remedy{
-		{Text: "remove what nobody needs; this shows what is largest:", On: p.Node, Run: "du -xh / | sort -h | tail -20"},
-		{Text: "if the witness has stopped for that:", On: p.Node, Run: "systemctl restart witnessd"},
+	return []api.Condition{{Grave: free < hw.NeedFree, Text: fmt.Sprintf("only %d MB are free in %s. A witness with a full disk cannot vote", free>>20, p.Data), Do: []api.Remedy{
+		{Text: "free up disk space. To find the largest directories:", On: p.Node, Run: "du -xh / | sort -h | tail -20"},
+		{Text: "if the witness has stopped because the disk was full:", On: p.Node, Run: "systemctl restart witnessd"},
 	}}}
 }
 
@@ -104,7 +104,8 @@ func checkWrite(ctx context.Context, p *Machine) []api.Condition {
 	}
 	f, err := os.CreateTemp(p.Data, ".doctor-*")
 	if err != nil {
-		return one(true, "free space, correct the owner, remount it read-write, or replace the disk", "the data directory takes no writes: %v", err)
+		return one(true, "depending on the error, free up disk space, correct the directory's owner, "+
+			"remount the disk read-write, or replace the disk", "the data directory is not writable: %v", err)
 	}
 	defer func() { _ = errors.Join(f.Close(), os.Remove(f.Name())) }()
 	var took []time.Duration
@@ -114,7 +115,7 @@ func checkWrite(ctx context.Context, p *Machine) []api.Condition {
 			err = f.Sync()
 		}
 		if err != nil {
-			return one(true, "replace the disk", "a write to the data directory fails: %v", err)
+			return one(true, "replace the disk", "a write to the data directory failed: %v", err)
 		}
 		took = append(took, time.Since(start))
 		if ctx.Err() != nil || took[len(took)-1] > time.Second {
@@ -126,8 +127,8 @@ func checkWrite(ctx context.Context, p *Machine) []api.Condition {
 	if typical < beat/10 && worst < beat {
 		return nil
 	}
-	return one(typical >= beat/2, "use a disk that syncs faster, or one that nobody else uses: every decision waits for such a write",
-		"a synced write takes %s, at worst %s, with a heartbeat of %s", typical.Round(time.Millisecond), worst.Round(time.Millisecond), beat)
+	return asAdvice(one(typical >= beat/2, "use a faster or dedicated disk, because every failover decision must be written to disk first",
+		"the disk is slow: a write with fsync takes %s (at worst %s), and the Raft heartbeat timeout is %s", typical.Round(time.Millisecond), worst.Round(time.Millisecond), beat))
 }
 
 func checkLog(_ context.Context, p *Machine) []api.Condition {
@@ -143,7 +144,7 @@ func checkLog(_ context.Context, p *Machine) []api.Condition {
 	if err == nil || portTaken(err) {
 		return nil // the check of the ports tells
 	}
-	return one(true, "do what it says; the other witnesses decide without this one meanwhile", "the witness would not start: %v", err)
+	return one(true, "follow the advice in the error above. The other witnesses continue without this witness if they have a quorum", "the witness cannot start: %v", err)
 }
 
 func checkPorts(ctx context.Context, p *Machine) []api.Condition {
@@ -169,7 +170,7 @@ func checkPorts(ctx context.Context, p *Machine) []api.Condition {
 		}
 		do := "use an address of this machine"
 		if portTaken(err) {
-			do = "stop the other program there (`ss -lntup` names it), or choose another port"
+			do = "stop the program that uses the port (`ss -lntup` shows it), or choose another port"
 		}
 		out = append(out, one(true, do, "%s: the witness cannot listen on %s over %s: %v", l.Setting, l.Addr, l.Network, err)...)
 	}
@@ -188,7 +189,7 @@ func checkDNS(ctx context.Context, p *Machine) []api.Condition {
 			return nil
 		}
 	}
-	return one(true, "look for a firewall on this machine and at the log of witnessd", "the DNS port %s does not answer: %v", p.DNS, err)
+	return one(true, "check the firewall of this machine and the log of witnessd", "the DNS port %s does not respond: %v", p.DNS, err)
 }
 
 func checkPeers(ctx context.Context, p *Machine) (out []api.Condition) {
@@ -203,13 +204,13 @@ func checkPeers(ctx context.Context, p *Machine) (out []api.Condition) {
 		c, err := (&net.Dialer{Timeout: 3 * time.Second}).DialContext(ctx, "tcp", addr)
 		if err != nil {
 			away++
-			out = append(out, one(false, "start it, or open the way: witnesses talk over this port in both directions", "witness %s does not answer at %s: %v", name, addr, err)...)
+			out = append(out, one(false, "start that witness, or open its peer port in the firewall. Witnesses must reach each other in both directions", "witness %s is unreachable at %s: %v", name, addr, err)...)
 			continue
 		}
 		trip := time.Since(start)
 		_ = c.Close()
 		if trip > p.Heartbeat/5 {
-			out = append(out, one(false, "raise timing.heartbeat on all witnesses to ten times the way, or lead must change too often", "the way to witness %s and back takes %s, with a heartbeat of %s", name, trip.Round(time.Millisecond), p.Heartbeat)...)
+			out = append(out, one(false, "raise `timing.heartbeat` on all witnesses to ten times the round-trip time. This avoids frequent Raft elections", "the round trip to witness %s takes %s, which is slow for a Raft heartbeat timeout of %s", name, trip.Round(time.Millisecond), p.Heartbeat)...)
 		}
 	}
 	for i := range out {
@@ -230,8 +231,9 @@ func checkClock(context.Context, *Machine) []api.Condition {
 	if synced, known := clockSynced(); synced || !known {
 		return nil
 	}
-	return one(false, "install chrony, or switch systemd-timesyncd on: no decision depends on the clock, but certificates, signatures and records do",
-		"nothing keeps the clock of this machine right")
+	return asAdvice(one(false, "install chrony or enable systemd-timesyncd. "+
+		"Failover does not depend on the clock, but certificates, signatures and the audit log do",
+		"the clock of this machine is not synchronized"))
 }
 
 func checkHardware(_ context.Context, p *Machine) (out []api.Condition) {
@@ -247,16 +249,19 @@ func checkSecrets(_ context.Context, p *Machine) []api.Condition { return Expose
 
 // Generation says why a restore of this virtual machine would go unnoticed.
 func Generation(c supervise.Config) []api.Condition {
-	const risk = "if it is restored from a snapshot while the witnesses that know more are off, it votes with an old memory"
+	const risk = "The witness therefore cannot detect that its VM was restored from a snapshot. " +
+		"If the VM is restored while the other witnesses are down, this witness can vote with outdated data"
 	root := cmp.Or(c.Root, "/")
 	switch id, err := root.Generation(); {
 	case c.IgnoreGeneration:
 	case err != nil:
-		return one(false, "start the witness by the unit of the package, or give "+hw.GenerationFile+" to its user before each start",
-			"the generation ID of this machine cannot be read (%v): %s", err, risk)
+		return one(false, "start the witness with the packaged systemd unit, or make "+hw.GenerationFile+" readable for the witness user before each start",
+			"cannot read the VM generation ID (%v). %s", err, risk)
 	case id == "" && root.Board().Virtual:
-		return one(false, "with QEMU, give it the device vmgenid with a fixed guid, and load the driver qemu_fw_cfg; elsewhere never restore it, and set hardware.ignore_generation: true (docs/backup.md)",
-			"this virtual machine shows no generation ID: %s", risk)
+		return asAdvice(one(false, "with QEMU, add a vmgenid device with a fixed guid and load the qemu_fw_cfg driver. "+
+			"On other hypervisors, set `hardware.ignore_vm_generation_id: true`. "+
+			"You must then never restore a snapshot of this VM (see docs/guides/backup.md)",
+			"this virtual machine has no VM generation ID. %s", risk))
 	}
 	return nil
 }
@@ -270,8 +275,9 @@ func ExposedSecrets(files []string) (out []api.Condition) {
 			continue
 		}
 		if who := otherReaders(info); who != "" {
-			out = append(out, one(true, "chmod "+who+"-rwx "+file+" (the witness must stay its owner, or in its group); replace the secret if others use this machine",
-				"%s holds a secret and has mode %04o: others can read it", file, info.Mode().Perm())...)
+			out = append(out, one(true, "chmod "+who+"-rwx "+file+" (the witness user must remain the file's owner or in its group). "+
+				"Replace the secret if other users can log in to this machine",
+				"other users can read the secret in %s (mode %04o)", file, info.Mode().Perm())...)
 		}
 	}
 	return out

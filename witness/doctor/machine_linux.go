@@ -24,13 +24,13 @@ func checkOwner(_ context.Context, p *Machine) []api.Condition {
 	if errors.Is(err, os.ErrNotExist) {
 		return nil // it is made at the first start
 	} else if err != nil {
-		return one(true, "correct its path and owner", "the data directory cannot be looked at: %v", err)
+		return one(true, "correct the path and the owner of the data directory", "cannot access the data directory: %v", err)
 	}
 	if !info.IsDir() {
-		return one(true, "correct `data` in the configuration", "%s is no directory", p.Data)
+		return one(true, "correct `data_dir` in the witness configuration", "%s is not a directory", p.Data)
 	}
 	if info.Mode().Perm()&0o077 != 0 {
-		return one(false, "chmod 700 "+p.Data, "the data directory has mode %04o: others can reach the keys in it", info.Mode().Perm())
+		return one(false, "chmod 700 "+p.Data, "other users can access the data directory, which contains keys (mode %04o)", info.Mode().Perm())
 	}
 	return nil
 }

@@ -24,9 +24,9 @@ func TestDoctorOnGeneration(t *testing.T) {
 		want   string
 	}{
 		"metal":      {nil, false, "[]"},
-		"none":       {fstest.MapFS{"proc/cpuinfo": cpu}, false, "shows no generation ID"},
+		"none":       {fstest.MapFS{"proc/cpuinfo": cpu}, false, "has no VM generation ID"},
 		"ignored":    {fstest.MapFS{"proc/cpuinfo": cpu}, true, "[]"},
-		"unreadable": {fstest.MapFS{"proc/cpuinfo": cpu, id: {}}, false, "cannot be read"},
+		"unreadable": {fstest.MapFS{"proc/cpuinfo": cpu, id: {}}, false, "cannot read the VM generation ID"},
 		"there":      {fstest.MapFS{"proc/cpuinfo": cpu, id: {Data: make([]byte, 4096)}}, false, "[]"},
 	} {
 		dir := t.TempDir()
@@ -46,10 +46,10 @@ func TestUnitGivesTheGeneration(t *testing.T) {
 }
 
 func TestDoctorsChecksAreDocumented(t *testing.T) {
-	page := must.Read(t, "../../docs/doctor.md")
+	page := must.Read(t, "../../docs/reference/health.md")
 	for _, want := range []string{documentation(MachineChecks), documentation(WitnessChecks)} {
 		if !strings.Contains(string(page), want) {
-			t.Errorf("docs/doctor.md lacks this table:\n%s", want)
+			t.Errorf("docs/reference/health.md lacks this table:\n%s", want)
 		}
 	}
 }
@@ -68,9 +68,9 @@ func TestDoctorAsksAsTheWitnessSpeaks(t *testing.T) {
 	}
 }
 
-// documentation is the table of checks as docs/doctor.md has it.
+// documentation is the table of checks as docs/reference/health.md has it.
 func documentation[S any](table []Check[S]) string {
-	out := "| Check | Looks at |\n|---|---|\n"
+	out := "| Check | What it verifies |\n|---|---|\n"
 	for _, c := range table {
 		out += fmt.Sprintf("| `%s` | %s |\n", c.ID, c.What)
 	}

@@ -22,11 +22,11 @@ type Witnesses struct {
 
 // WitnessChecks ask the witnesses over their API.
 var WitnessChecks = []Check[*Witnesses]{
-	{ID: "reach", What: "every witness that `--server` names answers", Look: checkReach},
-	{ID: "member", What: "every witness that answers is a member with a vote", Look: checkMember},
-	{ID: "former", What: "this client asks no address that a witness has left", Look: checkFormer},
-	{ID: "state", What: "witnesses at the same entry of the log hold the same state", Look: checkState},
-	{ID: "conditions", What: "all that the witnesses find themselves, as `witnessctl status` has it: [runbooks.md](runbooks.md)", Look: checkConditions},
+	{ID: "witness-reachability", What: "every witness listed in `--server` responds", Look: checkReach},
+	{ID: "witness-membership", What: "every witness that responds belongs to the witness cluster", Look: checkMember},
+	{ID: "stale-witness-address", What: "this client does not use a former address of a witness", Look: checkFormer},
+	{ID: "state-consistency", What: "witnesses at the same Raft log entry have the same state", Look: checkState},
+	{ID: "conditions", What: "the witnesses report no problem in `witnessctl status`", Look: checkConditions},
 }
 
 func checkReach(_ context.Context, c *Witnesses) (out []api.Condition) {
@@ -35,10 +35,10 @@ func checkReach(_ context.Context, c *Witnesses) (out []api.Condition) {
 			continue // see checkFormer
 		}
 		if apiErr, ok := errors.AsType[*api.Error](c.Errs[server]); ok {
-			out = append(out, one(c.Best == nil, "it runs: do what it says", "%s gives no status: %v", server, apiErr)...)
+			out = append(out, one(c.Best == nil, "the witness is running but returned an error, so follow the advice in that error", "cannot get the status from %s: %v", server, apiErr)...)
 			continue
 		}
-		out = append(out, one(c.Best == nil, c.howToStart(server)+", or correct --server", "%s does not answer: %v", server, c.Errs[server])...)
+		out = append(out, one(c.Best == nil, c.howToStart(server)+", or correct --server", "%s is unreachable: %v", server, c.Errs[server])...)
 	}
 	return out
 }
@@ -46,9 +46,9 @@ func checkReach(_ context.Context, c *Witnesses) (out []api.Condition) {
 // howToStart is for a witness that does not answer. The others may know what kind of machine it is.
 func (c *Witnesses) howToStart(server string) string {
 	if c.Best != nil && slices.ContainsFunc(c.Best.Members, func(m adminapi.NodeMember) bool { return m.Appliance && m.API == server }) {
-		return "look at power, cable and screen of that appliance"
+		return "check the power, the network cable and the screen of that appliance"
 	}
-	return "start the witness there (an appliance's screen says why it stopped, elsewhere `journalctl -u witnessd`)"
+	return "start that witness (`journalctl -u witnessd` or the appliance screen shows why it stopped)"
 }
 
 func checkMember(_ context.Context, c *Witnesses) []api.Condition {
@@ -61,14 +61,14 @@ func checkMember(_ context.Context, c *Witnesses) []api.Condition {
 		if slices.ContainsFunc(c.Best.Members, func(m adminapi.NodeMember) bool { return m.Name == name }) {
 			continue
 		}
-		steps := []api.Remedy{{Text: "if it was removed, or is not wanted:", On: name, Run: "systemctl disable --now witnessd"}}
+		steps := []api.Remedy{{Text: "if the witness was removed or is not needed, stop it:", On: name, Run: "systemctl disable --now witnessd"}}
 		for _, m := range c.Status[server].Members {
 			if m.Name == name && m.Peer != "" {
-				steps = append(steps, api.Remedy{Text: "to take it in, if it was never removed:", Run: "witnessctl member add " + name + " " + m.Peer})
+				steps = append(steps, api.Remedy{Text: "if it is a new witness that was never added, add it:", Run: "witnessctl witness add " + name + " " + m.Peer})
 			}
 		}
 		steps = health.ForAppliances(steps, member.Appliances(c.Status[server].Members))
-		out = append(out, api.Condition{Grave: true, Text: name + " runs, but is no member of the cluster that the others form", Do: steps})
+		out = append(out, api.Condition{Grave: true, Text: name + " is running, but does not belong to the witness cluster of the other witnesses", Do: steps})
 	}
 	return out
 }
@@ -79,8 +79,9 @@ func checkState(_ context.Context, c *Witnesses) []api.Condition {
 		s := c.Status[server]
 		for _, o := range seen {
 			if o.Index == s.Index && o.ClusterID == s.ClusterID && o.Digest != s.Digest {
-				return one(true, "keep the logs of both, stop the one that differs from the third, and let it join with an empty directory under a new name",
-					"%s and %s have applied the same log up to entry %d and hold different states", o.Node, s.Node, s.Index)
+				return one(true, "save the logs of both witnesses. Then stop the witness that differs from the majority, "+
+					"and join it again with an empty data directory and a new name",
+					"the states of %s and %s differ, although both have applied the Raft log up to entry %d", o.Node, s.Node, s.Index)
 			}
 		}
 		seen = append(seen, s)
@@ -111,7 +112,8 @@ func checkFormer(_ context.Context, c *Witnesses) (out []api.Condition) {
 	for _, server := range slices.Sorted(maps.Keys(c.Errs)) {
 		if f, ok := c.former(server); ok {
 			former := member.FormerAddress{Witness: f.Witness, Peer: f.Peer, Now: f.Now}
-			out = append(out, one(false, "`witnessctl status` brings client.yaml up to date, on each computer; correct --server and QUORATE_SERVER yourself", "this client still asks %s", former)...)
+			out = append(out, one(false, "run `witnessctl status` on each client, which updates its client.yaml. "+
+				"Correct the address manually wherever it is set with --server or QUORATE_SERVER", "this client still connects to %s", former)...)
 		}
 	}
 	return out

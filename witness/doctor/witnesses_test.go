@@ -29,11 +29,11 @@ func TestClusterChecks(t *testing.T) {
 	}{
 		{"all is well", Witnesses{Best: m("a", "b", "c")}, ""},
 		{"a witness has left", Witnesses{Best: left}, ""},
-		{"and is still asked", Witnesses{Best: left, Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "former"},
-		{"a stranger", Witnesses{Best: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{"u": {Meta: api.Meta{Node: "d"}}}}, "member"},
+		{"and is still asked", Witnesses{Best: left, Errs: map[string]error{"https://10.0.4.11:8080": os.ErrDeadlineExceeded}}, "stale-witness-address"},
+		{"a stranger", Witnesses{Best: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{"u": {Meta: api.Meta{Node: "d"}}}}, "witness-membership"},
 		{"two states", Witnesses{Best: m("a", "b", "c"), Status: map[string]*adminapi.StatusBody{
 			"u": {Meta: api.Meta{Node: "a", Index: 7}, Digest: "1"}, "v": {Meta: api.Meta{Node: "b", Index: 7}, Digest: "2"},
-		}}, "state"},
+		}}, "state-consistency"},
 	} {
 		var got []string
 		var r Result

@@ -23,24 +23,24 @@ type Self struct {
 	Node         string            `json:"node"`
 	Site         string            `json:"site,omitempty"`
 	Version      string            `json:"version"`
-	TZData       string            `json:"tzdata,omitempty"`       // IANA release of its time zone data
-	Level        int               `json:"level"`                  // newest feature level that it knows
-	Settings     map[string]string `json:"settings"`               // that should be the same on all
-	Certificates []Expiry          `json:"certificates,omitempty"` // that it serves or shows
-	Sockets      []string          `json:"sockets,omitempty"`      // listening beyond loopback, as tcp/8080
-	Firewall     string            `json:"firewall,omitempty"`     // fingerprint of its rules; "" = not readable
-	Stalls       uint64            `json:"stalls,omitempty"`       // times its disk hung since it was started
-	Troubles     []hw.Trouble      `json:"troubles,omitempty"`     // with its machine
-	Refused      []Refusal         `json:"refused,omitempty"`      // whom it turned away lately
-	Rights       []Right           `json:"rights,omitempty"`       // whom its own files let in
-	Time         time.Time         `json:"time"`                   // its clock, the time
+	TZData       string            `json:"tzdata,omitempty"`            // IANA release of its time zone data
+	Level        int               `json:"level"`                       // newest feature level that it knows
+	Settings     map[string]string `json:"settings"`                    // that should be the same on all
+	Certificates []Expiry          `json:"certificates,omitempty"`      // that it serves or shows
+	Sockets      []string          `json:"sockets,omitempty"`           // listening beyond loopback, as tcp/8080
+	Firewall     string            `json:"firewall,omitempty"`          // fingerprint of its rules; "" = not readable
+	Stalls       uint64            `json:"stalls,omitempty"`            // times its disk hung since it was started
+	Troubles     []hw.Trouble      `json:"hardware_problems,omitempty"` // with its machine
+	Refused      []Refusal         `json:"refused,omitempty"`           // whom it turned away lately
+	Rights       []Right           `json:"local_credentials,omitempty"` // whom its own files let in
+	Time         time.Time         `json:"time"`                        // its clock, the time
 }
 
 // Right is a key, user, group or network that the files of a witness name.
 type Right struct {
 	Name  string `json:"name"`
 	Kind  string `json:"kind"`
-	Opens string `json:"opens"`
+	Opens string `json:"grants"`
 }
 
 // Expiry is one certificate of a witness.
@@ -59,12 +59,12 @@ type Heard struct {
 
 // Difference is one difference, or one thing that is about to end.
 type Difference struct {
-	ID    string   `json:"id" doc:"what was compared; docs/doctor.md lists them"`
-	Grave bool     `json:"grave" doc:"a failover may suffer from it"`
-	Nodes []string `json:"nodes" doc:"the witnesses that differ"`
-	Text  string   `json:"text" doc:"what is different"`
+	ID    string   `json:"id" doc:"ID of the comparison"`
+	Grave bool     `json:"severe" doc:"true if the difference can affect a failover"`
+	Nodes []string `json:"witnesses" doc:"names of the witnesses that differ"`
+	Text  string   `json:"text" doc:"description of the difference"`
 
-	Do []api.Remedy `json:"do" doc:"what ends it, step by step"`
+	Do []api.Remedy `json:"next_steps" doc:"steps that resolve the difference"`
 }
 
 // Limits of what is worth a word.
@@ -84,18 +84,18 @@ func Compare(all []Heard, now time.Time) []Difference {
 	var heard []Heard
 	for _, h := range all {
 		if h.Err != "" {
-			add(Difference{Silent, false, []string{h.Node}, fmt.Sprintf("%s gives no report about itself: %s", h.Node, h.Err), append(health.Awaken(h.Node), api.Remedy{Text: "upgrade it if it is older than the others"})})
+			add(Difference{Silent, false, []string{h.Node}, fmt.Sprintf("cannot compare %s with the other witnesses, because it did not report its settings: %s", h.Node, h.Err), append(health.Awaken(h.Node), api.Remedy{Text: "upgrade the witness if it runs an older version than the others"})})
 			continue
 		}
 		heard = append(heard, h)
 	}
 	slices.SortFunc(heard, func(a, b Heard) int { return cmp.Compare(a.Node, b.Node) })
 	odd(heard, "drift.version", false, "version", func([]string) []api.Remedy { return finish(heard) }, func(r *Self) string { return r.Version }, add)
-	updateZones := each("update the package tzdata, and then restart the witness:", "systemctl restart witnessd")
+	updateZones := each("update the tzdata package, and then restart the witness:", "systemctl restart witnessd")
 	odd(heard, "drift.version", false, "time zone data", updateZones, func(r *Self) string { return r.TZData }, add)
 	settings(heard, add)
 	sockets(heard, add)
-	odd(heard, "drift.firewall", false, "firewall", each("compare its rules with those of another:", "nft list ruleset"), func(r *Self) string { return r.Firewall }, add)
+	odd(heard, "drift.firewall", false, "firewall", each("compare the firewall rules with those of another witness:", "nft list ruleset"), func(r *Self) string { return r.Firewall }, add)
 	for i := range heard {
 		certificates(&heard[i], now, add)
 		clock(&heard[i], add)
@@ -104,7 +104,7 @@ func Compare(all []Heard, now time.Time) []Difference {
 		}
 		refused(&heard[i].Self, add)
 		if heard[i].Stalls > 0 {
-			add(Difference{"drift.disk", true, []string{heard[i].Node}, fmt.Sprintf("the disk of %s hangs (%d since it was started): each time it left its peers", heard[i].Node, heard[i].Stalls), look("the kernel says more; replace the disk:", heard[i].Node, "dmesg --level=err,warn")})
+			add(Difference{"drift.disk", true, []string{heard[i].Node}, fmt.Sprintf("the disk of %s has stalled, which temporarily disconnected the witness. Stalls since the witness started: %d", heard[i].Node, heard[i].Stalls), look("check the kernel log, and replace the disk:", heard[i].Node, "dmesg --level=err,warn")})
 		}
 	}
 	slices.SortStableFunc(out, func(a, b Difference) int { return cmp.Compare(rank(a), rank(b)) })
@@ -141,11 +141,11 @@ func finish(heard []Heard) []api.Remedy {
 	var out []api.Remedy
 	for i := range heard {
 		if update.Newer(newest, heard[i].Version) {
-			out = append(out, api.Remedy{Text: "install " + newest + " on " + heard[i].Node + " (new functions wait for the last witness), and then:", On: heard[i].Node, Run: "systemctl restart witnessd"})
+			out = append(out, api.Remedy{Text: "install " + newest + " on " + heard[i].Node + ". New features stay disabled until all witnesses are upgraded. After the installation, restart the witness:", On: heard[i].Node, Run: "systemctl restart witnessd"})
 		}
 	}
 	if len(out) == 0 { // builds of developers, which have no order
-		return look("install the same version on all; new functions wait for the last one", "", "")
+		return look("install the same version on all witnesses, because new features require all of them to be upgraded", "", "")
 	}
 	return out
 }
@@ -166,7 +166,7 @@ func settings(heard []Heard, add func(Difference)) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(names)) {
-		odd(heard, "drift.settings", true, name, each("make "+name+" in its witnessd.yaml what it is on the others, and then:", "systemctl restart witnessd"),
+		odd(heard, "drift.settings", true, name, each("set "+name+" in witnessd.yaml to the same value as on the other witnesses, and then restart the witness:", "systemctl restart witnessd"),
 			func(r *Self) string { return cmp.Or(r.Settings[name], "none") }, add)
 	}
 }
@@ -193,7 +193,7 @@ func odd(heard []Heard, id string, grave bool, what string, do func(nodes []stri
 		}
 		parts = append(parts, v+" on "+strings.Join(by[v], " and "))
 	}
-	f.Text = what + ": " + strings.Join(parts, ", ")
+	f.Text = what + " differs between the witnesses: " + strings.Join(parts, ", ")
 	slices.Sort(f.Nodes)
 	f.Do = do(f.Nodes)
 	add(f)
@@ -224,7 +224,7 @@ func sockets(heard []Heard, add func(Difference)) {
 	}
 	slices.Sort(f.Nodes)
 	f.Nodes, f.Text = slices.Compact(f.Nodes), strings.Join(parts, ", ")
-	f.Do = each("stop the service that only some witnesses have, or close its port; this names it:", "ss -lntup")(f.Nodes)
+	f.Do = each("stop the service that listens on the extra port, or close the port. To find the service:", "ss -lntup")(f.Nodes)
 	add(f)
 }
 
@@ -234,10 +234,10 @@ func certificates(h *Heard, now time.Time, add func(Difference)) {
 		if left > expiresSoon {
 			continue
 		}
-		f := Difference{"drift.certificate", left < expiresSoon/7, []string{h.Node}, "", look("put a renewed one in its place; the witness reads it by itself, and this says whether all is well then:", h.Node, "witnessctl doctor")}
+		f := Difference{"drift.certificate", left < expiresSoon/7, []string{h.Node}, "", look("replace the certificate file. The witness reloads it automatically. To verify:", h.Node, "witnessctl doctor")}
 		ends := "expires"
 		if left <= 0 {
-			ends = "has expired"
+			ends = "expired"
 		}
 		f.Text = fmt.Sprintf("the certificate %s of %s %s on %s", c.Name, h.Node, ends, c.NotAfter.Format(time.DateOnly))
 		add(f)
@@ -255,7 +255,7 @@ func clock(h *Heard, add func(Difference)) {
 	add(Difference{
 		"drift.clock", false,
 		[]string{h.Node},
-		fmt.Sprintf("the clock of %s is %s %s that of the witness that asked", h.Node, h.Offset.Abs().Round(100*time.Millisecond), way),
-		look("let chrony or systemd-timesyncd set it: no decision depends on it, but certificates, signatures and records do", h.Node, "timedatectl set-ntp true"),
+		fmt.Sprintf("the clock of %s is %s %s the clock of the witness that ran this check", h.Node, h.Offset.Abs().Round(100*time.Millisecond), way),
+		look("synchronize the clock with chrony or systemd-timesyncd. Certificates, signatures and the audit log depend on it:", h.Node, "timedatectl set-ntp true"),
 	})
 }

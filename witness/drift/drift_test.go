@@ -22,7 +22,7 @@ func commands(steps []api.Remedy) string {
 
 func TestCompare(t *testing.T) {
 	now := time.Date(2026, 12, 17, 0, 0, 0, 0, time.UTC)
-	page := must.Read(t, "../../docs/doctor.md")
+	page := must.Read(t, "../../docs/reference/health.md")
 	trio := func(change func(h []Heard)) []Heard {
 		out := make([]Heard, 3)
 		for i := range out {
@@ -41,14 +41,14 @@ func TestCompare(t *testing.T) {
 		text   string
 	}{
 		{"alike", func([]Heard) {}, "", ""},
-		{"one version", func(h []Heard) { h[2].Version = "0.1.0" }, "drift.version w3", "version: 0.2.0 on w1 and w2, 0.1.0 on w3; do: w3$ systemctl restart witnessd"},
+		{"one version", func(h []Heard) { h[2].Version = "0.1.0" }, "drift.version w3", "version differs between the witnesses: 0.2.0 on w1 and w2, 0.1.0 on w3; do: w3$ systemctl restart witnessd"},
 		{"an upgrade that has begun", func(h []Heard) { h[0].Version = "0.3.0" }, "drift.version w1", "do: w2$ systemctl restart witnessd w3$ systemctl restart witnessd"},
 		{"builds without an order", func(h []Heard) {
 			h[0].Version = "0.2.0-1-gabc"
 			h[1].Version, h[2].Version = "0.2.0-1-gdef", "0.2.0-1-gdef"
 		}, "drift.version w1", "0.2.0-1-gabc on w1"},
 		{"three versions", func(h []Heard) { h[1].Version, h[2].Version = "0.1.0", "0.3.0" }, "drift.version w1 w2 w3", "0.2.0 on w1"},
-		{"a setting that one lacks", func(h []Heard) { delete(h[0].Settings, "timing.heartbeat") }, "drift.settings w1", "timing.heartbeat: 1s on w2 and w3, none on w1"},
+		{"a setting that one lacks", func(h []Heard) { delete(h[0].Settings, "timing.heartbeat") }, "drift.settings w1", "timing.heartbeat differs between the witnesses: 1s on w2 and w3, none on w1"},
 		{"worst first", func(h []Heard) {
 			h[0].Sockets = nil
 			h[1].Sockets = []string{"tcp/22", "tcp/111"}
@@ -58,7 +58,7 @@ func TestCompare(t *testing.T) {
 		{"clock", func(h []Heard) { h[1].Offset = -3 * time.Second }, "drift.clock w2", "3s behind"},
 		{"clock over a slow line", func(h []Heard) { h[1].Offset, h[1].Within = 3*time.Second, 2*time.Second }, "", ""},
 		{"soon", func(h []Heard) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, 9) }, "drift.certificate w1", now.AddDate(0, 0, 9).Format(time.DateOnly)},
-		{"expired", func(h []Heard) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, -1) }, "drift.certificate w1", "has expired on 2026-12-16"},
+		{"expired", func(h []Heard) { h[0].Certificates[0].NotAfter = now.AddDate(0, 0, -1) }, "drift.certificate w1", "of w1 expired on 2026-12-16"},
 		{"a weak supply", func(h []Heard) {
 			h[1].Troubles = []hw.Trouble{{Grave: true, Text: "its power supply is too weak", Do: "buy another"}}
 		}, "drift.hardware w2", "w2: its power"},
@@ -67,8 +67,8 @@ func TestCompare(t *testing.T) {
 		}, "drift.refused w2", `the corosync cluster "shop2" at 10.0.0.5: it is not declared`},
 		{"a client with an old certificate", func(h []Heard) {
 			h[2].Refused = []Refusal{{Port: "etcd", Who: "db7", From: "10.0.0.7", Why: "expired certificate", Count: 2}}
-		}, "drift.refused w3", "refuses db7 at port etcd"},
-		{"disk", func(h []Heard) { h[2].Stalls = 2 }, "drift.disk w3", "(2 since"},
+		}, "drift.refused w3", "rejects db7 on its etcd port"},
+		{"disk", func(h []Heard) { h[2].Stalls = 2 }, "drift.disk w3", "Stalls since the witness started: 2"},
 		{"firewall that some cannot read", func(h []Heard) { h[2].Firewall = "12 rules" }, "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -77,7 +77,7 @@ func TestCompare(t *testing.T) {
 			for _, f := range found {
 				got = append(got, f.ID+" "+strings.Join(f.Nodes, " "))
 				if !strings.Contains(string(page), "| `"+f.ID+"` |") {
-					t.Errorf("docs/doctor.md does not have %s", f.ID)
+					t.Errorf("docs/reference/health.md does not have %s", f.ID)
 				}
 				if len(f.Do) == 0 || f.Text == "" {
 					t.Errorf("%+v", f)

@@ -13,7 +13,7 @@ type Refusal struct {
 	Port  string `json:"port"`           // qnetd, dns, etcd, http or peer
 	Who   string `json:"who,omitempty"`  // cluster, key or certificate, as the client says
 	From  string `json:"from,omitempty"` // its address
-	Why   string `json:"why"`
+	Why   string `json:"reason"`
 	Count uint64 `json:"count"`
 }
 
@@ -29,14 +29,14 @@ func refused(s *Self, add func(Difference)) {
 		switch r.Port {
 		case PortQnetd:
 			d.Grave = true // it runs without its quorum device
-			d.Text = fmt.Sprintf("%s refuses the corosync cluster %q at %s: %s", s.Node, r.Who, r.From, r.Why)
-			d.Do = []api.Remedy{{Text: "declare it as it is now, or give it a new certificate; with the corosync.conf of one of its nodes:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
+			d.Text = fmt.Sprintf("%s rejects the corosync cluster %q at %s: %s", s.Node, r.Who, r.From, r.Why)
+			d.Do = []api.Remedy{{Text: "copy corosync.conf from one of the cluster's nodes. Use the copy to update the cluster's configuration and certificate:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
 		case PortDNS:
-			d.Text = fmt.Sprintf("%s has refused DNS updates of key %s from %s in the last 10 minutes: %s", s.Node, r.Who, r.From, r.Why)
-			d.Do = []api.Remedy{{Text: "unless that is mended, correct the program there; this shows who has the say over which name:", Run: "witnessctl dns trace NAME"}}
+			d.Text = fmt.Sprintf("%s rejected DNS updates with key %s from %s in the last 10 minutes: %s", s.Node, r.Who, r.From, r.Why)
+			d.Do = []api.Remedy{{Text: "correct the configuration of the client that sends these DNS updates. To see the source of a DNS name's records, run:", Run: "witnessctl dns trace NAME"}}
 		default:
-			d.Text = fmt.Sprintf("%s refuses %s at port %s, from %s: %s", s.Node, cmp.Or(r.Who, "somebody"), r.Port, r.From, r.Why)
-			d.Do = []api.Remedy{{Text: "a client needs a new certificate, a witness a right clock; this shows which have ended:", Run: "witnessctl cert list"}}
+			d.Text = fmt.Sprintf("%s rejects %s on its %s port (from %s): %s", s.Node, cmp.Or(r.Who, "a client"), r.Port, r.From, r.Why)
+			d.Do = []api.Remedy{{Text: "renew the certificate of the client, or correct the clock of the witness. To list expired certificates:", Run: "witnessctl cert list"}}
 		}
 		add(d)
 	}

@@ -21,10 +21,10 @@ type allowance struct {
 
 // Who holds a cluster counts apart, so that no noise hides or hinders a change of that.
 var (
-	holderEvents = allowance{"primary-events", "events about the holder", 200, time.Minute}
+	holderEvents = allowance{"primary-events", "primary-change events", 200, time.Minute}
 	otherEvents  = allowance{"events", "events", 300, time.Minute}
-	HolderMoves  = allowance{"leader-changes", "changes of the leader key", 500, time.Second}
-	OtherMoves   = allowance{"member-changes", "changes of members and settings", 500, time.Second}
+	HolderMoves  = allowance{"leader-changes", "changes to the leader key", 500, time.Second}
+	OtherMoves   = allowance{"member-changes", "changes to members and settings", 500, time.Second}
 
 	// CommandQuota is the quota of one principal for one cluster. A command causes a few events, so a
 	// whole burst stays well below keepEvents.
@@ -83,7 +83,7 @@ func (tx *Tx) Event(ev Event) {
 		return
 	}
 	al := otherEvents
-	if slices.Contains([]string{"granted", "released", "lease-dead", "reinstated", "held", "no-successor"}, ev.Kind) {
+	if slices.Contains([]string{"promoted", "released", "lease-lost", "reinstated", "blocked", "no-successor"}, ev.Kind) {
 		al = holderEvents
 	}
 	b, ok := tx.State.spend(al, owner)
@@ -95,7 +95,7 @@ func (tx *Tx) Event(ev Event) {
 	} else if b.LeftOut++; !b.Told {
 		b.Told = true
 		tx.record(Event{
-			Kind: "events-left-out", Level: LevelAlert, Cluster: ev.Cluster, Rule: "budget.events",
+			Kind: "events-omitted", Level: LevelAlert, Cluster: ev.Cluster, Rule: "budget.events",
 			Message: message.New("log.events-omitted", "quota", al.key, "source", owner),
 		})
 	}

@@ -35,7 +35,7 @@ func (d Duration) MarshalText() ([]byte, error) { return []byte(time.Duration(d)
 func (d *Duration) UnmarshalText(text []byte) error {
 	v, err := time.ParseDuration(string(text))
 	if err != nil {
-		return fmt.Errorf("%q is not a duration: write a number with a unit, such as 60s or 2m", text)
+		return fmt.Errorf("%q is not a duration. Use a number with a unit, such as 60s or 2m", text)
 	}
 	*d = Duration(v)
 	return nil

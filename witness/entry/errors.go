@@ -66,7 +66,11 @@ func ErrorCode(err error) Code {
 }
 
 // ErrNoQuorum says that this witness has no leader to ask. Where a proposal returns this very value, it reached none.
-var ErrNoQuorum = &Error{Code: CodeNoQuorum, Msg: "no leader: fewer than a majority of the witnesses can talk to each other; see `witnessctl status` on each of them"}
+var ErrNoQuorum = &Error{
+	Code: CodeNoQuorum,
+	Msg: "the witnesses have no Raft leader, because fewer than a majority can reach each other. " +
+		"Run `witnessctl status` against each witness to find out which are down or cut off",
+}
 
 // KVError returns an error of the key space as it travels in a result; nil for nil.
 func KVError(err error) *Error {

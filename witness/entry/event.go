@@ -39,7 +39,7 @@ type Event struct {
 // Text renders the event as a sentence. The state machine must not call it.
 func (e *Event) Text() string {
 	if e.Omitted > 0 {
-		return fmt.Sprintf("%s (left out before this one: %d)", e.Message, e.Omitted)
+		return fmt.Sprintf("%s (earlier events omitted: %d)", e.Message, e.Omitted)
 	}
 	return e.Message.String()
 }
@@ -78,7 +78,7 @@ func (e Event) Record() []byte {
 	e.Hash = ""
 	raw, err := json.Marshal(e)
 	if err != nil {
-		panic(fmt.Sprintf("witness: encode event %d: %v", e.Seq, err)) // it holds numbers and texts
+		panic(fmt.Sprintf("witness: cannot encode event %d: %v", e.Seq, err)) // it holds numbers and texts
 	}
 	return raw
 }

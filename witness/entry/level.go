@@ -23,7 +23,8 @@ type FeatureGated interface {
 // MustKnow stops a witness that was replaced by an older version.
 func MustKnow(level int) {
 	if level > Level {
-		panic(fmt.Sprintf("witness: the log uses feature level %d, this version knows %d: start the newer version of Quorate again", level, Level))
+		panic(fmt.Sprintf("witness: the Raft log uses feature level %d, but this version supports only level %d. "+
+			"A newer version of Quorate wrote the log. Upgrade this witness", level, Level))
 	}
 }
 

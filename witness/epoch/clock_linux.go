@@ -16,11 +16,11 @@ const clockBoottime = 7 // CLOCK_BOOTTIME, clock_gettime(2)
 func clock() (boot string, now time.Duration, err error) {
 	raw, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
-		return "", 0, fmt.Errorf("the id of this boot is not known: %w", err)
+		return "", 0, fmt.Errorf("cannot read the boot ID: %w", err)
 	}
 	var ts syscall.Timespec
 	if _, _, errno := syscall.Syscall(syscall.SYS_CLOCK_GETTIME, clockBoottime, uintptr(unsafe.Pointer(&ts)), 0); errno != 0 {
-		return "", 0, fmt.Errorf("the time since boot is not known: %w", errno)
+		return "", 0, fmt.Errorf("cannot read the time since boot: %w", errno)
 	}
 	return strings.TrimSpace(string(raw)), time.Duration(ts.Nano()), nil
 }

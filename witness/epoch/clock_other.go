@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-var errSystem = errors.New("epoch tokens are checked on Linux only: this system has no clock that we know to count suspended time")
+var errSystem = errors.New("epoch tokens can be verified only on Linux, because the check requires CLOCK_BOOTTIME")
 
 func clock() (boot string, now time.Duration, err error) { return "", 0, errSystem }
 

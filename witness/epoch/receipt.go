@@ -45,7 +45,7 @@ func (r *Receipt) Check(keys []Key, want Want) (*Token, error) {
 
 func (r *Receipt) check(keys []Key, want Want, boot string, now time.Duration) (*Token, error) {
 	if r.Nonce == "" || r.Boot == "" {
-		return nil, fmt.Errorf("%w: nothing says when it was asked for", ErrStale)
+		return nil, fmt.Errorf("%w. Its age cannot be checked, because there is no record of when the token was requested", ErrStale)
 	}
 	want.Nonce = r.Nonce
 	t, err := Verify(r.Token, keys, want)
@@ -54,9 +54,9 @@ func (r *Receipt) check(keys []Key, want Want, boot string, now time.Duration) (
 	}
 	switch age := now - r.Asked; {
 	case boot != r.Boot:
-		return nil, fmt.Errorf("%w: this machine, or another one, has started since", ErrStale)
+		return nil, fmt.Errorf("%w. It was requested before the last reboot, or on another host. Request a new token", ErrStale)
 	case age < 0 || age >= t.For():
-		return nil, fmt.Errorf("%w: it was asked for %s ago and was good for %s; ask again", ErrStale, age.Round(time.Millisecond), t.For())
+		return nil, fmt.Errorf("%w. It was requested %s ago and was valid for %s. Request a new token", ErrStale, age.Round(time.Millisecond), t.For())
 	}
 	return t, nil
 }
@@ -69,7 +69,7 @@ func Load(path string) (*Receipt, error) {
 	}
 	var r Receipt
 	if err := json.Unmarshal(raw, &r); err != nil {
-		return nil, fmt.Errorf("%w: %s holds none", ErrForged, path)
+		return nil, fmt.Errorf("%w. %s does not contain a saved epoch token", ErrForged, path)
 	}
 	return &r, nil
 }

@@ -26,7 +26,7 @@ func (s Seen) Raise(cluster string, epoch uint64) error {
 	}
 	unlock, err := lock(string(s) + ".lock")
 	if err != nil {
-		return fmt.Errorf("remember the epoch: %w", err)
+		return fmt.Errorf("cannot record the epoch: %w", err)
 	}
 	defer unlock()
 	all, err := s.read()
@@ -34,7 +34,7 @@ func (s Seen) Raise(cluster string, epoch uint64) error {
 	case err != nil:
 		return err
 	case epoch < all[cluster]:
-		return fmt.Errorf("%w: it is of epoch %d, and %d has been seen", ErrStale, epoch, all[cluster])
+		return fmt.Errorf("%w. It is for epoch %d, but this host has already seen epoch %d from a later promotion", ErrStale, epoch, all[cluster])
 	case epoch == all[cluster]:
 		return nil
 	}
@@ -52,7 +52,8 @@ func (s Seen) read() (map[string]uint64, error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(raw, &all); err != nil {
-		return nil, fmt.Errorf("%s does not hold the epochs that were seen: %w; remove it only if no old holder can be alive", s, err)
+		return nil, fmt.Errorf("the epoch state file %s is corrupt. Without the file, this host could accept the token of a former primary. "+
+			"Remove the file only if no former primary can still be running. Cause: %w", s, err)
 	}
 	return all, nil
 }

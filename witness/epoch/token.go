@@ -13,20 +13,20 @@ import (
 
 // Why a token is refused. Errors of this package wrap one of them.
 var (
-	ErrForged = errors.New("the token is not signed by a witness") // or it is no token
-	ErrStale  = errors.New("the token is stale")                   // too old, of another boot, or of a lower epoch
-	ErrOther  = errors.New("the token is not for this")            // another cluster, member or question
+	ErrForged = errors.New("the token is not signed by a trusted witness") // or it is no token
+	ErrStale  = errors.New("the token is stale")                           // too old, of another boot, or of a lower epoch
+	ErrOther  = errors.New("the token does not match the expected values") // another cluster, member or question
 )
 
 // Token says that a member held a cluster when it was asked for.
 type Token struct {
 	Cluster string `json:"cluster"`
 	Epoch   uint64 `json:"epoch"`
-	Holder  string `json:"holder"` // the member
-	Host    string `json:"host"`   // on which it runs
-	Issued  int64  `json:"issued"` // Unix milliseconds, for people: never compare it
-	Valid   int64  `json:"valid"`  // milliseconds for which it is good, counted by who asked
-	Nonce   string `json:"nonce"`  // as the question had it
+	Holder  string `json:"primary"` // the member
+	Host    string `json:"host"`    // on which it runs
+	Issued  int64  `json:"issued"`  // Unix milliseconds, for people: never compare it
+	Valid   int64  `json:"valid"`   // milliseconds for which it is good, counted by who asked
+	Nonce   string `json:"nonce"`   // as the question had it
 	Witness string `json:"witness"`
 }
 
@@ -44,7 +44,7 @@ func ReadKeys(raw []byte) ([]Key, error) {
 		Keys []Key `json:"keys"`
 	}
 	if err := json.Unmarshal(raw, &body); err != nil || len(body.Keys) == 0 {
-		return nil, errors.New("there are no keys: make the file with `witnessctl audit keys -o json`")
+		return nil, errors.New("the key file contains no keys. Create it with `witnessctl audit keys -o json`")
 	}
 	return body.Keys, nil
 }
@@ -93,16 +93,16 @@ const maxToken = 8 << 10
 func Verify(text string, keys []Key, want Want) (*Token, error) {
 	parts := strings.SplitN(strings.TrimSpace(text), ".", 4)
 	if len(parts) != 3 || len(text) > maxToken {
-		return nil, fmt.Errorf("%w: it is none", ErrForged)
+		return nil, fmt.Errorf("%w. The value does not have the format of a token", ErrForged)
 	}
 	head, body, sig := parts[0], parts[1], parts[2]
 	var h jwsHeader
 	if err := decodePart(head, &h); err != nil || h.Alg != "EdDSA" || h.Typ != tokenType {
-		return nil, fmt.Errorf("%w: it is no epoch token", ErrForged)
+		return nil, fmt.Errorf("%w. The value is not an epoch token", ErrForged)
 	}
 	signature, err := encoding.DecodeString(sig)
 	if err != nil {
-		return nil, fmt.Errorf("%w: it is damaged", ErrForged)
+		return nil, fmt.Errorf("%w. The signature is malformed", ErrForged)
 	}
 	var t Token
 	if err := signed(keys, h.Kid, head+"."+body, signature, &t, body); err != nil {
@@ -110,13 +110,13 @@ func Verify(text string, keys []Key, want Want) (*Token, error) {
 	}
 	switch {
 	case want.Cluster != "" && t.Cluster != want.Cluster:
-		return nil, fmt.Errorf("%w: it is of cluster %s, not %s", ErrOther, t.Cluster, want.Cluster)
+		return nil, fmt.Errorf("%w. It is for cluster %s, not %s", ErrOther, t.Cluster, want.Cluster)
 	case want.Holder != "" && t.Holder != want.Holder:
-		return nil, fmt.Errorf("%w: %s holds %s, not %s", ErrOther, t.Holder, t.Cluster, want.Holder)
+		return nil, fmt.Errorf("%w. It names %s as the primary of %s, not %s", ErrOther, t.Holder, t.Cluster, want.Holder)
 	case want.Nonce != "" && t.Nonce != want.Nonce:
-		return nil, fmt.Errorf("%w: it answers another question", ErrOther)
+		return nil, fmt.Errorf("%w. It was issued for a different request (nonce)", ErrOther)
 	case t.Epoch < want.MinEpoch:
-		return nil, fmt.Errorf("%w: it is of epoch %d, and %d has been seen", ErrStale, t.Epoch, want.MinEpoch)
+		return nil, fmt.Errorf("%w. It is for epoch %d, but a later promotion has already raised the epoch to %d", ErrStale, t.Epoch, want.MinEpoch)
 	}
 	return &t, nil
 }
@@ -127,18 +127,19 @@ func signed(keys []Key, id, payload string, signature []byte, t *Token, body str
 			continue
 		}
 		if k.Until != 0 {
-			return fmt.Errorf("%w that signs with key %s any more", ErrForged, id)
+			return fmt.Errorf("%w. The signing key %s has been retired. Request a new token", ErrForged, id)
 		}
 		public, err := base64.StdEncoding.DecodeString(k.Public)
 		if err != nil || len(public) != ed25519.PublicKeySize || !ed25519.Verify(public, []byte(payload), signature) {
 			continue
 		}
 		if err := decodePart(body, t); err != nil || t.Witness != k.Witness {
-			return fmt.Errorf("%w whose name it has", ErrForged)
+			return fmt.Errorf("%w. The signing key does not belong to the witness that the token names", ErrForged)
 		}
 		return nil
 	}
-	return fmt.Errorf("%w whose key is known (key %.40q): renew the file of keys with `witnessctl audit keys -o json` if a witness is new", ErrForged, id)
+	return fmt.Errorf("%w. The signature matches no known key (key ID %.40q). "+
+		"If a witness was added, update the key file with `witnessctl audit keys -o json`", ErrForged, id)
 }
 
 func decodePart(s string, out any) error {

@@ -41,7 +41,7 @@ func (a *api) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, ne
 	}
 	res, err := next(context.WithValue(ctx, accountKey{}, acc), req)
 	if errors.Is(err, rpctypes.ErrGRPCTimeout) {
-		a.turnAway(ctx, acc, "no time for its call")
+		a.turnAway(ctx, acc, "its request timed out")
 	}
 	a.usages.of(acc).answered(res)
 	return res, err

@@ -94,5 +94,5 @@ var (
 	// ErrGuarded: the change would let a member that is being fenced, or that was
 	// never granted leadership, hold the leader key of a guarded cluster. Errors that
 	// wrap it have a text for the operator.
-	ErrGuarded = errors.New("the leader key is guarded")
+	ErrGuarded = errors.New("the witnesses rejected the change")
 )

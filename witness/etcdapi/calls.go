@@ -21,8 +21,8 @@ const (
 	admins
 )
 
-// calls has every call of etcd's services; one that a newer etcd brings is refused until it stands here. docs/calls.md has
-// what comes of it.
+// calls has every call of etcd's services; one that a newer etcd brings is refused until it stands here.
+// docs/reference/permissions.md lists the resulting permissions.
 var calls = map[string]audience{
 	"Authenticate": everybody, "AuthStatus": everybody, "Status": everybody,
 	"MemberList": everybody, // Patroni before 4.1 asks for the members before it has a token

@@ -180,7 +180,7 @@ func TestClearTextOnATLSPortIsExplained(t *testing.T) {
 	s, _ := secure(t)
 	conn := s.connect()
 	_, _ = io.WriteString(conn, "GET / HTTP/1.1\r\nHost: x\r\n\r\n")
-	if b, err := io.ReadAll(conn); err != nil || !strings.Contains(string(b), "use https") {
+	if b, err := io.ReadAll(conn); err != nil || !strings.Contains(string(b), "Use https") {
 		t.Fatalf("%q %v", b, err)
 	}
 }

@@ -1,7 +1,7 @@
 // Package etcdapi serves the etcd v3 API on one TCP port: gRPC for etcd clients and
 // the JSON gateway that Patroni speaks, over a [Backend] that owns the replicated
 // state. What is served, and where it differs from etcd on purpose, is described in
-// docs/etcd-api.md.
+// docs/reference/etcd.md.
 //
 // The services and the gateway are etcd's own generated code; this package holds
 // the behaviour behind them. Reads that allow it and all watches are answered from

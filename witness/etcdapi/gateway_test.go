@@ -95,7 +95,7 @@ func TestDeadLeaseThatWaitsForAFence(t *testing.T) {
 	s.want("/v3/lease/keepalive", `{"ID":"11"}`, 404, `{"error":{"code":5,"grpc_code":5,"http_code":404,"message":"etcdserver: requested lease not found"}}`)
 	s.want("/v3/lease/timetolive", `{"ID":"11"}`, 200, `{`+header(2)+`,"ID":"11","TTL":"-1"}`)
 	s.want("/v3/lease/leases", `{}`, 200, `{`+header(2)+`}`)
-	const msg = "quorate: the lease has ended, its keys wait until its holder is proven off"
+	const msg = "quorate: the lease has expired or was revoked. Its keys are kept until the old primary is known to have stopped"
 	s.want("/v3/kv/put", `{"key":"Yg==","lease":"11"}`, 400, fmt.Sprintf(`{"code":3,"message":%q,"error":%q}`, msg, msg))
 	if s.b.Store().Get("a") == nil {
 		t.Fatal("the key is gone")
@@ -106,7 +106,7 @@ func TestGuardedPut(t *testing.T) {
 	s := start(t)
 	key := "/service/demo/leader"
 	s.b.guarded.Store(&key)
-	msg := "quorate: the leader key is guarded: pg1 is being fenced"
+	msg := "quorate: the witnesses rejected the change: pg1 is being fenced"
 	s.want("/v3/kv/put", `{"key":"`+b64(key)+`","value":"YQ=="}`, 400, fmt.Sprintf(`{"code":9,"message":%q,"error":%q}`, msg, msg))
 }
 
@@ -116,7 +116,7 @@ func TestGuardedRemove(t *testing.T) {
 	s := start(t)
 	key := "/service/demo/leader"
 	s.b.guarded.Store(&key)
-	msg := "quorate: the leader key is guarded: pg1 is being fenced; to remove the whole cluster, stop Patroni on all its hosts first"
+	msg := "quorate: the witnesses rejected the change: pg1 is being fenced. To remove the whole cluster, first stop Patroni on all its hosts"
 	s.want("/v3/kv/deleterange", `{"key":"`+b64("/service/demo/")+`","range_end":"`+b64("/service/demo0")+`"}`, 400, fmt.Sprintf(`{"code":3,"message":%q,"error":%q}`, msg, msg))
 }
 

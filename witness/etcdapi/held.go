@@ -110,4 +110,4 @@ func (a *api) welcome(ctx context.Context) *connlimit.Guest {
 	return g
 }
 
-var errLargeAnswer = status.Error(codes.OutOfRange, "quorate: the transaction was carried out, but its answer is too large to be sent; read fewer keys at once")
+var errLargeAnswer = status.Error(codes.OutOfRange, "quorate: the transaction was executed, but its response is too large to send. Read fewer keys at once")

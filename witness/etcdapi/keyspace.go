@@ -56,7 +56,7 @@ func (k *keyspace) DeleteRange(ctx context.Context, r *pb.DeleteRangeRequest) (*
 	if s, ok := status.FromError(err); ok && s.Code() == codes.FailedPrecondition {
 		// This is `patronictl remove`: Patroni itself gives its key up by a transaction.
 		// With that code it would ask on until retry_timeout, and then not say why.
-		return nil, status.Error(codes.InvalidArgument, s.Message()+"; to remove the whole cluster, stop Patroni on all its hosts first")
+		return nil, status.Error(codes.InvalidArgument, s.Message()+". To remove the whole cluster, first stop Patroni on all its hosts")
 	}
 	if err != nil {
 		return nil, err
@@ -125,7 +125,7 @@ func (k *keyspace) write(ctx context.Context, t kv.TxnRequest) (res kv.TxnResult
 // forgets its lease at "requested lease not found": it would then take a new one,
 // and put `leader` with that. With any other error it keeps the lease, asks for its
 // renewal next, and demotes itself (see leases.renew).
-var errDeadLease = status.Error(codes.InvalidArgument, "quorate: the lease has ended, its keys wait until its holder is proven off")
+var errDeadLease = status.Error(codes.InvalidArgument, "quorate: the lease has expired or was revoked. Its keys are kept until the old primary is known to have stopped")
 
 func usesDeadLease(s *kv.Store, t *kv.TxnRequest) bool {
 	for _, list := range [2][]kv.Op{t.Success, t.Failure} {

@@ -24,13 +24,13 @@ type leases struct {
 
 func (l *leases) LeaseGrant(ctx context.Context, r *pb.LeaseGrantRequest) (*pb.LeaseGrantResponse, error) {
 	if !l.leaseRoom(accountOf(ctx)) {
-		l.turnAway(ctx, accountOf(ctx), "no room for a lease")
+		l.turnAway(ctx, accountOf(ctx), "its lease quota is used up")
 		l.denied(accountOf(ctx).owner(), "too many leases", remoteOf(ctx))
 		return nil, rpctypes.ErrGRPCNoSpace
 	}
 	if fromGateway(ctx) {
 		if err := l.reports.enter(ctx, grantWait); err != nil {
-			l.turnAway(ctx, accountOf(ctx), "no time for a new lease")
+			l.turnAway(ctx, accountOf(ctx), "its request for a new lease timed out")
 			return nil, err
 		}
 		defer l.reports.leave()
@@ -146,7 +146,7 @@ func (l *leases) renew(ctx context.Context, id int64) (*pb.LeaseKeepAliveRespons
 	ttl, err := l.backend.KeepAlive(ctx, id)
 	if err != nil && !errors.Is(err, kv.ErrLeaseNotFound) {
 		if ctx.Err() != nil {
-			l.turnAway(ctx, accountOf(ctx), "no time for its renewal")
+			l.turnAway(ctx, accountOf(ctx), "its lease renewal timed out")
 		}
 		return nil, toStatus(err)
 	}

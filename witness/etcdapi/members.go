@@ -56,11 +56,12 @@ func (m *maintenance) Alarm(_ context.Context, r *pb.AlarmRequest) (*pb.AlarmRes
 	case pb.AlarmRequest_DEACTIVATE:
 		if m.full() && r.Alarm == pb.AlarmType_NOSPACE {
 			return nil, status.Errorf(codes.FailedPrecondition,
-				"quorate: %d bytes are in use, %d are allowed: delete keys, then compact history; the alarm goes off by itself",
+				"quorate: cannot disarm the NOSPACE alarm, because %d bytes are in use and the quota is %d. "+
+					"Delete keys and compact old revisions. The alarm then clears automatically",
 				store.Size(), m.limits.QuotaBytes)
 		}
 	default:
-		return nil, status.Error(codes.Unimplemented, "quorate: alarms cannot be raised by hand")
+		return nil, status.Error(codes.Unimplemented, "quorate: etcd alarms cannot be raised manually")
 	}
 	return res, nil
 }

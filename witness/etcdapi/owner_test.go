@@ -222,5 +222,5 @@ func TestWhoIsTurnedAwayIsNamed(t *testing.T) {
 	}
 	wild := s.client(as("wild", "wild"))
 	expect("127.0.0.1 wild: too many requests", func() { _, _ = wild.Put(ctx, "/service/wild/k", strings.Repeat("x", 1<<20)) })
-	expect("127.0.0.1 127.0.0.1: no place for its connection", func() { s.connect() })
+	expect("127.0.0.1 127.0.0.1: connection limit reached", func() { s.connect() })
 }

@@ -56,7 +56,7 @@ func (l *leases) admitRenewal(ctx context.Context, id int64) *entry.Error {
 	}
 	if acc := accountOf(ctx); acc != nil {
 		if allowed, isLimited := acc.members[c.Name]; isLimited && !slices.Contains(allowed, member.Name) {
-			return entry.Refusedf(cluster.RuleCredential, "the lease belongs to another member of %s", c.Name)
+			return entry.Refusedf(cluster.RuleCredential, "cannot renew the lease, because the lease belongs to another member of %s", c.Name)
 		}
 	}
 	from := host.CanonicalAddress(connOf(ctx))

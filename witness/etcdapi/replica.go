@@ -140,7 +140,7 @@ func (e *Replica) MoveLeader(ctx context.Context, id uint64) error {
 		}
 	}
 	if name == "" {
-		return fmt.Errorf("no witness has the id %x: it was removed meanwhile", id)
+		return fmt.Errorf("no voting witness has the ID %x. The witness may have just been removed", id)
 	}
 	if err := e.TransferLeadership(ctx, name); err != nil {
 		return logError(err)

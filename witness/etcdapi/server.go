@@ -96,11 +96,11 @@ func (s *Server) Run(ctx context.Context) error {
 	rpc := newRPC(a, &s.sessions)
 	gateway, err := newGateway(ctx, a)
 	if err != nil {
-		return fmt.Errorf("etcd API: building the JSON gateway: %w", err)
+		return fmt.Errorf("cannot start the JSON gateway of the etcd API: %w", err)
 	}
 	web := s.webServer(a, rpc, gateway)
 	port := s.listener()
-	s.Log.Info("etcd API is served", "addr", port.Addr().String(), "tls", s.TLS != nil)
+	s.Log.Info("serving the etcd API", "addr", port.Addr().String(), "tls", s.TLS != nil)
 
 	g, ctx := panics.NewSupervisor(ctx)
 	g.Go(func() error { return a.leader.run(ctx) })

@@ -103,7 +103,7 @@ func (w *watches) Watch(stream watchServerStream) error {
 // errWatchElsewhere ends the watches of a gRPC client that did not ask to be told about a lost
 // leader. etcd's Go client reports ErrGRPCNoLeader to the application, but resumes its watches at
 // the next endpoint after any other Unavailable.
-var errWatchElsewhere = status.Error(codes.Unavailable, "quorate: this witness has no leader; watch at another witness")
+var errWatchElsewhere = status.Error(codes.Unavailable, "quorate: this witness has no Raft leader, so it cannot serve the watch. Connect to another witness")
 
 // leaderlessError returns the error that ends the stream when the witness has no leader.
 func (ws *watchStream) leaderlessError() error {

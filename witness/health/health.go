@@ -11,12 +11,12 @@ import (
 // sentence why, and what ends it. [View.Health] and [View.Witnesses] are the only
 // places that judge it; status, lists, metrics, DNS and exit codes repeat the word.
 type Health struct {
-	Word    Word         `json:"word" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"how protected it is now, in one word"`
-	Cause   string       `json:"cause" doc:"stable id of the reason; witnessctl explain says more"`
-	Cluster string       `json:"cluster,omitempty" doc:"that it is about; absent for the witnesses"`
-	Why     string       `json:"why" doc:"the reason in one sentence"`
-	Do      []api.Remedy `json:"do,omitempty" doc:"what ends it, step by step; absent where nobody has to do anything"`
-	Outlook Outlook      `json:"scenarios,omitzero" doc:"of a running cluster: whether its failover would be automatic in each scenario"`
+	Word    Word         `json:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"the health status, which says how well the cluster is protected now"`
+	Cause   string       `json:"cause" doc:"the stable ID of the cause; witnessctl explain describes it"`
+	Cluster string       `json:"cluster,omitempty" doc:"the name of the cluster; absent for the health of the witnesses"`
+	Why     string       `json:"reason" doc:"a short explanation of the status"`
+	Do      []api.Remedy `json:"next_steps,omitempty" doc:"the steps that resolve the problem; absent if no action is required"`
+	Outlook Outlook      `json:"scenarios,omitzero" doc:"whether failover would be automatic in each failure scenario; only for a running cluster"`
 }
 
 // Word is how protected something is.
@@ -46,12 +46,12 @@ func (w Word) OK() bool { return w == Protected || w == Partial || w == Unfenced
 // The causes of a partial health status.
 const (
 	CauseEvidenceLost     = "evidence-lost"
-	CauseWitnessMajority  = "witness-majority"
+	CauseWitnessMajority  = "quorum-at-one-site"
 	CauseManualFailover   = "manual-failover"
 	CauseAssumed          = "assumed"
 	CauseFenceUnavailable = "fence-unavailable"
 	CauseUnknownFencing   = "unknown-fencing"
-	CauseUnreachedStandby = "unreached-standby"
+	CauseUnreachedStandby = "replica-api-unreachable"
 	CauseUntested         = "untested-device"
 	CauseUnknownSite      = "unknown-site"
 	CauseApplyLag         = "apply-lag"
@@ -61,30 +61,30 @@ const (
 const (
 	CauseReady       = "ready"
 	CauseUnfenced    = "unfenced"
-	CauseNoSpare     = "no-spare"
+	CauseNoSpare     = "quorum-at-risk"
 	CausePaused      = "paused"
 	CauseNoCandidate = "no-candidate"
 	CauseNoDevice    = "no-device"
-	CauseNoPath      = "no-path"
+	CauseNoPath      = "device-unreachable"
 	CauseWrongDevice = "wrong-device"
 	CauseWrongHost   = "wrong-host"
-	CauseUnchecked   = "unchecked"
+	CauseUnchecked   = "device-unchecked"
 	CauseFenceLimit  = "fence-limit"
 	CauseNoVote      = "no-vote"
-	CauseKeepsVote   = "keeps-vote"
+	CauseKeepsVote   = "vote-not-transferable"
 	CauseSwitchover  = "switchover"
-	CauseCutOff      = "cut-off"
-	CauseSilent      = "silent"
-	CauseUnwell      = "unwell"
-	CauseUnstable    = "unstable"
+	CauseCutOff      = "witness-isolated"
+	CauseSilent      = "primary-unresponsive"
+	CauseUnwell      = "primary-unhealthy"
+	CauseUnstable    = "membership-unstable"
 	CauseFencing     = "fencing"
 	CauseSelfFencing = "self-fencing"
 	CauseElecting    = "electing"
-	CauseMoving      = "moving"
-	CauseNeverHeld   = "never-held"
+	CauseMoving      = "vote-moving"
+	CauseNeverHeld   = "no-primary-yet"
 	CauseNoSuccessor = "no-successor"
-	CauseUnproven    = "unproven"
-	CauseHeld        = "held"
+	CauseUnproven    = "fencing-unconfirmed"
+	CauseHeld        = "failover-blocked"
 	CauseNoQuorum    = "no-quorum"
 
 	CauseUnconfiguredNode = "unconfigured-node"
@@ -100,48 +100,144 @@ type HealthCause struct {
 
 // HealthCauses is the table of all causes, the best first; each has one word.
 var HealthCauses = []HealthCause{
-	{CauseReady, Protected, "failover is automatic, on verified evidence, if the host, the host and its BMC, or the site fails; for the witnesses, one more may fail", ""},
-	{CauseEvidenceLost, Partial, "the cluster was set up for synchronous replication or a watchdog, and no longer is", "restore the setting, or leave that evidence out of `unlock`"},
-	{CauseWitnessMajority, Partial, "a failure of the primary's site would leave the witnesses without a majority", "bring a lost witness back, or move one to a third site"},
-	{CauseManualFailover, Partial, "an operator is needed if the BMC fails with its host, or if the site fails", "synchronous replication or a watchdog, and a standby at another site"},
-	{CauseAssumed, Partial, "failover without a confirmed power-off rests on lease expiry or a software guard alone", "synchronous replication or a hardware watchdog"},
-	{CauseFenceUnavailable, Partial, "other evidence keeps failover automatic, but the primary's host could not be powered off now", "`witnessctl fence test HOST`"},
-	{CauseUnknownFencing, Partial, "a corosync node has no fence device here, so the witnesses do not know whether Pacemaker can fence it", "configure a fence device or SBD"},
-	{CauseUnreachedStandby, Partial, "a failover with quorum commit needs the REST API of the standbys, and no witness has reached it", "open Patroni's REST port to the witnesses"},
-	{CauseUntested, Partial, "a fence device was never seen to power its host off, so it may be connected to another machine", "`witnessctl fence reboot HOST` in a maintenance window"},
+	{
+		CauseReady, Protected,
+		"failover is automatic and safe if the primary's host fails, even together with its BMC or its whole site. " +
+			"For the witness cluster, this status means that one more witness can fail without a loss of quorum",
+		"",
+	},
+	{
+		CauseEvidenceLost, Partial,
+		"the cluster has lost the protection of synchronous replication or of a watchdog",
+		"restore synchronous replication or the watchdog, or remove it from `accepted_evidence`",
+	},
+	{
+		CauseWitnessMajority, Partial, "a failure of the primary's site would leave the witnesses without quorum",
+		"restart any witness that is down, or move a witness to a third site",
+	},
+	{
+		CauseManualFailover, Partial, "failover needs an operator if the primary's host and its BMC fail together, or if its site fails",
+		"set up synchronous replication or a watchdog, and run a replica at another site",
+	},
+	{
+		CauseAssumed, Partial,
+		"if fencing fails, failover relies only on lease expiry or software self-fencing, which risks split-brain",
+		"set up synchronous replication or a hardware watchdog",
+	},
+	{
+		CauseFenceUnavailable, Partial,
+		"the primary's host cannot be fenced now, but failover is still automatic, for example through synchronous replication or a watchdog",
+		"run `witnessctl fence test HOST`",
+	},
+	{
+		CauseUnknownFencing, Partial,
+		"a corosync node has no fence device in Quorate, so the witnesses do not know whether Pacemaker can fence it",
+		"configure a fence device or SBD",
+	},
+	{
+		CauseUnreachedStandby, Partial,
+		"no witness has reached Patroni's REST API on the standbys. With quorum commit, a failover needs that API",
+		"open Patroni's REST port to the witnesses",
+	},
+	{
+		CauseUntested, Partial, "a fence device is untested, so it may be connected to the wrong machine",
+		"run `witnessctl fence reboot HOST` in a maintenance window",
+	},
 	{CauseUnknownSite, Partial, "a host or a witness has no site, so the effect of a site failure is unknown", "set `site` for all hosts and witnesses"},
-	{CauseApplyLag, Partial, "every replica has received changes that it has not applied, so a failover would be delayed", "find out what slows down or blocks replication"},
-	{CauseUnfenced, Unfenced, "`fencing: none` (corosync: `off`): nothing proves a lost holder off; its lease, or Pacemaker, decides alone", ""},
-	{CauseNoSpare, Unprotected, "one more lost witness stops all decisions", "bring the lost witness back, or `witnessctl member replace`"},
-	{CausePaused, Unprotected, "the cluster is in maintenance mode and does not fail over", "`patronictl resume`, or `witnessctl cluster resume` for a lease cluster"},
-	{CauseNoCandidate, Unprotected, "no member could take over", "start one, or power its host on: `witnessctl fence on HOST`"},
-	{CauseNoDevice, Unprotected, "the primary's host has no fence device, and no other evidence is available", "declare one"},
-	{CauseNoPath, Unprotected, "no living witness could power the holder's host off: its devices do not answer or refuse, or the last attempt failed", "`witnessctl fence test HOST` says what is wrong"},
-	{CauseWrongDevice, Unprotected, "a fence device says that the holder's host is off while it is alive: it switches something else, so nothing could prove the host off", "declare the right outlet, or the right BMC"},
-	{CauseWrongHost, Unprotected, "the primary calls from the address of another host, so fencing its configured host would not stop it", "correct the member's name, its `host`, or the `addresses` of the hosts"},
-	{CauseUnchecked, Unprotected, "no witness has looked at the fence devices of the holder's host yet", "wait a moment, or `witnessctl fence test HOST`"},
-	{CauseFenceLimit, Unprotected, "too many power-offs lately, or too many hosts are off: the next one would be held", "`witnessctl fence on HOST`, or wait"},
-	{CauseNoVote, Unprotected, "a corosync cluster has no vote of the quorum device, or would lose its quorum with one more node", "start the missing node, and corosync-qdevice there"},
-	{CauseKeepsVote, Unprotected, "a lost node of a corosync cluster would keep the vote (`2nodelms`; `lms` with `wait_for_all`) until a person has it powered off", "`fencing: proactive` with proven fence devices; or `ffsplit`; or `wait_for_all: no`, if corosync is configured so"},
+	{CauseApplyLag, Partial, "all replicas are behind in applying the changes they received, so a failover would be delayed", "find out what slows down or blocks replication"},
+	{
+		CauseUnfenced, Unfenced,
+		"fencing is disabled (`fencing: none`, or `off` for corosync), so failover relies on lease expiry or on Pacemaker alone",
+		"",
+	},
+	{
+		CauseNoSpare, Unprotected, "if one more witness fails, the witnesses lose quorum and no failover is possible",
+		"restart the witness that is down, or replace it with `witnessctl witness replace`",
+	},
+	{
+		CausePaused, Unprotected, "the cluster is in maintenance mode and does not fail over",
+		"run `patronictl resume`, or `witnessctl cluster resume` for a lease cluster",
+	},
+	{
+		CauseNoCandidate, Unprotected, "no replica could be promoted if the primary failed",
+		"start a replica, or power its host on with `witnessctl fence on HOST`",
+	},
+	{
+		CauseNoDevice, Unprotected, "the primary's host has no fence device, and nothing else (such as a watchdog) can show that a failed primary has stopped",
+		"configure a fence device",
+	},
+	{
+		CauseNoPath, Unprotected,
+		"no witness can fence the primary's host, because its fence devices are unreachable, reject the witnesses, or failed the last attempt",
+		"run `witnessctl fence test HOST` to find the cause",
+	},
+	{
+		CauseWrongDevice, Unprotected,
+		"a fence device reports Off while the primary's host is running, so the device probably controls another machine",
+		"configure the correct PDU outlet or BMC",
+	},
+	{
+		CauseWrongHost, Unprotected,
+		"the primary connects from the address of another host, so fencing its configured host would not stop it",
+		"correct the member's name, its `host`, or the `addresses` of the hosts",
+	},
+	{
+		CauseUnchecked, Unprotected, "no witness has checked the fence devices of the primary's host yet",
+		"wait a moment, or run `witnessctl fence test HOST`",
+	},
+	{
+		CauseFenceLimit, Unprotected,
+		"the next fencing would be blocked, because the host was fenced too often recently or too many hosts are off",
+		"power a host on with `witnessctl fence on HOST`, or wait until `fence_window` has passed",
+	},
+	{
+		CauseNoVote, Unprotected,
+		"a corosync cluster does not have the quorum device's vote, or would lose quorum if one more node failed",
+		"start the missing node and its corosync-qdevice",
+	},
+	{
+		CauseKeepsVote, Unprotected,
+		"a failed corosync node would keep the quorum device's vote until an operator fences the node. " +
+			"This affects the algorithm `2nodelms`, and `lms` with `wait_for_all`",
+		"use `fencing: proactive` with tested fence devices, or switch to the `ffsplit` algorithm. " +
+			"If wait_for_all is off in corosync.conf, you can instead set `wait_for_all: no` in Quorate",
+	},
 	{
 		CauseUnconfiguredNode, Unprotected,
 		"a corosync node has a vote but is not a configured member, so the witnesses cannot fence it",
-		"add its host and its node ID to the cluster's `members`, or remove it from corosync.conf",
+		"add the node's host and node ID to the cluster's `members`, or remove the node from corosync.conf",
 	},
-	{CauseSwitchover, Switchover, "the cluster moves to another member in good order", ""},
-	{CauseCutOff, Suspect, "the witness that answers has no contact with a majority, and knows nothing newer", "ask another witness"},
-	{CauseSilent, Suspect, "the holder misses its renewal, or does not answer", ""},
-	{CauseUnwell, Suspect, "the holder says itself that its database does not run", "look at its log if it lasts"},
-	{CauseUnstable, Suspect, "the nodes of a corosync cluster do not agree yet who is with whom", ""},
-	{CauseFencing, Failover, "the holder's lease is dead, and its host is being powered off", ""},
+	{CauseSwitchover, Switchover, "a switchover to another member is in progress", ""},
+	{
+		CauseCutOff, Suspect,
+		"the witness that responded has no contact with a quorum, so its information may be outdated",
+		"query another witness",
+	},
+	{CauseSilent, Suspect, "the primary is late in renewing its lease, or is unreachable", ""},
+	{
+		CauseUnwell, Suspect, "the primary reports that its database is not running or not healthy",
+		"if this persists, check the log of the primary",
+	},
+	{CauseUnstable, Suspect, "the nodes of a corosync cluster do not agree on their membership yet", ""},
+	{CauseFencing, Failover, "the primary has lost its lease, and its host is being fenced", ""},
 	{CauseSelfFencing, Failover, "a corosync node has lost quorum, and Pacemaker waits until it is powered off or SBD has reset it", ""},
-	{CauseElecting, Failover, "the old holder is released, and another member takes over", ""},
-	{CauseMoving, Failover, "the vote of a corosync cluster goes to another partition", ""},
-	{CauseNeverHeld, Down, "no member has asked for the cluster yet", "start Patroni with the witnesses as its `etcd3: hosts:`"},
-	{CauseNoSuccessor, Down, "nobody holds the cluster, and nobody takes over", "start a member, or power its host on: `witnessctl fence on HOST`"},
-	{CauseUnproven, Down, "there is no evidence that the old primary cannot commit, so no standby is promoted", "mend its device, or see that it is off and `witnessctl fence confirm-off HOST`"},
-	{CauseHeld, Down, "a rule holds the failover", "`witnessctl cluster explain CLUSTER` names the rule"},
-	{CauseNoQuorum, Down, "the witnesses have no majority: nothing is decided", "bring the lost witnesses back"},
+	{CauseElecting, Failover, "the old primary has lost its role, and a replica is being promoted", ""},
+	{CauseMoving, Failover, "the quorum device is moving its vote to another partition of a corosync cluster", ""},
+	{
+		CauseNeverHeld, Down, "the cluster is configured, but no member has tried to become primary yet",
+		"list the witnesses in Patroni's `etcd3.hosts` and start Patroni, or start witness-agent",
+	},
+	{
+		CauseNoSuccessor, Down, "the cluster has no primary, and no member is taking over",
+		"start a member, or power its host on with `witnessctl fence on HOST`",
+	},
+	{
+		CauseUnproven, Down,
+		"failover is blocked, because the old primary could not be fenced and may still accept writes",
+		"fix the fence device, or verify that the host is off and run `witnessctl fence confirm-off HOST`",
+	},
+	{CauseHeld, Down, "a safety rule blocks the failover", "run `witnessctl cluster explain CLUSTER` to see which rule"},
+	{CauseNoQuorum, Down, "the witnesses have no quorum, so no failover is possible", "restart the witnesses that are down"},
 }
 
 // Of makes the health of a cluster, or with "" that of the witnesses, from a cause of [HealthCauses]. do is a command of
@@ -164,9 +260,9 @@ func Headline(witnesses Health, clusters []Health) Health {
 	}
 	switch {
 	case worst.Word == Protected && len(clusters) > 0:
-		worst.Why += fmt.Sprintf("; all clusters (%d) are protected", len(clusters))
+		worst.Why += ". Every cluster is protected"
 	case more > 0 && worst.Word != Protected:
-		worst.Why += fmt.Sprintf(" (and %d more: `witnessctl cluster list`)", more)
+		worst.Why += fmt.Sprintf(". Other clusters with this status: %d (see `witnessctl cluster list`)", more)
 	}
 	return worst
 }

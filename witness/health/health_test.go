@@ -8,25 +8,25 @@ import (
 	"testing"
 )
 
-var updateHealth = flag.Bool("update-health", false, "rewrite the table in docs/health.md")
+var updateHealth = flag.Bool("update-health", false, "rewrite the table in docs/reference/health.md")
 
-// docs/health.md has every cause of every word, as the program has it.
+// docs/reference/health.md lists every cause of every health status, as the code defines it.
 func TestHealthPageHasEveryCause(t *testing.T) {
-	const page = "../../docs/health.md"
+	const page = "../../docs/reference/health.md"
 	raw, err := os.ReadFile(page)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var table strings.Builder
-	table.WriteString("| Word | Cause | What it means | What ends it |\n|---|---|---|---|\n")
+	table.WriteString("| Status | Cause | Meaning | What to do |\n|---|---|---|---|\n")
 	for _, c := range HealthCauses {
 		do := c.Do
 		if do == "" {
 			do = "-"
 		}
-		fmt.Fprintf(&table, "| %s | `%s` | %s | %s |\n", c.Word, c.ID, c.What, do)
+		fmt.Fprintf(&table, "| `%s` | `%s` | %s | %s |\n", c.Word, c.ID, c.What, do)
 	}
-	before, rest, ok := strings.Cut(string(raw), "| Word | Cause |")
+	before, rest, ok := strings.Cut(string(raw), "| Status | Cause |")
 	_, after, end := strings.Cut(rest, "|\n\n")
 	if !ok || !end {
 		t.Fatal("the page has no table")
@@ -36,7 +36,7 @@ func TestHealthPageHasEveryCause(t *testing.T) {
 		return
 	}
 	if !*updateHealth {
-		t.Fatal("docs/health.md differs from HealthCauses: go test ./witness/health -run TestHealthPage -update-health")
+		t.Fatal("docs/reference/health.md differs from HealthCauses: go test ./witness/health -run TestHealthPage -update-health")
 	}
 	if err := os.WriteFile(page, []byte(want), 0o644); err != nil {
 		t.Fatal(err)

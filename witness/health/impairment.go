@@ -8,29 +8,29 @@ import "github.com/quorate/quorate/witness/api"
 type Impairment struct {
 	Witness string `json:"witness"`
 	Cause   string `json:"cause"`            // stable id, one of those below
-	Why     string `json:"why"`              // completes a sentence that begins with the name of the witness
+	Why     string `json:"reason"`           // completes a sentence that begins with the name of the witness
 	Peer    string `json:"peer,omitempty"`   // ImpairedAddress, ImpairedMove: where it is now, host:port; "" if nobody knows
 	Detail  string `json:"detail,omitempty"` // the error, as the witness has it that met it
 }
 
 // Causes of an impairment.
 const (
-	ImpairedDiskFull    = "disk-full"   // a write failed for want of room, or the next one soon will
-	ImpairedDisk        = "disk"        // a write failed, or the file system takes none
-	ImpairedMove        = "move"        // it was started at another address, and is refused there
-	ImpairedAddress     = "address"     // it is not where the others look for it
-	ImpairedUnreachable = "unreachable" // it reaches the others, and they do not reach it
-	ImpairedCertificate = "certificate" // its certificate has ended, or is another authority's
-	ImpairedRefused     = "refused"     // another witness refuses to talk to it
-	ImpairedWiped       = "wiped"       // it has come back with an empty or another data directory
-	ImpairedStopped     = "stopped"     // its machine answers, and no witness runs there
-	ImpairedRolledBack  = "rolled-back" // it was put back to an earlier state, and asks before it votes
-	ImpairedBehind      = "behind"      // it answers, and has not stored what was decided
+	ImpairedDiskFull    = "disk-full"        // a write failed for want of room, or the next one soon will
+	ImpairedDisk        = "disk-error"       // a write failed, or the file system takes none
+	ImpairedMove        = "address-rejected" // it was started at another address, and is refused there
+	ImpairedAddress     = "address-mismatch" // it is not where the others look for it
+	ImpairedUnreachable = "unreachable"      // it reaches the others, and they do not reach it
+	ImpairedCertificate = "certificate"      // its certificate has ended, or is another authority's
+	ImpairedRefused     = "refused"          // another witness refuses to talk to it
+	ImpairedWiped       = "wiped"            // it has come back with an empty or another data directory
+	ImpairedStopped     = "stopped"          // its machine answers, and no witness runs there
+	ImpairedRolledBack  = "rolled-back"      // it was put back to an earlier state, and asks before it votes
+	ImpairedBehind      = "behind"           // it answers, and has not stored what was decided
 
-	ImpairedMachine  = "other-machine" // it was moved or copied, and needs an operator's confirmation
-	ImpairedDiverged = "diverged"      // its state differs from that of a majority
-	ImpairedDisputed = "disputed"      // its state differs from another one, and no majority decides
-	ImpairedSkipping = "skipping"      // it waits for the others in order to skip a log entry
+	ImpairedMachine  = "moved-or-copied" // it was moved or copied, and needs an operator's confirmation
+	ImpairedDiverged = "diverged"        // its state differs from that of a majority
+	ImpairedDisputed = "disputed"        // its state differs from another one, and no majority decides
+	ImpairedSkipping = "skipping-entry"  // it waits for the others in order to skip a log entry
 )
 
 // Text is the impairment in one sentence.
@@ -48,63 +48,100 @@ func (i *Impairment) IsDeliberate() bool {
 // Do is the way back, step by step.
 func (i *Impairment) Do() []api.Remedy {
 	name := i.Witness
-	doctor := api.Remedy{Text: "this says more:", On: name, Run: "witnessctl doctor"}
+	doctor := api.Remedy{Text: "for more details, run:", On: name, Run: "witnessctl doctor"}
 	switch i.Cause {
 	case ImpairedDiskFull:
 		return []api.Remedy{
-			{Text: "remove what nobody needs there; this shows what is largest:", On: name, Run: "du -xh / | sort -h | tail -20"},
-			{Text: "if the witness has stopped for that:", On: name, Run: "systemctl restart witnessd"},
+			{Text: "free up disk space. To find the largest directories, run:", On: name, Run: "du -xh / | sort -h | tail -20"},
+			{Text: "if the full disk has stopped the witness, restart it:", On: name, Run: "systemctl restart witnessd"},
 		}
 	case ImpairedDisk:
-		return []api.Remedy{{Text: "the kernel says more; replace the disk:", On: name, Run: "dmesg --level=err,warn"}}
+		return []api.Remedy{{
+			Text: "replace the disk. To see the kernel's error messages, run:", On: name,
+			Run: "dmesg --level=err,warn",
+		}}
 	case ImpairedMove:
-		return []api.Remedy{{Text: "give " + name + " its old address back, or a free one at which the others reach its peer port; they follow by themselves, as this shows:", Run: "witnessctl member list"}}
+		return []api.Remedy{{
+			Text: "give " + name + " its old address again, or an unused address that the other witnesses can reach. " +
+				"The witnesses start using the address automatically. To verify, run:",
+			Run: "witnessctl witness list",
+		}}
 	case ImpairedAddress:
 		to := i.Peer
 		if to == "" {
 			to = "HOST:PORT"
 		}
-		return []api.Remedy{{Text: "tell the others where it is now:", Run: "witnessctl member update " + name + " " + to}}
+		return []api.Remedy{{
+			Text: "record the new address of the witness:",
+			Run:  "witnessctl witness set-address " + name + " " + to,
+		}}
 	case ImpairedUnreachable:
-		return []api.Remedy{{Text: "let the other witnesses through to its peer port: a firewall, or the network, keeps them out. This says whether it listens:", On: name, Run: "ss -lntp"}, doctor}
+		return []api.Remedy{
+			{Text: "a firewall or the network keeps the other witnesses from reaching this witness. " +
+				"Allow them to reach its peer port. To check that the witness is listening, run:", On: name, Run: "ss -lntp"},
+			doctor,
+		}
 	case ImpairedCertificate:
 		return []api.Remedy{
-			{Text: "this says which certificate, and whether its clock is right:", On: name, Run: "witnessd doctor"},
-			{Text: "put a renewed one in its place, or give the machine a new certificate with an invitation:", Run: "witnessctl member invite"},
+			{Text: "find out which certificate is affected, and whether the clock is correct:", On: name, Run: "witnessd doctor"},
+			{
+				Text: "replace the certificate with a renewed one, or create an invitation to get a new certificate:",
+				Run:  "witnessctl witness invite",
+			},
 		}
 	case ImpairedRolledBack:
 		return []api.Remedy{
-			{Text: "start the witnesses that it waits for; it takes part again by itself as soon as they have answered"},
-			{Text: "if only its generation ID has changed, and you know that nobody has restored its machine: start it with `hardware: {ignore_generation: true}` in its witnessd.yaml"},
-			{Text: "only if those that it waits for are lost for good, stop the rest and let one go on alone; better one that was not put back than this one:", On: name, Run: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME"},
+			{Text: "start the other witnesses. This witness rejoins automatically as soon as they respond"},
+			{Text: "a changed VM generation ID can be a false alarm. If that is the only sign of a rollback, " +
+				"make sure that the VM was not restored from a snapshot. " +
+				"Only then set `hardware: {ignore_vm_generation_id: true}` in witnessd.yaml, and start the witness"},
+			{Text: "use this last resort only if the missing witnesses are permanently lost. Stop all surviving witnesses. " +
+				"Then recover on one survivor, preferably one that was not rolled back:", On: name, Run: "witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost NAME,NAME"},
 		}
 	case ImpairedWiped:
 		return []api.Remedy{
-			{Text: "if its disk is only not mounted, mount it and start the witness again. Otherwise take it out:", Run: "witnessctl member remove " + name + " --reason 'it has lost its log'"},
-			{Text: "then stop witnessd there, move its configuration and data folders aside (an appliance: factory-reset), and let it join under a new name (copy your own settings, such as DNS keys, afterwards); this prints how:", Run: "witnessctl member invite"},
+			{
+				Text: "if its data disk is just not mounted, mount it and restart the witness. Otherwise remove the witness:",
+				Run:  "witnessctl witness remove " + name + " --reason 'it has lost its Raft log'",
+			},
+			{
+				Text: "then stop witnessd on that machine, and move its configuration and data directories aside. " +
+					"If the machine is an appliance, factory-reset it instead. Join the machine under a new name. " +
+					"Afterwards, copy back your own settings, such as DNS keys. To get the join instructions, run:",
+				Run: "witnessctl witness invite",
+			},
 		}
 	case ImpairedMachine:
 		return []api.Remedy{
 			{Text: "if this machine is an unwanted copy of " + name + ", shut it down"},
-			{Text: "if it is to keep the vote, shut down every other copy and confirm the move:", On: name, Run: "witnessd confirm-move"},
+			{
+				Text: "if this machine is the intended witness, shut down every other copy and confirm the move:",
+				On:   name, Run: "witnessd confirm-move",
+			},
 		}
 	case ImpairedDiverged:
 		return []api.Remedy{
 			{
-				Text: "keep a copy of its data directory for a bug report, test its memory and disk, and remove it:",
-				Run:  "witnessctl member remove " + name + " --reason 'its state has diverged'",
+				Text: "keep a copy of its data directory for a bug report, test its memory and disk, and remove the witness:",
+				Run:  "witnessctl witness remove " + name + " --reason 'its state has diverged'",
 			},
-			{Text: "let it join under a new name with an empty data directory (docs/witness-repair.md):", Run: "witnessctl member invite"},
+			{
+				Text: "join it again under a new name with an empty data directory (docs/guides/replace-witness.md):",
+				Run:  "witnessctl witness invite",
+			},
 		}
 	case ImpairedDisputed:
 		return []api.Remedy{
-			{Text: "start the witnesses that are down; the witness that a majority confirms resumes automatically"},
-			{Text: "if they are lost for good, choose one state and recover from it (docs/witness-repair.md)"},
+			{Text: "start the witnesses that are down. " +
+				"The witnesses then compare their data. Each witness whose data matches the majority resumes automatically"},
+			{Text: "if those witnesses are permanently lost, choose the witness whose data you trust, " +
+				"and recover from it (docs/guides/replace-witness.md)"},
 		}
 	case ImpairedSkipping:
-		return []api.Remedy{{Text: "run the same skip-entry command on those witnesses and start them (docs/witness-repair.md)"}}
+		return []api.Remedy{{Text: "skip the same Raft log entry on the other witnesses with `witnessd skip-entry`. " +
+			"Then start those witnesses (docs/guides/replace-witness.md)"}}
 	case ImpairedRefused:
-		return []api.Remedy{{Text: "do what that says:", On: name, Run: "witnessctl doctor"}}
+		return []api.Remedy{{Text: "follow the advice of this command:", On: name, Run: "witnessctl doctor"}}
 	}
 	return Awaken(name)
 }

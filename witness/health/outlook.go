@@ -22,9 +22,9 @@ func (o Outcome) IsAutomatic() bool {
 // Outlook holds the outcome of each failure scenario. It is cheap enough to compute for every
 // cluster. Package forecast adds the expected time and data loss.
 type Outlook struct {
-	Host       Outcome `json:"host" enum:"automatic,untested,assumed,unknown,manual" doc:"if the primary's host fails. untested and assumed are automatic too, but rest on an untested fence device or on an assumption"`
-	HostAndBMC Outcome `json:"host_and_bmc" enum:"automatic,untested,assumed,unknown,manual" doc:"if its BMC fails with it"`
-	Site       Outcome `json:"site" enum:"automatic,untested,assumed,unknown,manual" doc:"if its site fails"`
+	Host       Outcome `json:"host" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's host fails. untested and assumed are automatic too, but rely on an untested fence device or on an assumption"`
+	HostAndBMC Outcome `json:"host_and_bmc" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's host and its BMC fail together"`
+	Site       Outcome `json:"site" enum:"automatic,untested,assumed,unknown,manual" doc:"the outcome if the primary's site fails"`
 }
 
 // Outcomes returns the outcomes in the order host, host and BMC, site.

@@ -23,20 +23,27 @@ func remedy(do string) []api.Remedy {
 func Awaken(silent ...string) []api.Remedy {
 	var out []api.Remedy
 	for _, name := range silent {
-		out = append(out, api.Remedy{Text: "if the machine of " + name + " runs:", On: name, Run: "systemctl restart witnessd"},
-			api.Remedy{Text: "if it stops again, this says why:", On: name, Run: "witnessctl doctor"})
+		out = append(out,
+			api.Remedy{Text: "if the machine of " + name + " is running, restart the witness:", On: name, Run: "systemctl restart witnessd"},
+			api.Remedy{Text: "if the witness stops again, find the cause:", On: name, Run: "witnessctl doctor"})
 	}
 	return out
 }
 
 // Promotion gives a witness its vote.
 func Promotion(name string) api.Remedy {
-	return api.Remedy{Text: "when " + name + " has the log:", Run: "witnessctl member promote " + name}
+	return api.Remedy{
+		Text: "when " + name + " has caught up with the Raft log, make it a voter:",
+		Run:  "witnessctl witness promote " + name,
+	}
 }
 
 // SecondPerson is for a request that waits for a second person.
 func SecondPerson(request uint64) []api.Remedy {
-	return []api.Remedy{{Text: "somebody else agrees, or denies it:", Run: fmt.Sprintf("witnessctl fence approve %d --reason 'I have seen it too'", request)}}
+	return []api.Remedy{{
+		Text: "a second user must approve or deny the request:",
+		Run:  fmt.Sprintf("witnessctl fence approve %d --reason 'verified independently'", request),
+	}}
 }
 
 // Told words the steps on one line, for alerts and for programs.
@@ -62,27 +69,45 @@ func on(host string) string {
 }
 
 const (
-	applianceLog     = "its screen says more, and so does the server of its setting `syslog`"
-	applianceRestart = "switch NAME off by its power button, and on again"
+	applianceLog     = "check its console or its `syslog` server for details"
+	applianceRestart = "power-cycle NAME with its power button"
 )
 
 // shellless has, for steps that need a shell, what the owner of an appliance does instead. The first
 // row counts whose words are in the text or the command. TEXT is the text of the step, NAME the witness.
 var shellless = []struct{ words, text, run string }{
-	{"witnessd recover", "TEXT put a file recover.yaml on its partition QUORATE (docs/backup.md), and start it", ""},
-	{"witnessd confirm-move", "TEXT put a file confirm-move.yaml with the line `witness: NAME` on its partition QUORATE, and start it", ""},
-	{"witnessd.yaml", "TEXT put that file into a folder quorate on the partition QUORATE of NAME (docs/appliance.md), and start it", ""},
-	{"install ", "bring the newest version to NAME; new functions wait for the last witness:", "witnessctl upgrade --image FILE NAME"},
+	{
+		"witnessd recover",
+		"TEXT put a recover.yaml file on its QUORATE partition (docs/guides/backup.md), and start the appliance", "",
+	},
+	{
+		"witnessd confirm-move",
+		"TEXT put a confirm-move.yaml file with the line `witness: NAME` on its QUORATE partition, and start the appliance",
+		"",
+	},
+	{
+		"witnessd.yaml",
+		"TEXT put that file in the directory quorate on the QUORATE partition of NAME (docs/guides/appliance.md), and start the appliance",
+		"",
+	},
+	{
+		"install ", "upgrade NAME to the latest version. New features stay disabled until every witness is upgraded:",
+		"witnessctl appliance upgrade --image FILE NAME",
+	},
 	{"systemctl restart", "TEXT " + applianceRestart, ""},
-	{"systemctl disable", "TEXT switch NAME off by its power button", ""},
-	{"timedatectl", "give NAME a time server that it reaches:", "witnessctl appliance set NAME ntp=SERVER"},
-	{"du -x", "let the witnesses keep fewer backups (backup.keep); if that makes no room on NAME, replace it by a new one:", "witnessctl member invite"},
-	{"dmesg", "replace the disk of NAME; " + applianceLog, ""},
-	{"its peer port", "let the other witnesses through to the peer port of NAME: a firewall on the way, or the network, keeps them out", ""},
-	{"ss -tn", "keep them out by a firewall in front of NAME", ""},
-	{"ss -l", "NAME is an appliance, which runs no other service: look at the other witnesses", ""},
-	{"nft ", "NAME is an appliance, which opens the ports of its witness and no others: look at the other witnesses", ""},
-	{"", "nobody can log in to NAME: " + applianceLog, ""},
+	{"systemctl disable", "TEXT power NAME off with its power button", ""},
+	{"timedatectl", "configure an NTP server that NAME can reach:", "witnessctl appliance set NAME ntp=SERVER"},
+	{
+		"du -x",
+		"keep fewer backups (backup.keep). If that does not free enough space on NAME, replace it with a new witness:",
+		"witnessctl witness invite",
+	},
+	{"dmesg", "replace the disk of NAME, and " + applianceLog, ""},
+	{"its peer port", "allow the other witnesses to reach the peer port of NAME. A firewall or the network is blocking them", ""},
+	{"ss -tn", "block those clients with a firewall in front of NAME", ""},
+	{"ss -l", "check the other witnesses. NAME is an appliance and runs no other service", ""},
+	{"nft ", "check the other witnesses. NAME is an appliance and opens only the ports of the witness", ""},
+	{"", "NAME is an appliance and has no shell, so " + applianceLog, ""},
 }
 
 // ForAppliances returns steps in which nobody is sent to a shell on one of these witnesses: they have none.

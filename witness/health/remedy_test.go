@@ -10,8 +10,8 @@ import (
 
 func TestNoShellOnAnAppliance(t *testing.T) {
 	for cause, want := range map[string]string{
-		ImpairedDiskFull: "fewer backups", ImpairedDisk: "replace the disk of w2", ImpairedUnreachable: "a firewall on the way",
-		ImpairedCertificate: "its screen", ImpairedRolledBack: "recover.yaml", ImpairedStopped: "power button", ImpairedRefused: "its screen",
+		ImpairedDiskFull: "fewer backups", ImpairedDisk: "replace the disk of w2", ImpairedUnreachable: "to reach the peer port of w2",
+		ImpairedCertificate: "its console", ImpairedRolledBack: "recover.yaml", ImpairedStopped: "power button", ImpairedRefused: "its console",
 	} {
 		steps := (&Impairment{Witness: "w2", Cause: cause}).Do()
 		got := ForAppliances(steps, []string{"w2"})

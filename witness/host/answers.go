@@ -14,7 +14,7 @@ type AnswerPolicy struct {
 	TTL         uint32         `json:"ttl,omitempty" yaml:"ttl,omitempty"`                   // seconds; default that of the zone
 	DegradedTTL uint32         `json:"degraded_ttl,omitempty" yaml:"degraded_ttl,omitempty"` // while something is wrong, or a change is prepared
 	WhenEmpty   string         `json:"when_empty,omitempty" yaml:"when_empty,omitempty"`     // no target is left: nodata, servfail, last-good, all, fixed
-	WhenStale   string         `json:"when_stale,omitempty" yaml:"when_stale,omitempty"`     // no quorum for MaxStale: servfail, silent, nodata, last-good, fixed
+	WhenStale   string         `json:"when_stale,omitempty" yaml:"when_stale,omitempty"`     // no quorum for MaxStale: servfail, drop, nodata, last-good, fixed
 	MaxStale    entry.Duration `json:"max_stale,omitempty" yaml:"max_stale,omitempty"`
 	Fixed       []string       `json:"fixed,omitempty" yaml:"fixed,omitempty"` // addresses
 }
@@ -36,9 +36,9 @@ func (p *AnswerPolicy) TTLs(ofZone uint32) (usual, low uint32) {
 // Answers checks a policy; more are further values of when_empty.
 func (v *Validator) Answers(at string, p *AnswerPolicy, more ...string) {
 	v.OneOf(at+".when_empty", p.WhenEmpty, append([]string{"", "nodata", "servfail", "fixed"}, more...)...)
-	v.OneOf(at+".when_stale", p.WhenStale, "", "silent", "servfail", "nodata", "last-good", "fixed")
+	v.OneOf(at+".when_stale", p.WhenStale, "", "drop", "servfail", "nodata", "last-good", "fixed")
 	if (p.WhenEmpty == "fixed" || p.WhenStale == "fixed") && len(p.Fixed) == 0 {
-		v.Add(at+".fixed", "the policy is fixed, and there are no addresses in fixed")
+		v.Add(at+".fixed", "`when_empty` or `when_stale` is set to fixed, so `fixed` must list at least one address")
 	}
 	for i, a := range p.Fixed {
 		if _, err := netip.ParseAddr(a); err != nil {
@@ -46,18 +46,18 @@ func (v *Validator) Answers(at string, p *AnswerPolicy, more ...string) {
 		}
 	}
 	if p.MaxStale < 0 {
-		v.Add(at+".max_stale", "max_stale is negative")
+		v.Add(at+".max_stale", "max_stale must not be negative")
 	}
 }
 
 // Loss is something that a configuration would take from what runs now. Whoever applies it
 // confirms that by Name, or nothing of it is applied; see Configure.Confirmed.
 type Loss struct {
-	Kind string `json:"kind" enum:"cluster,zone,pool,external_record" doc:"what Name is the name of"`
-	Name string `json:"name" doc:"the word that confirms it"`
-	What string `json:"what" enum:"vote,protection,names" doc:"what is lost"`
-	Now  string `json:"now" doc:"what runs there now"`
-	Text string `json:"text" doc:"what will happen to it"`
+	Kind string `json:"kind" enum:"cluster,zone,pool,external_record" doc:"the kind of object that is affected"`
+	Name string `json:"name" doc:"the name of the object; pass this name to confirm the change"`
+	What string `json:"what" enum:"vote,protection,names" doc:"what the change takes away: the ability to be primary or to vote, fencing, or DNS names"`
+	Now  string `json:"current_state" doc:"the current state of the object"`
+	Text string `json:"text" doc:"the effect of the change"`
 }
 
 // The kinds of what is lost.

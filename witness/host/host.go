@@ -24,8 +24,8 @@ type Site struct {
 type Device struct {
 	Name     string            `json:"name" yaml:"name"`
 	Driver   string            `json:"driver" yaml:"driver"`
-	Feed     string            `json:"feed,omitempty" yaml:"feed,omitempty"` // that the device itself is powered by; for warnings
-	Site     string            `json:"site,omitempty" yaml:"site,omitempty"` // through which it is reached; see SiteFor
+	Feed     string            `json:"power_feed,omitempty" yaml:"power_feed,omitempty"` // that the device itself is powered by; for warnings
+	Site     string            `json:"site,omitempty" yaml:"site,omitempty"`             // through which it is reached; see SiteFor
 	Settings map[string]string `json:"settings,omitempty" yaml:"settings,omitempty"`
 }
 
@@ -48,11 +48,11 @@ type Host struct {
 
 	// Via lists the NAT gateways and proxies through which the host calls the witnesses, as addresses
 	// or networks. They are never probed or published in DNS, and several hosts may share them.
-	Via []string `json:"via,omitempty" yaml:"via,omitempty"`
+	Via []string `json:"nat_addresses,omitempty" yaml:"nat_addresses,omitempty"`
 
 	// For the map. One of each list is enough for the host.
-	Feeds   []string `json:"feeds,omitempty" yaml:"feeds,omitempty"`     // of power
-	Uplinks []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"` // switches, lines or providers through which it is reached
+	Feeds   []string `json:"power_feeds,omitempty" yaml:"power_feeds,omitempty"` // of power
+	Uplinks []string `json:"uplinks,omitempty" yaml:"uplinks,omitempty"`         // switches, lines or providers through which it is reached
 }
 
 // FenceStep puts a device into a fencing level. Levels are tried in ascending
@@ -108,16 +108,16 @@ type Grade string
 // policy.
 const (
 	GradeUnknown   Grade = "unknown"
-	GradeClean     Grade = "clean"               // the holder gave the key up itself
-	GradeObserved  Grade = "observed-off"        // its power state was read back as off
-	GradeFeeds     Grade = "feeds-off"           // all its power feeds were read back as off
-	GradeSelf      Grade = "self-fenced"         // its watchdog was known to be armed and has had time to reset it
-	GradeSync      Grade = "sync-replication"    // it cannot acknowledge a commit without the standby that succeeds it
-	GradeAssumed   Grade = "assumed"             // it is assumed, not known, to have stopped when its lease expired
-	GradePerson    Grade = "confirmed-by-person" // a named person said so
-	GradeUnguarded Grade = "unguarded"           // fencing: none, as in etcd
-	GradeRestored  Grade = "restored"            // the witnesses were restored: who held it is not known
-	GradeWithdrawn Grade = "withdrawn"           // a corosync vote: every loser has answered its NACK or is surely gone
+	GradeClean     Grade = "clean"                 // the holder gave the key up itself
+	GradeObserved  Grade = "observed-off"          // its power state was read back as off
+	GradeFeeds     Grade = "feeds-off"             // all its power feeds were read back as off
+	GradeSelf      Grade = "self-fenced"           // its watchdog was known to be armed and has had time to reset it
+	GradeSync      Grade = "sync-replication"      // it cannot acknowledge a commit without the standby that succeeds it
+	GradeAssumed   Grade = "assumed"               // it is assumed, not known, to have stopped when its lease expired
+	GradePerson    Grade = "confirmed-by-operator" // a named person said so
+	GradeUnguarded Grade = "unfenced"              // fencing: none, as in etcd
+	GradeRestored  Grade = "restored"              // the witnesses were restored: who held it is not known
+	GradeWithdrawn Grade = "withdrawn"             // a corosync vote: every loser has answered its NACK or is surely gone
 )
 
 // Proves says whether a fence result of this grade is a proof.

@@ -36,7 +36,7 @@ func TestOneOutletTwoHosts(t *testing.T) {
 			},
 		}
 		faults := cfg.Validate(nil)
-		if shared := len(faults) == 1 && strings.Contains(faults[0].Msg, `and so is host "h1"`); shared != c.shared || !shared && len(faults) > 0 {
+		if shared := len(faults) == 1 && strings.Contains(faults[0].Msg, `and "h1" are both fenced through`); shared != c.shared || !shared && len(faults) > 0 {
 			t.Errorf("%s: %v", c.name, faults)
 		}
 	}

@@ -29,7 +29,7 @@ const SignalFence = "fence"
 
 // PathPassive is the detail of a path that is never ready, and no fault: a
 // person, or a watchdog in the machine, has to do it.
-const PathPassive = "switches nothing by itself"
+const PathPassive = "cannot switch the power (manual or watchdog device)"
 
 const keepTook = 9 // proven power-offs that make the baseline of a host
 
@@ -101,7 +101,7 @@ func (tx Tx) pathEvents(from string, item Observation, before []string, edge boo
 			"witness", from, "host", item.Host, "device", item.Device, "error", item.Detail,
 			"others", stillCan(after))
 	case edge:
-		ev.Kind = "fence-path-back"
+		ev.Kind = "fence-path-restored"
 		ev.Message = message.New("fencing.path-restored",
 			"witness", from, "host", item.Host, "device", item.Device, "others", stillCan(after))
 	default:

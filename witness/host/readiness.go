@@ -81,13 +81,13 @@ func (s *Inventory) SiteOf(host string) string {
 
 // SwitchesOutlet reports whether the device cuts the power from outside the host, as a PDU does.
 // Such a device keeps working when the host and its BMC fail. A fence agent counts only if it is
-// configured with `proves: feeds-off`.
+// configured with `evidence: feeds-off`.
 func (d *Device) SwitchesOutlet() bool {
 	switch d.Driver {
 	case "pdu", "relay", "gpio", "redfish-outlet":
 		return true
 	}
-	return d.Settings["proves"] == string(GradeFeeds)
+	return d.Settings["evidence"] == string(GradeFeeds)
 }
 
 // Fencers returns the witnesses that could power a host off now, as they have
@@ -130,9 +130,9 @@ func (s *Inventory) PathWitnesses(host string) []string {
 func (s *Inventory) RuleDevice(host string) (bool, health.Finding) {
 	spec := s.hostSpec[host]
 	ok := spec != nil && len(spec.Fence) > 0
-	text := host + " has fence devices"
+	text := host + " has a fence device"
 	if !ok {
-		text = host + " has no fence device: nobody can prove it off but a person"
+		text = host + " cannot be fenced, because it has no fence device"
 	}
 	return ok, health.Finding{Rule: "fence.device", Verdict: health.YesOrNo(ok), Text: text}
 }
@@ -148,21 +148,21 @@ func (v View) BrokenPaths(host string) string {
 	s := v.State
 	var out []string
 	for _, t := range s.Misled(host) {
-		out = append(out, fmt.Sprintf("%s is not its device (%s)", t.Device, t.Wrong))
+		out = append(out, fmt.Sprintf("fence device %s seems to control another machine (%s)", t.Device, t.Wrong))
 	}
 	for _, p := range s.Host(host).Paths {
 		if !p.Ready {
-			out = append(out, fmt.Sprintf("%s from %s (%s)", p.Device, p.Witness, p.Detail))
+			out = append(out, fmt.Sprintf("witness %[2]s cannot use fence device %[1]s (%[3]s)", p.Device, p.Witness, p.Detail))
 		}
 	}
 	could := s.Fencers(host)
 	for _, w := range could {
 		if i := v.impairment(w); i != nil {
-			return w + " could, and " + i.Why
+			return fmt.Sprintf("witness %s can reach the fence device, but %s", w, i.Why)
 		}
 	}
 	if len(could) > 0 {
-		return strings.Join(could, " and ") + " could, and does not answer"
+		return fmt.Sprintf("every witness that can use the fence device is down (%s)", strings.Join(could, ", "))
 	}
 	return textutil.Some(out, 3)
 }

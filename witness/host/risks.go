@@ -31,7 +31,8 @@ func Risks(declared []Device, hosts []Host, powers map[string][]string) map[stri
 		found := h.risks(devices, powers)
 		for _, f := range h.Fence {
 			if other, d := shared[f.Device].but(h.Name), devices[f.Device]; other != "" && d != nil && !d.Passive() {
-				found = append(found, Risk{"device", f.Device, other, fmt.Sprintf("%s is a fence device of %s too: what it says about one machine would be taken for a proof about the other; give each host a device of its own", f.Device, other)})
+				found = append(found,
+					Risk{"device", f.Device, other, fmt.Sprintf("%s is also a fence device of %s. Fencing one host could be mistaken for fencing the other. Give each host its own device", f.Device, other)})
 			}
 		}
 		if len(found) > 0 {
@@ -80,7 +81,8 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (ou
 			return nil
 		}
 		for _, w := range powers[d.Name] {
-			out = append(out, Risk{"device", d.Name, w, fmt.Sprintf("device %s, which powers %s off, powers witness %s too: a fence would take a vote away; feed the witness from elsewhere", d.Name, h.Name, w)})
+			out = append(out,
+				Risk{"device", d.Name, w, fmt.Sprintf("fencing %[2]s with device %[1]s would also power off witness %[3]s. Connect the witness to another power source", d.Name, h.Name, w)})
 		}
 		if d.Passive() { // A watchdog or an operator is not a fencing level.
 			continue
@@ -99,21 +101,23 @@ func (h *Host) risks(devices map[string]*Device, powers map[string][]string) (ou
 	}
 	fed := h.fedDevices(devices)
 	if len(fed) > 1 && len(feeds) == 1 {
-		out = append(out, Risk{"feed", feeds[0], "", fmt.Sprintf("%s hang on one feed, %s: when it fails, none of them can prove %s off; put one of them on another feed", strings.Join(fed, " and "), feeds[0], h.Name)})
+		out = append(out,
+			Risk{"feed", feeds[0], "", fmt.Sprintf("%[3]s cannot be fenced if power feed %[2]s fails. Its fence devices %[1]s depend on that feed. Move one of them to another feed", strings.Join(fed, " and "), feeds[0], h.Name)})
 	}
 	if all && len(sites) == 1 {
 		out = append(out, Risk{"site", sites[0], "", fmt.Sprintf(
-			"%s cannot be fenced if site %s is lost, and another device at that site does not help; "+
-				"automatic failover then needs synchronous replication or a watchdog", h.Name, sites[0])})
+			"%s cannot be fenced if site %s fails, because all its fence devices are at that site. "+
+				"Automatic failover then needs synchronous replication or a watchdog", h.Name, sites[0])})
 	}
 	switch {
 	case len(switching) == 1:
 		out = append(out, Risk{"device", switching[0], "", fmt.Sprintf(
-			"%s is the only fence device of %s; if both fail, automatic failover needs synchronous replication or a watchdog "+
-				"(a PDU as a second level covers a failed BMC, but not a lost site)", switching[0], h.Name)})
+			"%s is the only fence device of %s. If the host and the device fail together, "+
+				"automatic failover needs synchronous replication or a watchdog. "+
+				"Adding a PDU as a second fencing level covers a failed BMC, but not a site failure", switching[0], h.Name)})
 	case len(switching) == 0 && len(h.Fence) > 0:
 		out = append(out, Risk{"device", h.Fence[0].Device, "", fmt.Sprintf(
-			"no witness can power %s off, because a watchdog or a manual device is not a fencing level; add a BMC or a PDU", h.Name)})
+			"no witness can power %s off, because a watchdog or a manual device cannot switch the power. Add a BMC or a PDU", h.Name)})
 	}
 	return out
 }
@@ -139,10 +143,12 @@ func OpenDoors(devices []Device) []Fault {
 	for i, d := range devices {
 		p := fmt.Sprintf("devices[%d].settings", i)
 		if d.Settings["community"] != "" {
-			out = append(out, Fault{Path: p + ".community", Msg: fmt.Sprintf("device %s is reached with an SNMP community, which travels in clear text: whoever is on the path can switch it, and fake what it says; use version 3", d.Name)})
+			out = append(out,
+				Fault{Path: p + ".community", Msg: fmt.Sprintf("device %s uses an SNMP community, which is sent unencrypted. An attacker on the network can switch the device and forge its responses. Use SNMPv3", d.Name)})
 		}
 		if insecure, err := strconv.ParseBool(d.Settings["insecure"]); err == nil && insecure {
-			out = append(out, Fault{Path: p + ".insecure", Msg: fmt.Sprintf("device %s is trusted whatever certificate it shows: whoever is on the path can read its password, and fake what it says; pin its certificate", d.Name)})
+			out = append(out,
+				Fault{Path: p + ".insecure", Msg: fmt.Sprintf("the TLS certificate of device %s is not verified. An attacker on the network can read the device's password and forge its responses. Pin the device's certificate", d.Name)})
 		}
 	}
 	return out

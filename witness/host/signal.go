@@ -168,7 +168,8 @@ func RuleReach(v View, host string, since entry.Time) (ok, all bool, f health.Fi
 	return ok, ok && all, health.Finding{
 		Rule: "signal.reach", Verdict: health.YesOrNo(ok),
 		Inputs: fmt.Sprintf("unreachable_from=%d of=%d witnesses=%s", len(down), voters, strings.Join(down, ",")),
-		Text:   fmt.Sprintf("%d of %d witnesses cannot connect to %s; a majority is needed", len(down), voters, host),
+		Text: fmt.Sprintf("%d of %d witnesses cannot reach %s (a majority is required to consider it down)",
+			len(down), voters, host),
 	}
 }
 
@@ -191,8 +192,9 @@ func RuleSession(v View, host string) (bool, health.Finding) {
 	ok := down > 0 && up == 0
 	return ok, health.Finding{
 		Rule: "signal.session", Verdict: health.YesOrNo(ok),
-		Inputs: fmt.Sprintf("lost_by=%d kept_by=%d", down, up),
-		Text:   fmt.Sprintf("%s lost its connections to %s and keeps them to %d", host, textutil.Count(down, "witness"), up),
+		Inputs: fmt.Sprintf("disconnected_from=%d connected_to=%d", down, up),
+		Text: fmt.Sprintf("%s has lost its connections to %s and is still connected to %d", host,
+			textutil.Count(down, "witness"), up),
 	}
 }
 
@@ -210,8 +212,8 @@ func (s *Inventory) JustBack(now entry.Time, host string) bool {
 // A silence that has another cause proves nothing. These two kinds of signal are what a witness says against itself. They
 // stand in the state only while they are down, and all that they do is to hold back a power-off that nobody asked for.
 const (
-	SignalTurnedAway = "turned-away" // the witness had no place, budget or time for this very host
-	SignalDeaf       = "deaf"        // it is short of descriptors or memory, and does not know who knocked
+	SignalTurnedAway = "rejected"   // the witness had no place, budget or time for this very host
+	SignalDeaf       = "overloaded" // it is short of descriptors or memory, and does not know who knocked
 )
 
 // HeardRule is the id of [RuleHeard].
@@ -230,15 +232,16 @@ func RuleHeard(v View, host string) (bool, health.Finding) {
 		switch {
 		case v.Now.Sub(sig.At) > signalFresh:
 		case sig.Kind == SignalTurnedAway:
-			refused = append(refused, fmt.Sprintf("%s turned it away (%s)", sig.Witness, sig.Detail))
+			refused = append(refused, fmt.Sprintf("%s rejected its requests (%s)", sig.Witness, sig.Detail))
 		case sig.Kind == SignalDeaf:
-			deaf = append(deaf, fmt.Sprintf("%s could not listen (%s)", sig.Witness, sig.Detail))
+			deaf = append(deaf, fmt.Sprintf("%s was overloaded (%s)", sig.Witness, sig.Detail))
 			listening = slices.DeleteFunc(listening, func(w string) bool { return w == sig.Witness })
 		}
 	}
-	f := health.Finding{Rule: HeardRule, Inputs: fmt.Sprintf("turned_away_by=%d listening=%d of=%d", len(refused), len(listening), len(v.Voters))}
+	f := health.Finding{Rule: HeardRule, Inputs: fmt.Sprintf("rejected_by=%d listening=%d of=%d", len(refused), len(listening), len(v.Voters))}
 	ok := len(refused) == 0 && (len(deaf) == 0 || len(listening) > len(v.Voters)/2)
 	f.Verdict = health.YesOrNo(ok)
-	f.Text = textutil.Either(ok, host+" would have been heard", fmt.Sprintf("the silence of %s proves nothing: %s", host, strings.Join(append(refused, deaf...), ", ")))
+	f.Text = textutil.Either(ok, "there is no sign that "+host+" only appears to be down because a witness is overloaded",
+		fmt.Sprintf("%s may still be healthy and only appear to be down, because %s", host, strings.Join(append(refused, deaf...), ", ")))
 	return ok, f
 }

@@ -75,7 +75,9 @@ func (s *Inventory) SameHost(name, a, b string) bool {
 // via checks the via list of a host.
 func (v *Validator) via(path string, h *Host) {
 	if len(h.Via) > maxVia {
-		v.Add(path, "host %q has %d entries in via, and the limit is %d; use networks", h.Name, len(h.Via), maxVia)
+		v.Add(path,
+			"host %q has %d entries in `nat_addresses`, but the limit is %d. Use networks instead of single addresses",
+			h.Name, len(h.Via), maxVia)
 		return
 	}
 	for i, entry := range h.Via {

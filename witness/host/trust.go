@@ -98,7 +98,7 @@ func (tx Tx) ObservePower(from string, item Observation) {
 	slices.SortFunc(h.Trust, func(x, y DeviceTrust) int { return strings.Compare(x.Device, y.Device) })
 	tx.SetHost(&h)
 	cluster, _, _ := tx.State.MemberOn(item.Host)
-	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.follows"}
+	ev := entry.Event{Cluster: cluster, Host: item.Host, Rule: "fence.device-test"}
 	switch {
 	case now.Wrong != "" && old.Fenced: // what waited for the proof is released already
 		ev.Kind, ev.Level = "fenced-host-alive", entry.LevelAlert
@@ -110,10 +110,10 @@ func (tx Tx) ObservePower(from string, item Observation) {
 			"device", item.Device, "host", item.Host, "detail", now.Wrong,
 			"has_other", len(tx.State.Fencers(item.Host)) > 0)
 	case was.Wrong != "":
-		ev.Kind = "fence-device-mended"
+		ev.Kind = "fence-device-repaired"
 		ev.Message = message.New("fencing.device-repaired", "device", item.Device, "host", item.Host)
 	case now.Follows && !was.Follows:
-		ev.Kind = "fence-device-proven"
+		ev.Kind = "fence-device-tested"
 		ev.Message = message.New("fencing.device-verified", "device", item.Device, "host", item.Host)
 	default:
 		return
@@ -218,12 +218,14 @@ func RightDevice(host string, wrong ...DeviceTrust) []api.Remedy {
 	var out []api.Remedy
 	for i := range wrong {
 		out = append(out, api.Remedy{
-			Text: fmt.Sprintf("find out what %s is plugged into, or which BMC is its own, declare that in the settings of device %s, and:", host, wrong[i].Device),
-			Run:  "witnessctl apply -f quorate.yaml",
+			Text: fmt.Sprintf("find out which PDU outlet or BMC belongs to %s, correct the settings of device %s, and apply the configuration:",
+				host, wrong[i].Device),
+			Run: "witnessctl apply -f quorate.yaml",
 		})
 	}
 	if len(out) > 0 {
-		out = append(out, api.Remedy{Text: "if the device was only restarting, or that feed was off, look again:", Run: "witnessctl fence test " + host})
+		out = append(out,
+			api.Remedy{Text: "a device can also report Off while it restarts or has no power. If that was the cause, test the device again:", Run: "witnessctl fence test " + host})
 	}
 	return out
 }

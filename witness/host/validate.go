@@ -74,9 +74,9 @@ func (v *Validator) Name(seen map[string]bool, path, name, what string) {
 	case name == "":
 		v.Add(path, "%s has no name", what)
 	case !textutil.GoodName(name):
-		v.Add(path, "%s name %q may only have letters, digits, '-', '_' and '.', at most 63", what, name)
+		v.Add(path, "%s name %q is invalid. Use at most 63 letters, digits, '-', '_' and '.'", what, name)
 	case seen[name]:
-		v.Add(path, "%s %q is declared twice", what, name)
+		v.Add(path, "%s %q is defined twice", what, name)
 	}
 	seen[name] = true
 }
@@ -110,12 +110,13 @@ func (v *Validator) Devices(list []Device) {
 		p := fmt.Sprintf("devices[%d]", i)
 		v.Name(v.Declared("device"), p+".name", d.Name, "device")
 		if d.Site != "" && !v.Declared("site")[d.Site] {
-			v.Missing("site", d.Site, p+".site", "device %q is reached through site %q, which is not declared", d.Name, d.Site)
+			v.Missing("site", d.Site, p+".site", "device %q refers to site %q, which is not configured", d.Name, d.Site)
 		}
 		if d.Driver == "" {
 			v.Add(p+".driver", "device %q has no driver", d.Name)
 		} else if v.Drivers != nil && !v.Drivers[d.Driver] {
-			v.Add(p+".driver", "there is no driver %q; this witness has %s", d.Driver, strings.Join(textutil.SortedKeys(v.Drivers), ", "))
+			v.Add(p+".driver", "unknown driver %q. This witness supports %s", d.Driver,
+				strings.Join(textutil.SortedKeys(v.Drivers), ", "))
 		}
 	}
 }
@@ -124,16 +125,16 @@ func (v *Validator) Devices(list []Device) {
 func (v *Validator) Hosts(list []Host) {
 	addr := map[netip.Addr]string{}
 	if len(list) > maxHosts {
-		v.Add("hosts", "%d hosts are more than the limit of %d", len(list), maxHosts)
+		v.Add("hosts", "the configuration has %d hosts, but the limit is %d", len(list), maxHosts)
 	}
 	for i, h := range list {
 		p := fmt.Sprintf("hosts[%d]", i)
 		v.Name(v.Declared("host"), p+".name", h.Name, "host")
 		if h.Site != "" && !v.Declared("site")[h.Site] {
-			v.Missing("site", h.Site, p+".site", "host %q is at site %q, which is not declared", h.Name, h.Site)
+			v.Missing("site", h.Site, p+".site", "host %q refers to site %q, which is not configured", h.Name, h.Site)
 		}
 		if len(h.Addresses) == 0 {
-			v.Add(p, "host %q has no addresses: DNS and probes need at least one", h.Name)
+			v.Add(p, "host %q has no addresses. DNS and health checks need at least one", h.Name)
 		}
 		for j, a := range h.Addresses {
 			ip, err := netip.ParseAddr(a)
@@ -146,14 +147,15 @@ func (v *Validator) Hosts(list []Host) {
 			}
 			addr[ip] = h.Name
 		}
-		v.via(p+".via", &h)
+		v.via(p+".nat_addresses", &h)
 		for j, f := range h.Fence {
 			fp := fmt.Sprintf("%s.fence[%d]", p, j)
 			if f.Level < 1 || f.Level > 9 {
-				v.Add(fp+".level", "fence level %d is not in 1..9", f.Level)
+				v.Add(fp+".level", "fencing level %d is invalid. Use 1 to 9", f.Level)
 			}
 			if !v.Declared("device")[f.Device] {
-				v.Missing("device", f.Device, fp+".device", "host %q is fenced by device %q, which is not declared", h.Name, f.Device)
+				v.Missing("device", f.Device, fp+".device",
+					"host %q refers to fence device %q, which is not configured", h.Name, f.Device)
 			}
 		}
 	}
@@ -172,7 +174,9 @@ func (v *Validator) Outlets(list []Host) {
 			}
 			for _, what := range d.Switches() {
 				if other, used := taken[what]; used && other != h.Name {
-					v.Add(fmt.Sprintf("hosts[%d].fence[%d].device", i, j), "host %q is powered off by %s, and so is host %q: one of them has another; see what each is plugged into", h.Name, what, other)
+					v.Add(fmt.Sprintf("hosts[%d].fence[%d].device", i, j),
+						"hosts %[1]q and %[3]q are both fenced through %[2]s. Check the cabling, and configure the correct outlet or BMC for each host",
+						h.Name, what, other)
 					break
 				}
 				taken[what] = h.Name

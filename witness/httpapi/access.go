@@ -54,11 +54,11 @@ func mint(prefix string) (text, id, hash string) {
 
 // mintToken creates the token that o describes. It returns the secret text and the stored record.
 func mintToken(o *api.TokenOrder, by string) (text string, t access.Token, err error) {
-	t = access.Token{Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Text: o.Text, By: cmp.Or(by, "an unnamed person")}
+	t = access.Token{Roles: apiconv.Each(o.Roles, apiconv.StoredGrant), Text: o.Text, By: cmp.Or(by, "an unnamed user")}
 	if o.TTL != "" {
 		d, err := time.ParseDuration(o.TTL)
 		if err != nil || d <= 0 {
-			return "", t, errorf(entry.CodeInvalid, "ttl: %q is not a time above 0, such as 720h", o.TTL)
+			return "", t, errorf(entry.CodeInvalid, "ttl: %q must be a positive duration, such as 720h", o.TTL)
 		}
 		t.Expires = time.Now().Add(d).UnixMilli()
 	}

@@ -96,7 +96,7 @@ func (a *API) authorize(ctx context.Context, op *operation, in any) error {
 		return err
 	}
 	if a.lapsed(callerOf(ctx)) {
-		return errorf(entry.CodeUnknown, "the session has ended: sign in again")
+		return errorf(entry.CodeUnknown, "the session has ended. Sign in again")
 	}
 	return a.permit(ctx, s, may, target)
 }
@@ -189,7 +189,7 @@ func (sig signature) request(r cluster.Request) cluster.Request {
 	return r
 }
 
-// Calls returns the id of the operation behind each method and path: see docs/calls.md.
+// Calls returns the id of the operation behind each method and path: see docs/reference/permissions.md.
 func (a *API) Calls() map[string]string {
 	a.route()
 	ids := map[string]string{}
@@ -208,9 +208,10 @@ func (a *API) admit(c *caller, r *http.Request) error {
 	c.who, c.op = access.Who{Open: true}, op
 	switch {
 	case new(http.CrossOriginProtection).Check(r) != nil:
-		return a.forbid(c, access.Permit{Rule: "http.cross-site-request", Text: "a browser sent this for a page of another site, and nothing was done: use witnessctl"})
+		return a.forbid(c, access.Permit{Rule: "http.cross-site-request", Text: "the request was rejected, because a browser sent it from a page of another site. " +
+			"Use witnessctl or the witness's own web UI"})
 	case !decided && pattern != "/": // that one says that there is no such thing
-		return a.forbid(c, access.Permit{Rule: "access.undecided", Text: "nobody has decided who may " + pattern + ", so nobody may: report this as a fault of Quorate"})
+		return a.forbid(c, access.Permit{Rule: "access.undecided", Text: "the request was rejected, because no permission is defined for " + pattern + ". Report this as a bug in Quorate"})
 	case a.opts.Access == nil:
 		return a.admitBrowser(c, r)
 	}

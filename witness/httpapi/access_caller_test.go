@@ -119,13 +119,13 @@ func TestClosedRoles(t *testing.T) {
 // The first principal comes with a token, and everybody else is out from then on.
 func TestFirstPrincipal(t *testing.T) {
 	d := newDemo(t)
-	got := want[api.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/anna", `{"kind":"person","roles":[{"role":"admin"}]}`)
+	got := want[api.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/anna", `{"kind":"user","roles":[{"role":"admin"}]}`)
 	p, _ := d.mem.State().PrincipalOfToken(got.Info.ID)
 	id, hash, ok := access.ParseSecret(access.TokenPrefix, got.Token)
 	if p == nil || p.Name != "anna" || !ok || id != got.Info.ID || hash != p.Token(id).Hash {
 		t.Errorf("%+v", got)
 	}
-	second := want[api.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/bob", `{"kind":"person","roles":[]}`)
+	second := want[api.TokenBody](d, http.StatusOK, "PUT", "/v1/access/principals/bob", `{"kind":"user","roles":[]}`)
 	if second.Token != "" {
 		t.Errorf("%+v", second)
 	}
@@ -160,9 +160,9 @@ func TestDroppedAdminAtASlowWitness(t *testing.T) {
 	before := d.mem.State()
 	d.apply(access.DropPrincipal{Name: "eve", By: "test"})
 	for _, tc := range []struct{ method, path, body string }{
-		{"PUT", "/v1/access/principals/mallory", `{"kind":"person","roles":[{"role":"admin"}]}`},
+		{"PUT", "/v1/access/principals/mallory", `{"kind":"user","roles":[{"role":"admin"}]}`},
 		{"PUT", "/v1/config", "sites: []"},
-		{"DELETE", "/v1/members/w3", ""},
+		{"DELETE", "/v1/witnesses/w3", ""},
 	} {
 		d.serve(httpapi.Options{Backend: &slow{d.mem, before}, Access: door})
 		d.expect(http.StatusForbidden, tc.method, tc.path, tc.body, "Who", "eve")
@@ -190,7 +190,7 @@ func TestHalfwayBeforeTheLogWasRead(t *testing.T) {
 	}{
 		{"GET", "/v1/config", "", entry.ErrNoQuorum},
 		{"POST", "/v1/fences", `{"op":"off","host":"db3","by":"x","reason":"x"}`, nil},
-		{"PUT", "/v1/access/principals/eve", `{"kind":"person","roles":[{"role":"admin"}]}`, nil},
+		{"PUT", "/v1/access/principals/eve", `{"kind":"user","roles":[{"role":"admin"}]}`, nil},
 	} {
 		index := d.mem.State().Index
 		d.serve(httpapi.Options{Backend: &slow{d.mem, newDemo(t).mem.State()}, Access: door, Replayed: func(context.Context) error { return c.replayed }})

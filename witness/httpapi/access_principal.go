@@ -21,7 +21,7 @@ type principalInput struct {
 func getPrincipal(ctx context.Context, s *witness.State, in *principalInput) (api.PrincipalBody, error) {
 	p := s.Principal(in.Name)
 	if p == nil {
-		return api.PrincipalBody{}, errorf(entry.CodeNotFound, "there is no principal %q; `witnessctl access list` shows them", in.Name)
+		return api.PrincipalBody{}, errorf(entry.CodeNotFound, "there is no principal %q. List the principals with `witnessctl access list`", in.Name)
 	}
 	version(ctx, p.Version)
 	return api.PrincipalBody{Principal: viewPrincipal(p)}, nil
@@ -53,14 +53,14 @@ func (a *API) setPrincipal(ctx context.Context, in *setPrincipalInput) (api.Toke
 	}
 	out := api.TokenBody{Principal: name}
 	if !s.HasPrincipals() {
-		text, t, err := mintToken(&api.TokenOrder{Text: "the first one"}, cmd.By)
+		text, t, err := mintToken(&api.TokenOrder{Text: "initial admin token"}, cmd.By)
 		if err != nil {
 			return out, err
 		}
 		cmd.Token, out.Token, out.Info = &t, text, viewToken(&t)
 	}
 	if _, err := a.propose(ctx, cmd); err != nil {
-		return out, fmt.Errorf("principal %s: %w", name, err)
+		return out, fmt.Errorf("cannot save principal %s: %w", name, err)
 	}
 	return out, nil
 }

@@ -59,7 +59,9 @@ func (a *API) signIn(ctx context.Context, in *body[api.SignInOrder]) (_ adminapi
 	case o.Token == "" && o.Code != "" && by != "" && reason != "":
 		c.who, err = a.opts.Sessions.SignInByCode(c.header, c.request, o.Code, by, reason)
 	default:
-		err = errorf(entry.CodeInvalid, "give a token, or a break-glass code with by and reason; a client certificate needs no signing in")
+		err = errorf(entry.CodeInvalid, "signing in requires either `token` or a break-glass `code`. "+
+			"A code also requires the fields `by` (your name) and `reason`. "+
+			"With a client certificate, no sign-in is needed")
 	}
 	if err != nil {
 		return adminapi.SessionBody{}, err
@@ -80,7 +82,7 @@ func (a *API) signOut(ctx context.Context, _ *struct{}) (adminapi.SessionBody, e
 func (a *API) navigate(half func(Sessions, http.Header, *http.Request) (string, error)) handler {
 	return plain(func(w http.ResponseWriter, r *http.Request) {
 		if a.opts.Sessions == nil || a.opts.Sessions.Issuer() == "" {
-			a.refuse(w, r, errorf(entry.CodeNotFound, "this witness has no identity provider: docs/access.md says how to give it one"))
+			a.refuse(w, r, errorf(entry.CodeNotFound, "this witness has no identity provider. To configure SSO, see docs/guides/access-control.md"))
 			return
 		}
 		location, err := half(a.opts.Sessions, w.Header(), r)
@@ -116,16 +118,16 @@ func (a *API) admitBrowser(c *caller, r *http.Request) error {
 		if c.who.Until = r.TLS.VerifiedChains[0][0].NotAfter.UnixMilli(); time.Now().UnixMilli() >= c.who.Until {
 			c.who = access.Who{}
 			c.header.Set("Connection", "close")
-			return errorf(entry.CodeUnknown, "the client certificate has expired: give the browser a new one")
+			return errorf(entry.CodeUnknown, "the client certificate has expired. Install a new certificate in the browser")
 		}
 	}
 	switch {
 	case r.Method == http.MethodGet || r.Method == http.MethodHead || r.Method == http.MethodOptions:
 	case (c.who.Open || c.who.Name == access.AnonymousName) && !c.op.open && !a.ownName(r.Host):
-		return a.forbid(c, access.Permit{Rule: "http.host", Text: "a browser that is not signed in sent this to a name that this witness does not know as its own, " +
-			"and nothing was done: open the page by the address of the witness, or put the name into http.advertise"})
+		return a.forbid(c, access.Permit{Rule: "http.host", Text: "the request was rejected, because the browser is not signed in and used an unknown host name. " +
+			"Open the web UI with the address of the witness, or set `http.advertise` to a URL with that host name"})
 	case !access.SameHash(r.Header.Get(HeaderCSRF), a.csrf(c.who)):
-		return a.forbid(c, access.Permit{Rule: "http.csrf", Text: "a browser sent this without the token against forgery that GET /v1/session gives, and nothing was done: load the page again"})
+		return a.forbid(c, access.Permit{Rule: "http.csrf", Text: "the request was rejected, because it has no valid CSRF token (from GET /v1/session). Reload the page"})
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func TestSession(t *testing.T) {
 	has(t, d.expect(403, "POST", "/v1/session", order, "Origin", ownOrigin), "http.csrf")
 	d.expect(400, "POST", "/v1/session", `{"code":"x"}`)
 	res, raw := d.call("POST", "/v1/session", order, "Origin", ownOrigin, httpapi.HeaderCSRF, stranger.CSRF)
-	has(t, raw, `"name":"operator"`, `"way":"token"`, `"switchover":["*"]`)
+	has(t, raw, `"name":"operator"`, `"auth_method":"token"`, `"switchover":["*"]`)
 	cookie, _, _ := strings.Cut(res.Header.Get("Set-Cookie"), ";")
 
 	csrf := want[adminapi.SessionBody](d, 200, "GET", "/v1/session", "", "Cookie", cookie).CSRF
@@ -65,7 +65,7 @@ func TestSession(t *testing.T) {
 	if _, err := io.ReadAll(stream.Body); err != nil {
 		t.Errorf("the stream goes on: %v", err)
 	}
-	has(t, d.expect(401, "GET", "/v1/status", "", "Cookie", cookie), "sign in again")
+	has(t, d.expect(401, "GET", "/v1/status", "", "Cookie", cookie), "Sign in again")
 }
 
 // A balancer may send each request of a browser to another witness.
@@ -87,7 +87,7 @@ func TestBrowserWithCertificate(t *testing.T) {
 	}
 	browser := http.Header{"Sec-Fetch-Site": {"same-origin"}}
 	until := cert.NotAfter.UTC().Truncate(time.Millisecond).Format(time.RFC3339Nano)
-	_, csrf, _ := strings.Cut(send("GET", "/v1/session", "", browser), `"way":"certificate","until":"`+until+`","csrf":"`)
+	_, csrf, _ := strings.Cut(send("GET", "/v1/session", "", browser), `"auth_method":"certificate","until":"`+until+`","csrf":"`)
 	has(t, send("POST", "/v1/clusters/demo/prepare", prepare, http.Header{}), "200 {")
 	has(t, send("POST", "/v1/clusters/demo/prepare", prepare, browser), "403 {", "http.csrf")
 	browser.Set(httpapi.HeaderCSRF, csrf[:64])

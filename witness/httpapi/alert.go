@@ -17,12 +17,12 @@ import (
 type alertsInput struct {
 	ReadInput
 	Page
-	All bool `query:"all" doc:"those that have ended too"`
+	All bool `query:"all" doc:"include resolved alerts"`
 }
 
 // AlertPath names an alert.
 type AlertPath struct {
-	ID uint64 `path:"alert" doc:"number of the alert"`
+	ID uint64 `path:"alert" doc:"ID of the alert"`
 }
 
 type alertInput struct {
@@ -37,7 +37,7 @@ type acknowledgeInput struct {
 
 type reviewInput struct {
 	ReadInput
-	Month string `query:"month" pattern:"^[0-9]{4}-(0[1-9]|1[0-2])$" patternDescription:"a month, as in 2027-03" doc:"in UTC; default the last"`
+	Month string `query:"month" pattern:"^[0-9]{4}-(0[1-9]|1[0-2])$" patternDescription:"a month, as in 2027-03" doc:"month in UTC; the default is the previous month"`
 }
 
 func (a *API) listAlerts(ctx context.Context, s *witness.State, in *alertsInput) (api.AlertsBody, error) {
@@ -58,7 +58,7 @@ func (a *API) alert(ctx context.Context, s *witness.State, id uint64, may access
 	al := s.Alerts.Alert(id)
 	err := a.permitAll(ctx, s, may, cmp.Or(al, &alert.Alert{}).Scope())
 	if err == nil && al == nil {
-		err = errorf(entry.CodeNotFound, "there is no alert %d, or not any more: `witnessctl alert list --all` shows those that are kept", id)
+		err = errorf(entry.CodeNotFound, "alert %d does not exist or is no longer stored. List the alerts with `witnessctl alert list --all`", id)
 	}
 	return api.AlertBody{Alert: apiconv.Alert(al)}, err
 }

@@ -7,7 +7,7 @@ import (
 )
 
 type baselinesInput struct {
-	Name string `query:"name" maxLength:"63" doc:"of a cluster, a check, a host or a witness; without it, the first 200 of all"`
+	Name string `query:"name" maxLength:"63" doc:"name of a cluster, check, host or witness; if omitted, the first 200 baselines are returned"`
 }
 
 func (a *API) listBaselines(ctx context.Context, in *baselinesInput) (adminapi.BaselinesBody, error) {

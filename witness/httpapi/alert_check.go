@@ -47,7 +47,7 @@ func (in *reportBackupInput) target(s *witness.State) access.Target {
 func (a *API) reportBackup(ctx context.Context, in *reportBackupInput) (api.BackupReported, error) {
 	s := a.b.State()
 	if s.Cluster(in.Cluster) == nil || s.Config.Host(in.Body.Host) == nil {
-		return api.BackupReported{}, errorf(entry.CodeNotFound, "the cluster %q or the host %q is not declared: mend the task in agent.yaml", in.Cluster, in.Body.Host)
+		return api.BackupReported{}, errorf(entry.CodeNotFound, "cannot accept the backup report, because cluster %q or host %q is not configured. Correct the task in agent.yaml", in.Cluster, in.Body.Host)
 	}
 	if err := checkNotOtherHost(ctx, s, in.Body.Host); err != nil {
 		return api.BackupReported{}, err
@@ -71,7 +71,7 @@ func (a *API) tryChecks(ctx context.Context, d *manifest.Declared, cfg, beside *
 		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
 			for i, c := range view.Checks {
 				if r, tried := found[c.Name]; tried && (!r.OK || r.Expiring) && r.Refused == refused {
-					out = append(out, host.Fault{Path: fmt.Sprintf("checks[%d].settings", i), Msg: fmt.Sprintf("check %q, from %s: %s", c.Name, r.Witness, r.Text)})
+					out = append(out, host.Fault{Path: fmt.Sprintf("checks[%d].settings", i), Msg: fmt.Sprintf("check %q, run by witness %s: %s", c.Name, r.Witness, r.Text)})
 				}
 			}
 			return out

@@ -92,14 +92,14 @@ func (a *API) ownConditions(_ context.Context, v witness.View, healths map[strin
 }
 
 type runbookInput struct {
-	Kind string `path:"kind" maxLength:"63" doc:"of a condition"`
+	Kind string `path:"kind" maxLength:"63" doc:"kind of the condition"`
 }
 
 // runbook needs no principal: it is the documentation, and whoever follows the link of a message has a browser and no token.
 func runbook(_ context.Context, in *runbookInput) (*file, error) {
 	k := alert.KindOf(in.Kind)
 	if k.Means == "" {
-		return nil, errorf(entry.CodeNotFound, "there is no kind of condition %q; `witnessctl alert kinds` lists them", in.Kind)
+		return nil, errorf(entry.CodeNotFound, "unknown alert kind %q. List the kinds with `witnessctl alert kinds`", in.Kind)
 	}
 	return &file{"text/plain; charset=utf-8", []byte(k.Runbook())}, nil
 }

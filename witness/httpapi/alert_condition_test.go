@@ -22,7 +22,7 @@ func TestWhoSeesWhichCondition(t *testing.T) {
 	d.mem.Delete(t, "members/pg3")
 	d.apply(cluster.LeaseGrant{ID: 9, TTL: 30}, memlog.Write("/service/nothing/leader", "x", 9))
 	d.mem.Describe(func(n *httpapi.NodeInfo) { n.Members[1].Alive = false })
-	for who, kinds := range map[string]string{"viewer": "witness-lost degraded unproven partial undeclared ", "bot": "witness-lost degraded unproven partial ", "half": "witness-lost "} {
+	for who, kinds := range map[string]string{"viewer": "witness-down degraded untested-device partial cluster-not-configured ", "bot": "witness-down degraded untested-device partial ", "half": "witness-down "} {
 		got := ""
 		for _, c := range want[api.ConditionsBody](d, http.StatusOK, "GET", "/v1/conditions", "", "Who", who).Conditions {
 			got += c.Kind + " "
@@ -30,7 +30,7 @@ func TestWhoSeesWhichCondition(t *testing.T) {
 		must.Equal(t, got, kinds, who)
 	}
 	_, page := d.call("GET", "/v1/runbooks/degraded", "")
-	must.Contain(t, string(page), "a cluster lacks a member")
+	must.Contain(t, string(page), "A cluster member is down")
 	res, _ := d.call("GET", "/v1/runbooks/nosuch", "")
 	must.Equal(t, res.StatusCode, http.StatusNotFound)
 }

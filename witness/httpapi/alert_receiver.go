@@ -61,7 +61,7 @@ func (a *API) askReceivers(ctx context.Context, d *manifest.Declared, cfg, besid
 		return d.Warnings(beside, func(view *witness.Config) (out []host.Fault) {
 			for i, r := range view.Receivers {
 				for _, text := range texts[r.Name] {
-					out = append(out, host.Fault{Path: fmt.Sprintf("receivers[%d].settings", i), Msg: fmt.Sprintf("receiver %q, from %s: %s", r.Name, a.b.Node().Name, text)})
+					out = append(out, host.Fault{Path: fmt.Sprintf("receivers[%d].settings", i), Msg: fmt.Sprintf("receiver %q, tested from witness %s: %s", r.Name, a.b.Node().Name, text)})
 				}
 			}
 			return out

@@ -27,16 +27,16 @@ func (in *clusterInput) target(*witness.State) access.Target {
 
 func noCluster(s *witness.State, name string) error {
 	if s.Retired(name) != nil {
-		return errorf(entry.CodeNotFound, "cluster %q is declared no more; `witnessctl cluster history %s` has its past", name, name)
+		return errorf(entry.CodeNotFound, "cluster %q is no longer configured. To see its history, run `witnessctl cluster history %s`", name, name)
 	}
-	return errorf(entry.CodeNotFound, "there is no cluster %q; `witnessctl cluster list` shows them", name)
+	return errorf(entry.CodeNotFound, "there is no cluster %q. List the clusters with `witnessctl cluster list`", name)
 }
 
 type clustersInput struct {
-	Host    string   `query:"host" maxLength:"63" doc:"only the cluster that has a member on this host"`
-	Cluster []string `query:"cluster" doc:"only those with these names"`
-	Kind    []string `query:"kind" doc:"only of these kinds, such as patroni or corosync"`
-	Health  []string `query:"health" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only with such a word of health"`
+	Host    string   `query:"host" maxLength:"63" doc:"only clusters that have a member on this host"`
+	Cluster []string `query:"cluster" doc:"only clusters with these names"`
+	Kind    []string `query:"kind" doc:"only clusters of these kinds, such as patroni or corosync"`
+	Health  []string `query:"health" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only clusters with one of these health statuses"`
 	Page
 	ReadInput
 }
@@ -88,7 +88,7 @@ func (a *API) explainCluster(_ context.Context, s *witness.State, in *clusterInp
 		out.Plan.Rules = nil // they are the findings
 	}
 	if out.ReadOnly {
-		out.Sentence = "without contact to a quorum for " + ago(a.b.Node().Contact) + ", this witness knows only: " + out.Sentence
+		out.Sentence = "this witness has had no quorum for " + ago(a.b.Node().Contact) + ", so its information may be outdated. Last known state: " + out.Sentence
 	}
 	return out, nil
 }
@@ -127,8 +127,8 @@ const epochTime = 15 * time.Second
 
 type epochInput struct {
 	Cluster string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
-	Member  string `query:"member" required:"true" maxLength:"200" doc:"that asks, and must be the holder"`
-	Nonce   string `query:"nonce" required:"true" minLength:"16" maxLength:"64" doc:"a new random text; it comes back in the token"`
+	Member  string `query:"member" required:"true" maxLength:"200" doc:"member that requests the token, which must be the primary"`
+	Nonce   string `query:"nonce" required:"true" minLength:"16" maxLength:"64" doc:"new random string, which is included in the token to prevent replay"`
 }
 
 func (in *epochInput) target(*witness.State) access.Target {

@@ -20,7 +20,7 @@ import (
 const maxQnetdMessage = 32768
 
 type qnetdInput struct {
-	Cluster string `query:"cluster" maxLength:"63" doc:"this one only, by either name"`
+	Cluster string `query:"cluster" maxLength:"63" doc:"only this cluster, by its Quorate name or its corosync name"`
 	ReadInput
 }
 
@@ -112,7 +112,7 @@ func (a *API) reportSBD(ctx context.Context, in *sbdInput) (api.SBDBody, error) 
 	v := a.b.View()
 	c, n := corosync.NodeOn(&v.State.Registry, in.Host)
 	if n == nil {
-		return api.SBDBody{}, errorf(entry.CodeNotFound, "%q is not a corosync node that uses the quorum device", in.Host)
+		return api.SBDBody{}, errorf(entry.CodeNotFound, "cannot record the SBD status, because %q is not a corosync node that uses the quorum device", in.Host)
 	}
 	return api.SBDBody{SelfFencing: corosync.NodeSelfFencing(&v.State.Registry, c, n.ID, v.Now)}, nil
 }

@@ -91,12 +91,13 @@ func TestUnconfiguredCorosyncNodeIsReported(t *testing.T) {
 					d.apply(corosync.QnetdCmd{Owner: "w2", Boot: 1, Ops: []corosync.QnetdOp{op}})
 				}
 			}
-			has(t, d.expect(200, "GET", "/v1/clusters/files", ""), `"word":"unprotected"`, `"cause":"unconfigured-node"`)
+			has(t, d.expect(200, "GET", "/v1/clusters/files", ""), `"status":"unprotected"`, `"cause":"unconfigured-node"`)
 			for _, path := range []string{"/v1/status", "/v1/conditions"} {
-				has(t, d.expect(200, "GET", path, ""), "not configured, so the witnesses cannot fence them: node 3", "node: 3}")
+				has(t, d.expect(200, "GET", path, ""), "vote but are not configured: node 3", "node_id: 3}")
 			}
 			configure(3)
-			if body := d.expect(200, "GET", "/v1/conditions", ""); strings.Contains(body, "not configured") {
+			body := d.expect(200, "GET", "/v1/conditions", "")
+			if strings.Contains(body, "vote but are not configured") || strings.Contains(body, "node_id: 3}") {
 				t.Errorf("the node is still reported: %s", body)
 			}
 		})

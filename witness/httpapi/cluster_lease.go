@@ -19,7 +19,7 @@ import (
 )
 
 type leaseInput[B interface{ MemberName() string }] struct {
-	Lease string `path:"lease" maxLength:"63" doc:"the name of a cluster of kind lease"`
+	Lease string `path:"lease" maxLength:"63" doc:"name of a cluster of kind lease"`
 	Body  B
 }
 
@@ -58,7 +58,8 @@ func (a *API) renew(ctx context.Context, in *leaseInput[api.LeaseCall]) (api.Lea
 func (a *API) release(ctx context.Context, in *leaseInput[api.ReleaseCall]) (api.LeaseAnswer, error) {
 	m, b := a.said(ctx, in.Lease, &in.Body.LeaseCall), &in.Body
 	if b.Epoch == 0 && !b.Leave {
-		return api.LeaseAnswer{}, errorf(entry.CodeInvalid, "say which epoch is given up, or leave: a release that comes late must not end a later one")
+		return api.LeaseAnswer{}, errorf(entry.CodeInvalid, "a request to release a lease must set `epoch` or `leave`. "+
+			"Otherwise a delayed request could release the lease after the member has acquired it again")
 	}
 	m.Release, m.Epoch, m.Unused, m.Leave = true, b.Epoch, b.Unused, b.Leave
 	return a.answer(ctx, m)

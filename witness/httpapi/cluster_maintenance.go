@@ -10,7 +10,7 @@ import (
 )
 
 type maintenanceInput struct {
-	Cluster string `path:"cluster" maxLength:"63" doc:"the name of a lease cluster"`
+	Cluster string `path:"cluster" maxLength:"63" doc:"name of a cluster of kind lease"`
 	Body    api.MaintenanceRequest
 }
 

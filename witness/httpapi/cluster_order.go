@@ -26,7 +26,7 @@ const (
 
 // Repeatable is part of every order.
 type Repeatable struct {
-	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"a new random text for each order, and the same one for each repetition, at any witness; kept for a day"`
+	IdempotencyKey string `header:"Idempotency-Key" maxLength:"255" doc:"unique random string for this request. Send the same value with every retry, to any witness. Keys are stored for one day"`
 }
 
 // fate says what a request has done in a state. That nothing is done yet only a witness with a quorum can know.
@@ -45,7 +45,7 @@ func fate(s *witness.State, r *cluster.Request, readOnly bool) api.Fate {
 func parseTimeout(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(text)
 	if text != "" && (err != nil || d <= 0 || d > 24*time.Hour) {
-		return 0, errorf(entry.CodeInvalid, "timeout: %q is not a time above 0s and up to 24h", text)
+		return 0, errorf(entry.CodeInvalid, "timeout: %q must be a positive duration of at most 24h", text)
 	}
 	return d, nil
 }
@@ -55,7 +55,7 @@ func parseTimeout(text string) (time.Duration, error) {
 // success is an error: refused by a rule, or unproven.
 func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster.Request) (*requestOutput, error) {
 	if in.IdempotencyKey != "" && req.Key != "" {
-		return nil, errorf(entry.CodeInvalid, "an order has the header %s or the field key, not both", api.HeaderKey)
+		return nil, errorf(entry.CodeInvalid, "the request has two idempotency keys. Use either the header %s or the field `key`, not both", api.HeaderKey)
 	}
 	c, s := callerOf(ctx), a.b.State()
 	if err := a.permitNeeds(ctx, s, s.RequestNeeds(&req)); err != nil {
@@ -99,7 +99,9 @@ func (a *API) order(ctx context.Context, in Repeatable, wait string, req cluster
 		}
 		if c.keyless && out.Key != "" { // libraries repeat a 503 by themselves
 			out.Code = entry.CodeInDoubt
-			out.Message = "the order may have been taken, and no majority of the witnesses says whether: do not repeat it, but ask GET /v1/requests?consistent=1&key=" + out.Key + "; with an " + api.HeaderKey + " it could simply be repeated"
+			out.Message = "the request may have been accepted, but no quorum of witnesses confirmed it. " +
+				"Do not repeat it. Check its status with GET /v1/requests?consistent=1&key=" + out.Key +
+				". To make future requests safe to retry, send an " + api.HeaderKey + " header"
 		}
 	}
 	return nil, out
@@ -154,7 +156,7 @@ func (a *API) outcome(body adminapi.RequestBody, err error) (*requestOutput, err
 }
 
 type cancelInput struct {
-	ID   uint64 `path:"id" doc:"number of the request"`
+	ID   uint64 `path:"id" doc:"ID of the request"`
 	Body api.ReasonOrder
 }
 
@@ -188,7 +190,7 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (adminapi.RequestBody
 	}
 	// Or a node that is to be powered off could take that back in the name of its neighbour.
 	if !c.who.Open && c.who.Kind != access.Person && r.Principal != sig.principal {
-		return adminapi.RequestBody{}, a.forbid(c, access.Permit{Rule: "access.own-order", Text: c.who.Name + " is a program, and takes back only its own orders"})
+		return adminapi.RequestBody{}, a.forbid(c, access.Permit{Rule: "access.own-request", Text: c.who.Name + " is a service account, so it can cancel only its own requests"})
 	}
 	_, err = a.propose(ctx, cluster.Cancel{Request: in.ID, By: sig.by, Reason: in.Body.Reason, Principal: sig.principal})
 	if entry.ErrorCode(err) == entry.CodeConflict {
@@ -205,9 +207,9 @@ func (a *API) cancel(ctx context.Context, in *cancelInput) (adminapi.RequestBody
 }
 
 type requestsInput struct {
-	Key   string   `query:"key" maxLength:"500" doc:"only the order that you gave with this key; with consistent=1 and after its deadline, none means that it is never carried out"`
-	Kind  []string `query:"kind" enum:"fence-off,fence-on,reboot,switchover,confirm-off" doc:"only of these kinds"`
-	State []string `query:"state" enum:"pending,approval,running,done,refused,failed" doc:"only with such a status"`
+	Key   string   `query:"key" maxLength:"500" doc:"only your request with this idempotency key. If consistent=1 returns no request after its deadline, the request will never be executed"`
+	Kind  []string `query:"kind" enum:"fence-off,fence-on,reboot,switchover,confirm-off" doc:"only requests of these kinds"`
+	State []string `query:"state" enum:"pending,approval,running,done,refused,failed" doc:"only requests with one of these statuses"`
 	Place
 	Period
 	Page

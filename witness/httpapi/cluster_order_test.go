@@ -103,9 +103,9 @@ func TestCancel(t *testing.T) {
 	const onBehalf = `{"op":"off","host":"db3","requester":"db1","reason":"x"}`
 	path := order("fencer", "/v1/fences", onBehalf)
 	cancel("operator", path, 403)
-	cancel("bot", path, 403, "access.own-order")
+	cancel("bot", path, 403, "access.own-request")
 	cancel("fencer", path, 200, `"effect":"none"`, cluster.RuleCancelled)
-	cancel("admin", path, 200, "fencer takes it back")
+	cancel("admin", path, 200, "fencer canceled the request")
 	cancel("bot", order("bot", "/v1/fences", onBehalf), 200)
 	next := d.mem.State().Index + 1
 	if cancel("fencer", fmt.Sprint("/v1/requests/", next, "/cancel"), 404); d.mem.State().Index == next {
@@ -115,5 +115,5 @@ func TestCancel(t *testing.T) {
 	path = order("admin", "/v1/clusters/demo/switchover", `{"reason":"x"}`)
 	cancel("fencer", path, 403)
 	d.settle(cluster.Confirmed, host.GradeObserved, "off")
-	cancel("operator", path, 409, `"effect":"begun"`)
+	cancel("operator", path, 409, `"effect":"started"`)
 }

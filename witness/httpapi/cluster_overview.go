@@ -79,22 +79,22 @@ func viewPath(v witness.View, name string, step host.FenceStep) api.PathView {
 		case v.Lost > 0 || slices.Contains(v.Able(), p.Witness):
 			ready = append(ready, p.Witness)
 		default:
-			faults = append(faults, p.Witness+" could, and cannot be relied on")
+			faults = append(faults, p.Witness+" can reach the device, but that witness is down or unhealthy")
 		}
 	}
-	checked := textutil.Either(len(ready) > 0, "ready from "+strings.Join(ready, ", "), "no witness has checked it")
+	checked := textutil.Either(len(ready) > 0, "reachable from "+strings.Join(ready, ", "), "no witness has checked the device")
 	out := api.PathView{Host: name, Device: step.Device, Driver: v.State.Config.Device(step.Device).Driver, Level: step.Level, Proven: trust.Follows}
 	switch {
 	case trust.Wrong != "":
 		out.Word, out.Text = "wrong", trust.Wrong
 	case v.State.Config.Device(step.Device).Passive():
-		out.Word, out.Text = "passive", cmp.Or(append(faults, "no witness can switch it")...)
+		out.Word, out.Text = "passive", cmp.Or(append(faults, "the witnesses cannot control this device")...)
 	case len(ready) == 0 && len(faults) > 0:
 		out.Word, out.Text = "unreachable", textutil.Some(faults, 3)
 	case trust.Follows:
-		out.Word, out.Text = "proven", fmt.Sprintf("it has gone off together with %s; %s", name, checked)
+		out.Word, out.Text = "tested", fmt.Sprintf("the device was seen to power off %s (%s)", name, checked)
 	default:
-		out.Word, out.Text = "unproven", fmt.Sprintf("it was never seen to go off together with %s; %s", name, checked)
+		out.Word, out.Text = "untested", fmt.Sprintf("the device has never been seen to power off %s (%s)", name, checked)
 	}
 	return out
 }

@@ -35,7 +35,7 @@ func (in *switchoverInput) target(*witness.State) access.Target {
 
 type requestInput struct {
 	ID   uint64 `path:"id"`
-	Wait string `query:"wait" doc:"answer when it is over, or after this time, such as 30s; at most 5m. With index or If-None-Match: when it has changed"`
+	Wait string `query:"wait" doc:"how long to wait for the request to finish, such as 30s (at most 5m). With index or If-None-Match, wait for a change instead"`
 	ReadInput
 }
 
@@ -87,7 +87,7 @@ func (a *API) explain(r *cluster.Request) string {
 	name := cmp.Or(r.Cluster, a.clusterOn(r.Host))
 	switch {
 	case r.Status == cluster.StatusFailed && r.Kind == cluster.RequestSwitchover:
-		return "witnessctl cluster history " + name + " --run last"
+		return "witnessctl cluster history " + name + " --id last"
 	case r.Status == cluster.StatusFailed:
 		return "witnessctl fence status " + r.Host
 	case r.Status == cluster.StatusRefused && name != "" && !strings.HasPrefix(r.Rule, "request."): // those are not about the cluster
@@ -115,7 +115,7 @@ func (a *API) await(ctx context.Context, id uint64, wait time.Duration) (adminap
 }
 
 func noRequest(id uint64) error {
-	return errorf(entry.CodeNotFound, "there is no request %d, or not any more: the latest are kept, and events tell of older ones", id)
+	return errorf(entry.CodeNotFound, "request %d does not exist or is no longer stored. Older requests appear in `witnessctl events`", id)
 }
 
 // toAgreeTo is a request as any client may show it to the person who shall agree to it. The

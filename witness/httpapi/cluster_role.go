@@ -18,9 +18,9 @@ import (
 // RoleInput asks who has a role.
 type RoleInput struct {
 	Cluster string `path:"cluster" maxLength:"63"`
-	Role    string `path:"role" enum:"primary,replica,leader,standby-leader,read-write,read-only,synchronous,asynchronous,quorum,read-only-sync,read-only-quorum" doc:"as the health check of Patroni's REST API; a corosync cluster has primary and replica"`
-	Lag     int64  `query:"lag" minimum:"0" doc:"most bytes of WAL that a replica may be behind; 0 for any"`
-	MaxAge  string `query:"max_age" doc:"answer 503 when the state may be older, such as 30s; without it the cluster's max_stale holds"`
+	Role    string `path:"role" enum:"primary,replica,leader,standby-leader,read-write,read-only,synchronous,asynchronous,quorum,read-only-sync,read-only-quorum" doc:"role, as in the health checks of Patroni's REST API. A corosync cluster has only primary and replica"`
+	Lag     int64  `query:"lag" minimum:"0" doc:"maximum replication lag of a replica, in bytes of WAL; 0 means no limit"`
+	MaxAge  string `query:"max_age" doc:"return 503 if the data of this witness may be older than this, such as 30s. The default is the cluster's max_stale"`
 
 	member string // "" = any
 }
@@ -31,7 +31,7 @@ func (in *RoleInput) target(*witness.State) access.Target {
 
 type roleAnyInput struct {
 	RoleInput
-	Member string `query:"member" doc:"ask about this member; without it, about any"`
+	Member string `query:"member" doc:"member to check; if omitted, any member with the role counts"`
 }
 
 type roleMemberInput struct {
@@ -44,7 +44,7 @@ type roleOutput struct {
 	Body   adminapi.RoleAnswer
 }
 
-const roleSummary = "200 when the member, or any member, has the role and its host is not fenced; 503 otherwise"
+const roleSummary = "Check a member's role for a load balancer (200 if it has the role and is not fenced, otherwise 503)"
 
 func (a *API) asGet(w http.ResponseWriter, r *http.Request) {
 	get := r.Clone(r.Context())
@@ -73,12 +73,12 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 	if in.MaxAge != "" {
 		var err error
 		if limit, err = time.ParseDuration(in.MaxAge); err != nil {
-			return nil, errorf(entry.CodeInvalid, "max_age: %q is not a duration: write a number with a unit, such as 30s", in.MaxAge)
+			return nil, errorf(entry.CodeInvalid, "max_age: %q must be a duration with a unit, such as 30s", in.MaxAge)
 		}
 	}
 	out := adminapi.RoleAnswer{Meta: a.meta(s), Cluster: c.Name, Role: in.Role, Members: []string{}, Epoch: c.Epoch, Health: a.view(s).Health(c.Name)}
 	if !a.sees(ctx, s)(c.Name, "") { // the reason names hosts and fence devices, and what is wrong with them
-		out.Health = health.Health{Word: out.Health.Word, Cluster: c.Name, Why: "`witnessctl cluster explain " + c.Name + "` says why"}
+		out.Health = health.Health{Word: out.Health.Word, Cluster: c.Name, Why: "for details, run `witnessctl cluster explain " + c.Name + "`"}
 	}
 	has := hasRole(s, c, in, &out.Health)
 	for _, m := range members(s, c) {
@@ -90,7 +90,7 @@ func (a *API) role(ctx context.Context, in *RoleInput) (*roleOutput, error) {
 	out.Text = roleText(c, in, &out)
 	if n := a.b.Node(); limit > 0 && !n.Quorum && n.Contact > limit {
 		out.Yes = false
-		out.Text = fmt.Sprintf("the state is %s old and may be at most %s", ago(n.Contact), limit)
+		out.Text = fmt.Sprintf("this witness has had no quorum for %s, so it cannot confirm the role. Its data must be at most %s old", ago(n.Contact), limit)
 	}
 	code := http.StatusOK
 	if !out.Yes {
@@ -123,13 +123,13 @@ func hasRole(s *witness.State, c *cluster.Cluster, in *RoleInput, h *health.Heal
 func roleText(c *cluster.Cluster, in *RoleInput, out *adminapi.RoleAnswer) string {
 	switch {
 	case out.Yes && in.member != "":
-		return fmt.Sprintf("%s is %s of %s", in.member, in.Role, c.Name)
+		return fmt.Sprintf("%s has the role %s in %s", in.member, in.Role, c.Name)
 	case out.Yes:
-		return fmt.Sprintf("%s has a %s", c.Name, in.Role)
+		return fmt.Sprintf("%s has a member with the role %s", c.Name, in.Role)
 	case in.Role == api.RolePrimary && len(out.Members) == 0:
 		return fmt.Sprintf("%s: %s", out.Health.Word, out.Health.Why)
 	case in.member != "":
-		return fmt.Sprintf("%s is not a %s of %s that may be used", in.member, in.Role, c.Name)
+		return fmt.Sprintf("%s is unavailable or does not have the role %s in %s", in.member, in.Role, c.Name)
 	}
-	return fmt.Sprintf("%s has no %s that may be used", c.Name, in.Role)
+	return fmt.Sprintf("%s has no available member with the role %s", c.Name, in.Role)
 }

@@ -17,7 +17,7 @@ import (
 
 type runInput struct {
 	Cluster string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
-	ID      uint64 `path:"run" doc:"number of the run"`
+	ID      uint64 `path:"run" doc:"ID of the failover or switchover"`
 	ReadInput
 }
 
@@ -42,11 +42,11 @@ func (a *API) getRun(ctx context.Context, s *witness.State, in *runInput) (admin
 			return adminapi.RunBody{Cluster: in.Cluster, Run: story}, nil
 		}
 	}
-	return adminapi.RunBody{}, errorf(entry.CodeNotFound, "%s has no run %d; `witnessctl cluster history %[1]s` lists them", in.Cluster, in.ID)
+	return adminapi.RunBody{}, errorf(entry.CodeNotFound, "%s has no failover or switchover with ID %d. List them with `witnessctl cluster history %[1]s`", in.Cluster, in.ID)
 }
 
 type runsInput struct {
-	Limit int `query:"limit" default:"50" minimum:"1" maximum:"1000" doc:"most runs in the answer"`
+	Limit int `query:"limit" default:"50" minimum:"1" maximum:"1000" doc:"maximum number of failovers and switchovers to return"`
 	ReadInput
 }
 

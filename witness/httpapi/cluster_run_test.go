@@ -27,15 +27,15 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	id := d.mem.Demo().Current().ID
 	d.settle(cluster.Unknown, host.GradeUnknown, "no answer")
 	held := d.run(id).Run
-	must.Equal(t, held.Phase("held").Rule, "fence.unproven")
-	must.Equal(t, held.Events[len(held.Events)-1].Kind, "held")
+	must.Equal(t, held.Phase("blocked").Rule, "fence.unconfirmed")
+	must.Equal(t, held.Events[len(held.Events)-1].Kind, "blocked")
 
 	d.mem.Advance(cluster.FenceBackoff(1))
 	d.settle(cluster.Confirmed, host.GradeObserved, "off")
 	d.mem.Grant(t, "pg2", 2)
 	d.apply(cluster.PrepareCluster{Cluster: "demo", State: entry.OverridePrepare, By: "ann", Reason: "later"})
 	run := d.run(id).Run
-	must.Equal(t, slices.Contains(run.Rules, api.Finding{Rule: "candidate.exists", Verdict: health.Yes, Inputs: "fit=pg2,pg3 unfit=", Text: "pg2 and pg3 can take over from pg1"}), true, run.Rules)
+	must.Equal(t, slices.Contains(run.Rules, api.Finding{Rule: "candidate.exists", Verdict: health.Yes, Inputs: "eligible=pg2,pg3 ineligible=", Text: "pg2 and pg3 can take over from pg1"}), true, run.Rules)
 	var phases, events []string
 	for _, p := range run.Phases {
 		phases = append(phases, fmt.Sprint(p.Name, " ", len(p.Rules) > 0))
@@ -43,8 +43,8 @@ func TestARunKeepsItsRulesAndHasItsEvents(t *testing.T) {
 	for _, ev := range run.Events {
 		events = append(events, ev.Kind)
 	}
-	must.Equal(t, fmt.Sprint(phases), "[lease-dead false decided false unproven false held true decided true proven-off false released false granted false]")
-	must.Equal(t, fmt.Sprint(events), "[lease-dead planned-fence-off fence-off-unknown held planned-fence-off fence-off-confirmed released granted]")
+	must.Equal(t, fmt.Sprint(phases), "[lease-lost false decided false fencing-unconfirmed false blocked true decided true fenced false released false promoted false]")
+	must.Equal(t, fmt.Sprint(events), "[lease-lost planned-fence-off fence-off-unknown blocked planned-fence-off fence-off-confirmed released promoted]")
 	d.expect(http.StatusNotFound, "GET", "/v1/clusters/demo/runs/1", "")
 
 	// Ten more: the list has the newest, and the first one has its rules no more.

@@ -50,7 +50,7 @@ func members(s *witness.State, c *cluster.Cluster) []api.MemberView {
 	for _, spec := range c.Spec.Members {
 		if c.MemberNamed(spec.Name) == nil {
 			out = append(out, api.MemberView{
-				Name: spec.Name, Host: spec.Host, Role: api.RoleAbsent, Fenced: s.Host(spec.Host).Fenced, Unfit: "does not report",
+				Name: spec.Name, Host: spec.Host, Role: api.RoleAbsent, Fenced: s.Host(spec.Host).Fenced, Unfit: "not reporting to the witnesses",
 			})
 		}
 	}
@@ -83,17 +83,17 @@ func unfit(s *witness.State, c *cluster.Cluster, m *cluster.Member) string {
 		return s.Unfit(c, m)
 	}
 	if c.PendingFence != nil {
-		return "its lease is dead"
+		return "its lease has expired or was revoked"
 	}
 	switch { // what keeps others from taking over does not matter for it
 	case m.Host == "":
-		return "not declared"
+		return "not a configured member"
 	case s.Host(m.Host).Fenced:
 		return "its host is fenced"
 	case !m.Healthy() && c.Traits().AgentSessions:
-		return cmp.Or(s.Unfit(c, m), "state "+m.State)
+		return cmp.Or(s.Unfit(c, m), "its state is "+m.State)
 	case !m.Healthy():
-		return "state " + m.State
+		return "its state is " + m.State
 	}
 	return ""
 }

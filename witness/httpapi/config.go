@@ -17,8 +17,8 @@ import (
 
 // ConfigInput is a configuration as somebody wrote it.
 type ConfigInput struct {
-	File    string `query:"file" maxLength:"255" doc:"name of the file, for the faults" default:"body"`
-	RawBody []byte `contentType:"application/yaml" doc:"YAML or JSON; a masked secret of an unchanged device keeps its value"`
+	File    string `query:"file" maxLength:"255" doc:"file name to show in error messages" default:"body"`
+	RawBody []byte `contentType:"application/yaml" doc:"configuration in YAML or JSON. A secret given as ******** keeps its stored value if the other settings of its device are unchanged"`
 }
 
 func (in *ConfigInput) declared() *manifest.Declared {
@@ -27,9 +27,9 @@ func (in *ConfigInput) declared() *manifest.Declared {
 
 // ChangeInput says how a configuration is changed.
 type ChangeInput struct {
-	Base    uint64   `query:"base" doc:"the version that this is based on; another one in between is a conflict. Without it a change is made to whatever holds"`
-	By      string   `query:"by" maxLength:"200" doc:"who applies it; a principal stands by its own name"`
-	Confirm []string `query:"confirm" doc:"names of what runs and loses something by it, separated by commas; one that is missing is a refusal by rule config.confirm, with all losses"`
+	Base    uint64   `query:"base" doc:"configuration version that the change is based on. If the current version differs, the response is a conflict. If omitted, the change applies to the current version"`
+	By      string   `query:"by" maxLength:"200" doc:"name of the operator who applies the change. An authenticated user is recorded under their own name"`
+	Confirm []string `query:"confirm" doc:"comma-separated names of the running services that you allow the change to disrupt. If the change would disrupt another service, it is rejected with rule config.confirm, and the response lists the effects"`
 	DryRun  bool     `query:"dry_run" doc:"validate and show the changes, but change nothing"`
 	Precondition
 }
@@ -40,16 +40,16 @@ type writeConfigInput struct {
 }
 
 type removeConfigInput struct {
-	Name []string `query:"name" required:"true" doc:"what is taken away, as KIND/NAME, separated by commas: cluster/demo"`
+	Name []string `query:"name" required:"true" doc:"comma-separated objects to remove, as KIND/NAME, such as cluster/demo"`
 	ChangeInput
 }
 
 type validateInput struct {
 	ConfigInput
-	Whole   bool `query:"whole" doc:"it would replace everything, as PUT does"`
-	Devices bool `query:"devices" doc:"ask the fence devices in it as well, and make its checks once, from the witness that answers: one that can only be wrong is a fault. It takes whoever may apply it"`
+	Whole   bool `query:"replace" doc:"validate the file as a replacement for the entire configuration, as with PUT"`
+	Devices bool `query:"devices" doc:"also test the fence devices and run the health checks in the file once, from this witness. A permanent failure is an error. Requires the permission to apply the configuration"`
 
-	Receivers bool `query:"receivers" doc:"the same for the receivers of alerts in it; none is sent a message"`
+	Receivers bool `query:"receivers" doc:"also test the alert receivers in the file, without sending a notification"`
 }
 
 func (a *API) getConfig(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.ConfigBody, error) {
@@ -78,7 +78,7 @@ func (a *API) validate(ctx context.Context, in *validateInput) (adminapi.Checked
 		limits = manifest.ReaderLimits
 		if len(in.RawBody) > limits.Bytes {
 			return adminapi.Checked{}, errorf(entry.CodeForbidden, "nothing was checked, because the configuration has %d bytes. "+
-				"Only an admin may validate more than %d bytes at once; validate the files one by one", len(in.RawBody), limits.Bytes)
+				"Only an admin may validate more than %d bytes at once. Validate the files one by one", len(in.RawBody), limits.Bytes)
 		}
 		a.validating.Lock()
 		defer a.validating.Unlock()
@@ -168,7 +168,7 @@ func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside 
 			for i := range view.Devices {
 				name := view.Devices[i].Name
 				for _, text := range texts(found[name]) {
-					out = append(out, host.Fault{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s", name, strings.TrimPrefix(text, "permanent: "))})
+					out = append(out, host.Fault{Path: fmt.Sprintf("devices[%d].settings", i), Msg: fmt.Sprintf("device %q: %s", name, strings.TrimPrefix(text, "permanent error: "))})
 				}
 			}
 			return out
@@ -184,7 +184,7 @@ func (a *API) askDevices(ctx context.Context, d *manifest.Declared, cfg, beside 
 		texts := t.Warnings
 		if !t.Certain {
 			for _, text := range t.Faults {
-				texts = append(texts, "not seen from "+node+": "+text)
+				texts = append(texts, "the test failed from witness "+node+": "+text)
 			}
 		}
 		return texts

@@ -50,11 +50,13 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 	}
 	cfg, faults := edit(s.Config, a.checks(s))
 	if cfg == nil {
-		return adminapi.Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "nothing is applied: " + faults.Error(), Faults: faults}
+		return adminapi.Applied{}, &Error{Meta: a.meta(s), Code: entry.CodeInvalid, Message: "the configuration is invalid and was not applied: " + faults.Error(), Faults: faults}
 	}
 	stale := in.Base != 0 && in.Base != s.ConfigVersion
 	if stale && len(in.Confirm) == 0 {
-		return adminapi.Applied{}, errorf(entry.CodeConflict, "the configuration is at version %d, yours is based on %d: look at `witnessctl apply --dry-run` and apply again", s.ConfigVersion, in.Base)
+		return adminapi.Applied{}, errorf(entry.CodeConflict, "nothing was applied, because the configuration has changed in the meantime. "+
+			"It is now at version %d and your change is based on %d. "+
+			"Review the change with `witnessctl apply --dry-run` and apply it again", s.ConfigVersion, in.Base)
 	}
 	cfg, err := a.seal(ctx, cfg)
 	if err != nil {
@@ -74,10 +76,10 @@ func (a *API) changeOnce(ctx context.Context, in *ChangeInput, meant **[]host.Lo
 		*meant = &out.Losses
 	}
 	if stale || !sameLosses(**meant, out.Losses) {
-		return adminapi.Applied{}, unconfirmed(&out, "the configuration has changed since this was confirmed, so nothing is applied", nil)
+		return adminapi.Applied{}, unconfirmed(&out, "nothing was applied, because the configuration has changed since you reviewed the change. Affected services", nil)
 	}
 	if names := host.Unconfirmed(out.Losses, in.Confirm); len(names) > 0 && !out.ReadOnly {
-		return adminapi.Applied{}, unconfirmed(&out, "nothing is applied: it takes something from what runs now, so each name has to be confirmed", names)
+		return adminapi.Applied{}, unconfirmed(&out, "nothing was applied, because the change disrupts running services. Services that you must confirm by name", names)
 	}
 	cmd := witness.Configure{Config: *cfg, Base: s.ConfigVersion, By: sign(ctx, in.By, "").by}
 	if len(out.Losses) > 0 {
@@ -102,12 +104,13 @@ func unconfirmed(plan *adminapi.Applied, why string, names []string) error {
 	if len(names) == 0 {
 		names = host.Unconfirmed(plan.Losses, nil)
 	}
-	text := []string{why + ": " + cmp.Or(strings.Join(names, ", "), "nobody loses anything by it now")}
+	text := []string{why + ": " + cmp.Or(strings.Join(names, ", "), "none")}
 	for _, l := range plan.Losses {
 		text = append(text, fmt.Sprintf("  %s %s: %s", l.Kind, l.Name, l.Text))
 	}
 	if len(names) > 0 {
-		text = append(text, fmt.Sprintf("`witnessctl apply --dry-run` shows the plan; --yes %s --base %d confirms it (confirm= and base= in the API)", strings.Join(names, ","), plan.Version))
+		text = append(text, fmt.Sprintf("Review the change with `witnessctl apply --dry-run`. "+
+			"To confirm it, add --yes %s --base-version %d (in the API, the parameters `confirm` and `base`)", strings.Join(names, ","), plan.Version))
 	}
 	for i := range text {
 		text[i] = escape.Line(text[i])
@@ -130,7 +133,8 @@ func (a *API) commit(ctx context.Context, s *witness.State, c witness.Configure)
 		if !patient {
 			res, err = a.propose(ctx, cmd)
 		} else if res, err = a.insist(ctx, cmd); unanswered(err) && i < len(entries)-1 {
-			err = errorf(entry.CodeNoQuorum, "the witnesses lost their majority while the configuration was on its way, so nothing is applied: apply again when they have one")
+			err = errorf(entry.CodeNoQuorum, "nothing was applied, because the witnesses lost their quorum during the change. "+
+				"Apply the configuration again when the quorum is back")
 		}
 		if err != nil {
 			return 0, err
@@ -157,7 +161,8 @@ func (a *API) insist(ctx context.Context, cmd entry.Command) (witness.Result, er
 		case <-ctx.Done():
 		}
 		if n := a.b.Node(); ctx.Err() != nil || n.Lost() > outcomeAlone {
-			return res, errorf(entry.CodeNoQuorum, "no majority of the witnesses answered in time, so the configuration may or may not be applied: apply again when they have one, which does no harm")
+			return res, errorf(entry.CodeNoQuorum, "the configuration may or may not have been applied, because no quorum responded in time. "+
+				"It is safe to apply it again when the quorum is back")
 		}
 	}
 }

@@ -20,7 +20,7 @@ type Secrets interface {
 type rotateInput struct {
 	Body struct {
 		By     string `json:"by,omitempty" maxLength:"200"`
-		Reason string `json:"reason" minLength:"1" maxLength:"200" doc:"why, for the record"`
+		Reason string `json:"reason" minLength:"1" maxLength:"200" doc:"reason for the audit log"`
 	}
 }
 

@@ -97,7 +97,7 @@ func TestTheWordIsForThePlanThatWasShown(t *testing.T) {
 
 	has(t, put(422, "confirm=demo"), "has changed since") // bob was faster
 	now := d.mem.State().ConfigVersion
-	has(t, put(422, "confirm=demo&base=%d", shown), fmt.Sprintf("--yes demo --base %d", now))
+	has(t, put(422, "confirm=demo&base=%d", shown), fmt.Sprintf("--yes demo --base-version %d", now))
 	if got := put(200, "confirm=demo&base=%d", now); d.mem.State().Cluster("demo") != nil {
 		t.Errorf("the plan of now: %s", got)
 	}
@@ -155,7 +155,7 @@ func TestTheAnswerKnowsTheOutcome(t *testing.T) {
 		if !strings.Contains(got, fmt.Sprintf(`"applied":true,"version":%d,`, s.Index-1)) || s.ConfigVersion != s.Index-1 || len(s.Config.Clusters) != 1000 {
 			t.Errorf("version %d at entry %d: %.200s", s.ConfigVersion, s.Index, got)
 		}
-		for n, want := range map[int]string{1: "may or may not be applied", 1000: "nothing is applied"} {
+		for n, want := range map[int]string{1: "may or may not have been applied", 1000: "nothing was applied"} {
 			api := httpapi.New(httpapi.Options{Backend: lostBackend{emptyMemory()}})
 			if got := answered(t, api, 503, "PUT", "/v1/config", many(n)); !strings.Contains(got, want) {
 				t.Errorf("%d clusters without a majority: %s", n, got)
@@ -182,9 +182,9 @@ func TestRecordsAreChecked(t *testing.T) {
 	d.serve(httpapi.Options{Checks: manifest.Checks{Zones: view.Check, Records: view.CheckRecords}, ZoneWarnings: view.Warnings})
 	const zone = "zones:\n- name: db.test\n  ns: [{name: ns, address: 10.0.0.1}]\n  records: |\n    www A 192.0.2.1\n"
 	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", "sites: [{nom: a}]\n"+zone+"    mail MX here\n").Faults.Error()
-	has(t, got, `my.yaml:1: unknown key "nom"`, `my.yaml:7: MX: "here" stands where`)
+	has(t, got, `my.yaml:1: unknown key "nom"`, `my.yaml:7: MX: "here" is not valid for the field Pref`)
 	good := want[adminapi.Checked](d, 200, "POST", "/v1/config/validate?file=my.yaml", zone+"    app CNAME primary.pg\n")
-	if !good.Valid || len(good.Warnings) != 1 || !strings.HasPrefix(good.Warnings.Error(), "my.yaml:6: app.db.test. CNAME leads to primary.pg.db.test.") {
+	if !good.Valid || len(good.Warnings) != 1 || !strings.HasPrefix(good.Warnings.Error(), "my.yaml:6: app.db.test. CNAME points to primary.pg.db.test.") {
 		t.Errorf("%+v", good)
 	}
 }
@@ -237,10 +237,10 @@ func TestConfig(t *testing.T) {
 	}
 	old := call[configBody](d, "/v1/config")
 	next := strings.Replace(string(old.Config), `"port":0`, `"port":5433`, 1)
-	next = strings.Replace(next, `"kind":"patroni"`, `"kind":"patroni","fast":"observe"`, 1)
+	next = strings.Replace(next, `"kind":"patroni"`, `"kind":"patroni","fast_failover":"observe"`, 1)
 
 	dry := want[adminapi.Applied](d, 200, "PUT", "/v1/config?dry_run=1&by=anna", next)
-	if dry.Applied || dry.Version != old.Version || len(dry.Changes) != 1 || dry.Changes[0].String() != "~ cluster demo: fast: (default) → observe" {
+	if dry.Applied || dry.Version != old.Version || len(dry.Changes) != 1 || dry.Changes[0].String() != "~ cluster demo: fast_failover: (default) → observe" {
 		t.Errorf("dry run: %+v", dry)
 	}
 	if d.mem.State().ConfigVersion != old.Version {
@@ -269,7 +269,7 @@ func TestConfigFaults(t *testing.T) {
 	d := newDemo(t)
 	const bad = "sites: [{nom: a}]\ndevices:\n  - {name: x, driver: telepathy}\n"
 	got := want[httpapi.Error](d, 400, "PUT", "/v1/config?file=my.yaml", bad)
-	parts := []string{`my.yaml:1: unknown key "nom"`, `my.yaml:1: site has no name`, `my.yaml:3: there is no driver "telepathy"; this witness has redfish`}
+	parts := []string{`my.yaml:1: unknown key "nom"`, `my.yaml:1: site has no name`, `my.yaml:3: unknown driver "telepathy". This witness supports redfish`}
 	has(t, got.Faults.Error(), parts...)
 	has(t, got.Message, parts...)
 	checked := want[adminapi.Checked](d, 200, "POST", "/v1/config/validate", bad)

@@ -1,182 +1,181 @@
-# What the description of the API says beside the table of operations and the Go types: see openapi.go.
-# docs/api-stability.md says what may change here.
+# This file adds to the OpenAPI document what the table of operations and the Go types cannot express. See openapi.go.
+# docs/reference/http-api.md explains which changes are compatible.
 
 
-# Laid over the document.
+# These values are merged into the document.
 document:
   info:
     description: |
-      One replicated decision: who may run a service, what was powered off, what DNS says, and why.
+      The HTTP API of Quorate, a quorum witness and fencing service. Use it to read the status of clusters, to request switchovers and fencing, and to manage the configuration. Every witness serves this API.
 
-      - Every answer has the headers Quorate-Node, Quorate-Index, Quorate-Age and X-Request-Id, errors too, and Traceparent if the request had one.
-        An operation that takes If-None-Match answers with an ETag. Errors are those of RFC 9457.
-      - Below /v1 an unknown name in a query or a body is refused, and so is the same name twice.
-      - An `enum` stays as it is within /v1. An `x-extensible-enum` names the words of today: expect others. Answers may get more fields.
-      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. Numbers that are times say in `x-unit` what they count.
-      - `x-permission` and `x-roles` say who may ask. A role may be limited to a cluster, a site or a tier. An admin may do everything.
+      - Every response, including an error, has the headers Quorate-Node, Quorate-Index, Quorate-Age and X-Request-Id. It also has Traceparent if the request had that header.
+        An operation that accepts If-None-Match returns an ETag. Errors use the format of RFC 9457.
+      - Under /v1, a request with an unknown or duplicate query parameter or body field is refused.
+      - From release 1.0 on, the values of an `enum` do not change within /v1. An `x-extensible-enum` lists the current values, and later releases may add more. Responses may gain new fields.
+      - The format `go-duration` is a number with a unit, such as 90s or 1h30m. A duration that is a number has its unit in `x-unit`.
+      - `x-permission` is the permission that an operation requires, and `x-roles` lists the roles that have it. A role can be limited to a cluster, a site or a tier. The admin role has all permissions.
       - This document is at /openapi.json and /openapi.yaml, and as OpenAPI 3.0 at /openapi-3.0.json and /openapi-3.0.yaml.
     license: {name: Apache-2.0, url: "https://www.apache.org/licenses/LICENSE-2.0"}
   servers: [{url: /, description: Any witness}]
   tags:
-    - {name: access, description: Who may do what}
-    - {name: audit, description: The history that proves itself}
-    - {name: certificates, description: The certificates of witnesses and clients}
-    - {name: checks, description: What the witnesses find when they try a service and measure}
-    - {name: clusters, description: "Who holds a service, and why"}
-    - {name: configuration, description: What is declared}
-    - {name: dns, description: "Zones, their keys, and pools"}
-    - {name: alerts, description: "What is wrong, and who is told"}
-    - {name: drills, description: "Recovery that is practised, and its reports"}
-    - {name: events, description: What happens}
-    - {name: fencing, description: "Powering hosts off and on, with proof"}
-    - {name: leases, description: "For what runs in pairs, or only once: acquire, renew, release"}
-    - {name: load balancers, description: "Checks that answer by their status, also to HEAD and OPTIONS"}
-    - {name: plans, description: "Recovery plans, and their executions"}
-    - {name: requests, description: "Orders, from when they are given until they are over"}
-    - {name: witnesses, description: The witnesses themselves}
+    - {name: access, description: "Principals, roles, tokens and sessions (RBAC and SSO)"}
+    - {name: audit, description: The signed audit log}
+    - {name: certificates, description: Certificates for witnesses and clients}
+    - {name: checks, description: Synthetic health checks and baselines}
+    - {name: clusters, description: "Cluster status, failover history and switchovers"}
+    - {name: configuration, description: The configuration and its secrets}
+    - {name: dns, description: "DNS zones, DNSSEC keys and pools"}
+    - {name: alerts, description: "Current problems, alerts and receivers"}
+    - {name: drills, description: "Recovery drills and signed reports"}
+    - {name: events, description: The event history and event streams}
+    - {name: fencing, description: "Fencing (STONITH) and power control of hosts"}
+    - {name: leases, description: "Leases for services that must have at most one active instance"}
+    - {name: load balancers, description: "Health checks whose result is the HTTP status. They also accept HEAD and OPTIONS"}
+    - {name: plans, description: "Recovery plans and their executions"}
+    - {name: requests, description: "Status, approval and cancellation of fencing and switchover requests"}
+    - {name: witnesses, description: "Status, membership and maintenance of the witnesses"}
   paths:
     /healthz:
       get:
         operationId: healthz
         tags: [load balancers]
-        summary: 200 while the process is alive
+        summary: Check that the process is running (liveness)
         responses:
-          "200": {description: It is alive., content: &text {text/plain: {schema: {type: string}}}}
+          "200": {description: The process is running., content: &text {text/plain: {schema: {type: string}}}}
     /readyz:
       get:
         operationId: readyz
         tags: [load balancers]
-        summary: 200 with contact to a quorum and a state, else 503
+        summary: Check that the witness has quorum and has loaded its state (readiness)
         responses:
-          "200": {description: It is ready., content: *text}
-          "503": {description: It is not; the text says why., content: *text}
+          "200": {description: The witness is ready., content: *text}
+          "503": {description: The witness is not ready. The body gives the reason., content: *text}
     /problems/{code}:
       get:
         operationId: problem
         tags: [witnesses]
-        summary: What the type of an error means, and what to do
-        parameters: [{name: code, in: path, required: true, schema: {type: string}, description: The code of an error.}]
+        summary: Explain an error code
+        parameters: [{name: code, in: path, required: true, schema: {type: string}, description: The error code.}]
         responses:
-          "200": {description: One line for people., content: *text}
+          "200": {description: A one-line explanation with the next step., content: *text}
           "404": {$ref: "#/components/responses/NotFound"}
     /v1/session/provider:
       get:
         operationId: to-provider
         tags: [access]
-        summary: Send a browser to the identity provider, to sign in
-        parameters: [{name: to, in: query, schema: {type: string}, description: "Where on the page it goes on, such as #/clusters/shop."}]
+        summary: Redirect a browser to the identity provider to sign in
+        parameters: [{name: to, in: query, schema: {type: string}, description: "The web UI page to open after signing in, such as #/clusters/shop."}]
         responses: &onwards
-          "303": {description: "Where the browser goes next; after a failure that is the page, which says why.", headers: {Location: {schema: {type: string}}, Set-Cookie: {schema: {type: string}}, Referrer-Policy: {schema: {type: string}}}}
+          "303": {description: "Redirects the browser. After a failure, it redirects to the web UI, which shows the reason.", headers: {Location: {schema: {type: string}}, Set-Cookie: {schema: {type: string}}, Referrer-Policy: {schema: {type: string}}}}
           "404": {$ref: "#/components/responses/NotFound"}
           "429": {$ref: "#/components/responses/Exhausted"}
     /v1/session/callback:
       get:
         operationId: from-provider
         tags: [access]
-        summary: The redirect URI, to which the identity provider sends a browser back
+        summary: Complete a sign-in (the redirect URI for the identity provider)
         responses: *onwards
     /metrics:
       get:
         operationId: metrics
         tags: [witnesses]
-        summary: Metrics for Prometheus; on a port in clear they are open to all
+        summary: Get Prometheus metrics (needs no credentials on an unencrypted port)
         responses:
-          "200": {description: The text format of Prometheus., content: *text}
+          "200": {description: The metrics in the Prometheus text format., content: *text}
   components:
     securitySchemes:
-      token: {type: http, scheme: bearer, description: "A token of the witnesses (qt_…), or one of your identity provider."}
-      certificate: {type: mutualTLS, description: "A client certificate, such as `witnessctl cert issue` makes."}
+      token: {type: http, scheme: bearer, description: "A Quorate token (qt_…), or a token from your identity provider."}
+      certificate: {type: mutualTLS, description: "A client certificate (mTLS), such as one from `witnessctl cert issue`."}
     parameters:
-      Quorate-By: {name: Quorate-By, in: header, schema: &string {type: string}, description: "The person for whom a program asks."}
-      Quorate-Reason: {name: Quorate-Reason, in: header, schema: *string, description: "Why, for the record."}
-      Quorate-Ticket: {name: Quorate-Ticket, in: header, schema: *string, description: "The ticket that it belongs to."}
-      X-Request-Id: {name: X-Request-Id, in: header, schema: *string, description: "Comes back, and stands in the log."}
-      Traceparent: {name: Traceparent, in: header, schema: *string, description: "W3C Trace Context. A valid one comes back, and stands in the log."}
+      Quorate-By: {name: Quorate-By, in: header, schema: &string {type: string}, description: "The user on whose behalf a service account sends the request."}
+      Quorate-Reason: {name: Quorate-Reason, in: header, schema: *string, description: "The reason for the change, which is recorded in the audit log."}
+      Quorate-Ticket: {name: Quorate-Ticket, in: header, schema: *string, description: "The ID of the change or incident in your ticket system."}
+      X-Request-Id: {name: X-Request-Id, in: header, schema: *string, description: "An ID for the request. It is returned in the response and written to the log."}
+      Traceparent: {name: Traceparent, in: header, schema: *string, description: "The W3C trace context. A valid value is returned in the response and written to the log."}
     headers:
-      Quorate-Node: {schema: *string, description: The witness that answers.}
-      Quorate-Index: {schema: {type: integer, format: int64, minimum: 0}, description: The log index of its state.}
-      Quorate-Age: {schema: {type: number, format: double, x-unit: seconds}, description: Seconds since it had contact with a quorum.}
-      X-Request-Id: {schema: *string, description: "That of the request, or a new one."}
-      Traceparent: {schema: *string, description: "That of the request, if it had a valid one."}
-      ETag: {schema: *string, description: "For If-None-Match, and for If-Match where a change takes it."}
-      Location: {schema: *string, description: Where the order can be asked for.}
-      Idempotent-Replayed: {schema: {type: boolean}, description: "The key was known: this is the first order as it is now, and nothing new was ordered."}
-      Retry-After: {schema: {type: integer, x-unit: seconds}, description: Seconds after which to ask again.}
+      Quorate-Node: {schema: *string, description: The witness that sent the response.}
+      Quorate-Index: {schema: {type: integer, format: int64, minimum: 0}, description: The Raft log index of the witness's state.}
+      Quorate-Age: {schema: {type: number, format: double, x-unit: seconds}, description: Seconds since the witness last had contact with a quorum.}
+      X-Request-Id: {schema: *string, description: "The ID from the request, or a generated ID if the request had none."}
+      Traceparent: {schema: *string, description: "The trace context from the request, if it was valid."}
+      ETag: {schema: *string, description: "The version of the response. Send it in If-None-Match, or in If-Match where an update accepts that header."}
+      Location: {schema: *string, description: The URL at which to read the status of the request.}
+      Idempotent-Replayed: {schema: {type: boolean}, description: "The idempotency key was used before. The response shows the current status of the original request, and no new request was created."}
+      Retry-After: {schema: {type: integer, x-unit: seconds}, description: Seconds to wait before retrying.}
       WWW-Authenticate: {schema: *string, description: "Bearer"}
     schemas:
       Action:
         properties:
-          evidence: {$ref: "#/components/schemas/Evidence", description: "what the devices were told and said; absent until it has ended"}
-          executor: {description: "the witness that does it; without it, whoever leads"}
-          outcome: {description: "only confirmed is a proof. refused: no device was told; unknown: take the host for running"}
-          grade: {description: what kind of proof it is}
+          evidence: {$ref: "#/components/schemas/Evidence", description: "the commands sent to the fence devices and their readings; absent until the action has ended"}
+          executor: {description: "the witness that was assigned to run the action; absent if the Raft leader runs it"}
+          outcome: {description: "result of the action. Only `confirmed` means success. With `refused`, no command was sent to a device. With `unknown`, treat the host as running"}
+          grade: {description: "how the result was confirmed, such as `observed-off`"}
       Event:
         properties:
-          seq: {description: "its number, the same on all witnesses"}
-          kind: {description: "what happened, as a stable word; new ones come with new versions"}
+          seq: {description: "the sequence number, which is the same on all witnesses"}
+          kind: {description: "a stable identifier for the type of event; later releases may add more"}
       Health:
         properties:
-          cause: {description: "stable id of the reason; witnessctl explain says more. In a role check it is empty for whoever may not read about the cluster"}
+          cause: {description: "a stable ID for the reason, which `witnessctl explain` describes. In a role check, it is empty if the caller has no read permission for the cluster"}
       Request:
         properties:
-          status: {description: "approval: it waits for a second person. done, refused and failed are final"}
-          rule: {description: id of the rule that refused it}
-          "off": {description: "of a reboot: id of the action that proved the host off"}
-          deadline: {description: "by a clock of the witnesses that programs need not know: take the deadline beside the request"}
-          action: {description: id of the action that is done for it; several requests may share one}
+          status: {description: "`approval` means that the request is waiting for a second user's approval. `done`, `refused` and `failed` are final"}
+          rule: {description: the ID of the rule that refused the request}
+          "off": {description: "for a reboot: the ID of the action that powered the host off"}
+          action: {description: the ID of the action that carries out the request; several requests can share an action}
 
-# The answers that are errors, by status.
+# The error responses, by HTTP status.
 errors:
-  "400": {name: Invalid, description: "The request is wrong, and nothing was done."}
-  "401": {name: Unauthenticated, description: "Nobody knows who asks.", headers: [WWW-Authenticate]}
-  "403": {name: Forbidden, description: "Whoever asks may not do that; rule says why."}
-  "404": {name: NotFound, description: "What it names is not there, or this witness has no such thing."}
-  "409": {name: Conflict, description: "The state is another one than the request needs: look again.", headers: &ended [Location, Idempotent-Replayed]}
-  "412": {name: Outdated, description: "It has changed since the ETag of If-Match, and nothing was done."}
-  "413": {name: TooLarge, description: "The body is above the limit."}
-  "415": {name: WrongType, description: "The body is of a type that is not taken here."}
-  "422": {name: Refused, description: "A rule forbids it; rule names it.", headers: *ended}
-  "424": {name: NotKnown, description: "unproven: it ended without proof. in-doubt: it may have been taken; look it up by its key. Do not just repeat it.", headers: *ended}
-  "429": {name: Exhausted, description: "Too many requests.", headers: [Retry-After]}
-  "500": {name: Internal, description: "A fault of the witness; its log says more."}
-  "503": {name: NoQuorum, description: "No majority of the witnesses answers.", headers: [Retry-After]}
-  default: {name: Other, description: "Any other failure; code says of what kind."}
+  "400": {name: Invalid, description: "The request is invalid. Nothing was changed."}
+  "401": {name: Unauthenticated, description: "The credentials are missing or invalid.", headers: [WWW-Authenticate]}
+  "403": {name: Forbidden, description: "The caller does not have permission. The `rule` field identifies the reason."}
+  "404": {name: NotFound, description: "The object does not exist, or this witness does not have the feature."}
+  "409": {name: Conflict, description: "The request conflicts with the current state. Read the state again before you retry.", headers: &ended [Location, Idempotent-Replayed]}
+  "412": {name: Outdated, description: "The object no longer matches the ETag in If-Match. Nothing was changed."}
+  "413": {name: TooLarge, description: "The request body is too large."}
+  "415": {name: WrongType, description: "The content type of the request body is not supported."}
+  "422": {name: Refused, description: "A safety rule refused the request. The `rule` field has the ID of the rule.", headers: *ended}
+  "424": {name: NotKnown, description: "The result is unknown, so do not retry automatically. The code `unconfirmed` means that the action ended without confirmation. The code `in-doubt` means that the request may have been accepted. Look the request up by its idempotency key.", headers: *ended}
+  "429": {name: Exhausted, description: "A rate limit or quota was reached.", headers: [Retry-After]}
+  "500": {name: Internal, description: "The witness had an internal error. Its log has the details."}
+  "503": {name: NoQuorum, description: "The witness cannot reach a quorum.", headers: [Retry-After]}
+  default: {name: Other, description: "Any other error. The `code` field identifies its type."}
 
-# Laid over the operations, by their ids. A null takes something away.
+# These values are merged into the operations, by operation ID. A null removes a value.
 operations:
   fence: &order
     responses:
       "200":
-        description: It is done; or it was a dry run.
+        description: The request has completed, or it was a dry run.
         content: &request {application/json: {schema: {$ref: "#/components/schemas/RequestBody"}}}
         headers: &taken {Location: {$ref: "#/components/headers/Location"}, Idempotent-Replayed: {$ref: "#/components/headers/Idempotent-Replayed"}}
-      "202": {description: "It goes on, or waits for a second person. This is no failure: effect says what may still happen.", content: *request, headers: *taken}
+      "202": {description: "The request is in progress or is waiting for approval. This is not an error. The `effect` field shows what may still happen.", content: *request, headers: *taken}
       "424": {$ref: "#/components/responses/NotKnown"}
   switchover: *order
   confirm-off: *order
   approve: *order
   start-plan: &start
-    description: Needs its permission for all clusters of the plan, and fence for the hosts that it may power off or on.
+    description: Requires the switchover permission for all clusters of the plan, and the fence permission for the hosts that the plan may power off or on.
     responses:
-      "200": {description: "It was a dry run.", content: &execution {application/json: {schema: {$ref: "#/components/schemas/ExecutionBody"}}}}
-      "202": {description: "It is started.", content: *execution, headers: *taken}
+      "200": {description: "The result of the dry run.", content: &execution {application/json: {schema: {$ref: "#/components/schemas/ExecutionBody"}}}}
+      "202": {description: "The execution has started.", content: *execution, headers: *taken}
       "424": {$ref: "#/components/responses/NotKnown"}
-  start-way-back: *start
+  start-failback: *start
   resume-execution:
-    description: Needs what the start needed.
+    description: Requires the same permissions as starting the execution.
   abort-execution:
     responses:
-      "202": {description: "There is no leader: this witness keeps the abort.", content: *execution}
+      "202": {description: "There is no Raft leader, so this witness has queued the abort until there is one.", content: *execution}
   cancel:
-    description: Needs the permission that the order needed. A program takes back only its own.
+    description: Requires the same permission as the original request. A service account can cancel only its own requests.
     x-permission: null
     x-roles: [admin, fencer, operator]
   cluster-role: &role
     responses:
-      "200": {description: "Yes."}
+      "200": {description: "The role check passed."}
       "503":
         $ref: null
-        description: "No, and the text says why. An error only if this witness cannot tell."
+        description: "The role check failed, and the `text` field gives the reason. The body is an error only if this witness cannot determine the role."
         content:
           application/json: {schema: {$ref: "#/components/schemas/RoleAnswer"}}
           application/problem+json: {schema: {$ref: "#/components/schemas/Problem"}}
@@ -197,114 +196,114 @@ operations:
       "200": {content: &stream {text/event-stream: {schema: {$ref: "#/components/schemas/Event"}}}}
   follow-events:
     responses:
-      "200": &events {description: "Server-sent events without a name. The id of each is its seq, its data an Event; one of kind gap says that some are lost.", content: *stream}
+      "200": &events {description: "A stream of unnamed server-sent events. The id of each event is its sequence number, and its data is an Event. An event of the kind `gap` means that some events are missing.", content: *stream}
   follow-reads:
     responses:
-      "200": {description: "Server-sent events without a name or an id: first the answer to each read, then each that differs, and about every second a pulse.", content: {text/event-stream: {schema: {$ref: "#/components/schemas/LiveEvent"}}}}
+      "200": {description: "A stream of server-sent events without names or IDs. It sends the current response to each read, then every changed response, and a heartbeat about once a second.", content: {text/event-stream: {schema: {$ref: "#/components/schemas/LiveEvent"}}}}
   follow-fence:
     responses:
       "200": *events
-      "204": {description: "It is over, and nothing is left to send."}
+      "204": {description: "The request or action has ended, and there are no more events."}
   sign-in: &session
     responses:
-      "200": {headers: {Set-Cookie: {description: "Sets the cookie of the session, or clears it.", schema: {type: string}}}}
+      "200": {headers: {Set-Cookie: {description: "Sets or clears the session cookie.", schema: {type: string}}}}
   sign-out: *session
   show-zone:
     responses:
-      "200": {description: "The zone as RFC 1035 text.", content: {application/json: null, <<: *text}, headers: {Content-Type: null}}
+      "200": {description: "The zone in the zone file format of RFC 1035.", content: {application/json: null, <<: *text}, headers: {Content-Type: null}}
   get-runbook:
     responses:
-      "200": {description: "A few lines for people.", content: {application/json: null, <<: *text}, headers: {Content-Type: null}}
+      "200": {description: "The runbook as plain text.", content: {application/json: null, <<: *text}, headers: {Content-Type: null}}
   get-report: &report
     responses:
       "200":
-        description: The report with its signatures. Keep the bytes as they are.
+        description: The signed report. Store it unmodified, or its signatures cannot be verified.
         content: {application/json: {schema: {type: object, format: null, contentEncoding: null, contentMediaType: null}}, text/html: {schema: {type: string}}}
   get-year-report: *report
   run-drill:
-    description: The loss of a witness needs the permission witnesses instead; a drill that powers a host off needs fence too.
+    description: Requires the switchover permission. A `witness-loss` drill requires the `witnesses` permission instead. A drill that powers a host off also requires the fence permission.
     responses:
       "424": {$ref: "#/components/responses/NotKnown"}
   add-note:
-    description: To accept a result needs the permission approve instead.
+    description: Requires the switchover permission. Accepting a result requires the approve permission instead.
     x-permission: null
     x-roles: [admin, approver, operator]
-  make-backup:
+  create-backup:
     responses:
       "200":
-        description: The backup.
+        description: The encrypted backup.
         content: {application/json: null, application/x-tar: &bytes {schema: {type: string, format: binary}}}
         headers: {Content-Type: null}
   audit-export:
     responses:
-      "200": {description: "One JSON object in each line, or with format=cef one line of CEF.", content: {application/jsonl: *bytes, <<: *text}}
+      "200": {description: "One JSON object per line, or one CEF record per line with format=cef.", content: {application/jsonl: *bytes, <<: *text}}
   put-config: &config
     requestBody:
-      description: "A configuration. Whatever the Content-Type says it is read as YAML, of which JSON is a part: a number counts as a text, and null as nothing. A masked secret of an unchanged device keeps its value."
+      description: "The configuration as YAML or JSON. It is always parsed as YAML, regardless of the Content-Type. A number is accepted where a string is expected, and null counts as not set. A masked secret of an unchanged device keeps its current value."
       content: {application/json: {schema: {$ref: "#/components/schemas/Config"}}}
   patch-config: *config
   validate-config: *config
 
-# Sets of words, and the fields that have one of them. Those that are open may grow.
-# TestWords keeps each equal to the constants of a package whose name or type matches a pattern.
+# Each entry lists the values of an enum and the fields that use it. An open enum may gain values.
+# TestWords compares the values with the constants in a package whose name or type matches a pattern.
 words:
   - {go: witness/cluster ^Status, of: [Request.status, RequestView.status], are: [pending, approval, running, done, refused, failed]}
   - {go: witness/cluster ^Request, of: [Request.kind, RequestView.kind], are: [fence-off, fence-on, confirm-off, switchover, reboot]}
   - {go: witness/cluster ^Action, of: [Action.kind, PlannedAction.kind], are: [fence-off, fence-on, release, revoke, switchover, self-fenced]}
   - {go: witness/cluster ^Outcome$, of: [Action.outcome], are: [pending, confirmed, refused, unknown]}
   - {go: witness/cluster ^Run(Failover|Switchover|Handover), of: [Run.kind, Story.kind], are: [failover, switchover, handover]}
-  - {go: witness/cluster ^Run(Running|Completed|Held|Failed), of: [Run.state, Story.state], are: [running, completed, held, failed]}
+  - {go: witness/cluster ^Run(Running|Completed|Held|Failed), of: [Run.state, Story.state], are: [running, completed, blocked, failed]}
   - go: witness/host ^Grade$
     of: [Action.grade, HostView.grade, HostView.evidence, Release.grade]
-    are: [unknown, clean, observed-off, feeds-off, sync-replication, self-fenced, assumed, confirmed-by-person, unguarded, restored, withdrawn]
-  - {go: fencing ^Grade$, of: [Evidence.grade, DeviceEvidence.grade, Reading.proves], are: [observed-off, feeds-off, self-fenced, confirmed-by-person, unknown]}
+    are: [unknown, clean, observed-off, feeds-off, sync-replication, self-fenced, assumed, confirmed-by-operator, unfenced, restored, withdrawn]
+  - {go: fencing ^Grade$, of: [Evidence.grade, DeviceEvidence.grade, Reading.proves], are: [observed-off, feeds-off, self-fenced, confirmed-by-operator, unknown]}
   - {go: fencing ^PowerState$, of: [Reading.state, Part.state, FenceTest.state, DeviceTest.state], are: ["on", "off", transition, unknown]}
   - {go: witness/entry ^Level(Info|Warn|Alert), of: [Event.level], are: [info, warn, alert]}
   - {go: witness/entry ^Override, of: [Override.state], are: [up, down, primary, prepare, hold, release, clear]}
   - {go: witness/health ^(Yes|No|Wait|Overridden)$, of: [Finding.verdict], are: ["yes", "no", wait, overridden]}
-  - {go: witness/access ^(Person|Program|Machine)$, of: [Who.kind, SessionBody.kind], open: true, are: [person, program, witness]}
-  - {go: witness/access ^By, of: [SessionBody.way], open: true, are: [certificate, token, provider, break-glass]}
+  - {go: witness/access ^(Person|Program|Machine)$, of: [Who.kind, SessionBody.kind], open: true, are: [user, service-account, witness]}
+  - {go: witness/access ^By, of: [SessionBody.auth_method], open: true, are: [certificate, token, provider, break-glass]}
   - {go: witness/recovery ^Step, of: [StepSpec.kind, ExecutionStep.kind], open: true, are: [check, approve, drain, switchover, failover, fence, hook, dns, wait, verify, notify, drill]}
-  - {go: witness/recovery ^Mode, of: [Execution.mode], open: true, are: [planned, failover, drill, after]}
+  - {go: witness/recovery ^Mode, of: [Execution.mode], open: true, are: [planned, failover, drill, after-failover]}
   - {of: [Execution.state], open: true, are: [pending, running, undoing, completed, stopped, aborted, rolled-back]}
   - {of: [ExecutionStep.state], open: true, are: [pending, running, done, failed, skipped]}
   - {of: [StartOrder.mode]}
   - {of: [StatusBody.role], are: [leader, follower, candidate]}
   - {of: [ClusterView.kind, ClusterSpec.kind, Service.kind], open: true, are: [patroni, corosync, lease]}
-  - {go: witness/host ^Signal(Reach|Session|Renewal|TurnedAway|Deaf), of: [Signal.kind], open: true, are: [reach, session, renewal, turned-away, deaf]}
+  - {go: witness/host ^Signal(Reach|Session|Renewal|TurnedAway|Deaf), of: [Signal.kind], open: true, are: [reach, session, renewal, rejected, overloaded]}
   - go: witness/health ^Cause
     of: [Health.cause]
     open: true
-    are: [ready, unfenced, no-spare, paused, no-candidate, no-device, no-path, wrong-device, wrong-host, unchecked, fence-limit, no-vote, keeps-vote, unconfigured-node, switchover,
-      cut-off, silent, unwell, unstable, fencing, self-fencing, electing, moving, never-held, no-successor, unproven, held, no-quorum,
-      evidence-lost, witness-majority, manual-failover, assumed, fence-unavailable, unknown-fencing, unreached-standby,
+    are: [ready, unfenced, quorum-at-risk, paused, no-candidate, no-device, device-unreachable, wrong-device, wrong-host, device-unchecked, fence-limit, no-vote, vote-not-transferable, unconfigured-node, switchover,
+      witness-isolated, primary-unresponsive, primary-unhealthy, membership-unstable, fencing, self-fencing, electing, vote-moving, no-primary-yet, no-successor, fencing-unconfirmed, failover-blocked, no-quorum,
+      evidence-lost, quorum-at-one-site, manual-failover, assumed, fence-unavailable, unknown-fencing, replica-api-unreachable,
       untested-device, unknown-site, apply-lag]
   - go: witness/health ^Impaired
     of: [Impairment.cause]
     open: true
-    are: [disk-full, disk, move, address, unreachable, certificate, refused, wiped, stopped, rolled-back, other-machine, diverged, disputed, skipping, behind]
-  # These have their words in their struct tags.
+    are: [disk-full, disk-error, address-rejected, address-mismatch, unreachable, certificate, refused, wiped, stopped, rolled-back, moved-or-copied, diverged, disputed, skipping-entry, behind]
+  # These fields have their values in their struct tags.
   - {of: [PlacementRisk.kind, Loss.kind], open: true}
   - {go: witness/api ^Code$, of: [Problem.code]}
   - {of: [BatchError.code], open: true, are: [invalid, not-found, forbidden, refused]}
   - {go: witness/api ^Effect$, of: [RequestBody.effect, RequestView.effect, Problem.effect]}
-  - {go: witness/health ^Word$, of: [Health.word, Service.word]}
+  - {go: witness/health ^Word$, of: [Health.status, Service.status]}
   - {go: witness/host ^Loss, of: [Loss.what], open: true}
   - {go: witness/host ^Ready, of: [HostView.fenceable]}
   - {go: witness/api ^Role(Primary|Replica|Absent), of: [MemberView.role]}
   - {go: witness/manifest ^(Added|Removed|Changed)$, of: [Change.op]}
-  - {go: witness/member ^Has, of: [Entrant.has]}
-  - {go: hw ^Ending$, of: [HardwareBody.last_end]}
+  - {go: witness/member ^Has, of: [Entrant.credential]}
+  - {go: hw ^Ending$, of: [HardwareBody.last_shutdown]}
   - {go: hw ^SecureBoot$, of: [HardwareBody.secure_boot]}
   - {go: hw ^Trial, of: [Trial.state]}
 
-# What numbers count, and which texts are durations: by the name of a field or parameter, or by Schema.field. The Go type
-# says it of api.Duration and entry.Duration.
+# These lists give the units of numbers and the strings that are durations. An item is the name of a field or parameter,
+# or Schema.field. Fields of the types api.Duration and entry.Duration need no entry.
 units:
-  seconds: [age, last_age, held_for, fenced_for, takes_off, took, took_seconds, outage_seconds, outage_within_seconds, contact_limit, silent_limit,
+  seconds: [age, last_age, primary_for, fenced_for, power_off_seconds, CheckResult.duration, DeviceTest.duration, duration_seconds, outage_seconds, outage_within_seconds, contact_limit, node_timeout,
     device_time_seconds, overhead_seconds,
-    owner_limit, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, Preparation.left, Fetch.after, ZoneKey.rest,
-    HolderLease.left, LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, RunRow.seconds,
-    Gate.left, Service.rto, Service.rpo, LastDrill.rto, LastDrill.rpo, Trip.rtt,
-    again, Task.left, MemberReport.within, apply_lag, CheckResult.failing, BaselineCandidate.pause, BaselineTimeouts.observed, BaselineTimeouts.latest, ttl, degraded_ttl, negative_ttl]
+    witness_timeout, Clock.offset, Clock.jumped, Trial.limit, SettingsOrder.limit, Watchdog.timeout, seconds_left, Fetch.after,
+    LagBody.step, FailureForecast.loss, FailureForecast.seconds, FailureScenario.loss, FailureScenario.seconds, RunRow.seconds,
+    Service.rto, Service.rpo, LastDrill.rto, LastDrill.rpo, Trip.rtt,
+    next_call_in, self_fencing_timeout, apply_lag, failing_for, BaselineCandidate.pause, BaselineTimeouts.observed, BaselineTimeouts.latest, ttl, degraded_ttl, negative_ttl]
   go-duration: [wait, max_age, FenceRequest.timeout, SwitchoverOrder.timeout, PoolOrderBody.for, PrepareBody.for, TokenOrder.ttl, ds_ttl]

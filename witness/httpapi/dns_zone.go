@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-const noDNS = "this witness serves no DNS"
+const noDNS = "the DNS server is not enabled on this witness. To enable it, set `dns.listen` in witnessd.yaml"
 
 func (a *API) listZones(ctx context.Context, s *witness.State, _ *ReadInput) (adminapi.ZonesBody, error) {
 	zones := list(s.Config.Zones)
@@ -35,11 +35,11 @@ func (a *API) showZone(_ context.Context, in *zoneInput) (*file, error) {
 		return strings.EqualFold(strings.TrimSuffix(z.Name, "."), strings.TrimSuffix(in.Zone, "."))
 	}
 	if a.opts.Zone == nil || !slices.ContainsFunc(a.b.State().Config.Zones, same) {
-		return nil, errorf(entry.CodeNotFound, "there is no zone %q; `witnessctl dns show` lists them", in.Zone)
+		return nil, errorf(entry.CodeNotFound, "there is no zone %q. List the zones with `witnessctl dns show`", in.Zone)
 	}
 	text, err := a.opts.Zone(in.Zone)
 	if err != nil {
-		return nil, fmt.Errorf("show zone %s: %w", in.Zone, err)
+		return nil, fmt.Errorf("cannot show zone %s: %w", in.Zone, err)
 	}
 	return &file{"text/plain; charset=utf-8", []byte(text)}, nil
 }
@@ -63,7 +63,7 @@ func (a *API) listExternal(ctx context.Context, s *witness.State, _ *ReadInput) 
 type traceInput struct {
 	Name   string `query:"name" required:"true" maxLength:"255"`
 	Type   string `query:"type" default:"A" maxLength:"20"`
-	Client string `query:"client" maxLength:"64" doc:"address for which it is asked, where answers differ by client"`
+	Client string `query:"client" maxLength:"64" doc:"IP address of the client, for names whose response depends on the client"`
 }
 
 func (a *API) trace(_ context.Context, in *traceInput) (api.Trace, error) {

@@ -3,6 +3,7 @@ package httpapi
 import (
 	"context"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/quorate/quorate/witness"
@@ -33,7 +34,7 @@ func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command
 	if in.Body.DSTime != "" {
 		var err error
 		if wait, err = time.ParseDuration(in.Body.DSTime); err != nil || wait < 0 {
-			return nil, errorf(entry.CodeInvalid, "ds_ttl: %q is not a time such as 24h", in.Body.DSTime)
+			return nil, errorf(entry.CodeInvalid, "ds_ttl: %q must be a duration, such as 24h", in.Body.DSTime)
 		}
 	}
 	if !in.Body.Seen && in.Body.Leave == "" {
@@ -51,13 +52,14 @@ func (a *API) zoneKeyOrder(ctx context.Context, in *zoneKeyInput) (entry.Command
 	})
 	switch {
 	case at < 0 && in.Body.Leave != "":
-		return nil, errorf(entry.CodeNotFound, "the witnesses keep no key for zone %s", in.Zone)
-	case in.Body.Leave == "begin" && keys[at].Idle == 0 && a.b.State().LeavesDNSSEC(keys[at].Zone): // only the leader can say that it begins anew
-		return nil, errorf(entry.CodeConflict, "zone %s leaves DNSSEC already: see `witnessctl dns key list`", keys[at].Zone)
+		return nil, errorf(entry.CodeNotFound, "the witnesses manage no DNSSEC key for zone %s", in.Zone)
+	case in.Body.Leave == "start" && keys[at].Idle == 0 && a.b.State().LeavesDNSSEC(keys[at].Zone): // only the leader can say that it begins anew
+		return nil, errorf(entry.CodeConflict, "DNSSEC is already being disabled for zone %s. See `witnessctl dns key list`",
+			strings.TrimSuffix(keys[at].Zone, "."))
 	case at < 0:
-		return nil, errorf(entry.CodeConflict, "zone %s has no key that waits for its DS record", in.Zone)
+		return nil, errorf(entry.CodeConflict, "zone %s has no DNSSEC key that is waiting for its DS record. Check `witnessctl dns key list`", in.Zone)
 	}
-	stage := map[string]string{"": zone.KeyActive, "begin": zone.KeyEnding, "ds-gone": zone.KeyLeaving, "back": zone.KeyIncoming}[in.Body.Leave]
+	stage := map[string]string{"": zone.KeyActive, "start": zone.KeyEnding, "ds-withdrawn": zone.KeyLeaving, "cancel": zone.KeyIncoming}[in.Body.Leave]
 	return zone.MoveZoneKey{Zone: keys[at].Zone, ID: keys[at].ID, Stage: stage, DSTime: wait, By: by}, nil
 }
 

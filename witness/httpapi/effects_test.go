@@ -81,7 +81,7 @@ var (
 var effects = map[string][]effect{
 	"fence": {
 		{name: "standby off", path: "/v1/fences", body: powerOffDB3, roles: fencer},
-		{name: "primary off", path: "/v1/fences", body: `{"op":"off","host":"db1","override":["fence.holder"],"reason":"r"}`, roles: fencer},
+		{name: "primary off", path: "/v1/fences", body: `{"op":"off","host":"db1","override":["fence.primary"],"reason":"r"}`, roles: fencer},
 		{name: "reboot", path: "/v1/fences", body: `{"op":"reboot","host":"db3","reason":"r"}`, roles: fencer},
 		{name: "on", path: "/v1/fences", body: `{"op":"on","host":"db3","reason":"r"}`, roles: fencer, repairs: true, anyPrimary: true},
 	},
@@ -101,8 +101,8 @@ var effects = map[string][]effect{
 		{name: "failover", path: "/v1/plans/cache/executions", body: failoverToDB2, roles: both},
 		{name: "fence step", path: repairStarts, body: reason, roles: both},
 	},
-	"start-way-back": {
-		{path: "/v1/executions/{last}/back", body: reason, roles: operator, configure: inOneGroup, prepare: movedFromDB2},
+	"start-failback": {
+		{path: "/v1/executions/{last}/failback", body: reason, roles: operator, configure: inOneGroup, prepare: movedFromDB2},
 	},
 	"approve-execution": {
 		{path: "/v1/executions/{last}/approve", body: reason, roles: approver, prepare: startedAndWaiting(rescueStarts, failoverToDB2)},
@@ -127,7 +127,7 @@ var harmless = map[string][]string{
 		"acquire", "renew", "renew-all", "release", "end-task", "report-backup", "report-sbd",
 	},
 	"it changes no primary and no power": {
-		"fence-test", "validate-config", "prepare-cluster", "order-pool", "add-note", "acknowledge-alert", "test-receiver",
+		"fence-test", "validate-config", "prepare-cluster", "override-pool", "add-note", "acknowledge-alert", "test-receiver",
 		"join", "break-glass", "sign-in", "sign-out", "pause-cluster", "resume-cluster",
 	},
 }
@@ -295,8 +295,8 @@ func TestExpiredTokenStopsAPlan(t *testing.T) {
 func TestUnknownOverridesAreRejected(t *testing.T) {
 	w := newSharedAPI().newWorld(t, nil)
 	for path, body := range map[string]string{
-		cacheSwitching: `{"override":["fence.holder"],"reason":"r"}`,
-		"/v1/fences":   `{"op":"on","host":"db3","override":["unfence.guarded"],"reason":"r"}`,
+		cacheSwitching: `{"override":["fence.primary"],"reason":"r"}`,
+		"/v1/fences":   `{"op":"on","host":"db3","override":["unfence.failover-in-progress"],"reason":"r"}`,
 		repairStarts:   `{"override":["freeze.not-configured"],"reason":"r"}`,
 	} {
 		status, answer := w.post("admin", path, body)
@@ -324,10 +324,10 @@ func TestFreezeIsOverriddenByName(t *testing.T) {
 func TestPowerOffSparesANeighbourWithoutSuccessor(t *testing.T) {
 	api := newSharedAPI()
 	for path, body := range map[string]string{
-		"/v1/fences":                 `{"op":"off","host":"db1","override":["fence.holder"%],"reason":"r"}`,
+		"/v1/fences":                 `{"op":"off","host":"db1","override":["fence.primary"%],"reason":"r"}`,
 		"/v1/plans/cache/executions": `{"mode":"failover","override":["fence.rate"%],"reason":"r"}`,
 	} {
-		for override, allowed := range map[string]bool{"": false, `,"lease.neighbours"`: true} {
+		for override, allowed := range map[string]bool{"": false, `,"lease.shared-host"`: true} {
 			w := api.newWorld(t, func(cfg *witness.Config) { cfg.Drills = nil })
 			for _, member := range sharedHosts[1:] {
 				call := w.memberCall("orders", member)
@@ -387,5 +387,5 @@ func TestConfirmationIsVoidAfterASignOfLife(t *testing.T) {
 	w.mustPost("/v1/hosts/db3/confirm-off", reason) // This standby goes on renewing its lease.
 	w.mem.Advance(time.Minute)
 	_, answer = w.post("second", "/v1/requests/{last}/approve", reason)
-	must.Contain(t, answer, cluster.RuleStale, "db3 showed that it is running")
+	must.Contain(t, answer, cluster.RuleStale, "db3 was found running")
 }

@@ -18,8 +18,8 @@ import (
 
 // EventFilter narrows the history.
 type EventFilter struct {
-	Kind  []string `query:"kind" doc:"only of these kinds, such as granted or fence-off-confirmed"`
-	Level []string `query:"level" enum:"info,warn,alert" doc:"only of these levels"`
+	Kind  []string `query:"kind" doc:"only events of these kinds, such as promoted or fence-off-confirmed"`
+	Level []string `query:"level" enum:"info,warn,alert" doc:"only events of these levels"`
 	Place
 	Period
 }
@@ -29,8 +29,8 @@ func (f *EventFilter) has(s *witness.State, ev *entry.Event) bool {
 }
 
 type eventsInput struct {
-	Since  int64 `query:"since" default:"-100" doc:"events after this sequence number; a negative number asks for so many of the newest"`
-	Follow bool  `query:"follow" doc:"answer with the stream of /v1/events/stream instead"`
+	Since  int64 `query:"since" default:"-100" doc:"return the events after this sequence number. A negative value -N returns the newest N events"`
+	Follow bool  `query:"follow" doc:"return the event stream of /v1/events/stream instead of a list"`
 	EventFilter
 	Page
 	ReadInput

@@ -29,9 +29,9 @@ type Audit interface {
 }
 
 type exportInput struct {
-	Since  time.Time `query:"since" doc:"first wall time, RFC 3339"`
-	Until  time.Time `query:"until" doc:"last wall time, RFC 3339"`
-	Format string    `query:"format" enum:"jsonl,cef" default:"jsonl" doc:"only jsonl can be checked"`
+	Since  time.Time `query:"since" doc:"start of the time range, in RFC 3339 format"`
+	Until  time.Time `query:"until" doc:"end of the time range, in RFC 3339 format"`
+	Format string    `query:"format" enum:"jsonl,cef" default:"jsonl" doc:"format of the export. Only jsonl can be verified"`
 }
 
 func (a *API) audit(ctx context.Context, s *witness.State, _ *ReadInput) (api.AuditBody, error) {
@@ -90,14 +90,14 @@ func (a *API) export(w http.ResponseWriter, r *http.Request, since, until time.T
 	case err == nil:
 	case out.yes:
 		if ctx.Err() == nil {
-			a.log.Error("an export of the history ended early", "err", err)
+			a.log.Error("an export of the audit log failed before it was complete", "err", err)
 		}
 		panic(http.ErrAbortHandler)
 	default:
 		var domain *entry.Error
 		if !errors.As(err, &domain) {
-			a.log.Error("the history cannot be exported", "err", err)
-			err = errorf(entry.CodeInternal, "%v; ask another witness, and look at the disk of this one", err)
+			a.log.Error("cannot export the audit log", "err", err)
+			err = errorf(entry.CodeInternal, "cannot export the audit log. Use another witness, and check the disk of this witness. Cause: %v", err)
 		}
 		a.refuse(w, r, err)
 	}

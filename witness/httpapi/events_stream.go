@@ -26,11 +26,11 @@ const KindGap = "gap"
 
 // Resumable is part of every stream of events (HTML Standard, section 9.2).
 type Resumable struct {
-	LastID string `header:"Last-Event-ID" doc:"id of the last event that you have, from any witness: the stream goes on after it"`
+	LastID string `header:"Last-Event-ID" doc:"ID of the last event that the client received from any witness. The stream resumes after that event"`
 }
 
 type streamInput struct {
-	Since int64 `query:"since" doc:"as for the list; without it, only what happens from now on. The header Last-Event-ID goes before it"`
+	Since int64 `query:"since" doc:"start after this sequence number, as in GET /v1/events. If omitted, only new events are sent. The Last-Event-ID header takes precedence"`
 	EventFilter
 	Resumable
 
@@ -65,7 +65,7 @@ func (a *API) eventStream(ctx context.Context, in *streamInput) (*huma.StreamRes
 }
 
 type followInput struct {
-	ID string `path:"id" maxLength:"40" doc:"number of a request, or id of an action"`
+	ID string `path:"id" maxLength:"40" doc:"ID of a request or of a power action"`
 	Resumable
 }
 
@@ -167,9 +167,12 @@ func beginEvents(w http.ResponseWriter) {
 func (st *stream) write(w http.ResponseWriter, s *witness.State, wanted func(*entry.Event) bool) error {
 	if to := min(max(st.next, oldest(s)), s.LastEvent()+1); to != st.next {
 		gap := api.Event{Seq: to - 1, Index: s.Index, Time: apiconv.Time(s.Wall), Code: KindGap, Kind: KindGap, Level: entry.LevelWarn}
-		gap.Text = fmt.Sprintf("the events up to %d are no longer kept: read the state anew; GET /v1/audit/export has them", gap.Seq)
+		gap.Text = fmt.Sprintf("the events up to number %d are no longer in the stream. "+
+			"Reload the current state from the API, and get the missed events from GET /v1/audit/export", gap.Seq)
 		if to < st.next {
-			gap.Text = fmt.Sprintf("there is no event %d: the witnesses were restored, or are others; read the state anew", st.next-1)
+			gap.Text = fmt.Sprintf("cannot resume the stream, because event %d does not exist. "+
+				"Either the witnesses were restored from a backup, or the event came from a different witness cluster. "+
+				"Reload the current state from the API", st.next-1)
 		}
 		if err := sendEvent(w, &gap); err != nil {
 			return err

@@ -75,7 +75,7 @@ func TestEventStream(t *testing.T) {
 	fromNow, stopToo := follow(t, url+"/v1/events/stream")
 	defer stopToo()
 	d.loseHolder() // while the stream is open
-	if ev := next(); ev.Kind != "lease-dead" || ev.Seq != last+1 || fromNow().Seq != ev.Seq {
+	if ev := next(); ev.Kind != "lease-lost" || ev.Seq != last+1 || fromNow().Seq != ev.Seq {
 		t.Errorf("got %+v", ev)
 	}
 	stop()

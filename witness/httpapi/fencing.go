@@ -16,8 +16,8 @@ import (
 
 type actionBody struct {
 	api.Meta
-	Action  *api.Action  `json:"action,omitempty" doc:"absent while a request has none yet"`
-	Request *api.Request `json:"request,omitempty" doc:"that led to it"`
+	Action  *api.Action  `json:"action,omitempty" doc:"power action; absent if the request has not started one yet"`
+	Request *api.Request `json:"request,omitempty" doc:"request that caused the action"`
 }
 
 // maxActions is how many actions are listed.
@@ -34,9 +34,9 @@ type confirmInput struct {
 	Host string `path:"host" maxLength:"63"`
 	Repeatable
 	Body struct {
-		By     string `json:"by,omitempty" doc:"the person who has seen that it is off; a principal stands by its own name"`
-		Reason string `json:"reason" doc:"how they know"`
-		Key    string `json:"key,omitempty" maxLength:"500" doc:"as for a fence order"`
+		By     string `json:"by,omitempty" doc:"operator who verified that the host is off. An authenticated user is recorded under their own name"`
+		Reason string `json:"reason" doc:"how the operator verified that the host is off"`
+		Key    string `json:"key,omitempty" maxLength:"500" doc:"idempotency key, as in a fencing request"`
 	}
 }
 
@@ -46,7 +46,7 @@ func (in *confirmInput) target(*witness.State) access.Target { return access.Tar
 const confirmWait = "5s"
 
 type fencesInput struct {
-	State string `query:"state" enum:"fenced,unfenced" doc:"only hosts that are proven or confirmed off, or only the others"`
+	State string `query:"state" enum:"fenced,unfenced" doc:"fenced returns only the hosts that are confirmed off, and unfenced returns the other hosts"`
 	Place
 	Page
 	ReadInput

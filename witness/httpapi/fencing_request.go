@@ -75,8 +75,8 @@ func (a *API) fence(ctx context.Context, in *fenceOrderInput) (*requestOutput, e
 }
 
 type fenceHistoryInput struct {
-	Kind  []string `query:"kind" enum:"fence-off,fence-on" doc:"only of these kinds"`
-	State []string `query:"state" enum:"pending,confirmed,refused,unknown" doc:"only with such an outcome"`
+	Kind  []string `query:"kind" enum:"fence-off,fence-on" doc:"only power actions of these kinds"`
+	State []string `query:"state" enum:"pending,confirmed,refused,unknown" doc:"only power actions with one of these outcomes"`
 	Place
 	Period
 	Page
@@ -96,7 +96,8 @@ func (a *API) fenceHistory(ctx context.Context, s *witness.State, in *fenceHisto
 }
 
 func noFence(id string) error {
-	return errorf(entry.CodeNotFound, "there is no action and no request %q, or not any more: the latest are kept; for a host ask GET /v1/fences?host=NAME", id)
+	return errorf(entry.CodeNotFound, "power action or request %q does not exist or is no longer stored. "+
+		"For the state of a host, use GET /v1/fences?host=NAME", id)
 }
 
 // describe says in one line how a dry run would end.
@@ -106,19 +107,19 @@ func describe(v *witness.View, ver *cluster.Verdict) string {
 	case p == nil:
 		return ver.Sentence
 	case p.Refuse:
-		return fmt.Sprintf("it would be refused by rule %s: %s", p.Rule, p.Why)
+		return fmt.Sprintf("the request would be rejected by rule %s: %s", p.Rule, p.Why)
 	case p.Await:
-		return "it would wait for a second person"
+		return "the request would wait for approval from a second user"
 	case p.Join != "":
-		return "it would share action " + p.Join + ", which is under way"
+		return "the request would share the result of power action " + p.Join + ", which is already in progress"
 	}
 	if len(p.Actions) > 0 {
 		item := p.Actions[0]
 		by := item.Executor
 		if by == "" || len(v.Alive) > 0 && by == v.Alive[0] { // in its own view the one that is asked stands in the leader's place
-			by = "the leader"
+			by = "the Raft leader"
 		}
-		return fmt.Sprintf("%s of %s would be done by %s", item.Kind, item.Host, by)
+		return fmt.Sprintf("%s of %s would be executed by %s", item.Kind, item.Host, by)
 	}
 	return ver.Sentence
 }

@@ -3,6 +3,7 @@ package httpapi_test
 import (
 	"fmt"
 	"net/http"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -20,7 +21,7 @@ import (
 func TestDryRunChangesNothing(t *testing.T) {
 	d := newDemo(t)
 	before := d.mem.State()
-	for host, part := range map[string]string{"db3": "would be done by the leader", "db1": "refused by rule fence.holder"} {
+	for host, part := range map[string]string{"db3": "would be executed by the Raft leader", "db1": "rejected by rule fence.primary"} {
 		for _, op := range []string{"off", "reboot"} {
 			got := want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", fmt.Sprintf(`{"op":%q,"host":%q,"by":"a","reason":"b","dry_run":true}`, op, host))
 			if !strings.Contains(got.DryRunSummary, part) || got.Preview == nil || len(got.Preview.Findings) < 2 {
@@ -29,7 +30,7 @@ func TestDryRunChangesNothing(t *testing.T) {
 		}
 	}
 	on := want[adminapi.RequestBody](d, http.StatusOK, "POST", "/v1/fences", `{"op":"on","host":"db3","by":"a","reason":"b","dry_run":true}`)
-	if !strings.Contains(on.DryRunSummary, "would be done by the leader") {
+	if !strings.Contains(on.DryRunSummary, "would be executed by the Raft leader") {
 		t.Errorf("on: %q", on.DryRunSummary)
 	}
 	want[httpapi.Error](d, http.StatusNotFound, "POST", "/v1/fences", `{"op":"off","host":"nosuch","by":"a","reason":"b","dry_run":true}`)
@@ -117,7 +118,8 @@ func TestFollowOneFence(t *testing.T) {
 			streams[id] = make(chan string, 1)
 			go func() {
 				_, raw := d.call("GET", fmt.Sprintf("/v1/fences/%d/events", id), "")
-				streams[id] <- raw
+				// A hexadecimal hash can contain "db2" or "db3" by chance.
+				streams[id] <- regexp.MustCompile(`"hash":"[0-9a-f]*"`).ReplaceAllString(raw, "")
 			}()
 		}
 		synctest.Wait()

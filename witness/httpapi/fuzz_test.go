@@ -30,10 +30,10 @@ func FuzzRequests(f *testing.F) {
 		{"POST", "/v1/clusters/demo/switchover", `{"to":"pg2","by":"a","reason":"b"}`},
 		{"PUT", "/v1/config?by=a", "hosts:\n- {name: db1, addresses: [10.0.0.1]}\nclusters:\n- {name: demo, kind: patroni, fencing: none, members: [{name: pg1, host: db1}]}\n"},
 		{"POST", "/v1/config/validate", `{"zones":[{"name":"x.org"}]}`},
-		{"PUT", "/v1/access/principals/eve", `{"kind":"person","roles":[{"role":"admin"}]}`},
+		{"PUT", "/v1/access/principals/eve", `{"kind":"user","roles":[{"role":"admin"}]}`},
 		{"POST", "/v1/access/principals/eve/tokens", `{"ttl":"1h"}`},
-		{"POST", "/v1/members", `{"name":"w4","peer":"x:1"}`},
-		{"DELETE", "/v1/members/w3", ""},
+		{"POST", "/v1/witnesses", `{"name":"w4","peer":"x:1"}`},
+		{"DELETE", "/v1/witnesses/w3", ""},
 	} {
 		f.Add(r[0], r[1], r[2], "GET", "/v1/status", "")
 	}

@@ -147,7 +147,7 @@ func (n *notes) complete(o object, op *operation) {
 	if takes["If-None-Match"] {
 		withHeaders(at(answers, "200"), "ETag")
 		withHeaders(at(answers, "304"), "ETag")
-		at(answers, "304")["description"] = "It is as the ETag of If-None-Match has it."
+		at(answers, "304")["description"] = "The resource has not changed since the ETag in If-None-Match."
 	}
 	op.whoMay(o)
 	overlay(o, copyOf(n.Operations[op.id]))
@@ -165,16 +165,16 @@ func (op *operation) whoMay(o object) {
 	known := []any{object{"token": []any{}}, object{"certificate": []any{}}}
 	switch {
 	case op.open:
-		o["security"], o["description"] = []any{}, "Nobody needs to be known."
+		o["security"], o["description"] = []any{}, "No authentication is required."
 	case op.probe:
-		o["security"], o["description"] = append(known, object{}), "Nobody needs to be known, unless the configuration of the witness says so."
+		o["security"], o["description"] = append(known, object{}), "No authentication is required, unless `access.role_checks` is set to `authenticated` on the witness."
 	default:
 		roles := access.RolesWith(op.may)
 		if (access.Grant{Role: "cluster:NAME"}).Allows(op.may) {
 			roles = append(roles, "cluster:NAME")
 		}
 		o["security"], o["x-permission"], o["x-roles"] = known, op.may, roles
-		o["description"] = fmt.Sprintf("Needs the permission %s, which these roles have: %s.", op.may, strings.Join(roles, ", "))
+		o["description"] = fmt.Sprintf("Requires the %s permission. Roles with this permission: %s.", op.may, strings.Join(roles, ", "))
 	}
 }
 

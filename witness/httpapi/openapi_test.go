@@ -38,7 +38,7 @@ func fields(t *testing.T) map[string]field {
 
 var constant = regexp.MustCompile(`(?m)^(?:\t|const )([A-Z]\w*) +(\w*) *= "([^"]*)"`)
 
-// A new constant has to be in the description, where it is held against the promise of docs/api-stability.md.
+// A new constant has to be in the description, where it is held against the promise of docs/reference/http-api.md.
 func TestWords(t *testing.T) {
 	var notes struct {
 		Words []struct {

@@ -45,7 +45,7 @@ func (n *notes) types(schemas object, known huma.Registry) {
 	more.Schema(reflect.TypeFor[fencing.Evidence](), true, "")
 	for name := range more.Map() { // the two would be mixed into one
 		if t, other := known.TypeFromRef("#/components/schemas/"+name), more.TypeFromRef("#/components/schemas/"+name); t != nil && t != other {
-			panic(fmt.Sprintf("%v and %v have one name in the description: see schemaName", t, other))
+			panic(fmt.Sprintf("%v and %v have the same schema name in the OpenAPI document: see schemaName", t, other))
 		}
 	}
 	overlay(schemas, copyOf(more))
@@ -116,7 +116,7 @@ func fieldAt(schemas object, name string) object {
 	schema, field, _ := strings.Cut(name, ".")
 	s, ok := at(schemas, schema, "properties")[field].(object)
 	if !ok {
-		panic(fmt.Sprintf("description.yaml names %s, which is not there", name))
+		panic(fmt.Sprintf("description.yaml refers to the unknown field %s", name))
 	}
 	return s
 }
@@ -151,7 +151,7 @@ func letAnswersGrow(doc object) {
 // downgrade says the same in the words of OpenAPI 3.0, which has none for client certificates: there a token is optional instead.
 func downgrade(doc object) {
 	delete(at(doc, "components", "securitySchemes"), "certificate")
-	at(doc, "components", "securitySchemes", "token")["description"] = "A token of the witnesses (qt_…), or one of your identity provider. Who shows a client certificate needs none."
+	at(doc, "components", "securitySchemes", "token")["description"] = "A Quorate token (qt_…) or a token from your identity provider. Not needed with a client certificate."
 	walk(doc, func(o object) {
 		if ways, _ := o["security"].([]any); len(ways) > 0 {
 			o["security"] = []any{ways[0], object{}}

@@ -134,7 +134,7 @@ func TestHealth(t *testing.T) {
 	has(t, d.expect(http.StatusOK, "GET", "/metrics", ""), "quorate_state_index")
 	d.mem.Describe(func(n *httpapi.NodeInfo) { n.Quorum, n.Contact = false, 12*time.Second })
 	has(t, d.expect(http.StatusOK, "GET", "/healthz", ""), "ok")
-	has(t, d.expect(http.StatusServiceUnavailable, "GET", "/readyz", ""), "no contact to a quorum for 12s")
+	has(t, d.expect(http.StatusServiceUnavailable, "GET", "/readyz", ""), "no quorum for 12s")
 }
 
 func TestZones(t *testing.T) {

@@ -61,7 +61,7 @@ func (a *API) permitAll(ctx context.Context, s *witness.State, may access.Permis
 }
 
 type plansInput struct {
-	Declared bool `query:"declared" doc:"without the plan that each cluster has"`
+	Declared bool `query:"configured" doc:"only configured plans, without the generated plan of each cluster"`
 	Page
 	ReadInput
 }
@@ -99,8 +99,8 @@ func seesAll(sees func(cluster, host string) bool, clusters []string) bool {
 }
 
 type planInput struct {
-	Plan      string `path:"plan" maxLength:"63" doc:"a declared plan, or a cluster"`
-	Generated bool   `query:"generated" doc:"the steps that would be generated for its clusters, also if it has its own"`
+	Plan      string `path:"plan" maxLength:"63" doc:"name of a configured plan or of a cluster"`
+	Generated bool   `query:"generated" doc:"return the generated steps for the plan's clusters, even if the plan defines its own steps"`
 	ReadInput
 }
 
@@ -110,7 +110,7 @@ func (a *API) plan(ctx context.Context, s *witness.State, name string, may acces
 	if err := a.permitAll(ctx, s, may, cmp.Or(p, &recovery.PlanSpec{}).Clusters); err != nil || p != nil {
 		return p, err
 	}
-	return nil, errorf(entry.CodeNotFound, "there is no plan or cluster %q; `witnessctl plan list` shows them", name)
+	return nil, errorf(entry.CodeNotFound, "there is no plan or cluster %q. List the plans with `witnessctl plan list`", name)
 }
 
 func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (adminapi.PlanBody, error) {
@@ -126,7 +126,7 @@ func (a *API) getPlan(ctx context.Context, s *witness.State, in *planInput) (adm
 }
 
 type startInput struct {
-	Plan string `path:"plan" maxLength:"63" doc:"a declared plan, or a cluster"`
+	Plan string `path:"plan" maxLength:"63" doc:"name of a configured plan or of a cluster"`
 	Repeatable
 	Body api.StartOrder
 }
@@ -139,7 +139,7 @@ func (a *API) startPlan(ctx context.Context, in *startInput) (*executionOutput, 
 }
 
 type backInput struct {
-	ID uint64 `path:"execution" doc:"number of the execution"`
+	ID uint64 `path:"execution" doc:"ID of the execution"`
 	Repeatable
 	Body api.StartOrder
 }
@@ -150,7 +150,7 @@ func (a *API) startBack(ctx context.Context, in *backInput) (*executionOutput, e
 		return nil, err
 	}
 	if in.Body.To != "" {
-		return nil, errorf(entry.CodeInvalid, "to: the way back leads to where each cluster was")
+		return nil, errorf(entry.CodeInvalid, "to: a failback accepts no target, because each cluster returns to its previous primary. Omit `to`")
 	}
 	return a.start(ctx, recovery.Wish{Plan: e.Plan, BackOf: in.ID}, in.Repeatable, in.Body)
 }
@@ -172,10 +172,10 @@ func (a *API) start(ctx context.Context, w recovery.Wish, in Repeatable, o api.S
 	w.Credential = callerOf(ctx).credential
 	w.To, w.Mode, w.Override, w.Key = o.To, cmp.Or(o.Mode, recovery.ModePlanned), o.Override, strings.Trim(in.IdempotencyKey, `"`)
 	if o.DryRun {
-		w.Who.By, w.Who.Reason = cmp.Or(w.Who.By, "somebody"), cmp.Or(w.Who.Reason, "a dry run")
+		w.Who.By, w.Who.Reason = cmp.Or(w.Who.By, "an operator"), cmp.Or(w.Who.Reason, "a dry run")
 	} else if old := s.KeyedExecution(w.Who.Principal, w.Key); old != nil {
 		if old.Plan != w.Plan || old.To != w.To || old.Mode != w.Mode || old.BackOf != w.BackOf {
-			return nil, errorf(entry.CodeConflict, "the key belongs to execution %d of plan %s: another one needs another key", old.ID, old.Plan)
+			return nil, errorf(entry.CodeConflict, "the idempotency key was already used for execution %d of plan %s. Use a new key for a different request", old.ID, old.Plan)
 		}
 		callerOf(ctx).header.Set(HeaderReplayed, "true")
 		return a.started(ctx, old.ID), nil
@@ -193,11 +193,13 @@ func (a *API) start(ctx context.Context, w recovery.Wish, in Repeatable, o api.S
 	case refused != nil:
 		return nil, refused
 	case o.Hash != "" && o.Hash != e.Hash:
-		return nil, errorf(entry.CodeConflict, "the plan, a holder or a target has changed since the dry run, so nothing is started: look again")
+		return nil, errorf(entry.CodeConflict, "nothing was started, because the dry run is out of date. "+
+			"The plan, a current primary or a member to be promoted has changed since the dry run. Repeat the dry run")
 	}
 	res, err := a.propose(ctx, recovery.StartCmd{Execution: *e, Arrived: max(a.b.ElapsedAt(callerOf(ctx).arrived), 1)})
 	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) && w.Key == "" { // libraries repeat a 503 by themselves
-		return nil, errorf(entry.CodeInDoubt, "it may have been started, and no majority of the witnesses says whether: do not repeat it, but ask GET /v1/executions?consistent=1; with an %s it could simply be repeated", api.HeaderKey)
+		return nil, errorf(entry.CodeInDoubt, "the execution may have started, but no quorum of witnesses confirmed it. Do not repeat the request. "+
+			"Check GET /v1/executions?consistent=1. To make future requests safe to retry, send an %s header", api.HeaderKey)
 	} else if err != nil {
 		return nil, err
 	}

@@ -43,8 +43,8 @@ type skipInput struct {
 
 type drillHistoryInput struct {
 	ReadInput
-	Drill string `query:"drill" maxLength:"63" doc:"only this one"`
-	Year  int    `query:"year" minimum:"0" maximum:"9999" doc:"only this one, in UTC"`
+	Drill string `query:"drill" maxLength:"63" doc:"only results of this drill"`
+	Year  int    `query:"year" minimum:"0" maximum:"9999" doc:"only results from this year, in UTC"`
 }
 
 func (a *API) listDrills(ctx context.Context, s *witness.State, _ *ReadInput) (api.DrillsBody, error) {
@@ -74,7 +74,7 @@ func (a *API) drillHistory(_ context.Context, s *witness.State, in *drillHistory
 	results := s.Diary.Results(in.Drill)
 	out := api.DrillHistoryBody{Drills: []api.DrillSummary{}, Year: cmp.Or(in.Year, time.Now().UTC().Year())}
 	if in.Drill != "" && len(results) == 0 && s.Config.Drill(in.Drill) == nil {
-		return out, errorf(entry.CodeNotFound, "there is no drill %q; `witnessctl drill list` shows them", in.Drill)
+		return out, errorf(entry.CodeNotFound, "there is no drill %q. List the drills with `witnessctl drill list`", in.Drill)
 	}
 	if in.Year != 0 {
 		results = report.InYear(results, in.Year)
@@ -106,7 +106,7 @@ func (a *API) runDrill(ctx context.Context, in *drillInput) (api.Recorded, error
 	}
 	res, err := a.propose(ctx, begin)
 	if entry.ErrorCode(err) == entry.CodeNoQuorum && !notProposed(err) { // libraries repeat a 503 by themselves
-		err = errorf(entry.CodeInDoubt, "it may have begun, and no majority of the witnesses says whether: see `witnessctl drill list`")
+		err = errorf(entry.CodeInDoubt, "the drill may have started, but no quorum of witnesses confirmed it. Check `witnessctl drill list`")
 	}
 	return api.Recorded{ID: res.ID}, err
 }

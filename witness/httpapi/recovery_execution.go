@@ -30,11 +30,11 @@ func (a *API) execution(ctx context.Context, s *witness.State, id uint64, may ac
 	if err := a.permitAll(ctx, s, may, cmp.Or(e, &recovery.Execution{}).Clusters()); err != nil || e != nil {
 		return e, err
 	}
-	return nil, errorf(entry.CodeNotFound, "there is no execution %d, or not any more: the latest are kept, and events tell of older ones", id)
+	return nil, errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored. Older executions appear in `witnessctl events`", id)
 }
 
 type executionInput struct {
-	ID uint64 `path:"execution" doc:"number of the execution"`
+	ID uint64 `path:"execution" doc:"ID of the execution"`
 	ReadInput
 }
 
@@ -61,8 +61,8 @@ func mayAgree(ctx context.Context, s *witness.State, e *recovery.Execution, gate
 }
 
 type executionsInput struct {
-	Plan    string `query:"plan" maxLength:"63" doc:"only of this plan"`
-	Cluster string `query:"cluster" maxLength:"63" doc:"only those that cover this cluster"`
+	Plan    string `query:"plan" maxLength:"63" doc:"only executions of this plan"`
+	Cluster string `query:"cluster" maxLength:"63" doc:"only executions that include this cluster"`
 	Period
 	Page
 	ReadInput
@@ -81,7 +81,7 @@ func (a *API) listExecutions(ctx context.Context, s *witness.State, in *executio
 }
 
 type gateInput struct {
-	ID   uint64 `path:"execution" doc:"number of the execution"`
+	ID   uint64 `path:"execution" doc:"ID of the execution"`
 	Body api.GateOrder
 }
 
@@ -104,7 +104,9 @@ func (a *API) answerGate(deny bool) func(context.Context, *gateInput) (api.Execu
 		if open := e.OpenGates(); cmd.Step == "" && len(open) == 1 {
 			cmd.Step = open[0]
 		} else if cmd.Step == "" {
-			return api.ExecutionBody{}, errorf(entry.CodeConflict, "execution %d waits at %s", e.ID, textutil.Either(len(open) == 0, "no gate: it is "+e.State, textutil.Some(open, 5)+": name one as step"))
+			return api.ExecutionBody{}, errorf(entry.CodeConflict, "execution %d is %s", e.ID, textutil.Either(len(open) == 0,
+				"not waiting for approval (state: "+e.State+")",
+				"waiting at several approval steps. Specify one of these steps: "+textutil.Some(open, 5)))
 		}
 		cmd.Approval = recovery.Approval{Deny: deny, Credential: callerOf(ctx).credential}
 		cmd.Approval.Who, cmd.Approval.For = attribution(ctx, in.Body.By, in.Body.Reason)
@@ -121,7 +123,7 @@ func (a *API) executionNow(e *recovery.Execution) api.ExecutionBody {
 }
 
 type abortInput struct {
-	ID   uint64 `path:"execution" doc:"number of the execution"`
+	ID   uint64 `path:"execution" doc:"ID of the execution"`
 	Body api.AbortOrder
 }
 

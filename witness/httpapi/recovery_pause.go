@@ -9,7 +9,7 @@ import (
 )
 
 type pauseInput struct {
-	ID   uint64 `path:"execution" doc:"number of the execution"`
+	ID   uint64 `path:"execution" doc:"ID of the execution"`
 	Body api.PauseOrder
 }
 

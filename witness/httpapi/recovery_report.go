@@ -13,21 +13,21 @@ import (
 
 // ReportFormat chooses the file.
 type ReportFormat struct {
-	Format string `query:"format" enum:"json,html" default:"json" doc:"both can be verified, as long as no byte is changed"`
+	Format string `query:"format" enum:"json,html" default:"json" doc:"format of the report. Both formats can be verified if the file is unmodified"`
 }
 
 type reportInput struct {
-	ID uint64 `path:"id" doc:"of the execution"`
+	ID uint64 `path:"id" doc:"ID of the execution"`
 	ReportFormat
 }
 
 type yearReportInput struct {
-	Year int `path:"year" minimum:"2000" maximum:"9999" doc:"in UTC"`
+	Year int `path:"year" minimum:"2000" maximum:"9999" doc:"year in UTC"`
 	ReportFormat
 }
 
 type noteInput struct {
-	ID   uint64 `path:"id" doc:"of the execution, or of the result of a drill that was not held"`
+	ID   uint64 `path:"id" doc:"ID of the execution, or ID of the result of a drill that did not run"`
 	Body api.NoteBody
 }
 

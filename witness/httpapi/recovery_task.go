@@ -15,7 +15,7 @@ import (
 
 type tasksInput struct {
 	Cluster string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
-	Host    string `query:"host" required:"true" maxLength:"63" doc:"whose agent asks, as it is declared"`
+	Host    string `query:"host" required:"true" maxLength:"63" doc:"configured name of the host on which the agent runs"`
 	ReadInput
 }
 
@@ -25,7 +25,7 @@ func (in *tasksInput) target(s *witness.State) access.Target {
 
 func (a *API) listTasks(ctx context.Context, s *witness.State, in *tasksInput) (api.TasksBody, error) {
 	if s.Cluster(in.Cluster) == nil || s.Config.Host(in.Host) == nil {
-		return api.TasksBody{}, errorf(entry.CodeNotFound, "the cluster %q or the host %q is not declared: mend the task in agent.yaml", in.Cluster, in.Host)
+		return api.TasksBody{}, errorf(entry.CodeNotFound, "cannot list the agent's tasks, because cluster %q or host %q is not configured. Correct the task in agent.yaml", in.Cluster, in.Host)
 	}
 	if err := checkNotOtherHost(ctx, s, in.Host); err != nil {
 		return api.TasksBody{}, err
@@ -61,8 +61,8 @@ func toTaskMember(p recovery.Place) api.TaskMember {
 
 type endTaskInput struct {
 	Cluster   string `path:"cluster" maxLength:"63" doc:"name of the cluster"`
-	Execution uint64 `path:"execution" doc:"its id"`
-	Step      string `path:"step" maxLength:"200" doc:"its id"`
+	Execution uint64 `path:"execution" doc:"ID of the execution"`
+	Step      string `path:"step" maxLength:"200" doc:"ID of the step"`
 	Body      api.TaskOutcome
 }
 
@@ -87,7 +87,7 @@ func (a *API) endTask(ctx context.Context, in *endTaskInput) (api.TaskEnded, err
 	case c == nil || step == nil || step.Cluster != in.Cluster || step.Agent != o.Host:
 		return api.TaskEnded{}, errorf(entry.CodeNotFound, "execution %d has no step %q of cluster %s for the agent on %q", in.Execution, textutil.Short(in.Step), in.Cluster, o.Host)
 	case o.From != "" && c.Spec.Member(o.From) == nil:
-		return api.TaskEnded{}, errorf(entry.CodeInvalid, "from: %q is no member of %s", o.From, in.Cluster)
+		return api.TaskEnded{}, errorf(entry.CodeInvalid, "from: %q is not a member of %s", o.From, in.Cluster)
 	case step.Over():
 		return api.TaskEnded{}, nil
 	}

@@ -277,14 +277,14 @@ func (a *API) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.Body != nil && r.Body != http.NoBody {
 		// Nobody can make this witness hold more than the operation could use.
 		if err := dw.takeBody(r, cmp.Or(c.op.maxBody, maxBody)); errors.Is(err, connlimit.ErrFull) {
-			a.refuse(dw, r, errorf(entry.CodeExhausted, "%s; send one at a time", err))
+			a.refuse(dw, r, errorf(entry.CodeExhausted, "%s. Send one request at a time", err))
 			return
 		} else if err != nil {
 			panic(http.ErrAbortHandler) // the client is too slow or gone: nobody is there to answer
 		}
 	}
 	if p := r.URL.EscapedPath(); p != path.Clean(p) { // the router would redirect, and an empty name would turn it into another operation
-		a.refuse(dw, r, errorf(entry.CodeNotFound, "there is no %s: a part of the path is empty or a dot", p))
+		a.refuse(dw, r, errorf(entry.CodeNotFound, "the URL path %s is invalid, because a segment is empty or a dot. Check for a missing name", p))
 		return
 	}
 	a.mux.ServeHTTP(dw, r)

@@ -43,7 +43,7 @@ func lengthError(text string, limit int) string {
 	if len(text) <= limit {
 		return ""
 	}
-	return fmt.Sprintf("it has %d bytes, and the limit is %d", len(text), limit)
+	return fmt.Sprintf("the value has %d bytes, but the limit is %d", len(text), limit)
 }
 
 // countError returns why a list or a map has too many items, or "". The framework checks the limit
@@ -52,7 +52,7 @@ func countError(tag *int, count, limit int) string {
 	if tag != nil || count <= limit {
 		return ""
 	}
-	return fmt.Sprintf("it has %d items, and the limit is %d", count, limit)
+	return fmt.Sprintf("there are %d items, but the limit is %d", count, limit)
 }
 
 // checkParameterSizes reports the path, query and header parameters that are too large.

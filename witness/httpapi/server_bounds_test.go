@@ -35,7 +35,7 @@ var tooLong = strings.Repeat("x", 20000)
 const tooMany = 300
 
 // sizeError matches what follows the location in an error about a size or a fixed set of values.
-const sizeError = `(: it has \d+ |: expected (array |object )?(length|with at most)|(\[0\])?: expected value to be one of)`
+const sizeError = `(: (the value has|there are) \d+ |: expected (array |object )?(length|with at most)|(\[0\])?: expected value to be one of)`
 
 func oversize(t *testing.T, schemas map[string]*inputSchema, s *inputSchema, at string) oversized {
 	if s.Ref != "" {

@@ -24,20 +24,20 @@ var problems = map[entry.Code]struct {
 	status    int
 	title, do string
 }{
-	entry.CodeInvalid:   {http.StatusBadRequest, "The request is wrong", "Nothing has changed. Mend the faults that it names; do not repeat it as it is."},
-	entry.CodeKV:        {http.StatusBadRequest, "The key space refuses it", "Nothing has changed. The detail is an error of etcd."},
-	entry.CodeNotFound:  {http.StatusNotFound, "There is no such thing", "Nothing has changed. Look at the name, or ask with consistent=1 if it is new."},
-	entry.CodeConflict:  {http.StatusConflict, "The state is another one", "Read it anew, and decide again."},
-	entry.CodeRefused:   {http.StatusUnprocessableEntity, "A rule forbids it", "The field rule names it, and explain has the command that shows why."}, // 403 is for who asks, not for what
-	entry.CodeForbidden: {http.StatusForbidden, "You may not do that", "Nothing has changed. An admin can give the role that the detail names."},
-	entry.CodeUnknown:   {http.StatusUnauthorized, "Nobody knows who asks", "Show a client certificate, or a token as Authorization: Bearer."},
-	entry.CodeGuarded:   {http.StatusLocked, "The holder is not released", "Wait until its host is proven off."},
-	entry.CodeExhausted: {http.StatusTooManyRequests, "A limit is reached", "Ask again after Retry-After, or ask another witness."},
-	entry.CodeInternal:  {http.StatusInternalServerError, "A fault of Quorate", "Ask another witness, and report the fault with the log of this one."},
-	entry.CodeNoQuorum:  {http.StatusServiceUnavailable, "No majority of the witnesses", "Ask another witness, or again after Retry-After; an order with the same Idempotency-Key."},
+	entry.CodeInvalid:   {http.StatusBadRequest, "Invalid request", "Nothing was changed. Correct the reported errors before you send the request again."},
+	entry.CodeKV:        {http.StatusBadRequest, "Key-value store error", "Nothing was changed. The `detail` field contains the etcd error."},
+	entry.CodeNotFound:  {http.StatusNotFound, "Not found", "Nothing was changed. Check the name. If the object was just created, retry with `consistent=1`."},
+	entry.CodeConflict:  {http.StatusConflict, "Conflict with the current state", "Read the current state, and check whether the request is still needed."},
+	entry.CodeRefused:   {http.StatusUnprocessableEntity, "Rejected by a rule", "The `rule` field names the rule, and the `explain` field has a command that shows the details."}, // 403 is for who asks, not for what
+	entry.CodeForbidden: {http.StatusForbidden, "Permission denied", "Nothing was changed. Ask an admin for the role that is named in the `detail` field."},
+	entry.CodeUnknown:   {http.StatusUnauthorized, "Authentication required", "Use a client certificate, or send a token in the header `Authorization: Bearer TOKEN`."},
+	entry.CodeGuarded:   {http.StatusLocked, "The leader key is protected", "Patroni's leader key cannot be changed now. Wait until the old primary has been fenced."},
+	entry.CodeExhausted: {http.StatusTooManyRequests, "Limit exceeded", "Retry after the time in the Retry-After header, or use another witness."},
+	entry.CodeInternal:  {http.StatusInternalServerError, "Internal error", "Use another witness. Report the bug together with the log of this witness."},
+	entry.CodeNoQuorum:  {http.StatusServiceUnavailable, "No quorum", "Use another witness, or retry after the time in the Retry-After header. Keep the same Idempotency-Key."},
 	// Libraries repeat 408, 409, 429 and 5xx by themselves, and proxies take 502 for a broken server.
-	entry.CodeUnproven: {http.StatusFailedDependency, "It is not proven", "Treat the host as running. Look at the machine before another order."},
-	entry.CodeInDoubt:  {http.StatusFailedDependency, "The order may have been taken", "Do not repeat it. Look for it by its key: GET /v1/requests?consistent=1&key=KEY."},
+	entry.CodeUnproven: {http.StatusFailedDependency, "The result is unconfirmed", "The action was not confirmed, so assume that the host is still running. Check the host before you try again."},
+	entry.CodeInDoubt:  {http.StatusFailedDependency, "The request may have been accepted", "Do not repeat the request. Look it up with GET /v1/requests?consistent=1&key=KEY."},
 }
 
 // Status returns the HTTP status for a code; 500 for one that it does not know.
@@ -48,25 +48,25 @@ const problemType = "application/problem+json"
 // Problem is the body of every answer that is not a success, by RFC 9457.
 type Problem struct {
 	Error
-	Type     string `json:"type" format:"uri-reference" doc:"/problems/ and the code; GET says what to do"`
-	Title    string `json:"title" doc:"the code in words"`
-	Status   int    `json:"status" doc:"of HTTP"`
-	Detail   string `json:"detail" doc:"as message"`
-	Instance string `json:"instance" format:"uri-reference" doc:"the type, and after # the X-Request-Id"`
+	Type     string `json:"type" format:"uri-reference" doc:"URI of the error code (/problems/CODE). A GET request to it returns advice"`
+	Title    string `json:"title" doc:"short description of the error code"`
+	Status   int    `json:"status" doc:"HTTP status code"`
+	Detail   string `json:"detail" doc:"same text as the message field"`
+	Instance string `json:"instance" format:"uri-reference" doc:"URI of this occurrence: the type field, followed by # and the X-Request-Id"`
 }
 
 // Error is what a [Problem] says beyond the standard.
 type Error struct {
 	api.Meta
 	api.Fate
-	Code    entry.Code       `json:"code" doc:"kind of failure; the HTTP status follows from it, but for 405, 412, 413 and 415" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,guarded,exhausted,internal,unproven,in-doubt,no-quorum"`
-	Rule    string           `json:"rule,omitempty" doc:"id of the rule that refused; a request may override it by name"`
-	Message string           `json:"message" doc:"what happened, what it means, what to do next"`
-	Explain string           `json:"explain,omitempty" doc:"command that shows the whole reason"`
-	Request uint64           `json:"request,omitempty" doc:"id of the request that ended so"`
-	Faults  api.ConfigErrors `json:"faults,omitempty" doc:"all faults of a configuration"`
-	Losses  []host.Loss      `json:"losses,omitempty" doc:"what a configuration would take from services that run now"`
-	Key     string           `json:"key,omitempty" doc:"of an order whose effect is unknown: GET /v1/requests?key= finds it"`
+	Code    entry.Code       `json:"code" doc:"error code. It determines the HTTP status, except for 405, 412, 413 and 415" enum:"invalid,kv,not-found,conflict,refused,forbidden,unauthenticated,leader-key-protected,exhausted,internal,unconfirmed,in-doubt,no-quorum"`
+	Rule    string           `json:"rule,omitempty" doc:"ID of the rule that rejected the request. Some rules can be overridden by their ID"`
+	Message string           `json:"message" doc:"error message with the impact, the cause and the next step"`
+	Explain string           `json:"explain,omitempty" doc:"command that shows the details"`
+	Request uint64           `json:"request,omitempty" doc:"ID of the request that failed"`
+	Faults  api.ConfigErrors `json:"errors,omitempty" doc:"all errors in the configuration"`
+	Losses  []host.Loss      `json:"losses,omitempty" doc:"how the configuration change would disrupt running services"`
+	Key     string           `json:"key,omitempty" doc:"idempotency key of a request whose effect is unknown. Look it up with GET /v1/requests?key=KEY"`
 
 	status int // if it is not that of the code
 }
@@ -101,10 +101,11 @@ func (a *API) fail(err error, subject string) *Error {
 		out.Rule, out.Message = domain.Rule, domain.Msg
 	case errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		out.Code = entry.CodeNoQuorum
-		out.Message = "no majority of the witnesses answered in time; what was asked may or may not be done: look before asking again, or ask again with the same key"
+		out.Message = "the request may or may not take effect, because no quorum of witnesses responded in time. " +
+			"Check the result before you repeat it, or retry with the same idempotency key"
 	default:
 		a.log.Error("request failed", "err", err)
-		out.Message = "this witness failed at the request; its log says why"
+		out.Message = "the request failed with an internal error. See the log of this witness"
 	}
 	switch out.Code {
 	case entry.CodeNoQuorum:
@@ -200,7 +201,7 @@ func (a *API) malformed(model *huma.ErrorModel, faults []string) *Error {
 	case http.StatusRequestEntityTooLarge, http.StatusUnsupportedMediaType:
 		out.status, out.Message = model.Status, cmp.Or(model.Detail, out.Message)
 		if model.Status == http.StatusUnsupportedMediaType {
-			out.Message = "the body has to be JSON, with Content-Type: application/json"
+			out.Message = "the request body must be JSON, with Content-Type: application/json"
 		}
 	case http.StatusInternalServerError:
 		out.Code = entry.CodeInternal

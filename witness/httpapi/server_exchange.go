@@ -52,13 +52,13 @@ func (a *API) survive(w *deadlineWriter, r *http.Request) {
 	}
 	//nolint:errorlint // net/http also compares the panic value directly.
 	if fault != http.ErrAbortHandler && !w.gone { // the framework panics, too, when a client has left
-		a.log.Error("a request ended in a panic", "id", c.id, "operation", c.op.id, "panic", fault, "err", panics.Report(fault))
+		a.log.Error("a request handler panicked", "id", c.id, "operation", c.op.id, "panic", fault, "err", panics.Report(fault))
 		if a.opts.Access != nil {
 			a.opts.Access.Refused(c.who, c.address, access.Permit{Rule: access.RulePanic, Text: "operation " + c.op.id + ", request " + c.id})
 		}
 		if w.status == 0 {
 			c.header.Del("Content-Encoding")
-			a.refuse(w, r, errorf(entry.CodeInternal, "this witness failed at the request, and its log says where: ask another one, and report this as a fault of Quorate"))
+			a.refuse(w, r, errorf(entry.CodeInternal, "the request failed with an internal error. Use another witness, and report the bug with the log of this witness"))
 			return
 		}
 	}

@@ -125,7 +125,7 @@ func (op *operation) describe(h huma.API, tag string) huma.Operation {
 		OperationID: op.id, Method: method, Path: path, Summary: op.summary, Tags: []string{tag}, Parameters: params, MaxBodyBytes: cmp.Or(op.maxBody, maxBody),
 		BodyReadTimeout: -1, // the body is here; a deadline would end the waiting requests
 		Responses: map[string]*huma.Response{"default": {
-			Description: "The code says what kind of failure it is.",
+			Description: "The request failed. The `code` field identifies the kind of error.",
 			Content:     map[string]*huma.MediaType{problemType: {Schema: schema}},
 		}},
 	}

@@ -34,17 +34,19 @@ func (a *API) place(ctx context.Context, forOrder bool) (release func(), err err
 	p, name := &a.places, callerOf(ctx).who.Name
 	known, shared := name != "" && name != access.AnonymousName, 1
 	if forOrder {
-		name, known, shared = name+" about orders", true, 0
+		name, known, shared = name+" (request status)", true, 0
 	} else if known && callerOf(ctx).op.id == "list-tasks" { // each agent waits at each witness, all the time
-		name, shared = name+" for tasks", 0
+		name, shared = name+" (agent tasks)", 0
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	switch {
 	case p.taken+shared > maxStreams:
-		return nil, errorf(entry.CodeExhausted, "%d requests and event streams are waiting on this witness already; ask another one, or ask without wait", maxStreams)
+		return nil, errorf(entry.CodeExhausted, "this witness has reached its limit of %d waiting requests and event streams. "+
+			"Use another witness, or send the request without the `wait` parameter", maxStreams)
 	case known && p.of[name] >= maxOwn:
-		return nil, errorf(entry.CodeExhausted, "%d requests and event streams of %s are waiting on this witness already; end some, or ask without wait", maxOwn, name)
+		return nil, errorf(entry.CodeExhausted, "the limit of %d waiting requests and event streams for %s is reached on this witness. "+
+			"Close some of them, or send the request without the `wait` parameter", maxOwn, name)
 	}
 	p.taken += shared
 	p.of[name]++

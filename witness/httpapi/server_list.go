@@ -14,8 +14,8 @@ import (
 
 // Place narrows a list to one host or cluster.
 type Place struct {
-	Host    string `query:"host" maxLength:"63" doc:"only what is about this host"`
-	Cluster string `query:"cluster" maxLength:"63" doc:"only what is about this cluster, or about one of its hosts"`
+	Host    string `query:"host" maxLength:"63" doc:"only items that concern this host"`
+	Cluster string `query:"cluster" maxLength:"63" doc:"only items that concern this cluster or one of its hosts"`
 }
 
 // has says whether something about a cluster or a host lies in the place.
@@ -32,8 +32,8 @@ func (p Place) has(s *witness.State, cluster, host string) bool {
 
 // Period narrows a list by the wall clock of the witness that led.
 type Period struct {
-	From time.Time `query:"from" doc:"only from this time on, RFC 3339"`
-	To   time.Time `query:"to" doc:"only before this time, RFC 3339"`
+	From time.Time `query:"from" doc:"only items at or after this time, in RFC 3339 format"`
+	To   time.Time `query:"to" doc:"only items before this time, in RFC 3339 format"`
 }
 
 func (p Period) has(wall time.Time) bool {
@@ -52,8 +52,8 @@ func among[W ~string](asked []string, word W) bool {
 
 // Page asks for a part of a list.
 type Page struct {
-	Limit  int    `query:"limit" minimum:"1" maximum:"1000" doc:"most items in the answer"`
-	Cursor string `query:"cursor" maxLength:"200" pattern:"^after:." patternDescription:"the next of an answer" doc:"next of the page before"`
+	Limit  int    `query:"limit" minimum:"1" maximum:"1000" doc:"maximum number of items to return"`
+	Cursor string `query:"cursor" maxLength:"200" pattern:"^after:." patternDescription:"the value of next from a previous response" doc:"where to continue the list: the value of the next field in the previous response"`
 }
 
 // after is the key of the last item that the client has.

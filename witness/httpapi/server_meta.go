@@ -38,7 +38,7 @@ func seconds(d time.Duration) float64 { return d.Round(time.Millisecond).Seconds
 // ReadInput is part of every read. It is exported because the framework sees
 // only the parameters of exported embedded types.
 type ReadInput struct {
-	Consistent bool `query:"consistent" doc:"ask a quorum first, so that the answer holds everything that anybody was told before"`
+	Consistent bool `query:"consistent" doc:"confirm with a quorum first, so that the response includes all committed changes (linearizable read)"`
 }
 
 func (in ReadInput) consistent() bool { return in.Consistent }
@@ -64,7 +64,8 @@ func (a *API) read(ctx context.Context, consistent bool) (*witness.State, error)
 func (a *API) propose(ctx context.Context, cmd entry.Command) (witness.Result, error) {
 	if n := a.b.Node(); !n.Quorum {
 		return witness.Result{}, errors.Join(errReadOnly, errorf(entry.CodeNoQuorum,
-			"this witness is read-only: its last contact with a quorum was %s ago; ask another witness, or see `witnessctl status` on each of them", ago(n.Contact)))
+			"this witness is read-only, because it has had no quorum for %s. "+
+				"Use another witness, or check each witness with `witnessctl status`", ago(n.Contact)))
 	}
 	// The quorum may have come since the caller was let in. Who declares the first principal has asked one, and goes on to its token.
 	if a.tooEarly(ctx, a.b.State()) && callerOf(ctx).op.id != "set-principal" {
@@ -103,7 +104,7 @@ func (a *API) until(ctx context.Context, holds func(*witness.State) bool) error 
 // ago words an age; a very long one means never.
 func ago(d time.Duration) string {
 	if d > 10*365*24*time.Hour {
-		return "longer than it runs"
+		return "its entire uptime"
 	}
 	return d.Round(100 * time.Millisecond).String()
 }

@@ -30,7 +30,7 @@ func TestLeaseReportsCannotFillTheLog(t *testing.T) {
 		d, _ := guarded(t)
 		declareLeases(t, d.mem, "noisy", "quiet")
 		send := func(path, session, why, more string) int {
-			body := fmt.Sprintf(`{"member":"a","session":%q,"report":{"ready":true,"why":%q}%s}`, session, why, more)
+			body := fmt.Sprintf(`{"member":"a","session":%q,"report":{"ready":true,"reason":%q}%s}`, session, why, more)
 			res, _ := d.call("POST", "/v1/leases/"+path, body, "Who", "admin")
 			return res.StatusCode
 		}

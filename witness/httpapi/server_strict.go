@@ -58,7 +58,7 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 		switch values := r.Header.Values(name); {
 		case len(values) == 0, safe && name == api.HeaderKey: // a read may be repeated anyway
 		case !has("header", name):
-			add("header."+name, "this operation does not support it; leave it out if you can do without what it promises")
+			add("header."+name, "this operation does not support this header. Send the request without the header")
 		case notOnce(values) != "":
 			add("header."+name, notOnce(values))
 		}
@@ -75,7 +75,7 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 	switch {
 	case op.RequestBody == nil:
 		if n, _ := r.Body.Read(make([]byte, 1)); n > 0 {
-			add("body", "this operation takes none")
+			add("body", "this operation accepts no request body")
 		}
 	case callerOf(r.Context()).op.maxBody == 0: // the others are files, with a reader of their own
 		raw, _ := io.ReadAll(r.Body) // it is in memory
@@ -90,9 +90,9 @@ func (a *API) faults(op *huma.Operation, r *http.Request) (out []string) {
 func notOnce(values []string) string {
 	switch {
 	case len(values) > 1:
-		return "it is there more than once; a list is separated by commas"
+		return "the value is given more than once. Separate the items of a list with commas"
 	case values[0] == "":
-		return "it has no value"
+		return "the value is empty"
 	}
 	return ""
 }
@@ -108,14 +108,14 @@ func (a *API) inspect(value gjson.Result, s *huma.Schema, where string, add func
 	case value.Type == gjson.String:
 		add(where, textError(s, where, decodeString(value)))
 	case value.Type == gjson.Null && !s.Nullable:
-		add(where, "null is no value: leave it out")
+		add(where, "null is not allowed. Omit the field instead")
 	case value.IsBool():
 		word := "off"
 		if value.Bool() {
 			word = "on"
 		}
 		if slices.Contains(s.Enum, any(word)) {
-			add(where, fmt.Sprintf("YAML 1.1, as of Ansible, reads %s without quotes as %s: write %[1]q", word, value.Raw))
+			add(where, fmt.Sprintf("YAML 1.1 (as in Ansible) reads an unquoted %s as %s. Write %[1]q in quotes", word, value.Raw))
 		}
 	case value.IsArray():
 		count := 0
@@ -140,7 +140,7 @@ func (a *API) inspectObject(object gjson.Result, s *huma.Schema, where string, a
 			add(where+" (a key)", lengthError(name, defaultItemBytes))
 		}
 		if seen[name] {
-			add(where+"."+name, "it is there more than once")
+			add(where+"."+name, "the field is given more than once")
 		} else if field == nil && s.Type == huma.TypeObject {
 			add(where+"."+name, "unexpected property")
 		}

@@ -19,24 +19,24 @@ func TestNothingIsIgnored(t *testing.T) {
 	const off = `{"op":"off","host":"db3","by":"a","reason":"b"`
 	index := d.mem.State().Index
 	for _, tc := range [][]string{ // what the answer says, method, path, body, header
-		{"body.dry_run: it is there more than once", "POST", "/v1/fences", off + `,"dry_run":true,"dry_run":false}`},
+		{"body.dry_run: the field is given more than once", "POST", "/v1/fences", off + `,"dry_run":true,"dry_run":false}`},
 		{"body.Host: unexpected", "POST", "/v1/fences", off + `,"Host":"db2"}`},
 		{"body.dry_run: null", "POST", "/v1/fences", off + `,"dry_run":null}`},
-		{"body.roles[0].ROLE: unexpected", "PUT", "/v1/access/principals/a", `{"kind":"person","roles":[{"role":"viewer","ROLE":"admin"}]}`},
-		{`YAML 1.1, as of Ansible, reads off without quotes as false: write "off"`, "POST", "/v1/fences", `{"op":false,"host":"db3","by":"a","reason":"b"}`},
+		{"body.roles[0].ROLE: unexpected", "PUT", "/v1/access/principals/a", `{"kind":"user","roles":[{"role":"viewer","ROLE":"admin"}]}`},
+		{`YAML 1.1 (as in Ansible) reads an unquoted off as false. Write "off"`, "POST", "/v1/fences", `{"op":false,"host":"db3","by":"a","reason":"b"}`},
 		{"query.dry_run: unknown query parameter; body.op: expected value to be one of", "POST", "/v1/fences?dry_run=1", `{"op":"x","host":"db3","reason":"b"}`},
-		{"query.dry_run: it is there more than once", "PUT", "/v1/config?confirm=demo&dry_run=0&dry_run=1", "sites: []"},
-		{"query.dry_run: it has no value", "PUT", "/v1/config?confirm=demo&dry_run", "sites: []"},
+		{"query.dry_run: the value is given more than once", "PUT", "/v1/config?confirm=demo&dry_run=0&dry_run=1", "sites: []"},
+		{"query.dry_run: the value is empty", "PUT", "/v1/config?confirm=demo&dry_run", "sites: []"},
 		{"query: invalid semicolon", "PUT", "/v1/config?confirm=demo&by=a;dry_run=1", "sites: []"},
-		{"body: this operation takes none", "DELETE", "/v1/config?name=cluster/demo&confirm=demo", `{"dry_run":true}`},
-		{`wait: "90" is not a time`, "POST", "/v1/fences", off + `,"dry_run":true,"wait":"90"}`},
-		{`ds_ttl: "90" is not a time`, "POST", "/v1/zone-keys/db.example.org", `{"ds_ttl":"90"}`},
-		{"query.cursor: expected string to be the next of an answer", "GET", "/v1/requests?cursor=zz", ""},
+		{"body: this operation accepts no request body", "DELETE", "/v1/config?name=cluster/demo&confirm=demo", `{"dry_run":true}`},
+		{`wait: "90" must be a duration`, "POST", "/v1/fences", off + `,"dry_run":true,"wait":"90"}`},
+		{`ds_ttl: "90" must be a duration`, "POST", "/v1/zone-keys/db.example.org", `{"ds_ttl":"90"}`},
+		{"query.cursor: expected string to be the value of next from a previous response", "GET", "/v1/requests?cursor=zz", ""},
 		{"query.member: unknown", "GET", "/v1/clusters/demo/role/primary/pg1?member=pg2", ""},
-		{"query.wait: say what to wait for", "GET", "/v1/clusters?wait=1s", ""},
+		{"query.wait: waiting for a change requires the `index` parameter", "GET", "/v1/clusters?wait=1s", ""},
 		{"header.If-Match: this operation does not", "POST", "/v1/fences", off + "}", "If-Match", `"1"`},
 		{"header.Idempotency-Key: this operation does not", "POST", "/v1/access/break-glass", `{"count":1}`, "Idempotency-Key", "k"},
-		{"header.Idempotency-Key: it has no value", "POST", "/v1/fences", off + "}", "Idempotency-Key", ""},
+		{"header.Idempotency-Key: the value is empty", "POST", "/v1/fences", off + "}", "Idempotency-Key", ""},
 		{"header.Quorate-Dry-Run: unknown", "POST", "/v1/fences", off + "}", "Quorate-Dry-Run", "1"},
 	} {
 		has(t, want[httpapi.Problem](d, http.StatusBadRequest, tc[1], tc[2], tc[3], tc[4:]...).Detail, tc[0])
@@ -72,7 +72,7 @@ func TestPanicIsAnAnswerAndAnEvent(t *testing.T) {
 		t.Fatal(door.refused)
 	}
 	d.apply(access.AccessReport{Witness: "w1", Refused: []access.AccessRefusal{{Who: "viewer", Rule: access.RulePanic, Count: 1}}})
-	has(t, d.expect(http.StatusOK, "GET", "/v1/events?kind=api-panic&level=alert", "", "Who", "viewer"), "w1 failed at 1 request of viewer")
+	has(t, d.expect(http.StatusOK, "GET", "/v1/events?kind=api-panic&level=alert", "", "Who", "viewer"), "1 request from viewer caused an internal error on w1")
 }
 
 func TestRequestIDAndTrace(t *testing.T) {

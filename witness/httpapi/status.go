@@ -83,10 +83,10 @@ func (a *API) notFound(w http.ResponseWriter, r *http.Request) {
 			allow = append(allow, method)
 		}
 	}
-	err := errorf(entry.CodeNotFound, "there is no %s %s; GET /openapi.json lists what there is", r.Method, r.URL.Path)
+	err := errorf(entry.CodeNotFound, "there is no operation %s %s. GET /openapi.json lists all operations", r.Method, r.URL.Path)
 	if len(allow) > 0 && !slices.Contains(allow, r.Method) {
 		w.Header().Set("Allow", strings.Join(allow, ", "))
-		err = &Error{Code: entry.CodeInvalid, status: http.StatusMethodNotAllowed, Message: fmt.Sprintf("%s takes %s, and no %s", r.URL.Path, strings.Join(allow, ", "), r.Method)}
+		err = &Error{Code: entry.CodeInvalid, status: http.StatusMethodNotAllowed, Message: fmt.Sprintf("%s supports %s, but not %s", r.URL.Path, strings.Join(allow, ", "), r.Method)}
 	}
 	a.refuse(w, r, err)
 }
@@ -96,11 +96,11 @@ func (a *API) readyz(w http.ResponseWriter, _ *http.Request) {
 	switch n, s := a.b.Node(), a.b.State(); {
 	case s.Index == 0:
 		w.WriteHeader(http.StatusServiceUnavailable)
-		fmt.Fprintln(w, "not ready: no log entry is applied yet")
+		fmt.Fprintln(w, "not ready: no Raft log entry has been applied yet")
 	case !n.Quorum:
 		w.WriteHeader(http.StatusServiceUnavailable)
-		fmt.Fprintf(w, "not ready: no contact to a quorum for %s; reads are answered from log index %d\n", ago(n.Contact), s.Index)
+		fmt.Fprintf(w, "not ready: no quorum for %s; serving reads from Raft log index %d\n", ago(n.Contact), s.Index)
 	default:
-		fmt.Fprintf(w, "ready: %s at log index %d, leader %s\n", n.Role, s.Index, n.Leader)
+		fmt.Fprintf(w, "ready: %s at Raft log index %d, leader %s\n", n.Role, s.Index, n.Leader)
 	}
 }

@@ -11,8 +11,8 @@ import (
 
 type mapInput struct {
 	ReadInput
-	Cluster string `query:"cluster" doc:"only this one, what it needs, and what needs it"`
-	Site    string `query:"site" doc:"only clusters with a member there"`
+	Cluster string `query:"cluster" doc:"only this cluster, its dependencies, and the clusters that depend on it"`
+	Site    string `query:"site" doc:"only clusters with a member at this site"`
 }
 
 func (a *API) getMap(ctx context.Context, s *witness.State, in *mapInput) (adminapi.MapBody, error) {

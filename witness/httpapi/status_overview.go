@@ -18,10 +18,10 @@ import (
 )
 
 type overviewInput struct {
-	Q      string   `query:"q" maxLength:"63" doc:"only services that have this in their name, in upper or lower case"`
-	Word   []string `query:"word" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only services with such a word of health"`
-	Offset int      `query:"offset" minimum:"0" doc:"leave so many services out; their order changes with their health, so GET /v1/clusters is for reading all"`
-	Limit  int      `query:"limit" minimum:"1" maximum:"1000" doc:"most services in the answer; 50 without it"`
+	Q      string   `query:"q" maxLength:"63" doc:"only services whose name contains this text, ignoring case"`
+	Word   []string `query:"status" enum:"protected,partial,unfenced,unprotected,switchover,suspect,failover,down" doc:"only services with one of these health statuses"`
+	Offset int      `query:"offset" minimum:"0" doc:"number of services to skip. The order changes with their health, so use GET /v1/clusters to page through all services"`
+	Limit  int      `query:"limit" minimum:"1" maximum:"1000" doc:"maximum number of services to return; the default is 50"`
 	ReadInput
 }
 

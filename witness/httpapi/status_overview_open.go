@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/textutil"
@@ -39,7 +40,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 				continue
 			}
 			step := e.Step(id)
-			text := fmt.Sprintf("%s waits at gate %s%s%s", executionName(e), id, textutil.Either(step.Text == "", "", " ("+step.Text+")"), textutil.Because(e.Who.Reason))
+			text := fmt.Sprintf("%s is waiting for approval at step %s%s%s", executionName(e), id, textutil.Either(step.Text == "", "", " ("+step.Text+")"), textutil.Because(e.Who.Reason))
 			out = append(out, api.Gate{
 				Execution: e.ID, Step: id, Text: escape.Line(text), By: escape.Line(e.Who.String()), Clusters: list(e.Clusters()),
 				Left: seconds(max(step.Began.Add(step.Limit()).Sub(v.Now)-s.Leaderless, 0)), MayAgree: mayAgree(ctx, s, e, step),
@@ -50,7 +51,7 @@ func gates(ctx context.Context, v witness.View, sees func(cluster, host string) 
 		if r.Status != cluster.StatusApproval || !sees(r.Cluster, r.Host) {
 			continue
 		}
-		text := fmt.Sprintf("%s of %s waits for a second person%s", r.Kind, r.Host+r.Cluster, textutil.Because(r.Reason))
+		text := fmt.Sprintf("%s of %s is waiting for approval from a second user%s", r.Kind, r.Host+r.Cluster, textutil.Because(r.Reason))
 		g := api.Gate{Request: id, Text: escape.Line(text), By: escape.Line(r.By), Clusters: []string{}, Left: seconds(max(r.Expires.Sub(v.Now), 0))}
 		for name := range s.AffectedNames(r.Cluster, r.Host) {
 			if sees(name, "") {
@@ -75,7 +76,7 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 		}
 		if total++; total <= maxListed {
 			over := only(e.Steps, (*recovery.Step).Over)
-			out = append(out, api.Activity{Execution: e.ID, Paused: e.Paused != nil, Text: fmt.Sprintf("%s is %s: %d of %s over", executionName(e), textutil.Either(e.Paused == nil, e.State, "paused"), len(over), textutil.Count(len(e.Steps), "step"))})
+			out = append(out, api.Activity{Execution: e.ID, Paused: e.Paused != nil, Text: fmt.Sprintf("%s is %s: %d of %s finished", executionName(e), textutil.Either(e.Paused == nil, e.State, "paused"), len(over), textutil.Count(len(e.Steps), "step"))})
 		}
 	}
 	for _, c := range changing {
@@ -86,7 +87,9 @@ func running(s *witness.State, changing []*cluster.Cluster, sees func(cluster, h
 			run := c.Current()
 			text := fmt.Sprintf("%s of %s is %s", run.Kind, c.Name, run.State)
 			if n := len(run.Phases); n > 0 {
-				text += ": " + run.Phases[n-1].Text.String()
+				phase := run.Phases[n-1].Text.String()
+				// The text for unconfirmed fencing already names the cluster and the state of the failover.
+				text = textutil.Either(strings.HasPrefix(phase, c.Name+" is down"), phase, text+": "+phase)
 			}
 			out = append(out, api.Activity{Cluster: c.Name, Run: run.ID, Text: text})
 		}

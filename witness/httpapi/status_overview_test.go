@@ -43,12 +43,12 @@ func TestOverviewHasTheWorstFirst(t *testing.T) {
 	}
 	must.Equal(t, names("?limit=2"), "c000 c001 201 map[down:200 partial:1]")
 	must.Equal(t, names("?offset=199"), "c199 demo 201 map[down:200 partial:1]")
-	must.Equal(t, names("?q=C19&offset=8&word=down,suspect"), "c198 c199 10 map[down:200 partial:1]")
+	must.Equal(t, names("?q=C19&offset=8&status=down,suspect"), "c198 c199 10 map[down:200 partial:1]")
 	d.loseHolder()
-	o := d.overview("viewer", "?word=failover")
+	o := d.overview("viewer", "?status=failover")
 	must.Equal(t, fmt.Sprint(o.Total, len(o.Attention), o.AttentionTotal > 200, o.Attention[0].Cluster, o.Running[0].Cluster), fmt.Sprint(1, 20, true, "demo", "demo"))
 	cutOff(d)
-	has(t, d.overview("viewer", "?q=demo").Services[0].Why, "knows nothing newer", "then it was failover")
+	has(t, d.overview("viewer", "?q=demo").Services[0].Why, "may be outdated", "last known status was failover")
 }
 
 func TestOverviewHidesWhatIsOfOthers(t *testing.T) {
@@ -118,12 +118,12 @@ func TestOverviewRests(t *testing.T) {
 			return res.Header.Get("ETag"), body
 		}
 		first, body := look(23100 * time.Microsecond)
-		has(t, body, `"trips":[{"from":"w1","to":"w3","rtt":0.023}]`)
+		has(t, body, `"round_trips":[{"from":"w1","to":"w3","rtt":0.023}]`)
 		second, _ := look(22800 * time.Microsecond)
 		must.Equal(t, second, first)
 		d.mem.Put(t, "members/pg1", `{"role":"master","state":"stopped"}`, 1) // no event tells of that
 		_, body = look(20 * time.Microsecond)
-		has(t, body, `"rtt":0.0001}`, `"word":"suspect"`)
+		has(t, body, `"rtt":0.0001}`, `"status":"suspect"`)
 	})
 }
 
@@ -162,7 +162,7 @@ func BenchmarkOverview(b *testing.B) {
 	} {
 		b.Run(c[0], func(b *testing.B) {
 			_, body := d.call("GET", c[2], "", "Who", c[1])
-			has(b, body, `"words":{"unprotected":`)
+			has(b, body, `"status_counts":{"unprotected":`)
 			b.ReportAllocs()
 			for b.Loop() {
 				d.call("GET", c[2], "", "Who", c[1])

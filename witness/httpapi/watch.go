@@ -31,13 +31,15 @@ func (op *operation) watchable() bool { return strings.HasPrefix(op.route, "GET 
 // watchParams describes what a watchable operation takes.
 func watchParams(op *operation) []*huma.Param {
 	params := []*huma.Param{
-		{Name: "If-None-Match", In: "header", Schema: &huma.Schema{Type: huma.TypeString}, Description: "ETag of an earlier answer: 304 if nothing but clocks has changed"},
-		{Name: "index", In: "query", Schema: &huma.Schema{Type: huma.TypeInteger, Format: "int64", Minimum: new(0.0)}, Description: "index of an earlier answer: wait until there is another one. It may come early, and 0 comes at once"},
+		{Name: "If-None-Match", In: "header", Schema: &huma.Schema{Type: huma.TypeString}, Description: "ETag of an earlier response. The status is 304 if nothing has changed except timestamps and ages"},
+		{Name: "index", In: "query", Schema: &huma.Schema{Type: huma.TypeInteger, Format: "int64", Minimum: new(0.0)}, Description: "value of `index` from an earlier response, for long polling. The request waits until the response changes, " +
+			"but may return earlier. With 0, it returns immediately"},
 	}
 	if op.waits {
 		return params
 	}
-	return append(params, &huma.Param{Name: "wait", In: "query", Schema: &huma.Schema{Type: huma.TypeString}, Description: "with index or If-None-Match: how long to wait for a change, such as 30s; at most 5m, and 1m for index alone"})
+	return append(params, &huma.Param{Name: "wait", In: "query", Schema: &huma.Schema{Type: huma.TypeString}, Description: "how long to wait for a change when `index` or If-None-Match is set, such as 30s (at most 5m). " +
+		"With `index`, the default is 1m"})
 }
 
 // watcher is what a read says of the answer that its sender has.
@@ -53,7 +55,7 @@ func newWatcher(r *http.Request, query url.Values, op *operation) (w watcher, er
 	w = watcher{tags: r.Header.Get("If-None-Match"), indexed: query.Has("index")}
 	if w.indexed {
 		if w.index, err = strconv.ParseUint(query.Get("index"), 10, 63); err != nil {
-			return w, errorf(entry.CodeInvalid, "query.index: %q is not the index of an answer", query.Get("index"))
+			return w, errorf(entry.CodeInvalid, "query.index: %q must be the `index` value from an earlier response", query.Get("index"))
 		}
 		w.wait = defaultWait
 	}
@@ -63,7 +65,8 @@ func newWatcher(r *http.Request, query url.Values, op *operation) (w watcher, er
 		w.wait, err = parseWait(query.Get("wait"))
 		query.Del("wait")
 	case !op.waits:
-		err = errorf(entry.CodeInvalid, "query.wait: say what to wait for: a change since the index of your last answer (index=0 for the first), or since its ETag in If-None-Match")
+		err = errorf(entry.CodeInvalid, "query.wait: waiting for a change requires the `index` parameter or the If-None-Match header. "+
+			"Use index=0 for the first request")
 	}
 	query.Del("index")
 	return w, err
@@ -72,7 +75,7 @@ func newWatcher(r *http.Request, query url.Values, op *operation) (w watcher, er
 func parseWait(text string) (time.Duration, error) {
 	d, err := time.ParseDuration(cmp.Or(text, "0s"))
 	if err != nil || d < 0 || d > maxWait {
-		return 0, errorf(entry.CodeInvalid, "wait: %q is not a time from 0s to %s", text, maxWait)
+		return 0, errorf(entry.CodeInvalid, "wait: %q must be a duration from 0s to %s", text, maxWait)
 	}
 	return d, nil
 }
@@ -89,7 +92,7 @@ func (a *API) watch(w http.ResponseWriter, r *http.Request, serve http.HandlerFu
 	if err == nil && asks.wait > 0 {
 		var release func()
 		if !c.known() { // a role check; strangers must not take the places of others
-			err = errorf(entry.CodeUnknown, "to wait for a change needs a principal: show a client certificate or a token, or ask without index and wait")
+			err = errorf(entry.CodeUnknown, "waiting for a change requires authentication. Use a client certificate or a token, or omit `index` and `wait`")
 		} else if release, err = a.place(r.Context(), false); err == nil { // nor watchers those of their own orders
 			a.watchers.Add(1)
 			defer a.watchers.Add(-1)
@@ -178,7 +181,7 @@ func version(ctx context.Context, v uint64) {
 
 // Precondition is part of a change that can be made to depend on a version.
 type Precondition struct {
-	IfMatch string `header:"If-Match" doc:"ETag of the GET that this is based on, or its version in quotes; 412 if another version holds by now"`
+	IfMatch string `header:"If-Match" doc:"ETag that the change is based on, or its version in quotes. The status is 412 if the current version differs"`
 }
 
 // check returns an error unless the version of something is one that the sender has named (RFC 9110, section 13.1.1).
@@ -192,5 +195,5 @@ func (p Precondition) check(v uint64, exists bool) error {
 			return nil
 		}
 	}
-	return &Error{Code: entry.CodeConflict, status: http.StatusPreconditionFailed, Message: "nothing is changed: If-Match does not name the version that holds, which with its quotes is " + quoted + `"; read it anew`}
+	return &Error{Code: entry.CodeConflict, status: http.StatusPreconditionFailed, Message: "nothing was changed, because If-Match does not match the current version " + quoted + `". Read the resource again`}
 }

@@ -67,8 +67,8 @@ func record(r *http.Request, index uint64, serve http.HandlerFunc) *answer {
 
 // clocks are the fields that move while nothing happens. Without a quorum sentences do too: they say for how long.
 var (
-	clocks    = []string{"age", "held_for", "fenced_for", "last_age", "left", "rest", "now", "used", "deadline", "digest", "machine", "since", "expires"}
-	sentences = []string{"why", "text", "sentence"}
+	clocks    = []string{"age", "primary_for", "fenced_for", "last_age", "seconds_left", "now", "used", "last_used", "deadline", "digest", "machine", "since", "expires"}
+	sentences = []string{"reason", "text", "summary"}
 )
 
 // fingerprint is a hash of the rest of an answer without its clocks, the same on every witness.

@@ -100,7 +100,7 @@ func TestIfMatch(t *testing.T) {
 	d, _ := guarded(t)
 	for path, change := range map[string][2]string{
 		"/v1/config":                   {"PATCH", "sites: [{name: new}]"},
-		"/v1/access/principals/viewer": {"PUT", `{"kind":"person","roles":[{"role":"operator"}]}`},
+		"/v1/access/principals/viewer": {"PUT", `{"kind":"user","roles":[{"role":"operator"}]}`},
 	} {
 		res, _ := d.call("GET", path, "", "Who", "admin")
 		tag := res.Header.Get("ETag")
@@ -109,7 +109,7 @@ func TestIfMatch(t *testing.T) {
 		d.expect(412, change[0], path, change[1], "Who", "admin", "If-Match", tag)
 		d.expect(200, "GET", path, "", "Who", "admin", "If-None-Match", tag)
 	}
-	d.expect(412, "PUT", "/v1/access/principals/nobody", `{"kind":"person","roles":[]}`, "Who", "admin", "If-Match", "*")
+	d.expect(412, "PUT", "/v1/access/principals/nobody", `{"kind":"user","roles":[]}`, "Who", "admin", "If-Match", "*")
 }
 
 // crowd declares 200 more clusters, c000 and so on, each with one host.
@@ -139,12 +139,12 @@ func TestLongListIsKept(t *testing.T) {
 			has(t, plain, fmt.Sprintf(`{"node":"w1","index":%d,`, d.mem.State().Index))
 			return plain
 		}
-		has(t, get("viewer"), `"held_for":90,`)
+		has(t, get("viewer"), `"primary_for":90,`)
 		d.noise()
-		has(t, get("admin"), `"held_for":90,`)
+		has(t, get("admin"), `"primary_for":90,`)
 		has(t, get("half"), `"clusters":[]`)
 		time.Sleep(30 * time.Second)
-		has(t, get("admin"), `"held_for":91,`)
+		has(t, get("admin"), `"primary_for":91,`)
 		d.mem.Put(t, "status", `{"optime":50777}`, 0)
 		d.mem.Put(t, "status", `{"optime":50999}`, 0) // the newest position of a busy primary is no lag yet
 		has(t, get("admin"), `"lag":877`)
@@ -167,7 +167,7 @@ func TestFiltersAndPages(t *testing.T) {
 		"/v1/fences?": 203, "/v1/fences?cluster=demo": 3, "/v1/fences?state=fenced": 0,
 		"/v1/fences/history?": 2, "/v1/fences/history?kind=fence-on&state=confirmed": 1, "/v1/fences/history?from=" + second: 1, "/v1/fences/history?host=db1": 0,
 		"/v1/requests?": 3, "/v1/requests?cluster=demo": 2, "/v1/requests?state=refused": 1, "/v1/requests?to=" + second: 1,
-		"/v1/events?since=0&cluster=demo&kind=requested-fence-off,requested-fence-on": 2, "/v1/events?since=-1&kind=granted": 1,
+		"/v1/events?since=0&cluster=demo&kind=requested-fence-off,requested-fence-on": 2, "/v1/events?since=-1&kind=promoted": 1,
 	} {
 		var got []string
 		for next, pages := "", 0; pages == 0 || next != "" && pages < 300; pages++ {

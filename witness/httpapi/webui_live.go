@@ -28,7 +28,7 @@ const (
 )
 
 type liveInput struct {
-	Read []string `query:"read,explode" required:"true" maxItems:"12" doc:"path and query of a read that has an ETag, such as /v1/clusters/demo; once for each"`
+	Read []string `query:"read,explode" required:"true" maxItems:"12" doc:"path and query of a GET request that has an ETag, such as /v1/clusters/demo. Repeat the parameter for each request"`
 }
 
 // liveRead is one read of a stream, and what was last sent of it.
@@ -54,7 +54,8 @@ func (a *API) live(ctx context.Context, in *liveInput) (*huma.StreamResponse, er
 		}
 	}
 	if len(faults) > 0 {
-		return nil, errorf(entry.CodeInvalid, "query.read: %s: name the path of a read that has an ETag, without index, wait or consistent; GET /openapi.json lists them", strings.Join(faults, ", "))
+		return nil, errorf(entry.CodeInvalid, "query.read: cannot stream %s. Use the path of a GET request that returns an ETag, "+
+			"without the parameters `index`, `wait` and `consistent`", strings.Join(faults, ", "))
 	}
 	return a.streaming(ctx, func(w http.ResponseWriter, r *http.Request) {
 		beginEvents(w)

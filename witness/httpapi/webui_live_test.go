@@ -38,20 +38,20 @@ func TestLiveSendsEachAnswerAndThenItsChanges(t *testing.T) {
 	d := newDemo(t)
 	const one, filtered, zone, absent = "/v1/clusters/demo", "/v1/clusters?health=failover,down", "/v1/dns/db.example.org", "/v1/clusters/none"
 	next := d.live(nil, one, filtered, zone, absent)
-	for _, want := range [][2]string{{one, `"word":"partial"`}, {filtered, `"clusters":[]`}, {zone, `"$ORIGIN`}, {absent, `"code":"not-found"`}} {
+	for _, want := range [][2]string{{one, `"status":"partial"`}, {filtered, `"clusters":[]`}, {zone, `"$ORIGIN`}, {absent, `"code":"not-found"`}} {
 		body, _ := next(want[0])
 		must.Contain(t, body, want[1])
 	}
 	d.loseHolder()
 	body, _ := next(filtered)
-	must.Contain(t, body, `"word":"failover"`)
+	must.Contain(t, body, `"status":"failover"`)
 	next("") // a pulse, while nothing changes
 }
 
 func TestLiveTakesPlainReadsOnly(t *testing.T) {
 	d := newDemo(t)
 	for _, read := range []string{"/metrics", "/v1/live?read=/v1/status", "/v1/events/stream", "/v1/events?follow=1", "/v1/status?index=1", "/v1/../metrics", "/v1/backup/", "/v1/leader", "/v1/session/callback", "/v1/session/provider", "http://other/v1/status"} {
-		must.Contain(t, d.expect(http.StatusBadRequest, "GET", "/v1/live?read="+url.QueryEscape(read), ""), "name the path of a read")
+		must.Contain(t, d.expect(http.StatusBadRequest, "GET", "/v1/live?read="+url.QueryEscape(read), ""), "Use the path of a GET request")
 	}
 }
 
@@ -66,7 +66,7 @@ func TestLiveHasABudget(t *testing.T) {
 	d, token := gated(t)
 	d.serve(httpapi.Options{Access: authn.New(authn.Options{Node: d.mem.Witness("w1"), Log: slog.New(slog.DiscardHandler), Rate: 0.001, Burst: 2})})
 	as := []string{"Authorization", "Bearer " + token}
-	_, status := d.live(as, "/v1/status", "/v1/members", "/v1/clusters")("/v1/clusters")
+	_, status := d.live(as, "/v1/status", "/v1/witnesses", "/v1/clusters")("/v1/clusters")
 	must.Equal(t, status, http.StatusTooManyRequests)
 	d.expect(200, "POST", "/v1/clusters/demo/prepare", prepare, as...)
 }

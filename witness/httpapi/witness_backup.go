@@ -26,11 +26,12 @@ func (a *API) makeBackup(ctx context.Context, _ *struct{}) (*file, error) {
 		return nil, err
 	}
 	if len(s.Config.Backup.Recipients) == 0 {
-		return nil, errorf(entry.CodeConflict, "nobody could open a backup: make a key with `witnessctl backup key new`, and declare its public half as backup.recipients")
+		return nil, errorf(entry.CodeConflict, "no backup encryption key is configured. "+
+			"Create one with `witnessctl backup key create`, and add its public key to `backup.recipients`")
 	}
 	archive, err := a.opts.Backups.Make()
 	if err != nil {
-		return nil, errorf(entry.CodeInternal, "no backup was made: %v", err)
+		return nil, errorf(entry.CodeInternal, "cannot create the backup: %v", err)
 	}
 	return &file{"application/x-tar", archive}, nil
 }

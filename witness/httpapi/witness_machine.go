@@ -29,8 +29,8 @@ type Updates interface {
 }
 
 type updateInput struct {
-	Offset  int64  `query:"offset" minimum:"0" doc:"where this piece begins; 0 begins anew"`
-	RawBody []byte `contentType:"application/octet-stream" doc:"at most 1 MiB"`
+	Offset  int64  `query:"offset" minimum:"0" doc:"byte offset of this chunk; 0 starts a new upload"`
+	RawBody []byte `contentType:"application/octet-stream" doc:"chunk of the update file, at most 1 MiB"`
 }
 
 func (a *API) putUpdate(_ context.Context, in *updateInput) (api.UpdateBody, error) {
@@ -41,7 +41,7 @@ func (a *API) installUpdate(ctx context.Context, _ *struct{}) (api.UpdateBody, e
 	by := sign(ctx, "", "").by
 	v, err := a.opts.Updates.Install(ctx, by)
 	if err == nil {
-		a.log.Warn("a new version is installed, and the machine starts it", "version", v, "by", by)
+		a.log.Warn("installed a new version, and the appliance is restarting", "version", v, "by", by)
 	}
 	return api.UpdateBody{Version: v}, err
 }
@@ -82,13 +82,13 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsOrder) (*hw.Tr
 	}
 	n := a.b.Node()
 	if owner := n.memberAt(plan.Address); owner != "" && owner != n.Name { // also one that is off, and cannot say so
-		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "settings.address", Msg: plan.Address + " is the address of the witness " + owner + ": take another one"}
+		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "settings.address", Msg: plan.Address + " is already the address of witness " + owner + ". Use another address"}
 	}
 	if plan.Address != "" && !n.spared() {
-		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "settings.move", Msg: "without " + n.Name + " the others are no majority, so they could not follow it to another address, nor back: wait until they are"}
+		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "settings.move", Msg: "cannot change the address of " + n.Name + ". The other witnesses would have no quorum while it is disconnected. Bring all other witnesses back up first"}
 	}
 	if away := n.away(); plan.Risky && !in.Force && away != "" {
-		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "settings.spare", Msg: "this change can cut " + n.Name + " off, and it cannot count on " + away + " now: wait for that one, or say --force"}
+		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "settings.spare", Msg: "this change could disconnect " + n.Name + " while " + away + " is down or unhealthy. The witnesses could then lose quorum. Wait for " + away + " to recover, or use --force"}
 	}
 	if in.DryRun {
 		return plan, nil
@@ -102,7 +102,7 @@ func (a *API) changeSettings(ctx context.Context, in *api.SettingsOrder) (*hw.Tr
 	}
 	if plan.Risky && n.Leader == n.Name && len(n.Members) > 1 {
 		if err := a.opts.Membership.TransferLeadership(ctx, ""); err != nil {
-			a.log.Warn("this witness leads while it tries other settings", "err", err)
+			a.log.Warn("cannot transfer the Raft leadership before testing the new settings", "err", err)
 		}
 	}
 	c.DryRun = false
@@ -143,11 +143,11 @@ func (a *API) unwell(ctx context.Context, t *hw.Trial, force bool) string {
 	_, err := a.read(ctx, true)
 	switch n := a.b.Node(); {
 	case err != nil || !n.Quorum:
-		return "it hears no majority of the witnesses"
+		return "the witness cannot reach a quorum"
 	case t.Address != "" && n.memberAt(t.Address) != n.Name:
-		return "the others do not know it by " + t.Address + " yet"
+		return "the other witnesses have not accepted the address " + t.Address + " yet"
 	case t.Risky && t.Address == "" && !force && n.away() != "": // a move could not be undone without that one
-		return "it does not hear " + n.away()
+		return "the witness has no healthy connection to " + n.away()
 	}
 	return ""
 }

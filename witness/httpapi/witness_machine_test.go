@@ -36,15 +36,15 @@ func TestSettingsNeedTheOthers(t *testing.T) {
 		setting, force, want string
 	}{
 		{2, 2, `"vlan":"2"`, "false", "kept"},
-		{2, 1, `"vlan":"2"`, "false", "it does not hear w3"},
+		{2, 1, `"vlan":"2"`, "false", "no healthy connection to w3"},
 		{1, 1, `"vlan":"2"`, "false", "settings.spare"},
 		{1, 1, `"ntp":"a"`, "false", "kept"},
 		{0, 0, `"ntp":"a"`, "false", "no-quorum"},
 		{1, 1, `"vlan":"2"`, "true", "kept"},
 		{1, 0, `"vlan":"2"`, "true", "no-quorum"},
-		{1, 1, `"address":"10.0.0.3"`, "true", "the address of the witness w3"},
+		{1, 1, `"address":"10.0.0.3"`, "true", "already the address of witness w3"},
 		{1, 1, `"address":"10.0.0.9"`, "true", "settings.move"},
-		{2, 2, `"address":"10.0.0.9"`, "false", "do not know it by 10.0.0.9"},
+		{2, 2, `"address":"10.0.0.9"`, "false", "have not accepted the address 10.0.0.9"},
 	} {
 		d, door := guarded(t)
 		d.serve(httpapi.Options{Access: door, Appliance: &box{}})

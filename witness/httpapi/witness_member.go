@@ -47,7 +47,7 @@ type namedInput[T any] struct {
 
 type leaderInput struct {
 	Body struct {
-		To string `json:"to,omitempty" maxLength:"63" doc:"the witness that shall lead; without it, any other"`
+		To string `json:"to,omitempty" maxLength:"63" doc:"name of the new Raft leader; if omitted, any other witness"`
 	}
 }
 
@@ -100,9 +100,9 @@ func (a *API) moveLeader(ctx context.Context, in *leaderInput) (adminapi.Members
 	if err := a.opts.Membership.TransferLeadership(ctx, in.Body.To); err != nil {
 		return adminapi.MembersBody{}, err
 	}
-	led := member.MemberCmd{Op: member.MemberLead, Name: cmp.Or(in.Body.To, a.b.Node().Leader, "another one"), By: sign(ctx, "", "").by}
+	led := member.MemberCmd{Op: member.MemberLead, Name: cmp.Or(in.Body.To, a.b.Node().Leader, "unknown"), By: sign(ctx, "", "").by}
 	if _, err := a.propose(ctx, led); err != nil {
-		a.log.Warn("who moved the leadership is not recorded", "by", led.By, "err", err)
+		a.log.Warn("cannot record who transferred the Raft leadership", "by", led.By, "err", err)
 	}
 	return a.changed(ctx, nil), nil
 }
@@ -138,7 +138,7 @@ func (a *API) changeMember(ctx context.Context, o api.MemberOrder, c member.Memb
 // changed is members after a change, which the leader has made: this witness may not have heard of it yet.
 func (a *API) changed(ctx context.Context, v *member.MemberVerdict) adminapi.MembersBody {
 	if _, err := a.read(ctx, true); err != nil {
-		a.log.Debug("the witnesses after a change may be out of date", "err", err) // it is done all the same
+		a.log.Debug("the list of witnesses in the response may be outdated", "err", err) // it is done all the same
 	}
 	return a.members(v)
 }

@@ -28,7 +28,7 @@ func (m *membership) ChangeMember(_ context.Context, c member.MemberChange) (mem
 
 func (m *membership) JudgeMember(_ context.Context, c member.MemberChange) (member.MemberVerdict, error) {
 	m.asked = append(m.asked, "judge "+c.Op)
-	return member.MemberVerdict{Rule: "member.spare"}, nil
+	return member.MemberVerdict{Rule: "witness.spare"}, nil
 }
 
 func (m *membership) TransferLeadership(_ context.Context, name string) error {
@@ -40,23 +40,23 @@ func TestMembers(t *testing.T) {
 	d := newDemo(t)
 	m := &membership{}
 
-	want[httpapi.Error](d, http.StatusNotFound, "DELETE", "/v1/members/w3", "")
+	want[httpapi.Error](d, http.StatusNotFound, "DELETE", "/v1/witnesses/w3", "")
 	d.serve(httpapi.Options{Membership: m})
-	if got := call[adminapi.MembersBody](d, "/v1/members"); got.Leader != "w1" || len(got.Members) != 3 {
+	if got := call[adminapi.MembersBody](d, "/v1/witnesses"); got.Leader != "w1" || len(got.Members) != 3 {
 		t.Errorf("members: %+v", got)
 	}
-	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/members", `{"name":"w4","peer":"10.1.0.4:7001"}`)
-	want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3", "")
-	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/members/w3/replace", `{"name":"w5","peer":"10.1.0.5:7001","by":"anna"}`)
-	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/members/w3/vote", `{"vote":false,"override":["member.spare"]}`)
-	if got := want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3?dry_run=true", ""); got.Verdict == nil || got.Verdict.Rule != "member.spare" {
+	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/witnesses", `{"name":"w4","peer":"10.1.0.4:7001"}`)
+	want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3", "")
+	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/witnesses/w3/replace", `{"name":"w5","peer":"10.1.0.5:7001","by":"anna"}`)
+	want[adminapi.MembersBody](d, http.StatusOK, "POST", "/v1/witnesses/w3/vote", `{"vote":false,"override":["witness.spare"]}`)
+	if got := want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3?dry_run=true", ""); got.Verdict == nil || got.Verdict.Rule != "witness.spare" {
 		t.Errorf("a dry run answers %+v", got.Verdict)
 	}
-	want[httpapi.Error](d, http.StatusConflict, "POST", "/v1/members", `{"name":"full","peer":"10.1.0.4:7001"}`)
+	want[httpapi.Error](d, http.StatusConflict, "POST", "/v1/witnesses", `{"name":"full","peer":"10.1.0.4:7001"}`)
 	want[httpapi.Error](d, http.StatusInternalServerError, "POST", "/v1/leader", `{"to":"w2"}`)
-	want[httpapi.Error](d, http.StatusBadRequest, "POST", "/v1/members", `{"name":"w4"}`)
+	want[httpapi.Error](d, http.StatusBadRequest, "POST", "/v1/witnesses", `{"name":"w4"}`)
 	if asked := []string{
-		"add w4  10.1.0.4:7001", "remove w3", "replace w3 w5 10.1.0.5:7001 anna", "demote w3   member.spare", "judge remove",
+		"add w4  10.1.0.4:7001", "remove w3", "replace w3 w5 10.1.0.5:7001 anna", "demote w3   witness.spare", "judge remove",
 		"add full  10.1.0.4:7001", "lead w2",
 	}; !reflect.DeepEqual(m.asked, asked) {
 		t.Errorf("asked for %q", m.asked)
@@ -85,7 +85,7 @@ func (l *late) Node() httpapi.NodeInfo {
 func TestChangeIsSeenInItsAnswer(t *testing.T) {
 	d := newDemo(t)
 	d.serve(httpapi.Options{Backend: &late{Backend: d.mem}, Membership: &membership{}})
-	if got := want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/members/w3", ""); len(got.Members) != 2 {
+	if got := want[adminapi.MembersBody](d, http.StatusOK, "DELETE", "/v1/witnesses/w3", ""); len(got.Members) != 2 {
 		t.Errorf("after w3 was removed: %+v", got.Members)
 	}
 }

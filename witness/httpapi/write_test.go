@@ -84,7 +84,7 @@ func TestErrors(t *testing.T) {
 	}{
 		"refused": {
 			method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db1", "", "30s"),
-			status: 422, code: entry.CodeRefused, rule: "fence.holder", explain: "witnessctl cluster explain demo",
+			status: 422, code: entry.CodeRefused, rule: "fence.primary", explain: "witnessctl cluster explain demo",
 		},
 		"unproven": {
 			method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db3", "", "30s"),
@@ -103,7 +103,7 @@ func TestErrors(t *testing.T) {
 				d.executor = func() { d.mem.Delete(d.t, "failover") }
 			},
 			method: "POST", path: "/v1/clusters/demo/switchover", body: `{"to":"pg2","by":"anna","reason":"x","wait":"30s"}`,
-			status: 409, code: entry.CodeConflict, explain: "witnessctl cluster history demo --run last",
+			status: 409, code: entry.CodeConflict, explain: "witnessctl cluster history demo --id last",
 		},
 		"no reason":     {method: "POST", path: "/v1/fences", body: `{"op":"off","host":"db3","by":"anna","reason":" "}`, status: 400, code: entry.CodeInvalid},
 		"missing field": {method: "POST", path: "/v1/fences", body: `{"op":"off"}`, status: 400, code: entry.CodeInvalid},
@@ -122,7 +122,7 @@ func TestErrors(t *testing.T) {
 		"stale base":    {method: "PUT", path: "/v1/config?base=1", body: "sites: []", status: 409, code: entry.CodeConflict},
 		"taken away": {
 			prepare: func(d *demo) { d.loseHolder() },
-			method:  "PUT", path: "/v1/config", body: "sites: [{name: x}]", status: 422, code: entry.CodeRefused, rule: "config.guarded",
+			method:  "PUT", path: "/v1/config", body: "sites: [{name: x}]", status: 422, code: entry.CodeRefused, rule: "config.failover-in-progress",
 		},
 		"read-only write": {
 			prepare: cutOff, method: "POST", path: "/v1/fences", body: fmt.Sprintf(orderOff, "db3", "", ""),
@@ -167,13 +167,13 @@ func TestReadOnlyTellsTheAge(t *testing.T) {
 	cutOff(d)
 	before := d.mem.State().Index
 	got := want[httpapi.Error](d, 503, "POST", "/v1/fences", fmt.Sprintf(orderOff, "db3", "", ""))
-	if !got.ReadOnly || got.Age != 42 || !strings.Contains(got.Message, "42s ago") {
+	if !got.ReadOnly || got.Age != 42 || !strings.Contains(got.Message, "no quorum for 42s") {
 		t.Errorf("got %+v", got)
 	}
 	if d.mem.State().Index != before {
 		t.Error("something was written")
 	}
-	if ex := call[api.Explanation](d, "/v1/clusters/demo/explain"); !ex.ReadOnly || !strings.Contains(ex.Sentence, "without contact to a quorum for 42s") {
+	if ex := call[api.Explanation](d, "/v1/clusters/demo/explain"); !ex.ReadOnly || !strings.Contains(ex.Sentence, "has had no quorum for 42s") {
 		t.Errorf("explain: %+v", ex)
 	}
 }

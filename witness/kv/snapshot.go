@@ -73,11 +73,11 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 	dec := json.NewDecoder(bytes.NewReader(data))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&snap); err != nil {
-		return fmt.Errorf("kv snapshot: %w", err)
+		return fmt.Errorf("cannot decode the key-value snapshot: %w", err)
 	}
 	next, err := snap.restore()
 	if err != nil {
-		return fmt.Errorf("kv snapshot is damaged, take another one: %w", err)
+		return fmt.Errorf("the key-value snapshot is damaged. Use another snapshot. Cause: %w", err)
 	}
 	*s = *next
 	return nil
@@ -85,11 +85,11 @@ func (s *Store) UnmarshalJSON(data []byte) error {
 
 func (snap *snapshot) restore() (*Store, error) {
 	if snap.Format != snapshotFormat {
-		return nil, fmt.Errorf("format %d, but this version reads %d", snap.Format, snapshotFormat)
+		return nil, fmt.Errorf("the snapshot has format %d, but this version reads only format %d", snap.Format, snapshotFormat)
 	}
 	first := max(snap.Compacted, 1) // revision 1 exists without events
 	if snap.Compacted < 0 || snap.Revision < first || snap.Revision-first != int64(len(snap.Log)) {
-		return nil, fmt.Errorf("revisions %d to %d with %d log entries", snap.Compacted, snap.Revision, len(snap.Log))
+		return nil, fmt.Errorf("revisions %d to %d do not match the %d history entries", snap.Compacted, snap.Revision, len(snap.Log))
 	}
 	s := &Store{rev: first, compacted: snap.Compacted, reborn: snap.Reborn}
 	if err := snap.restoreLeases(s); err != nil {
@@ -108,7 +108,7 @@ func (snap *snapshot) restore() (*Store, error) {
 	}
 	for key, kv := range s.keys.All() {
 		if _, ok := s.leases.Get(kv.Lease); kv.Lease != 0 && !ok {
-			return nil, fmt.Errorf("key %q hangs on lease %x, which does not exist", key, kv.Lease)
+			return nil, fmt.Errorf("key %q is attached to lease %x, which does not exist", key, kv.Lease)
 		}
 	}
 	s.digest = snap.Digest
@@ -120,7 +120,7 @@ func (snap *snapshot) restoreLeases(s *Store) error {
 	last := int64(0)
 	for i, l := range snap.Leases {
 		if l.ID == 0 || i > 0 && l.ID <= last || l.TTL < 1 || l.TTL > MaxLeaseTTL || l.Epoch < 1 || l.Epoch > snap.Epoch {
-			return fmt.Errorf("lease %x with ttl %d and epoch %d", l.ID, l.TTL, l.Epoch)
+			return fmt.Errorf("lease %x is invalid (TTL %d, epoch %d)", l.ID, l.TTL, l.Epoch)
 		}
 		last = l.ID
 		s.leases = s.leases.Set(l.ID, &Lease{ID: l.ID, TTL: l.TTL, Epoch: l.Epoch, Dead: l.Dead, Owner: l.Owner})
@@ -133,11 +133,11 @@ func (snap *snapshot) restoreKeys(s *Store) error {
 	for i, kv := range snap.Keys {
 		switch {
 		case kv == nil || len(kv.Key) == 0:
-			return errors.New("a key without a name")
+			return errors.New("a key has no name")
 		case i > 0 && bytes.Compare(snap.Keys[i-1].Key, kv.Key) >= 0:
 			return fmt.Errorf("key %q is out of order", kv.Key)
 		case kv.CreateRevision < 2 || kv.CreateRevision > kv.ModRevision || kv.ModRevision > s.compacted || kv.Version < 1:
-			return fmt.Errorf("key %q: created at %d, modified at %d, version %d", kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version)
+			return fmt.Errorf("key %q has invalid metadata: create revision %d, mod revision %d, version %d", kv.Key, kv.CreateRevision, kv.ModRevision, kv.Version)
 		}
 		normalise(kv)
 		key := string(kv.Key)
@@ -153,12 +153,12 @@ func (snap *snapshot) restoreKeys(s *Store) error {
 func (snap *snapshot) restoreBoundary(s *Store) error {
 	if len(snap.Boundary) == 0 {
 		if snap.Compacted > 1 && snap.Compacted != snap.Reborn {
-			return fmt.Errorf("no events of the compacted revision %d", snap.Compacted)
+			return fmt.Errorf("the events of the compacted revision %d are missing", snap.Compacted)
 		}
 		return nil
 	}
 	if snap.Compacted <= 1 {
-		return fmt.Errorf("events of the revision %d, which has none", snap.Compacted)
+		return fmt.Errorf("revision %d has events, but must have none", snap.Compacted)
 	}
 	events, seen := make([]Event, 0, len(snap.Boundary)), map[string]bool{}
 	for _, le := range snap.Boundary {
@@ -172,7 +172,7 @@ func (snap *snapshot) restoreBoundary(s *Store) error {
 			}
 			le.KV = now
 		} else if now != nil {
-			return fmt.Errorf("key %q is there after its deletion", le.KV.Key)
+			return fmt.Errorf("key %q exists after its deletion", le.KV.Key)
 		}
 		events = append(events, Event{Type: le.Type, KV: le.KV})
 		s.size += Cost(le.KV)
@@ -185,7 +185,7 @@ func (snap *snapshot) restoreBoundary(s *Store) error {
 // replay runs the events of the next revision.
 func (s *Store) replay(logged []loggedEvent) error {
 	if len(logged) == 0 {
-		return errors.New("no events")
+		return errors.New("the revision has no events")
 	}
 	x, seen := &txn{base: s, s: s, rev: s.rev + 1}, map[string]bool{}
 	for _, le := range logged {
@@ -200,9 +200,9 @@ func (s *Store) replay(logged []loggedEvent) error {
 		}
 		switch {
 		case le.Type == Delete && prev == nil:
-			return fmt.Errorf("key %q is deleted but was not there", key)
+			return fmt.Errorf("key %q is deleted, but did not exist", key)
 		case le.Type == Put && (le.KV.CreateRevision != created || le.KV.Version != version):
-			return fmt.Errorf("key %q: created at %d and version %d, want %d and %d", key, le.KV.CreateRevision, le.KV.Version, created, version)
+			return fmt.Errorf("key %q has create revision %d and version %d instead of %d and %d", key, le.KV.CreateRevision, le.KV.Version, created, version)
 		}
 		x.apply(key, Event{Type: le.Type, KV: le.KV, Prev: prev})
 	}
@@ -214,15 +214,15 @@ func (le *loggedEvent) check(rev int64, seen map[string]bool) error {
 	kv := le.KV
 	switch {
 	case kv == nil || len(kv.Key) == 0:
-		return errors.New("an event without a key")
+		return errors.New("an event has no key")
 	case kv.ModRevision != rev:
-		return fmt.Errorf("key %q is modified at %d", kv.Key, kv.ModRevision)
+		return fmt.Errorf("key %q has the wrong mod revision %d", kv.Key, kv.ModRevision)
 	case seen[string(kv.Key)]:
-		return fmt.Errorf("key %q is changed twice", kv.Key)
+		return fmt.Errorf("key %q is changed twice in one revision", kv.Key)
 	case le.Type != Put && le.Type != Delete:
 		return fmt.Errorf("key %q has an event of unknown type %d", kv.Key, le.Type)
 	case le.Type == Delete && (len(kv.Value) != 0 || kv.CreateRevision != 0 || kv.Version != 0 || kv.Lease != 0):
-		return fmt.Errorf("key %q is deleted with a value", kv.Key)
+		return fmt.Errorf("the delete event of key %q has a value", kv.Key)
 	}
 	seen[string(kv.Key)] = true
 	normalise(kv)

@@ -186,7 +186,7 @@ func (x *txn) read(r RangeRequest) *RangeResult {
 	}
 	res, err := from.Range(r)
 	if err != nil {
-		panic("kv: a range that was checked before the transaction failed in it: " + err.Error())
+		panic("kv: a validated range request failed inside its transaction: " + err.Error())
 	}
 	res.Revision = x.now()
 	return &res

@@ -137,7 +137,7 @@ func (c *Core) signals(v witness.View) []entry.Command {
 		}
 		c.agenda.By(name, now.Add(tick))
 		if ok && late != (cl.Overdue != nil) && len(items) < maxSignals {
-			detail := "renewed " + since.Round(time.Millisecond).String() + " ago"
+			detail := "last renewed " + since.Round(time.Millisecond).String() + " ago"
 			if late {
 				detail += ", expected every " + limit.String()
 			}
@@ -158,7 +158,9 @@ func (c *Core) signals(v witness.View) []entry.Command {
 // from the host, and be done whenever their executor comes back.
 func (c *Core) abandon(v witness.View) (out []entry.Command) {
 	for _, a := range witness.Abandoned(v) {
-		out = append(out, c.undone(a, "its executor did not report in time, and what it was planned for is no more, so nobody else does it"))
+		out = append(out,
+			c.undone(a, "the power action was abandoned, because it is no longer needed. "+
+				"The witness that was assigned to it did not report a result in time"))
 	}
 	return out
 }
@@ -198,7 +200,7 @@ func (c *Core) Admit(s *witness.State, a *cluster.Action) (execute bool, instead
 		return false, nil
 	}
 	if why := s.Obsolete(s.Action(a.ID)); why != "" {
-		f := c.undone(a, "not done: "+why)
+		f := c.undone(a, "not executed: "+why)
 		return false, &f
 	}
 	return true, nil

@@ -122,7 +122,8 @@ func (l *Loop) propose(ctx context.Context, about string, cmd entry.Command) boo
 		if plan, ok := cmd.(cluster.PlanCmd); ok {
 			about = plan.Plan.Cluster + " " + plan.Plan.Rule
 		}
-		l.Log.Warn("not taken by the log; it waits for the next look", "about", about, "command", witness.Kind(cmd), "err", err)
+		l.Log.Warn("cannot commit a command to the Raft log; will retry if it is still needed", "about", about,
+			"command", witness.Kind(cmd), "err", err)
 	}
 	return err == nil
 }
@@ -193,7 +194,7 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 		defer cancel()
 	}
 	if err != nil {
-		l.Log.Warn("action not started", "action", a.ID, "kind", a.Kind, "host", a.Host, "err", err)
+		l.Log.Warn("cannot start the power action", "action", a.ID, "kind", a.Kind, "host", a.Host, "err", err)
 		return false
 	}
 	s := l.Node.State()
@@ -206,7 +207,7 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 		}
 		return true
 	}
-	l.Log.Info("action starts", "action", a.ID, "kind", a.Kind, "host", a.Host, "cluster", a.Cluster)
+	l.Log.Info("starting a power action", "action", a.ID, "kind", a.Kind, "host", a.Host, "cluster", a.Cluster)
 	l.wg.Go(func() { l.stopWhenOver(actx, a.ID, cancel) })
 	var begin func() error
 	revocable := s.Action(a.ID).Revocable
@@ -230,7 +231,8 @@ func (l *Loop) execute(ctx context.Context, a *cluster.Action) bool {
 		f = cluster.Finished{Outcome: cluster.Unknown, Reason: failure.Error()}
 	}
 	if err != nil { // no outcome: it was taken back, or is begun anew when there is a majority
-		l.Log.Info("action not begun", "action", a.ID, "kind", a.Kind, "host", a.Host, "err", err)
+		l.Log.Info("the power action stopped before any command was sent to a device", "action", a.ID, "kind", a.Kind,
+			"host", a.Host, "err", err)
 		return false
 	}
 	f.Action, f.Executor = a.ID, l.Node.Name()
@@ -300,7 +302,7 @@ func (l *Loop) report(ctx context.Context, f cluster.Finished) {
 		if err == nil || entry.ErrorCode(err) == entry.CodeConflict {
 			return
 		}
-		l.Log.Warn("outcome not recorded yet", "action", f.Action, "outcome", f.Outcome, "err", err)
+		l.Log.Warn("cannot record the result of a power action; retrying", "action", f.Action, "outcome", f.Outcome, "err", err)
 		retry.Sleep(ctx, tick)
 		if !Pending(l.Node.State(), f.Action) {
 			return

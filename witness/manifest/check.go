@@ -21,7 +21,7 @@ type Checks struct {
 }
 
 // already stands for the file of what no file declares.
-const already = "declared already"
+const already = "existing configuration"
 
 // Check looks at what is declared as the whole configuration. Masked secrets are those of current;
 // without it a mask is a text like any other. It returns either a configuration without any known

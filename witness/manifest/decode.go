@@ -70,7 +70,7 @@ type decoder struct {
 func (d *decoder) fault(n *yaml.Node, path, format string, args ...any) {
 	d.faults = append(d.faults, api.ConfigError{File: d.file, Line: n.Line, Path: path, Msg: fmt.Sprintf(format, args...)})
 	if d.used.faults++; d.used.faults == maxDecodeFaults {
-		d.stop(n, path, "there are too many faults, so the rest was not read")
+		d.stop(n, path, "there are too many errors, so the rest of the configuration was not read")
 	}
 }
 
@@ -89,10 +89,10 @@ func (d *decoder) count(n *yaml.Node, path string) bool {
 	d.used.values++
 	d.used.textBytes += len(n.Value)
 	if limit := max(d.used.Values, d.used.written); d.used.values > limit {
-		d.stop(n, path, "the file grows to more than %d values by its aliases", limit)
+		d.stop(n, path, "the YAML aliases expand the file to more than %d values", limit)
 	}
 	if d.used.textBytes > d.used.Bytes {
-		d.stop(n, path, "the file grows to more than %d bytes by its aliases", d.used.Bytes)
+		d.stop(n, path, "the YAML aliases expand the file to more than %d bytes", d.used.Bytes)
 	}
 	return !d.stopped()
 }
@@ -112,7 +112,7 @@ func describe(n *yaml.Node) string {
 		return "a list"
 	}
 	if n.ShortTag() == "!!bool" {
-		return n.Value + " (true or false; write it in quotes if it is meant as text)"
+		return n.Value + " (a boolean; put it in quotes to use it as text)"
 	}
 	return fmt.Sprintf("%.200q", n.Value)
 }
@@ -161,7 +161,7 @@ func (d *decoder) value(n *yaml.Node, v reflect.Value, path string) {
 	case reflect.Int, reflect.Uint16, reflect.Uint32, reflect.Uint64:
 		d.number(n, v, path)
 	default:
-		panic(fmt.Sprintf("manifest: the configuration has a field of type %s, which is not read yet", v.Type()))
+		panic(fmt.Sprintf("manifest: the configuration has a field of the unsupported type %s", v.Type()))
 	}
 }
 
@@ -170,7 +170,7 @@ func (d *decoder) fits(n *yaml.Node, path string) bool {
 	isZoneRecords := strings.HasPrefix(path, "zones[") && strings.HasSuffix(path, "].records")
 	if len(n.Value) > maxText && !isZoneRecords {
 		d.bad[path] = true
-		d.fault(n, path, "the value has %d bytes, and the limit is %d", len(n.Value), maxText)
+		d.fault(n, path, "the value has %d bytes, but the limit is %d", len(n.Value), maxText)
 		return false
 	}
 	return true
@@ -224,7 +224,7 @@ func (d *decoder) settings(n *yaml.Node, v reflect.Value, path string) {
 	}
 	if count := len(n.Content) / 2; count > maxSettings {
 		d.bad[path] = true
-		d.fault(n, path, "there are %d settings, and the limit is %d", count, maxSettings)
+		d.fault(n, path, "there are %d settings, but the limit is %d", count, maxSettings)
 		return
 	}
 	v.Set(reflect.MakeMap(v.Type()))
@@ -248,7 +248,7 @@ func (d *decoder) structure(n *yaml.Node, v reflect.Value, path string) {
 	d.pairs(n, path, func(key, val *yaml.Node, at string) {
 		i := slices.Index(names, key.Value)
 		if i < 0 {
-			d.fault(key, at, "unknown key %q; here are allowed: %s", key.Value, strings.Join(names, ", "))
+			d.fault(key, at, "unknown key %q. The allowed keys are: %s", key.Value, strings.Join(names, ", "))
 			return
 		}
 		field := documentFields(v.Type())[i]
@@ -281,7 +281,7 @@ func (d *decoder) pairs(n *yaml.Node, path string, visit func(key, val *yaml.Nod
 			return
 		}
 		if len(key.Value) > maxKey {
-			d.fault(key, path, "a key has %d bytes, and the limit is %d", len(key.Value), maxKey)
+			d.fault(key, path, "a key has %d bytes, but the limit is %d", len(key.Value), maxKey)
 			continue
 		}
 		at := key.Value
@@ -293,7 +293,7 @@ func (d *decoder) pairs(n *yaml.Node, path string, visit func(key, val *yaml.Nod
 			continue
 		}
 		if line, dup := first[key.Value]; dup {
-			d.fault(key, at, "key %q is here twice; the first is in line %d", key.Value, line)
+			d.fault(key, at, "duplicate key %q (first used on line %d)", key.Value, line)
 			continue
 		}
 		first[key.Value] = key.Line

@@ -25,11 +25,11 @@ const (
 // it: that one changed is all it says.
 type Change struct {
 	Op   string `json:"op" enum:"added,removed,changed"`
-	What string `json:"what" doc:"the thing that changes, such as: cluster demo, member pg1: port"`
+	What string `json:"what" doc:"object or setting that changes, such as: cluster demo, member pg1: port"`
 	Old  string `json:"old,omitempty"`
 	New  string `json:"new,omitempty"`
 
-	Means string `json:"means" doc:"what it does, in words"`
+	Means string `json:"effect" doc:"description of the effect of the change"`
 }
 
 // String returns the change as a line of a diff.
@@ -176,7 +176,7 @@ func (d *differ) settings(key, what string, a, b map[string]string) {
 		if entry.SecretSetting(k) {
 			before, after = masked(had), masked(has)
 			if had && has {
-				after = "(another secret)"
+				after = "(new secret)"
 			}
 		}
 		d.add(Changed, key, what+"."+k, before, after)

@@ -20,9 +20,9 @@ func TestSizesAreLimited(t *testing.T) {
 		{"devices: [{name: d, settings: {url: " + long + long + "}}]", "the limit is 65536"},
 		{"devices: [{name: d, settings: {" + long[:200] + ": x}}]", "the limit is 128"},
 		{"devices: [{name: d, settings: {" + settings.String() + "}}]", "the limit is 200"},
-		{"hosts: [{name: h, addresses: [&a " + long + strings.Repeat(", *a", 600) + "]}]", "bytes by its aliases"},
+		{"hosts: [{name: h, addresses: [&a " + long + strings.Repeat(", *a", 600) + "]}]", "aliases expand the file to more than 33554432 bytes"},
 		{"hosts: [{" + long[:200] + ": x}]", "the limit is 128"},
-		{"hosts: [&a {? " + long + " : x}" + strings.Repeat(", *a", 600) + "]", "bytes by its aliases"},
+		{"hosts: [&a {? " + long + " : x}" + strings.Repeat(", *a", 600) + "]", "aliases expand the file to more than 33554432 bytes"},
 	} {
 		_, faults := manifest.Read(manifest.Source{Name: "f", Raw: []byte(tc[0])}).Check(nil, manifest.Checks{})
 		must.Contain(t, faults.Error(), tc[1])
@@ -30,14 +30,14 @@ func TestSizesAreLimited(t *testing.T) {
 }
 
 func TestLimitsApplyToAllDocumentsTogether(t *testing.T) {
-	document := "hosts: [{name: h, addresses: &a [" + strings.Repeat("x, ", 20) + "], via: *a}]\n---\n"
+	document := "hosts: [{name: h, addresses: &a [" + strings.Repeat("x, ", 20) + "], nat_addresses: *a}]\n---\n"
 	source := manifest.Source{Name: "f", Raw: []byte(strings.Repeat(document, 3))}
 	_, faults := manifest.ReadWithin(manifest.Limits{Bytes: 1 << 20, Values: 100}, source).Check(nil, manifest.Checks{})
-	must.Contain(t, faults.Error(), "values by its aliases")
+	must.Contain(t, faults.Error(), "aliases expand the file to more than", " values")
 }
 
 func TestDecodingStopsAfterTooManyFaults(t *testing.T) {
 	source := manifest.Source{Name: "f", Raw: []byte("hosts: [" + strings.Repeat("1, ", 50_000) + "]")}
 	_, faults := manifest.Read(source).Check(nil, manifest.Checks{})
-	must.Contain(t, faults[len(faults)-1].Msg, "and 9001 more faults")
+	must.Contain(t, faults[len(faults)-1].Msg, "and 9001 more errors")
 }

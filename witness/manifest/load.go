@@ -68,7 +68,7 @@ func ReadWithin(limits Limits, files ...Source) *Declared {
 	for i, f := range files {
 		d.files[f.Name] = i
 		if size += len(f.Raw); size > limits.Bytes {
-			d.lose(f.Name, 0, "the configuration has more than the limit of %d bytes", limits.Bytes)
+			d.lose(f.Name, 0, "the configuration exceeds the limit of %d bytes", limits.Bytes)
 			return d
 		}
 		d.read(f)
@@ -87,7 +87,7 @@ func (d *Declared) read(f Source) {
 		var doc yaml.Node
 		switch err := in.Decode(&doc); {
 		case errors.Is(err, io.EOF) && n == 0:
-			d.lose(f.Name, 0, "the file is empty: a configuration declares sites, devices, hosts, clusters and zones")
+			d.lose(f.Name, 0, "the file is empty. A configuration file defines objects such as sites, devices, hosts, clusters and zones")
 			return
 		case errors.Is(err, io.EOF):
 			return
@@ -97,7 +97,7 @@ func (d *Declared) read(f Source) {
 			return
 		}
 		if line, other := otherFormat(&doc); other != "" {
-			d.lose(f.Name, line, "the file has format %s, and this version reads format %d: use the version of Quorate that the file is for", other, Format)
+			d.lose(f.Name, line, "the file has format %s, but this version reads only format %d. Use the Quorate version that the file was written for", other, Format)
 			return
 		}
 		cfg := &witness.Config{}
@@ -140,7 +140,7 @@ func syntaxError(err error) (line int, msg string) {
 	text := err.Error()
 	m := yamlLine.FindStringSubmatch(text)
 	line, _ = strconv.Atoi(m[1]) // no position: 0, the whole file
-	return line, "this is not YAML: " + text[len(m[0]):]
+	return line, "invalid YAML: " + text[len(m[0]):]
 }
 
 // add takes over what one document declares.
@@ -201,7 +201,7 @@ func (d *Declared) add(cfg *witness.Config, in *decoder) {
 }
 
 func twiceFault(in *decoder, path, what string, first place) api.ConfigError {
-	return api.ConfigError{File: in.file, Line: in.lines[path], Path: path, Msg: fmt.Sprintf("%s is declared here in another way than in %s:%d: leave one of them out", what, first.file, first.line)}
+	return api.ConfigError{File: in.file, Line: in.lines[path], Path: path, Msg: fmt.Sprintf("%s is also defined in %s:%d, with different settings. Remove one of the definitions", what, first.file, first.line)}
 }
 
 // at returns the place of a path, or of the nearest thing around it.
@@ -240,7 +240,7 @@ func (d *Declared) sorted(faults api.ConfigErrors) api.ConfigErrors {
 		return cmp.Or(d.files[a.File]-d.files[b.File], a.Line-b.Line)
 	})
 	if n := len(faults); n > maxFaults {
-		return append(faults[:maxFaults:maxFaults], api.ConfigError{File: faults[0].File, Msg: fmt.Sprintf("and %d more faults", n-maxFaults)})
+		return append(faults[:maxFaults:maxFaults], api.ConfigError{File: faults[0].File, Msg: fmt.Sprintf("and %d more errors", n-maxFaults)})
 	}
 	return faults
 }

@@ -51,15 +51,15 @@ func TestLoadRefuses(t *testing.T) {
 	for name, tc := range map[string]struct{ in, want string }{
 		"nothing":       {"", "f: the file is empty"},
 		"only comments": {"# to do\n", "f: the file is empty"},
-		"syntax":        {"sites:\n  - name: a\n bad indent: [\n", "f:2: this is not YAML: did not find expected key"},
+		"syntax":        {"sites:\n  - name: a\n bad indent: [\n", "f:2: invalid YAML: did not find expected key"},
 		"a list":        {"\n- a\n", "f:2: the file must be a mapping, not a list"},
 		"text":          {"hello", `f:1: the file must be a mapping, not "hello"`},
-		"twice":         {"sites: [{name: a}]\n---\nsites:\n- {name: a, region: x}\n", `f:4: site "a" is declared here in another way than in f:1`},
-		"other format":  {"format: 2\nclusters: {new: thing}\n", `f:1: the file has format "2", and this version reads format 1`},
-		"bad second":    {"sites: []\n---\n[", "this is not YAML"},
-		"unknown alias": {"sites: *x\n", "f: this is not YAML"},
+		"twice":         {"sites: [{name: a}]\n---\nsites:\n- {name: a, region: x}\n", `f:4: site "a" is also defined in f:1`},
+		"other format":  {"format: 2\nclusters: {new: thing}\n", `f:1: the file has format "2", but this version reads only format 1`},
+		"bad second":    {"sites: []\n---\n[", "invalid YAML"},
+		"unknown alias": {"sites: *x\n", "f: invalid YAML"},
 		"list as key":   {"[a]: b\n", "f:1: a key must be text"},
-		"null bytes":    {"\x00\x01", "this is not YAML"},
+		"null bytes":    {"\x00\x01", "invalid YAML"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg, faults := manifest.Load("f", []byte(tc.in), nil)
@@ -78,7 +78,7 @@ func TestLoadBoundsAliases(t *testing.T) {
 		b.WriteString("  - {name: h, addresses: *a}\n")
 	}
 	_, faults := manifest.Load("f", []byte(b.String()), nil)
-	if !strings.Contains(faults.Error(), "by its aliases") || len(faults) != 1 {
+	if !strings.Contains(faults.Error(), "aliases expand the file") || len(faults) != 1 {
 		t.Errorf("got %d faults, the first: %v", len(faults), faults[0])
 	}
 }
@@ -143,7 +143,7 @@ clusters:
   kind: corosync
   wait_for_all: no
   strict_lms: yes
-  members: [{name: n1, host: h1, node: 1}]
+  members: [{name: n1, host: h1, node_id: 1}]
 `), nil)
 	if len(faults) > 0 || cfg.Clusters[0].WaitForAll != "no" || cfg.Clusters[0].StrictLMS != "yes" || cfg.Clusters[0].Members[0].Node != 1 {
 		t.Errorf("%+v, %v", cfg, faults)
@@ -153,7 +153,7 @@ clusters:
 func TestBackupIsPartOfTheFile(t *testing.T) {
 	const text = `backup:
   recipients: [age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj]
-  every: 12h
+  interval: 12h
   keep: 3
 `
 	cfg, faults := manifest.Load("x.yaml", []byte(text), nil)
@@ -161,7 +161,7 @@ func TestBackupIsPartOfTheFile(t *testing.T) {
 		t.Fatalf("%+v, %v", cfg, faults)
 	}
 	changes := manifest.Diff(&witness.Config{}, cfg)
-	if len(changes) != 3 || changes[1].String() != "~ backup: every: (default) → 12h0m0s" {
+	if len(changes) != 3 || changes[1].String() != "~ backup: interval: (default) → 12h0m0s" {
 		t.Errorf("changes %v", changes)
 	}
 }
@@ -183,7 +183,7 @@ func TestLoadReadsEachSettingOfALease(t *testing.T) {
 	cfg, faults := manifest.Load("lease.yaml", []byte(`
 sites: [{name: north}]
 hosts: [{name: h1, site: north, addresses: [10.0.0.1]}]
-clusters: [{name: db, kind: lease, fencing: self, ttl: 4s, guard: software, prefer: north, group: g, max_lag: 5000000000, members: [{name: a, host: h1}]}]`), nil)
+clusters: [{name: db, kind: lease, fencing: self, ttl: 4s, self_fencing: software, preferred_site: north, colocation_group: g, max_lag: 5000000000, members: [{name: a, host: h1}]}]`), nil)
 	if len(faults) > 0 || cfg.Clusters[0].MaxLag != 5e9 {
 		t.Errorf("%+v, %v", cfg, faults)
 	}
@@ -196,10 +196,10 @@ func TestZeroIsNeverDropped(t *testing.T) {
 	}
 	must.Contain(t, string(must.Get(manifest.Render(cfg))(t)), "rpo: 0s")
 
-	const zeros = "tiers: [{name: gold, rto: 0s}]\nclusters: [{name: c, kind: lease, max_lag: 0, fence_limit: 0, grace: 0s}]"
+	const zeros = "tiers: [{name: gold, rto: 0s}]\nclusters: [{name: c, kind: lease, max_lag: 0, fence_limit: 0, grace_period: 0s}]"
 	_, faults = manifest.Load("t.yaml", []byte(zeros), nil)
 	must.Contain(t, faults.Error(), "rto cannot be 0s", "max_lag cannot be 0", "fence_limit cannot be 0")
-	if strings.Contains(faults.Error(), "grace cannot") {
+	if strings.Contains(faults.Error(), "grace_period cannot") {
 		t.Errorf("0 is the default of grace: %v", faults)
 	}
 }

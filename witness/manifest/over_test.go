@@ -38,9 +38,9 @@ func TestOverFaults(t *testing.T) {
 	current := demo(t)
 	for _, tc := range []struct{ in, want string }{
 		{"hosts: [{name: new, addresses: [10.0.0.1]}]", `b.yaml:1: address 10.0.0.1 already belongs to host "db1"`},
-		{"hosts: [{name: db1, addresses: [10.0.0.2]}]", `b.yaml:1: address 10.0.0.2 already belongs to host "db2"` + "\n" + `declared already: cluster "demo" has fencing: required, but host "db1" has no fence device`},
-		{"clusters:\n- name: neu\n  kind: patroni\n  members: [{name: pg1, host: db1}, {name: pg2, host: db2}]", `b.yaml:2: is "neu" the new name of "demo", which is declared and has the same hosts or keys?`},
-		{"clusters:\n- {name: b, kind: patroni, members: [{name: x, host: nowhere}]}", `b.yaml:2: member "x" runs on host "nowhere", which is not declared`},
+		{"hosts: [{name: db1, addresses: [10.0.0.2]}]", `b.yaml:1: address 10.0.0.2 already belongs to host "db2"` + "\n" + `existing configuration: cluster "demo" has ` + "`fencing: required`" + `, but host "db1" has no fence device`},
+		{"clusters:\n- name: neu\n  kind: patroni\n  members: [{name: pg1, host: db1}, {name: pg2, host: db2}]", `b.yaml:2: cluster "neu" has the same hosts or keys as the existing cluster "demo".`},
+		{"clusters:\n- {name: b, kind: patroni, members: [{name: x, host: nowhere}]}", `b.yaml:2: member "x" refers to host "nowhere", which is not configured`},
 	} {
 		_, faults := manifest.Read(source("a.yaml", "sites: [{name: north}]"), source("b.yaml", tc.in)).Over(current, manifest.Checks{})
 		if !strings.HasPrefix(faults.Error(), tc.want) || strings.Count(faults.Error(), "\n") != strings.Count(tc.want, "\n") {
@@ -55,8 +55,8 @@ func TestDeclaredTwice(t *testing.T) {
 		source("a.yaml", "sites:\n- {name: north}\n- {name: south}\nbackup: {recipients: [age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj], keep: 3}"),
 		source("b.yaml", "sites:\n- {name: north}\n\n- {name: south, region: x}\nbackup: {recipients: [age1zvkyg2lqzraa2lnjvqej32nkuu0ues2s82hzrye869xeexvn73equnujwj], keep: 4}"),
 	).Check(nil, manifest.Checks{})
-	want := `b.yaml:4: site "south" is declared here in another way than in a.yaml:3: leave one of them out
-b.yaml:5: backup is declared here in another way than in a.yaml:4: leave one of them out`
+	want := `b.yaml:4: site "south" is also defined in a.yaml:3, with different settings. Remove one of the definitions
+b.yaml:5: backup is also defined in a.yaml:4, with different settings. Remove one of the definitions`
 	if faults.Error() != want {
 		t.Errorf("got %s\nwant %s", faults.Error(), want)
 	}

@@ -45,7 +45,9 @@ func (d *Declared) renamed(beside *witness.Config, faults api.ConfigErrors) api.
 		path := fmt.Sprintf("clusters[%d]", i)
 		was[path] = fmt.Sprintf("cluster %q", old)
 		asked = append(asked, host.Fault{Path: path + ".name", Msg: fmt.Sprintf(
-			"is %q the new name of %q, which is declared and has the same hosts or keys? It stays until somebody takes it away: its names end, and its history stays under the old name. Apply the whole configuration with --prune to do both at once", c.Name, old)})
+			"cluster %q has the same hosts or keys as the existing cluster %q. "+
+				"If you are renaming the cluster, apply the complete configuration with --prune. "+
+				"A rename deletes the old DNS names. Past failovers stay listed under the old cluster name", c.Name, old)})
 	}
 	faults = slices.DeleteFunc(faults, func(f api.ConfigError) bool {
 		old, ok := was[f.Path[:strings.IndexByte(f.Path, ']')+1]]

@@ -72,7 +72,8 @@ func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 		if entry.Sealed(v) {
 			faults = append(faults, host.Fault{
 				Path: fmt.Sprintf("%s.settings.%s", s.path, k),
-				Msg:  fmt.Sprintf("the value of %s looks like a secret that a witness has sealed: give the secret itself, or %s to keep the present one", k, Mask),
+				Msg: fmt.Sprintf("the value of `%s` looks like an encrypted secret from a witness. "+
+					"Enter the unencrypted secret, or %s to keep the current secret", k, Mask),
 			})
 			continue
 		}
@@ -80,7 +81,8 @@ func (s secretive) keep(old secretive) (map[string]string, []host.Fault) {
 			if old.settings[k] == "" || !sameOpenly(old, s) {
 				faults = append(faults, host.Fault{
 					Path: fmt.Sprintf("%s.settings.%s", s.path, k),
-					Msg:  fmt.Sprintf("%s is new or changed, so its %s must be given: %s stands only for an unchanged secret", s.what, k, Mask),
+					Msg: fmt.Sprintf("%s is new or has changed, so you must provide its %s. "+
+						"The placeholder %s means the stored secret, which cannot be reused with new or changed settings", s.what, k, Mask),
 				})
 				continue
 			}

@@ -49,13 +49,15 @@ var settingsSteps = map[string]struct {
 func (tx Tx) machineSettings(c MachineSettings) {
 	step, ok := settingsSteps[c.Step]
 	if !ok || c.Node == "" {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no news about the settings of a witness")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "an appliance sent an invalid report about a settings change (no witness name, or an unknown step)")
 		return
 	}
 	cut := func(s string) string { return textutil.Truncate(s, textutil.MaxNote) }
 	switch r := tx.State.Risky; {
 	case c.Risk > 0 && r != nil && r.Node != c.Node && tx.State.Now < r.Until:
-		tx.Err = entry.Refusedf("settings.spare", "witness %s tries %s, and two cannot be spared: wait until that is kept or undone", r.Node, r.Change)
+		tx.Err = entry.Refusedf("settings.spare", "witness %s is already testing a risky settings change (%s). "+
+			"Such a change can disconnect a witness, so only one witness at a time may do this. "+
+			"Wait until that change is confirmed or reverted", r.Node, r.Change)
 		return
 	case c.Risk > 0:
 		tx.State.Risky = &RiskyChange{textutil.Short(c.Node), cut(c.Change), tx.State.Now.Add(min(c.Risk, time.Hour))}
@@ -131,7 +133,7 @@ func (c MachineVersion) Requester() (by string, what message.Message) {
 func (tx Tx) machineVersion(c MachineVersion) {
 	step, ok := versionSteps[c.Step]
 	if !ok || c.Node == "" {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no news about a version of a witness")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "an appliance sent an invalid report about an upgrade (no witness name, or an unknown step)")
 		return
 	}
 	for _, s := range []*string{&c.Node, &c.Version, &c.Before, &c.Key} {

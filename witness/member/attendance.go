@@ -53,7 +53,7 @@ func (tx Tx) attendance(c Attendance) {
 		if b := tx.State.Blackout; b != nil && b.Gap == *g {
 			text = message.New("witness.blackout", "ended_at", tx.clockAt(g.To), "gap_seconds", g.To.Sub(g.From))
 		}
-		tx.Event(entry.Event{Kind: "no-majority", Level: entry.LevelAlert, Message: text})
+		tx.Event(entry.Event{Kind: "no-quorum", Level: entry.LevelAlert, Message: text})
 	}
 	if c.Silent != "" && tx.State.Removed(c.Silent) == 0 {
 		tx.silent(&c)
@@ -61,7 +61,7 @@ func (tx Tx) attendance(c Attendance) {
 	if since, ok := tx.State.SilentSince(c.Back); ok {
 		tx.excuse(c.Back)
 		tx.Event(entry.Event{
-			Kind: "witness-back",
+			Kind: "witness-reachable",
 			Message: message.New("witness.reachable",
 				"witness", c.Back, "after", tx.age(since), "quorum", c.present()),
 		})
@@ -78,7 +78,7 @@ func (tx Tx) silent(c *Attendance) {
 	}
 	tx.State.Silent = append(slices.Clone(tx.State.Silent), SilentWitness{Name: c.Silent, Since: since})
 	tx.Event(entry.Event{
-		Kind: "witness-silent", Level: entry.LevelWarn,
+		Kind: "witness-unreachable", Level: entry.LevelWarn,
 		Message: message.New("witness.unreachable",
 			"witness", c.Silent, "last_seen_at", tx.clockAt(since), "quorum", c.present()),
 	})

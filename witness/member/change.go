@@ -44,20 +44,20 @@ type MemberChange struct {
 // QuorumStatus says what a membership can lose.
 type QuorumStatus struct {
 	Voters   int `json:"voters"`
-	Alive    int `json:"alive" doc:"voters that answer"`
-	Majority int `json:"majority" doc:"voters that a decision needs"`
-	Spare    int `json:"spare" doc:"voters that may still fail; below 0 nothing can be decided"`
+	Alive    int `json:"alive" doc:"number of voting witnesses that respond"`
+	Majority int `json:"majority" doc:"number of voting witnesses needed for a quorum"`
+	Spare    int `json:"spare" doc:"number of further voting witnesses that can fail; negative if there is no quorum"`
 }
 
 // MemberVerdict is what a change of membership would lead to.
 type MemberVerdict struct {
 	Before      QuorumStatus `json:"before"`
 	After       QuorumStatus `json:"after"`
-	Steps       []string     `json:"steps" doc:"what is done, in this order"`
+	Steps       []string     `json:"steps" doc:"steps of the change, in order"`
 	Warnings    []string     `json:"warnings,omitempty"`
-	Rule        string       `json:"rule,omitempty" doc:"that forbids it"`
-	Why         string       `json:"why,omitempty" doc:"what the rule says"`
-	Overridable bool         `json:"overridable,omitempty" doc:"the rule may be overridden by its name"`
+	Rule        string       `json:"rule,omitempty" doc:"ID of the rule that forbids the change"`
+	Why         string       `json:"reason,omitempty" doc:"why the rule forbids the change"`
+	Overridable bool         `json:"overridable,omitempty" doc:"true if the rule can be overridden by its ID"`
 }
 
 // QuorumOf counts the votes of a membership.
@@ -97,11 +97,12 @@ func (s *Roster) JudgeMember(members []Member, leader string, c MemberChange) (M
 	case MemberUpdate:
 		err = j.update(c.Name, c.Peer)
 	default:
-		err = entry.Errorf(entry.CodeInvalid, "%q is no change of membership", c.Op)
+		err = entry.Errorf(entry.CodeInvalid, "unknown witness operation %q", c.Op)
 	}
 	v.After = QuorumOf(j.members)
 	if v.After.Voters%2 == 0 && v.After.Voters > 0 && v.After.Voters != v.Before.Voters {
-		v.Warnings = append(v.Warnings, fmt.Sprintf("%d voters survive no more failures than %d, and every decision waits for one more of them: add or remove one", v.After.Voters, v.After.Voters-1))
+		v.Warnings = append(v.Warnings, fmt.Sprintf("%d voting witnesses tolerate no more failures than %d. "+
+			"Add or remove one witness to get an odd number", v.After.Voters, v.After.Voters-1))
 	}
 	return v, err
 }
@@ -148,13 +149,15 @@ func (j *memberJudge) step(before QuorumStatus, transient bool, format string, a
 	now := QuorumOf(j.members)
 	switch {
 	case now.Voters == 0:
-		j.refuse("member.quorum", false, "it is the last witness with a vote: nothing could be decided any more")
+		j.refuse("witness.quorum", false, "the witness cluster would have no voting witness left")
 	case now.Spare < 0:
-		j.refuse("member.quorum", false, "only %d of the %d voters after it would be alive, and a decision needs %d: bring the others back, or replace them, first", now.Alive, now.Voters, now.Majority)
+		j.refuse("witness.quorum", false, "the witness cluster would lose its quorum. Only %d of %d voting witnesses would be up, and a quorum needs %d. "+
+			"Start or replace the other witnesses first", now.Alive, now.Voters, now.Majority)
 	case now.Voters > MaxVoters && now.Voters > before.Voters && !transient:
-		j.refuse("member.count", true, "there would be %d voters: more than %d make every decision slower and the cluster hardly safer", now.Voters, MaxVoters)
+		j.refuse("witness.count", true, "there would be %d voting witnesses. More than %d slow down every decision and add little fault tolerance", now.Voters, MaxVoters)
 	case now.Spare == 0 && before.Spare > 0 && !transient:
-		j.refuse("member.spare", true, "%d of %d voters may fail now, and after it none: add a witness first, or use `witnessctl member replace`", before.Spare, before.Voters)
+		j.refuse("witness.spare", true, "after this change, the failure of one more witness would cause a loss of quorum. "+
+			"Currently %d of %d voting witnesses can fail. Add a witness first, or use `witnessctl witness replace`", before.Spare, before.Voters)
 	}
 }
 
@@ -164,19 +167,20 @@ func (j *memberJudge) add(name, peer string) error {
 	case name == "" || peer == "":
 		return entry.Errorf(entry.CodeInvalid, "a new witness needs a name and a peer address")
 	case old != nil && old.Voter:
-		return entry.Errorf(entry.CodeConflict, "witness %q is a voter already; to replace a lost disk, remove it and join under a new name", name)
+		return entry.Errorf(entry.CodeConflict, "witness %q is already a voting witness. If it has lost its disk, remove it and join it under a new name", name)
 	}
 	for _, m := range j.members {
 		if m.Peer == peer && m.Name != name {
-			return entry.Errorf(entry.CodeConflict, "address %s belongs to witness %q: remove that one first", peer, m.Name)
+			return entry.Errorf(entry.CodeConflict, "address %s belongs to witness %q. Remove that witness first", peer, m.Name)
 		}
 	}
 	if at := j.state.Removed(name); at != 0 {
-		j.refuse("member.name", false, "a witness called %q was removed at entry %d, and might come back with its old vote: give the new one a name that was never used", name, at)
+		j.refuse("witness.name", false, "the name %q cannot be reused, because a witness with that name was removed. "+
+			"The removal is Raft log entry %d. Choose a name that was never used", name, at)
 	}
 	if old == nil {
 		j.members = append(j.members, Member{Name: name, Peer: peer})
-		j.v.Steps = append(j.v.Steps, fmt.Sprintf("%s at %s copies the log, without a vote", name, peer))
+		j.v.Steps = append(j.v.Steps, fmt.Sprintf("add %s at %s as a non-voting witness and copy the Raft log to it", name, peer))
 	}
 	return nil
 }
@@ -186,16 +190,16 @@ func (j *memberJudge) update(name, peer string) error {
 	m := j.find(name)
 	switch {
 	case m == nil:
-		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", name)
+		return entry.Errorf(entry.CodeNotFound, "there is no witness named %q", name)
 	case peer == "":
-		return entry.Errorf(entry.CodeInvalid, "where is %s now? host:port of its peer port", name)
+		return entry.Errorf(entry.CodeInvalid, "the new peer address (host:port) of %s is required", name)
 	}
 	for _, o := range j.members {
 		if o.Peer == peer && o.Name != name {
 			return entry.Errorf(entry.CodeConflict, "address %s belongs to witness %q", peer, o.Name)
 		}
 	}
-	j.v.Steps = append(j.v.Steps, fmt.Sprintf("the others look for %s at %s, where it has to answer, and no more at %s", name, peer, m.Peer))
+	j.v.Steps = append(j.v.Steps, fmt.Sprintf("check that %s responds at %s, and use that address instead of %s", name, peer, m.Peer))
 	m.Peer, m.Alive = peer, true
 	return nil
 }
@@ -204,23 +208,23 @@ func (j *memberJudge) promote(name string) error {
 	m, before := j.find(name), QuorumOf(j.members)
 	switch {
 	case m == nil:
-		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", name)
+		return entry.Errorf(entry.CodeNotFound, "there is no witness named %q", name)
 	case m.Voter:
-		return entry.Errorf(entry.CodeConflict, "witness %q has a vote already", name)
+		return entry.Errorf(entry.CodeConflict, "witness %q is already a voting witness", name)
 	}
 	if why := j.leansOn(name); why != "" && j.change.Op != MemberReplace {
 		if j.change.Op == MemberAdd && !slices.Contains(j.change.Override, ruleNewcomer) {
-			j.v.Warnings = append(j.v.Warnings, name+" gets no vote yet: "+why)
+			j.v.Warnings = append(j.v.Warnings, name+" is added as a non-voting witness for now: "+why)
 			return nil
 		}
 		j.refuse(ruleNewcomer, true, "%s", why)
 	}
 	m.Voter, m.Alive = true, true // it is given the vote only after it has shown that it has the log
-	j.step(before, j.change.Op == MemberReplace, "%s is given a vote as soon as it has the log", name)
+	j.step(before, j.change.Op == MemberReplace, "make %s a voting witness when it has copied the Raft log", name)
 	return nil
 }
 
-const ruleNewcomer = "member.newcomer"
+const ruleNewcomer = "witness.new-voter"
 
 // leansOn says why the voters that run would be no majority without a further one, or "".
 // The second of all witnesses cannot be had in another way.
@@ -230,7 +234,8 @@ func (j *memberJudge) leansOn(name string) string {
 	if down < 0 || s.Alive > (s.Voters+1)/2 {
 		return ""
 	}
-	return fmt.Sprintf("while %s is down, nothing could be decided without %s if it had a vote: bring %[1]s back first, or `witnessctl member remove %[1]s`", j.members[down].Name, name)
+	return fmt.Sprintf("%s is down, so the quorum would depend on the new witness %s if it had a vote. "+
+		"Start %[1]s first, or remove it with `witnessctl witness remove %[1]s`", j.members[down].Name, name)
 }
 
 func (j *memberJudge) leave(name, leader string) error {
@@ -239,32 +244,32 @@ func (j *memberJudge) leave(name, leader string) error {
 	entrant := func(e Entrant) bool { return e.Name == name && name != "" }
 	switch {
 	case m == nil && j.change.Op == MemberRemove && slices.ContainsFunc(j.state.Awaited(), awaited):
-		j.v.Steps = append(j.v.Steps, name+", which has used an invitation, is not taken in; its name is never used")
+		j.v.Steps = append(j.v.Steps, "cancel the pending join of "+name+" and retire its name permanently")
 		return nil
 	case m == nil && j.change.Op == MemberRemove && slices.ContainsFunc(j.state.Entrants(nil, j.state.Wall), entrant):
-		j.v.Steps = append(j.v.Steps, name+", which could come in, is shut out; its name is never used")
+		j.v.Steps = append(j.v.Steps, "revoke the permission of "+name+" to join and retire its name permanently")
 		return nil
 	case m == nil:
-		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", name)
+		return entry.Errorf(entry.CodeNotFound, "there is no witness named %q", name)
 	}
 	if j.change.Op == MemberDemote && !m.Voter {
-		return entry.Errorf(entry.CodeConflict, "witness %q has no vote", name)
+		return entry.Errorf(entry.CodeConflict, "witness %q is already a non-voting witness", name)
 	}
 	if name == leader && before.Voters > 1 {
-		j.v.Steps = append(j.v.Steps, name+" hands the leadership over")
+		j.v.Steps = append(j.v.Steps, "transfer the Raft leadership from "+name+" to another witness")
 	}
 	if j.change.Op == MemberDemote {
 		m.Voter = false
-		j.step(before, false, "%s loses its vote and keeps a copy of the log", name)
+		j.step(before, false, "make %s a non-voting witness that keeps a copy of the Raft log", name)
 		return nil
 	}
 	voter := m.Voter
 	j.members = slices.DeleteFunc(j.members, func(s Member) bool { return s.Name == name })
 	if !voter {
-		j.v.Steps = append(j.v.Steps, name+", which has no vote, is removed; its name is never used again")
+		j.v.Steps = append(j.v.Steps, "remove the non-voting witness "+name+" and retire its name permanently")
 		return nil
 	}
-	j.step(before, j.change.Op == MemberReplace, "%s is removed; its name is never used again", name)
+	j.step(before, j.change.Op == MemberReplace, "remove %s and retire its name permanently", name)
 	return nil
 }
 
@@ -274,12 +279,13 @@ func (j *memberJudge) leave(name, leader string) error {
 func (j *memberJudge) replace(leader string) error {
 	c := j.change
 	if c.Name == c.With {
-		return entry.Errorf(entry.CodeInvalid, "the new witness needs a name that was never used: the old one may come back with its old vote")
+		return entry.Errorf(entry.CodeInvalid, "the new witness needs a name that was never used. "+
+			"With the same name, the old witness could return and cast a second Raft vote")
 	}
 	in, out := j.find(c.With), j.find(c.Name)
 	joined := in != nil && in.Voter
 	if out == nil && !joined && j.state.Removed(c.Name) == 0 {
-		return entry.Errorf(entry.CodeNotFound, "no witness is called %q", c.Name)
+		return entry.Errorf(entry.CodeNotFound, "there is no witness named %q", c.Name)
 	}
 	if out != nil && (joined || c.Peer == out.Peer) {
 		if err := j.leave(c.Name, leader); err != nil {

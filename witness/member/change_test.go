@@ -39,24 +39,24 @@ func TestJudgeMember(t *testing.T) {
 		steps         int
 	}{
 		{"a dead one of three goes", "a b c!", member.MemberChange{Op: "remove", Name: "c"}, "", "", 0, 1},
-		{"a living one of three stays", "a b c", member.MemberChange{Op: "remove", Name: "c"}, "member.spare", "", 0, 1},
-		{"unless somebody says so", "a b c", member.MemberChange{Op: "remove", Name: "c", Override: []string{"member.spare"}}, "", "", 0, 1},
-		{"the last living majority", "a b c!", member.MemberChange{Op: "remove", Name: "b"}, "member.quorum", "", -1, 1},
-		{"nobody overrides that", "a b c!", member.MemberChange{Op: "remove", Name: "b", Override: []string{"member.quorum"}}, "member.quorum", "", -1, 1},
-		{"the last voter", "a", member.MemberChange{Op: "remove", Name: "a"}, "member.quorum", "", -1, 1},
-		{"the last voter among copies", "a b-", member.MemberChange{Op: "demote", Name: "a"}, "member.quorum", "", -1, 1},
+		{"a living one of three stays", "a b c", member.MemberChange{Op: "remove", Name: "c"}, "witness.spare", "", 0, 1},
+		{"unless somebody says so", "a b c", member.MemberChange{Op: "remove", Name: "c", Override: []string{"witness.spare"}}, "", "", 0, 1},
+		{"the last living majority", "a b c!", member.MemberChange{Op: "remove", Name: "b"}, "witness.quorum", "", -1, 1},
+		{"nobody overrides that", "a b c!", member.MemberChange{Op: "remove", Name: "b", Override: []string{"witness.quorum"}}, "witness.quorum", "", -1, 1},
+		{"the last voter", "a", member.MemberChange{Op: "remove", Name: "a"}, "witness.quorum", "", -1, 1},
+		{"the last voter among copies", "a b-", member.MemberChange{Op: "demote", Name: "a"}, "witness.quorum", "", -1, 1},
 		{"one of two", "a b", member.MemberChange{Op: "remove", Name: "b"}, "", "", 0, 1},
 		{"the leader hands over first", "a b", member.MemberChange{Op: "remove", Name: "a"}, "", "", 0, 2},
 		{"one of five", "a b c d e", member.MemberChange{Op: "remove", Name: "e"}, "", "", 1, 1},
 		{"a copy", "a b c d?", member.MemberChange{Op: "remove", Name: "d"}, "", "", 1, 1},
 		{"a fourth", "a b c", member.MemberChange{Op: "add", Name: "d", Peer: "d"}, "", "", 1, 2},
-		{"a sixth", "a b c d e", member.MemberChange{Op: "add", Name: "f", Peer: "f"}, "member.count", "", 2, 2},
+		{"a sixth", "a b c d e", member.MemberChange{Op: "add", Name: "f", Peer: "f"}, "witness.count", "", 2, 2},
 		{"a copy is promoted", "a b c d-", member.MemberChange{Op: "promote", Name: "d"}, "", "", 1, 1},
-		{"not if all would depend on it", "a b c! d-", member.MemberChange{Op: "promote", Name: "d"}, "member.newcomer", "", 0, 1},
-		{"unless that is wanted", "a b c! d-", member.MemberChange{Op: "promote", Name: "d", Override: []string{"member.newcomer"}}, "", "", 0, 1},
+		{"not if all would depend on it", "a b c! d-", member.MemberChange{Op: "promote", Name: "d"}, "witness.new-voter", "", 0, 1},
+		{"unless that is wanted", "a b c! d-", member.MemberChange{Op: "promote", Name: "d", Override: []string{"witness.new-voter"}}, "", "", 0, 1},
 		{"a fourth only copies while one is down", "a b c!", member.MemberChange{Op: "add", Name: "d", Peer: "d"}, "", "", 0, 1},
 		{"a second", "a", member.MemberChange{Op: "add", Name: "b", Peer: "b"}, "", "", 0, 2},
-		{"the name of a removed one", "a b", member.MemberChange{Op: "add", Name: "old", Peer: "d"}, "member.name", "", 1, 2},
+		{"the name of a removed one", "a b", member.MemberChange{Op: "add", Name: "old", Peer: "d"}, "witness.name", "", 1, 2},
 		{"a voter again", "a b", member.MemberChange{Op: "add", Name: "b", Peer: "b"}, "", entry.CodeConflict, 0, 0},
 		{"an address in use", "a b", member.MemberChange{Op: "add", Name: "c", Peer: "b"}, "", entry.CodeConflict, 0, 0},
 		{"nobody", "a b", member.MemberChange{Op: "remove", Name: "x"}, "", entry.CodeNotFound, 0, 0},
@@ -66,7 +66,7 @@ func TestJudgeMember(t *testing.T) {
 		{"replace at the same address", "a b c!", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "c"}, "", "", 1, 3},
 		{"replace under the old name", "a b c!", member.MemberChange{Op: "replace", Name: "c", With: "c", Peer: "d"}, "", entry.CodeInvalid, 0, 0},
 		{"replace two of five", "a b c d! e!", member.MemberChange{Op: "replace", Name: "e", With: "f", Peer: "f"}, "", "", 1, 3},
-		{"replace without a majority", "a b! c!", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "d"}, "member.quorum", "", 0, 3},
+		{"replace without a majority", "a b! c!", member.MemberChange{Op: "replace", Name: "c", With: "d", Peer: "d"}, "witness.quorum", "", 0, 3},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			v, err := l.State().JudgeMember(members(c.members), "a", c.change)
@@ -94,7 +94,7 @@ func TestRemovedNames(t *testing.T) {
 		t.Errorf("events %+v", l.Last)
 	}
 	l.Restart()
-	l.RefusedAs(entry.CodeRefused, "member.name", member.MemberCmd{Op: "add", Name: "c", Peer: "x:1"})
+	l.RefusedAs(entry.CodeRefused, "witness.name", member.MemberCmd{Op: "add", Name: "c", Peer: "x:1"})
 	l.Do(member.NodeKey{Node: "c", Public: "key"}) // it still runs
 	if s := l.State(); s.Removed("c") != 7 || s.NodePublic("c") != "" {
 		t.Errorf("it was removed at %d, and has the key %q", s.Removed("c"), s.NodePublic("c"))
@@ -190,12 +190,12 @@ func TestMachineVersion(t *testing.T) {
 	l := memlog.Start(t)
 	c := member.MachineVersion{Node: "w1", Version: "0.3.0", Before: "0.2.0", By: "anna", Key: "00ff", Reason: "its signature is wrong"}
 	for step, want := range map[string]string{
-		member.VersionInstalled: "info version 0.3.0 is installed on witness w1, which starts it now; it is signed with key 00ff, and 0.2.0 ran before",
-		member.VersionKept:      "info witness w1 is well with version 0.3.0",
-		member.VersionReturned:  "warn witness w1 has gone back to version 0.2.0 by itself",
-		member.VersionLost:      "warn version 0.3.0 did not get onto the disk of witness w1",
-		member.VersionRefused:   "warn witness w1 refuses a version that it was offered: its signature is wrong",
-		member.VersionFound:     "warn witness w1 runs version 0.3.0, and ran 0.2.0 before: nobody",
+		member.VersionInstalled: "info witness w1 installed version 0.3.0 and is starting it. The previous version was 0.2.0, and the image was signed with key 00ff",
+		member.VersionKept:      "info witness w1 is healthy after its upgrade from version 0.2.0 to 0.3.0",
+		member.VersionReturned:  "warn witness w1 automatically rolled back to version 0.2.0",
+		member.VersionLost:      "warn witness w1 still runs version 0.2.0. It lost power before version 0.3.0",
+		member.VersionRefused:   "warn witness w1 rejected an upgrade: its signature is wrong",
+		member.VersionFound:     "warn witness w1 changed from version 0.2.0 to 0.3.0. The new version was written directly to its disk",
 	} {
 		c.Step = step
 		if l.Must(c); len(l.Last) != 1 {

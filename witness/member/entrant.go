@@ -4,11 +4,11 @@ import "slices"
 
 // Entrant is somebody who could come in as a witness, and is no member.
 type Entrant struct {
-	Name  string `json:"name,omitempty" doc:"without it, whoever has the invitation"`
+	Name  string `json:"name,omitempty" doc:"name of the invited witness; absent if the invitation is valid for any name"`
 	Has   string `json:"has" enum:"invitation,certificate"`
-	By    string `json:"by,omitempty" doc:"who gave it"`
+	By    string `json:"by,omitempty" doc:"operator who issued the invitation or certificate"`
 	From  string `json:"from,omitempty" doc:"address from which the invitation was used"`
-	Until int64  `json:"until" doc:"Unix milliseconds"`
+	Until int64  `json:"until" doc:"expiry time, in Unix milliseconds"`
 }
 
 // What an entrant has.

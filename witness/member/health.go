@@ -19,25 +19,26 @@ func (v View) Witnesses() health.Health {
 	case v.Lost > 0:
 		// One that was put back runs and is reached: nobody would guess why it makes no majority.
 		back := slices.DeleteFunc(impaired, func(i health.Impairment) bool { return !i.IsDeliberate() })
-		h := health.Of("", health.CauseNoQuorum, "ask the other witnesses; if none has a majority, start those that are away, or look at the network between them",
-			"%s has had no contact to a majority of the %d witnesses for %s, so nothing is decided here%s", v.Self(), voters, textutil.Span(v.Lost), reasons(back))
+		h := health.Of("", health.CauseNoQuorum, "check the status on the other witnesses. "+
+			"If none has a quorum, start the witnesses that are down and check the network between them",
+			"%s has had no contact with a quorum of the %d witnesses for %s and is read-only%s", v.Self(), voters, textutil.Span(v.Lost), reasons(back))
 		if len(back) > 0 {
 			h.Do = back[0].Do()
 		}
 		return h
 	case spare < 0:
-		h := health.Of("", health.CauseNoQuorum, "", "only %s, which is no majority%s", reliable(alive, voters, impaired), reasons(impaired))
+		h := health.Of("", health.CauseNoQuorum, "", "there is no quorum: only %s%s", reliable(alive, voters, impaired), reasons(impaired))
 		h.Do = wayBack(silent, impaired)
 		return h
 	case spare == 0:
-		h := health.Of("", health.CauseNoSpare, "", "%s: %s%s", textutil.Either(len(impaired) > 0, "no other witness may fail", "one more failure stops all decisions"), reliable(alive, voters, impaired), reasons(impaired))
+		h := health.Of("", health.CauseNoSpare, "", "%s: %s%s", "one more witness failure would cause a loss of quorum", reliable(alive, voters, impaired), reasons(impaired))
 		h.Do = append(wayBack(silent, impaired), v.promotions()...)
 		if len(h.Do) == 0 {
-			h.Do = []api.Remedy{{Text: "take another witness in; this prints what to run on it:", Run: "witnessctl member invite"}}
+			h.Do = []api.Remedy{{Text: "add another witness. This command prints the steps:", Run: "witnessctl witness invite"}}
 		}
 		return h
 	}
-	return health.Of("", health.CauseReady, "", "%s, %d more may fail%s", reliable(alive, voters, impaired), spare, reasons(impaired))
+	return health.Of("", health.CauseReady, "", "%s, and %d more can fail without a loss of quorum%s", reliable(alive, voters, impaired), spare, reasons(impaired))
 }
 
 // promotions gives those a vote that are members and have none.
@@ -54,9 +55,9 @@ func (v View) promotions() []api.Remedy {
 // reliable counts the witnesses that can be relied on.
 func reliable(able, voters int, impaired []health.Impairment) string {
 	if len(impaired) == 0 {
-		return fmt.Sprintf("%d of %d witnesses %s alive", able, voters, textutil.Is(able))
+		return fmt.Sprintf("%d of %d witnesses %s up", able, voters, textutil.Is(able))
 	}
-	return fmt.Sprintf("%d of %d witnesses can be relied on", able, voters)
+	return fmt.Sprintf("%d of %d witnesses %s healthy", able, voters, textutil.Is(able))
 }
 
 // reasons says what ails the others.

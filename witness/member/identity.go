@@ -156,14 +156,14 @@ func (tx Tx) authority(c Authority) {
 	old := tx.State.authority
 	switch {
 	case c.Cert == "" || len(c.Cert)+len(c.Key)+len(c.Gossip) > 20*entry.MaxKeyText || entry.SealedVersion(c.Key) == 0 || c.Gossip != "" && entry.SealedVersion(c.Gossip) == 0:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "an authority has a certificate, and its key is sealed")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the certificate authority (CA) of the witnesses must have a certificate and an encrypted key")
 		return
 	case old != nil && old.Cert != c.Cert && !c.Replace:
-		tx.Err = entry.Errorf(entry.CodeConflict, "the witnesses have an authority already")
+		tx.Err = entry.Errorf(entry.CodeConflict, "the witness cluster already has a certificate authority (CA)")
 		return
 	case old == nil || old.Cert != c.Cert:
 		tx.Event(entry.Event{
-			Kind: "authority", Level: entry.LevelWarn,
+			Kind: "ca-created", Level: entry.LevelWarn,
 			Message: message.New("witness.ca-created", "by", c.By),
 		})
 	}
@@ -181,13 +181,15 @@ func (tx Tx) invite(c Invite) {
 	}
 	switch {
 	case len(c.Hash) != 64 || c.TTL <= 0 || c.TTL > maxInviteTTL || max(len(c.Name), len(c.Witness)) > 63 || len(c.By) > textutil.MaxNamed:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "an invitation is good for up to %s", maxInviteTTL)
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the invitation is invalid. Its lifetime must be at most %s, and the witness name at most 63 characters", maxInviteTTL)
 	case tx.State.authority == nil:
-		tx.Err = entry.Errorf(entry.CodeRefused, "the witnesses have no authority of their own: give the new one a certificate of yours, start it with `join: true`, and call `witnessctl member add`")
+		tx.Err = entry.Errorf(entry.CodeRefused, "cannot create an invitation, because the witness cluster has no built-in CA. "+
+			"Give the new witness a certificate from your own CA, start it with `join: true`, and run `witnessctl witness add`")
 	case tx.State.Invitation(c.Hash) != nil:
-		tx.Err = entry.Errorf(entry.CodeConflict, "there is such an invitation")
+		tx.Err = entry.Errorf(entry.CodeConflict, "this invitation already exists")
 	case tx.State.invites.Len() >= maxInvites:
-		tx.Err = entry.Errorf(entry.CodeExhausted, "%d invitations are kept already; they go a day after they end", maxInvites)
+		tx.Err = entry.Errorf(entry.CodeExhausted, "the limit of %d invitations is reached. "+
+			"Try again later, because each invitation is deleted only one day after it expires", maxInvites)
 	default:
 		tx.State.invites = tx.State.invites.Set(c.Hash, &Invitation{Invite: c, Made: tx.State.Now})
 		tx.Event(entry.Event{
@@ -202,18 +204,20 @@ func (s *Roster) Refuses(c Enrol) *entry.Error {
 	i := s.Invitation(c.Hash)
 	switch {
 	case i == nil:
-		return entry.Refusedf("join.unknown", "the invitation is unknown or has expired, or the witness that issued it was removed; create a new one with `witnessctl member invite`")
+		return entry.Refusedf("join.unknown", "the invitation is unknown or has expired, or the witness that issued it was removed. "+
+			"Create a new one with `witnessctl witness invite`")
 	case i.Used != nil && (i.Used.Key != c.Key || i.Used.Name != c.Name):
-		return entry.Refusedf("join.used", "this invitation was used by %s from %s: each lets one witness in. If that was not you, remove it with `witnessctl member remove`", i.Used.Name, i.Used.From)
+		return entry.Refusedf("join.used", "this invitation was already used by witness %s from %s. "+
+			"If you did not add that witness, remove it with `witnessctl witness remove`", i.Used.Name, i.Used.From)
 	case s.Now >= i.Made.Add(i.TTL):
-		return entry.Refusedf("join.expired", "this invitation has ended: ask for a new one, `witnessctl member invite`")
+		return entry.Refusedf("join.expired", "this invitation has expired. Create a new one with `witnessctl witness invite`")
 	case i.Used == nil && s.Access.Recheck(i.Principal, i.Credential, entry.Need{Permission: entry.PermissionAccess}) != nil:
-		return entry.Refusedf("join.revoked", "this invitation is no longer valid, because its author has lost the permission "+
-			"to invite witnesses. Create a new one with `witnessctl member invite`")
+		return entry.Refusedf("join.revoked", "this invitation is no longer valid. The user who created it has lost the permission "+
+			"to invite witnesses. Create a new invitation with `witnessctl witness invite`")
 	case i.Name != "" && i.Name != c.Name:
-		return entry.Refusedf("join.name", "this invitation is for witness %s", i.Name)
+		return entry.Refusedf("join.name", "this invitation is valid only for witness %s. Join with that name, or create a new invitation", i.Name)
 	case i.Used == nil && s.WasWitness(c.Name), s.Removed(c.Name) != 0:
-		return entry.Refusedf("join.name-taken", "there is, or was, a witness %s: its vote must not be cast twice, so a new witness needs a new name", c.Name)
+		return entry.Refusedf("join.name-taken", "the name %s belongs to a current or former witness. Choose a name that was never used", c.Name)
 	case c.Name == "" || len(c.Name) > 63 || c.Peer == "" || len(c.Peer) > 255 || len(c.Key) > 64 || len(c.From) > 100 || strings.ContainsAny(c.Name, "/ "):
 		return entry.Errorf(entry.CodeInvalid, "a new witness needs a name and a peer address")
 	}
@@ -273,7 +277,7 @@ func (tx Tx) enrolled(c Enrolled) {
 
 func (tx Tx) certificate(c Certificate) {
 	if c.Serial == "" || max(len(c.Serial), len(c.Key)) > 64 || c.Kind != "witness" && c.Kind != "principal" && c.Kind != "qdevice" || c.Name == "" || len(c.Name) > 63 || len(c.Issuer)+len(c.By) > entry.MaxKeyText {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no certificate of a witness or a principal")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the certificate record is invalid. It needs a serial number, a name and a known kind")
 		return
 	}
 	if c.Left == Forgotten {
@@ -294,7 +298,7 @@ func (tx Tx) certificate(c Certificate) {
 		}
 	}
 	if !known && tx.State.certificates.Len() >= maxCertificates {
-		tx.Err = entry.Errorf(entry.CodeExhausted, "%d certificates are good already", maxCertificates)
+		tx.Err = entry.Errorf(entry.CodeExhausted, "cannot record another certificate, because the limit of %d valid certificates is reached", maxCertificates)
 		return
 	}
 	tx.State.certificates = tx.State.certificates.Set(c.Serial, &c)
@@ -302,7 +306,7 @@ func (tx Tx) certificate(c Certificate) {
 	switch {
 	case known && c.Left != 0 && c.Left != old.Left, !known && c.Left != 0:
 		tx.Event(entry.Event{
-			Kind: "certificate-ends", Level: entry.LevelWarn,
+			Kind: "certificate-expiring", Level: entry.LevelWarn,
 			Message: message.New("certificate.renewal-due", "expiry", c.Ends(), "kind", c.Kind, "name", c.Name),
 		})
 	case !known && c.By != "":
@@ -332,12 +336,13 @@ func (c *Certificate) Ends() message.Message {
 // Renewal says how a certificate is renewed that its user did not renew.
 func (c *Certificate) Renewal() []api.Remedy {
 	if c.Kind == "principal" {
-		return []api.Remedy{{Text: "a new one for " + c.Name + ", where its files are:", Run: "witnessctl cert issue " + c.Name}}
+		return []api.Remedy{{Text: "issue a new certificate for " + c.Name + ". Run this command on the machine that uses the certificate:", Run: "witnessctl cert issue " + c.Name}}
 	}
 	if c.Kind == "qdevice" {
-		return []api.Remedy{{Text: "a new one for the nodes of " + c.Name + ", from the corosync.conf of one of them:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
+		return []api.Remedy{{Text: "issue a new certificate for the nodes of " + c.Name + ", using a copy of corosync.conf from one of them:", Run: "witnessctl cluster adopt --corosync corosync.conf"}}
 	}
-	return []api.Remedy{{Text: "it renews one that the witnesses have signed by itself; one of your own authority: replace its files, and then", On: c.Name, Run: "witnessd doctor"}}
+	return []api.Remedy{{Text: "the witness automatically renews a certificate from the built-in CA. " +
+		"If you use your own CA, replace the certificate files and check them:", On: c.Name, Run: "witnessd doctor"}}
 }
 
 // Warning is the warning that is due about a certificate at a wall time, in Unix

@@ -114,12 +114,13 @@ func (tx Tx) nodeKey(c NodeKey) {
 	known := tx.State.NodePublic(c.Node)
 	switch {
 	case c.Node == "" || c.Public == "" || len(c.Node)+len(c.Public) > entry.MaxKeyText || tx.State.nodeKeys.Len() >= maxNodeKeys:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no key of a witness")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot store the public key of a witness, because the key is invalid or too many keys are stored")
 	case tx.State.Removed(c.Node) != 0:
-		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was removed", c.Node)
+		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s was removed from the witness cluster", c.Node)
 	case known == c.Public:
 	case known != "":
-		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s has published another key: a witness whose disk was lost needs a name that was never used", c.Node)
+		tx.Err = entry.Errorf(entry.CodeConflict, "witness %s has already published a different key for encrypting secrets. "+
+			"The key is stored on its disk. If that disk was lost, join the witness under a new name", c.Node)
 	default:
 		tx.State.nodeKeys = tx.State.nodeKeys.Set(c.Node, c.Public)
 		tx.Event(entry.Event{Kind: "node-key", Message: message.New("witness.key-published", "witness", c.Node)})

@@ -19,15 +19,16 @@ type WitnessSpec struct {
 	PoweredBy  []string `json:"powered_by,omitempty" yaml:"powered_by,omitempty"` // devices that switch its own power
 	Uplink     string   `json:"uplink,omitempty" yaml:"uplink,omitempty"`         // line or provider through which the others reach it
 	Hypervisor string   `json:"hypervisor,omitempty" yaml:"hypervisor,omitempty"` // machine that it runs on, if it is a virtual one
-	Feed       string   `json:"feed,omitempty" yaml:"feed,omitempty"`             // of power
+	Feed       string   `json:"power_feed,omitempty" yaml:"power_feed,omitempty"` // of power
 	DependsOn  []string `json:"depends_on,omitempty" yaml:"depends_on,omitempty"` // dns, identity or ntp, with :NAME of the service
 }
 
 // dependence says what the loss of a service means for the witnesses.
 var dependence = map[string]string{
-	"dns":      "witnesses that find each other by name lose each other when it fails; give their peers as addresses",
-	"identity": "nobody can log on to act while it is away; keep a certificate of an operator that works without it",
-	"ntp":      "certificates and DNSSEC signatures fail with a wrong clock, decisions do not; give them more than one source",
+	"dns":      "If it fails, witnesses that use host names cannot reach each other. Use IP addresses for the peers",
+	"identity": "If it fails, users cannot sign in with SSO. Keep a client certificate for an operator as a fallback",
+	"ntp": "If it fails, the clocks may drift. A wrong clock breaks certificates and DNSSEC, but not failover decisions. " +
+		"Configure several time sources",
 }
 
 // RoundTrips are measured round trips between witnesses, by both names.
@@ -37,9 +38,9 @@ type RoundTrips map[string]map[string]time.Duration
 // from deciding together.
 type PlacementRisk struct {
 	Kind      string   `json:"kind" enum:"site,uplink,hypervisor,feed,dns,identity,ntp,slow,near"`
-	Name      string   `json:"name,omitempty" doc:"of what they share"`
+	Name      string   `json:"name,omitempty" doc:"name of the shared resource"`
 	Witnesses []string `json:"witnesses"`
-	Fatal     bool     `json:"fatal" doc:"when it fails, no majority is left"`
+	Fatal     bool     `json:"fatal" doc:"true if a failure of the shared resource causes a loss of quorum"`
 	Text      string   `json:"text"`
 }
 
@@ -106,11 +107,11 @@ func shared(kind string, groups map[string][]string, voters int, impaired []stri
 		what := strings.TrimSpace(kind + " " + name)
 		if advice := dependence[kind]; advice != "" {
 			r.Fatal = false // they go on deciding
-			r.Text = fmt.Sprintf("%s depend on the same %s: %s", strings.Join(who, " and "), what, advice)
+			r.Text = fmt.Sprintf("%s depend on the same service (%s). %s", strings.Join(who, " and "), what, advice)
 		} else if r.Fatal {
-			r.Text = fmt.Sprintf("%s share %s: when it fails, %d of %d witnesses %s left, which is no majority; move one of them", strings.Join(who, " and "), what, left, voters, textutil.Is(left))
+			r.Text = fmt.Sprintf("%s share %s. If it fails, the quorum is lost, because only %d of %d witnesses %s left. Move one of these witnesses", strings.Join(who, " and "), what, left, voters, textutil.Is(left))
 		} else {
-			r.Text = fmt.Sprintf("%s share %s: when it fails, %d of %d witnesses %s left", strings.Join(who, " and "), what, left, voters, textutil.Is(left))
+			r.Text = fmt.Sprintf("%s share %s. If it fails, %d of %d witnesses %s left", strings.Join(who, " and "), what, left, voters, textutil.Is(left))
 		}
 		out = append(out, r)
 	}
@@ -133,11 +134,13 @@ func distances(all []WitnessSpec, trips RoundTrips, heartbeat time.Duration) []P
 				continue
 			case heartbeat > 0 && d*patience > heartbeat:
 				r.Kind = "slow"
-				r.Text = fmt.Sprintf("%s and %s are %s apart, and a leader counts as dead after %s: one lost packet may look like that; set timing.heartbeat to %s or more on all witnesses",
+				r.Text = fmt.Sprintf("one lost packet between %s and %s can cause a Raft election. "+
+					"The round trip takes %s, and the heartbeat timeout is %s. Set `timing.heartbeat` to %s or more on all witnesses",
 					a.Name, b.Name, d.Round(time.Millisecond), heartbeat, (patience*d).Round(100*time.Millisecond)+100*time.Millisecond)
 			case d < nearby && a.Site != b.Site:
 				r.Kind = "near"
-				r.Text = fmt.Sprintf("%s and %s are said to be at %s and %s, and answer each other within %s: they are hardly in different places", a.Name, b.Name, orNowhere(a.Site), orNowhere(b.Site), nearby)
+				r.Text = fmt.Sprintf("%s and %s may be at the same location and could fail together. "+
+					"Their configured sites differ (%s, %s), but the round trip takes under %s", a.Name, b.Name, orNowhere(a.Site), orNowhere(b.Site), nearby)
 			default:
 				continue
 			}
@@ -172,16 +175,17 @@ func Validate(v *host.Validator, list []WitnessSpec) {
 		p := fmt.Sprintf("witnesses[%d]", i)
 		v.Name(seen, p+".name", w.Name, "witness")
 		if w.Site != "" && !v.Declared("site")[w.Site] {
-			v.Missing("site", w.Site, p+".site", "witness %q is at site %q, which is not declared", w.Name, w.Site)
+			v.Missing("site", w.Site, p+".site", "witness %q is at site %q, which is not configured", w.Name, w.Site)
 		}
 		for j, d := range w.PoweredBy {
 			if !v.Declared("device")[d] {
-				v.Missing("device", d, fmt.Sprintf("%s.powered_by[%d]", p, j), "witness %q is powered by device %q, which is not declared", w.Name, d)
+				v.Missing("device", d, fmt.Sprintf("%s.powered_by[%d]", p, j), "witness %q is powered by device %q, which is not configured", w.Name, d)
 			}
 		}
 		for j, d := range w.DependsOn {
 			if kind, _, _ := strings.Cut(d, ":"); dependence[kind] == "" {
-				v.Add(fmt.Sprintf("%s.depends_on[%d]", p, j), "witness %q depends on %q: write dns, identity or ntp, and a name behind a colon if there are several", w.Name, d)
+				v.Add(fmt.Sprintf("%s.depends_on[%d]", p, j), "witness %q has the unknown dependency %q. "+
+					"Use `dns`, `identity` or `ntp`, optionally with the name of the service, as in `dns:office`", w.Name, d)
 			}
 		}
 	}

@@ -66,7 +66,7 @@ func TestPlacementOfAConfiguration(t *testing.T) {
 
 // Each cause has a row in the documentation, and a way out that names the witness.
 func TestImpairments(t *testing.T) {
-	page, err := os.ReadFile("../../docs/health.md")
+	page, err := os.ReadFile("../../docs/reference/health.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +75,7 @@ func TestImpairments(t *testing.T) {
 		health.ImpairedCertificate, health.ImpairedRefused, health.ImpairedStopped, health.ImpairedBehind, health.ImpairedRolledBack,
 	} {
 		if !strings.Contains(string(page), "| `"+cause+"` |") {
-			t.Errorf("docs/health.md does not have %s", cause)
+			t.Errorf("docs/reference/health.md does not have %s", cause)
 		}
 		i := health.Impairment{Witness: "w7", Cause: cause}
 		if do := health.Told(i.Do()); !strings.Contains(do, "w7") || !strings.Contains(do, "`") {
@@ -88,7 +88,7 @@ func TestNoMajorityNamesWhoWasPutBack(t *testing.T) {
 	h := witness.View{State: witness.New(), Presence: host.Presence{Lost: 1, Voters: []string{"w1", "w2", "w3"}, Alive: []string{"w3", "w1"}, Impaired: []health.Impairment{
 		{Witness: "w1", Cause: health.ImpairedRolledBack, Why: "waits for w2"},
 	}}}.Witnesses()
-	if !strings.Contains(h.Why, "w1 waits for w2") || !strings.Contains(health.Told(h.Do), "ignore_generation") {
+	if !strings.Contains(h.Why, "w1 waits for w2") || !strings.Contains(health.Told(h.Do), "ignore_vm_generation_id") {
 		t.Errorf("%+v", h)
 	}
 }

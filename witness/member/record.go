@@ -52,14 +52,15 @@ func (s *Roster) Removed(name string) uint64 { i, _ := s.removed.Get(name); retu
 
 func (tx Tx) member(c MemberCmd) {
 	if c.Name == "" || len(c.Name) > 63 {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness has a name of 1 to 63 bytes")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a witness name must have 1 to 63 bytes")
 		return
 	}
-	ev := entry.Event{Kind: "member-" + c.Op, Level: entry.LevelWarn, Rule: c.Rule}
+	ev := entry.Event{Kind: "witness-" + c.Op, Level: entry.LevelWarn, Rule: c.Rule}
 	switch c.Op {
 	case MemberAdd:
 		if at := tx.State.Removed(c.Name); at != 0 {
-			tx.Err = entry.Refusedf("member.name", "a witness called %q was removed at entry %d: give the new one a name that was never used", c.Name, at)
+			tx.Err = entry.Refusedf("witness.name", "the name %q cannot be reused, because a witness with that name was removed. "+
+				"The removal is Raft log entry %d. Choose a name that was never used", c.Name, at)
 			return
 		}
 		ev.Message = message.New("witness.added", "witness", c.Name, "address", c.Peer)
@@ -79,7 +80,7 @@ func (tx Tx) member(c MemberCmd) {
 	case MemberLead:
 		ev.Level, ev.Message = entry.LevelInfo, message.New("witness.leader", "witness", c.Name)
 	default:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "%q is no change of membership", c.Op)
+		tx.Err = entry.Errorf(entry.CodeInvalid, "unknown witness operation %q", c.Op)
 		return
 	}
 	ev.Message = message.New("witness.membership",
@@ -120,10 +121,10 @@ func HostOf(address string) string {
 // FormerAddress is where a witness was before it moved, or was removed.
 type FormerAddress struct {
 	Witness string `json:"witness"`
-	Peer    string `json:"peer" doc:"host:port that it had"`
-	Now     string `json:"now,omitempty" doc:"host:port that it has; without it, it was removed"`
-	Left    int64  `json:"left" doc:"Unix milliseconds"`
-	Tried   bool   `json:"tried,omitempty" doc:"it went back within an hour"`
+	Peer    string `json:"peer" doc:"former address, as host:port"`
+	Now     string `json:"now,omitempty" doc:"current address, as host:port; absent if the witness was removed"`
+	Left    int64  `json:"left" doc:"time of the change, in Unix milliseconds"`
+	Tried   bool   `json:"tried,omitempty" doc:"true if the witness returned to its previous address within an hour"`
 }
 
 // maxFormer bounds the addresses that are remembered; the oldest falls out.
@@ -135,9 +136,9 @@ func (f FormerAddress) Is(address string) bool { return HostOf(address) == HostO
 // String names the address, and what became of its witness.
 func (f FormerAddress) String() string {
 	if f.Now == "" {
-		return fmt.Sprintf("%s, where witness %s was until it was removed", HostOf(f.Peer), f.Witness)
+		return fmt.Sprintf("%s, the address of the removed witness %s", HostOf(f.Peer), f.Witness)
 	}
-	return fmt.Sprintf("%s, where witness %s was until it moved to %s", HostOf(f.Peer), f.Witness, HostOf(f.Now))
+	return fmt.Sprintf("%s, the former address of witness %s (now at %s)", HostOf(f.Peer), f.Witness, HostOf(f.Now))
 }
 
 // FormerAddresses returns what witnesses have left, oldest first, but for the machines at these addresses.

@@ -10,15 +10,15 @@ import (
 // NodeMember is one witness as another one sees it.
 type NodeMember struct {
 	Name    string `json:"name"`
-	Peer    string `json:"peer" doc:"address of its peer port"`
-	API     string `json:"api,omitempty" doc:"URL of its API, if known"`
-	Version string `json:"version,omitempty" doc:"of the program that it runs, if known"`
-	Alive   bool   `json:"alive" doc:"heard from lately by the witness that answers"`
+	Peer    string `json:"peer" doc:"address of the peer port"`
+	API     string `json:"api,omitempty" doc:"URL of the HTTP API, if known"`
+	Version string `json:"version,omitempty" doc:"Quorate version, if known"`
+	Alive   bool   `json:"alive" doc:"true if the responding witness has had recent contact with this witness"`
 	Voter   bool   `json:"voter"`
-	Site    string `json:"site,omitempty" doc:"where it says that it stands"`
+	Site    string `json:"site,omitempty" doc:"site that the witness reports"`
 
-	Appliance bool               `json:"appliance,omitempty" doc:"it runs the appliance image, to which nobody can log in"`
-	Impaired  *health.Impairment `json:"impaired,omitempty" doc:"why it cannot be relied on, though it may answer"`
+	Appliance bool               `json:"appliance,omitempty" doc:"true if the witness runs the appliance image, which has no shell access"`
+	Impaired  *health.Impairment `json:"impaired,omitempty" doc:"why the witness is unhealthy, although it may respond"`
 
 	Trips map[string]time.Duration `json:"-"` // shortest round trips that it measured lately
 }

@@ -18,12 +18,12 @@ type Checker interface {
 // Checks shows what this witness itself has found: the others are scraped too.
 func Checks(node witness.Node, checker Checker) prometheus.Collector {
 	return newTable("quorate_", map[string]metric{
-		"check_success":                              gauge("1 if the last attempt of this witness has passed; absent while it has no verdict.", "check", "driver", "cluster"),
-		"check_duration_seconds":                     gauge("How long that attempt took.", "check", "driver", "cluster"),
-		"check_certificate_expiry_timestamp_seconds": gauge("When the first certificate of the chain ends, in Unix time.", "check", "driver", "cluster"),
-		"check_backup_timestamp_seconds":             gauge("When the newest backup of the cluster ended, in Unix time.", "check", "driver", "cluster"),
-		"replication_lag_bytes":                      gauge("How far the standby is behind at least, by what the members report. A lease counts in the unit of its positions.", "cluster", "member"),
-		"replication_lag_seconds":                    gauge("How old the first write is at least that the standby lacks.", "cluster", "member"),
+		"check_success":                              gauge("1 if the last run of the health check on this witness passed. Absent while there is no result.", "check", "driver", "cluster"),
+		"check_duration_seconds":                     gauge("Duration of the last run of the health check on this witness.", "check", "driver", "cluster"),
+		"check_certificate_expiry_timestamp_seconds": gauge("Earliest expiry time in the checked certificate chain, as a Unix timestamp.", "check", "driver", "cluster"),
+		"check_backup_timestamp_seconds":             gauge("Time at which the newest backup of the cluster finished, as a Unix timestamp.", "check", "driver", "cluster"),
+		"replication_lag_bytes":                      gauge("Minimum lag of the replica, based on the members' reports. Lease clusters use their own position unit instead of bytes.", "cluster", "member"),
+		"replication_lag_seconds":                    gauge("Age of the oldest write that the replica is missing. The real lag may be higher.", "cluster", "member"),
 	}, func(put sink) {
 		for _, c := range checker.Statuses(node.View()) {
 			for _, r := range c.Results {

@@ -16,8 +16,9 @@ const maxConditions = 500
 // Conditions shows what is wrong now. It may reorder what all returns.
 func Conditions(all func() []alert.Condition) prometheus.Collector {
 	return newTable("quorate_", map[string]metric{
-		"condition":  gauge("1 for each thing that is wrong now, the 500 most severe. While held is true, a plan or a window explains it.", "kind", "severity", "subject", "cluster", "site", "tier", "held"),
-		"conditions": gauge("How many things are wrong now.", "kind", "severity"),
+		"condition": gauge("1 for each current problem, limited to the 500 most severe. "+
+			"The suppressed label is true while a recovery plan or a maintenance window suppresses notifications.", "kind", "severity", "subject", "cluster", "site", "tier", "suppressed"),
+		"conditions": gauge("Number of current problems.", "kind", "severity"),
 	}, func(put sink) {
 		list, shown, count := all(), map[[2]string]bool{}, map[[2]string]float64{}
 		slices.SortStableFunc(list, func(a, b alert.Condition) int {

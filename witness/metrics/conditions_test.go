@@ -15,11 +15,11 @@ func TestConditionsAreBounded(t *testing.T) {
 	for i := range 2 * maxConditions {
 		all = append(all, alert.Condition{Kind: alert.Unproven, Subject: fmt.Sprint(i), Severity: alert.Info})
 	}
-	backup := alert.Condition{Kind: alert.Backup, Subject: "backup", Severity: alert.Warning}
+	backup := alert.Condition{Kind: alert.Backup, Subject: "witness-backup-stale", Severity: alert.Warning}
 	reg := prometheus.NewRegistry()
 	reg.MustRegister(Conditions(func() []alert.Condition { return append(all, backup, backup) }))
 	families := must.Get(reg.Gather())(t)
 	must.Equal(t, len(families[0].Metric), maxConditions)
-	must.Contain(t, families[0].String(), `"backup"`)
+	must.Contain(t, families[0].String(), `"witness-backup-stale"`)
 	must.Equal(t, families[1].Metric[0].Gauge.GetValue()+families[1].Metric[1].Gauge.GetValue(), 2*maxConditions+2)
 }

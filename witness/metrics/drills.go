@@ -13,12 +13,12 @@ func putDrills(put sink, s *witness.State) {
 		}
 	}
 	for _, spec := range s.Config.Drills {
-		put("drill_passed_seconds", float64(passed[spec.Name]), spec.Name, spec.Kind)
+		put("drill_last_success_timestamp_seconds", float64(passed[spec.Name]), spec.Name, spec.Kind)
 		if t := s.Diary.Date(spec.Name); t != nil && t.From != 0 {
-			put("drill_deadline_seconds", float64(t.Until/1000), spec.Name)
+			put("drill_deadline_timestamp_seconds", float64(t.Until/1000), spec.Name)
 		}
 	}
 	for _, r := range s.Diary.Troubles() {
-		put("drill_trouble", 1, r.Drill, r.Verdict)
+		put("drill_failed", 1, r.Drill, r.Verdict)
 	}
 }

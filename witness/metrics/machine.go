@@ -6,17 +6,19 @@ import (
 	"github.com/quorate/quorate/hw"
 )
 
+const secondsPerYear = 365 * 24 * 60 * 60
+
 var machineMetrics = map[string]metric{
-	"protected":                gauge("1 if a watchdog restarts the machine when it hangs."),
-	"troubles":                 gauge("Things about the machine that a person should know."),
-	"celsius":                  gauge("Temperature.", "sensor"),
-	"power_low":                gauge("1 while the supply voltage is too low, on boards that measure it."),
-	"disk_written_bytes_total": counter("Written to the disk of the data directory since the machine was started, by everybody.", "disk"),
-	"disk_worn_ratio":          gauge("Used part of the life of the disk, as it tells itself.", "disk"),
-	"disk_years":               gauge("How long the card lasts at least at the present rate of writing.", "disk"),
-	"disk_read_only":           gauge("1 if the data directory takes no writes.", "disk"),
-	"clock_synced":             gauge("1 if the kernel counts the clock as kept right."),
-	"clock_steps_total":        counter("Jumps of the wall clock since the witness runs."),
+	"watchdog_armed":           gauge("1 if a watchdog is armed to reset the machine when it hangs."),
+	"problems":                 gauge("Number of hardware problems detected on the machine of this witness."),
+	"temperature_celsius":      gauge("Temperature reported by the sensor.", "sensor"),
+	"undervoltage":             gauge("1 while the supply voltage is too low. Present only on boards that measure it."),
+	"disk_written_bytes_total": counter("Bytes that all processes have written to the disk of the data directory since the machine started.", "disk"),
+	"disk_wear_ratio":          gauge("Fraction of its rated life that the disk reports as used.", "disk"),
+	"disk_lifetime_seconds":    gauge("Estimated minimum remaining life of the flash storage at the current write rate.", "disk"),
+	"disk_read_only":           gauge("1 if the data directory is read-only.", "disk"),
+	"clock_synced":             gauge("1 if the kernel reports the system clock as synchronized."),
+	"clock_steps_total":        counter("Number of jumps of the system clock since the witness started."),
 }
 
 // Machine shows the hardware. What it does not have is absent.
@@ -25,26 +27,26 @@ func Machine(report func() hw.Report) prometheus.Collector {
 }
 
 func putMachine(put sink, r hw.Report) {
-	put("protected", flag(r.Protected))
-	put("troubles", float64(len(r.Troubles)))
+	put("watchdog_armed", flag(r.Protected))
+	put("problems", float64(len(r.Troubles)))
 	seen := map[string]bool{}
 	for _, h := range r.Heat {
 		if !seen[h.Sensor] { // boards have several of one name
 			seen[h.Sensor] = true
-			put("celsius", h.Celsius, h.Sensor)
+			put("temperature_celsius", h.Celsius, h.Sensor)
 		}
 	}
 	if r.Power.Measured {
-		put("power_low", flag(r.Power.Low))
+		put("undervoltage", flag(r.Power.Low))
 	}
 	if d := r.Disk; d != nil {
 		put("disk_written_bytes_total", float64(d.Written), d.Name)
 		put("disk_read_only", flag(d.ReadOnly), d.Name)
 		if d.Worn > 0 {
-			put("disk_worn_ratio", float64(d.Worn)/100, d.Name)
+			put("disk_wear_ratio", float64(d.Worn)/100, d.Name)
 		}
 		if d.YearsMin > 0 {
-			put("disk_years", d.YearsMin, d.Name)
+			put("disk_lifetime_seconds", d.YearsMin*secondsPerYear, d.Name)
 		}
 	}
 	put("clock_synced", flag(r.Clock.Synced))

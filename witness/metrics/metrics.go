@@ -75,7 +75,7 @@ var slogLevels = map[string]slog.Level{entry.LevelInfo: slog.LevelInfo, entry.Le
 // Events returns what logs and counts the events of an entry. Late ones say when they were, and raise no alarm by level, field or counter.
 func Events(log *slog.Logger, reg prometheus.Registerer) func(index uint64, evs []entry.Event, late bool) {
 	count := prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "quorate_events_total", Help: "Events of the replicated state, by kind and level.",
+		Name: "quorate_events_total", Help: "Number of events in the audit log, by kind and level.",
 	}, []string{"kind", "level"})
 	reg.MustRegister(count)
 	return func(_ uint64, evs []entry.Event, late bool) {

@@ -72,11 +72,11 @@ func putScenario(put sink, name string, s *forecast.Scenario) {
 	if s.Outcome != forecast.Automatic {
 		return
 	}
-	put("cluster_failover_seconds", s.Seconds, name, s.ID, string(s.Evidence))
+	put("cluster_failover_estimated_seconds", s.Seconds, name, s.ID, string(s.Evidence))
 	switch {
 	case s.Loss != nil && *s.Loss == 0:
-		put("cluster_failover_loss", 0, name, s.ID, "synchronous")
+		put("cluster_failover_estimated_loss", 0, name, s.ID, "synchronous")
 	case s.Lag != nil:
-		put("cluster_failover_loss", float64(*s.Lag), name, s.ID, "asynchronous")
+		put("cluster_failover_estimated_loss", float64(*s.Lag), name, s.ID, "asynchronous")
 	}
 }

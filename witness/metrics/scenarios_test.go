@@ -39,18 +39,18 @@ func TestMetricsOfFailureScenarios(t *testing.T) {
 		"failover_automatic demo untested host = 1",
 		"failover_automatic demo manual host-and-bmc = 0",
 		"failover_automatic demo unknown site = 0",
-		"failover_seconds demo observed-off host = ")
+		"failover_estimated_seconds demo observed-off host = ")
 
 	// A cached forecast does not outlive the evidence that it names.
 	l.Must(memlog.Put("config", `{"synchronous_mode":true}`, 0), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0))
 	must.Contain(t, scrape(t, reg),
 		"failover_automatic demo automatic host-and-bmc = 1",
-		"failover_seconds demo sync-replication host-and-bmc = ",
-		"failover_loss demo synchronous host = 0",
+		"failover_estimated_seconds demo sync-replication host-and-bmc = ",
+		"failover_estimated_loss demo synchronous host = 0",
 		"evidence_lost demo sync-replication = 0")
 
 	l.Must(memlog.Put("config", `{}`, 0))
 	after := scrape(t, reg)
 	must.Contain(t, after, "evidence_lost demo sync-replication = 1", "health evidence-lost demo partial = 1")
-	must.Equal(t, strings.Contains(after, "failover_seconds demo sync-replication"), false, after)
+	must.Equal(t, strings.Contains(after, "failover_estimated_seconds demo sync-replication"), false, after)
 }

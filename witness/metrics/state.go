@@ -14,43 +14,43 @@ import (
 )
 
 var stateMetrics = map[string]metric{
-	"health":                  gauge("How protected the witnesses are: 0 protected, 3 unprotected, 7 down.", "word", "cause"),
-	"witness_able":            gauge("1 if the witness can be relied on, as far as this one knows: it answers, and stores the log. The cause says what keeps it from that.", "witness", "cause"),
-	"cluster_health":          gauge("How protected the cluster is now: 0 protected, 1 partial, 2 unfenced, 3 unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "word", "cause"),
-	"cluster_room_used_ratio": gauge("How full the fullest part of the cluster's room for keys is, 0 to 1.", "cluster"),
-	"cluster_epoch":           gauge("Epoch of the cluster; rises by one with every grant.", "cluster"),
-	"cluster_held":            gauge("1 while the holder's lease is dead and its leader key is kept.", "cluster"),
-	"cluster_vacant":          gauge("1 while nobody holds the cluster.", "cluster"),
-	"cluster_holder":          gauge("1 for the member that holds the cluster.", "cluster", "member"),
-	"cluster_outage_seconds":  gauge("How long clients could not write in the latest failover, switchover or interruption of which that is known.", "cluster"),
-	"qnetd_voting":            gauge("1 while the quorum device of a corosync cluster gives a full vote.", "cluster"),
-	"qnetd_moving":            gauge("1 while the vote of a corosync cluster is withdrawn from its holder and nobody else has it yet.", "cluster"),
-	"host_fenced":             gauge("1 while the host is proven off and has not been seen on since.", "host"),
-	"approvals_waiting":       gauge("Requests that wait for a second person."),
-	"host_fenceable":          gauge("1 if some witness could power the host off now, 0 if none could that has looked; absent while that is not known.", "host"),
-	"fence_path_ready":        gauge("1 if the witness could use the fence device of the host when it last looked.", "host", "device", "witness"),
-	"fence_device_wrong":      gauge("1 while the off of the fence device proves nothing, as it said so while the host was alive.", "host", "device"),
-	"fence_device_proven":     gauge("1 once the fence device went off together with the host, 0 while it may be that of another machine.", "host", "device"),
-	"host_off_seconds":        gauge("How long a power-off of the host usually takes until it is proven.", "host"),
-	"certificate_end_seconds": gauge("When the latest certificate of a witness or a client ends, in Unix time.", "kind", "name"),
-	"drill_trouble":           gauge("1 while the last result of the drill is bad, and nobody has accepted it. The verdict says how.", "drill", "verdict"),
-	"drill_passed_seconds":    gauge("When the drill last passed, in Unix time; 0 = never.", "drill", "kind"),
-	"drill_deadline_seconds":  gauge("After when its next date is missed, in Unix time. It is in the past while no witness leads to say so.", "drill"),
-	"actions_pending":         gauge("Power actions that are planned and not finished."),
-	"kv_revision":             gauge("Revision of the key space."),
-	"kv_bytes":                gauge("Size of the key space with its history."),
-	"config_version":          gauge("Log index of the configuration."),
-	"dns_index":               gauge("Log index of the last change of a DNS answer."),
-	"cluster_time_seconds":    gauge("Cluster time: how long the witness cluster has been led."),
+	"witness_cluster_health":               gauge("Health status of the witness cluster: 0 protected, 3 unprotected, 7 down.", "status", "cause"),
+	"witness_healthy":                      gauge("1 if the witness responds and stores the Raft log, as seen by the scraped witness. If it is 0, the cause label gives the reason.", "witness", "cause"),
+	"cluster_health":                       gauge("Health status of the cluster: 0 protected, 1 partial, 2 unfenced, 3 unprotected, 4 switchover, 5 suspect, 6 failover, 7 down.", "cluster", "status", "cause"),
+	"cluster_quota_used_ratio":             gauge("Highest usage of any of the cluster's etcd key quotas, from 0 to 1.", "cluster"),
+	"cluster_epoch":                        gauge("Epoch of the cluster. It increases by one with every promotion.", "cluster"),
+	"cluster_fencing_pending":              gauge("1 while the primary has lost its lease and no replica can be promoted, because the primary is not yet known to have stopped.", "cluster"),
+	"cluster_no_primary":                   gauge("1 while the cluster has no primary.", "cluster"),
+	"cluster_primary":                      gauge("1 for the member that is the primary of the cluster.", "cluster", "member"),
+	"cluster_last_outage_seconds":          gauge("Time for which clients could not write during the most recent measured failover, switchover or interruption.", "cluster"),
+	"qnetd_voting":                         gauge("1 while the quorum device is voting normally for the corosync cluster. 0 while it is not voting for some or all nodes.", "cluster"),
+	"qnetd_vote_moving":                    gauge("1 while the quorum vote of a corosync cluster has been withdrawn from one partition and not yet given to another.", "cluster"),
+	"host_fenced":                          gauge("1 if the host was confirmed off and has not been seen running since.", "host"),
+	"approvals_pending":                    gauge("Number of requests that are waiting for approval by a second user."),
+	"host_fenceable":                       gauge("1 if at least one witness can fence the host, and 0 if all witnesses that have checked cannot. Absent while this is unknown.", "host"),
+	"fence_device_ready":                   gauge("1 if the witness could use the fence device of the host at its last check.", "host", "device", "witness"),
+	"fence_device_wrong":                   gauge("1 while the fence device is not trusted, because it reported the host as off while the host was running.", "host", "device"),
+	"fence_device_tested":                  gauge("1 if the fence device was seen to power the host off. 0 if the device is untested and may control another machine.", "host", "device"),
+	"host_fencing_duration_seconds":        gauge("Typical time from the start of a power-off until the host is confirmed off.", "host"),
+	"certificate_expiry_timestamp_seconds": gauge("Expiry time of the newest certificate of a witness or a client, as a Unix timestamp.", "kind", "name"),
+	"drill_failed":                         gauge("1 while the last run of the drill did not pass and no operator has accepted that result.", "drill", "result"),
+	"drill_last_success_timestamp_seconds": gauge("Time at which the drill last passed, as a Unix timestamp. 0 if it has never passed.", "drill", "kind"),
+	"drill_deadline_timestamp_seconds":     gauge("Time after which the next scheduled run of the drill counts as missed, as a Unix timestamp. The value is not updated while there is no Raft leader, so it can be in the past.", "drill"),
+	"power_actions_pending":                gauge("Number of power actions that have been decided and have not finished."),
+	"kv_revision":                          gauge("Current revision of the etcd key-value store."),
+	"kv_size_bytes":                        gauge("Size of the etcd key-value store, including its history."),
+	"config_version":                       gauge("Version of the cluster configuration, which is the Raft log index of its last change."),
+	"dns_last_change_index":                gauge("Raft log index of the last change to a DNS response."),
+	"raft_clock_seconds":                   gauge("Internal clock of the witness cluster. It counts the total time during which there has been a Raft leader."),
 
-	"cluster_failover_automatic": gauge("1 if the running cluster would fail over without an operator in the scenario (host, host-and-bmc, site). "+
-		"The outcome is automatic, untested or assumed for 1, and manual or unknown for 0.", "cluster", "scenario", "outcome"),
-	"cluster_failover_seconds": gauge("Expected time of an automatic failover in the scenario, and the evidence that it would use. "+
-		"With thousands of clusters, each scrape updates only some.", "cluster", "scenario", "evidence"),
-	"cluster_failover_loss": gauge("Expected data loss of that failover, in bytes of WAL or in the positions of a lease. "+
-		"It is a bound only if the replication is synchronous.", "cluster", "scenario", "replication"),
-	"cluster_evidence_lost":    gauge("1 if the cluster was set up for this kind of evidence and no longer is.", "cluster", "evidence"),
-	"cluster_sync_at_one_site": gauge("1 if all synchronous standbys are at the primary's site; absent otherwise.", "cluster"),
+	"cluster_failover_automatic": gauge("1 if the running cluster would fail over automatically in the scenario (host, host-and-bmc or site). "+
+		"The outcome label is automatic, untested or assumed for 1, and manual or unknown for 0.", "cluster", "scenario", "outcome"),
+	"cluster_failover_estimated_seconds": gauge("Estimated duration of an automatic failover in the scenario. The evidence label shows how the failover would prove that the old primary has stopped. "+
+		"With thousands of clusters, each scrape updates only some of the estimates.", "cluster", "scenario", "evidence"),
+	"cluster_failover_estimated_loss": gauge("Estimated data loss of an automatic failover in the scenario, in bytes of WAL or in the position unit of a lease cluster. "+
+		"It is an upper limit only if replication is synchronous.", "cluster", "scenario", "replication"),
+	"cluster_evidence_lost":    gauge("1 if a settings change has disabled one of the cluster's methods of proving that a failed primary has stopped. The evidence label names the method.", "cluster", "evidence"),
+	"cluster_sync_at_one_site": gauge("1 if all synchronous standbys are at the primary's site. Absent otherwise.", "cluster"),
 }
 
 // State shows the agreed state.
@@ -64,14 +64,14 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 	health := func(name string, h health.Health, labels ...string) {
 		put(name, float64(h.Word.Rank()), append(labels, string(h.Word), h.Cause)...)
 	}
-	health("health", v.Witnesses())
+	health("witness_cluster_health", v.Witnesses())
 	for _, name := range v.Voters {
 		able, cause := v.Ability(name)
-		put("witness_able", flag(able), name, cause)
+		put("witness_healthy", flag(able), name, cause)
 	}
 	for name, c := range corosync.Clusters(&s.Registry) {
 		put("qnetd_voting", flag(corosync.Voting(c) == ""), name)
-		put("qnetd_moving", flag(c.Moving()), name)
+		put("qnetd_vote_moving", flag(c.Moving()), name)
 	}
 	var forecasts []clusterForecast
 	for name, c := range s.Clusters() {
@@ -82,16 +82,16 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 			forecasts = append(forecasts, clusterForecast{cluster: c, health: h})
 		}
 		_, used := s.RoomUsed(c)
-		put("cluster_room_used_ratio", used, name)
+		put("cluster_quota_used_ratio", used, name)
 		put("cluster_epoch", float64(c.Epoch), name)
-		put("cluster_held", flag(c.PendingFence != nil), name)
-		put("cluster_vacant", flag(c.Holder == ""), name)
+		put("cluster_fencing_pending", flag(c.PendingFence != nil), name)
+		put("cluster_no_primary", flag(c.Holder == ""), name)
 		if c.Holder != "" {
-			put("cluster_holder", 1, name, c.Holder)
+			put("cluster_primary", 1, name, c.Holder)
 		}
 		for _, run := range slices.Backward(c.Runs) {
 			if outage, _, observed := run.Outage(); observed {
-				put("cluster_outage_seconds", outage.Seconds(), name)
+				put("cluster_last_outage_seconds", outage.Seconds(), name)
 				break
 			}
 		}
@@ -102,18 +102,18 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 		h := s.Host(name)
 		put("host_fenced", flag(h.Fenced), name)
 		for _, p := range h.Paths {
-			put("fence_path_ready", flag(p.Ready), name, p.Device, p.Witness)
+			put("fence_device_ready", flag(p.Ready), name, p.Device, p.Witness)
 		}
 		for device := range switching(&s.Config.Hosts[i], h) {
 			trust := s.Trust(name, device)
 			put("fence_device_wrong", flag(trust.Wrong != ""), name, device)
-			put("fence_device_proven", flag(trust.Follows), name, device)
+			put("fence_device_tested", flag(trust.Follows), name, device)
 		}
 		if can, cannot := len(s.Fencers(name)) > 0, s.NobodyCan(name); can || cannot {
 			put("host_fenceable", flag(can), name)
 		}
 		if len(h.Took) > 0 {
-			put("host_off_seconds", h.Baseline().Seconds(), name)
+			put("host_fencing_duration_seconds", h.Baseline().Seconds(), name)
 		}
 	}
 	ends := map[[2]string]int64{}
@@ -121,7 +121,7 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 		ends[[2]string{c.Kind, c.Name}] = max(ends[[2]string{c.Kind, c.Name}], c.Until)
 	}
 	for who, until := range ends {
-		put("certificate_end_seconds", float64(until), who[0], who[1])
+		put("certificate_expiry_timestamp_seconds", float64(until), who[0], who[1])
 	}
 	putDrills(put, s)
 	waiting := 0
@@ -130,13 +130,13 @@ func putState(put sink, v witness.View, cache *forecast.Cache) {
 			waiting++
 		}
 	}
-	put("approvals_waiting", float64(waiting))
-	put("actions_pending", float64(len(s.PendingActions())))
+	put("approvals_pending", float64(waiting))
+	put("power_actions_pending", float64(len(s.PendingActions())))
 	put("kv_revision", float64(s.KV.Revision()))
-	put("kv_bytes", float64(s.KV.Size()))
+	put("kv_size_bytes", float64(s.KV.Size()))
 	put("config_version", float64(s.ConfigVersion))
-	put("dns_index", float64(s.DNSIndex))
-	put("cluster_time_seconds", s.Now.Sub(0).Seconds())
+	put("dns_last_change_index", float64(s.DNSIndex))
+	put("raft_clock_seconds", s.Now.Sub(0).Seconds())
 }
 
 // switching returns the fence devices of a host, each once, though it may stand in several

@@ -36,7 +36,10 @@ func TestMetricsOfFenceDevices(t *testing.T) {
 			}
 		}
 	}
-	want := map[string]float64{"own proven": 1, "own wrong": 0, "other proven": 0, "other wrong": 1, "new proven": 0, "new wrong": 0}
+	want := map[string]float64{
+		"own tested": 1, "own wrong": 0, "other tested": 0, "other wrong": 1, "new tested": 0, "new wrong": 0,
+		"person ready": 0,
+	}
 	if !maps.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}

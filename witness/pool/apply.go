@@ -23,7 +23,7 @@ type PoolOrder struct {
 	Anyway bool          `json:"anyway,omitempty"` // fewer than min_up may be left
 }
 
-func (PoolOrder) CommandName() string { return "pool-order" }
+func (PoolOrder) CommandName() string { return "pool-override" }
 
 func (c PoolOrder) Requester() (by string, what message.Message) {
 	return c.By, message.New("command.override-pool", "state", c.State, "target", c.Target, "pool", c.Pool)
@@ -106,12 +106,12 @@ func (tx Tx) ForgetResults(of func(witness string) bool) {
 func (tx Tx) poolVerdict(c PoolVerdict) {
 	old := tx.State.Pool(c.Pool)
 	if old == nil || old.Version != c.Parent {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the verdict on pool %s was made for another state", c.Pool)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the choice of DNS targets for pool %s was discarded because the pool has changed in the meantime", c.Pool)
 		return
 	}
 	for _, name := range c.Chosen {
 		if !tx.State.mayAnswer(old, name, c.Up) {
-			tx.Err = entry.Unsafe("target %s of pool %s is not healthy and cannot be answered", name, c.Pool)
+			tx.Err = entry.Unsafe("target %s of pool %s is not healthy and cannot be included in DNS responses", name, c.Pool)
 			return
 		}
 	}
@@ -129,7 +129,7 @@ func (tx Tx) poolVerdict(c PoolVerdict) {
 	p.Overrides = slices.DeleteFunc(slices.Clone(p.Overrides), func(f entry.Override) bool {
 		if f.Over(tx.State.Now) {
 			tx.Event(entry.Event{
-				Kind: "pool-order",
+				Kind: "pool-override",
 				Message: message.New("dns.pool-override-expired",
 					"pool", p.Name, "by", f.By, "state", f.State, "target", f.Target),
 			})
@@ -167,7 +167,7 @@ func (tx Tx) poolVerdict(c PoolVerdict) {
 func (tx Tx) poolOrder(c PoolOrder) {
 	old := tx.State.Pool(c.Pool)
 	if old == nil {
-		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no pool %q", c.Pool)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "pool %q does not exist", c.Pool)
 		return
 	}
 	if err := tx.checkOverride(old, c); err != nil {
@@ -192,7 +192,7 @@ func (tx Tx) poolOrder(c PoolOrder) {
 	tx.State.pools = tx.State.pools.Set(p.Name, &p)
 	tx.ID = tx.Entry.Index
 	tx.Event(entry.Event{
-		Kind: "pool-order", Level: entry.LevelWarn,
+		Kind: "pool-override", Level: entry.LevelWarn,
 		Message: message.New("dns.pool-override",
 			"pool", p.Name, "state", c.State, "target", c.Target, "for_seconds", min(c.For, entry.Forever),
 			"by", textutil.Short(c.By), "reason", textutil.Short(c.Reason)),
@@ -203,27 +203,29 @@ func (tx Tx) checkOverride(p *Pool, c PoolOrder) *entry.Error {
 	t, hold := p.Spec.Target(c.Target), p.Overridden(entry.OverrideHold, tx.State.Now)
 	switch {
 	case !slices.Contains(overrideStates, c.State):
-		return entry.Errorf(entry.CodeInvalid, "%q is none of %s", c.State, strings.Join(overrideStates, ", "))
+		return entry.Errorf(entry.CodeInvalid, "unknown override state %q. Use one of %s", c.State, strings.Join(overrideStates, ", "))
 	case c.For < 0:
-		return entry.Errorf(entry.CodeInvalid, "an order cannot hold for a negative time")
+		return entry.Errorf(entry.CodeInvalid, "the duration of an override cannot be negative")
 	case strings.TrimSpace(c.Reason) == "" || strings.TrimSpace(c.By) == "":
-		return entry.Errorf(entry.CodeInvalid, "say who asks, and why: it is recorded with the decision")
+		return entry.Errorf(entry.CodeInvalid, "an override requires a user name and a reason, which are recorded in the event log")
 	case c.State == entry.OverridePrepare && c.Target != "":
-		return entry.Errorf(entry.CodeInvalid, "a change is prepared for a pool, not for a target")
+		return entry.Errorf(entry.CodeInvalid, "the override `prepare` lowers the DNS TTL of a whole pool. Omit the target")
 	case (c.State == entry.OverrideHold || c.State == entry.OverrideRelease) && c.Target != "":
-		return entry.Errorf(entry.CodeInvalid, "a pool is held as a whole, not a target")
+		return entry.Errorf(entry.CodeInvalid, "the overrides `hold` and `release` freeze and unfreeze a whole pool. Omit the target")
 	case c.State == entry.OverrideRelease && hold == nil:
-		return entry.Errorf(entry.CodeConflict, "nobody holds pool %s", p.Name)
+		return entry.Errorf(entry.CodeConflict, "pool %s is not on hold, so there is nothing to release", p.Name)
 	case hold != nil && c.State != entry.OverrideHold && c.State != entry.OverrideRelease:
-		return entry.Refusedf("pool.held", "%s holds pool %s (%s): nothing is changed before `witnessctl dns override %s release`", hold.By, p.Name, hold.Reason, p.Name)
+		return entry.Refusedf("pool.on-hold", "cannot change pool %s because %s put it on hold (%s). A hold freezes the pool's DNS responses. "+
+			"End the hold with `witnessctl dns override %s release`",
+			p.Name, hold.By, hold.Reason, p.Name)
 	case c.State == entry.OverridePrepare, c.State == entry.OverrideHold, c.State == entry.OverrideRelease, c.State == entry.OverrideClear && c.Target == "":
 		return nil
 	case t == nil:
 		return entry.Errorf(entry.CodeNotFound, "pool %s has no target %q", p.Name, c.Target)
 	case len(p.Overrides) >= maxOverrides:
-		return entry.Errorf(entry.CodeExhausted, "pool %s has %d orders: take some back first", p.Name, len(p.Overrides))
+		return entry.Errorf(entry.CodeExhausted, "pool %s has reached the limit of %d overrides. Clear some overrides first", p.Name, len(p.Overrides))
 	case c.State == entry.OverrideUp && tx.State.TargetOff(t):
-		return entry.Refusedf("pool.fenced", "host %s is proven off: it is named again when it is on", t.Host)
+		return entry.Refusedf("pool.fenced", "cannot mark the target as up because its host %s is fenced. The target can be used again when the host is back on", t.Host)
 	case c.State != entry.OverrideDown || c.Anyway:
 		return nil
 	}
@@ -234,7 +236,9 @@ func (tx Tx) checkOverride(p *Pool, c PoolOrder) *entry.Error {
 		}
 	}
 	if need := p.Spec.least(); left < need {
-		return entry.Refusedf("pool.min-up", "without %s pool %s has %d healthy targets, and %d must be left on; --anyway takes it out even so", c.Target, p.Name, left, need)
+		return entry.Refusedf("pool.min-up", "removing %s would leave pool %s with too few healthy targets. "+
+			"It would have %d, but `min_up` requires %d. "+
+			"Use --force to remove the target anyway", c.Target, p.Name, left, need)
 	}
 	return nil
 }

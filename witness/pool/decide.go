@@ -67,10 +67,10 @@ func Decide(v View, p *Pool) PoolVerdict {
 // are.
 func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
 	if v.State.TargetOff(p.Spec.Target(t.Name)) {
-		return false, "its host is proven off"
+		return false, "its host is fenced"
 	}
 	if f := p.overrideOf(t.Name, v.Now); f != nil && f.State != entry.OverridePrimary {
-		return f.State == entry.OverrideUp, fmt.Sprintf("%s says so (%s)", f.By, f.Reason)
+		return f.State == entry.OverrideUp, fmt.Sprintf("overridden by %s (%s)", f.By, f.Reason)
 	}
 	if p.Spec.Check.Kind == CheckNone {
 		return true, ""
@@ -89,40 +89,40 @@ func judgeTarget(v View, p *Pool, t *TargetState) (up bool, why string) {
 	up = t.Up
 	switch {
 	case len(t.Results) == 0:
-		return p.Spec.Unknown != "down", "nobody has looked yet"
+		return p.Spec.Unknown != "down", "no health check has run yet"
 	case 2*votes <= len(v.Alive):
-		return up, "too few witnesses have looked"
+		return up, "too few witnesses have reported a health check result"
 	case 2*against > votes:
 		up = false
 	case 2*against < votes:
 		up = true
 	}
 	if up && !t.Up && t.Judged && v.Now.Sub(t.Since) < time.Duration(p.Spec.HoldDown) {
-		return false, fmt.Sprintf("it answers again, and is held down for %s after it fell", time.Duration(p.Spec.HoldDown))
+		return false, fmt.Sprintf("it passes health checks again, but stays down until the `hold_down` time of %s has passed", time.Duration(p.Spec.HoldDown))
 	}
-	return up, fmt.Sprintf("%d of %d witnesses say so (%s)", against, votes, detail)
+	return up, fmt.Sprintf("the health check fails on %d of %d witnesses (%s)", against, votes, detail)
 }
 
 // choose returns the healthy targets that are answered.
 func choose(v View, p *Pool, up []string) (chosen []string, why string) {
 	if kept, f := keep(v, p); len(kept) > 0 {
-		return kept, fmt.Sprintf("%s: as before, whatever the checks find: %s holds the pool (%s)", strings.Join(kept, ", "), f.By, f.Reason)
+		return kept, fmt.Sprintf("DNS keeps returning %s regardless of health checks because %s put the pool on hold (%s)", strings.Join(kept, ", "), f.By, f.Reason)
 	}
 	for i := len(p.Overrides) - 1; i >= 0; i-- {
 		f := &p.Overrides[i]
 		if f.State == entry.OverridePrimary && !f.Over(v.Now) && slices.Contains(up, f.Target) {
-			return []string{f.Target}, fmt.Sprintf("%s is answered: %s says so (%s)", f.Target, f.By, f.Reason)
+			return []string{f.Target}, fmt.Sprintf("DNS returns %s because of an override by %s (%s)", f.Target, f.By, f.Reason)
 		}
 	}
 	if doubted := doubt(v, p, len(up)); len(doubted) > len(up) {
-		return doubted, fmt.Sprintf("%s: the checks leave %d of %d targets where min_up is %d, so they are doubted, and all that may be on are answered",
+		return doubted, fmt.Sprintf("DNS returns %s regardless of health checks, because only %d of %d targets are healthy and min_up requires %d",
 			strings.Join(doubted, ", "), len(up), len(p.Targets), p.Spec.least())
 	}
 	if len(up) == 0 {
-		return nil, "no target is healthy: " + emptyText(p)
+		return nil, "no target is healthy, so " + emptyText(p)
 	}
 	if p.Spec.Choice != "" && p.Spec.Choice != ChoiceOrdered {
-		return up, "all healthy targets are answered, " + choiceText[p.Spec.Choice]
+		return up, "DNS returns the healthy targets " + choiceText[p.Spec.Choice]
 	}
 	level, why := chooseLevel(v, p, up)
 	for _, name := range up {
@@ -130,7 +130,7 @@ func choose(v View, p *Pool, up []string) (chosen []string, why string) {
 			chosen = append(chosen, name)
 		}
 	}
-	return chosen, strings.Join(chosen, ", ") + why
+	return chosen, "DNS returns " + strings.Join(chosen, ", ") + why
 }
 
 // emptyText says what is answered while no target is.
@@ -141,19 +141,19 @@ func emptyText(p *Pool) string {
 	}
 	switch policy := p.Spec.Answers.WhenEmpty; {
 	case policy == "last-good" && len(last) > 0:
-		return "when_empty is last-good, so " + strings.Join(last, ", ") + " is answered as before"
+		return "DNS keeps returning " + strings.Join(last, ", ") + " (when_empty: last-good)"
 	case policy == "all":
-		return "when_empty is all, so all that are not proven off are answered"
+		return "DNS returns all targets that are not fenced (when_empty: all)"
 	case policy == "fixed":
-		return "when_empty is fixed, so " + strings.Join(p.Spec.Answers.Fixed, ", ") + " is answered"
+		return "DNS returns " + strings.Join(p.Spec.Answers.Fixed, ", ") + " (when_empty: fixed)"
 	case policy == "servfail":
-		return "when_empty is servfail, so the name has no answer at all"
+		return "DNS returns SERVFAIL (when_empty: servfail)"
 	}
-	return "no address is answered"
+	return "DNS returns no address"
 }
 
 var choiceText = map[string]string{
-	ChoiceAll: "to everybody", ChoiceWeighted: "each client network gets one by weight", ChoiceNetwork: "by the network of the client",
+	ChoiceAll: "to all clients", ChoiceWeighted: "by weight, one per client network", ChoiceNetwork: "according to the client's network",
 }
 
 // chooseLevel returns the level of an ordered pool that is answered: the best one, unless
@@ -168,11 +168,11 @@ func chooseLevel(v View, p *Pool, up []string) (level int, why string) {
 		}
 	}
 	if !healthy || best >= present || p.Index == 0 {
-		return best, fmt.Sprintf(" of level %d: the best one with healthy targets", best)
+		return best, fmt.Sprintf(" (priority %d, the best priority with healthy targets)", best)
 	}
 	switch p.Spec.Failback {
 	case FailbackManual:
-		return present, fmt.Sprintf(" of level %d: level %d is healthy again, and the way back is for people to order", present, best)
+		return present, fmt.Sprintf(" (priority %d; priority %d is healthy again, but failback is manual)", present, best)
 	case FailbackDelayed:
 		after := time.Duration(p.Spec.FailbackAfter)
 		if after == 0 {
@@ -182,10 +182,10 @@ func chooseLevel(v View, p *Pool, up []string) (level int, why string) {
 			return t.Up && p.Spec.Target(t.Name).Level == best && v.Now.Sub(t.Since) >= after
 		}
 		if !slices.ContainsFunc(p.Targets, steady) {
-			return present, fmt.Sprintf(" of level %d: level %d is healthy again, but not for %s yet", present, best, after)
+			return present, fmt.Sprintf(" (priority %d; priority %d is healthy again, but failback waits until it has been healthy for %s)", present, best, after)
 		}
 	}
-	return best, fmt.Sprintf(" of level %d: it is healthy again", best)
+	return best, fmt.Sprintf(" (failback to priority %d, which is healthy again)", best)
 }
 
 // Two rules stand above the checks of a pool: at least some targets are answered, and what is

@@ -17,12 +17,12 @@ func TestPoolOrdersAreRefused(t *testing.T) {
 		order pool.PoolOrder
 		want  string
 	}{
-		{pool.PoolOrder{Pool: "x", Target: "a", State: "down", By: "anna", Reason: "x"}, "no pool"},
+		{pool.PoolOrder{Pool: "x", Target: "a", State: "down", By: "anna", Reason: "x"}, `pool "x" does not exist`},
 		{pool.PoolOrder{Pool: "web", Target: "x", State: "down", By: "anna", Reason: "x"}, "no target"},
-		{pool.PoolOrder{Pool: "web", Target: "a", State: "away", By: "anna", Reason: "x"}, "none of"},
-		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", By: "anna"}, "say who asks, and why"},
-		{pool.PoolOrder{Pool: "web", Target: "a", State: "prepare", By: "anna", Reason: "x"}, "not for a target"},
-		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", By: "anna", Reason: "x"}, "2 must be left on"},
+		{pool.PoolOrder{Pool: "web", Target: "a", State: "away", By: "anna", Reason: "x"}, "unknown override state"},
+		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", By: "anna"}, "requires a user name and a reason"},
+		{pool.PoolOrder{Pool: "web", Target: "a", State: "prepare", By: "anna", Reason: "x"}, "a whole pool. Omit the target"},
+		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", By: "anna", Reason: "x"}, "`min_up` requires 2"},
 		{pool.PoolOrder{Pool: "web", Target: "a", State: "down", For: -1, By: "anna", Reason: "x"}, "negative"},
 	} {
 		p.Refused(tt.order, tt.want)
@@ -41,7 +41,7 @@ func TestHeldPool(t *testing.T) {
 	p.Must(order(entry.OverridePrepare, ""))
 	p.Must(order(entry.OverrideHold, ""))
 	for _, o := range []pool.PoolOrder{order(entry.OverrideDown, "a"), order(entry.OverrideClear, ""), order(entry.OverrideClear, "c"), order(entry.OverridePrepare, ""), order(entry.OverridePrimary, "b")} {
-		p.RefusedAs(entry.CodeRefused, "pool.held", o, "anna")
+		p.RefusedAs(entry.CodeRefused, "pool.on-hold", o, "anna")
 	}
 	p.RefusedAs(entry.CodeInvalid, "", order(entry.OverrideHold, "a")) // a target cannot be held
 	p.Must(order(entry.OverrideRelease, ""))
@@ -59,15 +59,15 @@ func TestPoolFaults(t *testing.T) {
 		p.Targets = append(p.Targets, pool.TargetSpec{Name: "a", Host: "h9"}, pool.TargetSpec{Name: "d"}, pool.TargetSpec{Name: "e", Addresses: []string{"x"}, Networks: []string{"10.0.0.0"}})
 	})
 	memlog.Faults(t, cfg,
-		"pools[0].zone", "pools[0].choice: \"best\"", "pools[0].failback", "negative min_up", "pools[0].below_min_up", "which port", "does not begin with a slash", "interval of 100ms",
-		"answers.when_stale", "answers.fixed", `"a" is declared twice`, `"h9", which is not declared`, `"d" has no addresses`, `"x" is not an IP address`, "is not a network", "belong together",
+		"pools[0].zone", "pools[0].routing_policy: \"best\"", "pools[0].failback", "negative `min_up`", "pools[0].below_min_up", "has no port", "must start with a slash", "must be 100ms or more",
+		"dns_policy.when_stale", "dns_policy.fixed", `"a" is defined twice`, `"h9", which is not configured`, `"d" has no addresses`, `"x" is not an IP address`, "is not a network", "must be configured together",
 	)
 	cfg = scenario.PoolConfig(func(p *pool.PoolSpec) {
 		p.Check, p.Answers = pool.CheckSpec{Kind: pool.CheckNone}, host.AnswerPolicy{WhenEmpty: "fixed", Fixed: []string{"192.0.2.9"}}
 		p.Targets = []pool.TargetSpec{{Name: "a", Data: map[string]string{"CNAME": "a.cdn.test."}}}
 	})
-	memlog.OneFault(t, cfg, "never answers addresses")
-	memlog.OneFault(t, scenario.PoolConfig(func(p *pool.PoolSpec) { p.MinUp = 4 }), "cannot keep 4 targets on: it has 3")
+	memlog.OneFault(t, cfg, "cannot fall back to fixed addresses")
+	memlog.OneFault(t, scenario.PoolConfig(func(p *pool.PoolSpec) { p.MinUp = 4 }), "is 4, but the pool has only 3 targets")
 	cfg = scenario.PoolConfig(nil)
 	if faults := cfg.Validate(nil); len(faults) > 0 {
 		t.Error(faults)

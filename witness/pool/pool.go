@@ -45,12 +45,14 @@ func (s *Table) Same(o *Table) bool { return s.pools == o.pools }
 func (s *Table) Load(pools []*Pool) error {
 	for _, p := range pools {
 		if p == nil || s.Config.Pool(p.Name) == nil {
-			return fmt.Errorf("a pool that is not declared")
+			return fmt.Errorf("the Raft snapshot is inconsistent and cannot be loaded. " +
+				"It has state for a DNS pool, but no configuration for that pool")
 		}
 		p.Spec = s.Config.Pool(p.Name)
 		for i := range p.Targets {
 			if p.Spec.Target(p.Targets[i].Name) == nil {
-				return fmt.Errorf("pool %s has a target that is not declared", p.Name)
+				return fmt.Errorf("the Raft snapshot is inconsistent and cannot be loaded. "+
+					"It has state for a target of pool %s, but no configuration for that target", p.Name)
 			}
 		}
 		s.pools = s.pools.Set(p.Name, p)
@@ -209,7 +211,7 @@ func (s *Table) Losses(l *host.Losses, next []PoolSpec) {
 		if len(p.Chosen) == 0 || owners[name] == p.Spec.owner() {
 			continue
 		}
-		l.Kind, l.Name, l.Now = "pool", name, "it answers "+strings.Join(p.Chosen, ", ")
-		l.Add(host.LossNames, "%s ends: clients that ask for it find nothing", p.Spec.owner())
+		l.Kind, l.Name, l.Now = "pool", name, "DNS returns "+strings.Join(p.Chosen, ", ")
+		l.Add(host.LossNames, "the DNS name %s will be removed, so clients can no longer resolve it", p.Spec.owner())
 	}
 }

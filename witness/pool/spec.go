@@ -17,18 +17,18 @@ import (
 type PoolSpec struct {
 	Name   string `json:"name" yaml:"name"`
 	Zone   string `json:"zone" yaml:"zone"`
-	Record string `json:"record,omitempty" yaml:"record,omitempty"` // its name in the zone; default Name
-	Choice string `json:"choice,omitempty" yaml:"choice,omitempty"` // which healthy targets are answered
+	Record string `json:"record,omitempty" yaml:"record,omitempty"`                 // its name in the zone; default Name
+	Choice string `json:"routing_policy,omitempty" yaml:"routing_policy,omitempty"` // which healthy targets are answered
 
 	Failback      string         `json:"failback,omitempty" yaml:"failback,omitempty"`             // to a better level that is healthy again
 	FailbackAfter entry.Duration `json:"failback_after,omitempty" yaml:"failback_after,omitempty"` // of delayed; default 5m
 	HoldDown      entry.Duration `json:"hold_down,omitempty" yaml:"hold_down,omitempty" zero:"ok"` // how long a target that fell stays down at least
-	Unknown       string         `json:"unknown,omitempty" yaml:"unknown,omitempty"`               // what a target is before anybody has looked: up (default), down
+	Unknown       string         `json:"initial_state,omitempty" yaml:"initial_state,omitempty"`   // what a target is before anybody has looked: up (default), down
 	MinUp         int            `json:"min_up,omitempty" yaml:"min_up,omitempty"`                 // targets that people must leave on; default 1
 	BelowMinUp    string         `json:"below_min_up,omitempty" yaml:"below_min_up,omitempty"`     // what is answered when checks leave fewer: healthy (default), all
 
 	Check   CheckSpec         `json:"check,omitzero" yaml:"check,omitempty"`
-	Answers host.AnswerPolicy `json:"answers,omitzero" yaml:"answers,omitempty"`
+	Answers host.AnswerPolicy `json:"dns_policy,omitzero" yaml:"dns_policy,omitempty"`
 	Targets []TargetSpec      `json:"targets" yaml:"targets"`
 }
 
@@ -55,12 +55,12 @@ type TargetSpec struct {
 	Name      string   `json:"name" yaml:"name"`
 	Addresses []string `json:"addresses,omitempty" yaml:"addresses,omitempty"`
 	Host      string   `json:"host,omitempty" yaml:"host,omitempty"` // a declared host: its addresses, and never while it is fenced
-	Level     int      `json:"level,omitempty" yaml:"level,omitempty" zero:"ok"`
+	Level     int      `json:"priority,omitempty" yaml:"priority,omitempty" zero:"ok"`
 	Weight    int      `json:"weight,omitempty" yaml:"weight,omitempty"` // default 1
 	Networks  []string `json:"networks,omitempty" yaml:"networks,omitempty"`
 	// Data has further records that stand for the target, by type: "MX": "10 mail". A name
 	// before the type lies below that of the pool: "_http._tcp SRV".
-	Data map[string]string `json:"data,omitempty" yaml:"data,omitempty"`
+	Data map[string]string `json:"dns_records,omitempty" yaml:"dns_records,omitempty"`
 }
 
 // CheckSpec is how every witness looks at the targets of a pool.
@@ -70,11 +70,11 @@ type CheckSpec struct {
 	Path     string         `json:"path,omitempty" yaml:"path,omitempty"` // default /
 	Host     string         `json:"host,omitempty" yaml:"host,omitempty"` // that is asked for; default the name of the pool in its zone
 	Status   int            `json:"status,omitempty" yaml:"status,omitempty"`
-	Text     string         `json:"text,omitempty" yaml:"text,omitempty"`         // that the first 64 KiB of the answer must have
-	Interval entry.Duration `json:"interval,omitempty" yaml:"interval,omitempty"` // default 1s
-	Timeout  entry.Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`   // default 1s
-	Fall     int            `json:"fall,omitempty" yaml:"fall,omitempty"`         // failures in a row until "down"; default 3
-	Rise     int            `json:"rise,omitempty" yaml:"rise,omitempty"`         // successes in a row until "up"; default 2
+	Text     string         `json:"body_contains,omitempty" yaml:"body_contains,omitempty"` // that the first 64 KiB of the answer must have
+	Interval entry.Duration `json:"interval,omitempty" yaml:"interval,omitempty"`           // default 1s
+	Timeout  entry.Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`             // default 1s
+	Fall     int            `json:"fall,omitempty" yaml:"fall,omitempty"`                   // failures in a row until "down"; default 3
+	Rise     int            `json:"rise,omitempty" yaml:"rise,omitempty"`                   // successes in a row until "up"; default 2
 }
 
 // The kinds of check.
@@ -104,7 +104,7 @@ const (
 // Validate checks the declared pools. Zones and hosts come before.
 func Validate(v *host.Validator, list []PoolSpec) {
 	if len(list) > maxPools {
-		v.Add("pools", "%d pools are more than the limit of %d", len(list), maxPools)
+		v.Add("pools", "%d pools are configured, but the limit is %d", len(list), maxPools)
 	}
 	seen := v.Declared("pool")
 	for i := range list {
@@ -112,20 +112,20 @@ func Validate(v *host.Validator, list []PoolSpec) {
 		at := fmt.Sprintf("pools[%d]", i)
 		v.Name(seen, at+".name", p.Name, "pool")
 		if !v.Declared("zone")[textutil.FQDN(p.Zone)] {
-			v.Missing("zone", textutil.FQDN(p.Zone), at+".zone", "pool %q is named in zone %s, which is not declared", p.Name, textutil.FQDN(p.Zone))
+			v.Missing("zone", textutil.FQDN(p.Zone), at+".zone", "pool %q refers to zone %s, which is not configured", p.Name, textutil.FQDN(p.Zone))
 		}
-		v.OneOf(at+".choice", p.Choice, "", ChoiceOrdered, ChoiceAll, ChoiceWeighted, ChoiceNetwork)
+		v.OneOf(at+".routing_policy", p.Choice, "", ChoiceOrdered, ChoiceAll, ChoiceWeighted, ChoiceNetwork)
 		v.OneOf(at+".failback", p.Failback, "", FailbackAuto, FailbackDelayed, FailbackManual)
-		v.OneOf(at+".unknown", p.Unknown, "", "up", "down")
+		v.OneOf(at+".initial_state", p.Unknown, "", "up", "down")
 		v.OneOf(at+".below_min_up", p.BelowMinUp, "", BelowHealthy, BelowAll)
 		if p.MinUp < 0 || p.HoldDown < 0 || p.FailbackAfter < 0 {
-			v.Add(at, "pool %q has a negative min_up, hold_down or failback_after", p.Name)
+			v.Add(at, "pool %q has a negative `min_up`, `hold_down` or `failback_after`. Use zero or a positive value", p.Name)
 		}
 		if p.MinUp > len(p.Targets) {
-			v.Add(at+".min_up", "pool %q cannot keep %d targets on: it has %d", p.Name, p.MinUp, len(p.Targets))
+			v.Add(at+".min_up", "`min_up` of pool %q is %d, but the pool has only %d targets", p.Name, p.MinUp, len(p.Targets))
 		}
 		validateCheck(v, at+".check", p)
-		v.Answers(at+".answers", &p.Answers, "last-good", "all")
+		v.Answers(at+".dns_policy", &p.Answers, "last-good", "all")
 		validateTargets(v, at, p)
 	}
 }
@@ -136,24 +136,24 @@ func validateCheck(v *host.Validator, at string, p *PoolSpec) {
 	web := c.Kind == CheckHTTP || c.Kind == CheckHTTPS
 	switch {
 	case (c.Kind == "" || c.Kind == CheckTCP) && c.Port == 0:
-		v.Add(at, "pool %q does not say which port of its targets is looked at: set check: {port: …}, or kind: none", p.Name)
+		v.Add(at, "the health check of pool %q has no port. Set `check: {port: …}`, or disable the check with `check: {kind: none}`", p.Name)
 	case !web && (c.Path != "" || c.Host != "" || c.Status != 0 || c.Text != ""):
-		v.Add(at, "path, host, status and text of a check belong to kind: http or https")
+		v.Add(at, "`path`, `host`, `status` and `body_contains` are allowed only for health checks of kind http or https")
 	}
 	if c.Path != "" && c.Path[0] != '/' {
-		v.Add(at+".path", "path %q does not begin with a slash", c.Path)
+		v.Add(at+".path", "path %q must start with a slash", c.Path)
 	}
 	if c.Status != 0 && (c.Status < 100 || c.Status > 599) {
-		v.Add(at+".status", "%d is no HTTP status", c.Status)
+		v.Add(at+".status", "%d is not a valid HTTP status code", c.Status)
 	}
 	if c.Interval != 0 && c.Interval < minInterval || c.Timeout < 0 || c.Fall < 0 || c.Rise < 0 {
-		v.Add(at, "a check needs an interval of %s or more, and no negative numbers", time.Duration(minInterval))
+		v.Add(at, "the `interval` of a health check must be %s or more, and `timeout`, `fall` and `rise` must not be negative", time.Duration(minInterval))
 	}
 }
 
 func validateTargets(v *host.Validator, at string, p *PoolSpec) {
 	if len(p.Targets) == 0 || len(p.Targets) > maxPoolTargets {
-		v.Add(at+".targets", "pool %q has %d targets; it needs 1 to %d", p.Name, len(p.Targets), maxPoolTargets)
+		v.Add(at+".targets", "pool %q has %d targets, but must have 1 to %d", p.Name, len(p.Targets), maxPoolTargets)
 	}
 	seen := map[string]bool{}
 	for j := range p.Targets {
@@ -161,10 +161,10 @@ func validateTargets(v *host.Validator, at string, p *PoolSpec) {
 		tp := fmt.Sprintf("%s.targets[%d]", at, j)
 		v.Name(seen, tp+".name", t.Name, "target")
 		if t.Host != "" && !v.Declared("host")[t.Host] {
-			v.Missing("host", t.Host, tp+".host", "target %q is host %q, which is not declared", t.Name, t.Host)
+			v.Missing("host", t.Host, tp+".host", "target %q refers to host %q, which is not configured", t.Name, t.Host)
 		}
 		if t.Host == "" && len(t.Addresses) == 0 && (len(t.Data) == 0 || p.Check.Kind != CheckNone) {
-			v.Add(tp, "target %q has no addresses and no host: nothing can be looked at", t.Name)
+			v.Add(tp, "target %q has no addresses and no host. Set `addresses` or `host`", t.Name)
 		}
 		for k, a := range t.Addresses {
 			if _, err := netip.ParseAddr(a); err != nil {
@@ -177,18 +177,20 @@ func validateTargets(v *host.Validator, at string, p *PoolSpec) {
 			}
 		}
 		if t.Level < 0 || t.Weight < 0 {
-			v.Add(tp, "target %q has a negative level or weight", t.Name)
+			v.Add(tp, "target %q has a negative priority or weight", t.Name)
 		}
 	}
 	located := func(t TargetSpec) bool { return t.Host != "" || len(t.Addresses) > 0 }
 	if len(p.Answers.Fixed) > 0 && !slices.ContainsFunc(p.Targets, located) {
-		v.Add(at+".answers.fixed", "pool %q never answers addresses, as no target has one: use when_empty: last-good or all", p.Name)
+		v.Add(at+".dns_policy.fixed", "pool %q cannot fall back to fixed addresses because none of its targets has an address. Set `when_empty` to last-good or all", p.Name)
 	}
 	named := func(t TargetSpec) bool { return len(t.Networks) > 0 }
 	placed := func(t TargetSpec) bool { h := v.Config.Host(t.Host); return h != nil && h.Site != "" }
 	near := p.Choice == ChoiceNetwork && v.Located && slices.ContainsFunc(p.Targets, placed)
 	if some := slices.ContainsFunc(p.Targets, named); (some || near) != (p.Choice == ChoiceNetwork) {
-		v.Add(at+".choice", "pool %q: choice: network and the networks of targets, or of the sites of their hosts, belong together", p.Name)
+		v.Add(at+".routing_policy", "pool %q: `routing_policy: network` and client networks must be configured together. "+
+			"The policy requires `networks` on the targets or on the sites of their hosts. "+
+			"With any other policy, remove `networks` from the targets", p.Name)
 	}
 }
 

@@ -102,7 +102,7 @@ func (n *Node) reportAttendance(ctx context.Context, l *leadership) {
 	ctx, cancel := context.WithTimeout(ctx, helloEvery)
 	defer cancel()
 	if _, err := n.ProposeLocal(ctx, news); err != nil {
-		n.opts.Log.Debug("news of the witnesses not written down yet", "err", err)
+		n.opts.Log.Debug("cannot yet record in the Raft log that a witness went down or came back. This will be retried", "err", err)
 	}
 }
 

@@ -17,9 +17,9 @@ func TestWitnessesTellOfThemselves(t *testing.T) {
 	// Both are beyond silentAfter.
 	minutes, longer := size(1, 5), size(1, 9)
 	off, apart := time.Duration(minutes)*time.Minute, time.Duration(longer)*time.Minute
-	away := []string{"witness-silent: |2 of 3 witnesses are alive: one more failure", fmt.Sprintf("witness-back: |after %dm", minutes)}
-	none := []string{fmt.Sprintf("no-majority: |for %dm", longer)}
-	const allOff = "no-majority: all witnesses were off at once|"
+	away := []string{"witness-unreachable: |2 of 3 witnesses are up, so one more failure", fmt.Sprintf("witness-reachable: |after %dm", minutes)}
+	none := []string{fmt.Sprintf("no-quorum: |for %dm", longer)}
+	const allOff = "no-quorum: all witnesses were down|"
 	type scenario struct {
 		happens func(l *lab)
 		want    []string // beginning and a part of each event
@@ -47,8 +47,8 @@ func TestWitnessesTellOfThemselves(t *testing.T) {
 			l.outage(apart, f[0].name, f[1].name)
 		}, none},
 		"all are off": {func(l *lab) { blackout(l, apart, 0) }, []string{fmt.Sprintf("%s%dm", allOff, longer)}},
-		"all are off, and their wall clocks are set back": {func(l *lab) { blackout(l, time.Minute, -30*365*24*time.Hour) }, []string{allOff + "by their wall clocks"}},
-		"all are off, and no wall clock went on":          {func(l *lab) { blackout(l, time.Minute, -time.Minute) }, []string{allOff + "by their wall clocks"}},
+		"all are off, and their wall clocks are set back": {func(l *lab) { blackout(l, time.Minute, -30*365*24*time.Hour) }, []string{allOff + "from their wall clocks"}},
+		"all are off, and no wall clock went on":          {func(l *lab) { blackout(l, time.Minute, -time.Minute) }, []string{allOff + "from their wall clocks"}},
 		"all are off, and the next leader is lost at once": {func(l *lab) {
 			blackout(l, time.Minute, 0)
 			loseLeader(l)
@@ -56,7 +56,7 @@ func TestWitnessesTellOfThemselves(t *testing.T) {
 	}, func(t *testing.T, c scenario) {
 		l := newLab(t, nil, abc...)
 		l.upgraded()
-		told := func() []string { return l.events("^(no-majority|witness-silent|witness-back):") }
+		told := func() []string { return l.events("^(no-quorum|witness-unreachable|witness-reachable):") }
 		time.Sleep(size(2*gapsKnown, time.Minute))
 		if got := told(); got != nil {
 			t.Fatalf("before anything happens: %q", got)

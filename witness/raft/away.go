@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-var errAway = errors.New("this witness is away for a drill")
+var errAway = errors.New("this witness is disconnected from the other witnesses for a drill")
 
 // Away takes this witness from its peers until back is called: Raft has no connection, and no call is made or answered but
 // those of one method. To the others it is a partition. It is apart from isolate, so that neither ends the other.

@@ -38,8 +38,8 @@ const (
 	displacementWindow = time.Hour
 )
 
-var errSuperseded = errors.New("this witness stops voting because an operator has confirmed a copy of it " +
-	"on another machine; shut this machine down")
+var errSuperseded = errors.New("this witness has stopped voting, because an operator confirmed a copy of it " +
+	"on another machine. Shut this machine down")
 
 // machineIdentity maps the name of an identifier to its values.
 type machineIdentity map[string][]string
@@ -62,7 +62,7 @@ func (m machineIdentity) changes(current machineIdentity) []string {
 		}
 	}
 	if recorded > 0 && common == 0 {
-		changed = append(changed, "all recorded identifiers are missing")
+		changed = append(changed, "the machine has none of the identifiers that were recorded for it")
 	}
 	return changed
 }
@@ -107,7 +107,7 @@ func (r *machineRecord) needsConfirmation(current machineIdentity) (why string, 
 	case r.SupersededBy > 0:
 		return "does not vote, because an operator has confirmed a copy of it on another machine", true
 	case r.Duplicated:
-		return "does not vote, because a copy of it is running at the same time", true
+		return "does not vote, because two copies of this witness are running at the same time", true
 	case len(changed) > 0:
 		return "does not vote, because it was moved or copied (changed: " + strings.Join(changed, ", ") + ")", true
 	}
@@ -134,8 +134,9 @@ func ConfirmMove(o Options, by string, force bool) error {
 		return err
 	}
 	if _, needed := record.needsConfirmation(current); !needed && !force {
-		return errors.New("nothing was changed, because this witness has not moved; to lock out a copy " +
-			"that looks like the same machine, repeat the command with --force and restart this witness")
+		return errors.New("nothing was changed, because this witness has not moved. " +
+			"A copy of this witness on an identical machine cannot be detected as a move. " +
+			"To take the Raft vote away from such a copy, repeat the command here with --force and restart this witness")
 	}
 	return writeRequest(o.DataDir, confirmationFile, confirmation{Machine: current, Binding: record.Binding, By: by})
 }
@@ -148,13 +149,14 @@ func (n *Node) checkMachine() (mayVote bool, err error) {
 	}
 	current, err := n.opts.machineIdentity()
 	if err != nil {
-		return false, fmt.Errorf("cannot identify this machine: %w", err)
+		return false, fmt.Errorf("cannot read the identifiers of this machine, which show whether the witness was moved or copied: %w", err)
 	}
 	var given confirmation
 	path := filepath.Join(n.opts.DataDir, confirmationFile)
 	found, err := readJSON(path, &given)
 	if err != nil {
-		return false, fmt.Errorf("cannot read the confirmation; run `witnessd confirm-move` again: %w", err)
+		return false, fmt.Errorf("cannot read the file that confirms the move of this witness. "+
+			"Run `witnessd confirm-move` again. Cause: %w", err)
 	}
 	last := n.stores.end().Index
 	n.guard.mu.Lock()
@@ -263,7 +265,8 @@ func (b *peerTable) bind(name, disk string, claimed binding) (raised bool, err e
 	}
 	previous := p.Seen.Binding
 	if previous.supersedes(claimed) {
-		return false, fmt.Errorf("this copy of witness %q may not vote, because an operator has confirmed another one", name)
+		return false, fmt.Errorf("this copy of witness %q cannot vote, because an operator has confirmed a different copy. "+
+			"Shut this copy down", name)
 	}
 	p.Seen.Binding = claimed
 	if err := b.save(); err != nil {

@@ -15,7 +15,8 @@ func (n *Node) mark(l *leadership, r *raft.Raft, rests []cluster.RemainingTTL) {
 	defer l.lease.SettleMarks(rests)
 	// Not bounded in time: a renewal may only be answered by an entry behind this one.
 	if _, err := n.append(l.ctx, l, r, cluster.LeaseCheckpoint{Remaining: rests, Term: l.term}); err != nil {
-		n.opts.Log.Warn("the time that leases have left was not recorded", "leases", len(rests), "err", err)
+		n.opts.Log.Warn("cannot record the remaining TTL of leases that are not being renewed. "+
+			"If the Raft leader changes, these leases may expire late", "leases", len(rests), "err", err)
 		return
 	}
 	n.metrics.marks.Add(float64(len(rests)))

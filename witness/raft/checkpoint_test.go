@@ -69,7 +69,7 @@ func TestLateRenewalsOutliveLeaderChanges(t *testing.T) {
 			}
 			time.Sleep(time.Until(acked.Add(ttl*2/5 + time.Duration(rnd.Int64N(int64(ttl/2))))))
 			old := l.leader()
-			marks += counter(t, old.Node, "lease_marks_total", "")
+			marks += counter(t, old.Node, "lease_checkpoints_total", "")
 			if rnd.IntN(2) == 0 { // before the renewal, or right behind it
 				l.depose(old)
 			}

@@ -40,7 +40,7 @@ func TestFollowerForwardsOnce(t *testing.T) {
 		if err != nil || res.Revision != 2 || res.Txn == nil {
 			t.Fatalf("put through a follower: %+v, %v", res, err)
 		}
-		if got := counter(t, f.Node, "forwards_total", methodPropose); got != 1 {
+		if got := counter(t, f.Node, "forwarded_requests_total", methodPropose); got != 1 {
 			t.Errorf("%v forwards, want 1", got)
 		}
 		// An error of the state machine arrives as the same error.
@@ -124,7 +124,7 @@ func TestExpiryIsNeverForwarded(t *testing.T) {
 func TestVerifyLeaderSharesRounds(t *testing.T) {
 	trio(t, func(t *testing.T, l *lab) {
 		lead := l.leader()
-		before := counter(t, lead.Node, "verify_rounds_total", "ok")
+		before := counter(t, lead.Node, "leadership_checks_total", "ok")
 		for _, f := range l.followers() {
 			l.net.Cut(lead.name, f.name) // answers are held until all have asked
 		}
@@ -141,7 +141,7 @@ func TestVerifyLeaderSharesRounds(t *testing.T) {
 		synctest.Wait()
 		l.net.Heal()
 		wg.Wait()
-		if got := counter(t, lead.Node, "verify_rounds_total", "ok") - before; got < 1 || got > 4 {
+		if got := counter(t, lead.Node, "leadership_checks_total", "ok") - before; got < 1 || got > 4 {
 			t.Errorf("%v rounds for 500 concurrent calls", got)
 		}
 		if err := l.follower().VerifyLeader(t.Context()); !errors.Is(err, entry.ErrNoQuorum) {

@@ -21,8 +21,8 @@ func (n *Node) ReadOnly() bool { return n.stores.log.readOnly.Load() }
 
 // leaveReadOnly hands leadership over and leaves the peers.
 func (n *Node) leaveReadOnly(r *raft.Raft) {
-	n.opts.Log.Error("the data directory takes no writes any more: this witness hands its leadership over, keeps off its peers and only answers reads; "+
-		"look at the kernel's log, and replace the disk", "dir", n.opts.DataDir)
+	n.opts.Log.Error("this witness has stopped voting and only serves reads, because its disk is read-only. "+
+		"Check the kernel log and replace the disk", "dir", n.opts.DataDir)
 	n.handOver(r)
 	n.transport.isolate(true)
 }
@@ -70,7 +70,7 @@ func (n *Node) watchDisk(ctx context.Context) error {
 		}
 		slow = max(slow, n.stores.log.timer.slowest())
 		if slow >= n.opts.ElectionTimeout && time.Since(reported) >= slowEvery {
-			n.opts.Log.Warn("the disk is slow: a log write took longer than an election, and every request waited for it", "took", slow)
+			n.opts.Log.Warn("the disk is slow: a Raft log write took longer than the election timeout, which delayed requests", "took", slow)
 			slow, reported = 0, time.Now()
 		}
 		age := n.stores.log.timer.age()
@@ -91,11 +91,11 @@ func (n *Node) watchDisk(ctx context.Context) error {
 			n.metrics.stalls.Inc()
 			n.health.stalls.Add(1)
 			n.transport.isolate(true)
-			n.opts.Log.Error("a log write does not end; this witness keeps off its peers until it does", "age", age)
+			n.opts.Log.Error("this witness is disconnecting from the other witnesses until a stalled disk write completes", "age", age)
 		case age <= limit && away:
 			away = false
 			n.transport.isolate(false)
-			n.opts.Log.Info("the disk answers again; this witness rejoins its peers")
+			n.opts.Log.Info("the disk is responding again, so this witness is reconnecting to the other witnesses")
 		}
 	}
 	return nil

@@ -139,7 +139,7 @@ func breakFileSystem(t *testing.T, f *frozen) {
 
 // Nobody begins on a disk without room for the probe of it.
 func TestFullDiskIsSaidAtOnce(t *testing.T) {
-	if _, err := Open(onTmpfs(t, "16k").options("a", "127.0.0.1:0")); !says(err, "free space") {
+	if _, err := Open(onTmpfs(t, "16k").options("a", "127.0.0.1:0")); !says(err, "disk space") {
 		t.Errorf("full disk: %v", err)
 	}
 }
@@ -163,7 +163,7 @@ func TestFullDiskEndsTheWitness(t *testing.T) {
 		select {
 		case err := <-n.done:
 			delete(r.live, "a")
-			if !errors.Is(err, raftlog.ErrStuck) || !strings.Contains(err.Error(), "free space on its disk") {
+			if !errors.Is(err, raftlog.ErrStuck) || !strings.Contains(err.Error(), "Free up disk space") {
 				t.Errorf("the witness ended with: %v", err)
 			}
 			return

@@ -54,7 +54,7 @@ func TestWipedDiskMustJoinUnderANewName(t *testing.T) {
 	w := r.start(f) // same name, empty disk
 	lead := r.leader()
 	conn, err := w.transport.dial(t.Context(), kindRPC, lead.name, r.peers[lead.name])
-	if !says(err, "without its log") {
+	if !says(err, "without its Raft log") {
 		t.Errorf("a witness with a wiped disk got through: %v, %v", conn, err)
 	}
 	if _, err := w.Propose(t.Context(), entry.Touch{}); !errors.Is(err, entry.ErrNoQuorum) {
@@ -73,7 +73,7 @@ func TestWipedDiskMustJoinUnderANewName(t *testing.T) {
 	d := r.startAt("d", addr)
 	until(t, "the new member is taken in", func() bool {
 		err := r.leader().AddMember(t.Context(), "d", addr)
-		return err == nil || strings.Contains(err.Error(), "a voter already")
+		return err == nil || strings.Contains(err.Error(), "already a voting witness")
 	})
 	put(t, d.Node, "/joined", "v")
 	r.settle()
@@ -124,20 +124,20 @@ func TestOpenRefuses(t *testing.T) {
 		do   func(*Options)
 		want string
 	}{
-		{"other name", func(o *Options) { o.Name = "b"; o.Peers = map[string]string{"b": "x:1"} }, `belongs to witness "a", this one is "b"`},
-		{"other cluster", func(o *Options) { o.Cluster = "other" }, `belongs to the witness cluster "lab"`},
-		{"entries: garbage", damage(segments[0], garbage), "is damaged and cannot be used: remove this witness"},
-		{"entries: cut short", damage(segments[0], cut), "is damaged and cannot be used"},
-		{"entries: zeroed", damage(segments[0], func(b []byte) []byte { clear(b[8192:]); return b }), "is damaged and cannot be used"},
-		{"entries: overwritten", damage(segments[0], overwritten), "is damaged and cannot be used"},
-		{"list of segments: garbage", damage("raft/wal-meta.db", garbage), "is damaged and cannot be used"},
-		{"list of segments: cut short", damage("raft/wal-meta.db", cut), "is damaged and cannot be used"},
-		{"vote: garbage", damage(stable, garbage), "is damaged and cannot be used"},
-		{"vote: cut short", damage(stable, cut), "is damaged and cannot be used"},
-		{"vote: overwritten", damage(stable, overwritten), "is damaged and cannot be used"},
+		{"other name", func(o *Options) { o.Name = "b"; o.Peers = map[string]string{"b": "x:1"} }, `belongs to witness "a", but this witness is named "b"`},
+		{"other cluster", func(o *Options) { o.Cluster = "other" }, `belongs to witness cluster "lab"`},
+		{"entries: garbage", damage(segments[0], garbage), "is damaged. Remove this witness"},
+		{"entries: cut short", damage(segments[0], cut), "is damaged. Remove this witness"},
+		{"entries: zeroed", damage(segments[0], func(b []byte) []byte { clear(b[8192:]); return b }), "is damaged. Remove this witness"},
+		{"entries: overwritten", damage(segments[0], overwritten), "is damaged. Remove this witness"},
+		{"list of segments: garbage", damage("raft/wal-meta.db", garbage), "is damaged. Remove this witness"},
+		{"list of segments: cut short", damage("raft/wal-meta.db", cut), "is damaged. Remove this witness"},
+		{"vote: garbage", damage(stable, garbage), "is damaged. Remove this witness"},
+		{"vote: cut short", damage(stable, cut), "is damaged. Remove this witness"},
+		{"vote: overwritten", damage(stable, overwritten), "is damaged. Remove this witness"},
 		{"a file in the way", func(o *Options) { o.DataDir = filepath.Join(o.DataDir, stable) }, "cannot create the data directory"},
-		{"no disk to write to", func(o *Options) { o.DataDir = "/proc/self" }, "takes no writes; free space"},
-		{"not among the peers", func(o *Options) { o.Peers = nil }, "is not among the initial peers"},
+		{"no disk to write to", func(o *Options) { o.DataDir = "/proc/self" }, "is not writable. Free up disk space"},
+		{"not among the peers", func(o *Options) { o.Peers = nil }, "is not one of the initial peers"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			o := good
@@ -165,7 +165,7 @@ func TestOpenRefuses(t *testing.T) {
 func TestEmptyDirectoryNeedsBootstrapOrJoin(t *testing.T) {
 	o := Options{Name: "a", DataDir: t.TempDir(), Listen: "127.0.0.1:0"}
 	n := must.Get(Open(o))(t)
-	if err := n.Run(t.Context()); !says(err, "start the first witnesses of a cluster with bootstrap") {
+	if err := n.Run(t.Context()); !says(err, "is empty. Check that its disk is mounted") {
 		t.Errorf("Run: %v", err)
 	}
 }
@@ -186,7 +186,7 @@ func TestLogGoneIdentityKept(t *testing.T) {
 		_ = n.Close()
 		t.Fatal("it opens with an empty log and the old disk number: its peers cannot tell")
 	}
-	if !strings.Contains(err.Error(), "join under a new name") {
+	if !strings.Contains(err.Error(), "under a new name") {
 		t.Errorf("the error does not say what to do: %v", err)
 	}
 }

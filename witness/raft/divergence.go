@@ -278,13 +278,14 @@ func (n *Node) watchDivergence(ctx context.Context, r *raft.Raft) {
 		}
 		switch {
 		case v.outvoted:
-			n.haltDiverged("has stopped serving and voting, because its state differs from that of " + names)
+			n.haltDiverged("has stopped serving and voting, because its state differs from the state of " + names)
 		case v.confirmed:
 			confirmedAt = time.Now()
 			n.resume()
 		case time.Since(confirmedAt) >= grace && n.InService():
 			n.suspend(health.ImpairedDisputed, fmt.Sprintf(
-				"has stopped serving, because its state differs from that of %s and no majority confirms either", names))
+				"has stopped serving, because its state differs from the state of %s. "+
+					"It is unknown which state is correct, because no majority of the witnesses agrees on one", names))
 			n.handOver(r) // Another witness may have the majority that this one cannot see.
 		}
 	}
@@ -297,7 +298,8 @@ func (n *Node) haltDiverged(why string) {
 	defer n.guard.mu.Unlock()
 	n.guard.record.Diverged = why
 	if err := n.guard.record.save(); err != nil {
-		n.opts.Log.Error("do not restart this witness: it could not record that its state is wrong", "err", err)
+		n.opts.Log.Error("do not restart this witness. Its copy of the replicated state is wrong. "+
+			"The witness could not mark that copy as wrong on disk, so it might serve the wrong state after a restart", "err", err)
 	}
 }
 
@@ -313,7 +315,7 @@ func (h *commitNotifier) InstallSnapshot(id raft.ServerID, addr raft.ServerAddre
 	req *raft.InstallSnapshotRequest, res *raft.InstallSnapshotResponse, data io.Reader,
 ) error {
 	if h.n.disputed.Load() {
-		return errors.New("the state of this witness is disputed, so it sends no snapshot")
+		return errors.New("this witness cannot send a Raft snapshot until a majority confirms that its state is correct")
 	}
 	return h.NetworkTransport.InstallSnapshot(id, addr, req, res, data)
 }

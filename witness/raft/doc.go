@@ -9,7 +9,7 @@
 //	go n.Run(ctx)
 //	res, err := n.Propose(ctx, witness.Touch{})
 //
-// Three rules carry the package; docs/consensus.md has the reasons.
+// Three rules carry the package; docs/dev/consensus.md has the reasons.
 //
 //   - What is read is a published, immutable state ([Node.State]); nobody waits
 //     for the state machine, and the state machine waits for nobody.

@@ -224,7 +224,7 @@ func (w *earlyElection) reload(c raft.ReloadableConfig) {
 		return
 	}
 	if err := w.r.ReloadConfig(c); err != nil {
-		w.n.opts.Log.Error("the timeouts of Raft were not changed", "err", err)
+		w.n.opts.Log.Error("cannot adjust the Raft timeouts, so electing a new Raft leader may take longer", "err", err)
 		return
 	}
 	w.set = c

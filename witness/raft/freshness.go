@@ -103,7 +103,7 @@ func (n *Node) Replayed(ctx context.Context) error {
 		return n.Barrier(ctx)
 	}
 	if n.declares() {
-		return &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness does not know who may ask until it has heard a majority: start the witnesses that are away"}
+		return &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot authenticate clients until it reaches a quorum. Start the witnesses that are down"}
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func newFSM() *fsm {
 		heard:   func(*witness.State) {},
 		observe: func(time.Duration) {},
 		crash: func(l *raft.Log, cause any) {
-			panic(fmt.Sprintf("log entry %d (term %d) cannot be applied: %v", l.Index, l.Term, cause))
+			panic(fmt.Sprintf("cannot apply Raft log entry %d (term %d): %v", l.Index, l.Term, cause))
 		},
 	}
 	m.cur.Store(&published{state: witness.New(), news: make(chan struct{}), changed: make(chan struct{})})
@@ -180,7 +180,7 @@ type snapshot struct{ state *witness.State }
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if err := panics.Try(func() error { return s.write(sink) }); err != nil {
 		_ = sink.Cancel() // the first error is the one that explains
-		return fmt.Errorf("write snapshot: %w", err)
+		return fmt.Errorf("cannot write the Raft snapshot: %w", err)
 	}
 	return sink.Close()
 }
@@ -222,27 +222,28 @@ func readSnapshot(r io.Reader) (*witness.State, error) {
 	br := bufio.NewReader(r)
 	line, err := br.ReadBytes('\n')
 	if err != nil {
-		return nil, fmt.Errorf("read snapshot header: %w", err)
+		return nil, fmt.Errorf("cannot read the Raft snapshot header: %w", err)
 	}
 	var head snapshotHeader
 	if err := json.Unmarshal(line, &head); err != nil {
-		return nil, fmt.Errorf("read snapshot header: %w", err)
+		return nil, fmt.Errorf("cannot read the Raft snapshot header: %w", err)
 	}
 	if head.Format != snapshotFormat {
-		return nil, fmt.Errorf("snapshot has format %d, this program reads %d: upgrade this witness", head.Format, snapshotFormat)
+		return nil, fmt.Errorf("the Raft snapshot has format %d, but this version reads only format %d. Upgrade this witness", head.Format, snapshotFormat)
 	}
 	body, err := io.ReadAll(br)
 	if err != nil {
-		return nil, fmt.Errorf("read snapshot: %w", err)
+		return nil, fmt.Errorf("cannot read the Raft snapshot: %w", err)
 	}
 	s, err := witness.Unmarshal(body)
 	if err != nil {
-		return nil, fmt.Errorf("read snapshot: %w", err)
+		return nil, fmt.Errorf("cannot read the Raft snapshot: %w", err)
 	}
 	// The state is encoded again on purpose. A hash of the body would find damage, but not
 	// a field that this version does not know and has dropped in silence.
 	if got := s.Hash(); got != head.Hash {
-		return nil, fmt.Errorf("snapshot of entry %d has state hash %s, its header says %s: it is damaged or was written by an incompatible version", head.Index, got, head.Hash)
+		return nil, fmt.Errorf("the Raft snapshot at entry %d is damaged or was written by an incompatible version. "+
+			"The hash of its content is %s, but its header expects %s", head.Index, got, head.Hash)
 	}
 	return s, nil
 }

@@ -75,7 +75,7 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	}
 	host, port, err := net.SplitHostPort(n.opts.GossipListen)
 	if err != nil {
-		return nil, fmt.Errorf("gossip address %q: %w", n.opts.GossipListen, err)
+		return nil, fmt.Errorf("invalid gossip address %q: %w", n.opts.GossipListen, err)
 	}
 	cfg := memberlist.DefaultLANConfig()
 	cfg.Name = n.opts.Name
@@ -83,7 +83,7 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	cfg.Label = n.opts.Cluster
 	cfg.BindAddr = host
 	if cfg.BindPort, err = strconv.Atoi(port); err != nil {
-		return nil, fmt.Errorf("gossip address %q: %w", n.opts.GossipListen, err)
+		return nil, fmt.Errorf("invalid gossip address %q: %w", n.opts.GossipListen, err)
 	}
 	cfg.AdvertisePort = cfg.BindPort
 	cfg.Keyring = n.gossipKeys
@@ -94,11 +94,11 @@ func (n *Node) startGossip(ctx context.Context) (*gossip, error) {
 	cfg.LogOutput = gossipLog{n.opts.Refused}
 	list, err := memberlist.Create(cfg)
 	if err != nil {
-		return nil, fmt.Errorf("cannot start gossip on %s: %w", n.opts.GossipListen, err)
+		return nil, fmt.Errorf("cannot listen for gossip from the other witnesses on %s. Check `peer.gossip` in witnessd.yaml: %w", n.opts.GossipListen, err)
 	}
 	if len(n.opts.GossipSeeds) > 0 {
 		if _, err := list.Join(n.opts.GossipSeeds); err != nil {
-			n.opts.Log.Info("no gossip seed answered yet", "err", err)
+			n.opts.Log.Info("no other witness has responded on its gossip port yet", "err", err)
 		}
 	}
 	g := &gossip{list: list, node: n}
@@ -132,7 +132,7 @@ type gossipLog struct {
 	refused func(port string, remote net.Addr, err error)
 }
 
-var errGossip = errors.New("gossip is refused")
+var errGossip = errors.New("a message on the gossip port was rejected")
 
 // How memberlist words what happens to a witness too, when one of the two is slow or gone: the
 // beginnings of lines, and the ends of errors.
@@ -162,6 +162,6 @@ func (g *gossip) stop() {
 	}
 	_ = g.list.Leave(time.Second) // the others notice anyway
 	if err := g.list.Shutdown(); err != nil {
-		g.node.opts.Log.Warn("gossip did not stop cleanly", "err", err)
+		g.node.opts.Log.Warn("the gossip service, which tracks which witnesses are alive, did not shut down cleanly", "err", err)
 	}
 }

@@ -55,7 +55,7 @@ func writeHandshake(w io.Writer, kind byte, g handshake) error {
 		return err
 	}
 	if len(raw) > maxHandshake {
-		return fmt.Errorf("greeting of %d bytes is longer than %d", len(raw), maxHandshake)
+		return fmt.Errorf("the handshake message between two witnesses has %d bytes, but the limit is %d", len(raw), maxHandshake)
 	}
 	buf := []byte{kind}
 	buf = binary.BigEndian.AppendUint16(buf, uint16(len(raw)))
@@ -71,21 +71,21 @@ func readHandshake(r io.Reader) (kind byte, g handshake, err error) {
 	// The msgpack decoder of Raft trusts its input: nothing reaches it before this has
 	// passed.
 	if head[0] != kindRaft && head[0] != kindRPC {
-		return 0, g, fmt.Errorf("first byte 0x%02x is not from a witness", head[0])
+		return 0, g, fmt.Errorf("a client that is not a witness connected to the peer port (first byte 0x%02x). Check which port the client uses", head[0])
 	}
 	size := binary.BigEndian.Uint16(head[1:])
 	if size > maxHandshake {
-		return 0, g, fmt.Errorf("greeting of %d bytes is longer than %d", size, maxHandshake)
+		return 0, g, fmt.Errorf("the handshake message between two witnesses has %d bytes, but the limit is %d", size, maxHandshake)
 	}
 	raw := make([]byte, size)
 	if _, err := io.ReadFull(r, raw); err != nil {
 		return 0, g, err
 	}
 	if err := json.Unmarshal(raw, &g); err != nil {
-		return 0, g, fmt.Errorf("greeting: %w", err)
+		return 0, g, fmt.Errorf("another witness sent an invalid handshake message: %w", err)
 	}
 	if g.From == "" || g.Disk == "" {
-		return 0, g, errors.New("greeting names no witness")
+		return 0, g, errors.New("the handshake message from another witness has no witness name or disk ID")
 	}
 	return head[0], g, nil
 }
@@ -95,16 +95,19 @@ func readHandshake(r io.Reader) (kind byte, g handshake, err error) {
 func (own handshake) accepts(g handshake) error {
 	switch {
 	case g.Version != protocolVersion:
-		return fmt.Errorf("%q speaks version %d of the peer protocol, %q speaks %d: run the same version on both", g.From, g.Version, own.From, protocolVersion)
+		return fmt.Errorf("witness %q uses peer protocol version %d, but witness %q uses version %d. "+
+			"Run the same Quorate version on both witnesses", g.From, g.Version, own.From, protocolVersion)
 	case g.Cluster != own.Cluster:
-		return fmt.Errorf("%q belongs to the witness cluster %q, %q to %q: correct the peer addresses", g.From, g.Cluster, own.From, own.Cluster)
+		return fmt.Errorf("witness %q belongs to witness cluster %q, but witness %q belongs to %q. Correct the peer addresses", g.From, g.Cluster, own.From, own.Cluster)
 	// A witness that joins has no id yet, and learns it from the log.
 	case g.ClusterID != 0 && own.ClusterID != 0 && g.ClusterID != own.ClusterID:
-		return fmt.Errorf("%q and %q belong to different witness clusters (%x and %x) of the same name: wipe the one that was set up by mistake and let it join", g.From, own.From, g.ClusterID, own.ClusterID)
+		return fmt.Errorf("witnesses %q and %q belong to different witness clusters. "+
+			"The clusters have the same name, but different IDs (%x and %x). "+
+			"Empty the data directory of the witness that was set up by mistake, and join it to the correct witness cluster", g.From, own.From, g.ClusterID, own.ClusterID)
 	case g.To != "" && g.To != own.From:
-		return fmt.Errorf("%q looked for %q and reached %q: correct the peer addresses", g.From, g.To, own.From)
+		return fmt.Errorf("witness %q tried to connect to %q but reached %q. Correct the peer addresses", g.From, g.To, own.From)
 	case g.From == own.From:
-		return fmt.Errorf("two witnesses are called %q: rename one", own.From)
+		return fmt.Errorf("two witnesses are named %q. Each witness needs a unique `name` in its witnessd.yaml", own.From)
 	}
 	return nil
 }

@@ -437,7 +437,7 @@ func counter(t *testing.T, n *Node, name, label string) float64 {
 	families := must.Get(reg.Gather())(t)
 	sum := 0.0
 	for _, f := range families {
-		if f.GetName() != "quorate_node_"+name {
+		if f.GetName() != "quorate_raft_"+name {
 			continue
 		}
 		for _, m := range f.GetMetric() {

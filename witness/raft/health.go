@@ -44,14 +44,14 @@ func (n *Node) Healthy(ctx context.Context) error {
 		return nil
 	}
 	if err := answersIn(ctx, &n.health.raft, turns); err != nil {
-		return fmt.Errorf("the loop of Raft does not turn: %w", err)
+		return fmt.Errorf("the Raft main loop is not responding: %w", err)
 	}
 	if n.ReadOnly() {
 		return nil
 	}
 	// The question itself may be what finds the disk read-only.
 	if err := answersIn(ctx, &n.health.io, n.writes); err != nil && !n.ReadOnly() {
-		return fmt.Errorf("the disk does not answer: %w", err)
+		return fmt.Errorf("the disk is not responding: %w", err)
 	}
 	return nil
 }
@@ -64,7 +64,7 @@ func (n *Node) Stalls() uint64 { return n.health.stalls.Load() }
 func (n *Node) writes() error {
 	log := n.stores.log
 	if age := log.timer.age(); age > n.opts.DiskTimeout {
-		return fmt.Errorf("a write of the log began %s ago", age.Round(time.Second))
+		return fmt.Errorf("a Raft log write has been pending for %s", age.Round(time.Second))
 	}
 	now := log.written.Load()
 	if n.health.written.Swap(now) != now || n.opts.DataDir == "" {
@@ -81,7 +81,7 @@ func (n *Node) askDisk() error {
 	if errors.Is(err, fs.ErrNotExist) {
 		f, err = os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
 		if err == nil {
-			_, err = f.WriteString("the witness reads this to see whether the disk answers\n")
+			_, err = f.WriteString("witnessd reads this file to check that the disk responds.\n")
 		}
 	}
 	if err != nil {
@@ -101,7 +101,7 @@ func (n *Node) askDisk() error {
 // dead disk would leave one more behind.
 func answersIn(ctx context.Context, busy *atomic.Bool, f func() error) error {
 	if !busy.CompareAndSwap(false, true) {
-		return errors.New("the last question is still open")
+		return errors.New("the previous check of this witness's health is still hanging")
 	}
 	done := make(chan error, 1)
 	panics.Go(func() {

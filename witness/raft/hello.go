@@ -109,7 +109,7 @@ func (n *Node) hello(ctx context.Context, name string) (helloMessage, error) {
 func (n *Node) answerHello(_ context.Context, from string, req []byte) ([]byte, error) {
 	var h helloMessage
 	if err := json.Unmarshal(req, &h); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "malformed hello"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness sent a malformed status message"}
 	}
 	n.hearHello(from, h)
 	return json.Marshal(n.ownHello(from))
@@ -130,7 +130,7 @@ func (n *Node) hearHello(name string, h helloMessage) {
 	}
 	peer, _ := n.addressOf(name)
 	if err := n.peers.heard(name, peer, h, n.State().Index); err != nil {
-		n.opts.Log.Warn("cannot remember a witness", "witness", name, "err", err)
+		n.opts.Log.Warn("cannot save the address and status of another witness in the data directory", "witness", name, "err", err)
 	}
 	n.compareFingerprints(name, &h)
 	n.learnProcesses(h.Processes)
@@ -148,7 +148,7 @@ func (n *Node) forgetRemoved() {
 	}
 	n.rtts.forget(n.isMember)
 	if err := n.peers.forget(n.isMember); err != nil {
-		n.opts.Log.Warn("cannot forget removed witnesses", "err", err)
+		n.opts.Log.Warn("cannot delete the saved information about removed witnesses", "err", err)
 	}
 }
 
@@ -166,7 +166,7 @@ func (n *Node) rememberCluster(ctx context.Context) {
 			id := n.id
 			id.ClusterID = now
 			if err := writeJSON(filepath.Join(n.opts.DataDir, identityFile), id); err != nil {
-				n.opts.Log.Warn("cannot write down the cluster of this witness", "err", err)
+				n.opts.Log.Warn("cannot save the witness cluster ID in the data directory. This will be retried", "err", err)
 			} else {
 				n.clusterID.Store(now)
 				return

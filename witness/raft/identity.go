@@ -59,10 +59,11 @@ func claimDataDir(o *Options) (identity, error) {
 		return identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex()}, nil
 	}
 	if err := atomicfile.MkdirAll(o.DataDir, 0o700); err != nil {
-		return identity{}, fmt.Errorf("cannot create the data directory, check its path and owner: %w", err)
+		return identity{}, fmt.Errorf("cannot create the data directory. Check its path and owner: %w", err)
 	}
 	if err := proveWritable(o.DataDir); err != nil {
-		return identity{}, fmt.Errorf("data directory %s takes no writes; free space, remount it read-write or replace the disk, then start again: %w", o.DataDir, err)
+		return identity{}, fmt.Errorf("data directory %s is not writable. "+
+			"Free up disk space, remount it read-write or replace the disk, and start the witness again: %w", o.DataDir, err)
 	}
 	path := filepath.Join(o.DataDir, identityFile)
 	raw, err := os.ReadFile(path)
@@ -70,24 +71,28 @@ func claimDataDir(o *Options) (identity, error) {
 	case errors.Is(err, fs.ErrNotExist):
 		return createIdentity(path, o)
 	case err != nil:
-		return identity{}, fmt.Errorf("cannot read the identity of the data directory: %w", err)
+		return identity{}, fmt.Errorf("cannot read the identity file in the data directory: %w", err)
 	}
 	var id identity
 	if err := json.Unmarshal(raw, &id); err != nil {
-		return identity{}, fmt.Errorf("%s is damaged: wipe %s and let this witness join under a new name: %w", path, o.DataDir, err)
+		return identity{}, fmt.Errorf("%s is damaged. Empty the data directory %s and join this witness under a new name: %w", path, o.DataDir, err)
 	}
 	if id.Node != o.Name {
-		return identity{}, fmt.Errorf("data directory %s belongs to witness %q, this one is %q: point this witness at its own directory, or give it its old name back", o.DataDir, id.Node, o.Name)
+		return identity{}, fmt.Errorf("data directory %s belongs to witness %q, but this witness is named %q. "+
+			"Correct the data directory or the witness name in the configuration", o.DataDir, id.Node, o.Name)
 	}
 	if id.Cluster != o.Cluster {
-		return identity{}, fmt.Errorf("data directory %s belongs to the witness cluster %q, this one is %q: use an empty directory, or correct the cluster name", o.DataDir, id.Cluster, o.Cluster)
+		return identity{}, fmt.Errorf("data directory %s belongs to witness cluster %q, but %q is configured. "+
+			"Correct the cluster name or use an empty directory", o.DataDir, id.Cluster, o.Cluster)
 	}
 	// The identity without its log is the worst case: peers would see the old disk number
 	// and trust a vote that has no memory behind it.
 	if there, err := raftlog.Exists(o.DataDir); err != nil {
-		return identity{}, fmt.Errorf("cannot look for the log in %s: %w", o.DataDir, err)
+		return identity{}, fmt.Errorf("cannot check for a Raft log in %s: %w", o.DataDir, err)
 	} else if o.LogStore == nil && !there {
-		return identity{}, fmt.Errorf("%s has an %s but no log: this witness may have voted, and would not remember; wipe the directory and let it join under a new name (if it never ran, wiping is enough)", o.DataDir, identityFile)
+		return identity{}, fmt.Errorf("data directory %s contains %s but no Raft log. "+
+			"Without that log, this witness could vote twice in one Raft election. "+
+			"Empty the directory and join this witness under a new name. If the witness has never run, it can keep its name", o.DataDir, identityFile)
 	}
 	return id, nil
 }
@@ -96,13 +101,14 @@ func claimDataDir(o *Options) (identity, error) {
 // there already has a past that a new number would deny.
 func createIdentity(path string, o *Options) (identity, error) {
 	if there, err := raftlog.Exists(o.DataDir); err != nil {
-		return identity{}, fmt.Errorf("cannot look for the log in %s: %w", o.DataDir, err)
+		return identity{}, fmt.Errorf("cannot check for a Raft log in %s: %w", o.DataDir, err)
 	} else if there {
-		return identity{}, fmt.Errorf("%s has a log but no %s: it is incomplete; restore the file, or wipe the directory and let this witness join under a new name", o.DataDir, identityFile)
+		return identity{}, fmt.Errorf("data directory %s contains a Raft log but no %s. "+
+			"Restore that file, or empty the directory and join this witness under a new name", o.DataDir, identityFile)
 	}
 	id := identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex()}
 	if err := writeJSON(path, id); err != nil {
-		return identity{}, fmt.Errorf("cannot write the identity of the data directory: %w", err)
+		return identity{}, fmt.Errorf("cannot write the identity file in the data directory: %w", err)
 	}
 	return id, nil
 }

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net"
-	"strings"
 	"syscall"
 	"time"
 
@@ -38,13 +37,13 @@ func (n *Node) selfImpaired() *health.Impairment {
 	case back != "":
 		i.Cause, i.Why = health.ImpairedRolledBack, back
 	case err != nil && (errors.Is(*err, syscall.ENOSPC) || errors.Is(*err, syscall.EDQUOT) || errors.Is(*err, raftlog.ErrStuck)):
-		i.Cause, i.Why, i.Detail = health.ImpairedDiskFull, "stores nothing of the log: its disk is full", (*err).Error()
+		i.Cause, i.Why, i.Detail = health.ImpairedDiskFull, "cannot write to its Raft log, because its disk is full", (*err).Error()
 	case err != nil:
-		i.Why, i.Detail = "stores nothing of the log: "+(*err).Error(), (*err).Error()
+		i.Why, i.Detail = "cannot write to its Raft log: "+(*err).Error(), (*err).Error()
 	case known && free < raftlog.NeedFree:
-		i.Cause, i.Why = health.ImpairedDiskFull, fmt.Sprintf("has %d MB left on its disk, and its log soon needs %d", free>>20, raftlog.NeedFree>>20)
+		i.Cause, i.Why = health.ImpairedDiskFull, fmt.Sprintf("has only %d MB of free disk space, and its Raft log will soon need %d MB", free>>20, raftlog.NeedFree>>20)
 	case n.rt() != nil && n.Contact() > max(impairedAfter, n.longElection()) && time.Since(n.opened) > impairedAfter:
-		i.Cause, i.Why = health.ImpairedUnreachable, "gets nothing of the log: the leader does not reach it"
+		i.Cause, i.Why = health.ImpairedUnreachable, "is not receiving the Raft log, because no Raft leader can reach it"
 	default:
 		return nil
 	}
@@ -68,7 +67,7 @@ func (n *Node) handOverIfImpaired() {
 			n.handedOver = time.Now()
 			ctx, cancel := context.WithTimeout(context.Background(), 2*n.opts.ElectionTimeout)
 			defer cancel()
-			n.opts.Log.Warn("this witness hands its leadership over: "+own.Text(), "to", m.Name, "err", n.transfer(ctx, n.rt(), m.Name))
+			n.opts.Log.Warn("this witness is transferring the Raft leadership, because "+own.Text(), "to", m.Name, "err", n.transfer(ctx, n.rt(), m.Name))
 			return
 		}
 	}
@@ -106,7 +105,7 @@ func (n *Node) impairment(name, addr string) *health.Impairment {
 	case p.impaired != nil && p.impaired.Cause != health.ImpairedUnreachable:
 		i.Cause, i.Why, i.Detail = p.impaired.Cause, textutil.Clip(p.impaired.Why), textutil.Clip(p.impaired.Detail)
 	case p.impaired != nil || now.Sub(p.stored) > impairedAfter:
-		i.Cause, i.Why = health.ImpairedBehind, "answers, and stores nothing new of the log"
+		i.Cause, i.Why = health.ImpairedBehind, "responds, but is not storing new Raft log entries"
 		if p.err != nil {
 			whyUnreachable(i, &p, addr)
 		}
@@ -126,11 +125,11 @@ func whyUnreachable(i *health.Impairment, p *peerInfo, addr string) {
 	}
 	if at != "" && at != addr {
 		i.Cause, i.Peer = health.ImpairedAddress, at
-		i.Why = fmt.Sprintf("gets nothing of the log: it is at %s, and the others look for it at %s", at, addr)
+		i.Why = fmt.Sprintf("is not receiving the Raft log, because it is at %s and the other witnesses connect to %s", at, addr)
 		return
 	}
 	if whySilent(i, p, addr) == nil || i.Cause == health.ImpairedStopped {
-		i.Cause, i.Why = health.ImpairedUnreachable, "gets nothing of the log: the others cannot connect to "+addr
+		i.Cause, i.Why = health.ImpairedUnreachable, "is not receiving the Raft log, because the other witnesses cannot connect to "+addr
 	}
 }
 
@@ -147,28 +146,28 @@ func whySilent(i *health.Impairment, p *peerInfo, addr string) *health.Impairmen
 	var refused refusedError
 	switch {
 	case p.impaired != nil && p.impaired.Cause == health.ImpairedDiskFull: // and then it stopped
-		i.Cause, i.Why = health.ImpairedDiskFull, "does not answer; its last word was that its disk is full"
+		i.Cause, i.Why = health.ImpairedDiskFull, "is unreachable, and last reported that its disk is full"
 	case errors.Is(p.err, errWithoutLog):
-		i.Cause, i.Why = health.ImpairedWiped, "has come back without its log, and is refused: it may have voted before"
+		i.Cause, i.Why = health.ImpairedWiped, "is rejected by the other witnesses, because it restarted without its Raft log"
 	case errors.As(p.err, &refused):
-		i.Cause, i.Why = health.ImpairedRefused, "refuses to talk to the others: "+textutil.Clip(string(refused))
+		i.Cause, i.Why = health.ImpairedRefused, "rejects connections from the other witnesses: "+textutil.Clip(string(refused))
 	case reason == "expired certificate":
-		i.Cause, i.Why = health.ImpairedCertificate, "is not believed: its certificate has expired, or the clocks differ"
-	case reason == "another authority" || reason == "another name" || reason == "wrong certificate":
-		i.Cause, i.Why = health.ImpairedCertificate, "is not believed: it shows a certificate of "+strings.Replace(reason, "wrong certificate", "the wrong kind", 1)
-	case reason == "it does not believe us":
-		i.Cause, i.Why = health.ImpairedCertificate, "does not believe the certificates of the others: those have expired, or its clock is wrong"
+		i.Cause, i.Why = health.ImpairedCertificate, "is not trusted, because its certificate has expired or the clocks differ"
+	case reason == "unknown CA" || reason == "name mismatch" || reason == "invalid certificate":
+		i.Cause, i.Why = health.ImpairedCertificate, "is not trusted, because its certificate has the wrong CA, name or type"
+	case reason == "rejected by peer":
+		i.Cause, i.Why = health.ImpairedCertificate, "rejects the certificates of the other witnesses (the certificates may have expired, or its clock may be wrong)"
 	case errors.Is(p.err, syscall.ECONNREFUSED):
-		i.Cause, i.Why = health.ImpairedStopped, "does not run: nothing listens at "+addr
+		i.Cause, i.Why = health.ImpairedStopped, "is not running (nothing is listening on "+addr+")"
 	default:
 		return nil
 	}
 	return i
 }
 
-var errWithoutLog = errors.New("has come back without its log")
+var errWithoutLog = errors.New("restarted without its Raft log")
 
 // refusedError is what a witness answers that does not talk to this one.
 type refusedError string
 
-func (e refusedError) Error() string { return "refused: " + string(e) }
+func (e refusedError) Error() string { return "connection rejected: " + string(e) }

@@ -72,7 +72,7 @@ func TestAliveIsNotAble(t *testing.T) {
 			}
 		}
 		other := slices.DeleteFunc(l.followers(), func(r *running) bool { return r.name == bad })[0].name
-		if v, err := lead.JudgeMember(t.Context(), member.MemberChange{Op: member.MemberRemove, Name: other}); err != nil || v.Rule != "member.quorum" {
+		if v, err := lead.JudgeMember(t.Context(), member.MemberChange{Op: member.MemberRemove, Name: other}); err != nil || v.Rule != "witness.quorum" {
 			t.Errorf("removing the only other one that stores the log: %+v %v", v, err)
 		}
 

@@ -183,7 +183,7 @@ func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
 			n.verified.Store(&sent)
 			break
 		}
-		n.opts.Log.Warn("first entry of the term was not committed", "term", l.term, "err", err)
+		n.opts.Log.Warn("this witness was elected Raft leader, but cannot commit its first log entry yet. It will retry", "term", l.term, "err", err)
 		if !retry.Sleep(l.ctx, 50*time.Millisecond) {
 			return
 		}
@@ -191,7 +191,7 @@ func (n *Node) leadTerm(l *leadership, r *raft.Raft) {
 	l.began = time.Now()
 	l.lease.Promote(l.began, n.State())
 	close(l.ready)
-	n.opts.Log.Info("this witness leads", "term", l.term, "index", n.State().Index)
+	n.opts.Log.Info("this witness is now the Raft leader", "term", l.term, "index", n.State().Index)
 	restarted := false
 	panics.Loop(l.ctx, func() {
 		if restarted { // The deadlines were not watched during the backoff, as in a pause.

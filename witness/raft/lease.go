@@ -33,7 +33,7 @@ func (n *Node) keepLeases(l *leadership, r *raft.Raft) {
 		now := time.Now() // not the tick's own time, which is as old as a pause
 		if pause := gap.paused(now); pause > 0 {
 			n.metrics.pauses.Inc()
-			n.opts.Log.Warn("this witness was paused; all leases start anew", "pause", pause)
+			n.opts.Log.Warn("this witness process was paused and may have missed lease renewals, so the TTL of every lease restarts", "pause", pause)
 			l.lease.Resume(now, n.State())
 			continue
 		}
@@ -105,7 +105,7 @@ func (n *Node) expire(l *leadership, r *raft.Raft, end cluster.LeaseExpire, seen
 	// Not bounded by ctx: until the entry's fate is known the leases stay
 	// expiring, or a renewal could be answered for a lease that this entry ends.
 	if _, err := n.append(l.ctx, l, r, end); err != nil {
-		n.opts.Log.Warn("expiry of leases was not committed", "leases", len(end.IDs), "err", err)
+		n.opts.Log.Warn("cannot record expired leases in the Raft log, which may delay a failover", "leases", len(end.IDs), "err", err)
 	}
 }
 
@@ -216,7 +216,7 @@ func (n *Node) answerTimeToLive(ctx context.Context, _ string, req []byte) ([]by
 func (n *Node) answerLease(ctx context.Context, req []byte, f func(*leadership, int64) (any, error)) ([]byte, error) {
 	var id int64
 	if err := json.Unmarshal(req, &id); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "malformed lease id"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness forwarded a malformed lease ID"}
 	}
 	l, err := n.readyLead(ctx)
 	if err != nil {

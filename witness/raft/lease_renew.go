@@ -110,7 +110,7 @@ func (n *Node) renewAll(ctx context.Context, l *leadership, ids []int64) (out re
 func (n *Node) answerRenew(ctx context.Context, from string, req []byte) ([]byte, error) {
 	var ids []int64
 	if json.Unmarshal(req, &ids) != nil || len(ids) > maxRenewals {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "malformed lease ids"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness forwarded a malformed list of lease IDs"}
 	}
 	l, err := n.readyLead(ctx)
 	if err != nil {

@@ -46,7 +46,7 @@ func (n *Node) raiseLevel(ctx context.Context) {
 		return
 	}
 	if _, err := n.ProposeLocal(ctx, entry.LevelCmd{Level: common}); err != nil {
-		n.opts.Log.Info("the feature level is not raised yet", "level", common, "err", err)
+		n.opts.Log.Info("all witnesses are upgraded, but the new features cannot be enabled yet. This will be retried", "level", common, "err", err)
 	}
 }
 
@@ -58,14 +58,16 @@ func (n *Node) notYet(need, now int) error {
 			behind = append(behind, m.Name)
 		}
 	}
-	who := "all witnesses know it, and the leader is about to say so: repeat this in some seconds"
+	who := "All witnesses support the feature, and it is about to be enabled. Try again in a few seconds"
 	if len(behind) > 0 {
-		who = strings.Join(behind, ", ") + " must be upgraded first, or has not been heard"
+		who = "Upgrade these witnesses, or check that they are reachable: " + strings.Join(behind, ", ")
 	}
-	return &entry.Error{Code: entry.CodeRefused, Rule: "upgrade.level", Msg: fmt.Sprintf("this needs feature level %d, and the witnesses use %d: %s", need, now, who)}
+	return &entry.Error{Code: entry.CodeRefused, Rule: "upgrade.level", Msg: fmt.Sprintf("this change uses a feature that the witnesses have not enabled yet. "+
+		"It needs feature level %d, but the witnesses use level %d. %s", need, now, who)}
 }
 
 func tooOld(name string, level, now int) error {
 	return &entry.Error{Code: entry.CodeRefused, Rule: "upgrade.level", Msg: fmt.Sprintf(
-		"witness %q runs a version that knows feature level %d, and the witnesses use %d: upgrade it, then repeat", name, level, now)}
+		"witness %q runs a Quorate version that is too old to join. "+
+			"It supports only feature level %d, but the witness cluster uses level %d. Upgrade it and try again", name, level, now)}
 }

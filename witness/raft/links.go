@@ -91,7 +91,7 @@ func (l *links) connect(ctx context.Context, name string) (*callConn, error) {
 	}
 	addr, ok := l.addr(name)
 	if !ok {
-		return nil, fmt.Errorf("no witness is called %q", name)
+		return nil, fmt.Errorf("there is no witness named %q", name)
 	}
 	conn, err := l.transport.dial(ctx, kindRPC, name, addr)
 	if err != nil {
@@ -144,10 +144,11 @@ func (n *Node) handler(method string) Handler {
 
 // hosted are the internal calls that other packages answer.
 //
-// It is a closed list so that no package adds a call without a line in docs/calls.md.
+// It is a closed list so that no package adds a call without a line in docs/reference/permissions.md.
 var hosted = []string{"alert.own", "alert.send", "baseline.report", "check.results", "drift.report", "drill.wanted", "probe.life", "probe.renewal", "qnetd.alive", "report.sign"}
 
-// Calls lists the internal calls. Every witness may make all of them, and nobody else any: see docs/calls.md.
+// Calls lists the internal calls. Every witness may make all of them, and nobody else any:
+// see docs/reference/permissions.md.
 func Calls() []string {
 	return slices.AppendSeq(slices.Clone(hosted), maps.Keys(new(Node).ownHandlers()))
 }
@@ -155,7 +156,7 @@ func Calls() []string {
 // Handle registers fn for internal calls named method; fn must return soon after its context ends.
 func (n *Node) Handle(method string, fn Handler) {
 	if !slices.Contains(hosted, method) {
-		panic("nobody has decided who may call " + method + ": add it to raft.hosted and to docs/calls.md")
+		panic("unregistered internal call " + method + ": add it to raft.hosted and to the table of calls in docs/dev")
 	}
 	n.handlers.Store(method, fn)
 }
@@ -179,7 +180,7 @@ func (n *Node) Call(ctx context.Context, node, method string, req []byte) ([]byt
 	defer cancel()
 	resp, err := n.links.call(ctx, node, method, req)
 	if err != nil {
-		return nil, asNoQuorum(err, "witness %q did not answer: %v", node, err)
+		return nil, asNoQuorum(err, "witness %q did not respond: %v", node, err)
 	}
 	return resp, nil
 }

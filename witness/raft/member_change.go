@@ -110,7 +110,7 @@ func (n *Node) askMember(ctx context.Context, req memberRequest, v *member.Membe
 func (n *Node) answerMember(ctx context.Context, _ string, raw []byte) ([]byte, error) {
 	var req memberRequest
 	if err := json.Unmarshal(raw, &req); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "malformed membership request"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness forwarded a malformed request to change the witness cluster"}
 	}
 	l, err := n.readyLead(ctx)
 	if err != nil {
@@ -289,7 +289,8 @@ func (n *Node) addNonvoter(ctx context.Context, l *leadership, r *raft.Raft, c m
 			return nil
 		}
 		if !retry.Sleep(wait, 100*time.Millisecond) || l.ctx.Err() != nil {
-			return &entry.Error{Code: entry.CodeNoQuorum, Msg: fmt.Sprintf("witness %q at %s is a member without a vote; it did not get the log in time (%v): check that it runs and is reachable, then repeat", c.Name, c.Peer, err)}
+			return &entry.Error{Code: entry.CodeNoQuorum, Msg: fmt.Sprintf("witness %q at %s was added, but cannot vote yet. It did not copy the Raft log in time. "+
+				"Check that it is running and reachable, and repeat the command (last error: %v)", c.Name, c.Peer, err)}
 		}
 	}
 }

@@ -81,7 +81,7 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 		if got := len(l.leader().Members()); got != 3 || s.Removed(dead) == 0 {
 			t.Errorf("%d members; %s removed at %d", got, dead, s.Removed(dead))
 		}
-		if got := l.events("^member-"); !regexp.MustCompile(`^member-add:.*\nmember-remove:.*\nmember-promote:.*$`).MatchString(strings.Join(got, "\n")) {
+		if got := l.events("^witness-(add|remove|promote|demote|update|lead):"); !regexp.MustCompile(`^witness-add:.*\nwitness-remove:.*\nwitness-promote:.*$`).MatchString(strings.Join(got, "\n")) {
 			t.Errorf("events: %s", got)
 		}
 	})
@@ -89,7 +89,7 @@ func TestReplaceADeadWitnessWhileLeasesRenew(t *testing.T) {
 
 func TestRemoveTheLeader(t *testing.T) {
 	trio(t, func(t *testing.T, l *lab) {
-		if err := l.follower().RemoveMember(t.Context(), l.leader().name); !says(err, "member.spare") {
+		if err := l.follower().RemoveMember(t.Context(), l.leader().name); !says(err, "witness.spare") {
 			t.Fatalf("one of three living witnesses was removed: %v", err)
 		}
 		for _, askLeader := range []bool{true, false} {
@@ -98,16 +98,16 @@ func TestRemoveTheLeader(t *testing.T) {
 			if !askLeader {
 				asked = l.follower()
 			}
-			change := member.MemberChange{Op: member.MemberRemove, Name: gone, Override: []string{"member.spare"}}
+			change := member.MemberChange{Op: member.MemberRemove, Name: gone, Override: []string{"witness.spare"}}
 			must.Get(asked.ChangeMember(t.Context(), change))(t)
 			next := l.leader(gone)
 			put(t, next.Node, "/k", gone)
 			// It never gets back in: neither by itself nor under its old name.
 			until(t, "a removed witness is refused at the peer port", func() bool {
 				_, err := lead.transport.dial(t.Context(), kindRPC, next.name, next.name)
-				return says(err, "was removed from this cluster")
+				return says(err, "was removed from this witness cluster")
 			})
-			if err := next.AddMember(t.Context(), gone, gone); !says(err, "member.name") {
+			if err := next.AddMember(t.Context(), gone, gone); !says(err, "witness.name") {
 				t.Errorf("%s was taken in again: %v", gone, err)
 			}
 			l.crash(gone)
@@ -146,7 +146,7 @@ func TestRemovedWitnessIsCutOff(t *testing.T) {
 	trio(t, func(t *testing.T, l *lab) {
 		gone := l.follower()
 		put(t, gone.Node, "/k", "member") // through the leader
-		change := member.MemberChange{Op: member.MemberRemove, Name: gone.name, Override: []string{"member.spare"}}
+		change := member.MemberChange{Op: member.MemberRemove, Name: gone.name, Override: []string{"witness.spare"}}
 		must.Get(l.leader().ChangeMember(t.Context(), change))(t)
 		time.Sleep(2 * helloEvery)
 		for _, n := range l.live {
@@ -234,7 +234,7 @@ func TestNewCommandWaitsForTheFeatureLevel(t *testing.T) {
 		for _, name := range abc {
 			for _, form := range []entry.Command{command, witness.Attributed{Cmd: command}} {
 				_, err := l.leader().Propose(t.Context(), form)
-				must.Contain(t, fmt.Sprint(err), "must be upgraded first")
+				must.Contain(t, fmt.Sprint(err), "Upgrade these witnesses")
 			}
 			l.outage(0, name)
 			time.Sleep(10 * time.Second) // The witnesses exchange their versions.

@@ -127,7 +127,7 @@ func (n *Node) transfer(ctx context.Context, r *raft.Raft, name string) error {
 	}
 	addr, ok := n.addressOf(name)
 	if !ok {
-		return &entry.Error{Code: entry.CodeNotFound, Msg: fmt.Sprintf("no witness is called %q", name)}
+		return &entry.Error{Code: entry.CodeNotFound, Msg: fmt.Sprintf("there is no witness named %q", name)}
 	}
 	return memberError(n.await(ctx, r.LeadershipTransferToServer(raft.ServerID(name), raft.ServerAddress(addr))))
 }
@@ -137,5 +137,6 @@ func memberError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return asNoQuorum(err, "the change of membership was not confirmed (%v): look at the members before you repeat it", err)
+	return asNoQuorum(err, "the change to the witness cluster may or may not have been applied. "+
+		"Check `witnessctl witness list` before you repeat the change. Cause: %v", err)
 }

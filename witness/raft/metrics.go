@@ -21,7 +21,7 @@ type metrics struct {
 var _ prometheus.Collector = (*metrics)(nil)
 
 func newMetrics(n *Node) *metrics {
-	const ns, sub = "quorate", "node"
+	const ns, sub = "quorate", "raft"
 	desc := func(name, help string) *prometheus.Desc {
 		return prometheus.NewDesc(prometheus.BuildFQName(ns, sub, name), help, nil, nil)
 	}
@@ -34,24 +34,24 @@ func newMetrics(n *Node) *metrics {
 	return &metrics{
 		node: n,
 		apply: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Namespace: ns, Subsystem: sub, Name: "apply_seconds", Help: "Time to apply one batch of committed entries.",
+			Namespace: ns, Subsystem: sub, Name: "apply_duration_seconds", Help: "Time to apply one batch of committed entries.",
 			Buckets: prometheus.ExponentialBuckets(50e-6, 4, 8), // 50 µs to 0.8 s
 		}),
-		forwards: vec("forwards_total", "Requests sent on to the leader.", "call"),
-		rounds:   vec("verify_rounds_total", "Quorum rounds by which a leader proved its leadership.", "outcome"),
-		early:    vec("early_elections_total", "Times that this follower was made to stand for election before Raft's own timer.", "reason"),
-		marks:    counter("lease_marks_total", "Leases about which the time left was written to the log, as nobody renewed them for a while."),
-		dropped:  counter("event_batches_dropped_total", "Event batches lost because their listener was too slow."),
-		pauses:   counter("pauses_total", "Pauses of this process after which all leases got their full time again."),
-		stalls:   counter("disk_stalls_total", "Times that a log write took too long and the node left its peers."),
+		forwards: vec("forwarded_requests_total", "Requests forwarded to the Raft leader.", "call"),
+		rounds:   vec("leadership_checks_total", "Times that the Raft leader asked a quorum to confirm that it is still the leader.", "outcome"),
+		early:    vec("early_elections_total", "Raft elections that this witness started early, because the Raft leader was gone.", "reason"),
+		marks:    counter("lease_checkpoints_total", "Times that the remaining TTL of an unrenewed lease was saved, so that a Raft election does not reset the TTL."),
+		dropped:  counter("event_batches_dropped_total", "Batches of events that this witness dropped because it could not process them fast enough."),
+		pauses:   counter("process_pauses_total", "Times that the witness process was paused. After each pause, the TTL of every lease restarts."),
+		stalls:   counter("disk_stalls_total", "Times that this witness disconnected from the others because a Raft log write stalled."),
 		gauges: []*prometheus.Desc{
-			desc("leader", "1 if this witness leads and is ready."),
+			desc("is_leader", "1 if this witness is the Raft leader and is ready, otherwise 0."),
 			desc("term", "Raft term of the last applied entry."),
-			desc("applied_index", "Log index of the last applied entry."),
-			desc("state_digest", "Low 48 bits of the rolling state digest; equal on all witnesses at the same applied_index."),
-			desc("leases", "Leases that exist."),
-			desc("contact_age_seconds", "Age of the last confirmed contact with a quorum; -1 = none yet."),
-			desc("disk_write_age_seconds", "How long the oldest log write under way has taken."),
+			desc("applied_index", "Raft log index of the last applied entry."),
+			desc("state_digest", "Checksum (48 bits) of the replicated state. It must be equal on all witnesses at the same applied_index."),
+			desc("leases", "Number of leases in the replicated state."),
+			desc("contact_age_seconds", "Time since the last confirmed contact with a quorum, or -1 if there has been none."),
+			desc("disk_write_age_seconds", "Age of the oldest Raft log write in progress."),
 		},
 	}
 }

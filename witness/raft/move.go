@@ -24,7 +24,8 @@ const (
 	probeAgain   = 5 * time.Second
 )
 
-var errCopy = errors.New("one of the two is a copy: switch it off, and start the other one again if it is to move")
+var errCopy = errors.New("two machines are running as the same witness. Shut down the machine that is a copy. " +
+	"To move the witness, stop the old machine and then restart the witness at the new address")
 
 // relocation is what was found of a process that says it is elsewhere than the membership has it.
 type relocation struct {
@@ -60,14 +61,14 @@ func (p *transport) probe(ctx context.Context, name, addr string) (run string, e
 	self.To, self.Probe = name, true
 	_, g, err := p.exchange(c, kindRPC, self)
 	if err == nil && (g.From != name || g.Cluster != self.Cluster) {
-		err = fmt.Errorf("this address belongs to witness %q of %q", g.From, g.Cluster)
+		err = fmt.Errorf("this address belongs to witness %q of witness cluster %q", g.From, g.Cluster)
 	}
 	latest := self.Binding
 	if name != self.From {
 		latest = p.seen(name).Binding
 	}
 	if err == nil && (g.Halted != nil || latest.supersedes(g.Binding)) {
-		err = errors.New("the copy of the witness at this address may not vote")
+		err = errors.New("this address belongs to a halted or replaced copy of the witness, which cannot vote")
 	}
 	return g.Run, err
 }
@@ -98,11 +99,11 @@ func (n *Node) locate(ctx context.Context, name, run, from, to string) (moved bo
 	<-done
 	switch {
 	case gone == nil && run != "" && old != run:
-		return false, fmt.Errorf("witness %q still answers at %s, so %w", name, from, errCopy)
+		return false, fmt.Errorf("witness %q also responds at its old address %s, so %w", name, from, errCopy)
 	case gone == nil && run != "":
 		return false, nil
 	case err != nil:
-		return false, fmt.Errorf("witness %q does not answer at %s, so the others go on looking for it at %s: %w", name, to, from, err)
+		return false, fmt.Errorf("witness %q is unreachable at %s, so the other witnesses keep using %s: %w", name, to, from, err)
 	}
 	return true, ctx.Err()
 }

@@ -30,7 +30,7 @@ func (n *Node) followMoves(ctx context.Context) {
 			}
 			if err != nil && ctx.Err() == nil && said[name] != err.Error() {
 				said[name] = err.Error()
-				n.opts.Log.Warn("a witness is not taken at its new address", "witness", name, "err", err)
+				n.opts.Log.Warn("a witness was started at a new address, but the witness cluster did not accept that address", "witness", name, "err", err)
 			}
 		}
 	}
@@ -47,13 +47,13 @@ func (n *Node) followMove(ctx context.Context, l *leadership, name, known string
 	}
 	ctx, cancel := context.WithTimeout(ctx, maxCallTime)
 	defer cancel()
-	c := member.MemberChange{Op: member.MemberUpdate, Name: name, Peer: to, By: "witness " + name, Reason: "it was started there"}
+	c := member.MemberChange{Op: member.MemberUpdate, Name: name, Peer: to, By: "witness " + name, Reason: "the witness was started at this address"}
 	if moves {
 		return n.updateAddress(ctx, l, n.rt(), c, false)
 	}
 	// A leader was lost between the record and the change, and the witness has gone back.
 	return n.exclusively(ctx, func() error {
-		c.By, c.Reason = "witness "+n.opts.Name, "its move was not completed"
+		c.By, c.Reason = "witness "+n.opts.Name, "the address change was not completed"
 		if c.Peer, _ = n.addressOf(name); c.Peer == "" || c.Peer == n.State().MovedTo(name) {
 			return nil
 		}
@@ -115,7 +115,7 @@ func (n *Node) updateAddress(ctx context.Context, l *leadership, r *raft.Raft, c
 		case other != "":
 			return &entry.Error{Code: entry.CodeConflict, Msg: fmt.Sprintf("address %s belongs to witness %q", c.Peer, other)}
 		case !n.isMember(c.Name):
-			return &entry.Error{Code: entry.CodeNotFound, Msg: fmt.Sprintf("no witness is called %q", c.Name)}
+			return &entry.Error{Code: entry.CodeNotFound, Msg: fmt.Sprintf("there is no witness named %q", c.Name)}
 		}
 		// The record first: followMove mends a record without its change, but nothing
 		// would tell of a change without its record.

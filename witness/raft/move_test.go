@@ -103,7 +103,7 @@ func TestAMoveThatWasOnlyRecorded(t *testing.T) {
 
 func TestAMoveIsRefused(t *testing.T) {
 	for why, happens := range map[string]func(l *lab, name, down string){
-		"does not answer at nowhere": func(l *lab, name, _ string) {
+		"is unreachable at nowhere": func(l *lab, name, _ string) {
 			l.tune = func(o *Options) { o.Advertise, o.Meta["client"] = "nowhere", "nowhere" }
 			l.move(name, "new")
 		},
@@ -111,7 +111,7 @@ func TestAMoveIsRefused(t *testing.T) {
 			l.crash(down)
 			l.move(name, down)
 		},
-		"still answers at": func(l *lab, name, _ string) {
+		"also responds at its old address": func(l *lab, name, _ string) {
 			old := l.copyOf(name)
 			l.tune = func(o *Options) {
 				o.Name, o.DataDir, o.LogStore, o.StableStore = name, old.folder, old.log, old.log

@@ -93,7 +93,7 @@ func Open(o Options) (*Node, error) {
 		return nil, err
 	}
 	if _, err := os.Stat(filepath.Join(o.DataDir, recoveryFile)); o.DataDir != "" && err == nil {
-		return nil, fmt.Errorf("the recovery of %s was interrupted: run `witnessd recover` again", o.DataDir)
+		return nil, fmt.Errorf("the recovery of data directory %s was interrupted. Run `witnessd recover` again", o.DataDir)
 	}
 	book, err := openPeerTable(o.DataDir)
 	if err != nil {
@@ -117,7 +117,7 @@ func Open(o Options) (*Node, error) {
 	ln := o.Listener
 	if ln == nil {
 		if ln, err = net.Listen("tcp", o.Listen); err != nil {
-			return nil, errors.Join(fmt.Errorf("cannot open the peer port: %w", err), st.close())
+			return nil, errors.Join(fmt.Errorf("cannot open the port for connections from the other witnesses. Check `peer.listen` in witnessd.yaml. Cause: %w", err), st.close())
 		}
 	}
 	cache, err := raft.NewLogCache(512, st.log)
@@ -170,7 +170,7 @@ func Open(o Options) (*Node, error) {
 	n.fsm.observe = func(d time.Duration) { n.metrics.apply.Observe(d.Seconds()) }
 	if len(o.GossipKey) > 0 {
 		if n.gossipKeys, err = memberlist.NewKeyring(nil, o.GossipKey); err != nil {
-			return nil, errors.Join(fmt.Errorf("cannot use the gossip key: %w", err), n.Close())
+			return nil, errors.Join(fmt.Errorf("cannot use the key that encrypts gossip between the witnesses: %w", err), n.Close())
 		}
 	}
 	if err := n.loadSafeguards(last); err != nil {
@@ -248,7 +248,7 @@ func (n *Node) waitApplied(ctx context.Context, index uint64) error {
 		select {
 		case <-p.changed:
 		case <-ctx.Done():
-			return asNoQuorum(ctx.Err(), "this witness has not caught up to entry %d in time", index)
+			return asNoQuorum(ctx.Err(), "this witness is behind the Raft leader, and did not catch up to Raft log entry %d in time. Try again", index)
 		}
 	}
 }

@@ -116,7 +116,7 @@ func (o *Options) complete() error {
 	}
 	if o.Refused == nil {
 		o.Refused = func(port string, remote net.Addr, err error) {
-			o.Log.Warn("connection refused", "port", port, "remote", remote, "err", err)
+			o.Log.Warn("rejected a connection", "port", port, "remote", remote, "err", err)
 		}
 	}
 	o.Peers, o.Meta = maps.Clone(o.Peers), maps.Clone(o.Meta)
@@ -128,25 +128,26 @@ func (o *Options) validate() error {
 	fault := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
 	// The name is a DNS label in the witness's certificate.
 	if o.Name == "" || len(o.Name) > 63 {
-		fault("node name %q: give every witness a name of 1 to 63 bytes", o.Name)
+		fault("the witness name %q must have 1 to 63 bytes", o.Name)
 	}
 	if o.Listen == "" && o.Listener == nil {
-		fault("no peer address: set the address on which the other witnesses reach this one")
+		fault("no peer address is configured. Set the address at which the other witnesses reach this witness")
 	}
 	if o.DataDir == "" && (o.LogStore == nil || o.StableStore == nil || o.Snapshots == nil) {
-		fault("no data directory: the log must survive a restart")
+		fault("no data directory is configured for the Raft log")
 	}
 	if o.Bootstrap && o.Join {
-		fault("both bootstrap and join are set: bootstrap the first witnesses of a cluster, join every later one")
+		fault("the options `bootstrap` and `join` cannot both be set. " +
+			"Use `bootstrap` for the initial witnesses and `join` for witnesses that are added later")
 	}
 	if o.Bootstrap && o.Peers[o.Name] == "" {
-		fault("this witness, %q, is not among the initial peers: list all of them, itself included, the same on each", o.Name)
+		fault("this witness (%q) is not one of the initial peers. Set `peers` to the same complete list on every initial witness", o.Name)
 	}
 	if o.HeartbeatTimeout < 50*time.Millisecond || o.ElectionTimeout < o.HeartbeatTimeout {
-		fault("timeouts heartbeat=%s election=%s: the heartbeat timeout must be at least 50ms and no longer than the election timeout", o.HeartbeatTimeout, o.ElectionTimeout)
+		fault("the heartbeat timeout (%s) must be between 50ms and the election timeout (%s)", o.HeartbeatTimeout, o.ElectionTimeout)
 	}
 	if o.LeaderLeaseTimeout > o.HeartbeatTimeout {
-		fault("leader lease timeout %s is longer than the heartbeat timeout %s", o.LeaderLeaseTimeout, o.HeartbeatTimeout)
+		fault("the leader lease timeout (%s) must not exceed the heartbeat timeout (%s)", o.LeaderLeaseTimeout, o.HeartbeatTimeout)
 	}
 	return errors.Join(faults...)
 }

@@ -69,10 +69,10 @@ func openPeerTable(dir string) (*peerTable, error) {
 		return b, nil
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read what is known of the other witnesses: %w", err)
+		return nil, fmt.Errorf("cannot read the saved information about the other witnesses: %w", err)
 	}
 	if err := json.Unmarshal(raw, &b.known); err != nil {
-		return nil, fmt.Errorf("%s is damaged: delete it, it is rebuilt as the other witnesses report: %w", b.path, err)
+		return nil, fmt.Errorf("%s is damaged. Delete it, and the witness rebuilds it automatically. Cause: %w", b.path, err)
 	}
 	return b, nil
 }
@@ -136,7 +136,9 @@ func (b *peerTable) meet(g *handshake) error {
 		return b.save()
 	}
 	if p.Disk != "" {
-		return fmt.Errorf("witness %q %w (disk %s, it had %s) and may have voted before: remove it from the cluster and let it join under a new name", name, errWithoutLog, disk, p.Disk)
+		return fmt.Errorf("witness %q %w. Its disk ID is now %s instead of %s. "+
+			"It has lost the record of its votes, so it could vote twice in one Raft election. "+
+			"Remove it from the witness cluster and join it under a new name", name, errWithoutLog, disk, p.Disk)
 	}
 	p.Disk, p.Seen = disk, lastSeen{Starts: g.Starts, Run: g.Run, Binding: g.Binding}
 	return b.save()
@@ -225,7 +227,7 @@ func (b *peerTable) save() error {
 		return nil
 	}
 	if err := writeJSON(b.path, b.known); err != nil {
-		return fmt.Errorf("cannot record what is known of the other witnesses: %w", err)
+		return fmt.Errorf("cannot save the information about the other witnesses: %w", err)
 	}
 	return nil
 }

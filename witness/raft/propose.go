@@ -175,10 +175,11 @@ func (n *Node) tryLeader(ctx context.Context, method string, req []byte,
 	case errors.Is(err, errNotTaken):
 		return err
 	case err != nil:
-		return asNoQuorum(err, "the request was sent to the leader %q and no answer came (%v): it may have been carried out, or still be; look before you repeat it", name, err)
+		return asNoQuorum(err, "the request may or may not take effect, because the Raft leader %q did not respond. "+
+			"Check the result before you repeat the request. Cause: %v", name, err)
 	}
 	if err := remote(resp); err != nil {
-		return fmt.Errorf("unreadable answer from the leader %q: %w", name, err)
+		return fmt.Errorf("cannot read the response of the Raft leader %q: %w", name, err)
 	}
 	return nil
 }
@@ -214,7 +215,7 @@ func (n *Node) answerPropose(ctx context.Context, from string, req []byte) ([]by
 	switch cmd.(type) {
 	case cluster.LeaseExpire, cluster.LeaseCheckpoint, corosync.QnetdExpire, entry.Bootstrap, entry.LevelCmd, witness.Restore,
 		entry.Skipped:
-		return nil, &entry.Error{Code: entry.CodeRefused, Msg: "only the leader itself proposes a " + witness.Kind(cmd)}
+		return nil, &entry.Error{Code: entry.CodeRefused, Msg: "another witness forwarded a command that only the Raft leader can propose: " + witness.Kind(cmd)}
 	}
 	if _, ok := cmd.(entry.Touch); ok {
 		cmd = entry.Touch{} // only a new leader says how long nobody led
@@ -270,7 +271,7 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd entr
 	case err == nil:
 		res, ok := f.Response().(witness.Result)
 		if !ok {
-			return none, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("applying a %s answered %T", witness.Kind(cmd), f.Response())}
+			return none, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("the command %s returned a result of the unexpected type %T", witness.Kind(cmd), f.Response())}
 		}
 		return res, nil
 	// Raft returns these three before it appends. After ErrLeadershipLost the entry is in
@@ -278,7 +279,8 @@ func (n *Node) append(ctx context.Context, l *leadership, r *raft.Raft, cmd entr
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipTransferInProgress), errors.Is(err, raft.ErrEnqueueTimeout):
 		return none, fmt.Errorf("%w: %w", errNotTaken, err)
 	}
-	return none, asNoQuorum(err, "the request is in the log of this leader, but not confirmed by a majority (%v): it may still be carried out; look before you repeat it", err)
+	return none, asNoQuorum(err, "the request may or may not take effect, because no quorum of witnesses confirmed it. "+
+		"Check the result before you repeat the request. Cause: %v", err)
 }
 
 // queue stamps a command and hands it to Raft. Some may do so at once, so stamps
@@ -299,7 +301,7 @@ func (n *Node) queue(ctx context.Context, l *leadership, r *raft.Raft, cmd entry
 		return nil, err
 	}
 	if len(raw) > maxCommand {
-		return nil, &entry.Error{Code: entry.CodeExhausted, Msg: fmt.Sprintf("a %s of %d bytes is too long for the log (limit %d): split it", witness.Kind(cmd), len(raw), maxCommand)}
+		return nil, &entry.Error{Code: entry.CodeExhausted, Msg: fmt.Sprintf("the command %s is too large for the Raft log (%d bytes, limit %d). Split it into smaller changes", witness.Kind(cmd), len(raw), maxCommand)}
 	}
 	wait := requestTime
 	if d, ok := ctx.Deadline(); ok {

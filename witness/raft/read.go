@@ -61,7 +61,7 @@ func (n *Node) lastCommand(r *raft.Raft) (uint64, error) {
 			break // behind a snapshot, so applied
 		}
 		if err != nil {
-			return 0, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("log entry %d cannot be read: %v", i, err)}
+			return 0, &entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("cannot read Raft log entry %d: %v", i, err)}
 		}
 		if e.Type == raft.LogCommand {
 			return i, nil

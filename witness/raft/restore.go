@@ -40,15 +40,15 @@ func Restore(o Options, s *witness.State) error {
 		return err
 	}
 	if err := atomicfile.MkdirAll(o.DataDir, 0o700); err != nil {
-		return fmt.Errorf("cannot create the data directory, check its path and owner: %w", err)
+		return fmt.Errorf("cannot create the data directory. Check its path and owner. Cause: %w", err)
 	}
 	path := filepath.Join(o.DataDir, identityFile)
 	there, err := raftlog.Exists(o.DataDir)
 	if _, serr := os.Stat(path); err == nil && (there || !errors.Is(serr, fs.ErrNotExist)) {
-		return fmt.Errorf("data directory %s is that of a witness already: a restore takes an empty one", o.DataDir)
+		return fmt.Errorf("cannot restore into %s, because it already contains witness data. Use an empty data directory", o.DataDir)
 	}
 	if err != nil {
-		return fmt.Errorf("cannot look into %s: %w", o.DataDir, err)
+		return fmt.Errorf("cannot read data directory %s: %w", o.DataDir, err)
 	}
 	st, err := openStores(&o)
 	if err != nil {
@@ -60,7 +60,7 @@ func Restore(o Options, s *witness.State) error {
 		err = st.writeFirstSnapshot(&o, s)
 	}
 	if err = errors.Join(err, st.close()); err != nil {
-		return fmt.Errorf("write the first state: %w", err)
+		return fmt.Errorf("cannot write the restored state: %w", err)
 	}
 	return writeJSON(path, identity{Format: 1, Node: o.Name, Cluster: o.Cluster, Disk: randomHex(), ClusterID: s.ClusterID})
 }
@@ -116,7 +116,7 @@ func Recover(ctx context.Context, o Options, lost []string, change func(*witness
 		return nil, err
 	}
 	if there, err := raftlog.Exists(o.DataDir); err != nil || !there {
-		return nil, errors.Join(fmt.Errorf("%s has no log: there is nothing to recover; restore a backup", o.DataDir), err)
+		return nil, errors.Join(fmt.Errorf("there is nothing to recover, because %s contains no Raft log. Restore a backup instead", o.DataDir), err)
 	}
 	marker := filepath.Join(o.DataDir, recoveryFile)
 	again, err := interrupted(marker, lost)
@@ -156,12 +156,12 @@ func interrupted(marker string, lost []string) (*recovery, error) {
 		err = json.Unmarshal(raw, &r)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("cannot read %s, which an interrupted recovery left: %w", marker, err)
+		return nil, fmt.Errorf("cannot read %s, the marker file of an interrupted recovery: %w", marker, err)
 	}
 	// The membership is gone by now, so the marker is all that the names can be checked
 	// against.
 	if !slices.Equal(r.Lost, lost) {
-		return nil, fmt.Errorf("a recovery was interrupted that named %s as lost: name the same", strings.Join(r.Lost, ","))
+		return nil, fmt.Errorf("an earlier recovery was interrupted. To complete it, repeat it and list the same witnesses as lost: %s", strings.Join(r.Lost, ","))
 	}
 	return &r, nil
 }
@@ -174,13 +174,13 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 	if again == nil {
 		had, err := raft.GetConfiguration(cfg, newFSM(), st.log, st.stable, st.snaps, trans)
 		if err != nil {
-			return nil, fmt.Errorf("cannot read the membership: %w", err)
+			return nil, fmt.Errorf("cannot read the list of witnesses: %w", err)
 		}
 		if err := allNamed(had, o.Name, lost); err != nil {
 			return nil, err
 		}
 		if err := writeJSON(marker, recovery{Lost: lost}); err != nil {
-			return nil, fmt.Errorf("cannot begin: %w", err)
+			return nil, fmt.Errorf("cannot start the recovery: %w", err)
 		}
 	}
 	// The last moment to give up: RecoverCluster takes no context.
@@ -190,7 +190,7 @@ func (st *stores) recover(ctx context.Context, o *Options, lost []string, again 
 	// It applies the whole log to m, committed or not, and replaces it by a snapshot. A
 	// second run finds only that snapshot, and so changes nothing.
 	if err := raft.RecoverCluster(cfg, m, st.log, st.stable, st.snaps, trans, o.alone()); err != nil {
-		return nil, fmt.Errorf("cannot make a cluster of this witness alone: %w", err)
+		return nil, fmt.Errorf("cannot convert this witness into a single-witness cluster: %w", err)
 	}
 	old := m.cur.Load().state
 	if again != nil && again.ClusterID != 0 && again.ClusterID == old.ClusterID {
@@ -229,11 +229,14 @@ func allNamed(had raft.Configuration, self string, lost []string) error {
 	slices.Sort(others)
 	for _, name := range lost {
 		if !slices.Contains(others, name) {
-			return fmt.Errorf("%q is no other witness of this cluster; those are %s", name, cmp.Or(strings.Join(others, ", "), "none, it goes on alone already"))
+			return fmt.Errorf("%q is not one of the other witnesses, so it cannot be listed as lost. The other witnesses are: %s", name, cmp.Or(strings.Join(others, ", "), "none"))
 		}
 	}
 	if len(forgotten) > 0 {
-		return fmt.Errorf("%s may still live, and the witnesses would decide twice: start this one normally if it does; if it is lost too, name it; if it shall join again, stop it, name it, and let it join with an empty disk under a new name", strings.Join(forgotten, ", "))
+		return fmt.Errorf("cannot recover unless all other witnesses are listed as lost (missing: %s). "+
+			"Recovering while another witness still runs could cause split-brain. "+
+			"If the unlisted witnesses still work, skip the recovery and start this witness normally. "+
+			"Otherwise, stop those witnesses and list them as lost. They can later rejoin with an empty data directory and a new name", strings.Join(forgotten, ", "))
 	}
 	return nil
 }

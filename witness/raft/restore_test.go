@@ -32,7 +32,7 @@ func TestRestoredStateIsTheFirst(t *testing.T) {
 	s, _, _ := n.State().Apply(e)
 	fresh := Options{Name: "x", Cluster: o.Cluster, DataDir: filepath.Join(t.TempDir(), "x"), Listen: "127.0.0.1:0", Advertise: "127.0.0.1:7400", Peers: map[string]string{"x": "127.0.0.1:7400", "y": "127.0.0.1:7401"}, Bootstrap: true}
 	must.NoError(t, Restore(fresh, s))
-	if err := Restore(fresh, s); !says(err, "takes an empty one") {
+	if err := Restore(fresh, s); !says(err, "Use an empty data directory") {
 		t.Errorf("restored over a witness: %v", err)
 	}
 	for range 2 { // and it is still so after a restart
@@ -83,7 +83,7 @@ func TestRecoverASurvivor(t *testing.T) {
 		t.Errorf("a restarted witness calls itself one of cluster %x, its state is one of %x", b.ownHandshake().ClusterID, s.ClusterID)
 	}
 	r.stop("b")
-	for lost, want := range map[string]string{"b": "c may still live", "b,c,d": `"d" is no other witness`} {
+	for lost, want := range map[string]string{"b": "(missing: c)", "b,c,d": `"d" is not one of the other witnesses`} {
 		if _, err := Recover(t.Context(), o, strings.Split(lost, ","), begin()); !says(err, want) {
 			t.Errorf("lost %s: %v", lost, err)
 		}

@@ -99,7 +99,7 @@ func openBootRecord(o *Options) (*bootRecord, error) {
 		err = json.Unmarshal(raw, m)
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("%s, which says how often this witness was started, cannot be read: delete it if the disk is sound; the others know: %w", m.path, err)
+		return nil, fmt.Errorf("cannot read %s, which counts the starts of this witness. If the disk is healthy, delete the file. Cause: %w", m.path, err)
 	}
 	// On the disk before any peer hears of this start, or a crash now would look like a
 	// rollback.
@@ -112,7 +112,7 @@ func readExistingBootRecord(dataDir string) (*bootRecord, error) {
 	m := new(bootRecord)
 	found, err := readJSON(filepath.Join(dataDir, bootRecordFile), m)
 	if err == nil && !found {
-		err = fmt.Errorf("nothing was changed, because no witness has run in %s: check --config", dataDir)
+		err = fmt.Errorf("nothing was changed, because no witness has run in %s. Check that --config names the right configuration file", dataDir)
 	}
 	return m, err
 }
@@ -142,11 +142,11 @@ func resetBootRecord(dir string) error {
 func (s *lastSeen) contradicts(m *bootRecord, last uint64) string {
 	switch {
 	case s.Index > last:
-		return fmt.Sprintf("it had entry %d, and its log ends with %d", s.Index, last)
+		return fmt.Sprintf("this witness previously had entry %d, but its Raft log now ends at entry %d", s.Index, last)
 	// Another process was seen with this count or a higher one: this start is not the
 	// first to use it. That finds a rollback even if no entry was written since the copy.
 	case s.Run != m.run && s.Starts >= m.Starts:
-		return fmt.Sprintf("it was started %d times before, and remembers %d", s.Starts, m.Starts-1)
+		return fmt.Sprintf("this witness was started %d times before, but its data directory has recorded only %d starts", s.Starts, m.Starts-1)
 	}
 	return ""
 }
@@ -188,7 +188,7 @@ func (q *inquiry) furthest() peerReport {
 // another generation at each start.
 func (q *inquiry) open() string {
 	if missing, enough, _ := q.count(); !enough && len(missing) > 0 {
-		return "it waits for " + strings.Join(missing, " and ") + ", to learn what it has forgotten"
+		return "it is waiting for " + strings.Join(missing, " and ") + " to report the latest Raft log position"
 	}
 	return ""
 }

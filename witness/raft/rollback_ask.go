@@ -24,7 +24,8 @@ const (
 
 // errRolledBack ends Run when a witness learns that it went back while it runs, as after a
 // snapshot of a machine that was running: what it has in memory is as old.
-var errRolledBack = errors.New("this witness was put back to an earlier state, and others know more of it than it does: it stops, and asks them when it is started again")
+var errRolledBack = errors.New("this witness is stopping, because it was rolled back to an earlier state. A restored VM snapshot can cause this. " +
+	"Restart the witness. It then compares its Raft log with the other witnesses before it votes")
 
 // rollbackGuard guards what the witness remembers of itself.
 type rollbackGuard struct {
@@ -91,13 +92,13 @@ func (n *Node) rollbackStatus() string {
 	}
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
-	what := "was put back to an earlier state"
+	what := "was rolled back to an earlier state"
 	if r := n.guard.record.Rollback; r != nil && r.Doubt {
-		what = "has another generation ID, as a machine that was put back,"
+		what = "may have been rolled back (its VM generation ID changed)"
 	} else if r != nil && r.Moved {
 		what = "has moved to another machine"
 	}
-	return what + " and does not vote: " + cmp.Or(n.guard.said, "it asks the others what it has forgotten")
+	return what + " and is not voting: " + cmp.Or(n.guard.said, "it is checking its Raft log with the other witnesses")
 }
 
 // noteRollback notes by which sign this witness learnt that it went back.
@@ -113,9 +114,10 @@ func (n *Node) noteRollback(had, has uint64, sign string) {
 	}
 	n.guard.settled = false
 	m.note(&rollback{Had: had, Has: has, Sign: sign})
-	n.opts.Log.Error("this witness was put back to an earlier state, and asks the others before it votes", "sign", sign)
+	n.opts.Log.Error("this witness was rolled back to an earlier state, for example by a restored VM snapshot. "+
+		"It will compare its Raft log with the other witnesses before it votes", "sign", sign)
 	if err := m.save(); err != nil {
-		n.opts.Log.Error("cannot write down that this witness went back", "err", err)
+		n.opts.Log.Error("cannot record on disk that this witness was rolled back to an earlier state. Check the disk", "err", err)
 	}
 	// Raft has term and vote in its memory, and cannot be made to read them again.
 	if n.rt() != nil {
@@ -191,7 +193,7 @@ func (n *Node) compare(from string, s *lastSeen) {
 		n.noteDisplacement()
 	}
 	if why != "" {
-		n.noteRollback(s.Index, last, from+" says that "+why)
+		n.noteRollback(s.Index, last, from+" reports that "+why)
 	}
 }
 
@@ -204,8 +206,9 @@ func (n *Node) checkRollback(ctx context.Context) error {
 	n.guard.mu.Unlock()
 	if neverTookPart && n.rollbackPending() {
 		// The original may have joined and voted since this copy was made.
-		return errors.New("this witness cannot start, because it was copied or restored before it had a log: " +
-			"empty its data directory and let it join under a new name")
+		return errors.New("this witness cannot start, because it runs from a copy or snapshot that has no Raft log. " +
+			"The original may have joined and voted since the copy was made. " +
+			"Empty its data directory and join it under a new name")
 	}
 	if neverTookPart {
 		return nil
@@ -229,7 +232,7 @@ func (n *Node) checkRollback(ctx context.Context) error {
 		n.guard.said = why
 		n.guard.mu.Unlock()
 		if news {
-			n.opts.Log.Error("this witness went back to an earlier state and does not vote: " + why)
+			n.opts.Log.Error("this witness is not voting after a possible rollback: " + why)
 		}
 		if !retry.Sleep(ctx, askAgain) {
 			return ctx.Err()
@@ -246,7 +249,7 @@ func (n *Node) loadServers() error {
 	}
 	servers, err := n.stores.servers(&n.opts)
 	if err != nil {
-		return fmt.Errorf("cannot read the membership: %w", err)
+		return fmt.Errorf("cannot read the list of witnesses: %w", err)
 	}
 	n.guard.mu.Lock()
 	defer n.guard.mu.Unlock()
@@ -344,7 +347,7 @@ func (n *Node) answerRecall(_ context.Context, from string, _ []byte) ([]byte, e
 	a := n.reportFor(from)
 	var err error
 	if a.Last, err = n.stores.readEnd(); err != nil {
-		return nil, fmt.Errorf("cannot read the end of the log, ask again: %w", err)
+		return nil, fmt.Errorf("cannot read the end of the Raft log. Try again. Cause: %w", err)
 	}
 	n.guard.mu.Lock()
 	if floor := n.guard.record.Floor; floor.compare(a.Last) > 0 {

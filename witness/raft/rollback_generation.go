@@ -27,7 +27,8 @@ func (n *Node) compareGeneration() error {
 	switch {
 	case n.opts.IgnoreGeneration && m.Generation != "":
 		if asks && m.Rollback.Doubt {
-			n.opts.Log.Warn("this witness is told to ignore the generation ID, and votes without having asked the others", "sign", m.Rollback.Sign)
+			n.opts.Log.Warn("this witness is skipping the check for a restored VM snapshot. "+
+				"Its VM generation ID changed, but `hardware.ignore_vm_generation_id` is set", "sign", m.Rollback.Sign)
 			m.Rollback = nil
 		}
 	// An ID that cannot be read now is no change, and the last one is kept for the next
@@ -37,8 +38,9 @@ func (n *Node) compareGeneration() error {
 	// A witness without a log has promised nothing, as the first start of a cloned image.
 	case m.Generation != "" && last.Index > 0 && !asks:
 		n.guard.settled = false
-		m.note(&rollback{Has: last.Index, Doubt: true, Sign: fmt.Sprintf("its machine has the generation ID %s, and had %s", now, m.Generation)})
-		n.opts.Log.Error("this witness may have been put back to an earlier state, and asks the others before it votes", "sign", m.Rollback.Sign)
+		m.note(&rollback{Has: last.Index, Doubt: true, Sign: fmt.Sprintf("its VM generation ID changed from %s to %s", m.Generation, now)})
+		n.opts.Log.Error("this witness may have been rolled back to a VM snapshot. "+
+			"It will compare its Raft log with the other witnesses before it votes", "sign", m.Rollback.Sign)
 	}
 	m.Generation = now // in one write with the doubt
 	return m.save()
@@ -53,7 +55,8 @@ func (n *Node) checkGeneration() error {
 	}
 	if now := n.opts.generation(); now != "" && now != n.guard.generation && !n.guard.stale.Swap(true) {
 		n.transport.isolate(true)
-		n.opts.Log.Error("this machine has got another generation ID while the witness ran", "had", n.guard.generation, "has", now)
+		n.opts.Log.Error("the VM generation ID changed while the witness was running. "+
+			"The VM may have been restored from a snapshot, so the witness is stopping", "old", n.guard.generation, "new", now)
 		n.guard.end(errRolledBack)
 	}
 	if n.guard.stale.Load() {

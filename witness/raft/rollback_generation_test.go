@@ -27,7 +27,7 @@ func virtual(t *testing.T) (*lab, map[string]*atomic.Int32) {
 func (l *lab) waits(name, whom string) {
 	l.t.Helper()
 	time.Sleep(10 * time.Second)
-	if got := l.live[name].rollbackStatus(); !strings.Contains(got, "waits for "+whom) {
+	if got := l.live[name].rollbackStatus(); !strings.Contains(got, "is waiting for "+whom) {
 		l.t.Fatalf("%s does not wait for %s: %q", name, whom, got)
 	}
 }
@@ -74,7 +74,7 @@ func TestGenerationChangesUnderARunningWitness(t *testing.T) {
 		l.start("b")
 		l.waits("b", "a")
 		l.start("a")
-		l.told("nothing is known to be lost")
+		l.told("No entries are known to be lost")
 	})
 }
 
@@ -83,7 +83,7 @@ func TestGenerationsAllChangeInAPowerCut(t *testing.T) {
 	each(t, map[string]func(*lab){
 		"the third comes": func(l *lab) {
 			l.start("c")
-			l.told("Nobody can tell")
+			l.told("It is unknown whether entries were lost")
 		},
 		"the owner knows better": func(l *lab) {
 			l.tune = func(o *Options) { o.IgnoreGeneration = true }

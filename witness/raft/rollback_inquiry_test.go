@@ -23,17 +23,17 @@ func TestWhenAWitnessHasAskedEnough(t *testing.T) {
 		answers map[string]peerReport
 		missing string // part of what is said; "" = enough; blind = it goes on, and warns
 	}{
-		"nobody answers":                       {three, nil, "waits for b and c"},
-		"one of two":                           {three, map[string]peerReport{"b": sound}, "waits for c"},
-		"one of two, there all the time":       {three, map[string]peerReport{"b": present}, "waits for c"},
+		"nobody answers":                       {three, nil, "is waiting for b and c"},
+		"one of two":                           {three, map[string]peerReport{"b": sound}, "is waiting for c"},
+		"one of two, there all the time":       {three, map[string]peerReport{"b": present}, "is waiting for c"},
 		"both":                                 {three, map[string]peerReport{"b": sound, "c": sound}, ""},
 		"one went back, too":                   {three, map[string]peerReport{"b": back, "c": sound}, "blind"},
 		"one went back, one was there":         {three, map[string]peerReport{"b": back, "c": present}, ""},
 		"all went back":                        {three, map[string]peerReport{"b": back, "c": back}, "blind"},
 		"two of two voters":                    {map[string]string{"a": "", "b": ""}, map[string]peerReport{"b": sound}, ""},
-		"two of four":                          {five, map[string]peerReport{"b": sound, "c": sound}, "waits for d and e"},
+		"two of four":                          {five, map[string]peerReport{"b": sound, "c": sound}, "is waiting for d and e"},
 		"three of four":                        {five, map[string]peerReport{"b": sound, "c": sound, "d": sound}, ""},
-		"three of four, one of them went back": {five, map[string]peerReport{"b": sound, "c": sound, "d": back}, "waits for e"},
+		"three of four, one of them went back": {five, map[string]peerReport{"b": sound, "c": sound, "d": back}, "is waiting for e"},
 	} {
 		for n, a := range c.answers {
 			a.Voters = c.voters
@@ -54,7 +54,7 @@ func TestWhenAWitnessHasAskedEnough(t *testing.T) {
 		"b": {Last: position{2, 5}, Voters: map[string]string{"a": "", "b": "", "d": ""}},
 		"c": {Last: position{1, 8}, Voters: three},
 	}}
-	if got := q.open(); !strings.Contains(got, "waits for d") {
+	if got := q.open(); !strings.Contains(got, "is waiting for d") {
 		t.Errorf("a member that came later: %q", got)
 	}
 }

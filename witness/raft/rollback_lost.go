@@ -19,7 +19,8 @@ import (
 // can do that by RestoreCommittedLogs; but then it applies all of it before it runs, and
 // has room for a part only.)
 
-var errLostEntries = errors.New("the other witnesses have lost entries that had been confirmed and that this one has: it keeps them in a file, stops, and follows the others when it is started again")
+var errLostEntries = errors.New("this witness is stopping, because the other witnesses have lost committed Raft log entries. " +
+	"It has saved those entries to a file in its data directory. After a restart, it continues without them")
 
 // marked returns the entries of one write, the last one with how far the log is known to
 // be confirmed.
@@ -108,7 +109,7 @@ func (n *Node) keepLost(first, confirmed uint64) error {
 	}
 	path := filepath.Join(n.opts.DataDir, fmt.Sprintf("lost-%d-%d.jsonl", first, last))
 	if err := atomicfile.Write(path, out.Bytes(), 0o600); err != nil {
-		return fmt.Errorf("cannot keep entries %d to %d, which the others have lost: %w", first, last, err)
+		return fmt.Errorf("cannot save Raft log entries %d to %d, which the other witnesses have lost: %w", first, last, err)
 	}
 	m.note(&rollback{Had: confirmed, Has: first - 1, Lost: first, Settled: true, Kept: path})
 	n.opts.Log.Error(m.Rollback.text(n.opts.Name))
@@ -132,7 +133,10 @@ func (m *bootRecord) mayFollow(st *stores) error {
 	st.log.confirmed.Store(min(st.log.confirmed.Load(), r.Has))
 	m.Confirmed = 0
 	if snaps, err := st.snaps.List(); err == nil && len(snaps) > 0 && snaps[0].Index >= r.Lost {
-		return fmt.Errorf("this witness has a snapshot with entries that the others have lost (%d to %d, kept in %s): remove it from the cluster, wipe its data directory, and let it join under a new name", r.Lost, r.Had, r.Kept)
+		return fmt.Errorf("this witness cannot start, because the other witnesses have lost Raft log entries. "+
+			"Its Raft snapshot still contains those entries, so its state differs from theirs. "+
+			"Entries %d to %d are saved in %s. "+
+			"Remove this witness from the witness cluster, empty its data directory, and join it under a new name", r.Lost, r.Had, r.Kept)
 	}
 	return nil
 }

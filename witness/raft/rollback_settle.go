@@ -43,12 +43,12 @@ func (n *Node) resolveRollback(q *inquiry) error {
 	// A vote for a name that no witness has uses up the vote of this term: whomever it had
 	// chosen in it, it cannot choose a second one.
 	if err := errors.Join(stable.SetUint64(stableTerm, term), stable.SetUint64(stableVoteTerm, term), stable.Set(stableVoteFor, []byte("nobody"))); err != nil {
-		return fmt.Errorf("cannot write down the term of the others: %w", err)
+		return fmt.Errorf("this witness cannot vote again after its rollback, because it cannot save the current Raft term: %w", err)
 	}
 	r.Settled, m.Floor, n.guard.settled = true, floor, true
 	m.run = randomHex() // what was seen of this process until now does not count any more
 	n.stores.gate.set(floor)
-	n.opts.Log.Info("this witness has asked what it had forgotten, and takes part again", "term", term, "entry", best.Last.Index)
+	n.opts.Log.Info("this witness has compared its Raft log with the other witnesses and is voting again", "term", term, "entry", best.Last.Index)
 	return m.save()
 }
 
@@ -84,7 +84,7 @@ func (n *Node) reportRollback(ctx context.Context) {
 			err = m.save()
 			n.guard.mu.Unlock()
 			if err != nil {
-				n.opts.Log.Warn("cannot write down that the others were told", "err", err)
+				n.opts.Log.Warn("cannot save that the rollback of this witness was reported, so the event may appear twice", "err", err)
 			}
 			continue
 		}
@@ -96,21 +96,24 @@ func (n *Node) reportRollback(ctx context.Context) {
 
 func (r *rollback) text(name string) string {
 	if r.Kept != "" {
-		return fmt.Sprintf("entries %d to %d had been confirmed, and the other witnesses have lost them, as they were put back to an earlier state: what was decided in them does not hold any more; %s has kept them in %s", r.Lost, r.Had, name, r.Kept)
+		return fmt.Sprintf("committed Raft log entries %d to %d are lost, because the other witnesses were rolled back. "+
+			"The decisions in those entries no longer apply. %s saved the entries in %s", r.Lost, r.Had, name, r.Kept)
 	}
 	if r.Moved && r.Lost == 0 && !r.Blind {
-		return fmt.Sprintf("witness %s has moved to another machine (%s); the original can no longer vote", name, r.Sign)
+		return fmt.Sprintf("witness %s has moved to another machine (%s). The copy on the old machine can no longer vote", name, r.Sign)
 	}
 	was := "was"
 	if r.Doubt {
 		was = "may have been"
 	}
-	text := fmt.Sprintf("witness %s %s put back to an earlier state, with entry %d as its last one (%s). It asked the others before it voted", name, was, r.Has, r.Sign)
+	text := fmt.Sprintf("witness %s %s rolled back to Raft log entry %d (%s). It compared its Raft log with the other witnesses before it voted again", name, was, r.Has, r.Sign)
 	if r.Lost > 0 {
-		return text + fmt.Sprintf("; entries %d to %d had been confirmed, and the log that counts does not have them: what was decided in them is lost", r.Lost, r.Had)
+		return text + fmt.Sprintf(". Committed entries %d to %d and the decisions in them are lost", r.Lost, r.Had)
 	}
 	if r.Blind {
-		return text + ". Nobody can tell whether something is lost: the longest log counts. After a restore, begin a new life (docs/backup.md); else give each machine a fixed generation ID"
+		return text + ". It is unknown whether entries were lost. The witnesses continue with the longest Raft log. " +
+			"If the machines were restored, follow docs/guides/backup.md. " +
+			"Otherwise give each VM a fixed generation ID, because a changed ID looks like a restore"
 	}
-	return text + ", and nothing is known to be lost"
+	return text + ". No entries are known to be lost"
 }

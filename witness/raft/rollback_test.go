@@ -159,7 +159,7 @@ func TestLostEntriesAreNamed(t *testing.T) {
 		l.start("c")
 		time.Sleep(10 * time.Second)
 		l.supervise()
-		l.told("^" + audit.NoteRollback + ":.*had been confirmed, and the other witnesses have lost them")
+		l.told("^" + audit.NoteRollback + ":.*are lost, because the other witnesses were rolled back")
 		l.settle()
 		kept, _ := filepath.Glob(filepath.Join(l.dir, "c", "lost-*.jsonl"))
 		if len(kept) != 1 {
@@ -215,9 +215,9 @@ func TestThirdKnowsThatTwoWentBack(t *testing.T) {
 					time.Sleep(5 * time.Second)
 					l.supervise()
 				}
-				l.told("c has kept them in")
+				l.told("c saved the entries in")
 				l.settle()
-				if got := l.events("witness c was put back"); got != nil {
+				if got := l.events("witness c was rolled back"); got != nil {
 					t.Error(got)
 				}
 			})

@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-var errVoteBelowFloor = errors.New("this witness was put back to an earlier state: it votes for nobody, itself included, whose log is shorter than those of the others were")
+var errVoteBelowFloor = errors.New("this witness was rolled back, so it cannot vote for a candidate whose Raft log may be incomplete")
 
 // voteGate keeps a witness that went back from a vote that it would not give if it
 // remembered: for somebody whose log is shorter than its own was. Its log may have been as

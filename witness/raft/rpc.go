@@ -35,7 +35,7 @@ const (
 
 // errNotTaken says that a request certainly had no effect, so that it may be
 // sent again, to another leader for example.
-var errNotTaken = errors.New("not executed")
+var errNotTaken = errors.New("the request was not executed")
 
 // Handler answers one internal call. An error that is a *witness.Error reaches
 // the caller as it is.
@@ -48,7 +48,7 @@ func writeFrame(w io.Writer, id uint64, b byte, parts ...[]byte) error {
 		size += len(p)
 	}
 	if size > maxFrame {
-		return fmt.Errorf("message of %d bytes is longer than %d", size, maxFrame)
+		return fmt.Errorf("a message between two witnesses has %d bytes, but the limit is %d", size, maxFrame)
 	}
 	buf := make([]byte, 0, size+4)
 	buf = binary.BigEndian.AppendUint32(buf, uint32(size))
@@ -68,7 +68,7 @@ func readFrame(r io.Reader) (id uint64, b byte, rest []byte, err error) {
 	}
 	size := binary.BigEndian.Uint32(head[:4])
 	if size < frameHead-4 || size > maxFrame {
-		return 0, 0, nil, fmt.Errorf("message length %d is out of range", size)
+		return 0, 0, nil, fmt.Errorf("another witness sent a message with the invalid length %d", size)
 	}
 	if size < 4<<10 {
 		rest = make([]byte, size-(frameHead-4))
@@ -133,7 +133,7 @@ func serveCalls(conn net.Conn, from string, handler func(method string) Handler)
 // the others their connection.
 func answerCall(ctx context.Context, from, method string, req []byte, h Handler) (byte, []byte) {
 	if h == nil {
-		return statusError, encodeError(&entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("unknown internal call %q: run the same version on all witnesses", method)})
+		return statusError, encodeError(&entry.Error{Code: entry.CodeInternal, Msg: fmt.Sprintf("another witness made the unknown internal call %q. Run the same Quorate version on all witnesses", method)})
 	}
 	var resp []byte
 	err := panics.Try(func() (err error) {
@@ -146,7 +146,7 @@ func answerCall(ctx context.Context, from, method string, req []byte, h Handler)
 	case err != nil:
 		return statusError, encodeError(err)
 	case len(resp) > maxFrame-frameHead:
-		return statusError, encodeError(&entry.Error{Code: entry.CodeExhausted, Msg: fmt.Sprintf("the answer of %d bytes is too long for the peer port; ask for less", len(resp))})
+		return statusError, encodeError(&entry.Error{Code: entry.CodeExhausted, Msg: fmt.Sprintf("the response is too large to send to another witness (%d bytes). Request less data", len(resp))})
 	}
 	return statusOK, resp
 }
@@ -165,7 +165,7 @@ func encodeError(err error) []byte {
 func decodeError(raw []byte) error {
 	e := new(entry.Error)
 	if err := json.Unmarshal(raw, e); err != nil || e.Msg == "" {
-		return fmt.Errorf("unreadable error from a peer: %q", raw)
+		return fmt.Errorf("another witness returned an unreadable error: %q", raw)
 	}
 	return e
 }
@@ -263,7 +263,7 @@ func (c *callConn) call(ctx context.Context, method string, req []byte) ([]byte,
 			return nil, decodeError(r.rest)
 		}
 	case <-c.done:
-		return nil, errors.New("connection lost before the answer")
+		return nil, errors.New("the connection was lost before the response arrived")
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}

@@ -17,7 +17,8 @@ const (
 )
 
 // errDiskStalled ends Run when the disk does not come back.
-var errDiskStalled = errors.New("the disk has not finished a write for a long time: this witness stops so that its supervisor or watchdog can act; replace the disk if it happens again")
+var errDiskStalled = errors.New("this witness is stopping, because a disk write has been stalled for too long. " +
+	"Replace the disk if this happens again")
 
 // Run keeps the node going until ctx ends or it cannot go on. It owns all
 // goroutines of the node and may be called once. It ends in this order:
@@ -31,7 +32,7 @@ var errDiskStalled = errors.New("the disk has not finished a write for a long ti
 //  7. close the log.
 func (n *Node) Run(ctx context.Context) error {
 	if !n.ran.CompareAndSwap(false, true) {
-		return errors.New("a node runs once: open a new one")
+		return errors.New("a Raft node can run only once")
 	}
 	eventsDone, endEvents := background(context.Background(), func(ctx context.Context) {
 		panics.Loop(ctx, func() { n.events.run(ctx.Done()) })
@@ -47,7 +48,7 @@ func (n *Node) Run(ctx context.Context) error {
 	// These are evidence against a later rollback. Without them less is noticed, but
 	// nothing is wrong.
 	if kerr := errors.Join(n.peers.flush(), n.guard.saveConfirmed(n.stores.log.confirmed.Load())); kerr != nil {
-		n.opts.Log.Warn("cannot write down how far the others were", "err", kerr)
+		n.opts.Log.Warn("cannot save the Raft log positions at shutdown. If a witness is later restored from an old disk image, that may go undetected", "err", kerr)
 	}
 	if errors.Is(err, errDiskStalled) {
 		return err // closing the log would wait for the disk
@@ -62,12 +63,12 @@ func (n *Node) run(parent context.Context) error {
 	ctx, cancel := context.WithCancel(parent)
 	defer cancel()
 	if err := n.compareGeneration(); err != nil {
-		return fmt.Errorf("cannot compare the generation ID of this machine with the last one, check the disk: %w", err)
+		return fmt.Errorf("cannot check whether the VM generation ID has changed. Check the disk. Cause: %w", err)
 	}
 	// The port answers before Raft runs: witnesses that start together ask each other.
 	n.transport.work.start(func() { panics.Loop(ctx, n.transport.serve) })
 	if n.opts.TLS == nil && n.opts.Dial == nil {
-		n.opts.Log.Warn("the peer port has no TLS: whoever can reach it can take part in decisions")
+		n.opts.Log.Warn("the peer port does not use TLS, so any client that can reach it can act as a witness")
 	}
 	if err := n.awaitStart(ctx); err != nil {
 		if parent.Err() != nil {
@@ -154,7 +155,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 	}
 	old, err := raft.HasExistingState(n.cache, n.stores.stable, n.stores.snaps)
 	if err != nil {
-		return fail(fmt.Errorf("cannot read the log: %w", err))
+		return fail(fmt.Errorf("cannot read the Raft log: %w", err))
 	}
 	switch {
 	// Bootstrap and Join count only for an empty directory, so both may stay in the
@@ -165,17 +166,20 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 		// on it.
 		c := raft.Configuration{Servers: initialServers(n.opts.Peers)}
 		if err := raft.BootstrapCluster(cfg, n.cache, n.stores.stable, n.stores.snaps, trans, c); err != nil {
-			return fail(fmt.Errorf("cannot write the first entry of the log: %w", err))
+			return fail(fmt.Errorf("cannot write the first Raft log entry: %w", err))
 		}
 	// An empty directory is not taken for a new cluster unasked: it may be a disk that was
 	// not mounted.
 	case !n.opts.Join:
-		return fail(fmt.Errorf("data directory %s is empty: start the first witnesses of a cluster with bootstrap and a new or replaced one with join", n.opts.DataDir))
+		return fail(fmt.Errorf("data directory %s is empty. Check that its disk is mounted. "+
+			"If this is a new or replaced witness, set `join: true`", n.opts.DataDir))
 	}
 	n.commits.NetworkTransport = trans
 	r, err := raft.NewRaft(cfg, n.fsm, n.cache, n.stores.stable, n.stores.snaps, &n.commits)
 	if err != nil {
-		return fail(fmt.Errorf("cannot start from what is on disk; if it stays so, wipe the data directory and let this witness join under a new name: %w", err))
+		return fail(fmt.Errorf("cannot start Raft from the data on disk. "+
+			"If this persists, remove this witness from the witness cluster, empty its data directory, "+
+			"and join it under a new name. Cause: %w", err))
 	}
 	n.raft.Store(r)
 	return r, nil
@@ -185,7 +189,7 @@ func (n *Node) startRaft() (*raft.Raft, error) {
 func (n *Node) TakeSnapshot(ctx context.Context) error {
 	r := n.rt()
 	if r == nil {
-		return errors.New("the log does not run yet")
+		return errors.New("this witness has not started Raft yet")
 	}
 	if err := n.await(ctx, r.Snapshot()); !errors.Is(err, raft.ErrNothingNewToSnapshot) { // the state is that of the last
 		return err
@@ -217,6 +221,6 @@ func (n *Node) handOver(r *raft.Raft) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*n.opts.ElectionTimeout)
 	defer cancel()
 	if err := n.await(ctx, r.LeadershipTransfer()); err != nil {
-		n.opts.Log.Info("leadership was not handed over; the others elect after a timeout", "err", err)
+		n.opts.Log.Info("cannot transfer the Raft leadership, so the other witnesses will hold an election", "err", err)
 	}
 }

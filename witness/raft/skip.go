@@ -34,7 +34,7 @@ const (
 	methodSkip      = "node.skip"
 )
 
-var errSkipRequested = errors.New("this witness stops because an operator wants to skip a log entry; start it again")
+var errSkipRequested = errors.New("this witness is stopping, because an operator asked to skip a Raft log entry. Start it again")
 
 // SkipRequest asks to skip the Raft log entry with this index and term.
 type SkipRequest struct {
@@ -71,8 +71,8 @@ func (r *crashRecord) checkNeverApplied(at position, applied uint64) error {
 	case applied >= at.Index:
 		return fmt.Errorf("entry %d cannot be skipped, because this witness has already applied it", at.Index)
 	case at.Index <= r.VersionFrom && !provenByCrash:
-		return fmt.Errorf("entry %d cannot be skipped, because another version of Quorate may have applied it here; "+
-			"start the version that ran before", at.Index)
+		return fmt.Errorf("entry %d cannot be skipped, because another version of Quorate may have applied it on this witness. "+
+			"Start the previous Quorate version instead", at.Index)
 	}
 	return nil
 }
@@ -87,7 +87,8 @@ func RequestSkip(dataDir string, request SkipRequest) error {
 		return nil
 	}
 	if c := record.Crashed; c != nil && c.Entry != request.position() {
-		return fmt.Errorf("nothing was changed, because this witness crashed at another entry: use --index %d --term %d",
+		return fmt.Errorf("nothing was changed, because this witness crashed at a different entry. "+
+			"To skip the Raft log entry that caused the crash, use --index %d --term %d",
 			c.Entry.Index, c.Entry.Term)
 	}
 	if err := record.checkNeverApplied(request.position(), record.Confirmed); err != nil {
@@ -134,16 +135,16 @@ func (n *Node) crashAt(l *raft.Log, cause any) {
 	err := m.save()
 	n.guard.mu.Unlock()
 	if err != nil {
-		n.opts.Log.Error("cannot record the entry that stops this witness", "err", err)
+		n.opts.Log.Error("cannot record the Raft log entry at which this witness crashed", "err", err)
 	}
 	next := fmt.Sprintf("If every witness stops at this entry, run this on each of them: "+
 		"witnessd skip-entry --index %d --term %d (on an appliance, use the file skip-entry.yaml). "+
 		"If only this witness stops, upgrade or replace it", l.Index, l.Term)
 	if unsafe != nil {
-		next = "Do not try to skip it: " + unsafe.Error()
+		next = "Do not try to skip the entry: " + unsafe.Error()
 	}
 	message := fmt.Sprintf("this witness stops because it cannot apply Raft log entry %d (term %d, %s): %v\n%s. "+
-		"See docs/witness-repair.md", l.Index, l.Term, skippedCommand(l).Kind, cause, next)
+		"See docs/guides/replace-witness.md", l.Index, l.Term, skippedCommand(l).Kind, cause, next)
 	n.opts.Log.Error(message)
 	n.opts.crash(message)
 }
@@ -159,7 +160,7 @@ func (n *Node) forgetCrash(applied uint64) {
 	n.guard.record.Crashed = nil
 	n.guard.record.Confirmed = applied
 	if err := n.guard.record.save(); err != nil {
-		n.opts.Log.Error("cannot record that this witness got past the entry at which it crashed", "err", err)
+		n.opts.Log.Error("cannot clear the record of an earlier crash. The Raft log entry that caused the crash has now been applied", "err", err)
 	}
 }
 
@@ -189,7 +190,7 @@ func (n *Node) skipStatusOf(at position) skipStatus {
 func (n *Node) answerSkip(_ context.Context, _ string, req []byte) ([]byte, error) {
 	var at position
 	if err := json.Unmarshal(req, &at); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "malformed position of a log entry"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "another witness sent a malformed position of a Raft log entry"}
 	}
 	return json.Marshal(n.skipStatusOf(at))
 }
@@ -209,7 +210,7 @@ func judgeSkip(statuses map[string]skipStatus) (missing []string, err error) {
 	names := slices.Sorted(maps.Keys(statuses))
 	for _, name := range names {
 		if statuses[name].Applied {
-			return nil, fmt.Errorf("witness %s has applied it; upgrade or replace the witnesses that crash", name)
+			return nil, fmt.Errorf("witness %s has already applied the entry, so it cannot be skipped. Upgrade or replace the witnesses that crash", name)
 		}
 		if !statuses[name].Ready {
 			missing = append(missing, name)
@@ -222,7 +223,8 @@ func judgeSkip(statuses map[string]skipStatus) (missing []string, err error) {
 		// The state machine is deterministic, so a version that crashes at the entry cannot have
 		// applied it anywhere. Another version may have, just before a power cut.
 		if !crashedVersions[statuses[name].Version] {
-			return nil, fmt.Errorf("no witness has crashed at it with the version that %s runs", name)
+			return nil, fmt.Errorf("witness %s may have applied the entry, so it cannot be skipped. "+
+				"Skipping is safe only if the Quorate version on %[1]s crashes at this entry, and no witness has reported such a crash", name)
 		}
 	}
 	return nil, nil
@@ -234,7 +236,7 @@ func (n *Node) awaitSkipAgreement(ctx context.Context) error {
 	for {
 		request, err := n.skipRequest()
 		if err != nil {
-			return fmt.Errorf("cannot read the request to skip an entry; run `witnessd skip-entry` again: %w", err)
+			return fmt.Errorf("cannot read the request to skip a Raft log entry. Run `witnessd skip-entry` again. Cause: %w", err)
 		}
 		if request == nil {
 			n.resume()
@@ -243,13 +245,13 @@ func (n *Node) awaitSkipAgreement(ctx context.Context) error {
 		missing, refusal := n.pollSkip(ctx, request)
 		switch {
 		case refusal != nil:
-			n.opts.Log.Error("the log entry is not skipped", "index", request.Index, "err", refusal)
+			n.opts.Log.Error("the request from `witnessd skip-entry` was rejected, so the Raft log entry was not skipped", "index", request.Index, "err", refusal)
 			n.setSkipping(position{})
 			err = CancelSkip(n.opts.DataDir)
 		case len(missing) == 0:
 			err = n.agreeToSkip(request.position())
 		default:
-			n.suspend(health.ImpairedSkipping, fmt.Sprintf("waits to skip log entry %d (term %d) together with %s",
+			n.suspend(health.ImpairedSkipping, fmt.Sprintf("is waiting to skip Raft log entry %d (term %d), because %s must also agree to skip it",
 				request.Index, request.Term, strings.Join(missing, " and ")))
 			if !retry.Sleep(ctx, askAgain) {
 				err = ctx.Err()
@@ -311,7 +313,7 @@ func (n *Node) agreeToSkip(at position) error {
 		return err
 	}
 	n.stores.log.skip(m.Skipped)
-	n.opts.Log.Warn("all witnesses have agreed to skip a log entry", "index", at.Index, "term", at.Term)
+	n.opts.Log.Warn("all witnesses have agreed to skip a Raft log entry", "index", at.Index, "term", at.Term)
 	return CancelSkip(n.opts.DataDir)
 }
 

@@ -78,7 +78,7 @@ func TestEntryThatCrashesEveryWitnessIsSkipped(t *testing.T) {
 		c.start("c")
 		c.put("/after", "v")
 		c.settle()
-		must.Equal(t, len(c.events(fmt.Sprintf("entry-skipped: log entry %d .level", c.request.Index))), 1)
+		must.Equal(t, len(c.events(fmt.Sprintf("entry-skipped: an operator skipped Raft log entry %d,.*command level", c.request.Index))), 1)
 
 		// The decision survives restarts, and reaches a new witness through the log.
 		c.outage(time.Second, abc...)

@@ -53,7 +53,7 @@ func openStores(o *Options) (*stores, error) {
 	}
 	s.log = &watchedLog{LogStore: logs, checkGeneration: func() error { return nil }}
 	if err := s.log.loadConfirmed(); err != nil {
-		return nil, errors.Join(fmt.Errorf("cannot read the end of the log: %w", err), s.close())
+		return nil, errors.Join(fmt.Errorf("cannot read the end of the Raft log: %w", err), s.close())
 	}
 	s.gate = &voteGate{own: s.end}
 	s.stable = watchedStable{StableStore: s.stable, log: s.log, gate: s.gate}

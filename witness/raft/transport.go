@@ -27,11 +27,11 @@ const handshakeTimeout = 5 * time.Second
 
 var (
 	// These two end a connection without a report: nobody was refused who should not be.
-	errProbed          = errors.New("a witness that only looked whether this one is there")
-	errRollbackPending = errors.New("this witness was put back to an earlier state, and takes part when it has asked the others")
+	errProbed          = errors.New("another witness only checked whether this witness is running")
+	errRollbackPending = errors.New("this witness was rolled back, and cannot vote until it has checked with the other witnesses")
 )
 
-var errIsolated = errors.New("this witness keeps off its peers because its disk does not answer")
+var errIsolated = errors.New("this witness has disconnected from the other witnesses, because its disk is not responding")
 
 // transport is the peer port: it accepts and dials connections, shakes hands, and hands
 // them to Raft or to the internal calls by their first byte.
@@ -215,7 +215,7 @@ func (p *transport) serve() {
 			case <-time.After(50 * time.Millisecond):
 			}
 			if !errors.Is(err, net.ErrClosed) {
-				p.log.Warn("peer port cannot accept", "err", err)
+				p.log.Warn("cannot accept a connection on the peer port", "err", err)
 			}
 			continue
 		}
@@ -423,7 +423,7 @@ func (p *transport) initiate(c *trackedConn, kind byte, name string) (net.Conn, 
 	}
 	// Two witnesses that have swapped addresses must not be counted as each other.
 	if name != "" && g.From != name {
-		return nil, fmt.Errorf("this address belongs to witness %q: correct the peer addresses", g.From)
+		return nil, fmt.Errorf("this address belongs to witness %q, not to the expected witness. Correct the peer addresses", g.From)
 	}
 	return conn, p.meet(kind, &g)
 }

@@ -78,11 +78,11 @@ func TestHandshakeKeepsStrangersApart(t *testing.T) {
 		change func(*handshake)
 		want   string
 	}{
-		{func(g *handshake) { g.Version = 2 }, "run the same version"},
-		{func(g *handshake) { g.Cluster = "y" }, `the witness cluster "y"`},
+		{func(g *handshake) { g.Version = 2 }, "Run the same Quorate version"},
+		{func(g *handshake) { g.Cluster = "y" }, `belongs to witness cluster "y"`},
 		{func(g *handshake) { g.ClusterID = 6 }, "different witness clusters"},
-		{func(g *handshake) { g.To = "c" }, `looked for "c" and reached "a"`},
-		{func(g *handshake) { g.From = "a" }, "two witnesses are called"},
+		{func(g *handshake) { g.To = "c" }, `tried to connect to "c" but reached "a"`},
+		{func(g *handshake) { g.From = "a" }, "two witnesses are named"},
 	} {
 		g := ok
 		tc.change(&g)

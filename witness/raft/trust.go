@@ -64,7 +64,7 @@ func (t *trustStore) load(dataDir string) error {
 	}
 	path := filepath.Join(dataDir, trustFile)
 	if _, err := readJSON(path, t.list); err != nil {
-		return fmt.Errorf("%s is damaged; delete it, and it is rebuilt from the log: %w", path, err)
+		return fmt.Errorf("%s is damaged. Delete it, and the witness rebuilds it from the Raft log. Cause: %w", path, err)
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func (n *Node) adoptTrustList(next *trustList, authoritative bool) {
 		return
 	}
 	if err := writeJSON(filepath.Join(n.opts.DataDir, trustFile), next); err != nil {
-		n.opts.Log.Warn("after a restart this witness accepts removed witnesses until it has caught up", "err", err)
+		n.opts.Log.Warn("cannot save the list of removed witnesses. After a restart, this witness may temporarily accept their connections", "err", err)
 	}
 }
 
@@ -99,12 +99,12 @@ func (n *Node) checkTrusted(name string, cert *x509.Certificate) error {
 	// A name is retired one entry before Raft removes it, and its vote may be needed for that entry.
 	isRetired := n.State().Removed(name) != 0 || slices.Contains(list.Removed, name)
 	if isRetired && !n.isMember(name) {
-		return fmt.Errorf("witness %q was removed from this cluster: give it an empty data directory and a new name, and add it", name)
+		return fmt.Errorf("witness %q was removed from this witness cluster. To add it again, use an empty data directory and a new name", name)
 	}
 	if cert == nil || list.Keys[name] == pki.KeyFingerprint(cert) || !pki.SignedByAny(cert, list.Exposed) {
 		return nil
 	}
-	return fmt.Errorf("the certificate of witness %q is refused: %w", name, pki.ErrNotRecorded)
+	return fmt.Errorf("the certificate of witness %q was rejected: %w", name, pki.ErrNotRecorded)
 }
 
 // enforceTrust keeps the trust list current, and closes the connections that it no longer allows.

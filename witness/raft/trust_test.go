@@ -48,7 +48,7 @@ func (s *securedLab) add(name string) {
 }
 
 func (s *securedLab) remove(name string) {
-	change := member.MemberChange{Op: member.MemberRemove, Name: name, Override: []string{"member.spare"}}
+	change := member.MemberChange{Op: member.MemberRemove, Name: name, Override: []string{"witness.spare"}}
 	must.Get(s.leader().ChangeMember(s.t.Context(), change))(s.t)
 }
 
@@ -119,7 +119,7 @@ func TestWitnessThatWasAwayAcceptsANewLeader(t *testing.T) {
 		s.stop("a")
 		s.record("e")
 		s.start("e")
-		change := member.MemberChange{Op: member.MemberAdd, Name: "e", Peer: "e", Override: []string{"member.newcomer"}}
+		change := member.MemberChange{Op: member.MemberAdd, Name: "e", Peer: "e", Override: []string{"witness.new-voter"}}
 		must.Get(s.leader().ChangeMember(t.Context(), change))(t)
 		must.NoError(t, s.leader().TransferLeadership(t.Context(), "e"))
 		s.start("a")

@@ -20,7 +20,7 @@ import (
 const never = time.Duration(math.MaxInt64)
 
 // errNotLeading says that this node is not, or is no longer, the leader.
-var errNotLeading = &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness does not lead, or can no longer prove that it does; ask again"}
+var errNotLeading = &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness is not the Raft leader, or cannot confirm that it still is. Try again"}
 
 // verifier batches proofs of leadership: whoever asks while a round is under
 // way waits for the next one, which starts after the question.
@@ -237,7 +237,7 @@ func (l *leadership) serveWork() {
 	}
 }
 
-var errDeposed = errors.New("a later term exists")
+var errDeposed = errors.New("this witness is no longer the Raft leader, because another witness has started a newer election")
 
 func (n *Node) askTerm(ctx context.Context, name string, term uint64) error {
 	resp, err := n.links.ask(ctx, name, methodTerm, nil)
@@ -245,7 +245,7 @@ func (n *Node) askTerm(ctx context.Context, name string, term uint64) error {
 		return err
 	}
 	if len(resp) != 8 {
-		return errors.New("malformed answer")
+		return errors.New("another witness sent a malformed response")
 	}
 	// A lower term confirms as well as the same one: that voter has elected nobody after
 	// us.

@@ -81,32 +81,34 @@ func (tx Tx) Start(c StartCmd) uint64 {
 func (b *Book) mayStart(c *StartCmd) *entry.Error {
 	e, seen := &c.Execution, map[string]bool{}
 	if len(e.Steps) > 2*maxSteps || len(e.Aims) > maxClusters || e.Mode == ModeAfter && len(e.Aims) != 1 {
-		return entry.Errorf(entry.CodeInvalid, "an execution has at most %d steps and %d clusters", maxSteps, maxClusters)
+		return entry.Errorf(entry.CodeInvalid, "an execution can have at most %d steps and %d clusters", maxSteps, maxClusters)
 	}
 	for _, s := range e.Steps {
 		if s == nil || seen[s.ID] || s.Cluster != "" && e.Aim(s.Cluster) == nil || s.Cluster == "" && s.needsCluster() || slices.ContainsFunc(s.Needs, func(id string) bool { return !seen[id] }) {
-			return entry.Errorf(entry.CodeInvalid, "the steps of an execution have ids of their own, need only earlier ones, and are about its clusters")
+			return entry.Errorf(entry.CodeInvalid, "cannot start the plan, because its steps are invalid. Each step must have a unique ID, depend only on earlier steps, "+
+				"and refer only to the plan's clusters")
 		}
 		seen[s.ID] = true
 	}
 	switch {
 	case e.Config != b.clusters.ConfigVersion:
-		return entry.Errorf(entry.CodeConflict, "the configuration has changed since the plan was read, so nothing is started: ask again")
+		return entry.Errorf(entry.CodeConflict, "the plan was not started, because the configuration changed in the meantime. Try again")
 	case c.Arrived > 0 && b.clusters.Elapsed().Sub(c.Arrived) > entry.MaxForsaken:
-		return entry.Refusedf("request.late", "it took so long to reach the leader that nobody waits for it any more; ask again if it is still wanted")
+		return entry.Refusedf("request.late", "the plan was not started, because the request took too long to reach the Raft leader. Try again")
 	}
 	for _, a := range e.Aims {
 		followed, _ := b.followed.Get(a.Cluster)
 		switch cl, other := b.clusters.Cluster(a.Cluster), b.Executing(a.Cluster); {
 		case cl == nil:
-			return entry.Errorf(entry.CodeNotFound, "there is no cluster %q", textutil.Short(a.Cluster))
+			return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", textutil.Short(a.Cluster))
 		case e.Mode == ModeAfter && followed > a.Epoch:
-			return entry.Errorf(entry.CodeConflict, "that move of %s is followed already", a.Cluster)
+			return entry.Errorf(entry.CodeConflict, "the follow-up steps for this change of primary in %s have already been started", a.Cluster)
 		case e.Mode == ModeAfter:
 		case cl.Traits().SinglePrimary && cl.Epoch != a.Epoch:
-			return entry.Errorf(entry.CodeConflict, "%s has got another holder since the plan was read, so nothing is started: look again", a.Cluster)
+			return entry.Errorf(entry.CodeConflict, "the plan was not started, because the primary of %s changed in the meantime. Check the cluster and try again", a.Cluster)
 		case other.busy():
-			return entry.Refusedf("execution.busy", "execution %d covers %s: wait for its end, or `witnessctl execution abort %[1]d --reason TEXT`", other.ID, a.Cluster)
+			return entry.Refusedf("execution.busy", "execution %d is already running for %s. Wait for it to finish, or run "+
+				"`witnessctl execution abort %[1]d --reason TEXT`", other.ID, a.Cluster)
 		}
 	}
 	return nil
@@ -117,9 +119,9 @@ func (tx Tx) open(id uint64, step string, states ...string) (*Execution, *Step) 
 	e := tx.State.Execution(id)
 	switch {
 	case e == nil || e.Step(step) == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution %d with a step %q", id, textutil.Short(step))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or has no step %q", id, textutil.Short(step))
 	case !e.Open() || !slices.Contains(states, e.Step(step).State):
-		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d is %s", step, id, e.Step(step).State)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the action is not possible for step %s of execution %d. The step's state is %s", step, id, e.Step(step).State)
 	default:
 		e, tx.ID = e.copy(), id
 		return e, e.edit(step)
@@ -138,7 +140,7 @@ func (tx Tx) begin(c BeginStep) {
 	}
 	cl := tx.State.clusters.Cluster(s.Cluster)
 	if _, ready := e.ready(s); !ready || e.held()[s.ID] || s.Cluster != "" && (cl == nil || cl.Epoch != c.Epoch) {
-		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d was decided for another state", s.ID, e.ID)
+		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d was not started. The execution or the cluster changed in the meantime", s.ID, e.ID)
 		return
 	}
 	s.State, s.Began, s.Epoch, s.Target, s.Agent, s.Gates = Running, tx.now(), c.Epoch, textutil.Short(c.Target), textutil.Short(c.Agent), clipped(c.Findings)
@@ -148,7 +150,7 @@ func (tx Tx) begin(c BeginStep) {
 	if s.Kind == StepApprove {
 		tx.ask(e, s, textutil.Either(s.NextAfter > 0, 1, len(s.Approvers)))
 	} else {
-		tx.event(e, s, "step-began", entry.LevelInfo, "", message.New("step.started", "step", s.Describe()))
+		tx.event(e, s, "step-started", entry.LevelInfo, "", message.New("step.started", "step", s.Describe()))
 	}
 	tx.overridden(e, s, s.Gates)
 	if err := tx.act(e, s, cl, c.Host); err != nil {
@@ -190,9 +192,9 @@ func (tx Tx) end(c EndStep) {
 	switch {
 	case e == nil:
 	case c.Agent != s.Agent && (c.Agent != "" || c.Outcome.OK):
-		tx.Err = entry.Errorf(entry.CodeConflict, "step %s of execution %d is not for the agent on %q", s.ID, e.ID, textutil.Short(c.Agent))
+		tx.Err = entry.Errorf(entry.CodeConflict, "the result of step %s of execution %d was rejected. The step is not assigned to the agent on %q", s.ID, e.ID, textutil.Short(c.Agent))
 	case s.Kind == StepApprove && c.Outcome.OK:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "only people open a gate")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "an approval step can be completed only by a user's approval")
 	default:
 		c.Outcome.Cause = message.None
 		tx.close(e, s, c.Outcome)
@@ -236,11 +238,13 @@ func (tx Tx) Abort(c Abort) {
 	e := tx.State.Execution(c.Execution)
 	switch {
 	case e == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution %d, or not any more", c.Execution)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored", c.Execution)
 	case c.Rollback && e.Aftercare():
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has done its moves, so there is nothing to abort but its aftercare: the way back is `witnessctl execution back %[1]d --reason TEXT`", e.ID)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot roll back execution %d, because it has already changed the primaries. "+
+			"Only follow-up steps remain. To stop those steps, abort the execution without a rollback. "+
+			"To switch back, run `witnessctl execution failback %[1]d --reason TEXT`", e.ID)
 	case e.State != Running && (c.Rollback || e.Ending != RolledBack): // a rollback can be given up
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is %s already", e.ID, e.State)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot abort execution %d, because its state is already %s", e.ID, e.State)
 	default:
 		e = e.copy()
 		e.RollbackBy = c.Operator

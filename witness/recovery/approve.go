@@ -34,7 +34,7 @@ func (tx Tx) ask(e *Execution, s *Step, n int) {
 	if s.Asked = min(n, len(s.Approvers)); s.ID == AlarmGate { // its alert asks
 		return
 	}
-	tx.event(e, s, "approval-wanted", entry.LevelWarn, "gate.approval", message.New("step.needs-approval",
+	tx.event(e, s, "approval-required", entry.LevelWarn, "approval.step", message.New("step.needs-approval",
 		"count", max(s.Count, 1)-len(s.Approvals), "approvers", message.First(s.Approvers[:s.Asked], 10),
 		"text", s.Text, "execution", e.ID, "left_seconds", s.Began.Add(s.Limit()).Sub(tx.now())))
 }
@@ -67,7 +67,7 @@ func (tx Tx) answer(c Answer) {
 	if a.Deny || len(s.Approvals) >= s.Count {
 		tx.close(e, s, Outcome{OK: !a.Deny, Rule: textutil.Either(a.Deny, "approval.denied", ""), Cause: text})
 	} else {
-		tx.event(e, s, "approved", entry.LevelInfo, "gate.approval", message.New("step.approved",
+		tx.event(e, s, "approved", entry.LevelInfo, "approval.step", message.New("step.approved",
 			"approvals", len(s.Approvals), "required", s.Count, "approval", text))
 	}
 	tx.settle(e)
@@ -85,16 +85,16 @@ func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry
 	}
 	switch gone := cmp.Or(people.People.StillThere(a.Who.Principal), people.People.StillThere(e.Who.Principal)); {
 	case s.Kind != StepApprove:
-		return entry.Errorf(entry.CodeInvalid, "step %s of execution %d is no gate", s.ID, e.ID)
+		return entry.Errorf(entry.CodeInvalid, "step %s of execution %d is not an approval step", s.ID, e.ID)
 	case s.ID == AlarmGate:
-		return entry.Errorf(entry.CodeInvalid, "execution %d is a drill of the pager: acknowledge its alert as you would a real one, `witnessctl alert ack ID`", e.ID)
+		return entry.Errorf(entry.CodeInvalid, "execution %d is an alert drill and cannot be approved. Acknowledge its test alert with `witnessctl alert ack ID`", e.ID)
 	case strings.TrimSpace(a.Who.By) == "" || strings.TrimSpace(a.Who.Reason) == "":
-		return entry.Errorf(entry.CodeInvalid, "say who answers (--by), and why (--reason)")
+		return entry.Errorf(entry.CodeInvalid, "the approver's name (--by) and a reason (--reason) are required")
 	case a.Deny:
 	case gone != nil:
 		return gone
 	case now > s.Began.Add(s.Limit()):
-		return entry.Refusedf("approval.expired", "gate %s of execution %d has waited too long, and is closed", s.ID, e.ID)
+		return entry.Refusedf("approval.expired", "approval step %s of execution %d has expired and can no longer be approved", s.ID, e.ID)
 	case same(e.Who, e.For):
 		why := people.WhySamePerson(author(e.Who, e.For), approver)
 		return entry.Refuse("approval.two-person", message.New("approval.own-execution",
@@ -103,7 +103,7 @@ func (b *Book) Objection(e *Execution, s *Step, c Answer, now entry.Time) *entry
 		return entry.Refuse("approval.two-person", message.New("approval.repeated",
 			"by", textutil.Short(a.Who.String()), "step", s.ID, "required", s.Count))
 	case !asks(s.Approvers[:s.Asked], cmp.Or(a.Who.Principal, a.Who.By), c.Roles):
-		return entry.Refusedf("approval.approver", "gate %s asks %s now, and %s is not among them", s.ID, textutil.Some(s.Approvers[:s.Asked], 10), textutil.Short(a.Who.String()))
+		return entry.Refusedf("approval.approver", "approval step %s can currently be approved only by %s, and not by %s", s.ID, textutil.Some(s.Approvers[:s.Asked], 10), textutil.Short(a.Who.String()))
 	}
 	return nil
 }
@@ -144,9 +144,11 @@ func (b *Book) openable(s *StepSpec, e *Execution) []health.Finding {
 	if open || s.ID == AlarmGate || len(could) >= max(s.Count, 1) {
 		return nil
 	}
-	return []health.Finding{e.judged(no("gate.nobody", "gate %s could not be opened: it wants %s by %s, and %d who may approve for %s are declared%s; see `witnessctl access list`",
-		s.ID, textutil.Count(max(s.Count, 1), "approval"), textutil.OrName(textutil.Some(s.Approvers, 5), "anybody"), len(could), textutil.Some(b.AffectedBy(e), 5),
-		textutil.Either(e.Who.By == "", "", " beside whoever asks")))}
+	return []health.Finding{e.judged(no("approval.no-approver", "step %s cannot be approved, because there are too few approvers. "+
+		"The step needs %s from %s, but %s has %s%s. See `witnessctl access list`",
+		s.ID, textutil.Count(max(s.Count, 1), "approval"), textutil.OrName(textutil.Some(s.Approvers, 5), "any approver"),
+		textutil.Some(b.AffectedBy(e), 5), textutil.Count(len(could), "eligible approver"),
+		textutil.Either(e.Who.By == "", "", " other than the requester")))}
 }
 
 // Strangers returns the approvers in plans who are neither a role, nor a person that is declared, nor a login of an identity provider.
@@ -156,7 +158,7 @@ func (b *Book) Strangers(plans []PlanSpec) (out []host.Fault) {
 		for j, s := range p.Steps {
 			for k, name := range s.Approvers {
 				if !open && people[name] == nil && name != roleApprover && name != roleAdmin && !strings.Contains(name, ":") {
-					out = append(out, host.Fault{Path: fmt.Sprintf("plans[%d].steps[%d].approvers[%d]", i, j, k), Msg: fmt.Sprintf("there is no principal %q who could open gate %q: `witnessctl access grant %[1]s approver`", name, s.ID)})
+					out = append(out, host.Fault{Path: fmt.Sprintf("plans[%d].steps[%d].approvers[%d]", i, j, k), Msg: fmt.Sprintf("approver %q of step %q is not a known user. Create the user with `witnessctl access grant %[1]s approver`", name, s.ID)})
 				}
 			}
 		}

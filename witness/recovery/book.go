@@ -91,7 +91,8 @@ func (b *Book) MayReplace(next Config) *entry.Error {
 	for _, e := range b.OpenExecutions() {
 		for _, s := range e.Outstanding(StepDrain, DrainBegin) {
 			if was, now := b.config.Recovery().Endpoint(s.Endpoint), next.Recovery().Endpoint(s.Endpoint); was != nil && (now == nil || now.Driver != was.Driver || now.Cluster != was.Cluster || now.Settings["address"] != was.Settings["address"]) {
-				return entry.Refusedf("config.draining", "execution %d holds clients back at endpoint %s: wait for its end, or `witnessctl execution abort %[1]d --reason TEXT`", e.ID, s.Endpoint)
+				return entry.Refusedf("config.draining", "cannot change or remove endpoint %[2]s while execution %[1]d is draining it. "+
+					"Wait for the execution to finish, or run `witnessctl execution abort %[1]d --reason TEXT`", e.ID, s.Endpoint)
 			}
 		}
 	}
@@ -113,7 +114,7 @@ func (b *Book) Load(all []*Execution, followed map[string]uint64) error {
 	}
 	for _, e := range all {
 		if slices.Contains(e.Steps, nil) || e.Mode == ModeAfter && len(e.Aims) != 1 {
-			return entry.Errorf(entry.CodeInvalid, "execution %d lacks a part", e.ID)
+			return entry.Errorf(entry.CodeInvalid, "cannot load plan execution %d, because its stored data is incomplete", e.ID)
 		}
 		if e.Open() {
 			b.open = b.open.Set(e.ID, struct{}{})

@@ -49,13 +49,13 @@ func (v View) Compose(w Wish) (*Execution, *entry.Error) {
 		there := func(a Aim) bool { c := b.clusters.Cluster(a.Cluster); return a.To != "" && a.To == b.holder(e, c) }
 		first := e.Aims[0]
 		if e.Aims = slices.DeleteFunc(e.Aims, there); len(e.Aims) == 0 {
-			return nil, entry.Refusedf("switchover.target", "there is nothing to move: %s holds %s already", first.To, first.Cluster)
+			return nil, entry.Refusedf("switchover.target", "no switchover is needed, because %s is already the primary of %s", first.To, first.Cluster)
 		}
 		plan.Steps = Generate(b.config, e.Clusters())
 	}
 	b.freeze(e, b.entrance(e), plan.Steps)
 	if len(e.Steps) == 0 || e.Mode == ModeFailover && !slices.ContainsFunc(e.Steps, func(s *Step) bool { return s.Disrupts() && s.Kind != StepSwitchover }) {
-		return nil, entry.Errorf(entry.CodeInvalid, "plan %s has no steps for the mode %s: `witnessctl plan show %[1]s --generated` has some to start from", e.Plan, e.Mode)
+		return nil, entry.Errorf(entry.CodeInvalid, "plan %s has no steps for %s mode. Run `witnessctl plan show %[1]s --generated` for example steps", e.Plan, e.Mode)
 	}
 	e.Gates = v.gates(e)
 	var texts, rules []string
@@ -74,7 +74,7 @@ func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 	plan := cmp.Or(w.Spec, b.config.Recovery().Plan(w.Plan), &PlanSpec{Name: w.Plan, Clusters: []string{w.Plan}})
 	switch {
 	case w.BackOf != 0 && back == nil:
-		return *plan, entry.Errorf(entry.CodeNotFound, "there is no execution %d, or not any more", w.BackOf)
+		return *plan, entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored", w.BackOf)
 	case back != nil:
 		plan, e.To = &PlanSpec{Name: back.Plan}, ""
 		for _, a := range back.Aims {
@@ -88,7 +88,7 @@ func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 	for _, name := range plan.Clusters {
 		c := b.clusters.Cluster(name)
 		if c == nil {
-			return *plan, entry.Errorf(entry.CodeNotFound, "there is no plan or cluster %q; `witnessctl plan list` shows them", name)
+			return *plan, entry.Errorf(entry.CodeNotFound, "no plan or cluster is named %q. Run `witnessctl plan list` to see the available plans", name)
 		}
 		aim := Aim{Cluster: name, Objectives: b.config.Objectives(c.Spec), Goal: e.To, Epoch: c.Epoch}
 		if c.Traits().SinglePrimary {
@@ -100,7 +100,8 @@ func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 		e.Aims = append(e.Aims, aim)
 		if len(plan.Steps) == 0 || slices.ContainsFunc(plan.Steps, func(s StepSpec) bool { return s.Cluster == name && s.To == "" && s.Moves() }) {
 			if e.Aim(name).To = v.target(e, c, ""); aim.Goal != "" && len(MembersAt(b.config, c.Spec, aim.Goal)) == 0 {
-				faults = append(faults, fmt.Sprintf("%q is neither a member of %s nor the site of one; there are %s", aim.Goal, name, b.places(c.Spec)))
+				faults = append(faults, fmt.Sprintf("target %q is not a member of %s or a site with such a member. "+
+					"Choose one of these members or their sites: %s", aim.Goal, name, b.places(c.Spec)))
 			}
 		}
 	}
@@ -108,7 +109,7 @@ func (v View) aim(e *Execution, w Wish) (PlanSpec, *entry.Error) {
 	case len(faults) > 0:
 		return *plan, entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
 	case len(e.Aims) == 0 && back != nil:
-		return *plan, entry.Errorf(entry.CodeInvalid, "execution %d has moved nothing, so there is no way back", w.BackOf)
+		return *plan, entry.Errorf(entry.CodeInvalid, "cannot fail back execution %d, because it did not change any primary", w.BackOf)
 	}
 	return *plan, nil
 }
@@ -128,7 +129,7 @@ func (b *Book) places(spec *cluster.ClusterSpec) string {
 func (b *Book) entrance(e *Execution) (gates []StepSpec) {
 	for _, s := range cmp.Or(b.Execution(e.BackOf), &Execution{}).Steps {
 		if gate := s.StepSpec; s.Kind == StepApprove && s.ID != overrideGate {
-			gate.ID, gate.Needs, gate.Text, gate.OnFailure = fmt.Sprintf("(back-%d)", len(gates)+1), nil, fmt.Sprint("the way back of execution ", e.BackOf), ""
+			gate.ID, gate.Needs, gate.Text, gate.OnFailure = fmt.Sprintf("(back-%d)", len(gates)+1), nil, fmt.Sprint("failback of execution ", e.BackOf), ""
 			gates = append(gates, gate)
 		}
 	}
@@ -137,7 +138,7 @@ func (b *Book) entrance(e *Execution) (gates []StepSpec) {
 	})
 	for _, a := range e.Aims { // orders ask for the second person themselves
 		if policy, wait := b.config.ApprovalOf(b.config.Cluster(a.Cluster)); policy != cluster.ApprovalNone && len(own) > 0 {
-			return append(gates, StepSpec{ID: overrideGate, Kind: StepApprove, Timeout: entry.Duration(wait), Text: "it overrides " + strings.Join(own, ", ")})
+			return append(gates, StepSpec{ID: overrideGate, Kind: StepApprove, Timeout: entry.Duration(wait), Text: "this execution overrides " + strings.Join(own, ", ")})
 		}
 	}
 	return gates
@@ -183,7 +184,8 @@ func (v View) gates(e *Execution) (out []health.Finding) {
 	b, w, touched := v.Book, v.world(e), map[string]bool{}
 	for _, a := range e.Aims {
 		if other := b.Executing(a.Cluster); other.busy() {
-			out = append(out, no("execution.busy", "execution %d of plan %s covers %s: wait for its end, or `witnessctl execution abort %[1]d --reason TEXT`", other.ID, other.Plan, a.Cluster))
+			out = append(out, no("execution.busy", "execution %d of plan %s is already running for %s. Wait for it to finish, or run "+
+				"`witnessctl execution abort %[1]d --reason TEXT`", other.ID, other.Plan, a.Cluster))
 		}
 	}
 	for _, s := range e.Steps {
@@ -229,12 +231,12 @@ func (e *Execution) validate() *entry.Error {
 			faults = append(faults, text)
 		}
 	}
-	fault(strings.TrimSpace(e.Who.By) == "", "say who asks (--by)")
-	fault(strings.TrimSpace(e.Who.Reason) == "", "say why (--reason)")
+	fault(strings.TrimSpace(e.Who.By) == "", "the requester's name (--by) is required")
+	fault(strings.TrimSpace(e.Who.Reason) == "", "a reason (--reason) is required")
 	fault(max(len(e.Who.By), len(e.Who.Reason), len(e.Who.Ticket), len(e.Key), len(e.To), len(e.Plan), len(strings.Join(e.Override, ""))) > textutil.MaxNote,
-		fmt.Sprintf("no text has more than %d characters", textutil.MaxNote))
-	fault(len(e.Override) > 19, "at most 19 rules are overridden")
-	fault(!slices.Contains([]string{ModePlanned, ModeFailover, ModeDrill, ModeAfter}, e.Mode), fmt.Sprintf("there is no mode %q", textutil.Short(e.Mode)))
+		fmt.Sprintf("each text field must be at most %d characters long", textutil.MaxNote))
+	fault(len(e.Override) > 19, "an execution can override at most 19 rules")
+	fault(!slices.Contains([]string{ModePlanned, ModeFailover, ModeDrill, ModeAfter}, e.Mode), fmt.Sprintf("unknown mode %q. Use planned or failover", textutil.Short(e.Mode)))
 	if len(faults) > 0 {
 		return entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
 	}

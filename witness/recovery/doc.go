@@ -5,5 +5,5 @@
 // person's (package cluster), in the entry that begins it; all rules of safety hold for that order.
 //
 // Start at [PlanSpec] and [Execution]. [View.Compose] makes the one of the other, [View.Due] says what comes next, and
-// [Commands] has what the log does with it. Package runner is the shell; docs/recovery.md is the page.
+// [Commands] has what the log does with it. Package runner is the shell; docs/guides/recovery-plans.md is the page.
 package recovery

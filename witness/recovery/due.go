@@ -12,8 +12,8 @@ import (
 	"github.com/quorate/quorate/witness/health"
 )
 
-// DeadMan is who aborts an execution at its Deadline, or when its pause has lapsed.
-const DeadMan = "the dead-man timer"
+// DeadMan is the name under which an execution is aborted at its Deadline, or when its pause has expired.
+const DeadMan = "the execution timer"
 
 // patience is how long a step waits for its gates, unless clients are held back meanwhile.
 const patience = 30 * time.Second
@@ -28,7 +28,7 @@ func (v View) Due() (out []entry.Command) {
 			late := v.Elapsed.Sub(e.Deadline) > patience+entry.MaxForsaken // no witness led: by now a move may meet a blocked time
 			out = append(out, Abort{
 				Execution: e.ID, Rollback: !e.Aftercare() && !late,
-				TimedOut: true, By: DeadMan, Reason: "it has not ended within " + textutil.Span(e.Deadline.Sub(e.Began)),
+				TimedOut: true, By: DeadMan, Reason: "the execution did not finish within " + textutil.Span(e.Deadline.Sub(e.Began)),
 			})
 			continue
 		}
@@ -93,9 +93,10 @@ func (w *world) begin(s *Step, waited time.Duration) entry.Command {
 	cmd := BeginStep{Execution: e.ID, Step: s.ID}
 	switch {
 	case s.Cluster != "" && c == nil:
-		return fail(Outcome{Text: s.Cluster + " is declared no more"})
+		return fail(Outcome{Text: s.Cluster + " is no longer configured"})
 	case s.Undoes == "" && waited > patience+entry.MaxForsaken && (s.Disrupts() || s.is(StepDrain, DrainBegin) || s.Kind == StepHook):
-		return fail(Outcome{Rule: "step.late", Text: fmt.Sprintf("no witness led for a long time, and %s later it would meet another situation than it was meant for", textutil.Span(waited))})
+		return fail(Outcome{Rule: "step.late", Text: fmt.Sprintf("the step was not started, because it is %s overdue. "+
+			"The witnesses had no Raft leader for a long time, and the cluster may have changed since then", textutil.Span(waited))})
 	case c != nil:
 		cmd.Epoch = c.Epoch
 	}
@@ -113,7 +114,7 @@ func (w *world) begin(s *Step, waited time.Duration) entry.Command {
 		cmd.Agent = w.Book.Locate(c.Spec, cmd.Target).Host
 	case s.Command != "":
 		if cmd.Agent = cmp.Or(s.Host, w.Book.Locate(c.Spec, w.Book.holder(e, c)).Host); cmd.Agent == "" {
-			return fail(Outcome{Text: "no holder of " + c.Name + " is known on whose host the command could run: give the step a host"})
+			return fail(Outcome{Text: "cannot run the command, because " + c.Name + " has no known primary. Set `host` in the step"})
 		}
 	}
 	return cmd
@@ -174,9 +175,10 @@ func (v View) watch(e *Execution, s *Step) entry.Command {
 	switch age := v.Elapsed.Sub(s.Began); {
 	case over:
 	case age > s.Limit():
-		o = Outcome{Rule: "step.timeout", Text: fmt.Sprintf("it has not ended within %s: %s", textutil.Span(s.Limit()), o.Text)}
+		o = Outcome{Rule: "step.timeout", Text: fmt.Sprintf("timed out after %s: %s", textutil.Span(s.Limit()), o.Text)}
 		if s.Agent != "" { // one that listens speaks before the limit
-			o.Text = fmt.Sprintf("it has not ended within %s: no word from the agent on %s; does witness-agent run there, with a task for %s?", textutil.Span(s.Limit()), s.Agent, s.Cluster)
+			o.Text = fmt.Sprintf("timed out after %s without a response from the agent on %s. "+
+				"Check that witness-agent runs there, and that its agent.yaml has a task for %s", textutil.Span(s.Limit()), s.Agent, s.Cluster)
 		}
 	case s.Kind == StepApprove && s.Asked < len(s.Approvers) && age >= time.Duration(s.NextAfter)*time.Duration(s.Asked):
 		return AskNext{Execution: e.ID, Step: s.ID, Asked: s.Asked + 1}
@@ -194,45 +196,48 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 	c, r := v.Book.clusters.Cluster(s.Cluster), v.Book.clusters.Request(s.Request)
 	switch {
 	case s.Cluster != "" && c == nil:
-		return Outcome{Text: s.Cluster + " is declared no more"}, true
+		return Outcome{Text: s.Cluster + " is no longer configured"}, true
 	case s.Agent != "":
-		return say(false, "no word from the agent on %s yet", s.Agent)
+		return say(false, "waiting for a response from the agent on %s", s.Agent)
 	case s.Endpoint != "":
-		return say(false, "endpoint %s has not finished the step", s.Endpoint)
+		return say(false, "waiting for endpoint %s to finish the step", s.Endpoint)
 	case s.Kind == StepDrill:
 		return say(false, "%s", s.Text)
 	case s.ID == AlarmGate:
-		return say(false, "nobody has acknowledged the test alert; `witnessctl alert list` shows who was told")
+		return say(false, "the test alert has not been acknowledged. Run `witnessctl alert list` to see which receivers were notified")
 	case s.Kind == StepApprove:
-		return say(false, "%d of %d have agreed; `witnessctl execution approve %d --reason TEXT`", len(s.Approvals), max(s.Count, 1), e.ID)
+		return say(false, "%d of %d required approvals received. To approve, run `witnessctl execution approve %d --reason TEXT`", len(s.Approvals), max(s.Count, 1), e.ID)
 	case s.is(StepDNS, DNSLower) && c.Prepared == nil:
-		return Outcome{Text: "the TTL of " + c.Name + " was raised again before old answers had expired. Run the plan again"}, true
+		return Outcome{Text: "the DNS TTL of " + c.Name + " was reset to its normal value too early. " +
+			"This step was still waiting for cached DNS responses to expire. Run the plan again"}, true
 	case v.ChecksSecondaries(s):
-		return say(false, "the TTL is low; the step waits for the secondaries, and %s for old answers to expire", time.Duration(s.For))
+		return say(false, "the DNS TTL is lowered. Waiting for the DNS secondaries to serve the new TTL. "+
+			"The step then waits %s for cached responses to expire", time.Duration(s.For))
 	case s.For > 0:
 		passed := v.Elapsed.Sub(s.Began) >= time.Duration(s.For)
-		return say(passed, "%s%s %s", textutil.Either(s.Kind == StepDNS, "the TTL is low; for old answers to expire it ", "it "), textutil.Either(passed, "has waited", "waits"), time.Duration(s.For))
+		return say(passed, "%s %s%s", textutil.Either(passed, "waited", "waiting"), time.Duration(s.For),
+			textutil.Either(s.Kind == StepDNS, " for cached DNS responses to expire after lowering the TTL", ""))
 	case r != nil && r.Status == cluster.StatusApproval:
-		return say(false, "order %d waits for a second person: `witnessctl fence approve %[1]d --reason TEXT`", r.ID)
+		return say(false, "request %d needs approval from a second user. To approve, run `witnessctl fence approve %[1]d --reason TEXT`", r.ID)
 	case r != nil && r.Open():
-		return say(false, "order %d is %s; `witnessctl events` tells how it goes on", r.ID, r.Status)
+		return say(false, "waiting for request %d (status: %s). Run `witnessctl events` to follow its progress", r.ID, r.Status)
 	case s.Kind == StepFailover && c.Traits().SinglePrimary && r != nil && r.Status == cluster.StatusFailed && c.Epoch == s.Epoch:
 		// If the host is off after all, its lease ends, and the witnesses go on by themselves.
-		return say(false, "its power-off is not proven: %s; see `witnessctl cluster explain %s`", r.Msg, c.Name)
+		return say(false, "the power-off of the old primary is unconfirmed: %s. Run `witnessctl cluster explain %s`", r.Msg, c.Name)
 	case r != nil && r.Status != cluster.StatusDone && (r.Status == cluster.StatusRefused || s.Kind != StepFailover || !c.Traits().SinglePrimary):
 		return Outcome{Rule: r.Rule, Text: r.Msg.String()}, true
 	case s.Kind == StepFence && r == nil:
-		return Outcome{Text: fmt.Sprintf("order %d is kept no more; `witnessctl fence status` says how %s is", s.Request, s.Host)}, true
+		return Outcome{Text: fmt.Sprintf("the result of request %d is no longer stored. Run `witnessctl fence status` to see the state of %s", s.Request, s.Host)}, true
 	case s.Kind == StepFence, s.Kind == StepFailover && !c.Traits().SinglePrimary && r != nil:
 		return say(true, "%s", r.Msg)
 	case s.Kind == StepFailover && (c.Lost() || c.Epoch == s.Epoch && s.Request != 0) && c.Traits().SinglePrimary:
-		return say(false, "nobody has taken over; `witnessctl cluster explain %s` says why", c.Name)
+		return say(false, "no replica has been promoted yet. Run `witnessctl cluster explain %s` to see why", c.Name)
 	case s.Kind == StepSwitchover && v.Book.holder(e, c) != s.Target:
-		return Outcome{Text: fmt.Sprintf("%s does not hold %s; `witnessctl cluster history %[2]s` says what happened", s.Target, c.Name)}, true
+		return Outcome{Text: fmt.Sprintf("%s did not become the primary of %s. Run `witnessctl cluster history %[2]s` to see what happened", s.Target, c.Name)}, true
 	case s.Moves() && !e.waitsForWritesAfter(s) && v.checkWritable(e, c) != nil:
 		return say(false, "%v", v.checkWritable(e, c))
 	case s.Moves():
-		return say(true, "%s holds %s with epoch %d", c.Holder, c.Name, c.Epoch)
+		return say(true, "%s is the primary of %s (epoch %d)", c.Holder, c.Name, c.Epoch)
 	case s.Kind == StepCheck:
 		return v.checked(e, s, c), true
 	case s.Until == UntilWritable && c.FailedPromotion(e.ID) != nil: // The former primary may be writable again.
@@ -241,7 +246,7 @@ func (v View) Progress(e *Execution, s *Step) (o Outcome, over bool) {
 		ok, text := v.until(e, s, c)
 		return say(ok, "%s", text)
 	case s.Kind == StepDNS:
-		return say(true, "the names of %s have their %s TTL", c.Name, textutil.Either(c.Prepared == nil, "usual", "low"))
+		return say(true, "the DNS records of %s have their %s TTL", c.Name, textutil.Either(c.Prepared == nil, "normal", "lowered"))
 	}
 	return say(true, "%s", s.Text)
 }
@@ -251,7 +256,7 @@ func (v View) checked(e *Execution, s *Step, c *cluster.Cluster) Outcome {
 		return Outcome{OK: true, Text: c.Name + " is ready for the change of primary"}
 	}
 	expected := v.Standby(c, s.Target)
-	return Outcome{OK: true, Expected: &expected, Text: c.Name + " can move to " + expected.String()}
+	return Outcome{OK: true, Expected: &expected, Text: c.Name + " can change its primary to " + expected.String()}
 }
 
 func (v View) until(e *Execution, s *Step, c *cluster.Cluster) (bool, string) {
@@ -261,21 +266,21 @@ func (v View) until(e *Execution, s *Step, c *cluster.Cluster) (bool, string) {
 		if err := v.checkWritable(e, c); err != nil {
 			return false, err.Error()
 		}
-		return true, cmp.Or(holder, c.Name) + " serves"
+		return true, cmp.Or(holder, c.Name) + " accepts writes"
 	case UntilRejoined:
 		from := e.Aim(c.Name).From
 		if from == "" || from == holder || c.Spec.Member(from) == nil {
-			return true, "nobody has to rejoin"
+			return true, "no former primary needs to rejoin"
 		}
 		if why := v.Standby(c, from).Unfit; why != "" {
 			host := c.Spec.Member(from).Host
-			return false, fmt.Sprintf("%s is no standby yet: %s%s", from, why,
-				textutil.Either(v.Book.clusters.Host(host).Fenced, "; save what only it has, then `witnessctl fence on "+host+" --reason TEXT`", ""))
+			return false, fmt.Sprintf("%s has not rejoined as a replica yet: %s%s", from, why,
+				textutil.Either(v.Book.clusters.Host(host).Fenced, ". Save any data that exists only on that host, then run `witnessctl fence on "+host+" --reason TEXT`", ""))
 		}
-		return true, from + " is a standby"
+		return true, from + " has rejoined as a replica"
 	}
 	h := v.clusters().Health(c.Name)
-	return h.Word.OK(), fmt.Sprintf("%s is %s: %s", c.Name, h.Word, h.Why)
+	return h.Word.OK(), fmt.Sprintf("the health status of %s is %s: %s", c.Name, h.Word, h.Why)
 }
 
 // waitsForWritesAfter reports whether a later step confirms that the new primary accepts writes. A

@@ -18,14 +18,14 @@ type Execution struct {
 	Plan   string `json:"plan"` // a declared one, or a cluster for its generated plan
 	Hash   string `json:"hash"` // SHA-256 of aims and steps as they were at the start, but for the best standby
 	Mode   string `json:"mode"`
-	Drill  string `json:"drill,omitempty"`   // that it is
-	BackOf uint64 `json:"back_of,omitempty"` // the execution that it is the way back of
-	To     string `json:"to,omitempty"`      // a site or a member; "" = the best standby of each cluster
-	Key    string `json:"key,omitempty"`     // idempotency key
+	Drill  string `json:"drill,omitempty"`       // that it is
+	BackOf uint64 `json:"failback_of,omitempty"` // the execution that it is the way back of
+	To     string `json:"to,omitempty"`          // a site or a member; "" = the best standby of each cluster
+	Key    string `json:"key,omitempty"`         // idempotency key
 
 	Who      entry.Attribution `json:"who"`
-	For      string            `json:"for,omitempty"`      // the person for whom a program says that it asks
-	Override []string          `json:"override,omitempty"` // rules whose no does not count
+	For      string            `json:"on_behalf_of,omitempty"` // the person for whom a program says that it asks
+	Override []string          `json:"override,omitempty"`     // rules whose no does not count
 
 	// Credential is the author's. Its permissions are checked again before each step.
 	Credential entry.Credential `json:"credential,omitzero"`
@@ -36,23 +36,23 @@ type Execution struct {
 	// caused. It is dropped when the execution ends.
 	Expected []cluster.Precondition `json:"expected,omitempty"`
 
-	Config uint64           `json:"config"`          // version of the configuration that aims and steps are from
-	Aims   []Aim            `json:"aims"`            // by cluster
-	Gates  []health.Finding `json:"gates,omitempty"` // as they were judged at the start
-	Steps  []*Step          `json:"steps"`           // those that undo something are added at the end
+	Config uint64           `json:"config"`                  // version of the configuration that aims and steps are from
+	Aims   []Aim            `json:"targets"`                 // by cluster
+	Gates  []health.Finding `json:"preconditions,omitempty"` // as they were judged at the start
+	Steps  []*Step          `json:"steps"`                   // those that undo something are added at the end
 
 	State    string          `json:"state"`
 	Ending   string          `json:"ending,omitempty"`    // while it is undoing: the state that follows
 	TimedOut bool            `json:"timed_out,omitempty"` // The dead-man timer has aborted the execution.
 	Tidied   bool            `json:"tidied,omitempty"`    // the steps that undo something are added
-	Why      message.Message `json:"why,omitzero"`        // it did not complete
-	WayOut   message.Message `json:"way_out,omitzero"`    // what a person does now
+	Why      message.Message `json:"reason,omitzero"`     // it did not complete
+	WayOut   message.Message `json:"next_step,omitzero"`  // what a person does now
 
 	Paused *Pause  `json:"paused,omitempty"` // now; its State stays Running
 	Pauses []Pause `json:"pauses,omitempty"` // that have ended
 
 	// Times are as State.Elapsed counts, so time without a leader is in them.
-	Began    entry.Time `json:"began"`
+	Began    entry.Time `json:"started"`
 	Ended    entry.Time `json:"ended,omitempty"`
 	Deadline entry.Time `json:"deadline,omitempty"` // the dead-man timer: it is aborted then; 0 = none
 	Wall     int64      `json:"wall"`               // Unix milliseconds at Began
@@ -97,10 +97,10 @@ type Step struct {
 	StepSpec
 	Undoes string `json:"undoes,omitempty"` // the step that it takes back
 
-	State   string     `json:"state"`           // Pending, Running, Done, Failed or Skipped
-	Added   entry.Time `json:"added,omitempty"` // of one that undoes
-	Begun   bool       `json:"begun,omitempty"` // false for one that a gate has refused
-	Began   entry.Time `json:"began,omitempty"`
+	State   string     `json:"state"`                // Pending, Running, Done, Failed or Skipped
+	Added   entry.Time `json:"added,omitempty"`      // of one that undoes
+	Begun   bool       `json:"dispatched,omitempty"` // false for one that a gate has refused
+	Began   entry.Time `json:"started,omitempty"`
 	Ended   entry.Time `json:"ended,omitempty"`
 	Epoch   uint64     `json:"epoch,omitempty"`   // of its cluster when it began
 	From    string     `json:"from,omitempty"`    // the holder when it began
@@ -109,16 +109,16 @@ type Step struct {
 	Off     string     `json:"off,omitempty"`     // the host that was on, and that it has ordered off
 	Request uint64     `json:"request,omitempty"` // the order that it placed
 
-	Gates     []health.Finding `json:"gates,omitempty"` // as they were judged when it began
+	Gates     []health.Finding `json:"preconditions,omitempty"` // as they were judged when it began
 	Approvals []Approval       `json:"approvals,omitempty"`
-	Asked     int              `json:"asked,omitempty"` // how many of the line of Approvers have been asked
+	Asked     int              `json:"approvers_notified,omitempty"` // how many of the line of Approvers have been asked
 	Outcome   Outcome          `json:"outcome,omitzero"`
 }
 
 // Approval is the word of one person at a gate.
 type Approval struct {
 	Who  entry.Attribution `json:"who"` // Reason is the comment
-	For  string            `json:"for,omitempty"`
+	For  string            `json:"on_behalf_of,omitempty"`
 	Deny bool              `json:"deny,omitempty"`
 	At   entry.Time        `json:"at"`
 	Hash string            `json:"hash"` // of the execution that they agree to

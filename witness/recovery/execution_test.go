@@ -26,7 +26,7 @@ func TestThereAndBack(t *testing.T) {
 	if ttl, db, app := e.Step("lower-ttl-db"), e.Step("resume-pool"), e.Step("switchover-app"); ttl.Ended.Sub(ttl.Began) < 55*time.Second || app.Request < e.Step("switchover-db").Request || app.Began < db.Ended {
 		t.Errorf("old answers have not expired, or app has moved before db served: %+v %+v %+v", ttl, db, app)
 	}
-	r.refused(south, "switchover.target", "nothing to move")
+	r.refused(south, "switchover.target", "no switchover is needed")
 	r.ends(r.start(recovery.Wish{BackOf: e.ID}), recovery.Completed, "nn")
 	must.Equal(t, r.State().Cluster("db").Epoch, 3)
 	must.Equal(t, len(r.State().OpenExecutions()), 0, "a move of an execution is followed by no other")
@@ -64,10 +64,10 @@ func TestFailures(t *testing.T) {
   {id: call, kind: hook, endpoint: chat, on_failure: ` + onFailure + `}, {id: free, kind: drain, cluster: db, endpoint: pool, action: end}]}]`
 	}
 	for _, c := range []struct{ onFailure, fails, state, holders, way string }{
-		{"stop", "call", recovery.Stopped, "ns", "db is at s; the way back is `witnessctl execution back"},
-		{"continue", "call", recovery.Completed, "ns", "what is left to do"},
+		{"stop", "call", recovery.Stopped, "ns", "db now runs on s, so run `witnessctl execution failback"},
+		{"continue", "call", recovery.Completed, "ns", "the remaining steps"},
 		{"rollback", "call", recovery.RolledBack, "nn", "`witnessctl plan run p --to s "},
-		{"stop", "hold", recovery.Stopped, "nn", "mend the cause"},
+		{"stop", "hold", recovery.Stopped, "nn", "fix the cause"},
 	} {
 		r := newRig(t, plan(c.onFailure))
 		r.fails = c.fails
@@ -77,13 +77,13 @@ func TestFailures(t *testing.T) {
 	r := newRig(t, plan("stop"))
 	r.deaf = true
 	e := r.ends(r.start(recovery.Wish{Plan: "p"}), recovery.Stopped, "nn")
-	must.Contain(t, fmt.Sprint(e.Why, e.WayOut), "has not ended within 2m0s", "the move of db may still happen")
+	must.Contain(t, fmt.Sprint(e.Why, e.WayOut), "timed out after 2m0s", "the switchover of db may still complete")
 }
 
 func TestDeadManTimer(t *testing.T) {
-	r := newRig(t, `plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: rest, kind: wait, for: 1h}]}]`)
+	r := newRig(t, `plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: rest, kind: wait, duration: 1h}]}]`)
 	e, _ := r.view().Compose(recovery.Wish{Plan: "p", Who: anna})
-	must.Contain(t, r.ends(r.Do(recovery.StartCmd{Execution: *e, Within: time.Minute}).ID, recovery.RolledBack, "nn").Why.String(), "dead-man timer")
+	must.Contain(t, r.ends(r.Do(recovery.StartCmd{Execution: *e, Within: time.Minute}).ID, recovery.RolledBack, "nn").Why.String(), "execution timer")
 }
 
 func TestFailoverPowersTheHolderOff(t *testing.T) {
@@ -93,9 +93,9 @@ func TestFailoverPowersTheHolderOff(t *testing.T) {
 	progress, _ := r.view().Progress(e, e.Step("standby-db"))
 	must.Contain(t, progress.Text, "witnessctl fence on db-n")
 	must.Equal(t, strings.Join(r.told, ", "), "check-db, follow-pool end, verify-db, rejoin-db, backup-db")
-	r.Refused(recovery.Abort{Execution: id, Rollback: true}, "execution back")
-	r.refused(recovery.Wish{BackOf: id}, "switchover.target", "n cannot take over") // and not because this one is still open
-	must.Contain(t, r.ends(id, recovery.Completed, "ns").Why.String(), "n is no standby yet")
+	r.Refused(recovery.Abort{Execution: id, Rollback: true}, "execution failback")
+	r.refused(recovery.Wish{BackOf: id}, "switchover.target", "cannot promote n") // and not because this one is still open
+	must.Contain(t, r.ends(id, recovery.Completed, "ns").Why.String(), "n has not rejoined as a replica")
 }
 
 func TestAFailoverThatIsCutShortIsFollowed(t *testing.T) {
@@ -121,7 +121,7 @@ func TestALostPoolerStopsNoFailover(t *testing.T) {
 func TestTheWayOutMovesOnlyTheRest(t *testing.T) {
 	r := newRig(t, site)
 	r.fails = "resume-pool"
-	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "site"}), recovery.Stopped, "ns").WayOut.String(), "mend the cause and `witnessctl plan run app --to s ")
+	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "site"}), recovery.Stopped, "ns").WayOut.String(), "fix the cause and run `witnessctl plan run app --to s ")
 }
 
 func TestAFailoverByItselfIsFollowedOnce(t *testing.T) {
@@ -132,7 +132,7 @@ func TestAFailoverByItselfIsFollowedOnce(t *testing.T) {
 	open := r.State().OpenExecutions()
 	must.Equal(t, len(open), 1)
 	must.Equal(t, open[0].Aims[0].From+" "+strings.Join(r.told, ", "), "n follow-pool end, verify-db, rejoin-db, backup-db")
-	r.Refused(recovery.StartCmd{Execution: *open[0]}, "followed already")
+	r.Refused(recovery.StartCmd{Execution: *open[0]}, "have already been started")
 }
 
 func TestStartLooksAgain(t *testing.T) {
@@ -149,7 +149,7 @@ func TestStartLooksAgain(t *testing.T) {
 	r.RefusedAs(entry.CodeRefused, "config.draining", witness.Configure{Config: without})
 	r.deaf = false
 	r.ends(id, recovery.Completed, "ns")
-	r.Refused(recovery.StartCmd{Execution: *other}, "another holder")
+	r.Refused(recovery.StartCmd{Execution: *other}, "not started, because the primary of")
 }
 
 func TestRestoreStopsAndLetsClientsThrough(t *testing.T) {

@@ -11,14 +11,14 @@ import (
 
 // Figures are what an execution cost, in nanoseconds. Of several moves they have the worst, and the sum of what was lost.
 type Figures struct {
-	Machine time.Duration `json:"machine,omitempty"` // all of its time but People
-	People  time.Duration `json:"people,omitempty"`  // in which a gate was waiting, or it was paused and no step ran
+	Machine time.Duration `json:"automatic_time,omitempty"` // all of its time but People
+	People  time.Duration `json:"manual_time,omitempty"`    // in which a gate was waiting, or it was paused and no step ran
 
 	Measured     bool          `json:"measured,omitempty"` // a client has seen a move; else the rest says nothing
 	RecoveryTime time.Duration `json:"recovery_time,omitempty"`
-	Counted      bool          `json:"counted,omitempty"` // and has written at each, so that the loss is known; or some loss was seen
+	Counted      bool          `json:"loss_measured,omitempty"` // and has written at each, so that the loss is known; or some loss was seen
 	LostTime     time.Duration `json:"lost_time,omitempty"`
-	Lost         int64         `json:"lost,omitempty"` // transactions
+	Lost         int64         `json:"lost_transactions,omitempty"` // transactions
 }
 
 // Figures returns those of an execution that has ended, and a sentence for each objective that it missed. Results of drills

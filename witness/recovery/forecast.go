@@ -102,7 +102,7 @@ func (v View) Waiting(e *Execution) map[string]string {
 				out[s.ID] = o.Text
 			}
 		} else if ready && held[s.ID] {
-			out[s.ID] = fmt.Sprintf("%s has paused it: `witnessctl execution resume %d --reason TEXT`", e.Paused.By, e.ID)
+			out[s.ID] = fmt.Sprintf("paused by %s. To continue, run `witnessctl execution resume %d --reason TEXT`", e.Paused.By, e.ID)
 		} else if c := v.Book.clusters.Cluster(s.Cluster); ready && e.Open() && (c != nil || s.Cluster == "") {
 			if no := refusals(v.world(e).judge(s, v.targetOf(e, s))); len(no) > 0 {
 				out[s.ID] = no[0].Text

@@ -19,7 +19,7 @@ func (d Declared) Frozen(name string, now time.Time) (out []health.Finding) {
 		for _, text := range f.During {
 			if w, err := calendar.Parse(text); err == nil && w.Contains(now) && (len(f.Clusters) == 0 || slices.Contains(f.Clusters, name)) {
 				until := textutil.Either(w.End(now).Sub(now) > 365*24*time.Hour, "for more than a year", "until "+w.End(now).UTC().Format("2006-01-02 15:04 UTC"))
-				out = append(out, no("freeze."+f.Name, "freeze %s (%s) holds %s %s%s", f.Name, text, name, until, textutil.Because(f.Reason)))
+				out = append(out, no("freeze."+f.Name, "change freeze %s (%s) blocks planned changes to %s %s%s", f.Name, text, name, until, textutil.Because(f.Reason)))
 				break
 			}
 		}
@@ -30,7 +30,7 @@ func (d Declared) Frozen(name string, now time.Time) (out []health.Finding) {
 // judged lets a no not count if the execution overrides its rule.
 func (e *Execution) judged(f health.Finding) health.Finding {
 	if f.Verdict == health.No && slices.Contains(e.Override, f.Rule) {
-		f.Verdict, f.Text = health.Overridden, fmt.Sprintf("%s; overridden by %s: %s", f.Text, e.Who, e.Who.Reason)
+		f.Verdict, f.Text = health.Overridden, fmt.Sprintf("%s (overridden by %s: %s)", f.Text, e.Who, e.Who.Reason)
 	}
 	return f
 }
@@ -50,12 +50,13 @@ func (w *world) rule(r *RuleSpec, s *StepSpec, target string) health.Finding {
 	}
 	want := cmp.Or(r.AtLeast, len(r.about()))
 	what := map[string]string{
-		IsProtected: "protected", IsAtSite: "at " + site, HasStandby: "with a standby", IsSynchronous: "with a synchronous standby",
-		HasLowLag: "with a lag of at most " + lagText(r.LagBytes, time.Duration(r.Lag), r.LagBytes > 0, r.Lag > 0),
+		IsProtected: "be protected", IsAtSite: "have the primary at " + site, HasStandby: "have a replica",
+		IsSynchronous: "have a synchronous standby",
+		HasLowLag:     "have a replication lag of at most " + lagText(r.LagBytes, time.Duration(r.Lag), r.LagBytes > 0, r.Lag > 0),
 	}[r.Always+r.First]
 	return health.Finding{
 		Rule: "rule." + r.Name, Verdict: health.YesOrNo(met >= want), Inputs: fmt.Sprintf("met=%d at_least=%d", met, want),
-		Text: fmt.Sprintf("rule %s wants %d of %s %s %s step %s, and finds %d: %s", r.Name, want, textutil.Count(len(figures), "cluster"), what,
+		Text: fmt.Sprintf("rule %s requires %d of %s to %s %s step %s. Clusters that meet this requirement: %d. Currently, %s", r.Name, want, textutil.Count(len(figures), "cluster"), what,
 			textutil.Either(r.First != "", "before", "after"), s.ID, met, textutil.Some(figures, 5)),
 	}
 }
@@ -83,14 +84,14 @@ func (w *world) meets(r *RuleSpec, c *cluster.Cluster, site, successor string) (
 		standbys = standbys[1:]
 	}
 	if len(standbys) == 0 {
-		return false, "without a standby"
+		return false, "has no available replica"
 	}
 	switch is {
 	case IsProtected:
 		h := w.clusters().Health(c.Name)
 		return h.Word.OK() || h.Word == health.Switchover && r.Always != "", "is " + string(h.Word)
 	case HasStandby:
-		return true, "with " + textutil.Count(len(standbys), "standby")
+		return true, "has " + textutil.Count(len(standbys), "replica")
 	}
 	var figures []string
 	for _, s := range standbys {
@@ -112,9 +113,9 @@ func (s Standby) String() string { return s.Member + " (" + s.Behind() + ")" }
 func (s Standby) Behind() string {
 	switch {
 	case s.Unfit != "":
-		return "unfit: " + s.Unfit
+		return "not eligible for promotion: " + s.Unfit
 	case !s.Timed:
-		return fmt.Sprintf("%s behind by its last report; time and sync state need a working postgres endpoint", textutil.Count(s.LagBytes, "byte"))
+		return fmt.Sprintf("%s behind at its last report; a working postgres endpoint is needed to measure time lag and sync state", textutil.Count(s.LagBytes, "byte"))
 	}
 	return fmt.Sprintf("%s, %s behind", textutil.Either(s.Sync, "synchronous", "asynchronous"), lagText(s.LagBytes, s.Lag, true, true))
 }

@@ -17,23 +17,23 @@ func gated(gate string) string {
 }
 
 func TestApprovalTakesOtherPeople(t *testing.T) {
-	r := newRig(t, gated("approvers: [approver], count: 2"))
+	r := newRig(t, gated("approvers: [approver], required_approvals: 2"))
 	id := r.start(recovery.Wish{Plan: "p"})
 	r.run(id, time.Minute)
 	r.Refused(r.answer(id, "gate", "anna", "admin"), "a different user must approve")
-	r.Refused(recovery.EndStep{Execution: id, Step: "gate", Outcome: recovery.Outcome{OK: true}}, "only people")
-	r.Refused(recovery.BeginStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "another state")
+	r.Refused(recovery.EndStep{Execution: id, Step: "gate", Outcome: recovery.Outcome{OK: true}}, "only by a user's approval")
+	r.Refused(recovery.BeginStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "The execution or the cluster changed")
 	r.Must(r.answer(id, "gate", "bob", "approver"))
 	r.Refused(r.answer(id, "gate", "bob", "approver"), "has already approved")
 	must.Equal(t, r.run(id, time.Minute).Step("move").State, recovery.Pending)
 	r.Must(r.answer(id, "gate", "cara", "approver"))
 	r.ends(id, recovery.Completed, "ns")
-	must.Contain(t, r.ends(r.start(recovery.Wish{BackOf: id}), recovery.Stopped, "ns").Why.String(), "0 of 2 have agreed")
+	must.Contain(t, r.ends(r.start(recovery.Wish{BackOf: id}), recovery.Stopped, "ns").Why.String(), "0 of 2 required approvals")
 	must.Equal(t, len(r.State().Strangers(config(t, gated("approvers: [bob, bbo, admin, 'oidc:eve']")).Plans)), 1)
 }
 
 func TestTheNextInLine(t *testing.T) {
-	r := newRig(t, gated("approvers: [bob, cara], next_after: 5m"))
+	r := newRig(t, gated("approvers: [bob, cara], escalate_after: 5m"))
 	id := r.start(recovery.Wish{Plan: "p"})
 	r.Restarts = false
 	r.run(id, 4*time.Minute)
@@ -46,14 +46,14 @@ func TestTheNextInLine(t *testing.T) {
 
 func TestAGateNeverOpensByItself(t *testing.T) {
 	r := newRig(t, gated("timeout: 1m"))
-	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "p"}), recovery.Stopped, "nn").Why.String(), "has not ended within 1m")
+	must.Contain(t, r.ends(r.start(recovery.Wish{Plan: "p"}), recovery.Stopped, "nn").Why.String(), "timed out after 1m")
 	id := r.start(recovery.Wish{Plan: "p"})
 	r.turn()
 	deny := r.answer(id, "gate", "bob")
 	deny.Approval.Deny = true
 	r.Must(deny)
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "bob denies it")
-	newRig(t, gated("approvers: [anna]")).refused(recovery.Wish{Plan: "p"}, "gate.nobody", "beside whoever asks")
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "denied by bob")
+	newRig(t, gated("approvers: [anna]")).refused(recovery.Wish{Plan: "p"}, "approval.no-approver", "other than the requester")
 }
 
 func TestFreeze(t *testing.T) {
@@ -79,7 +79,7 @@ func TestFreeze(t *testing.T) {
 }
 
 func TestAFreezeThatBeginsAtAGateHolds(t *testing.T) {
-	r := newRig(t, gated("count: 1"))
+	r := newRig(t, gated("required_approvals: 1"))
 	id := r.start(recovery.Wish{Plan: "p"})
 	r.turn()
 	r.Must(witness.Configure{Config: config(t, `freezes: [{name: f, during: ["2026-12-24"]}]`)}, r.answer(id, "gate", "bob"))
@@ -88,17 +88,17 @@ func TestAFreezeThatBeginsAtAGateHolds(t *testing.T) {
 
 func TestRules(t *testing.T) {
 	r := newRig(t, site+`rules:
-  - {name: one-stays, clusters: [app, db], always: at-site, site: north, at_least: 1}
-  - {name: db-first, clusters: [app], first: at-site, of: [db]}
-  - {name: close, clusters: [db], first: lag, lag: 1s}
-  - {name: spare, clusters: [db], always: standby}`)
-	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "need a working postgres endpoint")
+  - {name: one-stays, clusters: [app, db], invariant: at-site, site: north, at_least: 1}
+  - {name: db-first, clusters: [app], precondition: at-site, condition_clusters: [db]}
+  - {name: close, clusters: [db], precondition: low-lag, max_lag_time: 1s}
+  - {name: spare, clusters: [db], invariant: has-replica}`)
+	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "a working postgres endpoint is needed")
 	r.standbys = []recovery.Standby{{Member: "s", Timed: true, Lag: 2500 * time.Millisecond, LagBytes: 4096}}
 	r.refused(recovery.Wish{Plan: "db"}, "rule.close", "at most 1s", "4096 bytes and 2.5s behind")
 	r.standbys[0].Lag = 0
-	r.refused(recovery.Wish{Plan: "app"}, "rule.db-first", "at south before step switchover-app", "db at north")
-	r.refused(south, "rule.one-stays", "wants 1 of 2 clusters at north after step switchover-app, and finds 0")
-	r.refused(recovery.Wish{Plan: "db", Mode: recovery.ModeFailover}, "rule.spare", "db without a standby")
+	r.refused(recovery.Wish{Plan: "app"}, "rule.db-first", "at south before step switchover-app", "db has its primary at north")
+	r.refused(south, "rule.one-stays", "requires 1 of 2 clusters to have the primary at north after step switchover-app. Clusters that meet this requirement: 0")
+	r.refused(recovery.Wish{Plan: "db", Mode: recovery.ModeFailover}, "rule.spare", "db has no available replica")
 
 	id := r.start(recovery.Wish{Plan: "db"})
 	r.run(id, time.Second)
@@ -111,24 +111,24 @@ func TestEveryFaultAtOnce(t *testing.T) {
   - {name: db, clusters: [nope]}
   - name: p
     clusters: [app, db]
-    objective: 1m
+    target_duration: 1m
     steps:
       - {id: a, kind: switchover, cluster: app, to: west, needs: [z]}
       - {id: hold, kind: drain, cluster: db, endpoint: pool, action: begin}
-      - {id: ask, kind: approve, approvers: [bob, viewer], count: 3, on_failure: continue}
-      - {id: rest, kind: wait, for: 2m, host: db-n}
+      - {id: ask, kind: approve, approvers: [bob, viewer], required_approvals: 3, on_failure: continue}
+      - {id: rest, kind: wait, duration: 2m, host: db-n}
       - {id: b, kind: switchover, cluster: db}
       - {id: c, kind: failover, cluster: db, needs: [start]}
       - {id: free, kind: drain, cluster: db, endpoint: pool, action: end, needs: [b], when: [planned]}
       - {id: off, kind: fence, host: db-s, action: "off"}
       - {id: z, kind: hook, endpoint: pager}
       - {id: z, kind: dance}
-rules: [{name: r, clusters: [db], always: at-site}, {name: s, clusters: [db], first: lag}]
+rules: [{name: r, clusters: [db], invariant: at-site}, {name: s, clusters: [db], precondition: low-lag}]
 freezes: [{name: f, during: [soon]}]`),
-		`"db" is the name of a cluster`, `cluster "nope" is not declared`, `"west" is neither a member`, `no step "z" before this one`, "role viewer may not approve",
-		"could never be opened", "would open by itself", "host means nothing", `endpoint "pager" is not declared`, `step "z" is declared twice`, `"dance" is not one of`,
-		"longer than its objective of 1m0s", `gate "ask" stands within drain`, "the rto of tier gold is 30s", `drain "hold" has no end`, "(in mode failover)",
-		`cluster "app" depends on "db"`, "at the same time", `take the majority of cluster "db" away`, "at which site", "takes lag", "freezes[0].during[0]")
+		`"db" is already used by a cluster`, `cluster "nope" is not configured`, `"west" must be a member`, `no earlier step has the ID "z"`, "role viewer cannot approve",
+		"approvals. The number must be between", "would proceed without approval", "host cannot be used in a step", `endpoint "pager" is not configured`, `step "z" is defined twice`, `"dance" is not one of`,
+		"exceeds its target_duration of 1m0s", `step "ask" is inside drain`, "the RTO of tier gold is 30s", `drain "hold" is never ended`, "(in mode failover)",
+		`cluster "app" depends on "db"`, "at the same time", `most hosts of cluster "db" powered off`, "requires `site`", "`low-lag` requires", "freezes[0].during[0]")
 	cfg := config(t, "")
 	cfg.Clusters[1].DependsOn = []string{"app"}
 	memlog.Faults(t, cfg, "depends on itself")

@@ -19,16 +19,16 @@ type kind struct {
 
 var kinds = []kind{
 	{StepCheck, 30 * time.Second, []string{"cluster", "to", "endpoint", "checks"}, withClientDrivers(DriverHAProxy, DriverPgBouncer), nil},
-	{StepApprove, 15 * time.Minute, []string{"approvers", "count", "next_after", "text"}, nil, nil},
+	{StepApprove, 15 * time.Minute, []string{"approvers", "required_approvals", "escalate_after", "message"}, nil, nil},
 	{StepDrain, 10 * time.Second, []string{"cluster", "endpoint", "action"}, []string{DriverHAProxy, DriverPgBouncer}, []string{DrainBegin, DrainEnd}},
 	{StepSwitchover, 2 * time.Minute, []string{"cluster", "to"}, nil, nil},
 	{StepFailover, 5 * time.Minute, []string{"cluster", "to"}, nil, nil},
 	{StepFence, 5 * time.Minute, []string{"host", "action"}, nil, []string{FenceOff, FenceOn}},
-	{StepHook, 5 * time.Minute, []string{"cluster", "host", "endpoint", "command", "text"}, []string{DriverWebhook}, nil},
+	{StepHook, 5 * time.Minute, []string{"cluster", "host", "endpoint", "command", "message"}, []string{DriverWebhook}, nil},
 	{StepDNS, time.Minute, []string{"cluster", "action"}, nil, []string{DNSLower, DNSRestore}},
-	{StepWait, 2 * time.Minute, []string{"cluster", "for", "until"}, nil, nil},
+	{StepWait, 2 * time.Minute, []string{"cluster", "duration", "until"}, nil, nil},
 	{StepVerify, 5 * time.Minute, []string{"cluster", "endpoint", "checks"}, clientDrivers, nil},
-	{StepNotify, 30 * time.Second, []string{"cluster", "endpoint", "text"}, []string{DriverWebhook}, nil},
+	{StepNotify, 30 * time.Second, []string{"cluster", "endpoint", "message"}, []string{DriverWebhook}, nil},
 }
 
 func kindOf(name string) (kind, bool) {

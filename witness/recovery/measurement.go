@@ -5,11 +5,11 @@ import "time"
 // Standby is how far one member is behind its primary, by signs that move on when the member stands still.
 type Standby struct {
 	Member   string        `json:"member"`
-	Unfit    string        `json:"unfit,omitempty"` // why it must not be promoted; it has no lag then
+	Unfit    string        `json:"ineligible_reason,omitempty"` // why it must not be promoted; it has no lag then
 	LagBytes uint64        `json:"lag_bytes"`
-	Lag      time.Duration `json:"lag"`             // the span of writes that it lacks, at most
-	Timed    bool          `json:"timed,omitempty"` // false: only the members' own reports are known, and Lag and Sync say nothing
-	Sync     bool          `json:"sync,omitempty"`  // no commit is confirmed before it has it
+	Lag      time.Duration `json:"lag"`                // the span of writes that it lacks, at most
+	Timed    bool          `json:"measured,omitempty"` // false: only the members' own reports are known, and Lag and Sync say nothing
+	Sync     bool          `json:"sync,omitempty"`     // no commit is confirmed before it has it
 }
 
 // Table is what one named table held at one moment.
@@ -33,7 +33,8 @@ type Measurement struct {
 	Loss *Loss `json:"loss,omitempty"` // nil if the client writes nothing
 }
 
-// Phase is one moment of a move: first sign, decided, off, granted, writable, clients let through, names followed, last straggler.
+// Phase is one moment of a switchover or failover: failure suspected, decided, fenced, promoted, writable, clients
+// resumed, DNS updated or DNS caches expired.
 type Phase struct {
 	Name string        `json:"name"`
 	At   time.Duration `json:"at"` // since the last write that was confirmed; negative before it

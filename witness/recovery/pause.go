@@ -25,7 +25,7 @@ type Pause struct {
 	Wall   int64  `json:"wall"`  // Unix milliseconds at Began
 	Index  uint64 `json:"index"` // of its entry
 
-	Began     entry.Time `json:"began"`
+	Began     entry.Time `json:"started"`
 	Until     entry.Time `json:"until"` // the execution is aborted then
 	Ended     entry.Time `json:"ended,omitempty"`
 	ResumedBy string     `json:"resumed_by,omitempty"` // "" if it ended with the execution
@@ -48,11 +48,11 @@ func (tx Tx) pause(c PauseCmd) {
 	e := tx.State.Execution(c.Execution)
 	switch {
 	case e == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution %d, or not any more", c.Execution)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored", c.Execution)
 	case strings.TrimSpace(c.Who.By) == "" || strings.TrimSpace(c.Who.Reason) == "":
-		tx.Err = entry.Errorf(entry.CodeInvalid, "say who asks (--by), and why (--reason)")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the requester's name (--by) and a reason (--reason) are required")
 	case e.State != Running:
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is %s: only one that runs is paused or resumed", e.ID, e.State)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot pause or resume execution %d, because its state is %s", e.ID, e.State)
 	case c.Resume:
 		tx.resume(e.copy(), c.Who.Clipped())
 	default:
@@ -70,16 +70,17 @@ func (tx Tx) hold(e *Execution, who entry.Attribution) {
 	}
 	before := e.Paused
 	e.Paused = &Pause{By: who.String(), Reason: who.Reason, Wall: tx.State.clusters.Wall, Index: tx.Entry.Index, Began: tx.now(), Until: tx.now().Add(left)}
-	abort := fmt.Sprintf("let it go on, or `witnessctl execution abort %d --reason TEXT`", e.ID)
+	abort := fmt.Sprintf("Let the execution continue, or run `witnessctl execution abort %d --reason TEXT`", e.ID)
 	switch {
 	case before != nil:
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is paused already, by %s: %s", e.ID, before.By, before.Reason)
+		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d has already been paused by %s: %s", e.ID, before.By, before.Reason)
 	case e.Mode == ModeAfter:
-		tx.Err = entry.Refusedf("pause.needed", "execution %d leads clients to a new holder and looks after its data, which must not wait: %s", e.ID, abort)
+		tx.Err = entry.Refusedf("pause.needed", "cannot pause execution %d, because it runs the urgent steps after a change of primary. "+
+			"These steps redirect clients and protect the data. %s", e.ID, abort)
 	case len(e.held()) == 0:
-		tx.Err = entry.Refusedf("pause.needed", "execution %d has no step left that may wait: %s", e.ID, abort)
+		tx.Err = entry.Refusedf("pause.needed", "cannot pause execution %d, because none of its remaining steps can safely be delayed. %s", e.ID, abort)
 	case left <= 0 || len(e.Pauses) >= maxPauses:
-		tx.Err = entry.Refusedf("pause.limit", "execution %d has had all its time for pauses, or %d of them: %s", e.ID, maxPauses, abort)
+		tx.Err = entry.Refusedf("pause.limit", "cannot pause execution %d again. It has used all of its pause time, or reached the limit of %d pauses. %s", e.ID, maxPauses, abort)
 	default:
 		tx.event(e, nil, "execution-paused", entry.LevelWarn, "", message.New("execution.paused",
 			"by", who.String(), "reason", who.Reason, "left_seconds", left, "execution", e.ID))
@@ -94,7 +95,7 @@ func (tx Tx) resume(e *Execution, who entry.Attribution) {
 	case e.Paused == nil:
 		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not paused", e.ID)
 	case why != "":
-		tx.Err = entry.Refusedf("pause.lapsed", "execution %d cannot go on, and is about to be aborted: %s", e.ID, why)
+		tx.Err = entry.Refusedf("pause.expired", "cannot resume execution %d, which is about to be aborted: %s", e.ID, why)
 	default:
 		if tx.Err = cmp.Or(people.StillThere(who.Principal), people.StillThere(e.Who.Principal)); tx.Err == nil {
 			tx.event(e, nil, "execution-resumed", entry.LevelInfo, "", message.New("execution.resumed",
@@ -128,10 +129,10 @@ func (b *Book) lapsed(e *Execution, now entry.Time) string {
 			return s.Moves() && s.Cluster == c.Name && s.Begun && s.State != Failed && s.Epoch == run.Epoch
 		}
 		if run.ID > p.Index && !slices.ContainsFunc(e.Steps, own) {
-			return fmt.Sprintf("after the %s of %s during its pause it would meet another situation than it was meant for", run.Kind, c.Name)
+			return fmt.Sprintf("a %s of %s occurred during the pause, so the remaining steps may no longer be safe", run.Kind, c.Name)
 		}
 	}
-	return textutil.Either(now > p.Until, fmt.Sprintf("nobody has resumed it within %s", textutil.Span(p.Until.Sub(p.Began))), "")
+	return textutil.Either(now > p.Until, fmt.Sprintf("the execution was not resumed within %s", textutil.Span(p.Until.Sub(p.Began))), "")
 }
 
 // held returns the ids of the steps that a pause keeps from beginning: all but those that finish what is begun, with all that

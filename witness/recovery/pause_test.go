@@ -49,14 +49,14 @@ func TestPauseAtEveryMoment(t *testing.T) {
 	}
 }
 
-const slow = `plans: [{name: p, clusters: [db], steps: [{id: nap, kind: wait, for: 10s}, {id: move, kind: switchover, cluster: db}]}]`
+const slow = `plans: [{name: p, clusters: [db], steps: [{id: nap, kind: wait, duration: 10s}, {id: move, kind: switchover, cluster: db}]}]`
 
 func paused(t *testing.T) (*rig, uint64) {
 	r := newRig(t, slow)
 	id := r.start(recovery.Wish{Plan: "p"})
 	r.turn()
 	r.Must(pause(id))
-	r.Says("execution-paused", "anna pauses it: practice; it is aborted in 1h")
+	r.Says("execution-paused", "paused by anna: practice. It will be aborted in 1h")
 	r.Restarts = false
 	return r, id
 }
@@ -64,9 +64,9 @@ func paused(t *testing.T) (*rig, uint64) {
 func TestPauseIsTheTimeOfPeople(t *testing.T) {
 	r, id := paused(t)
 	e := r.run(id, 10*time.Minute)
-	must.Contain(t, r.view().Waiting(e)["move"], "anna has paused it")
-	r.Refused(pause(id), "paused already")
-	r.Refused(recovery.BeginStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "another state") // decided before the pause
+	must.Contain(t, r.view().Waiting(e)["move"], "paused by anna")
+	r.Refused(pause(id), "already been paused")
+	r.Refused(recovery.BeginStep{Execution: id, Step: "move", Epoch: 1, Target: "s"}, "The execution or the cluster changed") // decided before the pause
 	r.Must(resume(id))
 	r.Refused(resume(id), "not paused")
 	f, _ := r.ends(id, recovery.Completed, "ns").Figures()
@@ -76,8 +76,8 @@ func TestPauseIsTheTimeOfPeople(t *testing.T) {
 func TestPauseEnds(t *testing.T) {
 	r, id := paused(t)
 	r.At(r.Now().Add(40*time.Minute)).Must(resume(id), pause(id))
-	r.At(r.Now().Add(21*time.Minute)).RefusedAs(entry.CodeRefused, "pause.lapsed", resume(id))
-	must.Contain(t, r.ends(id, recovery.Aborted, "nn").Why.String(), "nobody has resumed it within 20m")
+	r.At(r.Now().Add(21*time.Minute)).RefusedAs(entry.CodeRefused, "pause.expired", resume(id))
+	must.Contain(t, r.ends(id, recovery.Aborted, "nn").Why.String(), "not resumed within 20m")
 
 	r, id = paused(t)
 	r.Must(recovery.Abort{Execution: id, By: "bob", Reason: "no"})
@@ -96,8 +96,8 @@ func TestPauseHoldsNoFailover(t *testing.T) {
 	r, id := paused(t)
 	r.run(id, time.Minute)
 	r.Must(cluster.LeaseExpire{IDs: []int64{lease("db", "n")}, Term: r.Term()})
-	r.RefusedAs(entry.CodeRefused, "pause.lapsed", resume(id))
-	must.Contain(t, r.run(id, time.Minute).Why.String(), "the failover of db during its pause")
+	r.RefusedAs(entry.CodeRefused, "pause.expired", resume(id))
+	must.Contain(t, r.run(id, time.Minute).Why.String(), "a failover of db occurred during the pause")
 	for i := 0; i < 20 && len(r.State().OpenExecutions()) == 0; i++ {
 		r.turn()
 	}

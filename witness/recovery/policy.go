@@ -12,8 +12,8 @@ import (
 
 // checkRules lists the rules of steps and endpoint checks that an execution may override.
 var checkRules = []string{
-	"client.writes", "gate.nobody", "loss.expected", "loss.planned", "loss.synchronous", "plan.standby",
-	"primary.answers", "rejoin.proven", "standby.archive", "standby.delayed", "standby.fit", "standby.receiving",
+	"client.writes", "approval.no-approver", "loss.expected", "loss.planned", "loss.synchronous", "plan.standby",
+	"primary.answers", "rejoin.verified", "standby.archive", "standby.delayed", "standby.eligible", "standby.receiving",
 	"standby.slots", "tables.same", "timeline.continues",
 }
 
@@ -112,13 +112,14 @@ func (v View) directSwitchoverRefusals(name string) (out []health.Finding) {
 			continue
 		}
 		for _, f := range config.Frozen(c.Name, v.Wall) {
-			f.Text += fmt.Sprintf("; only a plan can override that: `witnessctl switchover %s --override %s`", name, f.Rule)
+			f.Text += fmt.Sprintf(". To override the freeze, run the switchover as a plan with `witnessctl switchover %s --override %s`", name, f.Rule)
 			out = append(out, f)
 		}
 		for _, r := range config.Rules {
 			if slices.Contains(r.Clusters, c.Name) {
 				out = append(out, no("rule."+r.Name,
-					"%s has the rule %s, which only a plan checks: run `witnessctl switchover %s`", c.Name, r.Name, name))
+					"%s is subject to rule %s, which is checked only when a plan runs. "+
+						"Run the switchover as a plan with `witnessctl switchover %s`", c.Name, r.Name, name))
 			}
 		}
 	}
@@ -145,7 +146,7 @@ func (v View) directPowerOffRefusals(r *cluster.Request) []health.Finding {
 	out = refusals(out)
 	for i, f := range out {
 		if !r.Overrides(f.Rule) {
-			out[i].Text += fmt.Sprintf("; to power %s off anyway, add --override %s", r.Host, f.Rule)
+			out[i].Text += fmt.Sprintf(". To power off %s anyway, add `--override %s`", r.Host, f.Rule)
 		}
 	}
 	return out

@@ -14,7 +14,7 @@ import (
 	"github.com/quorate/quorate/witness/recovery"
 )
 
-const oneStays = `rules: [{name: one-stays, clusters: [app, db], always: at-site, site: north, at_least: 1}]
+const oneStays = `rules: [{name: one-stays, clusters: [app, db], invariant: at-site, site: north, at_least: 1}]
 plans:
   - {name: move-app, clusters: [app], steps: [{id: move, kind: switchover, cluster: app}]}
   - {name: move-db, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}]}
@@ -43,26 +43,26 @@ func TestAPlanDoesNotCountOnAnotherPlansMove(t *testing.T) {
 	r.ends(r.start(recovery.Wish{Plan: "move-app"}), recovery.Completed, "sn")
 	r.deaf = true // The way back of app begins, but may still fail.
 	r.run(r.start(recovery.Wish{Plan: "move-app"}), time.Second)
-	r.refused(recovery.Wish{Plan: "move-db"}, "rule.one-stays", "app at south")
+	r.refused(recovery.Wish{Plan: "move-db"}, "rule.one-stays", "app has its primary at south")
 }
 
 func TestADirectPowerOffObeysRules(t *testing.T) {
 	r := newRig(t, oneStays)
 	r.deaf = true
 	r.run(r.start(recovery.Wish{Plan: "move-app"}), time.Second)
-	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-n", By: "anna", Reason: "r", Override: []string{"fence.holder"}}
+	request := cluster.Request{Kind: cluster.RequestFenceOff, Host: "db-n", By: "anna", Reason: "r", Override: []string{"fence.primary"}}
 	r.Must(cluster.RequestCmd{Request: request, Arrived: r.State().Elapsed()})
 	id := r.State().Index
 	r.turn()
 	must.Equal(t, r.State().Request(id).Rule, "rule.one-stays")
-	must.Contain(t, r.State().Request(id).Msg.String(), "app is moving to south", "--override rule.one-stays")
+	must.Contain(t, r.State().Request(id).Msg.String(), "app is moving its primary to south", "--override rule.one-stays")
 }
 
 const waitsThenFailsOver = `plans:
   - name: p
     clusters: [db]
     steps:
-      - {id: wait, kind: wait, for: 1m}
+      - {id: wait, kind: wait, duration: 1m}
       - {id: move, kind: failover, cluster: db, on_failure: rollback}
 `
 
@@ -108,11 +108,11 @@ func TestStepIsCheckedAgainInTheLog(t *testing.T) {
 	begin := r.view().Due()
 	r.Must(r.Principal("anna", access.Person, "viewer"))
 	r.Do(begin[0])
-	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "a permission ended", "anna no longer has the permission switchover")
+	must.Contain(t, r.ends(id, recovery.Stopped, "nn").Why.String(), "a required permission was lost", "anna no longer has the permission switchover")
 }
 
 func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
-	const plan = "plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, kind: wait, for: 1h}]}]"
+	const plan = "plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, kind: wait, duration: 1h}]}]"
 	for revoked, want := range map[string][2]string{"anna": {recovery.RolledBack, "nn"}, "dora": {recovery.Stopped, "ns"}} {
 		r := newRig(t, plan)
 		r.Must(r.Principal("dora", access.Person, "operator"))
@@ -125,10 +125,10 @@ func TestRollbackUsesTheRightsOfItsOperator(t *testing.T) {
 }
 
 func TestRollbackObeysFreezesAndRules(t *testing.T) {
-	const plans = `rules: [{name: one-stays, clusters: [app, db], always: at-site, site: south, at_least: 1}]
+	const plans = `rules: [{name: one-stays, clusters: [app, db], invariant: at-site, site: south, at_least: 1}]
 plans:
   - {name: move-app, clusters: [app], steps: [{id: move, kind: switchover, cluster: app}]}
-  - {name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, kind: wait, for: 1h}]}
+  - {name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: db}, {id: wait, kind: wait, duration: 1h}]}
 `
 	const freeze = `freezes: [{name: year-end, during: ["2020-01-01..2099-12-31"], clusters: [db], reason: test}]`
 	for want, prepare := range map[string]func(*rig){

@@ -10,9 +10,9 @@ import (
 // PlanSpec declares a recovery plan.
 type PlanSpec struct {
 	Name      string         `json:"name" yaml:"name"`
-	Clusters  []string       `json:"clusters" yaml:"clusters"`                       // that it may touch
-	Objective entry.Duration `json:"objective,omitempty" yaml:"objective,omitempty"` // for the whole of it, without the time that people take; 0 = none
-	Steps     []StepSpec     `json:"steps,omitempty" yaml:"steps,omitempty"`         // none = those of [Generate]
+	Clusters  []string       `json:"clusters" yaml:"clusters"`                                   // that it may touch
+	Objective entry.Duration `json:"target_duration,omitempty" yaml:"target_duration,omitempty"` // for the whole of it, without the time that people take; 0 = none
+	Steps     []StepSpec     `json:"steps,omitempty" yaml:"steps,omitempty"`                     // none = those of [Generate]
 }
 
 // StepSpec is one step of a plan. Each kind refuses the settings of the others: see kinds.
@@ -28,16 +28,16 @@ type StepSpec struct {
 	To       string         `json:"to,omitempty" yaml:"to,omitempty"`             // a site, a member or [Origin]; the default is the target of the execution
 	Host     string         `json:"host,omitempty" yaml:"host,omitempty"`         // that is switched, or whose agent runs the command
 	Endpoint string         `json:"endpoint,omitempty" yaml:"endpoint,omitempty"` // through which it is done
-	Action   string         `json:"action,omitempty" yaml:"action,omitempty"`     // drain: begin, end; dns: lower, restore; fence: off, on
+	Action   string         `json:"action,omitempty" yaml:"action,omitempty"`     // drain: begin, end; dns: lower-ttl, restore-ttl; fence: off, on
 	Command  string         `json:"command,omitempty" yaml:"command,omitempty"`   // hook: as the agent's own configuration names it
 	Checks   []string       `json:"checks,omitempty" yaml:"checks,omitempty"`     // verify: see CheckLoss and the others; check: CheckAgent
-	For      entry.Duration `json:"for,omitempty" yaml:"for,omitempty"`           // wait: so long
+	For      entry.Duration `json:"duration,omitempty" yaml:"duration,omitempty"` // wait: so long
 	Until    string         `json:"until,omitempty" yaml:"until,omitempty"`       // wait: see UntilWritable and the others
-	Text     string         `json:"text,omitempty" yaml:"text,omitempty"`         // approve, notify: what people are told
+	Text     string         `json:"message,omitempty" yaml:"message,omitempty"`   // approve, notify: what people are told
 
-	Approvers []string       `json:"approvers,omitempty" yaml:"approvers,omitempty"`   // roles or principals; none = whoever may approve
-	Count     int            `json:"count,omitempty" yaml:"count,omitempty"`           // of different people; default 1
-	NextAfter entry.Duration `json:"next_after,omitempty" yaml:"next_after,omitempty"` // Approvers are a line: one more of them is asked each time this has passed
+	Approvers []string       `json:"approvers,omitempty" yaml:"approvers,omitempty"`                   // roles or principals; none = whoever may approve
+	Count     int            `json:"required_approvals,omitempty" yaml:"required_approvals,omitempty"` // of different people; default 1
+	NextAfter entry.Duration `json:"escalate_after,omitempty" yaml:"escalate_after,omitempty"`         // Approvers are a line: one more of them is asked each time this has passed
 }
 
 // The kinds of step.
@@ -66,7 +66,7 @@ const (
 	FailRollback = "rollback"
 
 	DrainBegin, DrainEnd = "begin", "end"
-	DNSLower, DNSRestore = "lower", "restore"
+	DNSLower, DNSRestore = "lower-ttl", "restore-ttl"
 	FenceOff, FenceOn    = "off", "on"
 
 	UntilWritable  = "writable"  // the holder takes writes
@@ -84,10 +84,10 @@ const (
 
 // The modes of an execution.
 const (
-	ModePlanned  = "planned"  // holders are alive, and hand over
-	ModeFailover = "failover" // holders are lost, or are given up
-	ModeDrill    = "drill"    // planned, for practice; a step for "planned" is taken too
-	ModeAfter    = "after"    // follows a failover that the witnesses made by themselves
+	ModePlanned  = "planned"        // holders are alive, and hand over
+	ModeFailover = "failover"       // holders are lost, or are given up
+	ModeDrill    = "drill"          // planned, for practice; a step for "planned" is taken too
+	ModeAfter    = "after-failover" // follows a failover that the witnesses made by themselves
 )
 
 // EndpointSpec declares something beside a cluster that steps speak to.
@@ -136,23 +136,23 @@ type FreezeSpec struct {
 // RuleSpec declares a condition for the steps that move some clusters. It has one of Always and First.
 type RuleSpec struct {
 	Name     string   `json:"name" yaml:"name"`
-	Clusters []string `json:"clusters" yaml:"clusters"`                 // whose steps it is for
-	Always   string   `json:"always,omitempty" yaml:"always,omitempty"` // a condition that must stay true: no step is begun after which it would not be
-	First    string   `json:"first,omitempty" yaml:"first,omitempty"`   // a condition that must be true before a step is begun
-	Of       []string `json:"of,omitempty" yaml:"of,omitempty"`         // the clusters that the condition is about; default Clusters
+	Clusters []string `json:"clusters" yaml:"clusters"`                                         // whose steps it is for
+	Always   string   `json:"invariant,omitempty" yaml:"invariant,omitempty"`                   // a condition that must stay true: no step is begun after which it would not be
+	First    string   `json:"precondition,omitempty" yaml:"precondition,omitempty"`             // a condition that must be true before a step is begun
+	Of       []string `json:"condition_clusters,omitempty" yaml:"condition_clusters,omitempty"` // the clusters that the condition is about; default Clusters
 
-	AtLeast  int            `json:"at_least,omitempty" yaml:"at_least,omitempty"`   // of them that meet it; default all
-	Site     string         `json:"site,omitempty" yaml:"site,omitempty"`           // at-site; in a First the default is where the step leads
-	Lag      entry.Duration `json:"lag,omitempty" yaml:"lag,omitempty"`             // lag: at most
-	LagBytes uint64         `json:"lag_bytes,omitempty" yaml:"lag_bytes,omitempty"` // lag: at most
+	AtLeast  int            `json:"at_least,omitempty" yaml:"at_least,omitempty"`         // of them that meet it; default all
+	Site     string         `json:"site,omitempty" yaml:"site,omitempty"`                 // at-site; in a First the default is where the step leads
+	Lag      entry.Duration `json:"max_lag_time,omitempty" yaml:"max_lag_time,omitempty"` // lag: at most
+	LagBytes uint64         `json:"max_lag,omitempty" yaml:"max_lag,omitempty"`           // lag: at most
 }
 
 // The conditions of rules.
 const (
 	IsProtected   = "protected"   // the next failure would be survived
 	IsAtSite      = "at-site"     // the holder is at a site
-	HasStandby    = "standby"     // a member beside the holder is on and in touch
-	HasLowLag     = "lag"         // whoever would take over is not further behind
+	HasStandby    = "has-replica" // a member beside the holder is on and in touch
+	HasLowLag     = "low-lag"     // whoever would take over is not further behind
 	IsSynchronous = "synchronous" // whoever would take over is a synchronous standby
 )
 

@@ -79,11 +79,11 @@ func (v View) Standby(c *cluster.Cluster, member string) Standby {
 	}
 	switch spec := c.Spec.Member(member); {
 	case spec == nil || v.Book.clusters.Host(spec.Host).Fenced:
-		out.Unfit = "its host is off"
+		out.Unfit = "its host is powered off"
 	case !c.Traits().SinglePrimary:
 		out.Unfit = c.Kind().Link(c, member).Unfit
 	case m == nil:
-		out.Unfit = "it does not report"
+		out.Unfit = "it is not reporting its status"
 	default:
 		out.Unfit = cmp.Or(out.Unfit, v.Book.clusters.Unfit(c, m))
 		if !out.Timed {
@@ -149,8 +149,8 @@ func (e *Execution) fence(s *StepSpec, host string) cluster.Request {
 		r.Principal, r.Credential = "", entry.Credential{}
 	}
 	r.Spare = e.Drill != "" && s.is(StepFence, FenceOff)
-	if s.Kind == StepFailover && !r.Overrides("fence.holder") {
-		r.Override = append(r.Override, "fence.holder")
+	if s.Kind == StepFailover && !r.Overrides("fence.primary") {
+		r.Override = append(r.Override, "fence.primary")
 	}
 	return r
 }
@@ -190,14 +190,16 @@ func (v View) victim(e *Execution, c *cluster.Cluster, s *StepSpec, target strin
 func (v View) possible(e *Execution, c *cluster.Cluster, s *StepSpec, target string) []health.Finding {
 	switch {
 	case target == "":
-		return []health.Finding{no("plan.target", "%s has no member at %q", c.Name, cmp.Or(s.To, e.Aim(c.Name).Goal))}
+		return []health.Finding{no("plan.target", "%s has no member that matches the target %q", c.Name, cmp.Or(s.To, e.Aim(c.Name).Goal))}
 	case target == v.Book.holder(e, c):
 		return nil
 	case !c.Traits().SinglePrimary && cmp.Or(s.To, e.Aim(c.Name).Goal) == "":
-		return []health.Finding{no("plan.target", "only Pacemaker knows where the resources of %s run: say with --to where they are to go", c.Name)}
+		return []health.Finding{no("plan.target", "a target is required for %s, because only Pacemaker knows where its resources run. "+
+			"Name the target node or site with `--to`", c.Name)}
 	}
 	if host := v.Book.Locate(c.Spec, target).Host; v.Book.clusters.Host(host).Fenced {
-		return []health.Finding{no("switchover.target", "%s cannot take over: %s is off; save what only it has, then `witnessctl fence on %[2]s --reason TEXT`", target, host)}
+		return []health.Finding{no("switchover.target", "cannot promote %s, because its host %s is powered off. "+
+			"Save any data that exists only on that host, then run `witnessctl fence on %[2]s --reason TEXT`", target, host)}
 	}
 	var out []health.Finding
 	if s.Kind == StepSwitchover && c.Traits().SinglePrimary {
@@ -207,7 +209,8 @@ func (v View) possible(e *Execution, c *cluster.Cluster, s *StepSpec, target str
 	}
 	out = append(out, v.unfitTarget(e, c, target)...)
 	if host, single := v.victim(e, c, s, target); s.Kind == StepFailover && !single {
-		out = append(out, no("plan.failover", "%s has several nodes that are not wanted: power them off by steps of kind fence", c.Name))
+		out = append(out, no("plan.failover", "cannot fail over %s in one step, because several nodes would have to be powered off. "+
+			"Write a plan with a fence step for each node", c.Name))
 	} else if s.Kind == StepFailover && host != "" {
 		out = append(out, v.refusal(e.fence(s, host))...)
 	}
@@ -220,7 +223,7 @@ func (v View) unfitTarget(e *Execution, c *cluster.Cluster, target string) []hea
 	if why == "" {
 		return nil
 	}
-	return []health.Finding{e.judged(no("plan.standby", "%s cannot take %s over: %s", target, c.Name, why))}
+	return []health.Finding{e.judged(no("plan.standby", "%s cannot become the primary of %s: %s", target, c.Name, why))}
 }
 
 func no(rule, format string, args ...any) health.Finding {

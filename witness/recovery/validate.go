@@ -24,7 +24,7 @@ func Validate(v *host.Validator, cfg Config, clusters []cluster.ClusterSpec) {
 	for i := range clusters {
 		at, spec := fmt.Sprintf("clusters[%d].depends_on", i), &clusters[i]
 		if c.clusters(at, spec.DependsOn); len(spec.DependsOn) > 0 && dependencies(cfg, spec.Name)[spec.Name] {
-			v.Add(at, "cluster %q depends on itself, perhaps through others: none of them could be moved first", spec.Name)
+			v.Add(at, "cluster %q has a circular dependency. It depends on itself, directly or through other clusters", spec.Name)
 		}
 	}
 	for i := range d.Endpoints {
@@ -59,7 +59,7 @@ func dependencies(cfg Config, name string) map[string]bool {
 func (c checker) cluster(at, name string) *cluster.ClusterSpec {
 	spec := c.config.Cluster(name)
 	if spec == nil {
-		c.Missing("cluster", name, at, "cluster %q is not declared", name)
+		c.Missing("cluster", name, at, "cluster %q is not configured", name)
 	}
 	return spec
 }
@@ -67,7 +67,7 @@ func (c checker) cluster(at, name string) *cluster.ClusterSpec {
 func (c checker) clusters(at string, names []string) {
 	for i, name := range names {
 		if c.cluster(fmt.Sprintf("%s[%d]", at, i), name); slices.Index(names, name) < i {
-			c.Add(fmt.Sprintf("%s[%d]", at, i), "cluster %q is named twice", name)
+			c.Add(fmt.Sprintf("%s[%d]", at, i), "cluster %q is listed twice", name)
 		}
 	}
 }
@@ -86,7 +86,7 @@ func (c checker) endpoint(at string, e *EndpointSpec) {
 	case e.Cluster != "":
 		c.cluster(at+".cluster", e.Cluster)
 	case e.Driver != DriverWebhook:
-		c.Add(at, "endpoint %q has no cluster", e.Name)
+		c.Add(at, "endpoint %q requires a cluster. Only a webhook endpoint can omit `cluster`", e.Name)
 	}
 	job := "" // A cluster has at most one endpoint for each job.
 	if slices.Contains(clientDrivers, e.Driver) {
@@ -96,12 +96,12 @@ func (c checker) endpoint(at string, e *EndpointSpec) {
 	}
 	if job != "" && e.Cluster != "" {
 		if other, ok := c.Taken(job)[e.Cluster]; ok {
-			c.Add(at+".cluster", "cluster %q has its %s already, endpoint %q", e.Cluster, job, other)
+			c.Add(at+".cluster", "cluster %q already has a %s endpoint (%q), and only one is allowed", e.Cluster, job, other)
 		}
 		c.Taken(job)[e.Cluster] = e.Name
 	}
 	if name := e.Settings["host"]; e.Driver == DriverBackup && name != "" && c.config.Host(name) == nil {
-		c.Missing("host", name, at+".settings.host", "host %q is not declared", name)
+		c.Missing("host", name, at+".settings.host", "host %q is not configured", name)
 	}
 }
 
@@ -109,7 +109,7 @@ func (c checker) freeze(at string, f *FreezeSpec) {
 	c.Name(c.Declared("freeze"), at+".name", f.Name, "freeze")
 	c.clusters(at+".clusters", f.Clusters)
 	if len(f.During) == 0 {
-		c.Add(at, "freeze %q does not say when: write during: [\"2027-12-20..2028-01-05\"]", f.Name)
+		c.Add(at, "freeze %q has no times. Set `during`, for example to [\"2027-12-20..2028-01-05\"]", f.Name)
 	}
 	for i, text := range f.During {
 		if err := calendar.Validate(text); err != nil {
@@ -121,29 +121,30 @@ func (c checker) freeze(at string, f *FreezeSpec) {
 func (c checker) rule(at string, r *RuleSpec) {
 	c.Name(c.Declared("rule"), at+".name", r.Name, "rule")
 	c.clusters(at+".clusters", r.Clusters)
-	c.clusters(at+".of", r.Of)
+	c.clusters(at+".condition_clusters", r.Of)
 	if len(r.Clusters) == 0 {
-		c.Add(at, "rule %q is for no cluster", r.Name)
+		c.Add(at, "rule %q must list at least one cluster", r.Name)
 	}
 	if (r.Always == "") == (r.First == "") {
-		c.Add(at, "rule %q needs one of always (what must stay true) and first (what must be true first)", r.Name)
+		c.Add(at, "rule %q must set exactly one of `invariant` (must stay true) and `precondition` (must be true before a step)", r.Name)
 		return
 	}
 	is := r.Always + r.First
-	c.choice(at+textutil.Either(r.First == "", ".always", ".first"), is, IsProtected, IsAtSite, HasStandby, HasLowLag, IsSynchronous)
+	c.choice(at+textutil.Either(r.First == "", ".invariant", ".precondition"), is, IsProtected, IsAtSite, HasStandby, HasLowLag, IsSynchronous)
 	if r.AtLeast < 0 || r.AtLeast > len(r.about()) {
-		c.Add(at+".at_least", "rule %q is about %s: at_least cannot be %d", r.Name, textutil.Count(len(r.about()), "cluster"), r.AtLeast)
+		c.Add(at+".at_least", "rule %q checks %s, so at_least cannot be %d. `at_least` sets how many of those clusters must meet the rule", r.Name, textutil.Count(len(r.about()), "cluster"), r.AtLeast)
 	}
 	switch {
 	case r.Site != "" && is != IsAtSite:
-		c.Add(at+".site", "site means nothing for the condition %s", is)
+		c.Add(at+".site", "`site` cannot be used with the condition %s. It applies only to `at-site`", is)
 	case r.Site != "" && !c.Declared("site")[r.Site]:
-		c.Missing("site", r.Site, at+".site", "site %q is not declared", r.Site)
+		c.Missing("site", r.Site, at+".site", "site %q is not configured", r.Site)
 	case r.Site == "" && r.Always == IsAtSite:
-		c.Add(at, "rule %q does not say at which site", r.Name)
+		c.Add(at, "rule %q requires `site`, because its invariant is `at-site`. Name the site where the primary must stay", r.Name)
 	}
 	if r.Lag < 0 || (r.Lag > 0 || r.LagBytes > 0) != (is == HasLowLag) {
-		c.Add(at, "the condition lag, and only that, takes lag (such as 2s) or lag_bytes")
+		c.Add(at, "the condition `low-lag` requires a positive `max_lag_time` (such as 2s) or `max_lag`. "+
+			"These two settings cannot be used with other conditions")
 	}
 }
 

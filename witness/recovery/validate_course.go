@@ -83,7 +83,8 @@ func (w *course) allowed(s *StepSpec) time.Duration {
 
 func (w *course) length() {
 	if takes, objective := w.longest(w.allowed), time.Duration(w.plan.Objective); objective > 0 && takes > objective {
-		w.add(nil, "plan %q may last %s by its waits and time limits, longer than its objective of %s", w.plan.Name, takes, objective)
+		w.add(nil, "the waits and timeouts of plan %q add up to %s, which exceeds its target_duration of %s. "+
+			"Shorten them, or raise `target_duration`", w.plan.Name, takes, objective)
 	}
 }
 
@@ -93,7 +94,7 @@ func (w *course) drain(begin *StepSpec) {
 		return s.is(StepDrain, DrainEnd) && s.Endpoint == begin.Endpoint && w.follows(&s, begin)
 	})
 	if i < 0 {
-		w.add(begin, "drain %q has no end: clients would wait for ever; add a step with action: end for endpoint %q after it", begin.ID, begin.Endpoint)
+		w.add(begin, "drain %q is never ended, so clients would wait forever. Add a later drain step with `action: end` for endpoint %q", begin.ID, begin.Endpoint)
 		return
 	}
 	end := &w.steps[i]
@@ -102,13 +103,14 @@ func (w *course) drain(begin *StepSpec) {
 			return 0
 		}
 		if s.Kind == StepApprove {
-			w.add(s, "gate %q stands within drain %q: clients would wait for people; put it before", s.ID, begin.ID)
+			w.add(s, "approval step %q is inside drain %q, so clients would wait for the approval. Move the step before the drain", s.ID, begin.ID)
 		}
 		return w.allowed(s)
 	})
 	if spec := w.config.Cluster(begin.Cluster); spec != nil {
 		if o := w.config.Objectives(spec); o.RTO > 0 && held > o.RTO {
-			w.add(begin, "drain %q may hold clients back for %s by its waits and time limits; the rto of tier %s is %s", begin.ID, held, o.Tier, o.RTO)
+			w.add(begin, "drain %q could block clients for %s, but the RTO of tier %s is %s. "+
+				"Shorten the waits and timeouts of the steps that run during the drain", begin.ID, held, o.Tier, o.RTO)
 		}
 	}
 }
@@ -126,10 +128,10 @@ func (w *course) order(s *StepSpec) {
 		switch o := &w.steps[i]; {
 		case !o.Moves() || o == s || w.follows(s, o):
 		case o.Cluster == s.Cluster && !w.follows(o, s):
-			w.add(s, "steps %q and %q would move cluster %q at the same time: let one need the other", s.ID, o.ID, s.Cluster)
+			w.add(s, "steps %q and %q would change the primary of cluster %q at the same time. Use `needs` to order them", s.ID, o.ID, s.Cluster)
 			return
 		case needs[o.Cluster] && !first[o.Cluster]:
-			w.add(s, "cluster %q depends on %q: step %q has to need %q", s.Cluster, o.Cluster, s.ID, o.ID)
+			w.add(s, "cluster %q depends on %q, so step %q must list %q in `needs`. Cluster %[2]q must get its new primary first", s.Cluster, o.Cluster, s.ID, o.ID)
 			first[o.Cluster] = true
 		}
 	}
@@ -154,11 +156,12 @@ func (w *course) majority(s *StepSpec) {
 			if cuts && !w.follows(o, s) && !slices.ContainsFunc(ons, func(on *StepSpec) bool {
 				return (on.Host == o.Host || o.Kind == StepFailover && spec.MemberOn(on.Host) != nil) && w.follows(on, o)
 			}) {
-				off[cmp.Or(o.Host, "the holder at "+o.ID)] = true
+				off[cmp.Or(o.Host, "the primary in step "+o.ID)] = true
 			}
 		}
 		if spec != nil && 2*len(off) > len(spec.Members) {
-			w.add(s, "step %q would take the majority of cluster %q away: %d of its %d hosts may be off then (%s)", s.ID, name, len(off), len(spec.Members), textutil.Some(textutil.SortedKeys(off), 5))
+			w.add(s, "step %q could leave most hosts of cluster %q powered off: %d of %d hosts (%s). "+
+				"Power a host on again before this step", s.ID, name, len(off), len(spec.Members), textutil.Some(textutil.SortedKeys(off), 5))
 		}
 	}
 }

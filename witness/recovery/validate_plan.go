@@ -21,13 +21,14 @@ const (
 func (c checker) plan(at string, p *PlanSpec) {
 	c.Name(c.Declared("plan"), at+".name", p.Name, "plan")
 	if c.config.Cluster(p.Name) != nil {
-		c.Add(at+".name", "%q is the name of a cluster, and stands for its generated plan: take another one", p.Name)
+		c.Add(at+".name", "the name %q is already used by a cluster. "+
+			"Quorate generates a default plan with each cluster's name. Choose another name", p.Name)
 	}
 	if p.Objective < 0 {
-		c.Add(at+".objective", "the objective is negative")
+		c.Add(at+".target_duration", "the target duration must not be negative")
 	}
 	if len(p.Clusters) == 0 || len(p.Clusters) > maxClusters || len(p.Steps) > maxSteps || len(p.steps(c.config)) > maxSteps {
-		c.Add(at, "plan %q needs 1 to %d clusters, and has at most %d steps", p.Name, maxClusters, maxSteps)
+		c.Add(at, "plan %q must have 1 to %d clusters and at most %d steps", p.Name, maxClusters, maxSteps)
 		return
 	}
 	c.clusters(at+".clusters", p.Clusters)
@@ -36,11 +37,11 @@ func (c checker) plan(at string, p *PlanSpec) {
 		s, here := &p.Steps[i], fmt.Sprintf("%s.steps[%d]", at, i)
 		for j, id := range s.Needs {
 			if !seen[id] {
-				c.Add(fmt.Sprintf("%s.needs[%d]", here, j), "there is no step %q before this one; steps that need later ones could wait for each other for ever", id)
+				c.Add(fmt.Sprintf("%s.needs[%d]", here, j), "no earlier step has the ID %q. A step can depend only on steps that are listed before it", id)
 			}
 		}
 		if s.ID == Start {
-			c.Add(here+".id", "%q stands for the start of the plan: take another id", Start)
+			c.Add(here+".id", "the ID %q is reserved for the start of the plan. Choose another ID", Start)
 		} else {
 			c.Name(seen, here+".id", s.ID, "step")
 		}
@@ -49,7 +50,7 @@ func (c checker) plan(at string, p *PlanSpec) {
 	if cuts := slices.DeleteFunc(slices.Clone(p.Steps), func(s StepSpec) bool {
 		return s.Kind != StepFence && s.Kind != StepFailover && !s.is(StepDrain, DrainBegin)
 	}); len(cuts) > maxCuts {
-		c.Add(at, "plan %q has %d steps that switch power or begin a drain; the limit is %d", p.Name, len(cuts), maxCuts)
+		c.Add(at, "plan %q has %d steps that fence, fail over or start a drain, but the limit is %d", p.Name, len(cuts), maxCuts)
 		return
 	}
 	c.course(at, p)
@@ -67,12 +68,12 @@ func (c checker) step(at string, p *PlanSpec, s *StepSpec) {
 	}
 	set := map[string]bool{
 		"cluster": s.Cluster != "", "to": s.To != "", "host": s.Host != "", "endpoint": s.Endpoint != "", "action": s.Action != "", "command": s.Command != "",
-		"checks": len(s.Checks) > 0, "for": s.For != 0, "until": s.Until != "", "text": s.Text != "", "approvers": len(s.Approvers) > 0, "count": s.Count != 0,
-		"next_after": s.NextAfter != 0,
+		"checks": len(s.Checks) > 0, "duration": s.For != 0, "until": s.Until != "", "message": s.Text != "", "approvers": len(s.Approvers) > 0, "required_approvals": s.Count != 0,
+		"escalate_after": s.NextAfter != 0,
 	}
 	for _, key := range textutil.SortedKeys(set) {
 		if set[key] && !slices.Contains(k.settings, key) {
-			c.Add(at+"."+key, "%s means nothing for a step of kind %s", key, s.Kind)
+			c.Add(at+"."+key, "%s cannot be used in a step of kind %s", key, s.Kind)
 		}
 	}
 	c.OneOf(at+".on_failure", s.OnFailure, "", FailStop, FailContinue, FailRollback)
@@ -83,14 +84,14 @@ func (c checker) step(at string, p *PlanSpec, s *StepSpec) {
 		c.choice(at+".action", s.Action, k.actions...)
 	}
 	if min(s.Timeout, s.For, s.NextAfter) < 0 || max(s.Timeout, s.For, s.NextAfter) > entry.Duration(maxTimeout) {
-		c.Add(at, "the times of step %q are not within 0s and %s", s.ID, maxTimeout)
+		c.Add(at, "`timeout`, `duration` and `escalate_after` of step %q must each be between 0s and %s", s.ID, maxTimeout)
 	}
 	if len(s.Text) > textutil.MaxNote {
-		c.Add(at+".text", "the text is longer than %d characters", textutil.MaxNote)
+		c.Add(at+".message", "the message must be at most %d characters long", textutil.MaxNote)
 	}
 	spec := c.config.Cluster(s.Cluster)
 	if s.Cluster != "" && !slices.Contains(p.Clusters, s.Cluster) {
-		c.Add(at+".cluster", "%q is not among the clusters of plan %q", s.Cluster, p.Name)
+		c.Add(at+".cluster", "cluster %q is not listed in the clusters of plan %q", s.Cluster, p.Name)
 		spec = nil
 	}
 	c.named(at, s, k, spec)
@@ -102,17 +103,17 @@ func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec
 	switch e := c.config.Recovery().Endpoint(s.Endpoint); {
 	case s.Endpoint == "" || k.drivers == nil:
 	case e == nil:
-		c.Missing("endpoint", s.Endpoint, at+".endpoint", "endpoint %q is not declared", s.Endpoint)
+		c.Missing("endpoint", s.Endpoint, at+".endpoint", "endpoint %q is not configured", s.Endpoint)
 	case !slices.Contains(k.drivers, e.Driver):
-		c.Add(at+".endpoint", "endpoint %q is a %s; a step of kind %s speaks to %s", e.Name, e.Driver, s.Kind, textutil.Some(k.drivers, 5))
+		c.Add(at+".endpoint", "endpoint %q uses the driver %s, but a step of kind %s requires one of these drivers: %s", e.Name, e.Driver, s.Kind, textutil.Some(k.drivers, 5))
 	case e.Driver != DriverWebhook && s.Cluster != "" && e.Cluster != s.Cluster:
 		c.Add(at+".endpoint", "endpoint %q belongs to cluster %q, not to %q", e.Name, e.Cluster, s.Cluster)
 	}
 	if s.Host != "" && c.config.Host(s.Host) == nil {
-		c.Missing("host", s.Host, at+".host", "host %q is not declared", s.Host)
+		c.Missing("host", s.Host, at+".host", "host %q is not configured", s.Host)
 	}
 	if spec != nil && s.To != "" && s.To != Origin && len(MembersAt(c.config, spec, s.To)) == 0 {
-		c.Add(at+".to", "%q is neither a member of cluster %q, nor the site of one, nor %q", s.To, spec.Name, Origin)
+		c.Add(at+".to", "target %q must be a member of cluster %q, a site with such a member, or %q (the original primary)", s.To, spec.Name, Origin)
 	}
 	for i, check := range s.Checks {
 		c.choice(fmt.Sprintf("%s.checks[%d]", at, i), check, textutil.Either(s.Kind == StepCheck, []string{CheckAgent}, []string{CheckLoss, CheckTimeline, CheckRows, CheckChecksums, CheckRejoin})...)
@@ -124,7 +125,7 @@ func (c checker) named(at string, s *StepSpec, k kind, spec *cluster.ClusterSpec
 func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.ClusterSpec) {
 	lacks := func(missing bool, what string) {
 		if missing {
-			c.Add(at, "step %q needs %s", s.ID, what)
+			c.Add(at, "step %q requires %s", s.ID, what)
 		}
 	}
 	lacks(s.needsCluster() && s.Cluster == "", "a cluster")
@@ -132,24 +133,24 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 	case StepDrain:
 		lacks(s.Endpoint == "", "an endpoint")
 	case StepFence:
-		lacks(s.Host == "" || c.config.Host(s.Host) != nil && len(clustersOn(c.config, p.Clusters, s.Host)) == 0, "the host of a member of one of the plan's clusters")
+		lacks(s.Host == "" || c.config.Host(s.Host) != nil && len(clustersOn(c.config, p.Clusters, s.Host)) == 0, "a host that runs a member of one of the plan's clusters")
 	case StepHook:
-		lacks((s.Endpoint == "") == (s.Command == "") || s.Host != "" && s.Command == "", "either an endpoint, or a command and perhaps its host")
-		lacks(s.Command != "" && !textutil.GoodName(s.Command), "as its command the name that it has in the agent's configuration, not a command line")
+		lacks((s.Endpoint == "") == (s.Command == "") || s.Host != "" && s.Command == "", "either `endpoint` (to call a webhook) or `command` (to run on an agent). `host` is allowed only with `command`")
+		lacks(s.Command != "" && !textutil.GoodName(s.Command), "the name of a command from agent.yaml, not a command line")
 	case StepDNS:
-		lacks(spec != nil && spec.Zone == "", "a cluster that has names in a zone")
+		lacks(spec != nil && spec.Zone == "", "a cluster that has a DNS zone")
 	case StepWait:
-		lacks((s.For == 0) == (s.Until == ""), "one of for and until")
-		lacks(s.Timeout != 0 && s.Timeout <= s.For, "a timeout that is longer than it waits")
+		lacks((s.For == 0) == (s.Until == ""), "exactly one of `duration` and `until`")
+		lacks(s.Timeout != 0 && s.Timeout <= s.For, "a timeout that is longer than its duration")
 	case StepCheck:
-		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && c.config.Traits(spec).SinglePrimary), "a corosync cluster and no endpoint for the check agent")
+		lacks(s.asksAgent() && (s.Endpoint != "" || spec != nil && c.config.Traits(spec).SinglePrimary), "a corosync cluster, and must not set `endpoint`. The `agent` check queries Pacemaker through witness-agent")
 	case StepVerify:
-		lacks(len(s.Checks) == 0, "checks")
+		lacks(len(s.Checks) == 0, "at least one entry in `checks`")
 		client := c.config.Recovery().EndpointsOf(s.Cluster, clientDrivers...)
-		lacks(spec != nil && len(client) == 0, "an endpoint with the driver postgres, mariadb, redis or tcp for its cluster")
-		lacks(len(client) > 0 && client[0].Driver != DriverPostgres && slices.ContainsFunc(s.Checks, func(c string) bool { return c != CheckLoss }), "an endpoint with the driver postgres for checks other than loss")
+		lacks(spec != nil && len(client) == 0, "a postgres, mariadb, redis or tcp endpoint for its cluster")
+		lacks(len(client) > 0 && client[0].Driver != DriverPostgres && slices.ContainsFunc(s.Checks, func(c string) bool { return c != CheckLoss }), "a postgres endpoint for any check other than `loss`")
 	case StepNotify:
-		lacks(s.Text == "", "a text")
+		lacks(s.Text == "", "a message")
 	case StepApprove:
 		c.gate(at, s)
 	}
@@ -158,22 +159,24 @@ func (c checker) complete(at string, p *PlanSpec, s *StepSpec, spec *cluster.Clu
 // gate refuses an approval that could never be complete, whoever is declared.
 func (c checker) gate(at string, s *StepSpec) {
 	if s.OnFailure == FailContinue {
-		c.Add(at+".on_failure", "gate %q would open by itself when nobody answers: take stop or rollback", s.ID)
+		c.Add(at+".on_failure", "approval step %q cannot use `continue`, because the plan would proceed without approval. Use `stop` or `rollback`", s.ID)
 	}
 	for i, name := range s.Approvers {
 		if slices.Contains([]string{"viewer", "operator", "fencer"}, name) {
-			c.Add(fmt.Sprintf("%s.approvers[%d]", at, i), "role %s may not approve: name %s, %s or a person", name, roleApprover, roleAdmin)
+			c.Add(fmt.Sprintf("%s.approvers[%d]", at, i), "the role %s cannot approve steps. Use the role %s or %s, or the name of a user", name, roleApprover, roleAdmin)
 		}
 	}
 	people := len(s.Approvers) > 0 && !slices.Contains(s.Approvers, roleApprover) && !slices.Contains(s.Approvers, roleAdmin)
 	if s.Count < 0 || s.Count > maxApprovals || people && s.Count > len(s.Approvers) {
-		c.Add(at+".count", "gate %q could never be opened: it wants %d people, of %s", s.ID, s.Count, textutil.Either(people, textutil.Some(s.Approvers, 5), fmt.Sprint("at most ", maxApprovals)))
+		c.Add(at+".required_approvals", "approval step %q cannot require %d approvals. The number must be between 1 and %d%s",
+			s.ID, s.Count, maxApprovals, textutil.Either(people, ", and must not exceed the number of listed approvers", ""))
 	}
 	switch last := time.Duration(s.NextAfter) * time.Duration(len(s.Approvers)-1); {
 	case s.NextAfter > 0 && len(s.Approvers) < 2:
-		c.Add(at+".next_after", "gate %q has nobody who is next: name two approvers or more", s.ID)
+		c.Add(at+".escalate_after", "approval step %q has no approver to escalate to. List at least two approvers", s.ID)
 	case s.NextAfter > 0 && last >= s.Limit():
-		c.Add(at+".next_after", "the last in line would be asked after %s, and gate %q closes after %s", last, s.ID, s.Limit())
+		c.Add(at+".escalate_after", "the last approver would be notified after %s, but approval step %q times out after %s. "+
+			"Shorten `escalate_after`, or raise `timeout`", last, s.ID, s.Limit())
 	}
 }
 

@@ -18,13 +18,13 @@ type Work struct {
 	Plan      string        `json:"plan"`
 	Mode      string        `json:"mode"`
 	Step      StepSpec      `json:"step"`
-	Epoch     uint64        `json:"epoch"`           // of the cluster when the step began
-	Left      time.Duration `json:"-"`               // The remaining time of the step. Webhooks and agents receive it in seconds.
-	Holder    Place         `json:"holder,omitzero"` // now; of a corosync cluster: after its last move in this execution
-	Target    Place         `json:"target,omitzero"` // of a check, a switchover or a failover
+	Epoch     uint64        `json:"epoch"`            // of the cluster when the step began
+	Left      time.Duration `json:"-"`                // The remaining time of the step. Webhooks and agents receive it in seconds.
+	Holder    Place         `json:"primary,omitzero"` // now; of a corosync cluster: after its last move in this execution
+	Target    Place         `json:"target,omitzero"`  // of a check, a switchover or a failover
 	Members   []Place       `json:"members,omitempty"`
 	// Former is the member that was the primary before the last move of this execution, or "".
-	Former string `json:"former,omitempty"`
+	Former string `json:"previous_primary,omitempty"`
 
 	// IsPatroni reports that every healthy member has a REST API, whatever its role is.
 	IsPatroni bool `json:"-"`

@@ -180,7 +180,8 @@ func (w *world) strandedNeighbours(s *StepSpec, target string) (out []health.Fin
 		primaryIsHere := w.Book.Locate(c.Spec, w.holder(c)).Host == host
 		if c.Name != s.Cluster && primaryIsHere && !w.hasSuccessor(c, host) {
 			out = append(out, w.e.judged(no(cluster.NeighboursRule,
-				"%s also runs the healthy primary of %s, and no other member of %[2]s could take over", host, c.Name)))
+				"%s also runs the healthy primary of %s, and no other member of %[2]s could be promoted. "+
+					"Powering this host off would take %[2]s down", host, c.Name)))
 		}
 	}
 	return out
@@ -203,13 +204,13 @@ func (w *world) isAtSite(c *cluster.Cluster, site string) (ok bool, status strin
 		return false, "has no known primary"
 	}
 	if to := w.movingTo(c); to != "" && w.Book.Locate(c.Spec, to).Site != site {
-		return false, "is moving to " + w.Book.Locate(c.Spec, to).Site
+		return false, "is moving its primary to " + w.Book.Locate(c.Spec, to).Site
 	}
 	at := w.Book.Locate(c.Spec, primary)
 	if w.off[at.Host] {
 		return false, "is losing its primary on " + at.Host
 	}
-	return at.Site == site, "at " + at.Site
+	return at.Site == site, "has its primary at " + at.Site
 }
 
 // movingTo returns the target of a move that this execution did not start, or "". A switchover can

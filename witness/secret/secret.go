@@ -107,23 +107,26 @@ func (s *Keyring) KeyVersion() uint64 {
 
 func (tx Tx) dataKey(c DataKey) {
 	if c.Version != tx.State.KeyVersion()+1 {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the newest data key has version %d: another witness was faster", tx.State.KeyVersion())
+		tx.Err = entry.Errorf(entry.CodeConflict, "another witness has just created a new key for encrypting secrets (data key %d)", tx.State.KeyVersion())
 		return
 	}
 	if len(tx.State.dataKeys) >= maxDataKeys {
-		tx.Err = entry.Errorf(entry.CodeExhausted, "%d data keys are kept already, since nothing was sealed anew with the newest: see `witnessctl secrets status`; the next change of the configuration, given with every secret, forgets those that are not needed", maxDataKeys)
+		tx.Err = entry.Errorf(entry.CodeExhausted, "cannot create a new key for encrypting secrets, because %d old keys are still in use. "+
+			"Check `witnessctl secrets status`. "+
+			"To release the old keys, apply the configuration again with all its secrets", maxDataKeys)
 		return
 	}
 	seen := map[string]bool{}
 	for _, b := range c.Wrapped {
 		if tx.State.Users.NodePublic(b.Node) == "" || b.Key == "" || len(b.Key) > entry.MaxKeyText || seen[b.Node] {
-			tx.Err = entry.Errorf(entry.CodeInvalid, "a data key is sealed once to each witness that has published its key")
+			tx.Err = entry.Errorf(entry.CodeInvalid, "the new key for encrypting secrets is invalid. "+
+				"It must be shared at most once with each witness, and only with witnesses that have published a public key")
 			return
 		}
 		seen[b.Node] = true
 	}
 	if len(c.Wrapped) == 0 {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a data key that no witness can open would lose every secret")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "the new key for encrypting secrets must be shared with at least one witness")
 		return
 	}
 	tx.State.dataKeys = append(slices.Clone(tx.State.dataKeys), c)
@@ -155,7 +158,7 @@ func (tx Tx) sealKey(c SealKey) {
 		})
 		return
 	}
-	tx.Err = entry.Errorf(entry.CodeConflict, "there is no data key %d, or witness %s has another public key", c.Version, c.Node)
+	tx.Err = entry.Errorf(entry.CodeConflict, "cannot share the key for encrypting secrets. Data key %d does not exist, or witness %s has a different public key", c.Version, c.Node)
 }
 
 // DropDataKeys forgets the old data keys that no secret is sealed with.

@@ -17,7 +17,7 @@ func TestRedacted(t *testing.T) {
 	t.Parallel()
 	settings := map[string]string{
 		"password": "s", "auth_password": "s", "community": "s", "option.passwd": "s", "option.Secret_Key": "s", "option.snmp_priv_passwd": "s",
-		"url": "u", "option.ip": "u", "option.username": "u", "username": "u",
+		"url": "u", "option.ip": "u", "option.username": "u", "user": "u",
 	}
 	c := witness.Config{Devices: []host.Device{{Name: "d", Settings: settings}}}
 	for key, value := range c.Redacted().Devices[0].Settings {

@@ -343,7 +343,7 @@ func (d *qdevice) heed(c *qconn, seq uint32, v vote.Vote, ring vote.Ring) {
 
 // killQdevice is kill -9: corosync counts the last vote for T, the kernel resets
 // the connection. A node that is cut off when it happens is left out: its vote
-// lasts for T longer than that of a client which gives up, see docs/qnetd.md.
+// lasts for T longer than that of a client which gives up, see docs/dev/corosync.md.
 func (d *qdevice) killQdevice() {
 	c := d.conn
 	if c == nil || d.down || c.outstanding || !d.w.net.both(d.place, c.n.place()) || !c.n.runs() {

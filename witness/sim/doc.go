@@ -8,7 +8,7 @@
 // [github.com/quorate/quorate/witness.State.Apply], each decision comes from
 // [github.com/quorate/quorate/witness/leader.Core], and deadlines are those of the real lessor. What
 // surrounds them is modelled at the level of its guarantees: see
-// docs/simulator.md for what is modelled, how, and what not. Start at [Run].
+// docs/dev/simulator.md for what is modelled, how, and what not. Start at [Run].
 //
 // After every step the simulator compares what the witnesses believe with what
 // is really the case in the model: which hosts have power, and who really

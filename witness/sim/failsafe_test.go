@@ -112,7 +112,7 @@ func TestSiteFailureWaitsForNoPromise(t *testing.T) {
 		}
 		if c := w.prev.Cluster("shop"); c.Guarded() && c.Epoch > before.Epoch {
 			released++
-			// The guard's time, release_after, and the second in which the simulated leader decides.
+			// The guard's time, self_fencing_margin, and the second in which the simulated leader decides.
 			limit := time.Duration(lease.Of(before).Within)*time.Second + 2*time.Second
 			if before.Spec.Fencing == cluster.FencingSelf && c.Release.At.Sub(leaseEnd) > limit {
 				t.Errorf("seed %d: the primary was released %s after its lease ended", seed, c.Release.At.Sub(leaseEnd))

@@ -253,7 +253,7 @@ func (w *world) askSwitchover() {
 func (w *world) askFence() {
 	r := cluster.Request{Kind: cluster.RequestFenceOff, Host: w.hostOfWriter().name}
 	if w.chance(2) {
-		r.Override = []string{"fence.holder", "fence.blast-radius"}
+		r.Override = []string{"fence.primary", "fence.blast-radius"}
 	}
 	w.ask(r)
 }

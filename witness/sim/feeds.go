@@ -166,7 +166,7 @@ func (w *world) cutPDU() {
 func (w *world) askReboot() {
 	r := cluster.Request{Kind: cluster.RequestReboot, Host: w.someHost().name}
 	if w.chance(3) {
-		r.Override = []string{"fence.holder", "fence.blast-radius", "reboot.held-off"}
+		r.Override = []string{"fence.primary", "fence.blast-radius", "reboot.kept-off"}
 	}
 	w.ask(r)
 }
@@ -178,7 +178,7 @@ func (w *world) askAsMember() {
 	from, to := c.members[w.rng.IntN(len(c.members))], c.members[w.rng.IntN(len(c.members))]
 	w.ask(cluster.Request{
 		Kind: cluster.RequestFenceOff, Host: to.host.name, Requester: pick(w, from.name, from.host.name),
-		Override: pick(w, nil, []string{"fence.holder", "fence.vote", "fence.blast-radius"}), Timeout: pick(w, 0, 20*time.Second),
+		Override: pick(w, nil, []string{"fence.primary", "fence.vote", "fence.blast-radius"}), Timeout: pick(w, 0, 20*time.Second),
 	})
 }
 

@@ -14,7 +14,7 @@ import (
 )
 
 // Harm is the owner of one declared cluster, who wants to hurt the others with what it may send. It also keeps account
-// of what it has achieved, by the figures of docs/neighbours.md and not by those of the state machine.
+// of what it has achieved, by the figures of docs/reference/limits.md and not by those of the state machine.
 type Harm struct {
 	Cluster string
 	Rand    *rand.Rand

@@ -128,7 +128,7 @@ func (w *world) requestPower() {
 	r := cluster.Request{Host: w.hostOfWriter().name}
 	r.Kind = pick(w, cluster.RequestFenceOff, cluster.RequestReboot, cluster.RequestFenceOn)
 	if r.Kind != cluster.RequestFenceOn && w.chance(2) {
-		r.Override = []string{"fence.holder"}
+		r.Override = []string{"fence.primary"}
 	}
 	w.submit(pick(w, w.operators...), r)
 }

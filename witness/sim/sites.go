@@ -20,7 +20,7 @@ type siteSetup struct {
 	syncMode string // Patroni's synchronous_mode: "off", "on" or "quorum"
 	watchdog bool
 	failsafe bool
-	assumed  bool // on_unproven: lease-expiry
+	assumed  bool // on_unconfirmed_fencing: lease-expiry
 	probed   bool // the witnesses can reach Patroni's REST API
 
 	rows       int   // rows written so far; each has its number as its ID

@@ -49,7 +49,7 @@ func (g *grid) draw(text string) Shape {
 	var paper pen // a file may be shown on black
 	paper.rect("box", 0, 0, width, height, "stroke-width", 0)
 	return shape("svg", "viewBox", fmt.Sprint("0 0 ", width, " ", height), "width", width, "height", height,
-		"font-family", "system-ui, sans-serif", "font-size", small, "role", "group", "aria-label", "Map: "+text).with(append(paper, p...)...)
+		"font-family", "system-ui, sans-serif", "font-size", small, "role", "group", "aria-label", "Topology: "+text).with(append(paper, p...)...)
 }
 
 func (k *card) height() int { return cardHead + len(k.lines)*lineHeight }
@@ -185,10 +185,10 @@ func (g *grid) drawNeeds(p *pen, lanes map[int]int, left int, tops []int) {
 // legend explains the signs and says what is left out. It returns where the drawing ends.
 func legend(p *pen, text string, y, width int) int {
 	p.mark(gap, y, markWord+" of failure")
-	for i, sign := range []string{"feed", "uplink", "needs"} {
+	for i, sign := range []string{"feed", "uplink", "depends on"} {
 		x := 180 + i*110
 		p.rail(sign, false, fmt.Sprintf("M%d %dh28", x, y-4))
-		if sign == "needs" {
+		if sign == "depends on" {
 			p.path("ink", fmt.Sprintf("M%d %dl-8-4v8z", x+30, y-4))
 		}
 		p.text("faint", x+36, y, 70, small, sign)

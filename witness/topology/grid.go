@@ -65,7 +65,7 @@ func (sc *scene) grid(single func(thing) bool) *grid {
 	}
 	var counts *row
 	if len(sc.rows) < len(sc.clusters) {
-		counts = add(textutil.Count(len(sc.clusters), "cluster"), fmt.Sprintf("%d of them are drawn", len(sc.rows)))
+		counts = add(textutil.Count(len(sc.clusters), "cluster"), fmt.Sprintf("%d shown", len(sc.rows)))
 	}
 	first := len(g.rows)
 	for _, c := range sc.rows {
@@ -79,7 +79,7 @@ func (sc *scene) grid(single func(thing) bool) *grid {
 		}
 		needs := slices.DeleteFunc(slices.Clone(c.DependsOn), func(name string) bool { return !sc.sees(name, "") })
 		if len(needs) > 0 {
-			r.notes = append(r.notes, "needs "+strings.Join(needs, ", "))
+			r.notes = append(r.notes, "depends on "+strings.Join(needs, ", "))
 		}
 		for i, other := range sc.rows {
 			if slices.Contains(needs, other.Name) {
@@ -106,7 +106,7 @@ func (r *row) put(site string, k *card) { r.cards[site] = append(r.cards[site], 
 func (sc *scene) witnesses(r *row) {
 	for _, m := range slices.SortedFunc(slices.Values(sc.Witnesses), func(a, b member.NodeMember) int { return cmp.Compare(a.Name, b.Name) }) {
 		w := m.Spec(sc.Config.Witnesses)
-		k := &card{name: m.Name, away: !m.Alive, role: textutil.Either(m.Alive, textutil.Either(m.Voter, "", "no vote"), "silent")}
+		k := &card{name: m.Name, away: !m.Alive, role: textutil.Either(m.Alive, textutil.Either(m.Voter, "", "non-voter"), "unreachable")}
 		k.lines = []line{{text: "witness", hangs: append(things("feed", w.Feed), things("uplink", w.Uplink)...)}}
 		if w.Hypervisor != "" {
 			k.lines = append(k.lines, line{text: "on " + w.Hypervisor, is: thing{"hypervisor", w.Hypervisor}})
@@ -209,7 +209,8 @@ func (sc *scene) count() map[string]*card {
 	out := map[string]*card{}
 	for site, n := range sums {
 		out[site] = &card{name: textutil.Count(n.members, "member"), lines: []line{
-			{text: fmt.Sprintf("%s, %d off", textutil.Count(n.holders, "holder"), n.off)}, {text: textutil.Count(n.alone, "cluster") + " only here"},
+			{text: fmt.Sprintf("%s, %d off", textutil.Count(n.holders, "primary"),
+				n.off)}, {text: textutil.Count(n.alone, "cluster") + " only at this site"},
 		}}
 	}
 	return out

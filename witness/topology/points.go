@@ -17,9 +17,9 @@ import (
 type SinglePoint struct {
 	Kind     string   `json:"kind" doc:"site, host, feed, uplink, hypervisor or device"`
 	Name     string   `json:"name"`
-	Stops    string   `json:"stops" doc:"decisions: no majority of the witnesses is left; service: no member of a cluster is; fencing: a host cannot be proven off"`
-	Text     string   `json:"text" doc:"what follows, and what to do"`
-	Clusters []string `json:"clusters" doc:"that it would hit, at most 20; for service also those that need them; none for decisions, which are for all"`
+	Stops    string   `json:"stops" doc:"what its failure stops. decisions: the witnesses lose quorum. service: a cluster loses all its members. fencing: a host cannot be fenced"`
+	Text     string   `json:"text" doc:"the impact of the failure, and how to avoid it"`
+	Clusters []string `json:"clusters" doc:"up to 20 affected clusters. For service, this includes dependent clusters. Empty for decisions, which affects all clusters"`
 }
 
 // What a single point stops, the gravest first.
@@ -90,7 +90,7 @@ func only(names []string) string {
 	return names[0]
 }
 
-// ofWitnesses returns what `witnessctl member check` finds fatal.
+// ofWitnesses returns what `witnessctl witness check` finds fatal.
 func (sc *scene) ofWitnesses() []SinglePoint {
 	out := []SinglePoint{}
 	for _, r := range member.PlacementOf(sc.Witnesses, sc.Config.Witnesses, 0) {
@@ -101,7 +101,7 @@ func (sc *scene) ofWitnesses() []SinglePoint {
 	return out
 }
 
-// findPoints marks and counts those of clusters and hosts, and words the gravest. Those of fencing are the warnings of `witnessctl validate`.
+// findPoints marks and counts those of clusters and hosts, and words the gravest. Those of fencing are the warnings of `witnessctl config validate`.
 func (sc *scene) findPoints() {
 	type key struct {
 		thing
@@ -118,7 +118,7 @@ func (sc *scene) findPoints() {
 			}
 		}
 		if i < maxPoints && known && host == hosts[i][0] && !strings.Contains(sc.points[i].Text, text) {
-			sc.points[i].Text += "; and " + text
+			sc.points[i].Text += ". Also, " + text
 		}
 		if i < maxPoints {
 			sc.points[i].Clusters, hosts[i] = append(sc.points[i].Clusters, clusters...), append(hosts[i], host)
@@ -162,16 +162,18 @@ func (sc *scene) word(p *SinglePoint, hosts []string) {
 	slices.Sort(p.Clusters)
 	p.Clusters = slices.Compact(p.Clusters)
 	if own := len(p.Clusters); p.Stops == StopsService {
-		p.Text = fmt.Sprintf("all members of %s hang on %s: when it fails, none is left to take over", textutil.Some(p.Clusters, 5), thing{p.Kind, p.Name})
+		p.Text = fmt.Sprintf("all members of %s depend on %s. If it fails, no member is left to take over",
+			textutil.Some(p.Clusters, 5), thing{p.Kind, p.Name})
 		if p.Clusters = sc.reach(p.Clusters, sc.neededBy); len(p.Clusters) > own {
-			p.Text += ", which also hits " + textutil.Some(p.Clusters[own:], 5)
+			p.Text += ", which also affects " + textutil.Some(p.Clusters[own:], 5)
 		}
-		p.Text += textutil.Either(p.Kind == "host" || p.Kind == "site", "; add a member elsewhere", "; give one of them another "+p.Kind)
+		p.Text += textutil.Either(p.Kind == "host" || p.Kind == "site", ". Add a member elsewhere",
+			". Move one member to another "+p.Kind)
 	}
 	first := hosts[0]
 	slices.Sort(hosts)
 	if others := slices.DeleteFunc(slices.Compact(hosts), func(h string) bool { return h == first }); len(others) > 0 {
-		p.Text += " (so it is with " + textutil.Some(others, 5) + ")"
+		p.Text += " (the same applies to " + textutil.Some(others, 5) + ")"
 	}
 	p.Clusters = p.Clusters[:min(len(p.Clusters), maxNamed)]
 }

@@ -1,7 +1,7 @@
 // Package topology makes the map: sites, witnesses, hosts, power, networks and dependencies as a drawing, with the single points
 // of failure marked. It is a function of the state, with whole numbers only, so that all witnesses make the same bytes.
 //
-// Start at [Survey.Map]. docs/map.md is the page.
+// Start at [Survey.Map]. docs/concepts/site-failures.md is the page.
 package topology
 
 import (
@@ -19,10 +19,10 @@ import (
 // Map is what a reader gets.
 type Map struct {
 	Drawing      Shape         `json:"drawing"`
-	SinglePoints []SinglePoint `json:"single_points" doc:"the gravest first, at most 50"`
+	SinglePoints []SinglePoint `json:"single_points" doc:"up to 50 single points of failure, the most severe first"`
 	Total        int           `json:"single_points_total"`
-	Text         string        `json:"text" doc:"the drawing in words; it says what is left out"`
-	Sites        []string      `json:"sites" doc:"by which the map can be narrowed"`
+	Text         string        `json:"text" doc:"a text summary of the drawing, including what is not shown"`
+	Sites        []string      `json:"sites" doc:"the sites by which the topology can be filtered"`
 	Drawn        []string      `json:"-"` // the clusters in the drawing
 }
 
@@ -70,11 +70,13 @@ func (v *Survey) Map(s *witness.State, w Wish) (Map, error) {
 	m := Map{Sites: sc.sites()}
 	for _, name := range w.Clusters {
 		if v.Config.Cluster(name) == nil || !sc.sees(name, "") {
-			return m, entry.Errorf(entry.CodeNotFound, "there is no cluster %q; `witnessctl cluster list` names them", textutil.Short(name))
+			return m, entry.Errorf(entry.CodeNotFound,
+				"cluster %q does not exist. Run `witnessctl cluster list` to list the clusters", textutil.Short(name))
 		}
 	}
 	if w.Site != "" && !slices.Contains(m.Sites, w.Site) {
-		return m, entry.Errorf(entry.CodeNotFound, "there is no site %q; there are: %s", textutil.Short(w.Site), textutil.OrName(textutil.Some(m.Sites, 20), "none"))
+		return m, entry.Errorf(entry.CodeNotFound, "site %q does not exist. Configured sites: %s",
+			textutil.Short(w.Site), textutil.OrName(textutil.Some(m.Sites, 20), "none"))
 	}
 	if kept := v.whole[w.Site]; w.Sees == nil && len(w.Clusters) == 0 {
 		sc = kept()
@@ -223,7 +225,7 @@ func (sc *scene) describe(g *grid, points int) string {
 		out = append(out, textutil.Count(g.hidden, "site"))
 	}
 	if len(out) > 0 {
-		text += fmt.Sprintf(" Not drawn: %s; narrow the map to a cluster or a site.", textutil.Some(out, 2))
+		text += fmt.Sprintf(" Not shown: %s. Filter by cluster or site to see them.", textutil.Some(out, 2))
 	}
 	return text
 }
@@ -234,13 +236,13 @@ func (sc *scene) role(c *cluster.Cluster, m *cluster.MemberSpec) (word string, h
 	case sc.state.Host(m.Host).Fenced:
 		return "off", false
 	case at.Holds && c.PendingFence != nil:
-		return "lease ended", false
+		return "lease lost", false
 	case at.Holds:
-		return textutil.Either(c.Traits().SinglePrimary, "holder", "has the vote"), true
+		return textutil.Either(c.Traits().SinglePrimary, "primary", "has the vote"), true
 	case at.InTouch:
-		return textutil.Either(c.Traits().SinglePrimary, "standby", "no vote"), false
+		return textutil.Either(c.Traits().SinglePrimary, "replica", "no vote"), false
 	}
-	return "silent", false
+	return "unreachable", false
 }
 
-func orNowhere(site string) string { return cmp.Or(site, "no declared site") }
+func orNowhere(site string) string { return cmp.Or(site, "no site configured") }

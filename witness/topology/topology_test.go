@@ -22,7 +22,7 @@ import (
 )
 
 var (
-	update   = flag.Bool("update", false, "write docs/map.svg")
+	update   = flag.Bool("update", false, "write docs/images/map.svg")
 	pictures = flag.String("pictures", "", "a folder for the drawing of each test, to look at")
 )
 
@@ -87,11 +87,11 @@ func TestPicture(t *testing.T) {
 	m, svg := draw(t, shop(t).State(), topology.Wish{Witnesses: trio})
 	must.Equal(t, points(m), "decisions uplink isp-1[]; service site north[queue shop]; service feed north-b[queue shop]; "+
 		"fencing site north[orders queue]; fencing site south[orders]; fencing device bmc3[queue]")
-	must.Equal(t, m.SinglePoints[2].Text, "all members of queue hang on feed north-b: when it fails, none is left to take over, which also hits shop; give one of them another feed")
+	must.Equal(t, m.SinglePoints[2].Text, "all members of queue depend on feed north-b. If it fails, no member is left to take over, which also affects shop. Move one member to another feed")
 	if *update {
-		must.Write(t, "../../docs/map.svg", svg)
+		must.Write(t, "../../docs/images/map.svg", svg)
 	}
-	must.Equal(t, svg == string(must.Read(t, "../../docs/map.svg")), true, "docs/map.svg is out of date: look at what -update writes")
+	must.Equal(t, svg == string(must.Read(t, "../../docs/images/map.svg")), true, "docs/images/map.svg is out of date: look at what -update writes")
 }
 
 func TestReaderOfOneCluster(t *testing.T) {
@@ -116,7 +116,7 @@ func TestMany(t *testing.T) {
 
 	s := many(t, 1000)
 	m, svg = draw(t, s, topology.Wish{Witnesses: trio})
-	must.Contain(t, svg, "Not drawn: 994 clusters", "1284 members", "142 clusters only here", ">c006<")
+	must.Contain(t, svg, "Not shown: 994 clusters", "1284 members", "142 clusters only at this site", ">c006<")
 	must.Equal(t, fmt.Sprint(m.Total, len(m.SinglePoints), len(m.SinglePoints[0].Clusters)), "3004 50 20")
 	m, svg = draw(t, s, topology.Wish{Clusters: []string{"c300"}})
 	must.Contain(t, m.Text+svg, "9 clusters, with", ">c001<", ">c902<")
@@ -139,7 +139,7 @@ func TestHostileNames(t *testing.T) {
 	cfg.Clusters = append(cfg.Clusters, c)
 	l.Must(witness.Configure{Config: cfg})
 	m, svg := draw(t, l.State(), topology.Wish{Witnesses: append(slices.Clone(trio), member.NodeMember{Name: hostile, Site: hostile})})
-	must.Contain(t, svg, "&lt;script&gt;", "and 3 more", "…WW0<title>"+long+"0</title>")
+	must.Contain(t, svg, "&lt;script&gt;", "and 3 more", ">WWWWW…W0<title>"+long+"0</title>")
 	must.Equal(t, strings.Contains(svg, "<script") || strings.Contains(svg, "href"), false)
 	must.Contain(t, string(must.Get(json.Marshal(m))(t)), `"href":"#/clusters/shop"`)
 

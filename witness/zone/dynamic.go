@@ -83,13 +83,14 @@ func (s *Zones) setWritten(w Written) (before Written) {
 func (tx Tx) writeRecords(c WriteRecords) {
 	switch {
 	case !tx.State.Config.HasZone(c.Zone):
-		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not declared", c.Zone)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", c.Zone)
 		return
 	case c.Base != tx.State.DNSIndex:
-		tx.Err = entry.Errorf(entry.CodeConflict, "the answers have changed since the update was checked")
+		tx.Err = entry.Errorf(entry.CodeConflict, "the dynamic DNS update was not applied, because the records changed after its prerequisites were checked")
 		return
 	case len(c.Records) > MaxWritten:
-		tx.Err = entry.Errorf(entry.CodeExhausted, "key %s has no room left in zone %s: each key may write %d bytes of records; delete some, declare those that stay, or share them among more keys", textutil.OrUnknown(textutil.Short(c.Key)), c.Zone, MaxWritten)
+		tx.Err = entry.Errorf(entry.CodeExhausted, "TSIG key %s has reached its quota in zone %s (%d bytes of records). "+
+			"Delete records, move permanent records to the zone configuration, or use additional keys", textutil.OrUnknown(textutil.Short(c.Key)), c.Zone, MaxWritten)
 		return
 	}
 	for _, w := range c.Others {
@@ -98,7 +99,7 @@ func (tx Tx) writeRecords(c WriteRecords) {
 		tx.Extra = append(tx.Extra, w.Records...)
 	}
 	if before := tx.State.setWritten(c.Written); before.Warning() == message.None && c.Warning() != message.None {
-		tx.Event(entry.Event{Kind: "records-room", Level: entry.LevelWarn, Message: c.Warning()})
+		tx.Event(entry.Event{Kind: "records-quota", Level: entry.LevelWarn, Message: c.Warning()})
 	}
 	tx.State.DNSIndex = tx.Entry.Index
 	tx.ID = tx.Entry.Index

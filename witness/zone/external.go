@@ -54,8 +54,8 @@ type (
 	}
 )
 
-func (ExternalPlan) CommandName() string { return "foreign-plan" }
-func (ExternalDone) CommandName() string { return "foreign-done" }
+func (ExternalPlan) CommandName() string { return "external-record-planned" }
+func (ExternalDone) CommandName() string { return "external-record-written" }
 
 // maxExternal bounds the external records.
 const maxExternal = 1000
@@ -66,33 +66,33 @@ func (s *Zones) ExternalRecords() iter.Seq2[string, *ExternalRecord] { return s.
 // ValidateExternal checks the external records. Providers, clusters and pools come before.
 func ValidateExternal(v *host.Validator, list []ExternalSpec) {
 	if len(list) > maxExternal {
-		v.Add("external_records", "%d external records are more than the limit of %d", len(list), maxExternal)
+		v.Add("external_records", "%d external records are configured, but the limit is %d", len(list), maxExternal)
 	}
 	seen, written := map[string]bool{}, map[string]string{}
 	for i, f := range list {
 		p := fmt.Sprintf("external_records[%d]", i)
 		v.Name(seen, p+".name", f.Name, "external record")
 		if !dnsName(f.Zone) || f.Record != "@" && !dnsName(f.Record) {
-			v.Add(p, "external record %q needs a zone, and a record in it: a name relative to the zone, or @", f.Name)
+			v.Add(p, "external record %q requires a valid `zone` and `record`. The record is a name relative to the zone, or @", f.Name)
 		}
 		whole := textutil.FQDN(f.Record) + textutil.FQDN(f.Zone)
 		if other := written[whole]; other != "" {
-			v.Add(p+".record", "external record %q is the same record as %q: they would overwrite each other", f.Name, other)
+			v.Add(p+".record", "external record %q is the same record as %q, so they would overwrite each other", f.Name, other)
 		}
 		written[whole] = f.Name
 		if v.Declared("zone")[textutil.FQDN(f.Zone)] {
-			v.Add(p+".zone", "zone %s is the witnesses' own: use a static record that leads to the cluster", textutil.FQDN(f.Zone))
+			v.Add(p+".zone", "zone %s is served by the witnesses, but external records are for zones at other DNS providers. Use a static CNAME record in the zone instead", textutil.FQDN(f.Zone))
 		}
 		if !v.Declared("provider")[f.Provider] {
-			v.Missing("provider", f.Provider, p+".provider", "external record %q is written by provider %q, which is not declared", f.Name, f.Provider)
+			v.Missing("provider", f.Provider, p+".provider", "external record %q refers to provider %q, which is not configured", f.Name, f.Provider)
 		}
 		switch {
 		case (f.Cluster == "") == (f.Pool == ""):
-			v.Add(p, "external record %q follows either a cluster or a pool", f.Name)
+			v.Add(p, "external record %q must set exactly one of `cluster` and `pool`, to define whose addresses the record gets", f.Name)
 		case f.Cluster != "" && !v.Declared("cluster")[f.Cluster]:
-			v.Missing("cluster", f.Cluster, p+".cluster", "cluster %q is not declared", f.Cluster)
+			v.Missing("cluster", f.Cluster, p+".cluster", "cluster %q is not configured", f.Cluster)
 		case f.Pool != "" && !v.Declared("pool")[f.Pool]:
-			v.Missing("pool", f.Pool, p+".pool", "pool %q is not declared", f.Pool)
+			v.Missing("pool", f.Pool, p+".pool", "pool %q is not configured", f.Pool)
 		}
 	}
 }
@@ -150,11 +150,11 @@ func (s *Zones) DueExternal() []ExternalPlan {
 func (tx Tx) planExternal(c ExternalPlan) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.Parent {
-		tx.Err = entry.Errorf(entry.CodeConflict, "the plan for external record %s was made for another state", c.Name)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the planned update of external record %s was discarded because the record has changed in the meantime", c.Name)
 		return
 	}
 	if !slices.Equal(c.Values, named(c.Values, tx.State.OffAddresses())) {
-		tx.Err = entry.Unsafe("%s would have the address of a host that is proven off, or one that is none", c.Name)
+		tx.Err = entry.Unsafe("external record %s cannot be set to an invalid address or to the address of a fenced host", c.Name)
 		return
 	}
 	f := *old
@@ -162,7 +162,7 @@ func (tx Tx) planExternal(c ExternalPlan) {
 	tx.State.external = tx.State.external.Set(f.Name, &f)
 	tx.ID = tx.Entry.Index
 	tx.Event(entry.Event{
-		Kind: "foreign-plan", Cluster: f.Spec.Cluster,
+		Kind: "external-record-planned", Cluster: f.Spec.Cluster,
 		Message: message.New("dns.external-planned", "name", f.Name, "values", c.Values),
 	})
 }
@@ -170,7 +170,7 @@ func (tx Tx) planExternal(c ExternalPlan) {
 func (tx Tx) externalDone(c ExternalDone) {
 	old, ok := tx.State.external.Get(c.Name)
 	if !ok || old.Index != c.Index || old.Done {
-		tx.Err = entry.Errorf(entry.CodeConflict, "external record %s has another plan by now", c.Name)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the update of external record %s is already complete or was superseded by a newer update", c.Name)
 		return
 	}
 	f := *old
@@ -179,13 +179,13 @@ func (tx Tx) externalDone(c ExternalDone) {
 	switch {
 	case c.OK:
 		tx.Event(entry.Event{
-			Kind: "foreign-done", Cluster: f.Spec.Cluster,
+			Kind: "external-record-written", Cluster: f.Spec.Cluster,
 			Message: message.New("dns.external-written",
 				"name", f.Name, "values", f.Values, "witness", c.By),
 		})
 	case f.Reason != old.Reason:
 		tx.Event(entry.Event{
-			Kind: "foreign-failed", Level: entry.LevelAlert, Cluster: f.Spec.Cluster,
+			Kind: "external-record-failed", Level: entry.LevelAlert, Cluster: f.Spec.Cluster,
 			Message: message.New("dns.external-failed", "name", f.Name, "witness", c.By, "error", f.Reason),
 		})
 	}

@@ -127,17 +127,18 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 	at := tx.State.zoneKey(k.Zone, k.ID)
 	switch {
 	case at < 0 && !tx.State.Config.HasZone(k.Zone):
-		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not declared", k.Zone)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s is not configured", k.Zone)
 	case k.ID == "" || k.DS == "" || !entry.Sealed(k.Private) || len(k.ID)+len(k.DS)+len(k.Private) > 4*entry.MaxKeyText:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a key has an id and a DS record, and is sealed")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a DNSSEC key requires an ID, a DS record and an encrypted private key")
 	case at >= 0 && tx.State.zoneKeys[at].DS != k.DS:
-		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s has another key %s: make a new one", k.Zone, k.ID)
+		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s already has a different DNSSEC key with the ID %s. Run the command again to generate a key with another ID", k.Zone, k.ID)
 	case at < 0 && tx.State.LeavesDNSSEC(k.Zone):
-		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s leaves DNSSEC: `witnessctl dns key keep %s` takes that back", k.Zone, k.Zone)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot add a key to zone %s while DNSSEC is being disabled. "+
+			"To keep DNSSEC, run `witnessctl dns key cancel-removal %s`", k.Zone, k.Zone)
 	case at < 0 && tx.State.keysOf(k.Zone, k.ZSK) > 1:
-		tx.Err = entry.Refusedf("dns.rolling", "the key of zone %s is being replaced already: see `witnessctl dns key list`", k.Zone)
+		tx.Err = entry.Refusedf("dns.rolling", "zone %s already has a DNSSEC key rollover in progress. Wait until it has finished. `witnessctl dns key list` shows the progress", k.Zone)
 	case k.ZSK && tx.State.keysOf(k.Zone, false) == 0:
-		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s is not signed: a zone signing key comes second, after `witnessctl dns key add %s`", k.Zone, k.Zone)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot add a zone-signing key because zone %s is not signed yet. Run `witnessctl dns key add %s` first", k.Zone, k.Zone)
 	case at >= 0:
 		tx.State.zoneKeys = slices.Clone(tx.State.zoneKeys)
 		tx.State.zoneKeys[at].Private = k.Private
@@ -165,7 +166,7 @@ func (tx Tx) addZoneKey(c AddZoneKey) {
 func (tx Tx) moveZoneKey(c MoveZoneKey) {
 	at := tx.State.zoneKey(c.Zone, c.ID)
 	if at < 0 {
-		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s has no key %s", c.Zone, c.ID)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s has no key %s. `witnessctl dns key list` shows its DNSSEC keys", c.Zone, c.ID)
 		return
 	}
 	if tx.State.zoneKeys[at].Idle != 0 {
@@ -179,7 +180,8 @@ func (tx Tx) moveZoneKey(c MoveZoneKey) {
 	keys := slices.Clone(tx.State.zoneKeys)
 	k := &keys[at]
 	if tx.State.Now < k.Until {
-		tx.Err = entry.Refusedf("dns.key-time", "key %s of zone %s is %s for another %s: resolvers have to forget what was before", k.ID, k.Zone, k.Stage, k.Until.Sub(tx.State.Now))
+		tx.Err = entry.Refusedf("dns.key-time", "DNSSEC key %s of zone %s must stay in stage %s for another %s. "+
+			"Resolvers may have older records of the zone in their caches until then", k.ID, k.Zone, k.Stage, k.Until.Sub(tx.State.Now))
 		return
 	}
 	var text message.Message
@@ -197,7 +199,7 @@ func (tx Tx) moveZoneKey(c MoveZoneKey) {
 	case c.Stage == "" && k.Stage == KeyLeaving:
 		text = message.New("dnssec.ksk-removed", "key", k.ID, "zone", k.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "key %s of zone %s is %s, which does not lead to %q", k.ID, k.Zone, k.Stage, c.Stage)
+		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC key %s of zone %s cannot move from stage %s to stage %q. Check the key with `witnessctl dns key list`", k.ID, k.Zone, k.Stage, c.Stage)
 		return
 	}
 	k.Stage, k.Since, k.Until = c.Stage, tx.State.Now, 0

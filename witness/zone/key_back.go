@@ -43,7 +43,7 @@ func (tx Tx) restZoneKeys() {
 func (tx Tx) forgetZoneKeys(c MoveZoneKey) {
 	k := tx.State.zoneKeys[tx.State.zoneKey(c.Zone, c.ID)]
 	if c.Stage != KeyEnding && (c.Stage != "" || tx.State.Now.Sub(k.Idle) < IdleKeyTime) {
-		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s is declared no more: declare it again, or let its keys go with `witnessctl dns key remove %s`", c.Zone, c.Zone)
+		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s is no longer configured. Configure the zone again, or delete its DNSSEC keys with `witnessctl dns key remove %s`", c.Zone, c.Zone)
 		return
 	}
 	tx.State.zoneKeys = slices.DeleteFunc(slices.Clone(tx.State.zoneKeys), func(k ZoneKey) bool { return k.Zone == c.Zone })

@@ -39,7 +39,7 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 		}
 	}
 	if last < 0 {
-		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s has no key that its parent zone names", c.Zone)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "zone %s has no DNSSEC key-signing key", c.Zone)
 		return
 	}
 	from, until := keys[last].Stage, keys[last].Until
@@ -48,24 +48,24 @@ func (tx Tx) endZoneKeys(c MoveZoneKey) {
 	case c.Stage == KeyEnding && leaves && from == KeyLeaving:
 		text = message.New("dnssec.ds-returned", "zone", c.Zone, "by", by)
 	case c.Stage == KeyEnding && leaves:
-		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s leaves DNSSEC already: see `witnessctl dns key list`", c.Zone)
+		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC for zone %s is already being disabled. Check the progress with `witnessctl dns key list`", c.Zone)
 	case c.Stage == KeyEnding:
 		text = message.New("dnssec.disabling", "zone", c.Zone, "by", by)
 	case c.Stage == KeyIncoming && !leaves:
-		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s does not leave DNSSEC", c.Zone)
+		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC is not being disabled for zone %s, so there is nothing to cancel", c.Zone)
 	case c.Stage == KeyIncoming:
 		text = message.New("dnssec.kept",
 			"zone", c.Zone, "by", by, "wait_seconds", settle, "key", keys[last].ID)
 	case c.Stage == KeyLeaving && !leaves:
-		tx.Err = entry.Errorf(entry.CodeConflict, "zone %s does not leave DNSSEC: begin with `witnessctl dns key remove %s`", c.Zone, c.Zone)
+		tx.Err = entry.Errorf(entry.CodeConflict, "DNSSEC for zone %s is not being disabled, so its DS record must stay. To disable DNSSEC, run `witnessctl dns key remove %s` first", c.Zone, c.Zone)
 	case c.Stage == KeyLeaving && from == KeyEnding:
 		text = message.New("dnssec.ds-removed", "zone", c.Zone, "by", by, "wait_seconds", dsTime(c))
 	case c.Stage == "" && from == KeyLeaving && tx.State.Now < until:
-		tx.Err = entry.Refusedf("dns.key-time", "zone %s stays signed for another %s: resolvers may remember its DS record", c.Zone, until.Sub(tx.State.Now))
+		tx.Err = entry.Refusedf("dns.key-time", "zone %s must stay signed for another %s. Resolvers that still cache its DS record would reject unsigned responses", c.Zone, until.Sub(tx.State.Now))
 	case c.Stage == "" && from == KeyLeaving:
 		text = message.New("dnssec.disabled", "zone", c.Zone)
 	default:
-		tx.Err = entry.Errorf(entry.CodeConflict, "the keys of zone %s are %s, which does not lead to %q", c.Zone, from, c.Stage)
+		tx.Err = entry.Errorf(entry.CodeConflict, "the DNSSEC keys of zone %s cannot move from stage %s to stage %q. Check them with `witnessctl dns key list`", c.Zone, from, c.Stage)
 	}
 	if tx.Err != nil {
 		return

@@ -68,8 +68,8 @@ func (p keyed) has(want string) {
 // A roll-over goes its steps by time, and cannot be hurried.
 func TestZoneKeyRollOver(t *testing.T) {
 	p := keyed{scenario.NewPool(t, nil)}
-	p.Refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "b.test.", ID: "1", DS: "x", Private: "x"}}, "not declared")
-	p.Refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "1", DS: "x", Private: "in clear"}}, "is sealed")
+	p.Refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "b.test.", ID: "1", DS: "x", Private: "x"}}, "not configured")
+	p.Refused(zone.AddZoneKey{Key: zone.ZoneKey{Zone: "a.test.", ID: "1", DS: "x", Private: "in clear"}}, "encrypted private key")
 	if p.Must(newKey("1")); p.State().DNSIndex != p.State().Index {
 		t.Error("the answers are not made anew")
 	}
@@ -78,7 +78,7 @@ func TestZoneKeyRollOver(t *testing.T) {
 	p.Must(move("1", zone.KeyActive, 24*time.Hour))
 	p.has("1 active")
 	p.Must(newKey("2"))
-	p.Refused(newKey("3"), "being replaced already")
+	p.Refused(newKey("3"), "already has a DNSSEC key rollover in progress")
 	p.wait(time.Hour)
 	p.has("1 active, 2 incoming")
 	p.wait(time.Hour)
@@ -86,7 +86,7 @@ func TestZoneKeyRollOver(t *testing.T) {
 	p.Restart()
 	p.has("1 leaving, 2 active")
 	p.Refused(zone.MoveZoneKey{Zone: "a.test.", ID: "1"}, "for another 24h0m0s")
-	p.Refused(zone.MoveZoneKey{Zone: "a.test.", ID: "2"}, "does not lead to")
+	p.Refused(zone.MoveZoneKey{Zone: "a.test.", ID: "2"}, "cannot move from stage")
 	p.wait(24 * time.Hour)
 	p.has("2 active")
 }
@@ -184,8 +184,8 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 			t.Errorf("%s: the parent zone is not told: %+v", keys, s.ZoneKeys())
 		}
 		p.Refused(ending, "already")
-		p.Refused(gone, "does not lead to")
-		p.Refused(newKey("9"), "dns key keep")
+		p.Refused(gone, "cannot move from stage")
+		p.Refused(newKey("9"), "dns key cancel-removal")
 		if due := p.wait(100 * day); len(due) > 0 {
 			t.Errorf("%s: nobody has asked the parent zone, and time alone leads to %+v", keys, due)
 		}
@@ -208,7 +208,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 func TestZoneStaysInDNSSEC(t *testing.T) {
 	for _, gone := range []bool{false, true} {
 		p, back := signed(t, "1 active, 2 ready, 3z active"), move("1", zone.KeyIncoming, 0)
-		p.Refused(back, "does not leave DNSSEC")
+		p.Refused(back, "DNSSEC is not being disabled")
 		p.Must(move("2", zone.KeyEnding, 0))
 		if gone {
 			p.Must(move("2", zone.KeyLeaving, time.Hour))

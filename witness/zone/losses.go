@@ -14,10 +14,10 @@ func (s *Zones) ZoneLosses(l *host.Losses, now, next []ZoneSpec) {
 		z := &now[i]
 		at := slices.IndexFunc(next, func(n ZoneSpec) bool { return textutil.FQDN(n.Name) == textutil.FQDN(z.Name) })
 		n := recordLines(z.Records)
-		l.Kind, l.Name, l.Now = "zone", strings.TrimSuffix(z.Name, "."), "it has "+textutil.Count(n, "line")+" of static records"
+		l.Kind, l.Name, l.Now = "zone", strings.TrimSuffix(z.Name, "."), "the zone has "+textutil.Count(n, "line")+" of static records"
 		written := s.Written(z.Name) != ""
 		if written {
-			l.Now += ", and records that programs wrote"
+			l.Now += ", has records from dynamic updates"
 		}
 		signed := slices.ContainsFunc(s.zoneKeys, func(k ZoneKey) bool { return k.Zone == textutil.FQDN(z.Name) })
 		if signed {
@@ -25,14 +25,14 @@ func (s *Zones) ZoneLosses(l *host.Losses, now, next []ZoneSpec) {
 		}
 		switch {
 		case at < 0 && (n > 0 || written || signed):
-			l.Add(host.LossNames, "the witnesses answer for %s no more", textutil.FQDN(z.Name))
+			l.Add(host.LossNames, "the witnesses will stop serving zone %s", textutil.FQDN(z.Name))
 		case at >= 0 && n > 0 && recordLines(next[at].Records) == 0:
-			l.Add(host.LossNames, "all of its static records end: `witnessctl dns export %s` prints them", z.Name)
+			l.Add(host.LossNames, "all static records of the zone will be removed. Save them first with `witnessctl dns export %s`", z.Name)
 		case at >= 0 && z.Records != next[at].Records:
 			kept, _ := recordSets(z.Name, next[at].Records)
 			_, gone := recordSets(z.Name, z.Records)
 			if gone = slices.DeleteFunc(gone, func(set string) bool { return kept[set] }); len(gone) > 0 {
-				l.Add(host.LossNames, "these records end: %s", textutil.Some(gone, 5))
+				l.Add(host.LossNames, "these records will be removed: %s", textutil.Some(gone, 5))
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func (s *Zones) ExternalLosses(l *host.Losses, next []ExternalSpec) {
 		if len(f.Values) == 0 || slices.ContainsFunc(next, func(n ExternalSpec) bool { return n.Name == name }) {
 			continue
 		}
-		l.Kind, l.Name, l.Now = "external_record", name, "it is "+strings.Join(f.Values, ", ")
-		l.Add(host.LossNames, "it stays as it is for ever, whoever holds %s", f.Spec.Cluster+f.Spec.Pool)
+		l.Kind, l.Name, l.Now = "external_record", name, "the record points to "+strings.Join(f.Values, ", ")
+		l.Add(host.LossNames, "the record will keep its current value and will no longer be updated when %s fails over", f.Spec.Cluster+f.Spec.Pool)
 	}
 }

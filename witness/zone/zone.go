@@ -22,7 +22,7 @@ type ZoneSpec struct {
 
 	// Parent are the addresses, ip or ip:port, of all name servers of the parent zone, which are
 	// asked whether they name a new key. Without any they are looked up.
-	Parent []string `json:"parent,omitempty" yaml:"parent,omitempty"`
+	Parent []string `json:"parent_servers,omitempty" yaml:"parent_servers,omitempty"`
 
 	// Records are static records as RFC 1035 text. The DNS server reads and checks
 	// them; see dnsfailover.ParseRecords.
@@ -108,7 +108,8 @@ func (s *Zones) Load(keys []ZoneKey, written []Written, external []*ExternalReco
 	for _, f := range external {
 		at := slices.IndexFunc(specs, func(spec ExternalSpec) bool { return f != nil && spec.Name == f.Name })
 		if at < 0 {
-			return fmt.Errorf("an external record that is not declared")
+			return fmt.Errorf("cannot load the Raft snapshot, because it is inconsistent. " +
+				"The snapshot has the status of an external DNS record, but no configuration for that record")
 		}
 		f.Spec = &specs[at]
 		s.external = s.external.Set(f.Name, f)
@@ -133,21 +134,21 @@ func Validate(v *host.Validator, list []ZoneSpec) {
 		}
 		for _, other := range textutil.SortedKeys(v.Declared("zone")) {
 			if other == name {
-				v.Add(p+".name", "zone %s is declared twice", name)
+				v.Add(p+".name", "zone %s is defined twice", name)
 			} else if strings.HasSuffix(name, "."+other) || strings.HasSuffix(other, "."+name) {
-				v.Add(p+".name", "zone %s overlaps zone %s: names below both would have two owners", name, other)
+				v.Add(p+".name", "zone %s overlaps zone %s, but one zone cannot be inside another", name, other)
 			}
 		}
 		v.Declared("zone")[name] = true
 		if len(z.NS) == 0 {
-			v.Add(p+".ns", "zone %s has no name servers: ns: [{name: …, address: …}] has the witnesses that serve it", name)
+			v.Add(p+".ns", "zone %s has no name servers. List the witnesses that serve the zone in `ns: [{name: …, address: …}]`", name)
 		}
 		for j, ns := range z.NS {
 			if ns.Name == "" {
 				v.Add(fmt.Sprintf("%s.ns[%d].name", p, j), "name server has no name")
 			}
 			if ns.Address == "" {
-				v.Add(fmt.Sprintf("%s.ns[%d]", p, j), "name server %s has no address: give that of the witness", ns.Name)
+				v.Add(fmt.Sprintf("%s.ns[%d]", p, j), "name server %s has no address. Set `address` to the IP address of the witness", ns.Name)
 			} else if _, err := netip.ParseAddr(ns.Address); err != nil {
 				v.Add(fmt.Sprintf("%s.ns[%d].address", p, j), "%q is not an IP address", ns.Address)
 			}
@@ -155,7 +156,7 @@ func Validate(v *host.Validator, list []ZoneSpec) {
 		for j, address := range z.Parent {
 			_, plain := netip.ParseAddr(address)
 			if _, err := netip.ParseAddrPort(address); err != nil && plain != nil {
-				v.Add(fmt.Sprintf("%s.parent[%d]", p, j), "%q is neither an IP address nor ip:port", address)
+				v.Add(fmt.Sprintf("%s.parent_servers[%d]", p, j), "%q is neither an IP address nor ip:port", address)
 			}
 		}
 	}

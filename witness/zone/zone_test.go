@@ -31,7 +31,7 @@ func TestRecordsThatEnd(t *testing.T) {
 		for _, l := range s.Losses(&witness.Config{Zones: []zone.ZoneSpec{{Name: "example.org", Records: c.after}}}) {
 			got += l.Name + ": " + l.Text
 		}
-		if want := "example.org: these records end: " + c.gone; got != want && (c.gone != "" || got != "") {
+		if want := "example.org: these records will be removed: " + c.gone; got != want && (c.gone != "" || got != "") {
 			t.Errorf("%q\nafter %q", got, c.after)
 		}
 	}
@@ -48,15 +48,15 @@ func TestAnswersAndParents(t *testing.T) {
 		got[f.Path] = f.Msg
 	}
 	for path, want := range map[string]string{
-		"zones[0].parent[2]":                     `"ns.test" is neither`,
-		"clusters[0].replica_answers.when_empty": "Use fixed, with the addresses",
-		"clusters[0].replica_answers.when_stale": `"never" is not one of`,
+		"zones[0].parent_servers[2]":                `"ns.test" is neither`,
+		"clusters[0].replica_dns_policy.when_empty": "Use `fixed` instead, and list servers",
+		"clusters[0].replica_dns_policy.when_stale": `"never" is not one of`,
 	} {
 		if !strings.Contains(got[path], want) {
 			t.Errorf("%s: %q, want %q", path, got[path], want)
 		}
 	}
-	if got["zones[0].parent[0]"]+got["zones[0].parent[1]"] != "" {
+	if got["zones[0].parent_servers[0]"]+got["zones[0].parent_servers[1]"] != "" {
 		t.Errorf("good addresses are refused: %v", got)
 	}
 }

@@ -18,62 +18,69 @@ import (
 
 func (a *app) accessCommand() command {
 	return command{
-		use: "access", short: "Who may do what",
+		use: "access", short: "Manage users, service accounts, roles and tokens (RBAC)",
 		example: "  witnessctl access list\n  witnessctl access grant anna fencer --cluster demo --reason 'on call'",
 		sub: []command{
-			{use: "list", run: show(a, "/v1/access", writeAccess), short: "All principals with their roles"},
-			{use: "whoami", run: show(a, "/v1/access/me", writeWho), short: "Who you are for the witnesses"},
+			{use: "list", run: show(a, "/v1/access", writeAccess), short: "List all principals (users and service accounts) and their roles"},
+			{use: "whoami", run: show(a, "/v1/access/me", writeWho), short: "Show which principal you are authenticated as"},
 			{
-				use: "grant NAME ROLE", args: cobra.ExactArgs(2), changes: asksReason, flags: a.grant, short: "Give a principal a role, and declare it if it is new",
-				long: `grant gives a role: viewer, operator, approver, fencer, admin, etcd-reader, or cluster:NAME for
-the programs of a cluster. It holds everywhere, or in the scope that the flags say.
+				use: "grant NAME ROLE", args: cobra.ExactArgs(2), changes: asksReason, flags: a.grant, short: "Grant a role to a principal, and create the principal if it is new",
+				long: `Grants a role to a principal, which is a user or a service account. The roles are
+viewer, operator, approver, fencer, admin, etcd-reader and cluster:NAME. The role
+cluster:NAME is for the clients of one cluster, such as Patroni. A role applies
+everywhere unless you limit it with --cluster, --site or --tier.
 
-The role cluster:NAME is limited to one member if the principal has the name of a
-member of that cluster, or with --member. With --shared it is valid for all members.
-That is weaker, because a machine can then act as any member.
+The role cluster:NAME applies to a single member if you pass --member, or if the
+principal has the same name as a member. With --shared, the role applies to all members.
+A shared role is less secure, because one host can then act as any member.
 
-The first principal of all has to be an admin. It gets a token, and from then on
-every request needs a principal.`,
-				example: "  witnessctl access grant anna admin --reason 'the first one'\n" +
+The first principal must be an admin. When you create that admin, the command enables
+access control and prints the admin's token. From then on, requests must be authenticated.`,
+				example: "  witnessctl access grant anna admin --reason 'first admin'\n" +
 					"  witnessctl access grant bob fencer --site north --login bob@example.org --reason 'on call'\n" +
 					"  witnessctl access grant shop-a cluster:shop --member a --reason 'the agent of member a'\n" +
 					"  witnessctl access grant patroni-pg1 cluster:demo --member pg1 --reason 'Patroni on db1'",
 			},
 			{
-				use: "revoke NAME ROLE", args: cobra.ExactArgs(2), changes: asksReason, flags: a.revoke, short: "Take a role from a principal, with the scope that it was given with",
-				example: "  witnessctl access revoke bob fencer --site north --reason 'another team'",
+				use: "revoke NAME ROLE", args: cobra.ExactArgs(2), changes: asksReason, flags: a.revoke, short: "Revoke a role from a principal (use the same scope flags as in the grant)",
+				example: "  witnessctl access revoke bob fencer --site north --reason 'moved to another team'",
 			},
 			{
-				use: "disable NAME", args: cobra.ExactArgs(1), changes: asksReason, run: a.disable(true), short: "Keep a principal out, with all its tokens, at once",
+				use: "disable NAME", args: cobra.ExactArgs(1), changes: asksReason, run: a.disable(true), short: "Disable a principal and all its tokens immediately",
 				example: "  witnessctl access disable bob --reason 'lost laptop'",
 			},
 			{
-				use: "enable NAME", args: cobra.ExactArgs(1), changes: asksReason, run: a.disable(false), short: "Let a disabled principal in again",
-				example: "  witnessctl access enable bob --reason 'lost laptop'",
+				use: "enable NAME", args: cobra.ExactArgs(1), changes: asksReason, run: a.disable(false), short: "Enable a disabled principal",
+				example: "  witnessctl access enable bob --reason 'laptop was found'",
 			},
 			{
-				use: "remove NAME", args: cobra.ExactArgs(1), changes: needsReason, run: a.drop("principals"), short: "Forget a principal with all its tokens",
+				use: "remove NAME", args: cobra.ExactArgs(1), changes: needsReason, run: a.drop("principals"), short: "Delete a principal and all its tokens",
 				example: "  witnessctl access remove bob --reason 'left the company'",
 			},
 			{
-				use: "review [NAME...]", args: cobra.ArbitraryArgs, changes: asksReason, flags: a.review, short: "Who can do what, who does not need it, what expires; --certify records that it is right",
-				long: `review lists what each principal can do, when it last came (to the hour), and what
-deserves a look: principals and tokens that were not used for long, tokens that
-expire soon or never, roles that open everything. Without names it adds every other
-way in: invitations, certificates without a principal, break-glass codes, open
-clusters, keys of backups, and the keys and users in the files of each witness.
+				use: "review [NAME...]", args: cobra.ArbitraryArgs, changes: recorded, flags: a.review, short: "Review who has access, and find unused or expiring credentials",
+				long: `Lists each principal with its roles and its last activity (to the hour). The review
+points out unused principals and tokens, tokens that expire soon or never, and
+unrestricted admin roles.
 
-With --certify it records, as an event, that you have looked at these principals
-and found them right.`,
+If you name no principal, the review also lists every other means of access: invitations,
+certificates without a principal, break-glass codes, clusters that do not enforce
+access control, backup keys, and the keys and users in each witness's local files.
+
+With --certify, the audit log records that you have reviewed and approved the access
+of these principals.`,
 				example: "  witnessctl access review --unused 2160h\n  witnessctl access review --markdown > review.md\n  witnessctl access review anna bob --certify --reason 'yearly review'",
 			},
 			{
-				use: "close CLUSTER", args: cobra.ExactArgs(1), changes: needsReason, run: a.closeCluster, short: "Let the programs of a cluster in only with a principal",
-				long: `close ends the time in which the programs of a cluster, its Patroni and its fence
-agents, need no principal, because they ran before the first one was declared. Give
-them theirs first: whoever comes without one loses the leader key.`,
-				example: "  witnessctl access close demo --reason 'its Patroni has a token'",
+				use: "enforce CLUSTER", args: cobra.ExactArgs(1), changes: needsReason, run: a.closeCluster, short: "Require authentication from the clients of a cluster",
+				long: `Clusters that existed before access control was enabled still accept unauthenticated
+clients, such as Patroni and fence agents. This command ends that exception for one
+cluster. Give its clients credentials first. Otherwise, a Patroni primary can no longer
+renew its leader key, and loses that key.`,
+				example: "  witnessctl access enforce demo --reason 'Patroni now has a token'",
 			},
+			a.tokenCommand(),
+			a.breakGlassCommand(),
 		},
 	}
 }
@@ -85,7 +92,8 @@ func (a *app) access(ctx context.Context) (*api.AccessBody, error) {
 func writeAccess(w io.Writer, body *api.AccessBody) {
 	readOnlyNote(w, &body.Meta)
 	if body.Open {
-		fmt.Fprintln(w, "nobody is declared: on a port in clear everybody may do everything")
+		fmt.Fprintln(w, "Access control is disabled because no principal (user or service account) exists. "+
+			"Any client on an unencrypted port has full access.")
 		return
 	}
 	t := &table{head: []string{"Principal", "Kind", "Roles", "Tokens", "Last used"}}
@@ -94,16 +102,17 @@ func writeAccess(w io.Writer, body *api.AccessBody) {
 		t.add(p.Name, kindOf(p), grants(p.Roles), fmt.Sprint(len(p.Tokens)), usedAt(p.Used))
 	}
 	t.write(w)
-	fmt.Fprintf(w, "%s not used yet\n", count(body.Glass, "break-glass code"))
+	fmt.Fprintf(w, "%s available\n", count(body.Glass, "break-glass code"))
 	if len(body.OpenFor) > 0 {
-		fmt.Fprintf(w, "open to programs without a principal: %s; `witnessctl access close` ends that\n", strings.Join(body.OpenFor, ", "))
+		fmt.Fprintf(w, "Access control is not enforced for the clients of: %s. They can connect without credentials. "+
+			"Give them credentials, and then run `witnessctl access enforce CLUSTER`.\n", strings.Join(body.OpenFor, ", "))
 	}
 }
 
 func kindOf(p *api.PrincipalView) string {
 	out := p.Kind
 	if p.Owner != "" {
-		out += " of " + p.Owner
+		out += " (owner: " + p.Owner + ")"
 	}
 	if p.Disabled {
 		out += ", disabled"
@@ -124,17 +133,17 @@ func usedAt(t time.Time) string {
 
 func writeWho(w io.Writer, body *api.WhoBody) {
 	if body.Who.Open {
-		fmt.Fprintln(w, "nobody is declared, so everybody may do everything, you too")
+		fmt.Fprintln(w, "You have full access. Access control is disabled because no principal (user or service account) exists.")
 		return
 	}
-	fmt.Fprintf(w, "%s, a %s\n", body.Who.Name, body.Who.Kind)
+	fmt.Fprintf(w, "%s (%s)\n", body.Who.Name, body.Who.Kind)
 }
 
 // edit changes a principal as it is now. Somebody else's change in between is a
 // conflict, and nothing is lost.
 func (a *app) edit(ctx context.Context, name string, create bool, change func(*api.PrincipalOrder) error) error {
 	if strings.TrimSpace(a.reason) == "" {
-		return errors.New("say why with --reason: it is recorded with the change")
+		return errors.New("--reason is required. The reason is recorded in the audit log")
 	}
 	body, err := a.access(ctx)
 	if err != nil {
@@ -147,7 +156,7 @@ func (a *app) edit(ctx context.Context, name string, create bool, change func(*a
 		order.Kind, order.Owner, order.Roles, order.Disabled, order.Base = p.Kind, p.Owner, p.Roles, p.Disabled, p.Version
 		order.Certificates, order.Logins = p.Certificates, p.Logins
 	} else if !create {
-		return fmt.Errorf("there is no principal %q; `witnessctl access list` shows them", name)
+		return fmt.Errorf("principal %q does not exist. List the principals with `witnessctl access list`", name)
 	}
 	if err := change(&order); err != nil {
 		return err
@@ -155,7 +164,7 @@ func (a *app) edit(ctx context.Context, name string, create bool, change func(*a
 	return do(ctx, a, put(path("access", "principals", name), order), func(w io.Writer, out *api.TokenBody) {
 		fmt.Fprintf(w, "%s: %s\n", name, grants(order.Roles))
 		if out.Token != "" {
-			fmt.Fprintf(w, "From now on everybody has to say who they are. This token is shown once; use it as QUORATE_TOKEN:\n%s\n", out.Token)
+			fmt.Fprintf(w, "Access control is now enabled. This token is shown only once. Set it as QUORATE_TOKEN:\n%s\n", out.Token)
 		}
 	})
 }
@@ -166,12 +175,14 @@ func (a *app) grant(c *cobra.Command) action {
 	var certificates, logins []string
 	var shared bool
 	scopeFlags(c, &g)
-	c.Flags().StringVar(&kind, "kind", "", "person or program (default: program for cluster:NAME, etcd-reader, --as and --owner, else person)")
-	c.Flags().BoolVar(&shared, "shared", false, "do not limit cluster:NAME to the member that has the principal's name")
+	c.Flags().StringVar(&kind, "kind", "", "kind of principal: user or service-account "+
+		"(default: user). The default is service-account if you give --as or --owner, or grant cluster:NAME or etcd-reader")
+	c.Flags().BoolVar(&shared, "shared", false, "with the role cluster:NAME, let the principal act as any member of the cluster. "+
+		"By default, a principal that has the name of a member can act only as that member")
 	c.MarkFlagsMutuallyExclusive("member", "shared")
-	c.Flags().StringVar(&owner, "owner", "", "of a program: the person who answers for it, and cannot agree to what it asks")
-	c.Flags().StringSliceVar(&certificates, "certificate", nil, "common name of a certificate by your own CA, if it is not the principal's name")
-	c.Flags().StringSliceVar(&logins, "login", nil, "verified e-mail address at the identity provider, or sub:SUBJECT")
+	c.Flags().StringVar(&owner, "owner", "", "user who is responsible for this service account (this user cannot approve the account's requests)")
+	c.Flags().StringSliceVar(&certificates, "certificate", nil, "common name of a certificate from your own CA, if it differs from the principal's name")
+	c.Flags().StringSliceVar(&logins, "login", nil, "SSO identity of the user: a verified email address, or sub:SUBJECT for an OIDC subject")
 	return func(ctx context.Context, args []string) error {
 		g.Role = args[1]
 		if g.Member == "" && !shared {
@@ -229,11 +240,11 @@ func join(have, more []string) []string {
 }
 
 func scopeFlags(c *cobra.Command, g *api.Grant) {
-	c.Flags().StringVar(&g.Cluster, "cluster", "", "only for this cluster and its hosts")
-	c.Flags().StringVar(&g.Site, "site", "", "only at this site")
-	c.Flags().StringVar(&g.Tier, "tier", "", "only for clusters of this tier")
-	c.Flags().StringVar(&g.As, "as", "", "fence orders only on behalf of this host")
-	c.Flags().StringVar(&g.Member, "member", "", "with cluster:NAME, act only as this member")
+	c.Flags().StringVar(&g.Cluster, "cluster", "", "limit the role to this cluster and its hosts")
+	c.Flags().StringVar(&g.Site, "site", "", "limit the role to this site")
+	c.Flags().StringVar(&g.Tier, "tier", "", "limit the role to the clusters of this tier")
+	c.Flags().StringVar(&g.As, "as", "", "limit the role to fencing requests made on behalf of this host (see fence off --requester)")
+	c.Flags().StringVar(&g.Member, "member", "", "limit the role cluster:NAME to this member")
 }
 
 func (a *app) revoke(c *cobra.Command) action {
@@ -244,7 +255,7 @@ func (a *app) revoke(c *cobra.Command) action {
 		return a.edit(ctx, args[0], false, func(o *api.PrincipalOrder) error {
 			i := slices.Index(o.Roles, g)
 			if i < 0 {
-				return fmt.Errorf("%s does not have %s; it has %s", args[0], g, grants(o.Roles))
+				return fmt.Errorf("%s does not have the role %s. Its roles are: %s", args[0], g, grants(o.Roles))
 			}
 			o.Roles = slices.Delete(o.Roles, i, i+1)
 			return nil
@@ -269,5 +280,5 @@ func (a *app) drop(what string) action {
 }
 
 func (a *app) closeCluster(ctx context.Context, args []string) error {
-	return do(ctx, a, post(path("access", "close", args[0]), api.ReasonOrder{By: a.by, Reason: a.reason}), writeAccess)
+	return do(ctx, a, post(path("access", "enforce", args[0]), api.ReasonOrder{By: a.by, Reason: a.reason}), writeAccess)
 }

@@ -18,22 +18,25 @@ import (
 
 func (a *app) certCommand() command {
 	return command{
-		use: "cert", short: "Certificates of clients, and when all of them end",
+		use: "cert", short: "Issue client certificates and check when certificates expire",
 		example: "  witnessctl cert list\n  witnessctl cert issue patroni",
 		sub: []command{
 			{
-				use: "issue NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.issueCert, short: "Make a certificate for a person or a program",
-				long: `issue makes a key here, has the witnesses sign a certificate for it, and writes
-both with the authority's certificate: NAME.key, NAME.pem, ca.pem. NAME is the
-principal as which its owner is known. With --out it writes a client.yaml, too, so
-that QUORATE_CONFIG is all that witnessctl needs.`,
+				use: "issue NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.issueCert, short: "Issue a client certificate for a user or a service account",
+				long: `Generates a private key on this machine and has the witnesses sign a certificate for
+it. NAME is the principal that the certificate authenticates. The command writes
+NAME.key, NAME.pem and the CA certificate ca.pem.
+
+With --out, it also writes client.yaml. Set QUORATE_CONFIG to that file to use the
+certificate with witnessctl.`,
 				example: "  witnessctl cert issue patroni\n  witnessctl cert issue ann --ttl 90d --out ann",
 			},
 			{
-				use: "list", aliases: []string{"status"}, run: a.listCerts, short: "All certificates, and when they end",
-				long: `list shows the certificates that the witnesses use, and those that they have signed,
-the next one to end first. A witness renews its own when two thirds of its life are
-over; whoever has another one is warned 30, 14 and 7 days before the end.`,
+				use: "list", aliases: []string{"status"}, run: a.listCerts, short: "List all certificates and their expiry dates",
+				long: `Lists the certificates that the witnesses use and those that they have issued, in the
+order in which they expire. A witness renews its own certificate after two thirds of
+its lifetime. For other certificates, the witnesses warn 30, 14 and 7 days before
+expiry.`,
 				example: "  witnessctl cert list\n  witnessctl cert status -o json",
 			},
 		},
@@ -53,8 +56,8 @@ func (a *app) issueCert(c *cobra.Command) action {
 	ttl := lifetime(pki.ClientLife)
 	var out string
 
-	c.Flags().Var(&ttl, "ttl", "how long it is good for, such as 90d or 12h")
-	c.Flags().StringVar(&out, "out", ".", "folder for the files")
+	c.Flags().Var(&ttl, "ttl", "lifetime of the certificate, such as 90d or 12h")
+	c.Flags().StringVar(&out, "out", ".", "directory to write the files to")
 	return func(ctx context.Context, args []string) error {
 		name := args[0]
 		if err := pki.CheckName("name", name); err != nil {
@@ -79,7 +82,7 @@ func (a *app) issueCert(c *cobra.Command) action {
 		}
 		made := issued{name, files.CA, files.Cert, files.Key, cert.NotAfter}
 		return a.print(made, func(w io.Writer) {
-			fmt.Fprintf(w, "%s and %s are for %q until %s; %s is the authority of the witnesses.\n", made.Cert, made.Key, name, made.Until.Local().Format(time.DateOnly), made.CA)
+			fmt.Fprintf(w, "Wrote the certificate %s and the key %s for %q, valid until %s. The CA certificate is %s.\n", made.Cert, made.Key, name, made.Until.Local().Format(time.DateOnly), made.CA)
 		})
 	}
 }
@@ -103,7 +106,7 @@ func (a *app) signed(ctx context.Context, order api.CertOrder) (crypto.Signer, *
 func certificates(signed, authority string) (cert, ca *x509.Certificate, err error) {
 	certs, err := pki.ParseCerts([]byte(signed + authority))
 	if err != nil || len(certs) != 2 {
-		return nil, nil, fmt.Errorf("the answer has no certificate: %w", err)
+		return nil, nil, fmt.Errorf("the certificate request failed, because the witness's response contains no valid certificate: %w", err)
 	}
 	return certs[0], certs[1], nil
 }
@@ -116,7 +119,7 @@ func (a *app) listCerts(ctx context.Context, _ []string) error {
 	slices.SortStableFunc(body.Certificates, func(x, y *api.Certificate) int { return x.Until.Compare(y.Until) })
 	return a.print(body, func(w io.Writer) {
 		readOnlyNote(w, &body.Meta)
-		t := &table{head: []string{"Kind", "Name", "Owner", "Ends", "Left", "By", "Serial"}}
+		t := &table{head: []string{"Kind", "Name", "Owner status", "Expires", "Time left", "Issued by", "Serial"}}
 		for _, c := range body.Certificates {
 			t.add(c.Kind, c.Name, dash(body.Standing[c.Serial]), when(c.Until), left(time.Until(c.Until)), dash(c.By), c.Serial)
 		}
@@ -129,7 +132,7 @@ func (a *app) listCerts(ctx context.Context, _ []string) error {
 func left(d time.Duration) string {
 	switch {
 	case d <= 0:
-		return "ended"
+		return "expired"
 	case d < 48*time.Hour:
 		return d.Round(time.Minute).String()
 	}
@@ -156,7 +159,7 @@ func (d *lifetime) Set(text string) error {
 	}
 	v, err := time.ParseDuration(text)
 	if err == nil && v <= 0 {
-		err = fmt.Errorf("%s is no time to live", text)
+		err = fmt.Errorf("the lifetime must be positive, but is %s", text)
 	}
 	*d = lifetime(v)
 	return err

@@ -34,10 +34,10 @@ type review struct {
 func (a *app) review(c *cobra.Command) action {
 	var unused, expiring time.Duration
 	var certify, markdown bool
-	c.Flags().DurationVar(&unused, "unused", 90*24*time.Hour, "point out what was not used for so long")
-	c.Flags().DurationVar(&expiring, "expiring", 30*24*time.Hour, "point out what expires within this time")
-	c.Flags().BoolVar(&certify, "certify", false, "record that you have looked at them and found them right")
-	c.Flags().BoolVar(&markdown, "markdown", false, "write a table in Markdown")
+	c.Flags().DurationVar(&unused, "unused", 90*24*time.Hour, "report principals and tokens that have been unused for this long")
+	c.Flags().DurationVar(&expiring, "expiring", 30*24*time.Hour, "report tokens that expire within this time")
+	c.Flags().BoolVar(&certify, "certify", false, "record in the audit log that you have reviewed and approved these principals (needs --reason)")
+	c.Flags().BoolVar(&markdown, "markdown", false, "print the table as Markdown")
 	return func(ctx context.Context, args []string) error {
 		if certify && strings.TrimSpace(a.reason) == "" {
 			return errNoReason
@@ -57,13 +57,13 @@ func (a *app) review(c *cobra.Command) action {
 			return nil
 		}
 		return a.print(list, func(out io.Writer) {
-			t := &table{head: []string{"Principal", "Kind", "Roles", "Last used", "Last review", "Look at"}}
+			t := &table{head: []string{"Principal", "Kind", "Roles", "Last used", "Last review", "Findings"}}
 			for _, r := range list {
 				t.add(r.Principal, r.Kind, r.Roles, r.Used, r.Reviewed, dash(strings.Join(r.Notes, "; ")))
 			}
 			t.write(out)
 			if certify {
-				fmt.Fprintf(out, "recorded: %s certified\n", count(len(names), "principal"))
+				fmt.Fprintf(out, "Recorded your review of %s in the audit log.\n", count(len(names), "principal"))
 			}
 		})
 	}
@@ -94,7 +94,7 @@ func (a *app) reviews(ctx context.Context, only []string, unused, expiring time.
 	}
 	switch {
 	case len(only) > len(list):
-		return nil, nil, errors.New("not all of them are declared; `witnessctl access list` shows who is")
+		return nil, nil, errors.New("at least one of the given principals does not exist. List the principals with `witnessctl access list`")
 	case len(only) > 0:
 		return list, names, nil
 	}
@@ -114,17 +114,17 @@ func inspect(p *api.PrincipalView, now time.Time, unused, expiring time.Duration
 	}
 	for _, g := range p.Roles {
 		if g.String() == "admin" {
-			r.Notes = append(r.Notes, "may do everything")
+			r.Notes = append(r.Notes, "has unrestricted admin access")
 		}
 		if name, ofCluster := access.Grant(g).ClusterOf(); ofCluster && g.Member == "" {
-			r.Notes = append(r.Notes, "may act as any member of "+name+" (--member)")
+			r.Notes = append(r.Notes, "can act as any member of "+name+" (limit it with --member)")
 		}
 	}
 	if p.Kind == access.Program && p.Owner == "" {
-		r.Notes = append(r.Notes, "nobody answers for it (--owner)")
+		r.Notes = append(r.Notes, "has no owner (name a responsible user with `witnessctl access grant --owner`)")
 	}
 	if others := slices.Concat(p.Certificates, p.Logins); len(others) > 0 {
-		r.Notes = append(r.Notes, "comes in as "+strings.Join(others, ", ")+" too")
+		r.Notes = append(r.Notes, "can also authenticate as "+strings.Join(others, ", "))
 	}
 	for _, t := range p.Tokens {
 		switch {
@@ -147,7 +147,7 @@ func inspect(p *api.PrincipalView, now time.Time, unused, expiring time.Duration
 func days(d time.Duration) string { return count(int(d/(24*time.Hour)), "day") }
 
 func writeMarkdown(w io.Writer, list []review) {
-	fmt.Fprint(w, "| Principal | Kind | Roles | Last used | Last review | Look at |\n|---|---|---|---|---|---|\n")
+	fmt.Fprint(w, "| Principal | Kind | Roles | Last used | Last review | Findings |\n|---|---|---|---|---|---|\n")
 	for _, r := range list {
 		for _, text := range []string{r.Principal, r.Kind, r.Roles, r.Used, r.Reviewed, strings.Join(r.Notes, "; ")} {
 			fmt.Fprintf(w, "| %s ", escape.Markdown(text))
@@ -163,7 +163,7 @@ func right(name, kind, opens, used string, notes ...string) review {
 
 // certificateNote words a certificate for a review.
 func certificateNote(c *api.Certificate, standing string) string {
-	note := fmt.Sprintf("certificate %.8s until %s", c.Serial, when(c.Until)[:10])
+	note := fmt.Sprintf("certificate %.8s valid until %s", c.Serial, when(c.Until)[:10])
 	if standing != witness.StandingCame && standing != "" {
 		note += ": " + standing
 	}
@@ -174,7 +174,7 @@ func certificateNote(c *api.Certificate, standing string) string {
 func (a *app) otherRights(ctx context.Context, ac *api.AccessBody, certs *api.CertsBody) ([]review, error) {
 	var out []review
 	for _, e := range certs.Entrants {
-		out = append(out, right(cmp.Or(e.Name, "(anybody)"), e.Has, "witness", "never", fmt.Sprintf("could come in until %s, by %s", when(e.Until), dash(e.By))))
+		out = append(out, right(cmp.Or(e.Name, "(any name)"), e.Has, "witness", "never", fmt.Sprintf("lets a machine join as a witness until %s (issued by %s)", when(e.Until), dash(e.By))))
 	}
 	for _, c := range certs.Certificates {
 		note := certificateNote(c, certs.Standing[c.Serial])
@@ -182,14 +182,14 @@ func (a *app) otherRights(ctx context.Context, ac *api.AccessBody, certs *api.Ce
 		case c.Kind == pki.KindQdevice:
 			out = append(out, right(c.Name, "certificate", "quorum device", "-", note))
 		case c.Kind == pki.KindPrincipal && !slices.ContainsFunc(ac.Principals, func(p api.PrincipalView) bool { return p.Name == c.Name }):
-			out = append(out, right(c.Name, "certificate", "-", "-", note, "gets whatever this name is granted"))
+			out = append(out, right(c.Name, "certificate", "-", "-", note, "no principal has this name, but the certificate would give access if such a principal were created"))
 		}
 	}
 	if ac.Open {
-		out = append(out, right(access.AnonymousName, "anybody", access.RoleAdmin, "-", "on ports in clear, until somebody is declared"))
+		out = append(out, right(access.AnonymousName, "any client", access.RoleAdmin, "-", "has access through unencrypted ports until the first user or service account is created"))
 	}
 	for _, name := range ac.OpenFor {
-		out = append(out, right(access.AnonymousName, "anybody", "cluster:"+name, "-", "on ports in clear, until it is closed"))
+		out = append(out, right(access.AnonymousName, "any client", "cluster:"+name, "-", "allowed on unencrypted ports until access control is enforced for this cluster"))
 	}
 	if ac.Glass > 0 {
 		out = append(out, right(access.BreakGlassName, count(ac.Glass, "code"), access.RoleAdmin, "never"))
@@ -199,7 +199,7 @@ func (a *app) otherRights(ctx context.Context, ac *api.AccessBody, certs *api.Ce
 		return nil, err
 	}
 	for _, key := range declared.Config.Backup.Recipients {
-		out = append(out, right(key, "backup key", "opens backups", "-", "they hold all secrets"))
+		out = append(out, right(key, "backup key", "decrypts backups", "-", "this key gives access to all secrets, because backups contain them"))
 	}
 	local, err := a.localRights(ctx)
 	return append(out, local...), err
@@ -223,11 +223,11 @@ func (a *app) localRights(ctx context.Context) ([]review, error) {
 	}
 	var out []review
 	for _, r := range all {
-		out = append(out, right(r.Name, r.Kind, r.Opens, "-", "in the files of "+strings.Join(at[r], ", ")))
+		out = append(out, right(r.Name, r.Kind, r.Opens, "-", "defined in the local files of "+strings.Join(at[r], ", ")))
 	}
 	for _, f := range body.Findings {
 		if f.ID == drift.Silent {
-			out = append(out, right("(unknown)", "-", "-", "-", strings.Join(f.Nodes, ", ")+" does not answer: the keys in its files are not listed"))
+			out = append(out, right("(unknown)", "-", "-", "-", strings.Join(f.Nodes, ", ")+" is unreachable, so the keys and users in its local files are missing from this review"))
 		}
 	}
 	return out, err

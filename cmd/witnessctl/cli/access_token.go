@@ -16,25 +16,22 @@ import (
 )
 
 func (a *app) tokenCommand() command {
-	verify := a.verifyEpochCommand() // who has the token of an epoch looks for it here, too
-	verify.hidden = true
 	return command{
-		use: "token", short: "Secrets by which principals are known",
-		example: "  witnessctl token new patroni-demo --text 'Patroni of demo'\n  witnessctl token list",
+		use: "token", short: "Manage the access tokens of users and service accounts",
+		example: "  witnessctl access token create patroni-demo --description 'Patroni of demo'\n  witnessctl access token list",
 		sub: []command{
 			{
-				use: "new NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.newToken, short: "Make a token for a principal; it is shown once",
-				long: `new makes a token and prints it. Nobody can show it again: only a hash is kept.
-
-With --role the token may do less than its principal: only what both allow.`,
-				example: "  witnessctl token new patroni-demo --text 'Patroni of demo'\n  witnessctl token new anna --ttl 12h --role 'viewer site=north'",
+				use: "create NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.newToken, short: "Create an access token for a principal",
+				long: `Creates a token and prints it. The token cannot be shown again, because the witnesses
+store only its hash. Use --role to limit the token to certain roles. A token never has more
+permissions than its principal.`,
+				example: "  witnessctl access token create patroni-demo --description 'Patroni of demo'\n  witnessctl access token create anna --ttl 12h --role 'viewer site=north'",
 			},
-			{use: "list", run: a.listTokens, short: "All tokens, without their secrets"},
+			{use: "list", run: a.listTokens, short: "List all tokens without their secrets"},
 			{
-				use: "revoke ID", args: cobra.ExactArgs(1), changes: needsReason, run: a.drop("tokens"), short: "Make a token worthless, on every witness at once",
-				example: "  witnessctl token revoke k3jx7qpw2a --reason 'it was in a chat'",
+				use: "revoke ID", args: cobra.ExactArgs(1), changes: needsReason, run: a.drop("tokens"), short: "Revoke a token immediately on all witnesses",
+				example: "  witnessctl access token revoke k3jx7qpw2a --reason 'leaked in a chat'",
 			},
-			verify,
 		},
 	}
 }
@@ -43,9 +40,9 @@ func (a *app) newToken(c *cobra.Command) action {
 	var text string
 	var ttl time.Duration
 	var roles []string
-	c.Flags().DurationVar(&ttl, "ttl", 0, "how long it is good (default: until it is revoked)")
-	c.Flags().StringArrayVar(&roles, "role", nil, "narrow it to this role, with its scope; may be repeated")
-	c.Flags().StringVar(&text, "text", "", "what it is for")
+	c.Flags().DurationVar(&ttl, "ttl", 0, "lifetime of the token (default: valid until revoked)")
+	c.Flags().StringArrayVar(&roles, "role", nil, "role and scope to limit the token to (repeatable)")
+	c.Flags().StringVar(&text, "description", "", "description of the token's purpose")
 	return func(ctx context.Context, args []string) error {
 		order := api.TokenOrder{By: a.by, Text: text}
 		if ttl != 0 {
@@ -78,7 +75,7 @@ func (a *app) listTokens(ctx context.Context, _ []string) error {
 		}
 	}
 	return a.print(rows, func(w io.Writer) {
-		t := &table{head: []string{"Token", "Principal", "For", "Only", "Expires", "Last used", "Made by"}}
+		t := &table{head: []string{"Token", "Principal", "Description", "Limited to", "Expires", "Last used", "Created by"}}
 		for _, r := range rows {
 			expires := "never"
 			if !r.Expires.IsZero() {
@@ -92,28 +89,30 @@ func (a *app) listTokens(ctx context.Context, _ []string) error {
 
 func (a *app) breakGlassCommand() command {
 	return command{
-		use: "break-glass", short: "Codes that open the door when nothing else does",
-		example: "  witnessctl break-glass new --count 5\n  witnessctl break-glass use --reason 'the identity provider is down'",
+		use: "break-glass", short: "Manage single-use codes for emergency admin access",
+		example: "  witnessctl access break-glass create --count 5\n  witnessctl access break-glass use --reason 'the identity provider is down'",
 		sub: []command{
 			{
-				use: "new", changes: recorded, flags: a.newCodes, short: "Make new codes, each for one use; all earlier ones are void",
-				long: `new prints codes, each for one use, and makes all earlier ones void. Nobody can show
-them again. Print them, and keep them where you get without any network.`,
-				example: "  witnessctl break-glass new --count 5",
+				use: "create", changes: recorded, flags: a.newCodes, short: "Create new break-glass codes and invalidate all earlier codes",
+				long: `Prints new single-use codes and invalidates all earlier codes. The codes cannot be
+shown again. Print them on paper, and store them where you can reach them during a
+network outage.`,
+				example: "  witnessctl access break-glass create --count 5",
 			},
 			{
-				use: "use", changes: needsReason, run: a.breakGlass, short: "Trade a code, read from standard input, for half an hour as admin",
-				long: `use reads a code from standard input and prints a token that may do everything for
-half an hour. It works on any witness, without an identity provider, and raises an
-alert. On a witness without a quorum the token is for reading, there alone.`,
-				example: "  witnessctl break-glass use --by anna --reason 'the identity provider is down'",
+				use: "use", changes: needsReason, run: a.breakGlass, short: "Exchange a break-glass code for 30 minutes of admin access",
+				long: `Reads a code from standard input and prints an admin token that is valid for 30
+minutes. This works on any witness and needs no identity provider. Using a code raises
+an alert. If the witness has no quorum, the token is read-only and is valid only on
+that witness.`,
+				example: "  witnessctl access break-glass use --by anna --reason 'the identity provider is down'",
 			},
 		},
 	}
 }
 
 func (a *app) newCodes(c *cobra.Command) action {
-	n := c.Flags().Int("count", 5, "how many, up to 50")
+	n := c.Flags().Int("count", 5, "number of codes to create (at most 50)")
 	return func(ctx context.Context, _ []string) error {
 		return do(ctx, a, post("/v1/access/break-glass", api.BreakGlassCodesOrder{Count: *n, By: a.by}), func(w io.Writer, body *api.BreakGlassCodesBody) {
 			fmt.Fprintln(w, strings.Join(body.Codes, "\n"))
@@ -122,7 +121,7 @@ func (a *app) newCodes(c *cobra.Command) action {
 }
 
 func (a *app) breakGlass(ctx context.Context, _ []string) error {
-	fmt.Fprint(a.err, "code: ")
+	fmt.Fprint(a.err, "Break-glass code: ")
 	line, err := bufio.NewReader(io.LimitReader(a.stdin, 1000)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return err
@@ -133,7 +132,7 @@ func (a *app) breakGlass(ctx context.Context, _ []string) error {
 		return err
 	}
 	if body.ReadOnly {
-		fmt.Fprintln(a.err, "this witness has no quorum: the token is for reading, here alone, until it has one")
+		fmt.Fprintln(a.err, "This witness has no quorum. Until the quorum is restored, the token is read-only and valid only on this witness.")
 	}
 	return a.print(body, func(w io.Writer) { fmt.Fprintln(w, body.Token) })
 }

@@ -47,15 +47,15 @@ type adoptOptions struct {
 
 func (a *app) adopt(c *cobra.Command) action {
 	o := &adoptOptions{}
-	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil, "HOST=https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS; what is missing is asked for")
-	c.Flags().StringToStringVar(&o.sites, "site", nil, "HOST=SITE; a terminal prompts for missing sites")
-	c.Flags().StringVar(&o.siteFailover, "site-failover", "", "Patroni: sync, watchdog, lease-expiry or manual; see above")
-	c.Flags().StringVar(&o.fencing, "fencing", "", "required (default), or self for hosts without a BMC; not with --corosync")
-	c.Flags().StringVar(&o.namespace, "namespace", "", "Patroni's namespace, which its REST API does not tell (default service)")
+	c.Flags().StringToStringVar(&o.bmcs, "bmc", nil, "BMC of a host: HOST=https://USER@ADDRESS for Redfish, or HOST=ipmi://USER@ADDRESS (prompts if missing)")
+	c.Flags().StringToStringVar(&o.sites, "site", nil, "site of a host, as HOST=SITE (prompts on a terminal if missing)")
+	c.Flags().StringVar(&o.siteFailover, "site-failover", "", "Patroni: how to fail over after a site failure: sync, watchdog, lease-expiry or manual")
+	c.Flags().StringVar(&o.fencing, "fencing", "", "fencing mode: required (default), or self for hosts without a BMC (not with --corosync)")
+	c.Flags().StringVar(&o.namespace, "namespace", "", "Patroni: the namespace setting from patroni.yml, which the REST API does not report (default: service)")
 	c.Flags().BoolVar(&o.dry, "dry-run", false, "print the configuration and the planned changes, and change nothing")
-	c.Flags().StringVar(&o.corosync, "corosync", "", "corosync.conf of a node; - reads standard input")
-	c.Flags().StringVar(&o.algorithm, "algorithm", "ffsplit", "of the quorum device: ffsplit, or lms if more than half of the nodes may fail")
-	c.Flags().StringToStringVar(&o.addresses, "host-address", nil, "Patroni: HOST=IP, instead of resolving its name")
+	c.Flags().StringVar(&o.corosync, "corosync", "", "path to the corosync.conf of a node, or - for standard input")
+	c.Flags().StringVar(&o.algorithm, "algorithm", "ffsplit", "quorum device algorithm: ffsplit, or lms to survive the failure of more than half of the nodes")
+	c.Flags().StringToStringVar(&o.addresses, "host-address", nil, "Patroni: IP address of a host, as HOST=IP (default: resolve the host name)")
 	o.patroniAPI.addFlags(c)
 	o.pair.addFlags(c)
 	c.Args = func(c *cobra.Command, args []string) error {
@@ -105,9 +105,9 @@ func (a *app) requireCA(ctx context.Context) error {
 	if err := a.get(ctx, "/v1/certificates", nil, &body); err != nil || body.HasCA {
 		return err
 	}
-	return errors.New("nothing was changed: the witnesses have no certificate authority, so they cannot issue the " +
-		"cluster's certificate. Add --dry-run to print the configuration, apply it with `witnessctl apply`, " +
-		"and issue the certificate with your own CA (docs/identity.md)")
+	return errors.New("nothing was changed, because the witnesses have no certificate authority (CA). " +
+		"The cluster needs a certificate, so you must set it up manually. Add --dry-run to print the configuration, " +
+		"and apply that with `witnessctl apply`. Then issue the certificate with your own CA (docs/guides/certificates.md)")
 }
 
 // witnessAddresses are the IP addresses of all witnesses.
@@ -119,14 +119,15 @@ func (a *app) witnessAddresses(ctx context.Context) ([]string, error) {
 // locateWitnesses returns the IP addresses of the witnesses, and the site of each one that has a site.
 func (a *app) locateWitnesses(ctx context.Context) (addresses []string, sites map[string]string, err error) {
 	var body adminapi.MembersBody
-	if err := a.get(ctx, "/v1/members", nil, &body); err != nil {
+	if err := a.get(ctx, "/v1/witnesses", nil, &body); err != nil {
 		return nil, nil, err
 	}
 	sites = map[string]string{}
 	for _, m := range body.Members {
 		u, err := url.Parse(m.API)
 		if err != nil || u.Hostname() == "" {
-			return nil, nil, fmt.Errorf("the address of witness %s is not known: is it down? Try again when it runs", m.Name)
+			return nil, nil, fmt.Errorf("cannot adopt the cluster, because the address of witness %s is unknown. The witness may be down. "+
+				"Try again when that witness is running", m.Name)
 		}
 		found, err := net.DefaultResolver.LookupHost(ctx, u.Hostname())
 		if err != nil {
@@ -157,7 +158,7 @@ func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
 		case i < 0:
 			fresh.Hosts = append(fresh.Hosts, h)
 		case !slices.ContainsFunc(h.Addresses, func(ip string) bool { return slices.Contains(now.Config.Hosts[i].Addresses, ip) }):
-			faults = append(faults, fmt.Errorf("another host %s is declared, with the address %v", h.Name, now.Config.Hosts[i].Addresses))
+			faults = append(faults, fmt.Errorf("a different host named %s is already configured, with the addresses %v. Host names must be unique", h.Name, now.Config.Hosts[i].Addresses))
 		default:
 			merged := now.Config.Hosts[i]
 			merged.Site = cmp.Or(h.Site, merged.Site)
@@ -173,7 +174,7 @@ func (a *app) declare(ctx context.Context, found *adopt.Cluster) error {
 		case i < 0:
 			fresh.Clusters = append(fresh.Clusters, c)
 		case now.Config.Clusters[i].Kind != c.Kind || !sameHosts(&now.Config.Clusters[i], &c):
-			faults = append(faults, fmt.Errorf("another cluster %s is declared already, with other nodes: to the witnesses two clusters of one name are one", c.Name))
+			faults = append(faults, fmt.Errorf("a cluster named %s is already configured with other members or of another kind. Cluster names must be unique", c.Name))
 		}
 	}
 	if err := errors.Join(faults...); err != nil {
@@ -201,7 +202,7 @@ func writeAdopted(w io.Writer, found *adopt.Cluster) {
 func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[string]string, optional bool) error {
 	for name := range given {
 		if !slices.ContainsFunc(found.Config.Hosts, func(h host.Host) bool { return h.Name == name }) {
-			return fmt.Errorf("--bmc %s: the cluster has no such host; `--dry-run` shows them", name)
+			return fmt.Errorf("--bmc %s: the cluster has no such host. Use --dry-run to list its hosts", name)
 		}
 	}
 	for i := range found.Config.Hosts {
@@ -212,32 +213,33 @@ func (a *app) askBMCs(ctx context.Context, found *adopt.Cluster, given map[strin
 		address := given[h.Name]
 		if address == "" {
 			var err error
-			if address, err = a.line(fmt.Sprintf("BMC of %s (%s), such as https://USER@10.0.1.121, or ipmi://%s: ", h.Name, strings.Join(h.Addresses, ", "), map[bool]string{true: "; nothing for none"}[optional]), false); optional && address == "" {
+			if address, err = a.line(fmt.Sprintf("BMC of %s (%s), as https://USER@ADDRESS or ipmi://USER@ADDRESS%s: ", h.Name, strings.Join(h.Addresses, ", "), map[bool]string{true: " (leave empty to skip)"}[optional]), false); optional && address == "" {
 				continue
 			} else if err != nil || address == "" {
 				return fmt.Errorf("%s has no fence device. Use --bmc %[1]s=https://USER@ADDRESS, or --fencing self if the "+
-					"hosts have no BMC. For other devices, see docs/fencing.md", h.Name)
+					"hosts have no BMC. For other devices, see docs/guides/fence-devices.md", h.Name)
 			}
 		}
 		u, err := url.Parse(address)
 		if err != nil || u.Host == "" || u.User.Username() == "" || u.Scheme != "https" && u.Scheme != "ipmi" {
-			return fmt.Errorf("the BMC of %s: say https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS", h.Name)
+			return fmt.Errorf("the BMC address of %s is invalid. Use https://USER@ADDRESS for Redfish, or ipmi://USER@ADDRESS", h.Name)
 		}
 		if _, open := u.User.Password(); open {
-			return fmt.Errorf("the BMC of %s: leave the password out, others can read it there; it is asked for", h.Name)
+			return fmt.Errorf("the BMC address of %s must not contain a password. Other users could see it in the process list. "+
+				"Remove the password from the address, and enter it at the prompt", h.Name)
 		}
-		password, err := a.line(fmt.Sprintf("password of %s at %s: ", u.User.Username(), u.Host), true)
+		password, err := a.line(fmt.Sprintf("Password for %s at %s: ", u.User.Username(), u.Host), true)
 		if err != nil {
 			return err
 		}
-		d := host.Device{Name: "bmc-" + h.Name, Driver: "ipmi", Settings: map[string]string{"address": u.Host, "username": u.User.Username(), "password": password}}
+		d := host.Device{Name: "bmc-" + h.Name, Driver: "ipmi", Settings: map[string]string{"address": u.Host, "user": u.User.Username(), "password": password}}
 		if u.Scheme == "https" {
 			pin, err := fingerprint(ctx, u)
 			if err != nil {
-				return fmt.Errorf("the BMC of %s does not answer from here: %w", h.Name, err)
+				return fmt.Errorf("cannot reach the BMC of %s from this machine: %w", h.Name, err)
 			}
-			fmt.Fprintf(a.err, "%s: pinned its certificate, SHA-256 %s\n", u.Host, pin)
-			d.Driver, d.Settings = "redfish", map[string]string{"url": "https://" + u.Host, "username": u.User.Username(), "password": password, "cert_sha256": pin}
+			fmt.Fprintf(a.err, "Pinned the TLS certificate of %s (SHA-256 %s). The witnesses will accept only this certificate from the BMC.\n", u.Host, pin)
+			d.Driver, d.Settings = "redfish", map[string]string{"url": "https://" + u.Host, "user": u.User.Username(), "password": password, "cert_sha256": pin}
 		}
 		found.Config.Devices = append(found.Config.Devices, d)
 		h.Fence = []host.FenceStep{{Level: 1, Device: d.Name}}
@@ -275,10 +277,11 @@ func (a *app) testBMCs(ctx context.Context, found *adopt.Cluster) error {
 		for _, d := range tests[0].Test.Devices {
 			why += strings.Join(d.Faults, "; ")
 		}
-		faults = append(faults, fmt.Errorf("the BMC of %s cannot power it off: %s", h.Name, why))
+		faults = append(faults, fmt.Errorf("the witnesses cannot use the BMC of %s for fencing: %s", h.Name, why))
 	}
 	if len(faults) > 0 {
-		return &exitError{code: ExitUnproven, err: fmt.Errorf("%w\nThe hosts of the cluster do not use the witnesses yet. Fix this and run the command again", errors.Join(faults...))}
+		return &exitError{code: ExitUnproven, err: fmt.Errorf("%w\nThe adoption is incomplete, and the cluster's hosts do not use the witnesses yet. "+
+			"Fix the BMC access and run the command again", errors.Join(faults...))}
 	}
 	return nil
 }

@@ -32,7 +32,8 @@ type adoptedCorosync struct {
 // script that makes the witnesses its quorum device.
 func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 	if o.algorithm != "ffsplit" && o.algorithm != "lms" {
-		return fmt.Errorf("--algorithm %q: choose ffsplit, or lms if more than half of the nodes may fail", o.algorithm)
+		return fmt.Errorf("invalid --algorithm %q. Use ffsplit or lms. "+
+			"With lms, the cluster can survive the failure of more than half of its nodes", o.algorithm)
 	}
 	raw, name, err := a.readFile(o.corosync)
 	if err != nil {
@@ -52,7 +53,7 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 		return a.print(found.Cluster, func(w io.Writer) {
 			writeAdopted(w, &found.Cluster)
 			text, _ := found.WithDevice(deviceHost, o.algorithm)
-			fmt.Fprintf(w, "# corosync.conf would be:\n#   %s\n", strings.ReplaceAll(strings.TrimSpace(text), "\n", "\n#   "))
+			fmt.Fprintf(w, "# The new corosync.conf would be:\n#   %s\n", strings.ReplaceAll(strings.TrimSpace(text), "\n", "\n#   "))
 		})
 	}
 	if o.corosync == "-" { // standard input is used up; who sits there can still be asked
@@ -86,18 +87,21 @@ func (a *app) adoptCorosync(ctx context.Context, o *adoptOptions) error {
 }
 
 func (o *adoptedCorosync) next(w io.Writer) {
-	fmt.Fprintf(w, "%s is declared. Run %s as root on every node, in any order, such as\n\n", o.Cluster, o.Script)
+	fmt.Fprintf(w, "%s is configured on the witnesses. Run %s as root on every node, in any order:\n\n", o.Cluster, o.Script)
 	for _, n := range o.Nodes {
 		fmt.Fprintf(w, "  ssh root@%s sh < %s\n", n, o.Script)
 	}
-	fmt.Fprintf(w, "\nIt has the key by which the cluster votes: delete it then. `witnessctl qnetd status` shows the votes.\n")
-	fmt.Fprint(w, "The script sets up SBD on each node that has a watchdog. With SBD and fence_witness, the failover after a\n"+
-		"site failure is automatic (docs/pacemaker.md). `witnessctl status` shows when both are in place.\n")
+	fmt.Fprintf(w, "\nThen delete the script, which contains the cluster's private key. "+
+		"Check that the quorum device votes with `witnessctl qnetd status`.\n")
+	fmt.Fprint(w, "The script sets up SBD on each node that has a watchdog. Automatic failover after a site failure\n"+
+		"needs both SBD and the fence agent fence_witness (docs/guides/pacemaker.md).\n"+
+		"Run `witnessctl status` to check that both are set up.\n")
 	for _, note := range o.Notes {
 		fmt.Fprintf(w, "Note: %s.\n", note)
 	}
 	if len(o.Unfenced) > 0 {
-		fmt.Fprintf(w, "No BMC was said for %s, so the witnesses cannot power them off: again with --bmc, or a file (docs/fencing.md).\n", strings.Join(o.Unfenced, ", "))
+		fmt.Fprintf(w, "The witnesses cannot fence %s, because no BMC was given. "+
+			"Run this command again with --bmc, or see docs/guides/fence-devices.md.\n", strings.Join(o.Unfenced, ", "))
 	}
 }
 

@@ -23,8 +23,10 @@ const siteFailoverChoices = `  sync          Turn on Patroni's synchronous_mode 
                 are two primaries (split-brain).
   manual        Stay down until an operator confirms that the primary is off.`
 
-const noEvidence = `%s would stay down after a site failure, because it has no synchronous_mode and no watchdog.
-A BMC is lost with its site, so the witnesses need other evidence that the old primary cannot commit.
+const noEvidence = `%s would stay down after a site failure.
+The cluster has no synchronous_mode and no watchdog.
+A site failure also makes the BMCs at that site unreachable. The witnesses then need other
+evidence that the old primary cannot commit. The choices are:
 
 ` + siteFailoverChoices + "\n"
 
@@ -33,14 +35,14 @@ var siteFailoverOutcomes = map[adopt.SiteFailover]string{
 	adopt.FailoverSync:        "automatic, based on synchronous replication",
 	adopt.FailoverWatchdog:    "automatic, based on the watchdog, which the script verifies on each host",
 	adopt.FailoverLeaseExpiry: "automatic, on the ASSUMPTION that a primary steps down when its lease expires",
-	adopt.FailoverManual:      "manual, with `witnessctl fence confirm-off HOST`",
+	adopt.FailoverManual:      "manual: an operator must verify that the old primary is off and run `witnessctl fence confirm-off HOST`",
 }
 
 // checkPatroniFlags rejects flags that cannot work, before anything is read or asked.
 func (o *adoptOptions) checkPatroniFlags() error {
 	choice := adopt.SiteFailover(o.siteFailover)
 	if choice != "" && !slices.Contains(adopt.SiteFailovers, choice) {
-		return fmt.Errorf("--site-failover %q: choose sync, watchdog, lease-expiry or manual", choice)
+		return fmt.Errorf("invalid --site-failover %q. Use sync, watchdog, lease-expiry or manual", choice)
 	}
 	return o.checkFencingFlags()
 }
@@ -48,9 +50,9 @@ func (o *adoptOptions) checkPatroniFlags() error {
 func (o *adoptOptions) checkFencingFlags() error {
 	switch {
 	case !slices.Contains([]string{"", cluster.FencingRequired, cluster.FencingSelf}, o.fencing):
-		return fmt.Errorf("--fencing %q: choose required, or self for hosts without a BMC", o.fencing)
+		return fmt.Errorf("invalid --fencing %q. Use required, or self for hosts without a BMC", o.fencing)
 	case o.fencing == cluster.FencingSelf && len(o.bmcs) > 0:
-		return errors.New("--fencing self is for hosts without a BMC: remove --bmc or --fencing")
+		return errors.New("--fencing self is for hosts without a BMC. Remove --bmc or --fencing")
 	}
 	return nil
 }
@@ -101,15 +103,15 @@ func (a *app) updatePolicy(ctx context.Context, found *adopt.Cluster) error {
 	adopted := &found.Config.Clusters[0]
 	spec := current.Config.Cluster(adopted.Name)
 	if spec == nil {
-		return fmt.Errorf("%s was removed in the meantime: run this command again", adopted.Name)
+		return fmt.Errorf("cluster %s was removed while this command was running. Run the command again", adopted.Name)
 	}
 	found.SiteFailover.Apply(spec)
 	if adopted.Fencing != "" {
 		spec.Fencing = adopted.Fencing
 	}
 	if spec.Fast == cluster.FastOff || spec.Fast == cluster.FastObserve {
-		found.Notes = append(found.Notes, fmt.Sprintf("a failover waits for the lease to expire, because %s keeps "+
-			"its setting `fast: %s`. Change it with `witnessctl apply`", spec.Name, spec.Fast))
+		found.Notes = append(found.Notes, fmt.Sprintf("%s keeps its existing setting `fast_failover: %s`, so a failover waits "+
+			"for the primary's lease to expire. For a faster failover, set `fast_failover: on` with `witnessctl apply`", spec.Name, spec.Fast))
 	}
 	change := &witness.Config{Clusters: []cluster.ClusterSpec{*spec}}
 	_, err = a.patch(ctx, change, current.Version, query("by", a.by, "file", "adopted"))

@@ -24,13 +24,15 @@ import (
 )
 
 const adoptPairHelp = `With --mariadb, --redis or --valkey, adopt takes over a running primary and its
-replica without interrupting writes. It logs in to both hosts with ssh and runs
-witness-agent there, which must be installed. It checks both servers, lists all
-problems and all planned changes, and asks for confirmation. It then configures
-the servers, removes the pair from every Sentinel, and starts the agents. It
-succeeds once the witnesses show the same primary and a replica that follows it,
-and rolls back otherwise. If there are problems, it changes nothing and exits
-with 2. The guide is docs/adopt-pair.md.
+replica without interrupting writes. Install witness-agent on both hosts first.
+adopt logs in to the hosts with ssh and checks both servers. If the checks find
+problems, adopt lists them, changes nothing and exits with 2.
+
+Otherwise, adopt lists the planned changes and asks for confirmation. It then
+configures the servers, removes the pair from every Sentinel, and starts the agents.
+Finally, the witnesses must report that the primary is unchanged and that the
+replica is replicating. If they do not, adopt rolls its changes back.
+See docs/guides/mariadb.md and docs/guides/redis.md.
 
 `
 
@@ -52,20 +54,20 @@ type pairOptions struct {
 
 func (o *pairOptions) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringSliceVar(&o.mariadb, "mariadb", nil, "the two hosts of a MariaDB pair, as [USER@]HOST; a USER needs sudo")
-	f.StringSliceVar(&o.redis, "redis", nil, "the two hosts of a Redis pair, as for --mariadb")
-	f.StringSliceVar(&o.valkey, "valkey", nil, "the two hosts of a Valkey pair, as for --mariadb")
-	f.StringVar(&o.name, "name", "", "pairs: the name of the new cluster")
-	f.StringVar(&o.unit, "unit", "", "pairs: the server's systemd unit, if it is not that of the package")
-	f.StringVar(&o.ssh, "ssh", "ssh", "pairs: the ssh command, with its options")
-	f.StringVar(&o.login, "login", "", "pairs: the database user for the agent; prompts for the password")
-	f.StringVar(&o.sentinelLogin, "sentinel-login", "", "pairs: the user for the Sentinels; prompts for the password")
-	f.StringVar(&o.replication, "replication", "", "pairs: sync or async (default: as the pair runs now)")
+	f.StringSliceVar(&o.mariadb, "mariadb", nil, "the two hosts of a MariaDB pair, as [USER@]HOST (USER needs sudo)")
+	f.StringSliceVar(&o.redis, "redis", nil, "the two hosts of a Redis pair, as [USER@]HOST (USER needs sudo)")
+	f.StringSliceVar(&o.valkey, "valkey", nil, "the two hosts of a Valkey pair, as [USER@]HOST (USER needs sudo)")
+	f.StringVar(&o.name, "name", "", "MariaDB, Redis, Valkey: name of the new cluster")
+	f.StringVar(&o.unit, "unit", "", "MariaDB, Redis, Valkey: the server's systemd unit, if it differs from the packaged unit")
+	f.StringVar(&o.ssh, "ssh", "ssh", "MariaDB, Redis, Valkey: ssh command for reaching the hosts, with its options")
+	f.StringVar(&o.login, "login", "", "MariaDB, Redis, Valkey: database user for the agent (prompts for the password)")
+	f.StringVar(&o.sentinelLogin, "sentinel-login", "", "Redis, Valkey: user for logging in to the Sentinels (prompts for the password)")
+	f.StringVar(&o.replication, "replication", "", "MariaDB, Redis, Valkey: replication mode, sync or async (default: the current mode)")
 	f.StringSliceVar(&o.replicaClients, "replica-clients", nil,
 		"MariaDB: the addresses and networks that may connect to the replica")
-	f.BoolVar(&o.yes, "yes", false, "pairs: accept the changes and the warnings without a prompt")
-	f.BoolVar(&o.rollback, "rollback", false, "pairs: undo an adoption that was interrupted")
-	f.DurationVar(&o.timeout, "timeout", 2*time.Minute, "pairs: how long to wait for each agent before rolling back")
+	f.BoolVar(&o.yes, "yes", false, "MariaDB, Redis, Valkey: accept the changes and the warnings without a prompt")
+	f.BoolVar(&o.rollback, "rollback", false, "MariaDB, Redis, Valkey: undo an adoption that was interrupted")
+	f.DurationVar(&o.timeout, "timeout", 2*time.Minute, "MariaDB, Redis, Valkey: how long to wait for each agent before rolling back")
 	c.MarkFlagsMutuallyExclusive("corosync", "mariadb", "redis", "valkey")
 	c.MarkFlagsMutuallyExclusive("dry-run", "rollback")
 }
@@ -79,17 +81,18 @@ func (o *adoptOptions) checkPairFlags() error {
 	isOption := func(destination string) bool { return destination == "" || strings.HasPrefix(destination, "-") }
 	switch {
 	case len(p.destinations()) != 2 || slices.ContainsFunc(p.destinations(), isOption):
-		return errors.New("name exactly two hosts, the primary and its replica, in any order: for example db1,db2")
+		return errors.New("exactly two hosts are required. Give the primary and its replica in any order, for example db1,db2")
 	case p.name == "":
-		return errors.New("--name is required: it is the name of the cluster on the witnesses")
+		return errors.New("--name is required. It sets the name of the cluster on the witnesses")
 	case strings.TrimSpace(p.ssh) == "":
 		return errors.New("--ssh must not be empty")
 	case !slices.Contains([]string{"", "sync", "async"}, p.replication):
-		return fmt.Errorf("--replication %q: choose sync or async", p.replication)
+		return fmt.Errorf("invalid --replication %q. Use sync or async", p.replication)
 	case len(p.replicaClients) > 0 && len(p.mariadb) == 0:
-		return errors.New("--replica-clients is for MariaDB. A Redis replica stays open to all clients")
+		return errors.New("--replica-clients is for MariaDB only. A Redis replica accepts connections from all clients. Remove the flag")
 	case o.siteFailover != "":
-		return errors.New("--site-failover is for Patroni. The site failover of a pair relies on the watchdog")
+		return errors.New("--site-failover is for Patroni only. MariaDB and Redis pairs rely on a watchdog to fail over after a site failure. " +
+			"Remove the flag")
 	}
 	return cmp.Or(pki.CheckName("--name", p.name), o.checkFencingFlags())
 }
@@ -256,8 +259,8 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 	}
 	p.before = current.Config
 	if p.before.Cluster(name) != nil {
-		p.report.Problemf("The cluster %s already exists on the witnesses. Choose another --name. "+
-			"To undo an interrupted adoption, add --rollback.", name)
+		p.report.Problemf("The cluster %s already exists on the witnesses. If this is a different cluster, choose another --name. "+
+			"If an earlier adoption of this cluster was interrupted, add --rollback to undo it.", name)
 		return nil
 	}
 	var history api.History
@@ -266,8 +269,9 @@ func (p *pairAdoption) checkWitnesses(ctx context.Context) error {
 		return err
 	}
 	if history.Removed != nil && history.Removed.Epoch > 0 {
-		p.report.Problemf("The name %s belonged to a removed cluster, and the witnesses keep its epochs. "+
-			"The agent would therefore demote the running primary. Choose another --name.", name)
+		p.report.Problemf("The name %s belonged to a removed cluster and cannot be reused. "+
+			"The witnesses still remember the last primary of the removed cluster. "+
+			"As a result, witness-agent would demote your running primary. Choose another --name.", name)
 	}
 	return p.app.requireCA(ctx)
 }
@@ -322,7 +326,7 @@ func (p *pairAdoption) confirm() error {
 	}
 	answer, err := p.app.line("Type the name of the cluster to accept these changes and warnings: ", false)
 	if err != nil || strings.TrimSpace(answer) != p.report.Cluster {
-		return errors.New("not confirmed; nothing was changed")
+		return errors.New("the adoption was not confirmed, and nothing was changed")
 	}
 	return nil
 }
@@ -345,7 +349,7 @@ func (r *pairReport) writePlan(w io.Writer) {
 	if r.Replication != "" {
 		fmt.Fprintf(w, "Replication: %s\n", r.Replication)
 	}
-	r.writeFindings(w, "Changes that adopt makes", func(f *pairproto.Findings) []string { return f.Changes })
+	r.writeFindings(w, "Planned changes", func(f *pairproto.Findings) []string { return f.Changes })
 	r.writeFindings(w, "Warnings", func(f *pairproto.Findings) []string { return f.Warnings })
 	r.writeFindings(w, "Problems that you must fix first", func(f *pairproto.Findings) []string { return f.Problems })
 	fmt.Fprintln(w)
@@ -360,7 +364,7 @@ func (r *pairReport) writeFindings(w io.Writer, title string, pick func(*pairpro
 			case !slices.Contains(pick(&r.Hosts[1-i].Findings), text):
 				lines = append(lines, h.Name+": "+text)
 			case i == 0:
-				lines = append(lines, "both: "+text)
+				lines = append(lines, "both hosts: "+text)
 			}
 		}
 	}
@@ -374,11 +378,11 @@ func (r *pairReport) writeFindings(w io.Writer, title string, pick func(*pairpro
 
 func (p *pairAdoption) writeSuccess(w io.Writer) {
 	r := &p.report
-	fmt.Fprintf(w, "%s is adopted. %s is the primary and holds the lease, and %s follows it.\n",
+	fmt.Fprintf(w, "Adopted %s. %s is the primary, and %s replicates from it.\n",
 		r.Cluster, p.primary.report.Name, p.replica.report.Name)
 	fmt.Fprintf(w, "Status: %s (%s)\n", r.Health.Word, r.Health.Why)
 	if p.options.fencing != cluster.FencingSelf {
-		fmt.Fprintln(w, "Next, test the BMCs in a maintenance window. The cluster is not protected until then:")
+		fmt.Fprintln(w, "Next, test the BMCs in a maintenance window. The cluster is not protected until this test passes:")
 		fmt.Fprintf(w, "  witnessctl cluster test-fencing %s\n", r.Cluster)
 	}
 	for _, note := range p.found.Notes {

@@ -56,18 +56,19 @@ func (h *pairHost) call(ctx context.Context, step pairproto.Step) (*pairproto.Re
 	cmd.WaitDelay = time.Second // The master process of a shared ssh connection keeps the pipes open.
 	output, err := cmd.Output()
 	if err != nil && !errors.Is(err, exec.ErrWaitDelay) {
-		return nil, fmt.Errorf("cannot run witness-agent on %s. Check the ssh access, and that the package "+
-			"quorate-agent is installed there.\n  %s: %w: %s", h.report.Name, strings.Join(cmd.Args, " "),
+		return nil, fmt.Errorf("cannot run witness-agent on %s. Check that you can log in with ssh, and that the package "+
+			"quorate-agent is installed on that host.\n  Failed command: %s: %w: %s", h.report.Name, strings.Join(cmd.Args, " "),
 			cmp.Or(ctx.Err(), err), escape.Line(strings.TrimSpace(stderr.String())))
 	}
 	// Login scripts may print text before the response, which is the last line.
 	output = bytes.TrimSpace(output)
 	var response pairproto.Response
 	if err := json.Unmarshal(output[bytes.LastIndexByte(output, '\n')+1:], &response); err != nil {
-		return nil, fmt.Errorf("the response of witness-agent on %s is invalid: %w", h.report.Name, err)
+		return nil, fmt.Errorf("the response of witness-agent on %s is invalid. "+
+			"Check that witness-agent and witnessctl have the same version. Cause: %w", h.report.Name, err)
 	}
 	if response.Error != "" {
-		return nil, fmt.Errorf("the step %s failed on %s: %s", step, h.report.Name, escape.Lines(response.Error))
+		return nil, fmt.Errorf("the adoption step %s failed on %s: %s", step, h.report.Name, escape.Lines(response.Error))
 	}
 	return &response, nil
 }

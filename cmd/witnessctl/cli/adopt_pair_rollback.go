@@ -92,7 +92,7 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 		if p.primary.isPrepared || p.replica.isPrepared {
 			return nil
 		}
-		return fmt.Errorf("there is no interrupted adoption of %s on these hosts", name)
+		return fmt.Errorf("there is no interrupted adoption of %s on these hosts, so there is nothing to roll back", name)
 	}
 	view, err := p.queryCluster(ctx)
 	if err != nil {
@@ -103,7 +103,8 @@ func (p *pairAdoption) checkUnfinished(ctx context.Context) error {
 			return h.isPrepared && h.report.Name == m.Name
 		})
 		if !isSaved && m.Role != api.RoleAbsent {
-			return fmt.Errorf("nothing was changed: %s is in use on %s, which has no interrupted adoption",
+			return fmt.Errorf("cannot roll back %s, because it is in use on %s. Nothing was changed. "+
+				"--rollback can undo only an interrupted adoption, and none was found on that host",
 				name, m.Name)
 		}
 	}
@@ -149,15 +150,15 @@ func (p *pairAdoption) preventFailover(ctx context.Context) error {
 func (p *pairAdoption) checkNoFailover(ctx context.Context) error {
 	view, err := p.queryCluster(ctx)
 	if err != nil {
-		return fmt.Errorf("the agents keep running, because the witnesses cannot confirm which server is the "+
-			"primary: %w", err)
+		return fmt.Errorf("the rollback stopped, because the witnesses cannot confirm which server is the primary. "+
+			"Continuing could cause split-brain. The agents keep running. Cause: %w", err)
 	}
 	isFirstPrimary := view.Epoch == 1 && cmp.Or(view.Holder, view.Last) == p.primary.report.Name
 	if view.Epoch == 0 || isFirstPrimary {
 		return nil
 	}
-	return fmt.Errorf("the agents keep running, because a failover has happened and a rollback could lose writes. "+
-		"Check `witnessctl cluster show %s`", view.Name)
+	return fmt.Errorf("the rollback stopped, because the cluster has failed over since the adoption began. "+
+		"Continuing could lose writes. The agents keep running. Check the cluster with `witnessctl cluster show %s`", view.Name)
 }
 
 // restoreWitnesses removes the cluster, its principals, and the other objects that this run added.

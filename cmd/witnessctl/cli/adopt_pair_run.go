@@ -61,7 +61,7 @@ func (p *pairAdoption) execute(ctx context.Context) error {
 func (p *pairAdoption) finish(ctx context.Context) {
 	for _, h := range p.hosts {
 		if _, err := h.call(ctx, pairproto.StepFinish); err != nil {
-			p.app.say("Warning: %s still has the state that was saved for a rollback: %s", h.report.Name, err)
+			p.app.say("Warning: the adoption succeeded, but the rollback data on %s could not be deleted: %s", h.report.Name, err)
 		}
 	}
 }
@@ -133,7 +133,8 @@ func (p *pairAdoption) startAgent(ctx context.Context, h *pairHost, check func(*
 			return nil
 		}
 		if time.Now().After(deadline) {
-			return fmt.Errorf("after %s, %w. `journalctl -u witness-agent` on the hosts has more", timeout, err)
+			return fmt.Errorf("timed out after %s waiting for the agent. "+
+				"Check `journalctl -u witness-agent` on both hosts. The last check failed: %w", timeout, err)
 		}
 		if !retry.Sleep(ctx, pairPollInterval) {
 			return errors.New("the command was interrupted")
@@ -153,7 +154,7 @@ func memberView(view *adminapi.ClusterView, name string) api.MemberView {
 func (p *pairAdoption) checkReplicaReports(view *adminapi.ClusterView) error {
 	replica := memberView(view, p.replica.report.Name)
 	if replica.Role == api.RoleAbsent || len(replica.Position) == 0 {
-		return fmt.Errorf("%s has not reported its position: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
+		return fmt.Errorf("%s has not reported its replication position: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
 	}
 	return nil
 }
@@ -164,13 +165,13 @@ func (p *pairAdoption) checkAdopted(view *adminapi.ClusterView) error {
 	primary, replica := p.primary.report.Name, memberView(view, p.replica.report.Name)
 	switch {
 	case view.Holder != primary || view.Epoch != 1:
-		return fmt.Errorf("%s does not hold the first lease: %s", primary, view.Health.Why)
+		return fmt.Errorf("the witnesses have not recognized %s as the cluster's first primary. Current state: %s", primary, view.Health.Why)
 	case !replica.Ready:
 		return fmt.Errorf("%s cannot take over: %s", replica.Name, cmp.Or(replica.Unfit, view.Health.Why))
 	case !isSteady(view.Health):
-		return fmt.Errorf("the status is %s: %s", view.Health.Word, view.Health.Why)
+		return fmt.Errorf("the cluster's health status is %s: %s", view.Health.Word, view.Health.Why)
 	case p.report.Replication == "sync" && view.Mode != api.ModeSync:
-		return fmt.Errorf("%s does not replicate synchronously", primary)
+		return fmt.Errorf("%s does not replicate synchronously, although the replication mode is sync", primary)
 	}
 	p.report.Health = &view.Health
 	return nil

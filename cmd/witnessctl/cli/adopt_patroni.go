@@ -27,8 +27,9 @@ type adoptedPatroni struct {
 	Notes        []string           `json:"notes,omitempty"`
 }
 
-const citusAdvice = "adopt cannot move a Citus cluster, because its groups read each other's keys. " +
-	"Use --dry-run to print the configuration of each group, and follow docs/patroni.md#citus"
+const citusAdvice = "this command cannot move a Citus cluster to the witnesses. It moves one Patroni cluster " +
+	"at a time, but all Citus groups must share one DCS. " +
+	"Use --dry-run to print the configuration of each group, and follow docs/guides/patroni.md"
 
 // adoptPatroni configures a Patroni cluster with its sites and BMCs, and writes the script that
 // makes its hosts use the witnesses.
@@ -49,7 +50,7 @@ func (a *app) adoptPatroni(ctx context.Context, o *adoptOptions) error {
 		return a.previewPatroni(found, o)
 	}
 	if found.IsCitus {
-		return errors.New("nothing was changed: " + citusAdvice)
+		return errors.New("nothing was changed, because " + citusAdvice)
 	}
 	for _, m := range spec.Members {
 		if err := pki.CheckName("principal", patroniPrincipal(spec.Name, m.Name)); err != nil {
@@ -80,7 +81,8 @@ func (a *app) previewPatroni(found *adopt.Cluster, o *adoptOptions) error {
 		found.Notes = append(found.Notes, citusAdvice)
 	}
 	if found.SiteFailover == "" {
-		found.Notes = append(found.Notes, "no synchronous_mode and no watchdog were found: choose with --site-failover")
+		found.Notes = append(found.Notes, "the cluster has no synchronous_mode and no watchdog. "+
+			"Use --site-failover to choose how the cluster fails over after a site failure")
 	}
 	return a.print(found, func(w io.Writer) { writeAdopted(w, found) })
 }
@@ -101,11 +103,12 @@ func (a *app) configurePatroni(ctx context.Context, found *adopt.Cluster, o *ado
 		return nil, err
 	}
 	if spec.Fencing == cluster.FencingSelf && found.SiteFailover == adopt.FailoverManual {
-		return nil, errors.New("without a BMC and with manual site failover, no failover would be automatic. " +
-			"Choose another --site-failover")
+		return nil, errors.New("nothing was changed, because no failover would be automatic. " +
+			"With --fencing self, the witnesses cannot power off a failed primary, so they need another safeguard. " +
+			"Set --site-failover to sync, watchdog or lease-expiry")
 	}
 	if spec.Fencing == cluster.FencingSelf && len(o.bmcs) > 0 {
-		return nil, fmt.Errorf("%s has `fencing: self`: add --fencing required to use BMCs", spec.Name)
+		return nil, fmt.Errorf("%s is configured with `fencing: self`. Add --fencing required to use BMCs", spec.Name)
 	}
 	keepFenceDevices(found, current.Config.Hosts, o.bmcs)
 	addresses, err := a.takeIn(ctx, found, o.bmcs, false)
@@ -164,11 +167,12 @@ func (a *app) writePatroniScript(ctx context.Context, found *adopt.Cluster, addr
 }
 
 func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
-	fmt.Fprintf(w, "%s is configured on the witnesses. Its hosts do not use them until you run the script.\n", o.Cluster)
+	fmt.Fprintf(w, "%s is configured on the witnesses. Patroni does not use the witnesses until you run the script.\n", o.Cluster)
 	fmt.Fprintf(w, "Site failover will be %s.\n\n", siteFailoverOutcomes[o.SiteFailover])
-	fmt.Fprintln(w, "Programs that read the old DCS stop working when Patroni leaves it. The script moves")
-	fmt.Fprintln(w, "vip-manager on the database hosts, and refuses to run if it finds another reader there.")
-	fmt.Fprintln(w, "Stop readers on other hosts first, such as confd on a load balancer.")
+	fmt.Fprintln(w, "Programs that read the old DCS (such as etcd) stop working when Patroni moves to the witnesses.")
+	fmt.Fprintln(w, "On the database hosts, the script reconfigures vip-manager. If any other program on these hosts")
+	fmt.Fprintln(w, "reads the old DCS, the script refuses to run.")
+	fmt.Fprintln(w, "On other hosts, first stop all programs that read the old DCS, such as confd on a load balancer.")
 	fmt.Fprintln(w)
 	fmt.Fprintln(w, "1. If Patroni is running, check each host and then pause the cluster:")
 	fmt.Fprintf(w, "     ssh root@HOST python3 - --check < %s\n", o.Script)
@@ -177,12 +181,12 @@ func (o *adoptedPatroni) write(w io.Writer, hosts []host.Host) {
 	for _, h := range hosts {
 		fmt.Fprintf(w, "     ssh root@%s python3 - < %s\n", h.Addresses[0], o.Script)
 	}
-	fmt.Fprintln(w, "   It points Patroni at the witnesses and restarts Patroni. It also turns on")
+	fmt.Fprintln(w, "   The script points Patroni at the witnesses and restarts Patroni. It also turns on")
 	fmt.Fprintln(w, "   failsafe_mode and use_pg_rewind, unless you have turned them off.")
 	fmt.Fprintln(w, "3. If you paused Patroni, resume it: patronictl resume --wait")
 	fmt.Fprintf(w, "4. Delete %s, which contains the private keys of all members.\n", o.Script)
 	if o.Fencing != cluster.FencingSelf {
-		fmt.Fprintln(w, "5. Test the BMCs in a maintenance window. The cluster is not protected until then:")
+		fmt.Fprintln(w, "5. Test the BMCs in a maintenance window. The cluster is not protected until this test passes:")
 		fmt.Fprintf(w, "     witnessctl cluster test-fencing %s\n", o.Cluster)
 	}
 	for _, note := range o.Notes {
@@ -203,7 +207,7 @@ func (a *app) openKeys(ctx context.Context, principal, cluster, member string) e
 			if slices.Contains(p.Roles, role) && !p.Disabled {
 				return nil
 			}
-			return fmt.Errorf("the principal %s is declared, and does not have the role %s: `witnessctl access list`", principal, role)
+			return fmt.Errorf("the principal %s already exists, but is disabled or lacks the role %s. Check it with `witnessctl access list`", principal, role)
 		}
 	}
 	return a.send(ctx, put(path("access", "principals", principal), order), nil)

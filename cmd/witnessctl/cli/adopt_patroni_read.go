@@ -153,7 +153,7 @@ func resolveHosts(ctx context.Context, found *adopt.Cluster, given map[string]st
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(given)) {
 		if found.Host(name) == nil {
-			errs = append(errs, fmt.Errorf("--host-address: the cluster has no host %s", name))
+			errs = append(errs, fmt.Errorf("--host-address: the cluster has no host %s. Use --dry-run to list its hosts", name))
 		}
 		if _, err := netip.ParseAddr(given[name]); err != nil {
 			errs = append(errs, fmt.Errorf("--host-address: %q is not an IP address", given[name]))
@@ -167,7 +167,7 @@ func resolveHosts(ctx context.Context, found *adopt.Cluster, given map[string]st
 		}
 		addresses, err := lookupHost(ctx, h.Addresses[0])
 		if err != nil {
-			errs = append(errs, fmt.Errorf("the IP address of %s is unknown. Add --host-address %s=IP.\n%w",
+			errs = append(errs, fmt.Errorf("the IP address of %s is unknown. Add --host-address %s=IP.\nCause: %w",
 				h.Addresses[0], h.Name, err))
 			continue
 		}
@@ -194,7 +194,7 @@ func lookupHost(ctx context.Context, name string) ([]string, error) {
 		}
 	}
 	if len(addresses) == 0 {
-		return nil, fmt.Errorf("the name resolves only to local addresses: %v", ips)
+		return nil, fmt.Errorf("the name resolves only to local addresses, which the witnesses cannot reach: %v", ips)
 	}
 	slices.Sort(addresses)
 	return slices.Compact(addresses), nil

@@ -58,7 +58,7 @@ func TestAdoptPatroniNeedsEvidenceOrAChoice(t *testing.T) {
 			}
 			spec := w.mem.State().Config.Cluster("shop")
 			must.Equal(t, spec.Fast, cluster.FastOn, "fast")
-			must.Equal(t, spec.OnUnproven, "", "on_unproven")
+			must.Equal(t, spec.OnUnproven, "", "on_unconfirmed_fencing")
 			script := string(must.Read(t, "shop.py"))
 			must.Equal(t, strings.Contains(script, `\"enable_sync\":true`), c.enablesSync, "the script enables synchronous_mode")
 		})
@@ -107,8 +107,8 @@ func TestAdoptPatroniWithoutBMCs(t *testing.T) {
 	for flags, want := range map[string]string{
 		"--site-failover sync":                           "--fencing self if the hosts have no BMC",
 		"--site-failover manual --fencing self":          "no failover would be automatic",
-		"--site-failover sync --fencing self" + shopBMCs: "remove --bmc or --fencing",
-		"--site-failover always":                         "choose sync, watchdog",
+		"--site-failover sync --fencing self" + shopBMCs: "Remove --bmc or --fencing",
+		"--site-failover always":                         "Use sync, watchdog",
 	} {
 		if out := w.command(adoptShop + flags); !strings.Contains(out, want) || !strings.Contains(out, "[exit 1]") {
 			t.Errorf("%s: %s", flags, out)

@@ -16,7 +16,7 @@ import (
 func applySites(found *adopt.Cluster, sites map[string]string) error {
 	for _, name := range slices.Sorted(maps.Keys(sites)) {
 		if !found.SetSite(name, sites[name]) {
-			return fmt.Errorf("--site %s: the cluster has no such host; `--dry-run` lists its hosts", name)
+			return fmt.Errorf("--site %s: the cluster has no such host. Use --dry-run to list its hosts", name)
 		}
 	}
 	return nil
@@ -30,7 +30,7 @@ func (a *app) askSites(ctx context.Context, found *adopt.Cluster) error {
 		return err
 	}
 	var witnesses adminapi.MembersBody
-	if err := a.get(ctx, "/v1/members", nil, &witnesses); err != nil {
+	if err := a.get(ctx, "/v1/witnesses", nil, &witnesses); err != nil {
 		return err
 	}
 	for _, h := range current.Config.Hosts {
@@ -45,7 +45,7 @@ func (a *app) askSites(ctx context.Context, found *adopt.Cluster) error {
 	}
 	for _, h := range found.Config.Hosts {
 		if h.Site == "" {
-			found.Notes = append(found.Notes, fmt.Sprintf("%s has no site, so `status` cannot assess a site failure. "+
+			found.Notes = append(found.Notes, fmt.Sprintf("%s has no site, so the witnesses cannot predict the effect of a site failure. "+
 				"Run this command again with --site %[1]s=SITE", h.Name))
 		}
 	}

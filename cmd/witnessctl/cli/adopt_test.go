@@ -21,9 +21,9 @@ func TestAskBMCs(t *testing.T) {
 		{"ipmi://fence@10.0.1.121", "secret\n", ""},
 		{"", "ipmi://fence@10.0.1.121\nsecret\n", ""},
 		{"", "", "pg1 has no fence device"},
-		{"ipmi://fence@10.0.1.121", "", "nobody answers"},
-		{"ipmi://10.0.1.121", "secret\n", "say https://USER@ADDRESS"},
-		{"ipmi://fence:secret@10.0.1.121", "", "leave the password out"},
+		{"ipmi://fence@10.0.1.121", "", "cannot read an answer"},
+		{"ipmi://10.0.1.121", "secret\n", "is invalid. Use https://USER@ADDRESS"},
+		{"ipmi://fence:secret@10.0.1.121", "", "must not contain a password"},
 	} {
 		a := &app{stdin: strings.NewReader(c.typed), err: io.Discard}
 		found := &adopt.Cluster{Config: witness.Config{Hosts: []host.Host{{Name: "pg1", Addresses: []string{"10.0.1.21"}}}}}
@@ -43,7 +43,7 @@ func TestAskBMCs(t *testing.T) {
 			continue
 		}
 		d, h := found.Config.Devices[0], found.Config.Hosts[0]
-		if d.Driver != "ipmi" || d.Settings["address"] != "10.0.1.121" || d.Settings["username"] != "fence" || d.Settings["password"] != "secret" || len(h.Fence) != 1 || h.Fence[0].Device != d.Name {
+		if d.Driver != "ipmi" || d.Settings["address"] != "10.0.1.121" || d.Settings["user"] != "fence" || d.Settings["password"] != "secret" || len(h.Fence) != 1 || h.Fence[0].Device != d.Name {
 			t.Errorf("%q: %+v %+v", c.bmc, d, h)
 		}
 	}
@@ -102,7 +102,7 @@ func TestAdoptCorosync(t *testing.T) {
 	if len(cfg.Clusters) != 2 || len(cfg.Hosts) != 5 || len(cfg.Devices) != 4 || len(cfg.Hosts[3].Fence) != 1 || len(cfg.Hosts[4].Fence) != 0 {
 		t.Fatalf("%+v\n%s", cfg, out)
 	}
-	if !strings.Contains(out, "No BMC was said for n2,") || !strings.Contains(out, "ssh root@n1 sh < files.sh") {
+	if !strings.Contains(out, "cannot fence n2, because no BMC") || !strings.Contains(out, "ssh root@n1 sh < files.sh") {
 		t.Error(out)
 	}
 	again := w.command(`cluster adopt --corosync corosync.conf --bmc n2=ipmi://fence@10.0.1.122 < \nother\n`)

@@ -23,27 +23,28 @@ func (a *app) alertCommand() command {
 		return each(body.Alerts, func(al *api.Alert) string { return fmt.Sprint(al.ID) }), err
 	}
 	return command{
-		use: "alert", short: "Who was told of what, and who sees to it", example: "  witnessctl alert list\n  witnessctl alert ack 4711",
+		use: "alert", short: "List, acknowledge and test alerts", example: "  witnessctl alert list\n  witnessctl alert ack 4711",
 		sub: []command{
-			{use: "list", flags: a.listAlerts, short: "The alerts that are open", example: "  witnessctl alert list\n  witnessctl alert list --all"},
+			{use: "list", flags: a.listAlerts, short: "List open alerts", example: "  witnessctl alert list\n  witnessctl alert list --all"},
 			a.alertKindsCommand(),
 			{
-				use: "show ID", args: one, complete: open, run: show(a, "/v1/alerts/%s", writeAlert), short: "One alert: what is wrong, what to do, and who was told when",
+				use: "show ID", args: one, complete: open, run: show(a, "/v1/alerts/%s", writeAlert), short: "Show an alert with its cause, next steps and notification history",
 				example: "  witnessctl alert show 4711",
 			},
 			{
-				use: "ack ID", args: one, complete: open, changes: recorded, run: a.acknowledge, short: "Say that you see to it: it gets no louder, and the next in line is left alone",
+				use: "ack ID", args: one, complete: open, changes: recorded, run: a.acknowledge, short: "Acknowledge an alert and stop its escalation",
 				example: "  witnessctl alert ack 4711 --reason 'on my way to the rack'",
 			},
 			{
-				use: "test [RECEIVER]", args: cobra.MaximumNArgs(1), complete: a.receivers, run: a.testReceivers, short: "Send a message marked TEST from each witness; default to every receiver",
-				long: `alert test has each witness send a real message that is marked TEST, at the least severity
-that the receiver takes: a pager may ring. Nothing is recorded. Exit code 1: a witness
-could not deliver it; the reason is printed.`,
+				use: "test [RECEIVER]", args: cobra.MaximumNArgs(1), complete: a.receivers, run: a.testReceivers, short: "Send a test notification from each witness to one or all receivers",
+				long: `Each witness sends a real notification that is marked TEST, at the lowest severity
+that the receiver accepts. This can page the on-call operator. The test is not
+recorded as an alert. If a witness cannot deliver the notification, the command prints
+the error and exits with 1.`,
 				example: "  witnessctl alert test pager\n  witnessctl alert test",
 			},
 			{
-				use: "review [MONTH]", args: cobra.MaximumNArgs(1), run: a.reviewAlerts, short: "The alerts of a month that nobody has acknowledged; default the last",
+				use: "review [MONTH]", args: cobra.MaximumNArgs(1), run: a.reviewAlerts, short: "List the unacknowledged alerts of a month (default: last month)",
 				example: "  witnessctl alert review\n  witnessctl alert review 2027-03",
 			},
 		},
@@ -51,25 +52,26 @@ could not deliver it; the reason is printed.`,
 }
 
 func (a *app) listAlerts(c *cobra.Command) action {
-	all, limit := c.Flags().Bool("all", false, "those that have ended too"), c.Flags().Int("limit", alert.MaxOpen, "how many, the newest")
+	all, limit := c.Flags().Bool("all", false, "include resolved alerts"), c.Flags().Int("limit", alert.MaxOpen, "maximum number of recent alerts to list")
 	return func(ctx context.Context, _ []string) error {
 		return do(ctx, a, get("/v1/alerts", query("all", fmt.Sprint(*all), "limit", fmt.Sprint(*limit))), func(w io.Writer, body *api.AlertsBody) {
 			readOnlyNote(w, &body.Meta)
-			t := &table{head: []string{"No.", "Since", "Severity", "State", "Told", "What"}}
+			t := &table{head: []string{"ID", "Since", "Severity", "State", "Notified", "Summary"}}
 			for _, al := range body.Alerts {
 				told := each(al.Deliveries, func(d api.AlertDelivery) string {
-					return d.Receiver + textutil.Either(d.Told < d.Owed, " (not yet)", "")
+					return d.Receiver + textutil.Either(d.Told < d.Owed, " (pending)", "")
 				})
-				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), textutil.OrName(textutil.Some(told, 3), "nobody"), al.Lead().Sentence())
+				t.add(fmt.Sprint(al.ID), when(al.Since), al.Severity, alertState(al), textutil.OrName(textutil.Some(told, 3), "none"), al.Lead().Sentence())
 			}
 			if len(body.Alerts) > 0 {
 				t.write(w)
 			}
 			switch {
 			case body.Receivers == 0:
-				fmt.Fprintln(w, "no receiver is declared, so nobody is told anything: see docs/alerts.md; `witnessctl status` shows what is wrong")
+				fmt.Fprintln(w, "Alerting is off, because no alert receiver is configured. "+
+					"Check for problems with `witnessctl status`. To add a receiver, see docs/guides/alerts.md.")
 			case len(body.Alerts) == 0:
-				fmt.Fprintln(w, textutil.Either(*all, "there was no alert", "no alert is open"))
+				fmt.Fprintln(w, textutil.Either(*all, "No alerts have been raised.", "No alerts are open."))
 			}
 		})
 	}
@@ -88,14 +90,14 @@ func alertState(al *api.Alert) string {
 func writeAlert(w io.Writer, body *api.AlertBody) {
 	readOnlyNote(w, &body.Meta)
 	al := body.Alert
-	fmt.Fprintf(w, "Alert %d, %s, %s: %s\n", al.ID, al.Severity, alertState(al), alert.KindOf(al.Lead().Kind).Title)
+	fmt.Fprintf(w, "Alert %d (%s, %s): %s\n", al.ID, al.Severity, alertState(al), alert.KindOf(al.Lead().Kind).Title)
 	if len(al.Clusters) > 0 {
-		fmt.Fprintf(w, "about %s\n", textutil.Some(al.Clusters, 20))
+		fmt.Fprintf(w, "Affected clusters: %s\n", textutil.Some(al.Clusters, 20))
 	}
 	for _, c := range al.Worst {
 		fmt.Fprintf(w, "%s (%s)\n", c.Sentence(), c.Kind)
 		if al.Open() {
-			fmt.Fprintf(w, "    next: %s\n", c.Next)
+			fmt.Fprintf(w, "    If no action is taken: %s\n", c.Next)
 			doctor.WriteSteps(w, c.Do)
 		}
 	}
@@ -103,16 +105,16 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 		wall time.Time
 		text string
 	}
-	lines := []line{{al.Since, "first seen"}}
+	lines := []line{{al.Since, "problem first detected"}}
 	for i, s := range al.Stages {
 		lines = append(lines, line{s.Time, fmt.Sprintf("%s as %s, %s", textutil.Either(i == 0, "raised", "raised again"), s.Kind, s.Severity)})
 	}
 	for _, d := range al.Deliveries {
 		if d.Told > 0 {
-			lines = append(lines, line{d.First, d.Receiver + " was told"})
+			lines = append(lines, line{d.First, d.Receiver + " was notified"})
 		}
 		if d.Last.After(d.First) {
-			lines = append(lines, line{d.Last, fmt.Sprintf("%s has taken notice %d, from %s", d.Receiver, d.Told, d.Via)})
+			lines = append(lines, line{d.Last, fmt.Sprintf("%s accepted notification %d from witness %s", d.Receiver, d.Told, d.Via)})
 		}
 	}
 	if al.Ack != nil {
@@ -127,18 +129,19 @@ func writeAlert(w io.Writer, body *api.AlertBody) {
 	}
 	for _, d := range al.Deliveries {
 		if d.Told < d.Owed {
-			fmt.Fprintf(w, "%s has not taken the last notice yet: `witnessctl alert test %[1]s` says why\n", d.Receiver)
+			fmt.Fprintf(w, "The latest notification has not been delivered to %s yet. Test the receiver with `witnessctl alert test %[1]s`.\n", d.Receiver)
 		}
 	}
 	if len(al.Deliveries) == 0 {
-		fmt.Fprintln(w, "no receiver takes it: look at severity, tiers, clusters, during and after of each")
+		fmt.Fprintln(w, "No receiver matches this alert, so no notification was sent. Check these settings of each receiver: "+
+			"`min_severity`, `tiers`, `clusters`, `during` and `escalation_delay`.")
 	}
 }
 
 func (a *app) acknowledge(ctx context.Context, args []string) error {
 	return do(ctx, a, post(path("alerts", args[0], "acknowledge"), api.AcknowledgeOrder{By: a.by, Reason: a.reason}).repeatable(), func(w io.Writer, body *api.AlertBody) {
 		if ack := body.Alert.Ack; ack != nil {
-			fmt.Fprintf(w, "alert %d is acknowledged by %s, %s\n", body.Alert.ID, textutil.OrUnknown(ack.Who.String()), when(ack.Time))
+			fmt.Fprintf(w, "Alert %d was acknowledged by %s at %s.\n", body.Alert.ID, textutil.OrUnknown(ack.Who.String()), when(ack.Time))
 		}
 	})
 }
@@ -146,12 +149,12 @@ func (a *app) acknowledge(ctx context.Context, args []string) error {
 func (a *app) reviewAlerts(ctx context.Context, args []string) error {
 	return do(ctx, a, get("/v1/alert-review", query("month", optional(args, 0))), func(w io.Writer, body *adminapi.AlertReviewBody) {
 		readOnlyNote(w, &body.Meta)
-		t, count := &table{head: []string{"Times", "Kind", "Of", "Severity", "Longest", "Last"}}, 0
+		t, count := &table{head: []string{"Count", "Kind", "Subject", "Severity", "Longest duration", "Last alert"}}, 0
 		for _, u := range body.Unheeded {
 			count += u.Count
 			t.add(fmt.Sprintf("%3d %s", u.Count, strings.Repeat("▇", min(u.Count, 20))), u.Kind, u.Root, u.Severity, textutil.Span(u.Longest.Std().Round(time.Second)), fmt.Sprint(u.Last))
 		}
-		fmt.Fprintf(w, "%s: %s sent, %d of them acknowledged by nobody\n", body.Month, textutil.Count(body.Alerts, "alert"), count)
+		fmt.Fprintf(w, "%s: %s sent, %d not acknowledged\n", body.Month, textutil.Count(body.Alerts, "alert"), count)
 		if count > 0 {
 			t.write(w)
 		}

@@ -17,14 +17,17 @@ import (
 
 func (a *app) baselineCommand() command {
 	return command{
-		use: "baseline [NAME]", args: cobra.MaximumNArgs(1), short: "What is normal for each path and database, and what another TTL would have done",
-		long: `baseline shows what the witness that answers has measured; NAME is a cluster, a check,
-a host or a witness. The week has a bar for each six hours from Monday 00:00 UTC: the
-highest median of these, on a scale of logarithms; a dot is a time that is not known yet.
+		use: "baselines [NAME]", args: cobra.MaximumNArgs(1), short: "Compare current measurements with their usual values, and evaluate lease TTLs",
+		long: `Shows the latest value of each measurement next to its usual value (the baseline). The
+values come from the witness that responds. NAME is a cluster, a check, a host or a witness.
 
-The timeouts are by all witnesses. Each line says how often a holder that came back
-would have lost its lease with that TTL.`,
-		example: "  witnessctl baseline\n  witnessctl baseline shop",
+The Week column has one bar for every six hours, starting on Monday at 00:00 UTC. A bar
+shows the highest median in that period, on a logarithmic scale. A dot means that there
+is no data yet.
+
+The lease statistics combine the data of all witnesses. For each possible lease TTL, they
+show how often a late renewal by a running primary would have caused a failover.`,
+		example: "  witnessctl check baselines\n  witnessctl check baselines shop",
 		run: func(ctx context.Context, args []string) error {
 			return do(ctx, a, get("/v1/baselines", query("name", strings.Join(args, ""))), writeBaselines)
 		},
@@ -32,38 +35,38 @@ would have lost its lease with that TTL.`,
 }
 
 func writeBaselines(w io.Writer, body *adminapi.BaselinesBody) {
-	t := &table{head: []string{"Measure", "Of", "Latest", "Usual", "Limit", "Week"}}
+	t := &table{head: []string{"Metric", "Subject", "Latest", "Median", "Threshold", "Week"}}
 	for _, p := range body.Series {
 		value := func(v float64) string { return textutil.Either(v == 0, "-", baseline.Show(p.Unit, v)) }
 		t.add(p.Measure, p.Name, value(p.Latest)+textutil.Either(p.Abnormal, ", abnormal", ""), value(p.Median), textutil.Either(p.Limit == 0, "learning", value(p.Limit)), sparkline(p.Week))
 	}
 	if len(body.Series) == 0 {
-		fmt.Fprintf(w, "%s has measured nothing of that yet; it takes a sample each minute\n", body.Node)
+		fmt.Fprintf(w, "Witness %s has no matching measurements yet. It takes a sample every minute.\n", body.Node)
 	} else {
 		t.write(w)
 	}
 	if body.Omitted > 0 {
-		fmt.Fprintf(w, "and %d more: name one\n", body.Omitted)
+		fmt.Fprintf(w, "%d more measurements are not shown. Give the name of a cluster, check, host or witness to narrow the list.\n", body.Omitted)
 	}
 	for _, one := range body.Timeouts {
 		writeTimeouts(w, one)
 	}
 	if len(body.Timeouts) > 0 && len(body.Silent) > 0 {
-		fmt.Fprintf(w, "\nmissing: what was seen by %s, from which there is no answer\n", strings.Join(body.Silent, " and "))
+		fmt.Fprintf(w, "\nThe lease statistics are incomplete, because there was no response from %s.\n", strings.Join(body.Silent, " and "))
 	}
 }
 
 func writeTimeouts(w io.Writer, t baseline.Timeouts) {
 	const day = 24 * 60 * 60
 	if t.Observed == 0 {
-		fmt.Fprintf(w, "\n%s: no renewal was seen yet\n", t.Cluster)
+		fmt.Fprintf(w, "\n%s: no lease renewal has been observed yet\n", t.Cluster)
 		return
 	}
 	observed := textutil.Either(t.Observed < 2*day, since(t.Observed), fmt.Sprintf("%d days", int(t.Observed/day)))
-	fmt.Fprintf(w, "\n%s: a renewal was at most %.1f s late%s\n", t.Cluster, t.Latest, textutil.Either(t.Observed < 14*day, "; it is too early to shorten the TTL by this", ""))
+	fmt.Fprintf(w, "\n%s: the longest delay of a lease renewal was %.1f s%s\n", t.Cluster, t.Latest, textutil.Either(t.Observed < 14*day, " (less than 14 days of data, which is too little to justify a shorter TTL)", ""))
 	for _, c := range t.Candidates {
-		count := textutil.Either(c.Failovers == 0, "no needless failover", textutil.Either(c.More, "at least ", "")+textutil.Count(c.Failovers, "needless failover"))
-		fmt.Fprintf(w, "  ttl %2g s, renewed every %.3g s, would have caused %s in %s%s\n", c.TTL, c.Pause, count, observed, textutil.Either(c.Present, " (as it is)", ""))
+		count := textutil.Either(c.Failovers == 0, "no unnecessary failover", textutil.Either(c.More, "at least ", "")+textutil.Count(c.Failovers, "unnecessary failover"))
+		fmt.Fprintf(w, "  a lease TTL of %2g s, with a renewal every %.3g s, would have caused %s in %s%s\n", c.TTL, c.Pause, count, observed, textutil.Either(c.Present, " (current setting)", ""))
 	}
 }
 

@@ -19,11 +19,14 @@ func (a *app) checkCommand() command {
 		return each(body.Checks, func(c api.CheckStatus) string { return c.Name }), err
 	}
 	return command{
-		use: "check", short: "Synthetic checks: what each witness finds when it tries a service", example: "  witnessctl check list",
-		sub: []command{{
-			use: "list [NAME]", args: cobra.MaximumNArgs(1), complete: names, run: a.listChecks, short: "The checks, with the last result of each witness",
-			example: "  witnessctl check list\n  witnessctl check list shop-write",
-		}},
+		use: "check", short: "Show the results and the usual response times of synthetic health checks", example: "  witnessctl check list",
+		sub: []command{
+			{
+				use: "list [NAME]", args: cobra.MaximumNArgs(1), complete: names, run: a.listChecks, short: "List the checks with the latest result from each witness",
+				example: "  witnessctl check list\n  witnessctl check list shop-write",
+			},
+			a.baselineCommand(),
+		},
 	}
 }
 
@@ -34,22 +37,22 @@ func (a *app) listChecks(ctx context.Context, args []string) error {
 	}
 	if len(args) == 1 {
 		if body.Checks = slices.DeleteFunc(body.Checks, func(c api.CheckStatus) bool { return c.Name != args[0] }); len(body.Checks) == 0 {
-			return fmt.Errorf("there is no check %q; `witnessctl check list` lists them", args[0])
+			return fmt.Errorf("check %q does not exist. List the checks with `witnessctl check list`", args[0])
 		}
 	}
 	return a.print(body, func(w io.Writer) {
 		if len(body.Checks) == 0 {
-			fmt.Fprintln(w, "no check is declared: docs/checks.md has examples")
+			fmt.Fprintln(w, "No checks are configured. For examples, see docs/guides/monitoring.md.")
 			return
 		}
-		t := &table{head: []string{"Check", "Verdict", "Witness", "Result", "Age", "Took", "Found"}}
+		t := &table{head: []string{"Check", "Status", "Witness", "Result", "Age", "Duration", "Details"}}
 		for _, c := range body.Checks {
 			for _, name := range body.Witnesses {
 				if i := slices.IndexFunc(c.Results, func(r api.CheckResult) bool { return r.Witness == name }); i < 0 {
-					t.add(c.Name, c.Verdict, name, "none", "-", "-", "-")
+					t.add(c.Name, checkStatus(c.Verdict), name, "none", "-", "-", "-")
 				} else {
 					r := c.Results[i]
-					t.add(c.Name, c.Verdict, name, textutil.Either(r.OK, "passes", "fails"), since(r.Age), exactly(r.Took), r.Text)
+					t.add(c.Name, checkStatus(c.Verdict), name, textutil.Either(r.OK, "passed", "failed"), since(r.Age), exactly(r.Took), r.Text)
 				}
 			}
 		}
@@ -61,4 +64,9 @@ func (a *app) listChecks(ctx context.Context, args []string) error {
 func exactly(seconds float64) string {
 	d := time.Duration(seconds * float64(time.Second))
 	return d.Round(textutil.Either(d < time.Second, 100*time.Microsecond, 100*time.Millisecond)).String()
+}
+
+// checkStatus returns the verdict of a check as it is shown in a table.
+func checkStatus(verdict string) string {
+	return textutil.Either(verdict == "path", "partly failing", verdict)
 }

@@ -31,16 +31,16 @@ func (a *app) testReceivers(ctx context.Context, names []string) (err error) {
 		}
 	}
 	if len(names) == 0 {
-		return errors.New("no receiver is declared, so nobody is told anything: see docs/receivers.md")
+		return errors.New("no alert receiver is configured. To add one, see docs/guides/alerts.md")
 	}
 	var failed []string
-	tests, t := make([]api.ReceiverTestBody, len(names)), &table{head: []string{"Receiver", "From", "Test message"}}
+	tests, t := make([]api.ReceiverTestBody, len(names)), &table{head: []string{"Receiver", "Witness", "Result"}}
 	for i, name := range names {
 		if err := a.send(ctx, call{method: http.MethodPost, path: path("receivers", name, "test"), wait: receiverTestTime}, &tests[i]); err != nil {
 			return err
 		}
 		for _, m := range tests[i].Messages {
-			t.add(name, m.Witness, textutil.Either(m.Taken, "taken", strings.ReplaceAll(m.Fault, "\n", "; ")))
+			t.add(name, m.Witness, textutil.Either(m.Taken, "accepted", strings.ReplaceAll(m.Fault, "\n", "; ")))
 			if !m.Taken {
 				failed = append(failed, name)
 			}
@@ -49,5 +49,5 @@ func (a *app) testReceivers(ctx context.Context, names []string) (err error) {
 	if err := a.print(tests, func(w io.Writer) { t.write(w) }); err != nil || len(failed) == 0 {
 		return err
 	}
-	return fmt.Errorf("not every witness can deliver to %s: mend the settings or the way there, and try again", strings.Join(slices.Compact(failed), ", "))
+	return fmt.Errorf("at least one witness cannot deliver notifications to %s. Check the receiver's settings and the network path", strings.Join(slices.Compact(failed), ", "))
 }

@@ -43,13 +43,13 @@ const defaultServer = "http://127.0.0.1:8080"
 func newRoot(a *app) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "witnessctl",
-		Short: "Ask and command the witnesses of Quorate",
-		Long: `witnessctl asks and commands the witnesses of Quorate.
+		Short: "Manage Quorate witnesses, clusters and fencing",
+		Long: `witnessctl is the command-line client of Quorate, a quorum witness and fencing service.
 
-Any witness accepts any command: name several with --server, and the first one
-that can answer does. Without it, ~/.config/quorate/client.yaml, or the file that
-QUORATE_CONFIG names, says where they are and who you are; ` + "`witnessctl init`" + ` and
-` + "`witnessctl cert issue`" + ` write one.
+Every witness accepts every command. If you list several with --server, the first one
+that is available is used. Without --server, the addresses and your credentials are read
+from ~/.config/quorate/client.yaml, or from the file in QUORATE_CONFIG.
+` + "`witnessctl init` and `witnessctl cert issue`" + ` create that file.
 
 ` + exitHelp,
 		Example: `  export QUORATE_SERVER=https://10.0.1.11:8080,https://10.0.2.11:8080,https://10.0.3.11:8080
@@ -69,16 +69,23 @@ QUORATE_CONFIG names, says where they are and who you are; ` + "`witnessctl init
 	}
 	server := cmp.Or(os.Getenv("QUORATE_SERVER"), defaultServer)
 	flags := root.PersistentFlags()
-	flags.StringSliceVar(&a.servers, "server", strings.Split(server, ","), "URLs of witnesses, tried in order (environment: QUORATE_SERVER)")
-	flags.StringVarP(&a.format, "output", "o", formatTable, "output as table, json or yaml")
-	flags.BoolVar(&a.consistent, "consistent", false, "ask a quorum before reading, instead of one witness's own state")
+	flags.StringSliceVar(&a.servers, "server", strings.Split(server, ","), "URLs of the witnesses, tried in order (environment: QUORATE_SERVER)")
+	flags.StringVarP(&a.format, "output", "o", formatTable, "output format: table, json or yaml")
+	flags.BoolVar(&a.consistent, "consistent", false, "read up-to-date data, which requires a quorum (by default, one witness answers from its own copy, which may lag)")
 	a.identity.flags(flags)
 	root.SetFlagErrorFunc(flagFault)
-	for _, row := range commands(a) {
-		root.AddCommand(row.build(a, root.Use))
+	for _, group := range commands(a) {
+		root.AddGroup(&cobra.Group{ID: group.id, Title: group.title})
+		for _, row := range group.commands {
+			c := row.build(a, root.Use)
+			c.GroupID = group.id
+			root.AddCommand(c)
+		}
 	}
+	root.SetHelpCommandGroupID(otherGroup)
 	root.InitDefaultHelpCmd()
 	help, _, _ := root.Find([]string{"help"})
+	help.Short = "Show the help for a command"
 	help.Example = "  witnessctl help fence off"
 	_ = root.RegisterFlagCompletionFunc("output", cobra.FixedCompletions([]string{formatTable, formatJSON, formatYAML}, cobra.ShellCompDirectiveNoFileComp))
 	return root
@@ -87,7 +94,7 @@ QUORATE_CONFIG names, says where they are and who you are; ` + "`witnessctl init
 // check completes the global flags.
 func (a *app) check() error {
 	if !slices.Contains([]string{formatTable, formatJSON, formatYAML}, a.format) {
-		return fmt.Errorf("--output %q: choose table, json or yaml", a.format)
+		return fmt.Errorf("--output must be table, json or yaml, not %q", a.format)
 	}
 	for i, s := range a.servers {
 		s = strings.TrimRight(strings.TrimSpace(s), "/")
@@ -100,14 +107,14 @@ func (a *app) check() error {
 	}
 	a.servers = slices.DeleteFunc(a.servers, func(s string) bool { return s == "" })
 	if len(a.servers) == 0 {
-		return errors.New("no witness to ask: name at least one with --server or QUORATE_SERVER")
+		return errors.New("no witness address is configured. Set --server or QUORATE_SERVER")
 	}
 	return nil
 }
 
 func completionCommand() command {
 	return command{
-		use: "completion bash|zsh|fish|powershell", args: cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs), flags: completion, short: "Print a completion script for a shell",
+		use: "completion bash|zsh|fish|powershell", args: cobra.MatchAll(cobra.ExactArgs(1), cobra.OnlyValidArgs), flags: completion, short: "Print a shell completion script",
 		example: "  source <(witnessctl completion bash)\n  witnessctl completion fish > ~/.config/fish/completions/witnessctl.fish",
 	}
 }
@@ -146,7 +153,7 @@ func (a *app) line(question string, secret bool) (string, error) {
 	}
 	text, err := a.readLine()
 	if text = strings.TrimRight(text, "\r\n"); text == "" && err != nil {
-		return "", fmt.Errorf("nobody answers: %w", err)
+		return "", fmt.Errorf("cannot read an answer from standard input: %w", err)
 	}
 	return text, nil
 }

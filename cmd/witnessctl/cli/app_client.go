@@ -138,7 +138,10 @@ func (a *app) send(ctx context.Context, c call, out any) error {
 }
 
 func nobodyAnswers(failures []error) error {
-	return fmt.Errorf("no witness answers; check --server, and that the witnesses are running"+strings.Repeat("\n  %w", len(failures)), each(failures, func(err error) any { return err })...)
+	if len(failures) == 1 { // Other witnesses may be running, so the message names none of them.
+		return fmt.Errorf("no witness is reachable at this address. Check --server, and check that the witness is running. Cause: %w", failures[0])
+	}
+	return fmt.Errorf("no witness is reachable. Check --server, and check that the witnesses are running"+strings.Repeat("\n  %w", len(failures)), each(failures, func(err error) any { return err })...)
 }
 
 func decode(raw []byte, out any) error {
@@ -150,7 +153,7 @@ func decode(raw []byte, out any) error {
 		return nil
 	}
 	if err := json.Unmarshal(raw, out); err != nil {
-		return fmt.Errorf("the answer is no witness's: %w", err)
+		return fmt.Errorf("the response is not from a Quorate witness. Check the address and port in --server. Cause: %w", err)
 	}
 	return nil
 }

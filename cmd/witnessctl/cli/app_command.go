@@ -19,13 +19,13 @@ type command struct {
 	short, long string
 	example     string // lines that begin with two blanks; default: the command by itself
 	aliases     []string
-	hidden      bool
-	args        cobra.PositionalArgs                    // default: none
-	complete    func(context.Context) ([]string, error) // names for the first argument
-	changes     effect
-	run         action
-	flags       func(c *cobra.Command) action // declares flags, and returns what runs when they are read
-	sub         []command
+
+	args     cobra.PositionalArgs                    // default: none
+	complete func(context.Context) ([]string, error) // names for the first argument
+	changes  effect
+	run      action
+	flags    func(c *cobra.Command) action // declares flags, and returns what runs when they are read
+	sub      []command
 }
 
 type action func(ctx context.Context, args []string) error
@@ -39,7 +39,7 @@ const (
 	asksReason         // --reason is required, and the function or the witness says when it is missing
 )
 
-var errNoReason = errors.New("say why with --reason: it is recorded with the decision")
+var errNoReason = errors.New("--reason is required. The reason is recorded in the audit log")
 
 // show is a command that reads a path and prints the answer. A %s in the path is its argument.
 func show[T any](a *app, path string, write func(io.Writer, *T)) action {
@@ -57,7 +57,7 @@ func optional(args []string, i int) string {
 }
 
 func (row command) build(a *app, parent string) *cobra.Command {
-	c := &cobra.Command{Use: row.use, Short: row.short, Long: row.long, Aliases: row.aliases, Hidden: row.hidden, Args: row.args}
+	c := &cobra.Command{Use: row.use, Short: row.short, Long: row.long, Aliases: row.aliases, Args: row.args}
 	line := parent + " " + c.Name()
 	c.Example = cmp.Or(row.example, "  "+line)
 	if row.flags != nil {
@@ -67,20 +67,20 @@ func (row command) build(a *app, parent string) *cobra.Command {
 	c.RunE = func(c *cobra.Command, args []string) error {
 		switch {
 		case row.run == nil:
-			return fmt.Errorf("%s needs a verb; `%[1]s --help` lists them", line)
+			return fmt.Errorf("`%s` needs a subcommand. Run `%[1]s --help` to list them", line)
 		case row.changes == needsReason && strings.TrimSpace(a.reason) == "":
 			return errNoReason
 		}
 		return row.run(c.Context(), args)
 	}
 	if row.changes != 0 {
-		why := "why, for the record"
+		why := "reason for the change, recorded in the audit log"
 		if row.changes != recorded {
 			why += " (required)"
 		}
-		c.Flags().StringVar(&a.by, "by", defaultBy(), "who asks, for the record")
+		c.Flags().StringVar(&a.by, "by", defaultBy(), "name of the operator, recorded in the audit log")
 		c.Flags().StringVar(&a.reason, "reason", "", why)
-		c.Flags().StringVar(&a.ticket, "ticket", "", "number of the change or incident that it belongs to, for the record")
+		c.Flags().StringVar(&a.ticket, "ticket", "", "change or incident number, recorded in the audit log")
 	}
 	if row.complete != nil {
 		c.ValidArgsFunction = a.completing(row.complete)
@@ -120,13 +120,13 @@ func tellingUsage(check cobra.PositionalArgs) cobra.PositionalArgs {
 		case c.HasSubCommands() && len(args) > 0:
 			return unknownVerb(c, args[0])
 		case c.ValidArgs != nil && len(args) == 1:
-			return fmt.Errorf("%q is none of %s", args[0], strings.Join(c.ValidArgs, ", "))
+			return fmt.Errorf("invalid argument %q. Use one of %s", args[0], strings.Join(c.ValidArgs, ", "))
 		case strings.HasPrefix(err.Error(), "unknown command"):
-			return fmt.Errorf("%q is not understood here; usage: %s", args[0], c.UseLine())
+			return fmt.Errorf("unexpected argument %q. Usage: %s", args[0], c.UseLine())
 		case len(args) == 0:
-			return errors.New("an argument is missing; usage: " + c.UseLine())
+			return errors.New("an argument is missing. Usage: " + c.UseLine())
 		}
-		return errors.New("too few or too many arguments; usage: " + c.UseLine())
+		return errors.New("wrong number of arguments. Usage: " + c.UseLine())
 	}
 }
 
@@ -134,11 +134,11 @@ func unknownVerb(c *cobra.Command, verb string) error {
 	near := ""
 	c.SuggestionsMinimumDistance = 2
 	if like := c.SuggestionsFor(verb); len(like) > 0 {
-		near = "perhaps " + strings.Join(like, " or ") + " is meant; "
+		near = "Did you mean " + strings.Join(like, " or ") + "? "
 	}
-	return fmt.Errorf("%s has no verb %q: %s`%s --help` lists them", c.CommandPath(), verb, near, c.CommandPath())
+	return fmt.Errorf("`%s` has no subcommand %q. %sRun `%[1]s --help` to list the subcommands", c.CommandPath(), verb, near)
 }
 
 func flagFault(c *cobra.Command, err error) error {
-	return fmt.Errorf("%w; `%s --help` lists what there is", err, c.CommandPath())
+	return fmt.Errorf("%w. Run `%s --help` to list the flags", err, c.CommandPath())
 }

@@ -16,16 +16,20 @@ import (
 
 // looking are the commands that change nothing that the witnesses agree on.
 var looking = []string{
-	"access", "access list", "access whoami", "appliance", "appliance show", "audit", "audit export", "audit keys", "audit status", "audit verify", "backup", "backup create",
-	"backup key", "backup key new", "backup show", "backup status", "backup verify", "break-glass", "cert", "cert list", "cluster",
-	"cluster explain", "cluster history", "cluster lag", "cluster list", "cluster show", "completion", "config", "console-log", "dns", "dns export",
-	"dns external", "dns key", "dns key ds", "dns key list", "dns key new", "dns pool", "dns propagation", "dns show", "dns test", "dns trace",
-	"doctor", "epoch", "epoch admit", "epoch get", "epoch verify", "events", "explain", "fence", "fence history", "fence status", "fence test", "help",
-	"baseline", "check", "check list", "execution", "execution list", "execution show", "plan", "plan list", "plan show",
-	"init", "join", "map", "member", "member check", "member list",
-	"qnetd", "qnetd status", "secrets", "secrets status", "status", "token", "token list", "token verify", "validate", "watch",
-	"drill", "drill history", "drill list", "report",
+	"access", "access break-glass", "access list", "access token", "access token list", "access whoami",
 	"alert", "alert kinds", "alert list", "alert review", "alert show", "alert test",
+	"appliance", "appliance forward-log", "appliance show",
+	"audit", "audit export", "audit keys", "audit status", "audit verify",
+	"backup", "backup create", "backup key", "backup key create", "backup show", "backup status", "backup verify",
+	"cert", "cert list", "check", "check baselines", "check list",
+	"cluster", "cluster explain", "cluster history", "cluster lag", "cluster list", "cluster show",
+	"completion", "config", "config schema", "config show", "config validate",
+	"dns", "dns export", "dns external", "dns key", "dns key ds", "dns key generate", "dns key list", "dns pool",
+	"dns propagation", "dns show", "dns test", "dns trace",
+	"doctor", "drill", "drill history", "drill list", "epoch", "epoch admit", "epoch get", "epoch verify", "events",
+	"execution", "execution list", "execution show", "explain", "fence", "fence history", "fence status", "fence test",
+	"help", "init", "join", "plan", "plan list", "plan show", "qnetd", "qnetd status", "report",
+	"secrets", "secrets status", "status", "topology", "version", "witness", "witness check", "witness list",
 }
 
 // Every other command says who asks, why, and to which ticket it belongs; a new one is

@@ -1,10 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/quorate/quorate/internal/escape"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/health"
 )
@@ -29,12 +32,12 @@ var wordCodes = map[health.Word]int{
 const exitNotProtected = 15
 
 const exitHelp = `Exit codes:
-  0  done
-  1  another error: wrong usage, bad input, no witness answers
-  2  refused by a rule; the message names it and the command that explains it
-  3  waiting for approval: a second person has to agree
-  4  no quorum: the witnesses have no majority, and nothing is decided
-  5  unproven: whether the host is off is not known`
+  0  success
+  1  error, such as invalid usage, invalid input, or no reachable witness
+  2  refused by a rule (the message names the rule)
+  3  waiting for approval from a second user
+  4  the witnesses have no quorum
+  5  the power-off is unconfirmed, so the host may still be running`
 
 var exitCodes = map[api.Code]int{
 	api.CodeRefused:   ExitRefused,
@@ -56,37 +59,39 @@ func (e *exitError) Unwrap() error { return e.err }
 
 // exit reports an error and returns the exit code for it.
 func (a *app) exit(err error) int {
-	if err == nil {
-		return ExitOK
-	}
-	code := ExitError
 	var exit *exitError
 	var apiErr *api.Error
 	switch {
+	case err == nil:
 	case errors.As(err, &apiErr):
-		if c, ok := exitCodes[apiErr.Code]; ok {
-			code = c
-		}
 		if a.format != formatTable && !errors.As(err, new(*reported)) {
 			_ = a.structured(apiErr) // the sentence on the error output says the same
 		}
 		a.reportAPI(apiErr)
-	case errors.As(err, &exit):
-		code = exit.code
-		if exit.err != nil {
-			fmt.Fprintln(a.err, "witnessctl:", err)
-		}
-	default:
-		fmt.Fprintln(a.err, "witnessctl:", err)
+	case !errors.As(err, &exit) || exit.err != nil:
+		usererror.Print(a.err, Name, err)
 	}
-	return code
+	return exitCode(err)
+}
+
+func exitCode(err error) int {
+	if err == nil {
+		return ExitOK
+	}
+	if apiErr, ok := errors.AsType[*api.Error](err); ok {
+		return cmp.Or(exitCodes[apiErr.Code], ExitError)
+	}
+	if exit, ok := errors.AsType[*exitError](err); ok {
+		return exit.code
+	}
+	return ExitError
 }
 
 // reportAPI words a failure that a witness answered.
 func (a *app) reportAPI(e *api.Error) {
 	if len(e.Faults) > 0 {
+		fmt.Fprintf(a.err, "witnessctl: the configuration has %s, so nothing was applied\n", count(len(e.Faults), "error"))
 		fmt.Fprintln(a.err, e.Faults.Error())
-		fmt.Fprintf(a.err, "witnessctl: %s, nothing is applied\n", count(len(e.Faults), "fault"))
 		if e.Explain != "" {
 			fmt.Fprintln(a.err, " ", escape.Line(e.Explain))
 		}
@@ -94,17 +99,20 @@ func (a *app) reportAPI(e *api.Error) {
 	}
 	switch {
 	case e.Rule != "":
-		fmt.Fprintf(a.err, "witnessctl: refused by rule %s: %s\n", e.Rule, e)
+		usererror.Print(a.err, Name, fmt.Errorf("refused by rule %s: %w", e.Rule, e))
 	case e.Code == api.CodeUnproven:
-		fmt.Fprintf(a.err, "witnessctl: unproven: %s\n", e)
+		usererror.Print(a.err, Name, fmt.Errorf("the power action is unconfirmed, so the host may be on or off: %w", e))
+	case e.Code == api.CodeInvalid && strings.HasPrefix(e.Message, "query."):
+		usererror.Print(a.err, Name, fmt.Errorf("the witness rejected the value of a flag or an argument: %w", e))
 	default:
-		fmt.Fprintf(a.err, "witnessctl: %s\n", e)
+		usererror.Print(a.err, Name, e)
 	}
 	if e.Effect == api.EffectUnknown && !e.Deadline.IsZero() {
-		fmt.Fprintf(a.err, "  if one of the attempts was accepted, the request can start until %s; repeat it with --key %s, so that it cannot run twice\n", when(e.Deadline), escape.Line(e.Key))
+		fmt.Fprintf(a.err, "  It is unknown whether the request was accepted. If it was, it can start at any time before %s.\n"+
+			"  To retry without running the request twice, repeat the command with --key %s\n", when(e.Deadline), escape.Line(e.Key))
 	}
-	if e.Explain != "" {
-		fmt.Fprintf(a.err, "  why: %s\n", escape.Line(e.Explain))
+	if e.Explain != "" && !strings.Contains(e.Message, "`"+e.Explain+"`") {
+		fmt.Fprintf(a.err, "  For details, run: %s\n", escape.Line(e.Explain))
 	}
 }
 

@@ -57,7 +57,7 @@ func loadClient() (*clientConfig, error) {
 	}
 	raw, err := os.ReadFile(path)
 	if err != nil {
-		return nil, fmt.Errorf("read the client's configuration: %w", err)
+		return nil, fmt.Errorf("cannot read the client configuration: %w", err)
 	}
 	c := &clientConfig{path: path}
 	dec := yaml.NewDecoder(bytes.NewReader(raw))
@@ -111,10 +111,10 @@ func (a *app) learn(members []adminapi.NodeMember) {
 type identityFlags struct{ ca, cert, key, token string }
 
 func (f *identityFlags) flags(set *pflag.FlagSet) {
-	set.StringVar(&f.ca, "ca", "", "authority that signed the certificates of the witnesses, PEM (environment: QUORATE_CA)")
-	set.StringVar(&f.cert, "cert", "", "your certificate, PEM (environment: QUORATE_CERT)")
-	set.StringVar(&f.key, "cert-key", "", "its key, PEM (environment: QUORATE_KEY)")
-	set.StringVar(&f.token, "token", "", "your token, instead of a certificate (environment: QUORATE_TOKEN, which other users of the machine cannot see)")
+	set.StringVar(&f.ca, "ca", "", "PEM file of the CA that signed the witnesses' certificates (environment: QUORATE_CA)")
+	set.StringVar(&f.cert, "cert", "", "PEM file of your client certificate (environment: QUORATE_CERT)")
+	set.StringVar(&f.key, "cert-key", "", "PEM file of the private key for --cert (environment: QUORATE_KEY)")
+	set.StringVar(&f.token, "token", "", "access token, instead of a certificate (prefer QUORATE_TOKEN, because other users can see arguments)")
 }
 
 // identify finds the witnesses and the files: flags first, then the environment,
@@ -153,16 +153,16 @@ func (f identityFlags) load() (*tls.Config, error) {
 			}
 		}
 		if err != nil {
-			faults = append(faults, fmt.Errorf("--ca %s: %w", f.ca, err))
+			faults = append(faults, fmt.Errorf("cannot load the CA certificate %s: %w", f.ca, err))
 		}
 	}
 	switch {
 	case (f.cert == "") != (f.key == ""):
-		faults = append(faults, errors.New("--cert and --cert-key belong together"))
+		faults = append(faults, errors.New("--cert and --cert-key must be used together"))
 	case f.cert != "":
 		pair, err := tls.LoadX509KeyPair(f.cert, f.key)
 		if err != nil {
-			faults = append(faults, fmt.Errorf("--cert, --cert-key: %w", err))
+			faults = append(faults, fmt.Errorf("cannot load the client certificate (--cert, --cert-key): %w", err))
 		}
 		out.Certificates = []tls.Certificate{pair}
 	}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/quorate/quorate/internal/escape"
 	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/adminapi"
 	"github.com/quorate/quorate/witness/api"
 )
@@ -226,8 +227,18 @@ func each[T, R any](items []T, f func(T) R) []R {
 // readOnlyNote warns of an answer that may be out of date.
 func readOnlyNote(w io.Writer, m *api.Meta) {
 	if m.ReadOnly {
-		fmt.Fprintf(w, "READ-ONLY: %s has had no contact to a quorum for %s; this may be out of date\n", m.Node, since(m.Age))
+		fmt.Fprintf(w, "READ-ONLY: %s has had no contact with a quorum for %s. This output may be outdated.\n", m.Node, since(m.Age))
 	}
+}
+
+// detailMark starts the further lines of a message. A message can contain text from a database host,
+// and the mark keeps such text from looking like a command to run.
+const detailMark = "  - "
+
+// writeMessage prints the first sentence of a message after a label, and the details below it.
+func writeMessage(w io.Writer, label, text string) {
+	lines := usererror.Split(escape.Line(text), utf8.RuneCountInString(label))
+	fmt.Fprintln(w, label+strings.Join(lines, "\n"+detailMark))
 }
 
 func sorted(names []string) []string { slices.Sort(names); return names }

@@ -60,7 +60,7 @@ func TestHostileTextKeepsTheShape(t *testing.T) {
 		tr.apply(member.Certificate{Serial: "1", Kind: "principal", Name: said, By: said, Until: 1 << 33})
 		tr.apply(cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "demo", To: "pg2", By: said, Reason: said}})
 		tr.work()
-		for _, command := range []string{"status", "watch --once", "events", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history demo --run last", "cert list", "access review"} {
+		for _, command := range []string{"status", "status --watch --once", "events", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history demo --id last", "cert list", "access review"} {
 			for _, format := range []string{formatTable, formatJSON, formatYAML} {
 				page, columns := tr.command(command+" -o "+format), 0
 				if err := escapetest.Check(page); err != nil {
@@ -71,7 +71,11 @@ func TestHostileTextKeepsTheShape(t *testing.T) {
 						columns += strings.Count(line, "|")
 					}
 				}
-				out = append(out, fmt.Sprintln(command, format, strings.Count(page, "\n"), columns))
+				lines := strings.Count(page, "\n")
+				if format == formatTable { // A long message continues on lines that are marked as details.
+					lines -= strings.Count(page, "\n"+detailMark)
+				}
+				out = append(out, fmt.Sprintln(command, format, lines, columns))
 			}
 		}
 		return out
@@ -91,7 +95,7 @@ func TestPagesFit(t *testing.T) {
 	tr.event("bmc silent")
 	tr.event("pg1 dies")
 	tr.work()
-	for _, line := range []string{"status", "watch --once", "cluster list", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history demo --run last", "fence status", "fence history", "events --since 1", "doctor --config /nonexistent"} {
+	for _, line := range []string{"status", "status --watch --once", "cluster list", "cluster show demo", "cluster explain demo", "cluster history demo", "cluster history demo --id last", "fence status", "fence history", "events --since 1", "doctor --config /nonexistent"} {
 		t.Run(line, func(t *testing.T) {
 			keys, tty := pty(t)
 

@@ -106,7 +106,7 @@ var paints = []struct {
 	what   *regexp.Regexp // its first group is painted
 	colour string
 }{
-	{regexp.MustCompile(`^(! .*|WRONG|READ-ONLY)`), red},
+	{regexp.MustCompile(`^(! .*|ERROR|READ-ONLY)`), red},
 	{regexp.MustCompile(`^(\?|…|warning)`), yellow},
 	{regexp.MustCompile(`(?:^|\| |^[!?] [^ ]+ )(down)(?::| +\|)`), red},
 	{regexp.MustCompile(`(?:^|\| )(partial|unprotected|suspect|failover|switchover)(?::| +\|)`), yellow},

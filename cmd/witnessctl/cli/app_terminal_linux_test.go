@@ -31,7 +31,9 @@ func TestWatchOnAScreenEndsAtQ(t *testing.T) {
 	go func() { _, _ = io.Copy(screen, keys) }()
 	before := must.Get(unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS))(t)
 	done := make(chan int, 1)
-	go func() { done <- Run(t.Context(), []string{"watch", "--server", tr.urls["UP"]}, tty, tty, tty) }()
+	go func() {
+		done <- Run(t.Context(), []string{"status", "--watch", "--server", tr.urls["UP"]}, tty, tty, tty)
+	}()
 	screen.until(t, enterScreen)
 	screen.until(t, "demo: pg1 is primary")
 	must.Get(io.WriteString(keys, "q"))(t)
@@ -42,6 +44,38 @@ func TestWatchOnAScreenEndsAtQ(t *testing.T) {
 	after := must.Get(unix.IoctlGetTermios(int(tty.Fd()), unix.TCGETS))(t)
 	if *before != *after {
 		t.Errorf("the terminal was %+v and is %+v", before, after)
+	}
+}
+
+func TestFailoverAsksForTheName(t *testing.T) {
+	for _, c := range []struct {
+		name, typed string
+		meanwhile   string // This command runs while the prompt is open.
+		code        int
+	}{
+		{"confirmed", "demo\n", "", ExitOK},
+		{"wrong name", "yes\n", "", ExitError},
+		{"another primary by now", "demo\n", "switchover demo --to pg2 --reason test", ExitRefused},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			tr := newTrio(t)
+			tr.markDeviceTested()
+			keys, tty := pty(t)
+			out := new(watcher)
+			got := make(chan int, 1)
+			go func() {
+				got <- Run(t.Context(), []string{"failover", "demo", "--force", "--reason", "test"}, tty, out, out)
+			}()
+			out.until(t, "Type the name of the cluster to continue: ")
+			if c.meanwhile != "" {
+				t.Log(tr.command(c.meanwhile))
+			}
+			t.Cleanup(tr.mem.Beside(tr.work))
+			tr.promoteWhenReleased()
+			must.Get(io.WriteString(keys, c.typed))(t)
+			must.Equal(t, <-got, c.code, out.String())
+			must.Equal(t, len(tr.mem.State().Host("db1").Offs) > 0, c.code == ExitOK, "db1 was powered off")
+		})
 	}
 }
 
@@ -56,7 +90,7 @@ func TestFenceOffAsksForTheName(t *testing.T) {
 			go func() {
 				got <- Run(t.Context(), []string{"fence", "off", "db3", "--by", "anna", "--reason", "smoke", "--server", tr.urls["UP"]}, tty, out, out)
 			}()
-			out.until(t, "it runs pg3 of cluster demo.\nType the name of the host to go on: ")
+			out.until(t, "The host runs member pg3 of cluster demo.\nType the name of the host to continue: ")
 			must.Get(io.WriteString(keys, typed))(t)
 			if c := <-got; c != code {
 				t.Errorf("exit code %d, want %d: %s", c, code, out.String())

@@ -24,58 +24,61 @@ import (
 
 func (a *app) clusterCommand() command {
 	return command{
-		use: "cluster", short: "The clusters: who holds them, why, and what happened",
+		use: "cluster", short: "Show, adopt and maintain the protected clusters",
 		example: "  witnessctl cluster list\n  witnessctl cluster explain demo",
 		sub: []command{
 			{
-				use: "list", run: show(a, "/v1/clusters", writeClusterList), short: "All clusters with their holders and members, and how protected they are",
-				long: `list shows all clusters, and how protected each is now:
-
+				use: "list", run: show(a, "/v1/clusters", writeClusterList), short: "List all clusters with their primary, members and health status",
+				long: `List all clusters. The health status is one of:
 ` + wordsHelp + `
 
-witnessctl cluster show says why, and what ends it.`,
-				example: "  witnessctl cluster list\n  witnessctl cluster list -o json | jq '.clusters[].holder'",
+"witnessctl cluster show" gives the reason for a status and the next steps.`,
+				example: "  witnessctl cluster list\n  witnessctl cluster list -o json | jq '.clusters[].primary'",
 			},
 			{
-				use: "show CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/overview", writeCluster), short: "One cluster: members, policy, fence paths, names, and what would happen now",
-				long: `show prints one cluster. Its last lines are the forecast for three scenarios: host failure,
-host and BMC failure, and site failure. Each says whether the failover is automatic, on which
-evidence, its expected time and data loss, and how to improve it. The forecast runs the real
-decision rules on a copy of the state. With -o json, forecast.scenarios has the same.`,
+				use: "show CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/overview", writeCluster), short: "Show a cluster's members, policy, fence devices and failover forecast",
+				long: `Show the details of one cluster. The output ends with a forecast for three scenarios:
+host failure, host and BMC failure, and site failure. For each scenario, the forecast shows:
+  - whether the failover would be automatic
+  - how the witnesses would confirm that the old primary has stopped
+  - the expected failover time and data loss, and how to reduce them
+
+The forecast is a simulation that uses the real failover rules. With -o json, the forecast
+is in the field forecast.scenarios.`,
 				example: "  witnessctl cluster show demo\n  witnessctl cluster show demo -o json | jq .forecast",
 			},
 			{
-				use: "lag CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/lag", writeLag), short: "How far its standbys were behind in the last hour",
+				use: "lag CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/lag", writeLag), short: "Show the replication lag of a cluster's replicas over the last hour",
 				example: "  witnessctl cluster lag demo",
 			},
 			{
-				use: "explain CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/explain", writeExplanation), short: "Why a cluster is as it is, and why nothing else happens",
-				long: `explain prints the outcome in one sentence and then every rule that was
-evaluated: its id, its verdict, what went in, and what it says. It does so for
-decisions and for "nothing to do" alike.`,
+				use: "explain CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, run: show(a, "/v1/clusters/%s/explain", writeExplanation), short: "Explain why a cluster is or is not failing over",
+				long: `Print the current decision of the witnesses about a cluster, followed by every rule that
+was evaluated, with its ID, result and inputs. This also works when no failover is needed.`,
 				example: "  witnessctl cluster explain demo",
 			},
 			{
-				use: "history [CLUSTER]", args: cobra.MaximumNArgs(1), complete: a.clusterNames, flags: a.history, short: "The failovers and switchovers of a cluster; --run shows one as a timeline",
-				long: `history lists the failovers, switchovers and interruptions of a cluster. Outage is
-how long clients could not write, as the witnesses saw it; "-" if they could not
-see that. Without a cluster it lists the latest ones of all. --run shows the phases
-of one, the rules that decided it, and who did what; docs/durations.md says what
-each phase means.`,
-				example: "  witnessctl cluster history\n  witnessctl cluster history demo\n  witnessctl cluster history demo --run last",
+				use: "history [CLUSTER]", args: cobra.MaximumNArgs(1), complete: a.clusterNames, flags: a.history, short: "List past failovers and switchovers, or show the timeline of one of them",
+				long: `List the failovers, switchovers and interruptions of a cluster, or the latest ones of
+all clusters. The Outage column shows how long clients could not write, as observed by
+the witnesses. A dash means that the outage was not measured.
+
+With --id, show the phases of one failover or switchover, the rules that decided it,
+and the related events.`,
+				example: "  witnessctl cluster history\n  witnessctl cluster history demo\n  witnessctl cluster history demo --id last",
 			},
 			{
-				use: "prepare CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason, flags: a.prepare, short: "Lower the TTL of a cluster's names ahead of a planned change",
-				long: `prepare lowers the TTL of the names primary and replica, so that resolvers follow a
-planned switchover at once: give it the old TTL as time, then make the change. It ends
-when its time is over, or with --clear.
+				use: "prepare CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason, flags: a.prepare, short: "Lower the DNS TTL of a cluster's names before a planned switchover",
+				long: `Lower the TTL of the cluster's primary and replica DNS names, so that resolvers follow a
+planned switchover quickly. Wait for the old TTL to pass before you switch over. The
+normal TTL returns after the time given with --for, or when you use --clear.
 
 ` + exitHelp,
-				example: "  witnessctl cluster prepare demo --for 30m --reason 'moving tonight'\n  witnessctl cluster prepare demo --clear --reason 'moved'",
+				example: "  witnessctl cluster prepare demo --for 30m --reason 'switchover tonight'\n  witnessctl cluster prepare demo --clear --reason 'switchover finished'",
 			},
 			{
 				use: "adopt [FILE...|URL]", changes: recorded, flags: a.adopt,
-				short: "Take over a running Patroni, corosync, MariaDB or Redis cluster",
+				short: "Adopt a running Patroni, corosync, MariaDB or Redis cluster",
 				long: `adopt reads the configuration of a Patroni cluster: one file or directory for each
 member, or the REST API of any member. Use the REST API if PATRONI_* variables set
 names or addresses. adopt asks for the site and the BMC of each host, configures the
@@ -83,19 +86,21 @@ cluster with fast failover, and checks that the witnesses can log in to the BMCs
 Without a terminal, it reads the BMC passwords from standard input, one per line.
 
 It then writes a script to run on each host. The script points Patroni and
-vip-manager at the witnesses, confirms the result there, and rolls back on failure.
-It also verifies and arms the hardware watchdog if there is one.
+vip-manager at the witnesses and verifies the change. If a step fails, the script
+rolls back. The script also verifies and arms the hardware watchdog if there is one.
 
-A BMC is lost with its site, so a site failover needs other evidence that the old
-primary cannot commit. If the cluster has neither synchronous_mode nor a watchdog,
-adopt asks you to choose. Without a terminal, --site-failover is then required:
+A site failure also makes the BMCs at that site unreachable. The witnesses then cannot
+power off the old primary, so they need another way to prevent split-brain.
+If the cluster has neither
+synchronous_mode nor a watchdog, adopt asks you to choose one of the following.
+Without a terminal, give your choice with --site-failover:
 
 ` + siteFailoverChoices + `
 
-With --corosync it reads corosync.conf instead. A BMC may be left out there, where
-Pacemaker has fence agents of its own. It signs the certificate of the cluster, and
-the script makes the witnesses its quorum device: each node runs it once. What
-excludes one, such as two_node, is taken out.
+With --corosync, adopt reads corosync.conf instead. You can omit the BMC of a node for
+which Pacemaker has its own fence agent. adopt signs the cluster's certificate and writes
+a script to run once on each node. The script makes the witnesses the quorum device, and
+removes settings that conflict with a quorum device, such as two_node.
 
 ` + adoptPairHelp + exitHelp,
 				example: "  witnessctl cluster adopt http://10.0.1.21:8008\n  witnessctl cluster adopt pg1.yml pg2.yml --bmc pg1=https://fence@10.0.1.121 --bmc pg2=https://fence@10.0.2.121\n" +
@@ -106,10 +111,11 @@ excludes one, such as two_node, is taken out.
 			a.resumeCommand(),
 			a.testFencingCommand(),
 			{
-				use: "remove CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: recorded, flags: a.removeCluster, short: "Take a cluster away, with the hosts and devices that only it has",
-				long: `remove takes a cluster out of the configuration, together with the hosts that nothing
-else runs on and their fence devices. Its history and its epochs are kept: "cluster
-history" goes on answering, and a later declaration goes on where it ended.
+				use: "remove CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: recorded, flags: a.removeCluster, short: "Remove a cluster, and the hosts and fence devices that only it uses",
+				long: `Remove a cluster from the configuration. Its hosts and their fence devices are removed too,
+unless another cluster uses them. The failover history is kept, so "witnessctl cluster history"
+still works. If you configure the cluster again, its epoch (the number that increases
+with every promotion) continues from the last value.
 
 ` + confirmHelp + "\n" + exitHelp,
 				example: "  witnessctl cluster remove demo --dry-run\n  witnessctl cluster remove demo --yes demo --reason 'moved to the cloud'",
@@ -124,28 +130,38 @@ func writeClusterList(w io.Writer, list *adminapi.ClusterList) {
 }
 
 func writeClusters(w io.Writer, clusters []adminapi.ClusterView) {
-	t := &table{head: []string{"Cluster", "Holder", "Epoch", "Health", "Members", "Host / BMC / site failure"}}
+	t := &table{head: []string{"Cluster", "Primary", "Epoch", "Health", "Members", "Host / BMC / site failure"}}
 	for i := range clusters {
 		c := &clusters[i]
-
-		t.add(c.Name, dash(c.Holder), fmt.Sprint(c.Epoch), string(c.Health.Word), strings.Join(each(c.Members, brief), ", "), outlookLabel(c.Health.Outlook))
+		members := each(c.Members, func(m api.MemberView) string { return brief(c, m) })
+		t.add(c.Name, dash(c.Holder), fmt.Sprint(c.Epoch), string(c.Health.Word), strings.Join(members, ", "),
+			outlookLabel(c.Health.Outlook))
 	}
 	t.write(w)
 }
 
-// brief is a member in a few characters: its role, its lag, what is wrong.
-func brief(m api.MemberView) string {
+// formatLag formats the lag of a member. The lag in a lease cluster has no unit, because its driver
+// defines the position. MariaDB, for example, counts transactions.
+func formatLag(c *adminapi.ClusterView, lag int64) string {
+	if witness.Traits(&c.Policy).AgentSessions {
+		return fmt.Sprint(lag)
+	}
+	return size(lag)
+}
+
+// brief returns the name of a member with its role and its lag, or with the reason why it is not ready.
+func brief(c *adminapi.ClusterView, m api.MemberView) string {
 	switch {
 	case m.Fenced:
 		return m.Name + " fenced"
 	case m.Role == api.RoleAbsent:
 		return m.Name + " absent"
 	case !m.Ready:
-		return m.Name + " " + m.Unfit
+		return m.Name + " (" + m.Unfit + ")"
 	case m.Role == api.RolePrimary:
 		return m.Name + " primary"
 	case m.Lag != nil:
-		return m.Name + " replica +" + size(*m.Lag)
+		return m.Name + " replica +" + formatLag(c, *m.Lag)
 	}
 	return m.Name + " replica"
 }
@@ -163,7 +179,7 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 		m := &c.Members[i]
 		lag, tl, ready := "-", "-", yesNo(m.Ready)
 		if m.Lag != nil {
-			lag = textutil.Either(leased, fmt.Sprint(*m.Lag), size(*m.Lag))
+			lag = formatLag(c, *m.Lag)
 		}
 		if m.Timeline > 0 {
 			tl = fmt.Sprint(m.Timeline)
@@ -181,19 +197,19 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 			fmt.Fprintf(w, "warning     %s: %s\n", m.Name, warning)
 		}
 	}
-	holder := "nobody"
+	holder := "none"
 	if c.Holder != "" {
-		holder = fmt.Sprintf("%s on %s since %s", c.Holder, dash(c.HolderHost), since(c.HeldFor))
+		holder = fmt.Sprintf("%s on %s for %s", c.Holder, dash(c.HolderHost), since(c.HeldFor))
 	}
 	p := c.Policy
-	fmt.Fprintf(w, "holder      %s, epoch %d\n", holder, c.Epoch)
+	fmt.Fprintf(w, "primary     %s, epoch %d\n", holder, c.Epoch)
 	if leased {
-		fmt.Fprintf(w, "policy      fencing %s, ttl %s%s\n", cmp.Or(p.Fencing, "required"), lease.TTL(&p), textutil.Either(p.Group == "", "", ", group "+p.Group))
+		fmt.Fprintf(w, "policy      fencing %s, ttl %s%s\n", cmp.Or(p.Fencing, "required"), lease.TTL(&p), textutil.Either(p.Group == "", "", ", colocation_group "+p.Group))
 	} else {
-		fmt.Fprintf(w, "policy      fencing %s, fast %s, unproven %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "on"), cmp.Or(p.OnUnproven, "hold"))
+		fmt.Fprintf(w, "policy      fencing %s, fast_failover %s, on_unconfirmed_fencing %s\n", cmp.Or(p.Fencing, "required"), cmp.Or(p.Fast, "on"), cmp.Or(p.OnUnproven, "block"))
 	}
 	if c.Mode != "" {
-		fmt.Fprintf(w, "writes      %s\n", textutil.Either(c.Mode == api.ModeSync, "synchronous: a replica receives each write before it is acknowledged", "acknowledged without a replica, so no other member can take over"))
+		fmt.Fprintf(w, "writes      %s\n", textutil.Either(c.Mode == api.ModeSync, "synchronous: a replica receives each write before it is acknowledged", "not synchronous: replicas may lack acknowledged writes, so they cannot be promoted"))
 	}
 	if f := c.Failsafe; f != nil && f.Available {
 		fmt.Fprintf(w, "failsafe    available: %s\n", f.Why)
@@ -202,30 +218,30 @@ func writeCluster(w io.Writer, body *adminapi.ClusterOverview) {
 	}
 	if witness.AllKinds.Of(&p).Guarded(&p) {
 		grades := each(p.Unlocking(), func(g host.Grade) string { return string(g) })
-		fmt.Fprintf(w, "released by %s; second person: %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))
+		fmt.Fprintf(w, "evidence    %s (a failover accepts any of these as proof that the old primary has stopped)\napproval    %s\n", strings.Join(grades, ", "), cmp.Or(p.Approval, "none"))
 	}
 	if l := body.Lease; l != nil {
-		fmt.Fprintf(w, "lease       %d s%s\n", l.TTL, textutil.Either(c.PendingFence == nil, "", ", dead"))
+		fmt.Fprintf(w, "lease       %d s%s\n", l.TTL, textutil.Either(c.PendingFence == nil, "", ", expired or revoked"))
 	}
 	for _, p := range body.Paths {
-		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, textutil.Either(p.Device == "", "no device", fmt.Sprintf("%s (%s), %s: %s", p.Device, p.Driver, p.Word, p.Text)))
+		fmt.Fprintf(w, "fence       %s: %s\n", p.Host, textutil.Either(p.Device == "", "no fence device", fmt.Sprintf("%s (%s), %s: %s", p.Device, p.Driver, p.Word, p.Text)))
 	}
 	for _, n := range body.Names {
-		answer := textutil.Either(len(n.Values) == 0, "nothing", fmt.Sprintf("%s %s, ttl %d s", n.Type, strings.Join(n.Values, " "), n.TTL))
+		answer := textutil.Either(len(n.Values) == 0, "(no records)", fmt.Sprintf("%s %s, ttl %d s", n.Type, strings.Join(n.Values, " "), n.TTL))
 		fmt.Fprintf(w, "dns         %s %s%s\n", n.Name, answer, textutil.Because(n.Text))
 	}
 	if p := c.Prepared; p != nil {
-		until := "until it is taken back"
+		until := "until it is cleared"
 		if p.Left > 0 {
 			until = "for another " + since(p.Left)
 		}
-		fmt.Fprintf(w, "change      prepared %s, by %s: %s\n", until, p.By, p.Reason)
+		fmt.Fprintf(w, "dns ttl     lowered %s, by %s: %s\n", until, p.By, p.Reason)
 	}
 	if r := c.Release; r != nil {
-		fmt.Fprintf(w, "released    %s from epoch %d: %s\n", r.Member, r.Epoch, r.Text)
+		fmt.Fprintf(w, "old primary %s, was the primary in epoch %d (%s)\n", r.Member, r.Epoch, r.Text)
 	}
 	if c.Run != nil {
-		fmt.Fprintf(w, "under way   %s %d: witnessctl cluster history %s --run %d\n", c.Run.Kind, c.Run.ID, c.Name, c.Run.ID)
+		fmt.Fprintf(w, "in progress %s %d (see `witnessctl cluster history %s --id %d`)\n", c.Run.Kind, c.Run.ID, c.Name, c.Run.ID)
 	}
 	if f := &body.Forecast; f.Outcome != forecast.UnderWay && f.Outcome != forecast.Lost { // or it would repeat the first line
 		writeClusterForecast(w, c.Name, f, c.Health.Do)
@@ -248,7 +264,7 @@ func (a *app) removeCluster(c *cobra.Command) action {
 		}
 		spec := body.Config.Cluster(args[0])
 		if spec == nil {
-			return fmt.Errorf("there is no cluster %q; `witnessctl cluster list` shows them", args[0])
+			return fmt.Errorf("cluster %q does not exist. Run `witnessctl cluster list` to list the clusters", args[0])
 		}
 		return a.remove(ctx, onlyOf(&body.Config, spec), ch)
 	}
@@ -289,15 +305,15 @@ func onlyOf(cfg *witness.Config, spec *cluster.ClusterSpec) []string {
 func (a *app) prepare(c *cobra.Command) action {
 	span := forFlag(c)
 	var undo bool
-	c.Flags().BoolVar(&undo, "clear", false, "take it back")
+	c.Flags().BoolVar(&undo, "clear", false, "restore the normal DNS TTL now")
 	return func(ctx context.Context, args []string) error {
 		order := api.PrepareBody{State: entry.OverridePrepare, By: a.by, Reason: a.reason, For: positive(*span)}
-		text := "a change of %s is prepared"
+		text := "the DNS TTL of %s is lowered for a planned change"
 		if undo {
-			order.State, text = entry.OverrideClear, "no change of %s is prepared any more"
+			order.State, text = entry.OverrideClear, "the DNS TTL of %s is no longer lowered"
 		}
 		return do(ctx, a, post(path("clusters", args[0], "prepare"), order).repeatable(), func(w io.Writer, done *api.PoolOrdered) {
-			fmt.Fprintf(w, "entry %d: "+text+"\n", done.ID, args[0])
+			fmt.Fprintf(w, text+" (Raft log entry %d)\n", args[0], done.ID)
 		})
 	}
 }

@@ -21,15 +21,15 @@ import (
 type epochFlags struct{ member, file, keys, seen string }
 
 func (f *epochFlags) flags(c *cobra.Command) {
-	c.Flags().StringVar(&f.member, "member", "", "member on this machine (required)")
-	c.Flags().StringVar(&f.file, "file", "", "where the token is (default: /run/quorate/CLUSTER.token)")
+	c.Flags().StringVar(&f.member, "member", "", "name of the cluster member on this machine (required)")
+	c.Flags().StringVar(&f.file, "file", "", "path of the token file (default: /run/quorate/CLUSTER.token)")
 	_ = c.MarkFlagRequired("member")
 	f.memory(c)
 }
 
 func (f *epochFlags) memory(c *cobra.Command) {
-	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json", "public keys of the witnesses, a `FILE` from: witnessctl audit keys -o json")
-	c.Flags().StringVar(&f.seen, "seen", "/var/lib/quorate/epochs.json", "where the highest epoch of each cluster is remembered")
+	c.Flags().StringVar(&f.keys, "keys", "/etc/quorate/keys.json", "`FILE` with the witnesses' public keys, as printed by 'witnessctl audit keys -o json'")
+	c.Flags().StringVar(&f.seen, "state-file", "/var/lib/quorate/epochs.json", "file in which this machine stores the highest epoch (promotion number) that it has seen for each cluster")
 }
 
 func (f *epochFlags) path(cluster string) string {
@@ -40,7 +40,7 @@ func (f *epochFlags) path(cluster string) string {
 func (f *epochFlags) check(cluster string, verify func([]epoch.Key, epoch.Want) (*epoch.Token, error)) (*epoch.Token, error) {
 	raw, err := os.ReadFile(f.keys)
 	if err != nil {
-		return nil, fmt.Errorf("without the keys of the witnesses nothing can be checked: %w", err)
+		return nil, fmt.Errorf("cannot read the public keys of the witnesses. Create the file with `witnessctl audit keys -o json`. Cause: %w", err)
 	}
 	keys, err := epoch.ReadKeys(raw)
 	if err != nil {
@@ -58,28 +58,31 @@ func (f *epochFlags) check(cluster string, verify func([]epoch.Key, epoch.Want) 
 
 func (a *app) epochCommand() command {
 	return command{
-		use: "epoch", short: "Prove that this machine holds a cluster, before something is mounted or started",
+		use: "epoch", short: "Fetch and verify signed tokens that identify the current primary",
 		example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch verify demo --member pg1",
 		sub: []command{
 			{
-				use: "get CLUSTER", args: cobra.ExactArgs(1), flags: a.getEpoch, short: "Fetch a signed token for the holder of a cluster",
-				long: `get asks the witnesses for a token that says that the member holds the cluster now,
-checks it, and writes it to a file. Only the present holder is given one: not a
-holder whose lease is dead, or whose machine is being powered off. It is good for
-some seconds, on this machine, until its next start.`,
+				use: "get CLUSTER", args: cobra.ExactArgs(1), flags: a.getEpoch, short: "Fetch a signed token that shows that this member is the primary",
+				long: `Request a signed token that names this member as the current primary, verify the token,
+and write it to a file. A primary whose lease has expired, or whose host is being
+fenced, gets no token. The token is valid for a few seconds, only on this machine, and
+not after a reboot.`,
 				example: "  witnessctl epoch get demo --member pg1\n  witnessctl epoch get demo --member pg1 --wait 30s --file /run/demo.token",
 			},
 			a.verifyEpochCommand(),
 			{
-				use: "admit CLUSTER TOKEN", args: cobra.ExactArgs(2), flags: a.admitEpoch, short: "Refuse a writer whose epoch is over, without any witness",
-				long: `admit is for the machine that is written to. It succeeds if the token that a writer shows was
-signed by a witness for this cluster, and no higher epoch has been seen here. It remembers the
-epoch. witness-agent gives its hooks and commands the token as QUORATE_EPOCH_TOKEN.
+				use: "admit CLUSTER TOKEN", args: cobra.ExactArgs(2), flags: a.admitEpoch, short: "Verify offline that a write comes with the token of the latest known primary",
+				long: `Run this command on the machine that receives the writes, such as a backup server. It
+succeeds if a witness signed the writer's token for this cluster, and this machine has
+not seen a token with a higher epoch. The epoch increases with every promotion, so a
+lower epoch belongs to a former primary. The command stores the epoch for the next check.
+No witness is contacted.
+witness-agent passes the token to its hooks and commands in QUORATE_EPOCH_TOKEN.
 
-Exit codes of its own:
-  0  no later holder has been here
+Exit codes of this command:
+  0  the token is valid, and no newer primary has been seen
   1  the files cannot be read
-  2  the token is of an earlier epoch, forged, or for another cluster`,
+  2  the token is from an earlier epoch, forged, or for another cluster`,
 				example: "  witnessctl epoch admit backup \"$QUORATE_EPOCH_TOKEN\"",
 			},
 		},
@@ -88,15 +91,17 @@ Exit codes of its own:
 
 func (a *app) verifyEpochCommand() command {
 	return command{
-		use: "verify CLUSTER", args: cobra.ExactArgs(1), flags: a.verifyEpoch, short: "Check the token of this machine, without any witness",
-		long: `verify succeeds if the token was signed by a witness, is for this cluster and
-member, was fetched on this machine since its last start some seconds ago, and no
-higher epoch has been seen here. Use it in front of what only the holder may do.
+		use: "verify CLUSTER", args: cobra.ExactArgs(1), flags: a.verifyEpoch, short: "Verify offline, with a signed token, that this machine is the primary",
+		long: `Verify the token from "witnessctl epoch get". Run the command before an action that only
+the primary may take, such as mounting a volume. The token is valid if all of these are true:
+  - A witness signed the token for this cluster and member.
+  - This machine fetched the token in the last few seconds, and has not rebooted since.
+  - This machine has not seen a token from a later promotion (a higher epoch).
 
-Exit codes of its own:
-  0  the member holds the cluster
+Exit codes of this command:
+  0  the member is the primary
   1  the files cannot be read
-  2  the token is stale, forged, or for something else`,
+  2  the token is outdated, forged, or for another cluster or member`,
 		example: "  witnessctl epoch verify demo --member pg1\n  witnessctl epoch verify demo --member pg1 --file /run/demo.token -o json",
 	}
 }
@@ -105,7 +110,7 @@ func (a *app) getEpoch(c *cobra.Command) action {
 	var f epochFlags
 	var wait time.Duration
 	f.flags(c)
-	c.Flags().DurationVar(&wait, "wait", 0, "how long to ask again while the member does not hold the cluster")
+	c.Flags().DurationVar(&wait, "wait", 0, "how long to retry while the member is not the primary")
 	return func(ctx context.Context, args []string) error {
 		r, err := a.fetchToken(ctx, args[0], f.member, wait)
 		if err != nil {
@@ -175,13 +180,13 @@ func (a *app) admitEpoch(c *cobra.Command) action {
 			return err
 		}
 		return a.print(t, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is admitted: no later epoch of %s than %d has been seen here\n", t.Holder, t.Cluster, t.Epoch)
+			fmt.Fprintf(w, "%s is admitted as the primary of %s. Its token has epoch %d, and this machine has seen no later promotion\n", t.Holder, t.Cluster, t.Epoch)
 		})
 	}
 }
 
 func (a *app) printToken(t *epoch.Token) error {
 	return a.print(t, func(w io.Writer) {
-		fmt.Fprintf(w, "%s on %s holds %s in epoch %d, says %s\n", t.Holder, t.Host, t.Cluster, t.Epoch, t.Witness)
+		fmt.Fprintf(w, "%s on %s is the primary of %s in epoch %d (signed by %s)\n", t.Holder, t.Host, t.Cluster, t.Epoch, t.Witness)
 	})
 }

@@ -19,22 +19,22 @@ import (
 )
 
 func writeExplanation(w io.Writer, ex *api.Explanation) {
-	fmt.Fprintln(w, ex.Sentence)
+	writeMessage(w, "", ex.Sentence)
 	for _, text := range ex.Missing {
-		fmt.Fprintln(w, "?", text)
+		writeMessage(w, "? ", text)
 	}
 	doctor.WriteSteps(w, ex.Do)
 	writeFindings(w, ex.Findings, ex.Decisive)
-	fmt.Fprintf(w, "decided by %s\n", ex.Decisive)
+	fmt.Fprintf(w, "deciding rule: %s\n", ex.Decisive)
 	if ex.Plan != nil {
 		for _, item := range ex.Plan.Actions {
-			fmt.Fprintf(w, "next: %s %s%s\n", item.Kind, item.Host, item.To)
+			fmt.Fprintf(w, "next action: %s %s%s\n", item.Kind, item.Host, item.To)
 		}
 	}
 }
 
 func writeFindings(w io.Writer, findings []api.Finding, decisive string) {
-	t := &table{head: []string{"Rule", "Verdict", "Inputs", "Text"}}
+	t := &table{head: []string{"Rule", "Result", "Inputs", "Details"}}
 	for _, f := range findings {
 		t.add(f.Rule+textutil.Either(f.Rule == decisive, " *", ""), f.Verdict, dash(f.Inputs), f.Text)
 	}
@@ -43,11 +43,11 @@ func writeFindings(w io.Writer, findings []api.Finding, decisive string) {
 
 func (a *app) history(c *cobra.Command) action {
 	var which string
-	c.Flags().StringVar(&which, "run", "", "number of a run, or last")
+	c.Flags().StringVar(&which, "id", "", "ID of the failover or switchover to show, or \"last\"")
 	return func(ctx context.Context, args []string) error {
 		switch {
 		case len(args) == 0 && which != "":
-			return errors.New("--run needs the cluster whose run it is: witnessctl cluster history CLUSTER --run " + which)
+			return errors.New("--id requires a cluster name. Usage: witnessctl cluster history CLUSTER --id " + which)
 		case len(args) == 0:
 			return do(ctx, a, get("/v1/runs", nil), writeRuns)
 		}
@@ -74,7 +74,7 @@ func writeStory(w io.Writer, name string, run *report.Story) {
 	_ = report.Timeline(w, run.Run, name) // w is a buffer
 	for _, p := range run.Phases {
 		if len(p.Rules) > 0 {
-			fmt.Fprintf(w, "%s by %s:\n", p.Name, p.Rule)
+			fmt.Fprintf(w, "safety rules checked in the phase %s (deciding rule: %s):\n", p.Name, p.Rule)
 			writeFindings(w, p.Rules, p.Rule)
 		}
 	}
@@ -89,7 +89,7 @@ func writeRuns(w io.Writer, list *api.RunList) {
 		fmt.Fprintln(w, "no cluster has had a failover or a switchover")
 		return
 	}
-	t := &table{head: []string{"Cluster", "Run", "Kind", "From", "To", "State", "Began", "Took"}}
+	t := &table{head: []string{"Cluster", "ID", "Kind", "From", "To", "State", "Started", "Duration"}}
 	for _, r := range list.Runs {
 		t.add(r.Cluster, fmt.Sprint(r.ID), r.Kind, dash(r.From), dash(r.To), r.Outcome, when(r.Time), fmt.Sprintf("%.1f s", r.Seconds))
 	}
@@ -105,27 +105,27 @@ func findRun(h *api.History, which string) (*api.Run, error) {
 	}
 	id, err := strconv.ParseUint(which, 10, 64)
 	if err != nil {
-		return nil, fmt.Errorf("--run %q: give the number of a run, or last", which)
+		return nil, fmt.Errorf("--id must be the number of a failover or switchover, or \"last\", not %q", which)
 	}
 	for i := range h.Runs {
 		if r := h.Runs[i]; r.ID == id {
 			return r, nil
 		}
 	}
-	return nil, fmt.Errorf("%s has no run %s; `witnessctl cluster history %s` lists them", h.Cluster, which, h.Cluster)
+	return nil, fmt.Errorf("%s has no failover or switchover with the ID %s. Run `witnessctl cluster history %s` to list them", h.Cluster, which, h.Cluster)
 }
 
 func writeHistory(w io.Writer, h *api.History) {
 	readOnlyNote(w, &h.Meta)
 	if r := h.Removed; r != nil {
-		fmt.Fprintf(w, "%s is declared no more: taken away by %s on %s at epoch %d\n", h.Cluster, dash(r.By), when(r.Time), r.Epoch)
+		fmt.Fprintf(w, "%s was removed from the configuration on %s, in epoch %d, by %s\n", h.Cluster, when(r.Time), r.Epoch, dash(r.By))
 	}
 	if len(h.Runs) == 0 {
 		fmt.Fprintf(w, "%s has had no failover and no switchover\n", h.Cluster)
 		return
 	}
 	unseen := false
-	t := &table{head: []string{"Run", "Kind", "From", "To", "Epoch", "State", "Began", "Outage", "By", "Reason"}}
+	t := &table{head: []string{"ID", "Kind", "From", "To", "Epoch", "State", "Started", "Outage", "By", "Reason"}}
 	for _, r := range h.Runs {
 		epoch, began := fmt.Sprint(r.Epoch), "-"
 		if r.NewEpoch != 0 {

@@ -27,15 +27,17 @@ func (a *app) testFencingCommand() command {
 		complete: a.clusterNames,
 		changes:  recorded,
 		flags:    a.testFencing,
-		long: `test-fencing shows that each fence device powers off the right host. It cuts the
-power of one standby at a time, powers the standby on, and waits until it has
-rejoined. The primary comes last: it is switched over, tested, and switched back.
+		long: `Verify that each fence device powers off the right host. The command cuts the power of
+one replica at a time, powers the replica on, and waits until it has rejoined. The
+primary comes last. It is switched over, tested, and switched back.
 
-Run it in a maintenance window. Each switchover interrupts writes, commits wait
-while a synchronous standby is lost, and a wrong device powers off another machine.
+Run the test in a maintenance window. Each switchover interrupts writes, and commits wait
+while a synchronous standby is off. If a fence device is misconfigured, the test can power
+off the wrong machine.
 
 Hosts that are already tested are skipped, so an interrupted test can be resumed.
-If the limit on power-offs per fence_window is reached, the command waits.
+A cluster allows only a limited number of power-offs within the time set by fence_window.
+If that limit is reached, the command waits.
 
 ` + exitHelp,
 		example: "  witnessctl cluster test-fencing demo --dry-run\n  witnessctl cluster test-fencing demo --yes",
@@ -79,9 +81,10 @@ func (a *app) testFencing(c *cobra.Command) action {
 	yes := c.Flags().Bool("yes", false, "do not ask for confirmation")
 	dryRun := c.Flags().Bool("dry-run", false, "list the hosts in the order of the test, and change nothing")
 	c.Flags().DurationVar(&test.timeout, "timeout", 20*time.Minute, "how long to wait for each step, such as a boot")
-	c.Flags().BoolVar(&test.switchBack, "switch-back", true, "return to the original primary after its test")
+	c.Flags().BoolVar(&test.switchBack, "switch-back", true, "switch over to the original primary again after its host has been tested")
 	c.Flags().StringSliceVar(&test.override, "override", nil,
-		"rules to override instead of waiting: fence.blast-radius, fence.rate")
+		"safety limits to ignore, so that the test does not wait for them: fence.blast-radius (how many hosts "+
+			"of a cluster may be powered off within fence_window), fence.rate (how often a host may be powered off)")
 	return func(ctx context.Context, args []string) error {
 		if slices.ContainsFunc(test.override, func(rule string) bool { return !isRateLimit(rule) }) {
 			return errors.New("--override accepts only fence.blast-radius and fence.rate")
@@ -133,14 +136,14 @@ func (a *app) confirmFencingTest(report *fencingReport, yes bool) error {
 	if yes {
 		return nil
 	}
-	impact := fmt.Sprintf("this test cuts the power of %s in turn and interrupts writes to %s",
+	impact := fmt.Sprintf("this test powers off %s, one host at a time, and interrupts writes to %s",
 		strings.Join(report.pending(), ", "), report.Cluster)
 	if !isTerminal(a.stdin) {
-		return fmt.Errorf("%s: confirm with --yes", impact)
+		return fmt.Errorf("%s. There is no terminal to ask for confirmation, so add --yes", impact)
 	}
 	answer, err := a.line("Warning: "+impact+".\nType the name of the cluster to continue: ", false)
 	if err != nil || strings.TrimSpace(answer) != report.Cluster {
-		return errors.New("not confirmed; nothing was changed")
+		return errors.New("the fencing test was not confirmed, so nothing was changed")
 	}
 	return nil
 }
@@ -157,7 +160,7 @@ func (t *fencingTest) plan(ctx context.Context) (*fencingReport, error) {
 		return nil, err
 	}
 	if !witness.Traits(&view.Cluster.Policy).SinglePrimary {
-		return nil, fmt.Errorf("the witnesses cannot move the resources of %s. Put one node at a time in standby "+
+		return nil, fmt.Errorf("cannot test %s automatically, because Pacemaker moves its resources. Put one node at a time in standby "+
 			"and run `witnessctl fence reboot HOST`", t.cluster)
 	}
 	report := &fencingReport{Cluster: t.cluster, Primary: view.Cluster.Holder}
@@ -177,7 +180,7 @@ func (t *fencingTest) plan(ctx context.Context) (*fencingReport, error) {
 		}
 	}
 	if report.Hosts = append(report.Hosts, last...); len(report.Hosts) == 0 {
-		return nil, fmt.Errorf("there is nothing to test: no host of %s has a fence device", t.cluster)
+		return nil, fmt.Errorf("there is nothing to test, because no host of %s has a fence device", t.cluster)
 	}
 	return report, nil
 }
@@ -246,7 +249,7 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 	if err := t.app.order(ctx, how, "/v1/fences", order); err != nil {
 		if apiErr, ok := errors.AsType[*api.Error](err); ok && exitCodes[apiErr.Code] == ExitUnproven {
 			h.Result = fencingFailed
-			t.app.say("The test of %s failed. Its device may have powered off another machine: check the other hosts.", h.Host)
+			t.app.say("The test of %s failed. Its fence device may have powered off another machine, so check the other hosts.", h.Host)
 		}
 		return err
 	}
@@ -256,7 +259,7 @@ func (t *fencingTest) testHost(ctx context.Context, h *fencingHost) error {
 	}
 	if _, isTested := firstLevel(after.Paths, h.Host); !isTested {
 		h.Result = fencingFailed
-		return &exitError{ExitUnproven, fmt.Errorf("%s is still untested: no witness saw %s go down with it. "+
+		return &exitError{ExitUnproven, fmt.Errorf("the fence device %s is still untested. No witness saw %s go down during the power-off. "+
 			"Run `witnessctl fence test %[2]s`, and check that the witnesses can reach the host",
 			strings.Join(h.Devices, ", "), h.Host)}
 	}
@@ -357,7 +360,7 @@ func (t *fencingTest) switchOver(ctx context.Context, member string) error {
 	if err != nil {
 		return err
 	}
-	t.app.say("Switching %s over to %s.", t.cluster, cmp.Or(member, "a standby"))
+	t.app.say("Switching %s over to %s.", t.cluster, cmp.Or(member, "a replica"))
 	quiet := *t.app
 	quiet.out = io.Discard
 	return quiet.start(ctx, options, target)

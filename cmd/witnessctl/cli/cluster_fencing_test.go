@@ -14,10 +14,10 @@ func TestFencingTestNeedsConfirmation(t *testing.T) {
 	if out := tr.command("cluster test-fencing demo --dry-run"); !regexp.MustCompile(`(?s)db2.*db3.*db1`).MatchString(out) {
 		t.Errorf("the primary's host db1 must come last:\n%s", out)
 	}
-	if out := tr.command("cluster test-fencing demo"); !strings.Contains(out, "confirm with --yes\n[exit 1]") {
+	if out := tr.command("cluster test-fencing demo"); !strings.Contains(out, "so add --yes\n[exit 1]") {
 		t.Error(out)
 	}
-	if out := tr.command("cluster test-fencing demo --yes --override fence.holder"); !strings.Contains(out, "[exit 1]") {
+	if out := tr.command("cluster test-fencing demo --yes --override fence.primary"); !strings.Contains(out, "[exit 1]") {
 		t.Error(out)
 	}
 	if tr.mem.State().Index != before {

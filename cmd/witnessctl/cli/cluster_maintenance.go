@@ -19,13 +19,14 @@ const maintenancePoll = 200 * time.Millisecond
 func (a *app) pauseCommand() command {
 	return command{
 		use: "pause CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason,
-		flags: a.setMaintenance("pause"), short: "Put a lease cluster into maintenance mode",
-		long: `pause stops automatic failover of a lease cluster, like "patronictl pause". You can
-then stop, restart and reconfigure the servers. The agents start no server and repair
-no replication, and no host is powered off. A switchover is still possible.
+		flags: a.setMaintenance("pause"), short: "Put a cluster that runs under witness-agent into maintenance mode",
+		long: `Stop automatic failover of a lease cluster (a cluster that runs under witness-agent), like
+"patronictl pause". You can then stop, restart and reconfigure the servers. The agents do
+not start servers or repair replication, and no host is fenced automatically. A
+switchover is still possible.
 
-The primary still needs its lease and its agent. A restarted primary accepts writes
-again as soon as its agent has checked its data.
+Keep the agent on the primary running, because it must still renew the lease. A restarted
+primary accepts writes again as soon as the agent has checked the primary's data.
 
 The command returns when every running agent has confirmed maintenance mode.
 
@@ -37,9 +38,9 @@ The command returns when every running agent has confirmed maintenance mode.
 func (a *app) resumeCommand() command {
 	return command{
 		use: "resume CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason,
-		flags: a.setMaintenance("resume"), short: "End the maintenance mode of a lease cluster",
-		long: `resume allows automatic failover again, and the agents start servers that are stopped.
-If the primary does not come back within one ttl, another member takes over.
+		flags: a.setMaintenance("resume"), short: "End the maintenance mode of a cluster that runs under witness-agent",
+		long: `Allow automatic failover again. The agents start servers that are stopped. If the
+primary does not return within one lease TTL, a replica is promoted.
 
 ` + exitHelp,
 		example: "  witnessctl cluster resume shop --reason 'the upgrade is finished'",
@@ -62,7 +63,7 @@ func (a *app) setMaintenance(verb string) func(*cobra.Command) action {
 				if response.Maintenance {
 					fmt.Fprintf(w, "%s is in maintenance mode. It does not fail over until you run `witnessctl cluster resume %[1]s`.\n", args[0])
 				} else {
-					fmt.Fprintf(w, "%s is no longer in maintenance mode. `witnessctl cluster show %[1]s` shows its health.\n", args[0])
+					fmt.Fprintf(w, "%s is no longer in maintenance mode. Check its health with `witnessctl cluster show %[1]s`.\n", args[0])
 				}
 			})
 		}
@@ -91,8 +92,8 @@ func (a *app) waitForAgents(ctx context.Context, change *api.MaintenanceResponse
 			a.say("waiting for the agents of %s to confirm", names)
 		}
 		if time.Now().After(deadline) || !retry.Sleep(ctx, maintenancePoll) {
-			return fmt.Errorf("the witnesses have changed the mode of %s, but the agents of %s have not confirmed it. "+
-				"Check that those agents run, and repeat the command", change.Cluster, names)
+			return fmt.Errorf("the maintenance mode of %s was changed, but the agents have not all confirmed it. "+
+				"Check that witness-agent is running on %s, and repeat the command", change.Cluster, names)
 		}
 	}
 }

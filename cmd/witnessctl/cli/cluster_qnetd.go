@@ -14,15 +14,15 @@ import (
 
 func (a *app) qnetdCommand() command {
 	return command{
-		use: "qnetd", short: "The quorum device for corosync",
+		use: "qnetd", short: "Show the state of the corosync quorum device",
 		example: "  witnessctl qnetd status",
 		sub: []command{
 			{
-				use: "status", flags: a.qnetdStatus, short: "What corosync-qnetd-tool -s -v and -l -v print, from all witnesses",
-				long: `status prints the state of the quorum device in the words of corosync-qnetd-tool:
-first what -s -v prints, of the witness that answers, then what -l -v prints, of
-the clients of all witnesses. Each cluster ends with its decision in one
-sentence. With --verbose the lines follow that only a replicated device has.`,
+				use: "status", flags: a.qnetdStatus, short: "Show the quorum device and its clients, like corosync-qnetd-tool",
+				long: `Print the state of the quorum device in the format of corosync-qnetd-tool. The first part
+corresponds to "corosync-qnetd-tool -s -v" and describes the witness that responds. The
+second part corresponds to "corosync-qnetd-tool -l -v" and lists the clients of all
+witnesses. The Decision line of each cluster shows which nodes get the quorum device's vote.`,
 				example: "  witnessctl qnetd status\n  witnessctl qnetd status --cluster labcluster --verbose",
 			},
 		},
@@ -30,8 +30,8 @@ sentence. With --verbose the lines follow that only a replicated device has.`,
 }
 
 func (a *app) qnetdStatus(c *cobra.Command) action {
-	cluster := c.Flags().StringP("cluster", "c", "", "this cluster only, by its name here or in corosync.conf")
-	verbose := c.Flags().BoolP("verbose", "v", false, "also what a stock corosync-qnetd does not have")
+	cluster := c.Flags().StringP("cluster", "c", "", "show only this cluster, given by its name in Quorate or in corosync.conf")
+	verbose := c.Flags().BoolP("verbose", "v", false, "show more details, such as which witness each node is connected to")
 	return func(ctx context.Context, _ []string) error {
 		return do(ctx, a, get("/v1/qnetd", query("cluster", *cluster)), func(w io.Writer, body *api.QnetdBody) { writeQnetd(w, body, *verbose) })
 	}
@@ -98,7 +98,7 @@ func writeQnetdCluster(w io.Writer, c *api.QnetdCluster, verbose bool) {
 			line("Witness", "%s", n.Owner)
 			line("Connected for", "%.0fs", n.Age)
 			line("Quorate", "%s", map[bool]string{true: "Yes", false: "No"}[n.Quorate])
-			line("Silence limits", "%.1fs (client), %.1fs (witness)", n.Silent, n.OwnerSilent)
+			line("Timeouts", "%.1fs (client), %.1fs (witness)", n.Silent, n.OwnerSilent)
 		}
 	}
 	if verbose {

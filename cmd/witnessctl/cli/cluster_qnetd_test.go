@@ -50,7 +50,7 @@ Maximum send/receive size:	32768/32768 bytes
 	}
 	out.Reset()
 	writeQnetd(&out, &body, true)
-	for _, line := range []string{"        Witness:		w1\n", "        Silence limits:		18.4s (client), 23.4s (witness)\n", "    Phase:		ack (run 812)\n", "    Epoch:		7\n"} {
+	for _, line := range []string{"        Witness:		w1\n", "        Timeouts:		18.4s (client), 23.4s (witness)\n", "    Phase:		ack (run 812)\n", "    Epoch:		7\n"} {
 		if !bytes.Contains(out.Bytes(), []byte(line)) {
 			t.Errorf("--verbose lacks %q:\n%s", line, out.String())
 		}

@@ -37,9 +37,9 @@ type change struct {
 
 func (ch *change) flags(c *cobra.Command) {
 	ch.given = c
-	c.Flags().StringSliceVar(&ch.yes, "yes", nil, "names of what runs and loses something by it: instead of being asked")
-	c.Flags().Uint64Var(&ch.base, "base", 0, "the version that this is based on, or that the plan showed; refuse if another one holds")
-	c.Flags().BoolVar(&ch.dry, "dry-run", false, "show the plan: each change and what it means; change nothing")
+	c.Flags().StringSliceVar(&ch.yes, "yes", nil, "confirm a disruptive change by naming each affected cluster or DNS zone")
+	c.Flags().Uint64Var(&ch.base, "base-version", 0, "apply only if the configuration is still at this version, as printed by --dry-run")
+	c.Flags().BoolVar(&ch.dry, "dry-run", false, "show each change and its effect, and change nothing")
 }
 
 // carriedOut is the command that does what a dry run has shown, and nothing else: another
@@ -53,7 +53,7 @@ func (ch *change) carriedOut(plan *adminapi.Applied) string {
 		}
 		for _, v := range values {
 			switch {
-			case f.Name == "dry-run" || f.Name == "yes" || f.Name == "base":
+			case f.Name == "dry-run" || f.Name == "yes" || f.Name == "base-version":
 			case f.Value.Type() == "bool" && v == "true":
 				words = append(words, "--"+f.Name)
 			case f.Value.Type() == "bool": // false, as if it was not given
@@ -67,7 +67,7 @@ func (ch *change) carriedOut(plan *adminapi.Applied) string {
 	for _, name := range host.Unconfirmed(plan.Losses, nil) {
 		words = append(words, "--yes", name)
 	}
-	words = append(words, "--base", strconv.FormatUint(plan.Version, 10))
+	words = append(words, "--base-version", strconv.FormatUint(plan.Version, 10))
 	for i, w := range words {
 		if w == "" || strings.ContainsAny(w, " \t\n'\"$`\\;&|<>()*?[]#~!{}") {
 			words[i] = "'" + strings.ReplaceAll(w, "'", `'\''`) + "'"
@@ -76,22 +76,24 @@ func (ch *change) carriedOut(plan *adminapi.Applied) string {
 	return strings.Join(words, " ")
 }
 
-const confirmHelp = `What would take the vote, the protection or the names from something that runs now
-is shown first, and you are asked for its name; without a terminal --yes NAME says it.
---dry-run prints the command that does what it has shown, and nothing else.
+const confirmHelp = `A change is disruptive if a running cluster or zone would lose its quorum device vote, its
+split-brain protection, its fencing or its DNS names. The command shows such a change first,
+and asks you to type the name of the cluster or zone. Without a terminal, pass --yes NAME.
+--dry-run lists the changes, and then prints a command that you can run to apply them.
+That command is refused if the configuration has changed since the dry run.
 `
 
 func (a *app) applyCommand() command {
 	return command{
-		use: "apply -f FILE", changes: recorded, flags: a.apply, short: "Declare what stands in files; everything else stays",
-		long: `apply declares what stands in files and folders. What has the name of something that
-is declared already takes its place as a whole; what no file names stays as it is. With
---prune the files are the whole configuration, and what they do not name is taken away.
+		use: "apply -f FILE", changes: recorded, flags: a.apply, short: "Create or update configuration from YAML files",
+		long: `Apply the configuration in the given files and directories. Each item completely replaces
+an existing item of the same name. Items that are not in the files are kept, unless you
+pass --prune.
 
 ` + confirmHelp + `
-All faults are reported at once, with file and line, and then nothing is applied. A
-masked secret (********) of an unchanged device keeps its value, so what config prints
-can be edited and applied.
+All errors are reported at once, with file and line. If there is an error, nothing is
+applied. You can edit and apply the output of "witnessctl config show". If a device is
+otherwise unchanged, a masked secret (********) keeps its stored value.
 
 ` + exitHelp,
 		example: `  witnessctl apply -f quorate.yaml --by anna --reason 'new replica'
@@ -106,7 +108,7 @@ func (a *app) apply(c *cobra.Command) action {
 	var prune bool
 	fileFlag(c, &files)
 	ch.flags(c)
-	c.Flags().BoolVar(&prune, "prune", false, "take away what the files do not name")
+	c.Flags().BoolVar(&prune, "prune", false, "remove all items that are not in the files")
 	c.SuggestFor = []string{"diff"}
 	return func(ctx context.Context, _ []string) error {
 		d, err := a.declaration(files)
@@ -157,7 +159,7 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 		told = true
 		for _, name := range host.Unconfirmed(plan.Losses, ch.yes) {
 			if !a.askFor(name) {
-				return fmt.Errorf("nothing is applied: say --yes %s where nobody can be asked", name)
+				return fmt.Errorf("the change was not confirmed, so nothing was applied. To confirm without a prompt, pass --yes %s", name)
 			}
 			ch.yes = append(ch.yes, name)
 		}
@@ -171,9 +173,9 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 		switch {
 		case ch.dry:
 			writePlan(w, done)
-			fmt.Fprintf(w, "dry run: %s, nothing is applied\n", count(len(done.Changes), "change"))
+			fmt.Fprintf(w, "dry run: %s, nothing was applied\n", count(len(done.Changes), "change"))
 			if len(done.Changes) > 0 {
-				fmt.Fprintf(w, "to apply just this:\n  %s\n", ch.carriedOut(done))
+				fmt.Fprintf(w, "to apply exactly these changes, run:\n  %s\n", ch.carriedOut(done))
 			}
 		case done.Applied:
 			for _, c := range done.Changes {
@@ -183,14 +185,14 @@ func (a *app) change(ctx context.Context, c call, ch change, ask bool, d *manife
 			}
 			fmt.Fprintf(w, "applied: %s, configuration version %d\n", count(len(done.Changes), "change"), done.Version)
 		default:
-			fmt.Fprintf(w, "no differences: configuration version %d stays\n", done.Version)
+			fmt.Fprintf(w, "no changes: the configuration is still at version %d\n", done.Version)
 		}
 	})
 }
 
 // askFor asks somebody to type a name.
 func (a *app) askFor(name string) bool {
-	fmt.Fprintf(a.out, "type %s to go on: ", name)
+	fmt.Fprintf(a.out, "Type %s to continue: ", name)
 	answer, _ := a.readLine()
 	if strings.TrimSpace(answer) == name {
 		return true
@@ -210,7 +212,7 @@ func writePlan(w io.Writer, plan *adminapi.Applied) {
 	last := ""
 	for _, l := range plan.Losses {
 		if l.Name != last {
-			fmt.Fprintf(w, "! %s %s runs: %s. It loses\n", l.Kind, l.Name, l.Now)
+			fmt.Fprintf(w, "! %s %s is in use: %s. With this change, it would lose:\n", l.Kind, l.Name, l.Now)
 			last = l.Name
 		}
 		fmt.Fprintf(w, "    %-11s %s\n", l.What, l.Text)
@@ -222,7 +224,7 @@ func inFiles(err error, d *manifest.Declared, sent []byte) error {
 	var apiErr *api.Error
 	if d != nil && errors.As(err, &apiErr) && len(apiErr.Faults) > 0 {
 		apiErr.Faults = d.Relocate(apiErr.Faults, sent)
-		apiErr.Message = "nothing is applied: " + apiErr.Faults.Error()
+		apiErr.Message = "nothing was applied: " + apiErr.Faults.Error()
 	}
 	return err
 }
@@ -241,14 +243,20 @@ func invalid(faults api.ConfigErrors) *api.Error {
 
 func (a *app) configCommand() command {
 	return command{
-		use: "config", run: a.printConfig, short: "Print the configuration as YAML, secrets masked",
-		example: "  witnessctl config > quorate.yaml\n  witnessctl config -o json",
+		use: "config", short: "Show, validate and remove configuration",
+		example: "  witnessctl config show\n  witnessctl config validate -f quorate.yaml",
 		sub: []command{
 			{
-				use: "remove KIND/NAME...", args: cobra.MinimumNArgs(1), changes: recorded, flags: a.removeConfig, short: "Take things out of the configuration by name",
-				long: `remove takes things away that are named as KIND/NAME, with one of these kinds:
+				use: "show", run: a.printConfig, short: "Print the current configuration as YAML, with secrets masked",
+				example: "  witnessctl config show > quorate.yaml\n  witnessctl config show -o json",
+			},
+			a.validateCommand(),
+			schemaCommand(),
+			{
+				use: "remove KIND/NAME...", args: cobra.MinimumNArgs(1), changes: recorded, flags: a.removeConfig, short: "Remove items from the configuration by name",
+				long: `Remove items from the configuration. Name each item as KIND/NAME, where KIND is one of:
 ` + strings.Join(manifest.Kinds(), ", ") + `.
-What others still need cannot go: name them as well.
+An item that other items refer to can be removed only together with them.
 
 ` + confirmHelp + "\n" + exitHelp,
 				example: "  witnessctl config remove host/db4 device/bmc4\n  witnessctl config remove zone/db.example.org --yes db.example.org",

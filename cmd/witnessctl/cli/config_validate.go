@@ -28,7 +28,7 @@ const stdinName = "-"
 
 // fileFlag is the -f of the commands that take a configuration.
 func fileFlag(c *cobra.Command, files *[]string) {
-	c.Flags().StringArrayVarP(files, "file", "f", nil, "a file, YAML or JSON, or a folder of them; several are taken together; - reads standard input")
+	c.Flags().StringArrayVarP(files, "file", "f", nil, "YAML or JSON file, directory of such files, or - for standard input (can be repeated)")
 	_ = c.MarkFlagRequired("file")
 }
 
@@ -87,7 +87,7 @@ func inFolder(folder string) ([]string, error) {
 		return nil
 	})
 	if err == nil && len(found) == 0 {
-		err = fmt.Errorf("%s has no file that ends in .yaml, .yml or .json", folder)
+		err = fmt.Errorf("the directory %s contains no .yaml, .yml or .json file", folder)
 	}
 	return found, err
 }
@@ -97,18 +97,20 @@ func offline() manifest.Checks { return drivers.Checks(drivers.Offline) }
 
 func (a *app) validateCommand() command {
 	return command{
-		use: "validate -f FILE", flags: a.validate, short: "Every fault of a configuration, with file and line",
-		long: `validate reads files and prints all their faults as file:line: message: their form, the
-settings of fence devices and DNS providers, records of zones. It needs no witness, and
-takes the files for the whole configuration. With --online a witness looks as well:
-whether it fits what is declared already and what runs there, and whether the fence
-devices are what they are declared to be. It asks them and switches nothing: an outlet
-that does not exist, another model or another machine is a fault, with what was found.
-Receivers of alerts are tried as far as that tells nobody anything; "alert test" goes further.
+		use: "validate -f FILE", flags: a.validate, short: "Check configuration files for errors without applying them",
+		long: `Check the syntax of configuration files, the settings of fence devices and DNS providers,
+and the DNS records. All errors are printed as file:line: message. By default, no witness
+is contacted, and the files must contain the whole configuration.
 
-Warnings tell what a single failure would take from the fencing of a host, and which DNS
-records lead to a name that does not exist; they keep nothing from being applied.`,
-		example: "  witnessctl validate -f quorate.yaml\n  witnessctl validate -f common.yaml -f clusters/ --online",
+With --online, a witness also checks the files against the current configuration and the
+running clusters. The witness queries the fence devices without switching any power. It
+reports an error if an outlet does not exist, or if a device reports a different model or
+machine than the configured one. The witness also connects to the alert receivers without
+sending a message. To send a test message, use "witnessctl alert test".
+
+The command warns if a single failure would make it impossible to fence a host. It also
+warns about DNS records that point to a nonexistent name. Warnings do not prevent an apply.`,
+		example: "  witnessctl config validate -f quorate.yaml\n  witnessctl config validate -f common.yaml -f clusters/ --online",
 	}
 }
 
@@ -116,16 +118,16 @@ func (a *app) validate(c *cobra.Command) action {
 	var files []string
 	var online bool
 	fileFlag(c, &files)
-	c.Flags().BoolVar(&online, "online", false, "let a witness check it too, with what is declared there, the fence devices, the receivers and the checks")
+	c.Flags().BoolVar(&online, "online", false, "also check against the current configuration, and test fence devices, receivers and health checks")
 	return func(ctx context.Context, _ []string) error {
 		d, err := a.declaration(files)
 		if err != nil {
 			return err
 		}
 		checked := adminapi.Checked{Valid: true, Faults: api.ConfigErrors{}, Changes: []manifest.Change{}, Losses: []host.Loss{}}
-		left := "left to --online: whether it fits what is declared already and what runs there"
+		left := "Use --online to also check it against the current configuration and the running clusters."
 		if online {
-			left = "the witnesses would take it"
+			left = "The witnesses would accept this configuration."
 			err = a.ask(ctx, d, &checked)
 		} else {
 			err = alone(d)
@@ -135,12 +137,12 @@ func (a *app) validate(c *cobra.Command) action {
 			return err
 		}
 		return a.print(checked, func(w io.Writer) {
-			fmt.Fprintf(w, "%s is valid; %s\n", strings.Join(each(files, shownName), ", "), left)
+			fmt.Fprintf(w, "%s is valid. %s\n", strings.Join(each(files, shownName), ", "), left)
 			for _, f := range checked.Warnings {
 				fmt.Fprintf(w, "warning: %s\n", f)
 			}
 			for _, name := range host.Unconfirmed(checked.Losses, nil) {
-				fmt.Fprintf(w, "warning: %s runs and loses something by it: see `witnessctl apply --dry-run`\n", name)
+				fmt.Fprintf(w, "warning: this change is disruptive for %s, which is in use. To see the effects, run `witnessctl apply --dry-run`\n", name)
 			}
 		})
 	}
@@ -154,7 +156,8 @@ func alone(d *manifest.Declared) error {
 	}
 	err := invalid(faults)
 	if slices.ContainsFunc(faults, func(f api.ConfigError) bool { return f.Missing != "" }) {
-		err.Explain = "what is not declared in these files may be in others, or on the witnesses already: name all files, or add --online"
+		err.Explain = "The files refer to items that they do not define. If other files define these items, pass all files together. " +
+			"If the items are already configured on the witnesses, add --online."
 	}
 	return err
 }

@@ -17,80 +17,97 @@ import (
 
 func (a *app) dnsCommand() command {
 	return command{
-		use: "dns", short: "The zones that the witnesses serve",
+		use: "dns", short: "Inspect and manage the DNS zones and pools that the witnesses serve",
 		example: "  witnessctl dns show db.example.org",
 		sub: []command{
 			{
-				use: "show [ZONE]", args: cobra.MaximumNArgs(1), run: a.showZone, short: "A zone as it is served, as RFC 1035 text; without a name, the list of zones",
+				use: "show [ZONE]", args: cobra.MaximumNArgs(1), run: a.showZone, short: "Print a zone as it is currently served, or list all zones",
 				example: "  witnessctl dns show\n  witnessctl dns show db.example.org",
 			},
 			{
-				use: "import FILE --zone ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.importRecords, short: "Take the records of a zone file into the configuration",
-				long: `import replaces the static records of a declared zone by those of a zone file, such as
-one of BIND, NSD or Knot. It shows what changes, and asks before it applies it.
+				use: "import FILE --zone ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.importRecords, short: "Import static records from a zone file",
+				long: `Replaces the static records of a configured zone with the records in a zone file, such
+as one from BIND, NSD or Knot. The command shows the changes and asks for confirmation.
 
-What the witnesses make themselves is left out, and named: SOA and NS records of the
-zone, the addresses of its name servers, and everything about DNSSEC. $INCLUDE and
-$GENERATE are refused: named-compilezone writes such a file out in full. All faults are
-reported at once, with file and line, and then nothing changes.
+Records that the witnesses generate are skipped and listed. These are the zone's SOA and
+NS records, the addresses of its name servers, and all DNSSEC records. $INCLUDE and
+$GENERATE are not supported. Expand them with named-compilezone first. If the file has
+errors, all of them are reported with their line numbers, and nothing is changed.
 
 ` + exitHelp,
 				example: "  witnessctl dns import /etc/bind/db.example.org --zone db.example.org --dry-run\n  witnessctl dns import db.zone --zone db.example.org --yes --reason 'moved from BIND'",
 			},
 			{
-				use: "export ZONE", args: cobra.ExactArgs(1), run: a.exportRecords, short: "The static records of a zone as RFC 1035 text, as import takes them",
-				long: `export prints the static records that the configuration declares for a zone. What the
-witnesses make themselves, such as the names of clusters, is in "dns show".`,
+				use: "export ZONE", args: cobra.ExactArgs(1), run: a.exportRecords, short: "Print the static records of a zone as a zone file",
+				long: "Prints the configured static records of a zone in RFC 1035 format, which\n" +
+					"`witnessctl dns import` accepts. To include generated records, such as the names\n" +
+					"of clusters, use `witnessctl dns show`.",
 				example: "  witnessctl dns export db.example.org > db.example.org.zone",
 			},
 			{
-				use: "pool [POOL]", args: cobra.MaximumNArgs(1), run: a.showPools, short: "Pools of targets: who is healthy, what is answered, and why",
+				use: "pool [POOL]", args: cobra.MaximumNArgs(1), run: a.showPools, short: "Show the targets of health-checked DNS names (pools), and which are in DNS",
 				example: "  witnessctl dns pool\n  witnessctl dns pool web",
 			},
 			{
-				use: "override POOL [TARGET] up|down|primary|prepare|hold|release|clear", args: cobra.RangeArgs(2, 3), changes: asksReason, flags: a.overridePool, short: "Say what a target of a pool is, whatever the checks find",
-				long: `An override counts more than any check, until its time is over or it is taken back with clear.
-primary answers one target alone, as long as it is healthy. prepare, for a whole pool,
-lowers the TTL ahead of a change: give it the old TTL as time, then make the change.
-hold, for a whole pool, keeps the answers as they are: neither checks nor other orders
-change them before release or the end of its time, only the proof that a host is off.
-A target cannot be forced down if fewer than min_up healthy ones would be left, unless
---anyway says so; one whose host is proven off is never answered.
+				use: "override POOL [TARGET] up|down|primary|prepare|hold|release|clear", args: cobra.RangeArgs(2, 3), changes: asksReason, flags: a.overridePool, short: "Override the health checks of a pool or one of its targets",
+				long: `An override takes precedence over health checks until it expires or is cleared.
+
+  up, down  Treat the target as healthy or as down.
+  primary   Return only this target, as long as it is healthy.
+  prepare   Lower the pool's TTL before a planned change. Wait for the old TTL to
+            pass, and then make the change.
+  hold      Freeze the pool's DNS responses. Health checks and other overrides have no
+            effect until the hold is released or expires. A target whose host is
+            confirmed off is still removed.
+  release   End a hold.
+  clear     Remove overrides.
+
+Marking a target as down requires --force if the pool would have fewer healthy targets
+than its min_up setting. DNS never returns a target whose host is confirmed off.
 
 ` + exitHelp,
-				example: "  witnessctl dns override web a down --for 30m --reason 'new disk'\n  witnessctl dns override web a down --reason 'new disk' --dry-run\n  witnessctl dns override web b primary --reason 'move to the south'\n  witnessctl dns override web prepare --for 10m --reason 'moving tonight'\n  witnessctl dns override web hold --for 2h --reason 'the network is rebuilt'\n  witnessctl dns override web clear --reason 'back to normal'",
+				example: "  witnessctl dns override web a down --for 30m --reason 'new disk'\n" +
+					"  witnessctl dns override web a down --reason 'new disk' --dry-run\n" +
+					"  witnessctl dns override web b primary --reason 'move to site south'\n" +
+					"  witnessctl dns override web prepare --for 10m --reason 'migration tonight'\n" +
+					"  witnessctl dns override web hold --for 2h --reason 'network maintenance'\n" +
+					"  witnessctl dns override web clear --reason 'back to normal'",
 			},
 			{
-				use: "trace NAME [TYPE]", args: cobra.RangeArgs(1, 2), flags: a.trace, short: "Why a name is answered as it is, and from which log entry",
-				long: `trace shows the answer that a witness gives now, where each name on the way to it comes
-from, and the decision behind it. Equal views are equal answers: name another witness
-with --server to compare.`,
+				use: "trace NAME [TYPE]", args: cobra.RangeArgs(1, 2), flags: a.trace, short: "Explain the current DNS response for a name",
+				long: `Shows the DNS response that a witness returns now. For each name in the response, it shows
+the source (such as a cluster, a pool or a static record) and the reason for the current
+value. All witnesses that are up to date return the same response. To compare witnesses,
+select another witness with --server.`,
 				example: "  witnessctl dns trace primary.pg.db.example.org\n  witnessctl dns trace www.example.org AAAA --client 10.1.2.3",
 			},
 			{
-				use: "test NAME [--resolver ADDRESS,…] [--here]", args: cobra.ExactArgs(1), flags: a.testResolvers, short: "Who has not followed a name, or would not: resolvers, and the programs of this machine",
-				long: `test asks each resolver for a name again and again, for twice the TTL that the witnesses
-give, and compares: a resolver that raises the TTL, or goes on answering when it is over,
-keeps clients at the old address after a failover. For the name of a primary it also says
-who still gives another address at the end.
+				use: "test NAME [--resolver ADDRESS,…] [--local]", args: cobra.ExactArgs(1), flags: a.testResolvers, short: "Test whether DNS resolvers or this machine see a new address after a failover",
+				long: `Queries each resolver repeatedly for twice the TTL of the name. A resolver that raises
+the TTL, or serves a record after its TTL has expired, keeps clients on the old address
+after a failover. If the name points to a cluster's primary, the test also reports resolvers
+that still return an outdated address when the test ends.
 
---here looks the name up as programs do (getent: nscd and /etc/hosts count), and lists the
-connections of this machine to any other member that lasted through the test (ss; as root
-with their programs). On the former primary these are all clients that have stayed; on a
-client or a proxy, its own. Who reads from a replica on purpose is listed too.
+--local resolves the name with getent, as applications do, so nscd and /etc/hosts apply.
+--local also looks for connections to members that are not the primary, and lists those that
+stay open for the whole test. On a former primary, the list shows the clients that have not
+reconnected. On a client or a proxy, it shows outgoing connections, including intentional
+connections to a replica. Run the command as root to see which process owns each connection.
 
-It ends with 1 unless all have followed.`,
-				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9\n  witnessctl dns test primary.pg.db.example.org --here",
+The command exits with 1 unless all tests pass.`,
+				example: "  witnessctl dns test primary.pg.db.example.org --resolver 10.0.0.53,9.9.9.9\n  witnessctl dns test primary.pg.db.example.org --local",
 			},
 			{
-				use: "propagation [NAME]", args: cobra.MaximumNArgs(1), run: a.propagation, short: "Which resolvers fetched a new answer after a change, and when",
-				long: `propagation asks every witness of --server who came for the new answer within ten minutes
-of a change. A resolver that honours the TTL asks again before it is over, if its clients
-ask at all: one marked late had none, or keeps answers longer. "dns test" tells which.
-Late ones are counted by network, too.`,
+				use: "propagation [NAME]", args: cobra.MaximumNArgs(1), run: a.propagation, short: "Show when resolvers fetched the new DNS response after a change",
+				long: "Lists the resolvers that fetched the new DNS response within ten minutes of a change.\n" +
+					"The data comes from each witness in --server.\n\n" +
+					"A resolver is marked late if it fetched the response after the old TTL had expired.\n" +
+					"Either no client asked that resolver earlier, or the resolver caches records for too\n" +
+					"long. To check its caching, run `witnessctl dns test`. The output also shows the number\n" +
+					"of late resolvers in each network.",
 				example: "  witnessctl dns propagation\n  witnessctl dns propagation primary.pg.db.example.org -o json",
 			},
-			{use: "external", run: show(a, "/v1/external-records", writeExternal), short: "External records: names that the witnesses write into zones of other name servers"},
+			{use: "external", run: show(a, "/v1/external-records", writeExternal), short: "List the records that the witnesses maintain at external DNS providers"},
 			a.dnsKeyCommand(),
 		},
 	}
@@ -119,7 +136,7 @@ func writeZones(w io.Writer, body *adminapi.ZonesBody) {
 
 func writeExternal(w io.Writer, body *adminapi.ExternalRecordsBody) {
 	readOnlyNote(w, &body.Meta)
-	t := &table{head: []string{"Name", "Record", "Provider", "Follows", "Addresses", "Written", "Why not"}}
+	t := &table{head: []string{"Name", "Record", "Provider", "Cluster or pool", "Addresses", "In sync", "Reason"}}
 	for _, f := range body.Names {
 		t.add(f.Name, f.Record+"."+f.Zone, f.Provider, f.Cluster+f.Pool, dash(strings.Join(f.Values, ", ")), yesNo(f.Done), dash(f.Reason))
 	}
@@ -127,7 +144,7 @@ func writeExternal(w io.Writer, body *adminapi.ExternalRecordsBody) {
 }
 
 func (a *app) trace(c *cobra.Command) action {
-	client := c.Flags().String("client", "", "address for which to ask, where answers differ by client")
+	client := c.Flags().String("client", "", "client IP address to trace for, if the response depends on the client")
 	return func(ctx context.Context, args []string) error {
 		return do(ctx, a, get("/v1/trace", query("name", args[0], "type", optional(args, 1), "client", *client)), writeTrace)
 	}
@@ -135,7 +152,7 @@ func (a *app) trace(c *cobra.Command) action {
 
 func writeTrace(w io.Writer, t *api.Trace) {
 	readOnlyNote(w, &t.Meta)
-	fmt.Fprintf(w, "%s: %s, by %s from the view of log entry %d\n", t.Question, t.Rcode, t.Node, t.View)
+	fmt.Fprintf(w, "%s: %s (from witness %s, as of Raft log entry %d)\n", t.Question, t.Rcode, t.Node, t.View)
 	for _, rr := range append(t.Answer, t.Authority...) {
 		fmt.Fprintln(w, "  "+rr)
 	}
@@ -145,7 +162,7 @@ func writeTrace(w io.Writer, t *api.Trace) {
 	for _, st := range t.Steps {
 		fmt.Fprintf(w, "%s: %s\n", st.Name, st.How)
 		if st.Why != "" {
-			fmt.Fprintf(w, "  entry %d: %s\n", st.Entry, st.Why)
+			fmt.Fprintf(w, "  Raft log entry %d: %s\n", st.Entry, st.Why)
 		}
 	}
 }

@@ -20,7 +20,8 @@ import (
 // cannot see either.
 func (a *app) testHere(ctx context.Context, own ownAnswer, watch time.Duration) ([]resolverReport, error) {
 	if own.cluster == "" {
-		return nil, fmt.Errorf("--here is for the name of a primary, or an alias of it; %s is neither", own.name)
+		return nil, fmt.Errorf("cannot use --local with %s. "+
+			"--local requires the DNS name of a cluster's primary (primary.CLUSTER.ZONE), or a CNAME that points to that name", own.name)
 	}
 	former, err := a.otherMembers(ctx, own)
 	if err != nil {
@@ -34,9 +35,9 @@ func (a *app) testHere(ctx context.Context, own ownAnswer, watch time.Duration) 
 	retry.Sleep(ctx, watch)
 	after, err := connectionsWith(ctx, former)
 	stayed := slices.DeleteFunc(after, func(c string) bool { return !slices.Contains(before, c) })
-	connections := resolverReport{Resolver: "connections here", Honours: len(stayed) == 0, Says: fmt.Sprintf("none stays with %v", former), Old: stayed}
+	connections := resolverReport{Resolver: "local connections", Honours: len(stayed) == 0, Says: fmt.Sprintf("no connection to a member other than the primary stayed open (checked: %v)", former), Old: stayed}
 	if len(stayed) > 0 {
-		connections.Says = fmt.Sprintf("%s with a member that the name does not give:\n  %s", count(len(stayed), "connection"), strings.Join(stayed, "\n  "))
+		connections.Says = fmt.Sprintf("%s to a member other than the primary stayed open:\n  %s", count(len(stayed), "connection"), strings.Join(stayed, "\n  "))
 	}
 	return []resolverReport{lookUpHere(ctx, own), connections}, err
 }
@@ -55,7 +56,7 @@ func (a *app) otherMembers(ctx context.Context, own ownAnswer) (ends []netip.Add
 		m.Port = cmp.Or(m.Port, witness.Traits(&cluster.Cluster.Policy).DefaultPort)
 		at := slices.IndexFunc(fences.Hosts, func(h adminapi.HostView) bool { return h.Name == m.Host })
 		if m.Port == 0 || at < 0 {
-			return nil, fmt.Errorf("it is not known where %s of %s serves, so its connections cannot be found: declare its host and port", m.Name, own.cluster)
+			return nil, fmt.Errorf("cannot check connections to member %s of %s. Configure the member's host and port", m.Name, own.cluster)
 		}
 		for _, text := range fences.Hosts[at].Addresses {
 			if addr, err := netip.ParseAddr(text); err == nil && !slices.Contains(own.addrs, addr.String()) {
@@ -68,7 +69,7 @@ func (a *app) otherMembers(ctx context.Context, own ownAnswer) (ends []netip.Add
 
 // lookUpHere asks by getent: this program has no C library, and would not see nscd.
 func lookUpHere(ctx context.Context, own ownAnswer) resolverReport {
-	r := resolverReport{Resolver: "look-up here"}
+	r := resolverReport{Resolver: "local lookup"}
 	out, err := exec.CommandContext(ctx, "getent", "ahosts", own.name).Output()
 	var gives []string
 	for line := range strings.Lines(string(out)) {
@@ -78,13 +79,13 @@ func lookUpHere(ctx context.Context, own ownAnswer) resolverReport {
 	}
 	switch r.Old = own.old(slices.Clone(gives)); {
 	case errors.As(err, new(*exec.ExitError)):
-		r.Says = "finds no address"
+		r.Says = "returns no address"
 	case err != nil:
-		r.Says = fmt.Sprintf("no verdict: %v", err)
+		r.Says = fmt.Sprintf("could not be tested: %v", err)
 	case len(r.Old) > 0:
-		r.Says = own.stays(r.Old) + "; look at /etc/hosts, nscd and the resolvers of /etc/resolv.conf"
+		r.Says = own.stays(r.Old) + ". Check /etc/hosts, nscd and the resolvers in /etc/resolv.conf"
 	default:
-		r.Honours, r.Says = true, "gives "+strings.Join(gives, ", ")
+		r.Honours, r.Says = true, "returns "+strings.Join(gives, ", ")
 	}
 	return r
 }
@@ -92,7 +93,7 @@ func lookUpHere(ctx context.Context, own ownAnswer) resolverReport {
 func connectionsWith(ctx context.Context, ends []netip.AddrPort) ([]string, error) {
 	out, err := exec.CommandContext(ctx, "ss", "-Htnp", "state", "established").Output()
 	if err != nil {
-		return nil, fmt.Errorf("the connections of this machine cannot be listed; --here needs Linux, and ss of iproute2: %w", err)
+		return nil, fmt.Errorf("cannot list the connections of this machine. --local requires Linux and the ss command from iproute2. Cause: %w", err)
 	}
 	return connectionsIn(string(out), ends), nil
 }

@@ -26,7 +26,7 @@ func (a *app) declared(ctx context.Context, zone string) (*witness.Config, *zone
 	}
 	z := view.Declared(&body.Config, zone)
 	if z == nil {
-		return nil, nil, 0, fmt.Errorf("zone %s is not declared: add it to the configuration with its name servers, which are the witnesses, then import its records", zone)
+		return nil, nil, 0, fmt.Errorf("zone %s is not configured. Add it to the configuration, with the witnesses as its name servers, and try again", zone)
 	}
 	return &body.Config, z, body.Version, nil
 }
@@ -45,9 +45,9 @@ func (a *app) exportRecords(ctx context.Context, args []string) error {
 func (a *app) importRecords(c *cobra.Command) action {
 	var zone string
 	var yes, dry bool
-	c.Flags().StringVar(&zone, "zone", "", "the declared zone that gets the records")
-	c.Flags().BoolVar(&yes, "yes", false, "apply without asking")
-	c.Flags().BoolVar(&dry, "dry-run", false, "show the changes, but change nothing")
+	c.Flags().StringVar(&zone, "zone", "", "configured zone to import the records into")
+	c.Flags().BoolVar(&yes, "yes", false, "apply the changes without asking for confirmation")
+	c.Flags().BoolVar(&dry, "dry-run", false, "show the changes without applying them")
 	_ = c.MarkFlagRequired("zone")
 	return func(ctx context.Context, args []string) error {
 		by := a.by
@@ -61,7 +61,7 @@ func (a *app) importRecords(c *cobra.Command) action {
 // imported is what an import found and did.
 type imported struct {
 	Zone    string            `json:"zone"`
-	LeftOut []string          `json:"left_out"`
+	LeftOut []string          `json:"skipped"`
 	Changes []manifest.Change `json:"changes"`
 	Applied bool              `json:"applied"`
 	Version uint64            `json:"version"`
@@ -89,7 +89,7 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 	old.Zones = append([]zone.ZoneSpec(nil), cfg.Zones...)
 	z.Records = records
 	if clashes := view.Check(cfg); len(clashes) > 0 { // known before anybody is asked
-		text := []string{"nothing is applied: these records have no place beside the rest of the configuration"}
+		text := []string{"nothing was imported, because these records conflict with the configuration:"}
 		for _, f := range clashes {
 			text = append(text, "  "+f.Msg)
 		}
@@ -108,12 +108,12 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 	switch {
 	case len(done.Changes) == 0 || dry:
 		return a.print(done, func(w io.Writer) {
-			fmt.Fprintf(w, "%s, nothing is applied\n", count(len(done.Changes), "change"))
+			fmt.Fprintf(w, "%s found. Nothing was applied.\n", count(len(done.Changes), "change"))
 		})
 	case !yes && (!human || file == stdinName):
-		return errors.New("there is nobody to ask: say --yes to apply, or --dry-run to look only")
-	case !yes && !a.confirm(fmt.Sprintf("apply %s to zone %s?", count(len(done.Changes), "change"), z.Name)):
-		return errors.New("nothing is applied")
+		return errors.New("cannot ask for confirmation. Add --yes to apply the changes, or --dry-run to preview them")
+	case !yes && !a.confirm(fmt.Sprintf("Apply %s to zone %s?", count(len(done.Changes), "change"), z.Name)):
+		return errors.New("the import was not confirmed, and nothing was applied")
 	}
 	agreed := query("by", by, "confirm", strings.TrimSuffix(z.Name, ".")) // to what the zone loses
 	if done.Version, err = a.patch(ctx, &witness.Config{Zones: []zone.ZoneSpec{*z}}, version, agreed); err != nil {
@@ -121,7 +121,7 @@ func (a *app) importZone(ctx context.Context, file, zoneName, by string, yes, dr
 	}
 	done.Applied = true
 	return a.print(done, func(w io.Writer) {
-		fmt.Fprintf(w, "applied: %s, configuration version %d\n", count(len(done.Changes), "change"), done.Version)
+		fmt.Fprintf(w, "Applied %s. The configuration is now at version %d.\n", count(len(done.Changes), "change"), done.Version)
 	})
 }
 

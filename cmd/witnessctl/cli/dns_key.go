@@ -14,64 +14,69 @@ import (
 	"github.com/quorate/quorate/witness/api"
 )
 
-// dnsKeyCommand is about keys that the witnesses keep, sealed in their log; new and ds work on files and ask no witness.
+// dnsKeyCommand is about keys that the witnesses keep, sealed in their log; generate and ds work on files and ask no witness.
 func (a *app) dnsKeyCommand() command {
 	return command{
-		use: "key", short: "Keys that sign zones (DNSSEC)",
-		example: "  witnessctl dns key new db.example.org --out db.example.org.key",
+		use: "key", short: "Manage DNSSEC keys",
+		example: "  witnessctl dns key generate db.example.org --out db.example.org.key",
 		sub: []command{
-			{use: "list", run: show(a, "/v1/zone-keys", writeZoneKeys), short: "The keys that the witnesses keep, and how far a roll-over is"},
+			{use: "list", run: show(a, "/v1/zone-keys", writeZoneKeys), short: "List the DNSSEC keys that the witnesses store, and their rollover status"},
 			{
-				use: "add ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.addZoneKey, short: "Sign a zone, or begin to replace its key",
-				long: `add makes a key that no person ever sees: it stands sealed in the log of the witnesses,
-which all sign with it. The first key signs the zone at once. A second one begins a
-roll-over: both sign. After two hours "list" shows the DS record for the parent zone as
-ready; that of the first key when unsigned answers are forgotten everywhere. Give it to
-the parent, or let the parent read the CDS record. The witnesses look for it there, and
-take the old key away when its DS record is forgotten.
-
-With --zsk it makes a zone signing key: from then on that one signs the records, and the
-other only the keys. It is replaced by the same command, which needs nothing of the parent.`,
+				use: "add ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.addZoneKey, short: "Enable DNSSEC for a zone, or start a key rollover",
+				long: "Generates a key and stores it encrypted in the Raft log. The private key is never\n" +
+					"shown. The first key signs the zone immediately. Adding a second key starts a\n" +
+					"rollover, during which both keys sign.\n\n" +
+					"Wait until `witnessctl dns key list` shows the key as ready. In a rollover, the new\n" +
+					"key is ready after two hours. A first key is ready when the unsigned responses have\n" +
+					"expired from all caches. Then add the DS record to the parent zone, or let the parent\n" +
+					"read the CDS record. The witnesses detect the new DS record. They remove the old key\n" +
+					"after the old DS record has expired from caches.\n\n" +
+					"With --zsk, the command generates a zone signing key (ZSK). The ZSK then signs the\n" +
+					"records, and the existing key signs only the DNSKEY set. Repeat the command to replace\n" +
+					"the ZSK. This needs no change in the parent zone.",
 				example: "  witnessctl dns key add db.example.org\n  witnessctl dns key add db.example.org --zsk",
 			},
 			{
-				use: "ds-seen ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Seen: true}, "TTL of the old DS record in the parent zone, or the longest TTL of the zone if that is longer"),
-				short: "Say that the parent zone has the DS record of the new key",
-				long: `ds-seen is for parent zones that the witnesses cannot ask by themselves, which they do
-every five minutes at first. The old key goes when its DS record is forgotten.`,
-				example: "  witnessctl dns key ds-seen db.example.org --ds-ttl 24h",
+				use: "ds-published ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Seen: true}, "TTL of the old DS record in the parent zone, or the longest TTL in the zone if that is longer"),
+				short: "Confirm that the parent zone has the DS record of the new DNSSEC key",
+				long: `The witnesses normally detect the new DS record by querying the parent zone, initially
+every five minutes. Use this command if they cannot query the parent zone. The old key
+is removed after its DS record has expired from caches.`,
+				example: "  witnessctl dns key ds-published db.example.org --ds-ttl 24h",
 			},
 			{
-				use: "remove ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyOrder{Leave: "begin"}), short: "Let a zone leave DNSSEC, without a moment in which resolvers take it for forged",
-				long: `remove asks the parent zone to delete the DS records of a zone, by CDS and CDNSKEY records; if
-it does not read those, delete them there yourself. The witnesses look whether they are gone at
-every name server of the parent, and sign the zone until nobody can remember them, a day at
-least. Until then "keep" takes it back. The keys of a zone that is declared no more go at once.`,
+				use: "remove ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyOrder{Leave: "start"}), short: "Disable DNSSEC for a zone without causing validation failures",
+				long: "Publishes CDS and CDNSKEY records that ask the parent zone to delete the zone's DS\n" +
+					"records. If the parent does not read those records, delete the DS records yourself.\n" +
+					"The witnesses check every name server of the parent zone. They keep signing the zone\n" +
+					"until the DS records have expired from caches, and for at least one day. Until then,\n" +
+					"you can undo this with `witnessctl dns key cancel-removal`.\n\n" +
+					"If the zone is no longer configured, its keys are deleted immediately.",
 				example: "  witnessctl dns key remove db.example.org",
 			},
 			{
-				use: "keep ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyOrder{Leave: "back"}), short: "Take back that a zone leaves DNSSEC",
-				example: "  witnessctl dns key keep db.example.org",
+				use: "cancel-removal ZONE", args: cobra.ExactArgs(1), changes: recorded, run: a.zoneKey(api.ZoneKeyOrder{Leave: "cancel"}), short: "Cancel the removal of DNSSEC from a zone",
+				example: "  witnessctl dns key cancel-removal db.example.org",
 			},
 			{
-				use: "ds-gone ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Leave: "ds-gone"}, "TTL that the DS record had in the parent zone"),
-				short: "Say that the parent zone has no DS record any more",
-				long: `ds-gone is for parent zones that the witnesses cannot ask by themselves, after "remove". The
-zone is signed no more when its DS records are forgotten.`,
-				example: "  witnessctl dns key ds-gone db.example.org --ds-ttl 24h",
+				use: "ds-withdrawn ZONE", args: cobra.ExactArgs(1), changes: recorded, flags: a.afterDS(api.ZoneKeyOrder{Leave: "ds-withdrawn"}, "TTL that the DS record had in the parent zone"),
+				short: "Confirm that the parent zone has deleted the DS record, to disable DNSSEC",
+				long: "Use this command after `witnessctl dns key remove` if the witnesses cannot query the\n" +
+					"parent zone. They stop signing the zone after its DS records have expired from caches.",
+				example: "  witnessctl dns key ds-withdrawn db.example.org --ds-ttl 24h",
 			},
 			{
-				use: "new ZONE --out FILE", args: cobra.ExactArgs(1), flags: a.newKeyFile, short: "Make a key that signs a zone, and print the DS record for the parent zone",
-				long: `Make a DNSSEC key of algorithm 13 (ECDSA P-256, SHA-256) as a private key file.
+				use: "generate ZONE --out FILE", args: cobra.ExactArgs(1), flags: a.newKeyFile, short: "Generate a DNSSEC key file and print its DS record",
+				long: `Writes a DNSSEC private key of algorithm 13 (ECDSA P-256 with SHA-256) to a file.
+Copy the file to every witness, add it to dns.keys in each witnessd.yaml, and restart
+the witnesses one at a time. Only then add the DS record to the parent zone.
 
-Copy the file to every witness, name it under dns.keys in each node's
-configuration, restart them one after the other, and only then give the DS
-record to the parent zone. One key signs everything; with --zsk it is a zone
-signing key, which needs a key with sep beside it and has no DS record.`,
-				example: "  witnessctl dns key new db.example.org --out db.example.org.key",
+By default, the key signs the whole zone. With --zsk, the key is a zone signing key (ZSK),
+which has no DS record. The zone then also needs a key signing key, marked with ksk: true.`,
+				example: "  witnessctl dns key generate db.example.org --out db.example.org.key",
 			},
 			{
-				use: "ds ZONE FILE", args: cobra.ExactArgs(2), run: a.dsOfFile, short: "The DS record of a key, for the parent zone",
+				use: "ds ZONE FILE", args: cobra.ExactArgs(2), run: a.dsOfFile, short: "Print the DS record of a key file",
 				example: "  witnessctl dns key ds db.example.org db.example.org.key",
 			},
 		},
@@ -79,8 +84,8 @@ signing key, which needs a key with sep beside it and has no DS record.`,
 }
 
 func (a *app) newKeyFile(c *cobra.Command) action {
-	out := c.Flags().String("out", "", "file to write; it must not exist")
-	zsk := c.Flags().Bool("zsk", false, "a zone signing key, beside one with sep")
+	out := c.Flags().String("out", "", "path of the new key file (must not exist)")
+	zsk := c.Flags().Bool("zsk", false, "generate a zone signing key (ZSK), which needs a separate key signing key (KSK)")
 	_ = c.MarkFlagRequired("out")
 	return func(_ context.Context, args []string) error {
 		key, err := dnsfailover.NewSigningKey(args[0], !*zsk)
@@ -88,7 +93,7 @@ func (a *app) newKeyFile(c *cobra.Command) action {
 			return err
 		}
 		if err := pki.WriteNew(*out, []byte(key.Private), 0o600); err != nil { // never over a key that is in use
-			return fmt.Errorf("the key is not written: %w", err)
+			return fmt.Errorf("cannot write the key file: %w", err)
 		}
 		return printDS(a, args[0], key)
 	}
@@ -107,7 +112,7 @@ func printDS(a *app, zone string, key dnsfailover.SigningKey) error {
 	if key.SEP {
 		var err error
 		if record, err = key.DS(zone); err != nil {
-			return fmt.Errorf("this key cannot sign %s: %w", zone, err)
+			return fmt.Errorf("cannot create a DS record for %s from this key: %w", zone, err)
 		}
 	}
 	return a.print(map[string]string{"zone": zone, "ds": record}, func(w io.Writer) {
@@ -126,7 +131,7 @@ func (a *app) zoneKey(o api.ZoneKeyOrder) action {
 }
 
 func (a *app) addZoneKey(c *cobra.Command) action {
-	zsk := c.Flags().Bool("zsk", false, "a zone signing key, beside the one that the parent zone names")
+	zsk := c.Flags().Bool("zsk", false, "add a zone signing key (ZSK), and keep the existing key as the key signing key")
 	return func(ctx context.Context, args []string) error {
 		return a.zoneKey(api.ZoneKeyOrder{ZSK: *zsk})(ctx, args)
 	}
@@ -148,12 +153,12 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 	t := &table{head: []string{"Zone", "Key", "Signs", "Stage", "Next step"}}
 	for _, k := range body.Keys {
 		next := map[string]string{
-			"incoming": "ready in " + since(k.Rest), "ready": "when the parent zone has its DS record",
-			"active": "-", "leaving": "gone in " + since(k.Rest), "ending": "when the parent zone has no DS record",
-			"idle": "gone in " + since(k.Rest) + ", unless the zone is declared again",
+			"incoming": "ready in " + since(k.Rest), "ready": "add the DS record to the parent zone",
+			"active": "-", "leaving": "removed in " + since(k.Rest), "ending": "delete the DS record from the parent zone",
+			"idle": "removed in " + since(k.Rest) + ", unless the zone is configured again",
 		}[k.Stage]
 		if k.Signs == "records" && k.Stage == "incoming" {
-			next = "signs in " + since(k.Rest)
+			next = "starts signing in " + since(k.Rest)
 		}
 		t.add(k.Zone, k.ID, k.Signs, k.Stage, next)
 	}
@@ -161,9 +166,10 @@ func writeZoneKeys(w io.Writer, body *api.ZoneKeysBody) {
 	for _, k := range body.Keys {
 		switch {
 		case k.DS != "" && k.Stage == "ready":
-			fmt.Fprintln(w, "for the parent zone:", k.DS)
+			fmt.Fprintln(w, "Add this DS record to the parent zone:", k.DS)
 		case k.DS != "" && k.Stage == "incoming": // too early, it would make resolvers take the zone for forged
-			fmt.Fprintf(w, "for the parent zone in %s, not earlier: %s\n", since(k.Rest), k.DS)
+			fmt.Fprintf(w, "Wait %s, because resolvers could reject the zone if you continue earlier. "+
+				"Then add this DS record to the parent zone: %s\n", since(k.Rest), k.DS)
 		}
 	}
 }

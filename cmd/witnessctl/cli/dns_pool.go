@@ -23,7 +23,7 @@ func (a *app) showPools(ctx context.Context, args []string) error {
 	if len(args) == 1 {
 		body.Pools = slices.DeleteFunc(body.Pools, func(p api.PoolBody) bool { return p.Name != args[0] })
 		if len(body.Pools) == 0 {
-			return fmt.Errorf("there is no pool %q; `witnessctl dns pool` lists them", args[0])
+			return fmt.Errorf("pool %q does not exist. List the pools with `witnessctl dns pool`", args[0])
 		}
 	}
 	return a.print(body, func(w io.Writer) { writePools(w, &body) })
@@ -31,7 +31,7 @@ func (a *app) showPools(ctx context.Context, args []string) error {
 
 func writePools(w io.Writer, body *api.PoolsBody) {
 	readOnlyNote(w, &body.Meta)
-	t := &table{head: []string{"Pool", "Target", "Health", "Since", "Answered", "Witnesses"}}
+	t := &table{head: []string{"Pool", "Target", "Health", "Duration", "In DNS", "Checks by witness"}}
 	for _, p := range body.Pools {
 		for _, target := range p.Targets {
 			health := "up"
@@ -46,7 +46,7 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 				word := "up"
 				switch {
 				case slices.Contains(body.Silent, s.Witness):
-					word = "silent"
+					word = "unreachable"
 				case s.Down:
 					word = "down"
 				}
@@ -58,14 +58,14 @@ func writePools(w io.Writer, body *api.PoolsBody) {
 	t.write(w)
 	for _, p := range body.Pools {
 		if p.Why != "" {
-			fmt.Fprintf(w, "%s: %s (entry %d)\n", p.Name, p.Why, p.Index)
+			fmt.Fprintf(w, "%s: %s (Raft log entry %d)\n", p.Name, p.Why, p.Index)
 		}
 		for _, f := range p.Overrides {
-			until := "until it is taken back"
+			until := "until it is cleared"
 			if !f.Expires.IsZero() {
 				until = "for another " + since(f.Expires.Sub(body.Now).Seconds())
 			}
-			fmt.Fprintf(w, "%s: %s %s, by %s: %s\n", p.Name, strings.TrimSpace(f.State+" "+f.Target), until, f.By, f.Reason)
+			fmt.Fprintf(w, "%s: override \"%s\" applies %s, set by %s: %s\n", p.Name, strings.TrimSpace(f.State+" "+f.Target), until, f.By, f.Reason)
 		}
 	}
 }
@@ -75,12 +75,12 @@ var poolOrders = []string{entry.OverrideUp, entry.OverrideDown, entry.OverridePr
 func (a *app) overridePool(c *cobra.Command) action {
 	span := forFlag(c)
 	var anyway, dry bool
-	c.Flags().BoolVar(&anyway, "anyway", false, "fewer healthy targets than min_up may be left")
-	c.Flags().BoolVar(&dry, "dry-run", false, "say what would be answered, and change nothing")
+	c.Flags().BoolVar(&anyway, "force", false, "proceed even if the pool would have fewer healthy targets than its min_up setting")
+	c.Flags().BoolVar(&dry, "dry-run", false, "show the resulting DNS response without changing anything")
 	return func(ctx context.Context, args []string) error {
 		state := args[len(args)-1]
 		if !slices.Contains(poolOrders, state) {
-			return fmt.Errorf("%q is no order for a pool or its target; there are %s", state, strings.Join(poolOrders, ", "))
+			return fmt.Errorf("%q is not a valid override. Use one of: %s", state, strings.Join(poolOrders, ", "))
 		}
 
 		if strings.TrimSpace(a.reason) == "" {
@@ -92,16 +92,17 @@ func (a *app) overridePool(c *cobra.Command) action {
 		}
 		return do(ctx, a, post(path("pools", args[0]), order).repeatable(), func(w io.Writer, done *api.PoolOrdered) {
 			if dry {
-				fmt.Fprintf(w, "nothing is changed; pool %s would say: %s\n", args[0], done.DryRunSummary)
+				fmt.Fprintf(w, "Dry run, nothing was changed. The result for pool %s would be: %s\n", args[0], done.DryRunSummary)
 				return
 			}
-			fmt.Fprintf(w, "entry %d: %s in pool %s\n", done.ID, strings.TrimSpace(order.State+" "+order.Target), args[0])
+			fmt.Fprintf(w, "Applied the override %q to pool %s (Raft log entry %d).\n",
+				strings.TrimSpace(order.State+" "+order.Target), args[0], done.ID)
 		})
 	}
 }
 
 func forFlag(c *cobra.Command) *time.Duration {
-	span := c.Flags().Duration("for", 0, "how long it holds; without it, until it is taken back")
+	span := c.Flags().Duration("for", 0, "duration of the override (default: until it is cleared)")
 	_ = c.RegisterFlagCompletionFunc("for", cobra.FixedCompletions([]string{"10m", "1h"}, cobra.ShellCompDirectiveNoFileComp))
 	return span
 }

@@ -42,11 +42,11 @@ type fetchedBy struct {
 func (a *app) propagation(ctx context.Context, args []string) error {
 	var bodies []api.SpreadsBody
 	var faults []error
+	var failed []string
 	for _, server := range a.servers {
-
 		var body api.SpreadsBody
 		if err := a.only(server).send(ctx, call{method: http.MethodGet, path: "/v1/propagation", again: true}, &body); err != nil {
-			faults = append(faults, err)
+			faults, failed = append(faults, err), append(failed, server)
 			continue
 		}
 		bodies = append(bodies, body)
@@ -54,8 +54,10 @@ func (a *app) propagation(ctx context.Context, args []string) error {
 	if len(bodies) == 0 {
 		return errors.Join(faults...)
 	}
-	for _, err := range faults {
-		fmt.Fprintln(a.err, "witnessctl: left out:", err)
+	for i, err := range faults {
+		// The outer error would say that no witness is reachable, although another witness has responded.
+		cause := cmp.Or(errors.Unwrap(err), err)
+		fmt.Fprintf(a.err, "warning: the results of %s are missing, because the query failed: %v\n", failed[i], cause)
 	}
 	changes := merge(bodies, args)
 	return a.print(changes, func(w io.Writer) { writeSpreading(w, changes) })
@@ -121,7 +123,7 @@ func lateNetworks(resolvers []fetchedBy) []lateIn {
 
 func writeSpreading(w io.Writer, changes []*spreading) {
 	if len(changes) == 0 {
-		fmt.Fprintln(w, "no answer has changed lately")
+		fmt.Fprintln(w, "No DNS response has changed recently.")
 		return
 	}
 	for _, s := range changes {
@@ -131,7 +133,7 @@ func writeSpreading(w io.Writer, changes []*spreading) {
 				late++
 			}
 		}
-		fmt.Fprintf(w, "%s  %s, entry %d, TTL before %d s: %s, %d late\n", when(s.Time), s.Name, s.Index, s.TTL, count(len(s.Resolvers), "resolver"), late)
+		fmt.Fprintf(w, "%s  %s changed (Raft log entry %d, previous TTL %d s): fetched by %s, %d of them after the previous TTL had expired (late)\n", when(s.Time), s.Name, s.Index, s.TTL, count(len(s.Resolvers), "resolver"), late)
 		for _, n := range s.Late {
 			fmt.Fprintf(w, "  late in %s: %d of %s\n", n.Network, n.Late, count(n.Of, "resolver"))
 		}

@@ -21,19 +21,19 @@ import (
 
 // resolverReport says whether a resolver, or this machine, follows a name.
 type resolverReport struct {
-	Resolver string   `json:"resolver"` // its address, "look-up here" or "connections here"
-	Honours  bool     `json:"honours"`
-	Says     string   `json:"says"`
-	Old      []string `json:"old,omitempty"` // the addresses that it still gives, or the connections that are still there
+	Resolver string   `json:"resolver"` // its address, "local lookup" or "local connections"
+	Honours  bool     `json:"honors_ttl"`
+	Says     string   `json:"result"`
+	Old      []string `json:"stale,omitempty"` // the addresses that it still gives, or the connections that are still there
 }
 
 // longestTest bounds how long resolvers are watched.
 const longestTest = 3 * time.Minute
 
 func (a *app) testResolvers(c *cobra.Command) action {
-	resolvers := c.Flags().StringSlice("resolver", nil, "addresses of resolvers, with or without a port")
-	here := c.Flags().Bool("here", false, "also look at this machine: what its programs look up, and where they are connected")
-	c.MarkFlagsOneRequired("resolver", "here")
+	resolvers := c.Flags().StringSlice("resolver", nil, "addresses of the resolvers to test, as ADDRESS or ADDRESS:PORT")
+	here := c.Flags().Bool("local", false, "test this machine's name resolution and its open connections")
+	c.MarkFlagsOneRequired("resolver", "local")
 	return func(ctx context.Context, args []string) error {
 		own, err := a.ownAnswer(ctx, args[0])
 		if err != nil {
@@ -41,7 +41,7 @@ func (a *app) testResolvers(c *cobra.Command) action {
 		}
 		watch := 2*time.Duration(own.ttl)*time.Second + 3*time.Second
 		if watch > longestTest {
-			return fmt.Errorf("the TTL of %s is %d s: testing that would take %s; lower the TTL first", args[0], own.ttl, watch)
+			return fmt.Errorf("cannot test %s, because its TTL of %d s is too long. The test would take %s. Lower the TTL first", args[0], own.ttl, watch)
 		}
 		reports := make([]resolverReport, len(*resolvers))
 		var local []resolverReport
@@ -58,7 +58,7 @@ func (a *app) testResolvers(c *cobra.Command) action {
 		if now, err := a.ownAnswer(ctx, args[0]); err != nil {
 			return err
 		} else if own.cluster != "" && !slices.Equal(now.addrs, own.addrs) {
-			return fmt.Errorf("%s has changed during the test, so nobody can be judged: run it again", args[0])
+			return fmt.Errorf("the results are invalid, because the address of %s changed during the test. Run the test again", args[0])
 		}
 		reports = append(reports, local...)
 		if err := a.print(reports, func(w io.Writer) {
@@ -69,7 +69,8 @@ func (a *app) testResolvers(c *cobra.Command) action {
 			return err
 		}
 		if slices.ContainsFunc(reports, func(r resolverReport) bool { return !r.Honours }) {
-			return errors.New("not all have shown that they follow the name; docs/followers.md has the setting for each")
+			return errors.New("at least one test did not pass, so clients may keep using an old address after a failover. " +
+				"See docs/guides/client-routing.md")
 		}
 		return nil
 	}
@@ -102,7 +103,7 @@ func (a *app) ownAnswer(ctx context.Context, name string) (ownAnswer, error) {
 		}
 	}
 	if slices.Sort(own.addrs); len(own.addrs) == 0 {
-		return own, fmt.Errorf("the witnesses have no address for %s: %s", name, t.Rcode)
+		return own, fmt.Errorf("cannot run the test, because the witnesses return no address for %s (%s). Check the name with `witnessctl dns trace`", name, t.Rcode)
 	}
 	return own, nil
 }
@@ -115,7 +116,7 @@ func (o ownAnswer) old(addrs []string) []string {
 
 // stays words that somebody gives old addresses.
 func (o ownAnswer) stays(old []string) string {
-	return fmt.Sprintf("has not followed: it gives %s, the witnesses %s", strings.Join(old, ", "), strings.Join(o.addrs, ", "))
+	return fmt.Sprintf("returns the stale address %s instead of %s", strings.Join(old, ", "), strings.Join(o.addrs, ", "))
 }
 
 // ttlSample is the TTL that a resolver gave at some time.
@@ -140,7 +141,7 @@ func testResolver(ctx context.Context, own ownAnswer, resolver string, watch tim
 		case err != nil:
 			last = err
 		case reply.Rcode != dns.RcodeSuccess || len(reply.Answer) == 0:
-			last = fmt.Errorf("it answers %s without an address", dns.RcodeToString[reply.Rcode])
+			last = fmt.Errorf("the resolver returned %s without an address", dns.RcodeToString[reply.Rcode])
 		default:
 			samples = append(samples, ttlSample{time.Since(began), reply.Answer[len(reply.Answer)-1].Header().Ttl})
 			gives = nil
@@ -153,7 +154,7 @@ func testResolver(ctx context.Context, own ownAnswer, resolver string, watch tim
 		retry.Sleep(ctx, 500*time.Millisecond)
 	}
 	if len(samples) < 3 {
-		return resolverReport{Resolver: resolver, Says: fmt.Sprintf("no verdict: %v", last)}
+		return resolverReport{Resolver: resolver, Says: fmt.Sprintf("could not be tested: %v", last)}
 	}
 	ok, says := judgeTTL(samples, own.ttl)
 	old := own.old(gives) // at the end, when the TTL is over twice
@@ -161,7 +162,8 @@ func testResolver(ctx context.Context, own ownAnswer, resolver string, watch tim
 	case len(old) == 0:
 		return resolverReport{Resolver: resolver, Honours: ok, Says: says}
 	case ok:
-		says = "its TTLs are right, so it has a record of its own, or asks somebody who has"
+		says = "the resolver honors the TTL, so caching is not the cause. " +
+			"The resolver or an upstream server has its own record for the name, which overrides the witnesses' record"
 	}
 	return resolverReport{Resolver: resolver, Says: own.stays(old) + "; " + says, Old: old}
 }
@@ -172,7 +174,7 @@ func judgeTTL(samples []ttlSample, ttl uint32) (ok bool, says string) {
 	expires := samples[0].at + time.Duration(samples[0].ttl)*time.Second
 	for i, s := range samples {
 		if s.ttl > ttl {
-			return false, fmt.Sprintf("raises the TTL: it answers with %d s, the witnesses with %d", s.ttl, ttl)
+			return false, fmt.Sprintf("raises the TTL to %d s, although the witnesses set a TTL of %d s", s.ttl, ttl)
 		}
 		if i == 0 {
 			continue
@@ -184,8 +186,8 @@ func judgeTTL(samples []ttlSample, ttl uint32) (ok bool, says string) {
 		case fresh:
 			expires = end
 		default:
-			return false, fmt.Sprintf("goes on answering after the TTL is over, with %d s", s.ttl)
+			return false, fmt.Sprintf("serves the record after its TTL has expired, and still reports a TTL of %d s", s.ttl)
 		}
 	}
-	return true, fmt.Sprintf("honours the TTL of %d s", ttl)
+	return true, fmt.Sprintf("honors the TTL of %d s", ttl)
 }

@@ -31,8 +31,8 @@ func TestResolversOfAllKinds(t *testing.T) {
 	<-server.Ready()
 	var wg sync.WaitGroup
 	for settings, want := range map[string]string{
-		"":                   "honours",
-		"prefetch: yes":      "honours",
+		"":                   "honors",
+		"prefetch: yes":      "honors",
 		"cache-min-ttl: 30":  "raises the TTL",
 		"serve-expired: yes": "raises the TTL", // what has expired is answered at once, with 30 s, though the upstream is well
 	} {

@@ -48,18 +48,18 @@ func TestJudgeTTL(t *testing.T) {
 		ttl  func(at time.Duration) int // seconds
 		want string
 	}{
-		{"counts down and fetches anew", func(at time.Duration) int { return 5 - int(at/time.Second)%5 }, "honours"},
-		{"began in the middle", func(at time.Duration) int { return 5 - int((at+2*time.Second)/time.Second)%5 }, "honours"},
-		{"keeps nothing", func(time.Duration) int { return 5 }, "honours"},
-		{"counts to zero", func(at time.Duration) int { return 5 - int(at/time.Second)%6 }, "honours"},
+		{"counts down and fetches anew", func(at time.Duration) int { return 5 - int(at/time.Second)%5 }, "honors"},
+		{"began in the middle", func(at time.Duration) int { return 5 - int((at+2*time.Second)/time.Second)%5 }, "honors"},
+		{"keeps nothing", func(time.Duration) int { return 5 }, "honors"},
+		{"counts to zero", func(at time.Duration) int { return 5 - int(at/time.Second)%6 }, "honors"},
 		{"a floor of a minute", func(at time.Duration) int { return 60 - int(at/time.Second) }, "raises the TTL"},
-		{"serves what is stale", func(at time.Duration) int { return max(1, 5-int(at/time.Second)) }, "goes on answering"},
+		{"serves what is stale", func(at time.Duration) int { return max(1, 5-int(at/time.Second)) }, "after its TTL has expired"},
 	} {
 		var samples []ttlSample
 		for at := time.Duration(0); at < 13*time.Second; at += 500 * time.Millisecond {
 			samples = append(samples, ttlSample{at, uint32(tt.ttl(at))})
 		}
-		if ok, says := judgeTTL(samples, 5); !strings.Contains(says, tt.want) || ok != (tt.want == "honours") {
+		if ok, says := judgeTTL(samples, 5); !strings.Contains(says, tt.want) || ok != (tt.want == "honors") {
 			t.Errorf("%s: %v, %s", tt.name, ok, says)
 		}
 	}

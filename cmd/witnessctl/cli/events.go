@@ -26,7 +26,7 @@ import (
 
 func (a *app) eventsCommand() command {
 	return command{
-		use: "events", flags: a.events, short: "What happened; --follow shows more as it happens",
+		use: "events", flags: a.events, short: "Show recent events, or follow new ones",
 		example: "  witnessctl events\n  witnessctl events --follow\n  witnessctl events --since 1200 -o json",
 	}
 }
@@ -34,8 +34,8 @@ func (a *app) eventsCommand() command {
 func (a *app) events(c *cobra.Command) action {
 	var follow bool
 	var from int64
-	c.Flags().BoolVar(&follow, "follow", false, "go on until interrupted; as JSON, one event on a line")
-	c.Flags().Int64Var(&from, "since", -50, "events after this number; a negative one shows so many of the newest")
+	c.Flags().BoolVar(&follow, "follow", false, "print new events until interrupted (with -o json, one event per line)")
+	c.Flags().Int64Var(&from, "since", -50, "show the events after this event number (a negative value, such as -20, shows the latest 20 events)")
 	return func(ctx context.Context, _ []string) error {
 		if follow {
 			return a.followEvents(ctx, from)
@@ -43,7 +43,7 @@ func (a *app) events(c *cobra.Command) action {
 		return do(ctx, a, get("/v1/events", query("since", strconv.FormatInt(from, 10))), func(w io.Writer, body *adminapi.EventsBody) {
 			readOnlyNote(w, &body.Meta)
 			if body.Gap {
-				fmt.Fprintln(w, "(earlier events are no longer kept)")
+				fmt.Fprintln(w, "(earlier events are no longer stored)")
 			}
 			writeEvents(w, body.Events)
 		})
@@ -82,7 +82,7 @@ func (a *app) followEvents(ctx context.Context, from int64) error {
 		}
 		server++
 		if failures++; failures > 3*len(a.servers) {
-			return fmt.Errorf("no witness streams events: %w", reason(err))
+			return fmt.Errorf("cannot follow events, because no witness is reachable: %w", reason(err))
 		}
 		if !retry.Sleep(ctx, 500*time.Millisecond) {
 			return nil
@@ -91,7 +91,7 @@ func (a *app) followEvents(ctx context.Context, from int64) error {
 }
 
 // errOutput says that nobody reads the output any more.
-var errOutput = errors.New("output is closed")
+var errOutput = errors.New("standard output is closed")
 
 func (a *app) printEvent(ev *api.Event) error {
 	if a.format == formatTable {
@@ -121,7 +121,7 @@ func (a *app) printEvent(ev *api.Event) error {
 func (a *app) streamEvents(parent context.Context, server string, from int64, show func(*api.Event) error) error {
 	ctx, cancel := context.WithCancelCause(parent)
 	defer cancel(nil)
-	silence := time.AfterFunc(45*time.Second, func() { cancel(errors.New("the witness is silent")) })
+	silence := time.AfterFunc(45*time.Second, func() { cancel(errors.New("the witness stopped sending data")) })
 	defer silence.Stop()
 	res, err := a.request(ctx, server, call{method: http.MethodGet, path: "/v1/events/stream", query: url.Values{"since": {strconv.FormatInt(from, 10)}}})
 	if err != nil {

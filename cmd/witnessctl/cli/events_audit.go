@@ -23,39 +23,40 @@ import (
 
 func (a *app) auditCommand() command {
 	return command{
-		use: "audit", short: "The history: export it, and prove that nobody changed it",
+		use: "audit", short: "Export the audit log and verify its signatures",
 		example: "  witnessctl audit export > history.jsonl\n  witnessctl audit verify history.jsonl --keys keys.json",
 		sub: []command{
-			{use: "status", run: show(a, "/v1/audit", writeAudit), short: "How far the history is archived, and signed by whom"},
+			{use: "status", run: show(a, "/v1/audit", writeAudit), short: "Show how much of the audit log is archived and signed"},
 			{
-				use: "export", flags: a.exportAudit, short: "Write the history to the standard output",
-				long: `export writes every event that the witness has archived, with the signatures and
-public keys that prove them, as JSON lines. --since and --until take a date, a time
-or an age. As CEF it is for reading by other programs and cannot be verified.`,
+				use: "export", flags: a.exportAudit, short: "Write the audit log to standard output",
+				long: `Write the witness's archived events in JSON Lines format. The output includes the
+signatures and public keys for verifying the events. --since and --until accept a date, a
+time or a duration. The CEF format is for SIEM systems and cannot be verified.`,
 				example: "  witnessctl audit export > history.jsonl\n  witnessctl audit export --since 2026-11-01 --until 2026-12-01 > november.jsonl\n  witnessctl audit export --since 24h --format cef",
 			},
 			{
-				use: "verify FILE", args: cobra.ExactArgs(1), flags: a.verifyAudit, short: "Check an export or a report, without any witness",
-				long: `verify reads what ` + "`audit export`" + ` wrote and finds the first entry that was changed,
-removed, put elsewhere or invented, and says whose signature proves what is there.
-Without --keys it takes the keys from the file: that shows that the file is
-consistent, not who made it, and the exit code is 5.
+				use: "verify FILE", args: cobra.ExactArgs(1), flags: a.verifyAudit, short: "Verify an exported audit log or a report without contacting a witness",
+				long: `Verify a file from ` + "`audit export`" + `. The command reports the first event that was
+changed, removed, reordered or forged, and lists the witnesses that signed the events.
 
-Of a report, as HTML or as JSON, it wants the signatures of two witnesses, and that
-the page shows exactly what is signed.
+Without --keys, the command uses the public keys from the file itself. A forged file could
+pass that check, so the command exits with 5 instead of 0.
 
-Exit codes of its own:
-  0  all of it is proven
-  1  the file, or the keys, cannot be read
-  2  something was changed, removed, put elsewhere or invented
-  5  nothing is wrong, but a part is missing or not proven`,
+A report in HTML or JSON needs the signatures of two witnesses, and its visible content
+must match the signed data.
+
+Exit codes of this command:
+  0  the whole file is verified
+  1  the file or the keys cannot be read
+  2  an event was changed, removed, reordered or forged
+  5  no tampering was found, but a part is missing or not verified`,
 				example: "  witnessctl audit verify history.jsonl\n  witnessctl audit verify history.jsonl --keys keys.json -o json",
 			},
 			{
-				use: "keys", run: show(a, "/v1/audit/keys", writeAuditKeys), short: "The public keys of the witnesses, old ones too",
-				long: `keys shows with which keys the witnesses sign. Keep the JSON in a safe place, and
-again after a change of the witnesses: what they have signed is proven by it even if
-all of them are in other hands.`,
+				use: "keys", run: show(a, "/v1/audit/keys", writeAuditKeys), short: "List the current and former public signing keys of the witnesses",
+				long: `List the public keys with which the witnesses sign the audit log. Store the JSON output in
+a safe place, and update it after you add or replace a witness. With that copy, you can
+verify earlier signatures even if all witnesses are later compromised.`,
 				example: "  witnessctl audit keys\n  witnessctl audit keys -o json > keys.json",
 			},
 		},
@@ -64,8 +65,13 @@ all of them are in other hands.`,
 
 func writeAudit(w io.Writer, body *api.AuditBody) {
 	readOnlyNote(w, &body.Meta)
-	fmt.Fprintf(w, "event %d is the newest, with hash %s\n%s has archived events %d to %d\n", body.Last, dash(body.Head), body.Node, body.First, body.Archived)
-	t := &table{head: []string{"Witness", "Signed up to", "At", "Key"}}
+	fmt.Fprintf(w, "the latest event is %d, with hash %s\n", body.Last, dash(body.Head))
+	if body.Archived == 0 {
+		fmt.Fprintf(w, "%s has archived no events\n", body.Node)
+	} else {
+		fmt.Fprintf(w, "%s has archived events %d to %d\n", body.Node, body.First, body.Archived)
+	}
+	t := &table{head: []string{"Witness", "Signed up to", "Signed at", "Key"}}
 	for _, p := range body.Signers {
 		at := "-"
 		if !p.Time.IsZero() {
@@ -75,7 +81,8 @@ func writeAudit(w io.Writer, body *api.AuditBody) {
 	}
 	t.write(w)
 	for _, f := range body.Collectors {
-		fmt.Fprintf(w, "collector %s has taken the events up to %d\n", f.Collector, f.Seq)
+		// A new collector starts at the current event, so its position does not show a delivery.
+		fmt.Fprintf(w, "the next event to send to audit collector %s is number %d\n", f.Collector, f.Seq+1)
 	}
 	for _, text := range body.Warnings {
 		fmt.Fprintf(w, "! %s\n", text)
@@ -84,9 +91,9 @@ func writeAudit(w io.Writer, body *api.AuditBody) {
 
 func (a *app) exportAudit(c *cobra.Command) action {
 	var since, until, format string
-	c.Flags().StringVar(&since, "since", "", "from then on: 2026-11-01, 2026-11-01T08:30:00Z, or 24h ago")
-	c.Flags().StringVar(&until, "until", "", "up to then")
-	c.Flags().StringVar(&format, "format", "jsonl", "jsonl or cef")
+	c.Flags().StringVar(&since, "since", "", "start of the period: a date (2026-11-01), a time (2026-11-01T08:30:00Z) or an age (24h)")
+	c.Flags().StringVar(&until, "until", "", "end of the period, in the same formats as --since")
+	c.Flags().StringVar(&format, "format", "jsonl", "export format: jsonl or cef")
 	return func(ctx context.Context, _ []string) error {
 		query := url.Values{"format": {format}}
 		for name, text := range map[string]string{"since": since, "until": until} {
@@ -113,7 +120,7 @@ func moment(text string, now time.Time) (time.Time, error) {
 	if age, err := time.ParseDuration(text); err == nil && age >= 0 {
 		return now.Add(-age), nil
 	}
-	return time.Time{}, fmt.Errorf("%q is no time: write 2026-11-01, 2026-11-01T08:30:00Z, or 24h for so long ago", text)
+	return time.Time{}, fmt.Errorf("%q is not a valid time. Use a date (2026-11-01), a time (2026-11-01T08:30:00Z) or an age (24h)", text)
 }
 
 // download copies an answer of any size to the output. Once a part of it is
@@ -137,7 +144,7 @@ func (a *app) download(ctx context.Context, path string, query url.Values) error
 			out = shown(out)
 		}
 		if _, err := io.Copy(out, res.Body); err != nil {
-			return fmt.Errorf("the file is not complete: %w", err)
+			return fmt.Errorf("the download is incomplete. Run the command again. Cause: %w", err)
 		}
 		return nil
 	}
@@ -166,11 +173,11 @@ func readKeys(path string) ([]archive.Key, error) {
 		Keys []archive.Key `json:"keys"`
 	}
 	if err := json.Unmarshal(raw, &body); err != nil || len(body.Keys) == 0 {
-		return nil, fmt.Errorf("%s has no keys: make it with `witnessctl audit keys -o json`", path)
+		return nil, fmt.Errorf("%s contains no public keys. Create the file with `witnessctl audit keys -o json`", path)
 	}
 	for _, k := range body.Keys {
 		if _, err := audit.ParsePublic(k.Public); err != nil {
-			return nil, fmt.Errorf("%s: key %s of %s: %w", path, k.ID, k.Witness, err)
+			return nil, fmt.Errorf("%s: key %s of %s is invalid: %w", path, k.ID, k.Witness, err)
 		}
 	}
 	return body.Keys, nil
@@ -178,7 +185,7 @@ func readKeys(path string) ([]archive.Key, error) {
 
 func (a *app) verifyAudit(c *cobra.Command) action {
 	var keyFile string
-	c.Flags().StringVar(&keyFile, "keys", "", "trusted keys, a `FILE` from: witnessctl audit keys -o json")
+	c.Flags().StringVar(&keyFile, "keys", "", "`FILE` with trusted public keys, as printed by 'witnessctl audit keys -o json'")
 	return func(_ context.Context, args []string) error {
 		var keys []archive.Key
 		if keyFile != "" {
@@ -209,11 +216,12 @@ func (a *app) verifyAudit(c *cobra.Command) action {
 		}
 		switch {
 		case r.Bad != nil:
-			return &exitError{ExitRefused, fmt.Errorf("line %d: %s", r.Bad.Line, r.Bad.Why)}
+			return &exitError{ExitRefused, fmt.Errorf("verification failed at line %d: %s", r.Bad.Line, r.Bad.Why)}
 		case !r.Complete():
-			return &exitError{ExitUnproven, errors.New("nothing is wrong, but not all of it is there and proven")}
+			return &exitError{ExitUnproven, errors.New("no tampering was found, but some events are missing or have no trusted signature")}
 		case !r.Trusted:
-			return &exitError{ExitUnproven, errors.New("the file is consistent; whoever made it could have made its keys too, so give --keys")}
+			return &exitError{ExitUnproven, errors.New("the file is consistent, but its origin is not verified. A forged file could contain its own keys. " +
+				"Pass trusted keys with --keys (save them with `witnessctl audit keys -o json`)")}
 		}
 		return nil
 	}
@@ -227,12 +235,12 @@ func writeProof(w io.Writer, r *archive.Report) {
 		fmt.Fprintf(w, "events %d to %d are missing: %s\n", g.From, g.To, g.Why)
 	}
 	for _, p := range r.Proofs {
-		fmt.Fprintf(w, "%s has signed all up to event %d (key %s, %s)\n", p.Witness, p.Seq, p.Key, when(time.UnixMilli(p.Wall)))
+		fmt.Fprintf(w, "%s has signed the events up to %d (key %s, %s)\n", p.Witness, p.Seq, p.Key, when(time.UnixMilli(p.Wall)))
 	}
 	for _, id := range r.Unknown {
-		fmt.Fprintf(w, "key %s has signed, too, and is not trusted\n", id)
+		fmt.Fprintf(w, "the file also has a signature by the untrusted key %s\n", id)
 	}
 	if r.Complete() && r.Trusted {
-		fmt.Fprintln(w, "proven: nothing was changed, removed, put elsewhere or invented")
+		fmt.Fprintln(w, "verified: no event was changed, removed, reordered or forged")
 	}
 }

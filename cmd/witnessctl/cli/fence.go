@@ -17,86 +17,91 @@ import (
 
 func (a *app) fenceCommand() command {
 	return command{
-		use: "fence", short: "Power hosts off and on with proof, and see what is fenced",
+		use: "fence", short: "Power hosts off and on (STONITH), and show their fencing state",
 		example: "  witnessctl fence status\n  witnessctl fence off db3 --reason 'smoke'",
 		sub: []command{
 			{
-				use: "status [HOST]", args: cobra.MaximumNArgs(1), complete: a.hostNames, run: a.fenceStatus, short: "What is fenced, by which devices, and the signs of life of each host",
+				use: "status [HOST]", args: cobra.MaximumNArgs(1), complete: a.hostNames, run: a.fenceStatus, short: "Show the fencing state, fence devices and reachability of each host",
 				example: "  witnessctl fence status\n  witnessctl fence status db1 -o json",
 			},
 			{
-				use: "off HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("off"), short: "Power a host off and wait for the proof",
-				long: `fence off cuts the power of a host at once, without a shutdown, and reads back
-that it is off. It is refused, by a rule that the message names, for the host of
-a living holder, for more than half of a cluster, and for a host that was powered
-off too often lately. Where the policy of the cluster wants a second person, it
-ends with exit code 3 and goes on with ` + "`fence approve`" + `.
+				use: "off HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("off"), short: "Power off a host and wait until it is confirmed off",
+				long: `Cut the power of a host immediately, without a shutdown, and confirm that it is off.
+
+Safety rules refuse the request if the host runs an active primary, if more than half of
+a cluster's hosts would be off, or if the host was powered off too often recently. The
+error names the rule. If the cluster requires approval from a second user, the exit code
+is 3, and the request continues after ` + "`fence approve`" + `.
 
 ` + exitHelp,
 				example: "  witnessctl fence off db3 --by anna --reason 'smoke in rack 7'\n  witnessctl fence off db3 --reason 'monitoring' --yes --timeout 1m\n  witnessctl fence off db3 --reason test --dry-run",
 			},
 			{
-				use: "on HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("on"), short: "Power a host on and wait for the proof",
-				long: `fence on gives a host its power back. It is refused while a cluster waits for the
-proof that this host is off.
+				use: "on HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("on"), short: "Power on a host and wait until it is confirmed on",
+				long: `Power on a host. The request is refused while a failover is waiting for confirmation that
+this host is off.
 
 ` + exitHelp,
 				example: "  witnessctl fence on db3 --by anna --reason 'new power supply'",
 			},
 			{
-				use: "reboot HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("reboot"), short: "Power a host off, wait for the proof, and power it on again",
-				long: `fence reboot is off, proven, on; never the restart command of a device, which
-cannot be verified. The rules are those of fence off. If the host is off and does
-not come back, the command has succeeded and says so: look at the host.
+				use: "reboot HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.power("reboot"), short: "Power off a host, confirm that it is off, and power it on again",
+				long: `Power off a host, confirm that it is off, and power it on again. The reset function of the
+fence device is never used, because a reset cannot be verified. The command is refused in
+the same cases as "witnessctl fence off", for example if the host runs an active primary.
+If the power-off is confirmed but the power-on fails, the command still succeeds and
+reports the failure. Check the host in that case.
 
 ` + exitHelp,
-				example: "  witnessctl fence reboot db3 --by anna --reason 'hangs since noon'",
+				example: "  witnessctl fence reboot db3 --by anna --reason 'unresponsive since noon'",
 			},
 			{
-				use: "confirm-off HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.confirmOff, short: "Confirm, by your name, that a host is off",
-				long: `confirm-off records that a named person knows a host to be off, and releases what
-waited for that proof. Look at the host first: if it still runs, two hosts may
-accept writes. It is refused while the host talks to the witnesses.
+				use: "confirm-off HOST", args: cobra.ExactArgs(1), complete: a.hostNames, changes: needsReason, flags: a.confirmOff, short: "Confirm manually that a host is off, so that a blocked failover continues",
+				long: `Record that you have verified that a host is off. A failover that is waiting for the host
+to be fenced then continues. The command is refused while the host is still connected to
+the witnesses.
+
+Check the host first. If it is still running, your confirmation can cause split-brain.
 
 ` + exitHelp,
 				example: "  witnessctl fence confirm-off db1 --by 'Ann Lee' --reason 'pulled both power cords'",
 			},
 			{
-				use: "approve REQUEST", args: cobra.ExactArgs(1), changes: needsReason, flags: a.approve, short: "Agree, as a second person, to a request that waits for it",
-				long: `approve lets a request go on that waits for a second person: another one than
-who asked. Its rules are looked at again, as things are now. A request that nobody
-agrees to in time is refused by itself.
+				use: "approve REQUEST", args: cobra.ExactArgs(1), changes: needsReason, flags: a.approve, short: "Approve a request that needs a second user",
+				long: `Approve a pending request, such as a power-off. You cannot approve your own request. Before
+the request starts, the witnesses check again that it is safe, for example that the host has
+not become the primary. A request that is not approved within approval_timeout is refused.
 
 ` + exitHelp,
 				example: "  witnessctl fence approve 4711 --by 'Ben Ott' --reason 'I see the smoke too'",
 			},
 			{
-				use: "deny REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("deny", "is refused"), short: "Refuse a request that waits for a second person",
-				long:    "deny ends a request that waits for a second person. Whoever asked takes it back with cancel.\n\n" + exitHelp,
+				use: "deny REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("deny"), short: "Deny a request that needs a second user",
+				long:    "Deny a request that is waiting for approval. To withdraw your own request, use \"fence cancel\".\n\n" + exitHelp,
 				example: "  witnessctl fence deny 4711 --by 'Ben Ott' --reason 'wrong rack'",
 			},
 			{
-				use: "cancel REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("cancel", "is not carried out"), short: "Take an order back, as long as no device was told",
-				long: `cancel ends an order that waits: for a second person, for another action, or for
-the first answer of a device. It also takes back a switchover that is not begun.
-It ends with 0 only if the order has done nothing and will do nothing.
+				use: "cancel REQUEST", args: cobra.ExactArgs(1), changes: needsReason, run: a.end("cancel"), short: "Cancel a request that has not been sent to a fence device yet",
+				long: `Cancel a request that is still waiting. A request can wait for an approval, for another action
+to finish, or for a fence device's first response. You can also cancel a switchover that has
+not started. The exit code is 0 only if the request was stopped before it had any effect.
 
 ` + exitHelp,
 				example: "  witnessctl fence cancel 4711 --reason 'wrong host'",
 			},
 			{
-				use: "history [HOST]", args: cobra.MaximumNArgs(1), complete: a.hostNames, flags: a.fenceHistory, short: "Power actions of the past: who asked, why, by which rule, with what proof",
+				use: "history [HOST]", args: cobra.MaximumNArgs(1), complete: a.hostNames, flags: a.fenceHistory, short: "List past power actions with their requester, reason and result",
 				example: "  witnessctl fence history\n  witnessctl fence history db1 -o json",
 			},
 			{
-				use: "test HOST", args: cobra.ExactArgs(1), complete: a.hostNames, run: a.testHost, short: "Ask a host's fence devices, from every witness, whether they could power it off now",
-				long: `fence test does all that a power-off does but the command: it connects, logs in,
-compares the identity, reads the power state and looks for the privilege. It asks
-every witness that --server names, since each has its own way to the devices, and
-changes nothing. The witnesses do the same by themselves every few minutes:
-fence status shows what they found.
+				use: "test HOST", args: cobra.ExactArgs(1), complete: a.hostNames, run: a.testHost, short: "Check that the witnesses can fence a host, without powering it off",
+				long: `Run every step of a power-off except the power command. The test connects to each fence
+device, logs in, verifies the machine's identity, reads the power state, and checks the
+user's privileges. It runs on every witness in --server, because each witness has its
+own network path to the devices. Nothing is changed.
 
-It ends with 5 if no witness could power the host off.
+The witnesses also run this test every few minutes. "fence status" shows the results.
+The exit code is 5 if the test shows that no witness would be able to power off the host.
 
 ` + exitHelp,
 				example: "  witnessctl fence test db1\n  witnessctl --server https://10.0.1.11:8080,https://10.0.2.11:8080,https://10.0.3.11:8080 fence test db1",
@@ -114,7 +119,7 @@ func (a *app) fences(ctx context.Context, only ...string) (*adminapi.FencesBody,
 	body.Hosts = slices.DeleteFunc(body.Hosts, func(h adminapi.HostView) bool { return h.Name != only[0] })
 	body.Actions = slices.DeleteFunc(body.Actions, func(act *api.Action) bool { return act.Host != only[0] })
 	if len(body.Hosts) == 0 {
-		return nil, fmt.Errorf("there is no host %q; `witnessctl fence status` lists them", only[0])
+		return nil, fmt.Errorf("host %q does not exist. Run `witnessctl fence status` to list the hosts", only[0])
 	}
 	return body, nil
 }
@@ -135,7 +140,7 @@ func (a *app) fenceStatus(ctx context.Context, args []string) error {
 
 func writeFences(w io.Writer, b *adminapi.FencesBody) {
 	readOnlyNote(w, &b.Meta)
-	t := &table{head: []string{"Host", "Site", "Runs", "Fenced", "Devices", "Could be fenced by", "Takes", "Silent to"}}
+	t := &table{head: []string{"Host", "Site", "Member", "Fenced", "Devices", "Can be fenced by", "Fencing time", "Unreachable from"}}
 	for i := range b.Hosts {
 		h := &b.Hosts[i]
 		runs, fenced := "-", "no"
@@ -144,7 +149,7 @@ func writeFences(w io.Writer, b *adminapi.FencesBody) {
 		}
 		switch {
 		case h.Pending != nil:
-			fenced = h.Pending.Kind + " under way"
+			fenced = h.Pending.Kind + " in progress"
 		case h.Fenced:
 			fenced = fmt.Sprintf("%s for %s", h.Grade, since(h.FencedFor))
 		}
@@ -164,7 +169,7 @@ func writeFences(w io.Writer, b *adminapi.FencesBody) {
 	if len(b.Actions) == 0 {
 		return
 	}
-	t = &table{head: []string{"Action", "Kind", "Host", "Outcome", "Grade", "By", "Took", "Reason"}}
+	t = &table{head: []string{"Action", "Kind", "Host", "Outcome", "Evidence", "By", "Duration", "Reason"}}
 	for _, act := range b.Actions {
 		took := "-"
 		if !act.Ended.IsZero() {
@@ -177,7 +182,7 @@ func writeFences(w io.Writer, b *adminapi.FencesBody) {
 
 func writeFenceHistory(w io.Writer, body *api.FenceHistoryBody) {
 	readOnlyNote(w, &body.Meta)
-	t := &table{head: []string{"Action", "Kind", "Host", "Outcome", "Grade", "Asked by", "Approved by", "Rule", "Why"}}
+	t := &table{head: []string{"Action", "Kind", "Host", "Outcome", "Evidence", "Requested by", "Approved by", "Rule", "Reason"}}
 	for _, rec := range body.Records {
 		act, asked, approved := rec.Action, "the witnesses", "-"
 		if rec.Request != nil {
@@ -190,7 +195,7 @@ func writeFenceHistory(w io.Writer, body *api.FenceHistoryBody) {
 }
 
 func (a *app) fenceHistory(c *cobra.Command) action {
-	limit := c.Flags().Int("limit", 50, "how many, at most 1000")
+	limit := c.Flags().Int("limit", 50, "maximum number of actions to list (up to 1000)")
 	return func(ctx context.Context, args []string) error {
 		return do(ctx, a, get("/v1/fences/history", query("limit", strconv.Itoa(*limit), "host", optional(args, 0))), writeFenceHistory)
 	}
@@ -210,9 +215,9 @@ func fencers(h *adminapi.HostView) string {
 	case len(h.Fencers) > 0:
 		return strings.Join(h.Fencers, ", ")
 	case h.Fenceable == host.ReadyNo:
-		return "nobody"
+		return "no witness"
 	}
-	return "not known"
+	return "unknown"
 }
 
 func took(seconds float64) string {
@@ -236,7 +241,7 @@ func writePaths(w io.Writer, b *adminapi.FencesBody) {
 		lost.write(w, "! "+h.Name+": %s %s\n")
 		for _, t := range h.Trust {
 			if t.Wrong != "" {
-				fmt.Fprintf(w, "! %s: %s is not its device: %s\n", h.Name, t.Device, t.Wrong)
+				fmt.Fprintf(w, "! %s: the fence device %s may control another machine: %s\n", h.Name, t.Device, t.Wrong)
 			}
 		}
 		for _, text := range h.Warnings {
@@ -244,7 +249,9 @@ func writePaths(w io.Writer, b *adminapi.FencesBody) {
 		}
 	}
 	if never := neverFollowed(b); len(never) > 0 {
-		fmt.Fprintf(w, "? never seen to go off together with its host: %s. A swapped cable or a wrong outlet shows only then, and `fast: on` waits for the lease until it has: test it in a maintenance window, one replica after another, by `witnessctl fence reboot HOST`\n",
+		fmt.Fprintf(w, "? untested fence devices: %s\n"+
+			"    An untested device may be wired to the wrong machine, so a failover waits for the primary's lease to expire.\n"+
+			"    In a maintenance window, test one replica at a time with `witnessctl fence reboot HOST`.\n",
 			strings.Join(never, ", "))
 	}
 }

@@ -63,19 +63,19 @@ func (a *app) testHost(ctx context.Context, args []string) error {
 		}
 	}
 	if len(failed) == len(tests) {
-		return errors.New(strings.Join(failed, "; "))
+		return errors.New("cannot test the fence devices of " + host + "\n" + strings.Join(failed, "\n"))
 	}
 	if err := a.print(tests, func(w io.Writer) { writeTests(w, tests) }); err != nil {
 		return err
 	}
 	if !slices.ContainsFunc(tests, func(t fenceTest) bool { return t.Error == "" && t.ready() }) {
-		return &exitError{code: ExitUnproven, err: fmt.Errorf("no witness that was asked could power %s off now", host)}
+		return &exitError{code: ExitUnproven, err: fmt.Errorf("none of the queried witnesses can power off %s. Fix the fence device errors above, and run the test again", host)}
 	}
 	return nil
 }
 
 func writeTests(w io.Writer, tests []fenceTest) {
-	t := &table{head: []string{"Witness", "Level", "Device", "Ready", "State", "Proven", "Took"}}
+	t := &table{head: []string{"Witness", "Level", "Device", "Ready", "Power", "Tested", "Duration"}}
 	for i := range tests {
 		for _, d := range tests[i].Test.Devices {
 			t.add(tests[i].Node, fmt.Sprint(d.Level), d.Device, yesNo(d.Ready), dash(d.State), yesNo(d.Follows), since(d.Took))

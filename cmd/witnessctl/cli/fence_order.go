@@ -25,13 +25,14 @@ import (
 func (a *app) power(op string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
 		o, order := orderFlags(c, 3*time.Minute), api.FenceRequest{Op: op}
-		c.Flags().BoolVar(&order.DryRun, "dry-run", false, "say what would happen, rule by rule, and change nothing")
-		c.Flags().StringVar(&order.Requester, "requester", "", "host or member on whose behalf a program asks; refused if it does not hold the vote")
-		within := c.Flags().Duration("within", 0, "give the order up if it is not begun by then (default 30s)")
+		c.Flags().BoolVar(&order.DryRun, "dry-run", false, "show the result of each safety rule, and change nothing")
+		c.Flags().StringVar(&order.Requester, "requester", "", "cluster node (host or member) on whose behalf you make the request. "+
+			"The request is refused unless this node runs the primary, or has the quorum vote in a corosync cluster")
+		within := c.Flags().Duration("start-timeout", 0, "cancel the request if it has not started within this time (default 30s)")
 		var yes bool
 		cuts := op != "on" // the power of a running machine
 		if cuts {
-			c.Flags().BoolVar(&yes, "yes", false, "do not ask to type the name of the host")
+			c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 		}
 		return func(ctx context.Context, args []string) error {
 			if cuts && !yes && !order.DryRun {
@@ -49,7 +50,7 @@ func (a *app) power(op string) func(*cobra.Command) action {
 // writePreview shows what a dry run found.
 func writePreview(w io.Writer, body *adminapi.RequestBody) {
 	fmt.Fprintf(w, "dry run: %s\n", body.DryRunSummary)
-	t := &table{head: []string{"Rule", "Verdict", "Because"}}
+	t := &table{head: []string{"Rule", "Result", "Details"}}
 	for _, f := range body.Preview.Findings {
 		t.add(f.Rule, f.Verdict, f.Text)
 	}
@@ -59,7 +60,7 @@ func writePreview(w io.Writer, body *adminapi.RequestBody) {
 // answer is a word about a request: approve, deny or cancel.
 func (a *app) answer(ctx context.Context, request, verb string) (*adminapi.RequestBody, error) {
 	if _, err := strconv.ParseUint(request, 10, 64); err != nil {
-		return nil, errors.New("name a request by its number: the order that waits has printed it, and `witnessctl events` shows it")
+		return nil, errors.New("REQUEST must be a request number. Run `witnessctl events` to find the number")
 	}
 	var body adminapi.RequestBody
 	return &body, a.send(ctx, post(path("requests", request, verb), api.ApprovalOrder{By: a.by, Reason: a.reason}), &body)
@@ -76,19 +77,21 @@ func (a *app) approve(c *cobra.Command) action {
 		case o.wait || body.Request.Status == cluster.StatusDone:
 			return a.conclude(ctx, o.timeout, body)
 		}
-		return a.print(body, func(w io.Writer) { fmt.Fprintf(w, "request %d goes on\n", body.Request.ID) })
+		return a.print(body, func(w io.Writer) {
+			fmt.Fprintf(w, "request %d was approved. Follow its progress with `witnessctl events --follow`\n", body.Request.ID)
+		})
 	}
 }
 
 // end ends a request that waits: deny or cancel.
-func (a *app) end(verb, outcome string) action {
+func (a *app) end(verb string) action {
 	return func(ctx context.Context, args []string) error {
 		body, err := a.answer(ctx, args[0], verb)
 		if err != nil {
 			return err
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "request %d %s: %s\n", body.Request.ID, outcome, body.Request.Msg)
+			fmt.Fprintf(w, "request %d: %s\n", body.Request.ID, body.Request.Msg)
 		})
 	}
 }
@@ -96,23 +99,23 @@ func (a *app) end(verb, outcome string) action {
 // askForHost shows what a power-off means and asks for the name of the host.
 func (a *app) askForHost(ctx context.Context, host string) error {
 	if !isTerminal(a.stdin) {
-		return fmt.Errorf("this cuts the power of %s at once; there is no terminal to ask for confirmation, so add --yes", host)
+		return fmt.Errorf("this command cuts the power of %s immediately. There is no terminal to ask for confirmation, so add --yes", host)
 	}
 	body, err := a.fences(ctx, host)
 	if err != nil {
 		return err
 	}
-	runs := "it runs no member of a cluster"
+	runs := "The host runs no cluster member"
 	if h := body.Hosts[0]; h.Member != "" {
-		runs = fmt.Sprintf("it runs %s of cluster %s", h.Member, h.Cluster)
+		runs = fmt.Sprintf("The host runs member %s of cluster %s", h.Member, h.Cluster)
 	}
-	fmt.Fprintf(a.err, "This cuts the power of %s at once, without a shutdown; %s.\nType the name of the host to go on: ", host, runs)
+	fmt.Fprintf(a.err, "This cuts the power of %s immediately, without a shutdown. %s.\nType the name of the host to continue: ", host, runs)
 	line, err := a.readLine()
 	if err != nil && line == "" {
-		return fmt.Errorf("not confirmed: %w", err)
+		return fmt.Errorf("the power-off was not confirmed, so nothing was changed. Cannot read the answer: %w", err)
 	}
 	if got := strings.TrimSpace(line); got != host {
-		return fmt.Errorf("not confirmed: %q is not %q; nothing is done", got, host)
+		return fmt.Errorf("the host name does not match, so nothing was changed. You typed %q instead of %q", got, host)
 	}
 	return nil
 }
@@ -141,17 +144,17 @@ func orderFlags(c *cobra.Command, timeout time.Duration) *ordering {
 	o := &ordering{}
 	o.keyFlag(c)
 	o.waitFlags(c, timeout)
-	c.Flags().StringSliceVar(&o.override, "override", nil, "ids of the rules to override; every override is recorded")
+	c.Flags().StringSliceVar(&o.override, "override", nil, "IDs of the safety rules to override, as named in a refusal (recorded in the audit log)")
 	return o
 }
 
 func (o *ordering) keyFlag(c *cobra.Command) {
-	c.Flags().StringVar(&o.key, "key", "", "idempotency key: repeating a command with its key does not do it twice (default: a new one)")
+	c.Flags().StringVar(&o.key, "key", "", "idempotency key: a command that is repeated with the same key runs only once (default: a random key)")
 }
 
 func (o *ordering) waitFlags(c *cobra.Command, timeout time.Duration) {
-	c.Flags().BoolVar(&o.wait, "wait", true, "wait until it is over")
-	c.Flags().DurationVar(&o.timeout, "timeout", timeout, "how long to wait")
+	c.Flags().BoolVar(&o.wait, "wait", true, "wait until the operation has finished")
+	c.Flags().DurationVar(&o.timeout, "timeout", timeout, "how long to wait for the result")
 }
 
 func (o *ordering) idempotencyKey() string { return cmp.Or(o.key, rand.Text()) }
@@ -168,7 +171,7 @@ func (a *app) order(ctx context.Context, o *ordering, target string, order any) 
 	}
 	if !o.wait && body.Request.Status != cluster.StatusApproval {
 		return a.print(body, func(out io.Writer) {
-			fmt.Fprintf(out, "request %d is taken; `witnessctl events` tells how it goes on\n", body.Request.ID)
+			fmt.Fprintf(out, "request %d was accepted. Follow it with `witnessctl events --follow`\n", body.Request.ID)
 		})
 	}
 	return a.conclude(ctx, o.timeout, &body)
@@ -209,7 +212,8 @@ func (a *app) follow(ctx context.Context, timeout time.Duration, body *adminapi.
 		case err == nil:
 			*body = next
 		case ctx.Err() != nil:
-			return fmt.Errorf("interrupted; request %d goes on without you: `witnessctl fence cancel %[1]d` takes it back if it is not begun, and `witnessctl events` tells how it ends", id)
+			return fmt.Errorf("the command was interrupted, but request %d continues. Cancel it with `witnessctl fence cancel %[1]d` if it has not started, "+
+				"or follow it with `witnessctl events --follow`", id)
 		default: // perhaps the leader is changing: look again soon
 			retry.Sleep(ctx, min(left, time.Second))
 		}
@@ -225,7 +229,8 @@ func verdict(body *adminapi.RequestBody, timeout time.Duration) error {
 	case r.Status == cluster.StatusDone:
 		return nil
 	case r.Status == cluster.StatusApproval:
-		return &exitError{ExitApproval, fmt.Errorf("request %d waits for a second person, who agrees with `witnessctl fence approve %d --by NAME --reason TEXT`; nothing is done before", r.ID, r.ID)}
+		return &exitError{ExitApproval, fmt.Errorf("request %d is waiting for approval, and nothing has been changed yet. "+
+			"A second user must run `witnessctl fence approve %d --by NAME --reason TEXT`", r.ID, r.ID)}
 	case r.Status == cluster.StatusRefused:
 		fail.Code = api.CodeRefused
 	case r.Status == cluster.StatusFailed && r.Kind == cluster.RequestSwitchover:
@@ -237,7 +242,8 @@ func verdict(body *adminapi.RequestBody, timeout time.Duration) error {
 		if r.Kind != cluster.RequestSwitchover {
 			code = ExitUnproven
 		}
-		return &exitError{code, fmt.Errorf("%s of %s%s is still %s after %s; it goes on, and `witnessctl events` tells how", r.Kind, r.Host, r.Cluster, r.Status, timeout)}
+		return &exitError{code, fmt.Errorf("the %s of %s%s is still %s after %s. This command stopped waiting, but the request was not canceled. "+
+			"Follow the request with `witnessctl events --follow`", r.Kind, r.Host, r.Cluster, r.Status, timeout)}
 	}
 	return &reported{fail}
 }

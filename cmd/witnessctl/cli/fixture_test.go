@@ -81,9 +81,9 @@ func newTrio(t *testing.T, more ...func(*trio, *httpapi.Options)) *trio {
 			for _, name := range names {
 				switch cfg.Device(name).Settings["serial"] {
 				case "CZ9":
-					out[name] = api.DeviceTest{Certain: true, Faults: []string{`permanent: wrong machine: /redfish/v1/Systems/1 (HPE ProLiant DL360) has serial "CZ1", but "CZ9" is configured; nothing was sent`}}
+					out[name] = api.DeviceTest{Certain: true, Faults: []string{`permanent error: this is the wrong machine. /redfish/v1/Systems/1 (HPE ProLiant DL360) has serial "CZ1", but "CZ9" is configured. No command was sent`}}
 				case "CZ0":
-					out[name] = api.DeviceTest{Faults: []string{"no answer within the 4.9s allowed for first contact"}}
+					out[name] = api.DeviceTest{Faults: []string{"the device did not respond within 4.9s on first contact"}}
 				}
 			}
 			return out
@@ -202,7 +202,7 @@ func (m members) ChangeMember(ctx context.Context, c member.MemberChange) (membe
 
 func (members) TransferLeadership(_ context.Context, name string) error {
 	if name == "w9" {
-		return &entry.Error{Code: entry.CodeNotFound, Msg: `no witness is called "w9"`}
+		return &entry.Error{Code: entry.CodeNotFound, Msg: `there is no witness named "w9"`}
 	}
 	return nil
 }

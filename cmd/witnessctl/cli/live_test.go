@@ -66,12 +66,12 @@ func background(t *testing.T, out io.Writer, args ...string) (stop func() int) {
 func TestWatchPrintsEachChangeOnce(t *testing.T) {
 	tr := newTrio(t)
 	out := new(watcher)
-	stop := background(t, out, "watch", "--interval", "100ms", "--server", tr.urls["UP"])
+	stop := background(t, out, "status", "--watch", "--interval", "100ms", "--server", tr.urls["UP"])
 	out.until(t, "partial: demo: pg1 is primary")
 	tr.event("w2 dies")
-	out.until(t, "2 of 3 witnesses are alive")
+	out.until(t, "2 of 3 witnesses are up")
 	tr.event("pg1 dies")
-	out.until(t, "lease-dead")
+	out.until(t, "lease-lost")
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
@@ -86,15 +86,15 @@ func TestEventsFollowSurvivesAWitness(t *testing.T) {
 	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
 	out := new(watcher)
 	stop := background(t, out, "events", "--follow", "--since", "0", "-o", "json", "--server", first.URL+","+tr.urls["UP"])
-	out.until(t, `"kind":"granted"`)
+	out.until(t, `"kind":"promoted"`)
 	first.CloseClientConnections()
 	first.Close()
 	tr.event("pg1 dies")
-	out.until(t, `"kind":"lease-dead"`)
+	out.until(t, `"kind":"lease-lost"`)
 	if code := stop(); code != 0 {
 		t.Errorf("exit code %d", code)
 	}
-	if n := strings.Count(out.String(), `"kind":"granted"`); n != 1 {
+	if n := strings.Count(out.String(), `"kind":"promoted"`); n != 1 {
 		t.Errorf("an event is there %d times:\n%s", n, out.String())
 	}
 }
@@ -147,7 +147,7 @@ func TestWatchGoesOnAtAnotherWitness(t *testing.T) {
 	tr := newTrio(t)
 	first := httptest.NewServer(httpapi.New(httpapi.Options{Backend: tr.mem}))
 	out := new(watcher)
-	stop := background(t, out, "watch", "--interval", "1h", "--server", first.URL+","+tr.urls["UP"])
+	stop := background(t, out, "status", "--watch", "--interval", "1h", "--server", first.URL+","+tr.urls["UP"])
 	out.until(t, "partial: demo: pg1 is primary")
 	_ = first.Listener.Close()
 	first.CloseClientConnections()

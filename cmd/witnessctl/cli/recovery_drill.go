@@ -22,27 +22,28 @@ func (a *app) drillCommand() command {
 		return each(body.Drills, func(d api.DrillBody) string { return d.Name }), err
 	}
 	return command{
-		use: "drill", short: "Practise recovery: what is due, and what came of it", example: "  witnessctl drill list\n  witnessctl drill history",
+		use: "drill", short: "Run recovery drills and review their results", example: "  witnessctl drill list\n  witnessctl drill history",
 		sub: []command{
-			{use: "list", run: show(a, "/v1/drills", writeDrills), short: "The drills: when each comes next, and how it ended last"},
+			{use: "list", run: show(a, "/v1/drills", writeDrills), short: "List drills with their next run and last result"},
 			{
-				use: "run NAME", args: one, complete: names, changes: needsReason, flags: a.runDrill, short: "Hold one now, and follow it",
-				long: `run does not wait for a window, and leaves the calendar as it is. Blocked dates and
-freezes hold, and nothing may be wrong. It ends with 0 only if the drill has passed.
+				use: "run NAME", args: one, complete: names, changes: needsReason, flags: a.runDrill, short: "Run a drill now and follow its progress",
+				long: `Starts the drill now instead of at its scheduled time, and does not change the schedule.
+The drill does not start during one of its blackout windows, during a change freeze, or
+while there are health problems. The exit code is 0 only if the drill passes.
 
 ` + exitHelp,
 				example: "  witnessctl drill run shop-move --reason 'after the upgrade' --ticket CHG-4711",
 			},
 			{
-				use: "skip NAME", args: one, complete: names, changes: needsReason, run: a.skipDrill, short: "Leave its next date out; that stands in its history",
+				use: "skip NAME", args: one, complete: names, changes: needsReason, run: a.skipDrill, short: "Skip the next scheduled run of a drill and record the reason",
 				example: "  witnessctl drill skip shop-move --reason 'half of the team is ill'",
 			},
 			{
-				use: "abort", changes: needsReason, flags: a.abortDrill, short: "End the one that runs, and put things back; this works without a leader",
-				example: "  witnessctl drill abort --reason 'customers complain'",
+				use: "abort", changes: needsReason, flags: a.abortDrill, short: "Abort the running drill and roll it back (works without a quorum)",
+				example: "  witnessctl drill abort --reason 'customers report errors'",
 			},
 			{
-				use: "history [NAME]", args: cobra.MaximumNArgs(1), complete: names, flags: a.drillHistory, short: "Results, their trend, and what was not tested this year",
+				use: "history [NAME]", args: cobra.MaximumNArgs(1), complete: names, flags: a.drillHistory, short: "Show drill results, trends, and what has not been tested this year",
 				example: "  witnessctl drill history\n  witnessctl drill history shop-move --year 2027",
 			},
 		},
@@ -51,11 +52,11 @@ freezes hold, and nothing may be wrong. It ends with 0 only if the drill has pas
 
 func writeDrills(w io.Writer, body *api.DrillsBody) {
 	readOnlyNote(w, &body.Meta)
-	t := &table{head: []string{"Drill", "Kind", "Of", "Every", "Next", "Last"}}
+	t := &table{head: []string{"Drill", "Kind", "Clusters", "Interval", "Next run", "Last result"}}
 	for _, d := range body.Drills {
 		next, last := textutil.Either(d.From.IsZero(), "-", when(d.From)), "-"
 		if d.Running != 0 {
-			next = fmt.Sprint("runs as execution ", d.Running)
+			next = fmt.Sprint("running as execution ", d.Running)
 		}
 		if r := d.Last; r != nil {
 			last = fmt.Sprintf("%s, %s (%d)", r.Verdict, when(r.Time), r.ID)
@@ -65,7 +66,7 @@ func writeDrills(w io.Writer, body *api.DrillsBody) {
 	t.write(w)
 	for _, d := range body.Drills {
 		if d.Held != "" {
-			fmt.Fprintf(w, "%s waits, at most until %s: %s\n", d.Name, when(d.Until), d.Held)
+			fmt.Fprintf(w, "Drill %s is blocked, and keeps trying to start until %s: %s\n", d.Name, when(d.Until), d.Held)
 		}
 	}
 }
@@ -80,7 +81,8 @@ func (a *app) runDrill(c *cobra.Command) action {
 		}
 		var body api.ExecutionBody
 		if err := a.get(ctx, path("executions", fmt.Sprint(begun.ID)), query("index", fmt.Sprint(begun.ID-1), "wait", "5s"), &body); err != nil {
-			return fmt.Errorf("it runs as execution %d: %w", begun.ID, err)
+			return fmt.Errorf("the drill started as execution %d, but its status cannot be read. "+
+				"Check the drill with `witnessctl execution show %[1]d`. Cause: %[2]w", begun.ID, err)
 		}
 		if err := a.followExecution(ctx, o, &body, true); err != nil || body.Execution.Open() {
 			return err
@@ -88,10 +90,10 @@ func (a *app) runDrill(c *cobra.Command) action {
 		if verdict, why := body.Execution.Verdict, body.Execution.VerdictReason; verdict == drill.NotMeasured {
 			return fmt.Errorf("the drill was completed, but %s", why)
 		} else if verdict != drill.Passed {
-			return fmt.Errorf("the drill has %s: %s", verdict, why)
+			return fmt.Errorf("the drill did not pass (%s): %s", verdict, why)
 		}
 		if a.format == formatTable {
-			fmt.Fprintf(a.out, "passed: `witnessctl report %d > report.html`\n", begun.ID)
+			fmt.Fprintf(a.out, "The drill passed. Save the report with `witnessctl report %d > report.html`.\n", begun.ID)
 		}
 		return nil
 	}
@@ -107,7 +109,8 @@ func (a *app) skipDrill(ctx context.Context, args []string) error {
 		order.From = all.Drills[i].From
 	}
 	return do(ctx, a, post(path("drills", args[0], "skip"), order), func(w io.Writer, done *api.Recorded) {
-		fmt.Fprintf(w, "entry %d: drill %s of %s is left out\n", done.ID, args[0], when(order.From))
+		fmt.Fprintf(w, "Skipped the run of drill %s that was scheduled for %s (Raft log entry %d).\n",
+			args[0], when(order.From), done.ID)
 	})
 }
 
@@ -121,32 +124,34 @@ func (a *app) abortDrill(c *cobra.Command) action {
 		}
 		i := slices.IndexFunc(all.Drills, func(d api.DrillBody) bool { return d.Running != 0 })
 		if i < 0 {
-			return errors.New("no drill runs, as far as " + all.Node + " knows and you may see")
+			return errors.New("no running drill was found on witness " + all.Node + ". Drills that you are not permitted to view are not included")
 		}
 		return a.steer(ctx, o, post(path("executions", fmt.Sprint(all.Drills[i].Running), "abort"), api.AbortOrder{Rollback: true, By: a.by, Reason: a.reason}).repeatable(), true)
 	}
 }
 
 func (a *app) drillHistory(c *cobra.Command) action {
-	year, limit := c.Flags().Int("year", 0, "only this year, in UTC"), c.Flags().Int("limit", 20, "how many results the table has, the newest")
+	year, limit := c.Flags().Int("year", 0, "year to show results for (UTC)"), c.Flags().Int("limit", 20, "maximum number of recent results to list")
 	return func(ctx context.Context, args []string) error {
 		return do(ctx, a, get("/v1/drills/history", query("drill", optional(args, 0), "year", fmt.Sprint(*year))), func(w io.Writer, body *api.DrillHistoryBody) {
 			readOnlyNote(w, &body.Meta)
-			t := &table{head: []string{"No.", "When", "Drill", "Result", "Machine", "People", "Recovery", "Lost", "Why"}}
+			t := &table{head: []string{
+				"ID", "Time", "Drill", "Result", "Automated time", "Manual time", "Recovery time", "Lost transactions", "Reason",
+			}}
 			span := func(is bool, d api.Duration) string { return textutil.Either(is, textutil.Span(d.Std()), "-") }
 			for _, r := range body.Results[max(0, len(body.Results)-max(*limit, 0)):] {
 				t.add(fmt.Sprint(r.ID), when(r.Time), r.Drill, r.Verdict+textutil.Either(r.Again == 0, "", fmt.Sprintf(" %d times", r.Again+1)), span(r.Ran, r.Machine), span(r.People > 0, r.People),
 					span(r.Measured, r.RecoveryTime), textutil.Either(r.Counted, fmt.Sprint(r.Lost), "-"), dash(r.Why))
 			}
 			t.write(w)
-			t = &table{head: []string{"Drill", "Results", "Trend", "Of", "Median", "Worst", "Count"}}
+			t = &table{head: []string{"Drill", "Results", "Trend", "Metric", "Median", "Worst", "Count"}}
 			for _, d := range body.Drills {
 				trend := d.Trend
 				t.add(d.Drill, report.Counts(trend.Verdicts), dash(trend.Line), trend.Figure, span(trend.Count > 0, trend.Median), span(trend.Count > 0, trend.Worst), fmt.Sprint(trend.Count))
 			}
 			t.write(w)
 			for _, text := range body.NotTested {
-				fmt.Fprintf(w, "not tested in %d: %s\n", body.Year, text)
+				fmt.Fprintf(w, "Not tested in %d: %s\n", body.Year, text)
 			}
 		})
 	}

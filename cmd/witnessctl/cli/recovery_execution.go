@@ -23,44 +23,48 @@ import (
 func (a *app) executionCommand() command {
 	one := cobra.ExactArgs(1)
 	return command{
-		use: "execution", short: "Plans that run or have run: look, approve, pause, abort, go back", example: "  witnessctl execution list\n  witnessctl execution show 412",
+		use: "execution", short: "Inspect, approve, pause, abort or fail back runs (executions) of recovery plans", example: "  witnessctl execution list\n  witnessctl execution show 412",
 		sub: []command{
-			{use: "list", short: "The latest executions", flags: a.listExecutions, example: "  witnessctl execution list --cluster shop"},
-			{use: "show ID", args: one, flags: a.showExecution, short: "The steps of one, what they found and what they wait for", example: "  witnessctl execution show 412 --follow"},
+			{use: "list", short: "List recent executions (runs of recovery plans)", flags: a.listExecutions, example: "  witnessctl execution list --cluster shop"},
+			{use: "show ID", args: one, flags: a.showExecution, short: "Show the steps of an execution and their results", example: "  witnessctl execution show 412 --follow"},
 			{
-				use: "approve ID", args: one, changes: needsReason, flags: a.answerGate("approve"), short: "Agree at the gate at which one waits", long: "Whoever started it cannot.\n\n" + exitHelp,
+				use: "approve ID", args: one, changes: needsReason, flags: a.answerGate("approve"), short: "Approve the step that an execution is waiting at", long: "The user who started the execution cannot approve its steps.\n\n" + exitHelp,
 				example: "  witnessctl execution approve 412 --reason 'the shop works from Dublin' --ticket CHG-4711",
 			},
-			{use: "deny ID", args: one, changes: needsReason, flags: a.answerGate("deny"), short: "Keep a gate closed", example: "  witnessctl execution deny 412 --reason 'not before the sale is over'"},
+			{use: "deny ID", args: one, changes: needsReason, flags: a.answerGate("deny"), short: "Deny the approval that an execution is waiting for", example: "  witnessctl execution deny 412 --reason 'not before the sale is over'"},
 			{
-				use: "pause ID", args: one, changes: needsReason, run: a.pauseExecution, short: "Keep further steps of one from beginning, for an hour at most",
-				long: `Steps that run go on to their end. Once clients are held back or a cluster moves,
-so does all that leads them to the holder. The execution is aborted if nobody
-resumes it in time, or if one of its clusters fails over meanwhile.`,
-				example: "  witnessctl execution pause 412 --reason 'a look at the graphs'",
+				use: "pause ID", args: one, changes: needsReason, run: a.pauseExecution, short: "Pause an execution for up to one hour",
+				long: `Running steps finish, but no new steps start. There is one exception, so that clients are
+not left waiting. Once client connections are paused at a proxy or a switchover has
+started, the steps that route clients to the primary still run.
+
+The execution is aborted if it is not resumed in time, or if one of its clusters fails
+over during the pause.`,
+				example: "  witnessctl execution pause 412 --reason 'checking the dashboards'",
 			},
-			{use: "resume ID", args: one, changes: needsReason, flags: a.resumeExecution, short: "Let a paused one go on", long: exitHelp, example: "  witnessctl execution resume 412 --reason 'all is well'"},
+			{use: "resume ID", args: one, changes: needsReason, flags: a.resumeExecution, short: "Resume a paused execution", long: exitHelp, example: "  witnessctl execution resume 412 --reason 'dashboards look normal'"},
 			{
-				use: "abort ID", args: one, changes: needsReason, flags: a.abortExecution, short: "End one early; this works without a leader",
-				long: `A move that has begun is waited for. Then clients are let through and TTLs are
-raised again. A witness without a majority lets clients through by itself, and
-commits the abort when there is a leader.`,
+				use: "abort ID", args: one, changes: needsReason, flags: a.abortExecution, short: "Abort an execution (works without a quorum)",
+				long: `Waits for a switchover or failover that has already started. Then resumes the client
+connections that the execution has paused at a proxy, and restores lowered DNS TTLs.
+A witness without a quorum resumes the connections on its own, and records the abort
+when a Raft leader is available again.`,
 				example: "  witnessctl execution abort 412 --rollback --reason 'errors in Dublin'",
 			},
 			{
-				use: "back ID", args: one, changes: asksReason, flags: a.goBack, short: "Move the clusters of one back to where they were", long: runHelp,
-				example: "  witnessctl execution back 412 --reason 'Cork has power again'",
+				use: "failback ID", args: one, changes: asksReason, flags: a.goBack, short: "Move the clusters of an execution back to their original primaries", long: runHelp,
+				example: "  witnessctl execution failback 412 --reason 'Cork has power again'",
 			},
 		},
 	}
 }
 
 func (a *app) listExecutions(c *cobra.Command) action {
-	plan, name := c.Flags().String("plan", "", "only of this plan"), c.Flags().String("cluster", "", "only those that cover this cluster")
-	limit := c.Flags().Int("limit", 20, "how many")
+	plan, name := c.Flags().String("plan", "", "list only executions of this plan"), c.Flags().String("cluster", "", "list only executions that include this cluster")
+	limit := c.Flags().Int("limit", 20, "maximum number of executions to list")
 	return func(ctx context.Context, _ []string) error {
 		return do(ctx, a, get("/v1/executions", query("plan", *plan, "cluster", *name, "limit", fmt.Sprint(*limit))), func(w io.Writer, body *api.ExecutionsBody) {
-			t := &table{head: []string{"Execution", "Plan", "Mode", "To", "State", "Began", "Took", "By", "Reason"}}
+			t := &table{head: []string{"Execution", "Plan", "Mode", "Target", "State", "Started", "Duration", "Started by", "Reason"}}
 			for _, e := range body.Executions {
 				t.add(fmt.Sprint(e.ID), e.Plan, e.Mode, dash(e.To), stateOf(e), when(e.Began), textutil.Either(e.Open(), "-", textutil.Span(e.Ended.Sub(e.Began))), e.Who.String(), e.Who.Reason)
 			}
@@ -75,13 +79,13 @@ func stateOf(e *api.Execution) string {
 		return "paused"
 	}
 	if atGate(e) {
-		return "running, at a gate"
+		return "waiting for approval"
 	}
 	return e.State + textutil.Either(e.State == recovery.Completed && e.Why != "", " with failures", "")
 }
 
 func (a *app) showExecution(c *cobra.Command) action {
-	follow := c.Flags().Bool("follow", false, "print its steps as they end, until it is over, also across gates")
+	follow := c.Flags().Bool("follow", false, "print each step as it finishes, and keep waiting during approvals until the execution ends")
 	return func(ctx context.Context, args []string) error {
 		if !*follow {
 			return do(ctx, a, get(path("executions", args[0]), nil), writeExecution)
@@ -97,7 +101,7 @@ func (a *app) showExecution(c *cobra.Command) action {
 func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	e := body.Execution
 	fmt.Fprintf(w, "Execution %d of plan %s (%s): %s\nStarted %s by %s: %s%s\n", e.ID, e.Plan, e.Mode, stateOf(e), when(e.Began), e.Who, e.Who.Reason, textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"))
-	t, notes := &table{head: []string{"Step", "State", "At", "Took", "What"}}, slices.Clone(e.Gates)
+	t, notes := &table{head: []string{"Step", "State", "Start", "Duration", "Details"}}, slices.Clone(e.Gates)
 	for _, s := range e.Steps {
 		t.add(s.ID, s.State, textutil.Either(s.Begun, "+"+textutil.Span(s.Began.Sub(e.Began)), "-"), textutil.Either(s.Begun && s.Over(), textutil.Span(s.Ended.Sub(s.Began)), "-"), cmp.Or(body.Waiting[s.ID], s.Outcome.Text, s.Description))
 		notes = append(append(notes, s.Gates...), s.Outcome.Findings...)
@@ -110,24 +114,24 @@ func writeExecution(w io.Writer, body *api.ExecutionBody) {
 	}
 	for _, s := range e.Steps {
 		if m := s.Outcome.Measured; m != nil && len(m.Phases) > 0 {
-			fmt.Fprintf(w, "Phases of %s (%s), since the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p api.MeasuredPhase) string { return p.Name + " " + textutil.Span(p.At.Std()) }), ", "))
+			fmt.Fprintf(w, "Phases of %s (step %s), measured from the last write: %s\n", s.Cluster, s.ID, strings.Join(each(m.Phases, func(p api.MeasuredPhase) string { return p.Name + " " + textutil.Span(p.At.Std()) }), ", "))
 		}
 	}
 	for _, p := range e.Pauses {
 		fmt.Fprintf(w, "Paused at +%s for %s by %s: %s\n", textutil.Span(p.Began.Sub(e.Began)), textutil.Span(p.Ended.Sub(p.Began)), p.By, p.Reason)
 	}
 	if p := e.Paused; p != nil {
-		fmt.Fprintf(w, "Paused by %s: %s\nIt is aborted at %s, unless `witnessctl execution resume %d --reason TEXT`\n", p.By, p.Reason, when(p.Until), e.ID)
+		fmt.Fprintf(w, "Paused by %s: %s\nThe execution is aborted at %s unless you run `witnessctl execution resume %d --reason TEXT`.\n", p.By, p.Reason, when(p.Until), e.ID)
 	}
 	if e.Why != "" {
-		fmt.Fprintf(w, "Why: %s\nWay out: %s\n", e.Why, dash(e.WayOut))
+		fmt.Fprintf(w, "Cause: %s\nNext step: %s\n", e.Why, dash(e.WayOut))
 	}
 	readOnlyNote(w, &body.Meta)
 }
 
 func (a *app) answerGate(verb string) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
-		o, step := &ordering{}, c.Flags().String("step", "", "the gate, if several wait")
+		o, step := &ordering{}, c.Flags().String("step", "", "ID of the approval step, if several are waiting")
 		o.waitFlags(c, 30*time.Minute)
 		return func(ctx context.Context, args []string) error {
 			return a.steer(ctx, o, post(path("executions", args[0], verb), api.GateOrder{Step: *step, By: a.by, Reason: a.reason}), verb == "deny")
@@ -136,7 +140,7 @@ func (a *app) answerGate(verb string) func(*cobra.Command) action {
 }
 
 func (a *app) abortExecution(c *cobra.Command) action {
-	o, rollback := &ordering{}, c.Flags().Bool("rollback", false, "move the clusters back, and power on what its fence steps have powered off")
+	o, rollback := &ordering{}, c.Flags().Bool("rollback", false, "move the clusters back to their original primaries, and power on the hosts that the execution has fenced")
 	o.waitFlags(c, 30*time.Minute)
 	return func(ctx context.Context, args []string) error {
 		return a.steer(ctx, o, post(path("executions", args[0], "abort"), api.AbortOrder{Rollback: *rollback, By: a.by, Reason: a.reason}).repeatable(), true)
@@ -166,7 +170,9 @@ func (a *app) steer(ctx context.Context, o *ordering, c call, ends bool) error {
 			_ = a.only(server).send(ctx, c, new(api.ExecutionBody))
 		}
 		return a.print(body, func(w io.Writer) {
-			fmt.Fprintf(w, "%s knows of no leader: it lets clients through by itself, and commits the abort when there is one\n", body.Node)
+			fmt.Fprintf(w, "The abort is queued, because %s has no Raft leader. "+
+				"If the execution has paused client connections, this witness resumes them without a leader. "+
+				"The abort is recorded when a leader is elected.\n", body.Node)
 		})
 	}
 	err := a.followExecution(ctx, o, &body, false)
@@ -179,7 +185,7 @@ func (a *app) steer(ctx context.Context, o *ordering, c call, ends bool) error {
 func (a *app) goBack(c *cobra.Command) action {
 	o := startFlags(c)
 	return func(ctx context.Context, args []string) error {
-		return a.start(ctx, o, path("executions", args[0], "back"))
+		return a.start(ctx, o, path("executions", args[0], "failback"))
 	}
 }
 
@@ -212,7 +218,8 @@ func (a *app) followExecution(ctx context.Context, o *ordering, body *api.Execut
 		case err == nil:
 			*body = next
 		case ctx.Err() != nil:
-			return fmt.Errorf("interrupted; execution %d goes on without you: `witnessctl execution show %[1]d`, or `witnessctl execution abort %[1]d`", id)
+			return fmt.Errorf("the command was interrupted, but execution %d is still running. "+
+				"Check it with `witnessctl execution show %[1]d`, or stop it with `witnessctl execution abort %[1]d`", id)
 		case codeOf(err) != "" && codeOf(err) != api.CodeNoQuorum && codeOf(err) != api.CodeExhausted:
 			return err
 		default: // perhaps the leader is changing
@@ -262,9 +269,9 @@ func (a *app) concludeExecution(body *api.ExecutionBody, left bool) error {
 	failed := slices.IndexFunc(e.Steps, func(s *api.ExecutionStep) bool { return s.State == recovery.Failed })
 	if err := a.print(body, func(w io.Writer) {
 		if e.Open() {
-			fmt.Fprintf(w, "execution %d goes on: `witnessctl execution show %[1]d --follow`\n", e.ID)
+			fmt.Fprintf(w, "Execution %d has not finished. Follow it with `witnessctl execution show %[1]d --follow`.\n", e.ID)
 		} else {
-			fmt.Fprintf(w, "execution %d: %s after %s%s\n", e.ID, stateOf(e), textutil.Span(e.Ended.Sub(e.Began)), textutil.Either(e.WayOut == "", "", "\nway out: "+e.WayOut))
+			fmt.Fprintf(w, "Execution %d: %s after %s%s\n", e.ID, stateOf(e), textutil.Span(e.Ended.Sub(e.Began)), textutil.Either(e.WayOut == "", "", "\nNext step: "+e.WayOut))
 		}
 	}); err != nil {
 		return err
@@ -273,11 +280,11 @@ func (a *app) concludeExecution(body *api.ExecutionBody, left bool) error {
 	case !e.Open() && e.Why == "", e.State == recovery.Running && left && failed < 0:
 		return nil
 	case e.Paused != nil:
-		return &exitError{ExitApproval, fmt.Errorf("%s has paused execution %d: `witnessctl execution resume %[2]d --reason TEXT`", e.Paused.By, e.ID)}
+		return &exitError{ExitApproval, fmt.Errorf("%s has paused execution %d. Resume it with `witnessctl execution resume %[2]d --reason TEXT`", e.Paused.By, e.ID)}
 	case atGate(e):
-		return &exitError{ExitApproval, fmt.Errorf("execution %d waits at a gate: `witnessctl execution approve %[1]d --reason TEXT`", e.ID)}
+		return &exitError{ExitApproval, fmt.Errorf("execution %d is waiting for approval. An approver must run `witnessctl execution approve %[1]d --reason TEXT`", e.ID)}
 	case e.Open() && (failed < 0 || !left):
-		return textutil.Either(left, nil, fmt.Errorf("execution %d is still %s", e.ID, e.State))
+		return textutil.Either(left, nil, fmt.Errorf("stopped waiting, but execution %d is still %s", e.ID, e.State))
 	case failed >= 0 && e.Steps[failed].Outcome.Rule != "" && e.Steps[failed].Outcome.Rule != "step.timeout" && e.State != recovery.Completed && !e.Open():
 		return &reported{&api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: e.Steps[failed].Outcome.Rule, Message: e.Why}}
 	case e.Why == "":

@@ -23,36 +23,39 @@ import (
 
 func (a *app) planCommand() command {
 	return command{
-		use: "plan", short: "Recovery plans: what they do, and running one", example: "  witnessctl plan list\n  witnessctl plan run shop --to dublin --dry-run",
-		long: "Each cluster has a plan under its own name, which nobody has to write. Plans for\nseveral clusters, and steps of your own, are declared: docs/recovery.md.",
+		use: "plan", short: "List, show and run recovery plans", example: "  witnessctl plan list\n  witnessctl plan run shop --to dublin --dry-run",
+		long: "A recovery plan lists the steps of a switchover or failover. Quorate generates a plan\n" +
+			"for each cluster and names it after the cluster. To cover several clusters or to add\n" +
+			"your own steps, configure your own plan. See docs/guides/recovery-plans.md.",
 		sub: []command{
-			{use: "list", short: "The declared plans, and that of each cluster", run: show(a, "/v1/plans", writePlans)},
+			{use: "list", short: "List all recovery plans, including those that Quorate generates for each cluster", run: show(a, "/v1/plans", writePlans)},
 			{
-				use: "show PLAN", args: cobra.ExactArgs(1), complete: a.planNames, flags: a.showPlan, short: "The steps of a plan, as a file that can be edited and applied",
+				use: "show PLAN", args: cobra.ExactArgs(1), complete: a.planNames, flags: a.showPlan, short: "Print a plan as YAML that you can edit and apply",
 				example: "  witnessctl plan show shop --generated > shop-plan.yaml",
 			},
 			{
-				use: "run PLAN", args: cobra.ExactArgs(1), complete: a.planNames, changes: asksReason, flags: a.runPlan, short: "Execute a plan", long: runHelp,
+				use: "run PLAN", args: cobra.ExactArgs(1), complete: a.planNames, changes: asksReason, flags: a.runPlan, short: "Run a recovery plan", long: runHelp,
 				example: "  witnessctl plan run site --to dublin --dry-run\n  witnessctl plan run site --to dublin --reason 'power work in Cork' --ticket CHG-4711\n  witnessctl plan run shop --failover --reason 'its storage hangs'",
 			},
 		},
 	}
 }
 
-const runHelp = `It first says what it will do, how long that took the last three times and what
-could be lost now; on a terminal it asks. Then it follows the execution, which
-goes on by itself if you leave.
+const runHelp = `The command first shows the planned steps, the duration of the last three executions
+and the possible data loss. On a terminal, it asks for confirmation. It then prints each step
+as it finishes. If you interrupt the command, the witnesses still run the remaining steps.
 
 ` + exitHelp
 
 func (a *app) switchoverCommand() command {
 	return command{
-		use: "switchover CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason, flags: a.switchover, short: "Move a cluster to another member in good order",
-		long: `switchover runs the cluster's own plan: see plan show CLUSTER. For a lost holder
-the witnesses fail over by themselves: see cluster explain. If no member of a
-lease has all data, --to MEMBER --override lease.behind accepts the loss.
-
-` + runHelp,
+		use: "switchover CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason, flags: a.switchover, short: "Move the primary role gracefully to another member",
+		long: "Runs the recovery plan that Quorate generates for the cluster. To see its steps, run\n" +
+			"`witnessctl plan show CLUSTER`.\n\n" +
+			"You do not need this command if the primary is down, because the witnesses then fail\n" +
+			"over automatically. If that failover is delayed, run `witnessctl cluster explain CLUSTER`.\n\n" +
+			"For a cluster that runs under witness-agent, the switchover is refused if no member has\n" +
+			"all the data. To accept the data loss, add --to MEMBER --override lease.behind.\n\n" + runHelp,
 		example: "  witnessctl switchover demo --reason 'kernel update on db1'\n  witnessctl switchover shop --to dublin --dry-run\n  witnessctl switchover shop --to pg2 --reason 'new disks' --ticket CHG-4711",
 	}
 }
@@ -68,23 +71,23 @@ func (a *app) planNames(ctx context.Context) ([]string, error) {
 func writePlans(w io.Writer, body *api.PlansBody) {
 	t := &table{head: []string{"Plan", "Clusters", "Steps", "Last execution"}}
 	for _, p := range body.Plans {
-		t.add(p.Name, strings.Join(p.Clusters, ", "), textutil.Either(p.Generated, "generated", "written"), textutil.Either(p.Last == 0, "-", fmt.Sprint(p.Last)))
+		t.add(p.Name, strings.Join(p.Clusters, ", "), textutil.Either(p.Generated, "generated", "custom"), textutil.Either(p.Last == 0, "-", fmt.Sprint(p.Last)))
 	}
 	t.write(w)
 }
 
 func (a *app) showPlan(c *cobra.Command) action {
-	generated := c.Flags().Bool("generated", false, "the steps that would be generated for its clusters, also if it has its own")
+	generated := c.Flags().Bool("generated", false, "show the steps that Quorate generates by default, instead of the plan's custom steps")
 	return func(ctx context.Context, args []string) error {
 		return do(ctx, a, get(path("plans", args[0]), query("generated", textutil.Either(*generated, "true", ""))), func(w io.Writer, body *adminapi.PlanBody) {
 			p := body.Plan
 			if slices.Contains(p.Clusters, p.Name) {
-				fmt.Fprintf(w, "# The plan of cluster %s. To change it, declare it under a name of its own.\n", p.Name)
+				fmt.Fprintf(w, "# Quorate generated this recovery plan for cluster %s. To customize the plan, edit it and apply it under a different name.\n", p.Name)
 				p.Name += "-plan"
 			}
 			fmt.Fprintf(w, "plans:\n  - name: %s\n    clusters: %s\n", oneLine(p.Name), oneLine(p.Clusters))
 			if p.Objective != 0 {
-				fmt.Fprintf(w, "    objective: %s\n", oneLine(p.Objective))
+				fmt.Fprintf(w, "    target_duration: %s\n", oneLine(p.Objective))
 			}
 			fmt.Fprintln(w, "    steps:")
 			for _, s := range p.Steps {
@@ -114,19 +117,19 @@ type starting struct {
 
 func startFlags(c *cobra.Command) *starting {
 	o := &starting{ordering: orderFlags(c, 30*time.Minute)}
-	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would happen and what speaks against it, and change nothing")
-	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask")
+	c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the planned steps and anything that would block them, without changing anything")
+	c.Flags().BoolVar(&o.yes, "yes", false, "do not ask for confirmation")
 	return o
 }
 
 func (o *starting) toFlag(c *cobra.Command) {
-	c.Flags().StringVar(&o.To, "to", "", "the site or the member that shall take over (default: the best standby)")
+	c.Flags().StringVar(&o.To, "to", "", "site or member to promote (default: the best replica)")
 }
 
 func (a *app) runPlan(c *cobra.Command) action {
 	o := startFlags(c)
 	o.toFlag(c)
-	c.Flags().BoolVar(&o.failover, "failover", false, "power the holders off and do not wait for them: what no standby has is lost")
+	c.Flags().BoolVar(&o.failover, "failover", false, "power off the primaries instead of switching over gracefully (writes that no replica has received are lost)")
 	return func(ctx context.Context, args []string) error {
 		return a.start(ctx, o, path("plans", args[0], "executions"))
 	}
@@ -187,11 +190,11 @@ func (a *app) foretell(o *starting, body *api.ExecutionBody) error {
 	}
 	cuts := slices.ContainsFunc(body.Execution.Steps, func(s *api.ExecutionStep) bool { return s.Disruptive && s.Kind != recovery.StepSwitchover })
 	if !asks {
-		return textutil.Either(cuts && !o.yes, errors.New("this cuts the power of hosts; there is no terminal to ask for confirmation, so add --yes"), nil)
+		return textutil.Either(cuts && !o.yes, errors.New("this plan powers hosts off and needs confirmation. There is no terminal to prompt on, so add --yes"), nil)
 	}
-	fmt.Fprint(a.err, "Go on? [y/N] ")
+	fmt.Fprint(a.err, "Continue? [y/N] ")
 	if line, _ := a.readLine(); !slices.Contains([]string{"y", "yes"}, strings.ToLower(strings.TrimSpace(line))) {
-		return errors.New("not confirmed; nothing is done")
+		return errors.New("the execution was not confirmed, and nothing was changed")
 	}
 	return nil
 }
@@ -210,41 +213,42 @@ func objection(body *api.ExecutionBody) *api.Error {
 		}
 	}
 	for i := 1; i < len(texts); i++ {
-		texts[i] = "and by " + rules[i] + ": " + texts[i]
+		texts[i] = "Also refused by rule " + rules[i] + ": " + texts[i]
 	}
 	if len(texts) == 0 {
 		return nil
 	}
 	if own := slices.DeleteFunc(slices.Clone(rules), func(r string) bool { return !strings.HasPrefix(r, "freeze.") && !strings.HasPrefix(r, "rule.") }); len(own) > 0 {
-		texts = append(texts, "to go on all the same, on the record: --override "+strings.Join(slices.Compact(sorted(own)), ","))
+		texts = append(texts, "To proceed anyway, add --override "+strings.Join(slices.Compact(sorted(own)), ","))
 	}
-	return &api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: rules[0], Message: strings.Join(texts, "; ")}
+	return &api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: rules[0], Message: strings.Join(texts, ". ")}
 }
 
 func writeForecast(w io.Writer, body *api.ExecutionBody) {
 	e, spans := body.Execution, func(all []api.Duration) string {
 		texts := each(all, func(d api.Duration) string { return textutil.Span(d.Std()) })
-		return cmp.Or(strings.Join(texts, ", "), "not known")
+		return cmp.Or(strings.Join(texts, ", "), "unknown")
 	}
-	fmt.Fprintf(w, "Plan %s (%s) will:\n", e.Plan, e.Mode)
+	fmt.Fprintf(w, "Steps of plan %s (%s):\n", e.Plan, e.Mode)
 	for _, s := range e.Steps {
 		fmt.Fprintf(w, "  %-24s %s%s\n", s.ID, s.Description, textutil.Either(s.Outcome.Text == "", "", " (now: "+s.Outcome.Text+")"))
 	}
 	for _, f := range e.Gates {
-		fmt.Fprintf(w, "Gate (%s): %s\n", f.Verdict, f.Text)
+		verdict := map[string]string{"yes": "met", "no": "not met"}[string(f.Verdict)]
+		fmt.Fprintf(w, "Precondition (%s): %s\n", cmp.Or(verdict, string(f.Verdict)), f.Text)
 	}
 	for _, f := range body.Forecasts {
 		aim := e.Aim(f.Cluster)
-		fmt.Fprintf(w, "%s%s; downtime of previous executions: %s%s\n", f.Cluster, textutil.Either(aim.To == "", "", fmt.Sprintf(", from %s to %s", cmp.Or(aim.From, "where it runs"), aim.To)),
-			spans(f.Outages), textutil.Either(aim.RTO == 0, "", fmt.Sprintf(" (rto %s)", aim.RTO)))
+		fmt.Fprintf(w, "%s%s; downtime of previous primary changes: %s%s\n", f.Cluster, textutil.Either(aim.To == "", "", fmt.Sprintf(", from %s to %s", cmp.Or(aim.From, "its current primary"), aim.To)),
+			spans(f.Outages), textutil.Either(aim.RTO == 0, "", fmt.Sprintf(" (RTO %s)", aim.RTO)))
 		if f.Expected != nil {
 			objective := ""
 			if aim.RPO != nil {
-				objective = fmt.Sprintf(" (rpo %s)", *aim.RPO)
+				objective = fmt.Sprintf(" (RPO %s)", *aim.RPO)
 			}
-			fmt.Fprintf(w, "  %s%s: %s\n", textutil.Either(e.Mode == recovery.ModeFailover, "would be lost now", "could be lost now if the holder died before it has handed over"),
-				objective, f.Expected.Text)
+			fmt.Fprintf(w, "  %s%s: %s is %s\n", textutil.Either(e.Mode == recovery.ModeFailover, "expected data loss", "possible data loss if the primary fails during the switchover"),
+				objective, f.Expected.Member, f.Expected.Text)
 		}
 	}
-	fmt.Fprintln(w, textutil.Either(len(body.Before) == 0, "The duration is unknown, because this plan has not been completed before.", "The last executions took: "+spans(body.Before)))
+	fmt.Fprintln(w, textutil.Either(len(body.Before) == 0, "The duration is unknown, because this plan has not been completed before.", "Duration of the last executions: "+spans(body.Before)))
 }

@@ -19,22 +19,26 @@ import (
 
 func (a *app) reportCommand() command {
 	return command{
-		use: "report [ID]", args: cobra.MaximumNArgs(1), flags: a.writeReport, short: "The signed report of an execution, or of a year of drills",
-		long: `report writes one HTML file to the standard output, or with -o json its data. Two
-witnesses at least have signed it; ` + "`witnessctl audit verify FILE`" + ` checks that without
-any of them. With --year it is about all drills of a year, by default this one.`,
-		example: "  witnessctl report 812 > drill.html\n  witnessctl report 812 -o json > drill.json\n  witnessctl report --year 2027 > programme.html",
+		use: "report [ID]", args: cobra.MaximumNArgs(1), flags: a.writeReport, short: "Print the signed report of one recovery plan run, or of all drills in a year",
+		long: `Writes the report to standard output as one HTML file, or as JSON with -o json.
+With --year, the report covers all drills of a year (default: the current year).
+
+At least two witnesses sign each report. To check the signatures offline, run
+` + "`witnessctl audit verify FILE`" + `.`,
+		example: "  witnessctl report 812 > drill.html\n  witnessctl report 812 -o json > drill.json\n  witnessctl report --year 2027 > drills-2027.html",
 		sub: []command{
 			{
-				use: "note ID KIND TEXT", args: cobra.ExactArgs(3), changes: recorded, flags: a.addNote, short: "Add what only people know",
-				long: `note adds to a report, with its author and time. KIND is scenario, assumption,
-third-party, observation, action (with --owner and --due), or done for what became
-of an action. Aims cannot be added: they are declared before the start.`,
+				use: "note ID KIND TEXT", args: cobra.ExactArgs(3), changes: recorded, flags: a.addNote, short: "Add a note to a report",
+				long: `Adds a note to a report, with its author and time. KIND is scenario, assumption,
+third-party, observation, action or done. An action is a follow-up task, with --owner
+and --due. Use done to record the outcome of an action.
+
+A note cannot add an RTO or RPO objective. Configure objectives before the execution starts.`,
 				example: "  witnessctl report note 812 action 'raise the timeout of the pooler' --owner bob --due 2027-03-31",
 			},
 			{
-				use: "accept ID", args: cobra.ExactArgs(1), changes: needsReason, short: "Accept a result, good or bad; status then tells of it no more",
-				example: "  witnessctl report accept 812 --reason 'seen by the board'",
+				use: "accept ID", args: cobra.ExactArgs(1), changes: needsReason, short: "Accept the result of a drill or plan run, which clears its status warning",
+				example: "  witnessctl report accept 812 --reason 'reviewed by the board'",
 				run: func(ctx context.Context, args []string) error {
 					return a.note(ctx, args[0], api.NoteBody{Kind: drill.NoteAccepted, Text: a.reason})
 				},
@@ -44,7 +48,7 @@ of an action. Aims cannot be added: they are declared before the start.`,
 }
 
 func (a *app) writeReport(c *cobra.Command) action {
-	year := c.Flags().Bool("year", false, "of all drills of a year; ID is the year then")
+	year := c.Flags().Bool("year", false, "report on all drills of a year (the argument is then the year, not an execution ID)")
 	return func(ctx context.Context, args []string) error {
 		id, format := optional(args, 0), "html"
 		if a.format == "json" {
@@ -55,9 +59,10 @@ func (a *app) writeReport(c *cobra.Command) action {
 		}
 		switch _, err := strconv.ParseUint(id, 10, 64); {
 		case err != nil:
-			return errors.New("name an execution by its number, as `witnessctl execution list` has it, or give --year")
+			return errors.New("an execution ID or --year is required. Find the ID with `witnessctl execution list`")
 		case a.format == "yaml":
-			return errors.New("a report is HTML, or JSON with -o json: its signatures cover those very bytes")
+			return errors.New("reports are not available as YAML, because conversion would invalidate the signatures. " +
+				"Use -o json, or omit -o for HTML")
 		case *year:
 			return a.download(ctx, path("annual-reports", id), query("format", format))
 		}
@@ -66,7 +71,7 @@ func (a *app) writeReport(c *cobra.Command) action {
 }
 
 func (a *app) addNote(c *cobra.Command) action {
-	owner, due := c.Flags().String("owner", "", "who sees to an action"), c.Flags().String("due", "", "until when, such as 2027-03-31")
+	owner, due := c.Flags().String("owner", "", "user who is responsible for the action"), c.Flags().String("due", "", "due date of the action, such as 2027-03-31")
 	return func(ctx context.Context, args []string) error {
 		return a.note(ctx, args[0], api.NoteBody{Kind: args[1], Text: args[2], Owner: *owner, Due: *due})
 	}
@@ -75,7 +80,7 @@ func (a *app) addNote(c *cobra.Command) action {
 func (a *app) note(ctx context.Context, id string, n api.NoteBody) error {
 	n.By, n.Reason = a.by, a.reason
 	return do(ctx, a, post(path("reports", id, "notes"), n), func(w io.Writer, done *api.Recorded) {
-		fmt.Fprintf(w, "entry %d: reports of %s have it from now on\n", done.ID, id)
+		fmt.Fprintf(w, "Recorded in report %s (Raft log entry %d). Download the report again to include it.\n", id, done.ID)
 	})
 }
 
@@ -92,13 +97,13 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 	if err == nil {
 		err = a.print(p, func(w io.Writer) {
 			if p.Bad == "" {
-				fmt.Fprintf(w, "%s, of witness cluster %s, as of event %d (%s)\n", p.Title, p.Witnesses, p.Head.Seq, when(time.UnixMilli(p.Head.Wall)))
+				fmt.Fprintf(w, "%s (witness cluster %s, as of event %d at %s)\n", p.Title, p.Witnesses, p.Head.Seq, when(time.UnixMilli(p.Head.Wall)))
 			}
 			for _, id := range p.Unknown {
-				fmt.Fprintf(w, "key %s has signed, and is not trusted, or was retired before\n", id)
+				fmt.Fprintf(w, "The report is signed with key %s, which is not trusted or was already retired.\n", id)
 			}
 			if p.Proven() {
-				fmt.Fprintf(w, "proven: %s have signed it, and nothing was changed\n", strings.Join(p.Signed, ", "))
+				fmt.Fprintf(w, "Verified: the report is signed by %s and has not been modified.\n", strings.Join(p.Signed, ", "))
 			}
 		})
 	}
@@ -108,9 +113,13 @@ func (a *app) verifyReport(in io.Reader, keys []archive.Key) error {
 	case p.Bad != "":
 		return &exitError{ExitRefused, errors.New(p.Bad)}
 	case keys == nil:
-		return &exitError{ExitUnproven, errors.New("the file is consistent; whoever made it could have made its keys too, so give --keys")}
+		return &exitError{ExitUnproven, errors.New("the report is consistent, but its origin is not verified. " +
+			"A forged report could contain its own keys. Give the trusted keys with --keys")}
 	case len(p.Unknown) > 0:
-		return &exitError{ExitUnproven, errors.New("a key that is not trusted has signed it, so its list of signers is not proven: fetch the keys or the report anew")}
+		return &exitError{ExitUnproven, errors.New("cannot verify the report, because it is signed with a key that is not trusted. " +
+			"This can happen after a witness was replaced. " +
+			"In that case, save the keys again with `witnessctl audit keys -o json`, or download the report again")}
 	}
-	return &exitError{ExitUnproven, fmt.Errorf("nothing is wrong, but it takes the trusted keys of two witnesses, and has %d", len(p.Signed))}
+	return &exitError{ExitUnproven, fmt.Errorf("cannot verify the report. Trusted signatures from 2 witnesses are required, "+
+		"but the report has only %d. No modification was found", len(p.Signed))}
 }

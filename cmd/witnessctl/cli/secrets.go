@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -11,16 +12,18 @@ import (
 
 func (a *app) secretsCommand() command {
 	return command{
-		use: "secrets", short: "How the secrets of fence devices are kept",
+		use: "secrets", short: "Manage the encryption of stored secrets, such as BMC passwords",
 		example: "  witnessctl secrets status\n  witnessctl secrets rotate --reason 'w3 was stolen'",
 		sub: []command{
-			{use: "status", run: show(a, "/v1/secrets", writeSecrets), short: "Which data key seals the secrets, and which witnesses can open it"},
+			{use: "status", run: show(a, "/v1/secrets", writeSecrets), short: "Show the current encryption key version, and which witnesses can decrypt secrets"},
 			{
-				use: "rotate", changes: needsReason, run: a.rotateSecrets, short: "Seal the secrets of devices with a new data key",
-				long: `rotate makes a new data key, for the witnesses that vote now, and seals every secret
-with it within seconds. Do it after a witness was taken out. It keeps a witness that
-is gone from reading secrets of later on; what it has read it knows, so change the
-passwords of the devices too if its disk is in other hands.`,
+				use: "rotate", changes: needsReason, run: a.rotateSecrets, short: "Rotate the encryption key (data key) and re-encrypt all secrets",
+				long: `Create a new data key for the current voting witnesses. All secrets are re-encrypted with
+it within seconds. Rotate the key after you remove a witness, so that the removed witness
+cannot decrypt future secrets.
+
+A removed witness still has the old secrets. If its disk may be compromised, also change
+the passwords of the fence devices.`,
 				example: "  witnessctl secrets rotate --by anna --reason 'w3 was stolen'",
 			},
 		},
@@ -33,6 +36,6 @@ func (a *app) rotateSecrets(ctx context.Context, _ []string) error {
 
 func writeSecrets(w io.Writer, body *api.SecretsBody) {
 	readOnlyNote(w, &body.Meta)
-	fmt.Fprintf(w, "data key %d, which can be opened by %s\n", body.Version, dash(strings.Join(body.Witnesses, ", ")))
-	fmt.Fprintf(w, "%s sealed with it, %d with an older one, %d in clear\n", count(body.Sealed, "secret"), body.Old, body.Clear)
+	fmt.Fprintf(w, "data key %d, which encrypts the stored secrets, is available to %s\n", body.Version, cmp.Or(strings.Join(body.Witnesses, ", "), "no witness"))
+	fmt.Fprintf(w, "%s encrypted with this key, %d with an older key, %d unencrypted\n", count(body.Sealed, "secret"), body.Old, body.Clear)
 }

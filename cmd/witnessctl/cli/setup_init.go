@@ -30,7 +30,7 @@ type initOptions struct {
 // founded is what `witnessctl init` has made.
 type founded struct {
 	Cluster   string        `json:"cluster"`
-	Authority string        `json:"authority"` // SHA-256 of its certificate
+	Authority string        `json:"ca_fingerprint"` // SHA-256 of its certificate
 	Witnesses []*newWitness `json:"witnesses"`
 	Client    string        `json:"client"` // folder of the operator's certificate
 	// Invitations let further witnesses in, once each: there are two if the first one runs.
@@ -41,22 +41,22 @@ type founded struct {
 
 func (a *app) initCommand() command {
 	return command{
-		use: "init --name NAME --address ADDRESS", flags: a.initialize, short: "Set up and start the first witness of a new cluster, with its certificates",
-		long: `init makes everything that the first witness needs, on its own machine: the
-certificate authority of the cluster, the certificate and the configuration of
-the witness, and your own certificate, with which witnessctl works at once.
+		use: "init --name NAME --address ADDRESS", flags: a.initialize, short: "Set up and start the first witness of a new witness cluster",
+		long: `Run this command on the machine of the first witness. It creates the certificate
+authority (CA) of the witness cluster, the witness's certificate and configuration,
+and an admin certificate for witnessctl.
 
-Where systemd runs it starts the witness, now and at every start of the machine,
-waits until it leads, and prints the commands for two more machines. Elsewhere,
-with --no-start, or with another --dir, start witnessd yourself;
-` + "`witnessctl member invite`" + ` lets others in then.
+With systemd, the command enables and starts the witness, waits until it is the Raft
+leader, and prints the join commands for two more machines. Without systemd, with
+--no-start or with another --dir, start witnessd yourself. Then add more witnesses with
+` + "`witnessctl witness invite`" + `.
 
-With --witness, once for each, it writes the folders of a fixed set of witnesses
-instead: copy each to /etc/quorate of its machine.
+To prepare all witnesses at once, give --witness once for each of them. The command then
+writes one directory per witness. Copy each directory to /etc/quorate on its machine.
 
-The key of the authority goes into the replicated state when the first witness
-leads, sealed to the witnesses, and its file is removed. --ca-key-out keeps a copy
-for the day on which all witnesses are lost.`,
+When the first witness becomes the Raft leader, the CA key is stored encrypted in the
+replicated state, and its file is deleted. Use --ca-key-out to keep a copy for
+recovering from the loss of all witnesses.`,
 		example: `  witnessctl init --name w1 --address 10.0.1.11 --site north
   witnessctl init --witness w1=10.0.1.11 --witness w2=10.0.2.11 --witness w3=10.0.3.11 --dir out`,
 	}
@@ -68,15 +68,16 @@ func (a *app) initialize(c *cobra.Command) action {
 	o.flags(a, c)
 	f.StringVar(&o.cluster, "cluster", "quorate", "name of the witness cluster")
 
-	f.StringArrayVar(&o.witnesses, "witness", nil, "NAME=ADDRESS[=SITE] of a witness of a fixed set")
-	f.StringVar(&o.client, "client", "", "folder of your own certificate (default ~/.config/quorate; DIR/client with --witness)")
-	f.StringVar(&o.keyOut, "ca-key-out", "", "file for a copy of the authority's key; keep it offline")
-	f.StringVar(&o.keyIn, "ca-key", "", "file that --ca-key-out made: use that authority again, after all witnesses were lost")
+	f.StringArrayVar(&o.witnesses, "witness", nil, "witness to prepare a directory for, as NAME=ADDRESS[=SITE] (repeatable)")
+	f.StringVar(&o.client, "client", "", "directory for the admin certificate (default: ~/.config/quorate, or DIR/client with --witness)")
+	f.StringVar(&o.keyOut, "ca-key-out", "", "file to write a copy of the CA key to (store it offline)")
+	f.StringVar(&o.keyIn, "ca-key", "", "key file of an existing CA, saved earlier with --ca-key-out (to rebuild after all witnesses are lost)")
 	f.StringSliceVar(&o.permitted, "permit", nil,
-		"DNS domains and IP ranges for which the authority may issue certificates (default: the domains of the given addresses, and all IP addresses)")
-	f.Var(&o.authorityLife, "ca-ttl", "how long the authority is good for")
-	f.Var(&o.nodeLife, "node-ttl", "how long a witness's certificate is good for; it is renewed by itself")
-	f.Var(&o.clientLife, "client-ttl", "how long your own certificate is good for")
+		"DNS domains and IP ranges for which the CA may issue certificates "+
+			"(default: the domains of the given addresses, and all IP addresses)")
+	f.Var(&o.authorityLife, "ca-ttl", "lifetime of the CA certificate")
+	f.Var(&o.nodeLife, "node-ttl", "lifetime of a witness's certificate, which is renewed automatically")
+	f.Var(&o.clientLife, "client-ttl", "lifetime of the admin certificate")
 
 	return func(ctx context.Context, _ []string) error {
 		made, err := o.found(time.Now())
@@ -84,7 +85,7 @@ func (a *app) initialize(c *cobra.Command) action {
 			return err
 		}
 		if first := made.Witnesses[0]; first.service {
-			if err := a.begin(ctx, first, o.wait, &made.config, "leads", a.invitations(&made.Invitations)); err != nil {
+			if err := a.begin(ctx, first, o.wait, &made.config, "is the Raft leader", a.invitations(&made.Invitations)); err != nil {
 				return err
 			}
 		}
@@ -99,23 +100,23 @@ func (o *initOptions) list() ([]*newWitness, error) {
 	add := func(name, address, site, dir string, service bool) {
 		w := &newWitness{Name: name, Address: address, Dir: dir, site: site, cluster: o.cluster, data: o.data, peers: map[string]string{}, service: service}
 		if slices.ContainsFunc(out, func(other *newWitness) bool { return other.Name == name || other.Address == address }) {
-			faults = append(faults, fmt.Errorf("--witness %s=%s: the name and the address of each witness are its own", name, address))
+			faults = append(faults, fmt.Errorf("--witness %s=%s repeats a name or an address. Each witness needs its own name and address", name, address))
 		}
 		faults = append(faults, pki.CheckName("witness name", name), w.free())
 		out = append(out, w)
 	}
 	if len(o.witnesses) == 0 {
 		if o.Name == "" || o.Address == "" {
-			return nil, errors.New("name the first witness with --name, and with --address where the others will reach it")
+			return nil, errors.New("--name and --address are required. They set the name and the address of the first witness")
 		}
 		add(o.Name, o.Address, o.site, o.Dir, o.starts())
 	} else if o.Name != "" || o.Address != "" || o.site != "" {
-		faults = append(faults, errors.New("--witness is for all witnesses of a fixed set: --name, --address and --site are for one"))
+		faults = append(faults, errors.New("--witness cannot be combined with --name, --address or --site"))
 	}
 	for _, text := range o.witnesses {
 		parts := append(strings.SplitN(text, "=", 3), "", "")
 		if parts[0] == "" || parts[1] == "" {
-			faults = append(faults, fmt.Errorf("--witness %q is not NAME=ADDRESS", text))
+			faults = append(faults, fmt.Errorf("--witness %q is not in the form NAME=ADDRESS", text))
 			continue
 		}
 		add(parts[0], parts[1], parts[2], filepath.Join(o.Dir, parts[0]), false)
@@ -140,7 +141,8 @@ func (o *initOptions) authority(list []*newWitness, now time.Time) (*pki.Authori
 		return pki.NewAuthority(o.cluster, time.Duration(o.authorityLife), now, permitted...)
 	}
 	if len(o.permitted) > 0 {
-		return nil, errors.New("--permit cannot change the authority in --ca-key: leave out one of the two flags")
+		return nil, errors.New("--permit cannot be combined with --ca-key. " +
+			"--ca-key reuses an existing CA, whose permitted domains and IP ranges cannot be changed")
 	}
 	raw, err := os.ReadFile(o.keyIn)
 	if err != nil {
@@ -148,7 +150,7 @@ func (o *initOptions) authority(list []*newWitness, now time.Time) (*pki.Authori
 	}
 	ca, err := pki.ParseAuthority(raw, raw)
 	if err == nil && ca.Cluster != o.cluster {
-		err = fmt.Errorf("%s is of cluster %s: say so with --cluster", o.keyIn, ca.Cluster)
+		err = fmt.Errorf("the CA in %s belongs to witness cluster %s. To reuse this CA, add --cluster %[2]s", o.keyIn, ca.Cluster)
 	}
 	return ca, err
 }
@@ -162,9 +164,9 @@ func (o *initOptions) found(now time.Time) (*founded, error) {
 		}
 	}
 	if name := filepath.Join(o.client, clientFile); o.client == "" {
-		err = errors.Join(err, errors.New("there is no home for your own certificate: name a folder with --client"))
+		err = errors.Join(err, errors.New("cannot find a home directory for the admin certificate. Choose a directory with --client"))
 	} else if _, there := os.Stat(name); there == nil {
-		err = errors.Join(err, fmt.Errorf("%s is there already, perhaps for another cluster: name another folder with --client", name))
+		err = errors.Join(err, fmt.Errorf("%s already exists, and may belong to another witness cluster. Choose another directory with --client", name))
 	}
 	if err = errors.Join(err, pki.CheckName("--cluster", o.cluster)); err != nil {
 		return nil, err
@@ -262,22 +264,22 @@ func clientFiles(dir, name string) pki.Files {
 
 // next tells what to do now.
 func (o *initOptions) next(w io.Writer, made *founded) {
-	fmt.Fprintf(w, "Cluster %s has an authority: SHA-256 %s\n", made.Cluster, made.Authority)
+	fmt.Fprintf(w, "The CA of witness cluster %s has the SHA-256 fingerprint %s\n", made.Cluster, made.Authority)
 	if len(o.witnesses) == 0 {
 		first := made.Witnesses[0]
 		if first.service {
-			fmt.Fprintf(w, "Witness %s leads, and you are %q with the certificate in %s.\n", first.Name, operator, made.Client)
+			fmt.Fprintf(w, "Witness %s is the Raft leader. witnessctl authenticates as %q with the certificate in %s.\n", first.Name, operator, made.Client)
 			printInvitations(w, first.Name, made.Invitations)
 			return
 		}
-		fmt.Fprintf(w, "Witness %s is set up in %s, and you are %q with the certificate in %s. Next:\n\n", first.Name, first.Dir, operator, made.Client)
-		fmt.Fprintf(w, "  witnessd --config %s\n  witnessctl status\n  witnessctl member invite          # once for each further witness\n", filepath.Join(first.Dir, daemonFile))
+		fmt.Fprintf(w, "Witness %s is set up in %s. witnessctl authenticates as %q with the certificate in %s.\nNext steps:\n\n", first.Name, first.Dir, operator, made.Client)
+		fmt.Fprintf(w, "  witnessd --config %s\n  witnessctl status\n  witnessctl witness invite          # once for each additional witness\n", filepath.Join(first.Dir, daemonFile))
 		return
 	}
-	fmt.Fprintln(w, "Copy each folder to /etc/quorate of its machine, delete it here, and start witnessd there:")
+	fmt.Fprintln(w, "Copy each directory to /etc/quorate on its machine, delete the local copy, and start witnessd there:")
 	fmt.Fprintln(w)
 	for _, n := range made.Witnesses {
 		fmt.Fprintf(w, "  %s → %s (%s)\n", n.Dir, n.Name, n.Address)
 	}
-	fmt.Fprintf(w, "\nYou are %q with the certificate in %s:\n\n  export QUORATE_CONFIG=%s\n  witnessctl status\n", operator, made.Client, filepath.Join(made.Client, clientFile))
+	fmt.Fprintf(w, "\nTo authenticate as %q with the certificate in %s, run:\n\n  export QUORATE_CONFIG=%s\n  witnessctl status\n", operator, made.Client, filepath.Join(made.Client, clientFile))
 }

@@ -29,28 +29,30 @@ import (
 // joined is what `witnessctl join` has made.
 type joined struct {
 	*newWitness
-	Client  string   `json:"client,omitempty"`  // the configuration that it has left for witnessctl
-	Members []string `json:"members,omitempty"` // the witnesses, if this one votes already
+	Client  string   `json:"client,omitempty"`    // the configuration that it has left for witnessctl
+	Members []string `json:"witnesses,omitempty"` // the witnesses, if this one votes already
 }
 
 func (a *app) joinCommand() command {
 	return command{
-		use: "join TOKEN --name NAME --address ADDRESS", args: cobra.ExactArgs(1), flags: a.join, short: "Set this machine up as a further witness, and start it",
-		long: `join makes this machine a witness of the cluster that invited it: it gets its
-certificate and writes its configuration. Where systemd runs it starts the
-witness, now and at every start of the machine, and waits until it has a vote.
-Elsewhere, with --no-start, or with another --dir, start witnessd yourself; the
-others take it in by themselves, and it gets a vote as soon as it has the log.
+		use: "join TOKEN --name NAME --address ADDRESS", args: cobra.ExactArgs(1), flags: a.join, short: "Set up this machine as an additional witness and start it",
+		long: `Uses an invitation token to get a certificate from the witness cluster, and writes the
+configuration of the new witness. The private key is generated on this machine and never
+leaves it. No secret is sent until the server has proven that it belongs to the witness
+cluster that issued the token.
 
-witnessctl works here afterwards, and reads: it asks as the witness, which may
-leave the cluster and change nothing else. To change something from here, use a certificate or a token of
-your own; an admin makes one with ` + "`witnessctl cert issue NAME --out NAME`" + `.
+With systemd, the command enables and starts the witness, and waits until it is a voter.
+Without systemd, with --no-start or with another --dir, start witnessd yourself. The
+other witnesses add it automatically, and it becomes a voter once it has copied the
+Raft log.
 
-The private key is made here and stays here. Nothing secret is sent before the
-other side has proven to belong to the cluster that the token names.
+Afterward, witnessctl on this machine authenticates as the witness. That identity has
+read access and can remove its own witness, but cannot make other changes. To make
+changes, use your own token or certificate. An admin can issue a certificate with
+` + "`witnessctl cert issue NAME --out NAME`" + `.
 
-Exit code 2 means that asking again is of no use: the token is damaged, has
-ended, was used or is of another cluster, or the name or the address is taken.`,
+Exit code 2 means that retrying will not help. The token is invalid, expired, already
+used or from another witness cluster, or the name or the address is already in use.`,
 		example: "  witnessctl join qj1.kWbZ --name w2 --address 10.0.2.11 --site south",
 	}
 }
@@ -68,11 +70,11 @@ func (a *app) join(c *cobra.Command) action {
 		made := joined{newWitness: w}
 		client, path, err := w.leaveClient(servers)
 		if made.Client = path; err != nil {
-			a.say("witnessctl has no configuration here, for: %v", err) // the witness is set up all the same
+			a.say("warning: the witness is set up, but witnessctl could not be configured on this machine: %v", err) // the witness is set up all the same
 		}
 		if w.service {
 			var body adminapi.MembersBody
-			if err := a.begin(ctx, w, s.wait, client, "has a vote", a.votes(w.Name, &body)); err != nil {
+			if err := a.begin(ctx, w, s.wait, client, "is a voter", a.votes(w.Name, &body)); err != nil {
 				return err
 			}
 			made.Members = each(body.Members, func(m adminapi.NodeMember) string { return m.Name })
@@ -84,13 +86,15 @@ func (a *app) join(c *cobra.Command) action {
 // next tells what there is now, and what to do.
 func (j *joined) next(out io.Writer) {
 	if j.service {
-		fmt.Fprintf(out, "Witness %s has a vote in cluster %s: %s.\n", j.Name, j.cluster, strings.Join(j.Members, ", "))
+		fmt.Fprintf(out, "Witness %s is now a voter in witness cluster %s. The witnesses are %s.\n", j.Name, j.cluster, strings.Join(j.Members, ", "))
 	} else {
-		fmt.Fprintf(out, "Witness %s is set up in %s for cluster %s. Next:\n\n  witnessd --config %s\n\nThe others take it in by themselves; `witnessctl status` shows it.\n",
+		fmt.Fprintf(out, "Witness %s is set up in %s for witness cluster %s. Start it with:\n\n  witnessd --config %s\n\n"+
+			"The other witnesses then add it automatically. Check the progress with `witnessctl status`.\n",
 			j.Name, j.Dir, j.cluster, filepath.Join(j.Dir, daemonFile))
 	}
 	if j.Client != "" {
-		fmt.Fprintf(out, "witnessctl reads here as the witness, which may leave the cluster and change nothing else (%s); for more, show a certificate or a token of your own.\n", j.Client)
+		fmt.Fprintf(out, "witnessctl on this machine authenticates as the witness (%s). That allows read access, and removing this witness.\n"+
+			"For other changes, use your own certificate or token.\n", j.Client)
 	}
 }
 
@@ -104,7 +108,7 @@ func (w *newWitness) join(ctx context.Context, text string) ([]string, error) {
 		err = token.CheckClock(time.Now())
 	}
 	if w.Name == "" || w.Address == "" {
-		err = errors.Join(err, errors.New("name this witness with --name, and with --address where the others reach it"))
+		err = errors.Join(err, errors.New("--name and --address are required. They set the name and the address of this witness"))
 	}
 	if err = errors.Join(err, w.free()); err != nil {
 		return nil, err
@@ -167,7 +171,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*e
 		var ca *x509.Certificate
 		pinned := pki.Pinned(token.Authority, func(c *x509.Certificate) { ca = c })
 		if !strings.HasPrefix(server, "https://") {
-			failures = append(failures, fmt.Errorf("%s: it speaks no TLS, so nothing secret is sent there", server))
+			failures = append(failures, fmt.Errorf("%s: skipped, because this address does not use HTTPS and the token must not be sent without TLS", server))
 			others++
 			continue
 		}
@@ -175,7 +179,8 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*e
 		var refused *api.Error
 		switch {
 		case err == nil && got.CA != string(pki.EncodeCert(ca.Raw)):
-			return nil, &exitError{ExitRefused, fmt.Errorf("%s answers with another authority than its own: nothing is set up", server)}
+			return nil, &exitError{ExitRefused, fmt.Errorf("cannot join through %s, because that server cannot be trusted. "+
+				"The CA certificate in its response is not the CA that signed its TLS certificate", server)}
 		case err == nil:
 			return got, nil
 		case errors.Is(err, pki.ErrOtherAuthority):
@@ -193,7 +198,7 @@ func askToJoin(ctx context.Context, token *pki.Token, order enrol.JoinOrder) (*e
 	if others > len(token.Servers)/2 { // a single stranger may have got the address of a witness that is down
 		code = ExitRefused
 	}
-	return nil, &exitError{code, errors.New("no witness lets this one in:\n  " + errors.Join(failures...).Error())}
+	return nil, &exitError{code, errors.New("cannot join, because no witness accepted the request:\n  " + errors.Join(failures...).Error())}
 }
 
 func sendJoin(ctx context.Context, pinned *tls.Config, server string, body []byte) (*enrol.JoinAnswer, error) {

@@ -43,7 +43,7 @@ func installService() error {
 	script := exec.Command("sh", "-s", "configure")
 	script.Stdin = strings.NewReader(files.MakeUser)
 	if out, err := script.CombinedOutput(); err != nil {
-		return fmt.Errorf("make the user quorate, as which the witness runs: %w: %s", err, bytes.TrimSpace(out))
+		return fmt.Errorf("cannot create the system user quorate for the witness: %w: %s", err, bytes.TrimSpace(out))
 	}
 	return nil
 }
@@ -60,11 +60,13 @@ func findDaemon() (string, error) {
 	program := filepath.Join(filepath.Dir(own), "witnessd")
 	if _, err := os.Stat(program); err != nil {
 		if program, err = exec.LookPath("witnessd"); err != nil {
-			return "", errors.New("there is no witnessd beside witnessctl or in PATH: copy both to /usr/local/bin, or install the package; --no-start leaves the service to you")
+			return "", errors.New("cannot find witnessd in PATH or next to witnessctl. Install the package, or copy both programs to /usr/local/bin. " +
+				"To start witnessd yourself, add --no-start")
 		}
 	}
 	if slices.ContainsFunc(hidden, func(dir string) bool { return strings.HasPrefix(program, dir+"/") }) {
-		return "", fmt.Errorf("%s lies where a service may not look: copy witnessd and witnessctl to /usr/local/bin; --no-start leaves the service to you", program)
+		return "", fmt.Errorf("the systemd service cannot access %s. Copy witnessd and witnessctl to /usr/local/bin. "+
+			"To start witnessd yourself, add --no-start", program)
 	}
 	return program, nil
 }
@@ -80,6 +82,7 @@ func startService(ctx context.Context) error {
 	if jerr != nil {
 		said = out
 	}
-	return fmt.Errorf("the witness is set up, but does not start (%w); its last words:\n  %s\nWhen that is put right: systemctl restart witnessd",
+	return fmt.Errorf("the witness is set up, but failed to start (%w). Its last log lines are:\n  %s\n"+
+		"Fix the problem, and then run `systemctl restart witnessd`",
 		err, strings.ReplaceAll(strings.TrimSpace(string(said)), "\n", "\n  "))
 }

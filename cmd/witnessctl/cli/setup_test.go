@@ -25,7 +25,7 @@ func TestInit(t *testing.T) {
 	t.Setenv("QUORATE_SERVER", "")
 	etc := filepath.Join(dir, "etc")
 	args := []string{"init", "--name", "w1", "--address", "10.0.1.11", "--site", "north", "--dir", etc, "--ca-key-out", filepath.Join(dir, "ca.pem")}
-	if code, out, errs := run(t, args...); code != 0 || !strings.Contains(out, "witnessctl member invite") {
+	if code, out, errs := run(t, args...); code != 0 || !strings.Contains(out, "witnessctl witness invite") {
 		t.Fatalf("%d\n%s%s", code, out, errs)
 	}
 	id := must.Get(pki.OpenIdentity(pki.NodeFiles(filepath.Join(etc, identityFolder))))(t)
@@ -44,7 +44,7 @@ func TestInit(t *testing.T) {
 	}
 	// A second time changes nothing.
 	before, _ := os.ReadFile(filepath.Join(etc, daemonFile))
-	if code, _, errs := run(t, args...); code == 0 || !strings.Contains(errs, "witnessd.yaml is there already") || !strings.Contains(errs, "client.yaml is there already") {
+	if code, _, errs := run(t, args...); code == 0 || !strings.Contains(errs, "witnessd.yaml already exists") || !strings.Contains(errs, "client.yaml already exists") {
 		t.Errorf("again: %d %s", code, errs)
 	}
 	if after, _ := os.ReadFile(filepath.Join(etc, daemonFile)); !bytes.Equal(before, after) {

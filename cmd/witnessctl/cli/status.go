@@ -21,26 +21,43 @@ import (
 
 func (a *app) statusCommand() command {
 	return command{
-		use: "status", flags: a.status, short: "How protected everything is now, the witnesses, and what needs attention",
-		long: `status begins with the worst of the witnesses and the clusters, in one word:
-
+		use: "status", flags: a.status, short: "Show the health of the witnesses and clusters, and any required action",
+		long: `The first line shows the worst health status among the witnesses and the clusters:
 ` + wordsHelp + `
 
-It then lists what needs an operator, the witnesses, and three failure scenarios for each of
-the ten least protected clusters: host failure, host and BMC failure, and site failure.
+The output then lists the problems that need an operator, the witnesses, and three failure
+scenarios for each of the ten least protected clusters: host failure, host and BMC
+failure, and site failure.
+
+With --watch, the command shows a live overview until you press q or Ctrl-C. The overview
+lists required actions, running operations, clusters, and the latest events. If the
+output is not a terminal, the overview is printed after each change. If a witness fails
+or loses its quorum, the command continues with another witness.
 
 With --exit-code, the exit code is 0 for protected, partial and unfenced, 10 for unprotected,
 11 for switchover, 12 for suspect, 13 for failover and 14 for down. --strict does the same,
-but exits with 15 for partial and unfenced. Without these flags, any answer is a success.`,
-		example: "  witnessctl status\n  witnessctl status -o json\n  witnessctl status --exit-code",
+but exits with 15 for partial and unfenced. Without these flags, the exit code is 0
+whenever a witness responds.`,
+		example: "  witnessctl status\n  witnessctl status -o json\n  witnessctl status --exit-code\n" +
+			"  witnessctl status --watch\n  witnessctl status --watch --name shop --status down,failover",
 	}
 }
 
 func (a *app) status(c *cobra.Command) action {
 	var byWord, strict bool
-	c.Flags().BoolVar(&strict, "strict", false, "like --exit-code, but exit with 15 if a cluster is partial or unfenced")
-	c.Flags().BoolVar(&byWord, "exit-code", false, "let the exit code say the word")
-	return func(ctx context.Context, _ []string) error {
+	c.Flags().BoolVar(&strict, "strict", false, "like --exit-code, but also exit with code 15 for the health statuses 'partial' and 'unfenced'")
+	c.Flags().BoolVar(&byWord, "exit-code", false, "report the health status in the exit code")
+	isWatching := c.Flags().BoolP("watch", "w", false, "show a live overview")
+	watch := a.watch(c)
+	c.MarkFlagsMutuallyExclusive("watch", "exit-code")
+	c.MarkFlagsMutuallyExclusive("watch", "strict")
+	return func(ctx context.Context, args []string) error {
+		if *isWatching {
+			return watch(ctx, args)
+		}
+		if i := slices.IndexFunc(watchFlags, c.Flags().Changed); i >= 0 {
+			return fmt.Errorf("--%s requires --watch", watchFlags[i])
+		}
 		var s adminapi.StatusBody
 		if err := a.get(ctx, "/v1/status", nil, &s); err != nil {
 			return err
@@ -65,7 +82,7 @@ func exitByWord(word health.Word) error {
 	code, known := wordCodes[word]
 	switch {
 	case !known:
-		return fmt.Errorf("this version does not know the word %q: upgrade witnessctl", word)
+		return fmt.Errorf("this version of witnessctl does not know the health status %q. Upgrade witnessctl", word)
 	case code == ExitOK:
 		return nil
 	}
@@ -73,23 +90,26 @@ func exitByWord(word health.Word) error {
 }
 
 // wordsHelp says what the words of a health mean.
-const wordsHelp = `  protected     failover is automatic, on verified evidence, if a host, its BMC or its site fails
-  partial       it survives a host failure; another scenario is manual, unknown or unverified
-  unfenced      it runs and fails over by its lease alone, as declared (fencing: none)
-  unprotected   it runs, and the next failure needs a person
-  switchover    it moves to another member in good order
-  suspect       there is a sign that it is lost, and nothing is decided yet
-  failover      it is lost, and the witnesses replace it
-  down          it is lost, and needs a person`
+const wordsHelp = `  protected     failover is automatic and safe if the primary's host, its BMC or its site fails
+  partial       failover is automatic if the host fails, but manual or unverified in another failure scenario
+  unfenced      fencing is disabled (fencing: none), so failover relies on lease expiry alone
+  unprotected   the cluster is running, but the next failure would need an operator
+  switchover    a switchover to another member is in progress
+  suspect       the primary may have failed, and no failover has started yet
+  failover      the primary has failed, and a failover is in progress
+  down          the cluster has no working primary and needs an operator`
 
-// writeHealth is one health on a line, and what ends it on the next.
+// writeHealth prints a health status with its impact, followed by the details and the next steps.
 func writeHealth(w io.Writer, h *health.Health) {
-	subject := ""
-	if h.Cluster != "" {
-		subject = h.Cluster + ": "
-	}
-	fmt.Fprintf(w, "%s: %s%s\n", h.Word, subject, h.Why)
+	writeMessage(w, healthLabel(h), h.Why)
 	doctor.WriteSteps(w, h.Do)
+}
+
+func healthLabel(h *health.Health) string {
+	if h.Cluster == "" || strings.HasPrefix(h.Why, h.Cluster+" is ") {
+		return string(h.Word) + ": "
+	}
+	return string(h.Word) + ": " + h.Cluster + ": "
 }
 
 func writeStatus(w io.Writer, s *adminapi.StatusBody) {
@@ -108,18 +128,18 @@ func writeStatus(w io.Writer, s *adminapi.StatusBody) {
 	t.write(w)
 	if len(s.Room) > 0 {
 		u := slices.MaxFunc(s.Room, func(x, y connlimit.Use) int { return cmp.Compare(x.Ratio(), y.Ratio()) })
-		fmt.Fprintf(w, "fullest at %s: %s at the %s port, %.0f %%\n", s.Node, u.What, u.Port, 100*u.Ratio())
+		fmt.Fprintf(w, "highest quota usage on %s: %s on the %s port (%.0f%%)\n", s.Node, u.What, u.Port, 100*u.Ratio())
 	}
 	if s.Machine != "" {
-		fmt.Fprintf(w, "machine of %s: %s\n", s.Node, s.Machine)
+		fmt.Fprintf(w, "hardware of %s: %s\n", s.Node, s.Machine)
 	}
 	writeScenarios(w, s.Forecasts)
 	if running := s.Words[string(health.Protected)] + s.Words[string(health.Partial)] + s.Words[string(health.Unfenced)] +
 		s.Words[string(health.Unprotected)]; running > len(s.Forecasts) {
-		fmt.Fprintf(w, "and %d more: `witnessctl cluster list` shows the scenarios of all clusters\n", running-len(s.Forecasts))
+		fmt.Fprintf(w, "%d more clusters are not shown. Run `witnessctl cluster list` to see all of them\n", running-len(s.Forecasts))
 	}
 	fmt.Fprintf(w, "clusters: %s\n", wordCounts(s.Words))
-	fmt.Fprintf(w, "answered by %s: index %d, term %d, configuration %d, state %s\n", s.Node, s.Index, s.Term, s.Config, s.Digest)
+	fmt.Fprintf(w, "reported by %s: Raft index %d, term %d, configuration version %d, state hash %s\n", s.Node, s.Index, s.Term, s.Config, s.Digest)
 }
 
 // wordCounts says how many clusters have which word.
@@ -142,16 +162,14 @@ func aliveWord(m *adminapi.NodeMember) string {
 // writeNeeds begins with what needs a person, and how that ends.
 func writeNeeds(w io.Writer, s *adminapi.StatusBody) {
 	writeHealth(w, &s.Health)
-	if s.ReadOnly {
-		fmt.Fprintf(w, "READ-ONLY: %s has had no contact to a quorum for %s; what follows may be out of date\n", s.Node, since(s.Age))
-	}
+	readOnlyNote(w, &s.Meta)
 	for i := range s.Attention {
 		if at := &s.Attention[i]; !headline(&s.Health, at) {
 			writeAttention(w, at)
 		}
 	}
 	for _, p := range s.Pending {
-		fmt.Fprintf(w, "… %s of %s is under way (action %s)\n", p.Kind, p.Host, p.ID)
+		fmt.Fprintf(w, "… %s of %s is in progress (action %s)\n", p.Kind, p.Host, p.ID)
 	}
 }
 
@@ -170,9 +188,11 @@ func writeAttention(w io.Writer, at *api.Condition) {
 		mark = "!"
 	}
 	ofCheck := at.Kind == alert.CheckFailing || at.Kind == alert.TLSExpiring
-	fmt.Fprintf(w, "%s %s: %s\n", mark, cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, at.Site, textutil.Either(ofCheck, "checks", "witnesses")), at.Text)
+	subject := cmp.Or(at.Cluster, at.Host, at.Witness, at.DNS, at.Site, textutil.Either(ofCheck, "checks", "witnesses"))
+	writeMessage(w, mark+" "+subject+": ", at.Text)
 	if !at.Since.IsZero() && at.Severity != alert.Info {
-		fmt.Fprintf(w, "    (%s since %s; %s)\n", at.Severity, when(at.Since), textutil.Either(at.Held == "", at.Next, "nobody is told: "+at.Held))
+		fmt.Fprintf(w, "    (%s since %s; %s)\n", at.Severity, when(at.Since),
+			textutil.Either(at.Held == "", "if ignored: "+at.Next, "notifications are suppressed: "+at.Held))
 	}
 	doctor.WriteSteps(w, at.Do)
 }
@@ -180,15 +200,15 @@ func writeAttention(w io.Writer, at *api.Condition) {
 // wordsCommand explains what status and the lists say, without asking anybody.
 func (a *app) wordsCommand() command {
 	return command{
-		use: "explain [WORD]", args: cobra.MaximumNArgs(1), run: a.explainWord, short: "What a word such as failover or unprotected means, its causes, and what ends each",
-		long: `explain says what the words of status, watch and cluster list mean:
-
+		use: "explain [STATUS|CAUSE|ALERT-KIND]", args: cobra.MaximumNArgs(1), run: a.explainWord, short: "Explain a health status, the cause of a status, or a kind of alert",
+		long: `Explain the health statuses that "witnessctl status" and "witnessctl cluster list" show:
 ` + wordsHelp + `
 
-With a word, or with one of the causes that -o json names, it has the causes and what ends
-each. With a kind of condition it has its runbook. Why one cluster is as it is says
-witnessctl cluster explain.`,
-		example: "  witnessctl explain unprotected\n  witnessctl explain no-path\n  witnessctl explain site-lost",
+With a status, the command lists its possible causes and how to resolve them. You can also
+give the ID of one cause, as shown in the "cause" field of "witnessctl status -o json".
+With an alert kind, the command prints the runbook. To see why a specific
+cluster is or is not failing over, use "witnessctl cluster explain".`,
+		example: "  witnessctl explain unprotected\n  witnessctl explain device-unreachable\n  witnessctl explain site-down",
 	}
 }
 
@@ -207,7 +227,8 @@ func (a *app) explainWord(_ context.Context, args []string) error {
 	kind := alert.KindOf(args[0])
 	switch {
 	case len(found) == 0 && kind.Means == "":
-		return fmt.Errorf("%q is none of the words %s, none of their causes, and none of `witnessctl alert kinds`", args[0], strings.Join(slices.Compact(known), ", "))
+		return fmt.Errorf("%q is not a health status, a cause or an alert kind. The statuses are %s. "+
+			"Run `witnessctl alert kinds` to list the alert kinds", args[0], strings.Join(slices.Compact(known), ", "))
 	case len(found) == 0:
 		return a.print(kind, func(w io.Writer) { fmt.Fprint(w, kind.Runbook()) })
 	}

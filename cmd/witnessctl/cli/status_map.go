@@ -13,30 +13,30 @@ import (
 
 func (a *app) mapCommand() command {
 	return command{
-		use: "map", flags: a.showMap, short: "The single points of failure, and a drawing of what hangs on what",
-		long: `map names each thing whose failure alone stops the witnesses, a cluster, or the
-fencing of a host, as far as it is declared. The drawing has sites, witnesses,
-hosts, power, networks and dependencies.`,
-		example: "  witnessctl map\n  witnessctl map --cluster shop --svg shop.svg",
+		use: "topology", flags: a.showMap, short: "Show single points of failure, and draw the sites and dependencies",
+		long: `List each component whose failure alone would stop the witnesses, a cluster, or the
+fencing of a host. The result is based only on what is in the configuration. With --svg,
+also write a diagram of the sites, witnesses, hosts, power, networks and dependencies.`,
+		example: "  witnessctl topology\n  witnessctl topology --cluster shop --svg shop.svg",
 	}
 }
 
 func (a *app) showMap(c *cobra.Command) action {
-	name := c.Flags().String("cluster", "", "only this one, what it needs, and what needs it")
-	site, file := c.Flags().String("site", "", "only clusters with a member there"), c.Flags().String("svg", "", "write the drawing to this file")
+	name := c.Flags().String("cluster", "", "show only this cluster, its dependencies, and the clusters that depend on it")
+	site, file := c.Flags().String("site", "", "show only clusters with a member at this site"), c.Flags().String("svg", "", "write the diagram to this SVG file")
 	return func(ctx context.Context, _ []string) error {
 		var body adminapi.MapBody
-		if err := a.get(ctx, "/v1/map", query("cluster", *name, "site", *site), &body); err != nil {
+		if err := a.get(ctx, "/v1/topology", query("cluster", *name, "site", *site), &body); err != nil {
 			return err
 		}
 		if *file != "" {
 			if err := os.WriteFile(*file, []byte(body.Drawing.SVG()), 0o644); err != nil {
-				return fmt.Errorf("the drawing is not written: %w", err)
+				return fmt.Errorf("cannot write the diagram: %w", err)
 			}
 		}
 		return a.print(body, func(w io.Writer) {
 			fmt.Fprintln(w, body.Text)
-			t := &table{head: []string{"Single point", "Stops", "Why, and what to do"}}
+			t := &table{head: []string{"Single point of failure", "Stops", "Cause and remedy"}}
 			for _, p := range body.SinglePoints {
 				t.add(p.Kind+" "+p.Name, p.Stops, p.Text)
 			}
@@ -44,7 +44,7 @@ func (a *app) showMap(c *cobra.Command) action {
 				t.write(w)
 			}
 			if more := body.Total - len(body.SinglePoints); more > 0 {
-				fmt.Fprintf(w, "and %d more: narrow it by --cluster or --site\n", more)
+				fmt.Fprintf(w, "%d more single points of failure are not shown. Use --cluster or --site to narrow the list\n", more)
 			}
 			writeScenarios(w, body.Forecasts)
 			readOnlyNote(w, &body.Meta)

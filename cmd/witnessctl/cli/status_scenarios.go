@@ -50,7 +50,7 @@ func failureLabel(s *forecast.Scenario) string {
 func evidenceLabel(s *forecast.Scenario) string {
 	switch {
 	case s.Assumption && s.Evidence != host.GradeAssumed:
-		return string(s.Evidence) + " (an assumption)"
+		return string(s.Evidence) + " (assumed)"
 	case s.Untested:
 		return string(s.Evidence) + " (untested device)"
 	}

@@ -12,34 +12,28 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/usererror"
 	"github.com/quorate/quorate/witness/api"
 )
 
-func (a *app) watchCommand() command {
-	return command{
-		use: "watch", flags: a.watch, short: "The first screen of the page, live, until q",
-		long: `watch shows what needs a person, what is under way, the services with the worst first, and the
-latest events, until q or Ctrl-C. When the output is no terminal it prints them once for each
-change. It goes on at another witness when one is lost, or has no quorum.`,
-		example: "  witnessctl watch\n  witnessctl watch --name shop --word down,failover\n  witnessctl watch --once -o json",
-	}
-}
+// watchFlags are the flags of `witnessctl status` that apply only with --watch.
+var watchFlags = []string{"interval", "once", "name", "status", "limit"}
 
 func (a *app) watch(c *cobra.Command) action {
 	var once bool
 	var name, word string
 	var limit int
 	w := &onlooker{app: a}
-	c.Flags().DurationVar(&w.interval, "interval", time.Second, "look again after this time, though nothing has changed")
-	c.Flags().BoolVar(&once, "once", false, "print it once, and end")
-	c.Flags().StringVar(&name, "name", "", "only services that have this in their name")
-	c.Flags().StringVar(&word, "word", "", "only services with one of these words, such as down,failover")
-	c.Flags().IntVar(&limit, "limit", 50, "most services to show")
+	c.Flags().DurationVar(&w.interval, "interval", time.Second, "with --watch: refresh at this interval, even if nothing has changed")
+	c.Flags().BoolVar(&once, "once", false, "with --watch: print the overview once, and exit")
+	c.Flags().StringVar(&name, "name", "", "with --watch: show only clusters whose name contains this text")
+	c.Flags().StringVar(&word, "status", "", "with --watch: show only clusters with these health statuses, such as down,failover")
+	c.Flags().IntVar(&limit, "limit", 50, "with --watch: maximum number of clusters to show")
 	return func(ctx context.Context, _ []string) error {
 		if w.interval < 100*time.Millisecond {
-			return fmt.Errorf("--interval %s is too short: 100ms or more", w.interval)
+			return fmt.Errorf("--interval must be at least 100ms, not %s", w.interval)
 		}
-		w.filter = []string{"q", name, "word", word, "limit", fmt.Sprint(limit)}
+		w.filter = []string{"q", name, "status", word, "limit", fmt.Sprint(limit)}
 		switch {
 		case once:
 			if err := w.look(ctx); err != nil {
@@ -109,7 +103,7 @@ func (w *onlooker) plain(ctx context.Context) error {
 		before := last
 		if err != nil {
 			if last = err.Error(); last != before {
-				fmt.Fprintln(w.app.err, "witnessctl:", err)
+				usererror.Print(w.app.err, Name, err)
 			}
 			return true
 		}
@@ -158,14 +152,14 @@ func (w *onlooker) screen(ctx context.Context) error {
 		}
 		parts, log, clock := each(w.parts(), draw), draw(w.writeEvents), time.Now().Format("15:04:05 MST")
 		if err != nil {
-			parts, log = [][]string{draw(func(p io.Writer) { fmt.Fprintln(p, "witnessctl:", err) })}, nil
+			parts, log = [][]string{draw(func(p io.Writer) { usererror.Print(p, Name, err) })}, nil
 		}
 		lines := frame(parts, log, cols, rows-1)
 		if coloured() {
 			lines = each(lines, paint)
 		}
 		// A line is cleared first: afterwards, a full one would lose its last character.
-		_, err = fmt.Fprint(out, home+clearLine+strings.Join(append(lines, clock+"  q quits"), "\r\n"+clearLine)+clearBelow)
+		_, err = fmt.Fprint(out, home+clearLine+strings.Join(append(lines, clock+"  press q to quit"), "\r\n"+clearLine)+clearBelow)
 		return err == nil
 	})
 }

@@ -45,9 +45,9 @@ func (v *picture) writeWitnesses(w io.Writer) {
 		case m.Impaired != nil:
 			return m.Name + " " + strings.ToUpper(m.Impaired.Cause)
 		case !m.Alive:
-			return m.Name + " AWAY"
+			return m.Name + " UNREACHABLE"
 		}
-		return m.Name + textutil.Either(m.Name == v.Leader, " leads", "")
+		return m.Name + textutil.Either(m.Name == v.Leader, " (leader)", "")
 	})
 	trips := each(v.Trips, func(t api.Trip) string { return fmt.Sprintf("%s-%s %.4g ms", t.From, t.To, 1000*t.RTT) })
 	fmt.Fprintf(w, "witnesses: %s%s%s\n", strings.Join(names, ", "), textutil.Either(len(trips) > 0, "; ", ""), strings.Join(trips, ", "))
@@ -57,8 +57,8 @@ func (v *picture) writeWitnesses(w io.Writer) {
 func (v *picture) writeGates(w io.Writer) {
 	for _, g := range v.Gates {
 		approve := textutil.Either(g.Request != 0, fmt.Sprint("fence approve ", g.Request), fmt.Sprint("execution approve ", g.Execution, " --step ", g.Step))
-		fmt.Fprintf(w, "? %s (asked by %s; %s left)\n", g.Text, g.By, textutil.Span(time.Duration(g.Left)*time.Second))
-		doctor.WriteSteps(w, []api.Remedy{{Text: "somebody else agrees, or denies it:", Run: "witnessctl " + approve + " --reason 'I have seen it too'"}})
+		fmt.Fprintf(w, "? %s (requested by %s, %s left)\n", g.Text, g.By, textutil.Span(time.Duration(g.Left)*time.Second))
+		doctor.WriteSteps(w, []api.Remedy{{Text: "a second user must approve or deny this. To approve:", Run: "witnessctl " + approve + " --reason 'reviewed and approved'"}})
 	}
 }
 
@@ -84,7 +84,7 @@ func (v *picture) writeAttention(w io.Writer) {
 }
 
 func (v *picture) writeServices(w io.Writer) {
-	t := &table{head: []string{"Service", "Holder", "Health", "Objectives", "Last drill"}}
+	t := &table{head: []string{"Cluster", "Primary", "Health", "Objectives", "Last drill"}}
 	for _, s := range v.Services {
 		drill := "-"
 		if d := s.Drill; d != nil {
@@ -94,7 +94,7 @@ func (v *picture) writeServices(w io.Writer) {
 		t.add(s.Name, dash(s.Holder), string(s.Word), dash(aims), drill)
 	}
 	t.write(w)
-	writeMore(w, v.Total-len(v.Services), "--limit, --name or --word")
+	writeMore(w, v.Total-len(v.Services), "--limit, --name or --status")
 }
 
 // recoveryFigures words those of two numbers of seconds that there are.
@@ -111,7 +111,7 @@ func recoveryFigures(rto, rpo *float64) string {
 
 func writeMore(w io.Writer, n int, where string) {
 	if n > 0 {
-		fmt.Fprintf(w, "… and %d more: %s\n", n, where)
+		fmt.Fprintf(w, "… and %d more (use %s)\n", n, where)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	"unicode/utf8"
 
 	"github.com/quorate/quorate/test/golden"
 	"github.com/quorate/quorate/test/must"
@@ -41,10 +42,10 @@ func TestTranscripts(t *testing.T) {
 	}
 }
 
-var volatile = regexp.MustCompile(`(state |"digest": "|digest: "?)[0-9a-f]{16}`)
+var volatile = regexp.MustCompile(`(state |, state hash |"digest": "|digest: "?)[0-9a-f]{16}`)
 
 // retryAdvice matches a deadline and a random idempotency key.
-var retryAdvice = regexp.MustCompile(`until [\d :-]+ UTC; repeat it with --key \w+`)
+var retryAdvice = regexp.MustCompile(`before [\d :-]+ UTC(\.\n.* with --key) \w+`)
 
 // minted matches tokens and codes, which are other ones each time.
 var minted = regexp.MustCompile(`(q[tg]_)([a-z2-7]{10})_[a-z2-7]{52}`)
@@ -101,6 +102,7 @@ func (tr *trio) command(line string) string {
 	stop := tr.mem.Beside(tr.work)
 	code := Run(ctx, args, strings.NewReader(strings.ReplaceAll(input, `\n`, "\n")), &stdout, &stderr)
 	stop()
+	checkFirstLines(tr.t, args, stdout.String(), stderr.String())
 	out.Write(stdout.Bytes())
 	for line := range strings.Lines(stderr.String()) {
 		out.WriteString("! " + line)
@@ -109,12 +111,35 @@ func (tr *trio) command(line string) string {
 		fmt.Fprintf(&out, "[exit %d]\n", code)
 	}
 	text := tr.hide(volatile.ReplaceAllString(out.String(), "${1}…"))
-	text = retryAdvice.ReplaceAllString(text, "until TIME; repeat it with --key KEY")
+	text = retryAdvice.ReplaceAllString(text, "before TIME${1} KEY")
 	for name, url := range tr.urls {
 		text = strings.ReplaceAll(text, url, "$"+name)
 		text = strings.ReplaceAll(text, strings.TrimPrefix(url, "http://"), "$"+name)
 	}
 	return text
+}
+
+// checkFirstLines fails if the first line of an error, or of the output of `witnessctl status`, is too long.
+// An error starts with the name of the program, and can come after a warning or a progress message.
+func checkFirstLines(t testing.TB, args []string, stdout, stderr string) {
+	t.Helper()
+	const limit = 100
+	var firstLines []string
+	for _, line := range strings.Split(stderr, "\n") {
+		if strings.HasPrefix(line, Name+": ") {
+			firstLines = append(firstLines, line)
+		}
+	}
+	if c, _, err := newRoot(&app{}).Find(args); err == nil && c.CommandPath() == Name+" status" {
+		line, _, _ := strings.Cut(stdout, "\n")
+		firstLines = append(firstLines, line)
+	}
+	for _, line := range firstLines {
+		if n := utf8.RuneCountInString(line); n > limit {
+			t.Errorf("%s %s: the first line has %d characters, and the limit is %d:\n%s",
+				Name, strings.Join(args, " "), n, limit, line)
+		}
+	}
 }
 
 // splitWords splits a line at blanks; single quotes hold words together.

@@ -32,10 +32,10 @@ import (
 var step = regexp.MustCompile(`(?m)^ +([a-z0-9-]*)\$ (.+)$`)
 
 // standingAdvice matches the advice that these clusters always get, because they have only untested BMCs.
-var standingAdvice = regexp.MustCompile(`(?m)^.*demo: (pg\d is primary; a failure of db\d and its BMC|the fence devices of .* are untested:) .*\n( .*\n)*`)
+var standingAdvice = regexp.MustCompile(`(?m)^.*demo: (pg\d is primary, but a failure of db\d and its BMC|the fence devices of .* are untested:).*\n( .*\n)*`)
 
 // onlyProblemCount matches the output of the doctor if all its findings were standing advice.
-var onlyProblemCount = regexp.MustCompile(`^\d problems? in `)
+var onlyProblemCount = regexp.MustCompile(`^\d problems? found in `)
 
 // readFaults runs a command and returns its output without the standing advice.
 func (w *walker) readFaults(command string) string {
@@ -55,7 +55,7 @@ func TestTheWayOutIsPrinted(t *testing.T) {
 		{"held without a proof", []string{"bmc silent", "pg1 dies", "a minute passes", "a minute passes"}, "witnessctl fence confirm-off db1"},
 		{"held by the blast radius", []string{"witnessctl fence off db3 --yes --reason test", "pg2 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
 		{"held without a candidate", []string{"pg2 stops", "pg3 stops", "pg1 dies"}, "db2$ systemctl restart patroni"},
-		{"held by the rate", []string{"one power-off in an hour", "witnessctl fence off db1 --yes --reason test --override fence.holder", "witnessctl fence on db1 --reason test", "pg1 is back", "witnessctl switchover demo --to pg1 --reason test", "pg1 dies"}, "witnessctl fence off db1 --override fence.rate"},
+		{"held by the rate", []string{"one power-off in an hour", "witnessctl fence off db1 --yes --reason test --override fence.primary", "witnessctl fence on db1 --reason test", "pg1 is back", "witnessctl switchover demo --to pg1 --reason test", "pg1 dies"}, "witnessctl fence off db1 --override fence.rate"},
 		{"held because all hosts are silent", []string{"all hosts are silent", "pg1 dies"}, "witnessctl fence off db1"},
 		{"held by Patroni's maintenance mode", []string{"patroni is paused", "pg1 dies"}, "db2$ patronictl resume demo"},
 		{"Patroni's maintenance mode was forgotten", []string{"patroni is paused"}, "db1$ patronictl resume demo"},
@@ -66,8 +66,8 @@ func TestTheWayOutIsPrinted(t *testing.T) {
 		{"a lost witness", []string{"w2 dies"}, "w2$ systemctl restart witnessd"},
 		{"an older witness", []string{"w3 is older"}, "w3$ systemctl restart witnessd"},
 		{"a disk that fills", []string{"the disk of w2 fills"}, "w2$ du -xh /"},
-		{"a witness without a vote", []string{"w3 has no vote"}, "witnessctl member promote w3"},
-		{"a removed witness that stays", []string{"w4 is removed, and stays"}, "witnessctl member remove w4"},
+		{"a witness without a vote", []string{"w3 has no vote"}, "witnessctl witness promote w3"},
+		{"a removed witness that stays", []string{"w4 is removed, and stays"}, "witnessctl witness remove w4"},
 		{"an expired certificate", []string{"anna's certificate ends"}, "witnessctl cert issue anna"},
 		{"a corosync cluster without a vote", []string{"a corosync cluster without its nodes"}, "n1$ systemctl restart corosync-qdevice"},
 		{"a corosync cluster without one node", []string{"a corosync cluster without its nodes", "n1 connects"}, "n2$ systemctl restart corosync-qdevice"},
@@ -119,9 +119,9 @@ func (w *walker) walk() {
 		if len(steps) == 0 {
 			doc := w.readFaults("doctor --config /nonexistent")
 			switch {
-			case strings.HasPrefix(doc, "nothing is wrong"), onlyProblemCount.MatchString(doc):
+			case strings.HasPrefix(doc, "no problems found"), onlyProblemCount.MatchString(doc):
 				return
-			case strings.Contains(doc, "it goes on by itself"):
+			case strings.Contains(doc, "no action is needed now"):
 				w.do("a minute passes")
 				continue
 			}
@@ -148,7 +148,7 @@ func (w *walker) do(what string) {
 			w.silent = false // who stands before the machine mends it, too
 		}
 		fmt.Fprintln(&w.log, w.command(args))
-		if strings.HasPrefix(args, "member ") {
+		if strings.HasPrefix(args, "witness ") {
 			w.membership(splitWords(args))
 		}
 		w.warn()
@@ -355,7 +355,7 @@ func (w *walker) fails(what string) bool {
 	case "w3 is older":
 		w.reports.of("w3").Version = "0.1.0"
 	case "the disk of w2 fills":
-		w.reports.of("w2").Troubles = []hw.Trouble{{Grave: true, Text: "only 150 MB are free for its data", Do: "remove what nobody needs; this shows what is largest:", Run: "du -xh / | sort -h | tail -20"}}
+		w.reports.of("w2").Troubles = []hw.Trouble{{Grave: true, Text: "only 150 MB are free for the data directory", Do: "free up disk space, starting with the largest directories:", Run: "du -xh / | sort -h | tail -20"}}
 	default:
 		return false
 	}

@@ -25,30 +25,34 @@ const returnTime = 3 * time.Minute
 
 func (a *app) applianceCommand() command {
 	return command{
-		use: "appliance", short: "See and change the settings of witnesses that are appliances",
+		use: "appliance", short: "Configure and upgrade witness appliances",
 		example: "  witnessctl appliance show w2\n  witnessctl appliance set w2 ntp=10.0.2.1",
 		sub: []command{
 			{
-				use: "show NAME", args: cobra.ExactArgs(1), run: a.showAppliance, short: "Show the settings of an appliance, and what it has from the network",
+				use: "show NAME", args: cobra.ExactArgs(1), run: a.showAppliance, short: "Show an appliance's settings, both configured and automatically detected",
 				example: "  witnessctl appliance show w2",
 			},
 			{
-				use: "set NAME SETTING=VALUE...", args: cobra.MinimumNArgs(2), changes: recorded, flags: a.changeAppliance, short: "Change settings of an appliance; it goes back by itself if they do not work",
-				long: `set changes address, gateway, dns, ntp, interface, bond, vlan, syslog or patience of an
-appliance (docs/appliance.md). What is not named stays; SETTING= brings the default
-back; a list has commas.
+				use: "set NAME SETTING=VALUE...", args: cobra.MinimumNArgs(2), changes: recorded, flags: a.changeAppliance, short: "Change the settings of an appliance, with automatic rollback",
+				long: `The settings are address, gateway, dns, ntp, interface, bond, vlan, syslog and
+unhealthy_timeout (see docs/guides/appliance.md). Settings that you omit are unchanged.
+An empty value, as in ntp=, restores the default. Separate list items with commas.
 
-The machine only tries the change. It keeps it when what you named answers, the
-witness votes, and this command has reached it again. Otherwise, and if you end this
-command, everything is as before after --limit.
+The appliance applies the change provisionally. It keeps the change once the servers in
+the new settings respond, the witness is part of the quorum, and this command has reached
+the appliance again. Otherwise, or if you interrupt this command, the appliance rolls the
+change back after --timeout.
 
-With another address, interface, bond or vlan the witness is away for some seconds.
-Members, certificate and name servers follow an address; the configurations of
-databases do not: ` + "`witnessctl doctor`" + ` reminds you of them.
+Changing address, interface, bond or vlan makes the witness unreachable for a few
+seconds. The witness membership, the certificate and the name server records follow a
+new address automatically. You must update the address on the database hosts yourself, and
+` + "`witnessctl doctor`" + ` reminds you to do so.
 
-Exit code 2: the change was refused. 1: it was tried and undone.`,
+The exit code is 2 if the change was refused, and 1 if it was rolled back.`,
 				example: "  witnessctl appliance set w2 ntp=10.0.2.1,10.0.1.1 syslog='udp 10.0.1.5'\n  witnessctl appliance set w2 address=10.0.2.21/24",
 			},
+			a.upgradeCommand(),
+			a.consoleCommand(),
 		},
 	}
 }
@@ -56,16 +60,17 @@ Exit code 2: the change was refused. 1: it was tried and undone.`,
 // at returns a client of one witness.
 func (a *app) at(ctx context.Context, name string) (*app, error) {
 	var body adminapi.MembersBody
-	if err := a.get(ctx, "/v1/members", nil, &body); err != nil {
+	if err := a.get(ctx, "/v1/witnesses", nil, &body); err != nil {
 		return nil, err
 	}
 	a.learn(body.Members)
 	i := slices.IndexFunc(body.Members, func(m adminapi.NodeMember) bool { return m.Name == name })
 	if i < 0 {
-		return nil, fmt.Errorf("there is no witness %q: `witnessctl member list` names them", name)
+		return nil, fmt.Errorf("witness %q does not exist. List the witnesses with `witnessctl witness list`", name)
 	}
 	if body.Members[i].API == "" {
-		return nil, fmt.Errorf("the others have not heard of %s since they started: name its own address with --server", name)
+		return nil, fmt.Errorf("the API address of %s is unknown. The other witnesses have not reached %[1]s since their last start. "+
+			"Use --server to give the address of %[1]s", name)
 	}
 	return a.only(body.Members[i].API), nil
 }
@@ -84,38 +89,38 @@ func (a *app) showAppliance(ctx context.Context, args []string) error {
 			}
 		}
 		if body.Trial != nil {
-			fmt.Fprintf(w, "\nLast change, by %s: %s\n", body.Trial.By, trialText(args[0], body.Trial))
+			fmt.Fprintf(w, "\nLast change (by %s): %s\n", body.Trial.By, trialText(args[0], body.Trial))
 		}
 	})
 }
 
 func trialText(name string, t *hw.Trial) string {
 	if t == nil {
-		return name + " has these settings already"
+		return name + " already has these settings"
 	}
 	if t.State == hw.TrialReturned {
-		return fmt.Sprintf("%s has its settings as before, and does not keep %s: %s", name, t.Change, t.Reason)
+		return fmt.Sprintf("%s rolled back the change %s: %s", name, t.Change, t.Reason)
 	}
-	return name + map[string]string{hw.TrialPlanned: " would try ", hw.TrialTried: " tries ", hw.TrialKept: " is well, and keeps "}[t.State] + t.Change
+	return name + map[string]string{hw.TrialPlanned: " would apply ", hw.TrialTried: " is testing ", hw.TrialKept: " is healthy and has kept "}[t.State] + t.Change
 }
 
 func (a *app) changeAppliance(c *cobra.Command) action {
 	order := api.SettingsOrder{Settings: map[string]string{}}
 	var limit time.Duration
-	c.Flags().DurationVar(&limit, "limit", 3*time.Minute, "after which the machine goes back, unless it was found well")
-	c.Flags().BoolVar(&order.Force, "force", false, "also while another witness is away: nothing is decided while this one is, too")
-	c.Flags().BoolVar(&order.DryRun, "dry-run", false, "check the settings, say what would be different, and change nothing")
+	c.Flags().DurationVar(&limit, "timeout", 3*time.Minute, "roll the change back if the witness is not confirmed healthy within this time")
+	c.Flags().BoolVar(&order.Force, "force", false, "proceed even if another witness is down, at the risk of losing the quorum temporarily")
+	c.Flags().BoolVar(&order.DryRun, "dry-run", false, "validate the settings and show the changes without applying them")
 	return func(ctx context.Context, args []string) error {
 		var faults []error
 		for _, arg := range args[1:] {
 			name, text, ok := strings.Cut(arg, "=")
 			if _, twice := order.Settings[name]; !ok || twice {
-				faults = append(faults, fmt.Errorf("%q: write each setting once, as ntp=10.0.2.1,10.0.1.1", arg))
+				faults = append(faults, fmt.Errorf("%q is invalid or repeated. Give each setting once as SETTING=VALUE, such as ntp=10.0.2.1,10.0.1.1", arg))
 			}
 			order.Settings[name] = text
 		}
 		if limit < 30*time.Second || limit > 30*time.Minute {
-			faults = append(faults, fmt.Errorf("--limit %s: take 30s to 30m", limit))
+			faults = append(faults, fmt.Errorf("--timeout must be between 30s and 30m, but is %s", limit))
 		}
 		if order.Limit = limit.Seconds(); len(faults) > 0 {
 			return errors.Join(faults...)
@@ -131,7 +136,7 @@ func (a *app) setAppliance(ctx context.Context, name string, order api.SettingsO
 		err = there.send(ctx, post("/v1/appliance", order), &body)
 	}
 	if t := body.Trial; err == nil && t != nil && t.State == hw.TrialTried {
-		a.say("%s, and goes back in %s unless it is well", trialText(name, t), since(t.Limit))
+		a.say("%s. The change is rolled back in %s unless the witness is confirmed healthy by then.", trialText(name, t), since(t.Limit))
 		body, err = there.confirmTrial(ctx, t, order.Force)
 	}
 	if err != nil {
@@ -142,12 +147,12 @@ func (a *app) setAppliance(ctx context.Context, name string, order api.SettingsO
 		return errors.Join(a.print(body, func(io.Writer) {}), errors.New(trialText(name, t)))
 	}
 	moved := t != nil && t.State == hw.TrialKept && t.Address != ""
-	if members := new(adminapi.MembersBody); moved && there.get(ctx, "/v1/members", nil, members) == nil {
+	if members := new(adminapi.MembersBody); moved && there.get(ctx, "/v1/witnesses", nil, members) == nil {
 		a.learn(members.Members)
 	}
 	return a.print(body, func(w io.Writer) {
 		if fmt.Fprintln(w, trialText(name, t)); moved {
-			fmt.Fprintf(w, "Now write %s into the configurations of Patroni and corosync, and into the parent of your zones.\n", t.Address)
+			fmt.Fprintf(w, "The witness has the new address %s.\nNext, update it in the Patroni and corosync configurations and in the parent DNS zones.\n", t.Address)
 		}
 	})
 }
@@ -162,11 +167,12 @@ func (a *app) confirmTrial(ctx context.Context, t *hw.Trial, force bool) (admina
 	defer cancel()
 	for began, said := time.Now(), ""; ; {
 		if !retry.Sleep(ctx, time.Second) {
-			return adminapi.TrialBody{}, fmt.Errorf("the change was not confirmed, so the machine goes back by itself; `witnessctl events` and its console say more: %w", ctx.Err())
+			return adminapi.TrialBody{}, fmt.Errorf("the witness was not confirmed healthy, so the appliance rolls the change back. "+
+				"For details, check `witnessctl events` and the appliance's console. Cause: %w", ctx.Err())
 		}
 		var body adminapi.TrialBody
 		var apiErr *api.Error
-		why := "it does not answer"
+		why := "the appliance is unreachable"
 		switch err := a.send(ctx, post("/v1/appliance/confirm", api.TrialOrder{ID: t.ID, Force: force}).repeatable(), &body); {
 		case errors.As(err, &apiErr) && apiErr.Code == api.CodeRefused:
 			return body, err

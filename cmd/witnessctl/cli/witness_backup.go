@@ -24,41 +24,45 @@ import (
 
 func (a *app) backupCommand() command {
 	return command{
-		use: "backup", short: "Backups of all that the witnesses agree on",
-		example: "  witnessctl backup key new --out backup.key\n  witnessctl backup create\n  witnessctl backup verify quorate-20261217T050000Z.backup --key backup.key",
+		use: "backup", short: "Create and verify backups of the witness cluster's state",
+		example: "  witnessctl backup key create --out backup.key\n  witnessctl backup create\n  witnessctl backup verify quorate-20261217T050000Z.backup --key backup.key",
 		sub: []command{
 			{
-				use: "create [--out FILE]", flags: a.createBackup, short: "Take a backup of now",
-				long: `create fetches a backup: the state, with the configuration and the history, and the keys
-of its secrets. It is encrypted to the declared recipients and signed by the witness
-that made it. Every witness writes one to its own disk each day as well.`,
+				use: "create [--out FILE]", flags: a.createBackup, short: "Create a backup and save it to a file",
+				long: `Downloads a backup of the witness cluster's state. It includes the configuration, the
+failover history and the keys that encrypt the secrets. The backup is encrypted for the keys in
+backup.recipients, and signed by the witness that created it. By default, each witness
+also writes a daily backup to its own disk.`,
 				example: "  witnessctl backup create --out /mnt/safe/quorate.backup",
 			},
 			{
-				use: "status", run: show(a, "/v1/backup", writeBackups), short: "The backups that a witness keeps on its own disk",
+				use: "status", run: show(a, "/v1/backup", writeBackups), short: "Show the status of a witness's local backups",
 				example: "  witnessctl backup status --server https://10.0.1.11:8080",
 			},
 			{
-				use: "show FILE", args: cobra.ExactArgs(1), run: a.showBackup, short: "What a backup is one of; needs no key",
+				use: "show FILE", args: cobra.ExactArgs(1), run: a.showBackup, short: "Show the metadata of a backup file (needs no key)",
 				example: "  witnessctl backup show quorate-20261217T050000Z.backup",
 			},
 			{
-				use: "verify FILE --key FILE", args: cobra.ExactArgs(1), flags: a.verifyBackup, short: "Restore a backup in memory and compare it with what the witness had",
-				long: `verify opens a backup, makes the state anew in memory, compares its hash with the one
-that the witness had, checks the signature, and opens every secret with the keys that
-are in it. Do it on another machine, every few months: a backup that nobody has opened
-is none. With --keys it also says whether one of your witnesses made it.`,
+				use: "verify FILE --key FILE", args: cobra.ExactArgs(1), flags: a.verifyBackup, short: "Verify a backup by restoring it in memory",
+				long: `Decrypts a backup, restores the state in memory, and compares its hash with the hash
+that the witness recorded. The command also checks the signature and decrypts every
+secret. If you pass your witnesses' public keys with --keys, the command also verifies
+that one of those witnesses created the backup.
+
+Run this on another machine every few months, to be sure that you can restore.`,
 				example: "  witnessctl backup verify quorate-20261217T050000Z.backup --key backup.key --keys keys.json",
 			},
 			{
-				use: "key", short: "Keys that open backups",
-				example: "  witnessctl backup key new --out backup.key",
+				use: "key", short: "Manage the keys that decrypt backups",
+				example: "  witnessctl backup key create --out backup.key",
 				sub: []command{
 					{
-						use: "new --out FILE", flags: a.newBackupKey, short: "Make a key that opens backups, and print what to declare",
-						long: `new makes a key of age. The file is the only thing that opens the backups: keep it away
-from the witnesses, in two safes. Its public half is declared; several may be.`,
-						example: "  witnessctl backup key new --out backup.key",
+						use: "create --out FILE", flags: a.newBackupKey, short: "Create a backup key and print the configuration for it",
+						long: `Creates a key pair in the age format. Backups cannot be decrypted without the private
+key file, so store it in two safe places away from the witnesses. Add the public key to
+backup.recipients, which can list several keys.`,
+						example: "  witnessctl backup key create --out backup.key",
 					},
 				},
 			},
@@ -68,25 +72,26 @@ from the witnesses, in two safes. Its public half is declared; several may be.`,
 
 func (a *app) newBackupKey(c *cobra.Command) action {
 	var out string
-	c.Flags().StringVar(&out, "out", "", "file to write; it must not exist")
+	c.Flags().StringVar(&out, "out", "", "path of the new key file (must not exist)")
 	_ = c.MarkFlagRequired("out")
 	return func(_ context.Context, _ []string) error {
-		private, public, err := backup.NewKey("opens backups of Quorate; made " + time.Now().UTC().Format(time.DateOnly))
+		private, public, err := backup.NewKey("Quorate backup key, created " + time.Now().UTC().Format(time.DateOnly))
 		if err != nil {
 			return err
 		}
 		if err := pki.WriteNew(out, []byte(private), 0o600); err != nil { // never over a key that is in use
-			return fmt.Errorf("the key is not written: %w", err)
+			return fmt.Errorf("cannot write the key file: %w", err)
 		}
 		return a.print(map[string]string{"public": public, "file": out}, func(w io.Writer) {
-			fmt.Fprintf(w, "%s opens the backups: put it into a safe, away from the witnesses\ndeclare its public half:\nbackup:\n  recipients: [%s]\n", out, public)
+			fmt.Fprintf(w, "Wrote the private key to %s. Store it in a safe place, away from the witnesses.\n"+
+				"Add the public key to the configuration:\nbackup:\n  recipients: [%s]\n", out, public)
 		})
 	}
 }
 
 func (a *app) createBackup(c *cobra.Command) action {
 	var out string
-	c.Flags().StringVar(&out, "out", "", "file to write (default: made of the cluster's name and the time)")
+	c.Flags().StringVar(&out, "out", "", "file to write (default: CLUSTER-TIME.backup)")
 	return func(ctx context.Context, _ []string) error {
 		var raw []byte
 		if err := a.send(ctx, call{method: http.MethodPost, path: "/v1/backup", again: true}, &raw); err != nil {
@@ -98,7 +103,7 @@ func (a *app) createBackup(c *cobra.Command) action {
 		}
 		out = cmp.Or(out, b.Cluster+"-"+time.UnixMilli(b.Wall).UTC().Format("20060102T150405Z")+".backup")
 		if err := atomicfile.Write(out, raw, 0o600); err != nil {
-			return fmt.Errorf("the backup is not written: %w", err)
+			return fmt.Errorf("cannot write the backup file: %w", err)
 		}
 		return a.printBackup(b, out)
 	}
@@ -106,19 +111,20 @@ func (a *app) createBackup(c *cobra.Command) action {
 
 func writeBackups(w io.Writer, body *api.BackupBody) {
 	if body.Recipients == 0 {
-		fmt.Fprintln(w, "none are made: nobody is declared who could open them (backup.recipients)")
+		fmt.Fprintln(w, "Backups are disabled, because `backup.recipients` lists no encryption key. "+
+			"Create a key with `witnessctl backup key create`.")
 		return
 	}
-	last := "there is none yet"
+	last := "No backup has been made yet."
 	if !body.Last.IsZero() {
-		last = "the newest holds everything up to " + when(body.Last)
+		last = "The latest backup contains all changes up to " + when(body.Last) + "."
 	}
-	fmt.Fprintf(w, "%s keeps %d in %s; %s\n", body.Node, body.Copies, body.Dir, last)
+	fmt.Fprintf(w, "%s keeps its backups in %[3]s (copies: %[2]d). %[4]s\n", body.Node, body.Copies, body.Dir, last)
 	if body.Late {
-		fmt.Fprintln(w, "! that is older than the configuration allows")
+		fmt.Fprintln(w, "! A backup is overdue, because none has succeeded within the time set in `backup.alert_after`.")
 	}
 	if body.Fault != "" {
-		fmt.Fprintln(w, "! the last attempt failed:", body.Fault)
+		fmt.Fprintln(w, "! The last backup attempt failed:", body.Fault)
 	}
 }
 
@@ -132,14 +138,16 @@ func (a *app) showBackup(_ context.Context, args []string) error {
 
 func (a *app) printBackup(b *backup.Backup, file string) error {
 	return a.print(b.Manifest, func(w io.Writer) {
-		fmt.Fprintf(w, "%s: %s of %s, by %s (%s)\n", file, size(int64(b.Size)), when(time.UnixMilli(b.Wall)), b.Witness, b.Version)
-		fmt.Fprintf(w, "cluster %s %s, incarnation %d, index %d, feature level %d\n", b.Cluster, b.ClusterID, b.Life+1, b.Index, b.Level)
-		fmt.Fprintf(w, "state %s\n", b.StateHash)
-		signed := "NOT SIGNED: the witness had published no key yet"
+		fmt.Fprintf(w, "%s: %s, as of %s, created by %s (%s)\n", file, size(int64(b.Size)), when(time.UnixMilli(b.Wall)), b.Witness, b.Version)
+		fmt.Fprintf(w, "witness cluster %s (ID %s), Raft log index %d\n", b.Cluster, b.ClusterID, b.Index)
+		fmt.Fprintf(w, "incarnation %d (increases with each restore or recovery of the witness cluster)\n", b.Life+1)
+		fmt.Fprintf(w, "feature level %d (determines which Quorate versions can restore this backup)\n", b.Level)
+		fmt.Fprintf(w, "state hash %s\n", b.StateHash)
+		signed := "NOT SIGNED, because the witness had not published a signing key yet"
 		if b.Signature != nil {
-			signed = "signed with key " + b.Signature.Key + ", which verify checks"
+			signed = "signed with key " + b.Signature.Key + " (check the signature with `witnessctl backup verify`)"
 		}
-		fmt.Fprintf(w, "%s\nopened by the private halves of %s\n", signed, strings.Join(b.Recipients, ", "))
+		fmt.Fprintf(w, "%s\nencrypted for %s\n", signed, strings.Join(b.Recipients, ", "))
 	})
 }
 
@@ -157,9 +165,9 @@ type backupCheck struct {
 
 func (a *app) verifyBackup(c *cobra.Command) action {
 	var key, keys, extract string
-	c.Flags().StringVar(&key, "key", "", "file with the private key")
-	c.Flags().StringVar(&keys, "keys", "", "public keys of the witnesses, a `FILE` from: witnessctl audit keys -o json")
-	c.Flags().StringVar(&extract, "extract", "", "directory for the files in it that are no part of the state, such as DNSSEC keys")
+	c.Flags().StringVar(&key, "key", "", "file with the private backup key")
+	c.Flags().StringVar(&keys, "keys", "", "`FILE` with the public keys of the witnesses, from 'witnessctl audit keys -o json'")
+	c.Flags().StringVar(&extract, "extract", "", "extract the files in the backup, such as DNSSEC key files, into this directory")
 	_ = c.MarkFlagRequired("key")
 	return func(_ context.Context, args []string) error {
 		b, content, err := backup.OpenFile(args[0], key, keys)
@@ -172,7 +180,7 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 			out.Events++
 		}
 		if out.Secrets, err = seal.Check(s.Config, content.Keys); err != nil {
-			return fmt.Errorf("a secret cannot be opened with the keys in the backup: %w", err)
+			return fmt.Errorf("the backup is not fully usable, because a secret cannot be decrypted with the keys in the backup: %w", err)
 		}
 		if ca := s.Authority(); ca != nil {
 			open := func(place, text string) (string, error) { return seal.OpenText(content.Keys, place, text) }
@@ -184,10 +192,11 @@ func (a *app) verifyBackup(c *cobra.Command) action {
 			return err
 		}
 		return a.print(out, func(w io.Writer) {
-			fmt.Fprintf(w, "good: state %s\n%s, %s, %s, %s, %s that can be opened\n", out.StateHash,
+			fmt.Fprintf(w, "The backup is valid (state hash %s).\nIt contains %s, %s, %s, %s and %s. All secrets can be decrypted.\n", out.StateHash,
 				count(out.Clusters, "cluster"), count(out.Hosts, "host"), count(out.Keys, "key"), count(out.Events, "event"), count(out.Secrets, "secret"))
 			if !out.Trusted {
-				fmt.Fprintln(w, "who made it was not checked: whoever knows the public half of the key can make one up; give --keys, a `FILE` from: witnessctl audit keys -o json")
+				fmt.Fprintln(w, "The origin of the backup was not verified. Anyone who has the public backup key could have created it.\n"+
+					"To verify that a witness signed the backup, save the output of `witnessctl audit keys -o json` and pass that file to --keys.")
 			}
 		})
 	}
@@ -199,7 +208,7 @@ func extractFiles(dir string, files map[string][]byte) error {
 	}
 	for name, raw := range files {
 		if !filepath.IsLocal(name) {
-			return fmt.Errorf("the backup holds a file called %q, which is not written", name)
+			return fmt.Errorf("cannot extract %q from the backup, because its path is outside the target directory", name)
 		}
 		path := filepath.Join(dir, name)
 		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {

@@ -28,12 +28,14 @@ import (
 
 func (a *app) consoleCommand() command {
 	return command{
-		use: "console-log COLLECTOR", args: cobra.ExactArgs(1), run: a.consoleLog, short: "Send the kernel's log to a syslog server, as an appliance does",
-		long: `console-log reads the kernel's log from its standard input, /dev/kmsg, and sends each
-line to a syslog server (RFC 5424) until it is ended. While the server does not take
-them the lines wait in the kernel; when that has no more room, the oldest are lost, and
-their number is sent. An appliance starts it for the setting "syslog".`,
-		example: "  witnessctl console-log 'udp 10.0.1.5'\n  witnessctl console-log 'tcp siem.example.org:1514'",
+		use: "forward-log COLLECTOR", args: cobra.ExactArgs(1), run: a.consoleLog, short: "Forward the kernel log to a syslog server",
+		long: `Reads the kernel log (/dev/kmsg) from standard input and sends each line to a syslog
+server (RFC 5424) until the command is stopped. An appliance runs this command when its
+syslog setting is configured.
+
+While the server is unreachable, the lines stay in the kernel's buffer. If the buffer
+fills up, the oldest lines are lost, and their number is reported to the server.`,
+		example: "  witnessctl appliance forward-log 'udp 10.0.1.5'\n  witnessctl appliance forward-log 'tcp siem.example.org:1514'",
 	}
 }
 
@@ -99,7 +101,7 @@ func (l *consoleLog) forward(ctx context.Context, in io.Reader) error {
 			return err
 		}
 		if lost := r.seq - l.last - 1; l.seen && lost > 0 {
-			gap := record{priority: 4, seq: r.seq, at: r.at, text: fmt.Sprintf("%d lines were lost here: the collector did not take them in time", lost)}
+			gap := record{priority: 4, seq: r.seq, at: r.at, text: fmt.Sprintf("%d log lines were lost, because the syslog server did not accept them in time", lost)}
 			if err := l.send(ctx, l.message(&gap)); err != nil {
 				return err
 			}
@@ -123,7 +125,7 @@ func parseRecord(raw []byte) (*record, error) {
 	head, text, ok := bytes.Cut(raw, []byte(";"))
 	fields := strings.SplitN(string(head), ",", 4)
 	if !ok || len(fields) < 3 {
-		return nil, fmt.Errorf("%.60q is no record of /dev/kmsg", raw)
+		return nil, fmt.Errorf("%.60q is not a valid /dev/kmsg record", raw)
 	}
 	priority, perr := strconv.Atoi(fields[0])
 	seq, serr := strconv.ParseUint(fields[1], 10, 64)
@@ -135,7 +137,7 @@ func parseRecord(raw []byte) (*record, error) {
 // levels are those of log/slog as severities.
 var levels = map[string]int{"level=ERROR": 3, "level=WARN": 4, "level=INFO": 6, "level=DEBUG": 7}
 
-// invitation is what `member invite` prints. A machine may get it by the kernel's command
+// invitation is what `witness invite` prints. A machine may get it by the kernel's command
 // line, which the kernel logs: whoever reads syslog could join in its place.
 var invitation = regexp.MustCompile(`qj1\.[\w-]+`)
 
@@ -174,13 +176,13 @@ func (l *consoleLog) send(ctx context.Context, message string) error {
 		err := l.try(ctx, message)
 		if err == nil {
 			if wait > firstRetry {
-				l.log.Info("the syslog server takes lines again", "address", l.to.Address)
+				l.log.Info("log forwarding to the syslog server has resumed", "address", l.to.Address)
 			}
 			return nil
 		}
 		l.hangUp()
 		if wait == firstRetry {
-			l.log.Warn("the syslog server does not take lines; they wait", "address", l.to.Address, "err", err)
+			l.log.Warn("cannot send to the syslog server, so log lines are buffered", "address", l.to.Address, "err", err)
 		}
 		if !retry.Sleep(ctx, wait) {
 			return nil
@@ -234,7 +236,7 @@ func (l *consoleLog) known(chain []*x509.Certificate) error {
 		_, err := chain[0].Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
 		return err
 	}
-	return errors.New("it has another certificate than the setting names, so it gets nothing")
+	return errors.New("the syslog server's certificate does not match the fingerprint in the syslog setting")
 }
 
 func (l *consoleLog) hangUp() {

@@ -48,7 +48,7 @@ func said() *kernel {
 var heard = []string{
 	`<6>1 TIME box kernel - - - usb 1-1: new device`,
 	`<27>1 TIME box quorate - - - time=x level=ERROR msg="a disk"`,
-	`<4>1 TIME box kernel - - - 3 lines were lost here: the collector did not take them in time`,
+	`<4>1 TIME box kernel - - - 3 log lines were lost, because the syslog server did not accept them in time`,
 	`<30>1 TIME box quorate - - - the clock is right`,
 }
 

@@ -18,19 +18,20 @@ import (
 
 func (a *app) doctorCommand() command {
 	return command{
-		use: "doctor", flags: a.doctor, short: "Say in plain words what is wrong, worst first, and what to do",
-		long: `doctor looks for everything that is wrong, and says what to do, worst first: with the
-witnesses that --server names, and, on a machine that has the configuration of a
-witness, with that machine; the witness need not run there. It changes nothing.
+		use: "doctor", flags: a.doctor, short: "Diagnose problems and show how to fix them",
+		long: `Checks the witnesses in --server, and lists the problems with their fixes, the most
+severe first. If this machine has a witness configuration, the command also checks this
+machine, even when witnessd is not running. It changes nothing.
 
-Exit code 1: something is wrong. docs/doctor.md lists the checks.`,
+The exit code is 1 if there is a problem, and 0 if there is only advice.
+See docs/troubleshooting/runbooks.md.`,
 		example: "  witnessctl doctor\n  witnessctl doctor -o json",
 	}
 }
 
 func (a *app) doctor(c *cobra.Command) action {
 	config := "/etc/quorate/witnessd.yaml"
-	c.Flags().StringVar(&config, "config", config, "configuration of the witness on this machine, if it has one")
+	c.Flags().StringVar(&config, "config", config, "path to the configuration file of the witness on this machine, if there is one")
 	return func(ctx context.Context, _ []string) error {
 		r, err := localDoctor(ctx, config)
 		if err != nil {
@@ -40,8 +41,8 @@ func (a *app) doctor(c *cobra.Command) action {
 		if err := a.print(r, r.Write); err != nil {
 			return err
 		}
-		if len(r.Problems) > 0 {
-			return &exitError{ExitError, fmt.Errorf("%s", count(len(r.Problems), "problem"))}
+		if r.Failures() > 0 {
+			return &exitError{ExitError, fmt.Errorf("found %s", count(r.Failures(), "problem"))}
 		}
 		return nil
 	}
@@ -63,7 +64,7 @@ func localDoctor(ctx context.Context, config string) (*doctor.Result, error) {
 		return nil, err
 	}
 	if err := json.Unmarshal(out, r); err != nil {
-		return nil, fmt.Errorf("%s doctor gives no result (%w): is it of the same version as witnessctl?", program, err)
+		return nil, fmt.Errorf("`%s doctor` returned no valid result. Check that witnessd and witnessctl have the same version. Cause: %w", program, err)
 	}
 	return r, nil
 }

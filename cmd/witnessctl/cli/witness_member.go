@@ -20,66 +20,74 @@ import (
 
 func (a *app) memberCommand() command {
 	return command{
-		use: "member", short: "Which witnesses there are",
-		example: "  witnessctl member list\n  witnessctl member replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
+		use: "witness", short: "List, add, replace and remove witnesses",
+		example: "  witnessctl witness list\n  witnessctl witness replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
 		sub: []command{
-			{use: "list", run: show(a, "/v1/members", writeMembers), short: "The witnesses, and who could become one"},
+			{use: "list", run: show(a, "/v1/witnesses", writeMembers), short: "List the witnesses and pending invitations"},
 			{
-				use: "invite [NAME]...", args: cobra.MaximumNArgs(4), changes: recorded, flags: a.invite, short: "Let one new witness in, once",
-				long: `invite prints a token with which one new witness can join, once, within --ttl. It
-names the authority of this cluster, so that the new witness knows whom it talks
-to. Whoever has the token can become a witness: hand it over like a password.
+				use: "invite [NAME]...", args: cobra.MaximumNArgs(4), changes: recorded, flags: a.invite, short: "Create a single-use token with which a new witness can join",
+				long: `Prints a token that lets one new witness join within --ttl. The token identifies the
+witness cluster's CA, so the new witness can authenticate the existing witnesses. Treat
+the token like a password, because it lets any machine join as a witness.
 
-Several names get a token each; with -o json, one object after the other.`,
-				example: "  witnessctl member invite w2 w3\n  witnessctl member invite w2 --address 10.0.2.11 --ttl 10m",
+Each NAME gets its own token. With -o json, each token is printed as a separate object.`,
+				example: "  witnessctl witness invite w2 w3\n  witnessctl witness invite w2 --address 10.0.2.11 --ttl 10m",
 			},
 			{
-				use: "check", run: a.checkMembers, short: "What a single failure would take from the witnesses",
-				long: `check looks at what is declared of the witnesses (site, uplink, hypervisor, feed,
-depends_on) and at the round trips that they measure. Marked with "!!" is what would
-leave no majority. Exit code 2 if there is such a risk.`,
+				use: "check", run: a.checkMembers, short: "Check whether a single failure could break the quorum",
+				long: `Looks for dependencies that several witnesses share. The check uses the configured
+site, uplink, hypervisor, power_feed and depends_on of each witness, and the measured
+round-trip times. Risks that would break the quorum are marked with "!!", and make the
+command exit with 2.`,
 			},
 			{
-				use: "add NAME PEER-ADDRESS", args: cobra.ExactArgs(2), changes: recorded, flags: a.memberChange(addMember), short: "Take in a witness that was started to join",
-				long: `add takes in a witness that was started with join: true. It gets a vote as soon as
-it has the log; until then the command may be repeated. A witness whose disk was
-lost needs a name that was never used: its old vote must not be cast twice.
-While a voter is down it gets no vote that the others would depend on.`,
-				example: "  witnessctl member add w4 10.0.3.11:7400\n  witnessctl member add w4 10.0.3.11:7400 --dry-run",
+				use: "add NAME PEER-ADDRESS", args: cobra.ExactArgs(2), changes: recorded, flags: a.memberChange(addMember), short: "Add a witness that is waiting to join",
+				long: `Adds a witness that was started with join: true. The witness becomes a voter once it
+has copied the Raft log. Until then, you can safely repeat the command. If another witness
+is down, the new witness stays a non-voter as long as its own failure would break the quorum.
+
+A witness that has lost its disk must join under a new name, so that it cannot vote
+twice in the same election.`,
+				example: "  witnessctl witness add w4 10.0.3.11:7400\n  witnessctl witness add w4 10.0.3.11:7400 --dry-run",
 			},
 			{
-				use: "replace OLD NEW PEER-ADDRESS", args: cobra.ExactArgs(3), changes: recorded, flags: a.replaceMember, short: "Take a new witness in, and then the old one out",
-				long: `replace takes in a witness that was started with join: true, waits until it has the
-log, gives it a vote, and removes the old one, first if that is dead. Interrupted, it
-may be repeated, and goes on where it stopped. The new one needs a name that was never
-used; it may have the address of the old one, which is then removed first.`,
-				example: "  witnessctl member replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
+				use: "replace OLD NEW PEER-ADDRESS", args: cobra.ExactArgs(3), changes: recorded, flags: a.replaceMember, short: "Replace a witness with a new one",
+				long: `Adds a witness that was started with join: true, waits until it has copied the Raft
+log, makes it a voter, and removes the old witness. The old witness is removed first if
+it is down, or if the new witness uses its address. The new witness needs a name that
+has never been used.
+
+If the command is interrupted, run it again to continue.`,
+				example: "  witnessctl witness replace w3 w4 10.0.3.12:7400 --reason 'its disk died'",
 			},
 			{
-				use: "update NAME PEER-ADDRESS", args: cobra.ExactArgs(2), changes: recorded, flags: a.memberChange(updateMember), short: "Say where a witness is now, when its address has changed",
-				long: `update makes the others look for a witness at another address. It keeps its log and
-its vote. It has to answer at the new address; otherwise nothing is changed.
-A witness whose own configuration has the new address needs no command.`,
-				example: "  witnessctl member update w3 10.0.3.12:7400 --reason 'new uplink'",
+				use: "set-address NAME PEER-ADDRESS", args: cobra.ExactArgs(2), changes: recorded, flags: a.memberChange(updateMember), short: "Update the address of a witness",
+				long: `Tells the other witnesses to use a new address for a witness. The witness keeps its
+Raft log and stays a voter. If it does not respond at the new address, nothing is changed.
+You do not need this command if you have put the new address in that witness's
+witnessd.yaml, because the other witnesses then learn the address automatically.`,
+				example: "  witnessctl witness set-address w3 10.0.3.12:7400 --reason 'new uplink'",
 			},
 			{
-				use: "remove NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.memberChange(removeMember), short: "Take a witness out for good",
-				long: `remove takes a witness out. If it leads, it hands the leadership over first. Its
-name is never taken in again. It is refused if no majority would be left alive, and,
-unless member.spare is overridden, if no witness might fail after it.`,
-				example: "  witnessctl member remove w3 --reason 'moved to another site'",
+				use: "remove NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.memberChange(removeMember), short: "Remove a witness permanently",
+				long: `Removes a witness from the witness cluster. If it is the Raft leader, it transfers the
+leadership first. Its name can never be used again.
+
+The removal is refused if it would break the quorum. It is also refused if the remaining
+witnesses could not tolerate a failure, unless you add --override witness.spare.`,
+				example: "  witnessctl witness remove w3 --reason 'moved to another site'",
 			},
 			{
-				use: "promote NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.memberChange(setVote(true)), short: "Give a vote to a witness that has none",
-				example: "  witnessctl member promote w4",
+				use: "promote NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.memberChange(setVote(true)), short: "Make a non-voting witness a voter",
+				example: "  witnessctl witness promote w4",
 			},
 			{
-				use: "demote NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.memberChange(setVote(false)), short: "Take the vote of a witness, which keeps its copy of the log",
-				example: "  witnessctl member demote w4 --reason 'its line is bad'",
+				use: "demote NAME", args: cobra.ExactArgs(1), changes: recorded, flags: a.memberChange(setVote(false)), short: "Make a witness a non-voter that still replicates the Raft log",
+				example: "  witnessctl witness demote w4 --reason 'unreliable network link'",
 			},
 			{
-				use: "move-leader [NAME]", args: cobra.MaximumNArgs(1), changes: recorded, run: a.moveLeader, short: "Let another witness lead, before maintenance of the leader",
-				example: "  witnessctl member move-leader w2",
+				use: "move-leader [NAME]", args: cobra.MaximumNArgs(1), changes: recorded, run: a.moveLeader, short: "Transfer the Raft leadership to another witness",
+				example: "  witnessctl witness move-leader w2",
 			},
 		},
 	}
@@ -92,8 +100,8 @@ const memberWait = 40 * time.Second
 func (a *app) memberChange(order func(o api.MemberOrder, args []string) call) func(*cobra.Command) action {
 	return func(c *cobra.Command) action {
 		var o api.MemberOrder
-		c.Flags().StringSliceVar(&o.Override, "override", nil, "ids of the rules to override; those that protect the quorum cannot be")
-		c.Flags().BoolVar(&o.DryRun, "dry-run", false, "say what would be done, and what may fail after it; change nothing")
+		c.Flags().StringSliceVar(&o.Override, "override", nil, "IDs of the rules to override, as named in a refusal (rules that protect the quorum cannot be overridden)")
+		c.Flags().BoolVar(&o.DryRun, "dry-run", false, "show the steps and their effect on the quorum without changing anything")
 		return func(ctx context.Context, args []string) error {
 			o.By, o.Reason = a.by, a.reason
 			change := order(o, args)
@@ -108,11 +116,11 @@ func (a *app) memberChange(order func(o api.MemberOrder, args []string) call) fu
 }
 
 func addMember(o api.MemberOrder, args []string) call {
-	return post("/v1/members", api.NewMember{Name: args[0], Peer: args[1], MemberOrder: o}).repeatable()
+	return post("/v1/witnesses", api.NewMember{Name: args[0], Peer: args[1], MemberOrder: o}).repeatable()
 }
 
 func updateMember(o api.MemberOrder, args []string) call {
-	return post(path("members", args[0], "address"), api.AddressOrder{Peer: args[1], MemberOrder: o}).repeatable()
+	return post(path("witnesses", args[0], "address"), api.AddressOrder{Peer: args[1], MemberOrder: o}).repeatable()
 }
 
 func removeMember(o api.MemberOrder, args []string) call {
@@ -120,19 +128,19 @@ func removeMember(o api.MemberOrder, args []string) call {
 	if o.DryRun {
 		q.Set("dry_run", "true")
 	}
-	return call{method: http.MethodDelete, path: path("members", args[0]), query: q, again: o.DryRun}
+	return call{method: http.MethodDelete, path: path("witnesses", args[0]), query: q, again: o.DryRun}
 }
 
 func setVote(vote bool) func(api.MemberOrder, []string) call {
 	return func(o api.MemberOrder, args []string) call {
-		return post(path("members", args[0], "vote"), api.VoteOrder{Vote: vote, MemberOrder: o}).repeatable()
+		return post(path("witnesses", args[0], "vote"), api.VoteOrder{Vote: vote, MemberOrder: o}).repeatable()
 	}
 }
 
 func (a *app) replaceMember(c *cobra.Command) action {
-	limit := c.Flags().Duration("timeout", 5*time.Minute, "how long to go on trying while the new witness copies the log")
+	limit := c.Flags().Duration("timeout", 5*time.Minute, "how long to keep retrying while the new witness copies the Raft log")
 	replace := a.memberChange(func(o api.MemberOrder, args []string) call {
-		return post(path("members", args[0], "replace"), api.NewMember{Name: args[1], Peer: args[2], MemberOrder: o}).repeatable()
+		return post(path("witnesses", args[0], "replace"), api.NewMember{Name: args[1], Peer: args[2], MemberOrder: o}).repeatable()
 	})(c)
 	return func(ctx context.Context, args []string) error {
 		for giveUp := time.Now().Add(*limit); ; {
@@ -140,7 +148,7 @@ func (a *app) replaceMember(c *cobra.Command) action {
 			if codeOf(err) != api.CodeNoQuorum || time.Now().After(giveUp) {
 				return err
 			}
-			fmt.Fprintln(a.err, "not done yet:", err)
+			fmt.Fprintln(a.err, "The replacement is not finished, retrying:", err)
 			if !retry.Sleep(ctx, 2*time.Second) {
 				return err
 			}
@@ -167,7 +175,7 @@ func (a *app) printVerdict(body *adminapi.MembersBody, dry bool) error {
 		for i, step := range v.Steps {
 			fmt.Fprintf(w, "%d. %s\n", i+1, step)
 		}
-		t := &table{head: []string{"", "Voters", "Alive", "Majority", "May fail"}}
+		t := &table{head: []string{"", "Voters", "Reachable", "Quorum", "Failures tolerated"}}
 		for _, row := range []struct {
 			name string
 			s    member.QuorumStatus
@@ -182,16 +190,16 @@ func (a *app) printVerdict(body *adminapi.MembersBody, dry bool) error {
 	if err != nil || v.Rule == "" {
 		return err
 	}
-	text := "it would be refused by rule " + v.Rule + ": " + v.Why
+	text := "the change would be refused by rule " + v.Rule + ": " + v.Why
 	if v.Overridable {
-		text += "; --override " + v.Rule + " does it all the same"
+		text += ". To proceed anyway, add --override " + v.Rule
 	}
 	return &exitError{ExitRefused, errors.New(text)}
 }
 
 func writeMembers(w io.Writer, body *adminapi.MembersBody) {
 	readOnlyNote(w, &body.Meta)
-	t := &table{head: []string{"Witness", "Leads", "Alive", "Vote", "Peer", "API"}}
+	t := &table{head: []string{"Witness", "Leader", "Alive", "Vote", "Peer", "API"}}
 	for _, m := range body.Members {
 		t.add(m.Name, yesNo(m.Name == body.Leader), aliveWord(&m), yesNo(m.Voter), dash(m.Peer), dash(m.API))
 	}
@@ -202,11 +210,11 @@ func writeMembers(w io.Writer, body *adminapi.MembersBody) {
 func (a *app) invite(c *cobra.Command) action {
 	var ttl time.Duration
 	var address string
-	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "how long the token is good for")
-	c.Flags().StringVar(&address, "address", "", "where the new witness will be, to learn now if a member has that address")
+	c.Flags().DurationVar(&ttl, "ttl", time.Hour, "lifetime of the token")
+	c.Flags().StringVar(&address, "address", "", "address of the new witness, to check that no other witness uses it")
 	return func(ctx context.Context, names []string) error {
 		if len(names) > 1 && address != "" {
-			return errors.New("--address is that of one witness: invite each by itself")
+			return errors.New("--address cannot be used with several names. Invite each witness separately")
 		} else if len(names) == 0 {
 			names = []string{""}
 		}
@@ -214,7 +222,7 @@ func (a *app) invite(c *cobra.Command) action {
 			order := api.InviteOrder{Name: name, TTL: ttl.Seconds(), By: a.by, Address: address}
 			err := do(ctx, a, post("/v1/invites", order), func(w io.Writer, body *api.InviteAnswer) {
 				if i == 0 {
-					fmt.Fprintf(w, "Within %s, paste the token into the page of a new appliance; or on another machine:\n", since(body.TTL))
+					fmt.Fprintf(w, "Each token is valid for %s. On a new appliance, paste the token into the setup page. On any other machine, run:\n", since(body.TTL))
 				}
 				fmt.Fprintf(w, "\n  witnessctl join %s --name %s --address %s\n", body.Token, cmp.Or(name, "NAME"), cmp.Or(address, "ADDRESS"))
 			})
@@ -231,10 +239,10 @@ func writeEntrants(w io.Writer, list []api.Entrant) {
 	if len(list) == 0 {
 		return
 	}
-	fmt.Fprintln(w, "These could come in as witnesses, and have not yet; `witnessctl member remove NAME` shuts a name out:")
-	t := &table{head: []string{"Name", "Has", "Until", "By", "Asked from"}}
+	fmt.Fprintln(w, "These witnesses are allowed to join but have not joined yet. To prevent one from joining, run `witnessctl witness remove NAME`.")
+	t := &table{head: []string{"Name", "Credential", "Expires", "Issued by", "Used from"}}
 	for _, e := range list {
-		t.add(cmp.Or(e.Name, "(anybody)"), e.Has, when(e.Until), dash(e.By), dash(e.From))
+		t.add(cmp.Or(e.Name, "(any name)"), e.Has, when(e.Until), dash(e.By), dash(e.From))
 	}
 	t.write(w)
 }

@@ -12,7 +12,7 @@ import (
 
 func (a *app) checkMembers(ctx context.Context, _ []string) error {
 	var body adminapi.MemberCheck
-	if err := a.get(ctx, "/v1/members/check", nil, &body); err != nil {
+	if err := a.get(ctx, "/v1/witnesses/check", nil, &body); err != nil {
 		return err
 	}
 	if err := a.print(body, func(w io.Writer) { writeMemberCheck(w, &body) }); err != nil {
@@ -20,7 +20,7 @@ func (a *app) checkMembers(ctx context.Context, _ []string) error {
 	}
 	for _, r := range body.Risks {
 		if r.Fatal {
-			return &exitError{ExitRefused, fmt.Errorf("one failure can stop all decisions")}
+			return &exitError{ExitRefused, fmt.Errorf("a single failure could break the quorum and stop all failovers. See the risks marked with \"!!\"")}
 		}
 	}
 	return nil
@@ -29,7 +29,7 @@ func (a *app) checkMembers(ctx context.Context, _ []string) error {
 func writeMemberCheck(w io.Writer, body *adminapi.MemberCheck) {
 	readOnlyNote(w, &body.Meta)
 	s := body.Quorum
-	fmt.Fprintf(w, "%d of %d voters are alive, a decision needs %d: %d may fail\n", s.Alive, s.Voters, s.Majority, max(s.Spare, 0))
+	fmt.Fprintf(w, "%d of %d voters are reachable. The quorum is %d, so %d more can fail.\n", s.Alive, s.Voters, s.Majority, max(s.Spare, 0))
 	names := slices.Sorted(maps.Keys(body.Trips))
 	t := &table{head: append([]string{"Round trip from"}, names...)}
 	for _, from := range names {
@@ -52,6 +52,6 @@ func writeMemberCheck(w io.Writer, body *adminapi.MemberCheck) {
 		fmt.Fprintf(w, "%s %s\n", mark, r.Text)
 	}
 	if len(body.Risks) == 0 {
-		fmt.Fprintln(w, "no single failure that is declared or was measured takes more than one witness")
+		fmt.Fprintln(w, "No known single point of failure affects more than one witness.")
 	}
 }

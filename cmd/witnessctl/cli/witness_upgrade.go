@@ -28,7 +28,7 @@ const (
 	leaveTime    = 2 * time.Minute // in which the old version has surely ended
 )
 
-// upgrade is one run of `witnessctl upgrade`.
+// upgrade is one run of `witnessctl appliance upgrade`.
 type upgrade struct {
 	*app
 	raw      []byte
@@ -42,30 +42,31 @@ type upgrade struct {
 type upgraded struct {
 	Name    string `json:"name"`
 	Version string `json:"version"`
-	Before  string `json:"before"`
+	Before  string `json:"previous_version"`
 }
 
 func (a *app) upgradeCommand() command {
 	return command{
-		use: "upgrade --image FILE [NAME]...", args: cobra.ArbitraryArgs, changes: recorded, flags: a.upgradeAll, short: "Bring a new version to witnesses that are appliances",
-		long: `upgrade sends a signed version to one witness after the other, the leader last. It
-goes on only when the one before runs the new version and votes, and all witnesses
-can spare one. Each machine checks the signature and refuses older versions. One
-that does not become well with the new version goes back to the old one by itself;
-then upgrade stops.
+		use: "upgrade --image FILE [NAME]...", args: cobra.ArbitraryArgs, changes: recorded, flags: a.upgradeAll, short: "Perform a rolling upgrade of witness appliances",
+		long: `Sends a signed update to one witness at a time, and to the Raft leader last. After each
+witness, the command waits until that witness runs the new version and is back in the
+quorum. It also waits until the witness cluster can tolerate a failure again.
 
-It waits through an election or a broken connection. It may be repeated, and goes on
-where it was: who runs the version already is left alone.`,
-		example: "  witnessctl upgrade --image quorate-amd64.update\n  witnessctl upgrade --image quorate-amd64.update w2",
+Each appliance verifies the signature and refuses older versions. An appliance that does
+not become healthy with the new version rolls back automatically, and the upgrade stops.
+
+The command waits during leader elections and connection failures. If it is interrupted,
+run it again. Witnesses that already run the new version are skipped.`,
+		example: "  witnessctl appliance upgrade --image quorate-amd64.update\n  witnessctl appliance upgrade --image quorate-amd64.update w2",
 	}
 }
 
 func (a *app) upgradeAll(c *cobra.Command) action {
 	var file string
 	u := &upgrade{app: a, every: upgradeEvery}
-	c.Flags().StringVar(&file, "image", "", "update that `make image` has signed")
-	c.Flags().DurationVar(&u.limit, "limit", 40*time.Minute, "how long one witness may take, with three tries of the new version")
-	c.Flags().DurationVar(&u.patience, "wait", 5*time.Minute, "how long to wait for a leader, and until a witness can be spared")
+	c.Flags().StringVar(&file, "image", "", "signed update file, as built by 'make image'")
+	c.Flags().DurationVar(&u.limit, "timeout", 40*time.Minute, "time limit for upgrading one witness; allow for up to three attempts to start the new version")
+	c.Flags().DurationVar(&u.patience, "wait", 5*time.Minute, "how long to wait until the witness cluster has a Raft leader and a witness can restart safely")
 	_ = c.MarkFlagRequired("image")
 	return func(ctx context.Context, names []string) error {
 		var err error
@@ -80,7 +81,7 @@ func (a *app) upgradeAll(c *cobra.Command) action {
 		done, err := u.run(ctx, names)
 		return errors.Join(err, a.print(done, func(w io.Writer) {
 			for _, d := range done {
-				fmt.Fprintf(w, "%s runs %s, before that %s\n", d.Name, d.Version, d.Before)
+				fmt.Fprintf(w, "%s now runs %s (previously %s)\n", d.Name, d.Version, d.Before)
 			}
 		}))
 	}
@@ -132,7 +133,9 @@ func (u *upgrade) wait(ctx context.Context, name string) error {
 			}
 		}
 		if !retry.Sleep(ctx, u.every) {
-			return fmt.Errorf("it does not vote with version %s after %s: its console says why; the others are left as they are", u.version, u.limit)
+			return fmt.Errorf("the upgrade has stopped after waiting %s. This witness does not yet vote "+
+				"with version %s, or the witness cluster is not fully healthy. Check `witnessctl status` and the "+
+				"witness's console. The remaining witnesses were not upgraded", u.limit, u.version)
 		}
 	}
 }
@@ -148,7 +151,8 @@ func (u *upgrade) outcome(s *adminapi.StatusBody, name string, ago time.Duration
 		if ago < leaveTime {
 			return false, nil
 		}
-		return false, fmt.Errorf("it has not taken version %s, or was not well with it and has gone back to %s: its console says why; the others are left as they are", u.version, m.Version)
+		return false, fmt.Errorf("the witness runs version %s instead of %s. The installation failed or was rolled back. "+
+			"Check the witness's console for the cause. The remaining witnesses were not upgraded", m.Version, u.version)
 	}
 	return s.Members[i].Voter && (len(s.Members) == 1 && s.Leader != "" || s.Witnesses.Word == health.Protected), nil
 }
@@ -172,11 +176,12 @@ func (u *upgrade) persist(ctx context.Context, step func() error) error {
 	err := step()
 	for began, said := time.Now(), ""; passing(err); err = step() {
 		if time.Since(began) >= u.patience {
-			return fmt.Errorf("%w\nthat has not passed in %s; when `witnessctl status` is content, repeat the command: it goes on where it was", err, u.patience)
+			return fmt.Errorf("the upgrade stopped after waiting for %s. When `witnessctl status` shows healthy "+
+				"witnesses, run the command again to continue. Last error: %w", u.patience, err)
 		}
 		if said != err.Error() {
 			said = err.Error()
-			fmt.Fprintf(u.err, "waiting: %s\n", said)
+			fmt.Fprintf(u.err, "Waiting: %s\n", said)
 		}
 		if !retry.Sleep(ctx, u.every) {
 			return ctx.Err()
@@ -193,11 +198,11 @@ func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*a
 		return nil, err
 	}
 	if s.Leader == "" || s.ReadOnly {
-		return nil, errors.New("the witnesses have no leader")
+		return nil, errors.New("the witnesses have no Raft leader")
 	}
 	for _, name := range names {
 		if !slices.ContainsFunc(s.Members, func(m adminapi.NodeMember) bool { return m.Name == name }) {
-			return nil, final{fmt.Errorf("there is no witness %q", name)}
+			return nil, final{fmt.Errorf("witness %q does not exist", name)}
 		}
 	}
 	var turn *adminapi.NodeMember
@@ -205,16 +210,16 @@ func (u *upgrade) next(ctx context.Context, names []string, done []upgraded) (*a
 		switch {
 		case len(names) > 0 && !slices.Contains(names, m.Name):
 		case !m.Alive || m.API == "":
-			return nil, fmt.Errorf("%s does not answer", m.Name)
+			return nil, fmt.Errorf("witness %s is unreachable", m.Name)
 		case u.runs(m):
 		case slices.ContainsFunc(done, func(d upgraded) bool { return d.Name == m.Name }):
-			return nil, fmt.Errorf("%s voted with version %s, and has gone back to %s: its console says why", m.Name, u.version, m.Version)
+			return nil, fmt.Errorf("%s was upgraded to %s, but has rolled back to %s. Check its console for the cause", m.Name, u.version, m.Version)
 		case turn == nil || turn.Name == s.Leader:
 			turn = &m
 		}
 	}
 	if turn != nil && len(s.Members) > 1 && s.Witnesses.Word != health.Protected {
-		return nil, fmt.Errorf("%s is not upgraded now, since no witness can be spared: %s", turn.Name, s.Witnesses.Why)
+		return nil, fmt.Errorf("cannot upgrade %s now, because the witness cluster is not fully healthy: %s", turn.Name, s.Witnesses.Why)
 	}
 	return turn, nil
 }
@@ -239,13 +244,13 @@ func (u *upgrade) deliver(ctx context.Context, names []string, done []upgraded) 
 	if still, err := u.next(ctx, names, done); still == nil {
 		return nil, err
 	} else if still.Name != m.Name {
-		return nil, fmt.Errorf("it is the turn of %s by now", still.Name)
+		return nil, fmt.Errorf("the state of the witnesses changed during the upload, so %s must be upgraded before %s", still.Name, m.Name)
 	}
 	switch err := there.send(ctx, call{method: http.MethodPost, path: "/v1/update", wait: installTime}, nil); {
 	case err == nil:
-		fmt.Fprintf(u.err, "%s has version %s, and starts it\n", m.Name, u.version)
+		fmt.Fprintf(u.err, "%s has installed version %s and is starting it.\n", m.Name, u.version)
 	case unanswered(err) && !neverSent(err): // it may be about to go, so nobody else must
-		fmt.Fprintf(u.err, "%s has not said whether it takes version %s: waiting for it\n", m.Name, u.version)
+		fmt.Fprintf(u.err, "%s has not confirmed the installation of version %s. Waiting for it.\n", m.Name, u.version)
 	default:
 		return nil, fmt.Errorf("%s: %w", m.Name, err)
 	}

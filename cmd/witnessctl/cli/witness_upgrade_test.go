@@ -123,7 +123,7 @@ func TestUpgradeAgain(t *testing.T) {
 	f.elect(1000)
 	f.patience = 0
 	for _, names := range [][]string{nil, {"w2"}} {
-		if _, err := f.run(t.Context(), names); err == nil || !strings.Contains(err.Error(), "goes on where it was") || len(f.installed) > 0 {
+		if _, err := f.run(t.Context(), names); err == nil || !strings.Contains(err.Error(), "run the command again to continue") || len(f.installed) > 0 {
 			t.Errorf("%v while w2 stays away: installed on %v: %v", names, f.installed, err)
 		}
 	}

@@ -13,16 +13,19 @@ import (
 func doctorCommand() *cobra.Command {
 	path, format := "", "text"
 	c := &cobra.Command{
-		Use: "doctor", Short: "Say what is wrong with this witness and its machine",
-		Long: `doctor looks at the configuration, the disk, the ports, the way to the other
-witnesses and the clock, and says in plain words what is wrong and what to do, worst
-first. The witness need not run. As root it looks with the rights of the owner of the
-data directory. Exit code 1: something is wrong. "witnessctl doctor" runs it too.`,
+		Use: "doctor", Short: "Check this witness and its machine for problems",
+		Long: `Check the configuration, disk, ports and clock of this witness, and its connections to
+the other witnesses. Problems are listed with their fixes, the most severe first.
+
+The witness does not need to be running. If you run the command as root, it uses the
+permissions of the owner of the data directory. The exit code is 1 if a check fails,
+and 0 if there is only advice.
+"witnessctl doctor" also runs these checks.`,
 		Example: "  witnessd doctor --config /etc/quorate/witnessd.yaml\n  witnessd doctor -o json",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if format != "text" && format != "json" {
-				return fmt.Errorf("--output %q: choose text or json", format)
+				return fmt.Errorf("--output must be text or json, not %q", format)
 			}
 			cfg, err := daemon.LoadConfig(path)
 			m := &doctor.Machine{Fault: err}
@@ -40,13 +43,13 @@ data directory. Exit code 1: something is wrong. "witnessctl doctor" runs it too
 			} else {
 				r.Write(escape.Writer(c.OutOrStdout(), escape.Lines))
 			}
-			if len(r.Problems) > 0 {
+			if r.Failures() > 0 {
 				return doctor.ErrUnwell
 			}
 			return nil
 		},
 	}
-	c.Flags().StringVarP(&path, "config", "c", "/etc/quorate/witnessd.yaml", "node configuration (YAML)")
-	c.Flags().StringVarP(&format, "output", "o", format, "text or json")
+	c.Flags().StringVarP(&path, "config", "c", "/etc/quorate/witnessd.yaml", "path of the witness configuration file")
+	c.Flags().StringVarP(&format, "output", "o", format, "output format: text or json")
 	return c
 }

@@ -22,13 +22,13 @@ type repairResult struct {
 
 // asRepairCommand completes a command that leaves a request in the data directory of a witness.
 func asRepairCommand(c *cobra.Command, repair func(*daemon.Config) (message string, err error)) *cobra.Command {
-	path := c.Flags().StringP("config", "c", "/etc/quorate/witnessd.yaml", "node configuration (YAML)")
-	format := c.Flags().StringP("output", "o", "text", "text or json")
+	path := c.Flags().StringP("config", "c", "/etc/quorate/witnessd.yaml", "path of the witness configuration file")
+	format := c.Flags().StringP("output", "o", "text", "output format: text or json")
 	c.Args = cobra.NoArgs
 	c.RunE = func(c *cobra.Command, _ []string) error {
 		cfg, err := daemon.LoadConfig(*path)
 		if *format != "text" && *format != "json" {
-			err = errors.Join(err, fmt.Errorf("--output %q: choose text or json", *format))
+			err = errors.Join(err, fmt.Errorf("--output must be text or json, not %q", *format))
 		}
 		if err != nil {
 			return err
@@ -51,23 +51,23 @@ func confirmMoveCommand() *cobra.Command {
 		Use:   "confirm-move",
 		Short: "Confirm that this witness has moved to this machine",
 		Long: `A witness that starts on another machine, or from another directory, does not vote,
-because the original may still be running. Run confirm-move on the machine that is to
-keep the vote. The witness may be running.
+because the original may still be running. Run confirm-move on the machine that should
+run the witness from now on. You do not need to stop the witness first.
 
 The witness votes again after the other witnesses have recorded the move. From then on
 they refuse the original and every other copy.`,
 		Example: "  witnessd confirm-move\n  witnessd confirm-move --config /etc/quorate/witnessd.yaml --by anna -o json",
 	}
-	by := c.Flags().String("by", "", "name of the operator, for the event log (default: the user's name)")
-	force := c.Flags().Bool("force", false, "confirm although the machine looks unchanged; takes effect at the next start")
+	by := c.Flags().String("by", "", "name of the operator, for the audit log (default: the current user)")
+	force := c.Flags().Bool("force", false, "confirm the move even if the witness has not detected a new machine; takes effect when the witness next starts")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		operator := cmp.Or(*by, os.Getenv("SUDO_USER"), os.Getenv("USER"))
 		if account, err := user.Current(); err == nil {
 			operator = cmp.Or(operator, account.Username)
 		}
 		err := raft.ConfirmMove(cfg.RaftOptions(), operator, *force)
-		return "The move of " + cfg.Node + " is confirmed on this machine. It votes again after the other witnesses " +
-			"have recorded the move. Check that with `witnessctl status`.", err
+		return "The move of " + cfg.Node + " to this machine is confirmed. The witness votes again after the other " +
+			"witnesses have recorded the move. Run `witnessctl status` to see whether it is voting.", err
 	})
 }
 
@@ -86,28 +86,29 @@ ever applied it, so their states stay identical and no client has seen its resul
 		Example: "  witnessd skip-entry --index 18234 --term 7\n  witnessd skip-entry --cancel",
 	}
 	var request raft.SkipRequest
-	c.Flags().Uint64Var(&request.Index, "index", 0, "index of the entry")
-	c.Flags().Uint64Var(&request.Term, "term", 0, "term of the entry")
+	c.Flags().Uint64Var(&request.Index, "index", 0, "Raft index of the entry")
+	c.Flags().Uint64Var(&request.Term, "term", 0, "Raft term of the entry")
 	c.Flags().StringSliceVar(&request.Without, "i-have-lost", nil,
-		"witnesses that are lost for good and did not run another version; they are not waited for")
-	cancel := c.Flags().Bool("cancel", false, "withdraw a request that the witnesses have not agreed on yet")
-	force := c.Flags().Bool("force", false, "stop this witness although it has not crashed")
+		"skip the entry without these permanently lost witnesses; safe only if they never ran a different Quorate version than the others")
+	cancel := c.Flags().Bool("cancel", false, "cancel the request to skip an entry, if the witnesses have not agreed on it yet")
+	force := c.Flags().Bool("force", false, "required if this witness has not crashed; the witness stops serving until the entry is skipped")
 	c.MarkFlagsMutuallyExclusive("cancel", "index")
 	return asRepairCommand(c, func(cfg *daemon.Config) (string, error) {
 		if *cancel {
 			return cfg.Node + " now has no pending request to skip an entry.", raft.CancelSkip(cfg.Data)
 		}
 		if request.Index == 0 || request.Term == 0 {
-			return "", errors.New("nothing was changed: give --index and --term as they appear in the crash message")
+			return "", errors.New("nothing was changed. Set --index and --term to the values in the crash message")
 		}
 		if crashed, err := raft.HasCrashed(cfg.Data); err != nil {
 			return "", err
 		} else if !crashed && !*force {
-			return "", fmt.Errorf("nothing was changed, because %s has not crashed at a log entry, and this command would "+
-				"stop it. If other witnesses have crashed at entry %d and wait for this one, add --force", cfg.Node, request.Index)
+			return "", fmt.Errorf("nothing was changed, because %s has not crashed at a log entry. If other witnesses "+
+				"have crashed at entry %d, add --force. This witness then stops voting and serving clients until "+
+				"the entry is skipped", cfg.Node, request.Index)
 		}
-		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness, "+
-			"make sure that all of them are started, and check `witnessctl status`.", cfg.Node, request.Index)
+		message := fmt.Sprintf("%s is ready to skip entry %d. Run the same command on every other witness. "+
+			"Then start any witness that is not running, and check `witnessctl status`.", cfg.Node, request.Index)
 		return message, raft.RequestSkip(cfg.Data, request)
 	})
 }

@@ -17,15 +17,17 @@ func restoreCommand() *cobra.Command {
 	var config, file, key, keys, by string
 	var clock *string
 	c := &cobra.Command{
-		Use: "restore --config FILE --backup FILE --key FILE", Short: "Begin a new cluster with what a backup holds",
-		Long: `restore prepares the empty data directory of the first witness of a new cluster, which
-has everything that the backup holds. Start the witness then, and let the others join.
+		Use: "restore --config FILE --backup FILE --key FILE", Short: "Create a new witness cluster from a backup",
+		Long: `Restore a backup into the empty data directory of the first witness of a new witness
+cluster. Then start this witness and add the other witnesses.
 
-It is for the loss of all witnesses. The old ones must never run again: the new cluster
-refuses them, but clients that still reach a majority of them would be answered twice.
-Nobody holds a cluster until its primary shows itself, every epoch is higher than any
-before, and no order of the past is carried out. What never falls begins with the time
-of the restore, also if the same backup is restored again: so the clock has to be right.`,
+Use this command only if all witnesses are lost. The old witnesses must never run again.
+The new witness cluster rejects them, but a quorum of old witnesses could still serve
+clients and cause split-brain.
+
+After the restore, no cluster has a primary until its primary reconnects. All epochs are
+higher than before, and pending requests are discarded. New epochs, etcd revisions and
+DNS serials are based on the time of the restore, so the clock must be correct.`,
 		Example: "  witnessd restore --config /etc/quorate/witnessd.yaml --backup quorate-20261217T050000Z.backup --key backup.key",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -38,7 +40,7 @@ of the restore, also if the same backup is restored again: so the clock has to b
 				return err
 			}
 			if file == "" || key == "" {
-				return errors.New("name the backup with --backup, and the file with its private key with --key")
+				return errors.New("--backup (the backup file) and --key (the file with its private key) are required")
 			}
 			b, content, err := backup.OpenFile(file, key, keys)
 			if err != nil {
@@ -48,11 +50,11 @@ of the restore, also if the same backup is restored again: so the clock has to b
 		},
 	}
 	clock = clockFlag(c)
-	c.Flags().StringVarP(&config, "config", "c", "", "node configuration (YAML) of the first witness")
-	c.Flags().StringVar(&file, "backup", "", "the backup")
-	c.Flags().StringVar(&key, "key", "", "file with the private key that opens it")
-	c.Flags().StringVar(&keys, "keys", "", "public keys of the witnesses, from `witnessctl audit keys -o json`: nothing that others made is restored")
-	c.Flags().StringVar(&by, "by", "", "who does it, for the record")
+	c.Flags().StringVarP(&config, "config", "c", "", "path of the configuration file of the first witness")
+	c.Flags().StringVar(&file, "backup", "", "path of the backup file")
+	c.Flags().StringVar(&key, "key", "", "path of the file with the private key that decrypts the backup")
+	c.Flags().StringVar(&keys, "keys", "", "file with trusted witness keys (from \"witnessctl audit keys -o json\") to verify the backup")
+	c.Flags().StringVar(&by, "by", "", "name of the operator, for the audit log")
 	return c
 }
 
@@ -61,11 +63,15 @@ func recoverCommand() *cobra.Command {
 	var clock *string
 	var lost []string
 	c := &cobra.Command{
-		Use: "recover --config FILE --i-have-lost NAME,NAME", Short: "Let the last witness go on alone when a majority is lost for good",
-		Long: `recover makes a cluster of this witness alone. Stop it first. Every other witness must
-be named as lost, and must never run again: two that come back would be a majority of
-the old cluster, and decide otherwise. Entries that only this witness has count as
-confirmed. As after a restore, nobody holds a cluster until its primary shows itself.`,
+		Use: "recover --config FILE --i-have-lost NAME,NAME", Short: "Continue with a single witness after the quorum is permanently lost",
+		Long: `Turn this witness into a single-witness cluster. Stop the witness first.
+
+You must list every other witness as lost, and those witnesses must never run again.
+If they returned, they could form a quorum of the old witness cluster and cause
+split-brain.
+
+Raft log entries that only this witness has are treated as committed. After the
+recovery, no cluster has a primary until its primary reconnects.`,
 		Example: "  witnessd recover --config /etc/quorate/witnessd.yaml --i-have-lost w2,w3",
 		Args:    cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
@@ -78,33 +84,34 @@ confirmed. As after a restore, nobody holds a cluster until its primary shows it
 				return err
 			}
 			if len(lost) == 0 {
-				return errors.New("name the witnesses that are lost with --i-have-lost: all but this one")
+				return errors.New("--i-have-lost is required and must list all other witnesses")
 			}
 			if name == "" {
-				fmt.Fprintf(c.ErrOrStderr(), "%s will never be part of this cluster again. Type the name of the cluster to go on: ", strings.Join(lost, ", "))
+				fmt.Fprintf(c.ErrOrStderr(), "This permanently removes %s from the witness cluster. Type the name of the witness cluster to continue: ", strings.Join(lost, ", "))
 				line, err := bufio.NewReader(c.InOrStdin()).ReadString('\n')
 				if err != nil && line == "" {
-					return errors.New("nothing was typed, and nothing is changed")
+					return errors.New("nothing was changed, because no witness cluster name was entered")
 				}
 				name = strings.TrimSpace(line)
 			}
 			if name != cfg.Cluster {
-				return fmt.Errorf("this cluster is not called %q: nothing is changed", name)
+				return fmt.Errorf("nothing was changed, because this witness cluster is not named %q. "+
+					"Enter the value of `cluster` from witnessd.yaml", name)
 			}
 			return daemon.Recover(c.Context(), c.OutOrStdout(), cfg, lost, by, now)
 		},
 	}
 	clock = clockFlag(c)
-	c.Flags().StringVarP(&config, "config", "c", "", "node configuration (YAML) of this witness")
-	c.Flags().StringSliceVar(&lost, "i-have-lost", nil, "every other witness")
-	c.Flags().StringVar(&name, "cluster", "", "name of the cluster, instead of typing it")
-	c.Flags().StringVar(&by, "by", "", "who does it, for the record")
+	c.Flags().StringVarP(&config, "config", "c", "", "path of the configuration file of this witness")
+	c.Flags().StringSliceVar(&lost, "i-have-lost", nil, "names of all other witnesses, which must be permanently lost")
+	c.Flags().StringVar(&name, "cluster", "", "name of the witness cluster, to confirm without a prompt")
+	c.Flags().StringVar(&by, "by", "", "name of the operator, for the audit log")
 	return c
 }
 
 // clockFlag lets a machine without a clock restore.
 func clockFlag(c *cobra.Command) *string {
-	return c.Flags().String("clock", "", "the time now, such as 2026-12-24T18:00:00Z, if the clock of this machine is wrong")
+	return c.Flags().String("clock", "", "current time, such as 2026-12-24T18:00:00Z, if the clock of this machine is wrong")
 }
 
 func clockOf(given string) (time.Time, error) {
@@ -113,7 +120,7 @@ func clockOf(given string) (time.Time, error) {
 	}
 	t, err := time.Parse(time.RFC3339, given)
 	if err != nil {
-		return t, fmt.Errorf("--clock %s is no time such as 2026-12-24T18:00:00Z", given)
+		return t, fmt.Errorf("the value %s of --clock must be a time such as 2026-12-24T18:00:00Z", given)
 	}
 	return t, nil
 }

@@ -17,9 +17,10 @@ func New(version string) *cobra.Command {
 	tzVersion, tzOrigin := calendar.ZoneData()
 	root := &cobra.Command{
 		Use:   "witnessd --config FILE",
-		Short: "One node of a Quorate failover witness",
-		Long: `witnessd is one node of a failover witness. Three of them, at three sites, hold
-the votes of databases, power off whoever lost, and answer DNS for whoever won.`,
+		Short: "Run a Quorate witness",
+		Long: `Run one witness of a Quorate witness cluster. Three or five witnesses at different sites
+agree on the primary of each database cluster, fence a failed primary, and direct
+clients to the new primary through DNS.`,
 		Example:       "  witnessd --config /etc/quorate/witnessd.yaml",
 		Version:       fmt.Sprintf("%s\ntzdata %s (%s)", version, tzVersion, tzOrigin),
 		SilenceUsage:  true,
@@ -27,7 +28,7 @@ the votes of databases, power off whoever lost, and answer DNS for whoever won.`
 		Args:          cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if path == "" {
-				return errors.New("no configuration: give --config FILE; docs/install.md shows one")
+				return errors.New("--config FILE is required. See docs/getting-started/install.md for an example file")
 			}
 			cfg, err := daemon.LoadConfig(path)
 			if err != nil {
@@ -36,7 +37,7 @@ the votes of databases, power off whoever lost, and answer DNS for whoever won.`
 			return daemon.Run(cmd.Context(), daemon.Options{Config: *cfg, Log: cfg.Log.NewLogger(), Version: version})
 		},
 	}
-	root.Flags().StringVarP(&path, "config", "c", "", "node configuration (YAML)")
+	root.Flags().StringVarP(&path, "config", "c", "", "path of the witness configuration file")
 	root.AddCommand(restoreCommand(), recoverCommand(), doctorCommand(), setupCommand())
 	root.AddCommand(confirmMoveCommand(), skipEntryCommand())
 	return root

@@ -24,10 +24,9 @@ import (
 func setupCommand() *cobra.Command {
 	var listen string
 	c := &cobra.Command{
-		Use: "setup", Short: "Serve the page on which a new appliance is set up",
-		Long: `setup serves the page on which a new appliance is told who it is, and shows on its
-consoles where that is. The first process of the appliance starts it; it works
-nowhere else.`,
+		Use: "setup", Short: "Serve the setup page of a new appliance",
+		Long: `Serve the setup page of a new appliance, and show its address on the consoles.
+The init process of the appliance starts this command. It works only on an appliance.`,
 		Example: "  witnessd setup", Args: cobra.NoArgs, Hidden: true,
 		RunE: func(c *cobra.Command, _ []string) error {
 			l, err := net.Listen("tcp", listen)
@@ -37,8 +36,8 @@ nowhere else.`,
 			return (&setup.Page{Machine: machine.FirstProcess{Socket: settings.SetupSocket}, Found: foundHere, Restoring: settings.Restoring}).Serve(c.Context(), l)
 		},
 	}
-	c.Flags().StringVar(&listen, "listen", ":443", "where it listens")
-	c.AddCommand(withoutShell(restoreHereCommand(), "a file restore/"+settings.ClockFile), withoutShell(recoverCommand(), "`clock:` in recover.yaml"))
+	c.Flags().StringVar(&listen, "listen", ":443", "address to listen on")
+	c.AddCommand(withoutShell(restoreHereCommand(), "the file restore/"+settings.ClockFile), withoutShell(recoverCommand(), "`clock:` in recover.yaml"))
 	return c
 }
 

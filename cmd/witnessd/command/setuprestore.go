@@ -22,16 +22,16 @@ func restoreHereCommand() *cobra.Command {
 	var first cli.First
 	var from string
 	c := &cobra.Command{
-		Use: "restore --name NAME --address ADDRESS", Short: "Make the folder and the log of an appliance from a backup",
+		Use: "restore --name NAME --address ADDRESS", Short: "Create the configuration and Raft log of an appliance from a backup",
 		Example: "  witnessd setup restore --name w4 --address 10.0.1.11", Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error { return restoreHere(c.OutOrStdout(), first, from) },
 	}
 	c.Flags().StringVar(&first.Name, "name", "", "name of the witness")
-	c.Flags().StringVar(&first.Address, "address", "", "its IP address")
-	c.Flags().StringVar(&first.Site, "site", "", "where it stands")
-	c.Flags().StringVar(&first.Dir, "dir", settings.Founded, "new folder for its configuration")
-	c.Flags().StringVar(&first.Data, "data", "/var/lib/quorate", "folder of its log")
-	c.Flags().StringVar(&from, "from", settings.Restoring, "folder with the backup and its key")
+	c.Flags().StringVar(&first.Address, "address", "", "IP address of the witness")
+	c.Flags().StringVar(&first.Site, "site", "", "site of the witness")
+	c.Flags().StringVar(&first.Dir, "dir", settings.Founded, "new directory for the witness configuration")
+	c.Flags().StringVar(&first.Data, "data", "/var/lib/quorate", "data directory for the Raft log")
+	c.Flags().StringVar(&from, "from", settings.Restoring, "directory that contains the backup and its key")
 	return c
 }
 
@@ -45,7 +45,9 @@ func restoreHere(w io.Writer, first cli.First, from string) error {
 		return err
 	}
 	if c.State.Authority() == nil {
-		return errors.New("the witnesses of this backup had no authority of their own, so this machine would have no certificate: restore it with `witnessd restore` on one that has a shell")
+		return errors.New("cannot restore on an appliance because the backup contains no CA. " +
+			"The appliance needs the CA to issue its own certificate. " +
+			"Use `witnessd restore` on a machine with shell access")
 	}
 	first.Cluster = b.Cluster
 	file, err := first.WriteConfig()
@@ -56,11 +58,12 @@ func restoreHere(w io.Writer, first cli.First, from string) error {
 	if err != nil {
 		return err
 	}
-	if err := daemon.Restore(w, cfg, b, c, "whoever set up "+first.Name, time.Now()); err != nil {
+	if err := daemon.Restore(w, cfg, b, c, "the operator who set up "+first.Name, time.Now()); err != nil {
 		return err
 	}
 	if len(c.Files) > 0 {
-		fmt.Fprintln(w, "the old witnesses signed zones with key files of their own, which this one does not use: see docs/backup.md")
+		fmt.Fprintln(w, "This appliance does not use the DNSSEC key files in the backup. The old witnesses signed "+
+			"DNS zones with those keys, so check the DS records in the parent zones. See docs/guides/backup.md.")
 	}
 	_, err = first.WriteConfig() // now with the hints between witnesses, whose key has come
 	return err
@@ -69,7 +72,7 @@ func restoreHere(w io.Writer, first cli.First, from string) error {
 // withoutShell lets a command speak to the owner of an appliance, who starts nothing himself,
 // and gives the time in a file.
 func withoutShell(c *cobra.Command, clock string) *cobra.Command {
-	run, words := c.RunE, strings.NewReplacer("--clock", clock, "start witnessd here; ", "")
+	run, words := c.RunE, strings.NewReplacer("--clock", clock, "Start witnessd on this machine. ", "")
 	c.RunE = func(c *cobra.Command, args []string) error {
 		var said strings.Builder
 		out := c.OutOrStdout()

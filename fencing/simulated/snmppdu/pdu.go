@@ -29,7 +29,7 @@ type PDU struct {
 func New(profile string) (*PDU, error) {
 	p, ok := Profiles()[profile]
 	if !ok {
-		return nil, fmt.Errorf("there is no profile %q", profile)
+		return nil, fmt.Errorf("unknown PDU profile %q", profile)
 	}
 	return Make(p), nil
 }

@@ -4,13 +4,14 @@ resource r0 {
 	meta-disk internal;
 	disk {
 		fencing resource-and-stonith;
-		# Until a resync ends nobody can take over. By default it crawls at 250 KiB/s while clients write.
+		# Failover is unavailable during a resync. By default, a resync slows to 250 KiB/s while clients write.
 		c-min-rate 20M;
 		c-fill-target 1M;
 	}
 	net {
 		protocol C;
-		# Writes wait until a lost peer is noticed: 2 s and 20 tenths, not 10 s.
+		# Writes block until DRBD detects an unreachable peer. These settings shorten that from 10 s to about 4 s.
+		# ping-timeout and timeout are in tenths of a second.
 		ping-int 2;
 		ping-timeout 20;
 		connect-int 3;

@@ -17,11 +17,11 @@ func Append(dst []byte, m Message) ([]byte, error) {
 	body := len(e.out) - len(dst) - HeaderSize
 	switch {
 	case e.err != nil:
-		return dst, fmt.Errorf("encode %v: %w", m.Type(), e.err)
+		return dst, fmt.Errorf("cannot encode %v: %w", m.Type(), e.err)
 	case body == 0:
-		return dst, fmt.Errorf("encode %v: an empty body does not decode", m.Type())
+		return dst, fmt.Errorf("cannot encode %v: the message body is empty", m.Type())
 	case body+HeaderSize > MaxClientMessage:
-		return dst, fmt.Errorf("encode %v: %d bytes are more than any peer takes", m.Type(), body+HeaderSize)
+		return dst, fmt.Errorf("cannot encode %v: %d bytes exceed the maximum message size", m.Type(), body+HeaderSize)
 	}
 	binary.BigEndian.PutUint16(e.out[len(dst):], uint16(m.Type()))
 	binary.BigEndian.PutUint32(e.out[len(dst)+2:], uint32(body))
@@ -44,7 +44,7 @@ func (e *encoder) fail(o Option, format string, args ...any) {
 
 func (e *encoder) header(o Option, length int) {
 	if length > math.MaxUint16 {
-		e.fail(o, "is %d bytes long, more than 65535", length)
+		e.fail(o, "is %d bytes long, but the limit is 65535", length)
 		length = 0
 	}
 	e.out = binary.BigEndian.AppendUint16(e.out, uint16(o))
@@ -125,7 +125,7 @@ func (m Init) encode(e *encoder) {
 		e.fail(OptTieBreaker, "%s", why)
 	}
 	if m.TieBreaker.Mode != TieNode && m.TieBreaker.NodeID != 0 {
-		e.fail(OptTieBreaker, "names node %d, but is not of the mode that does", m.TieBreaker.NodeID)
+		e.fail(OptTieBreaker, "specifies node %d, but its mode does not use a node ID", m.TieBreaker.NodeID)
 	}
 	e.header(OptTieBreaker, 5)
 	e.out = append(e.out, byte(m.TieBreaker.Mode))
@@ -201,7 +201,7 @@ func (m NodeList) encode(e *encoder) {
 
 func (n NodeInfo) encode(e *encoder) {
 	if n.NodeID == 0 {
-		e.fail(OptNodeInfo, "has node id 0")
+		e.fail(OptNodeInfo, "has node ID 0")
 	}
 	// Nested options, each with its header of four bytes.
 	length := 8

@@ -57,9 +57,9 @@ type DecodeError struct {
 
 func (e *DecodeError) Error() string {
 	if e.Known {
-		return fmt.Sprintf("%v does not decode: option %v %s", e.Type, e.Option, e.Why)
+		return fmt.Sprintf("cannot decode %v: option %v %s", e.Type, e.Option, e.Why)
 	}
-	return fmt.Sprintf("%v does not decode: %s", e.Type, e.Why)
+	return fmt.Sprintf("cannot decode %v: %s", e.Type, e.Why)
 }
 
 // MissingError is a well-formed message without options that its receiver needs.
@@ -75,14 +75,14 @@ func (e *MissingError) Error() string {
 	for i, o := range e.Options {
 		names[i] = o.String()
 	}
-	return fmt.Sprintf("%v lacks %s", e.Type, strings.Join(names, ", "))
+	return fmt.Sprintf("the message %v lacks required options: %s", e.Type, strings.Join(names, ", "))
 }
 
 // UnsupportedError is a message of an unknown type.
 type UnsupportedError struct{ Type Type }
 
 func (e *UnsupportedError) Error() string {
-	return fmt.Sprintf("message type %d is not one of this protocol", uint16(e.Type))
+	return fmt.Sprintf("message type %d is not part of the qnetd protocol", uint16(e.Type))
 }
 
 // TooLongError is a message longer than the reader's limit.
@@ -93,7 +93,7 @@ type TooLongError struct {
 }
 
 func (e *TooLongError) Error() string {
-	return fmt.Sprintf("%v of %d bytes is longer than the limit of %d", e.Type, e.Length, e.Limit)
+	return fmt.Sprintf("the message %v has %d bytes, but the limit is %d", e.Type, e.Length, e.Limit)
 }
 
 // CodeOf is the code that the real server answers to a message that failed so;

@@ -66,7 +66,7 @@ func badU8(o Option, v uint8) string {
 
 func badTieBreaker(m TieBreakerMode) string {
 	if m < TieLowest || m > TieNode {
-		return fmt.Sprintf("is of mode %d, but must be 1 to 3", m)
+		return fmt.Sprintf("has mode %d, but the mode must be 1 to 3", m)
 	}
 	return ""
 }
@@ -79,7 +79,7 @@ func scan(body []byte) (options, *DecodeError) {
 			return nil
 		}
 		if o.has(opt) && opt != OptNodeInfo { // the real server refuses it too, since Debian's 3.0.3-1+deb12u1
-			return &DecodeError{Option: opt, Known: true, Why: "is there twice"}
+			return &DecodeError{Option: opt, Known: true, Why: "occurs twice"}
 		}
 		if why := o.take(opt, value); why != "" {
 			return &DecodeError{Option: opt, Known: true, Why: why}
@@ -93,16 +93,16 @@ func scan(body []byte) (options, *DecodeError) {
 // each calls take for every option, and fails if there is none.
 func each(body []byte, take func(Option, []byte) *DecodeError) *DecodeError {
 	if len(body) == 0 {
-		return &DecodeError{Why: "there is no option in it"}
+		return &DecodeError{Why: "the data contains no options"}
 	}
 	for len(body) > 0 {
 		if len(body) < 4 {
-			return &DecodeError{Why: "it ends inside the header of an option"}
+			return &DecodeError{Why: "the data ends inside an option header"}
 		}
 		opt, length := Option(binary.BigEndian.Uint16(body)), int(binary.BigEndian.Uint16(body[2:]))
 		body = body[4:]
 		if length > len(body) {
-			return &DecodeError{Option: opt, Known: true, Why: "runs past the end"}
+			return &DecodeError{Option: opt, Known: true, Why: "is truncated"}
 		}
 		if err := take(opt, body[:length]); err != nil {
 			return err
@@ -208,11 +208,11 @@ func (o *options) takeNode(v []byte) string {
 	})
 	switch {
 	case err != nil && err.Known:
-		return fmt.Sprintf("holds %v, which %s", err.Option, err.Why)
+		return fmt.Sprintf("contains %v, which %s", err.Option, err.Why)
 	case err != nil:
-		return "is itself broken: " + err.Why
+		return "is malformed: " + err.Why
 	case n.nodeID == 0:
-		return "has no node id, or node id 0"
+		return "has no node ID, or node ID 0"
 	}
 	o.nodes = append(o.nodes, NodeInfo{NodeID: n.nodeID, DataCenterID: n.dataCenter, State: n.state})
 	return ""
@@ -220,7 +220,7 @@ func (o *options) takeNode(v []byte) string {
 
 func takeU16s[T ~uint16](to *[]T, v []byte) string {
 	if len(v)%2 != 0 {
-		return fmt.Sprintf("is a list of 16-bit numbers, but %d bytes long", len(v))
+		return fmt.Sprintf("must be a list of 16-bit numbers, but is %d bytes long", len(v))
 	}
 	for ; len(v) > 0; v = v[2:] {
 		*to = append(*to, T(binary.BigEndian.Uint16(v)))

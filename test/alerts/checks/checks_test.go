@@ -62,7 +62,7 @@ clusters:
 - {name: shop, kind: patroni, fencing: none, members: [{name: a, host: db}]}
 - {name: crm, kind: patroni, fencing: none, members: [{name: a, host: other}]}
 checks:
-- {name: write, driver: postgres, every: 1s, settings: {address: "IP:5432", database: postgres, password: change me}}
+- {name: write, driver: postgres, interval: 1s, settings: {address: "IP:5432", database: postgres, password: change me}}
 - {name: cert, driver: tls, settings: {address: "IP:5432", starttls: postgres, insecure: "true"}}
 - {name: pgbackrest, driver: backup, cluster: shop, settings: {max_age: 10m}}
 - {name: barman, driver: backup, cluster: crm, settings: {max_age: 10m}}
@@ -91,11 +91,11 @@ pg_ctl -D data -l log start; pgbackrest stanza-create`)
 	r.WaitLeader(t)
 	file := lab.Write(t, t.TempDir(), "quorate.yaml", fill(declared))
 	lab.WaitText(t, 30*time.Second, func(ctx context.Context) (string, error) {
-		out, _ := r.Type(t, "", "validate", "--online", "-f", file)
+		out, _ := r.Type(t, "", "config", "validate", "--online", "-f", file)
 		return out, nil
 	}, `check "write"`, "password authentication failed")
 
-	r.sql(lab.PageBlock(t, "checks.md", "## PostgreSQL", "sql"))
+	r.sql(lab.Example(t, "monitoring/check.sql"))
 	r.Apply(t, fill(declared))
 	token := lab.Write(t, t.TempDir(), "token", r.Grant(t, "agent", "admin").Token)
 	r.Token = lab.Read(t, token)
@@ -127,6 +127,6 @@ pg_ctl -D data -l log start; pgbackrest stanza-create`)
 	r.sql("ALTER ROLE quorate RESET ALL")
 	r.finds("write", "passing")
 	l.Cut(t, r.Nodes[1].Host, r.db)
-	r.finds("write", "path", "no answer")
+	r.finds("write", "path", "no response")
 	t.Log(r.Ctl(t, "check", "list"))
 }

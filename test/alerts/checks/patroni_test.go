@@ -44,19 +44,19 @@ stub-zone:
 	}
 	w.Declare(t, db, bmcs, patroni.Policy{Fast: "off"})
 	db.Bootstrap(t)
-	db.Exec(t, lab.PageBlock(t, "checks.md", "## PostgreSQL", "sql"))
+	db.Exec(t, lab.Example(t, "monitoring/check.sql"))
 	w.Apply(t, fmt.Sprintf(`checks:
-- {name: write, driver: postgres, cluster: demo, every: 1s, settings: {database: postgres}}
-- {name: lag, driver: lag, cluster: demo, every: 1s}
-- {name: honest, driver: dns, cluster: demo, every: 1s, settings: {resolvers: %s}}
-- {name: sticky, driver: dns, cluster: demo, every: 1s, settings: {resolvers: %s}}`, resolvers[0], resolvers[1]))
+- {name: write, driver: postgres, cluster: demo, interval: 1s, settings: {database: postgres}}
+- {name: lag, driver: lag, cluster: demo, interval: 1s}
+- {name: honest, driver: dns, cluster: demo, interval: 1s, settings: {resolvers: %s}}
+- {name: sticky, driver: dns, cluster: demo, interval: 1s, settings: {resolvers: %s}}`, resolvers[0], resolvers[1]))
 	r := &rig{Trio: w.Trio, t: t}
 	r.finds("write", "passing", "through primary.demo.")
 	r.finds("sticky", "passing")
 	r.finds("lag", "passing")
 
 	w.Ctl(t, "switchover", "demo", "--reason", "test")
-	r.finds("sticky", "failing", "gives ")
+	r.finds("sticky", "failing", "returned ")
 	r.finds("honest", "passing")
 	r.finds("write", "passing")
 
@@ -64,6 +64,6 @@ stub-zone:
 	l.Cut(t, db.Members[0].Host, db.Members[1].Host)
 	db.Exec(t, "SET synchronous_commit = local; CREATE TABLE filler AS SELECT generate_series(1, 100000)")
 	r.finds("lag", "failing", "the limit is 1048576 bytes")
-	t.Log(w.WaitSays(t, lab.Bound, "connect", "baseline"))
-	w.WaitSays(t, lab.Bound, "(as it is)", "baseline", "demo")
+	t.Log(w.WaitSays(t, lab.Bound, "connect", "check", "baselines"))
+	w.WaitSays(t, lab.Bound, "(current setting)", "check", "baselines", "demo")
 }

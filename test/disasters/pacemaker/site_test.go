@@ -148,16 +148,16 @@ func failOverWithSBD(t *testing.T, siteSurvives bool) (took, expected float64) {
 	} else {
 		d.wan.Lose(t, "site1")
 	}
-	during := d.awaitStatus(t, "when SBD has reset it")
+	during := d.awaitStatus(t, "SBD will have reset it in")
 	started := d.awaitTakeover(t)
 	after := d.awaitStatus(t, "systemctl start pacemaker")
 	t.Logf("forecast: %s\nstatus during the wait:\n%s\nstatus afterwards:\n%s", site.Sentence, during, after)
-	if strings.Contains(during+after, "lives on") {
+	if strings.Contains(during+after, "running outside the cluster") {
 		t.Error("status advises to power off a node that is unreachable")
 	}
 	events := d.witnesses.Ctl(t, "events")
-	must.Contain(t, events, "so SBD has reset it")
-	if strings.Contains(events, "fence-off of n1: confirmed") {
+	must.Contain(t, events, "so SBD must have reset it")
+	if strings.Contains(events, "power-off of n1 was confirmed") {
 		t.Errorf("a power-off was recorded:\n%s", events)
 	}
 	if resets := d.watchdogs[0].Resets(); siteSurvives && len(resets) == 0 {
@@ -199,7 +199,7 @@ func TestSiteFailureWithoutSBDWaitsForOperator(t *testing.T) {
 	d := deploy(t, false)
 	d.awaitSiteForecast(t, forecast.Manual)
 	// The first report comes with the first monitor operation of fence_witness.
-	d.witnesses.WaitSays(t, lab.Bound, "n1 does not fence itself: sbd is not running", "fence", "status", "-o", "json")
+	d.witnesses.WaitSays(t, lab.Bound, "(SBD) does not work on n1: sbd is not running", "fence", "status", "-o", "json")
 	d.wan.Lose(t, "site1")
 	status := d.awaitStatus(t, "witnessctl fence confirm-off n1")
 	t.Log(status)

@@ -78,10 +78,10 @@ func (s *servers) waitWrite(t *testing.T, m *pairs.Member, after time.Time) time
 	})
 }
 
-// guide names the page whose configuration a deployment uses.
+// guide names the examples that a deployment uses.
 type guide struct {
-	page    string
-	cluster string
+	examples string // A directory in examples/.
+	cluster  string
 }
 
 // deployment is a pair under Quorate, with a witness at each site and a BMC and a watchdog for each
@@ -121,17 +121,18 @@ func deploy(t *testing.T, g guide, service pairs.Service) *deployment {
 	d.waitReady(t)
 	d.client = pairs.NewClient(t, service, writeInterval, d.members)
 	d.testFenceDevices(t)
-	d.witnesses.WaitSays(t, lab.Bound, "", "member", "move-leader", "w3")
+	d.witnesses.WaitSays(t, lab.Bound, "", "witness", "move-leader", "w3")
 	lab.Sleep(t, settleTime)
 	return d
 }
 
 // readManifest returns the guide's manifest, with the sites, addresses and BMCs of the lab.
 func (d *deployment) readManifest(t *testing.T) string {
-	text := lab.PageBlock(t, d.page, "## The lease", "yaml")
+	text := lab.Example(t, d.examples+"/quorate.yaml")
 	for i, m := range d.members {
 		name := fmt.Sprint("bmc-db", i+1)
-		text = regexp.MustCompile(`(?m)^- \{name: `+name+`,.*$`).ReplaceAllLiteralString(text, m.BMC.Device(name))
+		device := regexp.MustCompile(`(?m)^- name: ` + name + `(\n  .*)*`)
+		text = device.ReplaceAllLiteralString(text, m.BMC.Device(name))
 		text = strings.Replace(text, fmt.Sprintf("[10.0.%d.21]", i+1), "["+m.Host.IP()+"]", 1)
 	}
 	return strings.NewReplacer("north", sites[0], "south", sites[1], "west", sites[2]).Replace(text)
@@ -140,7 +141,8 @@ func (d *deployment) readManifest(t *testing.T) string {
 // configureAgent takes the watchdog setting from the guide. The agent asks the witness at its own
 // site first, which is the one that a site failure takes away.
 func (d *deployment) configureAgent(t *testing.T, m *pairs.Member, driver string) {
-	general, _, _ := strings.Cut(lab.PageBlock(t, d.page, "## The agent", "yaml"), "leases:")
+	_, afterCredentials, _ := strings.Cut(lab.Example(t, d.examples+"/agent.yaml"), ".key\n")
+	general, _, _ := strings.Cut(afterCredentials, "leases:")
 	urls := lab.Map(d.witnesses.Nodes, (*lab.Node).URL)
 	own := slices.Index(d.members, m)
 	urls[0], urls[own] = urls[own], urls[0]
@@ -154,7 +156,7 @@ reset: none
 `, strings.Join(urls, ","), m.Dir, general, d.cluster, m.Name, driver))
 }
 
-// testFenceDevices does what "Test the fence devices" in docs/leases.md describes.
+// testFenceDevices power-cycles each host while it is the replica (docs/guides/fence-devices.md).
 func (d *deployment) testFenceDevices(t *testing.T) {
 	reboot := func(m *pairs.Member) {
 		name := fmt.Sprint("db", slices.Index(d.members, m)+1)

@@ -18,8 +18,6 @@ import (
 	"github.com/quorate/quorate/test/pairs"
 )
 
-const mariadbPage = "mariadb.md"
-
 // smallServer keeps the memory and disk use of a test server low.
 const smallServer = `innodb_buffer_pool_size = 16M
 innodb_log_file_size = 8M
@@ -29,7 +27,7 @@ innodb_use_native_aio = OFF
 `
 
 func deployMariaDB(t *testing.T) *deployment {
-	return deploy(t, guide{page: mariadbPage, cluster: "shop"}, newMariaDB(""))
+	return deploy(t, guide{examples: "mariadb", cluster: "shop"}, newMariaDB(""))
 }
 
 // mariadbService has the option file and the account of the guide. The embedded interface stands for
@@ -46,7 +44,7 @@ func newMariaDB(options string) *mariadbService {
 }
 
 func (s *mariadbService) SetUp(t testing.TB, m *pairs.Member) string {
-	schema := lab.Write(t, m.Dir, "schema.sql", "FLUSH PRIVILEGES;\n"+lab.PageBlock(t, mariadbPage, "## The account", "sql")+`
+	schema := lab.Write(t, m.Dir, "schema.sql", "FLUSH PRIVILEGES;\n"+lab.Example(t, "mariadb/account.sql")+`
 CREATE DATABASE shop;
 CREATE TABLE shop.t (n BIGINT PRIMARY KEY);
 CREATE USER app@localhost;
@@ -54,7 +52,7 @@ GRANT ALL ON shop.* TO app@localhost;
 `)
 	lab.Local(t).Run(t, "mariadb-install-db", "--defaults-file="+lab.Write(t, m.Dir, "install.cnf", "[mariadbd]\n"+smallServer),
 		"--user=root", "--datadir="+m.Dir+"/data", "--skip-test-db", "--extra-file="+schema)
-	lab.Write(t, m.Dir, "my.cnf", lab.PageBlock(t, mariadbPage, "## The option file", "ini")+smallServer+fmt.Sprintf(`user = root
+	lab.Write(t, m.Dir, "my.cnf", lab.Example(t, "mariadb/90-pair.cnf")+smallServer+fmt.Sprintf(`user = root
 datadir = %s/data
 tmpdir = %[1]s
 socket = %[1]s/socket

@@ -16,7 +16,7 @@ import (
 )
 
 func deployRedis(t *testing.T) *deployment {
-	return deploy(t, guide{page: "valkey.md", cluster: "cache"}, redisService{})
+	return deploy(t, guide{examples: "redis", cluster: "cache"}, redisService{})
 }
 
 // redisProduct is the prefix of the programs. Newer Debian releases have Valkey in place of Redis.

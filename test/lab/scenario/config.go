@@ -15,7 +15,7 @@ import (
 	"github.com/quorate/quorate/witness/zone"
 )
 
-// inConfig declares Patroni clusters in short form: `config pg=pg1@h1,pg2@h2 fast=on`.
+// inConfig declares Patroni clusters in short form: `config pg=pg1@h1,pg2@h2 fast_failover=on`.
 func inConfig(sc *Scenario, in input) {
 	sc.declare(in, patroni.Name, func(_ int, text string) (cluster.MemberSpec, string) {
 		name, on, _ := strings.Cut(text, "@")
@@ -24,26 +24,27 @@ func inConfig(sc *Scenario, in input) {
 }
 
 // settings are the words of a declaration that are no name of a cluster. They go for all clusters of the line.
-var settings = strings.Fields("fast fencing on_unproven release_after devices by unlock approval fence_limit levels password confirm zone wait_for_all strict_lms")
+var settings = strings.Fields(`fast_failover fencing on_unconfirmed_fencing self_fencing_margin devices by
+	accepted_evidence approval fence_limit levels password confirm zone wait_for_all strict_lms`)
 
 // declare declares the clusters of a line, and nothing else. member reads one of their members, and names its BMC.
 func (sc *Scenario) declare(in input, kind string, member func(i int, text string) (_ cluster.MemberSpec, bmc string)) {
 	var cfg witness.Config
 	spec := cluster.ClusterSpec{
 		Kind:         kind,
-		Fast:         in.get("fast", ""),
+		Fast:         in.get("fast_failover", ""),
 		Fencing:      in.get("fencing", ""),
-		OnUnproven:   in.get("on_unproven", ""),
+		OnUnproven:   in.get("on_unconfirmed_fencing", ""),
 		Zone:         in.get("zone", ""),
 		Approval:     in.get("approval", ""),
 		FenceLimit:   int(in.num(sc, "fence_limit", 0)),
-		ReleaseAfter: entry.Duration(sc.duration(in.get("release_after", "0s"))),
+		ReleaseAfter: entry.Duration(sc.duration(in.get("self_fencing_margin", "0s"))),
 		CorosyncSpec: cluster.CorosyncSpec{WaitForAll: in.get("wait_for_all", ""), StrictLMS: in.get("strict_lms", "")},
 	}
 	if spec.Zone != "" {
 		cfg.Zones = []zone.ZoneSpec{{Name: spec.Zone, NS: []zone.NameServer{{Name: "ns1", Address: "10.9.0.1"}}}}
 	}
-	for _, g := range in.list("unlock") {
+	for _, g := range in.list("accepted_evidence") {
 		spec.Unlock = append(spec.Unlock, host.Grade(g))
 	}
 	for _, a := range in.args {

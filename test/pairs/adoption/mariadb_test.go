@@ -87,12 +87,12 @@ func TestMariaDBInEightCommands(t *testing.T) {
 	bmcs := s.addBMCs()
 	s.startMariaDB("log_slave_updates = ON\n", "")
 	load := s.startInserting()
-	out := s.follow("#### MariaDB", "shop", "secret-db1", "secret-db2")
-	must.NoError(t, lab.Has(out, "db2: Restart the replica", "shop is adopted. db1 is the primary"))
+	out := s.follow(mariadbGuide, adoptHeading, "shop", "secret-db1", "secret-db2")
+	must.NoError(t, lab.Has(out, "db2: Restart the replica", "Adopted shop. db1 is the primary"))
 	rows := load.finish(t)
 
-	s.follow("### 2. Test fencing", "shop")
-	s.requireProtected("shop")
+	s.follow(mariadbGuide, "## Test fencing", "shop")
+	s.requireProtected(mariadbGuide, "shop")
 
 	cut := time.Now()
 	s.hosts["db1"].Panic(t)

@@ -113,16 +113,16 @@ func TestRedisWithSentinelInEightCommands(t *testing.T) {
 	s.startRedis("bind 0.0.0.0\nprotected-mode no\n", "", "")
 	load := s.startAdding("")
 
-	s.fails(s.command("#### Redis or Valkey"), 1, "Clients that ask Sentinel", "confirm them with --yes")
+	s.fails(s.command(redisGuide, adoptHeading), 1, "Clients that ask Sentinel", "confirm them with --yes")
 	s.awaitSentinels()
-	out := s.follow("#### Redis or Valkey", "cache")
+	out := s.follow(redisGuide, adoptHeading, "cache")
 	must.NoError(t, lab.Has(out,
 		"Remove mymaster from the Sentinels at 10.0.1.21:26379, 10.0.2.21:26379, 10.0.3.11:26379",
-		"db2: Set protected-mode to no", "cache is adopted. db1 is the primary"))
+		"db2: Set protected-mode to no", "Adopted cache. db1 is the primary"))
 	for _, name := range sentinelHosts {
 		must.NoError(t, lab.Has(s.run(name, product("redis-cli -p 26379 info sentinel")), "sentinel_masters:0"))
 	}
-	s.requireProtected("cache")
+	s.requireProtected(redisGuide, "cache")
 	s.requireRedisFailover("db2", "", load.finish(t))
 }
 
@@ -136,7 +136,7 @@ func TestRedisRefusalAndRollback(t *testing.T) {
 	s := newSite(t)
 	s.startRedis(options, options+"masterauth "+password+"\n", password)
 	load := s.startAdding(password)
-	adopt := s.command("#### Redis or Valkey") + " --yes"
+	adopt := s.command(redisGuide, adoptHeading) + " --yes"
 	before := s.snapshot(probe)
 
 	t.Log("A dry run changes nothing, and shows no password.")

@@ -19,7 +19,11 @@ import (
 )
 
 const (
-	guide = "adopt-pair.md"
+	mariadbGuide  = "guides/mariadb.md"
+	redisGuide    = "guides/redis.md"
+	adoptHeading  = "### 2. Adopt the pair"
+	statusHeading = "## Check the status"
+
 	bound = 3 * time.Minute
 
 	// packageInstalls counts the installation of quorate-agent on both hosts. The test copies the
@@ -104,7 +108,7 @@ var joinToken = regexp.MustCompile(`witnessctl join (\S+) --name`)
 
 func (s *site) installWitnesses() {
 	var tokens [][]string
-	for i, line := range lab.PageCommands(s.t, "install.md", "# Three witnesses in three commands") {
+	for i, line := range lab.PageCommands(s.t, "getting-started/install.md", "### 2. Start the three witnesses") {
 		if i > 0 {
 			line = strings.Replace(line, "TOKEN", tokens[i-1][1], 1)
 		}
@@ -147,8 +151,8 @@ func (s *site) run(name, line string) string {
 	return out
 }
 
-// command returns the only command below a heading of the guide.
-func (s *site) command(heading string) string {
+// command returns the only command below a heading of a guide.
+func (s *site) command(guide, heading string) string {
 	s.t.Helper()
 	lines := lab.PageCommands(s.t, guide, heading)
 	must.Equal(s.t, len(lines), 1, "commands below "+heading)
@@ -156,9 +160,9 @@ func (s *site) command(heading string) string {
 }
 
 // follow runs a command of the guide on a terminal of w1, types the answers, and counts the command.
-func (s *site) follow(heading string, answers ...string) string {
+func (s *site) follow(guide, heading string, answers ...string) string {
 	s.t.Helper()
-	line := s.command(heading)
+	line := s.command(guide, heading)
 	s.typed = append(s.typed, line)
 	s.write("w1", "root/answers", strings.Join(answers, "\n")+"\n")
 	out := s.run("w1", fmt.Sprintf("script --quiet --return --command 'stty cols 500; %s' /dev/null <answers", line))
@@ -189,11 +193,11 @@ func (s *site) await(name, line, pattern string) {
 }
 
 // requireProtected ends the guide, and checks the number of its commands.
-func (s *site) requireProtected(cluster string) {
+func (s *site) requireProtected(guide, cluster string) {
 	s.t.Helper()
 	protected := cluster + ` *\| db1 .*\| protected `
-	s.await("w1", s.command("### 3. Check the status"), protected)
-	s.follow("### 3. Check the status")
+	s.await("w1", s.command(guide, statusHeading), protected)
+	s.follow(guide, statusHeading)
 	s.run("w1", "witnessctl status --strict")
 	if count := len(s.typed) + packageInstalls; count > maxCommands {
 		s.t.Errorf("it took %d commands: two package installations, and\n%s", count, strings.Join(s.typed, "\n"))
@@ -205,7 +209,7 @@ func (s *site) requireProtected(cluster string) {
 func (s *site) snapshot(probe string) string {
 	const files = `find /etc/quorate /etc/systemd/system /etc/mysql /etc/redis /etc/valkey /var/lib/quorate-adopt.json \
 		! -type d ! -name sentinel.conf -printf '%p %m %u %s\n' 2>/dev/null | sort; systemctl is-active witness-agent; `
-	state := s.run("w1", "witnessctl config | grep -v '^#'; witnessctl access list -o json | grep -c agent- || true")
+	state := s.run("w1", "witnessctl config show | grep -v '^#'; witnessctl access list -o json | grep -c agent- || true")
 	for _, name := range databases {
 		state += s.run(name, files+probe)
 	}

@@ -21,7 +21,7 @@ func hooks(t *testing.T) struct{ Promoted, Demoted string } {
 	var page struct {
 		Hooks struct{ Promoted, Demoted string }
 	}
-	must.NoError(t, yaml.Unmarshal([]byte(block(t, "### By hooks", "yaml")), &page))
+	must.NoError(t, yaml.Unmarshal([]byte(hooksSection(t)), &page))
 	return page.Hooks
 }
 
@@ -47,9 +47,9 @@ func TestOneAddress(t *testing.T) {
 		t.Run(fault, func(t *testing.T) {
 			t.Parallel()
 			r := open(t, "ttl: 10s")
-			r.start(t, block(t, "### By hooks", "yaml"))
+			r.start(t, hooksSection(t))
 			r.keepalived(t, func(m *member) string {
-				return strings.ReplaceAll(block(t, "### By keepalived", "keepalived"), vip, tracked) + plainVRRP(m, plain)
+				return strings.ReplaceAll(example(t, "keepalived.conf"), vip, tracked) + plainVRRP(m, plain)
 			})
 			addresses := func(m *member) func(context.Context) (string, error) {
 				return func(ctx context.Context) (string, error) { return m.Try(ctx, "ip", "-br", "address", "show", "eth0") }

@@ -46,7 +46,7 @@ s.ThreadingTCPServer(("", int(sys.argv[2])), H).serve_forever()`, m.Name(), fmt.
 		lab.WaitFor(t, lab.Bound, "HAProxy to lead to "+want, func() bool { c = dial(); return who(c) == want && who(dial()) == want })
 		return c
 	}
-	r.haproxy(t, r.Client, 5432, block(t, "### By agent-check", "haproxy"))
+	r.haproxy(t, r.Client, 5432, example(t, "haproxy.cfg"))
 	r.Client.WaitPort(t, lab.Bound, "127.0.0.1:5432")
 	if got := who(dial()); got != "" {
 		t.Errorf("before anybody said who is the primary, HAProxy leads to %s", got)

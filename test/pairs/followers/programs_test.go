@@ -70,7 +70,7 @@ func (r *rig) followers(t *testing.T) (all []follower) {
 		strings.Join([]string{psql + promote, strings.ReplaceAll(quiet, vip, silent), page.Promoted}, "; "),
 		strings.Join([]string{page.Demoted, strings.ReplaceAll(page.Demoted, vip, silent), psql + demote}, "; ")))
 	r.keepalived(t, func(m *member) string {
-		return strings.ReplaceAll(block(t, "### By keepalived", "keepalived"), vip, tracked) + plainVRRP(m, plain)
+		return strings.ReplaceAll(example(t, "keepalived.conf"), vip, tracked) + plainVRRP(m, plain)
 	})
 
 	app, cached, floor := r.machine(t, "app", "10.0.9.1", ""), r.machine(t, "cached", "10.0.9.2", ""), r.machine(t, "floor", "10.0.9.3", "cache-min-ttl: 300")
@@ -88,7 +88,7 @@ func (r *rig) followers(t *testing.T) (all []follower) {
 		r.haproxy(t, app, port, sections)
 		proxy("HAProxy, "+name, "app", follows)
 	}
-	bySRV := block(t, "### By SRV", "haproxy")
+	bySRV := example(t, "haproxy-srv.cfg")
 	resolvers, _, _ := strings.Cut(bySRV, "listen")
 	byName := "listen shop\n  bind :5432\n  server s " + name + ":5433"
 	haproxy("by name, as shipped", "", byName+"\n")
@@ -97,8 +97,8 @@ func (r *rig) followers(t *testing.T) (all []follower) {
 	haproxy("by SRV", "new open", bySRV)
 	// Each check is a handshake of TLS that has to end within inter, also on a busy machine.
 	haproxy("by role checks, inter 3s", "new", strings.NewReplacer("inter 1s", "inter 3s", "demo", "shop", "pg1", "a", "pg2", "b", "10.0.1.21:5432", ipA+":5433", "10.0.2.21:5432", ipB+":5434").
-		Replace(lab.PageBlock(t, "api-examples.md", "## HAProxy", "haproxy")))
-	haproxy("by agent-check", "new open", block(t, "### By agent-check", "haproxy"))
+		Replace(lab.PageBlock(t, "reference/api-examples.md", "## HAProxy", "haproxy")))
+	haproxy("by agent-check", "new open", example(t, "haproxy.cfg"))
 
 	auth := lab.Write(t, r.Lab.DataDir(), "users", `"app" ""`+"\n"+`"closed" ""`+"\n")
 	pgbouncer := func(title, user, follows, settings string) {
@@ -112,7 +112,7 @@ func (r *rig) followers(t *testing.T) (all []follower) {
 	pgbouncer("as shipped", "app", "", "")
 	pgbouncer("dns_max_ttl = 1", "app", "", "dns_max_ttl = 1\n")
 	pgbouncer("as shipped, sessions closed", "closed", "", "")
-	pgbouncer("as on the page", "app", "new open", block(t, "## PgBouncer", "ini"))
+	pgbouncer("as on the page", "app", "new open", lab.PageBlock(t, "guides/client-routing.md", "## PgBouncer", "ini"))
 
 	direct := func(title string, on *lab.Host, hosts, user, follows string) {
 		all = append(all, follower{title, on, "host=" + hosts + " port=5433 user=" + user, follows})

@@ -13,7 +13,7 @@ import (
 	"github.com/quorate/quorate/test/pairs"
 )
 
-// What the blocks of docs/followers.md speak of.
+// What the blocks of docs/guides/client-routing.md speak of.
 const (
 	zone = "db.example.org"
 	name = "primary.shop." + zone
@@ -58,7 +58,7 @@ func open(t *testing.T, keys string) *rig {
 hosts: [{name: h1, site: north, addresses: [%s]}, {name: h2, site: north, addresses: [%s]}]
 zones: [{name: %s, ns: [{name: w1.example.org., address: 10.0.1.11}], records: "app CNAME primary.shop"}]
 clusters:
-- {name: shop, kind: lease, fencing: self, guard: software, service: shop, zone: %[3]s, %s,
+- {name: shop, kind: lease, fencing: self, self_fencing: software, srv_service: shop, zone: %[3]s, %s,
    members: [{name: a, host: h1, port: 5433}, {name: b, host: h2, port: 5434}]}
 `, ipA, ipB, zone, keys))
 	return r
@@ -93,20 +93,30 @@ func (r *rig) switchTo(t *testing.T, m *member) {
 	r.waitRole(t, "primary/"+m.Name())
 }
 
-// block is one of the page.
-func block(t *testing.T, heading, language string) string {
-	return lab.PageBlock(t, "followers.md", heading, language)
+// example returns a file that the guide shows.
+func example(t *testing.T, file string) string {
+	return lab.Example(t, "client-routing/"+file)
+}
+
+// hooksSection returns the hooks of the guide's agent.yaml.
+func hooksSection(t *testing.T) string {
+	_, lines, _ := strings.Cut(example(t, "agent.yaml"), "hooks:\n")
+	return "hooks:\n" + lines
 }
 
 // agentCheck starts the command of the page.
 func (r *rig) agentCheck(t *testing.T, h *lab.Host) *lab.Process {
-	line := strings.NewReplacer("witness-agent", lab.Build(t, "cmd/witness-agent"), "/etc/quorate/ca.pem", r.Admin.CA).Replace(block(t, "### By agent-check", "sh"))
-	return h.Spawn(t, lab.Command{Name: "agent-check", Argv: strings.Fields(line)})
+	options := strings.NewReplacer("OPTIONS=", "", `"`, "", "/etc/quorate/ca.pem", r.Admin.CA).
+		Replace(example(t, "haproxy-agent-check"))
+	argv := append([]string{lab.Build(t, "cmd/witness-agent"), "agent-check"}, strings.Fields(options)...)
+	return h.Spawn(t, lab.Command{Name: "agent-check", Argv: argv})
 }
 
 // haproxy runs one with some sections, which listen at another port than they say.
 func (r *rig) haproxy(t *testing.T, h *lab.Host, port int, sections string) *lab.Process {
-	sections = strings.NewReplacer("bind :5432", fmt.Sprint("bind :", port), "/etc/haproxy/ca.pem", r.Admin.CA).Replace(sections)
+	bind := fmt.Sprint("bind :", port)
+	sections = strings.NewReplacer("bind :5432", bind, "bind :3306", bind, "/etc/haproxy/ca.pem", r.Admin.CA,
+		"10.0.1.21:3306", ipA+":5433", "10.0.2.21:3306", ipB+":5434").Replace(sections)
 	config := lab.Write(t, r.Lab.DataDir(), fmt.Sprint("haproxy", port), "global\n  maxconn 100\n  nbthread 1\ndefaults\n  mode tcp\n  timeout connect 3s\n  timeout client 1h\n  timeout server 1h\n"+sections)
 	return h.Spawn(t, lab.Command{Name: fmt.Sprint("haproxy", port), Argv: []string{"haproxy", "-db", "-f", config}})
 }

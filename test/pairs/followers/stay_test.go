@@ -50,7 +50,7 @@ func readProbes(probes []*lab.Process) map[client]seen {
 	return all
 }
 
-// TestWhoStays moves the lease while the old server stays up, and prints a table of docs/followers.md. The settings of the page
+// TestWhoStays moves the lease while the old server stays up, and prints a table of docs/dev/dns.md. The settings of the page
 // have to lead to the new holder, and `witnessctl dns test` has to find who stayed.
 func TestWhoStays(t *testing.T) {
 	t.Parallel()
@@ -115,12 +115,12 @@ func (r *rig) findStayers(t *testing.T, followers []follower) {
 		says     []string
 		p        *lab.Process
 	}{
-		{on: "tidy", args: name + " --here --resolver 10.0.9.1", says: []string{"10.0.9.1: honours", "look-up here: gives " + ipB, "none stays with [" + ipA + ":5433]"}},
-		{on: "floor", args: "app." + zone + " --here --resolver 10.0.9.3,10.0.9.5", code: 1, says: []string{
-			"10.0.9.3: has not followed: it gives " + ipA + ", the witnesses " + ipB + "; raises the TTL", "look-up here: has not followed",
+		{on: "tidy", args: name + " --local --resolver 10.0.9.1", says: []string{"10.0.9.1: honors", "local lookup: returns " + ipB, "no connection to a member other than the primary stayed open (checked: [" + ipA + ":5433]"}},
+		{on: "floor", args: "app." + zone + " --local --resolver 10.0.9.3,10.0.9.5", code: 1, says: []string{
+			"10.0.9.3: returns the stale address " + ipA + " instead of " + ipB + "; raises the TTL", "local lookup: returns the stale address",
 		}},
-		{on: "app", args: name + " --here --resolver 10.0.9.5", code: 1, says: []string{"a record of its own", ipA + ":5433 (haproxy)", ipA + ":5433 (pgbouncer)", ipA + ":5433 (python3)"}},
-		{on: "a", args: name + " --here", code: 1, says: []string{"  10.0.9.1:", "  10.0.9.3:"}},
+		{on: "app", args: name + " --local --resolver 10.0.9.5", code: 1, says: []string{"has its own record", ipA + ":5433 (haproxy)", ipA + ":5433 (pgbouncer)", ipA + ":5433 (python3)"}},
+		{on: "a", args: name + " --local", code: 1, says: []string{"  10.0.9.1:", "  10.0.9.3:"}},
 	}
 	for i, c := range cases {
 		cases[i].p = hosts[c.on].Spawn(t, lab.Command{

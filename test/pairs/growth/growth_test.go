@@ -31,7 +31,7 @@ func TestManyLeases(t *testing.T) {
 	if lab.Full() {
 		leases, span = 10_000, time.Minute
 	}
-	trio := lab.Open(t).Init(t, lab.Setup{Config: "access: {rate: 10000}"}) // all come from one address
+	trio := lab.Open(t).Init(t, lab.Setup{Config: "access: {rate_limit: 10000}"}) // all come from one address
 	config := leaseclient.Config{Witnesses: lab.Map(trio.Nodes, (*lab.Node).URL), Dial: trio.Client.DialContext}
 	config.CA, config.Cert, config.Key = trio.Admin.CA, trio.Admin.Cert, trio.Admin.Key
 	declare(t, trio, leases)

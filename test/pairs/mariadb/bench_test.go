@@ -34,7 +34,7 @@ func TestBenchOutage(t *testing.T) {
 		{"tuned", func(t *testing.T) time.Duration { return orchestrator(t, program, 1, 2) }},
 		{"ttl2-off", func(t *testing.T) time.Duration { return ours(t, 2*time.Second, "", true) }},
 		{"ttl2-off-guard", func(t *testing.T) time.Duration {
-			return ours(t, 2*time.Second, "guard: software", true)
+			return ours(t, 2*time.Second, "self_fencing: software", true)
 		}},
 	}
 	took := map[string][]float64{}
@@ -52,7 +52,7 @@ func TestBenchOutage(t *testing.T) {
 		{"ttl10", "advised", "ttl 10s, the default; " + advised},
 		{"ttl2", "tuned", "ttl 2s; orchestrator with InstancePollSeconds 1, slave_net_timeout 2"},
 		{"ttl2-off", "advised", "ttl 2s, and the BMC says Off before it is told; " + advised},
-		{"ttl2-off-guard", "advised", "the same with guard: software; " + advised},
+		{"ttl2-off-guard", "advised", "the same with self_fencing: software; " + advised},
 	} {
 		lab.Medians("mariadb/power-loss/"+r[0]+"/"+r[1], "s", r[2], took[r[0]], took[r[1]]).Publish(t)
 	}

@@ -25,7 +25,7 @@ func TestCampaign(t *testing.T) {
 	beside(t)
 	pairs.Campaign(t,
 		pairs.Variant{Name: "synchronous", Options: func() pairs.Options {
-			return pairs.Options{Service: administered{&service{driver: "synchronous: true, patience: 2s"}}, Port: 3306}
+			return pairs.Options{Service: administered{&service{driver: "synchronous: true, synchronous_timeout: 2s"}}, Port: 3306}
 		}},
 		pairs.Variant{Name: "asynchronous", Options: func() pairs.Options {
 			return pairs.Options{Service: administered{&service{}}, Port: 3306, Exact: exact(t)}

@@ -49,7 +49,7 @@ func TestStopLooksAtTheProcess(t *testing.T) {
 	a.promote(1)
 	b.config.Socket = a.config.Socket // with a datadir that is not its own
 	b.forget()
-	must.NoError(t, lab.Has(fmt.Sprint(b.Stop(t.Context())), "holds no lock", "Set datadir"))
+	must.NoError(t, lab.Has(fmt.Sprint(b.Stop(t.Context())), "holds no lock", "Set `datadir`"))
 	b.config.Socket, b.config.DataDir = b.Dir+"/s", "/not/mounted" // which is no reason to reset the machine
 	b.forget()
 	b.do(b.Stop)
@@ -69,7 +69,7 @@ func TestStopLooksAtTheProcess(t *testing.T) {
 }
 
 func TestEventsMove(t *testing.T) {
-	a, b := duo(t, "", "events: true")
+	a, b := duo(t, "", "event_scheduler: true")
 	a.sql("CREATE TABLE ran (who INT, what TEXT)")
 	a.hold("app", "CREATE EVENT `o``n` ON SCHEDULE EVERY 1 SECOND DO INSERT INTO ran VALUES (@@server_id, 'on')")
 	a.hold("app", "CREATE EVENT off ON SCHEDULE EVERY 1 SECOND DISABLE DO INSERT INTO ran VALUES (@@server_id, 'off')")
@@ -102,7 +102,7 @@ func TestLogsExpireWithoutAReplica(t *testing.T) {
 	})
 	b.do(b.Start)
 	_, err := b.Follow(t.Context(), driver.Holder{Epoch: 1, Address: a.Host.IP()})
-	must.NoError(t, lab.Has(fmt.Sprint(err), "The primary refuses to replicate to it", "rebuild it"))
+	must.NoError(t, lab.Has(fmt.Sprint(err), "The primary refuses to replicate to this member", "rebuild it"))
 	b.becomes("rebuild it")
 }
 
@@ -136,7 +136,7 @@ func TestEmptyCopyIsNoTrueOne(t *testing.T) {
 	}
 	h := a.promote(1)
 	_, err := b.Follow(t.Context(), h)
-	must.NoError(t, lab.Has(fmt.Sprint(err), "It has no GTID", "rebuild it"))
+	must.NoError(t, lab.Has(fmt.Sprint(err), "This member has no GTID", "rebuild it"))
 	b.do(b.Stop)
 	b.s.Rebuild(t, b.Member, a.Member)
 	b.do(b.Start)

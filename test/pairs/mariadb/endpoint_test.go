@@ -19,9 +19,9 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// prepareEndpoint runs the SQL of docs/measuring.md, and returns a function that reads a counter.
+// prepareEndpoint runs the SQL of docs/guides/measuring.md, and returns a function that reads a counter.
 func prepareEndpoint(t *testing.T, s *service, primary *pairs.Member) func(context.Context, *pairs.Member, string) (int64, error) {
-	must.Get(s.as("root", primary).Exec(lab.PageBlock(t, "measuring.md", "### MariaDB", "sql")))(t)
+	must.Get(s.as("root", primary).Exec(lab.Example(t, "measuring/mariadb.sql")))(t)
 	return func(ctx context.Context, m *pairs.Member, name string) (n int64, err error) {
 		const query = "SELECT COALESCE(MAX(n), 0) FROM quorate.marker WHERE witness = ?"
 		err = s.as("root", m).QueryRowContext(ctx, query, name).Scan(&n)
@@ -62,7 +62,7 @@ func TestEndpointLogin(t *testing.T) {
 		{"DO 0", "ca", ca, "", false},
 		{"DO 0", "ca", otherCA, "unknown authority", false},
 		{"DO 0", "password", "wrong", "Access denied", true},
-		{admin, "user", "admin", "could write on a replica", true},
+		{admin, "user", "admin", "could write to a replica", true},
 	} {
 		must.Get(s.as("root", m).Exec(c.sql))(t)
 		settings := map[string]string{"address": m.Host.IP() + ":3306", "password": "change me"}

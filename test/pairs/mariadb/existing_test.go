@@ -115,7 +115,7 @@ func TestOracleMySQLIsNamedAndLeftRunning(t *testing.T) {
 }
 
 func TestDisabledEventSchedulerIsOnlyAWarning(t *testing.T) {
-	a, b := duo(t, "event_scheduler = DISABLED", "events: true")
+	a, b := duo(t, "event_scheduler = DISABLED", "event_scheduler: true")
 	a.reports(fit, warns("event_scheduler=DISABLED"))
 
 	// The history marker is an event, and must work all the same.

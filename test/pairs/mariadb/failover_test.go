@@ -17,7 +17,7 @@ import (
 	"github.com/quorate/quorate/witness/agent/driver"
 )
 
-const synchronous = "synchronous: true, patience: 300ms"
+const synchronous = "synchronous: true, synchronous_timeout: 300ms"
 
 // briefly is for a step that has to give up.
 func briefly(t *testing.T) context.Context {

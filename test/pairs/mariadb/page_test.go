@@ -27,21 +27,23 @@ func TestThePage(t *testing.T) {
 		must.Get(h.Exec(t.Context(), lab.Command{Dir: "/", Argv: append([]string{"bash", "-euo", "pipefail", "-c", script}, args...)}))(t)
 	}
 	tr.Apply(t, fmt.Sprintf(`hosts: [{name: a, addresses: [%s]}, {name: b, addresses: [%s]}]
-clusters: [{name: shop, kind: lease, fencing: self, guard: software, members: [{name: a, host: a, port: 3306}, {name: b, host: b, port: 3306}]}]`, a.IP(), b.IP()))
+clusters: [{name: shop, kind: lease, fencing: self, self_fencing: software, members: [{name: a, host: a, port: 3306}, {name: b, host: b, port: 3306}]}]`, a.IP(), b.IP()))
+	// These witnesses use no TLS, so the test omits the credentials.
+	_, agentSettings, _ := strings.Cut(lab.Example(t, "mariadb/agent.yaml"), ".key\n")
 	for i, h := range []*lab.Host{a, b} {
 		h.BootSystemd(t, filepath.Dir(agent)+":/opt", "/etc/mysql:/srv")
 		// These commands do the work of the package's installation script.
 		sh(h, `useradd -r -U mysql; install -d -o mysql /run/mysqld; cp -rL /srv /etc/mysql`)
 		sh(h, `mariadb-install-db --user=mysql --skip-test-db`)
 		lab.Write(t, h.Root(), "etc/mysql/mariadb.conf.d/90-pair.cnf",
-			strings.Replace(lab.PageBlock(t, page, "## The option file", "ini"), "server_id = 1", fmt.Sprint("server_id = ", i+1), 1)+small)
+			strings.Replace(lab.Example(t, "mariadb/90-pair.cnf"), "server_id = 1", fmt.Sprint("server_id = ", i+1), 1)+small)
 		lab.Write(t, h.Root(), "etc/quorate/replica.password", "SECRET\n")
 		lab.Write(t, h.Root(), "etc/quorate/agent.yaml", "witnesses: ["+tr.URLs()+"]\nreset: none\n"+
 			strings.NewReplacer("member: a", "member: "+h.Name(), "watchdog: /dev/watchdog0\n", ""). // a container has none
-															Replace(lab.PageBlock(t, page, "## The agent", "yaml")))
+															Replace(agentSettings))
 		lab.Write(t, h.Root(), "etc/systemd/system/witness-agent.service", "[Service]\nExecStart=/opt/witness-agent run\n")
 		sh(h, `systemctl restart mariadb || { journalctl --no-pager -n 30 -u mariadb >&2; exit 1; }`)
-		sh(h, `mariadb -e "$0"; systemctl start witness-agent`, lab.PageBlock(t, page, "## The account", "sql"))
+		sh(h, `mariadb -e "$0"; systemctl start witness-agent`, lab.Example(t, "mariadb/account.sql"))
 	}
 	whole := func() (holder, other *lab.Host) {
 		t.Helper()

@@ -1,7 +1,7 @@
 //go:build integration
 
 // Package mariadb tests the driver with real servers: by itself, under the agent in a campaign of faults, and beside orchestrator.
-// The servers have the option file and the account of docs/mariadb.md.
+// The servers have the option file and the account of docs/guides/mariadb.md.
 package mariadb
 
 import (
@@ -24,7 +24,7 @@ import (
 	"github.com/quorate/quorate/test/pairs"
 )
 
-const page = "mariadb.md"
+const page = "guides/mariadb.md"
 
 // small lets many servers run on one machine.
 const small = "innodb_buffer_pool_size = 16M\ninnodb_log_file_size = 8M\naria_pagecache_buffer_size = 1M\nkey_buffer_size = 1M\ninnodb_use_native_aio = OFF\n"
@@ -46,7 +46,7 @@ func TestMain(m *testing.M) {
 func emptyData(t testing.TB) string {
 	empty.Do(func() {
 		empty.dir = must.Get(os.MkdirTemp("", "quorate-mariadb"))(t)
-		more := lab.Write(t, empty.dir, "more.sql", "FLUSH PRIVILEGES;\n"+lab.PageBlock(t, page, "## The account", "sql")+
+		more := lab.Write(t, empty.dir, "more.sql", "FLUSH PRIVILEGES;\n"+lab.Example(t, "mariadb/account.sql")+
 			"CREATE DATABASE shop;\nCREATE TABLE shop.t (n BIGINT PRIMARY KEY);\nCREATE USER app@localhost;\nGRANT ALL ON shop.* TO app@localhost;\n")
 		lab.Local(t).Run(t, "mariadb-install-db", "--defaults-file="+lab.Write(t, empty.dir, "my.cnf", "[mariadbd]\n"+small),
 			"--user=root", "--datadir="+empty.dir+"/data", "--skip-test-db", "--extra-file="+more)
@@ -72,7 +72,7 @@ func (s *service) SetUp(t testing.TB, m *pairs.Member) string {
 func (s *service) configure(t testing.TB, m *pairs.Member, more string) {
 	lab.Write(t, m.Dir, "secret", "SECRET\n")
 	lab.Write(t, m.Dir, "start", fmt.Sprintf("setsid -f timeout -s KILL 2h mariadbd --defaults-file=%s/my.cnf >>%[1]s/out 2>&1\n", m.Dir))
-	lab.Write(t, m.Dir, "my.cnf", lab.PageBlock(t, page, "## The option file", "ini")+small+fmt.Sprintf(
+	lab.Write(t, m.Dir, "my.cnf", lab.Example(t, "mariadb/90-pair.cnf")+small+fmt.Sprintf(
 		"user = root\ndatadir = %s/data\ntmpdir = %[1]s\nsocket = %[1]s/s\npid_file = %[1]s/pid\nlog_error = %[1]s/log\nbind_address = %s\nserver_id = %d\n%s\n%s\n",
 		m.Dir, m.Host.IP(), m.Name[0]-'a'+1, s.options, more))
 	t.Cleanup(func() {

@@ -240,7 +240,7 @@ func TestStoppedReplicationIsLeftAlone(t *testing.T) {
 		a.write(int64(i + 2))
 		b.forget()
 		must.Get(b.Follow(t.Context(), a.holder(1)))(t)
-		b.keepsReporting(noFailover("An administrator stopped replication", "START SLAVE"))
+		b.keepsReporting(noFailover("An operator stopped replication", "START SLAVE"))
 		b.has(rows...)
 		b.sql("START SLAVE")
 		rows = append(rows, int64(i+2))

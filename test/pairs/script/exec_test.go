@@ -48,12 +48,12 @@ func TestCommandsAndHooks(t *testing.T) {
 		says(t, b, g.exec("codes", "b", "sh", "-c", "kill -USR1 $$"), 128+int(syscall.SIGUSR1), "")
 		says(t, a, g.exec("codes", "a", "/etc/passwd"), 126, "permission denied")
 		says(t, a, g.exec("codes", "a", "no-such-program"), 127, "not found")
-		says(t, a, g.exec("codes", "c", "true"), 125, "no declared member")
+		says(t, a, g.exec("codes", "c", "true"), 125, "not a configured member")
 		says(t, a, g.exec("codes", "a", "--wrong", "true"), 125, "unknown flag")
 		c = g.exec("codes", "a", "sh", "-c", "exit 9")
 		c.User, c.Argv[0] = "daemon", filepath.Join(g.Lab.DataDir(), "witness-agent")
 		must.NoError(t, os.WriteFile(c.Argv[0], must.Read(t, g.agent), 0o755))
-		says(t, a, c, 9, "no PID namespace is allowed")
+		says(t, a, c, 9, "cannot create a PID namespace")
 	})
 	t.Run("one at a time", func(t *testing.T) {
 		const waits = `trap 'echo hup' HUP; trap 'exit 5' TERM; echo runs; while :; do sleep 600 & wait; done`
@@ -62,13 +62,13 @@ func TestCommandsAndHooks(t *testing.T) {
 		}
 		first := a.Spawn(t, g.exec("taken", "a", "sh", "-c", waits))
 		runs(first, "runs")
-		says(t, b, g.exec("taken", "b", "true"), 75, "a holds taken")
+		says(t, b, g.exec("taken", "b", "true"), 75, "a is the primary of taken")
 		says(t, a, g.exec("taken", "a", "true"), 75, "another session")
-		says(t, b, g.exec("taken", "b", "--wait=1s", "true"), 75, "a holds taken")
+		says(t, b, g.exec("taken", "b", "--wait=1s", "true"), 75, "a is the primary of taken")
 		first.Signal(syscall.SIGHUP)
 		runs(first, "hup")
 		second := b.Spawn(t, g.exec("taken", "b", "--wait", "sh", "-c", waits))
-		g.WaitSays(t, lab.Bound, "b holds", "switchover", "taken", "--to", "b", "--by", "anna", "--reason", "a drill")
+		g.WaitSays(t, lab.Bound, "b is the primary of taken", "switchover", "taken", "--to", "b", "--by", "anna", "--reason", "a drill")
 		ends(t, first, 124)
 		runs(second, "runs")
 		second.Signal(syscall.SIGTERM)
@@ -77,8 +77,8 @@ func TestCommandsAndHooks(t *testing.T) {
 	t.Run("a late writer", func(t *testing.T) {
 		dir := g.dir("backup")
 		keys := lab.Write(t, dir, "keys.json", g.Ctl(t, "audit", "keys", "-o", "json"))
-		receive := strings.NewReplacer("/var/lock/", dir+"/", "/srv/backup", dir, "witnessctl epoch admit", g.Control+" epoch admit --seen "+dir+"/seen --keys "+keys).
-			Replace(lab.PageBlock(t, "agent.md", "## A late writer", "sh"))
+		receive := strings.NewReplacer("/var/lock/", dir+"/", "/srv/backup", dir, "witnessctl epoch admit", g.Control+" epoch admit --state-file "+dir+"/seen --keys "+keys).
+			Replace(lab.PageBlock(t, "guides/custom-services.md", "### Reject writes from a former primary", "sh"))
 		says(t, a, g.exec("backup", "a", "sh", "-c", "echo $QUORATE_EPOCH_TOKEN >"+dir+"/old; echo one | "+receive), 0, "a is admitted")
 		says(t, b, g.exec("backup", "b", "sh", "-c", "echo two | "+receive), 0, "b is admitted")
 		late := lab.Command{Env: []string{"QUORATE_EPOCH_TOKEN=" + strings.TrimSpace(lab.Read(t, dir, "old"))}, Argv: []string{"sh", "-c", "echo late | " + receive}}
@@ -99,7 +99,7 @@ func TestCommandsAndHooks(t *testing.T) {
 			g.Lab.Cut(t, a, n.Host)
 		}
 		lab.Sleep(t, 11*time.Second)
-		says(t, a, status, 0, "a holds hooks with epoch 1")
+		says(t, a, status, 0, "a holds the lease hooks in epoch 1")
 		agent.Signal(syscall.SIGSTOP)
 		notes("up 1 signed\ndown 1 signed\n")
 		lab.WaitFor(t, lab.Bound, "status to say no", func() bool { _, err := a.Exec(t.Context(), status); return lab.ExitCode(err) == 2 })

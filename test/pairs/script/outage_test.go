@@ -31,19 +31,22 @@ func TestAReleaseOutlivesItsAgent(t *testing.T) {
 	ends(t, command, 124)
 	ends(t, service, 0)
 	lab.WaitFor(t, lab.Bound, "the command in the container to stop", func() bool {
-		return strings.Contains(container.Output(), "waiting for the release")
+		return strings.Contains(container.Output(), "keeps running until the witnesses confirm the lease release")
 	})
 	g.Start(t, g.Nodes...)
 	ends(t, container, 124)
 	// Only the service was stopped on purpose. The commands were stopped because their leases ran out.
-	const expired = "it stepped down after a failure: the lease could not be renewed in time"
-	for name, cause := range map[string]string{"command": expired, "service": "clean", "container": expired} {
+	const (
+		clean   = "has ended (it stepped down)"
+		expired = "has ended (it stepped down after a failure: the lease could not be renewed in time"
+	)
+	for name, cause := range map[string]string{"command": expired, "service": clean, "container": expired} {
 		lab.WaitText(t, lab.Bound, func(ctx context.Context) (string, error) {
 			events, err := g.events(ctx, name, "released")
 			if len(events) == 0 {
 				return "", err
 			}
 			return events[0].Text, err
-		}, name+": "+cause)
+		}, "the primary of "+name+",", cause)
 	}
 }

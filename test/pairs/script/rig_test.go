@@ -34,7 +34,7 @@ func openGuarded(t *testing.T, ttl string, leases ...string) *guarded {
 func selfFenced(h1, h2 *lab.Host, ttl string, leases ...string) string {
 	text := fmt.Sprintf("sites: [{name: s}]\nhosts: [{name: h1, site: s, addresses: [%s]}, {name: h2, site: s, addresses: [%s]}]\nclusters:\n", h1.IP(), h2.IP())
 	for _, name := range leases {
-		text += "- {name: " + name + ", kind: lease, ttl: " + ttl + ", fencing: self, guard: software, members: [{name: a, host: h1}, {name: b, host: h2}]}\n"
+		text += "- {name: " + name + ", kind: lease, ttl: " + ttl + ", fencing: self, self_fencing: software, members: [{name: a, host: h1}, {name: b, host: h2}]}\n"
 	}
 	return text
 }

@@ -191,7 +191,7 @@ func (g *guarded) stop(t *testing.T, lease string, w way) (margin time.Duration,
 			return nil
 		} else if now.Sub(asked) > time.Second && (down || now.Sub(began) > 8*time.Second) {
 			start(other)
-			grants, _ := g.events(ctx, lease, "granted")
+			grants, _ := g.events(ctx, lease, "promoted")
 			for i, grant := range slices.Backward(grants) { // the first after the fault, or whichever says that it held nothing then
 				if grant.Time.UnixMilli() > began.UnixMilli() || i == len(grants)-1 && grant.Host != v.host.Name() {
 					next = grant

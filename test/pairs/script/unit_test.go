@@ -21,13 +21,14 @@ func TestUnit(t *testing.T) {
 	lab.Local(t).Run(t, "cp", lab.Build(t, "cmd/witness-agent"), locker(t), programs)
 	h.BootSystemd(t, programs+":/usr/local/bin")
 	id, etc := w.Issue(t, "a"), h.Root()+"/etc/quorate"
-	for name, from := range map[string]string{"ca.pem": id.CA, "a.pem": id.Cert, "a.key": id.Key} {
+	for name, from := range map[string]string{"ca.pem": id.CA, "billing-a.pem": id.Cert, "billing-a.key": id.Key} {
 		lab.Write(t, etc, name, lab.Read(t, from))
 	}
 	// The container may not change its addresses, and has no watchdog.
-	page := strings.NewReplacer("watchdog: /dev/watchdog0\n", "",
-		"billing-ha", "locker.sh, /run", "ip address replace", "echo >/run/address", "ip address flush", "true >/run/address").
-		Replace(lab.PageBlock(t, "agent.md", "## A service", "yaml"))
+	_, hooks, _ := strings.Cut(lab.Example(t, "client-routing/agent.yaml"), "hooks:\n")
+	page := strings.NewReplacer("watchdog: /dev/watchdog0\n", "", "billing-ha", "locker.sh, /run",
+		"ip address replace", "echo >/run/address", "ip address flush", "true >/run/address", "arping", "true").
+		Replace(lab.Example(t, "custom-services/agent.yaml") + "    hooks:\n" + hooks)
 	lab.Write(t, etc, "agent.yaml", page)
 	lab.Write(t, h.Root(), "etc/systemd/system/witness-agent.service",
 		strings.NewReplacer("/usr/sbin/", "/usr/local/bin/", "WatchdogSec=30s", "WatchdogSec=21s").Replace(lab.Read(t, lab.Top(t), "image/package/witness-agent.service")))
@@ -45,21 +46,21 @@ func TestUnit(t *testing.T) {
 		}
 	}()
 	says(t, h, sh("witness-agent run --check"), 0, "")
-	says(t, h, sh("witness-agent run"), 1, "say `reset: none`")
+	says(t, h, sh("witness-agent run"), 1, "Set `reset: none`")
 	lab.Write(t, etc, "agent.yaml", page+"reset: none\n")
 	says(t, h, sh("systemctl enable --now witness-agent"), 0, "")
 	wait(holds, "epoch 1", "10.0.1.100")
 
 	says(t, h, sh("systemctl kill --kill-who=main --signal=KILL witness-agent"), 0, "")
-	wait(log, "its agent is gone")
+	wait(log, "because the agent has exited")
 	wait(holds, "epoch 2", "10.0.1.100")
 
 	says(t, h, sh("systemctl kill --signal=STOP witness-agent"), 0, "")
-	wait(log, "has not confirmed the lease in time", "Watchdog timeout")
+	wait(log, "did not report a lease renewal in time", "Watchdog timeout")
 	wait(holds, "epoch 3", "10.0.1.100")
 
 	says(t, h, sh("systemctl stop witness-agent && flock -n /run/a.writes true && ! grep 10.0.1.100 /run/address && systemctl show -p Result witness-agent"), 0, "success")
-	w.WaitSays(t, lab.Bound, "released from epoch 3 of billing: clean", "events")
+	w.WaitSays(t, lab.Bound, "primary of billing, and epoch 3 has ended (it stepped down)", "events")
 	if info, err := os.Stat(h.Root() + "/var/lib/witness-agent/billing.session"); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("the session is no secret: %v, %v", info, err)
 	}

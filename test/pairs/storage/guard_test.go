@@ -43,7 +43,7 @@ func TestGuard(t *testing.T) {
 		{"sysrq, stop fails", "", "software", ""},
 	} {
 		t.Run(strings.NewReplacer(",", "", " ", "-").Replace(c.name), func(t *testing.T) {
-			p := newPair(t, "", "ttl: 10s, fencing: self, guard: "+c.guard)
+			p := newPair(t, "", "ttl: 10s, fencing: self, self_fencing: "+c.guard)
 			a, b := p.heads[0], p.witnesses.Client.API(2*time.Second, nil)
 			a.files["/etc/service"] = stubborn
 			a.files["/etc/quorate/agent.yaml"] = fmt.Sprintf("%switnesses: [%s]\nleases: [{name: store, member: a, script: {command: [/etc/service]}}]\n", c.config, p.witnesses.URLs())
@@ -52,7 +52,7 @@ func TestGuard(t *testing.T) {
 			p.serving(a)
 			acquire := func(ctx context.Context) error {
 				var answer api.LeaseResponse
-				err := b.OK(ctx, "POST", p.witnesses.Nodes[0].URL()+"/v1/leases/store/acquire", `{"member": "b", "session": "0123456789", "report": {"ready": true, "guard": "watchdog"}}`, &answer)
+				err := b.OK(ctx, "POST", p.witnesses.Nodes[0].URL()+"/v1/leases/store/acquire", `{"member": "b", "session": "0123456789", "report": {"ready": true, "self_fencing": "watchdog"}}`, &answer)
 				if err != nil {
 					return err
 				}

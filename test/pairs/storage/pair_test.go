@@ -80,11 +80,12 @@ func (p *pair) enableAgents() {
 }
 
 type view struct {
-	Holder       string
+	Holder       string `json:"primary"`
 	Epoch        uint64
 	PendingFence *struct{} `json:"pending_fence"`
 	Members      []struct {
-		Name, Unfit   string
+		Name          string
+		Unfit         string `json:"ineligible_reason"`
 		Fenced, Ready bool
 	}
 }

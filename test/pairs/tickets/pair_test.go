@@ -55,7 +55,7 @@ func TestResourceAgent(t *testing.T) {
 		return cmp.Or(err, lab.Unless(body.Cluster.Holder == "", body))
 	})
 	n.waitSays(t, "ocf-tester -n tested -o lease=shop -o state_dir=/run/agent /usr/lib/ocf/resource.d/quorate/lease", "passed all tests")
-	n.waitSays(t, "crm_resource --validate --class ocf --provider quorate --agent lease 2>&1; true", "returned 6", "name the lease")
+	n.waitSays(t, "crm_resource --validate --class ocf --provider quorate --agent lease 2>&1; true", "returned 6", "Set it to the name of the lease")
 }
 
 // TestPairCases are the other rows of the page's table, with `make integration RUN=pairs`.

@@ -62,7 +62,7 @@ func open(t *testing.T, v variant) (*rig, *node) {
 		}
 	}
 	if v.self {
-		v.policy += "fencing: self, guard: software"
+		v.policy += "fencing: self, self_fencing: software"
 	}
 	r.Apply(t, fmt.Sprintf("sites: [{name: site1}, {name: site2}, {name: site3}]\nhosts:\n%sdevices:\n%sclusters: [{name: shop, kind: lease, ttl: 10s, members: [%s], %s}]\n",
 		hosts, devices, members, v.policy))
@@ -76,12 +76,12 @@ func open(t *testing.T, v variant) (*rig, *node) {
 func (r *rig) boot(t *testing.T, n *node, v variant) {
 	dir := r.Lab.DataDir()
 	group := strings.NewReplacer(
-		"<!-- file system, address, service -->", `<primitive id="svc" class="ocf" provider="lab" type="writer"><instance_attributes id="svc-p"><nvpair id="svc-f" name="file" value="`+dir+`/written"/></instance_attributes></primitive>`,
+		`<primitive id="shop-service" class="systemd" type="shop"/>`, `<primitive id="svc" class="ocf" provider="lab" type="writer"><instance_attributes id="svc-p"><nvpair id="svc-f" name="file" value="`+dir+`/written"/></instance_attributes></primitive>`,
 		`<nvpair id="shop-lease-name"`, `<nvpair id="state" name="state_dir" value="/run/agent"/><nvpair id="shop-lease-name"`,
-	).Replace(lab.PageBlock(t, "tickets.md", "## Two nodes without a quorum device", "xml"))
+	).Replace(lab.Example(t, "pacemaker-tickets/group.xml"))
 	constraints, ticket := "<constraints/>", ""
 	if len(v.sites) > 1 || v.stonith {
-		constraints, ticket = lab.PageBlock(t, "tickets.md", "## Tickets for two sites", "xml"), "ticket: shop"
+		constraints, ticket = lab.Example(t, "pacemaker-tickets/constraints.xml"), "ticket: shop"
 	}
 	if v.stonith {
 		group += `<primitive id="witness" class="stonith" type="fence_witness"><instance_attributes id="w"><nvpair id="w-u" name="url" value="` + r.URLs() +

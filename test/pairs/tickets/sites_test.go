@@ -56,5 +56,5 @@ func TestSites(t *testing.T) {
 	r.step(t, "the service fails for good", func() {
 		south.sh(t, "touch /run/broken; crm_resource --restart --resource svc --timeout 20s || true")
 	}, north[1])
-	r.WaitSays(t, lab.Bound, "svc has failed on its node", "cluster", "show", "shop")
+	r.WaitSays(t, lab.Bound, "svc has failed on this node", "cluster", "show", "shop")
 }

@@ -30,7 +30,7 @@ func TestBenchSentinel(t *testing.T) {
 	// So 2800 ms notice as early as a ttl of 4 s, on average.
 	sides := []func(*testing.T) time.Duration{
 		ours(10, "", false), sentinel(30000), ours(4, "", false), sentinel(4000), sentinel(2800),
-		ours(10, "", true), ours(10, "guard: software", true),
+		ours(10, "", true), ours(10, "self_fencing: software", true),
 	}
 	seconds := make([][]float64, len(sides))
 	for round := range runs {
@@ -44,7 +44,7 @@ func TestBenchSentinel(t *testing.T) {
 	lab.Medians("sentinel-same-setting", "s", version+"; ttl 4 s, down-after 4 s", seconds[2], seconds[3]).Publish(t)
 	lab.Medians("sentinel-same-detection", "s", version+"; ttl 4 s, down-after 2.8 s", seconds[2], seconds[4]).Publish(t)
 	lab.Medians("sentinel-found-off", "s", version+"; defaults, the BMC says off already", seconds[5], seconds[1]).Publish(t)
-	lab.Medians("sentinel-found-off-guard", "s", version+"; the same with guard: software", seconds[6], seconds[1]).Publish(t)
+	lab.Medians("sentinel-found-off-guard", "s", version+"; the same with self_fencing: software", seconds[6], seconds[1]).Publish(t)
 }
 
 // outage takes the power at any moment of both sides' loops.

@@ -28,7 +28,7 @@ func TestCutOffPrimaryTellsItsLoss(t *testing.T) {
 	t.Parallel()
 	s := &service{settings: "appendonly yes"}
 	p := pairs.Open(t, pairs.Options{
-		Service: s, Port: port, TTL: 6 * time.Second, Lease: "fencing: self, guard: software", Exact: func(l pairs.Loss) error { return s.exact(t, l) },
+		Service: s, Port: port, TTL: 6 * time.Second, Lease: "fencing: self, self_fencing: software", Exact: func(l pairs.Loss) error { return s.exact(t, l) },
 	})
 	holder, began := p.Heal(t), time.Now()
 	p.Lab.Isolate(t, holder.Host)

@@ -185,7 +185,7 @@ func TestServerThatStartsAsAPrimary(t *testing.T) {
 	a.status(func(s driver.Status) bool { return strings.Contains(s.Unfit, "restarted as a primary") })
 	a.status(func(s driver.Status) bool { return s.Role == driver.Replica })
 	a.crash()
-	must.NoError(t, lab.Has(fmt.Sprint(must.Get(valkey.New(a.config))(t).Start(t.Context())), "starts as a primary"))
+	must.NoError(t, lab.Has(fmt.Sprint(must.Get(valkey.New(a.config))(t).Start(t.Context())), "configured to start as a primary"))
 	a.status(func(s driver.Status) bool { return s.Role == driver.Stopped })
 }
 
@@ -217,7 +217,7 @@ func TestLoss(t *testing.T) {
 			if after := a.status(fit).Position; !after.Covers(before) || b.status(fit).Position.Covers(after) {
 				t.Errorf("it had %s, and has %s", before, after)
 			}
-			must.NoError(t, lab.Has(a.follow(b.promote(2)), "after byte "+cut+" ", c.says, "lost-before-epoch-2.rdb"))
+			must.NoError(t, lab.Has(a.follow(b.promote(2)), "after offset "+cut+" ", c.says, "lost-before-epoch-2.rdb"))
 			if a.do("GET", "lost") != nil || !strings.Contains(lab.Read(t, a.dir, "lost-before-epoch-2.rdb"), "lost") {
 				t.Error("the lost key is still in the server, or not in the file")
 			}
@@ -275,9 +275,9 @@ func TestHungServerWithoutItsSocketStops(t *testing.T) {
 	}
 }
 
-// TestUserOfThePage shows that the rights which docs/valkey.md gives the agent are enough.
+// TestUserOfThePage shows that the rights which docs/guides/database-pairs.md gives the agent are enough.
 func TestUserOfThePage(t *testing.T) {
-	settings := lab.PageBlock(t, "valkey.md", "## Passwords", "text")
+	settings := lab.Example(t, "redis/acl.conf")
 	a, b := nodes(t, settings, valkey.Config{User: "quorate", PasswordFile: lab.Write(t, t.TempDir(), "password", "SECRET\n"), Synchronous: true})
 	b.follow(a.promote(1))
 	must.NoError(t, a.Demote(t.Context()))

@@ -22,7 +22,7 @@ import (
 )
 
 func endpointUser(t *testing.T) string {
-	return lab.PageBlock(t, "measuring.md", "### Redis and Valkey", "text")
+	return lab.PageBlock(t, "guides/measuring.md", "## Redis and Valkey", "text")
 }
 
 func readMarker(ctx context.Context, m *pairs.Member, name string) (int64, error) {

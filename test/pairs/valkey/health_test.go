@@ -97,7 +97,7 @@ func TestBusyServer(t *testing.T) {
 		"script":       {"busy-reply-threshold 10", "BUSY", []any{"EVAL", script, 0}},
 		"slow command": {"busy-reply-threshold 600000", "slow command", []any{"EVAL", script, 0}},
 		"pause":        {"", "CLIENT PAUSE", []any{"CLIENT", "PAUSE", 6000, "ALL"}},
-		"write pause":  {"", "writes are paused", []any{"CLIENT", "PAUSE", 6000, "WRITE"}},
+		"write pause":  {"", "Writes are paused", []any{"CLIENT", "PAUSE", 6000, "WRITE"}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -125,7 +125,7 @@ func TestLoadingPrimaryIsBusy(t *testing.T) {
 func TestPausedPrimaryCanBeDemoted(t *testing.T) {
 	a, _ := pair(t, "")
 	a.do("CLIENT", "PAUSE", 600_000, "WRITE")
-	a.fails(driver.ErrBusy, "writes are paused")
+	a.fails(driver.ErrBusy, "Writes are paused")
 	must.NoError(t, a.Demote(t.Context()))
 	a.status(func(s driver.Status) bool { return s.Role == driver.Replica })
 }

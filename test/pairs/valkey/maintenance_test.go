@@ -57,7 +57,7 @@ func TestRestartDuringMaintenance(t *testing.T) {
 // replica, which the primary has on its disk if it syncs every write.
 func TestBothHostsLosePower(t *testing.T) {
 	s := &service{settings: "appendonly yes\nappendfsync always", synchronous: true}
-	p := pairs.Open(t, pairs.Options{Service: s, Port: port, Lease: "fencing: self, guard: software"})
+	p := pairs.Open(t, pairs.Options{Service: s, Port: port, Lease: "fencing: self, self_fencing: software"})
 	primary := p.Heal(t)
 	p.Witnesses.Ctl(t, "cluster", "pause", pairs.Lease, "--reason", "the replica must not take over")
 	p.PowerLoss(t, primary)

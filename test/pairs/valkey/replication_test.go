@@ -241,7 +241,7 @@ func TestMaintenanceLeavesReplicationAlone(t *testing.T) {
 			b.setMaintenance(false)
 			if name == "stopped" {
 				must.Get(b.Follow(t.Context(), a.holder()))(t)
-				b.linkError("An administrator stopped replication")
+				b.linkError("An operator stopped replication")
 				b.do("REPLICAOF", a.ip, port)
 			}
 			b.follow(a.holder())

@@ -103,7 +103,7 @@ func (s *service) SetUp(t testing.TB, m *pairs.Member) string {
 	return fmt.Sprintf(`valkey: {socket: %s/s, synchronous: %t, start: ["%s"]}`, m.Dir, s.synchronous, strings.Join(start, `", "`))
 }
 
-// Write is the client that docs/valkey.md describes.
+// Write is the client that docs/guides/database-pairs.md describes.
 func (s *service) Write(ctx context.Context, m *pairs.Member, row int64) error {
 	conn, err := connect(ctx, m.Dir)
 	if err != nil {
@@ -138,7 +138,7 @@ func pidOf(dir string) int {
 	return number(strings.TrimSpace(string(text)))
 }
 
-var printed = regexp.MustCompile(`after byte (\d+) of history (\w+)(?:, if it took any)?: (exactly|at least) (\d+) bytes.* kept in (\S+)`)
+var printed = regexp.MustCompile(`after offset (\d+) of replication ID (\w+): (exactly|at least) (\d+) bytes.* saved in (\S+)`)
 
 // exact holds the words against the offsets that the client has seen, and against the file: it must have each lost row, and of
 // its rows just those after the named byte are lost.
@@ -172,7 +172,7 @@ func (s *service) exact(t testing.TB, loss pairs.Loss) error {
 	return nil
 }
 
-// rowsOf reads a kept file as docs/valkey.md says: with a server of its own.
+// rowsOf reads a kept file as docs/guides/redis.md says: with a server of its own.
 func rowsOf(t testing.TB, file string) []int64 {
 	dir, err := os.MkdirTemp("", "kept")
 	if err != nil {

@@ -111,7 +111,7 @@ func changeGrants(t testing.TB, p *pairs.Pair, _ *pairs.Member, dice *rand.Rand)
 	}
 }
 
-// changePassword follows the steps in docs/valkey.md.
+// changePassword follows the steps in docs/guides/database-pairs.md.
 func changePassword(t testing.TB, p *pairs.Pair, _ *pairs.Member, dice *rand.Rand) {
 	old, next := strings.TrimSpace(lab.Read(t, p.Members[0].Dir, "secret")), fmt.Sprint("p", dice.Int())
 	for _, m := range p.Members {

@@ -95,8 +95,8 @@ func TestHoleInTheChain(t *testing.T) {
 	if info := s.sh("pgbackrest check; pgbackrest info"); !strings.Contains(info, "status: ok") {
 		t.Errorf("pgBackRest sees the hole by itself now:\n%s", info)
 	}
-	s.does(s.Restore, false, "hole: 1 segment")
-	s.does(s.Backup, true, "hole: 1 segment")
+	s.does(s.Restore, false, "has a gap. 1 segment")
+	s.does(s.Backup, true, "has a gap. 1 segment")
 	s.Check = "select count(*) = 3 from t"
 	s.does(s.Restore, true, "missing=0")
 }
@@ -117,10 +117,10 @@ func TestRestoreTouchesNothing(t *testing.T) {
 		t.Error("the copy is left, or production has changed")
 	}
 	s.Check = "select count(*) = 3 from t"
-	s.does(s.Restore, false, "does not give true")
+	s.does(s.Restore, false, "did not return true")
 
 	s.Check = fmt.Sprintf(`\! touch %s/00000003.history; echo t`, strings.TrimSpace(s.sh("echo $PWD/repo/archive/shop/*-1")))
-	s.does(s.Restore, false, "00000003.history came into the archive")
+	s.does(s.Restore, false, "00000003.history appeared in the WAL archive")
 }
 
 func TestWhatComesAfterTheBackup(t *testing.T) {
@@ -133,14 +133,14 @@ func TestWhatComesAfterTheBackup(t *testing.T) {
 
 	s.does(s.Backup, true)
 	s.Check = "select ('row ' || n)::int = 1 from t"
-	if _, err := s.Restore(t.Context(), api.Task{}); lab.Has(fmt.Sprint(err), "fails the check") != nil || strings.Contains(err.Error(), "row 1") {
+	if _, err := s.Restore(t.Context(), api.Task{}); lab.Has(fmt.Sprint(err), "failed the check_query") != nil || strings.Contains(err.Error(), "row 1") {
 		t.Errorf("want a failure that quotes no row: %v", err)
 	}
 	must.NoError(t, s.Tidy(t.Context()))
 
 	s.write()
 	s.sh(`file=$(ls repo/archive/shop/*/*/*-* | tail -1); dd if=/dev/zero of=$file bs=8k count=1 conv=notrunc`)
-	s.does(s.Restore, false, "ended early")
+	s.does(s.Restore, false, "stopped early")
 
 	// As after a power loss, when production has got the number that the copy had.
 	s.host.Run(t, "install", "-D", "-m", "644", "-t", filepath.Join(s.Scratch, "quorate-restore-shop/data"), s.dir+"/data/PG_VERSION", s.dir+"/data/postmaster.pid")
@@ -155,7 +155,7 @@ func TestDamagedPage(t *testing.T) {
 	s.write()
 	s.sh(`file=$(psql -Atc "select pg_relation_filepath('t')"); pg_ctl -D data stop
 printf x | dd of=data/$file bs=1 seek=8188 conv=notrunc; pg_ctl -D data -l log start`)
-	s.does(s.Backup, false, "damaged")
+	s.does(s.Backup, false, "corrupt pages")
 	s.does(s.Restore, false, "invalid page") // 2.45 restores it, and the copy cannot be read; 2.60 refuses
 }
 

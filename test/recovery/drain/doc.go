@@ -1,2 +1,2 @@
-// Package drain is the laboratory of docs/draining.md: the real HAProxy and PgBouncer before a real Patroni cluster.
+// Package drain is the laboratory of docs/guides/connection-draining.md: the real HAProxy and PgBouncer before a real Patroni cluster.
 package drain

@@ -52,27 +52,27 @@ func (r *rig) order(t *testing.T, to *patroni.Member) {
 func TestDrains(t *testing.T) {
 	r := newRig(t)
 	first, second := r.cluster.Members[0], r.cluster.Members[1]
-	balancer, pooler := r.balancer(t, 9999, "slow, quick, agent, name"), r.pooler(t, "named, behind", "wait=30s")
+	balancer, pooler := r.balancer(t, 9999, "slow, quick, agent, name"), r.pooler(t, "named, behind", "drain_timeout=30s")
 
 	t.Run("checks", func(t *testing.T) {
 		w := r.work(check, first)
 		must.NoError(t, r.writes(t.Context(), poolPort, "session", first))
-		do(t, balancer, w, true, "can follow")
-		do(t, pooler, w, true, "can hold")
+		do(t, balancer, w, true, "is ready to redirect clients")
+		do(t, pooler, w, true, "is ready to pause clients")
 		do(t, r.balancer(t, 9998, "slow"), w, false, "level admin")
-		do(t, r.balancer(t, 9999, "nothing"), w, false, "no server in the backend nothing")
-		do(t, r.balancer(t, 9999, "blind"), w, false, "check of the role")
+		do(t, r.balancer(t, 9999, "nothing"), w, false, "no servers were found in backend nothing")
+		do(t, r.balancer(t, 9999, "blind"), w, false, "health check that passes only on the primary")
 		do(t, r.pooler(t, "named", "user=viewer"), w, false, "admin_users")
 		do(t, r.pooler(t, "named", "password=hush2"), w, false, "cannot log in")
 		do(t, r.pooler(t, "nothing"), w, false, "no database nothing")
-		do(t, r.pooler(t, "fixed"), w, false, "would stay there")
+		do(t, r.pooler(t, "fixed"), w, false, "would not follow a switchover")
 		do(t, r.pooler(t, "list"), w, false, "would send writes to a replica")
-		do(t, r.balancer(t, 9999, "once"), w, false, "only when it starts")
-		do(t, r.balancer(t, 9999, "pooled"), w, false, "sessions from before a reload")
+		do(t, r.balancer(t, 9999, "once"), w, false, "only at startup")
+		do(t, r.balancer(t, 9999, "pooled"), w, false, "sessions from before an HAProxy reload")
 		w.Poolers = []string{first.Host.IP() + ":6432"}
-		do(t, r.balancer(t, 9999, "pooled"), w, true, "can follow")
+		do(t, r.balancer(t, 9999, "pooled"), w, true, "is ready to redirect clients")
 		w.Left = lab.Bound / 60 // This error is retried until the step's time is over.
-		do(t, r.balancer(t, 9999, "port"), w, false, "must test the role")
+		do(t, r.balancer(t, 9999, "port"), w, false, "must pass only on the primary")
 		do(t, r.balancer(t, 9999, "unreachable"), w, false, "health check fails to connect")
 	})
 
@@ -89,7 +89,7 @@ func TestDrains(t *testing.T) {
 		conn := must.Get(r.connect(t.Context(), poolPort, "behind"))(t)
 		defer conn.Close(t.Context())
 		must.Get(conn.Exec(t.Context(), "BEGIN; "+insert))(t)
-		do(t, r.pooler(t, "behind", "wait=200ms"), r.work(begin, first), false, "1 transaction did not end within 200ms")
+		do(t, r.pooler(t, "behind", "drain_timeout=200ms"), r.work(begin, first), false, "1 transaction did not finish within 200ms")
 		must.NoError(t, r.writes(t.Context(), poolPort, "behind", first))
 
 		// A leader is deposed while its PAUSE waits.
@@ -102,11 +102,11 @@ func TestDrains(t *testing.T) {
 			t.Fatalf("clients are held after %+v", got)
 		}
 
-		do(t, r.pooler(t, "behind", "wait=200ms", "busy=cut"), r.work(begin, first), true, "will end 1 busy connection")
+		do(t, r.pooler(t, "behind", "drain_timeout=200ms", "on_drain_timeout=terminate"), r.work(begin, first), true, "will terminate 1 busy connection")
 		if !r.paused(t, "behind") {
 			t.Error("the pause has ended with the connection that asked for it")
 		}
-		do(t, pooler, r.work(end, nil), true, "lets clients through")
+		do(t, pooler, r.work(end, nil), true, "has resumed its clients")
 		must.Get(conn.Exec(t.Context(), "COMMIT"))(t)
 	})
 
@@ -115,7 +115,7 @@ func TestDrains(t *testing.T) {
 		if r.writes(t.Context(), slowPort, "postgres", first) == nil {
 			t.Error("a drained server gets a client")
 		}
-		do(t, balancer, r.work(end, nil), true, "drains no server")
+		do(t, balancer, r.work(end, nil), true, "no longer draining any server")
 		must.NoError(t, r.writes(t.Context(), slowPort, "postgres", first))
 	})
 
@@ -126,7 +126,7 @@ func TestDrains(t *testing.T) {
 		}
 		stop := r.clients(t, "named", "named", "behind", "behind")
 		for range 2 { // as a second leader would
-			do(t, pooler, r.work(begin, first), true, "holds clients back")
+			do(t, pooler, r.work(begin, first), true, "has paused its clients")
 			do(t, balancer, r.work(begin, first), true, "no new sessions")
 		}
 		r.order(t, second)
@@ -135,7 +135,7 @@ func TestDrains(t *testing.T) {
 			for _, port := range []int{slowPort, slowPort, quickPort, agentPort, namePort} {
 				must.NoError(t, r.writes(t.Context(), port, "postgres", second))
 			}
-			do(t, pooler, r.work(end, second), true, "through to pg2")
+			do(t, pooler, r.work(end, second), true, "sends clients to pg2")
 		}
 		stop(second)
 	})

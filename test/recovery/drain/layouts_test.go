@@ -43,13 +43,13 @@ listen members
   server two DB2:6432
 `
 
-// startPooler starts a PgBouncer with the settings of docs/draining.md. It returns the directory of
+// startPooler starts a PgBouncer with the settings of docs/guides/connection-draining.md. It returns the directory of
 // its Unix socket.
 func (r *rig) startPooler(t *testing.T, h *lab.Host, name string, port int, databases, more string) string {
 	dir := r.dir + "/" + name
 	h.Run(t, "install", "-d", "-o", "postgres", dir)
 	settings := fmt.Sprintf("listen_addr = %s\nlisten_port = %d\nunix_socket_dir = %s\nauth_file = DIR/users\n", h.IP(), port, dir)
-	text := "[databases]\n" + databases + "\n[pgbouncer]\n" + settings + lab.PageBlock(t, "draining.md", "## PgBouncer", "ini") + more
+	text := "[databases]\n" + databases + "\n[pgbouncer]\n" + settings + lab.PageBlock(t, "guides/connection-draining.md", "### 1. Prepare PgBouncer", "ini") + more
 	h.Spawn(t, lab.Command{Name: name, User: "postgres", Argv: []string{"pgbouncer", r.file(t, name+".ini", text)}})
 	lab.Await(t, lab.Bound, name, func(ctx context.Context) (string, error) {
 		return h.Exec(ctx, lab.Command{Argv: []string{"test", "-S", fmt.Sprint(dir, "/.s.PGSQL.", port)}})
@@ -67,7 +67,7 @@ func TestLayouts(t *testing.T) {
 		r.startPooler(t, r.app, fmt.Sprint("shared", i), sharedPort, behindHAProxy, "so_reuseport = 1\n")
 	}
 	shared := r.pooler(t, "shop", "address="+r.at(sharedPort))
-	session := r.pooler(t, "session", "wait=1h")
+	session := r.pooler(t, "session", "drain_timeout=1h")
 	poolers := []recovery.Driver{shared, session}
 	if !strings.Contains(r.app.Run(t, "pgbouncer", "--version"), "PgBouncer 1.1") { // auth_dbname requires 1.20.
 		r.file(t, "lookup-users", `"postgres" "hush"`+"\n")
@@ -105,11 +105,11 @@ func TestLayouts(t *testing.T) {
 	do(t, shared, w, true, "(3 processes)")
 	do(t, session, w, true, "1 client in session pooling mode will have to reconnect")
 	do(t, local, w, true, "2 clients will have to reconnect")
-	do(t, reloaded, w, true, "can follow")
+	do(t, reloaded, w, true, "is ready to redirect clients")
 
 	stop := r.clientsAt(t, sharedPort, strings.Fields(strings.Repeat("shop ", 12))...)
 	for _, d := range poolers {
-		do(t, d, r.work(begin, first), true, "holds clients back")
+		do(t, d, r.work(begin, first), true, "has paused its clients")
 	}
 	do(t, local, r.work(begin, first), true, "is not paused")
 	do(t, balancer, r.work(begin, first), true, "no new sessions")
@@ -127,7 +127,7 @@ func TestLayouts(t *testing.T) {
 		t.Error("a client is still connected to the former primary's pooler")
 	}
 	for _, d := range poolers {
-		do(t, d, after, true, "through to pg2")
+		do(t, d, after, true, "sends clients to pg2")
 	}
 	stop(second) // Every client gets through, so no process is left paused.
 	must.NoError(t, r.writes(t.Context(), memberPort, "postgres", second))
@@ -174,7 +174,7 @@ func (c replacingConn) Write(p []byte) (int, error) {
 // drainsWithoutEffect lets each endpoint claim success for a command that it has not executed.
 func (r *rig) drainsWithoutEffect(t *testing.T, primary, replica *patroni.Member) {
 	pooler := func(command string) recovery.Driver {
-		settings := map[string]string{"address": r.at(poolPort), "password": "hush", "database": "behind", "wait": "100ms"}
+		settings := map[string]string{"address": r.at(poolPort), "password": "hush", "database": "behind", "drain_timeout": "100ms"}
 		return must.Get(pgbouncer.Open(r.ignoring(command, "SHOW VERSION"), settings))(t)
 	}
 	balancer := func(command string) recovery.Driver {
@@ -186,21 +186,21 @@ func (r *rig) drainsWithoutEffect(t *testing.T, primary, replica *patroni.Member
 		w.Left = lab.Bound / 30
 		return w
 	}
-	do(t, pooler(`PAUSE "behind"`), brief(begin, primary), false, "does not list its databases as paused")
-	do(t, r.pooler(t, "behind"), r.work(begin, primary), true, "holds clients back")
+	do(t, pooler(`PAUSE "behind"`), brief(begin, primary), false, "are not listed as paused")
+	do(t, r.pooler(t, "behind"), r.work(begin, primary), true, "has paused its clients")
 	do(t, pooler(`RESUME "behind"`), brief(end, primary), false, "still paused")
-	do(t, r.pooler(t, "behind"), r.work(end, nil), true, "lets clients through")
+	do(t, r.pooler(t, "behind"), r.work(end, nil), true, "has resumed its clients")
 
 	// The pooler is open, but the load balancer behind it leads to another member.
 	r.cluster.Exec(t, "CREATE ROLE quorate LOGIN PASSWORD 'hush'")
-	do(t, r.pooler(t, "behind"), brief(end, replica), false, "a test client of behind reaches "+primary.Name)
+	do(t, r.pooler(t, "behind"), brief(end, replica), false, "a test connection to database behind reached "+primary.Name)
 
 	do(t, r.pooler(t, "nothing"), r.work(begin, primary), false, "no database nothing")
 	do(t, r.pooler(t, "nothing"), r.work(end, primary), false, "no database nothing")
 
 	do(t, r.balancer(t, 9999, "unreachable"), brief(end, replica), false, "health check fails to connect")
-	do(t, balancer("set server slow/one state drain"), brief(begin, primary), false, "still gets new sessions")
+	do(t, balancer("set server slow/one state drain"), brief(begin, primary), false, "still receives new sessions")
 	do(t, r.balancer(t, 9999, "slow"), r.work(begin, primary), true, "no new sessions")
-	do(t, balancer("set server slow/one state ready"), brief(end, primary), false, "still drained")
+	do(t, balancer("set server slow/one state ready"), brief(end, primary), false, "still draining")
 	do(t, r.balancer(t, 9999, "slow"), r.work(end, primary), true, "sends clients to")
 }

@@ -121,7 +121,7 @@ func newRig(t *testing.T) *rig {
 	r.file(t, "users", `"postgres" "hush"`+"\n"+`"quorate" "hush"`+"\n"+`"viewer" "hush"`+"\n")
 	r.app.Spawn(t, lab.Command{Argv: []string{lab.Build(t, "cmd/witness-agent"), "agent-check", "--witness", r.URLs()}})
 	r.app.Spawn(t, lab.Command{Argv: []string{"haproxy", "-db", "-f", r.file(t, "haproxy.cfg", haproxyFile)}})
-	r.app.Spawn(t, lab.Command{User: "postgres", Argv: []string{"pgbouncer", r.file(t, "pgbouncer.ini", pgbouncerFile+lab.PageBlock(t, "draining.md", "## PgBouncer", "ini"))}})
+	r.app.Spawn(t, lab.Command{User: "postgres", Argv: []string{"pgbouncer", r.file(t, "pgbouncer.ini", pgbouncerFile+lab.PageBlock(t, "guides/connection-draining.md", "### 1. Prepare PgBouncer", "ini"))}})
 	r.followed(t, r.cluster.Members[0], slowPort, quickPort, agentPort, namePort)
 	return r
 }

@@ -22,10 +22,10 @@ const declared = `
 tiers: [{name: gold, rto: 1m, rpo: 1s}]
 endpoints: [{name: sql, driver: postgres, cluster: demo, settings: {database: postgres}}]
 drills:
-- {name: lose, kind: witness-loss, for: 10s}
-- {name: lose-long, kind: witness-loss, for: 1h}
-- {name: spare-long, kind: fence-test, cluster: demo, for: 1h}
-- {name: spare-stuck, kind: fence-test, cluster: demo, for: 19s, within: 20s}
+- {name: lose, kind: witness-loss, duration: 10s}
+- {name: lose-long, kind: witness-loss, duration: 1h}
+- {name: spare-long, kind: fence-test, cluster: demo, duration: 1h}
+- {name: spare-stuck, kind: fence-test, cluster: demo, duration: 19s, timeout: 20s}
 - {name: backup, kind: restore, cluster: demo, host: db2}
 - {name: check, kind: dry-run, cluster: demo}
 - name: move
@@ -53,7 +53,7 @@ func TestDrills(t *testing.T) {
 	}
 	r.Declare(t, r.db, r.bmcs, patroni.Policy{Fast: "off", Cluster: "tier: gold", More: declared})
 	r.db.Bootstrap(t)
-	r.db.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql"))
+	r.db.Exec(t, lab.Example(t, "measuring/postgres.sql"))
 	cases := []struct {
 		name string
 		play func(*testing.T)
@@ -131,7 +131,7 @@ func (r *rig) spare(t *testing.T) (boots func()) {
 // calendar has a fence test come by itself, and its report verified.
 func (r *rig) calendar(t *testing.T) {
 	boots := r.spare(t)
-	r.Apply(t, "drills: [{name: spare, kind: fence-test, cluster: demo, every: 30d, warn: 1s}]")
+	r.Apply(t, "drills: [{name: spare, kind: fence-test, cluster: demo, interval: 30d, announce_before: 1s}]")
 	boots()
 	var all api.DrillsBody
 	must.NoError(t, r.Get(t.Context(), "/v1/drills?consistent=1", &all))
@@ -140,7 +140,7 @@ func (r *rig) calendar(t *testing.T) {
 		id += d.Running
 	}
 	r.ends(t, id, drill.Passed)
-	must.Contain(t, r.Ctl(t, "events"), "drill spare (fence-test) begins in 1s", "drill spare has passed")
+	must.Contain(t, r.Ctl(t, "events"), "drill spare (fence-test) starts in 1s", "drill spare passed in")
 	r.Ctl(t, "report", "accept", fmt.Sprint(id), "--reason", "seen")
 	r.verified(t, "spare", fmt.Sprint(id))
 }
@@ -151,8 +151,8 @@ func (r *rig) verified(t *testing.T, name string, args ...string) {
 	for ending, format := range map[string]string{".html": "table", ".json": "json"} {
 		file := r.Ctl(t, append([]string{"report", "-o", format}, args...)...)
 		lab.Write(t, r.Lab.LogDir(), name+ending, file)
-		r.Expect(t, 0, "proven: w", file, "audit", "verify", "-", "--keys", keys)
-		r.Expect(t, 5, "give --keys", file, "audit", "verify", "-")
+		r.Expect(t, 0, "Verified: the report is signed by w", file, "audit", "verify", "-", "--keys", keys)
+		r.Expect(t, 5, "Give the trusted keys with --keys", file, "audit", "verify", "-")
 		r.Expect(t, 2, "", strings.Replace(file, "passed", "failed", 1), "audit", "verify", "-", "--keys", keys)
 	}
 }
@@ -172,10 +172,10 @@ func (r *rig) absent(t *testing.T, id uint64) *lab.Node {
 
 func (r *rig) abortAtTheAbsent(t *testing.T) {
 	id := r.begin(t, "lose-long")
-	must.Contain(t, r.Ctl(t, "drill", "abort", "--reason", "enough", "--server", r.absent(t, id).URL()), "knows of no leader")
+	must.Contain(t, r.Ctl(t, "drill", "abort", "--reason", "enough", "--server", r.absent(t, id).URL()), "The abort is queued")
 	r.ends(t, id, drill.Aborted, "enough")
 	r.WaitCurrent(t)
-	r.WaitSays(t, lab.Bound, "drill lose-long of", "status")
+	r.WaitSays(t, lab.Bound, "drill lose-long was aborted", "status")
 }
 
 // witnessLoss takes each witness away in turn, so the leader too, while a client writes.
@@ -204,9 +204,9 @@ func (r *rig) secondLoss(t *testing.T) {
 	victim := r.Others(r.absent(t, id))[0]
 	victim.Kill()
 	killed := time.Now()
-	r.ends(t, id, drill.Aborted, "back before its time, since too few")
+	r.ends(t, id, drill.Aborted, "back online early, because too few")
 	t.Log("the result is there after", time.Since(killed))
-	r.Expect(t, 2, "not all is well with the witnesses", "", "drill", "run", "check", "--reason", "now")
+	r.Expect(t, 2, "requires all witnesses to be healthy", "", "drill", "run", "check", "--reason", "now")
 	r.verified(t, "two", "--year")
 	r.Start(t, victim)
 
@@ -214,7 +214,7 @@ func (r *rig) secondLoss(t *testing.T) {
 	victim = r.absent(t, id)
 	victim.Kill()
 	r.Start(t, victim)
-	r.ends(t, id, drill.Aborted, "it was started again")
+	r.ends(t, id, drill.Aborted, "the witness was restarted")
 }
 
 // deadMan has a drill outlast its timer, whose leader is killed too.
@@ -237,7 +237,7 @@ func (r *rig) abortWithoutLeader(t *testing.T) {
 		n.Kill()
 	}
 	lab.Wait(t, lab.Bound, "no majority", func(ctx context.Context) error { s, err := last.Status(ctx); return lab.Unless(s.ReadOnly, err) })
-	must.Contain(t, r.Ctl(t, "drill", "abort", "--reason", "enough", "--server", last.URL()), "knows of no leader")
+	must.Contain(t, r.Ctl(t, "drill", "abort", "--reason", "enough", "--server", last.URL()), "The abort is queued")
 	r.Start(t, r.Others(last)...)
 	boots()
 	r.ends(t, id, drill.Aborted, "enough")
@@ -253,11 +253,11 @@ func (r *rig) restore(t *testing.T) {
 	r.ends(t, r.begin(t, "backup"), drill.Passed)
 }
 
-// move has the other kinds, and leaves the reports of which docs/reports.md has a picture.
+// move has the other kinds, and leaves the reports of which docs/guides/drills.md has a picture.
 func (r *rig) move(t *testing.T) {
 	r.ends(t, r.begin(t, "check"), drill.Passed)
 	holder := lab.Await(t, lab.Bound, "a holder", r.db.Leader)
-	must.Contain(t, r.WaitSays(t, lab.Bound, "passed: `witnessctl report", "drill", "run", "move", "--reason", "practice"), "back:switchover-demo")
+	must.Contain(t, r.WaitSays(t, lab.Bound, "The drill passed. Save the report with `witnessctl report", "drill", "run", "move", "--reason", "practice"), "back:switchover-demo")
 	id := r.begin(t, "move")
 	result := r.ends(t, id, drill.Passed)
 	must.Equal(t, result.Measured && result.Lost == 0 && lab.Await(t, lab.Bound, "a holder", r.db.Leader) == holder, true, result)

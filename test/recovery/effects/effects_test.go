@@ -38,8 +38,8 @@ func TestBMCIgnoresRequests(t *testing.T) {
 	for _, bmc := range r.bmcs {
 		bmc.SetFaults(t, "lie")
 	}
-	r.requireFailure(t, `kind: fence, host: db2, action: "off"`, "the power-off of db2 is not confirmed")
-	r.requireFailure(t, "kind: failover, cluster: demo, timeout: 10s", "has not ended", "--failover", "--override", "fence.rate")
+	r.requireFailure(t, `kind: fence, host: db2, action: "off"`, "db2 may still be running")
+	r.requireFailure(t, "kind: failover, cluster: demo, timeout: 10s", "timed out after", "--failover", "--override", "fence.rate")
 	must.Equal(t, r.sql(t, r.standby, "SELECT pg_is_in_recovery()"), "t")
 }
 
@@ -66,18 +66,18 @@ func (r *rig) receiverDropsRequests(t *testing.T) {
 - {name: plain, driver: webhook, settings: {url: "http://%[1]s/jobs"}}`, appIP))
 
 	for _, kind := range []string{recovery.StepHook, recovery.StepNotify} {
-		step := "kind: " + kind + ", text: hello, endpoint: "
+		step := "kind: " + kind + ", message: hello, endpoint: "
 		drops.Store(false)
 		r.requireSuccess(t, step+"confirmed", "has confirmed the effect")
 		drops.Store(true)
 		r.requireFailure(t, step+"confirmed, timeout: 4s", "404 Not Found")
-		r.requireSuccess(t, step+"plain", "the effect was not checked")
+		r.requireSuccess(t, step+"plain", "was not checked, because confirm_url is not set")
 	}
 }
 
 // An approval step has no endpoint. The nearest case is an approval that does not count.
 func (r *rig) authorApproves(t *testing.T) {
-	execution := r.start(t, "kind: approve, text: continue, approvers: [approver], timeout: 4s")
+	execution := r.start(t, "kind: approve, message: continue, approvers: [approver], timeout: 4s")
 	out, code := r.Type(t, "", "execution", "approve", execution, "--reason", "test")
 	must.Equal(t, code != 0, true, out)
 	r.requireEnd(t, execution, recovery.Failed, "0 of 1")
@@ -101,8 +101,8 @@ zone:
 
 // The secondary acknowledges each NOTIFY, but a firewall blocks its zone transfers.
 func (r *rig) secondaryIgnoresNotify(t *testing.T) {
-	const step = "kind: dns, cluster: demo, action: lower"
-	r.requireSuccess(t, step, "was not checked")
+	const step = "kind: dns, cluster: demo, action: lower-ttl"
+	r.requireSuccess(t, step, "could not be checked")
 
 	dir := t.TempDir()
 	config := strings.NewReplacer("DIR", dir, "WITNESS", r.Nodes[0].Host.IP()).Replace(nsdConfig)
@@ -114,10 +114,10 @@ func (r *rig) secondaryIgnoresNotify(t *testing.T) {
 		}, " 3 IN A ")
 	}
 	waitForUsualTTL()
-	r.requireSuccess(t, step, appIP+":53 serves the low TTL")
+	r.requireSuccess(t, step, appIP+":53 serves the lowered TTL")
 	waitForUsualTTL()
 	r.app.Run(t, "nft", "table ip test { chain out { type filter hook output priority 0; th dport 53 drop; }; }")
-	r.requireFailure(t, step+", timeout: 3s", "still serves the TTL 3")
+	r.requireFailure(t, step+", timeout: 3s", "still serves a TTL of 3")
 }
 
 // Patroni and pg_stat_replication still report the standby as streaming.
@@ -129,7 +129,7 @@ func (r *rig) standbyIsFrozen(t *testing.T) {
 	must.NoError(t, syscall.Kill(receiver, syscall.SIGSTOP))
 	defer func() { must.NoError(t, syscall.Kill(receiver, syscall.SIGCONT)) }()
 	must.Equal(t, r.sql(t, r.primary, "SELECT state FROM pg_stat_replication"), "streaming")
-	r.requireFailedCheck(t, "frozen or cut off")
+	r.requireFailedCheck(t, "frozen or disconnected")
 	r.requireFailure(t, verify+", timeout: 4s", r.standby.Name)
 }
 

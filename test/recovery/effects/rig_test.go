@@ -41,9 +41,9 @@ func newRig(t *testing.T) *rig {
 		r.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
 	}
 	r.wrapPgCtl(t, r.standby)
-	r.Declare(t, r.cluster, r.bmcs, patroni.Policy{Fast: "off", Cluster: "primary_answers: {ttl: 3, degraded_ttl: 1}"})
+	r.Declare(t, r.cluster, r.bmcs, patroni.Policy{Fast: "off", Cluster: "primary_dns_policy: {ttl: 3, degraded_ttl: 1}"})
 	r.cluster.Bootstrap(t)
-	r.cluster.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql"))
+	r.cluster.Exec(t, lab.Example(t, "measuring/postgres.sql"))
 	r.Apply(t, "endpoints: [{name: sql, driver: postgres, cluster: demo, settings: {database: postgres, timeout: 1s}}]")
 	r.WaitSays(t, lab.Bound, "", "switchover", "demo", "--dry-run")
 	return r

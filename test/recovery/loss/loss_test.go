@@ -49,10 +49,10 @@ func TestPrintedLossIsTheRowsThatAreMissing(t *testing.T) {
 	for i, m := range p.cluster.Members {
 		p.bmcs[m.Name] = l.BMC(t, i+1, m.Host)
 	}
-	endpoint := strings.Replace(lab.PageBlock(t, "measuring.md", "## The endpoint", "yaml"), ", password: change me", "", 1) // these servers ask for none
+	endpoint := strings.Replace(lab.PageBlock(t, "guides/measuring.md", "### 2. Add the endpoint", "yaml"), ", password: change me", "", 1) // these servers ask for none
 	p.Declare(t, p.cluster, p.bmcs, patroni.Policy{Fast: "off", Cluster: "fence_limit: 50", More: endpoint})
 	p.cluster.Bootstrap(t)
-	p.cluster.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql")+ledger)
+	p.cluster.Exec(t, lab.Example(t, "measuring/postgres.sql")+ledger)
 
 	runs, exact := textutil.Either(lab.Full(), 20, 1), 0
 	for i := range runs {
@@ -84,7 +84,7 @@ func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bo
 		t.Fatalf("%s: %+v", way, step.Outcome)
 	}
 	m, shown := step.Outcome.Measured, p.Ctl(t, "execution", "show", fmt.Sprint(id))
-	printed := find(t, shown, `lost: (\d+) transactions? of `+m.Witness)
+	printed := find(t, shown, `Lost (\d+) test transactions? from `+m.Witness)
 	commits := p.commits(t, old, step.Outcome.Text)
 
 	missing, confirmed, all := 0, 0, p.missing(t, old, next)
@@ -105,7 +105,7 @@ func (p *pair) lose(t *testing.T, way string, behind int, rejoin bool) (exact bo
 	for _, phase := range m.Phases {
 		at[phase.Name] = phase.At.Std()
 	}
-	if _, decided := at["decided"]; !decided || at["last straggler"]-at["names followed"] < 4*time.Second { // the zone's TTL is 5 s
+	if _, decided := at["decided"]; !decided || at["DNS caches expired"]-at["DNS updated"] < 4*time.Second { // the zone's TTL is 5 s
 		t.Errorf("phases %v", m.Phases)
 	}
 	if rejoin {

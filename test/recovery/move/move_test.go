@@ -125,7 +125,7 @@ func (r *rig) round(t *testing.T, step string) {
 		if step == "calm" || e.WayOut == "" || !strings.Contains(out, e.WayOut) {
 			t.Errorf("it printed:\n%s", out)
 		}
-		for _, way := range regexp.MustCompile("`witnessctl ((?:execution back|fence on) [^`]+)`").FindAllStringSubmatch(e.WayOut, -1) {
+		for _, way := range regexp.MustCompile("`witnessctl ((?:execution failback|fence on) [^`]+)`").FindAllStringSubmatch(e.WayOut, -1) {
 			r.anna.Ctl(t, append(strings.Fields(way[1]), "--reason", "the way out")...)
 		}
 		var last struct{ Executions []api.Execution }
@@ -144,7 +144,7 @@ func (r *rig) round(t *testing.T, step string) {
 		slices.SortFunc(gaps, func(a, b probe.Outage) int { return a.From.Compare(b.From) })
 		for i, way := range []string{"cost-", "back-cost-"} {
 			s := way + strings.Replace(name, web, "web", 1)
-			m := regexp.MustCompile(`(?m)(?:^|\s)` + s + `\b.*(?:recovery time(?: at least)?|no outage seen in gaps of up to) ([0-9.]+) s`).FindStringSubmatch(out)
+			m := regexp.MustCompile(`(?m)(?:^|\s)` + s + `\b.*(?:recovery time(?: at least)?|longest gap between connections:) ([0-9.]+) s`).FindStringSubmatch(out)
 			if m == nil {
 				t.Fatalf("no recovery time of %s in:\n%s", s, out)
 			}
@@ -175,7 +175,7 @@ func (r *rig) settled(t *testing.T) map[string]uint64 {
 }
 
 type clusterView struct {
-	Holder string
+	Holder string `json:"primary"`
 	Epoch  uint64
 }
 
@@ -199,7 +199,7 @@ func (r *rig) watch(t *testing.T, leader *lab.Node, step string) (began chan uin
 		for lines := bufio.NewScanner(stream.Body); lines.Scan(); {
 			_, text, _ := strings.Cut(lines.Text(), `"text":"execution `)
 			switch {
-			case id == 0 && strings.Contains(text, "starts plan "+plan):
+			case id == 0 && strings.Contains(text, "started plan "+plan):
 				_, _ = fmt.Sscanf(text, "%d", &id)
 				began <- id
 			case strings.HasPrefix(text, fmt.Sprintf("%d, step %s ", id, step)):

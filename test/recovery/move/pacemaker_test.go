@@ -27,22 +27,27 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 	n1, n2 := p.Nodes[0], p.Nodes[1]
 	n1.Run(t, `cibadmin -o resources -C -X '<clone id="db"><meta_attributes id="m"><nvpair id="p" name="promotable" value="true"/></meta_attributes>
   <primitive id="pg" class="ocf" provider="pacemaker" type="Stateful"/></clone>'; crm_resource --wait`)
+	// Only the last line of a successful execution contains this text. The forecast also has the word "completed".
+	const completed = ": completed after "
 	run := func(says string, args ...string) string {
 		t.Helper()
-		out, _ := w.Type(t, "", append([]string{"plan", "run", "--reason", "practice", "--yes"}, args...)...)
+		out, code := w.Type(t, "", append([]string{"plan", "run", "--reason", "practice", "--yes"}, args...)...)
 		if !strings.Contains(out, says) || strings.Contains(p.constraints(t), "quorate") {
 			t.Fatalf("want %q and no constraint:\n%s%s", says, out, p.constraints(t))
 		}
+		if (code == 0) != (says == completed) {
+			t.Fatalf("unexpected exit code %d:\n%s", code, out)
+		}
 		return out
 	}
-	run("does witness-agent run there", "listen", "--to", "n2")
+	run("Check that witness-agent runs there", "listen", "--to", "n2")
 	p.agent(t, 0, "", "web, db")
 	p.agent(t, 1, "", "web, db")
-	run("completed", web, "--to", "n1")
+	run(completed, web, "--to", "n1")
 
 	starts := len(p.lines("starts"))
 	refused := [][3]string{
-		{"crm_attribute -t rsc_defaults -n resource-stickiness -v 1", "crm_attribute -t rsc_defaults -n resource-stickiness -v 100", "web would jump back"},
+		{"crm_attribute -t rsc_defaults -n resource-stickiness -v 1", "crm_attribute -t rsc_defaults -n resource-stickiness -v 100", "Pacemaker would not keep web on"},
 		{"crm_attribute -N n2 -l reboot -n master-pg -D", "crm_attribute -N n2 -l reboot -n master-pg -v 5", "would not run db on n2"},
 		{"crm_resource -r web --ban -N n2", "crm_resource -r web --clear", "would not run web on n2"},
 		{"crm_attribute -n maintenance-mode -v true", "crm_attribute -n maintenance-mode -D", "would not run web, db on n2"},
@@ -56,7 +61,7 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 	if len(p.lines("starts")) != starts {
 		t.Error("a move that was refused has touched the service")
 	}
-	t.Log(run("completed", web, "--to", sites[1]))
+	t.Log(run(completed, web, "--to", sites[1]))
 	if where := n2.Run(t, "crm_resource --wait; crm_resource -r db --locate; crm_resource -r web --locate"); !strings.Contains(where, "n2 Promoted") || !strings.Contains(where, "web is running on: n2") {
 		t.Error(where)
 	}
@@ -65,7 +70,7 @@ plans: [{name: listen, clusters: [labcluster], steps: [{id: agent, kind: check, 
 	}
 
 	n1.Run(t, "touch /run/web.broken")
-	run("Pacemaker has tried", web, "--to", "n1")
+	run("Pacemaker failed to start", web, "--to", "n1")
 	p.waitOn(t, "n2")
 	n1.Run(t, "rm /run/web.broken; crm_resource --cleanup; crm_resource --wait; touch /run/web.slow")
 

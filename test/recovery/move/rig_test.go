@@ -79,7 +79,7 @@ func newRig(t *testing.T) *rig {
 	for _, d := range r.databases {
 		all.Go(func() {
 			d.Bootstrap(t)
-			d.Exec(t, lab.PageBlock(t, "measuring.md", "## The role and its table", "sql"))
+			d.Exec(t, lab.Example(t, "measuring/postgres.sql"))
 		})
 	}
 	func() { defer all.Wait(); r.start(t) }()

@@ -50,7 +50,7 @@ func (p *pair) declared(dependsOn string) (m manifest) {
 	for i, n := range p.Nodes {
 		m.host(n.Host, sites[i], n.BMC)
 	}
-	m.clusters = "- {name: labcluster, kind: corosync, fencing: on-request, depends_on: [" + dependsOn + "], members: [{name: n1, host: n1, node: 1}, {name: n2, host: n2, node: 2}]}\n"
+	m.clusters = "- {name: labcluster, kind: corosync, fencing: on-request, depends_on: [" + dependsOn + "], members: [{name: n1, host: n1, node_id: 1}, {name: n2, host: n2, node_id: 2}]}\n"
 	return m
 }
 

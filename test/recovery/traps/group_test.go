@@ -109,7 +109,7 @@ func newGroup(t *testing.T, size int, settings map[string]string) *group {
 					'wal_retrieve_retry_interval = 200ms' 'dynamic_shared_memory_type = mmap' 'wal_log_hints = on' >>data/postgresql.conf
 				printf '%s\n' 'host all quorate all scram-sha-256' 'host all,replication postgres all trust' >>data/pg_hba.conf`)
 			s.start()
-			s.sql(lab.PageBlock(t, "measuring.md", "## The role and its table", "sql") +
+			s.sql(lab.Example(t, "measuring/postgres.sql") +
 				"CREATE TABLE orders AS SELECT n, now() AS at FROM generate_series(1, 100) n; GRANT SELECT ON orders TO quorate_reader")
 		}
 		cfg.Hosts = append(cfg.Hosts, host.Host{Name: name, Addresses: []string{s.IP()}})
@@ -171,7 +171,7 @@ func (g *group) do(spec recovery.StepSpec, rule string, says ...string) recovery
 	began, limit := g.now(), time.Second
 	o := lab.Await(g.t, lab.Bound, "the outcome "+cmp.Or(rule, "ok"), func(ctx context.Context) (recovery.Outcome, error) {
 		limit *= 2
-		ctx, cancel := context.WithTimeout(ctx, map[bool]time.Duration{true: limit, false: time.Minute}[rule == "rejoin.proven"])
+		ctx, cancel := context.WithTimeout(ctx, map[bool]time.Duration{true: limit, false: time.Minute}[rule == "rejoin.verified"])
 		defer cancel()
 		o := g.driver.Do(ctx, recovery.Work{Execution: 1, Mode: cmp.Or(g.run.Mode, recovery.ModePlanned), Step: spec, Left: time.Minute, Target: recovery.Place{Member: spec.To}})
 		return o, cmp.Or(lab.Unless(o.Rule == rule && o.OK == (rule == ""), o), lab.Has(fmt.Sprint(o.Text, o.Findings), says...))

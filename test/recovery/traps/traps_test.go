@@ -20,23 +20,23 @@ var quick = map[string]string{"timeout": "1s"}
 func TestStandbyThatStandsStill(t *testing.T) {
 	g := newGroup(t, 2, quick)
 	a, b := g.servers[0], g.servers[1]
-	g.check("pg2", "", "pg2 receives WAL", "asynchronous")
+	g.check("pg2", "", "pg2 is receiving WAL", "asynchronous")
 
 	a.set("wal_sender_timeout", "1h")
 	receiver := b.sql("SELECT pid FROM pg_stat_wal_receiver")
 	b.sh("kill -STOP " + receiver)
-	o := g.check("pg2", "standby.receiving", "though pg1 calls it streaming")
+	o := g.check("pg2", "standby.receiving", "although pg1 reports it as streaming")
 	t.Logf("replay_lag says %s, we say %s", a.sql("SELECT replay_lag FROM pg_stat_replication"), o.Expected.Lag)
 	if o.Expected.LagBytes == 0 || o.Expected.Lag == 0 {
 		t.Errorf("a frozen standby has no lag: %+v", o.Expected)
 	}
 	a.sql("SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
-	g.check("pg2", "standby.receiving", "has no connection to pg1")
+	g.check("pg2", "standby.receiving", "is not connected to pg1")
 
 	a.KillAll(t)
 	g.run.Mode, g.run.Aims[0].RPO = recovery.ModeFailover, new(time.Second)
 	g.publish()
-	g.check("pg2", "loss.expected", "that would be lost; the objective is 1s", "pg1 does not answer as primary")
+	g.check("pg2", "loss.expected", "missing writes would be lost. The RPO is 1s", "pg1 is not responding as primary")
 	g.run.Override = []string{"loss.expected"}
 	g.publish()
 	g.check("pg2", "", "overridden")
@@ -46,12 +46,12 @@ func TestWhatMakesAPromotionSlow(t *testing.T) {
 	g := newGroup(t, 2, quick)
 	b := g.servers[1]
 	b.set("restore_command", "cp /nowhere/%f %p # none")
-	g.check("pg2", "", "the archive of pg2 answers")
+	g.check("pg2", "", "the WAL archive of pg2 responded")
 	b.set("restore_command", "sleep 2.1; cp /nowhere/%f %p")
-	g.check("pg2", "standby.archive", "out of reach")
+	g.check("pg2", "standby.archive", "may be unreachable")
 	b.set("restore_command", "")
 	b.set("recovery_min_apply_delay", "1h")
-	g.check("pg2", "standby.delayed", "late on purpose")
+	g.check("pg2", "standby.delayed", "delays WAL replay")
 	g.verify("rejoin", "")
 }
 
@@ -60,7 +60,7 @@ func TestCancelledCommitIsNoSuccessButALoss(t *testing.T) {
 	g := newGroup(t, 2, map[string]string{"timeout": "1m"})
 	a, b := g.servers[0], g.servers[1]
 	a.set("synchronous_standby_names", "pg2")
-	g.check("pg2", "", "synchronous: nothing confirmed would be lost")
+	g.check("pg2", "", "is synchronous, so no acknowledged commit would be lost")
 	g.lab.Cut(t, a.Host, b.Host)
 	for range 3 {
 		n := a.sql("SELECT n FROM quorate.marker")
@@ -72,7 +72,7 @@ func TestCancelledCommitIsNoSuccessButALoss(t *testing.T) {
 	a.KillAll(t)
 	has, _ := strconv.ParseInt(b.sql("SELECT n FROM quorate.marker"), 10, 64) // one more than was confirmed, if only its answer was cut
 	g.promote(recovery.StepFailover, b)
-	l := g.verify("loss timeline", "", "had come with the warning", "only pg1 has the WAL").Measured.Loss
+	l := g.verify("loss timeline", "", "had been committed with a warning", "only pg1 has the WAL").Measured.Loss
 	if l.Transactions != told-has || l.Transactions < 2 || l.InDoubt != 1 || l.Confirmed != told || l.Bytes == 0 {
 		t.Errorf("told of %d, %d survived: %+v", told, has, l)
 	}
@@ -87,22 +87,22 @@ func TestForks(t *testing.T) {
 	a.writes()
 	a.KillAll(t)
 	g.promote(recovery.StepFailover, b)
-	g.verify("loss timeline", "loss.synchronous", "so the wrong one was promoted", "timeline 2 goes on from 1")
+	g.verify("loss timeline", "loss.synchronous", "so the wrong replica was promoted", "timeline 2 continues timeline 1")
 
 	c.sh("pg_ctl -w -t 120 promote; pg_ctl -w -t 120 stop")
 	b.sql("CREATE TABLE filler AS SELECT generate_series(1, 1000); SELECT pg_switch_wal()")
 	c.follow(b)
 	g.lab.Heal(t, a.Host)
 	a.follow(b)
-	g.check("pg1", "standby.fit", "a fork", "on its timeline 1")
-	g.check("pg3", "standby.fit", "a fork", "on its timeline 2")
-	g.verify("rejoin", "rejoin.proven", "pg1 has not rejoined: it is a fork", "pg3 has not rejoined: it is a fork")
+	g.check("pg1", "standby.eligible", "it diverged", "on its current timeline 1")
+	g.check("pg3", "standby.eligible", "it diverged", "on its current timeline 2")
+	g.verify("rejoin", "rejoin.verified", "pg1 has not rejoined: it diverged", "pg3 has not rejoined: it diverged")
 
 	for _, s := range []*server{a, c} {
 		s.sh("pg_ctl -w -t 120 stop; rm -r data; pg_basebackup -N -c fast -D data -h " + b.dir)
 		s.follow(b)
 	}
-	g.verify("rejoin", "", "each standby has the history of pg2")
+	g.verify("rejoin", "", "every replica has the same timeline history as pg2")
 }
 
 // There and back: each move has its own measurement.
@@ -116,20 +116,20 @@ func TestTables(t *testing.T) {
 	}
 	g.check("pg2", "")
 	move(a, b)
-	first := g.verify("loss timeline rows checksums rejoin", "", "nothing confirmed is lost", "1 of 1 table as before")
+	first := g.verify("loss timeline rows checksums rejoin", "", "No acknowledged write was lost", "1 of 1 table verified as unchanged")
 	b.sql("UPDATE orders SET n = -1 WHERE n = 1")
-	g.verify("checksums", "", "the same on pg2 and pg1")
+	g.verify("checksums", "", "on both pg2 and pg1")
 
 	g.step(recovery.StepSpec{Kind: recovery.StepDrain, Action: recovery.DrainBegin}, g.now(), 0, recovery.Outcome{})
 	g.check("pg1", "")
 	move(b, a)
-	second := g.verify("loss timeline checksums", "", "timeline 3 goes on from 2")
+	second := g.verify("loss timeline checksums", "", "timeline 3 continues timeline 2")
 	if x, y := first.Measured, second.Measured; y.Loss.Survived <= x.Loss.Survived || y.Loss.Transactions != 0 {
 		t.Errorf("there %+v, back %+v", x.Loss, y.Loss)
 	}
 	a.sql("UPDATE orders SET n = -2 WHERE n = 2")
 	g.verify("rows", "")
-	g.verify("checksums", "tables.same", "though clients were held back")
+	g.verify("checksums", "tables.same", "although clients were drained")
 
 	g.step(recovery.StepSpec{Kind: recovery.StepDrain, Action: recovery.DrainEnd}, g.now(), 0, recovery.Outcome{})
 	file := "data/" + b.sql("SELECT pg_relation_filepath('orders')")
@@ -137,7 +137,7 @@ func TestTables(t *testing.T) {
 	b.until("pg_last_wal_replay_lsn() >= '" + a.sql("SELECT pg_current_wal_lsn()") + "'")
 	b.sh("pg_ctl -w -t 120 stop; : >" + file)
 	b.start()
-	g.verify("rows checksums", "tables.same", "but 0 rows", "one of the two is damaged")
+	g.verify("rows checksums", "tables.same", "but 0 rows", "One of the two copies is corrupt")
 }
 
 func TestFailoverSlots(t *testing.T) {
@@ -149,7 +149,7 @@ func TestFailoverSlots(t *testing.T) {
 		return // there are none
 	}
 	a.sql("SELECT pg_create_physical_replication_slot('pg2'); SELECT pg_create_logical_replication_slot('feed', 'test_decoding', failover => true)")
-	g.check("pg2", "standby.slots", "feed is not there")
+	g.check("pg2", "standby.slots", "feed is missing")
 	a.sql("CREATE TABLE gone (); DROP TABLE gone; CHECKPOINT") // the standby is past what the slot needs
 	b.until("pg_last_wal_replay_lsn() >= '" + a.sql("SELECT pg_current_wal_lsn()") + "'")
 	b.sql("CHECKPOINT")
@@ -164,7 +164,7 @@ func TestFailoverSlots(t *testing.T) {
 	a.sh("pg_ctl -w -t 120 stop")
 	g.promote(recovery.StepSwitchover, b)
 	a.follow(b)
-	g.check("pg1", "standby.slots", "feed is left from when it was primary")
+	g.check("pg1", "standby.slots", "feed is left over from when this member was primary")
 }
 
 func TestLoginAndRights(t *testing.T) {
@@ -196,16 +196,16 @@ func TestLoginAndRights(t *testing.T) {
 	}
 	own, other := certificate("server"), certificate("other")
 	try("password authentication failed", "password", "wrong")
-	try("offers no TLS", "tls", "require")
+	try("does not offer TLS", "tls", "require")
 	a.set("ssl", "on")
 	try(in, "tls", "require")
 	try(in, "ca", own, "server_name", "db")
 	try("unknown authority", "ca", other)
 	try("not elsewhere", "ca", own, "server_name", "elsewhere")
 	a.sh("sed -i /quorate/s/scram-sha-256/password/ data/pg_hba.conf; pg_ctl reload")
-	try("could be an impostor", "tls", "off")
-	try("could be an impostor", "tls", "require")
-	try("could be an impostor", "ca", own)
+	try("did not request SCRAM", "tls", "off")
+	try("did not request SCRAM", "tls", "require")
+	try("did not request SCRAM", "ca", own)
 	try(in, "ca", own, "server_name", "db")
 	try(in, "ca", own, "server_name", "elsewhere, db")
 

@@ -27,16 +27,17 @@ func BootstrapAdmin(ctx context.Context, node witness.Node, secured bool, log *s
 		}
 		if !secured && !warned && s.ClusterID != 0 {
 			warned = true
-			log.Warn("nobody is declared, so whoever reaches the ports of this witness may do everything, power off hosts too: declare an admin with `witnessctl access grant`")
+			log.Warn("access control is disabled, so any client that reaches this witness can power off hosts. " +
+				"Create an admin with `witnessctl access grant`")
 		}
 		var wait <-chan time.Time
 		if secured && node.IsLeader() && s.ClusterID != 0 {
 			_, err := node.Propose(ctx, access.SetPrincipal{
 				Principal: access.Principal{Name: firstAdmin, Kind: access.Person, Roles: []access.Grant{{Role: access.RoleAdmin}}},
-				By:        access.Machine + " " + node.Name(), Reason: "the first one, by its certificate",
+				By:        access.Machine + " " + node.Name(), Reason: "initial admin, who signs in with a certificate",
 			})
 			if err != nil && ctx.Err() == nil {
-				log.Info("the first admin is not declared yet", "err", err)
+				log.Info("cannot create the initial admin user yet. This will be retried", "err", err)
 			}
 			wait = time.After(bootstrapPause)
 		}

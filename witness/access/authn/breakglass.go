@@ -42,7 +42,7 @@ func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string)
 		return "", time.Time{}, false, g.cannotTell(from, "break-glass code", "")
 	}
 	if unknown || g.spent(id) {
-		return "", time.Time{}, false, g.unknown("access.break-glass", from, "", "that is no break-glass code, or it was used: each opens once")
+		return "", time.Time{}, false, g.unknown("access.break-glass", from, "", "the break-glass code is wrong or was already used. Each code works only once")
 	}
 	token = access.Secret(access.TokenPrefix, strings.ToLower(rand.Text()[:10]), strings.ToLower(rand.Text()+rand.Text()))
 	expires = time.Now().Add(breakGlassSession)
@@ -58,7 +58,8 @@ func (g *Gate) BreakGlass(ctx context.Context, code, by, reason, address string)
 	case !undecided(err):
 		return "", time.Time{}, false, err
 	}
-	g.opts.Log.Warn("a break-glass code opens this witness for reading, without a quorum", "by", by, "reason", reason, "from", from)
+	g.opts.Log.Warn("a break-glass code was used without a quorum. "+
+		"The session is read-only and works only on this witness", "by", by, "reason", reason, "from", from)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.isolated[use.Token.Hash] = isolated{id, expires}
@@ -118,7 +119,8 @@ func (g *Gate) recordBreakGlass(ctx context.Context) {
 			return
 		}
 		if err != nil {
-			g.opts.Log.Warn("a break-glass code that was used without a quorum is not good any more", "err", err)
+			g.opts.Log.Warn("a break-glass session was ended. Its code was accepted while there was no quorum, "+
+				"but the quorum has now rejected the code", "err", err)
 		}
 		g.mu.Lock()
 		g.unrecorded = slices.DeleteFunc(g.unrecorded, func(u access.UseBreakGlass) bool { return u.ID == use.ID })

@@ -91,7 +91,7 @@ func (g *Gate) Admit(who access.Who, address, budget string) error {
 	if who.Open || g.pace.Allow(party) {
 		return nil
 	}
-	err := fail(entry.CodeExhausted, "access.rate", "%s sends more than %.0f requests a second to this witness: slow down", cmp.Or(who.Name, "somebody"), g.opts.Rate)
+	err := fail(entry.CodeExhausted, "access.rate", "%s has exceeded the limit of %.0f requests per second on this witness. Send fewer requests", cmp.Or(who.Name, "an unauthenticated client"), g.opts.Rate)
 	g.Refused(who, address, access.Permit{Rule: err.Rule, Text: err.Msg})
 	return err
 }
@@ -106,7 +106,7 @@ func (g *Gate) Identify(r *http.Request) (access.Who, error) {
 	if shown := r.Header.Values("Authorization"); len(shown) > 0 {
 		kind, text, _ := strings.Cut(shown[0], " ")
 		if len(shown) > 1 || !strings.EqualFold(kind, "Bearer") {
-			return access.Who{}, g.unknown("access.header", from, "", "the header Authorization has to be one, with Bearer and a token")
+			return access.Who{}, g.unknown("access.header", from, "", "the request must have exactly one Authorization header, in the form `Bearer TOKEN`")
 		}
 		return g.Bearer(r.Context(), strings.TrimSpace(text), from)
 	}
@@ -129,7 +129,7 @@ func (g *Gate) Identify(r *http.Request) (access.Who, error) {
 	if cookie != "" {
 		return access.Who{}, errEnded
 	}
-	return access.Who{}, fail(entry.CodeUnknown, "access.unknown", "this needs a principal: show a client certificate, or a token (--token, QUORATE_TOKEN)")
+	return access.Who{}, fail(entry.CodeUnknown, "access.unknown", "authentication is required. Use a client certificate or a token (--token or QUORATE_TOKEN)")
 }
 
 // Certificate returns who a verified client certificate belongs to: by its URI,
@@ -140,7 +140,7 @@ func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Who, err
 	if err := pki.CheckRecorded(cert, s); err != nil && behind {
 		return access.Who{}, g.cannotTell(from, "certificate", "")
 	} else if err != nil {
-		return access.Who{}, g.unknown("access.unrecorded", from, "", "the client certificate is refused: %v", err)
+		return access.Who{}, g.unknown("access.unrecorded", from, "", "the client certificate was rejected: %v", err)
 	}
 	kind, name, ours := g.named(cert)
 	if ours && kind == pki.KindWitness {
@@ -158,7 +158,8 @@ func (g *Gate) Certificate(cert *x509.Certificate, from string) (access.Who, err
 		return access.Who{}, g.cannotTell(from, "certificate", why)
 	}
 	if p == nil || name == access.BreakGlassName {
-		return access.Who{}, g.unknown("access.certificate", from, "", "the certificate is that of %q, and there is no such principal: an admin makes it one with `witnessctl access grant`", name)
+		return access.Who{}, g.unknown("access.certificate", from, "", "the client certificate is for %q, which is not a principal. "+
+			"An admin can create the principal with `witnessctl access grant`", name)
 	}
 	who := access.Who{Name: p.Name, Kind: p.Kind, Way: access.ByCertificate}
 	if ours {
@@ -213,17 +214,18 @@ func (g *Gate) unknown(rule, from, token, format string, args ...any) error {
 // cannotTell sends somebody who is not known on to the next witness. Ask Options.Behind before the
 // state is read: it may catch up between the two.
 func (g *Gate) cannotTell(from, what, why string) error {
-	err := fail(entry.CodeNoQuorum, "access.behind", "this witness has not caught up with the others, and cannot tell whose %s that is", what)
+	err := fail(entry.CodeNoQuorum, "access.behind", "this witness cannot verify the %s, because it has not caught up with the others", what)
 	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Rule: err.Rule, Text: err.Msg}, from)
-	if err.Msg += ": ask another one, try again, or start the witnesses that are away"; why != "" {
-		err.Msg += "; " + why
+	if err.Msg += ". Use another witness, try again, or start the witnesses that are down"; why != "" {
+		err.Msg += ". Details: " + why
 	}
 	return err
 }
 
 func (g *Gate) paused(from, token string, wait time.Duration) error {
-	err := fail(entry.CodeExhausted, "access.paused", "too many wrong tokens: try again in %s; a right token, a client certificate or a break-glass code is taken at once", wait.Round(time.Second))
-	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Who: token, Rule: err.Rule, Text: "too many wrong tokens"}, from)
+	err := fail(entry.CodeExhausted, "access.paused", "too many invalid tokens came from this address. Try again in %s. "+
+		"A valid Quorate token, client certificate or break-glass code is still accepted", wait.Round(time.Second))
+	g.tally.refuse(access.AccessRefusal{Kind: access.RefusedLogin, Who: token, Rule: err.Rule, Text: "too many invalid tokens"}, from)
 	return err
 }
 

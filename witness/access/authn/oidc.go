@@ -64,7 +64,7 @@ var algorithms = []jose.SignatureAlgorithm{
 // NewProvider returns a provider. It asks it nothing yet. client may be nil.
 func NewProvider(cfg ProviderConfig, client *http.Client) (*Provider, error) {
 	if !strings.HasPrefix(cfg.Issuer, "https://") && !strings.HasPrefix(cfg.Issuer, "http://127.0.0.1") || cfg.Audience == "" {
-		return nil, errors.New("oidc: issuer has to be an https URL, and audience the client id that tokens are made for")
+		return nil, errors.New("oidc: `issuer` must be an https URL, and `client_id` is required")
 	}
 	cfg.Groups = cmp.Or(cfg.Groups, "groups")
 	if client == nil {
@@ -101,7 +101,7 @@ func (p *Provider) claims(ctx context.Context, raw string) (token *oidc.IDToken,
 func (p *Provider) VerifySignature(ctx context.Context, raw string) ([]byte, error) {
 	jws, err := jose.ParseSignedCompact(raw, algorithms)
 	if err != nil {
-		return nil, fmt.Errorf("it cannot be read: %w", err)
+		return nil, fmt.Errorf("cannot parse the token: %w", err)
 	}
 	keys, err := p.current(ctx, false)
 	if err != nil {
@@ -116,7 +116,7 @@ func (p *Provider) VerifySignature(ctx context.Context, raw string) ([]byte, err
 	if payload, ok := verify(jws, keys); ok {
 		return payload, nil
 	}
-	return nil, errors.New("its signature is by none of the provider's keys")
+	return nil, errors.New("the token is not signed with a key of the identity provider")
 }
 
 func verify(jws *jose.JSONWebSignature, keys []jose.JSONWebKey) ([]byte, bool) {
@@ -146,7 +146,7 @@ func (p *Provider) current(ctx context.Context, missing bool) ([]jose.JSONWebKey
 		p.tried = time.Now()
 	}
 	p.mu.Unlock()
-	err := errors.New("it was asked a moment ago")
+	err := errors.New("the signing keys were last requested a few seconds ago. Try again shortly")
 	if ask {
 		var fresh []jose.JSONWebKey
 		var about discovery
@@ -158,7 +158,7 @@ func (p *Provider) current(ctx context.Context, missing bool) ([]jose.JSONWebKey
 		}
 	}
 	if keys == nil || age > keepKeys {
-		return nil, fmt.Errorf("the keys of %s cannot be fetched, and none younger than %s are here: %w", p.cfg.Issuer, keepKeys, err)
+		return nil, fmt.Errorf("cannot fetch the signing keys of %s, and none were cached in the last %s: %w", p.cfg.Issuer, keepKeys, err)
 	}
 	return keys, nil
 }
@@ -189,14 +189,14 @@ func (p *Provider) fetch(ctx context.Context) (about discovery, _ []jose.JSONWeb
 		return about, nil, err
 	}
 	if about.Issuer != p.cfg.Issuer {
-		return about, nil, fmt.Errorf("it calls itself %q", about.Issuer)
+		return about, nil, fmt.Errorf("the identity provider reports its issuer as %q. Set `access.oidc.issuer` to exactly that URL", about.Issuer)
 	}
 	var set jose.JSONWebKeySet
 	if err := p.ask(ctx, about.Keys, "", &set); err != nil {
 		return about, nil, err
 	}
 	if len(set.Keys) == 0 {
-		return about, nil, errors.New("it has no keys")
+		return about, nil, errors.New("the identity provider publishes no signing keys, so its tokens cannot be verified")
 	}
 	return about, set.Keys, nil
 }
@@ -219,7 +219,7 @@ func (p *Provider) ask(ctx context.Context, at, authorization string, out any) e
 	if res.StatusCode != http.StatusOK {
 		var why struct{ Error string }
 		_ = body.Decode(&why) // then it does not say why
-		return fmt.Errorf("%s answers %s: %s", at, res.Status, errorCode(why.Error))
+		return fmt.Errorf("%s returned %s: %s", at, res.Status, errorCode(why.Error))
 	}
 	return body.Decode(out)
 }

@@ -61,10 +61,10 @@ func (g *Gate) ToProvider(h http.Header, r *http.Request) (location string, err 
 	about, err := p.discovery(r.Context())
 	at, _ := url.Parse(about.Authorize)
 	if err == nil && (at == nil || at.Host == "") {
-		err = errors.New("it names no authorization_endpoint")
+		err = errors.New("its discovery document has no authorization_endpoint")
 	}
 	if err != nil {
-		return "", g.unknown("access.provider-down", host(r.RemoteAddr), "", "nobody can be sent to the identity provider: %s", err)
+		return "", g.unknown("access.provider-down", host(r.RemoteAddr), "", "cannot start the sign-in at the identity provider: %s", err)
 	}
 	secret, c := rand.Text()+rand.Text(), g.cookie(r, flowCookie)
 	c.Value, c.MaxAge = secret+"."+url.QueryEscape(onPage(r.URL.Query().Get("to"))[1:]), int(flowTime.Seconds())
@@ -90,11 +90,11 @@ func (g *Gate) FromProvider(h http.Header, r *http.Request) (location string, er
 	c, _ := r.Cookie(gone.Name)
 	secret, to, _ := strings.Cut(cmp.Or(c, gone).Value, ".")
 	if secret == "" || !access.SameHash(query.Get("state"), digest("state "+secret)) {
-		return "", g.unknown("access.provider-state", from, "", "this sign-in was not begun in this browser, or more than %s ago: begin again", textutil.Span(flowTime))
+		return "", g.unknown("access.provider-state", from, "", "this sign-in was started in another browser or more than %s ago. Sign in again", textutil.Span(flowTime))
 	}
 	h.Add("Set-Cookie", gone.String())
 	if query.Has("error") {
-		return "", g.unknown("access.provider", from, "", "the identity provider has refused: %s", errorCode(query.Get("error")))
+		return "", g.unknown("access.provider", from, "", "the identity provider rejected the sign-in: %s", errorCode(query.Get("error")))
 	}
 	_, s, err := g.byProvider(r.Context(), from, "", func() (login, time.Time, error) {
 		return g.opts.OIDC.redeem(r.Context(), query.Get("code"), secret, g.origin(r)+callbackPath)
@@ -108,7 +108,7 @@ func (g *Gate) FromProvider(h http.Header, r *http.Request) (location string, er
 
 // errorCode returns an error of RFC 6749, section 4.1.2.1 or 5.2, unless it is something else: it gets into events.
 func errorCode(code string) string {
-	return textutil.Either(textutil.GoodName(code), code, "it does not say why")
+	return textutil.Either(textutil.GoodName(code), code, "no error code")
 }
 
 // redeem trades a code for the person whom it stands for, and the end of their ID token.
@@ -127,7 +127,7 @@ func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l
 		return l, until, err
 	}
 	if !access.SameHash(token.Nonce, digest("nonce "+secret)) {
-		return l, until, errors.New("it was made for another sign-in")
+		return l, until, errors.New("the token was issued for a different sign-in attempt (nonce mismatch). Sign in again")
 	}
 	// In this flow a provider may keep all but the subject out of the ID token (OpenID Connect Core 1.0, section 5.4).
 	if about.UserInfo != "" && (claims[cmp.Or(p.cfg.Name, "email")] == nil || claims[p.cfg.Groups] == nil && len(p.cfg.Roles) > 0) {
@@ -136,7 +136,7 @@ func (p *Provider) redeem(ctx context.Context, code, secret, callback string) (l
 			return l, until, err
 		}
 		if more["sub"] != token.Subject {
-			return l, until, fmt.Errorf("%s tells of somebody else", about.UserInfo)
+			return l, until, fmt.Errorf("the userinfo endpoint %s returned a different user than the ID token names", about.UserInfo)
 		}
 		// A claim and the statement that it is verified must come from the same source, or the
 		// statement may be about another value.

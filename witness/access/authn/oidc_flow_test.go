@@ -22,13 +22,13 @@ func TestProviderFlow(t *testing.T) {
 		fault  string
 	}{
 		"right":                  {},
-		"begun by somebody else": {query: url.Values{"state": {"theirs"}}, fault: "not begun in this browser"},
-		"refused":                {query: url.Values{"error": {"access_denied"}}, fault: "has refused: access_denied"},
-		"refused at length":      {query: url.Values{"error": {"call 555 0100"}}, fault: "does not say why"},
-		"of another sign-in":     {claims: map[string]any{"nonce": "theirs"}, fault: "another sign-in"},
+		"begun by somebody else": {query: url.Values{"state": {"theirs"}}, fault: "started in another browser"},
+		"refused":                {query: url.Values{"error": {"access_denied"}}, fault: "rejected the sign-in: access_denied"},
+		"refused at length":      {query: url.Values{"error": {"call 555 0100"}}, fault: "no error code"},
+		"of another sign-in":     {claims: map[string]any{"nonce": "theirs"}, fault: "a different sign-in"},
 		"for another client":     {claims: map[string]any{"aud": "theirs"}, fault: "audience"},
-		"without a role":         {claims: map[string]any{"groups": []string{"staff"}}, fault: "none of their groups"},
-		"groups of another":      {claims: map[string]any{"groups": nil}, fault: "somebody else"},
+		"without a role":         {claims: map[string]any{"groups": []string{"staff"}}, fault: "none of the user's groups"},
+		"groups of another":      {claims: map[string]any{"groups": nil}, fault: "a different user"},
 	} {
 		h, req := http.Header{}, holding(nil)
 		req.URL.RawQuery = "to=%23/clusters/shop"

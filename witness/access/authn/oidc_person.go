@@ -51,7 +51,7 @@ func (p *Provider) login(claims map[string]any) (login, error) {
 	}
 	l := login{Subject: text("sub")}
 	if l.Subject == "" {
-		return login{}, fmt.Errorf("its claim sub is missing or longer than %d bytes", maxClaim)
+		return login{}, fmt.Errorf("the `sub` claim of the ID token is missing or longer than %d bytes", maxClaim)
 	}
 	nameClaim := cmp.Or(p.cfg.Name, "email")
 	// An "address" without @ could be mistaken for the subject of another account.
@@ -152,11 +152,11 @@ func (p *Provider) who(l login, s *witness.State) (access.Who, bool) {
 
 // unknownAccount explains why an account with a valid ID token has no access.
 func unknownAccount(l login, s *witness.State) error {
-	text := fmt.Sprintf("%s is no login of a principal, and none of their groups has a role", l)
+	text := fmt.Sprintf("%s is not the login of any principal, and none of the user's groups has a role", l)
 	if s.PrincipalOfLogin(l.Name) != nil {
-		text = fmt.Sprintf("the login %s is linked to another account", l)
+		text = fmt.Sprintf("the login %s is linked to another account at the identity provider", l)
 	}
-	return errors.New(text + "; an admin can add the login " + access.SubjectPrefix + l.Subject + " to a principal")
+	return errors.New(text + ". An admin can add the login " + access.SubjectPrefix + l.Subject + " to a principal")
 }
 
 // link records the first sign-in of an account with a login of a principal. Without a quorum the

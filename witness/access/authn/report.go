@@ -74,7 +74,7 @@ func (r *reporter) flush(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, proposeTime)
 	defer cancel()
 	if _, err := r.g.opts.Node.Propose(ctx, *r.open); err != nil {
-		r.g.opts.Log.Debug("logins and refusals are not in the log yet", "err", err)
+		r.g.opts.Log.Debug("cannot record logins and rejected requests in the audit log yet", "err", err)
 		return
 	}
 	r.open = nil

@@ -93,7 +93,8 @@ func (g *Gate) begin(h http.Header, r *http.Request, s session) (who access.Who,
 		return who, err
 	}
 	if len(c.Value) > maxCookie {
-		return who, fail(entry.CodeRefused, "access.session", "%s is in more groups with roles than a cookie holds: declare a principal with that login", s.Login)
+		return who, fail(entry.CodeRefused, "access.session", "cannot sign in %s. The user's list of groups is too long for a session cookie. "+
+			"Ask an admin to create a principal for this login and grant the roles to that principal", s.Login)
 	}
 	who, ok := g.resume(c.Value, host(r.RemoteAddr))
 	if !ok {
@@ -104,7 +105,7 @@ func (g *Gate) begin(h http.Header, r *http.Request, s session) (who access.Who,
 	return who, nil
 }
 
-var errEnded = fail(entry.CodeUnknown, "access.session", "the session has ended: sign in again")
+var errEnded = fail(entry.CodeUnknown, "access.session", "the session has ended. Sign in again")
 
 // shown returns the value of the session's cookie, or "".
 func (g *Gate) shown(r *http.Request) string {

@@ -71,7 +71,7 @@ func (t *tally) refuse(r access.AccessRefusal, from string) {
 	defer t.mu.Unlock()
 	key := refusalKey{r.Kind, r.Who, r.Rule}
 	if t.refused[key] == nil && len(t.refused) >= maxKinds {
-		r = access.AccessRefusal{Kind: r.Kind, Text: "of many kinds"}
+		r = access.AccessRefusal{Kind: r.Kind, Text: "various reasons"}
 		key = refusalKey{kind: r.Kind}
 	}
 	sum := t.refused[key]

@@ -22,7 +22,7 @@ func (g *Gate) bearer(ctx context.Context, text, from string) (access.Who, sessi
 		return who, session{Token: id, Hash: hash, Until: who.Until}, err
 	}
 	if g.opts.OIDC == nil {
-		return access.Who{}, session{}, g.unknown("access.wrong-token", from, "", "that is no token of Quorate, and no identity provider is configured")
+		return access.Who{}, session{}, g.unknown("access.wrong-token", from, "", "the token is not a Quorate token, and no identity provider is configured")
 	}
 	return g.byProvider(ctx, from, "oidc "+digest(text), func() (login, time.Time, error) { return g.opts.OIDC.verify(ctx, text) })
 }
@@ -46,9 +46,9 @@ func (g *Gate) byProvider(
 	if err != nil {
 		g.throttle.strike(from)
 		if behind {
-			return access.Who{}, session{}, g.cannotTell(from, "token of the identity provider", err.Error())
+			return access.Who{}, session{}, g.cannotTell(from, "identity provider token", err.Error())
 		}
-		return access.Who{}, session{}, g.unknown("access.provider", from, "", "the identity provider's token is not accepted: %s", err)
+		return access.Who{}, session{}, g.unknown("access.provider", from, "", "the identity provider token was rejected: %s", err)
 	}
 	who.Until = until.UnixMilli()
 	g.throttle.good(from, shown)
@@ -73,9 +73,9 @@ func (g *Gate) token(id, hash, from string) (access.Who, error) {
 			return access.Who{}, g.paused(from, id, wait)
 		}
 		g.throttle.strike(from)
-		return access.Who{}, g.unknown("access.wrong-token", from, id, "the token is wrong, or was revoked")
+		return access.Who{}, g.unknown("access.wrong-token", from, id, "the token is invalid or was revoked")
 	case who.Until != 0 && time.Now().UnixMilli() >= who.Until:
-		return access.Who{}, g.unknown("access.expired", from, id, "the token has expired: ask an admin for another one")
+		return access.Who{}, g.unknown("access.expired", from, id, "the token has expired. Ask an admin for a new token")
 	case who.Name != isolatedName:
 		g.seen(who, "token", from)
 	}

@@ -80,7 +80,7 @@ func (c *Connections) Lately() []drift.Refusal {
 // New registers the counter of rejected connections.
 func New(reg prometheus.Registerer) *Connections {
 	c := &Connections{count: prometheus.NewCounterVec(prometheus.CounterOpts{
-		Name: "quorate_refused_connections_total", Help: "Connections that were not let in, by port and reason.",
+		Name: "quorate_connections_rejected_total", Help: "Number of rejected connections, by port and reason.",
 	}, []string{"port", "reason"})}
 	reg.MustRegister(c.count)
 	return c

@@ -1,6 +1,6 @@
 // Package agentcheck answers the agent-check of HAProxy by what the witnesses say of a member's role, for every kind of cluster.
 // It runs beside HAProxy: a check can ask one address only, and HAProxy changes nothing when an agent is silent, so an agent on
-// the member's host or on a witness would be silent just when it counts (docs/followers.md).
+// the member's host or on a witness would be silent just when it counts (docs/guides/client-routing.md).
 package agentcheck
 
 import (
@@ -86,7 +86,7 @@ func (s *Server) Serve(ctx context.Context, l net.Listener) error {
 func (s *Server) Answer(ctx context.Context, line string) string {
 	line = strings.TrimSpace(line)
 	var heard []verdict
-	err := errors.New(`this is no question: write agent-send "CLUSTER primary MEMBER\n"`)
+	err := errors.New(`invalid agent check request. In haproxy.cfg, use agent-send "CLUSTER primary MEMBER\n"`)
 	if q := question.FindStringSubmatch(line); q != nil {
 		heard, err = s.askAll(ctx, "/v1/clusters/"+q[1]+"/role/"+q[2]+"/"+q[3])
 	}
@@ -99,10 +99,10 @@ func (s *Server) Answer(ctx context.Context, line string) string {
 	now := known{verdict: newest(was.verdict, heard)}
 	if len(heard) == 0 {
 		if now.fault = fmt.Sprint(err); was.fault == "" {
-			s.Log.Warn("no answer; HAProxy goes on as before", "asked", line, "err", now.fault)
+			s.Log.Warn("cannot determine the member's role, so the HAProxy server for this member keeps its current state", "request", line, "err", now.fault)
 		}
 	} else if now.Yes != was.Yes || was.Cluster == "" || was.fault != "" {
-		s.Log.Info(now.Text, "asked", line, "use", now.Yes, "index", now.Index)
+		s.Log.Info(now.Text, "request", line, "use", now.Yes, "index", now.Index)
 	}
 	s.known[line] = now
 	switch {

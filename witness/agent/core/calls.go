@@ -92,27 +92,31 @@ func (c *Core) unready(now time.Duration) string {
 	t := c.term
 	switch {
 	case c.leaving:
-		return "its agent is stopping"
+		return "the agent is stopping"
 	case !c.joined: // nothing is granted to a session that is not on disk
-		return "its agent has just started"
+		return "the agent has just started"
 	case t != nil && t.phase >= closing:
-		return "it steps down: " + cmp.Or(t.why, "its session is over")
+		return "the member is stepping down: " + cmp.Or(t.why, "the agent's session with the witnesses has expired")
 	case t != nil && t.epoch == 0 && t.armed == 0:
-		return "its guard is not armed yet"
+		return "self-fencing is not armed yet"
 	case t != nil && c.bad >= patience: // the witnesses move the lease if somebody can take it
 		return cmp.Or(c.status.Unfit, c.trouble)
 	case t != nil && t.readOnly:
-		return "it was made read-only during maintenance"
+		return "the service was made read-only in maintenance mode"
 	case t != nil:
 		return ""
 	case c.Unable != nil:
 		return c.Unable.Error()
 	case c.trouble != "":
 		return c.trouble
+	case c.status.Role == "":
+		return "the service has not been checked yet"
+	case c.status.Role == driver.Primary:
+		return "the service is running as a primary without the lease"
 	case c.status.Role != driver.Replica:
-		return "its service is " + cmp.Or(string(c.status.Role), "not checked yet")
+		return "the service is " + string(c.status.Role)
 	case now < c.cool:
-		return "it has just failed: " + c.cooling
+		return "the member failed recently: " + c.cooling
 	}
 	return c.status.Unfit
 }
@@ -133,7 +137,7 @@ func (c *Core) Failed(now time.Duration, rule string) {
 	case call.Verb == "release":
 		c.released(now, true)
 	case c.term != nil:
-		c.lapse(now, "the witnesses have ended its session")
+		c.lapse(now, "the witnesses closed the agent's lease session, so its lease is no longer valid")
 		c.term.release, c.term.leave = true, true
 	case rule == api.RuleEnded:
 		c.begin(term{phase: closed, release: true, leave: true})
@@ -215,7 +219,7 @@ func (c *Core) hold(now time.Duration, call *Call, a api.LeaseResponse) {
 		t.end = max(t.end, end) // Failsafe promises may have extended the deadline further.
 		t.alone = a.Holds && a.Mode == api.ModeAlone && call.Body.Report.Mode == api.ModeAlone && t.mode == api.ModeAlone
 	default:
-		c.lapse(now, "the witnesses say that it does not hold the lease: "+a.Why)
+		c.lapse(now, "the witnesses report that this member does not hold the lease: "+a.Why)
 	}
 	switch {
 	case a.Do != api.AdviceRelease || c.term == nil:
@@ -224,7 +228,7 @@ func (c *Core) hold(now time.Duration, call *Call, a api.LeaseResponse) {
 	case c.term.phase < serving && a.RollBack:
 		c.fail(now, a.Why)
 	default:
-		c.close(now, "the witnesses ask for it: "+a.Why)
+		c.close(now, "the witnesses requested the release of the lease: "+a.Why)
 	}
 }
 
@@ -232,6 +236,6 @@ func (c *Core) hold(now time.Duration, call *Call, a api.LeaseResponse) {
 // have been heard, and for good if nobody has ever held the lease.
 func (c *Core) judge(now time.Duration) {
 	if c.term == nil && c.fresh && c.status.Role == driver.Primary && (c.answer.Epoch != 0 || c.answer.Holder != "") {
-		c.stray(now, "it takes writes without the lease")
+		c.stray(now, "the service accepts writes without holding the lease")
 	}
 }

@@ -17,7 +17,7 @@ func describeFailedCheck(err error) string {
 	if errors.Is(err, driver.ErrRefused) || errors.Is(err, driver.ErrBusy) {
 		return err.Error()
 	}
-	return "its service does not answer: " + err.Error()
+	return "the service is not responding: " + err.Error()
 }
 
 // noteSignOfLife sets unchecked if a check has failed in a way that shows that the service is alive.
@@ -47,7 +47,7 @@ func (c *Core) serve(now time.Duration, t *term, answers bool) {
 	}
 	switch {
 	case s.Idle:
-		c.close(now, "its service is not wanted here")
+		c.close(now, "the resource manager (Pacemaker) no longer wants to run the service on this host")
 	case !answers:
 	case s.Role != driver.Primary:
 		c.losePrimaryRole(now, t)
@@ -83,13 +83,13 @@ func (c *Core) losePrimaryRole(now time.Duration, t *term) {
 		t.readOnly = true
 	case now < c.maintenanceUntil:
 		t.stopped = isStopped
-		c.close(now, "its service was stopped or restarted during maintenance")
+		c.close(now, "the service was stopped or restarted in maintenance mode")
 	case isStopped:
-		c.fail(now, "its service crashed or was stopped")
+		c.fail(now, "the service crashed or was stopped")
 	case isSameInstance || s.Instance == "":
-		c.fail(now, "its service no longer accepts writes")
+		c.fail(now, "the service no longer accepts writes")
 	default:
-		c.fail(now, "its service crashed or was restarted")
+		c.fail(now, "the service crashed or was restarted")
 	}
 }
 

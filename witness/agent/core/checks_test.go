@@ -59,7 +59,7 @@ func TestAHungPrimaryWithoutASuccessorIsLeftAlone(t *testing.T) {
 		w.pass(2 * ttl)
 		primary.hung = true
 		w.pass(10 * ttl)
-		w.wantsHealth(health.Suspect, "does not answer")
+		w.wantsHealth(health.Suspect, "the service is not responding")
 		primary.hung = false
 		w.pass(ttl)
 		w.wants(primary, 1)

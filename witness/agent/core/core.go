@@ -17,7 +17,7 @@ const (
 )
 
 // Ends is why an agent steps down after [Core.Leave].
-const Ends = "the agent ends"
+const Ends = "the agent is shutting down"
 
 // Setup is what a [Core] begins with.
 type Setup struct {
@@ -140,11 +140,11 @@ func New(now time.Duration, s Setup) *Core {
 	c.answer.Epoch = s.Before.Epoch
 	// After a new start a look is enough. A driver that cannot stop would else have the machine reset at each.
 	if s.Before.Open && !s.Rebooted {
-		c.stray(now, "an earlier agent may have left it open")
+		c.stray(now, "the previous agent process may have left the service writable")
 	} else if c.joined {
 		c.begin(term{phase: closed, used: s.Before.Open, otherBoot: s.Rebooted})
 		if s.Before.Open {
-			c.term.failure = "its host restarted"
+			c.term.failure = "the host restarted"
 		}
 	}
 	if c.joined {
@@ -273,7 +273,7 @@ func (c *Core) OpenUntil() time.Duration {
 func (c *Core) expire(now time.Duration) {
 	if until := c.OpenUntil(); until != 0 && now >= until {
 		if t := c.term; t.arming && now < c.demoteAt(t.end) {
-			c.fail(now, "the guard is silent")
+			c.fail(now, "the self-fencing process is not responding")
 		}
 		c.lapse(now, "the lease could not be renewed in time")
 	}

@@ -131,7 +131,7 @@ func (c *Core) Stuck() error {
 	if c.term == nil || c.term.stuck == nil {
 		return nil
 	}
-	return fmt.Errorf("the service of %s may still take writes: %w", c.Lease, c.term.stuck)
+	return fmt.Errorf("the service of %s could not be stopped and may still accept writes: %w", c.Lease, c.term.stuck)
 }
 
 // Done takes the result of the job.
@@ -152,7 +152,7 @@ func (c *Core) Done(now time.Duration, r Result) {
 	switch j.Verb {
 	case Start:
 		if c.followed, c.trouble = 0, ""; r.Err != nil {
-			c.trouble = "its service does not start: " + r.Err.Error()
+			c.trouble = "the service failed to start: " + r.Err.Error()
 		}
 	case Follow:
 		c.lost, c.connected, c.nextJob = cmp.Or(r.Lost, c.lost), now, now+min(c.ttl/3, time.Second)
@@ -181,7 +181,7 @@ func (c *Core) Done(now time.Duration, r Result) {
 		// The service is demoted and checked all the same, before the witnesses hear of this.
 		t.unopened = !j.used && errors.Is(r.Err, driver.ErrNotPromoted)
 		if r.Err != nil {
-			c.fail(now, "promote has failed: "+r.Err.Error())
+			c.fail(now, "the promotion failed: "+r.Err.Error())
 		} else if t.phase == granted {
 			t.phase = promoted
 		}
@@ -221,7 +221,7 @@ func (c *Core) saw(now time.Duration, j *Job, r Result) {
 			c.maintenanceUntil = 0
 		}
 	} else if t != nil && t.phase == closed && t.used && c.status.Role == driver.Primary { // nothing is released on a driver's word alone
-		c.stray(now, "it still takes writes")
+		c.stray(now, "the service still accepts writes after its demotion")
 		again := c.term
 		again.failure = cmp.Or(t.failure, again.failure)
 		again.epoch, again.mode, again.release, again.leave, again.stubborn = t.epoch, t.mode, t.release, t.leave, t.why != ""

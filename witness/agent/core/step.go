@@ -62,7 +62,7 @@ func (c *Core) Armed(now time.Duration, a *Arm, err error) {
 		return
 	}
 	if err != nil { // arming stays set: it is not asked again in this term
-		c.fail(now, "the guard does not answer for it: "+err.Error())
+		c.fail(now, "self-fencing could not be armed: "+err.Error())
 		t.lapsed = true
 		return
 	}

@@ -67,12 +67,16 @@ func (h Handler) FencePeer(ctx context.Context) (Code, string) {
 			return h.refuse(ctx, err)
 		}
 		if strings.TrimSpace(string(marked)) == strconv.FormatUint(epoch, 10) {
-			return PeerOutdated, fmt.Sprintf("%s goes on alone in epoch %d: the witnesses give the lease to no other member until it is in sync again", h.Resource, epoch)
+			return PeerOutdated, fmt.Sprintf("the DRBD resource %s continues without its peer in epoch %d. "+
+				"No other member can acquire the lease until the peer is in sync again", h.Resource, epoch)
 		}
 		select {
 		case <-time.After(look):
 		case <-ctx.Done():
-			return Refused, fmt.Sprintf("this machine holds the lease, but %s does not say that it is alone. If %s is still frozen, see whether the agent's script has the part drbd", mark, h.Resource)
+			return Refused, fmt.Sprintf("the DRBD resource %[2]s is not allowed to write without its peer yet. "+
+				"This host holds the lease, but the agent must first confirm that no other member can take over. "+
+				"That confirmation is missing from %[1]s. "+
+				"If I/O is still frozen, check that the PARTS variable in the service's .conf file includes drbd", mark, h.Resource)
 		}
 	}
 }
@@ -84,11 +88,14 @@ func (h Handler) refuse(ctx context.Context, why error) (Code, string) {
 	other, err := h.Other(ctx)
 	switch {
 	case err != nil:
-		return Refused, fmt.Sprintf("%s may not write: %v; and the witnesses could not be asked: %v", h.Resource, why, err)
+		return Refused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
+			"Querying the witnesses for the lease holder failed: %v", h.Resource, why, err)
 	case other != "":
-		return PeerPrimary, fmt.Sprintf("%s is outdated here: %s holds the lease and writes alone. Connect it again", h.Resource, other)
+		return PeerPrimary, fmt.Sprintf("the local data of %s is outdated. %s holds the lease and is writing without replicating to this host. "+
+			"Reconnect the DRBD resource", h.Resource, other)
 	}
-	return Refused, fmt.Sprintf("%s may not write: %v. `witnessctl switchover` moves the lease", h.Resource, why)
+	return Refused, fmt.Sprintf("the DRBD resource %s is not allowed to write, because %v. "+
+		"To move the lease to this host, use `witnessctl switchover`", h.Resource, why)
 }
 
 // UnfencePeer takes the mark away after a resync. The next loss of the peer waits for the witnesses again, and only so may the
@@ -106,7 +113,7 @@ func (h Handler) UnfencePeer() error {
 
 func (h Handler) mark() (string, error) {
 	if h.Resource == "" || strings.Contains(h.Resource, "/") {
-		return "", fmt.Errorf("DRBD_RESOURCE is %q, which names no resource: drbdadm calls this command, as a handler of drbd.conf", h.Resource)
+		return "", fmt.Errorf("DRBD_RESOURCE is %q, which is not a resource name. This command must be called by DRBD as a handler in drbd.conf", h.Resource)
 	}
 	return filepath.Join(h.Marks, h.Resource+".alone"), nil
 }

@@ -68,13 +68,13 @@ type Cluster struct {
 var (
 	// ErrRefused means that the service is alive but rejects the agent, for example at its connection
 	// limit or after a password change. The agent never stops or replaces a primary for that reason.
-	ErrRefused = errors.New("the server refuses the agent")
+	ErrRefused = errors.New("the server refuses the agent's requests")
 	// ErrBusy means that the service is working on something else, such as a long script. The agent
 	// waits for the lease's busy_timeout before it lets another member take over.
 	ErrBusy = errors.New("the server is busy")
 	// ErrNotPromoted means that Promote failed before the service could accept a write. The former
 	// primary may then be promoted again. A driver that is not sure must not return it.
-	ErrNotPromoted = errors.New("the server was not opened for writes")
+	ErrNotPromoted = errors.New("the server was not made writable")
 )
 
 // Status is the result of one check of a service. Texts quote the service's own error where there

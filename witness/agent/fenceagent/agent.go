@@ -77,7 +77,7 @@ func (a *agent) look(ctx context.Context) (*view, error) {
 	if a.cluster != "" {
 		v.Hosts = slices.DeleteFunc(v.Hosts, func(h api.Host) bool { return h.Cluster != a.cluster })
 		if len(v.Hosts) == 0 {
-			return nil, fmt.Errorf("the witnesses know no cluster %q with members on hosts of their own; `witnessctl cluster list` shows what they know", a.cluster)
+			return nil, fmt.Errorf("the witnesses have no cluster %q with configured hosts. Check the name with `witnessctl cluster list`", a.cluster)
 		}
 	}
 	return &v, nil
@@ -116,9 +116,10 @@ func (a *agent) find(v *view, name string) (*api.Host, error) {
 	case 1:
 		return members[0], nil
 	case 0:
-		return nil, fmt.Errorf("the witnesses know no node %q%s, only: %s; see pcmk_host_map", name, a.within(), strings.Join(known, ", "))
+		return nil, fmt.Errorf("the witnesses have no node %q%s. The known nodes are: %s. "+
+			"If Pacemaker uses different names, set pcmk_host_map", name, a.within(), strings.Join(known, ", "))
 	}
-	return nil, fmt.Errorf("%d clusters have a member %q: say which one with cluster=", len(members), name)
+	return nil, fmt.Errorf("%d clusters have a member named %q. Select a cluster with the cluster= parameter", len(members), name)
 }
 
 func (a *agent) within() string {
@@ -168,7 +169,8 @@ func (a *agent) monitor(ctx context.Context, v *view) error {
 		isNode := a.cluster != "" || h.Member != ""
 		// SBD replaces a device. Each node checks its own, because the others may not have reported yet.
 		if len(h.Devices) == 0 && isNode && !armed {
-			faults = append(faults, fmt.Errorf("the witnesses have no device to fence %s with: declare one (`witnessctl apply`)", h.Name))
+			faults = append(faults, fmt.Errorf("%s cannot be fenced, because it has no fence device. "+
+				"Add a fence device to the host's configuration, and run `witnessctl apply`", h.Name))
 		}
 	}
 	if a.cluster != "" {
@@ -192,7 +194,7 @@ func (a *agent) reportSBD(ctx context.Context, v *view) (armed bool) {
 	var body api.SBDBody
 	path := "/v1/hosts/" + url.PathEscape(self.Name) + "/sbd"
 	if err := a.client.post(ctx, path, thisNode.inspectSBD(ctx), &body); err != nil {
-		fmt.Fprintln(a.errs, "fence_witness: the state of SBD was not reported:", err)
+		fmt.Fprintln(a.errs, "fence_witness: cannot report the SBD status to the witnesses:", err)
 		return false
 	}
 	fmt.Fprintln(a.out, body.SelfFencing.Why)

@@ -96,11 +96,11 @@ func TestActions(t *testing.T) {
 		{name: "list of a cluster", in: "action=list\ncluster=demo", out: "pg1,db1\npg2,db2\n"},
 		{name: "list-status", in: "action=list-status\ncluster=demo", out: "pg1,db1,unknown\npg2,db2,unknown\n"},
 		{name: "monitor", in: "action=monitor\ncluster=demo"},
-		{name: "monitor of no cluster of ours", in: "action=monitor\ncluster=other", code: 1, errs: `know no cluster "other"`},
+		{name: "monitor of no cluster of ours", in: "action=monitor\ncluster=other", code: 1, errs: `have no cluster "other"`},
 		{name: "validate-all", in: "action=validate-all\nnodename=node1\nport=node1"},
 		{name: "status", in: "action=status\nplug=pg2"},
-		{name: "unknown node", in: "action=off\nplug=pg9", code: 1, errs: `know no node "pg9", only: pg1, pg2, db3`},
-		{name: "a node of nobody's cluster", in: "action=off\nplug=db3\ncluster=demo", code: 1, errs: `know no node "db3" in cluster demo`},
+		{name: "unknown node", in: "action=off\nplug=pg9", code: 1, errs: `have no node "pg9". The known nodes are: pg1, pg2, db3`},
+		{name: "a node of nobody's cluster", in: "action=off\nplug=db3\ncluster=demo", code: 1, errs: `have no node "db3" in cluster demo`},
 		{name: "off", in: "action=off\nnodename=pg2\nport=pg2", out: "db2: "},
 		{name: "status of what is off", in: "action=status\nplug=pg2", code: exitOff},
 		{name: "off again", in: "action=off\nplug=db2", out: "db2: "},
@@ -134,7 +134,7 @@ func TestUnprovenIsFailure(t *testing.T) {
 	w := newFixture(t)
 	w.silent.Store(5)
 	code, errs := w.byHand("-o", "off", "-n", "pg2")
-	if code != exitFail || !strings.Contains(errs, "not proven") {
+	if code != exitFail || !strings.Contains(errs, "the power action is unconfirmed") {
 		t.Errorf("code %d, errors %q", code, errs)
 	}
 	if code, _, _ := w.agent("action=status\nplug=pg2"); code != exitOK {

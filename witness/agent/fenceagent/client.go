@@ -31,7 +31,7 @@ func newClient(o options) (*quorumClient, error) {
 }
 
 // errNobody wraps why no witness could answer.
-var errNobody = errors.New("no witness that has a quorum answers")
+var errNobody = errors.New("no witness with a quorum responded")
 
 // get reads from whichever witness answers first. It goes on until the context
 // ends, because witnesses that elect a leader answer soon.
@@ -70,7 +70,7 @@ func (c *quorumClient) until(ctx context.Context, try func(context.Context) ([]b
 		if err == nil {
 			// Names and messages end up in Pacemaker's log and on terminals.
 			if err := json.Unmarshal(escape.Strings(raw), out); err != nil {
-				return fmt.Errorf("the answer is no witness's, is the url right? %w", err)
+				return fmt.Errorf("the response is not from a witness. Check the url parameter: %w", err)
 			}
 			return nil
 		}
@@ -82,7 +82,8 @@ func (c *quorumClient) until(ctx context.Context, try func(context.Context) ([]b
 			if errors.Is(context.Cause(ctx), context.DeadlineExceeded) {
 				return fmt.Errorf("%w within the time limit: %w", errNobody, last)
 			}
-			return fmt.Errorf("interrupted; what was ordered goes on: %w", last)
+			return fmt.Errorf("fence_witness was interrupted. If the witnesses have already accepted a request, "+
+				"they still carry it out. Last error: %w", last)
 		case <-time.After(pause):
 		}
 	}

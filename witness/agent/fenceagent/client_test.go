@@ -95,7 +95,7 @@ func TestEveryWitnessIsTried(t *testing.T) {
 
 func TestNobodyAnswers(t *testing.T) {
 	code, _, errs := call(t, "action=off\nplug=pg2\ntimeout=1\nurl="+refused(t)+","+silent(t))
-	if code != exitFail || !strings.Contains(errs, "no witness that has a quorum answers within the time limit") {
+	if code != exitFail || !strings.Contains(errs, "no witness with a quorum responded within the time limit") {
 		t.Errorf("code %d: %s", code, errs)
 	}
 }
@@ -147,7 +147,7 @@ func TestTLS(t *testing.T) {
 			t.Errorf("%s: code %d: %s", name, code, errs)
 		}
 	}
-	if code, _, errs := call(t, base+"\nca_file="+key); code != exitFail || !strings.Contains(errs, "holds no certificate") {
+	if code, _, errs := call(t, base+"\nca_file="+key); code != exitFail || !strings.Contains(errs, "contains no certificate") {
 		t.Errorf("code %d: %s", code, errs)
 	}
 }

@@ -41,7 +41,7 @@ func (a *agent) fence(ctx context.Context, v *view, h *api.Host) error {
 		return a.acceptEvidence(h.Name, grade)
 	}
 	if selfFences {
-		return fmt.Errorf("%w; not self-fenced yet: %s", err, h.SelfFencing.Why)
+		return fmt.Errorf("%w. Self-fencing by SBD is not confirmed yet either: %s", err, h.SelfFencing.Why)
 	}
 	return err
 }
@@ -67,6 +67,6 @@ func (a *agent) awaitEvidence(ctx context.Context, name string) api.Grade {
 }
 
 func (a *agent) acceptEvidence(name string, grade api.Grade) error {
-	_, err := fmt.Fprintf(a.out, "%s is fenced (%s); this call did not switch its power\n", name, grade)
+	_, err := fmt.Fprintf(a.out, "%s is already fenced (evidence: %s), so this call did not power it off\n", name, grade)
 	return err
 }

@@ -32,44 +32,44 @@ var parameters = []parameter{
 	},
 	{
 		name: "url", short: "u", long: "url", value: "url,url,url", kind: "string", required: true,
-		text: "HTTP API of the witnesses, separated by commas; all of them are tried",
+		text: "Comma-separated URLs of the HTTP API of the witnesses. The agent tries all of them",
 		set:  func(o *options, v string) { o.urls = splitURLs(v) },
 	},
 	{
 		name: "port", long: "port", value: "node", kind: "string", deprecated: true,
-		text: "The node to fence", set: func(o *options, v string) { o.plug = v },
+		text: "Node to fence (deprecated, use plug)", set: func(o *options, v string) { o.plug = v },
 	},
 	{
 		name: "plug", short: "n", long: "plug", value: "node", kind: "string", obsoletes: "port",
-		text: "The node to fence: the name of the host, or of the cluster's member, at the witnesses",
+		text: "Node to fence, by its host name or member name in the Quorate configuration",
 		set:  func(o *options, v string) { o.plug = v },
 	},
 	{
 		name: "cluster", short: "c", long: "cluster", value: "name", kind: "string",
-		text: "Name of the cluster at the witnesses: only its own nodes are known then",
+		text: "Name of the cluster in the Quorate configuration. Limits fencing to the nodes of that cluster",
 		set:  func(o *options, v string) { o.cluster = v },
 	},
 	{
 		name: "ca_file", long: "ca-file", value: "file", kind: "string",
-		text: "Certificates (PEM) that the witnesses' certificates must be signed by; default: the machine's",
+		text: "PEM file with the CA certificate of the witnesses. Default: the system's CAs",
 		set:  func(o *options, v string) { o.caFile = v },
 	},
 	{
 		name: "cert_file", long: "cert-file", value: "file", kind: "string",
-		text: "Certificate (PEM) to identify this cluster by", set: func(o *options, v string) { o.certFile = v },
+		text: "PEM file with the client certificate of this cluster", set: func(o *options, v string) { o.certFile = v },
 	},
 	{
 		name: "key_file", long: "key-file", value: "file", kind: "string",
-		text: "Private key (PEM) of that certificate", set: func(o *options, v string) { o.keyFile = v },
+		text: "PEM file with the private key for cert_file", set: func(o *options, v string) { o.keyFile = v },
 	},
 	{
 		name: "token_file", long: "token-file", value: "file", kind: "string",
-		text: "File that holds the token of this cluster's principal, instead of a certificate",
+		text: "File with the access token of this cluster's service account, instead of a client certificate",
 		set:  func(o *options, v string) { o.tokenFile = v },
 	},
 	{
 		name: "timeout", short: "t", long: "timeout", value: "seconds", kind: "second", preset: "50",
-		text: "Give up after this time; keep it a few seconds below Pacemaker's stonith-timeout",
+		text: "Time limit in seconds. Keep it a few seconds below Pacemaker's stonith-timeout",
 		set:  func(o *options, v string) { o.timeout = v },
 	},
 	{
@@ -92,14 +92,14 @@ type action struct{ name, attributes, text string }
 // needs no unfencing before it joins.
 var allActions = []action{
 	{"on", ` automatic="0"`, "power the node on"},
-	{"off", "", "power the node off and prove it"},
-	{"reboot", "", "power the node off, prove it, and power it on"},
-	{"status", "", "0: on, 2: proven off"},
-	{"list", "", "the nodes that can be fenced, as name,alias"},
-	{"list-status", "", "the same with on, off or unknown"},
-	{"monitor", "", "do the witnesses decide, and can they fence every node?"},
-	{"metadata", "", "describe the agent in XML"},
-	{"manpage", "", "describe the agent for people"},
+	{"off", "", "power the node off and confirm that it is off"},
+	{"reboot", "", "power the node off, confirm that it is off, and power it on"},
+	{"status", "", "exit with 2 if the node is confirmed off, and with 0 otherwise"},
+	{"list", "", "list the nodes that can be fenced, as name,alias"},
+	{"list-status", "", "list the nodes with their power state: on, off or unknown"},
+	{"monitor", "", "check that the witnesses have a quorum and a way to fence every node"},
+	{"metadata", "", "print the agent's metadata as XML"},
+	{"manpage", "", "print this help"},
 	{"validate-all", "", "check the options"},
 }
 
@@ -112,10 +112,12 @@ func actions() []string {
 }
 
 const (
-	shortDescription = "Fence agent for the witnesses of Quorate"
-	longDescription  = `fence_witness asks the witnesses to power a node off, and succeeds when they have proven it off. The witnesses know the node's
-power devices and the quorum device's vote: a request by the side that lost the vote is refused. It tries every witness, waits for them to elect a
-leader within its own time limit, and repeating a request does not fence twice. What may pass, such as a busy device, it tries again until then.`
+	shortDescription = "Fence agent that powers off nodes through the Quorate witnesses"
+	longDescription  = `fence_witness asks the Quorate witnesses to power off a node, and succeeds when the node is confirmed off.
+The witnesses control the node's fence devices and also act as the quorum device. They refuse requests from
+a partition that has lost the quorum vote. The agent tries every witness. Until its time limit, it waits for
+a Raft leader election and retries after temporary errors, such as a busy device. Repeating a request does
+not fence the node twice.`
 )
 
 // metadata describes the agent as fence-agents' metadata.rng wants it. It must
@@ -181,7 +183,7 @@ func help() string {
 	var b strings.Builder
 	add := func(format string, args ...any) { fmt.Fprintf(&b, format+"\n", args...) }
 	add("%s\n\n%s\n\nUsage:\n  fence_witness [options]\n", shortDescription, longDescription)
-	add("Without options they are read from standard input, one key=value per line, as Pacemaker gives them.\n\nOptions:")
+	add("Without arguments, the options are read from standard input, one key=value per line, as Pacemaker sends them.\n\nOptions:")
 	for _, p := range parameters {
 		text := p.text
 		if p.preset != "" {
@@ -195,6 +197,7 @@ func help() string {
 	}
 	add("\nExample:\n  fence_witness -u http://10.0.1.11:8080,http://10.0.2.11:8080,http://10.0.3.11:8080 -o status -n node2")
 	add("  pcs stonith create witness fence_witness url=http://10.0.1.11:8080,http://10.0.2.11:8080,http://10.0.3.11:8080 cluster=mycluster \\\n    pcmk_host_list=\"node1 node2\" meta failure-timeout=60s")
-	add("\nExit codes:\n  0  done and proven; status: on\n  1  not done, or not proven; the error says why\n  2  status: the node is proven off")
+	add("\nExit codes:\n  0  the action succeeded (for the status action: the node is not confirmed off)\n" +
+		"  1  the action failed, or its result is unconfirmed\n  2  only for the status action: the node is confirmed off")
 	return b.String()
 }

@@ -92,15 +92,15 @@ func (o *options) parseArgs(argv []string) error {
 		}
 		switch {
 		case p == nil:
-			return fmt.Errorf("unknown option %q; --help lists them all", arg)
+			return fmt.Errorf("unknown option %q. Use --help to list the options", arg)
 		case p.kind == "boolean":
 			if attached {
-				return fmt.Errorf("option %q takes no value", name)
+				return fmt.Errorf("option %q does not accept a value", name)
 			}
 			value = "1"
 		case !attached:
 			if len(argv) == 0 {
-				return fmt.Errorf("option %q needs a value; --help tells which", arg)
+				return fmt.Errorf("option %q requires a value. See --help", arg)
 			}
 			value, argv = argv[0], argv[1:]
 		}
@@ -127,22 +127,22 @@ func (o *options) validate() error {
 	var faults []error
 	add := func(format string, args ...any) { faults = append(faults, fmt.Errorf(format, args...)) }
 	if !slices.Contains(actions(), o.action) {
-		add("unknown action %q; there are: %s", o.action, strings.Join(actions(), ", "))
+		add("unknown action %q. Use one of: %s", o.action, strings.Join(actions(), ", "))
 	}
 	if len(o.urls) == 0 {
-		add("url is missing: name the witnesses, such as url=http://10.0.1.11:8080,http://10.0.2.11:8080")
+		add("url is missing. Set it to the URLs of the witnesses, such as url=http://10.0.1.11:8080,http://10.0.2.11:8080")
 	}
 	for _, u := range o.urls {
 		parsed, err := url.Parse(u)
 		if err != nil || parsed.Host == "" || parsed.Scheme != "http" && parsed.Scheme != "https" {
-			add("url: %q is not the address of a witness, such as http://10.0.1.11:8080", u)
+			add("url: %q is not a valid witness URL. Use a URL such as http://10.0.1.11:8080", u)
 		}
 	}
 	if o.plug == "" && slices.Contains(targeted, o.action) {
-		add("action %s needs a node: plug is missing", o.action)
+		add("plug is missing. The action %s requires the name of a node in the option `plug`", o.action)
 	}
 	if (o.certFile == "") != (o.keyFile == "") {
-		add("cert_file and key_file belong together: one of them is missing")
+		add("cert_file and key_file must be set together")
 	}
 	for name, path := range map[string]string{"ca_file": o.caFile, "cert_file": o.certFile, "key_file": o.keyFile, "token_file": o.tokenFile} {
 		if path == "" {
@@ -158,7 +158,7 @@ func (o *options) validate() error {
 	}
 	if o.timeout != "" {
 		if d, err := seconds(o.timeout); err != nil || d <= 0 {
-			add("timeout: %q is not a number of seconds above 0", o.timeout)
+			add("timeout: %q is not a positive number of seconds", o.timeout)
 		}
 	}
 	// The files come out of a map; the same fault shall read the same in each log line.

@@ -51,7 +51,7 @@ func TestArguments(t *testing.T) {
 			t.Errorf("%s: %+v", line, o)
 		}
 	}
-	for line, want := range map[string]string{"-o": "needs a value", "--frobnicate": "unknown option", "-x1": "unknown option", "--help=1": "takes no value", "off": "unknown option"} {
+	for line, want := range map[string]string{"-o": "requires a value", "--frobnicate": "unknown option", "-x1": "unknown option", "--help=1": "does not accept a value", "off": "unknown option"} {
 		o := defaults()
 		if err := o.parseArgs(strings.Fields(line)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", line, err)
@@ -65,7 +65,7 @@ func TestValidateTellsEverything(t *testing.T) {
 	if err == nil {
 		t.Fatal("valid")
 	}
-	for _, want := range []string{`unknown action "explode"`, `"http://"`, `"ftp://w1"`, "belong together", "/nonexistent", `"soon"`} {
+	for _, want := range []string{`unknown action "explode"`, `"http://"`, `"ftp://w1"`, "must be set together", "/nonexistent", `"soon"`} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not tell %s", err, want)
 		}

@@ -49,7 +49,7 @@ func (a *agent) carryOut(ctx context.Context, v *view, h *api.Host) error {
 	if a.action == "reboot" {
 		// The fence is the off part: Pacemaker can go on without the other one.
 		if err := a.order(ctx, v, h, "on", key); err != nil {
-			fmt.Fprintf(a.errs, "fence_witness: %s is proven off, but is not on again: %v\n", h.Name, err)
+			fmt.Fprintf(a.errs, "fence_witness: %s is confirmed off, but powering it on again failed: %v\n", h.Name, err)
 		}
 	}
 	return nil
@@ -160,7 +160,7 @@ func (a *agent) fenceOrder(h *api.Host, from, op string) api.FenceRequest {
 	return api.FenceRequest{
 		Op: op, Host: h.Name, Requester: from, By: "fence_witness on " + a.node,
 		Timeout: orderTime.String(),
-		Reason:  fmt.Sprintf("Pacemaker asks for %s of %s", a.action, a.plug),
+		Reason:  fmt.Sprintf("Pacemaker requested the action %s for %s", a.action, a.plug),
 	}
 }
 
@@ -182,7 +182,7 @@ func (a *agent) send(ctx context.Context, h *api.Host, from, op, key string) (ap
 	case err != nil:
 		return body, err
 	case body.Request == nil:
-		return body, errors.New("the answer is no witness's: it names no request")
+		return body, errors.New("the response is not from a witness, because it does not describe the fencing request. Check the url parameter")
 	}
 	return body, nil
 }
@@ -199,12 +199,12 @@ func (a *agent) follow(ctx context.Context, body *api.RequestBody) error {
 			wait = min(wait, time.Until(deadline))
 		}
 		if wait <= 0 || ctx.Err() != nil {
-			return fmt.Errorf("order %d is not over within the time limit, and goes on; `witnessctl events` tells how", id)
+			return fmt.Errorf("fencing request %d did not finish within the time limit and is still open. Follow it with `witnessctl events`", id)
 		}
 		var next api.RequestBody
 		query := url.Values{"wait": {wait.Round(time.Millisecond).String()}}
 		if err := a.client.get(ctx, fmt.Sprintf("/v1/requests/%d", id), query, wait, &next); err != nil {
-			return fmt.Errorf("order %d goes on, how it ends is not known: %w", id, err)
+			return fmt.Errorf("the result of fencing request %d is unknown, and the request may still be running: %w", id, err)
 		}
 		if next.Request != nil {
 			*body = next

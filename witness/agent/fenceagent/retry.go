@@ -41,10 +41,10 @@ func (e *endedError) Error() string {
 	case api.StatusRefused:
 		text = fmt.Sprintf("refused by rule %s: %s", e.request.Rule, e.request.Msg)
 	case api.StatusFailed:
-		text = "not proven: " + e.request.Msg
+		text = "the power action is unconfirmed: " + e.request.Msg
 	}
 	if e.explain != "" {
-		text += " (why: " + e.explain + ")"
+		text += " (for details, run `" + e.explain + "`)"
 	}
 	return text
 }
@@ -61,7 +61,7 @@ func (a *agent) power(ctx context.Context, v *view, h *api.Host) error {
 		var ended *endedError
 		switch {
 		case err != nil && !errors.As(err, &ended) && before != nil: // the time was over in the middle of an attempt
-			return fmt.Errorf("%w; the attempt before: %w", err, before)
+			return fmt.Errorf("%w. The previous attempt also failed: %w", err, before)
 		// ended is nil after a success, too.
 		case a.byHand || ended == nil || !ended.passing():
 			return err

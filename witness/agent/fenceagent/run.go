@@ -80,7 +80,7 @@ func Run(ctx context.Context, version string, argv []string, in io.Reader, out, 
 	if err != nil {
 		return late(err)
 	}
-	a := agent{options: o, client: c, out: out, errs: errs, now: time.Now, node: "a nameless machine", tried: map[string]int{}}
+	a := agent{options: o, client: c, out: out, errs: errs, now: time.Now, node: "an unknown host", tried: map[string]int{}}
 	// The fencer does not say on which node it runs, and the witnesses ask on whose side
 	// that is.
 	if node, err := hostname(); err == nil {

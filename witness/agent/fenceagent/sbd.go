@@ -109,22 +109,22 @@ func (n localNode) inspectWatchdog(status *api.SBDStatus) error {
 	case processes["inquisitor"] == "":
 		return errors.New("sbd is not running")
 	case processes["watcher: Pacemaker"] == "" || processes["watcher: Cluster"] == "":
-		return errors.New("sbd does not watch Pacemaker and corosync; set SBD_PACEMAKER=yes")
+		return errors.New("sbd does not watch Pacemaker and corosync. Set SBD_PACEMAKER=yes")
 	case len(processes) > 3 || sbdDisk.MatchString(config):
-		return errors.New("sbd uses a shared disk, so a node that still reaches the disk survives the loss of quorum")
+		return errors.New("sbd uses a shared disk. A node that loses quorum is not reset as long as it reaches the disk")
 	case sbdDebugMode.MatchString(config):
-		return errors.New("sbd runs in debug mode; remove -Z from SBD_OPTS")
+		return errors.New("sbd runs in debug mode. Remove -Z from SBD_OPTS")
 	}
 	name := n.openWatchdog(processes["inquisitor"])
 	if name == "" {
-		return errors.New("sbd has no watchdog device open; set SBD_WATCHDOG_DEV")
+		return errors.New("sbd has no watchdog device open. Set SBD_WATCHDOG_DEV")
 	}
 	timeout, err := strconv.ParseUint(n.read("sys/class/watchdog", name, "timeout"), 10, 16)
 	switch {
 	case err != nil || n.read("sys/class/watchdog", name, "state") != "active":
-		return fmt.Errorf("the kernel does not report %s as active in /sys/class/watchdog", name)
+		return fmt.Errorf("the kernel does not report the watchdog %s as active in /sys/class/watchdog", name)
 	case n.read("sys/class/watchdog", name, "identity") == "Software Watchdog":
-		return errors.New("sbd uses softdog, which cannot reset a hung kernel; use a hardware or hypervisor watchdog")
+		return errors.New("sbd uses softdog, which cannot reset a hung kernel. Use a hardware or hypervisor watchdog")
 	}
 	status.Watchdog = milliseconds(uint32(timeout) * 1000)
 	return nil
@@ -185,9 +185,9 @@ func (n localNode) inspectPacemaker(ctx context.Context) error {
 		enabled := slices.Contains([]string{"true", "on", "yes", "y", "1"}, value)
 		switch {
 		case p.Name == "no-quorum-policy" && value == "ignore":
-			return errors.New("no-quorum-policy is ignore, so a node starts resources without quorum after its reset")
+			return errors.New("no-quorum-policy is ignore, so a node that was reset can start resources again without quorum")
 		case p.Name == "maintenance-mode" && enabled:
-			return errors.New("maintenance-mode is on, so Pacemaker can stop and leave resources running")
+			return errors.New("maintenance-mode is on, so Pacemaker can shut down while its resources keep running")
 		case (p.Name == "stonith-enabled" || p.Name == "fencing-enabled") && !enabled:
 			return errors.New(p.Name + " is off, so Pacemaker does not wait for fencing")
 		}

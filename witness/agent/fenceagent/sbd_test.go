@@ -108,14 +108,14 @@ func TestSelfFencingReleasesPacemaker(t *testing.T) {
 			must.Contain(t, p.startAgent("action=monitor\ncluster=pair")(), "exit 0", "SBD resets n1 within")
 			p.loseNode1()
 			runOn(t, "n2", nodeWith(t, nil))
-			must.Contain(t, p.startAgent("timeout=0.3\naction=reboot\nplug=n1")(), "exit 1", "not self-fenced yet")
+			must.Contain(t, p.startAgent("timeout=0.3\naction=reboot\nplug=n1")(), "exit 1", "Self-fencing by SBD is not confirmed yet")
 
 			before := p.mem.State().Index
 			wait := p.startAgent("action=reboot\nplug=n1")
 			p.await("a request", func() bool { return p.mem.State().Index > before })
 			p.mem.Advance(time.Minute)
 			p.mem.Do(t, entry.Touch{})
-			must.Contain(t, wait(), "exit 0", "n1 is fenced (self-fenced)")
+			must.Contain(t, wait(), "exit 0", "n1 is already fenced (evidence: self-fenced)")
 			if p.mem.State().Host("n1").Fenced || p.countRequests(cluster.RequestFenceOn) > 0 {
 				t.Error("a reset by SBD was treated as a power-off")
 			}

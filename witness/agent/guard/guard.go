@@ -1,5 +1,5 @@
 // Package guard ends a service whose agent cannot: it is stopped, starved or dead. The guard is a process of its own that knows
-// nothing but deadlines. [Start] is the agent's side, [Serve] the guard's. docs/agent.md says what it covers, and what not.
+// nothing but deadlines. [Start] is the agent's side, [Serve] the guard's. docs/dev/lease-agent.md says what it covers, and what not.
 package guard
 
 import (
@@ -53,7 +53,7 @@ const (
 )
 
 // ErrGone means that the guard has ended.
-var ErrGone = errors.New("the guard has ended")
+var ErrGone = errors.New("the self-fencing process has exited")
 
 // Guard is a running guard, as the agent sees it.
 type Guard struct {
@@ -80,7 +80,7 @@ func Start(cmd *exec.Cmd, lock *os.File, setup []byte) (*Guard, error) {
 	}
 	cmd.ExtraFiles, cmd.SysProcAttr = []*os.File{theirOrders, theirReplies, lock}, &syscall.SysProcAttr{Setsid: true}
 	if err := errors.Join(cmd.Start(), theirOrders.Close(), theirReplies.Close()); err != nil {
-		return nil, fmt.Errorf("the guard does not start: %w", err)
+		return nil, fmt.Errorf("cannot start the self-fencing process: %w", err)
 	}
 	g := &Guard{process: cmd.Process, orders: orders, gone: make(chan struct{}), waiting: map[uint64]chan reply{}}
 	in, first := json.NewDecoder(replies), reply{Err: ErrGone.Error()}
@@ -126,7 +126,7 @@ func (g *Guard) Tell(ctx context.Context, o Order) error {
 	case <-g.gone:
 		return ErrGone
 	case <-ctx.Done():
-		return fmt.Errorf("the guard is silent: %w", ctx.Err())
+		return fmt.Errorf("the self-fencing process is not responding: %w", ctx.Err())
 	}
 }
 

@@ -67,7 +67,7 @@ func StartKept(keeper func() *exec.Cmd, namespace bool) (*Kept, error) {
 		}
 	}()
 	if err := <-started; err != nil {
-		return nil, fmt.Errorf("the keeper does not start: %w", err)
+		return nil, fmt.Errorf("cannot start the process that supervises the command: %w", err)
 	}
 	hurry()
 	return k, nil

@@ -18,7 +18,7 @@ import (
 func Now() time.Duration {
 	var ts unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &ts); err != nil {
-		panic("no CLOCK_BOOTTIME, which Linux has since 2.6.39: " + err.Error())
+		panic("cannot read CLOCK_BOOTTIME, which requires Linux 2.6.39 or later: " + err.Error())
 	}
 	return time.Duration(ts.Nano())
 }
@@ -38,7 +38,7 @@ func NewAlarm(s syscall.Signal) (*Alarm, error) {
 	}{signo: int32(s)}
 	a := &Alarm{}
 	if _, _, errno := unix.Syscall(unix.SYS_TIMER_CREATE, unix.CLOCK_BOOTTIME, uintptr(unsafe.Pointer(&event)), uintptr(unsafe.Pointer(&a.id))); errno != 0 {
-		return nil, fmt.Errorf("the kernel gives no timer: %w", errno)
+		return nil, fmt.Errorf("cannot create the kernel timer for self-fencing: %w", errno)
 	}
 	return a, nil
 }
@@ -50,7 +50,7 @@ func (a *Alarm) Set(at time.Duration) error {
 	}
 	spec := unix.ItimerSpec{Value: unix.NsecToTimespec(int64(at)), Interval: unix.NsecToTimespec(int64(tick))}
 	if _, _, errno := unix.Syscall6(unix.SYS_TIMER_SETTIME, uintptr(a.id), unix.TIMER_ABSTIME, uintptr(unsafe.Pointer(&spec)), 0, 0, 0); errno != 0 {
-		return fmt.Errorf("the kernel's timer cannot be set: %w", errno)
+		return fmt.Errorf("cannot set the kernel timer for self-fencing: %w", errno)
 	}
 	a.at = at
 	return nil

@@ -30,17 +30,17 @@ func (c *Config) Check() error {
 	c.WatchdogTimeout = cmp.Or(c.WatchdogTimeout, min(max(4*time.Second, c.StopTimeout+time.Second), 10*time.Minute))
 	var faults []error
 	if c.Reset != "sysrq" && c.Reset != "none" {
-		faults = append(faults, fmt.Errorf("reset: %q is neither sysrq nor none", c.Reset))
+		faults = append(faults, fmt.Errorf("reset: must be sysrq or none, not %q", c.Reset))
 	}
 	if c.Watchdog != "" && filepath.Dir(c.Watchdog) != "/dev" {
-		faults = append(faults, fmt.Errorf("watchdog: %q is no device such as /dev/watchdog0", c.Watchdog))
+		faults = append(faults, fmt.Errorf("watchdog: must be a device such as /dev/watchdog0, not %q", c.Watchdog))
 	}
 	if min(c.StopTimeout, c.WatchdogTimeout) < time.Second || max(c.StopTimeout, c.WatchdogTimeout) > 10*time.Minute {
-		faults = append(faults, errors.New("stop_timeout and watchdog_timeout: each has to be from 1s to 10m"))
+		faults = append(faults, errors.New("stop_timeout and watchdog_timeout must each be between 1s and 10m"))
 	}
 	if c.Watchdog != "" && c.WatchdogTimeout < c.StopTimeout {
-		faults = append(faults, fmt.Errorf("watchdog_timeout: %s is shorter than stop_timeout (%s), so the watchdog would "+
-			"reset the host while its service is still stopping. Raise it, or leave it out", c.WatchdogTimeout, c.StopTimeout))
+		faults = append(faults, fmt.Errorf("watchdog_timeout: %s is shorter than stop_timeout (%s). The watchdog would "+
+			"reset the host while its service is still stopping. Raise watchdog_timeout, or remove it to use the default", c.WatchdogTimeout, c.StopTimeout))
 	}
 	return errors.Join(faults...)
 }
@@ -69,9 +69,10 @@ func InContainer() bool {
 func mayReset(c Config) error {
 	switch {
 	case os.Getenv("QUORATE_NEVER_RESET") != "" && (c.Reset != "none" || c.Watchdog != ""):
-		return errors.New("QUORATE_NEVER_RESET is set: say `reset: none`, and name no watchdog")
+		return errors.New("the environment variable QUORATE_NEVER_RESET is set, so the agent may not reset this host. " +
+			"Set `reset: none` in agent.yaml, and remove the `watchdog` setting")
 	case c.Reset != "none" && InContainer():
-		return errors.New("reset: in a container sysrq would reset the machine of all others, too: say `reset: none`")
+		return errors.New("reset: sysrq cannot be used in a container, because it would reset the whole host. Set `reset: none`")
 	}
 	return nil
 }
@@ -87,7 +88,8 @@ func openMachine(c Config) (m *machine, err error) {
 	}
 	if c.Reset == "sysrq" {
 		if m.sysrq, err = os.OpenFile(sysrqTrigger, os.O_WRONLY, 0); err != nil {
-			return nil, fmt.Errorf("reset: the machine could not be reset if a service does not stop: %w; run as root, or say `reset: none`", err)
+			return nil, fmt.Errorf("reset: the agent has no access to sysrq. It needs sysrq to reset this host if a service fails to stop. "+
+				"Run the agent as root, or set `reset: none`. Cause: %w", err)
 		}
 	}
 	if c.Watchdog == "" {
@@ -97,7 +99,8 @@ func openMachine(c Config) (m *machine, err error) {
 		return nil, fmt.Errorf("watchdog: %w", err)
 	}
 	if m.dog.Timeout == 0 {
-		return nil, errors.Join(fmt.Errorf("watchdog: %s does not tell its timeout, so nobody could count on it: name another one, or none", c.Watchdog), m.close())
+		return nil, errors.Join(fmt.Errorf("watchdog: %s does not report its timeout, so self-fencing cannot rely on it. "+
+			"Use another device, or remove the setting", c.Watchdog), m.close())
 	}
 	// Twice: the guard may be held up for nearly one timeout between its look at the clock and the feeding.
 	if m.promise.Within = 2 * int64(m.dog.Timeout); !m.dog.Soft {

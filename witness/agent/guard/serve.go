@@ -27,7 +27,7 @@ func Serve(prepare func(setup []byte) (Config, Stop, error), log *slog.Logger) e
 	in, out := json.NewDecoder(os.NewFile(ordersFile, "orders")), json.NewEncoder(os.NewFile(repliesFile, "replies"))
 	var setup []byte
 	if err := in.Decode(&setup); err != nil {
-		return errors.New("the guard is started by `witness-agent run`, not by hand")
+		return errors.New("do not run this command manually. `witness-agent run` starts the self-fencing process")
 	}
 	config, stop, err := prepare(setup)
 	var m *machine
@@ -156,7 +156,8 @@ func (w *watch) take(r request, now time.Duration) {
 	}
 	switch {
 	case r.Term != p.Term:
-		w.reply(r.ID, "it is busy with another term")
+		w.reply(r.ID, "the self-fencing process rejected the request. "+
+			"It is tracking an earlier or later promotion of this service")
 		return
 	case r.Disarm:
 		if p.over, p.danger = true, false; p.striking {
@@ -166,7 +167,7 @@ func (w *watch) take(r request, now time.Duration) {
 	case r.Group != nil && *r.Group == 0:
 		p.group = 0
 	case p.over || p.danger && now >= p.Strike:
-		w.reply(r.ID, "the time of this term is over")
+		w.reply(r.ID, "the self-fencing deadline has already passed, so the service is not allowed to accept writes")
 		return
 	case r.Group != nil:
 		p.group = *r.Group
@@ -190,13 +191,13 @@ func (w *watch) strike(p *post, now time.Duration) {
 		ctx = hook.With(ctx, *p.Scope)
 	}
 	p.over, p.striking = true, true
-	why := "its agent has not confirmed the lease in time"
+	why := "the agent did not report a lease renewal in time"
 	if now < p.Strike {
-		why = "its agent is gone"
+		why = "the agent has exited"
 	}
 	go func() {
 		if first {
-			go w.log.Error("the guard stops the service: "+why, "lease", p.Lease)
+			go w.log.Error("self-fencing is stopping the service, because "+why, "lease", p.Lease)
 		}
 		ctx, cancel := context.WithTimeout(ctx, w.limit)
 		defer cancel()
@@ -208,7 +209,7 @@ func (w *watch) strike(p *post, now time.Duration) {
 		}
 		err = errors.Join(err, w.stop(ctx, p.Lease))
 		if p.err = err; err != nil && before == nil {
-			go w.log.Error("the guard could not stop the service, and tries on", "lease", p.Lease, "err", err)
+			go w.log.Error("self-fencing could not stop the service, and keeps trying", "lease", p.Lease, "err", err)
 		}
 		w.struck <- p
 	}()

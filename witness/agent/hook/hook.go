@@ -38,7 +38,7 @@ type scopeKey struct{}
 // With returns a context whose commands run in the scope.
 func With(ctx context.Context, s Scope) context.Context { return context.WithValue(ctx, scopeKey{}, s) }
 
-// Env is the scope as variables of the environment. docs/agent.md lists them.
+// Env is the scope as variables of the environment. docs/guides/custom-services.md lists them.
 func (s Scope) Env() []string {
 	h, port := s.Holder, ""
 	if h.Port != 0 {
@@ -46,7 +46,7 @@ func (s Scope) Env() []string {
 	}
 	return append([]string{
 		"QUORATE_LEASE=" + h.Lease, "QUORATE_MEMBER=" + s.Member, "QUORATE_EPOCH=" + strconv.FormatUint(h.Epoch, 10), "QUORATE_EPOCH_TOKEN=" + h.Token,
-		"QUORATE_HOLDER=" + h.Member, "QUORATE_HOLDER_ADDRESS=" + h.Address, "QUORATE_HOLDER_PORT=" + port,
+		"QUORATE_PRIMARY=" + h.Member, "QUORATE_PRIMARY_ADDRESS=" + h.Address, "QUORATE_PRIMARY_PORT=" + port,
 	}, s.More...)
 }
 
@@ -103,7 +103,7 @@ func capture(ctx context.Context, most int64, argv []string) (string, error) {
 	for i := range files {
 		fd, err := unix.MemfdCreate("hook", unix.MFD_CLOEXEC)
 		if err != nil {
-			return "", fmt.Errorf("no room for the output of a command: %w", err)
+			return "", fmt.Errorf("cannot create a buffer for the command's output: %w", err)
 		}
 		files[i] = os.NewFile(uintptr(fd), "hook")
 		defer files[i].Close()
@@ -116,7 +116,7 @@ func capture(ctx context.Context, most int64, argv []string) (string, error) {
 	case ended && exit.Exited():
 		err = &Error{exit.ExitCode(), escape.Line(strings.TrimSpace(tail(files[1], 300)))}
 	case err != nil && ctx.Err() != nil:
-		err = fmt.Errorf("it did not end in time: %w", ctx.Err())
+		err = fmt.Errorf("the command did not finish in time: %w", ctx.Err())
 	}
 	return out, err
 }
@@ -158,7 +158,7 @@ func Gone(ctx context.Context, group int) error {
 		if files, _ := filepath.Glob("/proc/[0-9]*/stat"); !slices.ContainsFunc(files, member) {
 			break
 		} else if ctx.Err() != nil {
-			return fmt.Errorf("the process group %d was killed, and does not end", group)
+			return fmt.Errorf("process group %d was killed but has not exited", group)
 		}
 	}
 	return nil

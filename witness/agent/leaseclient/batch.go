@@ -77,7 +77,7 @@ func (c *Client) together(ctx context.Context, since time.Time, call api.BatchCa
 		e := b.answers[i].Error
 		return api.LeaseResponse{}, &api.Error{Code: e.Code, Rule: e.Rule, Message: e.Message}
 	case i >= len(b.answers) || b.answers[i].Answer == nil || b.answers[i].Answer.Lease != call.Lease:
-		return api.LeaseResponse{}, fmt.Errorf("the answer is not about the lease %s: is the URL that of a witness?", call.Lease)
+		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the requested lease %s. Check that the URL points to a witness", call.Lease)
 	}
 	a := *b.answers[i].Answer
 	if pause := time.Duration(a.Again * float64(time.Second)); pause > 0 {

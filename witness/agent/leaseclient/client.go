@@ -57,7 +57,7 @@ func (c *Client) Call(ctx context.Context, name, verb string, call api.ReleaseCa
 		err = c.do(ctx, http.MethodPost, "/v1/leases/"+url.PathEscape(name)+"/"+verb, raw, &a)
 	}
 	if err == nil && a.Lease != name {
-		return api.LeaseResponse{}, fmt.Errorf("the answer is not about the lease %s: is the URL that of a witness?", name)
+		return api.LeaseResponse{}, fmt.Errorf("the response does not mention the requested lease %s. Check that the URL points to a witness", name)
 	}
 	return a, err
 }
@@ -70,7 +70,8 @@ func (c *Client) Token(ctx context.Context, name, member string, epoch uint64) (
 		return "", err
 	}
 	if body.Epoch != epoch {
-		return "", fmt.Errorf("the token is of epoch %d, not %d", body.Epoch, epoch)
+		return "", fmt.Errorf("the primary may have changed. The witness returned a token for epoch %d, "+
+			"but this member was promoted in epoch %d", body.Epoch, epoch)
 	}
 	return body.Token, nil
 }

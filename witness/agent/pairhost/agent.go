@@ -71,8 +71,9 @@ func planAgent(ctx context.Context, r *pairproto.Request, server *unit, p *plan)
 		p.Problemf("The systemd unit %s is missing or masked. Install the package quorate-agent.", agentUnit)
 	}
 	if _, err := os.Lstat(agentConfigPath); err == nil || u.isRunning() {
-		p.Problemf("The agent is already configured in %s, and restarting it would move its leases. "+
-			"Add this pair to that file by hand, or remove the file if it is not in use.", agentConfigPath)
+		p.Problemf("The agent is already configured in %s. The adoption would restart the agent, and a restart "+
+			"moves this host's primaries to other hosts. Add this pair to the file manually. If the file "+
+			"is not in use, remove it instead.", agentConfigPath)
 	}
 	config := agentConfig{
 		Witnesses: r.Witnesses,
@@ -83,7 +84,8 @@ func planAgent(ctx context.Context, r *pairproto.Request, server *unit, p *plan)
 	}
 	if guard.InContainer() {
 		config.Reset = "none"
-		p.Warnf("This host is a container, so the agent cannot reset it with sysrq if the server does not stop.")
+		p.Warnf("This host is a container, so the agent cannot reboot it. On other hosts, the agent forces a " +
+			"reboot (sysrq) as a last resort when it cannot stop the database server.")
 	}
 	p.driver["start"] = []string{"systemctl", "start", server.name}
 	sections := map[string]map[string]any{string(r.Engine): p.driver}
@@ -108,11 +110,12 @@ func planWatchdog(r *pairproto.Request, p *plan) string {
 	device, err := findWatchdog(hw.Root("/"))
 	switch {
 	case err == nil:
-		p.change(nil, "Arm the watchdog %s. It resets the host if a primary without a lease cannot be stopped.", device)
+		p.change(nil, "Arm the watchdog %s. The watchdog resets the host if a primary has lost its lease and cannot be stopped.", device)
 	case r.RequireWatchdog:
-		p.Problemf("--fencing self requires a hardware watchdog, but %s.", err)
+		p.Problemf("--fencing self requires a hardware watchdog, and none is usable. Cause: %s.", err)
 	default:
-		p.Warnf("A site failover will need an operator, because %s.", err)
+		p.Warnf("This host has no usable watchdog, so it cannot reliably fence itself. If its site fails, an "+
+			"operator must confirm that the host is off before the failover can continue. Cause: %s.", err)
 	}
 	return device
 }
@@ -124,7 +127,7 @@ func findWatchdog(root hw.Root) (string, error) {
 	for _, w := range root.Watchdogs() {
 		known[w.Name] = w
 	}
-	obstacle := errors.New("the host has no watchdog device. Load its driver, such as iTCO_wdt or ipmi_watchdog")
+	obstacle := errors.New("the host has no watchdog device. Load a watchdog driver, such as iTCO_wdt or ipmi_watchdog")
 	for _, path := range devices {
 		name := filepath.Base(path)
 		nowayout, _ := os.ReadFile(filepath.Join(string(root), "sys/class/watchdog", name, "nowayout")) // Optional.
@@ -132,7 +135,7 @@ func findWatchdog(root hw.Root) (string, error) {
 		case w.Soft:
 			obstacle = fmt.Errorf("/dev/%s is softdog, which does not fire when the kernel hangs", name)
 		case w.Active:
-			obstacle = fmt.Errorf("another program uses /dev/%s. Check RuntimeWatchdogSec of systemd", name)
+			obstacle = fmt.Errorf("another program uses /dev/%s. Check whether RuntimeWatchdogSec is set in the systemd configuration", name)
 		case strings.TrimSpace(string(nowayout)) == "1":
 			obstacle = fmt.Errorf("/dev/%s has the option nowayout, so stopping the agent would reset the host", name)
 		default:
@@ -155,7 +158,7 @@ func (h *host) verify(ctx context.Context, e engine) error {
 	f := &h.response.Findings
 	for _, witness := range config.Client.Witnesses {
 		if err := checkWitness(ctx, witness, config.Client.Identity, h.request.Cluster); err != nil {
-			f.Problemf("The agent cannot use the witness %s. Check the firewall. The error is: %s", witness, err)
+			f.Problemf("The agent cannot use the witness %s. Check that the firewall allows the connection. The error is: %s", witness, err)
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 2*checkTimeout)
@@ -166,11 +169,11 @@ func (h *host) verify(ctx context.Context, e engine) error {
 		return fmt.Errorf("the agent cannot query the server: %w", err)
 	}
 	if isPrimary := status.Role == driver.Primary; isPrimary != h.request.Self.IsPrimary() {
-		f.Problemf("The role of the server has changed to %s.", status.Role)
+		f.Problemf("The server's role changed to %s during the adoption. Find out why before you try again.", status.Role)
 	}
 	addStatus(f, status)
 	if err := e.checkPeer(ctx); err != nil {
-		f.Problemf("This host cannot log in to the server on %s, so it could not follow that server. "+
+		f.Problemf("This host cannot log in to the server on %s, so it could not replicate from that server. "+
 			"Check the firewall and the passwords. The error is: %s", h.request.Peer.Name, err)
 	}
 	return nil
@@ -186,9 +189,9 @@ func addStatus(f *pairproto.Findings, status driver.Status) {
 		f.Problemf("The server cannot be a primary: %s.", strings.TrimSuffix(status.Unfit, "."))
 	}
 	if status.NoFailover != "" && status.Role == driver.Primary {
-		f.Warnf("After a failover, this server could not take over again: %s.", strings.TrimSuffix(status.NoFailover, "."))
+		f.Warnf("After a failover, this server could not become the primary again: %s.", strings.TrimSuffix(status.NoFailover, "."))
 	} else if status.NoFailover != "" {
-		f.Problemf("The server would never be promoted: %s.", strings.TrimSuffix(status.NoFailover, "."))
+		f.Problemf("The server would never be promoted in a failover: %s.", strings.TrimSuffix(status.NoFailover, "."))
 	}
 	for _, warning := range status.Warnings {
 		f.Warnf("The agent reports: %s.", strings.TrimSuffix(warning, "."))

@@ -86,7 +86,7 @@ func (j *journal) saveFiles(p *plan) error {
 		case errors.Is(err, fs.ErrNotExist):
 			j.Created = append(j.Created, path)
 		case err != nil:
-			return fmt.Errorf("save a file for the rollback: %w", err)
+			return fmt.Errorf("cannot save a copy of a file for the rollback: %w", err)
 		default:
 			j.Files = append(j.Files, f)
 		}
@@ -124,7 +124,7 @@ func readJournal() (*journal, error) {
 	}
 	var j journal
 	if err := json.Unmarshal(raw, &j); err != nil {
-		return nil, fmt.Errorf("read %s: %w", journalPath, err)
+		return nil, fmt.Errorf("cannot read %s: %w", journalPath, err)
 	}
 	return &j, nil
 }
@@ -138,7 +138,7 @@ func lockJournal() (unlock func(), err error) {
 		return nil, err
 	}
 	if err := unix.Flock(int(lock.Fd()), unix.LOCK_EX); err != nil {
-		return nil, errors.Join(fmt.Errorf("lock %s: %w", lockPath, err), lock.Close())
+		return nil, errors.Join(fmt.Errorf("cannot lock %s: %w", lockPath, err), lock.Close())
 	}
 	return func() { _ = lock.Close() }, nil
 }

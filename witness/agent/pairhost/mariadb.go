@@ -333,7 +333,7 @@ func (s *mariadbServer) readLinkPassword() (string, error) {
 	}
 	lines := strings.Split(string(info.Content), "\n")
 	if len(lines) <= passwordLine {
-		return "", fmt.Errorf("%s is incomplete", path)
+		return "", fmt.Errorf("%s has too few lines to contain the password", path)
 	}
 	return lines[passwordLine], nil
 }
@@ -406,7 +406,7 @@ func (s *mariadbServer) startReplication(ctx context.Context) error {
 			return err
 		}
 		if len(s.links) == 0 {
-			return errors.New("the replica has no source")
+			return errors.New("the replica has no replication source")
 		}
 		return checkLinkRunning(s.links[0])
 	})

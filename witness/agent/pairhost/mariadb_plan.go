@@ -39,7 +39,7 @@ var runtimeOptions = map[string]string{
 	"slave_net_timeout":              "4",
 }
 
-// startOptions are set only in the option file. docs/mariadb.md explains them.
+// startOptions are set only in the option file. docs/guides/mariadb.md explains them.
 var startOptions = map[string]string{
 	"read_only":                    "ON",
 	"skip_slave_start":             "ON",
@@ -132,10 +132,10 @@ func (s *mariadbServer) checkSessions(ctx context.Context, p *plan) error {
 
 func planClosedReplica(p *plan, admitted, connected []string) {
 	if len(admitted) > 0 {
-		p.change(nil, "Close the replica to all clients except %s.", strings.Join(admitted, ", "))
+		p.change(nil, "Block all client connections to the replica except from %s.", strings.Join(admitted, ", "))
 		return
 	}
-	p.change(nil, "Close the replica to all clients. Use --replica-clients to admit readers, backups and monitoring.")
+	p.change(nil, "Block all client connections to the replica. Use --replica-clients to allow readers, backups and monitoring.")
 	if len(connected) > 0 {
 		slices.Sort(connected)
 		p.Warnf("These clients of the replica will be disconnected: %s.", strings.Join(slices.Compact(connected), ", "))
@@ -154,13 +154,14 @@ func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string)
 		p.Problemf("The replica uses the named connection '%s'. Replace it with the default connection: run "+
 			"STOP SLAVE '%[1]s' and RESET SLAVE '%[1]s' ALL, and then CHANGE MASTER without a name.", name)
 	} else if _, err := s.readLinkPassword(); err != nil {
-		p.Problemf("A rollback could not restore the replication password: %s.", err)
+		p.Problemf("Cannot read the current replication password. The adoption must save this password for a "+
+			"rollback. Cause: %s.", err)
 	}
 	if err := checkLinkRunning(link); err != nil {
-		p.Problemf("Repair the replica first, because %s.", err)
+		p.Problemf("Repair the replica before you adopt the pair. Cause: %s.", err)
 	}
 	if link["SQL_Delay"] != "0" {
-		p.Problemf("The replica is delayed by %s s, so it could not take over in time. Set master_delay = 0.",
+		p.Problemf("The replica is delayed by %s s, so it could not take over in time. Set master_delay = 0 with CHANGE MASTER.",
 			link["SQL_Delay"])
 	}
 	if s.variables["read_only"] == "OFF" {
@@ -170,7 +171,7 @@ func (s *mariadbServer) planReplica(p *plan, options, planned map[string]string)
 		p.change(s.switchToGTIDs, "Switch replication to GTIDs. A rollback does not undo this.")
 	}
 	s.planRestart(p, options, planned)
-	p.change(nil, "Replicate as %s instead of %s.", replicationUser, link["Master_User"])
+	p.change(nil, "Replicate with the account %s instead of %s.", replicationUser, link["Master_User"])
 }
 
 // switchToGTIDs relies on gtid_slave_pos, which a replica maintains even while it does not use GTIDs.
@@ -240,7 +241,8 @@ func (s *mariadbServer) planRuntimeOptions(p *plan) {
 func (s *mariadbServer) planOptionFile(p *plan, options map[string]string) {
 	dir := firstExisting(optionDirs)
 	if dir == "" || s.defaultsFile != "" {
-		p.Problemf("The server does not read its options from %s. Configure the agent by hand (docs/mariadb.md).",
+		p.Problemf("Cannot add an option file, because the server does not read its options from %s. "+
+			"Configure the agent manually (docs/guides/mariadb.md).",
 			strings.Join(optionDirs, " or "))
 		return
 	}
@@ -270,7 +272,8 @@ func (s *mariadbServer) planAccounts(ctx context.Context, p *plan) error {
 	for _, account := range accounts {
 		user := account["User"]
 		if user == replicationUser {
-			p.Problemf("The account %s already exists. Drop it with sql_log_bin = 0.", user)
+			p.Problemf("The account %s already exists. The adoption creates its own replication account with that "+
+				"name. Run SET sql_log_bin = 0, and drop the existing account in the same session.", user)
 		}
 		for prefix, product := range managerAccounts {
 			if strings.HasPrefix(strings.ToLower(user), prefix) {
@@ -302,15 +305,16 @@ func (s *mariadbServer) planDriver(p *plan) {
 			"user":          replicationUser,
 			"password_file": p.addSecret(clusterFile(r, "-replication.password"), r.ReplicationPassword+"\n"),
 		},
-		"synchronous": config.Synchronous,
-		"events":      config.Events,
+		"synchronous":     config.Synchronous,
+		"event_scheduler": config.Events,
 	}
 	if len(config.ReplicaClients) > 0 {
 		p.driver["replica_clients"] = config.ReplicaClients
 	}
 	if r.Self.IsPrimary() && r.Peer.Settings["Master_SSL_Verify_Server_Cert"] == "Yes" {
-		p.Warnf("The replica keeps its TLS settings, but this server will not verify its peer's certificate after a " +
-			"failover. To change that, set replication.ca in agent.yaml.")
+		p.Warnf("This server will not verify the primary's TLS certificate when it becomes a replica. The " +
+			"current replica does verify the certificate. To keep that check after a failover, set " +
+			"`replication.ca` in agent.yaml on this host.")
 	}
 	if r.Login.User != "" {
 		p.driver["user"] = r.Login.User

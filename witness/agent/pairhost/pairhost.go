@@ -1,5 +1,5 @@
 // Package pairhost is the part of `witnessctl cluster adopt` that runs on the hosts of a MariaDB or
-// Redis pair, inside witness-agent. Start at [Run]. docs/adopt-pair.md is the guide.
+// Redis pair, inside witness-agent. Start at [Run]. docs/guides/database-pairs.md lists the changes.
 //
 // Before the first change, the present state of the host is saved in a journal. A rollback restores
 // that state, so it works after a failure at any point and may be repeated.
@@ -58,10 +58,10 @@ func (p *plan) change(action func(context.Context) error, format string, args ..
 func (p *plan) reportOtherReplicas(canAcknowledge bool) {
 	if canAcknowledge {
 		p.Problemf("Replication would not be synchronous, because a replica outside the pair can acknowledge " +
-			"writes. Disconnect that replica, or use --replication async.")
+			"writes. A failover could lose those writes. Disconnect that replica, or use --replication async.")
 		return
 	}
-	p.Warnf("The primary has replicas outside the pair. They are not moved to the new primary after a failover.")
+	p.Warnf("The primary has replicas outside the pair. After a failover, you must point them to the new primary yourself.")
 }
 
 // host is this machine during one step.
@@ -136,7 +136,7 @@ func (h *host) runPrepared(ctx context.Context, step pairproto.Step, j *journal)
 	case pairproto.StepFinish:
 		return removeJournal()
 	}
-	return fmt.Errorf("the step %q is unknown: witnessctl and witness-agent must have the same version", step)
+	return fmt.Errorf("unknown adoption step %q. Check that witnessctl and witness-agent have the same version", step)
 }
 
 // unsupportedError is a condition of the host that an operator has to change. It is reported as a
@@ -159,7 +159,7 @@ func (h *host) withEngine(ctx context.Context, use func(engine, *unit) error) er
 	case pairproto.Redis:
 		open, units = openRedis, redisUnits
 	default:
-		return fmt.Errorf("the engine %q is unknown", h.request.Engine)
+		return fmt.Errorf("unknown database engine %q", h.request.Engine)
 	}
 	if h.request.Unit != "" {
 		units = []string{h.request.Unit}
@@ -182,8 +182,8 @@ func (h *host) discover(ctx context.Context) error {
 		return err
 	}
 	if j != nil {
-		h.response.Problemf("An adoption of %s was interrupted on this host. Undo it first: "+
-			"run this command with --name %[1]s --rollback.", j.Request.Cluster)
+		h.response.Problemf("An adoption of %s was interrupted on this host. Undo it first, by repeating your `witnessctl "+
+			"cluster adopt` command with --name %[1]s --rollback.", j.Request.Cluster)
 		if self := &j.Request.Self; j.Request.Cluster == h.request.Cluster {
 			h.response.Unfinished = &pairproto.Unfinished{
 				Member: self.Name, WasPrimary: self.IsPrimary(), AgentStarted: j.AgentStarted,
@@ -222,7 +222,7 @@ func describeHost(ctx context.Context, server *pairproto.Server) (err error) {
 	}
 	if source := server.Source; source != nil {
 		if source.Addresses, err = net.DefaultResolver.LookupHost(ctx, source.Host); err != nil {
-			return fmt.Errorf("resolve the replication source: %w", err)
+			return fmt.Errorf("cannot resolve the host name of the replication source: %w", err)
 		}
 	}
 	return nil
@@ -236,7 +236,7 @@ func (h *host) findOwnAddress() (string, error) {
 	}
 	conn, err := net.Dial("udp", joinPort(peer, h.request.Peer.Port))
 	if err != nil {
-		return "", fmt.Errorf("find the route to %s: %w", h.request.Peer.Name, err)
+		return "", fmt.Errorf("cannot find a network route to %s: %w", h.request.Peer.Name, err)
 	}
 	defer conn.Close()
 	address, _, err := net.SplitHostPort(conn.LocalAddr().String())
@@ -262,7 +262,7 @@ func (h *host) plan(ctx context.Context, e engine, u *unit) (*plan, error) {
 	}
 	if u.isEnabled {
 		p.change(func(ctx context.Context) error { return systemctl(ctx, "disable", u.name) },
-			"Disable the start of %s at boot. The agent starts the server.", u.name)
+			"Disable the start of %s at boot. The agent will start the server instead.", u.name)
 	}
 	warnOfOtherManagers(p)
 	return p, planAgent(ctx, h.request, u, p)
@@ -277,7 +277,7 @@ func (h *host) prepare(ctx context.Context, e engine, u *unit) error {
 		return err
 	}
 	if now == nil || now.IsPrimary() != h.request.Self.IsPrimary() {
-		return errors.New("the role of the server has changed since it was checked")
+		return errors.New("the server's role (primary or replica) has changed since the adoption checked it")
 	}
 	p, err := h.plan(ctx, e, u)
 	if h.response.Add(p.Findings); err != nil || len(h.response.Problems) > 0 {

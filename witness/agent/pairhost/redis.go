@@ -133,7 +133,7 @@ func (s *redisServer) read() error {
 		return unsupportedf("This server runs in cluster mode (cluster-enabled yes). Redis Cluster has its own " +
 			"failover and is not supported.")
 	case mode != "standalone":
-		return unsupportedf("%s runs in %s mode. Name the unit of the data server with --unit.", s.unit.name, mode)
+		return unsupportedf("%s runs in %s mode, and is not a data server. Specify the systemd unit of the data server with --unit.", s.unit.name, mode)
 	case isOlder(s.info["redis_version"], 7, 0):
 		return unsupportedf("Redis %s is not supported. Upgrade to 7.0 or later.", s.info["redis_version"])
 	}
@@ -218,7 +218,7 @@ type redisConfig struct {
 func readRedisConfig(command []string) (*redisConfig, error) {
 	c := &redisConfig{directives: map[string][]string{}, renamed: map[string]string{}}
 	if len(command) < 2 || !filepath.IsAbs(command[1]) {
-		return nil, fmt.Errorf("the unit's command %q does not name a configuration file", strings.Join(command, " "))
+		return nil, fmt.Errorf("the command %q in the server's systemd unit does not name a configuration file", strings.Join(command, " "))
 	}
 	if err := c.readFile(command[1], 0); err != nil {
 		return nil, err
@@ -229,7 +229,7 @@ func readRedisConfig(command []string) (*redisConfig, error) {
 func (c *redisConfig) readFile(path string, depth int) error {
 	const maxDepth = 8
 	if depth > maxDepth {
-		return fmt.Errorf("%s is included too deeply", path)
+		return fmt.Errorf("cannot read %s, because the include directives are nested too deeply", path)
 	}
 	raw, err := os.ReadFile(path)
 	if err != nil {
@@ -287,8 +287,8 @@ func (c *redisConfig) renamedCommands() (map[string]string, error) {
 		if name != "" {
 			renamed[command] = name
 		} else if isRenamed && slices.Contains(requiredCommands, command) {
-			return nil, unsupportedf("The agent needs the command %s, which is disabled with rename-command. "+
-				"Give it a secret name instead, and restart the server.", command)
+			return nil, unsupportedf("The agent needs the command %s, but rename-command has disabled it. In rename-command, "+
+				"replace the empty name with a name that is hard to guess. Then restart the server.", command)
 		}
 	}
 	return renamed, nil
@@ -298,8 +298,8 @@ func (c *redisConfig) renamedCommands() (map[string]string, error) {
 func (c *redisConfig) localAddress() (network, address string, err error) {
 	port := cmp.Or(c.value("port"), "6379")
 	if port == "0" || c.value("tls-replication") == "yes" {
-		return "", "", unsupportedf("The servers replicate over TLS or have no plaintext port, which adopt does not " +
-			"support. Configure the agent by hand (docs/valkey.md).")
+		return "", "", unsupportedf("`witnessctl cluster adopt` does not support servers that replicate over TLS or have no unencrypted " +
+			"port. Configure the agent manually (docs/guides/redis.md).")
 	}
 	if socket := c.value("unixsocket"); socket != "" && firstExisting([]string{socket}) != "" {
 		return "unix", socket, nil

@@ -33,7 +33,7 @@ func (s *redisServer) plan(ctx context.Context, p *plan) error {
 			return err
 		}
 	} else if s.info["master_link_status"] != "up" {
-		p.Problemf("Repair the replica first, because it is not connected to its primary. Its log has the cause.")
+		p.Problemf("Repair the replica first, because it is not connected to its primary. See the replica's log for the cause.")
 	}
 	if s.settings["appendonly"] != "yes" {
 		p.Warnf("appendonly is off. If both servers restart, the writes since the last snapshot are lost.")
@@ -110,35 +110,36 @@ func memoryFile(content string) (*os.File, error) {
 func (s *redisServer) checkLogins(p *plan) {
 	self, peer := s.request.Self.Settings, s.request.Peer.Settings
 	if self["user"] != peer["user"] || self["password"] != peer["password"] {
-		p.Problemf("The two servers require different passwords, so clients could not log in after a failover. " +
-			"Give both the same requirepass, or name a user that both accept with --login.")
+		p.Problemf("The two servers require different passwords. Clients could not log in after a failover. Set " +
+			"the same requirepass on both servers, or use --login to name a user that exists on both.")
 	}
 	if self["rename-command"] != peer["rename-command"] {
-		p.Problemf("The two servers have different rename-command settings. Use the same names on both.")
+		p.Problemf("The two servers have different rename-command settings. Make these settings identical on " +
+			"both servers.")
 	}
 }
 
 // listSettings returns the settings that this server needs to work in either role.
 func (s *redisServer) listSettings() []redisSetting {
 	primary, replica := roles(s.request)
-	const forRejoin = "so that the server can follow its peer after a failover"
+	const forRejoin = "so that the server can replicate from its peer after a failover"
 	settings := []redisSetting{
 		{"replica-read-only", "yes", "so that a replica accepts no writes"},
 		{"masteruser", replica.Settings["masteruser"], forRejoin},
 		{"masterauth", replica.Settings["masterauth"], forRejoin},
 	}
 	if s.request.Synchronous && s.settings["min-replicas-max-lag"] == "0" {
-		settings = append(settings, redisSetting{"min-replicas-max-lag", "2", "so that a lost replica is noticed"})
+		settings = append(settings, redisSetting{"min-replicas-max-lag", "2", "so that the primary detects an unreachable replica"})
 	}
 	if !s.request.Synchronous {
-		settings = append(settings, redisSetting{"min-replicas-to-write", "0", "so that a new primary accepts writes"})
+		settings = append(settings, redisSetting{"min-replicas-to-write", "0", "so that a new primary accepts writes while it has no replica"})
 	}
 	if bound, own := s.settings["bind"], s.request.Self.Address; bound != "" && !listensOn(strings.Fields(bound), own) {
 		settings = append(settings, redisSetting{"bind", bound + " " + own, "so that clients and the peer can connect"})
 	}
 	// Protected mode rejects remote clients only while the default user has no password.
 	if s.login.Password == "" && primary.Settings["protected-mode"] == "no" {
-		settings = append(settings, redisSetting{"protected-mode", "no", "as on the primary. Anyone who can reach " +
+		settings = append(settings, redisSetting{"protected-mode", "no", "to match the primary. Anyone who can reach " +
 			"the port can then use this server without a password"})
 	}
 	return slices.DeleteFunc(settings, func(setting redisSetting) bool {

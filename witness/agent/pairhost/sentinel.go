@@ -33,7 +33,7 @@ type sentinel struct {
 func listSentinelClients(conn redis.Conn) ([]string, error) {
 	clients, err := redis.String(conn.Do("CLIENT", "LIST"))
 	if err != nil {
-		return nil, fmt.Errorf("CLIENT LIST: %w", err)
+		return nil, fmt.Errorf("CLIENT LIST failed: %w", err)
 	}
 	var addresses []string
 	for line := range strings.Lines(clients) {
@@ -65,7 +65,7 @@ func (s *redisServer) listenForSentinels(ctx context.Context, expected int) ([]s
 				found = addSentinel(found, net.JoinHostPort(fields[0], fields[1]), fields[4])
 			}
 		case redis.Error:
-			return nil, fmt.Errorf("SUBSCRIBE %s: %w", helloChannel, message)
+			return nil, fmt.Errorf("SUBSCRIBE %s failed: %w", helloChannel, message)
 		case error:
 			return found, nil // No other Sentinel has announced itself in time.
 		}
@@ -92,15 +92,17 @@ func (s *redisServer) findSentinels(ctx context.Context, f *pairproto.Findings) 
 		return nil, err
 	}
 	if len(found) == 0 {
-		f.Problemf("Sentinels are connected from %s, but none has announced its address. "+
-			"Run SENTINEL REMOVE on each of them yourself.", strings.Join(clients, ", "))
+		f.Problemf("Cannot remove this pair from its Sentinels. Sentinels are connected from %s, but none has "+
+			"announced the address and port on which it listens. Run SENTINEL REMOVE on each Sentinel "+
+			"yourself.", strings.Join(clients, ", "))
 	}
 	for i := 0; i < len(found); i++ { // The list grows in this loop.
 		peers, err := s.querySentinel(ctx, &found[i])
 		if err != nil {
-			f.Problemf("The Sentinel at %s cannot be queried, and could still fail over the pair. Start it, or give "+
-				"its password with --sentinel-login default. If it is gone for good, run SENTINEL RESET %s on the "+
-				"other Sentinels. The error is: %s", found[i].Address, found[i].Name, err)
+			f.Problemf("The Sentinel at %s cannot be queried. It must be told to stop managing this pair, or it "+
+				"could start a failover. If it is stopped, start it. If it requires a password, use "+
+				"`--sentinel-login default`. If it no longer exists, run SENTINEL RESET %s on the other "+
+				"Sentinels. The error is: %s", found[i].Address, found[i].Name, err)
 		}
 		for _, address := range peers {
 			found = addSentinel(found, address, found[i].Name)
@@ -162,10 +164,10 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 		addresses = append(addresses, found.Address)
 		names = append(names, found.Name)
 		if strings.Contains(found.Master["flags"], "failover_in_progress") {
-			p.Problemf("The Sentinel at %s is failing the pair over. Wait until it has finished.", found.Address)
+			p.Problemf("The Sentinel at %s is running a failover of this pair. Wait until the failover has finished.", found.Address)
 		}
 		if script := cmp.Or(found.Master["client-reconfig-script"], found.Master["notification-script"]); script != "" {
-			p.Warnf("The Sentinel at %s will no longer run %s, not even after a rollback.", found.Address, script)
+			p.Warnf("The Sentinel at %s will no longer run the script %s. A rollback does not restore that setting.", found.Address, script)
 		}
 	}
 	if len(addresses) == 0 {
@@ -174,8 +176,8 @@ func (s *redisServer) planSentinels(ctx context.Context, p *plan) error {
 	slices.Sort(names)
 	name := strings.Join(slices.Compact(names), " and ")
 	p.change(nil, "Remove %s from the Sentinels at %s.", name, strings.Join(addresses, ", "))
-	p.Warnf("Clients that ask Sentinel for the address of %s will no longer find the primary. Give them another "+
-		"route first, such as DNS, a load balancer or a virtual IP (docs/followers.md).", name)
+	p.Warnf("Clients that ask Sentinel for the address of %s will no longer find the primary. First give those clients "+
+		"another route, such as DNS, a load balancer or a virtual IP (docs/guides/client-routing.md).", name)
 	return nil
 }
 
@@ -202,7 +204,7 @@ func (s *redisServer) leaveSentinels(ctx context.Context, j *journal) error {
 	return poll(ctx, checkTimeout, func() error {
 		clients, err := listSentinelClients(s.conn)
 		if len(clients) > 0 {
-			return fmt.Errorf("a Sentinel is still connected from %s. Run SENTINEL REMOVE there", clients[0])
+			return fmt.Errorf("a Sentinel is still connected from %s. Run SENTINEL REMOVE on that Sentinel", clients[0])
 		}
 		return err
 	})
@@ -215,7 +217,7 @@ func (s *redisServer) tellSentinel(ctx context.Context, address, command string,
 		_, err = conn.Do("SENTINEL", append([]any{command}, args...)...)
 	}
 	if err != nil {
-		return fmt.Errorf("SENTINEL %s at %s: %w", command, address, err)
+		return fmt.Errorf("SENTINEL %s failed at %s: %w", command, address, err)
 	}
 	return nil
 }

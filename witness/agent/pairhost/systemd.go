@@ -61,7 +61,8 @@ func findRunningUnit(ctx context.Context, names []string) (*unit, error) {
 	for _, name := range names {
 		u, err := showUnit(ctx, name)
 		if err != nil {
-			return nil, unsupportedf("adopt requires systemd. Configure the agent by hand. The error is: %s", err)
+			return nil, unsupportedf("`witnessctl cluster adopt` requires systemd, but cannot query it on this host. If the host "+
+				"does not use systemd, configure the agent manually. The error is: %s", err)
 		}
 		if u.isRunning() && !slices.ContainsFunc(running, func(other *unit) bool { return other.name == u.name }) {
 			running = append(running, u)
@@ -74,7 +75,7 @@ func findRunningUnit(ctx context.Context, names []string) (*unit, error) {
 	case 1:
 		return running[0], nil
 	}
-	return nil, unsupportedf("Both %s and %s are running. Choose one with --unit.", running[0].name, running[1].name)
+	return nil, unsupportedf("Both %s and %s are running. Use --unit to choose the server to adopt.", running[0].name, running[1].name)
 }
 
 // dropIn returns a file that overrides settings of a unit.
@@ -101,8 +102,8 @@ var otherManagers = map[string]string{
 	"pacemakerd":          "Pacemaker",
 }
 
-const otherManagerAdvice = "Turn off its failover for this pair first, because two failover managers can cause " +
-	"split-brain."
+const otherManagerAdvice = "Stop that tool from failing over this pair before you continue. Two failover managers for " +
+	"one pair can cause split-brain."
 
 func warnOfOtherManagers(p *plan) {
 	processes, _ := filepath.Glob("/proc/[0-9]*") // The pattern is valid.

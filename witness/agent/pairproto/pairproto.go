@@ -172,24 +172,25 @@ func FindPrimary(servers [2]*Server) (int, error) {
 	a, b := servers[0], servers[1]
 	switch {
 	case a.Name == b.Name:
-		return 0, fmt.Errorf("both hosts are called %s. Name two hosts with different host names", a.Name)
+		return 0, fmt.Errorf("both hosts are named %s. Specify two hosts with different host names", a.Name)
 	case a.IsPrimary() && b.IsPrimary():
 		return 0, fmt.Errorf("neither %s nor %s is a replica. Set up replication first", a.Name, b.Name)
 	case !a.IsPrimary() && !b.IsPrimary():
-		return 0, fmt.Errorf("both servers have a replication source: %s replicates from %s, and %s from %s. "+
-			"Multi-primary and chained replication are not supported. Remove the source of the primary",
+		return 0, fmt.Errorf("both servers are replicas. %s replicates from %s, and %s from %s. "+
+			"Multi-primary and chained replication are not supported. Remove the replication source from the primary",
 			a.Name, a.Source.Host, b.Name, b.Source.Host)
 	}
 	index := slices.IndexFunc(servers[:], (*Server).IsPrimary)
 	primary, replica := servers[index], servers[1-index]
 	source := replica.Source
 	if source.AddressOf(primary) == "" || source.Port != primary.Port {
-		return 0, fmt.Errorf("%s replicates from %s port %d, which is not the server on %s (port %d). "+
+		return 0, fmt.Errorf("the replica does not connect directly to the primary. "+
+			"%s replicates from %s port %d, which is not the server on %s (port %d). "+
 			"The replica must connect directly, without a proxy or NAT",
 			replica.Name, source.Host, source.Port, primary.Name, primary.Port)
 	}
 	if source.ID != "" && source.ID != primary.ID {
-		return 0, fmt.Errorf("%s replicates from the server with the ID %s, but %s has the ID %s",
+		return 0, fmt.Errorf("the two servers are not a replication pair. %s replicates from the server with the ID %s, but %s has the ID %s",
 			replica.Name, source.ID, primary.Name, primary.ID)
 	}
 	return index, nil

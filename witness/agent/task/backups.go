@@ -29,10 +29,10 @@ type Barman struct {
 
 func (b *Barman) faults() (faults []string) {
 	if !textutil.GoodName(b.Server) || b.Server[0] == '-' || b.Server == "all" {
-		faults = append(faults, "barman: server: needs the name of one server")
+		faults = append(faults, "barman.server: must be the name of a single Barman server")
 	}
 	if b.File != "" && !filepath.IsAbs(b.File) {
-		faults = append(faults, "barman: config: needs a whole path")
+		faults = append(faults, "barman.config: must be an absolute path")
 	}
 	return faults
 }
@@ -45,7 +45,7 @@ func (b *Barman) Newest(ctx context.Context) (label string, ended time.Time, err
 	}
 	raw, err := hook.Output(ctx, append(argv, "list-backups", b.Server)...)
 	if err != nil {
-		return "", ended, fmt.Errorf("`barman list-backups %s` has failed with %w", b.Server, err)
+		return "", ended, fmt.Errorf("`barman list-backups %s` failed with %w", b.Server, err)
 	}
 	var servers map[string]json.RawMessage // and its warnings
 	var backups []struct {
@@ -54,7 +54,7 @@ func (b *Barman) Newest(ctx context.Context) (label string, ended time.Time, err
 		Status string
 	}
 	if json.Unmarshal([]byte(raw), &servers) != nil || json.Unmarshal(servers[b.Server], &backups) != nil {
-		return "", ended, fmt.Errorf("`barman list-backups` does not tell of the server %s", b.Server)
+		return "", ended, fmt.Errorf("`barman list-backups` returned no data for the server %s", b.Server)
 	}
 	for _, one := range backups {
 		if end, _ := one.End.Int64(); one.Status == "DONE" && time.Unix(end, 0).After(ended) {
@@ -62,7 +62,7 @@ func (b *Barman) Newest(ctx context.Context) (label string, ended time.Time, err
 		}
 	}
 	if label == "" {
-		return "", ended, fmt.Errorf("the server %s has %s, and none that is DONE: see `barman check %[1]s`", b.Server, textutil.Count(len(backups), "backup"))
+		return "", ended, fmt.Errorf("no backup can be restored. The Barman server %s has %s, and none has the status DONE. Run `barman check %[1]s`", b.Server, textutil.Count(len(backups), "backup"))
 	}
 	return label, ended, nil
 }

@@ -1,7 +1,7 @@
 // Package task does the steps of plans that happen on a machine: Pacemaker's move, a backup, a restore, an operator's command.
 //
 // Witnesses never run anything there. The agent dials in, is told a name, and runs what its own configuration has under that
-// name, once. Start at [Worker]; docs/tasks.md is the page.
+// name, once. Start at [Worker]; docs/guides/agent-tasks.md is the page.
 package task
 
 import (
@@ -49,25 +49,25 @@ func Check(all []*Config) error {
 
 func (c *Config) check(seen map[string]bool) (faults []string) {
 	if !textutil.GoodName(c.Cluster) || c.Cluster[0] == '.' || seen[c.Cluster] {
-		faults = append(faults, "cluster: needs the name of a declared cluster, once")
+		faults = append(faults, "cluster: must be the name of a cluster in the Quorate configuration, and must be unique among the tasks")
 	}
 	seen[c.Cluster] = true
 	name, _ := os.Hostname()
 	name, _, _ = strings.Cut(name, ".")
 	if c.Host = cmp.Or(c.Host, name); !textutil.GoodName(c.Host) {
-		faults = append(faults, "host: needs the name under which this machine is declared")
+		faults = append(faults, "host: must be the name of this host in the Quorate configuration")
 	}
 	for _, name := range textutil.SortedKeys(c.Commands) {
 		if !textutil.GoodName(name) {
-			faults = append(faults, fmt.Sprintf("commands: %q is no name: use letters, digits, '-', '_' and '.'", name))
+			faults = append(faults, fmt.Sprintf("commands: %q is not a valid name. Use letters, digits, '-', '_' and '.'", name))
 		}
 		if argv := c.Commands[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
-			faults = append(faults, "commands: "+name+" needs the whole path of a program, then its arguments: [/bin/sh, -c, 'a | b'] for a line of shell")
+			faults = append(faults, "commands: "+name+" requires the absolute path of a program, followed by its arguments. For a shell command, use [/bin/sh, -c, 'a | b']")
 		}
 	}
 	for _, name := range textutil.SortedKeys(c.Confirm) {
 		if c.Commands[name] == nil {
-			faults = append(faults, fmt.Sprintf("confirm: %q is not listed in commands", name))
+			faults = append(faults, fmt.Sprintf("confirm: %q is not listed in commands. Each `confirm` entry checks the command of the same name", name))
 		}
 		if argv := c.Confirm[name]; len(argv) == 0 || !filepath.IsAbs(argv[0]) {
 			faults = append(faults, "confirm: "+name+" requires the absolute path of a program, followed by its arguments")
@@ -83,10 +83,10 @@ func (c *Config) check(seen map[string]bool) (faults []string) {
 		faults = append(faults, c.Barman.faults()...)
 	}
 	if c.Barman != nil && c.PgBackRest != nil {
-		faults = append(faults, "has both barman and pgbackrest: a host tells of the backups of one")
+		faults = append(faults, "`barman` and `pgbackrest` cannot both be set. A task reports the backups of only one tool")
 	}
 	if len(c.jobs()) == 0 && c.Barman == nil {
-		faults = append(faults, "has none of commands, pacemaker, pgbackrest and barman, so there is nothing to do")
+		faults = append(faults, "must have at least one of the keys `commands`, `pacemaker`, `pgbackrest` and `barman`")
 	}
 	return faults
 }
@@ -123,15 +123,15 @@ func (c *Config) jobs() map[string]job {
 func (c *Config) runCommand(ctx context.Context, work api.Task) (api.TaskOutcome, error) {
 	name := work.Step.Command
 	failure := func(subject string, err error) error {
-		const format = "%s has failed with exit code %d. Its error output is in the log of witness-agent on %s"
+		const format = "%s failed with exit code %d. The error output is in the log of witness-agent on %s"
 		return private{fmt.Sprintf(format, subject, hook.Code(err), c.Host), err}
 	}
 	if _, err := hook.Run(ctx, c.Commands[name]...); err != nil {
 		return api.TaskOutcome{}, failure(name, err)
 	}
-	text := name + " has run on " + c.Host
+	text := name + " ran on " + c.Host
 	if c.Confirm[name] == nil {
-		return api.TaskOutcome{Text: text + "; its effect was not checked, because it has no entry in confirm"}, nil
+		return api.TaskOutcome{Text: text + ". Its effect was not checked, because it has no entry under `confirm` in agent.yaml"}, nil
 	}
 	if _, err := hook.Run(ctx, c.Confirm[name]...); err != nil {
 		return api.TaskOutcome{}, failure(name+" exited with 0, but the check of its effect", err)
@@ -141,7 +141,8 @@ func (c *Config) runCommand(ctx context.Context, work api.Task) (api.TaskOutcome
 
 func (c *Config) restore(ctx context.Context, work api.Task) (api.TaskOutcome, error) {
 	if !pgbackrest.Confined() && slices.ContainsFunc(work.Members, func(m api.TaskMember) bool { return m.Host == c.Host }) {
-		return api.TaskOutcome{}, errors.New("restore was not run, since only root can keep the copy out of a member's files: run the agent as root, or give the step another host")
+		return api.TaskOutcome{}, errors.New("the restore test was not run, because it could overwrite live database files on this host. " +
+			"Run the agent as root so that it can isolate the test, or assign the step to another host")
 	}
 	return c.PgBackRest.Restore(ctx, work)
 }

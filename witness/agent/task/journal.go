@@ -42,7 +42,8 @@ func openJournal(dir string) (*journal, error) {
 		return nil, fmt.Errorf("state_dir: %w", err)
 	}
 	if err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB); err != nil {
-		return nil, errors.Join(fmt.Errorf("another agent does the tasks in %s; end it first: %w", dir, err), f.Close())
+		return nil, errors.Join(fmt.Errorf("another agent is already running tasks with the state directory %s. Stop that agent first. "+
+			"Cause: %w", dir, err), f.Close())
 	}
 	return &journal{dir, f}, nil
 }

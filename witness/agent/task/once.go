@@ -20,7 +20,7 @@ const (
 	margin = 2 * time.Second
 )
 
-var errOver = errors.New("its step is over")
+var errOver = errors.New("the recovery plan step has already ended or was canceled")
 
 // once does a step unless the journal has it, and returns how it ended.
 func (w *Worker) once(ctx context.Context, work api.Task) api.TaskOutcome {
@@ -38,24 +38,25 @@ func (w *Worker) once(ctx context.Context, work api.Task) api.TaskOutcome {
 	r, err := w.journal.read(work.Key)
 	switch {
 	case err != nil:
-		return w.failed("%s was not run, since its journal cannot be read: %v", name, err)
+		return w.failed("%s was not run, because the agent cannot read its task journal: %v", name, err)
 	case r != nil && r.Outcome != nil:
 		return *r.Outcome
 	case r != nil:
 		return w.interrupted(name)
 	case !known:
-		return w.failed("its agent has no %s, only %s: add that to the task %s in its agent.yaml", name, textutil.Some(textutil.SortedKeys(w.jobs), 10), w.Cluster)
+		return w.failed("the agent has no command %s. It has only %s. "+
+			"Add the missing command to the `tasks` entry for the cluster %s in agent.yaml", name, textutil.Some(textutil.SortedKeys(w.jobs), 10), w.Cluster)
 	case ctx.Err() != nil:
-		return w.failed("%s was not run: no time was left for it", name)
+		return w.failed("%s was not run, because the step's timeout had already expired", name)
 	}
 	r = &record{Key: work.Key, Job: name, Began: time.Now()}
 	if err := w.journal.write(r); err != nil {
-		return w.failed("%s was not run, since its journal cannot be written: %v", name, err)
+		return w.failed("%s was not run, because the agent cannot write its task journal: %v", name, err)
 	}
-	w.log.Info("a step begins", "job", name, "execution", work.Execution, "step", work.Step.ID)
+	w.log.Info("starting a recovery plan step", "job", name, "execution", work.Execution, "step", work.Step.ID)
 	out, err := j.do(hook.With(ctx, w.scope(work)), work)
 	if p, ok := errors.AsType[secretive](err); ok {
-		w.log.Warn("a command has failed", "job", name, "err", p.Private())
+		w.log.Warn("the command of a recovery plan step failed", "job", name, "err", p.Private())
 	}
 	switch {
 	case err == nil:
@@ -63,9 +64,10 @@ func (w *Worker) once(ctx context.Context, work api.Task) api.TaskOutcome {
 	case ctx.Err() == nil:
 		out.Text = w.failed("%v", err).Text
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		out.Text = w.failed("%s was killed at its time limit, after %s: see what it has done so far, and give the step a longer timeout", name, textutil.Span(time.Since(r.Began))).Text
+		out.Text = w.failed("%s timed out and was killed after %s. Check what the command has already changed, "+
+			"and increase the step's timeout", name, textutil.Span(time.Since(r.Began))).Text
 	case errors.Is(context.Cause(ctx), errOver):
-		out.Text = w.failed("%s was killed, since %v", name, errOver).Text
+		out.Text = w.failed("%s was killed, because %v", name, errOver).Text
 	default:
 		out.Text = w.interrupted(name).Text
 	}
@@ -78,14 +80,14 @@ func (w *Worker) finish(r *record, out api.TaskOutcome) api.TaskOutcome {
 		ctx, cancel := context.WithTimeout(context.Background(), tidyTime)
 		defer cancel()
 		if err := tidy(ctx); err != nil {
-			out.OK, out.Text = false, out.Text+"; but "+err.Error()
+			out.OK, out.Text = false, out.Text+". The cleanup failed: "+err.Error()
 		}
 	}
 	r.Outcome = &out
 	if err := w.journal.write(r); err != nil {
-		w.log.Warn("the journal cannot be written", "err", err)
+		w.log.Warn("cannot save the result of a recovery plan step in the agent's task journal", "err", err)
 	}
-	w.log.Info("a step has ended", "job", r.Job, "key", r.Key, "ok", out.OK, "text", out.Text)
+	w.log.Info("finished a recovery plan step", "job", r.Job, "key", r.Key, "ok", out.OK, "text", out.Text)
 	return out
 }
 
@@ -103,21 +105,22 @@ func (w *Worker) bury() {
 }
 
 func (w *Worker) interrupted(name string) api.TaskOutcome {
-	return w.failed("%s was interrupted, since its agent has ended. It is not run again: see how far it came, then start a new execution", name)
+	return w.failed("%s was interrupted, because the agent stopped. It will not be retried. "+
+		"Check what the command has already changed, then start a new execution of the recovery plan", name)
 }
 
 func (w *Worker) failed(format string, args ...any) api.TaskOutcome {
 	return api.TaskOutcome{Text: "on " + w.Host + ", " + fmt.Sprintf(format, args...)}
 }
 
-// scope is the environment of what runs for a step. docs/tasks.md lists it.
+// scope is the environment of what runs for a step. docs/guides/agent-tasks.md lists the main variables.
 func (w *Worker) scope(work api.Task) hook.Scope {
 	s := hook.Scope{
 		Holder: driver.Holder{Member: work.Holder.Member, Epoch: work.Epoch, Address: work.Holder.Address, Port: work.Holder.Port},
 		Watch:  func(_ context.Context, group int) error { return w.journal.note(work.Key, group) },
 		More: []string{
 			"QUORATE_KEY=" + work.Key, fmt.Sprint("QUORATE_EXECUTION=", work.Execution), "QUORATE_PLAN=" + work.Plan, "QUORATE_MODE=" + work.Mode,
-			"QUORATE_STEP=" + work.Step.ID, "QUORATE_CLUSTER=" + w.Cluster, "QUORATE_HOST=" + w.Host, "QUORATE_HOLDER_SITE=" + work.Holder.Site,
+			"QUORATE_STEP=" + work.Step.ID, "QUORATE_CLUSTER=" + w.Cluster, "QUORATE_HOST=" + w.Host, "QUORATE_PRIMARY_SITE=" + work.Holder.Site,
 		},
 	}
 	for _, m := range work.Members {

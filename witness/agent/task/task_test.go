@@ -39,8 +39,8 @@ func newMachine(t *testing.T) *machine {
 	m := &machine{T: t, log: memapi.Trio(7400), dir: t.TempDir()}
 	m.log.Declare(t, must.Write(t, m.dir+"/quorate.yaml", `hosts: [{name: n1, addresses: [10.0.0.1]}, {name: n2, addresses: [10.0.0.2]}, {name: n3, addresses: [10.0.0.3]}, {name: n4, addresses: [10.0.0.4]}]
 clusters:
-- {name: web, kind: corosync, members: [{name: a, host: n1, node: 1}, {name: b, host: n2, node: 2}]}
-- {name: other, kind: corosync, members: [{name: a, host: n3, node: 1}, {name: b, host: n4, node: 2}]}`))
+- {name: web, kind: corosync, members: [{name: a, host: n1, node_id: 1}, {name: b, host: n2, node_id: 2}]}
+- {name: other, kind: corosync, members: [{name: a, host: n3, node_id: 1}, {name: b, host: n4, node_id: 2}]}`))
 	server := httptest.NewServer(httpapi.New(httpapi.Options{Backend: m.log}))
 	t.Cleanup(server.Close)
 	m.url = server.URL
@@ -101,8 +101,8 @@ func TestCommands(t *testing.T) {
 	t.Parallel()
 	m := newMachine(t)
 	m.start(`echo hunter2 >&2; test ! -e fail && test "$QUORATE_STEP $QUORATE_CLUSTER $QUORATE_MEMBER ${QUORATE_KEY#*-}" = "s web a $QUORATE_EXECUTION-s"`)
-	m.ends(m.hook("job", time.Hour), recovery.Done, "job has run on n1")
-	m.ends(m.hook("reboot", time.Hour), recovery.Failed, "has no reboot, only job")
+	m.ends(m.hook("job", time.Hour), recovery.Done, "job ran on n1")
+	m.ends(m.hook("reboot", time.Hour), recovery.Failed, "has no command reboot. It has only job")
 	must.Write(t, m.dir+"/fail", "")
 	m.ends(m.hook("job", time.Hour), recovery.Failed, "exit code 1")
 }
@@ -114,7 +114,7 @@ func TestCommandWithoutEffect(t *testing.T) {
 	m.start(`test -e ignore || touch $QUORATE_KEY`)
 	m.ends(m.hook("job", time.Hour), recovery.Done, "its effect is confirmed")
 	must.Write(t, m.dir+"/ignore", "")
-	m.ends(m.hook("job", time.Hour), recovery.Failed, "the check of its effect has failed with exit code 1")
+	m.ends(m.hook("job", time.Hour), recovery.Failed, "the check of its effect failed with exit code 1")
 }
 
 func TestTimeLimit(t *testing.T) {
@@ -136,7 +136,7 @@ func TestAbortKills(t *testing.T) {
 
 // The agent ends while no witness can take its word: the next one tells it, and runs nothing.
 func TestNeverTwice(t *testing.T) {
-	for script, want := range map[string][2]string{"sleep 600": {recovery.Failed, "was interrupted"}, "until [ -e go ]; do sleep 0.01; done": {recovery.Done, "has run"}} {
+	for script, want := range map[string][2]string{"sleep 600": {recovery.Failed, "was interrupted"}, "until [ -e go ]; do sleep 0.01; done": {recovery.Done, "ran on"}} {
 		t.Run(want[0], func(t *testing.T) {
 			t.Parallel()
 			m := newMachine(t)
@@ -182,9 +182,9 @@ func TestOutcomesOfOthers(t *testing.T) {
 	for _, c := range [][3]string{
 		{"other", `"host":"n1"`, "has no step"},
 		{"web", `"host":"n2"`, "has no step"},
-		{"web", `"host":"n1","from":"z"`, "no member"},
-		{"web", `"host":"n1"`, `"taken":true`},
-		{"web", `"host":"n1"`, `"taken":false`},
+		{"web", `"host":"n1","from":"z"`, "is not a member of web"},
+		{"web", `"host":"n1"`, `"accepted":true`},
+		{"web", `"host":"n1"`, `"accepted":false`},
 	} {
 		_, text, err := lab.API{Client: http.DefaultClient}.Call(t.Context(), "POST", fmt.Sprintf("%s/v1/clusters/%s/tasks/%d/s", m.url, c[0], id), `{"ok":true,"text":"x",`+c[1]+"}", nil)
 		if !strings.Contains(strings.ReplaceAll(text, ": ", ":"), c[2]) {
@@ -198,5 +198,5 @@ func TestAllFaultsAtOnce(t *testing.T) {
 		Cluster: "web", Commands: map[string][]string{"a b": {"ls"}}, Pacemaker: &pacemaker.Config{Resources: []string{`a"`}},
 		PgBackRest: &pgbackrest.Config{Scratch: "/a b", Settings: map[string]string{"archive_mode": "on"}},
 	}})
-	must.NoError(t, lab.Has(fmt.Sprint(err), "task 1: cluster:", "nothing to do", `"a b" is no name`, "whole path of a program", "id of a resource", "stanza:", "scratch:", `"archive_mode"`))
+	must.NoError(t, lab.Has(fmt.Sprint(err), "task 1: cluster:", "at least one of the keys `commands`", `"a b" is not a valid name`, "absolute path of a program", "valid resource ID", "stanza:", "scratch_dir:", `"archive_mode"`))
 }

@@ -79,13 +79,13 @@ func (w *Worker) Run(ctx context.Context) {
 			}
 			if said != "listening" {
 				said = "listening"
-				w.log.Info("listening for tasks", "host", w.Host)
+				w.log.Info("listening for tasks from recovery plans", "host", w.Host)
 			}
 			_, _, err = w.list(ctx, fmt.Sprintf("index=%d&wait=%s", index, waitTime), waitTime)
 		}
 		if err != nil && ctx.Err() == nil {
 			if said != "trouble" {
-				w.log.Warn("no witness tells the tasks; asking on", "err", err)
+				w.log.Warn("cannot get the recovery plan tasks for this host from the witnesses. The agent keeps trying", "err", err)
 			}
 			said = "trouble"
 			retry.Sleep(ctx, textutil.Either(client.Final(err) || client.Everywhere(err, client.Rejected), 10*pause, pause))
@@ -121,7 +121,7 @@ func (w *Worker) report(ctx context.Context, work api.Task, out api.TaskOutcome)
 		_, err := w.witnesses.Race(call, http.MethodPost, path, body, 0)
 		cancel()
 		if client.Final(err) {
-			w.log.Warn("the witnesses do not take an outcome", "key", work.Key, "err", err)
+			w.log.Warn("the witnesses rejected the result of a recovery plan step", "key", work.Key, "err", err)
 		}
 		if retry.Sleep(ctx, textutil.Either(err == nil, 0, pause)); err == nil || client.Final(err) || ctx.Err() != nil {
 			return

@@ -97,7 +97,7 @@ func TestTimeouts(t *testing.T) {
 	must.Equal(t, fmt.Sprint(got.Candidates[0].More, got.Candidates[1:]), "true [{3 1 false 1 false} {6 2 false 0 false} {9 3 true 0 false}]")
 }
 
-// docs/baselines.md says so, and files have that layout.
+// docs/dev/alerts.md says so, and files have that layout.
 func TestSizes(t *testing.T) {
 	must.Equal(t, fmt.Sprint(binary.Size(Series{}), binary.Size(Silences{})), "455 162")
 }

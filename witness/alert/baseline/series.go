@@ -1,7 +1,7 @@
 // Package baseline is a small picture of what is normal for a path or a database, and of how late holders have renewed. It has no
 // clock: package learner measures, and keeps it on disk. None of it is in the log.
 //
-// Start at [Series] and [Silences]. docs/baselines.md is the page.
+// Start at [Series] and [Silences]. docs/guides/monitoring.md is the page.
 package baseline
 
 import (
@@ -34,11 +34,11 @@ const (
 
 // Measures has them all. A pause between renewals is steady and not far from its limit, so less than twice is abnormal there.
 var Measures = [...]Measure{
-	RoundTrip: {"round-trip", "seconds", "the round trip to witness", 20, 1e-5, 0.02, octave},
-	Connect:   {"connect", "seconds", "connecting to host", 2000, 1e-5, 0.02, octave},
-	Check:     {"check", "seconds", "check", 1000, 1e-5, 0.1, octave},
-	Lag:       {"lag", "bytes", "the lag of", 10_000, 1, 256 << 10, octave},
-	Renewal:   {"renewal", "seconds", "the pause between renewals of", 10_000, 1e-5, 1, octave / 2},
+	RoundTrip: {"round-trip", "seconds", "the round-trip time to witness", 20, 1e-5, 0.02, octave},
+	Connect:   {"connect", "seconds", "the connection time to host", 2000, 1e-5, 0.02, octave},
+	Check:     {"check", "seconds", "the duration of check", 1000, 1e-5, 0.1, octave},
+	Lag:       {"lag", "bytes", "the replication lag of", 10_000, 1, 256 << 10, octave},
+	Renewal:   {"renewal", "seconds", "the lease renewal interval of", 10_000, 1e-5, 1, octave / 2},
 }
 
 // A value is kept as a code of one byte, its logarithm in steps of 9 %; 0 is none.
@@ -175,14 +175,14 @@ func (s *Series) Alarming(now time.Time) bool { return s.Abnormal && minuteOf(no
 // Picture is a series as people see it. Its values are in its unit, to 5 %; 0 = not known.
 type Picture struct {
 	Measure  string    `json:"measure" enum:"round-trip,connect,check,lag,renewal"`
-	Name     string    `json:"name" doc:"of the witness, host, check or cluster"`
+	Name     string    `json:"name" doc:"name of the witness, host, check or cluster"`
 	Cluster  string    `json:"cluster,omitempty"`
 	Unit     string    `json:"unit" enum:"seconds,bytes"`
-	Latest   float64   `json:"latest" doc:"the last sample; 0 = none lately"`
-	Median   float64   `json:"median" doc:"of this hour of the week, else of all hours"`
-	Limit    float64   `json:"limit" doc:"beyond which it is abnormal in this hour; 0 = too little is known"`
+	Latest   float64   `json:"latest" doc:"latest sample; 0 if there is no recent sample"`
+	Median   float64   `json:"median" doc:"median for this hour of the week, or for all hours if this hour has no data"`
+	Limit    float64   `json:"limit" doc:"threshold above which a value is abnormal in this hour; 0 if there is not enough data"`
 	Abnormal bool      `json:"abnormal,omitempty"`
-	Week     []float64 `json:"week,omitempty" doc:"the median of each hour, from Monday 00:00 UTC"`
+	Week     []float64 `json:"week,omitempty" doc:"median for each hour of the week, starting on Monday at 00:00 UTC"`
 }
 
 // Picture describes it at a time. The caller knows its name.

@@ -44,19 +44,19 @@ type Timing struct{ TTL, Pause time.Duration }
 
 // Candidate is what a TTL would have done.
 type Candidate struct {
-	TTL       float64 `json:"ttl" doc:"seconds"`
-	Pause     float64 `json:"pause" doc:"seconds between two renewals with it: Patroni's loop_wait"`
+	TTL       float64 `json:"ttl" doc:"lease TTL in seconds"`
+	Pause     float64 `json:"pause" doc:"seconds between lease renewals with this TTL (Patroni's loop_wait)"`
 	Present   bool    `json:"present,omitempty"`
-	Failovers int     `json:"failovers" doc:"how often a holder that came back would have lost its lease"`
-	More      bool    `json:"more,omitempty" doc:"there may have been more than are kept"`
+	Failovers int     `json:"failovers" doc:"number of times that a primary would have lost its lease with this TTL although it later recovered"`
+	More      bool    `json:"more,omitempty" doc:"true if the real number may be higher, because only a limited history is kept"`
 }
 
 // Timeouts is what the renewals of a cluster say about its TTL.
 type Timeouts struct {
 	Cluster    string      `json:"cluster"`
-	Observed   float64     `json:"observed" doc:"seconds in which renewals were watched, within the last 90 days"`
-	Latest     float64     `json:"latest" doc:"seconds by which a renewal was late at most"`
-	Candidates []Candidate `json:"candidates" doc:"the shortest first"`
+	Observed   float64     `json:"observed" doc:"seconds for which lease renewals were observed in the last 90 days"`
+	Latest     float64     `json:"latest" doc:"longest delay of a lease renewal, in seconds"`
+	Candidates []Candidate `json:"candidates" doc:"evaluated TTL values, shortest first"`
 }
 
 // Suggest tries timings on what the witnesses have seen. It takes a holder to be as late under another timing as it was under its own.
@@ -88,8 +88,8 @@ func Suggest(now time.Time, seen []Silences, present Timing, others []Timing) (o
 
 // Report is the baselines of one witness, and the timeouts by all.
 type Report struct {
-	Series   []Picture  `json:"series" doc:"as the witness that answers measures them; the abnormal first"`
-	Omitted  int        `json:"omitted,omitempty" doc:"how many more there are: ask for one by its name"`
-	Timeouts []Timeouts `json:"timeouts" doc:"of the clusters that have a lease"`
-	Silent   []string   `json:"silent,omitempty" doc:"witnesses that did not answer: the time in which they led is missing from the timeouts"`
+	Series   []Picture  `json:"series" doc:"baselines as measured by the responding witness, abnormal series first"`
+	Omitted  int        `json:"omitted,omitempty" doc:"number of series that were omitted; request a series by name to see it"`
+	Timeouts []Timeouts `json:"timeouts" doc:"TTL analysis for each cluster that uses a lease"`
+	Silent   []string   `json:"unreachable_witnesses,omitempty" doc:"witnesses that did not respond; the TTL analysis lacks the periods in which they were the Raft leader"`
 }

@@ -68,11 +68,11 @@ func (c *Checker) backup(s *settings) probe {
 // judgeBackups goes by the newest backup that any agent knows of. An agent that falls silent is no fault by itself: its backup
 // grows old. But if one that still reports finds a fault, the word of a silent one does not count against it.
 func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.CheckResult) error {
-	fault := errors.New("no agent has reported its backups: give the task of the cluster in agent.yaml a pgbackrest or a barman")
+	fault := errors.New("no agent has reported a backup. In agent.yaml on the backup host, add `pgbackrest` or `barman` to the cluster's task")
 	faulty := false
 	for _, o := range reports {
 		if o.Label == "" {
-			fault, faulty = fmt.Errorf("the agent on %s finds no backup: %s", o.Host, o.Fault), faulty || now.Sub(o.at) < agentSilence
+			fault, faulty = fmt.Errorf("the agent on %s found no backup: %s", o.Host, o.Fault), faulty || now.Sub(o.at) < agentSilence
 		}
 	}
 	var age time.Duration
@@ -80,9 +80,9 @@ func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.
 		silence := now.Sub(o.at)
 		if a := silence + span(o.Age); o.Label != "" && (r.BackedUp == 0 || a < age) && (!faulty || silence < agentSilence) {
 			age, r.BackedUp = a, now.Add(-a).Unix()
-			r.Text = fmt.Sprintf("the newest backup, %s, ended %s ago", o.Label, textutil.Span(a))
+			r.Text = fmt.Sprintf("the newest backup (%s) finished %s ago", o.Label, textutil.Span(a))
 			if silence >= agentSilence {
-				r.Text += fmt.Sprintf(", and the agent on %s is silent for %s", o.Host, textutil.Span(silence))
+				r.Text += fmt.Sprintf(", and the agent on %s has not reported for %s", o.Host, textutil.Span(silence))
 			}
 		}
 	}
@@ -90,7 +90,7 @@ func judgeBackups(reports []report, most time.Duration, now time.Time, r *alert.
 	case r.BackedUp == 0:
 		return fault
 	case age > most:
-		return fmt.Errorf("%s; max_age is %s", r.Text, textutil.Span(most))
+		return fmt.Errorf("%s. The check's `max_age` is %s", r.Text, textutil.Span(most))
 	}
 	return nil
 }

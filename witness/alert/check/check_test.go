@@ -76,31 +76,31 @@ func TestProbes(t *testing.T) {
 	for text, want := range map[string]string{
 		"tcp address=WEB":         "ok: ",
 		"tcp address=DOWN":        "refused",
-		"tls address=WEB; ca=PEM": "ends on 2084",
+		"tls address=WEB; ca=PEM": "expires on 2084",
 		"tls address=WEB":         "unknown authority",
 
 		"tls address=WEB; ca=PEM; server_name=other.org": "not other.org",
 
-		"tls address=MUTE":                                             "no answer within 50ms",
-		"tls starttls=postgres; address=MUTE":                          "no answer within 50ms",
-		"http url=https://WEB; ca=PEM; text=well":                      "ok: ",
-		"http url=https://WEB; insecure=true; text=ill":                `does not have "ill"`,
+		"tls address=MUTE":                                             "no response within 50ms",
+		"tls starttls=postgres; address=MUTE":                          "no response within 50ms",
+		"http url=https://WEB; ca=PEM; body_contains=well":             "ok: ",
+		"http url=https://WEB; insecure=true; body_contains=ill":       `does not contain "ill"`,
 		"http url=https://WEB; ca=PEM; status=204":                     "status 200",
 		"http url=https://WEB":                                         "unknown authority",
-		"http url=https://MUTE":                                        "no answer within 50ms",
+		"http url=https://MUTE":                                        "no response within 50ms",
 		"http url=https://WEB/private; ca=PEM; token=righ":             "Refused: ",
 		"http url=https://WEB/private; ca=PEM; token=right":            "ok: ",
-		"postgres database=d; address=MUTE":                            "does not answer in time",
+		"postgres database=d; address=MUTE":                            "did not respond in time",
 		"dns resolvers=DNS; name=good":                                 "ok: ",
-		"dns resolvers=DNS; name=stale":                                "gives 192.0.2.1 for stale., not 192.0.2.2",
+		"dns resolvers=DNS; name=stale":                                "returned 192.0.2.1 for stale. (expected 192.0.2.2)",
 		"dns resolvers=DNS; name=moved":                                "no verdict",
-		"dns resolvers=DNS; name=foreign":                              "give expect",
+		"dns resolvers=DNS; name=foreign":                              "set `expect`",
 		"dns resolvers=DNS; name=foreign; expect=192.0.2.1, 192.0.2.9": "ok: ",
-		"dns resolvers=DNS; name=none; expect=192.0.2.1":               "gives no address",
+		"dns resolvers=DNS; name=none; expect=192.0.2.1":               "returned no address",
 	} {
 		r, known := c.Try(t.Context(), []alert.Check{spec(fill.Replace(text))})["c"]
 		got := map[bool]string{true: "ok: "}[r.OK] + map[bool]string{true: "Refused: "}[r.Refused] + map[bool]string{false: "no verdict"}[known] + r.Text
-		if !strings.Contains(got, want) || r.OK != (want == "ok: " || want == "ends on 2084") {
+		if !strings.Contains(got, want) || r.OK != (want == "ok: " || want == "expires on 2084") {
 			t.Errorf("%s: %q, want %q", text, got, want)
 		}
 	}
@@ -110,10 +110,10 @@ func TestAllFaultsAtOnce(t *testing.T) {
 	for text, want := range map[string][]string{
 		"tls address=db; warn_days=x; ca=y; starttls=ftp; tmeout=1s": {"HOST:PORT", "warn_days", "PEM", "starttls", "tmeout"},
 		"tls server_name=db":                             {"HOST:PORT"},
-		"http url=https://a:b@c; token=a\nb; timeout=2m": {"has a user", "line break", "1m at most"},
+		"http url=https://a:b@c; token=a\nb; timeout=2m": {"must not contain credentials", "line break", "at most 1m"},
 		"dns resolvers=dns.google; expect=x":             {"name:", "resolvers", "expect"},
 		"postgres tables=a; tls=yes":                     {"tables", "database", "address", "tls"},
-		"lag max_lag=1MB; max_delay=5":                   {"max_lag", "max_delay"},
+		"lag max_lag=1MB; max_lag_time=5":                {"max_lag", "max_lag_time"},
 	} {
 		must.Contain(t, fmt.Sprint(Validate(new(spec(text)))), want...)
 	}
@@ -181,15 +181,15 @@ func TestServiceOrPath(t *testing.T) {
 		tr := newTrio(t, check)
 		index := tr.State().Index
 		tr.hangs.Store("w2", true)
-		must.Equal(t, tr.sees(10*time.Second), "- check-path")
+		must.Equal(t, tr.sees(10*time.Second), "- check-partly-failing")
 		tr.hangs.Clear()
-		must.Equal(t, tr.sees(10*time.Second), "check-path -")
+		must.Equal(t, tr.sees(10*time.Second), "check-partly-failing -")
 		for name := range tr.all {
 			tr.hangs.Store(name, true)
 		}
 		must.Equal(t, tr.sees(6*time.Second), "- check-failing", "and never a path's fault")
 		c := tr.all["w1"].Conditions(tr.View())[0]
-		must.Contain(t, fmt.Sprint(c.Text, c.Causes), "no answer within 2s", "cluster/demo")
+		must.Contain(t, fmt.Sprint(c.Text, c.Causes), "no response within 2s", "cluster/demo")
 		tr.silence("w3")
 		must.Equal(t, tr.sees(10*time.Second), "check-failing")
 		tr.silence("w2")
@@ -223,10 +223,10 @@ func TestBackups(t *testing.T) {
 		tr.start(t, "w1") // it has the report from w2
 		must.Equal(t, tr.sees(19*time.Minute), "-")
 		must.Equal(t, tr.sees(2*time.Minute), "- cluster-backup-stale")
-		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "F1, ended 1h", "agent on h1 is silent")
+		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "(F1) finished 1h", "agent on h1 has not reported")
 		tr.all["w2"].Report("demo", api.BackupReport{Host: "h2", Fault: "the repository is gone"})
 		time.Sleep(3 * time.Second)
-		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "h2 finds no backup: the repository is gone")
+		must.Contain(t, tr.all["w1"].Conditions(tr.View())[0].Text, "h2 found no backup: the repository is gone")
 	})
 }
 

@@ -2,7 +2,7 @@
 // the replication lag that members report. Nothing of it is in the log, and nothing here decides a failover.
 //
 // Start at [Checker]. probe.go, dns.go and backup.go make attempts, peers.go fetches those of the others; judge.go and trend.go
-// have no clock and no socket. docs/checks.md is the page.
+// have no clock and no socket. docs/guides/monitoring.md is the page.
 package check
 
 import (
@@ -176,7 +176,7 @@ func (c *Checker) attempt(ctx context.Context, spec *alert.Check) (r alert.Check
 		r.Took = time.Since(began).Seconds()
 	}
 	if r.Witness, r.OK = c.Node.Name(), err == nil; err != nil {
-		late := "no answer within " + timeout.String()
+		late := "no response within " + timeout.String()
 		r.Text = strings.NewReplacer(context.DeadlineExceeded.Error(), late, os.ErrDeadlineExceeded.Error(), late).Replace(err.Error())
 	}
 	for name, value := range given { // a server may repeat what it was told

@@ -26,11 +26,11 @@ func (c *Checker) dns(s *settings) probe {
 	var resolvers, expect []string
 	s.read(options.Fields{
 		"name": &name,
-		"expect": list(&expect, "is no IP address", func(text string) (string, error) {
+		"expect": list(&expect, "is not an IP address", func(text string) (string, error) {
 			ip, err := netip.ParseAddr(text)
 			return ip.String(), err
 		}),
-		"resolvers": list(&resolvers, "is no IP or IP:PORT", func(text string) (string, error) {
+		"resolvers": list(&resolvers, "is not an IP address or IP:PORT", func(text string) (string, error) {
 			if _, err := netip.ParseAddr(text); err == nil {
 				return net.JoinHostPort(text, "53"), nil
 			}
@@ -39,15 +39,15 @@ func (c *Checker) dns(s *settings) probe {
 		}),
 	})
 	if _, ok := dns.IsDomainName(name); !ok && (name != "" || s.spec.Cluster == "") {
-		s.Add("name: is needed, as db.example.org; or a cluster, whose primary it is then")
+		s.Add("name: must be a DNS name such as db.example.org. To check the DNS name of a cluster's primary, set `cluster` instead")
 	}
 	if len(resolvers) > maxResolvers {
-		s.Add("resolvers: are %d at most", maxResolvers)
+		s.Add("resolvers: at most %d resolvers are allowed", maxResolvers)
 	}
 	return func(ctx context.Context, r *alert.CheckResult) (err error) {
 		name, want, resolvers, dial := name, expect, resolvers, c.Dial
 		if cl := c.Node.State().Cluster(s.spec.Cluster); name == "" && (cl == nil || cl.Spec.Zone == "") {
-			return errors.New("its cluster has no zone, and so no name: give one")
+			return errors.New("there is no DNS name to check, because the cluster has no zone. Set `name` in the check's settings")
 		} else if name == "" {
 			name = "primary." + cl.Name + "." + cl.Spec.Zone
 		}
@@ -56,11 +56,11 @@ func (c *Checker) dns(s *settings) probe {
 			want = c.Names.Addresses(name)
 		}
 		if len(want) == 0 {
-			return fmt.Errorf("this witness has no address for %s; if the name is not the witnesses' own, give expect", name)
+			return fmt.Errorf("the check does not know which address to expect for %s. If Quorate does not serve this name, set `expect`", name)
 		}
 		if len(resolvers) == 0 { // those of the machine may well be on it
 			if resolvers, err = parent.System(); err != nil {
-				return fmt.Errorf("this machine has no resolvers (%w): give resolvers", err)
+				return fmt.Errorf("cannot find the system's DNS resolvers. Set `resolvers` in the check's settings: %w", err)
 			}
 			dial = c.DialOwn
 		}
@@ -68,16 +68,16 @@ func (c *Checker) dns(s *settings) probe {
 		for _, resolver := range resolvers {
 			got, err := resolve(ctx, dial, resolver, name, typ)
 			if err != nil {
-				return fmt.Errorf("resolver %s, asked for %s: %w", resolver, name, err)
+				return fmt.Errorf("resolver %s failed to resolve %s: %w", resolver, name, err)
 			}
 			wrong := len(got) == 0 || slices.ContainsFunc(got, func(ip string) bool { return !slices.Contains(want, ip) })
 			if wrong && len(expect) == 0 && c.mayBeCached(name) {
 				return errNoVerdict
 			} else if wrong {
-				return fmt.Errorf("resolver %s gives %s for %s, not %s", resolver, cmp.Or(textutil.Some(got, 3), "no address"), name, textutil.Some(want, 3))
+				return fmt.Errorf("resolver %s returned %s for %s (expected %s)", resolver, cmp.Or(textutil.Some(got, 3), "no address"), name, textutil.Some(want, 3))
 			}
 		}
-		r.Text = fmt.Sprintf("%s is %s at %s", name, textutil.Some(want, 3), textutil.Count(len(resolvers), "resolver"))
+		r.Text = fmt.Sprintf("%s resolves to %s on %s", name, textutil.Some(want, 3), textutil.Count(len(resolvers), "resolver"))
 		return nil
 	}
 }
@@ -120,7 +120,7 @@ func resolve(ctx context.Context, dial func(context.Context, string, string) (ne
 		}
 	}
 	if answer.Rcode != dns.RcodeSuccess && answer.Rcode != dns.RcodeNameError {
-		return nil, errors.New("it answers " + dns.RcodeToString[answer.Rcode])
+		return nil, errors.New("the response code is " + dns.RcodeToString[answer.Rcode])
 	}
 	for _, rr := range answer.Answer {
 		if rr.Header().Rrtype == typ {

@@ -77,10 +77,10 @@ func conditions(s *witness.State, statuses []alert.CheckStatus, lags []lagging) 
 		case st.Verdict == failing && st.Driver == alert.CheckBackup:
 			add(alert.BackupStale, ": %s", fault)
 		case st.Verdict == failing:
-			add(alert.CheckFailing, " fails from %s: %s", strings.Join(from, ", "), fault).Grave = true
+			add(alert.CheckFailing, " is failing from %s: %s", strings.Join(from, ", "), fault).Grave = true
 			unsure[alert.Subject(alert.TLSExpiring, st.Name)] = end == "" // nobody was shown a newer one
 		case st.Verdict == path && st.Driver != alert.CheckBackup: // every witness has the same reports, a moment later
-			add(alert.CheckPath, " fails only from %s: %s", strings.Join(from, ", "), fault).Witness = from[0]
+			add(alert.CheckPath, " is failing only from %s: %s", strings.Join(from, ", "), fault).Witness = from[0]
 		}
 		if end != "" {
 			add(alert.TLSExpiring, ": %s", end)
@@ -134,9 +134,9 @@ func About(s *witness.State, name string, c alert.Condition) alert.Condition {
 	}
 	lag := c.Kind == alert.LagHigh || c.Kind == alert.LagRising
 	if e := s.Executing(name); e != nil && e.Mode != recovery.ModeAfter && slices.ContainsFunc(e.Steps, disturbs) && (lag || !e.Aftercare()) {
-		c.Held = fmt.Sprintf("execution %d of plan %s runs", e.ID, e.Plan)
+		c.Held = fmt.Sprintf("execution %d of plan %s is running", e.ID, e.Plan)
 	} else if run := cl.Current(); run != nil && run.Kind == cluster.RunSwitchover {
-		c.Held = "it is switched over"
+		c.Held = "a switchover is in progress"
 	}
 	return c
 }

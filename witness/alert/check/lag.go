@@ -24,7 +24,7 @@ type lagLimits struct {
 }
 
 func readLimits(s *settings) (l lagLimits) {
-	s.Read(s.given, options.Fields{"max_lag": number(&l.bytes, 1, math.MaxInt64), "max_delay": &l.delay})
+	s.Read(s.given, options.Fields{"max_lag": number(&l.bytes, 1, math.MaxInt64), "max_lag_time": &l.delay})
 	return l
 }
 
@@ -85,17 +85,17 @@ func (s *standby) behind() string {
 
 func (s *standby) judge(l lagLimits) (kind, text string) {
 	if l.bytes > 0 && s.bytes.now > l.bytes {
-		return alert.LagHigh, fmt.Sprintf("; the limit is %d bytes", l.bytes)
+		return alert.LagHigh, fmt.Sprintf(" (the limit is %d bytes)", l.bytes)
 	}
 	if l.delay > 0 && s.delay > l.delay {
-		return alert.LagHigh, "; the limit is " + textutil.Span(l.delay)
+		return alert.LagHigh, " (the limit is " + textutil.Span(l.delay) + ")"
 	}
 	if in, soon := s.bytes.reaches(float64(l.bytes)); soon {
-		return alert.LagRising, fmt.Sprintf("; at this pace it passes %d bytes in %s", l.bytes, textutil.Span(in))
+		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %d bytes in %s", l.bytes, textutil.Span(in))
 	}
 	// The delay is known only to a loop, too coarse for a pace of its own: it is taken to grow as the bytes do.
 	if in, soon := s.bytes.reaches(float64(s.bytes.now) * float64(l.delay) / float64(max(s.delay, 1))); soon {
-		return alert.LagRising, fmt.Sprintf("; at this pace it passes %s in %s", textutil.Span(l.delay), textutil.Span(in))
+		return alert.LagRising, fmt.Sprintf(". At this rate, the lag will exceed %s in %s", textutil.Span(l.delay), textutil.Span(in))
 	}
 	return "", ""
 }

@@ -69,7 +69,7 @@ func TestLagNeedsNoCheck(t *testing.T) {
 	c := checker(log.Node, nil)
 	c.lookAtLag(log.View())
 	found := c.Conditions(log.View())[0]
-	must.Equal(t, fmt.Sprint(found.Subject, ": ", found.Text, found.Causes, found.Held), "lag/demo/pg2: pg2 is 4999999 bytes behind pg1; the limit is 1048576 bytes[cluster/demo]")
+	must.Equal(t, fmt.Sprint(found.Subject, ": ", found.Text, found.Causes, found.Held), "lag/demo/pg2: pg2 is 4999999 bytes behind pg1 (the limit is 1048576 bytes)[cluster/demo]")
 
 	log.Must(recovery.StartCmd{Execution: recovery.Execution{
 		Plan: "move", Who: entry.Attribution{By: "anna", Reason: "test"}, Mode: recovery.ModePlanned, Config: log.State().ConfigVersion, Aims: []recovery.Aim{{Cluster: "demo", From: "pg1", Epoch: 1}},
@@ -77,5 +77,5 @@ func TestLagNeedsNoCheck(t *testing.T) {
 	}})
 	must.Equal(t, c.Conditions(log.View())[0].Held, "", "nothing has begun")
 	log.State().Executing("demo").Steps[0].Begun = true
-	must.Contain(t, c.Conditions(log.View())[0].Held, "of plan move runs")
+	must.Contain(t, c.Conditions(log.View())[0].Held, "of plan move is running")
 }

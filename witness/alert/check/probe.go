@@ -31,7 +31,7 @@ import (
 type probe func(ctx context.Context, r *alert.CheckResult) error
 
 // errNoVerdict is the answer of a probe that cannot know yet.
-var errNoVerdict = errors.New("nothing is known yet")
+var errNoVerdict = errors.New("no result is available yet")
 
 // settings are those of a check while they are read.
 type settings struct {
@@ -44,14 +44,14 @@ type settings struct {
 func (s *settings) read(fields options.Fields) {
 	fields["timeout"] = &s.timeout
 	if s.Read(s.given, fields); s.timeout > time.Minute {
-		s.Add("timeout: is 1m at most")
+		s.Add("timeout: must be at most 1m")
 	}
 }
 
 func (s *settings) hostPort(address string) (host string) {
 	host, port, err := net.SplitHostPort(address)
 	if n, bad := strconv.ParseUint(port, 10, 16); err != nil || bad != nil || n == 0 || host == "" {
-		s.Add("address: is needed, as HOST:PORT")
+		s.Add("address: is required, in the form HOST:PORT")
 	}
 	return host
 }
@@ -63,10 +63,10 @@ func (s *settings) trust(ca string, insecure bool) *tls.Config {
 		return config
 	}
 	if config.RootCAs = x509.NewCertPool(); !config.RootCAs.AppendCertsFromPEM([]byte(ca)) {
-		s.Add("ca: has no certificate in PEM")
+		s.Add("ca: must contain a PEM certificate")
 	}
 	if insecure {
-		s.Add("insecure: contradicts ca: leave one out")
+		s.Add("insecure: cannot be combined with `ca`, because it turns certificate verification off. Remove one of the two settings")
 	}
 	return config
 }
@@ -74,7 +74,7 @@ func (s *settings) trust(ca string, insecure bool) *tls.Config {
 func number(to *int64, least, most int64) func(string) error {
 	return func(text string) (err error) {
 		if *to, err = strconv.ParseInt(text, 10, 64); err != nil || *to < least || *to > most {
-			return fmt.Errorf("is no number from %d to %d", least, most)
+			return fmt.Errorf("must be a number from %d to %d", least, most)
 		}
 		return nil
 	}
@@ -105,7 +105,7 @@ func (c *Checker) tcp(s *settings) probe {
 	s.read(options.Fields{"address": &address})
 	s.hostPort(address)
 	return func(ctx context.Context, r *alert.CheckResult) error {
-		r.Text = address + " takes connections"
+		r.Text = address + " accepts connections"
 		return target.Connect(ctx, c.Dial, address)
 	}
 }
@@ -116,7 +116,7 @@ func (c *Checker) tls(s *settings) probe {
 	s.read(options.Fields{"address": &address, "server_name": &name, "ca": &ca, "insecure": &insecure, "starttls": &start, "warn_days": number(&days, 0, 3650)})
 	config := s.trust(ca, insecure)
 	if config.ServerName = cmp.Or(name, s.hostPort(address)); start != "" && start != "postgres" {
-		s.Add("starttls: the only protocol is postgres")
+		s.Add("starttls: the only supported protocol is postgres")
 	}
 	return func(ctx context.Context, r *alert.CheckResult) error {
 		raw, err := c.Dial(ctx, "tcp", address)
@@ -129,7 +129,7 @@ func (c *Checker) tls(s *settings) probe {
 			answer := []byte{0}
 			_, _ = raw.Write([]byte{0, 0, 0, 8, 4, 210, 22, 47}) // else the answer does not come
 			if _, err := io.ReadFull(raw, answer); err != nil || answer[0] != 'S' {
-				return cmp.Or(ctx.Err(), err, errors.New("the server offers no TLS"))
+				return cmp.Or(ctx.Err(), err, errors.New("the server does not offer TLS"))
 			}
 		}
 		conn := tls.Client(raw, config)
@@ -139,9 +139,9 @@ func (c *Checker) tls(s *settings) probe {
 		first := firstToEnd(conn.ConnectionState())
 		left := time.Until(first.NotAfter)
 		r.Expires, r.Expiring = first.NotAfter.Unix(), left < time.Duration(days)*24*time.Hour
-		r.Text = fmt.Sprintf("the certificate %q of %s ends on %s", textutil.Short(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
+		r.Text = fmt.Sprintf("the certificate %q of %s expires on %s", textutil.Short(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
 		if left < 0 {
-			return errors.New(r.Text + ", which is past")
+			return fmt.Errorf("the certificate %q of %s expired on %s", textutil.Short(first.Subject.CommonName), address, first.NotAfter.UTC().Format("2006-01-02 15:04 MST"))
 		}
 		return nil
 	}
@@ -163,15 +163,15 @@ func firstToEnd(s tls.ConnectionState) *x509.Certificate {
 func (c *Checker) http(s *settings) probe {
 	var address, text, token, ca string
 	insecure, status := false, int64(0)
-	s.read(options.Fields{"url": &address, "status": number(&status, 100, 599), "text": &text, "token": &token, "ca": &ca, "insecure": &insecure})
+	s.read(options.Fields{"url": &address, "status": number(&status, 100, 599), "body_contains": &text, "token": &token, "ca": &ca, "insecure": &insecure})
 	switch u, err := url.Parse(address); {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
-		s.Add("url: is needed, as https://HOST/PATH or http://HOST/PATH")
+		s.Add("url: is required, in the form https://HOST/PATH or http://HOST/PATH")
 	case u.User != nil:
-		s.Add("url: has a user, whose password would not be sealed; use token")
+		s.Add("url: must not contain credentials, because the URL is stored unencrypted. Use the `token` setting")
 	}
 	if strings.ContainsFunc(token, func(r rune) bool { return r < ' ' || r > '~' }) {
-		s.Add("token: has a line break or another character that no header can carry")
+		s.Add("token: contains a line break or another character that is not allowed in an HTTP header")
 	}
 	config := s.trust(ca, insecure)
 	return func(ctx context.Context, r *alert.CheckResult) error {
@@ -191,7 +191,7 @@ func (c *Checker) http(s *settings) probe {
 			return conn, err
 		}
 		got, err := target.Fetch(dial, config, req, int(status), text)
-		r.Text = fmt.Sprintf("%s answers with status %d", req.URL.Host, got)
+		r.Text = fmt.Sprintf("%s returned HTTP status %d", req.URL.Host, got)
 		if err != nil {
 			r.Refused = got == http.StatusUnauthorized || got == http.StatusForbidden
 			return fmt.Errorf("%s: %w", req.URL.Host, err)
@@ -218,7 +218,7 @@ func databaseProbe[D database](
 		fields[name] = func(text string) error { own[name] = text; return nil }
 	}
 	if s.read(fields); own["address"] == "" && s.spec.Cluster == "" {
-		s.Add("address: is needed, or a cluster by whose name it is reached")
+		s.Add("address: is required unless the check sets `cluster`, in which case it connects to that cluster's primary")
 	}
 	db, err := open(c.Env, &recovery.EndpointSpec{Cluster: s.spec.Cluster}, own)
 	if err != nil {
@@ -231,7 +231,7 @@ func databaseProbe[D database](
 			return errNoVerdict
 		}
 		through, err := db.WriteAndRead(ctx, c.Node.Name()+"/"+s.spec.Name)
-		r.Text = "written and read back through " + through
+		r.Text = "a test value was written and read back through " + through
 		r.Refused = postgres.Unprepared(err) || errors.Is(err, synthetic.ErrUnprepared)
 		if err != nil {
 			return fmt.Errorf("%s: %w", through, err)

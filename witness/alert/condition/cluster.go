@@ -50,11 +50,12 @@ func ofCluster(v witness.View, c *cluster.Cluster, h health.Health) []alert.Cond
 	out = append(out, ofIdentity(v, c)...)
 	out = append(out, ofProtection(s, c, &h, out)...)
 	if key, used := s.RoomUsed(c); used >= nearlyFull {
-		what, do := "keys that Patroni does not need have", api.Remedy{Text: "stop what writes them, and delete them one by one, never the prefix: Patroni's own lie there too. With Patroni's endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
+		what, do := "non-Patroni keys under the cluster's prefix use", api.Remedy{Text: "stop the client that writes the non-Patroni keys, and delete those keys one by one. Never delete the whole prefix, " +
+			"which also contains Patroni's keys. To list the keys, run this with Patroni's etcd endpoints and certificate:", Run: "etcdctl get --keys-only --prefix " + c.Spec.Prefix()}
 		if key != "" {
-			what, do = "the key "+key+" has", api.Remedy{Text: "make it shorter, a history by Patroni's max_timelines_history; this shows it:", Run: "etcdctl get " + key}
+			what, do = "the etcd key "+key+" uses", api.Remedy{Text: "reduce the size of the key's value. For Patroni's history key, set `max_timelines_history` in Patroni. To see the value, run:", Run: "etcdctl get " + key}
 		}
-		out = append(out, with(alert.New(alert.ClusterRoom, c.Name, "%s used %.0f %% of %d KiB; beyond that, puts there are refused", what, 100*used, cluster.ClusterRoom>>10), do))
+		out = append(out, with(alert.New(alert.ClusterRoom, c.Name, "%s %.0f%% of the %d KiB quota. Writes that exceed the quota are rejected", what, 100*used, cluster.ClusterRoom>>10), do))
 	}
 	for i := range out {
 		out[i].Cluster, out[i].Tier, out[i].Site = c.Name, c.Spec.Tier, siteOf(s, out[i].Host)
@@ -93,12 +94,12 @@ func ofService(v witness.View, c *cluster.Cluster, h *health.Health) (out []aler
 			out = append(out, o)
 		} else if i := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return m.Name != c.Holder && gone(v, m.Host) }); i >= 0 {
 			m := c.Spec.Members[i]
-			out = append(out, with(alert.New(alert.Degraded, c.Name, "%s neither answers the witnesses nor talks to them", m.Name), api.Remedy{Text: "look at " + m.Host + ", and at its network"}))
+			out = append(out, with(alert.New(alert.Degraded, c.Name, "%s is unreachable and has no connection to the witnesses", m.Name), api.Remedy{Text: "check host " + m.Host + " and its network connection"}))
 		}
 	}
 	if run := endedWithin(v, c, linger); run != nil && !inGoodOrder(c, run) && run.From != run.To && h.Word.Rank() < health.Failover.Rank() {
-		o := alert.New(alert.Failover, c.Name, "%s has taken over from %s", run.To, run.From)
-		o.Host, o.Next = c.HolderHost, "it stays with "+run.To
+		o := alert.New(alert.Failover, c.Name, "%s has replaced %s as primary", run.To, run.From)
+		o.Host, o.Next = c.HolderHost, run.To+" remains the primary"
 		out = append(out, o)
 	}
 	return out
@@ -136,14 +137,14 @@ func expected(v witness.View, c *cluster.Cluster, kind string) string {
 	case !slices.Contains([]string{alert.Failover, alert.Switchover, alert.Suspect, alert.Unprotected, alert.Degraded}, kind):
 		return ""
 	case run != nil && run.Kind == cluster.RunSwitchover, run == nil && c.Switching(v.State.Wall):
-		return "it is switched over"
+		return "a switchover is in progress"
 	case e != nil && e.Mode != recovery.ModeAfter && slices.ContainsFunc(e.Steps, func(st *recovery.Step) bool { return explains(st, c, kind) }):
-		return fmt.Sprintf("execution %d of plan %s runs", e.ID, e.Plan)
+		return fmt.Sprintf("execution %d of plan %s is running", e.ID, e.Plan)
 	case kind == alert.Failover:
 		return ""
 	}
 	if run = endedWithin(v, c, rejoin); run != nil && c.Traits().SinglePrimary && inGoodOrder(c, run) {
-		return run.From + " comes back after a switchover"
+		return run.From + " is rejoining after a switchover"
 	}
 	return ""
 }
@@ -179,7 +180,7 @@ func ofHost(v witness.View, name string) []alert.Condition {
 	var c alert.Condition
 	switch wrong := s.Misled(name); {
 	case len(wrong) > 0:
-		c = with(alert.New(alert.WrongDevice, name, "%s says off of %s, which is alive: %s", wrong[0].Device, name, wrong[0].Wrong), host.RightDevice(name, wrong...)...)
+		c = with(alert.New(alert.WrongDevice, name, "fence device %s reports %s as off, but the host is running: %s", wrong[0].Device, name, wrong[0].Wrong), host.RightDevice(name, wrong...)...)
 		c.Grave = len(s.Fencers(name)) == 0
 	case s.NobodyCan(name):
 		var faults []string
@@ -188,8 +189,8 @@ func ofHost(v witness.View, name string) []alert.Condition {
 				faults = append(faults, text)
 			}
 		}
-		c = with(alert.New(alert.Unfenceable, name, "%s could not be powered off now by any witness that has looked: %s", name, strings.Join(faults, "; ")),
-			api.Remedy{Text: "mend that, and look again:", Run: "witnessctl fence test " + name})
+		c = with(alert.New(alert.Unfenceable, name, "%s cannot be fenced. Its fence devices have failed on every witness that checked them: %s", name, strings.Join(faults, "; ")),
+			api.Remedy{Text: "fix the fence device or its configuration, and test it again:", Run: "witnessctl fence test " + name})
 		c.Grave, c.Causes = true, deviceCauses(v, name)
 	default:
 		return nil

@@ -26,14 +26,14 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 		}
 		for i := range p.Overrides {
 			if f := &p.Overrides[i]; f.Expires == 0 {
-				c := alert.New(alert.PoolOverride, p.Name, "pool %s: %s, until somebody takes it back, by %s: %s", p.Name, strings.TrimSpace(f.Target+" forced "+f.State), f.By, f.Reason)
-				add(with(c, api.Remedy{Text: "when that is over:", Run: back(p.Name, f)}), record, p.Spec.Zone)
+				c := alert.New(alert.PoolOverride, p.Name, "pool %s has a manual override with no expiry (%s), set by %s: %s", p.Name, strings.TrimSpace(f.Target+" forced "+f.State), f.By, f.Reason)
+				add(with(c, api.Remedy{Text: "remove the override when it is no longer needed:", Run: back(p.Name, f)}), record, p.Spec.Zone)
 			}
 		}
 	}
 	for _, f := range s.ExternalRecords() {
 		if !f.Done && f.Reason != "" {
-			c := alert.New(alert.ExternalRecord, f.Spec.Provider, "it is not %s yet where %s serves it: %s", strings.Join(f.Values, ", "), f.Spec.Provider, f.Reason)
+			c := alert.New(alert.ExternalRecord, f.Spec.Provider, "the record has not been updated to %s at DNS provider %s: %s", strings.Join(f.Values, ", "), f.Spec.Provider, f.Reason)
 			add(c, f.Spec.Record, f.Spec.Zone)
 		}
 	}
@@ -41,7 +41,8 @@ func ofDNS(s *witness.State) (out []alert.Condition) {
 		name := s.Config.Zones[i].Name
 		for _, w := range s.WrittenByKey(name) {
 			if text := w.Warning().String(); text != "" {
-				do := api.Remedy{Text: "let its program delete what is old, or declare the records that stay; this shows the whole zone:", Run: "witnessctl dns show " + name}
+				do := api.Remedy{Text: "make the client that uses this DNS update key delete its obsolete records, " +
+					"or move permanent records into the Quorate configuration. To see the records, run:", Run: "witnessctl dns show " + name}
 				add(with(alert.New(alert.ZoneRoom, name, "%s", text), do), "@", name)
 			}
 		}

@@ -21,16 +21,16 @@ func ofIdentity(v witness.View, c *cluster.Cluster) (out []alert.Condition) {
 			out = append(out, conflict)
 		}
 		if known.SharedCredential {
-			weaknesses = append(weaknesses, m.Name+" uses a credential that is valid for other members too")
+			weaknesses = append(weaknesses, m.Name+" uses a credential that is also valid for other members")
 		}
 		address := known.Address
 		if address != "" && !v.State.SourceOf(m.Host, address).IsConfigured() {
-			weaknesses = append(weaknesses, fmt.Sprintf("%s calls from %s, which is not configured for %s", m.Name, address, m.Host))
+			weaknesses = append(weaknesses, fmt.Sprintf("%s connects from %s, which is not a configured address of host %s", m.Name, address, m.Host))
 		}
 	}
 	if len(weaknesses) > 0 && c.Guarded() {
 		out = append(out, alert.New(alert.WeakIdentity, c.Name,
-			"a member of %s could be mistaken for another: %s", c.Name, textutil.Some(weaknesses, 4)))
+			"a member of %s could be mistaken for another member: %s", c.Name, textutil.Some(weaknesses, 4)))
 	}
 	return out
 }

@@ -42,13 +42,13 @@ func (o *Own) Conditions(wall time.Time) []alert.Condition {
 		out = append(out, alert.New(alert.Audit, "", "%s", text))
 	}
 	if o.BackupLate && o.BackupFault != "" {
-		out = append(out, alert.New(alert.Backup, "", "it has no backup that is new enough: %s", o.BackupFault))
+		out = append(out, alert.New(alert.Backup, "", "this witness has no recent backup: %s", o.BackupFault))
 	} else if o.BackupLate {
-		out = append(out, with(alert.New(alert.Backup, "", "it has no backup that is new enough"), api.Remedy{Text: "its log says why:", On: name, Run: "journalctl -u witnessd"}))
+		out = append(out, with(alert.New(alert.Backup, "", "this witness has no recent backup"), api.Remedy{Text: "find the cause in the log of the witness:", On: name, Run: "journalctl -u witnessd"}))
 	}
 	for _, function := range o.Panics {
-		out = append(out, with(alert.New(alert.JobPanic, "", "a job has crashed with a panic in %s", function),
-			api.Remedy{Text: "report the stack trace from its log as a bug:", On: name, Run: "journalctl -u witnessd"}))
+		out = append(out, with(alert.New(alert.JobPanic, "", "a background job crashed with a panic in %s", function),
+			api.Remedy{Text: "find the stack trace in the log of the witness, and report it as a bug:", On: name, Run: "journalctl -u witnessd"}))
 	}
 	for i := range out {
 		out[i].Witness = name
@@ -132,30 +132,36 @@ func Room(node string, uses []connlimit.Use) (out []alert.Condition) {
 		if u.What == "memory" || u.What == "keys" {
 			amount = fmt.Sprintf("%.1f of %d MiB", float64(u.Used)/(1<<20), u.Limit>>20)
 		}
-		c := alert.New(alert.Room, u.Port+"/"+u.What, "%s at its %s port: %s", u.What, u.Port, amount)
+		c := alert.New(alert.Room, u.Port+"/"+u.What, "high quota usage on the %s port (%s): %s", u.Port, u.What, amount)
 		c.Witness = node
 		switch {
 		case u.Owner != "":
-			c.Text += " are taken by " + u.Owner + "; beyond that it is refused, and others notice nothing"
-			c.Do = []api.Remedy{{Text: "stop the program that runs wild; this shows of which cluster it is:", Run: "witnessctl access list"}}
+			c.Text += " used by " + u.Owner + ". Requests over this quota are rejected, but other clients are not affected"
+			c.Do = []api.Remedy{{Text: "stop the client that is filling its quota. To see which cluster the client belongs to, run:", Run: "witnessctl access list"}}
 			if u.What == "leases" {
-				c.Do = append(c.Do, api.Remedy{Text: "they last for their TTL; `etcdctl lease revoke ID` ends one, but never end one with keys (`lease timetolive --keys ID`). As " + u.Owner + ", this lists them:", Run: "etcdctl lease list"})
+				c.Do = append(c.Do, api.Remedy{Text: "revoke unused etcd leases with `etcdctl lease revoke ID`, or wait until they expire. Never " +
+					"revoke a lease that has keys (check with `etcdctl lease timetolive --keys ID`). To list the " +
+					"leases, run this as " + u.Owner + ":", Run: "etcdctl lease list"})
 			}
 		case u.What == "load":
-			c.Text = "overloaded: it refuses some of what members report at each turn, so their positions may be old; renewals and failovers go first"
-			c.Do = []api.Remedy{{Text: "give the witnesses more processors or faster disks, or the clusters a longer loop_wait; this looks for a cause:", Run: "witnessctl doctor"}}
+			c.Text = "this witness is overloaded and rejects some status updates from database members. " +
+				"The replication positions that it shows may be out of date. Lease renewals and failovers have priority"
+			c.Do = []api.Remedy{{Text: "give the witnesses more CPU cores or faster disks, or raise `loop_wait` in Patroni. To check for other causes, run:", Run: "witnessctl doctor"}}
 		case u.What == "unauthenticated":
-			c.Text += " places are taken by connections that do not say who they are; declared hosts and known clients have their own"
-			c.Do = []api.Remedy{{Text: "keep them out by a firewall; this shows their addresses:", On: node, Run: "ss -tn"}}
+			c.Text += " used by unauthenticated connections. Configured hosts and known clients have a separate quota"
+			c.Do = []api.Remedy{{Text: "block the sources of the unauthenticated connections with a firewall. To list all connections, run:", On: node, Run: "ss -tn"}}
 		case u.What == "keys":
-			c.Text += " are taken; beyond that, only declared clusters can write"
-			c.Do = []api.Remedy{{Text: "delete what nobody needs, and compact; this lists all keys:", Run: "etcdctl get --keys-only --prefix ''"}}
+			c.Text += " used. When the quota is full, only the clusters in the Quorate configuration can write keys"
+			c.Do = []api.Remedy{{Text: "delete unneeded etcd keys, and compact the etcd history. To list all keys, run:", Run: "etcdctl get --keys-only --prefix ''"}}
 		case u.What == "connections" && u.Port == "etcd":
-			c.Text += " are taken by all clients together; those of a witness that fails would come on top"
-			c.Do = []api.Remedy{{Text: "give it more memory and open files, or raise etcd.connections in its witnessd.yaml; then:", On: node, Run: "systemctl restart witnessd"}}
+			c.Text += " used by all clients together. If another witness fails, this witness must also accept the " +
+				"connections of that witness's clients"
+			c.Do = []api.Remedy{{Text: "give the witness more memory and a higher open-file limit, or raise `etcd.max_connections` in witnessd.yaml. " +
+				"Then restart the witness:", On: node, Run: "systemctl restart witnessd"}}
 		default:
-			c.Text += " are taken by all clients together"
-			c.Do = []api.Remedy{{Text: "give each cluster a principal, and with it a budget of its own (docs/neighbours.md); these have one:", Run: "witnessctl access list"}}
+			c.Text += " used by all clients together"
+			c.Do = []api.Remedy{{Text: "give each cluster its own service account, so that it has a separate quota (see docs/reference/limits.md). " +
+				"To list the existing accounts, run:", Run: "witnessctl access list"}}
 		}
 		out = append(out, c)
 	}

@@ -14,7 +14,7 @@ func Pager(v witness.View) []alert.Condition {
 	out := s.Alerts.Monthly(time.Now())
 	if run := s.Diary.Running; run != nil {
 		if e := s.Execution(run.Execution); e != nil && e.Alarms() {
-			c := alert.New(alert.PagerDrill, fmt.Sprint(e.ID), "TEST: this is drill %s, and nothing is wrong; acknowledge it as you would a real alert", run.Drill)
+			c := alert.New(alert.PagerDrill, fmt.Sprint(e.ID), "TEST: drill %s raised this alert, and nothing is wrong. Acknowledge it as you would a real alert", run.Drill)
 			for _, aim := range e.Aims {
 				c.Cluster, c.Tier = aim.Cluster, aim.Tier
 			}

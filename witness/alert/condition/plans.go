@@ -25,7 +25,7 @@ func ofRequests(s *witness.State) (out []alert.Condition) {
 		if r.Host != "" {
 			name, _, _ = s.MemberOn(r.Host)
 		}
-		c := about(s, name, alert.New(alert.Approval, fmt.Sprint("request/", id), "request %d of %s, %s of %s, waits for a second person: %s", id, r.By, r.Kind, r.Host+r.Cluster, r.Reason))
+		c := about(s, name, alert.New(alert.Approval, fmt.Sprint("request/", id), "request %d by %s (%s of %s) is waiting for approval from a second user. Reason: %s", id, r.By, r.Kind, r.Host+r.Cluster, r.Reason))
 		if c.Host, c.Do = r.Host, health.SecondPerson(id); name != "" && s.Cluster(name) != nil && s.Cluster(name).Lost() {
 			c.Causes = []string{alert.Subject(alert.ClusterDown, name)}
 		}
@@ -42,9 +42,9 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 		switch gates := e.OpenGates(); {
 		case e.Alarms(): // its gate is the acknowledgement of its test alert
 		case len(gates) > 0:
-			c := with(alert.New(alert.Approval, fmt.Sprint("execution/", e.ID), "execution %d of plan %s waits at gate %s", e.ID, e.Plan, gates[0]),
-				api.Remedy{Text: "look at it:", Run: show()},
-				api.Remedy{Text: "agree, or deny it:", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'I have seen it too'", e.ID)})
+			c := with(alert.New(alert.Approval, fmt.Sprint("execution/", e.ID), "execution %d of plan %s is waiting for approval at step %s", e.ID, e.Plan, gates[0]),
+				api.Remedy{Text: "review the execution:", Run: show()},
+				api.Remedy{Text: "approve the step (or deny it instead):", Run: fmt.Sprintf("witnessctl execution approve %d --reason 'reviewed'", e.ID)})
 			out = append(out, aboutAll(s, e.Clusters(), c))
 		case e.Why != message.None && (e.State == recovery.Stopped || e.State == recovery.Completed) && e.Drill == "" && !later[e.Plan] && elapsed(v).Sub(e.Ended) < 24*time.Hour:
 			c := with(alert.New(alert.ExecutionStopped, e.Plan, "execution %d of plan %s has %s: %s", e.ID, e.Plan, e.State, e.Why), api.Remedy{Run: show()})
@@ -60,15 +60,15 @@ func ofExecutions(v witness.View) (out []alert.Condition) {
 func ofDrills(s *witness.State, wall time.Time) (out []alert.Condition) {
 	for _, r := range s.Diary.Troubles() {
 		c := with(alert.New(alert.DrillFailed, r.Drill, "drill %s %s", r.Drill, r.Sentence()),
-			api.Remedy{Text: "mend the cause, and try again:", Run: "witnessctl drill run " + r.Drill + " --reason 'mended'"},
-			api.Remedy{Text: "or let it stand:", Run: fmt.Sprintf("witnessctl report accept %d --reason 'known'", r.ID)})
+			api.Remedy{Text: "fix the cause, and run the drill again:", Run: "witnessctl drill run " + r.Drill + " --reason 'cause fixed'"},
+			api.Remedy{Text: "or accept the drill's result, which clears this alert:", Run: fmt.Sprintf("witnessctl report accept %d --reason 'known issue'", r.ID)})
 		c.Causes = troubled(r.Clusters)
 		out = append(out, about(s, s.Config.Drill(r.Drill).Cluster, c))
 	}
 	for i := range s.Config.Drills {
 		spec := &s.Config.Drills[i]
 		if t := s.Diary.Date(spec.Name); t != nil && t.From != 0 && wall.Sub(time.UnixMilli(t.Until)) > time.Minute {
-			out = append(out, about(s, spec.Cluster, alert.New(alert.DrillOverdue, spec.Name, "the date of drill %s has passed by this witness's clock, and no leader has said what became of it", spec.Name)))
+			out = append(out, about(s, spec.Cluster, alert.New(alert.DrillOverdue, spec.Name, "drill %s is overdue according to this witness's clock, and no result has been recorded", spec.Name)))
 		}
 	}
 	return out

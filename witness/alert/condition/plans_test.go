@@ -61,7 +61,7 @@ func TestAPlanHoldsBackOnlyWhatItCauses(t *testing.T) {
 
 	w = newWorld(t, 1)
 	w.execute(gate, spare)
-	must.Equal(t, w.pass(10*time.Second), "raised approval")
+	must.Equal(t, w.pass(10*time.Second), "raised approval-pending")
 	w.Expire(t, leaseID(0, 2))
 	must.Equal(t, w.pass(10*time.Second), "raised degraded", "it has done nothing yet")
 
@@ -78,7 +78,7 @@ func TestADrillIsNoAlert(t *testing.T) {
 	w.SetAlive("w2", "w3")
 	must.Equal(t, w.pass(20*time.Second), "")
 	w.SetAlive("w3")
-	must.Equal(t, w.pass(10*time.Second), "raised witness-lost")
+	must.Equal(t, w.pass(10*time.Second), "raised witness-down")
 
 	w = newWorld(t, 1)
 	w.practise(drill.Spec{Name: "spare", Kind: drill.FenceTest, Cluster: "c0", Host: "c0-3", For: entry.Duration(2 * time.Minute)})

@@ -20,7 +20,7 @@ func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known 
 	if len(c.Expected) > 0 {
 		for _, e := range s.Evidence(c) {
 			if e.Lost {
-				lost := alert.New(alert.EvidenceLost, c.Name+"/"+string(e.Grade), "the evidence %s no longer holds: %s", e.Grade, e.Why)
+				lost := alert.New(alert.EvidenceLost, c.Name+"/"+string(e.Grade), "failover can no longer rely on %s as evidence that the old primary has stopped: %s", e.Grade, e.Why)
 				out = append(out, with(lost, e.Fix...))
 			}
 		}
@@ -31,7 +31,7 @@ func ofProtection(s *witness.State, c *cluster.Cluster, h *health.Health, known 
 		if !slices.ContainsFunc(c.Spec.Members, elsewhere) {
 			placement.Severity = alert.Info
 		}
-		out = append(out, with(placement, api.Remedy{Text: "make a standby at another site synchronous:", Run: "witnessctl explain " + alert.SyncAtOneSite}))
+		out = append(out, with(placement, api.Remedy{Text: "make a standby at another site synchronous. For instructions, run:", Run: "witnessctl explain " + alert.SyncAtOneSite}))
 	}
 	untested := slices.ContainsFunc(known, func(o alert.Condition) bool { return o.Kind == alert.Unproven })
 	reported := h.Cause == health.CauseEvidenceLost || h.Cause == health.CauseUntested && untested

@@ -2,6 +2,7 @@ package condition
 
 import (
 	"flag"
+	"slices"
 	"strings"
 	"testing"
 
@@ -9,28 +10,31 @@ import (
 	"github.com/quorate/quorate/witness/alert"
 )
 
-var update = flag.Bool("update", false, "write docs/runbooks.md")
+var update = flag.Bool("update", false, "write docs/troubleshooting/runbooks.md")
 
-const preface = `# Runbooks
-What each condition means, and what to do about it. ` + "`witnessctl explain KIND` and `GET /v1/runbooks/KIND`" + ` have the same texts, and every message
-links to them. The condition itself has the names and the commands for the case at hand. This page is written from ` + "`witness/alert/kinds.go`" + `.
-`
+const preface = "# Alert runbooks\n\n" +
+	"<!-- Generated from witness/alert/kinds.go by `go test ./witness/alert/condition -update`. -->\n\n" +
+	"This page gives the impact, the likely causes and the steps for each kind of " +
+	"[alert](../guides/alerts.md). Every notification links to its runbook, and " +
+	"`witnessctl explain KIND` prints the runbook in a terminal.\n\n" +
+	"`witnessctl status` names the affected clusters and hosts, and prints the exact commands for the current " +
+	"problem. If you have no alert, see [Troubleshooting by symptom](symptoms.md).\n"
 
 func TestRunbooks(t *testing.T) {
 	var page strings.Builder
 	page.WriteString(preface)
 	for i := range alert.Kinds {
 		k := &alert.Kinds[i]
-		if k.Title == "" || k.Next == "" || k.Means == "" || k.Ends == "" || k.Do == "" || alert.KindOf(k.ID) != k {
-			t.Errorf("%s lacks one of Title, Next, Means, Ends and Do, or is there twice", k.ID)
+		if slices.Contains([]string{k.Title, k.Next, k.Means, k.Causes, k.Ends, k.Do}, "") || alert.KindOf(k.ID) != k {
+			t.Errorf("%s lacks one of Title, Next, Means, Causes, Ends and Do, or is there twice", k.ID)
 		}
 		page.WriteString("\n" + k.Runbook())
 	}
-	const file = "../../../docs/runbooks.md"
+	const file = "../../../docs/troubleshooting/runbooks.md"
 	if *update {
 		must.Write(t, file, page.String())
 	}
 	if string(must.Read(t, file)) != page.String() {
-		t.Error("docs/runbooks.md is not what the table says: go test ./witness/alert/condition -update")
+		t.Error("docs/troubleshooting/runbooks.md is out of date. Run go test ./witness/alert/condition -update")
 	}
 }

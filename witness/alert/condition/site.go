@@ -98,11 +98,11 @@ func ofSites(v witness.View, o *Observed, hosts *hostIndex) (out []alert.Conditi
 			continue
 		}
 		clusters = distinct(clusters)
-		c := alert.New(alert.SiteLost, site.Name, "site %s is silent (%s); it has members of %s", site.Name, textutil.Some(names, 5), textutil.Some(clusters, 20))
+		c := alert.New(alert.SiteLost, site.Name, "site %s is down (no response from %s). Affected clusters: %s", site.Name, textutil.Some(names, 5), textutil.Some(clusters, 20))
 		c.Site, c.Grave, c.Affects, c.AffectsTiers = site.Name, true, clusters, distinct(tiers)
-		c.Do = []api.Remedy{{Text: "find out whether it has lost its power or its network"}}
+		c.Do = []api.Remedy{{Text: "find out whether the site has lost power or only its network connection"}}
 		if planned {
-			c.Held = "a plan runs for all its clusters"
+			c.Held = "a plan or switchover is in progress for all clusters at the site"
 		}
 		for root := range s.Alerts.Open() {
 			if root == theWitnesses && len(there) > 0 { // hosts that nobody probes are missed later than a witness: it is that alert, worse

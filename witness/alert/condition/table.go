@@ -1,5 +1,5 @@
 // Package condition is the one table of what is wrong: pure functions over the state and what witnesses observe. The status, the
-// doctor, the metrics and the alerts all read it. [alert.Kinds] has its rows, docs/runbooks.md what to do about each.
+// doctor, the metrics and the alerts all read it. [alert.Kinds] has its rows, docs/troubleshooting/runbooks.md what to do about each.
 //
 // Start at [Table]. [Reports] brings it what only one witness knows.
 package condition

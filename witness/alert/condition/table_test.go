@@ -134,7 +134,7 @@ func TestOneFaultIsOneAlert(t *testing.T) {
 }
 
 func TestALostSiteIsOneAlert(t *testing.T) {
-	for late, want := range map[time.Duration]string{0: "raised site-lost", 8 * time.Second: "raised witness-lost, worse site-lost"} {
+	for late, want := range map[time.Duration]string{0: "raised site-down", 8 * time.Second: "raised witness-down, worsened site-down"} {
 		w := newWorld(t, 2)
 		if late > 0 { // nobody probes its hosts
 			w.SetAlive("w2", "w3")
@@ -147,7 +147,7 @@ func TestALostSiteIsOneAlert(t *testing.T) {
 		w.failOver(1)
 		must.Equal(t, w.pass(6*time.Second), want)
 		for _, a := range w.State().Alerts.Open() {
-			must.Equal(t, fmt.Sprint(a.Lead().Text, a.Clusters), "site s1 is silent (witness w1, c0-1, c1-1); it has members of c0, c1[c0 c1]")
+			must.Equal(t, fmt.Sprint(a.Lead().Text, a.Clusters), "site s1 is down (no response from witness w1, c0-1, c1-1). Affected clusters: c0, c1[c0 c1]")
 		}
 		heal(w)
 		must.Equal(t, w.pass(time.Minute), "")
@@ -182,8 +182,8 @@ func TestWithoutAQuorum(t *testing.T) {
 		must.Equal(t, kinds(time.Hour), "", "it has just been started")
 		time.Sleep(election)
 		must.Equal(t, kinds(time.Hour), "no-quorum ")
-		must.Equal(t, kinds(0), "degraded unproven partial ")
-		must.Equal(t, kinds(election-1), "degraded unproven partial ")
+		must.Equal(t, kinds(0), "degraded untested-device partial ")
+		must.Equal(t, kinds(election-1), "degraded untested-device partial ")
 		must.Equal(t, kinds(election), "no-quorum ")
 	})
 }
@@ -191,10 +191,10 @@ func TestWithoutAQuorum(t *testing.T) {
 func TestSilenceMendsNothing(t *testing.T) {
 	w := newWorld(t, 1)
 	w.says(Own{Self: drift.Self{Node: "w1"}, BackupLate: true})
-	must.Equal(t, w.pass(10*time.Second), "raised backup")
+	must.Equal(t, w.pass(10*time.Second), "raised witness-backup-stale")
 	w.SetAlive("w2", "w3")
 	w.said, w.tracker = nil, alert.Tracker{} // the leader is one that has never heard w1
-	must.Equal(t, w.pass(time.Minute), "raised witness-lost")
+	must.Equal(t, w.pass(time.Minute), "raised witness-down")
 }
 
 func TestReports(t *testing.T) {
@@ -254,7 +254,7 @@ func TestASurveyIsAsFresh(t *testing.T) {
 		func() { w.put(0, "leader", "m2", leaseID(0, 2)) },
 		func() { w.handOver(1) },
 		func() {
-			w.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "c2-1", By: "anna", Reason: "smoke", Override: []string{"fence.holder"}}})
+			w.Must(t, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "c2-1", By: "anna", Reason: "smoke", Override: []string{"fence.primary"}}})
 		},
 		func() { w.Must(t, cluster.PlanCmd{Plan: *witness.Decide(w.View())}) },
 		func() { must.Equal(t, w.View().Health("c2").Word, health.Failover); w.lost = time.Second },

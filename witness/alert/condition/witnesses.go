@@ -33,10 +33,10 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 		var c alert.Condition
 		switch {
 		case s.Removed(m.Name) != 0:
-			c = with(alert.New(alert.Membership, m.Name, "it is being removed and still a member"),
-				api.Remedy{Text: "to finish that:", Run: "witnessctl member remove " + m.Name + " --reason 'once more'"})
+			c = with(alert.New(alert.Membership, m.Name, "the removal of this witness has not finished"),
+				api.Remedy{Text: "finish the removal:", Run: "witnessctl witness remove " + m.Name + " --reason 'finish the removal'"})
 		case !m.Able():
-			c = with(alert.New(alert.WitnessLost, "", "the others do not hear this witness"), health.Awaken(m.Name)...)
+			c = with(alert.New(alert.WitnessLost, "", "this witness is unreachable from the other witnesses"), health.Awaken(m.Name)...)
 			if i := m.Impaired; i != nil {
 				c = with(alert.New(cmp.Or(kindOfImpairment[i.Cause], alert.WitnessLost), "", "%s", i.Why), i.Do()...)
 			}
@@ -48,7 +48,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 				continue
 			}
 		case !m.Voter && h.Word.OK():
-			c = with(alert.New(alert.Membership, m.Name, "this witness has no vote"), health.Promotion(m.Name))
+			c = with(alert.New(alert.Membership, m.Name, "this witness has joined but is not a voter, so it does not count toward the quorum"), health.Promotion(m.Name))
 		default:
 			continue
 		}
@@ -68,7 +68,7 @@ func ofWitnesses(v witness.View, o *Observed) (out []alert.Condition) {
 		}
 		out = slices.Insert(out, 0, c)
 	case n%2 == 0:
-		out = append(out, with(alert.New(alert.Voters, "", "%d witnesses with a vote survive no more failures than %d", n, n-1), api.Remedy{Text: "remove one, or add one"}))
+		out = append(out, with(alert.New(alert.Voters, "", "%d voting witnesses tolerate no more failures than %d", n, n-1), api.Remedy{Text: "add or remove one witness to get an odd number"}))
 	}
 	for _, r := range member.PlacementOf(o.Members, s.Config.Witnesses, o.Heartbeat) {
 		if r.Fatal {
@@ -89,7 +89,7 @@ func practised(v witness.View) string {
 		spec := v.State.Config.Drill(run.Drill)
 		other = v.Self() != run.Subject || spec == nil || v.Lost > spec.Limit()
 	}
-	return textutil.Either(other, "", "drill "+run.Drill+" runs")
+	return textutil.Either(other, "", "drill "+run.Drill+" is running")
 }
 
 // remindFor is how long files are recalled that no witness can read.
@@ -100,9 +100,10 @@ const remindFor = 24 * time.Hour
 func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condition) {
 	for _, f := range s.FormerAddresses(member.Peers(o.Members)) {
 		if len(s.Config.Clusters) > 0 && !f.Tried && wall.Sub(time.UnixMilli(f.Left)) < remindFor {
-			out = append(out, with(alert.New(alert.Former, f.Peer, "clients may still be set up for %s", f), api.Remedy{
-				Text: "look at `etcd3.hosts` of Patroni, the quorum device's `host` in corosync.conf, the servers of witness-agent and fence_witness, and at DNS forwarders. " +
-					"No witness can read those files, so this is said for a day",
+			out = append(out, with(alert.New(alert.Former, f.Peer, "clients may still be configured to use %s", f), api.Remedy{
+				Text: "remove the old witness address from `etcd3.hosts` in Patroni, the quorum device's `host` in corosync.conf, " +
+					"the server lists of witness-agent and fence_witness, and any DNS forwarders. " +
+					"Quorate cannot read these files, so it shows this reminder for one day",
 			}))
 		}
 		var zones []string
@@ -114,10 +115,11 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 		if len(zones) == 0 {
 			continue
 		}
-		c := with(alert.New(alert.NameServer, f.Peer, "its `ns` names %s: resolvers that ask there wait in vain", f),
-			api.Remedy{Text: "name a present witness in your file, and in the glue at the parent zone; then", Run: "witnessctl apply -f quorate.yaml"})
+		c := with(alert.New(alert.NameServer, f.Peer, "the zone's `ns` setting still lists %s. DNS queries to the old address time out", f),
+			api.Remedy{Text: "replace the old address in the zone's `ns` setting and in the parent zone's glue records. " +
+				"Then apply the configuration:", Run: "witnessctl apply -f quorate.yaml"})
 		if c.DNS = zones[0]; len(zones) > 1 {
-			c.Text += "; likewise in " + textutil.Count(len(zones)-1, "other zone")
+			c.Text += ". The same applies to " + textutil.Count(len(zones)-1, "other zone")
 		}
 		out = append(out, c)
 	}
@@ -127,8 +129,8 @@ func ofFormer(s *witness.State, o *Observed, wall time.Time) (out []alert.Condit
 // ofRecords has what the state says of access, collectors and certificates.
 func ofRecords(s *witness.State, o *Observed) (out []alert.Condition) {
 	if o.Asks && s.Index > 0 && !s.HasPrincipals() {
-		out = append(out, with(alert.New(alert.Unguarded, "", "nobody is declared: whoever reaches a port in clear may do everything"),
-			api.Remedy{Text: "the first admin gets a token, and from then on everybody has to say who they are:", Run: `witnessctl access grant "$USER" admin --reason 'the first one'`}))
+		out = append(out, with(alert.New(alert.Unguarded, "", "access control is disabled. Anyone who can reach an unencrypted port has full access"),
+			api.Remedy{Text: "create the first administrator. The command prints a token, and all clients must authenticate from then on:", Run: `witnessctl access grant "$USER" admin --reason 'first administrator'`}))
 	}
 	for _, text := range s.LateCollectors() {
 		out = append(out, alert.New(alert.Audit, "collectors", "%s", text))

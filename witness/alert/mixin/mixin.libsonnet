@@ -1,10 +1,10 @@
-// The files of this folder as a monitoring mixin; docs/metrics.md. It needs jsonnet 0.18 or later.
+// The monitoring mixin for Quorate. It requires jsonnet 0.18 or later. See docs/guides/monitoring.md.
 {
   _config+:: {
     quorate+: {
       job: 'quorate',
       runbooks: 'https://witness.example.com:8443/v1/runbooks/',
-      conditions: true,  // false if the witnesses have a receiver that pages
+      conditions: true,  // Set this to false if the witnesses have a receiver that pages
     },
   },
 

@@ -39,18 +39,18 @@ const (
 
 func openAlertmanagers(o *opening) (out []target) {
 	addresses, resend := "", time.Minute
-	o.readLogin(options.Fields{"url": &addresses, "resend": &resend})
+	o.readLogin(options.Fields{"url": &addresses, "resend_interval": &resend})
 	if resend < time.Second || resend > 3*time.Minute {
-		o.Add("resend: has to be between 1s and 3m")
+		o.Add("resend_interval: must be between 1s and 3m")
 	}
 	all := list(addresses)
 	if len(all) == 0 || len(all) > maxInstances {
-		o.Add("url: name each instance, at most %d, as in http://am1:9093, http://am2:9093", maxInstances)
+		o.Add("url: must list every Alertmanager instance (at most %d), such as http://am1:9093, http://am2:9093", maxInstances)
 	}
 	for _, text := range all {
 		u := o.address("url", text)
 		if strings.Contains(u.Path, "/api/v") {
-			o.Add("url: leave out /api/v2 and what follows, as in http://am1:9093")
+			o.Add("url: must not include the API path (/api/v2). Use the base URL, such as http://am1:9093")
 		}
 		out = append(out, &alertmanager{client: &o.client, url: u, resend: resend, instances: len(all), inhibited: map[uint64]inhibition{}})
 	}
@@ -78,7 +78,7 @@ func labels(m *message, s alert.Stage) map[string]string {
 	for word := range strings.FieldsFuncSeq(s.Kind, func(r rune) bool { return r == '-' }) {
 		name += strings.ToUpper(word[:1]) + word[1:]
 	}
-	out := map[string]string{"alertname": name, "severity": s.Severity, "kind": s.Kind, "subject": textutil.Short(m.alert.Root), "trio": m.trio}
+	out := map[string]string{"alertname": name, "severity": s.Severity, "kind": s.Kind, "subject": textutil.Short(m.alert.Root), "witness_cluster": m.trio}
 	if !m.lone {
 		maps.Copy(out, map[string]string{"cluster": s.Cluster, "site": s.Site, "tier": s.Tier, "alert_id": fmt.Sprint(m.alert.ID), "stage": fmt.Sprint(s.Notice)})
 	}
@@ -151,7 +151,7 @@ func (am *alertmanager) sync(ctx context.Context, s sender, receiver string, all
 // fromLog returns those of the active alerts that a leader keeps alive.
 func fromLog(active []posted, trio string) []posted {
 	return slices.DeleteFunc(slices.Clone(active), func(o posted) bool {
-		return o.Labels["trio"] != trio || o.Labels["alert_id"] == "" || o.Labels["test"]+o.Labels["late"] != ""
+		return o.Labels["witness_cluster"] != trio || o.Labels["alert_id"] == "" || o.Labels["test"]+o.Labels["late"] != ""
 	})
 }
 
@@ -199,10 +199,12 @@ func (am *alertmanager) probe(ctx context.Context) error {
 		return err
 	}
 	if status.VersionInfo.Version == "" {
-		return &webhook.Failure{Text: am.url.Host + " answers, but not as an Alertmanager does: is the URL right?", Final: true}
+		return &webhook.Failure{Text: am.url.Host + " responded, but is not an Alertmanager. Check the URL", Final: true}
 	}
 	if n := max(1, len(status.Cluster.Peers)); n != am.instances {
-		return &webhook.Failure{Text: fmt.Sprintf("%s is in a cluster of %d, and url names %d: name each instance of one cluster, or pages are doubled or lost", am.url.Host, n, am.instances)}
+		return &webhook.Failure{Text: fmt.Sprintf("notifications may be duplicated or lost. %s is in an Alertmanager cluster of size %d, but "+
+			"the receiver's `url` lists %d. In `url`, list every instance of that Alertmanager cluster "+
+			"and no other instance", am.url.Host, n, am.instances)}
 	}
 	return nil
 }

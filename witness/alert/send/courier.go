@@ -46,8 +46,9 @@ func NewMetrics(reg prometheus.Registerer) Metrics {
 		return c
 	}
 	return Metrics{
-		counter("notifications_total", "Notices of alerts that a receiver has taken, counted by the witness that had to deliver them."),
-		counter("notifications_failed_total", "Attempts to deliver to a receiver that failed through every witness that was tried."),
+		counter("notifications_total", "Number of notifications that the receiver accepted, counted by the witness responsible for the delivery."),
+		counter("notifications_failed_total", "Number of failed delivery attempts. An attempt counts as failed only if none of the "+
+			"witnesses that tried could deliver the notification."),
 	}
 }
 
@@ -134,7 +135,7 @@ func (c *Courier) follow(ctx context.Context, lanes *panics.Jobs, declared []ale
 					isOutdated := func(m *message) bool { return c.isOutdated(name, m) }
 					mail.retryQueued(rctx, isOutdated, func(err error) {
 						failures.Inc()
-						c.Log.Warn("a mail recipient does not receive alerts", "receiver", name, "err", err)
+						c.Log.Warn("cannot deliver alerts to an email recipient", "receiver", name, "err", err)
 					})
 				})
 			}
@@ -176,8 +177,8 @@ func (c *Courier) Conditions(witness.View) (out []alert.Condition) {
 			}
 		}
 		if len(faults) > 0 {
-			found := alert.New(alert.Undeliverable, name, "receiver %s does not get its alerts: %s", name, strings.Join(faults, "; "))
-			found.Do = []api.Remedy{{Text: "mend the receiver or its settings, then see which witnesses reach it", Run: "witnessctl alert test " + name}}
+			found := alert.New(alert.Undeliverable, name, "cannot deliver alerts to receiver %s: %s", name, strings.Join(faults, "; "))
+			found.Do = []api.Remedy{{Text: "fix the receiver or its settings, and test delivery from each witness:", Run: "witnessctl alert test " + name}}
 			out = append(out, found)
 		}
 	}

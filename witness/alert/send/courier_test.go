@@ -205,8 +205,8 @@ func TestAnotherWitnessIsTried(t *testing.T) {
 		must.Equal(t, memlog.Commands[alert.Delivered](x.Node)[0].Via, "w3")
 
 		reached := must.Get(x.couriers["w2"].Test(t.Context(), "a"))(t)
-		must.Equal(t, fmt.Sprint(reached), "map[w1:a did not answer: no route to host w2:a did not answer: no route to host w3:]")
-		must.Equal(t, x.told("a"), "w3 [TEST] w3 reaches a")
+		must.Equal(t, fmt.Sprint(reached), "map[w1:a did not respond: no route to host w2:a did not respond: no route to host w3:]")
+		must.Equal(t, x.told("a"), "w3 [TEST] w3 can send alerts to a")
 
 		id := memlog.Commands[alert.Delivered](x.Node)[0].Alert
 		for _, abuse := range []string{`"receiver":"b"`, `"receiver":"a","target":1`, `"receiver":"a"`, fmt.Sprintf(`"receiver":"a","alerts":[%d]`, id), `"receiver":"a","ack":true`} {
@@ -223,7 +223,7 @@ func TestAReceiverThatFailsHoldsUpNothingAndIsShown(t *testing.T) {
 			x.see(time.Second, slow("shop"))
 			must.Equal(t, x.told("a"), "w1 [warning] slow: shop")
 			time.Sleep(10 * time.Minute)
-			must.Equal(t, x.told("a"), "w1 [warning] a receiver is not reached: bad")
+			must.Equal(t, x.told("a"), "w1 [warning] alerts cannot be delivered to a receiver: bad")
 			text := x.couriers["w1"].Conditions(witness.View{})[0].Text
 			if calls := x.take("bad"); len(calls) > most || calls[0].key == "" || strings.Contains(text, "hush") {
 				t.Errorf("%d: %d calls; %s", status, len(calls), text)
@@ -231,7 +231,7 @@ func TestAReceiverThatFailsHoldsUpNothingAndIsShown(t *testing.T) {
 			x.answers("", 0)
 			time.Sleep(10 * time.Minute)
 			must.Contain(t, x.told("bad"), "[warning] slow: shop")
-			must.Equal(t, x.told("a"), "w1 [resolved] a receiver is not reached: bad")
+			must.Equal(t, x.told("a"), "w1 [resolved] alerts cannot be delivered to a receiver: bad")
 		}, hook("bad"), hook("a"))
 	}
 }
@@ -254,7 +254,7 @@ func TestRetryAfterAndRemoval(t *testing.T) {
 }
 
 func TestWhatEndedUntold(t *testing.T) {
-	for n, want := range map[int]string{1: "[warning, over already] slow: db0", 30: "[warning, over already] 30 alerts could not be delivered"} {
+	for n, want := range map[int]string{1: "[warning, already resolved] slow: db0", 30: "[warning, already resolved] 30 alerts could not be delivered"} {
 		inBubble(t, func(t *testing.T, x *trio) {
 			x.answers("a", 503)
 			for i := range n {
@@ -264,7 +264,7 @@ func TestWhatEndedUntold(t *testing.T) {
 			x.answers("", 0)
 			x.take("a")
 			time.Sleep(2 * time.Minute)
-			if got := x.told("a"); strings.Count(got, want) != 1 || strings.Count(got, "over already") != 1 {
+			if got := x.told("a"); strings.Count(got, want) != 1 || strings.Count(got, "already resolved") != 1 {
 				t.Error(got)
 			}
 		}, hook("a"))
@@ -322,7 +322,7 @@ func TestAWitnessThatWasCutOffFromAllAddsNothing(t *testing.T) {
 		x.see(5*time.Minute, alert.New(alert.WitnessLost, "", "w3"))
 		x.Witness("w3").CutOff(false)
 		x.do(5*time.Minute, func() { x.cut["w3"], x.wrong = false, nil })
-		must.Equal(t, x.told("a"), "w1 [warning] a witness is lost\nw1 [resolved] a witness is lost")
+		must.Equal(t, x.told("a"), "w1 [warning] a witness is down\nw1 [resolved] a witness is down")
 	}, hook("a"))
 }
 
@@ -338,7 +338,7 @@ func TestAWayThatOpensAmidAnAttemptIsNoLostQuorum(t *testing.T) {
 				}
 				open = true
 				_ = json.NewEncoder(w).Encode([]posted{{
-					Labels: map[string]string{"trio": "prod", "alert_id": "7"}, Annotations: map[string]string{"witness": "w1"}, UpdatedAt: time.Now().Add(time.Second),
+					Labels: map[string]string{"witness_cluster": "prod", "alert_id": "7"}, Annotations: map[string]string{"witness": "w1"}, UpdatedAt: time.Now().Add(time.Second),
 				}})
 			}
 		})
@@ -369,7 +369,7 @@ func TestAlertmanagersGetAllAgainAndAgain(t *testing.T) {
 		x.see(time.Second, slow("mail"))
 		must.Equal(t, posts("am2") > 0, true)
 		time.Sleep(2 * time.Minute)
-		must.Contain(t, fmt.Sprint(x.take("am2")), "QuorateUndeliverable", "am1 did not answer")
+		must.Contain(t, fmt.Sprint(x.take("am2")), "QuorateReceiverFailing", "am1 did not respond")
 	}, to("am", alert.DriverAlertmanager, "url", "http://am1, http://am2"))
 }
 

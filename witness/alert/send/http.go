@@ -88,7 +88,7 @@ func openPagerDuty(o *opening) []target {
 	p, address := &pagerDuty{}, "https://events.pagerduty.com/v2/enqueue"
 	o.read(options.Fields{"url": &address, "token": &p.routingKey})
 	if len(p.routingKey) != 32 && !entry.Sealed(p.routingKey) {
-		o.Add("token: is needed: the integration key of the Events API v2, which has 32 characters")
+		o.Add("token: must be the 32-character integration key for the PagerDuty Events API v2")
 	}
 	p.poster = o.poster(o.address("url", address), func(m *message) (out []webhook.Request) {
 		if s := m.stage(); m.alert.Open() && m.lastPlace(s) && s.Notice == m.alert.Notice { // or it would not ring
@@ -142,7 +142,7 @@ func openChat(format func(*message) object) func(*opening) []target {
 	return func(o *opening) []target {
 		var address string
 		o.read(options.Fields{"secret": &address, "url": func(string) error {
-			return errors.New("whoever knows it can write there: give it as secret, which is sealed")
+			return errors.New("put the webhook URL in the `secret` setting, which is stored encrypted. Anyone who knows the URL can post messages")
 		}})
 		u := o.address("secret", address)
 		return []target{o.poster(u, func(m *message) []webhook.Request { return []webhook.Request{postJSON(u, format(m))} })}
@@ -194,10 +194,10 @@ func openNtfy(o *opening) []target {
 	u := o.address(setting, cmp.Or(secret, address))
 	topic := strings.Trim(u.Path, "/")
 	if u.Host != "" && !ntfyTopic.MatchString(topic) {
-		o.Add("%s: ends with the topic, of up to 64 letters, digits, - and _, as in https://ntfy.example.org/ops", setting)
+		o.Add("%s: must end with a topic of up to 64 letters, digits, - and _, such as https://ntfy.example.org/ops", setting)
 	}
 	if address != "" && secret != "" {
-		o.Add("give url or secret, not both")
+		o.Add("set either url or secret, not both. Each contains the URL of the ntfy topic, but `secret` is stored encrypted")
 	}
 	u.Path = "/" // only there JSON is read
 	return []target{o.poster(u, func(m *message) []webhook.Request {

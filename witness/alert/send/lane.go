@@ -110,7 +110,7 @@ func (l *lane) step(ctx context.Context) time.Duration {
 // reportDelay reports a delivery that takes long, until stop is called. A mail server may take
 // minutes to reply, and operators should learn of the delay through another receiver.
 func (l *lane) reportDelay() (stop func()) {
-	text := "a delivery has taken more than " + maxPause.String() + ", and the witness is still waiting for the reply"
+	text := "the delivery of a notification has taken more than " + maxPause.String() + ", and the witness is still waiting for the receiver's reply"
 	timer := panics.AfterFunc(maxPause, func() { l.fault.CompareAndSwap(nil, &text) })
 	return func() {
 		timer.Stop()
@@ -188,7 +188,7 @@ func (l *lane) fail(ctx context.Context, o order, board *alert.Board, err error)
 	l.failed.Inc()
 	f := failure(err)
 	if l.fault.Swap(&f.Text) == nil {
-		l.Log.Warn("a receiver does not get its alerts", "receiver", l.to.Name, "err", f.Text)
+		l.Log.Warn("cannot deliver alerts to a receiver", "receiver", l.to.Name, "err", f.Text)
 	}
 	if refused(f) && len(o.Alerts) > 0 { // the others need not wait for it
 		for _, id := range o.Alerts {

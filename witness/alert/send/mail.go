@@ -38,17 +38,17 @@ func openMail(o *opening) []target {
 	var address, from, to string
 	o.read(options.Fields{
 		"url": &address, "from": &from, "to": &to, "user": &o.client.User, "password": &o.client.Password,
-		"cleartext": &s.cleartext, "ehlo": &s.ehlo,
+		"plaintext": &s.cleartext, "ehlo": &s.ehlo,
 	})
 	var err error
 	if s.server, err = url.Parse(address); err != nil || !isMailServer(s.server) {
-		o.Add("url: is required, as smtp://HOST:PORT for STARTTLS or smtps://HOST:PORT for implicit TLS, without a user")
+		o.Add("url: must be smtp://HOST:PORT for STARTTLS or smtps://HOST:PORT for implicit TLS, without credentials")
 	}
 	if s.from, err = mail.ParseAddress(from); err != nil {
-		o.Add("from: is required, as quorate@example.org or Quorate <quorate@example.org>")
+		o.Add("from: must be an email address, such as quorate@example.org or Quorate <quorate@example.org>")
 	}
 	if s.to, err = mail.ParseAddressList(to); err != nil || len(s.to) == 0 {
-		o.Add("to: is required, as a comma-separated list of addresses")
+		o.Add("to: must be a comma-separated list of email addresses")
 	}
 	if s.ehlo != "" && !ehloName.MatchString(s.ehlo) {
 		o.Add("ehlo: must be a host name such as witness.example.org, or an address such as [192.0.2.1]")
@@ -57,7 +57,7 @@ func openMail(o *opening) []target {
 		o.Add("set both user and password, or neither")
 	}
 	if s.cleartext && (o.client.User != "" || strings.HasPrefix(address, "smtps:")) {
-		o.Add("cleartext: is only allowed with smtp:// and without a password")
+		o.Add("plaintext: turns TLS off, so it cannot be combined with smtps:// or with a password")
 	}
 	return []target{s}
 }

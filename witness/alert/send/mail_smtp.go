@@ -101,12 +101,12 @@ func (s *smtpSession) start() *webhook.Failure {
 		return f
 	}
 	name := cmp.Or(s.ehlo, addressLiteral(conn.LocalAddr()))
-	if f := s.step("EHLO "+name+" (see the setting ehlo)", func() error { return s.smtp.Hello(name) }); f != nil {
+	if f := s.step("EHLO "+name+" (see the ehlo setting)", func() error { return s.smtp.Hello(name) }); f != nil {
 		return f
 	}
 	if s.server.Scheme == "smtp" && !s.cleartext {
 		startTLS := func() error { return s.smtp.StartTLS(tlsFor(s.client, host)) }
-		if f := s.step("STARTTLS (see the setting cleartext)", startTLS); f != nil {
+		if f := s.step("STARTTLS (see the plaintext setting)", startTLS); f != nil {
 			return f
 		}
 	}
@@ -144,8 +144,9 @@ func (s *smtpSession) login() *webhook.Failure {
 		supported = append(supported, mechanism.name)
 	}
 	return &webhook.Failure{Final: true, Text: fmt.Sprintf(
-		"cannot log in to %s: it offers %s, and Quorate supports %s. Use another port, or remove user and password",
-		s.server.Host, cmp.Or(s.quote(offered), "no login"), strings.Join(supported, ", "))}
+		"cannot log in to %s. The server offers %s, but Quorate supports %s. "+
+			"Use another SMTP port, or remove `user` and `password` to send without a login",
+		s.server.Host, cmp.Or(s.quote(offered), "no authentication mechanism"), strings.Join(supported, ", "))}
 }
 
 func (s *smtpSession) write(m *message) error {

@@ -63,7 +63,7 @@ func (r *slowRelay) recipients() string {
 
 func startWithRelay(t *testing.T, r *slowRelay, recipients string) *trio {
 	return start(t, r.dial,
-		to("mail", alert.DriverEmail, "url", "smtp://mx", "cleartext", "true", "from", "q@a.org", "to", recipients))
+		to("mail", alert.DriverEmail, "url", "smtp://mx", "plaintext", "true", "from", "q@a.org", "to", recipients))
 }
 
 func deliveryErrors(x *trio) (text string) {

@@ -62,7 +62,7 @@ func (s sender) word(a *alert.Alert, d alert.Delivery) *message {
 	marks := []string{a.Severity}
 	switch {
 	case m.brief:
-		marks = append(marks, "over already")
+		marks = append(marks, "already resolved")
 	case !a.Open():
 		marks[0] = alert.Resolved
 	case a.Flapping:
@@ -92,14 +92,14 @@ func (s sender) lines(a *alert.Alert) (out []string) {
 	}
 	lead, open := a.Lead(), a.Open()
 	add(a.Test(), "This is a TEST. Nothing is wrong.")
-	add(true, "%s%s", textutil.Either(open, "", "It was: "), textutil.Clip(lead.Sentence()))
-	add(s.lone && open, "So says %s, which may only be cut off from the others.", s.witness)
-	add(len(a.Clusters) > 0, "Services: %s", textutil.Some(a.Clusters, 20))
-	add(true, "Since: %s", stamp(a.Since))
+	add(true, "%s%s", textutil.Either(open, "", "Resolved: "), textutil.Clip(lead.Sentence()))
+	add(s.lone && open, "Witness %s sent this alert on its own. The other witnesses may still have a quorum.", s.witness)
+	add(len(a.Clusters) > 0, "Affected clusters: %s", textutil.Some(a.Clusters, 20))
+	add(true, "Started: %s", stamp(a.Since))
 	add(!open, "Ended: %s", stamp(a.Ended))
 	if open {
-		add(a.Flapping, "It is flapping: it comes and goes, and ends only when it has stayed away.")
-		add(lead.Next != "", "Next: %s", lead.Next)
+		add(a.Flapping, "This alert is flapping. It stays open until the problem has stopped recurring.")
+		add(lead.Next != "", "If no action is taken: %s", lead.Next)
 		if a.Heeded() {
 			add(true, "Acknowledged by %s at %s", textutil.OrUnknown(a.Ack.Who.String()), stamp(a.Ack.Wall))
 		} else {
@@ -108,9 +108,9 @@ func (s sender) lines(a *alert.Alert) (out []string) {
 	}
 	advise := open // with the steps of the worst condition that has any
 	for i, c := range a.Worst {
-		add(i > 0, "Also: %s", textutil.Clip(c.Sentence()))
+		add(i > 0, "Related: %s", textutil.Clip(c.Sentence()))
 		for _, r := range c.Do {
-			add(advise, "Do: %s", strings.TrimSpace(r.Text+" "+r.Prompt()))
+			add(advise, "Action: %s", strings.TrimSpace(r.Text+" "+r.Prompt()))
 		}
 		advise = advise && len(c.Do) == 0
 	}
@@ -122,11 +122,12 @@ func (s sender) digest(all []*alert.Alert) *message {
 	worst := slices.MaxFunc(all, func(a, b *alert.Alert) int { return cmp.Or(a.Rank-b.Rank, cmp.Compare(a.ID, b.ID)) })
 	m := s.word(worst, alert.Delivery{Owed: worst.Notice})
 	m.key, m.id = m.key+"/missed", m.id+"/missed"
-	lines := []string{"They came and went while this receiver was not reached. witnessctl alert show ID says more. The newest:"}
+	lines := []string{"These alerts were raised and resolved while this receiver was unreachable. " +
+		"Run `witnessctl alert show ID` for details. Most recent alerts:"}
 	for _, a := range slices.Backward(all[max(0, len(all)-20):]) {
-		lines = append(lines, fmt.Sprintf("%d %s %s, since %s", a.ID, a.Severity, textutil.Short(a.Root), stamp(a.Since)))
+		lines = append(lines, fmt.Sprintf("Alert %d (%s): %s, started %s", a.ID, a.Severity, textutil.Short(a.Root), stamp(a.Since)))
 	}
-	m.say([]string{worst.Severity, "over already"}, textutil.Count(len(all), "alert")+" could not be delivered", lines)
+	m.say([]string{worst.Severity, "already resolved"}, textutil.Count(len(all), "alert")+" could not be delivered", lines)
 	return m
 }
 
@@ -141,7 +142,7 @@ func (s sender) test(to *alert.Receiver, now time.Time) *message {
 	m := s.word(a, alert.Delivery{Owed: 1})
 	m.key = "quorate/" + s.trio + "/" + a.Root + "/" + fmt.Sprint(wall)
 	m.id, m.link, m.runbook = m.key, s.base()+"/#/", ""
-	m.say([]string{"TEST"}, s.witness+" reaches "+to.Name, []string{"This is a TEST, sent by witnessctl alert test. Nothing is wrong, and nothing is to be done."})
+	m.say([]string{"TEST"}, s.witness+" can send alerts to "+to.Name, []string{"This is a TEST sent by `witnessctl alert test`. Nothing is wrong, and no action is required."})
 	return m
 }
 

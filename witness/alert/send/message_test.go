@@ -162,7 +162,7 @@ func TestAllFaultsOfSettingsAtOnce(t *testing.T) {
 		faults int
 		alert.Receiver
 	}{
-		{4, to("", alert.DriverAlertmanager, "url", "am1:9093,http://am2/api/v2", "resend", "1h", "password", "hush")},
+		{4, to("", alert.DriverAlertmanager, "url", "am1:9093,http://am2/api/v2", "resend_interval", "1h", "password", "hush")},
 		{1, to("", alert.DriverAlertmanager)},
 		{2, to("", alert.DriverPagerDuty, "token", "hush", "url", "https://me:hush@pd")},
 		{2, to("", alert.DriverSlack, "url", "https://slack/hush")},
@@ -171,7 +171,7 @@ func TestAllFaultsOfSettingsAtOnce(t *testing.T) {
 		{0, to("", alert.DriverNtfy, "secret", entry.SealedPrefix+"1:x")},
 		{2, to("", alert.DriverNtfy, "url", "https://ntfy/ops", "secret", "https://ntfy/hush/x")},
 		{3, to("", alert.DriverWebhook, "token", "hush\n", "colour", "red")},
-		{5, to("", alert.DriverEmail, "url", "mx:25", "ehlo", "a b", "user", "q", "password", "hush", "cleartext", "true")},
+		{5, to("", alert.DriverEmail, "url", "mx:25", "ehlo", "a b", "user", "q", "password", "hush", "plaintext", "true")},
 	} {
 		text := ""
 		if err := Check(&c.Receiver, "***"); err != nil {
@@ -198,12 +198,12 @@ func TestTheStepsAreThoseOfTheWorstThatHasAny(t *testing.T) {
 	left := alert.New(alert.Unprotected, "shop", "db1 is off")
 	left.Do = []api.Remedy{{Run: "witnessctl fence on db1"}}
 	a := raised(alert.New(alert.Failover, "shop", "pg2 has taken over"), func(a *alert.Alert) { a.Worst = append(a.Worst, left) })
-	must.Contain(t, w1.word(a, alert.Delivery{}).body, "db1 is off\nDo: $ witnessctl fence on db1")
+	must.Contain(t, w1.word(a, alert.Delivery{}).body, "db1 is off\nAction: $ witnessctl fence on db1")
 	ended(a)
-	must.Equal(t, strings.Contains(w1.word(a, alert.Delivery{}).body, "Do:"), false)
+	must.Equal(t, strings.Contains(w1.word(a, alert.Delivery{}).body, "Action:"), false)
 }
 
 func TestTheTitleOfADrillHasNoNumberToMistakeForThatOfTheAlert(t *testing.T) {
 	m := w1.word(raised(alert.New(alert.PagerDrill, "230", "nothing is wrong")), alert.Delivery{})
-	must.Equal(t, m.title, "[TEST, critical] TEST of the pager, nothing is wrong (prod)")
+	must.Equal(t, m.title, "[TEST, critical] test alert from a drill, nothing is wrong (prod)")
 }

@@ -73,7 +73,7 @@ func (o *opening) readLogin(fields options.Fields) {
 	fields["token"], fields["user"], fields["password"] = &c.Token, &c.User, &c.Password
 	o.read(fields)
 	if (c.User == "") != (c.Password == "") || c.User != "" && c.Token != "" {
-		o.Add("give token, or user and password, or none of them")
+		o.Add("set either token, or both user and password. If the receiver needs no authentication, set none of them")
 	}
 }
 

@@ -82,7 +82,7 @@ func (l *lane) deliver(ctx context.Context, o order, board *alert.Board) ([]aler
 // carry sends from here what an order names of a receiver's alerts, and returns what is to be recorded.
 func (c *Courier) carry(ctx context.Context, s sender, to *receiver, o order, all []*alert.Alert) (taken []alert.Delivered, err error) {
 	if to.err != nil {
-		return nil, fmt.Errorf("%s cannot use its settings: %w", s.witness, to.err)
+		return nil, fmt.Errorf("witness %s cannot use the receiver's settings: %w", s.witness, to.err)
 	}
 	limit := attemptTime
 	if to.Driver == alert.DriverEmail {
@@ -151,7 +151,7 @@ func (c *Courier) ask(ctx context.Context, name string, o order) ([]alert.Delive
 func (c *Courier) Answer(ctx context.Context, _ string, request []byte) ([]byte, error) {
 	var o order
 	if err := json.Unmarshal(request, &o); err != nil {
-		return nil, entry.Errorf(entry.CodeInvalid, "that is no order to send something")
+		return nil, entry.Errorf(entry.CodeInvalid, "another witness sent a malformed request to deliver a notification")
 	}
 	if !c.barrier(ctx) && !o.Test {
 		return nil, entry.ErrNoQuorum
@@ -162,7 +162,7 @@ func (c *Courier) Answer(ctx context.Context, _ string, request []byte) ([]byte,
 	case o.Test:
 		err = c.test(ctx, o.Receiver)
 	case to == nil || o.Target < 0 || o.Target >= len(to.targets):
-		return nil, entry.Errorf(entry.CodeNotFound, "%s knows no such receiver", c.Node.Name())
+		return nil, entry.Errorf(entry.CodeNotFound, "the receiver is not configured on witness %s", c.Node.Name())
 	default:
 		r.Taken, err = c.carry(ctx, c.sender(false), to, o, owed(&c.Node.State().Alerts, to.Name))
 	}

@@ -78,10 +78,10 @@ func newManager(t *testing.T) *manager {
 	t.Cleanup(pager.Close)
 	config := must.Write(t, dir+"/config", `
 route: {receiver: pager, group_by: ["..."], group_wait: 0s, group_interval: 1s}
-inhibit_rules: [{source_matchers: [alertname=Storm], target_matchers: [trio=prod]}]
+inhibit_rules: [{source_matchers: [alertname=Storm], target_matchers: [witness_cluster=prod]}]
 receivers: [{name: pager, webhook_configs: [{url: "`+pager.URL+`"}]}]`)
 	serve(t, address, "prometheus-alertmanager", "--config.file", config, "--storage.path", dir, "--web.listen-address", address, "--cluster.listen-address=")
-	m.trio = start(t, loopback, to("am", alert.DriverAlertmanager, "url", m.url, "resend", "1s"))
+	m.trio = start(t, loopback, to("am", alert.DriverAlertmanager, "url", m.url, "resend_interval", "1s"))
 	return m
 }
 
@@ -122,7 +122,7 @@ func TestAlertmanagerPagesOnceForEachStage(t *testing.T) {
 func TestAlertmanagerPassesOnWhatIsBrief(t *testing.T) {
 	m := newManager(t)
 	must.Equal(t, probe(t, to("", alert.DriverAlertmanager, "url", m.url)), "faults [] doubts []")
-	must.Contain(t, probe(t, to("", alert.DriverAlertmanager, "url", m.url+" "+m.url+"/x")), "404 Not Found; its log may say why] doubts", "cluster of 1, and url names 2")
+	must.Contain(t, probe(t, to("", alert.DriverAlertmanager, "url", m.url+" "+m.url+"/x")), "404 Not Found. Check that server's log for the cause] doubts", "cluster of size 1, but the receiver's `url` lists 2")
 	must.NoError(t, m.couriers["w1"].test(t.Context(), "am"))
 	must.NoError(t, m.couriers["w1"].opened()["am"].targets[0].send(t.Context(), w1.word(raised(gone("shop"), ended), alert.Delivery{Owed: 2})))
 	m.paged("firing QuorateReceiverTest", "resolved QuorateReceiverTest", "firing QuorateAllGone", "resolved QuorateAllGone")
@@ -134,7 +134,7 @@ func TestAlertmanagerPagesOnceWithoutAQuorum(t *testing.T) {
 	m.do(0, func() {
 		m.wrong["w3"], m.wrong["w1"] = noQuorum, []alert.Condition{alert.New(alert.WitnessLost, "", "w3")}
 	})
-	m.paged("firing QuorateWitnessLost")
+	m.paged("firing QuorateWitnessDown")
 	time.Sleep(5 * time.Second)
 	m.paged()
 	m.Lead("")
@@ -144,7 +144,7 @@ func TestAlertmanagerPagesOnceWithoutAQuorum(t *testing.T) {
 	m.paged() // no end of what the last leader has sent
 	m.Lead("w1")
 	m.do(0, func() { clear(m.wrong) })
-	m.paged("resolved QuorateNoQuorum", "resolved QuorateWitnessLost")
+	m.paged("resolved QuorateNoQuorum", "resolved QuorateWitnessDown")
 }
 
 // Both last longer than an end is sent again without a reason.

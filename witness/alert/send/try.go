@@ -17,7 +17,7 @@ func (c *Courier) declared(name string) (*alert.Receiver, error) {
 	if i := slices.IndexFunc(all, func(r alert.Receiver) bool { return r.Name == name }); i >= 0 {
 		return &all[i], nil
 	}
-	return nil, entry.Errorf(entry.CodeNotFound, "there is no receiver %q: `witnessctl alert test` tries all that are declared", name)
+	return nil, entry.Errorf(entry.CodeNotFound, "receiver %q is not configured. Run `witnessctl alert test` without a name to test all receivers", name)
 }
 
 // Test has every witness send a marked message to a receiver, and returns by witness why it was not taken, or "". Nothing

@@ -61,19 +61,19 @@ type segment struct {
 func Open(o Options) (*Archive, error) {
 	o.MaxBytes = cmp.Or(o.MaxBytes, defaultBytes)
 	if o.MaxBytes < minBytes {
-		return nil, fmt.Errorf("an archive of %d bytes is too small: give it at least %d", o.MaxBytes, minBytes)
+		return nil, fmt.Errorf("the size limit of the audit archive (%d bytes) is too small. The minimum is %d bytes. Raise `audit.max_mib`", o.MaxBytes, minBytes)
 	}
 	if err := os.MkdirAll(o.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("make the archive of events: %w", err)
+		return nil, fmt.Errorf("cannot create the audit archive: %w", err)
 	}
 	a := &Archive{opts: o, last: map[string]uint64{}}
 	if err := a.list(); err != nil {
-		return nil, fmt.Errorf("read the archive of events: %w", err)
+		return nil, fmt.Errorf("cannot read the audit archive: %w", err)
 	}
 	for len(a.files) > 0 {
 		ok, err := a.resume()
 		if err != nil {
-			return nil, fmt.Errorf("read the archive of events: %w", err)
+			return nil, fmt.Errorf("cannot read the audit archive: %w", err)
 		}
 		if ok {
 			break
@@ -121,7 +121,9 @@ func (a *Archive) resume() (bool, error) {
 		return false, errors.Join(err, f.Close())
 	}
 	if lost > 1 { // more than a crash does: somebody will want to see it
-		a.opts.Log.Error("the archive of events is damaged; what follows the damage is taken from the state again", "file", path, "lines", lost, "kept", path+".damaged")
+		a.opts.Log.Error("a file of the audit archive is damaged. "+
+			"The witness keeps a copy of the file, and archives the events after the damage again",
+			"file", path, "lines", lost, "kept", path+".damaged")
 		if err := copyFile(path, path+".damaged"); err != nil {
 			return false, errors.Join(err, f.Close())
 		}

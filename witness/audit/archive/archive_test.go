@@ -191,16 +191,16 @@ func TestTampering(t *testing.T) {
 		"changed": {func(l [][]byte) [][]byte {
 			l[at(9)] = bytes.Replace(l[at(9)], []byte("note"), []byte("lie"), 1)
 			return l
-		}, 8, "event 9 does not have the hash"},
+		}, 8, "the hash of event 9 does not match"},
 		"removed":                     {func(l [][]byte) [][]byte { return slices.Delete(l, at(9), at(9)+1) }, 8, "event 10 follows event 8"},
 		"reordered":                   {func(l [][]byte) [][]byte { i := at(9); l[i], l[i+1] = l[i+1], l[i]; return l }, 8, "event 10 follows event 8"},
-		"twice":                       {func(l [][]byte) [][]byte { return slices.Insert(l, at(9), l[at(8)]) }, 8, "event 8 is there twice"},
-		"invented":                    {func(l [][]byte) [][]byte { return forged(slices.Insert(l, at(9), l[at(8)]), 30) }, 8, "event 8 is there twice"},
-		"forged":                      {func(l [][]byte) [][]byte { return forged(l, 9) }, 33, "w2 has signed another hash for event 33"},
-		"forged after the checkpoint": {func(l [][]byte) [][]byte { return forged(l, 40) }, 43, "w1 has signed events 1 to 43"},
-		"cut off":                     {func(l [][]byte) [][]byte { return l[:at(20)] }, 19, "the end is missing"},
-		"without some before the end": {func(l [][]byte) [][]byte { return slices.Delete(l, at(40), len(l)-1) }, 39, "w1 has signed events 1 to 43"},
-		"without the first":           {func(l [][]byte) [][]byte { return l[1:] }, 0, "beginning is missing"},
+		"twice":                       {func(l [][]byte) [][]byte { return slices.Insert(l, at(9), l[at(8)]) }, 8, "event 8 appears twice"},
+		"invented":                    {func(l [][]byte) [][]byte { return forged(slices.Insert(l, at(9), l[at(8)]), 30) }, 8, "event 8 appears twice"},
+		"forged":                      {func(l [][]byte) [][]byte { return forged(l, 9) }, 33, "w2 signed a different hash for event 33"},
+		"forged after the checkpoint": {func(l [][]byte) [][]byte { return forged(l, 40) }, 43, "w1 signed events 1 to 43"},
+		"cut off":                     {func(l [][]byte) [][]byte { return l[:at(20)] }, 19, "the end record is missing"},
+		"without some before the end": {func(l [][]byte) [][]byte { return slices.Delete(l, at(40), len(l)-1) }, 39, "w1 signed events 1 to 43"},
+		"without the first":           {func(l [][]byte) [][]byte { return l[1:] }, 0, "start record is missing"},
 		"without a checkpoint": {func(l [][]byte) [][]byte {
 			return slices.DeleteFunc(l, func(l []byte) bool { return bytes.HasPrefix(l, []byte(`{"checkpoint"`)) })
 		}, 43, "another line was changed"},
@@ -209,8 +209,8 @@ func TestTampering(t *testing.T) {
 			first, _ := parseLine(l[i])
 			return slices.Replace(l, i, i+1, encode(Line{Gap: &Gap{From: 9, To: 9, Before: first.Hash, Why: "lost"}}))
 		}, 43, "another line was changed"},
-		"more after the end": {func(l [][]byte) [][]byte { return append(l, l[at(9)]) }, 43, "something after the end"},
-		"torn":               {func(l [][]byte) [][]byte { l[at(9)] = l[at(9)][:20]; return l }, 8, "no line of an archive"},
+		"more after the end": {func(l [][]byte) [][]byte { return append(l, l[at(9)]) }, 43, "data after the end record"},
+		"torn":               {func(l [][]byte) [][]byte { l[at(9)] = l[at(9)][:20]; return l }, 8, "not a valid audit record"},
 		"empty":              {func([][]byte) [][]byte { return nil }, 0, "empty"},
 	}
 	for name, c := range cases {

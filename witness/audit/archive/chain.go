@@ -25,20 +25,20 @@ func (c *chain) take(l *Line) (*entry.Event, error) {
 	switch {
 	case l.Start != nil:
 		if c.start != nil {
-			return nil, fmt.Errorf("a second beginning, at event %d", l.Start.From)
+			return nil, fmt.Errorf("the file has a second start record, at event %d", l.Start.From)
 		}
 		if l.Start.From == 0 {
-			return nil, fmt.Errorf("events are counted from 1")
+			return nil, fmt.Errorf("the start record has event number 0, but events start at 1")
 		}
 		c.start, c.seq, c.head = l.Start, l.Start.From-1, l.Start.Before
 	case c.start == nil:
-		return nil, fmt.Errorf("the beginning is missing")
+		return nil, fmt.Errorf("the start record is missing at the beginning of the file")
 	case l.Event != nil:
 		return c.event(l)
 	case l.Gap != nil:
 		g := l.Gap
 		if g.From != c.seq+1 || g.To < g.From {
-			return nil, fmt.Errorf("a gap from event %d to %d cannot follow event %d", g.From, g.To, c.seq)
+			return nil, fmt.Errorf("the file marks events %d to %d as missing, but that range cannot follow event %d", g.From, g.To, c.seq)
 		}
 		c.seq, c.head = g.To, g.Before
 		c.gaps = append(c.gaps, *g)
@@ -51,17 +51,17 @@ func (c *chain) take(l *Line) (*entry.Event, error) {
 func (c *chain) event(l *Line) (*entry.Event, error) {
 	var ev entry.Event
 	if err := json.Unmarshal(l.Event, &ev); err != nil {
-		return nil, fmt.Errorf("event after %d cannot be read: %w", c.seq, err)
+		return nil, fmt.Errorf("cannot read the event after event %d: %w", c.seq, err)
 	}
 	switch {
 	case ev.Seq == c.seq && c.seq >= c.start.From:
-		return nil, fmt.Errorf("event %d is there twice", ev.Seq)
+		return nil, fmt.Errorf("event %d appears twice", ev.Seq)
 	case ev.Seq != c.seq+1:
-		return nil, fmt.Errorf("event %d follows event %d: some are missing, added or in another order", ev.Seq, c.seq)
+		return nil, fmt.Errorf("event %d follows event %d, so events were removed, added or reordered", ev.Seq, c.seq)
 	case entry.Link(c.head, l.Event) != l.Hash:
-		return nil, fmt.Errorf("event %d does not have the hash that belongs to it: it, or the hash of the event before, was changed", ev.Seq)
+		return nil, fmt.Errorf("the hash of event %d does not match. The event or the hash of the previous event was changed", ev.Seq)
 	case ev.Hash != "" || bytes.ContainsAny(l.Event, "\n\r"):
-		return nil, fmt.Errorf("event %d is not written as its hash covers it", ev.Seq)
+		return nil, fmt.Errorf("event %d was modified. Its line is not in the exact format that witnesses write", ev.Seq)
 	}
 	c.before = c.head
 	c.seq, c.head, c.index, c.wall = ev.Seq, l.Hash, ev.Index, ev.Wall

@@ -48,7 +48,7 @@ func (a *Archive) open(seq uint64) (*reader, error) {
 		f, err := os.Open(a.path(a.files[i].first))
 		if err != nil {
 			r.close()
-			return nil, fmt.Errorf("read the archive of events: %w", err)
+			return nil, fmt.Errorf("cannot read the audit archive: %w", err)
 		}
 		r.files, r.sizes = append(r.files, f), append(r.sizes, a.files[i].size)
 	}
@@ -72,18 +72,18 @@ func (r *reader) each(f func(raw []byte, l *Line, ev *entry.Event, c *chain) err
 				l, err = parseLine(raw)
 			}
 			if err != nil {
-				return fmt.Errorf("the archive of events is damaged after event %d: %w", c.seq, err)
+				return fmt.Errorf("the audit archive is damaged after event %d: %w", c.seq, err)
 			}
 			if l.Start != nil && !begun && c.start != nil {
 				begun = true
 				if l.Start.From != c.seq+1 || l.Start.Before != c.head {
-					return fmt.Errorf("the archive of events is damaged: %s does not go on after event %d", r.files[i].Name(), c.seq)
+					return fmt.Errorf("the audit archive is damaged: %s does not continue from event %d", r.files[i].Name(), c.seq)
 				}
 				continue // one file, as the reader sees it
 			}
 			ev, err := c.take(&l)
 			if err != nil {
-				return fmt.Errorf("the archive of events is damaged: %w", err)
+				return fmt.Errorf("the audit archive is damaged: %w", err)
 			}
 			if err := f(raw, &l, ev, &c); errors.Is(err, errStop) {
 				return nil
@@ -139,7 +139,7 @@ func (a *Archive) Export(w io.Writer, want Range, keys []Key, sign Signature) er
 		return err
 	}
 	if from == 0 || to < from {
-		return &entry.Error{Code: entry.CodeNotFound, Msg: "the archive has no event of that time"}
+		return &entry.Error{Code: entry.CodeNotFound, Msg: "the audit archive has no events in that time range"}
 	}
 	r, err := a.open(from)
 	if err != nil {
@@ -151,7 +151,7 @@ func (a *Archive) Export(w io.Writer, want Range, keys []Key, sign Signature) er
 		return err
 	}
 	if x.start == nil || x.seq != to {
-		return fmt.Errorf("the archive of events ends at event %d, not at %d", x.seq, to)
+		return fmt.Errorf("the audit archive ends at event %d instead of event %d", x.seq, to)
 	}
 	end := End{Cluster: x.start.Cluster, From: x.start.From, To: x.seq, Head: x.head, Index: x.index, Wall: time.Now().UnixMilli(), Sum: hex.EncodeToString(x.sum.Sum(nil))}
 	if err := sign(&end); err != nil {

@@ -67,13 +67,14 @@ func (f *Follower) step(ctx context.Context) (again bool, wait time.Duration) {
 		if aerr != nil {
 			return false, tryAgain
 		}
-		f.note(audit.NoteGap, "the archive of witness %s had another history than the witnesses, as after a restore: it is kept in %s, and a new one begins", f.Archive.opts.Witness, to)
+		f.note(audit.NoteGap, "witness %s started a new audit archive. The old archive does not match the history of the witness cluster. "+
+			"This is expected after a restore. The old archive is in %s", f.Archive.opts.Witness, to)
 		return true, 0
 	case err != nil:
 		f.report(err)
 		wait = tryAgain
 	case gap != nil:
-		f.note(audit.NoteGap, "the archive of witness %s misses events %d to %d; those of the other witnesses have them", f.Archive.opts.Witness, gap.From, gap.To)
+		f.note(audit.NoteGap, "the audit archive of witness %s is missing events %d to %d. Look for them in the archives of the other witnesses", f.Archive.opts.Witness, gap.From, gap.To)
 		return true, 0
 	default:
 		f.report(nil)
@@ -97,10 +98,10 @@ func (f *Follower) report(err error) {
 	}
 	switch {
 	case err != nil && !f.failed:
-		f.Archive.opts.Log.Error("the archive of events cannot be written; the witnesses keep the events for it, up to a limit", "err", err)
-		f.note(audit.NoteDisk, "the archive of witness %s cannot be written: %v", f.Archive.opts.Witness, err)
+		f.Archive.opts.Log.Error("cannot write the audit archive. Check the disk. If this lasts too long, the archive will miss events", "err", err)
+		f.note(audit.NoteDisk, "witness %s cannot write its audit archive: %v", f.Archive.opts.Witness, err)
 	case err == nil && f.failed:
-		f.note(audit.NoteResumed, "the archive of witness %s is written again", f.Archive.opts.Witness)
+		f.note(audit.NoteResumed, "witness %s can write its audit archive again", f.Archive.opts.Witness)
 	}
 	f.failed = err != nil
 }

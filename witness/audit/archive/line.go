@@ -48,7 +48,7 @@ type Gap struct {
 	From   uint64 `json:"from"` // first missing event
 	To     uint64 `json:"to"`   // last one
 	Before string `json:"before"`
-	Why    string `json:"why"`
+	Why    string `json:"reason"`
 }
 
 // End closes an export: the witness signs what is in it, to the last byte.
@@ -95,7 +95,7 @@ func eventLine(record []byte, hash string) []byte {
 func encode(l Line) []byte {
 	raw, err := json.Marshal(l)
 	if err != nil {
-		panic(fmt.Sprintf("audit: encode a line: %v", err)) // it holds numbers and texts
+		panic(fmt.Sprintf("audit: cannot encode a line: %v", err)) // it holds numbers and texts
 	}
 	return append(raw, '\n')
 }
@@ -107,10 +107,10 @@ func parseLine(raw []byte) (Line, error) {
 	dec := json.NewDecoder(bytes.NewReader(raw))
 	dec.DisallowUnknownFields()
 	if err := dec.Decode(&l); err != nil {
-		return l, fmt.Errorf("no line of an archive: %w", err)
+		return l, fmt.Errorf("the line is not a valid audit record: %w", err)
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return l, errors.New("there is more than one value on the line")
+		return l, errors.New("the line contains more than one JSON value")
 	}
 	kinds := 0
 	for _, set := range []bool{l.Start != nil, l.Keys != nil, l.Event != nil, l.Checkpoint != nil, l.Gap != nil, l.End != nil} {
@@ -119,7 +119,7 @@ func parseLine(raw []byte) (Line, error) {
 		}
 	}
 	if kinds != 1 || (l.Event != nil) != (l.Hash != "") {
-		return l, errors.New("the line is not one of the kinds that there are")
+		return l, errors.New("the line must contain exactly one known type of record")
 	}
 	return l, nil
 }

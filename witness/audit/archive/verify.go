@@ -27,12 +27,12 @@ type Report struct {
 	To      uint64 `json:"to"`   // last event that was read
 	Head    string `json:"head"` // its hash
 
-	Bad     *Fault  `json:"bad,omitempty"`  // the first thing that is wrong
-	Gaps    []Gap   `json:"gaps,omitempty"` // events that the archive never had
-	Proofs  []Proof `json:"proofs"`         // by witness: the newest signature that holds
-	Proven  uint64  `json:"proven"`         // up to this event by a signature of a trusted key
-	Sealed  bool    `json:"sealed"`         // the file is complete, signed by a trusted key
-	Trusted bool    `json:"trusted"`        // the keys were given; else they are from the file itself
+	Bad     *Fault  `json:"error,omitempty"`  // the first thing that is wrong
+	Gaps    []Gap   `json:"gaps,omitempty"`   // events that the archive never had
+	Proofs  []Proof `json:"signatures"`       // by witness: the newest signature that holds
+	Proven  uint64  `json:"verified_through"` // up to this event by a signature of a trusted key
+	Sealed  bool    `json:"sealed"`           // the file is complete, signed by a trusted key
+	Trusted bool    `json:"trusted"`          // the keys were given; else they are from the file itself
 
 	Unknown []string `json:"unknown_keys,omitempty"` // ids of keys that signed and are not trusted
 }
@@ -41,7 +41,7 @@ type Report struct {
 type Fault struct {
 	Line int    `json:"line"`
 	Seq  uint64 `json:"seq"` // event, or the last one before
-	Why  string `json:"why"`
+	Why  string `json:"reason"`
 }
 
 // Proof is up to where a witness answers for the chain.
@@ -85,7 +85,7 @@ func Verify(r io.Reader, keys []Key) (*Report, error) {
 			return nil, err
 		}
 		if err != nil {
-			v.bad("the line is cut off, or longer than any line of an archive")
+			v.bad("the line is truncated or too long")
 		} else {
 			v.take(raw)
 		}
@@ -149,11 +149,11 @@ func (v *verifier) take(raw []byte) {
 		v.bad("%v", err)
 		return
 	case v.end != nil:
-		v.bad("there is something after the end")
+		v.bad("the file has data after the end record")
 		return
 	case l.End != nil:
 		if !bytes.Equal(raw, encode(l)) {
-			v.bad("the end is not written as witnesses do")
+			v.bad("the end record of the export was modified")
 		}
 		v.close(l.End)
 		return
@@ -168,7 +168,7 @@ func (v *verifier) take(raw []byte) {
 		return
 	}
 	if l.Start != nil && l.Start.From == 1 && l.Start.Before != startOf(l.Start.Cluster) {
-		v.bad("the chain does not begin as that of cluster %s", l.Start.Cluster)
+		v.bad("the hash chain does not start with the initial hash of witness cluster %s", l.Start.Cluster)
 	}
 	if l.Checkpoint != nil {
 		v.checkpoint(l.Checkpoint)
@@ -190,13 +190,13 @@ func startOf(cluster string) string {
 // to come: a witness may sign before another one has archived the event.
 func (v *verifier) checkpoint(c *audit.Checkpoint) {
 	if c.Cluster != v.chain.start.Cluster {
-		v.bad("a checkpoint of another cluster, %s", c.Cluster)
+		v.bad("a signature in the file belongs to a different witness cluster (%s)", c.Cluster)
 		return
 	}
 	if public := v.key(c.Node, c.Key, c.Index); public == nil {
 		return
 	} else if !c.SignedBy(public) {
-		v.bad("the checkpoint of %s at event %d is not signed by it", c.Node, c.Seq)
+		v.bad("the signature of witness %s at event %d is invalid", c.Node, c.Seq)
 		return
 	}
 	v.early = append(v.early, *c)
@@ -217,7 +217,7 @@ func (v *verifier) due() {
 		switch head, known := v.recent[c.Seq]; {
 		case !known: // of an event before the first, or long ago
 		case c.Head != head:
-			v.bad("%s has signed another hash for event %d: events after number %d were changed, and their hashes made anew", c.Node, c.Seq, v.report.Proven)
+			v.bad("witness %s signed a different hash for event %d. Events after number %d were changed, and their hashes recomputed", c.Node, c.Seq, v.report.Proven)
 		default:
 			v.prove(Proof{Witness: c.Node, Key: c.Key, Seq: c.Seq, Wall: c.Wall})
 		}
@@ -237,14 +237,17 @@ func (v *verifier) close(e *End) {
 	public := v.key(e.Witness, e.Key, e.Index)
 	switch {
 	case c.start == nil:
-		v.bad("the beginning is missing")
+		v.bad("the start record is missing")
 	case public == nil:
 	case !e.signedBy(public):
-		v.bad("the end is not signed by %s", e.Witness)
+		v.bad("the end record of the export has no valid signature of witness %s", e.Witness)
 	case e.Cluster != c.start.Cluster || e.From != c.start.From || e.To != c.seq || e.Head != c.head:
-		v.bad("%s has signed events %d to %d, and these are %d to %d: some were removed, or changed with their hashes", e.Witness, e.From, e.To, c.start.From, c.seq)
+		v.bad("events were removed or changed after the export. "+
+			"Witness %s signed events %d to %d, and the file has events %d to %d",
+			e.Witness, e.From, e.To, c.start.From, c.seq)
 	case e.Sum != hex.EncodeToString(v.sum.Sum(nil)):
-		v.bad("the events are as %s has signed them, but another line was changed, removed or added", e.Witness)
+		v.bad("the file does not match the signature of witness %s. "+
+			"The events are intact, but another line was changed, removed or added", e.Witness)
 	default:
 		v.report.Sealed = true
 		if c.seq >= c.start.From {
@@ -262,7 +265,7 @@ func (v *verifier) finish() *Report {
 		r.Cluster, r.Witness, r.From, r.To, r.Head, r.Gaps = c.start.Cluster, c.start.Witness, c.start.From, c.seq, c.head, c.gaps
 	}
 	if v.end == nil && v.line > 0 {
-		v.bad("the end is missing: lines were removed there, or the export did not finish")
+		v.bad("the end record is missing, so the file is truncated or the export did not finish")
 	}
 	return r
 }

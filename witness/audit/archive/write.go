@@ -17,7 +17,7 @@ import (
 )
 
 // errElse says that the archive is of another history than the state.
-var errElse = errors.New("the archive has another history than the witnesses")
+var errElse = errors.New("the audit archive does not match the history of the witness cluster")
 
 // maxBatch bounds the events that are written at once.
 const maxBatch = 1000
@@ -68,19 +68,19 @@ func (a *Archive) batch(s *witness.State) (gap *Gap, more bool, err error) {
 		if next.start == nil {
 			before, ok := s.Before(seq)
 			if !ok {
-				return nil, false, errors.New("nothing says what was before the first event")
+				return nil, false, errors.New("cannot start the audit archive, because the hash of the event before its first event is unknown")
 			}
 			next.start = &Start{Cluster: fmt.Sprintf("%016x", s.ClusterID), Witness: a.opts.Witness, From: seq, Before: before}
 			next.seq, next.head = seq-1, before
 		} else if seq != next.seq+1 {
 			before, _ := s.Before(seq)
-			gap = &Gap{From: next.seq + 1, To: seq - 1, Before: before, Why: "the archive was not written for so long that the state did not keep them"}
+			gap = &Gap{From: next.seq + 1, To: seq - 1, Before: before, Why: "the witness cluster discarded these old events before this witness could archive them"}
 			lines = append(lines, encode(Line{Gap: gap})...)
 			next.seq, next.head = gap.To, gap.Before
 		}
 		record := ev.Record()
 		if entry.Link(next.head, record) != ev.Hash {
-			return nil, false, fmt.Errorf("%w: event %d does not have the hash that belongs to it", errElse, seq)
+			return nil, false, fmt.Errorf("%w: the hash of event %d does not match", errElse, seq)
 		}
 		lines = append(lines, eventLine(record, ev.Hash)...)
 		next.seq, next.head, next.index, next.wall = seq, ev.Hash, ev.Index, ev.Wall
@@ -119,7 +119,7 @@ func (a *Archive) write(lines []byte, next *chain) error {
 	}
 	if err != nil { // half a line must not stay before the next one
 		_, serr := a.out.Seek(at.size, io.SeekStart)
-		return errors.Join(fmt.Errorf("write the archive of events: %w", err), a.out.Truncate(at.size), serr)
+		return errors.Join(fmt.Errorf("cannot write the audit archive: %w", err), a.out.Truncate(at.size), serr)
 	}
 	at.size += int64(len(lines))
 	at.wall = next.wall
@@ -144,13 +144,13 @@ func (a *Archive) roll(first *Start) error {
 	path := a.path(start.From)
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {
-		return fmt.Errorf("write the archive of events: %w", err)
+		return fmt.Errorf("cannot write the audit archive: %w", err)
 	}
 	if _, err = f.Write(lines); err == nil {
 		err = errors.Join(f.Sync(), atomicfile.SyncDir(a.opts.Dir))
 	}
 	if err != nil {
-		return errors.Join(fmt.Errorf("write the archive of events: %w", err), f.Close(), os.Remove(path))
+		return errors.Join(fmt.Errorf("cannot write the audit archive: %w", err), f.Close(), os.Remove(path))
 	}
 	if a.out != nil {
 		err = a.out.Close()
@@ -173,7 +173,7 @@ func (a *Archive) Prune(now time.Time) (upTo uint64, err error) {
 			break
 		}
 		if err := os.Remove(a.path(old.first)); err != nil && !errors.Is(err, os.ErrNotExist) {
-			return upTo, fmt.Errorf("make room in the archive of events: %w", err)
+			return upTo, fmt.Errorf("cannot delete an old file of the audit archive: %w", err)
 		}
 		total -= old.size
 		a.files = a.files[1:]

@@ -45,11 +45,11 @@ func loadPair(dir string) (*pair, error) {
 		return makePair(dir)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the key to sign with: %w", err)
+		return nil, fmt.Errorf("cannot read the audit signing key: %w", err)
 	}
 	seed, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
 	if err != nil || len(seed) != ed25519.SeedSize {
-		return nil, fmt.Errorf("%s holds no key: remove it, and this witness makes and publishes a new one", path)
+		return nil, fmt.Errorf("%s contains no valid signing key. Delete the file, and this witness creates and publishes a new key", path)
 	}
 	return newPair(seed), nil
 }
@@ -58,7 +58,7 @@ func makePair(dir string) (*pair, error) {
 	seed := make([]byte, ed25519.SeedSize)
 	_, _ = rand.Read(seed) // never fails
 	if err := atomicfile.Write(filepath.Join(dir, keyFile), []byte(base64.StdEncoding.EncodeToString(seed)+"\n"), 0o600); err != nil {
-		return nil, fmt.Errorf("write the key to sign with: %w", err)
+		return nil, fmt.Errorf("cannot write the audit signing key: %w", err)
 	}
 	return newPair(seed), nil
 }

@@ -102,7 +102,7 @@ func (n *Signer) Run(ctx context.Context) error {
 		wait := lookEvery
 		if err != nil { // perhaps the leader changes: the state tells nothing of that
 			if ctx.Err() == nil && entry.ErrorCode(err) != entry.CodeConflict && !errors.Is(err, entry.ErrNoQuorum) {
-				n.opts.Log.Warn("signing the events needs attention", "err", err)
+				n.opts.Log.Warn("cannot sign the latest events in the audit log. This will be retried", "err", err)
 			}
 			changed, wait = nil, time.Second
 		}
@@ -176,7 +176,7 @@ func (n *Signer) retire(s *witness.State, now time.Time) entry.Command {
 			n.gone[g.Node] = now
 		case now.Sub(since) >= goneFor:
 			delete(n.gone, g.Node)
-			return audit.SignKey{Node: g.Node, Retire: true, Reason: "it is no witness of this cluster any more"}
+			return audit.SignKey{Node: g.Node, Retire: true, Reason: "the witness no longer belongs to this witness cluster"}
 		}
 	}
 	return nil
@@ -204,7 +204,8 @@ func (n *Signer) compare(s *witness.State) entry.Command {
 		if n.wrong[g.Node] != "" {
 			continue // it was said
 		}
-		text := fmt.Sprintf("witness %s has signed hash %.16s… for event %d, witness %s has %.16s…: one of them has another history. Compare `witnessctl audit export` of both",
+		text := fmt.Sprintf("the audit logs of two witnesses differ. Witness %s signed the hash %.16s… for event %d, "+
+			"but witness %s has %.16s… for it. Compare the output of `witnessctl audit export` from both witnesses",
 			g.Node, c.Head, c.Seq, n.opts.Node.Name(), own)
 		n.wrong[g.Node] = text
 		n.opts.Log.Error(text)

@@ -245,7 +245,7 @@ func TestLostEventsAreTold(t *testing.T) {
 	must.Run(t, func(ctx context.Context) error { w.run(ctx); return nil })
 	lab.WaitFor(t, time.Minute, "the loss is an event", func() bool {
 		for _, ev := range l.State().Events(0) {
-			if ev.Kind == audit.NoteForward && strings.Contains(ev.Text(), "misses events: events 2 to 499 were cut off") {
+			if ev.Kind == audit.NoteForward && strings.Contains(ev.Text(), "has missed events: events 2 to 499 were deleted") {
 				return true
 			}
 		}

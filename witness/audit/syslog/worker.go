@@ -32,7 +32,7 @@ func (w *worker) run(ctx context.Context) {
 		}
 		if moved || w.since.IsZero() {
 			w.since, pause = time.Now(), w.timing.retry
-			w.Log.Warn("a collector does not take events; they wait", "collector", w.spec.Name, "err", err)
+			w.Log.Warn("cannot send events to an audit collector, and will retry", "collector", w.spec.Name, "err", err)
 		}
 		w.complain(ctx, err)
 		retry.Sleep(ctx, pause)
@@ -60,7 +60,7 @@ func (w *worker) record(ctx context.Context, f audit.Forwarded) bool {
 	defer cancel()
 	_, err := w.Node.Propose(ctx, f)
 	if err != nil && ctx.Err() == nil {
-		w.Log.Info("how far a collector is cannot be recorded now; it may get some events twice", "collector", w.spec.Name, "err", err)
+		w.Log.Info("cannot record the progress of an audit collector, so it may receive some events twice", "collector", w.spec.Name, "err", err)
 	}
 	return err == nil
 }
@@ -73,7 +73,7 @@ func (w *worker) dial(ctx context.Context) (*syslog.Conn, error) {
 	if w.spec.CA != "" {
 		cfg.RootCAs = x509.NewCertPool()
 		if !cfg.RootCAs.AppendCertsFromPEM([]byte(w.spec.CA)) {
-			return nil, errors.New("its ca has no certificate that can be read")
+			return nil, errors.New("the `ca` setting of the audit collector contains no readable certificate")
 		}
 	}
 	cfg.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
@@ -101,7 +101,7 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 		changed := w.Node.Changed()
 		at := w.Node.State().Forward(w.spec.Name)
 		if at == nil {
-			return moved, errors.New("the collector is not declared any more")
+			return moved, errors.New("the audit collector is no longer configured")
 		}
 		upTo, lost, err := w.send(conn, at.Seq)
 		if err != nil {
@@ -116,7 +116,7 @@ func (w *worker) session(ctx context.Context) (moved bool, err error) {
 				next.Stage, next.Text = audit.ForwardLost, lost
 			}
 			if !w.record(ctx, next) {
-				return moved, errors.New("the witnesses have no leader")
+				return moved, errors.New("cannot record in the Raft log which events the audit collector has received")
 			}
 			moved, w.since = true, time.Time{}
 			continue
@@ -143,7 +143,7 @@ func (w *worker) send(conn *syslog.Conn, after uint64) (upTo uint64, lost string
 	source, n := w.Source(), 0
 	one := func(ev *entry.Event) error {
 		if ev.Seq > after+1 && n == 0 {
-			lost = fmt.Sprintf("events %d to %d were cut off before it took them", after+1, ev.Seq-1)
+			lost = fmt.Sprintf("events %d to %d were deleted from the audit archive before the collector received them", after+1, ev.Seq-1)
 			gap := entry.Event{Kind: audit.NoteGap, Level: entry.LevelAlert, Wall: ev.Wall, Message: message.Text(lost)}
 			if err := conn.Write(source.Message(&gap, w.spec.Format)); err != nil {
 				return err
@@ -189,7 +189,7 @@ func (w *worker) taken(ctx context.Context, conn *syslog.Conn) error {
 		case err != nil:
 			return err
 		case n > 0 && time.Now().After(end):
-			return fmt.Errorf("the collector has not taken %d bytes for %s", n, writeTime)
+			return fmt.Errorf("the audit collector has stopped reading. %d bytes are still unacknowledged after %s", n, writeTime)
 		case n > 0:
 			settled = time.Time{}
 		case settled.IsZero():

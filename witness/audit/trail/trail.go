@@ -25,7 +25,7 @@ import (
 type Config struct {
 	MaxMiB     int64         `yaml:"max_mib"`           // size of the archive; default 1024, or a quarter of the disk
 	MaxAge     time.Duration `yaml:"max_age" zero:"ok"` // By default, only the size is limited.
-	Checkpoint uint64        `yaml:"checkpoint"`        // events between two signatures; default 256
+	Checkpoint uint64        `yaml:"checkpoint_events"` // events between two signatures; default 256
 }
 
 // maxBytes leaves room for the log on a small disk, such as that of an appliance;
@@ -82,7 +82,7 @@ func (a *Trail) Archive(ctx context.Context) error {
 			a.failed.Store(nil)
 			return
 		}
-		a.failed.Store(new("the archive of events cannot be written here: " + err.Error()))
+		a.failed.Store(new("this witness cannot write its audit archive: " + err.Error()))
 	}}).Run(ctx)
 }
 

@@ -1,28 +1,28 @@
 #!/bin/sh
-# Makes the witnesses the quorum device of this node of the corosync cluster @NAME@.
-# Run it as root on every node, in any order; twice does no harm. It holds the key by
-# which the cluster votes: delete it when all nodes are done.
+# Configures this node of the corosync cluster @NAME@ to use the witnesses as its quorum device.
+# Run this script as root on every node, in any order. It is safe to run it again.
+# The script contains the private key of the cluster, so delete it when all nodes are done.
 set -eu
 umask 077
 conf=/etc/corosync/corosync.conf
 db=/etc/corosync/qdevice/net/nssdb
-fail() { echo "$(uname -n): $*; nothing is changed" >&2; exit 1; }
+fail() { echo "$(uname -n): $*. Nothing was changed." >&2; exit 1; }
 value() { corosync-cmapctl -g "$1" 2>/dev/null | sed 's/.* = //'; }
 
 @SBD@
 check_sbd
 command -v corosync-qdevice-net-certutil >/dev/null || fail "install the package corosync-qdevice first"
 node=$(value runtime.votequorum.this_node_id)
-[ -n "$node" ] || fail "corosync does not run here"
+[ -n "$node" ] || fail "corosync is not running on this node"
 [ "$(value totem.cluster_name)" = '@NAME@' ] || fail "this is a node of $(value totem.cluster_name), not of @NAME@"
 case $node in
 @HOSTS@
-*) fail "node $node was not in the file that was adopted" ;;
+*) fail "node $node is not in the corosync.conf that was adopted" ;;
 esac
 case $(sha256sum <$conf) in
 @OLD@*) cp -p $conf $conf.before-witnesses ;;
 @NEW@*) ;;
-*) fail "$conf differs from the file that was adopted: copy one to all nodes, and adopt it again" ;;
+*) fail "$conf differs from the file that was adopted. Copy the same file to all nodes, and adopt the cluster again" ;;
 esac
 
 work=$(mktemp -d)
@@ -68,7 +68,7 @@ left=$(eval "$old")
 if [ -n "$left" ]; then
 	systemctl stop quorate-qdevice 2>/dev/null || true
 	systemd-run --quiet --collect --unit quorate-qdevice sh -c "while [ -n \"\$($old)\" ]; do sleep 1; done; $start"
-	echo "$(uname -n) is ready, and waits for node $left"
+	echo "$(uname -n) is ready. Its quorum device starts when this script has run on the remaining nodes: $left"
 	exit 0
 fi
 sh -c "$start"

@@ -65,7 +65,7 @@ func parse(lines []string) (*section, error) {
 			now.parts, open = append(now.parts, s), append(open, s)
 		case text == "}":
 			if len(open) == 1 {
-				return nil, fmt.Errorf("line %d: a } without its {", i+1)
+				return nil, fmt.Errorf("line %d: } has no matching {", i+1)
 			}
 			now.last, open = i, open[:len(open)-1]
 		case isValue:
@@ -76,7 +76,7 @@ func parse(lines []string) (*section, error) {
 		}
 	}
 	if len(open) > 1 {
-		return nil, fmt.Errorf("line %d: the section %s has no end", open[len(open)-1].first+1, open[len(open)-1].name)
+		return nil, fmt.Errorf("line %d: the section %s is not closed", open[len(open)-1].first+1, open[len(open)-1].name)
 	}
 	return open[0], nil
 }
@@ -96,14 +96,14 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 	}
 	totem := top.one("totem")
 	if out.Name = totem.values["cluster_name"]; out.Name == "" {
-		fault("totem.cluster_name is missing: by that name the witnesses know the cluster")
+		fault("totem.cluster_name is missing. The witnesses identify the cluster by that name")
 	}
 	out.version, _ = strconv.Atoi(totem.values["config_version"])
 	spec := cluster.ClusterSpec{Name: out.Name, Kind: corosync.Name}
 	for _, n := range top.one("nodelist").all("node") {
 		id, err := strconv.ParseUint(n.values["nodeid"], 10, 32)
 		if err != nil || id == 0 {
-			fault("line %d: this node has no nodeid, without which there is no quorum device", n.first+1)
+			fault("line %d: this node has no nodeid, which the quorum device requires", n.first+1)
 			continue
 		}
 		name := cmp.Or(n.values["name"], n.values["ring0_addr"])
@@ -116,7 +116,7 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 			found := []string{addr}
 			if net.ParseIP(addr) == nil {
 				if found, err = lookup(addr); err != nil {
-					fault("line %d: ring%d_addr %s is a name that this machine does not know: %w", n.first+1, i, addr, err)
+					fault("line %d: cannot resolve ring%d_addr %s: %w", n.first+1, i, addr, err)
 				}
 			}
 			for _, ip := range found {
@@ -130,12 +130,13 @@ func ReadCorosync(file Source, lookup func(string) ([]string, error)) (*Corosync
 		spec.Members = append(spec.Members, cluster.MemberSpec{Name: name, Host: name, Node: uint32(id)})
 	}
 	if len(spec.Members) < 2 {
-		fault("the section nodelist has %d nodes; a quorum device decides between two at least", len(spec.Members))
+		fault("a quorum device requires at least two nodes, but nodelist has %d", len(spec.Members))
 	}
 	slices.Sort(out.Nodes)
 	out.Config.Clusters = []cluster.ClusterSpec{spec}
 	if model := top.one("quorum").one("device").one("net").values["host"]; model != "" {
-		out.Notes = append(out.Notes, "the quorum device at "+model+" is replaced; its certificates on the nodes are kept beside the new ones")
+		out.Notes = append(out.Notes,
+			"the witnesses replace the quorum device at "+model+". Its certificates are kept on the nodes as a backup")
 	}
 	return out, errors.Join(faults...)
 }

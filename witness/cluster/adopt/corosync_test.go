@@ -66,10 +66,10 @@ clusters:
     members:
       - name: n1
         host: n1
-        node: 1
+        node_id: 1
       - name: n2
         host: n2
-        node: 2
+        node_id: 2
 `
 	if string(text) != want {
 		t.Errorf("got\n%s", text)
@@ -129,7 +129,7 @@ func TestNodesAvoidTheWitnessAtAnotherNodesSite(t *testing.T) {
 
 func TestCorosyncFaults(t *testing.T) {
 	_, err := ReadCorosync(Source{"c", []byte("nodelist {\n node {\n  ring0_addr: nobody\n  nodeid: 1\n }\n node {\n  ring0_addr: 10.0.0.1\n }\n}\n")}, lookup)
-	for _, want := range []string{"cluster_name", "line 2: ring0_addr nobody", "line 6: this node has no nodeid", "has 1 nodes"} {
+	for _, want := range []string{"cluster_name", "line 2: cannot resolve ring0_addr nobody", "line 6: this node has no nodeid", "nodelist has 1"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("nothing about %q in\n%v", want, err)
 		}

@@ -230,7 +230,7 @@ def find_member(args):
     if not members:
         stop("no process and no systemd service on this host runs a member of %s (%s). If Patroni is stopped and "
              "has no service, add --no-restart and the path of its configuration. If it runs in a container, "
-             "configure it by hand (docs/patroni.md)" % (H["scope"], ", ".join(H["members"])))
+             "configure it manually (docs/guides/patroni.md)" % (H["scope"], ", ".join(H["members"])))
     if len(members) > 1:
         choices = ", ".join("%s (%s)" % (m.source, m.unit or "no service") for m in members)
         stop("several configurations on this host belong to %s: %s. Add the path of one to the command, or enable "
@@ -243,10 +243,10 @@ def config_errors(member):
     errors = []
     if not member.files:
         errors.append("Patroni is configured only by environment variables. Move them to a file, or set the "
-                      "PATRONI_ETCD3_* variables by hand (docs/patroni.md)")
+                      "PATRONI_ETCD3_* variables manually (docs/guides/patroni.md)")
     if setting(member.config, "citus", "group") is not None:
         errors.append("this member belongs to a Citus group, and the script cannot move several groups together. "
-                      "Configure the groups by hand (docs/patroni.md#citus)")
+                      "Configure the groups manually (docs/guides/patroni.md)")
     if key_prefix(member.config) != H["prefix"]:
         errors.append("Patroni keeps its keys in %s, but the witnesses expect them in %s. Run `witnessctl cluster "
                       "remove %s`, and adopt the cluster again with --namespace %s"

@@ -238,7 +238,7 @@ def render_config(member, watchdog):
         others = {k: v for k, v in config.items() if not re.fullmatch(DCS_SECTIONS + "|watchdog|tags", str(k))}
         return others, {k: v for k, v in (config.get("tags") or {}).items() if k != TAG}
 
-    section = H["section"].replace("@FOLDER@", certificate_directory(member))
+    section = H["section"].replace("@DIRECTORY@", certificate_directory(member))
     replaced = DCS_SECTIONS + "|watchdog" if watchdog else DCS_SECTIONS
     files = collections.OrderedDict()
     with contextlib.suppress(yaml.YAMLError):

@@ -131,9 +131,9 @@ def vip_manager_errors(member, manager):
     if program.pid and not speaks_etcd3("/proc/%d/exe" % program.pid):
         cause = "it supports only the etcd v2 API. Upgrade it to version 2 or later first"
     elif not member.unit:
-        cause = "the script restarts no service with --no-restart. Move it by hand (docs/etcd-api.md#vip-manager)"
+        cause = "the script restarts no service with --no-restart. Move it manually (docs/reference/etcd.md)"
     elif arguments_of("vip-manager", command) is None:
-        cause = "no systemd service starts it directly. Move it by hand (docs/etcd-api.md#vip-manager)"
+        cause = "no systemd service starts it directly. Move it manually (docs/reference/etcd.md)"
     elif not speaks_etcd3(shutil.which(command[0]) or command[0]):
         cause = "%s supports only the etcd v2 API. Upgrade it to version 2 or later first" % command[0]
     elif program.user not in ("root", member.user):

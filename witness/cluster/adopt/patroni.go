@@ -70,7 +70,7 @@ func PatroniAnswers(cluster, patroniStatus, config []byte, namespace string) (*C
 	for _, m := range list.Members {
 		port, err := strconv.ParseUint(m.Port.String(), 10, 16)
 		if err != nil || m.Host == "" {
-			return nil, fmt.Errorf("%s has not published its address. Adopt the cluster when all members run", m.Name)
+			return nil, fmt.Errorf("%s has not published its address. Adopt the cluster when all members are running", m.Name)
 		}
 		nodes = append(nodes, node{name: m.Name, host: m.Host, port: standard(port), watchdog: m.Tags.Watchdog})
 	}
@@ -88,8 +88,8 @@ func newPatroniCluster(location keyLocation, nodes []node, config *dynamicConfig
 	namespace, scope := path.Split(location.path())
 	namespace = strings.TrimSuffix(namespace, "/")
 	if namespace == "" {
-		return nil, errors.New("the witnesses do not support Patroni's namespace /. Configure the cluster by hand, " +
-			"and give Patroni another namespace when you change its DCS (docs/patroni.md)")
+		return nil, errors.New("the witnesses do not support Patroni's namespace /. Configure the cluster manually, " +
+			"and give Patroni another namespace when you change its DCS (docs/guides/patroni.md)")
 	}
 	if namespace == defaultNamespace {
 		namespace = ""
@@ -110,7 +110,7 @@ func newPatroniCluster(location keyLocation, nodes []node, config *dynamicConfig
 	hostNames := map[string]string{}
 	for _, n := range nodes {
 		if spec.Member(n.name) != nil {
-			return nil, fmt.Errorf("two configurations have the name %s. Pass one for each member", n.name)
+			return nil, fmt.Errorf("two Patroni configurations have the member name %s. Pass one configuration for each member", n.name)
 		}
 		if hostNames[n.host] == "" {
 			hostNames[n.host] = hostName(n, nodes)

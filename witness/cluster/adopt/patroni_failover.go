@@ -113,8 +113,8 @@ func availableFailover(config *dynamicConfig, nodes []node) SiteFailover {
 func (c *dynamicConfig) advice() []string {
 	var notes []string
 	if least := c.LoopWait + 2*c.RetryTimeout; least > c.TTL {
-		notes = append(notes, fmt.Sprintf("a slow response can cost the primary its lease, because loop_wait + "+
-			"2 × retry_timeout exceeds ttl. Run `patronictl edit-config -s ttl=%d`", least))
+		notes = append(notes, fmt.Sprintf("the primary can lose its lease if the witnesses respond slowly. "+
+			"Patroni's ttl is less than loop_wait + 2 × retry_timeout. Run `patronictl edit-config -s ttl=%d`", least))
 	}
 	if isTurnedOff(c.FailsafeMode) {
 		notes = append(notes, "failsafe_mode is off, so the primary stops if it loses all witnesses. "+

@@ -37,7 +37,8 @@ type patroniFile struct {
 	Watchdog watchdogSection `yaml:"watchdog"`
 }
 
-const environmentAdvice = "If PATRONI_* variables set it, pass the URL of Patroni's REST API instead of files"
+const environmentAdvice = "If this setting comes from a PATRONI_* environment variable, " +
+	"pass the URL of Patroni's REST API instead of files"
 
 func (p *patroniFile) memberName() string { return cmp.Or(p.Name, p.PostgreSQL.Name) }
 
@@ -111,7 +112,7 @@ func PatroniFilesInNamespace(files []Source, namespace string) (*Cluster, error)
 			location = p.location()
 		}
 		if p.Scope != "" && p.location().path() != location.path() {
-			fileErrs = append(fileErrs, fmt.Errorf("this member belongs to /%s, and the first one to /%s. "+
+			fileErrs = append(fileErrs, fmt.Errorf("this file is for the Patroni cluster /%s, but the first file is for /%s. "+
 				"Adopt one cluster at a time", p.location().path(), location.path()))
 		}
 		for _, err := range fileErrs {
@@ -147,7 +148,7 @@ func PatroniDirectory(name string, files []Source) ([]Source, error) {
 		return files, nil
 	}
 	if len(members) > 1 {
-		return nil, fmt.Errorf("%s contains the files of several members and other files. "+
+		return nil, fmt.Errorf("%s mixes the configurations of several members with other YAML files. "+
 			"Pass one file or directory for each member", name)
 	}
 	data, err := yaml.Marshal(merged)

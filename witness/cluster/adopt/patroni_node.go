@@ -52,9 +52,9 @@ func (s *Store) section() string {
 		hosts = strconv.Quote(hosts)
 	}
 	return "etcd3:\n  hosts: " + hosts + "\n" + `  protocol: https
-  cacert: @FOLDER@/ca.pem
-  cert: @FOLDER@/patroni.pem
-  key: @FOLDER@/patroni.key
+  cacert: @DIRECTORY@/ca.pem
+  cert: @DIRECTORY@/patroni.pem
+  key: @DIRECTORY@/patroni.key
 `
 }
 

@@ -28,7 +28,7 @@ clusters:
     kind: patroni
     namespace: db
     scope: demo
-    fast: "on"
+    fast_failover: "on"
     members:
       - name: pg1
         host: pg1
@@ -99,13 +99,13 @@ func TestPatroniFilesFollowPatronisRules(t *testing.T) {
 		must.Equal(t, describe(must.Get(PatroniFiles(sources(texts...)))(t)), want, texts)
 	}
 	for want, texts := range map[string][]string{
-		"name is missing":            {at},
-		"scope is missing":           {at},
-		"connect_address is missing": {pg1 + "postgresql: {listen: '0.0.0.0:5432'}"},
-		"namespace /":                {pg1 + at + "namespace: /"},
-		"have the name pg1":          {pg1 + at, pg1 + at},
-		"belongs to /db/shop":        {pg1 + at, pg2 + at + "namespace: db"},
-		"belongs to /service/shop/2": {pg1 + at + "citus: {group: 1}", pg2 + at + "citus: {group: 2}"},
+		"name is missing":                            {at},
+		"scope is missing":                           {at},
+		"connect_address is missing":                 {pg1 + "postgresql: {listen: '0.0.0.0:5432'}"},
+		"namespace /":                                {pg1 + at + "namespace: /"},
+		"have the member name pg1":                   {pg1 + at, pg1 + at},
+		"is for the Patroni cluster /db/shop":        {pg1 + at, pg2 + at + "namespace: db"},
+		"is for the Patroni cluster /service/shop/2": {pg1 + at + "citus: {group: 1}", pg2 + at + "citus: {group: 2}"},
 	} {
 		_, err := PatroniFiles(sources(texts...))
 		must.Contain(t, fmt.Sprint(err), want)

@@ -131,7 +131,7 @@ func decided(tx cluster.Tx, c *cluster.Cluster) {
 	if c.Holder == "" || slices.Equal(q.Selected, q.Partition) {
 		return
 	}
-	to := "nobody"
+	to := "no node"
 	if len(q.Selected) > 0 {
 		to = nodeNames(c.Spec, q.Selected)
 	}
@@ -190,7 +190,7 @@ func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 	q := Of(c)
 	if slices.Equal(to, q.Partition) { // the vote was in doubt and stays: no new epoch
 		if run := c.Current(); run != nil {
-			tx.Phase(c, "kept", message.New("corosync.vote-kept", "nodes", c.Holder, "cluster", c.Name))
+			tx.Phase(c, "vote-kept", message.New("corosync.vote-kept", "nodes", c.Holder, "cluster", c.Name))
 			tx.EndRun(c, cluster.RunCompleted, c.Holder)
 		}
 		return
@@ -218,9 +218,9 @@ func moveVote(tx cluster.Tx, c *cluster.Cluster, to []uint32) {
 	losers := markLosers(tx, c, from, to)
 	text := message.New("corosync.vote-granted",
 		"nodes", c.Holder, "cluster", c.Name, "epoch", c.Epoch, "losers", losers)
-	tx.Phase(c, "granted", text)
+	tx.Phase(c, "promoted", text)
 	tx.EndRun(c, cluster.RunCompleted, c.Holder)
-	tx.Event(entry.Event{Kind: "granted", Cluster: c.Name, Epoch: c.Epoch, Message: text})
+	tx.Event(entry.Event{Kind: "promoted", Cluster: c.Name, Epoch: c.Epoch, Message: text})
 }
 
 // markLosers marks the nodes that had the vote and have it no more, and names them.

@@ -54,7 +54,7 @@ func (Kind) Traits() cluster.Traits { return cluster.Traits{} }
 
 // RemovalEffect implements [cluster.Reporter].
 func (Kind) RemovalEffect(*cluster.Registry, *cluster.Cluster) string {
-	return "its nodes are refused, and lose the vote of the quorum device"
+	return "the witnesses will refuse the cluster's nodes, which then lose the vote of the quorum device"
 }
 
 // Commands are what clients said, and what the leader concludes from their silence.
@@ -88,7 +88,10 @@ func (Kind) Redeclare(_ cluster.Tx, c *cluster.Cluster) {
 // MayDrop refuses while a node may count an ACK: declared again, the cluster would not know of it.
 func (Kind) MayDrop(c *cluster.Cluster) *entry.Error {
 	if node := Of(c).counted(); node != "" {
-		return entry.Refusedf("config.voting", "%s of cluster %s may count its vote: stop the corosync-qdevice of its nodes before the cluster is declared no more", node, c.Name)
+		return entry.Refusedf("config.voting",
+			"cannot remove cluster %[2]s, because %[1]s may still use the quorum device's vote. "+
+				"Stop corosync-qdevice on all nodes of the cluster first",
+			node, c.Name)
 	}
 	return nil
 }
@@ -120,7 +123,8 @@ func (Kind) Resting(cluster.View, *cluster.Cluster) bool { return false }
 
 // Switchover refuses: that is for Pacemaker.
 func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
-	q.Plan("switchover.kind", fmt.Sprintf("%s is a corosync cluster: Pacemaker moves its resources (`crm_resource --move`), the witnesses only have its vote", c.Name)).Refuse = true
+	q.Plan("switchover.kind",
+		fmt.Sprintf("cannot switch over %s, because Pacemaker manages its resources. Use `crm_resource --move` instead", c.Name)).Refuse = true
 }
 
 // Status: the vote moves from the moment at which the losers are told until the winners are.
@@ -155,7 +159,7 @@ func (Kind) Standing(_ *cluster.Registry, c *cluster.Cluster, member string) clu
 func (Kind) Link(c *cluster.Cluster, member string) cluster.Link {
 	n := Of(c).Node(c.Spec.Member(member).Node)
 	if n == nil || n.Session == nil {
-		return cluster.Link{State: "not connected", Unfit: "its qdevice is not connected"}
+		return cluster.Link{State: "not connected", Unfit: "its corosync-qdevice is not connected"}
 	}
 	return cluster.Link{
 		State: "connected to " + n.Session.Owner + ", ring " + n.Session.Ring.String() + ", " + n.Session.Vote.String(),
@@ -173,26 +177,30 @@ func (Kind) Leading(_ *cluster.Registry, c *cluster.Cluster, member string, _ en
 
 // ProofCost is a person's word, where no time ends an ACK.
 func (k Kind) ProofCost(c *cluster.Cluster) string {
-	return textutil.Either(k.Fences(c.Spec) && ackWithoutExpiry(c.Spec, Of(c).Algorithm), "a node that keeps the vote without the witnesses is taken for off by a person's word only", "")
+	return textutil.Either(k.Fences(c.Spec) && ackWithoutExpiry(c.Spec, Of(c).Algorithm),
+		"a failed node keeps the quorum device's vote until an operator confirms that it is off", "")
 }
 
 // Validate checks the policies, and that nodes and clusters can be told apart on the wire.
 func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	names := v.Taken("cluster_name")
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingOff, cluster.FencingOnRequest, cluster.FencingProactive)
-	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
+	v.OneOf(p+".dns_when_no_primary", c.NoHolder, "", "nodata", "servfail", "last-good")
 	v.OneOf(p+".wait_for_all", c.WaitForAll, "", "yes", "no")
 	v.OneOf(p+".strict_lms", c.StrictLMS, "", "yes", "no")
-	foreign := map[string]string{"fast": c.Fast, "on_unproven": c.OnUnproven}
+	foreign := map[string]string{"fast_failover": c.Fast, "on_unconfirmed_fencing": c.OnUnproven}
 	if c.ReleaseAfter != 0 {
-		foreign["release_after"] = "set"
+		foreign["self_fencing_margin"] = "set"
 	}
 	cluster.Meaningless(v, p, c, foreign)
 	cluster.RejectOtherKinds(v, p, c, c.CorosyncSpec)
 	if c.Qnetd != "" && !textutil.GoodName(c.Qnetd) {
-		v.Add(p+".qnetd", "the cluster_name %q may only have letters, digits, '-', '_' and '.', at most 63", c.Qnetd)
+		v.Add(p+".corosync_cluster_name",
+			"the corosync cluster name %q is invalid. Use at most 63 letters, digits, '-', '_' and '.'", c.Qnetd)
 	} else if other, dup := names[c.QnetdName()]; dup {
-		v.Add(p+".qnetd", "cluster %q has the same cluster_name %q as cluster %q: the witnesses could not tell their nodes apart", c.Name, c.QnetdName(), other)
+		v.Add(p+".corosync_cluster_name",
+			"cluster %q has the same corosync cluster name %q as cluster %q. The witnesses could not tell their nodes apart",
+			c.Name, c.QnetdName(), other)
 	}
 	names[c.QnetdName()] = c.Name
 	cluster.ValidateMembers(v, p, c, false)
@@ -201,13 +209,13 @@ func (Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 		at := fmt.Sprintf("%s.members[%d]", p, i)
 		switch other, dup := node[m.Node]; {
 		case m.Node == 0:
-			v.Add(at+".node", "member %q has no node id: give it the nodeid that corosync.conf has", m.Name)
+			v.Add(at+".node_id", "member %q has no node_id. Use its nodeid from corosync.conf", m.Name)
 		case dup:
-			v.Add(at+".node", "member %q has the same node id %d as member %q", m.Name, m.Node, other)
+			v.Add(at+".node_id", "member %q has the same node_id %d as member %q", m.Name, m.Node, other)
 		}
 		node[m.Node] = m.Name
 		if h := v.Config.Host(m.Host); c.Fencing == cluster.FencingProactive && h != nil && len(h.Fence) == 0 {
-			v.Add(at+".host", "cluster %q has fencing: proactive, but host %q has no fence device", c.Name, m.Host)
+			v.Add(at+".host", "cluster %q has `fencing: proactive`, but host %q has no fence device", c.Name, m.Host)
 		}
 	}
 	cluster.ValidateOrders(v, p, c)

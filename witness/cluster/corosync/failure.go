@@ -20,7 +20,7 @@ func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Failur
 			left++
 		case ackWithoutExpiry(c.Spec, q.Algorithm):
 			if _, possible := v.PowerOff(c, f, name); !possible {
-				return fmt.Errorf("%s would keep the vote until it is confirmed off", name)
+				return fmt.Errorf("%s would keep the quorum device's vote until it is confirmed off", name)
 			}
 		}
 	}

@@ -137,7 +137,9 @@ func selfFencedAt(s *cluster.Registry, c *cluster.Cluster, n *QuorumNode) (entry
 		return 0, err
 	}
 	if !q.isQuorate() {
-		return 0, fmt.Errorf("%s has the vote but no quorum, so %s may still have quorum", c.Holder, name)
+		return 0, fmt.Errorf("%[2]s might still be quorate, in which case SBD does not reset it. "+
+			"The other partition (%[1]s) is not quorate, although it has the quorum device's vote",
+			c.Holder, name)
 	}
 	// A later report shows that Pacemaker still ran on the node, so the wait starts again.
 	return max(ring.At, c.HolderSince, n.SBD.At).Add(n.SBD.Status.Wait()), nil
@@ -151,7 +153,7 @@ func checkReset(c *cluster.Cluster, n *QuorumNode) error {
 	// A reset ends the session, and the node cannot boot faster than its watchdog expires.
 	survived := n.Session.Since < c.HolderSince.Add(milliseconds(n.SBD.Status.WatchdogMS)/2)
 	if survived || n.Quorate {
-		return fmt.Errorf("SBD has not reset %s: its qdevice is still connected", NodeName(c.Spec, n.ID))
+		return fmt.Errorf("SBD has not reset %s, whose corosync-qdevice is still connected", NodeName(c.Spec, n.ID))
 	}
 	return nil
 }
@@ -180,9 +182,9 @@ func judgeSelfFencing(j *cluster.Judge) {
 			j.Find(ruleSelfFenced, health.No, "", err.Error())
 		case left > 0:
 			j.Find(ruleSelfFenced, health.Wait, "left="+left.Round(100*time.Millisecond).String(),
-				m.Name+" has lost quorum, and SBD is armed there")
+				m.Name+" has lost quorum, and SBD is armed on that node")
 		default:
-			why := fmt.Sprintf("%s has had no quorum for %s, so SBD has reset it; no power-off was confirmed",
+			why := fmt.Sprintf("%s is considered self-fenced. It has had no quorum for %s, so SBD must have reset it (no power-off was confirmed)",
 				m.Name, textutil.Span(n.SBD.Status.Wait()))
 			j.Find(ruleSelfFenced, health.Yes, "", why)
 			j.Propose(ruleSelfFenced, why, cluster.PlanItem{Kind: cluster.ActionSelfFenced, Host: m.Host, Member: m.Name})

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/quorate/quorate/internal/textutil"
 	"github.com/quorate/quorate/witness/api"
 	"github.com/quorate/quorate/witness/cluster"
 	"github.com/quorate/quorate/witness/health"
@@ -26,33 +27,48 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	lost, awaitsFencing := lostNodesHealth(v, c)
 	switch {
 	case len(c.Spec.Members) > 0 && silent == len(c.Spec.Members): // the one case in which it surely runs nowhere
-		return health.Of(c.Name, health.CauseNoSuccessor, "", "no witness can connect to any node of %s, and none has its vote", c.Name)
+		return health.Of(c.Name, health.CauseNoSuccessor, "", "%s is down. All its nodes are unreachable or fenced", c.Name)
 	case c.Moving():
 		return movingHealth(v, c)
 	case awaitsFencing:
 		return lost
 	case len(q.Connected()) == 0 || c.Holder == "":
-		return health.Of(c.Name, health.CauseNoVote, "", "the quorum device gives %s no vote: %s", c.Name, why)
+		return health.Of(c.Name, health.CauseNoVote, "", "the quorum device is not voting for %s: %s", c.Name, why)
 	case q.Phase == PhaseWaiting:
 		return health.Of(c.Name, health.CauseUnstable, "", "%s", v.Judge(c.Name).Sentence)
 	case len(unconfigured) > 0:
 		return unconfiguredHealth(c, unconfigured)
 	case !sparesNode(c):
-		return health.Of(c.Name, health.CauseNoVote, "", "%s has the vote of %s, and would lose its quorum with one more node", c.Holder, c.Name)
+		return health.Of(c.Name, health.CauseNoVote, "",
+			"%[2]s would lose quorum if one more node failed. The quorum device votes for %[1]s", c.Holder, c.Name)
 	case fit < 2 && len(unfit) > 0:
-		h := health.Of(c.Name, health.CauseNoCandidate, "", "%s has the vote of %s, but the heuristics of %s fail: nobody could take over", c.Holder, c.Name, nodeNames(c.Spec, unfit))
-		h.Do = []api.Remedy{{Text: "end its standby, maintenance or ban; this shows the commands that say no:", On: NodeHost(c.Spec, unfit[0]), Run: "grep exec_ /etc/corosync/corosync.conf"}}
+		h := health.Of(c.Name, health.CauseNoCandidate, "",
+			"no node of %[2]s could take over, because the qdevice heuristics fail on %[3]s. "+
+				"The quorum device votes for %[1]s",
+			c.Holder, c.Name, nodeNames(c.Spec, unfit))
+		h.Do = []api.Remedy{{
+			Text: "in Pacemaker, take the node out of standby or maintenance mode, and clear any ban. " +
+				"To see the heuristics commands, run:",
+			On: NodeHost(c.Spec, unfit[0]), Run: "grep exec_ /etc/corosync/corosync.conf",
+		}}
 		return h
 	case keepsVote(v, c):
-		h := health.Of(c.Name, health.CauseKeepsVote, "", "%s has the vote of %s, but a node that is lost would keep it until a person has it powered off", c.Holder, c.Name)
-		h.Do = []api.Remedy{{Text: "declare `fencing: proactive`, and prove the fence devices; or use ffsplit; or, with lms, declare `wait_for_all: no` if corosync is configured so"}}
+		h := health.Of(c.Name, health.CauseKeepsVote, "",
+			"a node failure in %[2]s would need a manual failover. The failed node would keep "+
+				"the quorum device's vote until an operator fences the node. The quorum device now votes for %[1]s",
+			c.Holder, c.Name)
+		h.Do = []api.Remedy{{Text: "set `fencing: proactive` and test the fence devices, or use the ffsplit algorithm. " +
+			"If corosync.conf uses the lms algorithm and turns wait_for_all off, " +
+			"it is enough to set `wait_for_all: no` in Quorate"}}
 		return h
 	case fencingPolicy(c.Spec) == cluster.FencingOff:
-		return health.Of(c.Name, health.CauseUnfenced, "", "%s has the vote of %s; fencing is off, so the witnesses power no node off", c.Holder, c.Name)
+		return health.Of(c.Name, health.CauseUnfenced, "",
+			"the witnesses never power a node of %[2]s off (`fencing: off`). The quorum device votes for %[1]s",
+			c.Holder, c.Name)
 	}
 	h := v.NextFailure(c)
 	if why != "" {
-		h.Why += "; " + why
+		h.Why += ". Also, " + why
 	}
 	return h
 }
@@ -109,11 +125,11 @@ func Voting(c *cluster.Cluster) string {
 	}
 	switch {
 	case len(away) == len(c.Spec.Members):
-		return "no node of it is connected"
+		return "no node is connected"
 	case len(away) > 0:
-		return strings.Join(away, ", ") + " not connected"
+		return fmt.Sprintf("%s %s not connected", strings.Join(away, ", "), textutil.Is(len(away)))
 	case c.Holder == "":
-		return "nobody has the vote"
+		return "no partition has the vote"
 	}
 	return ""
 }
@@ -148,7 +164,8 @@ func NotVoting(s *cluster.Registry, c *cluster.Cluster) string {
 	why := Voting(c)
 	for i := range c.Spec.Members {
 		if m := &c.Spec.Members[i]; livesOn(s, c, m) {
-			why += fmt.Sprintf("; %s is out of the cluster and its machine is alive: if it was fenced, what Pacemaker had started may run there and elsewhere", m.Name)
+			why += fmt.Sprintf(". Node %s has left the cluster, but its host is still running. If it was fenced, its resources may be running on two nodes",
+				m.Name)
 		}
 	}
 	return why
@@ -164,16 +181,17 @@ func (Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		case adviseOnLostNode(v, w, spec):
 		case w.Off(spec) || n != nil && n.Session != nil:
 		case n != nil && Of(w.Cluster).stuck(n):
-			w.Miss(spec, "keeps the vote without the witnesses")
-			w.Add("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the vote'")
+			w.Miss(spec, "is disconnected but keeps the quorum device's vote")
+			w.Add("", "", "witnessctl fence off "+spec.Host+" --reason 'it keeps the quorum vote'")
 			if !w.State.Proven(spec.Host) {
-				w.Add(fmt.Sprintf("its fence device was never seen to follow it, so see for yourself that %s is off, and say so:", spec.Host), "",
-					"witnessctl fence confirm-off "+spec.Host+" --reason 'I saw that it is off'")
+				w.Add(fmt.Sprintf("the fence device of %s is untested, so verify that the host is off, and then confirm it:", spec.Host), "",
+					"witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
 			}
 		case livesOn(w.State, w.Cluster, spec):
-			w.Miss(spec, "is out of the cluster, and no witness misses its machine")
-			w.Add(fmt.Sprintf("if %s was fenced and lives, an address or a database may run on there, and with the others too: end them there, or power it off. If it was restarted, start Pacemaker:", spec.Name), "",
-				"witnessctl fence off "+spec.Host+" --reason 'it lives on outside the cluster'")
+			w.Miss(spec, "has left the cluster, but its host is still reachable")
+			w.Add(fmt.Sprintf("if %s was only restarted, start Pacemaker there. If it was fenced but kept running, a virtual IP or a database may be "+
+				"active on two nodes. Stop those resources there, or power the host off:", spec.Name), "",
+				"witnessctl fence off "+spec.Host+" --reason 'it is running outside the cluster'")
 		default:
 			w.Miss(spec, "is not connected")
 			w.Add("", spec.Host, "systemctl restart corosync-qdevice")
@@ -181,6 +199,7 @@ func (Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		}
 	}
 	if twoNode != "" {
-		w.Add("if it ends again: a line `two_node: 1` shuts the device out, on all nodes. This shows it; take it out, run corosync-cfgtool -R, and start the device again:", twoNode, "grep two_node /etc/corosync/corosync.conf")
+		w.Add("if corosync-qdevice stops again, check every node for `two_node: 1`, which disables the quorum device. "+
+			"Remove that line, run `corosync-cfgtool -R`, and restart corosync-qdevice. To check, run:", twoNode, "grep two_node /etc/corosync/corosync.conf")
 	}
 }

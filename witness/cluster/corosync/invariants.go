@@ -12,22 +12,23 @@ import (
 func (Kind) Faults(_ *cluster.Registry, old, c *cluster.Cluster) []string {
 	var out []string
 	if old != nil && c.Epoch < old.Epoch {
-		out = append(out, fmt.Sprintf("epoch of %s falls from %d to %d", c.Name, old.Epoch, c.Epoch))
+		out = append(out, fmt.Sprintf("the epoch of %s decreases from %d to %d", c.Name, old.Epoch, c.Epoch))
 	}
 	q := Of(c)
 	if (c.Holder != "") != (len(q.Partition) > 0) {
-		out = append(out, fmt.Sprintf("%s has the holder %q and the partition %v", c.Name, c.Holder, q.Partition))
+		out = append(out, fmt.Sprintf("%s records the vote for %q, but its partition is %v", c.Name, c.Holder, q.Partition))
 	}
 	for i := range q.Nodes {
 		n := &q.Nodes[i]
 		if n.Session == nil {
 			if n.MayCountACK != (n.Gone != nil) {
-				out = append(out, fmt.Sprintf("node %d of %s is gone: may=%t, but nobody waits for its end", n.ID, c.Name, n.MayCountACK))
+				out = append(out,
+					fmt.Sprintf("node %d of %s is disconnected (may count an ACK: %t), but its expiry record does not match", n.ID, c.Name, n.MayCountACK))
 			}
 			continue
 		}
 		if n.Session.Vote == vote.ACK && !n.MayCountACK {
-			out = append(out, fmt.Sprintf("node %d of %s has an ACK that is not counted", n.ID, c.Name))
+			out = append(out, fmt.Sprintf("node %d of %s has an ACK that is not tracked", n.ID, c.Name))
 		}
 		if q.Phase == PhaseACK && n.Session.Decided == vote.ACK && !slices.Contains(q.Partition, n.ID) {
 			out = append(out, fmt.Sprintf("node %d of %s has an ACK outside the partition %v", n.ID, c.Name, q.Partition))
@@ -51,10 +52,11 @@ func (Kind) StepFault(old, next *cluster.Cluster) string {
 		for j := range Of(next).Nodes {
 			m := &Of(next).Nodes[j]
 			if m.MayCountACK && (m.Session == nil || m.Session.Vote != vote.ACK) {
-				return fmt.Sprintf("node %d of %s is told ACK while node %d may still count one", n.ID, next.Name, m.ID)
+				return fmt.Sprintf("node %d of %s is sent an ACK while node %d may still use an earlier ACK", n.ID,
+					next.Name, m.ID)
 			}
 			if s := m.Session; s != nil && s.Decided == vote.NACK && (s.Vote != vote.NACK || !s.Answered) {
-				return fmt.Sprintf("node %d of %s is told ACK before node %d has answered its NACK", n.ID, next.Name, m.ID)
+				return fmt.Sprintf("node %d of %s is sent an ACK before node %d has answered its NACK", n.ID, next.Name, m.ID)
 			}
 		}
 	}

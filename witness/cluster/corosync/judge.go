@@ -12,6 +12,7 @@ import (
 	"github.com/quorate/quorate/witness/entry"
 	"github.com/quorate/quorate/witness/health"
 	"github.com/quorate/quorate/witness/host"
+	"github.com/quorate/quorate/witness/message"
 )
 
 // nodesToFence returns the nodes that proactive fencing powers off: those that lost the
@@ -63,25 +64,27 @@ func (Kind) Judge(j *cluster.Judge) {
 	}
 	switch q.Phase {
 	case PhaseIdle:
-		j.Settle("vote.connected", "no node of %s is connected: nobody can be given its vote%s", c.Name, heldText(c))
+		j.Settle("vote.connected", "no node of %s is connected to the quorum device, so the vote cannot be assigned%s",
+			c.Name, heldText(c))
 	case PhaseWaiting:
-		why := "the connected nodes do not agree yet"
+		why := "the connected nodes do not agree on their membership yet"
 		for _, st := range res.Steps {
 			if st.Rule == "vote.stable" && !st.Yes {
 				why = st.Text
 			}
 		}
-		j.Settle("vote.stable", "the vote of %s waits: %s%s", c.Name, why, heldText(c))
+		j.Settle("vote.stable", "the quorum device has not decided yet which partition of %s gets its vote. Reason: %s%s", c.Name, why, heldText(c))
 	case PhaseNACK:
 		withdrawing(j)
 	default:
-		j.Find("vote.nack-first", health.Yes, fmt.Sprintf("run=%d", q.Run), "every NACK of this run is answered, and no ACK is left elsewhere")
-		text := fmt.Sprintf("%s has the vote of %s with epoch %d", c.Holder, c.Name, c.Epoch)
+		j.Find("vote.nack-first", health.Yes, fmt.Sprintf("run=%d", q.Run),
+			"every node that lost the quorum device's vote has confirmed this, and no other node can still use the vote")
+		text := fmt.Sprintf("the quorum device votes for %[1]s in cluster %[2]s (epoch %[3]d)", c.Holder, c.Name, c.Epoch)
 		if c.Holder == "" {
-			text = "no partition may have the vote of " + c.Name
+			text = "no partition is eligible for the quorum device's vote in cluster " + c.Name
 		}
 		if lost := lostNames(c); lost != "" {
-			text += "; " + lost + " lost it"
+			text += ", and " + lost + " lost the vote"
 		}
 		j.Settle("vote.selected", "%s", text)
 	}
@@ -95,7 +98,7 @@ func heldText(c *cluster.Cluster) string {
 	if c.Holder == "" {
 		return ""
 	}
-	return "; " + c.Holder + " had it last, with epoch " + fmt.Sprint(c.Epoch)
+	return fmt.Sprintf(". The quorum device last voted for %s (epoch %d)", c.Holder, c.Epoch)
 }
 
 // lostNames names the nodes that have lost the vote, and were not proven off since.
@@ -129,7 +132,7 @@ func connections(j *cluster.Judge) {
 // withdrawing says what the winners wait for.
 func withdrawing(j *cluster.Judge) {
 	c, q := j.Cluster, Of(j.Cluster)
-	to := "nobody"
+	to := "no partition"
 	if len(q.Selected) > 0 {
 		to = nodeNames(c.Spec, q.Selected)
 	}
@@ -138,21 +141,27 @@ func withdrawing(j *cluster.Judge) {
 		name := NodeName(c.Spec, n.ID)
 		switch {
 		case n.Session != nil && n.Session.Decided == vote.NACK:
-			why = fmt.Sprintf("%s has been told NACK %d and has not answered", name, n.Session.VoteSeq)
+			why = fmt.Sprintf("%s has not yet confirmed that it lost the vote (NACK %d)", name, n.Session.VoteSeq)
 		case n.Session != nil: // neither winner nor loser yet
-			why = fmt.Sprintf("%s may still count its ACK, and does not agree with the others on the membership yet", name)
+			why = fmt.Sprintf("%s may still use the vote, and does not agree with the other nodes on the membership yet", name)
 		case n.Gone.NoExpiry && slices.Contains(q.Selected, n.ID):
-			why = fmt.Sprintf("%s is on that side and keeps its ACK without the witnesses; a new ACK waits until it is connected again, or proven off", name)
+			why = fmt.Sprintf("%[1]s is in the winning partition, but is disconnected and keeps its old vote. "+
+				"The quorum device cannot vote again until %[1]s reconnects or is confirmed off",
+				name)
 		case n.Gone.NoExpiry: // the one wait that no time ends
-			rule = "vote.gate"
-			why = fmt.Sprintf("%s was given the ACK and keeps it without the witnesses (%s with wait_for_all): only a proof that it is off makes it safe to hand the vote over; power it off (`witnessctl fence off %s`), or declare `wait_for_all: no` if that is how corosync is configured",
+			rule = "vote.unfenced-node"
+			why = fmt.Sprintf("%s is disconnected but keeps the vote (%s with wait_for_all). "+
+				"The node may still be running, so it must be confirmed off first. Run `witnessctl fence off %s`. "+
+				"If wait_for_all is off in corosync.conf, set `wait_for_all: no` in Quorate instead",
 				name, q.Algorithm, textutil.OrName(NodeHost(c.Spec, n.ID), name))
 		default:
-			why = fmt.Sprintf("%s may count its ACK for up to %s after its session ended (%s)", name, n.Gone.Void().Round(100*time.Millisecond), goneText(n.Gone.Cause))
+			why = fmt.Sprintf("%s may still be using the vote, for up to %s after it disconnected (%s)", name,
+				n.Gone.Void().Round(100*time.Millisecond), goneText(n.Gone.Cause))
 		}
 		j.Find(rule, health.Wait, fmt.Sprintf("run=%d node=%d", q.Run, n.ID), why)
 	}
-	j.Settle(rule, "the vote of %s shall go to %s, which waits: %s", c.Name, to, why)
+	j.Settle(rule, "the quorum device is waiting to move its vote in cluster %s to %s%s", c.Name, to,
+		textutil.Either(why == "", "", ". Node "+why))
 }
 
 // judgeLosers powers off those that lost, where policy says so.
@@ -162,16 +171,19 @@ func judgeLosers(j *cluster.Judge) {
 	policy := fencingPolicy(c.Spec)
 	switch policy {
 	case cluster.FencingOff:
-		j.Find("fence.policy", health.No, "fencing=off", "the witnesses power no node of "+c.Name+" off")
+		j.Find("fence.policy", health.No, "fencing=off", "the witnesses never power a node of "+c.Name+" off")
 		return
 	case cluster.FencingOnRequest:
-		j.Find("fence.policy", health.No, "fencing=on-request", "a node of "+c.Name+" is powered off when the side that has the vote asks for it")
+		j.Find("fence.policy", health.No, "fencing=on-request",
+			"a node of "+c.Name+" is fenced only when the partition that has the quorum device's vote requests it")
 		return
 	}
-	j.Find("fence.policy", health.Yes, "fencing=proactive", "whoever lost the vote of "+c.Name+" to others is powered off")
+	j.Find("fence.policy", health.Yes, "fencing=proactive",
+		"a node of "+c.Name+" is fenced automatically when it loses the quorum device's vote to another partition")
 	// The loser may be the only one that can run the service, and get its quorum back.
 	if fit, unfit := Of(c).fit(); fit == 0 && len(unfit) > 0 && len(nodesToFence(c)) > 0 {
-		j.Find("candidate.exists", health.No, "", "the heuristics of "+nodeNames(c.Spec, unfit)+" fail: nobody could take over, so nobody is powered off unasked")
+		j.Find("candidate.exists", health.No, "",
+			"the qdevice heuristics fail on "+nodeNames(c.Spec, unfit)+". No node could take over, so no node is fenced automatically")
 		return
 	}
 	for _, n := range nodesToFence(c) {
@@ -187,17 +199,18 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 	c, s := j.Cluster, j.View.State
 	hostName, name := NodeHost(c.Spec, n.ID), NodeName(c.Spec, n.ID)
 	if hostName == "" {
-		j.Find("fence.device", health.No, "", name+" is not declared, so nobody can power it off")
+		j.Find("fence.device", health.No, "", name+" is not a configured member, so it cannot be fenced")
 		return
 	}
 	for _, a := range s.PendingActions() {
 		if a.Host == hostName {
-			j.Find("fence.pending", health.Wait, "action="+a.ID, a.Kind+" of "+hostName+" is under way")
+			j.Find("fence.pending", health.Wait, "action="+a.ID,
+				fmt.Sprintf("a %s of %s is in progress", message.ActionName(a.Kind), hostName))
 			return
 		}
 	}
 	if s.Host(hostName).Fenced {
-		j.Find("fence.pending", health.Yes, "", hostName+" is proven off")
+		j.Find("fence.pending", health.Yes, "", hostName+" is confirmed off")
 		return
 	}
 	for _, gate := range []func() (bool, health.Finding){
@@ -231,14 +244,19 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 		}
 	}
 	if n.Attempts > 0 && j.View.Now < n.RetryAt {
-		j.Find("fence.backoff", health.Wait, fmt.Sprintf("attempts=%d retry_in=%s", n.Attempts, n.RetryAt.Sub(j.View.Now).Round(100*time.Millisecond)), "the last power-off of "+hostName+" proved nothing")
+		j.Find("fence.backoff", health.Wait,
+			fmt.Sprintf("attempts=%d retry_in=%s", n.Attempts, n.RetryAt.Sub(j.View.Now).Round(100*time.Millisecond)),
+			"the last power-off of "+hostName+" is unconfirmed")
 		return
 	}
 	executor := cluster.ExecutorFor(j.View, hostName, n.Attempts)
-	rule, why := "vote.loser", fmt.Sprintf("%s lost the vote of %s to %s with epoch %d: its host %s is powered off", name, c.Name, c.Holder, n.Lost, hostName)
+	rule, why := "vote.loser", fmt.Sprintf("%[5]s is being fenced. Node %[1]s of %[2]s lost the quorum device's vote to %[3]s (epoch %[4]d)",
+		name, c.Name, c.Holder, n.Lost, hostName)
 	if n.Lost == 0 {
-		rule = "vote.gate"
-		why = fmt.Sprintf("%s keeps its ACK of %s without the witnesses, and %s shall have the vote: its host %s is powered off first", name, c.Name, nodeNames(c.Spec, Of(c).Selected), hostName)
+		rule = "vote.unfenced-node"
+		why = fmt.Sprintf("%[4]s is being fenced so that the quorum device can vote for %[3]s in cluster %[2]s. "+
+			"Node %[1]s is disconnected but keeps the vote until its host is off",
+			name, c.Name, nodeNames(c.Spec, Of(c).Selected), hostName)
 	}
 	j.Find(rule, health.Yes, "", why)
 	j.Propose(rule, why, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: hostName, Member: name, Executor: executor})
@@ -246,7 +264,6 @@ func judgeLoser(j *cluster.Judge, n *QuorumNode) {
 
 // ruleQuorumBlast: would this leave more than half of the nodes powered off,
 // those that are being powered off now included?
-// Unlike cluster.RuleBlast it has always counted those, and its words are in old logs.
 func ruleQuorumBlast(s *cluster.Registry, c *cluster.Cluster, host, replaces string) (bool, health.Finding) {
 	off := 0
 	for _, m := range c.Spec.Members {
@@ -266,7 +283,7 @@ func ruleQuorumBlast(s *cluster.Registry, c *cluster.Cluster, host, replaces str
 	return ok, health.Finding{
 		Rule: "fence.blast-radius", Verdict: health.YesOrNo(ok),
 		Inputs: fmt.Sprintf("off_now=%d members=%d", off, n),
-		Text:   fmt.Sprintf("%d of %d hosts of %s %s off already, or being powered off; more than half must never be", off, n, c.Name, textutil.Is(off)),
+		Text:   cluster.BlastText(ok, c, host, off),
 	}
 }
 
@@ -274,7 +291,7 @@ func ruleQuorumBlast(s *cluster.Registry, c *cluster.Cluster, host, replaces str
 // again by whoever does it: see Obsolete.
 func (k Kind) CheckFence(s *cluster.Registry, c *cluster.Cluster, _ *cluster.Plan, item *cluster.PlanItem) *entry.Error {
 	if item.Condemn {
-		return entry.Unsafe("the holder of %s has no lease that could be ended", c.Name)
+		return entry.Unsafe("%s is a corosync cluster and has no lease to revoke", c.Name)
 	}
 	old := s.Action(item.Replaces)
 	again := old != nil && old.Outcome == cluster.Pending && old.Kind == item.Kind && old.Host == item.Host
@@ -291,9 +308,10 @@ func (k Kind) CheckFence(s *cluster.Registry, c *cluster.Cluster, _ *cluster.Pla
 func (Kind) Obsolete(c *cluster.Cluster, host string) string {
 	switch {
 	case fencingPolicy(c.Spec) != cluster.FencingProactive:
-		return fmt.Sprintf("nobody asked for %s to be powered off, and the policy of %s is %s", host, c.Name, fencingPolicy(c.Spec))
+		return fmt.Sprintf("there is no request to power off %s, and %s has `fencing: %s`", host, c.Name, fencingPolicy(c.Spec))
 	case !slices.ContainsFunc(nodesToFence(c), func(n *QuorumNode) bool { return NodeHost(c.Spec, n.ID) == host }):
-		return fmt.Sprintf("%s did not lose the vote of %s, or has it again", host, c.Name)
+		return fmt.Sprintf("%s does not need to be fenced. "+
+			"It did not lose the quorum device's vote in cluster %s, or has regained that vote", host, c.Name)
 	}
 	return ""
 }
@@ -304,7 +322,8 @@ func (Kind) MayOff(q *cluster.RequestJudge, c *cluster.Cluster, member string) b
 	allowed := fencingPolicy(c.Spec) != cluster.FencingOff
 	if !q.Gate(allowed, health.Finding{
 		Rule: "fence.policy", Verdict: health.YesOrNo(allowed), Inputs: "fencing=" + fencingPolicy(c.Spec),
-		Text: textutil.Either(allowed, "the policy of "+c.Name+" allows it", fmt.Sprintf("the policy of %s is fencing: off, the witnesses power none of its nodes off", c.Name)),
+		Text: textutil.Either(allowed, "the fencing policy of "+c.Name+" allows a power-off",
+			fmt.Sprintf("%s has `fencing: off`, so the witnesses do not power its nodes off", c.Name)),
 	}) {
 		return false
 	}
@@ -313,14 +332,16 @@ func (Kind) MayOff(q *cluster.RequestJudge, c *cluster.Cluster, member string) b
 		// who shall have the vote: its power-off is what they wait for.
 		n, soon := Of(c).Node(target.Node), Of(c).Phase == PhaseNACK && slices.Contains(Of(c).Selected, target.Node)
 		holds := soon || slices.Contains(Of(c).Partition, target.Node) && !(n != nil && Of(c).stuck(n))
-		text := fmt.Sprintf("%s does not have the vote of %s", member, c.Name)
+		text := fmt.Sprintf("%s does not have the quorum device's vote in cluster %s", member, c.Name)
 		switch {
 		case holds && slices.Contains(Of(c).Partition, target.Node):
-			text = fmt.Sprintf("%s is in the partition %s, which has the vote of %s: powering it off would end a healthy service", member, c.Holder, c.Name)
+			text = fmt.Sprintf("powering off %[1]s could cause an outage. It is in the partition of %[3]s that has the quorum device's vote (%[2]s)",
+				member, c.Holder, c.Name)
 		case holds:
-			text = fmt.Sprintf("%s is about to have the vote of %s: powering it off would leave nobody with it", member, c.Name)
+			text = fmt.Sprintf("powering off %[1]s could leave %[2]s without quorum. That node is about to receive the quorum device's vote",
+				member, c.Name)
 		}
-		if !q.Gate(!holds, health.Finding{Rule: "fence.holder", Verdict: health.YesOrNo(!holds), Text: text}) {
+		if !q.Gate(!holds, health.Finding{Rule: "fence.primary", Verdict: health.YesOrNo(!holds), Text: text}) {
 			return false
 		}
 	}
@@ -332,9 +353,9 @@ func (Kind) Votes(s *cluster.Registry, c *cluster.Cluster, host string) (bool, s
 	member := c.Spec.Member(s.Placed[host].Member)
 	switch {
 	case member != nil && slices.Contains(Of(c).Partition, member.Node):
-		return true, fmt.Sprintf("%s is in the partition that has the vote of %s, epoch %d", member.Name, c.Name, c.Epoch)
+		return true, fmt.Sprintf("%s is in the partition of %s that has the quorum device's vote (epoch %d)", member.Name, c.Name, c.Epoch)
 	case c.Holder == "":
-		return false, "nobody has it"
+		return false, "no partition has the quorum device's vote"
 	}
-	return false, fmt.Sprintf("it is with %s since epoch %d", c.Holder, c.Epoch)
+	return false, fmt.Sprintf("the quorum device votes for %s (epoch %d)", c.Holder, c.Epoch)
 }

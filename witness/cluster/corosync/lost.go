@@ -43,7 +43,8 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 		left, err := selfFencingLeft(v.State, c, n, v.Now)
 		if err == nil {
 			return health.Of(c.Name, health.CauseSelfFencing, "",
-				"%s has lost quorum. Pacemaker recovers its resources after a confirmed power-off, or in %s, when SBD has reset it",
+				"%s has lost quorum. SBD will have reset it in %s, and Pacemaker then recovers its resources. "+
+					"A confirmed power-off ends the wait earlier",
 				m.Name, textutil.Span(max(left, 0))), true
 		}
 		noSBD = err.Error()
@@ -51,10 +52,10 @@ func unfencedHealth(v cluster.View, c *cluster.Cluster, m *cluster.MemberSpec) (
 	switch {
 	case failed:
 		return health.Of(c.Name, health.CauseUnproven, "",
-			"failover of %s is blocked: %s could not be powered off, and %s", c.Name, m.Name, noSBD), true
+			"failover of %s is blocked. Node %s could not be fenced, and %s", c.Name, m.Name, noSBD), true
 	case awaited:
 		return health.Of(c.Name, health.CauseFencing, "",
-			"%s has lost the vote and is being powered off. Pacemaker recovers its resources after that", m.Name), true
+			"%s has lost the quorum device's vote and is being fenced. Pacemaker recovers its resources after that", m.Name), true
 	}
 	return health.Health{}, false
 }
@@ -81,7 +82,7 @@ func adviseOnLostNode(v cluster.View, w *cluster.Guide, m *cluster.MemberSpec) b
 		w.Miss(m, "is not fenced")
 		w.Add(fmt.Sprintf("%s may still run its resources behind a network partition. Make sure that it is off, "+
 			"for example by asking someone at its site, and then confirm it:", m.Host),
-			"", "witnessctl fence confirm-off "+m.Host+" --reason 'HOW YOU KNOW'")
+			"", "witnessctl fence confirm-off "+m.Host+" --reason 'verified that it is off'")
 	case unfenced:
 		w.Miss(m, "is being fenced")
 	case n == nil || !absent || w.State.Host(m.Host).Fenced:

@@ -135,7 +135,7 @@ var gone = QnetdReply{Gone: true}
 func qnetdOp(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp) QnetdReply {
 	c := tx.State.Cluster(op.Cluster)
 	if c == nil || Of(c) == nil {
-		return QnetdReply{Gone: true, Why: "there is no corosync cluster " + op.Cluster}
+		return QnetdReply{Gone: true, Why: "unknown corosync cluster " + op.Cluster}
 	}
 	c = copyOf(tx, op.Cluster)
 	if op.Kind == QnetdInit {

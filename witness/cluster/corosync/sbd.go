@@ -162,18 +162,20 @@ func checkArmed(s *cluster.Registry, c *cluster.Cluster, id uint32, at entry.Tim
 	n, name := Of(c).Node(id), NodeName(c.Spec, id)
 	switch {
 	case !c.Spec.Unlocks(host.GradeSelf):
-		return fmt.Errorf("the unlock policy of %s does not accept %s", c.Name, host.GradeSelf)
+		return fmt.Errorf("%s does not accept %s as evidence that a failed node has stopped (see `accepted_evidence`)", c.Name, host.GradeSelf)
 	case n != nil && n.isSelfFenced():
 		return fmt.Errorf("%s has not rejoined since SBD reset it", name)
 	case n == nil || n.SBD == nil:
 		return fmt.Errorf("fence_witness has not reported the state of SBD on %s", name)
 	case n.SBD.Problem != message.None:
-		return fmt.Errorf("%s does not fence itself: %s", name, n.SBD.Problem)
+		return fmt.Errorf("self-fencing (SBD) does not work on %s: %s", name, n.SBD.Problem)
 	case n.SBD.ageAt(s, at) > ReportLifetime:
-		return fmt.Errorf("the last SBD report of %s is older than %s: fence_witness is not monitored there, "+
-			"or Pacemaker is in maintenance mode", name, textutil.Span(ReportLifetime))
+		return fmt.Errorf("the last SBD report of %s is older than %s. Either Pacemaker does not monitor fence_witness there, "+
+			"or the node is in maintenance mode", name, textutil.Span(ReportLifetime))
 	case ackWithoutExpiry(c.Spec, Of(c).Algorithm):
-		return fmt.Errorf("%s would keep the vote without the witnesses (%s), so SBD would not reset it", name, Of(c).Algorithm)
+		return fmt.Errorf("SBD would not reset %s, because the node would not lose quorum. "+
+			"With the algorithm %s, a disconnected node keeps the quorum device's vote",
+			name, Of(c).Algorithm)
 	}
 	return nil
 }
@@ -191,7 +193,8 @@ func NodeSelfFencing(s *cluster.Registry, c *cluster.Cluster, id uint32, now ent
 	return api.SelfFencing{
 		Armed:   true,
 		Seconds: wait.Seconds(),
-		Why:     fmt.Sprintf("SBD resets %s within %s after it has lost the vote", NodeName(c.Spec, id), textutil.Span(wait)),
+		Why: fmt.Sprintf("SBD resets %s within %s after it has lost the quorum device's vote", NodeName(c.Spec, id),
+			textutil.Span(wait)),
 	}
 }
 
@@ -201,7 +204,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 	q := Of(c)
 	e := cluster.Evidence{Grade: host.GradeSelf, Holds: len(q.Partition) > 0, Why: "SBD is armed on " + c.Holder}
 	if !e.Holds {
-		e.Why = "no partition has the vote"
+		e.Why = "no partition has the quorum device's vote"
 	}
 	for _, id := range q.Partition {
 		err := checkArmed(s, c, id, s.Now)
@@ -215,7 +218,7 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 		}
 		e.Holds = false
 		e.Lost = e.Lost || hasReport && c.Expects(host.GradeSelf)
-		e.Fix = []api.Remedy{{Text: "run diskless SBD and fence_witness on every node, as described in docs/pacemaker.md"}}
+		e.Fix = []api.Remedy{{Text: "run diskless SBD and fence_witness on every node, as described in docs/guides/pacemaker.md"}}
 	}
 	return []cluster.Evidence{e}
 }

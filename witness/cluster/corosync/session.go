@@ -48,18 +48,21 @@ func qnetdInit(tx cluster.Tx, cmd *QnetdCmd, op *QnetdOp, c *cluster.Cluster) Qn
 		})
 	}
 	if old == nil && len(q.Nodes) >= MaxQuorumNodes {
-		return QnetdReply{Gone: true, Why: fmt.Sprintf("%s has %d nodes already", c.Name, len(q.Nodes))}
+		return QnetdReply{Gone: true, Why: fmt.Sprintf("%s already has the maximum of %d nodes", c.Name, len(q.Nodes))}
 	}
 	n := q.grow(op.Node)
 	// Its ACK of before may still count, so the end of this session alone must not clear it: see Stale.
 	second := n.Session != nil || n.MayCountACK
 	if !n.meet(cmd.Owner, cmd.Boot, op.Conn) { // a proposal whose fate was unknown may arrive after a later one
-		return QnetdReply{Gone: true, Why: "the node has had a newer connection to this witness"}
+		return QnetdReply{Gone: true, Why: "the node has already made a newer connection to this witness"}
 	}
 	// What meet has noted is kept, though the session is refused.
 	if n.Session != nil && !supersede(tx, c, n, op) {
 		tx.Put(c, false)
-		return QnetdReply{Code: qnetdDuplicateNode, Why: fmt.Sprintf("node %d of %s is connected from %s", n.ID, c.Name, n.Session.Addr)}
+		return QnetdReply{
+			Code: qnetdDuplicateNode,
+			Why:  fmt.Sprintf("node %d of %s is already connected from %s", n.ID, c.Name, n.Session.Addr),
+		}
 	}
 	if n.Session == nil && (n.Left || !slices.Contains(q.Partition, n.ID)) {
 		n.Last = vote.None // a newcomer; a holder whose witness was lost is none
@@ -248,7 +251,8 @@ func voidACK(tx cluster.Tx, c *cluster.Cluster, n *QuorumNode) {
 // qnetdExpire ends what the leader saw expire.
 func qnetdExpire(tx cluster.Tx, cmd QnetdExpire) {
 	if cmd.Term != tx.Entry.Term { // another leader may have heard of them in between
-		tx.Err = entry.Errorf(entry.CodeConflict, "sessions were watched in term %d, this is term %d", cmd.Term, tx.Entry.Term)
+		tx.Err = entry.Errorf(entry.CodeConflict,
+			"the expiry of a qdevice session was discarded, because the Raft leader has changed (term %d, now %d)", cmd.Term, tx.Entry.Term)
 		return
 	}
 	for _, ref := range cmd.Items {
@@ -313,7 +317,7 @@ func (Kind) ProvenOff(tx cluster.Tx, c *cluster.Cluster, member string, _ cluste
 		}
 		return
 	}
-	tx.Phase(c, "proven-off", message.New("corosync.node-fenced", "host", spec.Host))
+	tx.Phase(c, "fenced", message.New("corosync.node-fenced", "host", spec.Host))
 	if n.Session != nil {
 		endSession(tx, c, n, gonePower)
 	}

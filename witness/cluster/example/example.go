@@ -31,7 +31,7 @@ func (Kind) Restore(_ cluster.Tx, c *cluster.Cluster) { c.Settle = entry.Never }
 func (Kind) MayGrant(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Error {
 	for _, other := range c.Spec.Members {
 		if c.Settle != 0 && other.Name != member && !s.Host(other.Host).Fenced {
-			return entry.Refuse("grant.restored", message.New("promotion.may-still-run", "member", other.Name, "host", other.Host))
+			return entry.Refuse("promotion.restored", message.New("promotion.may-still-run", "member", other.Name, "host", other.Host))
 		}
 	}
 	return nil
@@ -48,24 +48,25 @@ func (k Kind) Judge(j *cluster.Judge) {
 	j.Settle("lease.alive", "%s", k.Health(j.View, c).Why)
 	if !k.Resting(j.View, c) && j.Gate(cluster.RuleBlast(j.View.State, c, c.HolderHost)) {
 		executor := cluster.ExecutorFor(j.View, c.HolderHost, c.PendingFence.Attempts)
-		j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: c.HolderHost, Executor: executor})
+		j.Propose("failover.fence", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: c.HolderHost, Executor: executor})
 	}
 }
 
 // Switchover refuses: a holder gives its key up by itself.
 func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
-	q.Plan("switchover.kind", "stop the holder of "+c.Name+", and another member takes over").Refuse = true
+	q.Plan("switchover.kind", "stop the primary of "+c.Name+", and another member takes over").Refuse = true
 }
 
 // Health goes by the lease alone.
 func (Kind) Health(_ cluster.View, c *cluster.Cluster) health.Health {
 	switch {
 	case c.Holder == "":
-		return health.Of(c.Name, health.CauseNoSuccessor, "start a member", "nobody holds %s", c.Name)
+		return health.Of(c.Name, health.CauseNoSuccessor, "start a member", "%s has no primary", c.Name)
 	case c.PendingFence != nil:
-		return health.Of(c.Name, health.CauseFencing, "", "the lease of %s is dead: %s is powered off", c.Holder, c.HolderHost)
+		return health.Of(c.Name, health.CauseFencing, "",
+			"primary %s has lost its lease, and its host %s is being fenced", c.Holder, c.HolderHost)
 	}
-	return health.Of(c.Name, health.CauseReady, "", "%s holds %s", c.Holder, c.Name)
+	return health.Of(c.Name, health.CauseReady, "", "%s is the primary of %s", c.Holder, c.Name)
 }
 
 // WayOut has members powered on that are off.

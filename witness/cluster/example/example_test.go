@@ -70,16 +70,16 @@ func TestAnotherKind(t *testing.T) {
 				}
 			}
 		}
-		shows("10.0.0.1", `"kind":"example"`, `"word":"protected"`, `"epoch":1`)
+		shows("10.0.0.1", `"kind":"example"`, `"status":"protected"`, `"epoch":1`)
 
 		n.Expire(t, 1)
-		shows("", `"word":"failover"`, "h1 is powered off")
+		shows("", `"status":"failover"`, "h1 is being fenced")
 		if _, err := n.Apply(memlog.Put("leader", "b", 2)); err == nil {
 			t.Error("b is granted before a is proven off")
 		}
 		close(off)
-		shows("", "nobody holds demo", `"grade":"observed-off"`)
+		shows("", "demo has no primary", `"grade":"observed-off"`)
 		n.Must(t, memlog.Put("leader", "b", 2))
-		shows("10.0.0.2", "b holds demo", `"epoch":2`)
+		shows("10.0.0.2", "b is the primary of demo", `"epoch":2`)
 	})
 }

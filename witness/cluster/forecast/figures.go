@@ -17,9 +17,9 @@ import (
 // lastRuns is of how many failovers the median is taken.
 const lastRuns = 5
 
-// time sets how long a trial would take, and words it.
-func (f *Forecast) time(t *trial) string {
-	took, from := t.spent(), "by its settings"
+// time sets how long a trial would take. It returns that time in words, and a sentence about its basis.
+func (f *Forecast) time(t *trial) (duration, basis string) {
+	took, from := t.spent(), "The time is estimated from the settings"
 	past := t.past()
 	switch f.Measured = len(past); {
 	case len(past) > 0:
@@ -28,30 +28,36 @@ func (f *Forecast) time(t *trial) string {
 			each = append(each, textutil.Span(d))
 		}
 		slices.Sort(past)
-		took, from = past[len(past)/2], "as measured"
-		f.note("forecast.time", "took="+strings.Join(each, ","), "the median of its last failovers that went the same way%s",
-			textutil.Either(t.endsAtOnce(), "; a host that falls silent is missed later than one that resets its connections", ", each with the wait for the lease as it is set now"))
+		took, from = past[len(past)/2], "The time was measured in earlier failovers"
+		f.note("forecast.time", "took="+strings.Join(each, ","), "the time is the median of recent failovers of the same kind%s",
+			textutil.Either(t.endsAtOnce(),
+				". Detection takes longer for a host that stops responding than for one that resets its connections",
+				", adjusted for the current lease TTL"))
 	case t.was.Traits().SinglePrimary:
 		promotion := t.model.promotionTime(t)
 		took += promotion
-		f.note("forecast.time", fmt.Sprintf("noticed=%s released=%s promotion=%s", textutil.Span(t.noticed()), textutil.Span(t.spent()), promotion),
-			"no failover that went this way is on record; a power-off is taken to last %s", textutil.Span(cmp.Or(t.before.State.Host(t.host).Baseline(), powerOffTime)))
+		f.note("forecast.time", fmt.Sprintf("detected=%s released=%s promotion=%s", textutil.Span(t.noticed()), textutil.Span(t.spent()), promotion),
+			"no failover of this kind has been recorded, so the time is an estimate. A power-off is assumed to take %s", textutil.Span(cmp.Or(t.before.State.Host(t.host).Baseline(),
+				powerOffTime)))
 	default:
-		f.note("forecast.time", "", "by the heartbeat of its quorum device; corosync may need longer for a new ring, and Pacemaker moves resources after that")
+		f.note("forecast.time", "",
+			"the time is estimated from the heartbeat interval of the quorum device. "+
+				"Recovery can take longer, because corosync must form a new ring before Pacemaker moves resources")
 	}
 	if backlog := t.model.applyLag(t); backlog > 0 {
 		took += backlog
-		from += ", including its backlog of unapplied changes"
-		f.note("forecast.apply-lag", "lag="+textutil.Span(backlog), "applying the backlog is assumed to take as long as it has been waiting")
+		from += ", and includes applying the replica's backlog of changes"
+		f.note("forecast.apply-lag", "lag="+textutil.Span(backlog), "the replica must apply its backlog first. "+
+			"The forecast assumes that this takes as long as the replica's current apply lag")
 	}
 	f.Seconds = took.Round(100 * time.Millisecond).Seconds()
-	return fmt.Sprintf("about %s (%s)", about(took), from)
+	return "about " + about(took), from
 }
 
 // noticed returns after how long the lease died in a trial.
 func (t *trial) noticed() time.Duration {
-	if run := t.cluster().Current(); run != nil && run.Phase("lease-dead") != nil {
-		return run.Phase("lease-dead").At.Add(-t.State.Leaderless).Sub(t.before.Now)
+	if run := t.cluster().Current(); run != nil && run.Phase("lease-lost") != nil {
+		return run.Phase("lease-lost").At.Add(-t.State.Leaderless).Sub(t.before.Now)
 	}
 	return t.spent()
 }
@@ -60,8 +66,8 @@ func (t *trial) noticed() time.Duration {
 // on chance, so that part is the trial's; so is the time to notice where no witness has seen the last write.
 func (t *trial) past() (out []time.Duration) {
 	for _, run := range slices.Backward(t.was.Runs) {
-		dead := cmp.Or(run.Phase("lease-dead"), run.Phase("granted"))
-		end := cmp.Or(run.Phase(cluster.PhaseWritable), run.Phase("granted"))
+		dead := cmp.Or(run.Phase("lease-lost"), run.Phase("promoted"))
+		end := cmp.Or(run.Phase(cluster.PhaseWritable), run.Phase("promoted"))
 		if !t.was.Traits().SinglePrimary || len(out) == lastRuns || end == nil || run.Blackout || !t.like(run) {
 			continue
 		}
@@ -94,7 +100,7 @@ func (t *trial) like(run *cluster.Run) bool {
 		return true // Failed power-offs do not delay other evidence.
 	}
 	off, _ := t.powerOff(t.host)
-	smooth := run.Phase("held") == nil && run.Phase("unproven") == nil
+	smooth := run.Phase("blocked") == nil && run.Phase("fencing-unconfirmed") == nil
 	return smooth && off.Unreachable == 0
 }
 
@@ -114,7 +120,7 @@ func about(d time.Duration) string {
 	return fmt.Sprintf("%.0f s", d.Seconds())
 }
 
-// loss sets what the best of the successors lacks, which is the one that wins, and words it to follow the time. A look at an
+// loss sets what the best of the successors lacks, which is the one that wins, and returns a sentence about it or "". A look at an
 // asynchronous standby is no bound for the next moment.
 func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 	f.lossText = "unknown"
@@ -127,8 +133,8 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 	case t.model.isSynchronous(t):
 		f.Loss = new(0.0)
 		f.lossText = "none"
-		f.note("forecast.loss", "", "only who has every write that waited for a standby can take over")
-		return " and lose no synchronous write"
+		f.note("forecast.loss", "", "only a replica that has every synchronously replicated write can be promoted")
+		return "No synchronously replicated write would be lost. "
 	}
 	var timed []time.Duration
 	var lags []int64
@@ -143,22 +149,24 @@ func (f *Forecast) loss(t *trial, standbys []recovery.Standby) string {
 	if len(lags) > 0 {
 		f.Lag = new(slices.Min(lags))
 	}
-	amount, by := "", "the positions that the members reported last"
+	amount, by := "", "the positions that the members last reported"
 	switch {
 	case len(timed) > 0:
-		f.Loss, by = new(slices.Min(timed).Round(time.Millisecond).Seconds()), "the marker writes of this witness"
+		f.Loss, by = new(slices.Min(timed).Round(time.Millisecond).Seconds()), "this witness's test writes"
 		amount = textutil.Either(*f.Loss > 0, about(slices.Min(timed))+" of writes", "")
 	case f.Lag == nil:
-		f.note("forecast.loss", "", "no successor has reported its position")
-		return " and lose an unknown amount"
+		f.note("forecast.loss", "", "no eligible replica has reported its position")
+		return "An unknown amount of data would be lost. "
 	case *f.Lag > 0:
 		amount = textutil.Either(c.Traits().WALPositions, baseline.Show("bytes", float64(*f.Lag))+" of WAL", textutil.Count(uint64(*f.Lag), "position"))
 	}
-	f.note("forecast.loss", "", "replication is asynchronous, so this is no bound: it is what the best successor lacked by %s", by)
+	f.note("forecast.loss", "",
+		"replication is asynchronous, so the loss could be larger. The estimate is the lag of the best replica, according to %s",
+		by)
 	if amount == "" {
 		f.lossText = "possibly the last writes"
-		return " and might lose the last writes"
+		return "The last writes might be lost. "
 	}
 	f.lossText = "about " + amount
-	return " and lose " + f.lossText
+	return "About " + amount + " would be lost. "
 }

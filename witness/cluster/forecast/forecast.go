@@ -1,7 +1,7 @@
 // Package forecast says what would happen if the holder of a cluster failed now. It has no rule of its own: it lets the host fail
 // in a copy of the state, applies what the leader would decide, and looks who is granted. It is pure, and changes nothing.
 //
-// Start at [Of]. trial.go plays the failure, figures.go has time and loss. docs/health.md is the page.
+// Start at [Of]. trial.go plays the failure, figures.go has time and loss. docs/concepts/architecture.md is the page.
 package forecast
 
 import (
@@ -21,32 +21,32 @@ import (
 
 // Forecast is what would happen if the host of the holder stopped dead, and nothing else failed.
 type Forecast struct {
-	Sentence   string   `json:"sentence"`
-	Outcome    string   `json:"outcome" enum:"failover,down,under-way,lost,unknown" doc:"failover: another takes over by itself. down: nobody does. under-way, lost: it has happened already, and goes on or needs a person"`
-	Fails      string   `json:"fails,omitempty" doc:"the member that is taken to fail; of a corosync cluster one that would be missed most"`
-	Successor  string   `json:"successor,omitempty" doc:"absent where several could be it"`
-	Candidates []string `json:"candidates" doc:"one of them would take over; of a corosync cluster, all together"`
-	Seconds    float64  `json:"seconds,omitempty" doc:"until the successor serves; an estimate, and no bound"`
-	Measured   int      `json:"measured,omitempty" doc:"how many failovers of this cluster that time comes from; none: from its settings"`
-	Loss       *float64 `json:"loss,omitempty" doc:"seconds of writes that the successor lacked at the last look; 0 if it is synchronous; absent if not known"`
-	Lag        *int64   `json:"lag,omitempty" doc:"the same in bytes of WAL, or in the unit of the positions of a lease"`
+	Sentence   string   `json:"summary"`
+	Outcome    string   `json:"outcome" enum:"failover,down,in-progress,already-down,unknown" doc:"failover: a replica is promoted automatically. down: no replica is promoted automatically. in-progress: a failover or switchover is running. already-down: the cluster is down and needs an operator"`
+	Fails      string   `json:"failed_member,omitempty" doc:"the member that is assumed to fail. For a corosync cluster, the node whose failure has the greatest impact"`
+	Successor  string   `json:"successor,omitempty" doc:"the member that would be promoted; absent if there are several candidates"`
+	Candidates []string `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
+	Seconds    float64  `json:"seconds,omitempty" doc:"the estimated time until the new primary accepts writes; not an upper limit"`
+	Measured   int      `json:"measured,omitempty" doc:"the number of past failovers on which the estimate is based; absent if it is based on the settings"`
+	Loss       *float64 `json:"loss,omitempty" doc:"the expected data loss in seconds of writes; 0 with synchronous replication; absent if unknown"`
+	Lag        *int64   `json:"lag,omitempty" doc:"the expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
 
-	Findings []api.Finding `json:"findings" doc:"the rules that would decide, and where time and loss come from"`
-	Do       []api.Remedy  `json:"do" doc:"what would make it better, now"`
+	Findings []api.Finding `json:"findings" doc:"the rules that would decide the failover, and the basis of the time and loss estimates"`
+	Do       []api.Remedy  `json:"next_steps" doc:"the steps that would improve the outcome"`
 
-	Scenarios []Scenario `json:"scenarios" doc:"always three: host, host-and-bmc and site. The other fields of the forecast describe the first"`
-	Warnings  []string   `json:"warnings,omitempty" doc:"for example, that all synchronous standbys are at the primary's site"`
+	Scenarios []Scenario `json:"scenarios" doc:"the scenarios host, host-and-bmc and site. The other fields of the forecast describe the host scenario"`
+	Warnings  []string   `json:"warnings,omitempty" doc:"additional risks, for example that all synchronous standbys are at the primary's site"`
 
 	lossText string // the expected data loss in words
 }
 
 // The outcomes.
 const (
-	Failover = "failover"  // another member would take over without a person
-	Down     = "down"      // nobody would
-	UnderWay = "under-way" // the holder changes at this moment
-	Lost     = "lost"      // it is lost already, and needs a person
-	Unknown  = "unknown"   // this witness cannot tell
+	Failover = "failover"     // another member would take over without a person
+	Down     = "down"         // nobody would
+	UnderWay = "in-progress"  // the holder changes at this moment
+	Lost     = "already-down" // it is lost already, and needs a person
+	Unknown  = "unknown"      // this witness cannot tell
 )
 
 // Of returns the forecast for a declared cluster. standbys are what its database says of them, or nil.
@@ -79,20 +79,23 @@ func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenari
 	}
 	switch {
 	case v.Lost > 0:
-		f.Sentence = fmt.Sprintf("%s cannot tell: it has no contact with a majority. If no witness has, nobody would take over.", v.Self())
+		f.Sentence = fmt.Sprintf("No forecast is available, because %s has no contact with a quorum of the witnesses. "+
+			"Without a quorum, no failover is possible.",
+			v.Self())
 	case now.Word == health.Down:
-		f.Outcome, f.Sentence = Lost, "It is down already: "+strings.TrimSuffix(now.Why, ".")+"."
+		f.Outcome, f.Sentence = Lost, "The cluster is already down. Status: "+strings.TrimSuffix(now.Why, ".")+"."
 	case now.Word == health.Failover || now.Word == health.Switchover || now.Cause == health.CauseUnstable:
-		f.Outcome, f.Sentence = UnderWay, "A change is under way: "+now.Why+"."
+		f.Outcome, f.Sentence = UnderWay, "A failover or switchover is in progress. Status: "+now.Why+"."
 	case c.PrimaryLost():
-		f.Outcome, f.Sentence = Down, "Nobody would take over: "+now.Why+"."
+		f.Outcome, f.Sentence = Down, "No replica would be promoted. Status: "+now.Why+"."
 	case c.Traits().SinglePrimary:
 		t = play(v, c, scenario, c.Holder)
 	case len(voters(c)) == 0:
-		f.Sentence = "The votes of its own nodes would decide: " + now.Why + "."
+		f.Sentence = "After a failure, the cluster would depend on the votes of its own nodes. Status: " + now.Why + "."
 	case now.Cause == health.CauseNoVote || now.Cause == health.CauseNoCandidate: // the nodes count the votes and run the service: no trial would show that they cannot
-		f.Outcome, f.Sentence = Down, "If one more node failed now, nobody might take over, because "+
-			textutil.Either(now.Cause == health.CauseNoVote, "the others would have no quorum.", "the heuristics of the others fail.")
+		f.Outcome, f.Sentence = Down, "If one more node failed now, the service might stop. "+
+			textutil.Either(now.Cause == health.CauseNoVote, "The remaining nodes would have no quorum.",
+				"The qdevice heuristics fail on the remaining nodes.")
 	default:
 		t = worst(v, c, scenario)
 	}
@@ -105,12 +108,15 @@ func forScenario(v witness.View, c *cluster.Cluster, now *health.Health, scenari
 // tell words a trial.
 func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 	f.Outcome, f.Fails = t.outcome, t.member
-	f.note("forecast.failure", "", "%s loses its power; its fence devices, the witnesses and the other members stay as they are", textutil.OrName(t.host, t.member))
+	f.note("forecast.failure", "",
+		"the forecast assumes that %s loses power. "+
+			"Its fence devices, the witnesses and the other members are assumed to keep working",
+		textutil.OrName(t.host, t.member))
 	f.Findings = append(f.Findings, apiconv.Each(t.verdict.Findings, apiconv.Finding)...)
-	would := "it is not known what would follow"
+	would := "the outcome would be unknown"
 	switch t.outcome {
 	case Down:
-		would = "nobody would take over, because " + t.hindrance()
+		would = "there would be no automatic failover. Reason: " + t.hindrance()
 	case Failover:
 		if f.Candidates = t.successors; len(t.successors) == 1 {
 			f.Successor = t.successors[0]
@@ -119,13 +125,15 @@ func (f *Forecast) tell(t *trial, standbys []recovery.Standby) {
 		if t.endedBySBD() {
 			who = strings.Join(t.successors, " and ") + " would take over"
 		} else if !t.was.Traits().SinglePrimary {
-			who = strings.Join(t.successors, " and ") + " would have the vote"
+			who = strings.Join(t.successors, " and ") + " would have the quorum device's vote"
 		} else if len(t.successors) > 3 {
 			who = fmt.Sprintf("one of %d members would take over", len(t.successors))
 		}
-		would = who + " in " + f.time(t) + f.loss(t, standbys) + ", because " + t.way()
+		duration, basis := f.time(t)
+		would = who + " in " + duration + ". " + f.loss(t, standbys) + t.way() + ". " + basis
 		if len(t.was.Members) > 2 && len(t.State.Group(t.was)) > 1 && t.model.hasData(t) {
-			would += "; nobody would if the newest data of its group were split between standbys"
+			would += ". The clusters in the colocation group fail over together. " +
+				"This requires one host that has the newest data of all of them"
 		}
 		if t.waitsForProof() {
 			_, _, do := t.before.State.Unproven(t.was.Name)
@@ -154,61 +162,62 @@ func (t *trial) hindrance() string {
 	case c.Settings.Pause:
 		return "the cluster is in maintenance mode"
 	case t.verdict.Decisive == ruleGate:
-		return "it would keep the vote until a person has it powered off"
+		return "the failed node would keep the quorum device's vote until an operator fences it"
 	case c.Holder == "":
-		return "no member could" + t.unfitMembers()
+		return "no member could be promoted" + t.unfitMembers()
 	case !c.Lost():
-		return "its leader key has no lease that could end"
-	case i < 0 || t.verdict.Decisive == "fence.unproven":
-		return "no witness could fence " + t.host + " and no other evidence holds"
+		return "the leader key has no lease, so it would never expire"
+	case i < 0 || t.verdict.Decisive == "fence.unconfirmed":
+		return "no witness could fence " + t.host + ", and there would be no other evidence that it has stopped"
 	}
 	return t.verdict.Findings[i].Text
 }
 
-// unfitMembers lists, in parentheses, why each surviving member could not be promoted.
+// unfitMembers lists, in a further sentence, why each surviving member could not be promoted.
 func (t *trial) unfitMembers() string {
 	var reasons []string
 	c := t.cluster()
 	for i := range c.Members {
 		m := &c.Members[i]
 		if reason := t.State.Unfit(c, m); reason != "" && !t.loses(m.Name) {
-			reasons = append(reasons, m.Name+": "+reason)
+			reasons = append(reasons, cluster.Ineligible(m.Name, reason))
 		}
 	}
 	if len(reasons) == 0 {
 		return ""
 	}
-	return " (" + textutil.Some(reasons, 3) + ")"
+	return ". " + cluster.IneligibleText(reasons)
 }
 
 // way says what the successor waits for.
 func (t *trial) way() string {
 	if t.endedBySBD() {
-		return "Pacemaker has to wait until SBD has reset " + t.member
+		return "Pacemaker would wait until SBD has reset " + t.member
 	}
-	lease := fmt.Sprintf("a lease of %.0f s", t.ttl.Seconds())
-	unchecked := textutil.Either(len(t.before.State.PathWitnesses(t.host)) == 0, ", by a device that no witness has checked", "")
+	lease := fmt.Sprintf("the %.0f s lease", t.ttl.Seconds())
+	unchecked := textutil.Either(len(t.before.State.PathWitnesses(t.host)) == 0,
+		" (no witness has checked its fence device yet)", "")
 	switch {
 	case t.rule == "" && !t.was.Traits().SinglePrimary:
-		return "the session of " + t.member + " has to time out first"
+		return "The failover would wait for the quorum device session of " + t.member + " to time out"
 	case t.rule == "":
-		return lease + " has to run out; nothing is powered off"
+		return "The failover would wait for " + lease + " to expire, and no host would be fenced"
 	case t.grade() == host.GradeSync && t.fast:
-		return t.member + " cannot commit without its synchronous standby"
+		return "The failover would not wait for fencing, because " + t.member + " cannot commit without its synchronous standby"
 	case t.grade() == host.GradeSync:
-		return t.member + " cannot commit without its synchronous standby, but " + lease + " has to run out first"
+		return "Primary " + t.member + " cannot commit without its synchronous standby, but " + lease + " would have to expire first"
 	case t.grade() == host.GradeSelf:
-		return lease + " and the time of a watchdog have to run out"
+		return "The failover would wait for " + lease + " and the watchdog timeout to expire"
 	case t.grade() == host.GradeAssumed:
-		return t.member + " is assumed to have stopped when " + lease + " has expired"
+		return "Primary " + t.member + " would be assumed to have stopped when " + lease + " has expired"
 	case t.rule == ruleFast:
-		return t.host + " is powered off as soon as it is missed" + unchecked
+		return "Host " + t.host + " would be fenced as soon as its failure is detected" + unchecked
 	case !t.was.Traits().SinglePrimary:
-		return t.host + " is powered off first" + unchecked
+		return "Host " + t.host + " would be fenced first" + unchecked
 	case t.waitsForProof():
-		return lease + " has to run out: the fence device of " + t.host + " is not proven"
+		return "The failover would wait for " + lease + " to expire, because the fence device of " + t.host + " is untested"
 	}
-	return t.host + " is powered off when " + lease + " has run out" + unchecked
+	return "Host " + t.host + " would be fenced when " + lease + " has expired" + unchecked
 }
 
 // waitsForProof says whether fast fencing is declared, and only the lack of a proven device keeps it from acting.

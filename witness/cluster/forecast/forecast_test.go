@@ -73,36 +73,36 @@ func TestSentences(t *testing.T) {
 		return says(by, host.Observation{Host: "h2", Kind: kind, Down: true})
 	}
 	for want, l := range map[string]*memlog.Log{
-		"pg2 would take over in about 30 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off when a lease of 30 s has run out.": demo(t, slow),
+		"pg2 would take over in about 30 s. About 2.0 kB of WAL would be lost. Host h1 would be fenced when the 30 s lease has expired. The time is estimated from the settings.": demo(t, slow),
 
-		"about 7 s (by its settings) and lose about 2.0 kB of WAL, because h1 is powered off as soon as it is missed.": demo(t, fast, proven),
+		"about 7 s. About 2.0 kB of WAL would be lost. Host h1 would be fenced as soon as its failure is detected. The time is estimated": demo(t, fast, proven),
 
-		"because a lease of 30 s has to run out: the fence device of h1 is not proven.":              demo(t, fast),
-		"about 28 s (by its settings) and lose about 2.0 kB of WAL, because a lease":                 demo(t, unfenced),
-		"min (by its settings) and lose about 2.0 kB of WAL, because pg1 is assumed to have stopped": demo(t, watchdog, broken),
+		"would wait for the 30 s lease to expire, because the fence device of h1 is untested.":      demo(t, fast),
+		"about 28 s. About 2.0 kB of WAL would be lost. The failover would wait for the 30 s lease": demo(t, unfenced),
+		"min. About 2.0 kB of WAL would be lost. Primary pg1 would be assumed to have stopped":      demo(t, watchdog, broken),
 
-		"pg2 or pg3 would take over in about 30 s (by its settings) and might lose the last writes": demo(t, nil, replica(3, 5000, "")),
-		"and lose no synchronous write, because pg1 cannot commit without its synchronous standby": demo(t, nil, replica(3, 5000, ""),
+		"pg2 or pg3 would take over in about 30 s. The last writes might be lost": demo(t, nil, replica(3, 5000, "")),
+		"No synchronously replicated write would be lost. The failover would not wait for fencing, because pg1 cannot commit without its synchronous standby": demo(t, nil, replica(3, 5000, ""),
 			config(`{"synchronous_mode":true}`), memlog.Put("sync", `{"leader":"pg1","sync_standby":"pg2"}`, 0)),
 		// A busy primary has reported after its replica.
-		"pg2 would take over in about 30 s (by its settings) and lose about 2.0 kB": demo(t, nil, memlog.Put("status", `{"optime":9000000}`, 0)),
-		"and lose an unknown amount": demo(t, nil, replica(2, 0, "")),
+		"pg2 would take over in about 30 s. About 2.0 kB": demo(t, nil, memlog.Put("status", `{"optime":9000000}`, 0)),
+		"An unknown amount of data would be lost":         demo(t, nil, replica(2, 0, "")),
 
-		"nobody would take over, because no witness could fence h1 and no other evidence holds.":            demo(t, nil, broken),
-		"nobody would take over, because no member of demo can take over from pg1":                          demo(t, nil, replica(2, 3000, `"nofailover":true`)),
-		"nobody would take over, because no member could (pg2: tagged nofailover, pg3: tagged nofailover).": demo(t, unfenced, replica(2, 3000, `"nofailover":true`)),
-		"nobody would take over, because the cluster is in maintenance mode.":                               demo(t, nil, config(`{"pause":true}`)),
-		"because the cluster is in maintenance mode":                                                        demo(t, unfenced, config(`{"pause":true}`)),
-		"because the witnesses are in touch with nobody who could take over":                                demo(t, nil, gone("w1", host.SignalReach), gone("w2", host.SignalReach), gone("w1", host.SignalSession)),
-		"A change is under way: h1 is powered off when the time of":                                         demo(t, nil, cluster.LeaseRevoke{ID: 1}),
-		"It is down already: demo is in Patroni's maintenance mode":                                         demo(t, nil, config(`{"pause":true}`), cluster.LeaseRevoke{ID: 1}, says("w1", host.Observation{Kind: host.SignalReach, Down: true}), says("w2", host.Observation{Kind: host.SignalReach, Down: true})),
+		"no automatic failover. Reason: no witness could fence h1, and there would be no other evidence that it has stopped.":                     demo(t, nil, broken),
+		"no automatic failover. Reason: no replica of demo can take over from pg1":                                                                demo(t, nil, replica(2, 3000, `"nofailover":true`)),
+		"no automatic failover. Reason: no member could be promoted. Not eligible: pg2 (it is tagged nofailover), pg3 (it is tagged nofailover).": demo(t, unfenced, replica(2, 3000, `"nofailover":true`)),
+		"no automatic failover. Reason: the cluster is in maintenance mode.":                                                                      demo(t, nil, config(`{"pause":true}`)),
+		"Reason: the cluster is in maintenance mode":                                                                                              demo(t, unfenced, config(`{"pause":true}`)),
+		"Reason: the witnesses cannot reach any eligible replica":                                                                                 demo(t, nil, gone("w1", host.SignalReach), gone("w2", host.SignalReach), gone("w1", host.SignalSession)),
+		"is in progress. Status: h1 will be fenced after the primary's lease TTL has run out":                                                     demo(t, nil, cluster.LeaseRevoke{ID: 1}),
+		"The cluster is already down. Status: primary pg1 has lost its lease, and the failover of demo is blocked: demo is in maintenance mode":   demo(t, nil, config(`{"pause":true}`), cluster.LeaseRevoke{ID: 1}, says("w1", host.Observation{Kind: host.SignalReach, Down: true}), says("w2", host.Observation{Kind: host.SignalReach, Down: true})),
 	} {
 		before := l.State().Hash()
 		must.Contain(t, sentence(l), want)
 		must.Equal(t, l.State().Hash(), before, want)
 	}
 	l := demo(t, nil)
-	must.Contain(t, sentence(l, recovery.Standby{Member: "pg2", Timed: true, Lag: 200 * time.Millisecond}), "and lose about 0.2 s of writes,")
+	must.Contain(t, sentence(l, recovery.Standby{Member: "pg2", Timed: true, Lag: 200 * time.Millisecond}), "About 0.2 s of writes would be lost.")
 	v := l.View()
 	v.Lost = time.Second
 	must.Equal(t, forecast.Of(v, l.Demo(), nil).Outcome, forecast.Unknown)
@@ -118,9 +118,9 @@ func TestTheTimeOfAFailoverThatWentTheSameWay(t *testing.T) {
 	l.Advance(6 * time.Second)
 	l.Must(memlog.Put("leader", "pg2", 2), cluster.LeaseGrant{ID: 4, TTL: 30}, memlog.Put("members/pg1", `{"role":"replica","state":"running","xlog_location":5000}`, 4))
 	l.Advance(time.Minute)
-	must.Contain(t, sentence(l), "pg1 would take over in about 40 s (as measured)", "not proven")
+	must.Contain(t, sentence(l), "pg1 would take over in about 40 s.", "The time was measured", "is untested")
 	l.Must(says("w1", host.Observation{Host: "h2", Kind: host.SignalPower, Device: "bmc", Follows: true}))
-	must.Contain(t, sentence(l), "pg1 would take over in about 12 s (by its settings)", "by a device that no witness has checked")
+	must.Contain(t, sentence(l), "pg1 would take over in about 12 s.", "The time is estimated from the settings", "no witness has checked its fence device")
 }
 
 // A node may have the vote by what the others say of it, while its own quorum device is away.
@@ -133,8 +133,8 @@ func TestANodeWithoutASession(t *testing.T) {
 		sc.Run(input)
 	}
 	v := sc.View()
-	must.Contain(t, v.Health("lab").Why, "n1,n2,n3,n4 has the vote", "n4 not connected")
-	must.Contain(t, forecast.Of(v, v.State.Cluster("lab"), nil).Sentence, "would have the vote")
+	must.Contain(t, v.Health("lab").Why, "The quorum device votes for n1,n2,n3,n4", "n4 is not connected")
+	must.Contain(t, forecast.Of(v, v.State.Cluster("lab"), nil).Sentence, "would have the quorum device's vote")
 }
 
 // memory hashes all that a value leads to, with the room behind the end of each slice: an append there changes no [witness.State.Hash]

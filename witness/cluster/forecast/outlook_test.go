@@ -63,15 +63,15 @@ func TestScenariosWithOtherEvidence(t *testing.T) {
 		{"a synchronous standby", synchronous(spread(nil, proven), "pg2"), "protected ready", "host-and-bmc: automatic sync-replication, site: automatic sync-replication."},
 		{"a watchdog", armed(spread(nil, proven)), "protected ready", "host: automatic observed-off, host-and-bmc: automatic self-fenced, site: automatic self-fenced."},
 		{"quorum commit", quorumCommit(spread(nil, proven, replica(3, 5000, "")), "pg2", "pg3"), "protected ready", "site: automatic sync-replication."},
-		{"quorum commit behind a firewall", quorumCommit(spread(nil, proven, replica(3, 5000, "")), "pg2"), "partial unreached-standby", "site: unknown."},
+		{"quorum commit behind a firewall", quorumCommit(spread(nil, proven, replica(3, 5000, "")), "pg2"), "partial replica-api-unreachable", "site: unknown."},
 		{"no fence devices", synchronous(spread(noDevices), "pg2"), "protected ready", "host: automatic sync-replication,"},
 		{"no fence devices and no evidence", spread(noDevices), "unprotected no-device", "host: manual, host-and-bmc: manual, site: manual."},
 		{"an untested device", synchronous(spread(nil), "pg2"), "partial untested-device", "host: automatic sync-replication,"},
 		{"a broken device", synchronous(spread(nil, proven, broken), "pg2"), "partial fence-unavailable", "host: automatic sync-replication,"},
 		{"an assumption", spread(assume, proven), "partial assumed", "site: automatic assumed assumption."},
 		{"no sites", synchronous(demo(t, nil, proven), "pg2"), "partial unknown-site", "site: unknown."},
-		{"two witnesses at the site", synchronous(place(demo(t, nil, proven), "abc", "aab"), "pg2"), "partial witness-majority", "site: manual."},
-		{"the synchronous standby is at the site", synchronous(place(demo(t, nil, proven), "aac", "abc"), "pg2"), "partial manual-failover", "no member outside that site"},
+		{"two witnesses at the site", synchronous(place(demo(t, nil, proven), "abc", "aab"), "pg2"), "partial quorum-at-one-site", "site: manual."},
+		{"the synchronous standby is at the site", synchronous(place(demo(t, nil, proven), "aac", "abc"), "pg2"), "partial manual-failover", "no member outside the failed site"},
 		{"synchronous_mode was switched off", switchedOff, "partial evidence-lost", "site: automatic self-fenced."},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -15,19 +15,19 @@ import (
 // Scenario is the forecast for one kind of failure.
 type Scenario struct {
 	ID         string       `json:"id" enum:"host,host-and-bmc,site" doc:"host: the primary's host fails. host-and-bmc: its BMC fails with it. site: its site fails, with all hosts, fence devices and witnesses there"`
-	Outcome    string       `json:"outcome" enum:"automatic,manual,unknown" doc:"whether the failover needs an operator; unknown if sites are not configured, or while a change is under way"`
-	Sentence   string       `json:"sentence"`
-	Site       string       `json:"site,omitempty" doc:"the site that is taken to fail"`
-	Evidence   host.Grade   `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rest"`
-	Assumption bool         `json:"assumption,omitempty" doc:"that evidence is an assumption; if it is wrong, there are two primaries"`
-	Untested   bool         `json:"untested,omitempty" doc:"that evidence comes from a fence device that was never tested"`
-	Candidates []string     `json:"candidates" doc:"one of them would take over; of a corosync cluster, all together"`
+	Outcome    string       `json:"outcome" enum:"automatic,manual,unknown" doc:"whether the failover needs an operator; unknown if sites are not configured, or during a failover or switchover"`
+	Sentence   string       `json:"summary"`
+	Site       string       `json:"site,omitempty" doc:"the site that is assumed to fail"`
+	Evidence   host.Grade   `json:"evidence,omitempty" doc:"the evidence that the old primary cannot commit, on which an automatic failover would rely"`
+	Assumption bool         `json:"assumption,omitempty" doc:"whether the evidence is only an assumption, which risks split-brain"`
+	Untested   bool         `json:"untested,omitempty" doc:"whether the evidence comes from an untested fence device"`
+	Candidates []string     `json:"candidates" doc:"the members that could be promoted. For a corosync cluster, the nodes that would continue together"`
 	Seconds    float64      `json:"seconds,omitempty" doc:"expected time until the successor accepts writes; an estimate, not a bound"`
-	Measured   int          `json:"measured,omitempty" doc:"how many past failovers that time comes from; absent if it comes from the settings"`
+	Measured   int          `json:"measured,omitempty" doc:"the number of past failovers on which the estimate is based; absent if it is based on the settings"`
 	Loss       *float64     `json:"loss,omitempty" doc:"expected data loss in seconds of writes; 0 with synchronous replication; absent if not known"`
-	Lag        *int64       `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the unit of the positions of a lease"`
+	Lag        *int64       `json:"lag,omitempty" doc:"expected data loss in bytes of WAL, or in the position unit of a lease cluster"`
 	LossText   string       `json:"loss_text,omitempty" doc:"the expected data loss in words"`
-	Do         []api.Remedy `json:"do" doc:"how to improve this scenario"`
+	Do         []api.Remedy `json:"next_steps" doc:"how to improve this scenario"`
 }
 
 // The outcomes of a scenario, beside [Unknown].
@@ -61,7 +61,7 @@ func (f *Forecast) summarize(id string, t *trial, standbys []recovery.Standby) S
 	switch {
 	case assessment.Cause == health.CauseUnreachedStandby:
 		s.Outcome = Unknown
-		s.Sentence = "The outcome is unknown, because " + assessment.Why + "."
+		s.Sentence = "The outcome is unknown: " + assessment.Why + "."
 		return s
 	case f.Outcome == Down:
 		t.successors = t.survivors() // An operator would promote one of them.
@@ -148,7 +148,7 @@ func (t *trial) survivors() (names []string) {
 func (t *trial) subject() string {
 	switch t.failure.Scenario {
 	case cluster.ScenarioHostAndBMC:
-		return t.member + " and the BMC of its host"
+		return t.member + " and its host's BMC"
 	case cluster.ScenarioSite:
 		return "site " + t.failure.Site
 	}

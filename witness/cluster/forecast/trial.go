@@ -29,10 +29,10 @@ const (
 // The rules by which the ways of a failover are told apart.
 const (
 	ruleFast = "fast.agree"
-	ruleGate = "vote.gate"
+	ruleGate = "vote.unfenced-node"
 )
 
-// maxTurns is enough for an hour of release_after, with all attempts at a power-off meanwhile.
+// maxTurns is enough for an hour of self_fencing_margin, with all attempts at a power-off meanwhile.
 const maxTurns = 2000
 
 // trial is one failure, played on a copy of the state.
@@ -196,7 +196,7 @@ func (t *trial) endOf(act *cluster.Action) sign {
 	} else {
 		end.Outcome = cluster.Unknown
 		end.Grade = host.GradeUnknown
-		end.Reason = "no fence device answers"
+		end.Reason = "no fence device is reachable"
 		after += time.Second
 	}
 	if possible && off.Grade == host.GradeObserved && !off.Tested {

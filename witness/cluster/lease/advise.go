@@ -75,7 +75,8 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 	pause := min(TTL(c.Spec), time.Duration(max(seconds, 2))*time.Second, 3*maxPause) / 3
 	switch {
 	case out.Holds:
-		out.Do, out.Why, changing = api.AdviceServe, fmt.Sprintf("%s holds %s with epoch %d", m.Member, c.Name, c.Epoch), false
+		out.Do, out.Why, changing = api.AdviceServe, fmt.Sprintf("%s is the primary of %s (epoch %d)", m.Member, c.Name,
+			c.Epoch), false
 		if why := mustMove(s, c, now); why != "" {
 			out.Do, out.Why = api.AdviceRelease, why
 			out.RollBack = shouldRollBack(s, c, now)
@@ -83,16 +84,16 @@ func (m *Said) Answer(s *cluster.Registry, c *cluster.Cluster, now entry.Time, s
 			pause = min(pause, max(asked.Add(TTL(c.Spec)/3).Sub(now), hurry))
 		}
 	case c.Holder == "":
-		out.Do, out.Why = api.AdviceAcquire, "nobody holds "+c.Name
+		out.Do, out.Why = api.AdviceAcquire, c.Name+" has no primary"
 		if err := mayGrant(s, c, m.Member, now); err != nil {
-			out.Why += ", and " + m.Member + " cannot: " + err.Msg
+			out.Why += ", and " + m.Member + " cannot acquire the lease: " + err.Msg
 		}
 	case c.PendingFence != nil:
-		out.Why = fmt.Sprintf("the lease of %s is dead, and it is not sure yet that it has stopped", c.Holder)
+		out.Why = fmt.Sprintf("primary %s has lost its lease, but is not confirmed to have stopped yet", c.Holder)
 	case s.Leads(c) == "":
-		out.Why = fmt.Sprintf("%s holds %s with epoch %d, and takes no writes yet", c.Holder, c.Name, c.Epoch)
+		out.Why = fmt.Sprintf("%s is the primary of %s (epoch %d), but does not accept writes yet", c.Holder, c.Name, c.Epoch)
 	default:
-		out.Do, out.Why = api.AdviceFollow, fmt.Sprintf("%s holds %s with epoch %d", c.Holder, c.Name, c.Epoch)
+		out.Do, out.Why = api.AdviceFollow, fmt.Sprintf("%s is the primary of %s (epoch %d)", c.Holder, c.Name, c.Epoch)
 	}
 	if !out.Holds {
 		pause = min(pause, standbyPause(s, c))
@@ -147,10 +148,10 @@ func changing(s *cluster.Registry, c *cluster.Cluster, now entry.Time) (entry.Ti
 func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
 	// Not before the target has called once: from then on it calls often, and clients wait no longer than they must.
 	if to, since := wished(s, c); to != "" && to != c.HolderHost && now.Sub(since) >= TTL(c.Spec)/3 {
-		return fmt.Sprintf("%s is to move to %s", c.Name, to)
+		return fmt.Sprintf("a switchover of %s to %s was requested", c.Name, to)
 	}
 	if shouldRollBack(s, c, now) {
-		return fmt.Sprintf("the promotion of %s has not finished within %s (promote_timeout), and %s can serve again",
+		return fmt.Sprintf("the promotion of %s has not finished within %s (`promote_timeout`). The old primary %s can take over again",
 			c.Holder, PromoteTimeout(c.Spec), Of(c).Before.Member)
 	}
 	if slices.ContainsFunc(s.Group(c), func(o *cluster.Cluster) bool { return keepsPrimary(o, now) }) {
@@ -158,18 +159,18 @@ func mustMove(s *cluster.Registry, c *cluster.Cluster, now entry.Time) string {
 	}
 	if own := Of(c).Copy(c.Holder).Report; !own.Ready && (own.Primary || now.Sub(c.HolderSince) > TTL(c.Spec)) {
 		if fit, _ := candidates(s, c); len(fit) > 0 {
-			return fmt.Sprintf("%s is not well, and %s can take over", c.Holder, fit[0])
+			return fmt.Sprintf("%s is unhealthy, and %s can take over", c.Holder, fit[0])
 		}
 	}
 	for _, o := range s.Group(c) {
 		if there := c.Spec.MemberOn(o.HolderHost); !o.Lost() && o.HolderHost != c.HolderHost && o.Name < c.Name && there != nil && unfit(s, c, there.Name) == "" { // they were grouped while they ran
-			return fmt.Sprintf("%s, of the same group, is held on %s", o.Name, o.HolderHost)
+			return fmt.Sprintf("the primary must move, because %s is in the same colocation group and has its primary on %s", o.Name, o.HolderHost)
 		} else if o.Holder != "" {
 			continue
 		}
 		takes := func(m cluster.MemberSpec) bool { return m.Host != c.HolderHost && unfitForAll(s, c, m.Host) == "" }
 		if why := unfit(s, o, o.Spec.MemberOn(c.HolderHost).Name); why != "" && slices.ContainsFunc(c.Spec.Members, takes) {
-			return fmt.Sprintf("%s, of the same group, cannot run on %s: %s", o.Name, c.HolderHost, why)
+			return fmt.Sprintf("the primary must move, because %s is in the same colocation group and cannot run on %s: %s", o.Name, c.HolderHost, why)
 		}
 	}
 	return ""

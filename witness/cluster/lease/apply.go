@@ -63,16 +63,22 @@ func (m *Said) Find(s *cluster.Registry) (*cluster.Cluster, *entry.Error) {
 	c := s.Cluster(m.Lease)
 	switch {
 	case c == nil || c.Spec.Kind != Name:
-		return nil, entry.Errorf(entry.CodeNotFound, "there is no lease %q: declare a cluster of that name with `kind: lease`", m.Lease)
+		return nil, entry.Errorf(entry.CodeNotFound,
+			"lease %q does not exist. Configure a cluster with that name and `kind: lease`", m.Lease)
 	case c.Spec.Member(m.Member) == nil:
-		return nil, entry.Errorf(entry.CodeNotFound, "%q is no declared member of %s; `witnessctl cluster show %[2]s` lists them", m.Member, c.Name)
+		return nil, entry.Errorf(entry.CodeNotFound,
+			"%q is not a configured member of %s. Run `witnessctl cluster show %[2]s` to list the members", m.Member,
+			c.Name)
 	}
 	return c, nil
 }
 
 // Ended is the refusal of a session that is over.
 func (m *Said) Ended() *entry.Error {
-	return entry.Refusedf(api.RuleEnded, "the session of %s on %s has ended: stop the service, release with this session, and acquire with a new one", m.Member, m.Lease)
+	return entry.Refusedf(api.RuleEnded,
+		"the session of %s in cluster %s has ended. Stop the service, and release the lease with the old session. "+
+			"Then start a new session to acquire the lease again",
+		m.Member, m.Lease)
 }
 
 func (m *Said) holds(c *cluster.Cluster) bool {
@@ -85,7 +91,10 @@ func (m *Said) Refusal(c *cluster.Cluster) *entry.Error {
 	case m.holds(c) && c.PendingFence != nil, session != m.Session && (!m.Acquire || m.Session == Of(c).Copy(m.Member).Ended):
 		return m.Ended()
 	case session != m.Session && session != 0, c.Holder == m.Member && !m.holds(c):
-		return entry.Refusedf(api.RuleTaken, "%s has another session on %s, which lives or is not released yet: see that only one agent runs as this member, and ask again", m.Member, c.Name)
+		return entry.Refusedf(api.RuleTaken,
+			"%s has another session in cluster %s that is still active or not released yet. "+
+				"Make sure that only one agent runs as this member, and try again",
+			m.Member, c.Name)
 	}
 	return nil
 }
@@ -125,7 +134,7 @@ func said(tx cluster.Tx, m Said) {
 	}
 	on := c.Spec.Member(m.Member).Host
 	if own.Session == 0 && tx.State.PoweringOff(on) != nil { // it would void the proof, for which other leases may wait
-		tx.Err = entry.Refusedf("lease.fencing", "%s is being powered off: ask again when that is over", on)
+		tx.Err = entry.Refusedf("lease.fencing", "cannot start a session, because %s is being powered off. Try again when the power-off has finished", on)
 		return
 	}
 	// The holder has a budget of its own: a standby that flaps must not cost it its lease.
@@ -209,7 +218,7 @@ func report(tx cluster.Tx, m *Said) {
 	}
 	if now.Lost != "" && now.Lost != was.Lost {
 		tx.Event(entry.Event{
-			Kind: "lease-loss", Level: entry.LevelAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host,
+			Kind: "data-lost", Level: entry.LevelAlert, Cluster: c.Name, Host: c.Spec.Member(m.Member).Host,
 			Epoch:   c.Epoch,
 			Message: message.New("lease.data-lost", "member", m.Member, "cluster", c.Name, "loss", now.Lost),
 		})
@@ -252,7 +261,7 @@ func holderSays(tx cluster.Tx, c *cluster.Cluster, was MemberReport) {
 		tx.Writable(c)
 	}
 	if ignored(c, tx.State.Now) {
-		tx.Phase(c, "given-up", message.New("lease.switchover-abandoned", "member", c.Holder))
+		tx.Phase(c, "abandoned", message.New("lease.switchover-abandoned", "member", c.Holder))
 		tx.EndRun(c, cluster.RunFailed, "")
 	}
 }

@@ -33,16 +33,18 @@ func (Kind) Evidence(s *cluster.Registry, c *cluster.Cluster) []cluster.Evidence
 	switch {
 	case c.Spec.Guard == string(api.GuardSoftware) && r.Guard != "":
 		assumed.Holds = true
-		assumed.Why = fmt.Sprintf("the software guard of %s is assumed to stop the service within %d s after its lease expires; this is not verified",
+		assumed.Why = fmt.Sprintf("software self-fencing on %s is assumed to stop the service within %d s after its lease expires. "+
+			"This is not verified",
 			c.Holder, r.Within)
 	case c.Spec.OnUnproven == cluster.UnprovenLeaseExpiry:
 		assumed.Holds = true
-		assumed.Why = fmt.Sprintf("%s is assumed to stop before its lease expires; this is not verified", c.Holder)
+		assumed.Why = fmt.Sprintf("%s is assumed to stop before its lease expires, which is not verified", c.Holder)
 	case c.Spec.Guard == string(api.GuardSoftware):
-		assumed.Why = c.Holder + " does not report a guard"
+		assumed.Why = c.Holder + " does not report any self-fencing"
 	default:
-		assumed.Why = "the software guard alone is not accepted"
-		assumed.Fix = []api.Remedy{{Text: "set `guard: software` only if you accept split-brain when the primary's kernel hangs during a network partition"}}
+		assumed.Why = "software self-fencing alone is not accepted as evidence that a failed primary has stopped"
+		assumed.Fix = []api.Remedy{{Text: "to rely on software self-fencing, set `self_fencing: software`. " +
+			"This risks split-brain if the primary's kernel hangs during a network partition"}}
 	}
 
 	if c.PendingFence != nil {

@@ -203,9 +203,11 @@ func checkPromisesCanEnd(c *cluster.Cluster) error {
 	case !f.Enabled || f.EndsAt != 0:
 		return nil
 	case len(f.Required) == 0:
-		return fmt.Errorf("%s has not learned that its standbys were replaced, and could keep running in failsafe mode", c.Holder)
+		return fmt.Errorf("%[1]s could keep running in failsafe mode. In that mode, it accepts writes as long as "+
+			"the replicas that it knows allow it. Those replicas were all replaced, and %[1]s may not know the new ones", c.Holder)
 	case c.Lost() && !hasReportingStandby(c):
-		return fmt.Errorf("%s may be running in failsafe mode, because its standbys cannot reach the witnesses either", c.Holder)
+		return fmt.Errorf("%s may be running in failsafe mode. In that mode, it accepts writes as long as "+
+			"its replicas allow it. The witnesses cannot check this, because the replicas are disconnected too", c.Holder)
 	}
 	return nil
 }
@@ -222,9 +224,11 @@ func limitByPromises(s *cluster.Registry, c *cluster.Cluster, e *cluster.Evidenc
 	}
 	switch end := promisesEnd(c); {
 	case end == entry.Never:
-		e.Why += fmt.Sprintf("; %s has to confirm first that it gives no more failsafe promises", strings.Join(Of(c).Failsafe.Required, " or "))
+		e.Why += fmt.Sprintf(". In failsafe mode, the primary keeps running as long as its replicas allow it. "+
+			"The failover waits until %s reports that it no longer does so",
+			strings.Join(Of(c).Failsafe.Required, " or "))
 	case end != 0 && end > leaseGuardDeadline(s, c):
-		e.Why += "; failsafe promises have extended its deadline"
+		e.Why += ". The failover waits longer than that, because the primary may have kept running in failsafe mode"
 	}
 }
 
@@ -243,7 +247,9 @@ func checkPromisesExpired(s *cluster.Registry, c *cluster.Cluster, member string
 	if hasSteppedDown && !Of(c).Failsafe.ReleasedAfterReboot {
 		return nil
 	}
-	return fmt.Errorf("%s may be running in failsafe mode until the promises of its standbys have expired", c.Last)
+	return fmt.Errorf("the former primary %s may be running in failsafe mode. "+
+		"In that mode, its replicas allow it to accept writes for a limited time. The failover waits until that time is over",
+		c.Last)
 }
 
 // Leading returns for how long a member may still act as the primary, including failsafe mode.
@@ -308,8 +314,8 @@ func resume(tx cluster.Tx, name string) {
 
 // FailsafeStatus tells an operator whether the primary would survive the loss of all witnesses.
 type FailsafeStatus struct {
-	Available bool   `json:"available" doc:"the primary has recently reached every standby directly, and would keep running without the witnesses"`
-	Why       string `json:"why"`
+	Available bool   `json:"available" doc:"whether the primary has recently reached every replica directly, and would keep running without the witnesses"`
+	Why       string `json:"reason"`
 }
 
 // FailsafeOf returns the status of failsafe mode, as far as the primary has observed it.
@@ -319,17 +325,17 @@ func FailsafeOf(c *cluster.Cluster) FailsafeStatus {
 	absent := slices.IndexFunc(c.Spec.Members, func(m cluster.MemberSpec) bool { return r.Copy(m.Name).Session == 0 })
 	switch {
 	case c.Lost():
-		return FailsafeStatus{Why: "there is no primary with a live lease"}
+		return FailsafeStatus{Why: "there is no primary with a valid lease"}
 	case len(c.Spec.Members) == 1:
-		return FailsafeStatus{Why: "the cluster has no standby"}
+		return FailsafeStatus{Why: "the cluster has no replica"}
 	case absent >= 0:
-		return FailsafeStatus{Why: c.Spec.Members[absent].Name + " is not reporting, and the primary needs every standby"}
+		return FailsafeStatus{Why: c.Spec.Members[absent].Name + " is not connected to the witnesses, and failsafe mode needs every replica"}
 	case r.nonParticipant(c.Spec) != "":
-		return FailsafeStatus{Why: r.nonParticipant(c.Spec) + " does not take part; every member needs `witness-agent run` with failsafe on"}
+		return FailsafeStatus{Why: r.nonParticipant(c.Spec) + " does not take part in failsafe mode. Every member must use `witness-agent run` with failsafe enabled"}
 	case report.Error != "":
 		return FailsafeStatus{Why: report.Error}
 	case !report.Reached || report.Generation != r.Failsafe.Generation:
-		return FailsafeStatus{Why: c.Holder + " has not reached its standbys yet"}
+		return FailsafeStatus{Why: c.Holder + " has not contacted all its replicas directly yet, which failsafe mode requires"}
 	}
-	return FailsafeStatus{Available: true, Why: c.Holder + " reaches every standby, and keeps running if the witnesses fail"}
+	return FailsafeStatus{Available: true, Why: c.Holder + " can reach every replica, and keeps running if the witnesses fail"}
 }

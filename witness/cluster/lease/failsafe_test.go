@@ -31,7 +31,7 @@ func failsafeClusterWith(t *testing.T, members string, edits ...func(*cluster.Cl
 	w := open(t, spec("job", members, edits...))
 	w.asks("job/a", withFailsafe(ready, lease.FailsafeReport{}), "holds")
 	for _, m := range members[1:] {
-		w.asks("job/"+string(m), withFailsafe(ready, lease.FailsafeReport{}), "a holds")
+		w.asks("job/"+string(m), withFailsafe(ready, lease.FailsafeReport{}), "a is the primary")
 	}
 	w.renews("job/a", withFailsafe(serving, lease.FailsafeReport{Generation: w.generation(), Reached: true}), api.AdviceServe)
 	return w
@@ -83,16 +83,16 @@ func TestFailoverWithoutAPromiseIsNotDelayed(t *testing.T) {
 	w.expirePrimary()
 	w.wait(time.Second)
 	w.stopsPromising("job/b", 0)
-	w.primaryAfter(4*time.Second, "", "") // The guard's 4 s and release_after have passed.
+	w.primaryAfter(4*time.Second, "", "") // The guard's 4 s and self_fencing_margin have passed.
 }
 
 func TestAStandbyThatThePrimaryDoesNotKnowCannotEndThePromises(t *testing.T) {
 	w := failsafeCluster(t, "ab")
 	w.expirePrimary()
 	w.Must(witness.Configure{Config: config(spec("job", "ac", selfFencing)), Confirmed: []string{"job"}})
-	w.asks("job/c", withFailsafe(ready, lease.FailsafeReport{}), "is dead")
+	w.asks("job/c", withFailsafe(ready, lease.FailsafeReport{}), "has lost its lease")
 	w.stopsPromising("job/c", 0)
-	w.primaryAfter(time.Hour, "a", "its standbys were replaced")
+	w.primaryAfter(time.Hour, "a", "replicas were all replaced")
 }
 
 func TestAReinstalledStandbyCannotEndThePromises(t *testing.T) {
@@ -105,7 +105,7 @@ func TestAReinstalledStandbyCannotEndThePromises(t *testing.T) {
 	w.Must(m)
 	m.Report.Failsafe.Stopped = w.generation()
 	w.Must(m)
-	w.primaryAfter(time.Hour, "a", "its standbys were replaced")
+	w.primaryAfter(time.Hour, "a", "replicas were all replaced")
 }
 
 func TestAnEarlierStopDoesNotCountAfterAReinstatement(t *testing.T) {
@@ -172,7 +172,7 @@ func TestFailsafeKeys(t *testing.T) {
 func TestAClientWithoutFailsafeDelaysNothing(t *testing.T) {
 	w := open(t, spec("job", "ab", selfFencing))
 	w.asks("job/a", withFailsafe(ready, lease.FailsafeReport{}), "holds")
-	w.asks("job/b", ready, "a holds")
+	w.asks("job/b", ready, "a is the primary")
 	if status := lease.FailsafeOf(w.State().Cluster("job")); status.Available || !strings.Contains(status.Why, "b does not take part") {
 		t.Errorf("the status is %+v", status)
 	}

@@ -19,11 +19,11 @@ func (k Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Fail
 		}
 	}
 	if survivors == 0 {
-		return errors.New("no member outside that site could be promoted")
+		return errors.New("no member outside the failed site could be promoted")
 	}
 	for _, member := range k.SynchronousStandbys(v.State, c) {
 		if lost(member) {
-			return fmt.Errorf("%s is lost too, and may be the only standby that has an acknowledged write", member)
+			return fmt.Errorf("%s would fail too, and may be the only replica that has an acknowledged write", member)
 		}
 	}
 	return nil

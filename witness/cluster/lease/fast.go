@@ -50,27 +50,33 @@ func judgeFast(j *cluster.Judge) {
 	j.Verdict.Findings = append(j.Verdict.Findings, reach, session)
 	// While one witness still reaches the host, its agent can move there.
 	sessionLost = sessionLost && all
-	second := "its connections are silent"
+	second := "its connections have stopped responding"
 	if !sessionLost {
-		second = "its renewal is late"
+		second = "its lease renewal is overdue"
 	}
 	if !sessionLost && c.Overdue == nil {
-		j.Find("fast.agree", health.No, "", name+" is unreachable, but it renews in time and its connections are not known to be lost")
+		j.Find("fast.agree", health.No, "",
+			name+" is unreachable, but fast failover needs a second sign of a failure. "+
+				"The primary still renews its lease on time, and its connections may still be working")
 		return
 	}
 	j.Find("fast.agree", health.Yes, "", name+" is unreachable from a majority of the witnesses, and "+second)
 	if !passesFastGates(j) {
-		j.Settle(j.Verdict.Decisive, "%s seems to be down, but is not powered off before its lease expires: %s", name, j.Verdict.Sentence)
+		j.Settle(j.Verdict.Decisive, "%s appears to be down, but is not fenced before its lease expires: %s", name,
+			j.Verdict.Sentence)
 		return
 	}
 	if !s.FastFailover(c.Spec) {
-		j.Settle("fast.policy", "%s seems to be down; with fast: on it would be powered off now and %s released", name, c.Name)
+		j.Settle("fast.policy",
+			"%s appears to be down. With `fast_failover: on`, it would be fenced now and %s would fail over", name,
+			c.Name)
 		if c.DryRunEntry == 0 {
 			j.Propose("fast.observe", j.Verdict.Sentence)
 		}
 		return
 	}
-	j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; it will be powered off without waiting for its lease to expire, and then %s will be released",
+	j.Settle("fast.agree",
+		"%[1]s is being fenced for a fast failover of %[3]s. A majority of the witnesses cannot reach it, and %[2]s",
 		name, second, c.Name)
 	j.Propose("fast.agree", j.Verdict.Sentence,
 		cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: name, Member: c.Holder, Condemn: true})
@@ -113,11 +119,11 @@ func ruleFastAllowed(s *cluster.Registry, c *cluster.Cluster) (bool, health.Find
 			continue
 		}
 		if other.Spec.Grace > 0 {
-			return false, health.Finding{Rule: "lease.grace", Verdict: health.Wait, Text: other.Name + " has a grace period"}
+			return false, health.Finding{Rule: "lease.grace", Verdict: health.Wait, Text: other.Name + " has a grace period (`grace_period`), which rules out a fast failover"}
 		}
 		allowed := s.FastFailover(other.Spec) && Kind{}.Fences(other.Spec)
 		if other != c && !allowed {
-			text := fmt.Sprintf("%s is also the primary of %s, which does not use fast failover", c.HolderHost, other.Name)
+			text := fmt.Sprintf("%s also runs the primary of %s, which does not use fast failover", c.HolderHost, other.Name)
 			return false, health.Finding{Rule: "fast.policy", Verdict: health.No, Text: text}
 		}
 	}
@@ -141,8 +147,9 @@ func ruleInTouch(v cluster.View, c *cluster.Cluster) (bool, health.Finding) {
 		}
 	}
 	return false, health.Finding{
-		Rule:    "candidate.in-touch",
+		Rule:    "candidate.connected",
 		Verdict: health.No,
-		Text:    "no standby of " + c.Name + " has been reliably reachable either, so the network of the witnesses may have failed",
+		Text: "no replica of " + c.Name + " has been reliably reachable either. " +
+			"The problem may be in the network of the witnesses, and not on the primary",
 	}
 }

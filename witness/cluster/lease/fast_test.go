@@ -55,7 +55,7 @@ func TestFastFailover(t *testing.T) {
 			if late := w.said("db/a", writing(11, "", 1)); late.Refusal(w.State().Cluster("db")) == nil {
 				t.Fatal("the primary can renew while it is being powered off")
 			}
-			w.asks("db/b", at(10, 1, 0), "is dead")
+			w.asks("db/b", at(10, 1, 0), "has lost its lease")
 			w.decide(cluster.Confirmed)
 			w.asks("db/b", at(10, 0, 1), "holds")
 		})
@@ -78,21 +78,21 @@ func TestFastFailoverIsWithheld(t *testing.T) {
 		events func(*world)
 		why    string
 	}{
-		"one kind of signal": {why: "nothing to do", events: func(w *world) {
+		"one kind of signal": {why: "no failover is needed", events: func(w *world) {
 			w.testDevice("a")
 			w.reportDown("a", host.SignalReach, "w1", "w2", "w3")
 		}},
-		"one witness still connects": {why: "nothing to do", events: func(w *world) {
+		"one witness still connects": {why: "no failover is needed", events: func(w *world) {
 			w.testDevice("a")
 			w.reportDown("a", host.SignalReach, "w1", "w2")
 			w.reportDown("a", host.SignalSession, "w1")
 		}},
 		"an untested device": {why: "fence reboot a", events: func(w *world) { w.fallSilent("a") }},
-		"fast off":           {why: "nothing to do", events: silent, edit: func(c *cluster.ClusterSpec) { c.Fast = cluster.FastOff }},
-		"fast observe":       {why: "with fast: on", events: silent, edit: func(c *cluster.ClusterSpec) { c.Fast = cluster.FastObserve }},
+		"fast off":           {why: "no failover is needed", events: silent, edit: func(c *cluster.ClusterSpec) { c.Fast = cluster.FastOff }},
+		"fast observe":       {why: "With `fast_failover: on`", events: silent, edit: func(c *cluster.ClusterSpec) { c.Fast = cluster.FastObserve }},
 		"a grace period":     {why: "grace period", events: silent, edit: func(c *cluster.ClusterSpec) { c.Grace = entry.Duration(time.Second) }},
-		"no candidate":       {why: "no member of db could", events: with(func(w *world) { w.silent("db/b") })},
-		"the host was turned away": {why: "proves nothing", events: with(func(w *world) {
+		"no candidate":       {why: "no replica of db can take over", events: with(func(w *world) { w.silent("db/b") })},
+		"the host was turned away": {why: "may still be healthy", events: with(func(w *world) {
 			w.reportDown("a", host.SignalTurnedAway, "w2")
 		})},
 		"the standby is unreachable too": {why: "network of the witnesses", events: with(func(w *world) {
@@ -124,7 +124,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		w.testDevice("a")
 		w.renews("one/b", lease.MemberReport{}, api.AdviceFollow)
 		w.fallSilent("a")
-		w.explains("two", "a also holds one")
+		w.explains("two", "also runs the healthy primary of one")
 		w.renews("one/b", ready, api.AdviceFollow)
 		w.decide(cluster.Confirmed)
 		w.asks("one/b", ready, "holds")
@@ -157,7 +157,7 @@ func TestFastFailoverOnSharedHost(t *testing.T) {
 		w.testDevice("a")
 		w.renews("two/b", lease.MemberReport{}, api.AdviceFollow)
 		w.fallSilent("a")
-		w.explains("one", "of the same group")
+		w.explains("one", "in the same colocation group")
 	})
 }
 

@@ -72,7 +72,11 @@ func (w *world) asks(who string, r lease.MemberReport, want string) {
 	m := w.said(who, r)
 	m.Acquire = true
 	w.Must(m)
-	if a := w.answer(m); a.Holds != (want == "holds") || !strings.Contains(a.Why, want) {
+	holds := want == "holds"
+	if holds {
+		want = m.Member + " is the primary of " + m.Lease
+	}
+	if a := w.answer(m); a.Holds != holds || !strings.Contains(a.Why, want) {
 		w.T.Fatalf("%s: want %q, got %+v", who, want, a)
 	}
 }

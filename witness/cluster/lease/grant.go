@@ -26,7 +26,7 @@ func mayGrant(s *cluster.Registry, c *cluster.Cluster, member string, now entry.
 	}{
 		{"lease.ready", func() string { return unready(s, c, member) }},
 		{RuleMaintenance, func() string { return maintenanceReason(s, c, member, now) }},
-		{"grant.arriving", func() string { return unheard(s, c, member) }},
+		{"promotion.migrating", func() string { return unheard(s, c, member) }},
 		{cluster.BehindRule, func() string { return cmp.Or(behind(c, member), unsettled(s, c, member, now)) }},
 		{"lease.group", func() string { return apart(s, c, member) }},
 		{"lease.turn", func() string { return headStart(s, c, member, now) }},
@@ -64,23 +64,31 @@ func unready(s *cluster.Registry, c *cluster.Cluster, member string) string {
 	m, spec := Of(c).Copy(member), c.Spec.Member(member)
 	switch {
 	case spec == nil:
-		return "it is not declared"
+		return "it is not a configured member"
 	case s.Host(spec.Host).Fenced:
 		return "its host is fenced"
 	case m.Session == 0:
-		return "it does not report"
+		return "it is not connected to the witnesses"
 	case s.PoweringOff(spec.Host) != nil:
 		return "its host is being powered off"
 	case !m.Report.Ready:
-		return textutil.OrName(m.Report.Why, "it does not say that it is ready")
+		return textutil.OrName(m.Report.Why, "it does not report that it is ready")
 	case needsGuard(c.Spec) && !isTrustedGuard(m.Report.Guard, c.Spec):
-		return fmt.Sprintf("it has %s guard, and %s trusts %s only: give its agent a watchdog, or declare `guard: software`",
-			textutil.Either(m.Report.Guard == "", "no", "a software"), c.Name, textutil.Either(c.Spec.Guard == string(api.GuardSoftware), "one that has", "a hardware watchdog"))
+		return untrustedGuardReason(c, m.Report.Guard)
 	}
 	if err := s.CheckFencedHosts(c, member); err != nil {
 		return err.Msg
 	}
 	return ""
+}
+
+// untrustedGuardReason explains why the self-fencing that a member reports is not enough for its cluster.
+func untrustedGuardReason(c *cluster.Cluster, reported api.Guard) string {
+	if reported == "" {
+		return fmt.Sprintf("it has no self-fencing, which %s requires. Configure a watchdog for its agent", c.Name)
+	}
+	return fmt.Sprintf("it has only software self-fencing, and %s requires a hardware watchdog. "+
+		"Configure a watchdog for its agent, or set `self_fencing: software`", c.Name)
 }
 
 func accepts(c *cluster.Cluster, member string) bool {
@@ -103,18 +111,18 @@ func behind(c *cluster.Cluster, member string) string {
 	case accepts(c, member):
 		return ""
 	case replacesPrimary && d.Unreplicated != "":
-		return fmt.Sprintf("it may lack writes of %s: %s", d.Member, d.Unreplicated)
+		return fmt.Sprintf("it may be missing writes from %s: %s", d.Member, d.Unreplicated)
 	case replacesPrimary && m.Report.NoFailover != "":
 		return m.Report.NoFailover
 	case m.Line < d.Epoch:
-		return fmt.Sprintf("it has not yet replicated from %s, the primary of epoch %d%s",
+		return fmt.Sprintf("it has not yet replicated from the latest primary %s (epoch %d)%s",
 			d.Member, d.Epoch, textutil.Because(m.Report.LinkError))
 	case replacesPrimary && staleReason(c, m) != "":
 		return staleReason(c, m)
 	case d.Mode == api.ModeAlone && member != d.Member && !r.complete(m):
-		return d.Member + " has acknowledged writes by itself"
+		return d.Member + " acknowledged writes without a replica"
 	case c.Spec.MaxLag > 0 && at.Lag(last.High) > c.Spec.MaxLag:
-		return fmt.Sprintf("it is %d behind %s, and max_lag is %d", at.Lag(last.High), d.Member, c.Spec.MaxLag)
+		return fmt.Sprintf("its replication position is %d behind %s, and `max_lag` is %d", at.Lag(last.High), d.Member, c.Spec.MaxLag)
 	}
 	if d.Epoch == 0 {
 		return ""
@@ -135,7 +143,7 @@ func behindCopy(c *cluster.Cluster, m, other *Copy) string {
 	hadMore := other.Line >= d.Epoch && !at.Covers(other.High)
 	switch {
 	case other == m && hadMore:
-		return fmt.Sprintf("its position went back to %s from %s", at, m.High)
+		return fmt.Sprintf("it may have lost data, because its replication position went back to %s from %s", at, m.High)
 	case other == m:
 		return ""
 	case other.Member == d.Member: // Asynchronous replication may lose what only the primary had.
@@ -145,7 +153,7 @@ func behindCopy(c *cluster.Cluster, m, other *Copy) string {
 	case d.Mode == "" && other.Report.NoFailover != "": // Waiting for it would block the failover forever.
 		return ""
 	case hadMore && c.Lost() && !r.hasSentAllOf(m, other):
-		return fmt.Sprintf("it has %s, and %s had %s", at, other.Member, other.High)
+		return fmt.Sprintf("its replication position is %s, but %s had reached %s", at, other.Member, other.High)
 	}
 
 	// Any replica may have acknowledged a write, even before it has reported that it replicates.
@@ -156,9 +164,9 @@ func behindCopy(c *cluster.Cluster, m, other *Copy) string {
 	switch {
 	case !mayHaveAcknowledged || hasEverything:
 	case !isPositionKnown:
-		return other.Member + " does not say how far it is, and may be the only other one with a write that was acknowledged"
+		return other.Member + " has not reported its position, and may be the only replica that has an acknowledged write"
 	case c.Lost() && theirs.Covers(at) && !at.Covers(theirs):
-		return fmt.Sprintf("it has %s, and %s has %s", at, other.Member, theirs)
+		return fmt.Sprintf("its replication position is %s, but %s is at %s", at, other.Member, theirs)
 	}
 	return ""
 }
@@ -183,17 +191,19 @@ func unheard(s *cluster.Registry, c *cluster.Cluster, member string) string {
 		switch o := r.Copy(spec.Name); {
 		case spec.Name == member || surelyOff(s, c, spec.Host):
 		case o.Session == 0 && (c.Settle != 0 || len(own.Position) > 0 && !accepts(c, member)):
-			return fmt.Sprintf("%s has not reported, and may run or have newer data: start its agent, or have it off (`witnessctl fence off %s`, or `fence confirm-off %[2]s` if you know that it is)", spec.Name, spec.Host)
+			return fmt.Sprintf("%s has not reported, and may be running or have newer data. Start its agent. "+
+				"If you cannot, run `witnessctl fence off %s`. "+
+				"If you have verified that the host is already off, run `witnessctl fence confirm-off %[2]s`", spec.Name, spec.Host)
 		case o.Session != 0 && o.Report.Primary:
-			return spec.Name + " runs as the primary"
+			return spec.Name + " is running as the primary"
 		case accepts(c, member):
 		case o.Session != 0 && o.Report.MayBePrimary:
-			return fmt.Sprintf("%s may be running as the primary (%s). If this lasts, repair its service or run `witnessctl fence off %s`",
+			return fmt.Sprintf("%s may be running as the primary (%s). If this persists, repair its service or run `witnessctl fence off %s`",
 				spec.Name, textutil.OrName(o.Report.Why, "its agent has not checked yet"), spec.Host)
 		case len(own.Position) > 0 && len(o.Report.Position) == 0:
 			return spec.Name + " has not reported its position" + textutil.Either(o.Report.Why == "", "", ": "+o.Report.Why)
 		case !own.Position.Covers(o.Report.Position) && !(own.Primary && sameHistories(own.Position, o.Report.Position)):
-			return fmt.Sprintf("it has %s, and %s has %s", own.Position, spec.Name, o.Report.Position)
+			return fmt.Sprintf("its replication position is %s, but %s is at %s", own.Position, spec.Name, o.Report.Position)
 		}
 	}
 	return ""
@@ -229,13 +239,15 @@ func unsettled(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 	case d.Epoch == 0 || accepts(c, member) || d.Orderly && r.complete(m):
 		return ""
 	case m.Report.After != c.Epoch:
-		return fmt.Sprintf("its position is from before the end of epoch %d: read it anew, and say after: %[1]d", c.Epoch)
+		return fmt.Sprintf("its replication position may be outdated. It was read before the last primary (epoch %d) lost its role. "+
+			"The member's agent must read the position again, and report it with `after: %[1]d`",
+			c.Epoch)
 	case !m.Report.Position.Covers(d.Final) && (patient || unfit(s, c, d.Member) == ""):
-		return fmt.Sprintf("it has %s, and %s wrote %s", m.Report.Position, d.Member, d.Final)
+		return fmt.Sprintf("its replication position is %s, but %s wrote up to %s", m.Report.Position, d.Member, d.Final)
 	}
 	for i := range r.Copies {
 		if o := &r.Copies[i]; o.Session != 0 && o.Member != d.Member && o.Report.After != c.Epoch && (patient && o.Line >= d.Epoch || d.Mode == api.ModeSync && o.Met >= d.Epoch) {
-			return o.Member + " has not said yet how far it is"
+			return o.Member + " has not reported its final replication position yet"
 		}
 	}
 	return ""
@@ -246,7 +258,7 @@ func apart(s *cluster.Registry, c *cluster.Cluster, member string) string {
 	group, host := s.Group(c), c.Spec.Member(member).Host
 	for _, o := range group {
 		if o.Holder != "" && o.HolderHost != host {
-			return fmt.Sprintf("%s, of the same group, is held on %s", o.Name, o.HolderHost)
+			return fmt.Sprintf("%s is in the same colocation group and has its primary on %s", o.Name, o.HolderHost)
 		}
 	}
 	if slices.ContainsFunc(group, func(o *cluster.Cluster) bool { return o.Holder != "" }) {
@@ -259,7 +271,7 @@ func apart(s *cluster.Registry, c *cluster.Cluster, member string) string {
 func unfitForAll(s *cluster.Registry, c *cluster.Cluster, host string) string {
 	for _, o := range s.Group(c) {
 		if why := unfit(s, o, o.Spec.MemberOn(host).Name); why != "" {
-			return textutil.Either(o == c, why, "it could not take "+o.Name+", of the same group: "+why)
+			return textutil.Either(o == c, why, "it cannot take over "+o.Name+", which is in the same colocation group: "+why)
 		}
 	}
 	return ""
@@ -289,7 +301,7 @@ func headStart(s *cluster.Registry, c *cluster.Cluster, member string, now entry
 	for _, m := range c.Spec.Members {
 		starting := Of(c).Data.Member == "" && !s.Host(m.Host).Fenced // all come at about the same time
 		if first(m.Host) && (starting || unready(s, c, m.Name) == "" && to != "" || unfitForAll(s, c, m.Host) == "") {
-			return fmt.Sprintf("%s may ask first, for %s", m.Name, TTL(c.Spec))
+			return fmt.Sprintf("%s is preferred, and has up to %s to acquire the lease first", m.Name, TTL(c.Spec))
 		}
 	}
 	return ""

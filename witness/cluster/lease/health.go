@@ -24,31 +24,45 @@ func (k Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 	}
 	if c.PendingFence != nil {
 		ver := v.Judge(c.Name)
-		return of(heldCause(v, c, ver.Decisive), "%s", ver.Sentence)
+		h := of(heldCause(v, c, ver.Decisive), "%s", ver.Sentence)
+		// These rules either state the impact already, or say that the next fencing attempt is in progress.
+		isFencing := ver.Decisive == "fence.unconfirmed" || ver.Decisive == "fence.pending" || ver.Decisive == "failover.fence"
+		if h.Word == health.Down && !isFencing {
+			h.Why = cluster.BlockedText(c, h.Why)
+		}
+		return h
 	}
 	own := r.Copy(c.Holder).Report
 	candidate, nobody := ruleCandidate(s, c)
 	switch to, _ := wished(s, c); {
 	case s.PoweringOff(c.HolderHost) != nil:
-		return of(health.CauseFencing, "%s, on which %s holds %s, is being powered off", c.HolderHost, c.Holder, c.Name)
+		return of(health.CauseFencing, "%s, the host of primary %s, is being powered off", c.HolderHost, c.Holder)
 	case to != "":
-		return of(health.CauseSwitchover, "%s moves from %s to %s", c.Name, c.HolderHost, to)
+		return of(health.CauseSwitchover, "%s is switching over from %s to %s", c.Name, c.HolderHost, to)
 	case c.Overdue != nil:
-		return of(health.CauseSilent, "%s holds %s with a live lease and may be gone: it misses its renewal (%s)", c.Holder, c.Name, c.Overdue.Detail)
+		return of(health.CauseSilent,
+			"primary %s may be down. Its lease is still valid, but its lease renewal is overdue (%s)", c.Holder,
+			c.Overdue.Detail)
 	case c.Settings.Pause && own.Primary && own.Ready:
 		return of(health.CausePaused, "%s", describeMaintenance(c))
 	case own.Unchecked != "" && own.Ready:
-		return of(health.CauseUnwell, "%s is primary of %s and is alive, but its agent cannot check it: %s", c.Holder, c.Name, own.Unchecked)
+		return of(health.CauseUnwell, "primary %s is running, but its agent cannot check it: %s", c.Holder,
+			own.Unchecked)
 	case !own.Primary || !own.Ready:
-		return of(health.CauseUnwell, "%s holds %s, and says: %s", c.Holder, c.Name, textutil.OrName(own.Why, "it takes no writes yet"))
+		return of(health.CauseUnwell, "%s has the lease of %s, but is not a healthy primary: %s", c.Holder, c.Name,
+			textutil.OrName(own.Why, "it does not accept writes yet"))
 	case own.WritesBlocked != "":
-		return of(health.CauseUnwell, "%s is primary of %s, but accepts no writes: %s", c.Holder, c.Name, own.WritesBlocked)
+		return of(health.CauseUnwell, "primary %s does not accept writes: %s", c.Holder, own.WritesBlocked)
 	case !candidate:
 		return of(health.CauseNoCandidate, "%s", nobody.Text)
 	case !c.Guarded():
-		return of(health.CauseUnfenced, "%s holds %s; fencing is none, so another member is granted as soon as its lease ends", c.Holder, c.Name)
+		return of(health.CauseUnfenced,
+			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
+			c.Holder, c.Name)
 	case !k.Fences(c.Spec) && !s.HasEvidence(c):
-		return of(health.CauseNoDevice, "%s has no guard that %s trusts: only a person could say that it has stopped", c.Holder, c.Name)
+		return of(health.CauseNoDevice,
+			"automatic failover is unavailable. The cluster uses no fence devices, "+
+				"and primary %s lacks the required self-fencing (such as a watchdog)", c.Holder)
 	}
 	fit, _ := candidates(s, c)
 	if !slices.ContainsFunc(fit, func(member string) bool { return unreachableReason(c, member) == "" }) {
@@ -66,7 +80,7 @@ func withApplyLag(s *cluster.Registry, c *cluster.Cluster, h health.Health) heal
 		return h
 	}
 	lagging := health.Of(c.Name, health.CauseApplyLag, "find out what slows down or blocks replication on "+best,
-		"%s is primary; a failover would be delayed, because %s applies changes at least %s after receiving them", c.Holder, best, lag)
+		"%s is primary, but a failover would be delayed. Replica %s applies changes at least %s after receiving them", c.Holder, best, lag)
 	lagging.Do = append(lagging.Do, h.Do...)
 	lagging.Outlook = h.Outlook
 	return lagging
@@ -74,24 +88,28 @@ func withApplyLag(s *cluster.Registry, c *cluster.Cluster, h health.Health) heal
 
 func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	if !Of(c).hasHadSession() && c.Epoch == 0 {
-		return health.Of(c.Name, health.CauseNeverHeld, "start witness-agent on its members", "%s has no primary, because no agent has connected yet", c.Name)
+		return health.Of(c.Name, health.CauseNeverHeld, "start witness-agent on the members",
+			"%s has no primary, because no agent has connected yet", c.Name)
 	}
 	var may, not []string
 	for _, m := range c.Spec.Members {
 		if err := mayGrant(v.State, c, m.Name, v.Now); err != nil {
-			not = append(not, m.Name+": "+err.Msg)
+			not = append(not, cluster.Ineligible(m.Name, err.Msg))
 		} else {
 			may = append(may, m.Name)
 		}
 	}
 	if c.Settings.Pause && len(may) == 0 {
-		return health.Of(c.Name, health.CauseNoSuccessor, "", "there is no primary, and %s; %s", describeMaintenance(c), textutil.Some(not, 5))
+		return health.Of(c.Name, health.CauseNoSuccessor, "",
+			"there is no primary, and no member can be promoted. Cluster %s. %s", describeMaintenance(c), cluster.IneligibleText(not))
 	}
 	fit, _ := candidates(v.State, c)
 	if len(may) > 0 || len(fit) > 0 && vacantFor(v.State, c, v.Now) < 2*TTL(c.Spec) {
-		return health.Of(c.Name, health.CauseElecting, "", "nobody holds %s; %s can take over", c.Name, strings.Join(textutil.Either(len(may) > 0, may, fit), " or "))
+		return health.Of(c.Name, health.CauseElecting, "", "%s has no primary yet, but %s can be promoted", c.Name,
+			strings.Join(textutil.Either(len(may) > 0, may, fit), " or "))
 	}
-	return health.Of(c.Name, health.CauseNoSuccessor, "", "nobody holds %s, and no member can take over (%s)", c.Name, textutil.Some(not, 5))
+	return health.Of(c.Name, health.CauseNoSuccessor, "", "%s has no primary, and no member can be promoted. %s",
+		c.Name, cluster.IneligibleText(not))
 }
 
 // heldCause says whether what a dead lease waits for comes by itself.
@@ -100,11 +118,11 @@ func heldCause(v cluster.View, c *cluster.Cluster, rule string) string {
 		return health.CauseFencing
 	}
 	switch rule {
-	case "fence.pending", "guard.fence", "fence.unproven":
+	case "fence.pending", "failover.fence", "fence.unconfirmed":
 		return textutil.Either(attempts(v.State, c.HolderHost).Attempts < len(v.Alive), health.CauseFencing, health.CauseUnproven)
-	case cluster.SettleRule, cluster.RuleReturned, api.RuleDeferred, "lease.grace", "fence.proven":
+	case cluster.SettleRule, cluster.RuleReturned, api.RuleDeferred, "lease.grace", "fence.confirmed":
 		return health.CauseFencing
-	case "fence.device", "lease.guard":
+	case "fence.device", "lease.self-fencing":
 		return health.CauseUnproven
 	case "candidate.exists":
 		return health.CauseNoSuccessor
@@ -117,7 +135,8 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 	s, c := v.State, w.Cluster
 	stuck := c.Lost() && k.Health(v, c).Word == health.Down
 	if name := c.HolderHost; stuck && c.PendingFence != nil {
-		w.Add(fmt.Sprintf("if %s is on, start its agent, which stops the service and says so:", name), name, restartAgent)
+		w.Add(fmt.Sprintf("if %s is running, restart its agent. The agent stops the service and reports that to the witnesses:", name),
+			name, restartAgent)
 		w.Do = append(w.Do, host.RightDevice(name, s.Misled(name)...)...)
 		if c.Spec.Unlocks(host.GradePerson) {
 			w.ConfirmOff(name)
@@ -132,11 +151,12 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 		switch why := unready(s, c, spec.Name); {
 		case c.Settle != 0 && Of(c).Copy(spec.Name).Session == 0 && !surelyOff(s, c, spec.Host):
 			w.Miss(spec, "has not reported since the restore")
-			w.Add("start the agent of "+spec.Name+"; or, if you know that its host is off and its data is not newer:", "", "witnessctl fence confirm-off "+spec.Host+" --reason 'I saw that it is off'")
+			w.Add("start the agent of "+spec.Name+". Or, if you have verified that its host is off and that its data is not newer:",
+				"", "witnessctl fence confirm-off "+spec.Host+" --reason 'verified that it is off'")
 			stuck = false // no override helps
 		case spec.Name == c.Holder || w.Off(spec):
 		case Of(c).Copy(spec.Name).Session == 0:
-			w.Miss(spec, "does not report")
+			w.Miss(spec, "is not connected to the witnesses")
 			w.Add("the agent of "+spec.Name+" is not connected. Start it, or the unit that runs `witness-agent exec --wait`:", spec.Host, restartAgent)
 		case why != "":
 			w.Miss(spec, "is not ready: "+why)
@@ -148,7 +168,7 @@ func (k Kind) WayOut(v cluster.View, w *cluster.Guide) {
 	if stuck && len(lacking) > 0 {
 		sortByData(c, lacking)
 		advice := fmt.Sprintf("of the members that are ready, %s has the newest data (%s). "+
-			"Promote it only if no better copy can be recovered:", lacking[0], describePositions(c, lacking))
+			"Promoting it can lose writes. Do this only if you cannot recover a member with newer data:", lacking[0], describePositions(c, lacking))
 		w.Add(advice, "",
 			fmt.Sprintf("witnessctl switchover %s --to %s --override %s --reason 'I accept the loss'", c.Name, lacking[0], cluster.BehindRule))
 	}

@@ -34,13 +34,16 @@ func (k Kind) Judge(j *cluster.Judge) {
 	s, c := j.View.State, j.Cluster
 	switch {
 	case c.PendingFence != nil:
-		j.Find("lease.alive", health.No, fmt.Sprintf("holder=%s epoch=%d", c.Holder, c.Epoch), "the lease of "+c.Holder+" is dead, and nobody else is granted until it has surely stopped")
+		j.Find("lease.alive", health.No, fmt.Sprintf("primary=%s epoch=%d", c.Holder, c.Epoch),
+			"primary "+c.Holder+" has lost its lease. No replica is promoted until it is confirmed to have stopped")
 		judgeDeadLease(j)
 	case c.Holder != "":
-		j.Find("lease.alive", health.Yes, fmt.Sprintf("holder=%s epoch=%d mode=%s", c.Holder, c.Epoch, cmp.Or(Of(c).Data.Mode, "async")), c.Holder+" holds "+c.Name+" and its lease is alive")
+		j.Find("lease.alive", health.Yes,
+			fmt.Sprintf("primary=%s epoch=%d mode=%s", c.Holder, c.Epoch, cmp.Or(Of(c).Data.Mode, "async")),
+			c.Holder+" is the primary of "+c.Name+", and its lease is valid")
 		_, f := ruleCandidate(s, c)
 		j.Verdict.Findings = append(j.Verdict.Findings, f)
-		j.Settle("lease.alive", "%s holds %s with a live lease: nothing to do", c.Holder, c.Name)
+		j.Settle("lease.alive", "no failover is needed. Primary %s of %s has a valid lease", c.Holder, c.Name)
 		judgeFast(j)
 	default:
 		for _, m := range c.Spec.Members {
@@ -48,10 +51,10 @@ func (k Kind) Judge(j *cluster.Judge) {
 			if err := mayGrant(s, c, m.Name, j.View.Now); err != nil {
 				j.Find(err.Rule, health.No, inputs, m.Name+": "+err.Msg)
 			} else {
-				j.Find("lease.turn", health.Yes, inputs, m.Name+" is granted when it asks")
+				j.Find("lease.turn", health.Yes, inputs, m.Name+" is allowed to acquire the lease")
 			}
 		}
-		j.Settle("holder.present", "%s", k.Health(j.View, c).Why)
+		j.Settle("primary.present", "%s", k.Health(j.View, c).Why)
 	}
 }
 
@@ -65,12 +68,15 @@ func judgeDeadLease(j *cluster.Judge) {
 	case c.Kind().Fences(c.Spec):
 		byPower(j)
 	case s.HasEvidence(c):
-		j.Settle("lease.guard", "%s is released when the guard of %s has had time to stop the service", c.Name, c.Holder)
+		j.Settle("lease.self-fencing", "%s will fail over when self-fencing on %s has had time to stop the service",
+			c.Name, c.Holder)
 	case checkPromisesCanEnd(c) != nil:
 		j.Gate(false, health.Finding{Rule: RuleFailsafe, Verdict: health.No, Text: checkPromisesCanEnd(c).Error()})
 		hold(j)
 	default:
-		j.Gate(false, health.Finding{Rule: "lease.guard", Verdict: health.No, Text: c.Holder + " had no guard that " + c.Name + " accepts"})
+		j.Gate(false,
+			health.Finding{Rule: "lease.self-fencing", Verdict: health.No, Text: c.Holder +
+				" did not have the self-fencing (such as a watchdog) that " + c.Name + " requires"})
 		hold(j)
 	}
 }
@@ -82,11 +88,13 @@ func byPower(j *cluster.Judge) {
 		j.Gate(false, health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf(format, args...)})
 	}
 	if s.PoweringOff(g.Host) != nil {
-		wait("fence.pending", "%s is being powered off; nobody is granted %s before that is proven", g.Host, c.Name)
+		wait("fence.pending", "%[2]s is failing over. A replica will be promoted when %[1]s is confirmed off", g.Host, c.Name)
 		return
 	}
 	if awaitsReleaseAfterReboot(s, c, now) {
-		wait(api.RuleDeferred, "%s has rebooted and is not powered off; its release of %s is accepted shortly", g.Host, c.Name)
+		wait(api.RuleDeferred,
+			"%s has rebooted and does not need to be fenced. The lease of %s will be released shortly", g.Host,
+			c.Name)
 		return
 	}
 	if !j.Veto(s.RuleHolderAddress(g.Host)) {
@@ -105,18 +113,23 @@ func byPower(j *cluster.Judge) {
 	switch tries := attempts(s, g.Host); {
 	// Members that were all cut off come back one by one.
 	case g.Held == "candidate.exists" || g.Held == cluster.SettleRule && now < g.RetryAt:
-		wait(cluster.SettleRule, "what held the failover of %s is over; %s has %s to say that it has stopped before %s is powered off", c.Name, c.Holder, cluster.SettleTime(c.Settings), g.Host)
+		wait(cluster.SettleRule,
+			"the failover of %s is no longer blocked. Primary %s has %s to report that it has stopped. "+
+				"Otherwise %s will be fenced",
+			c.Name, c.Holder, cluster.SettleTime(c.Settings), g.Host)
 		hold(j)
 	case now < g.Since.Add(time.Duration(c.Spec.Grace)):
-		wait("lease.grace", "%s has a grace of %s to say that it has stopped before %s is powered off", c.Holder, time.Duration(c.Spec.Grace), g.Host)
+		wait("lease.grace", "primary %s has a grace period of %s to report that it has stopped. "+
+			"Otherwise %s will be fenced",
+			c.Holder, time.Duration(c.Spec.Grace), g.Host)
 	case !proven && c.Kind().Leading(s, c, c.Holder, now) > 0:
-		wait(f.Rule, "%s is powered off when the time of its lease is over: %s", g.Host, f.Text)
+		wait(f.Rule, "%s will be fenced after the primary's lease TTL has run out. Reason for the delay: %s", g.Host, f.Text)
 	case tries.Attempts > 0 && (tries != g || now < g.RetryAt):
-		wait("fence.unproven", "%s, the host of %s, is not proven off after %s, so nobody else is granted %s: %s", g.Host, c.Holder, textutil.Count(tries.Attempts, "attempt"), c.Name, tries.LastWhy)
+		wait("fence.unconfirmed", "%s: %s", cluster.UnconfirmedText(c, tries.Attempts), tries.LastWhy)
 		hold(j)
 	default:
-		j.Settle("guard.fence", "the lease of %s has ended (%s); its host %s will be powered off, and then %s will be released", c.Holder, g.Cause, g.Host, c.Name)
-		j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{
+		j.Settle("failover.fence", "%s", cluster.FencingText(c))
+		j.Propose("failover.fence", j.Verdict.Sentence, cluster.PlanItem{
 			Kind:     cluster.ActionFenceOff,
 			Host:     g.Host,
 			Member:   c.Holder,
@@ -152,14 +165,14 @@ func candidates(s *cluster.Registry, c *cluster.Cluster) (fit, others []string) 
 	for _, m := range c.Spec.Members {
 		why := unfitForAll(s, c, m.Host)
 		if _, late := s.RemainingTTL(Of(c).Copy(m.Name).Session); late && c.PendingFence != nil {
-			why = cmp.Or(why, "its renewal is late, too")
+			why = cmp.Or(why, "its lease renewal is overdue too")
 		}
 		switch {
 		case m.Name == c.Holder:
 		case why == "":
 			fit = append(fit, m.Name)
 		default:
-			others = append(others, m.Name+": "+why)
+			others = append(others, cluster.Ineligible(m.Name, why))
 		}
 	}
 	return fit, others
@@ -173,7 +186,8 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 	fit, others := candidates(s, c)
 	text := fmt.Sprintf("%s can take over from %s", strings.Join(fit, " and "), c.Holder)
 	if len(fit) == 0 {
-		text = fmt.Sprintf("no member of %s could take over from %s (%s)", c.Name, c.Holder, textutil.OrName(textutil.Some(others, 5), "it has no other"))
+		text = fmt.Sprintf("no replica of %s can take over from primary %s. %s", c.Name, c.Holder,
+			cluster.IneligibleText(others))
 	}
 	return len(fit) > 0, health.Finding{Rule: "candidate.exists", Verdict: health.YesOrNo(len(fit) > 0), Text: text}
 }
@@ -198,7 +212,11 @@ func ruleNeighbours(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findi
 			continue
 		}
 		if ok, f := ruleCandidate(s, o); !ok {
-			return false, health.Finding{Rule: "lease.neighbours", Verdict: health.No, Text: fmt.Sprintf("%s also holds %s, which is well, and %s", c.HolderHost, o.Name, f.Text)}
+			return false, health.Finding{
+				Rule: "lease.shared-host", Verdict: health.No,
+				Text: fmt.Sprintf("%[1]s is not fenced, because it also runs the healthy primary of %[2]s. "+
+					"If %[1]s were powered off, %[2]s could not fail over: %[3]s", c.HolderHost, o.Name, f.Text),
+			}
 		}
 	}
 	return true, health.Finding{}
@@ -220,20 +238,27 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 	moving, _ := wished(s, c)
 	switch {
 	case forced && q.Request.To == "":
-		refuse("switchover.target", "say with --to whose data is to count")
+		refuse("switchover.target", "accepting data loss requires a target. Use --to to name the member whose data is kept")
 	case c.Lost() && !forced:
-		refuse("switchover.holder", "a switchover needs a living holder of %s; a lost one is replaced by itself, and `witnessctl cluster explain %[1]s` says what that waits for", c.Name)
+		refuse("switchover.primary",
+			"cannot switch over %s, because it has no running primary. Run `witnessctl cluster explain %[1]s` to see the state of the failover",
+			c.Name)
 	case !c.Lost() && (run != nil || moving != ""):
-		refuse("switchover.idle", "another change of the holder of %s is under way: wait for its end, `witnessctl cluster history %[1]s` shows it", c.Name)
+		refuse("switchover.idle",
+			"another failover or switchover of %s is in progress. Wait until it has finished, and follow it with `witnessctl cluster history %[1]s`",
+			c.Name)
 	case to == "":
-		refuse("candidate.exists", "%s can hand %s over to nobody: %s", c.Holder, c.Name, textutil.OrName(textutil.Some(others, 5), "it has no other member"))
+		refuse("candidate.exists", "cannot switch over %[2]s, because no replica can take over from %[1]s. %[3]s",
+			c.Holder, c.Name, cluster.IneligibleText(others))
 	case to == c.Holder:
-		refuse("switchover.target", "%s holds %s already", to, c.Name)
+		refuse("switchover.target", "%s is already the primary of %s", to, c.Name)
 	case unready(s, c, to) != "":
 		refuse("switchover.target", "%s cannot take over: %s", to, unready(s, c, to))
 	case !c.Lost() && ApplyLag(c, to) > 0:
-		refuse("switchover.apply-lag", "%s applies changes at least %s after receiving them, and nobody could write until it has "+
-			"caught up. Wait for that, and repeat the switchover", to, ApplyLag(c, to))
+		refuse("switchover.apply-lag",
+			"cannot switch over yet, because %[1]s has an apply lag of at least %[2]s. "+
+				"After a switchover, clients would be unable to write until %[1]s has caught up. "+
+				"Wait until the lag is gone, and repeat the switchover", to, ApplyLag(c, to))
 	case !forced && isDisconnected(c, to):
 		refuse("switchover.target", "%s cannot take over, because it is not replicating from %s%s. Repair replication, "+
 			"and repeat the switchover", to, c.Holder, textutil.Because(Of(c).Copy(to).Report.LinkError))
@@ -246,8 +271,9 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		if c.Holder == "" {
 			why = cmp.Or(why, unheard(s, c, to), unsettled(s, c, to, q.View.Now))
 		}
-		if q.Gate(why == "", health.Finding{Rule: cluster.BehindRule, Verdict: health.YesOrNo(why == ""), Text: textutil.Either(why == "", to+" has the data", to+" may lack writes: "+why)}) && q.Approved() {
-			q.Plan("switchover.request", fmt.Sprintf("%s asks to move %s to %s: %s", q.Request.By, c.Name, to, q.Request.Reason),
+		if q.Gate(why == "", health.Finding{Rule: cluster.BehindRule, Verdict: health.YesOrNo(why == ""), Text: textutil.Either(why == "", to+" has the data that is required for a promotion", to+" may be missing writes: "+why)}) && q.Approved() {
+			q.Plan("switchover.request",
+				fmt.Sprintf("%s requested a switchover of %s to %s: %s", q.Request.By, c.Name, to, q.Request.Reason),
 				cluster.PlanItem{Kind: cluster.ActionSwitchover, Member: c.Holder, To: to})
 		}
 	}

@@ -164,7 +164,7 @@ func unreachableReason(c *cluster.Cluster, member string) string {
 	if c.Holder == "" || c.Lost() || !slices.Contains(Of(c).Copy(c.Holder).Report.Unreachable, member) {
 		return ""
 	}
-	return fmt.Sprintf("%s cannot connect to the address and port of %s, so clients may be unable to connect as well. "+
+	return fmt.Sprintf("%s cannot connect to the address and port of %s. Clients may be unable to connect as well. "+
 		"Check the firewall of %s", c.Holder, member, c.Spec.Member(member).Host)
 }
 
@@ -225,7 +225,7 @@ func sortByData(c *cluster.Cluster, members []string) {
 func describePositions(c *cluster.Cluster, members []string) string {
 	var parts []string
 	for _, member := range members {
-		parts = append(parts, fmt.Sprintf("%s has %s", member, Of(c).Copy(member).Report.Position))
+		parts = append(parts, fmt.Sprintf("%s is at %s", member, Of(c).Copy(member).Report.Position))
 	}
 	return strings.Join(parts, "; ")
 }

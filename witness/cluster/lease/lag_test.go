@@ -155,7 +155,7 @@ func TestTheOverrideNamesTheNewestData(t *testing.T) {
 		snapshot := at(restored, 0, 1)
 		snapshot.Seq = 10
 		w.asks("db/a", snapshot, "from h:1000")
-		w.asks("db/b", at(10, 0, 1), "by itself")
+		w.asks("db/b", at(10, 0, 1), "without a replica")
 		w.wait(3 * ttl)
 		w.stands("db", "", want)
 	}
@@ -184,11 +184,11 @@ func TestASwitchoverToADisconnectedReplicaIsRefused(t *testing.T) {
 		t.Errorf("the switchover is %s: %s", r.Status, r.Msg)
 	}
 	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db"})
-	w.stands("db", "a", "moves from a to c")
+	w.stands("db", "a", "switching over from a to c")
 }
 
 func TestANoFailoverReplicaThatIsAheadBlocksOnlyASynchronousFailover(t *testing.T) {
-	for mode, want := range map[api.Mode]string{"": "holds", api.ModeSync: "c had h:11"} {
+	for mode, want := range map[api.Mode]string{"": "holds", api.ModeSync: "c had reached h:11"} {
 		w := database(t, "abc", mode)
 		backup := at(11, 1, 0)
 		backup.NoFailover = "it has replica-priority 0"

@@ -38,7 +38,7 @@ func (Kind) Traits() cluster.Traits {
 
 // RemovalEffect implements [cluster.Reporter].
 func (Kind) RemovalEffect(*cluster.Registry, *cluster.Cluster) string {
-	return "its members are refused, and none of them can hold it"
+	return "the witnesses will refuse the cluster's members, so none of them can be primary"
 }
 
 // TTL returns how long a session lives after its last renewal.
@@ -49,32 +49,35 @@ func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	cluster.RejectOtherKinds(v, p, c, c.LeaseSpec)
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
 	cluster.ValidateTimedEvidence(v, p, c)
-	v.OneOf(p+".fast", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
+	v.OneOf(p+".fast_failover", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
 	if !k.Fences(c) && c.Fast != "" {
-		v.Add(p+".fast", "%q has fencing: %s, so no host is powered off; remove fast", c.Name, c.Fencing)
+		v.Add(p+".fast_failover", "cluster %q has `fencing: %s`, so no host is powered off. Remove `fast_failover`, which has no effect", c.Name,
+			c.Fencing)
 	}
-	v.OneOf(p+".guard", c.Guard, "", string(api.GuardWatchdog), string(api.GuardSoftware))
-	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
+	v.OneOf(p+".self_fencing", c.Guard, "", string(api.GuardWatchdog), string(api.GuardSoftware))
+	v.OneOf(p+".dns_when_no_primary", c.NoHolder, "", "nodata", "servfail", "last-good")
 	if d := TTL(c); d < minTTL || d > maxTTL || d%time.Second != 0 {
-		v.Add(p+".ttl", "the ttl of %q is %s; it has to be whole seconds, from %s to %s", c.Name, d, minTTL, maxTTL)
+		v.Add(p+".ttl", "the ttl of cluster %q is %s, but must be whole seconds between %s and %s", c.Name, d, minTTL, maxTTL)
 	}
 	if least := max(TTL(c), minMaxLagTime); MaxLagTime(c) < least {
-		v.Add(p+".max_lag_time", "max_lag_time of %q is %s, so a healthy replica could count as stale; set at least %s",
+		v.Add(p+".max_lag_time",
+			"max_lag_time of cluster %q is %s, so a healthy replica could count as stale. Set it to at least %s",
 			c.Name, MaxLagTime(c), least)
 	}
 	if PromoteTimeout(c) < TTL(c) {
-		v.Add(p+".promote_timeout", "promote_timeout of %q is %s; set at least the ttl, %s", c.Name, PromoteTimeout(c), TTL(c))
+		v.Add(p+".promote_timeout", "promote_timeout of cluster %q is %s. Set it to at least the ttl, which is %s",
+			c.Name, PromoteTimeout(c), TTL(c))
 	}
 	if c.Grace < 0 || time.Duration(c.Grace) > time.Hour {
-		v.Add(p+".grace", "grace of %q must be between 0s and 1h", c.Name)
+		v.Add(p+".grace_period", "grace_period of cluster %q must be between 0s and 1h", c.Name)
 	}
 	if !k.Fences(c) && c.Grace != 0 {
-		v.Add(p+".fencing", "%q has fencing: %s, so no host is powered off; remove grace", c.Name, c.Fencing)
+		v.Add(p+".fencing", "cluster %q has `fencing: %s`, so no host is powered off. Remove `grace_period`, which has no effect", c.Name, c.Fencing)
 	}
 	if c.Service != "" {
-		v.Name(map[string]bool{}, p+".service", c.Service, "service")
+		v.Name(map[string]bool{}, p+".srv_service", c.Service, "service")
 		if c.Zone == "" || slices.ContainsFunc(c.Members, func(m cluster.MemberSpec) bool { return m.Port == 0 }) {
-			v.Add(p+".service", "%q has a service for its SRV records: give it a zone, and each member a port", c.Name)
+			v.Add(p+".srv_service", "`srv_service` of cluster %q requires a `zone` for the SRV record, and a `port` for each member", c.Name)
 		}
 	}
 	cluster.ValidateUnlock(v, p, c, k.Traits())
@@ -92,20 +95,21 @@ func validatePlaces(v *host.Validator, p string, c *cluster.ClusterSpec) {
 		}
 	}
 	if c.Prefer != "" && !slices.Contains(sites, c.Prefer) {
-		v.Add(p+".prefer", "%q prefers site %q, where it has no member", c.Name, c.Prefer)
+		v.Add(p+".preferred_site", "cluster %q has no member at its preferred_site %q", c.Name, c.Prefer)
 	}
 	if c.Group == "" {
 		return
 	}
-	v.Name(map[string]bool{}, p+".group", c.Group, "group")
+	v.Name(map[string]bool{}, p+".colocation_group", c.Group, "group")
 	slices.Sort(hosts)
-	places, size, own := v.Taken("group places"), v.Taken("group size"), textutil.Some(hosts, len(hosts))+" prefer: "+c.Prefer
+	places, size, own := v.Taken("group places"), v.Taken("group size"), textutil.Some(hosts, len(hosts))+" preferred_site: "+c.Prefer
 	if other, ok := places[c.Group]; ok && other != own {
-		v.Add(p+".group", "the leases of group %q are held in one place, so all need the same hosts and the same prefer", c.Group)
+		v.Add(p+".colocation_group",
+			"the clusters in colocation group %q must have the same hosts and the same preferred_site", c.Group)
 	}
 	places[c.Group] = own
 	if size[c.Group] += "."; len(size[c.Group]) == maxGroup+1 {
-		v.Add(p+".group", "group %q has more than %d leases", c.Group, maxGroup)
+		v.Add(p+".colocation_group", "colocation group %q has more than %d clusters", c.Group, maxGroup)
 	}
 }
 
@@ -143,7 +147,8 @@ func (Kind) MayDrop(c *cluster.Cluster) *entry.Error {
 	if c.Holder == "" {
 		return nil
 	}
-	return entry.Refusedf("config.holder", "%s holds %s: stop the agents of its members first", c.Holder, c.Name)
+	return entry.Refusedf("config.primary",
+		"cannot remove %[2]s while %[1]s is its primary. Stop the agents of its members first", c.Holder, c.Name)
 }
 
 // Restore forgets what the copies were, which may be long ago. The next holder waits for the word of all members.

@@ -17,7 +17,7 @@ import (
 func single(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
 	w := open(t, spec("job", "ab", edits...))
 	w.asks("job/a", ready, "holds")
-	w.asks("job/b", ready, "takes no writes yet")
+	w.asks("job/b", ready, "does not accept writes yet")
 	w.renews("job/a", serving, api.AdviceServe)
 	return w
 }
@@ -32,12 +32,12 @@ func TestNobodyBeforeTheProof(t *testing.T) {
 	w.RefusedAs(entry.CodeRefused, api.RuleTaken, anew)
 	w.Must(w.release("job/a", ready)) // of a session that never held it
 	w.decide(cluster.Unknown)
-	w.asks("job/b", ready, "not sure yet")
+	w.asks("job/b", ready, "not confirmed to have stopped yet")
 	w.stands("job", "a", "fence confirm-off a")
 	w.wait(time.Minute)
 	w.decide(cluster.Confirmed)
 	w.asks("job/b", ready, "holds")
-	w.Says("granted", "epoch 2")
+	w.Says("promoted", "epoch 2")
 }
 
 func TestTheHoldersWordSparesItsHost(t *testing.T) {
@@ -69,14 +69,14 @@ func TestNoPowerOffThatHelpsNobody(t *testing.T) {
 	l, _ := w.State().KV.Lease(b)
 	w.Must(cluster.LeaseCheckpoint{Term: w.Term(), Remaining: []cluster.RemainingTTL{{ID: b, Epoch: l.Epoch, Rest: 2000}}})
 	w.loses("job/a")
-	w.stands("job", "a", "its renewal is late, too")
+	w.stands("job", "a", "its lease renewal is overdue too")
 	w.silent("job/b")
-	w.asks("job/b", ready, "not sure yet")
+	w.asks("job/b", ready, "not confirmed to have stopped yet")
 	w.decide(cluster.Confirmed)
-	w.stands("job", "a", "to say that it has stopped")
+	w.stands("job", "a", "to report that it has stopped")
 	w.wait(ttl)
 	w.decide(cluster.Confirmed)
-	w.stands("job", "", "b can take over")
+	w.stands("job", "", "b can be promoted")
 }
 
 func TestReleaseAfterTheWatchdog(t *testing.T) {
@@ -90,12 +90,12 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 			w.decide("")
 			release := []cluster.PlanItem{{Kind: cluster.ActionRelease, Grade: host.GradeSelf}}
 			plan := cluster.Plan{Cluster: "job", Parent: w.State().Cluster("job").Version, Epoch: 1, Actions: release}
-			w.Refused(cluster.PlanCmd{Plan: plan}, "needs another 1ms")
+			w.Refused(cluster.PlanCmd{Plan: plan}, "has to wait another 1ms")
 			w.wait(time.Millisecond)
 			w.decide("")
 			w.Says("released", "self-fenced")
 			if name == "self" {
-				w.asks("job/b", lease.MemberReport{Ready: true, Guard: api.GuardSoftware}, "trusts a hardware watchdog only")
+				w.asks("job/b", lease.MemberReport{Ready: true, Guard: api.GuardSoftware}, "requires a hardware watchdog")
 			}
 			w.asks("job/b", ready, "holds")
 		})
@@ -105,7 +105,7 @@ func TestReleaseAfterTheWatchdog(t *testing.T) {
 	w.silent("job/a")
 	w.wait(time.Hour)
 	w.decide("")
-	w.stands("job", "a", "had no guard that job accepts")
+	w.stands("job", "a", "did not have the self-fencing (such as a watchdog) that job requires")
 }
 
 func TestTheSoftwareGuardIsAnAssumption(t *testing.T) {
@@ -120,7 +120,7 @@ func TestTheSoftwareGuardIsAnAssumption(t *testing.T) {
 		w.wait(time.Minute)
 		w.decide(cluster.Unknown)
 		if accepted == "" {
-			w.asks("job/b", ready, "not sure yet")
+			w.asks("job/b", ready, "not confirmed to have stopped yet")
 			continue
 		}
 		if release := w.State().Cluster("job").Release; release == nil || release.Grade != host.GradeAssumed {
@@ -133,10 +133,10 @@ func TestTheSoftwareGuardIsAnAssumption(t *testing.T) {
 func TestWhoHasReceivedMost(t *testing.T) {
 	w := database(t, "abc", "")
 	w.loses("db/a")
-	w.asks("db/b", at(11, 0, 0), "from before the end of epoch 1")
-	w.asks("db/b", at(11, 0, 1), "c has not said yet")
+	w.asks("db/b", at(11, 0, 0), "read before the last primary (epoch 1) lost its role")
+	w.asks("db/b", at(11, 0, 1), "c has not reported its final replication position")
 	w.renews("db/c", at(12, 0, 1), api.AdviceAcquire)
-	w.asks("db/b", at(11, 0, 1), "it has h:11, and c had h:12")
+	w.asks("db/b", at(11, 0, 1), "its replication position is h:11, but c had reached h:12")
 	w.silent("db/c") // its server starts again, and has forgotten what it had not applied
 	w.asks("db/c", at(11, 0, 1), "from h:12")
 	w.wait(time.Hour)
@@ -160,8 +160,8 @@ func TestAnOlderCopyThatComesBackAlone(t *testing.T) {
 	w.Must(gone)
 	forked := at(99, 0, 2)
 	forked.Lost = "rows 11 to 99"
-	w.asks("db/a", forked, "it has not yet replicated from b, the primary of epoch 2")
-	w.Says("lease-loss", "rows 11 to 99")
+	w.asks("db/a", forked, "it has not yet replicated from the latest primary b (epoch 2)")
+	w.Says("data-lost", "rows 11 to 99")
 }
 
 func TestAnEpochThatWasNotUsed(t *testing.T) {
@@ -181,7 +181,7 @@ func TestAlone(t *testing.T) {
 	w.renews("db/a", writing(10, api.ModeSync, 1), api.AdviceServe) // late
 	w.renews("db/a", writing(10, "", 3), api.AdviceServe)
 	w.loses("db/a")
-	w.stands("db", "a", "a has acknowledged writes by itself")
+	w.stands("db", "a", "a acknowledged writes without a replica")
 	r := w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "db", To: "b", Override: []string{cluster.BehindRule}})
 	w.stands("db", "a", "")
 	w.Must(cluster.Approve{Request: r.ID, By: "bob", Reason: "agreed"})
@@ -201,15 +201,15 @@ func TestAReplicaThatNeverSaidThatItFollows(t *testing.T) {
 	w.renews("db/b", at(10, 1, 0), api.AdviceFollow)
 	w.silent("db/c")
 	w.loses("db/a")
-	w.stands("db", "a", "c does not say how far it is")
+	w.stands("db", "a", "c has not reported its position, and may be")
 	w.asks("db/c", at(11, 0, 0), "")
-	w.stands("db", "a", "it has h:10, and c has h:11")
+	w.stands("db", "a", "its replication position is h:10, but c is at h:11")
 }
 
 func TestMaxLag(t *testing.T) {
 	w := database(t, "ab", "", func(c *cluster.ClusterSpec) { c.MaxLag = 5 })
 	w.Must(lease.Positions{Items: []lease.Said{w.said("db/a", writing(16, "", 1))}})
-	w.stands("db", "a", "it is 6 behind a")
+	w.stands("db", "a", "its replication position is 6 behind a")
 }
 
 func TestSwitchoverLosesNothing(t *testing.T) {
@@ -219,10 +219,10 @@ func TestSwitchoverLosesNothing(t *testing.T) {
 	w.wait(ttl / 3)
 	w.renews("db/a", writing(12, "", 1), api.AdviceRelease)
 	w.Must(w.release("db/a", at(13, 0, 0)))
-	w.asks("db/a", at(13, 0, 1), "c may ask first")
-	w.asks("db/c", at(12, 0, 1), "a wrote h:13")
+	w.asks("db/a", at(13, 0, 1), "c is preferred")
+	w.asks("db/c", at(12, 0, 1), "a wrote up to h:13")
 	w.wait(ttl)
-	w.asks("db/c", at(12, 0, 1), "a wrote h:13")
+	w.asks("db/c", at(12, 0, 1), "a wrote up to h:13")
 	w.asks("db/c", at(13, 0, 1), "holds")
 	if r = w.State().Request(r.ID); r.Status != cluster.StatusDone {
 		t.Errorf("%+v", r)
@@ -241,10 +241,10 @@ func TestSwitchoverThatIsIgnored(t *testing.T) {
 func TestARunningPairMovesIn(t *testing.T) {
 	w := open(t, spec("db", "ab"))
 	w.asks("db/b", at(20, 0, 0), "a has not reported")
-	w.asks("db/a", lease.MemberReport{MayBePrimary: true, Position: api.Position{"h": 20}}, "does not say that it is ready")
+	w.asks("db/a", lease.MemberReport{MayBePrimary: true, Position: api.Position{"h": 20}}, "does not report that it is ready")
 	w.asks("db/b", at(20, 0, 0), "a may be running as the primary")
-	w.asks("db/a", lease.MemberReport{Ready: true, Primary: true, Position: api.Position{"empty": 0}, Seq: 1}, "b has h:20")
-	w.asks("db/b", at(20, 0, 0), "a runs as the primary")
+	w.asks("db/a", lease.MemberReport{Ready: true, Primary: true, Position: api.Position{"empty": 0}, Seq: 1}, "b is at h:20")
+	w.asks("db/b", at(20, 0, 0), "a is running as the primary")
 	w.asks("db/a", writing(19, "", 1), "holds")
 }
 
@@ -253,13 +253,13 @@ func TestAfterARestore(t *testing.T) {
 	w.DoAt(1<<40, w.Restore("w1"))
 	w.lives["job/a"], w.lives["job/b"] = 1, 1
 	w.asks("job/b", ready, "a has not reported")
-	w.asks("job/a", lease.MemberReport{}, "does not say that it is ready")
+	w.asks("job/a", lease.MemberReport{}, "does not report that it is ready")
 	w.asks("job/b", ready, "holds")
 }
 
 func TestPreferredSite(t *testing.T) {
 	w := open(t, spec("one", "ab", func(c *cluster.ClusterSpec) { c.Prefer = "site-a" }), spec("two", "ab", func(c *cluster.ClusterSpec) { c.Prefer = "site-b" }))
-	w.asks("one/b", ready, "a may ask first")
+	w.asks("one/b", ready, "a is preferred")
 	w.asks("two/b", ready, "holds")
 	w.wait(ttl)
 	w.asks("one/b", ready, "holds")
@@ -280,8 +280,8 @@ func TestAStandbyThatFlaps(t *testing.T) {
 
 func TestKeysAreNotForEtcd(t *testing.T) {
 	w := single(t)
-	w.RefusedAs(entry.CodeGuarded, "guard.kind", memlog.Write("/service/job/members/b", "", 0))
-	w.Refused(witness.Configure{Config: config(), Confirmed: []string{"job"}}, "stop the agents")
+	w.RefusedAs(entry.CodeGuarded, "leader-key.read-only", memlog.Write("/service/job/members/b", "", 0))
+	w.Refused(witness.Configure{Config: config(), Confirmed: []string{"job"}}, "Stop the agents")
 }
 
 func TestFaultsOfADeclaration(t *testing.T) {
@@ -291,5 +291,5 @@ func TestFaultsOfADeclaration(t *testing.T) {
 		}),
 		spec("two", "bc", func(c *cluster.ClusterSpec) { c.FenceLimit, c.Group = 1, "g" }),
 		spec("pg", "c", func(c *cluster.ClusterSpec) { c.Kind, c.MaxLag = "patroni", 1 }),
-	), "whole seconds", "quick", "no member", "same hosts", "one policy only", "max_lag means nothing", "would hit the other")
+	), "whole seconds", "quick", "no member", "same hosts", "same fencing policy", "max_lag does not apply", "would also stop the other")
 }

@@ -33,7 +33,7 @@ func dropLeftoverKeys(tx cluster.Tx, spec *cluster.ClusterSpec) {
 	all := kv.DeleteRequest{Key: []byte(prefix), RangeEnd: []byte(kv.PrefixEnd(prefix))}
 	next, _, _, err := tx.State.KV.Txn(kv.DeleteTxn(all))
 	if err != nil {
-		panic(fmt.Sprintf("witness: delete the keys below %s: %v", prefix, err))
+		panic(fmt.Sprintf("witness: cannot delete the keys below %s: %v", prefix, err))
 	}
 	tx.State.KV = next
 }

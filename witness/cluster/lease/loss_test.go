@@ -33,13 +33,13 @@ func TestAMemberOnAnotherHostIsAnotherCopy(t *testing.T) {
 	w.order(cluster.Request{Kind: cluster.RequestConfirmOff, Host: "a"})
 	w.Must(witness.Configure{Config: config(spec("db", "ab", func(c *cluster.ClusterSpec) { c.Members[0].Host = "c" }))})
 	w.asks("db/a", at(5, 0, 1), "it has not yet replicated from")
-	w.asks("db/b", at(10, 0, 1), "by itself")
+	w.asks("db/b", at(10, 0, 1), "without a replica")
 }
 
 func TestAHolderThatHasLostItsTail(t *testing.T) {
 	w := database(t, "abc", api.ModeSync)
 	w.Must(w.release("db/a", lease.MemberReport{Why: "it has crashed"}))
-	w.asks("db/a", at(15, 0, 1), "b has not said yet")
+	w.asks("db/a", at(15, 0, 1), "b has not reported its final replication position")
 }
 
 func TestAReplicaWithoutItsAgentFollowsOn(t *testing.T) {
@@ -49,7 +49,7 @@ func TestAReplicaWithoutItsAgentFollowsOn(t *testing.T) {
 	w.asks("db/a", at(10, 0, 1), "holds")
 	w.renews("db/a", writing(11, api.ModeSync, 2), api.AdviceServe)
 	w.renews("db/b", at(11, 2, 1), api.AdviceFollow)
-	w.stands("db", "a", "c does not say how far it is")
+	w.stands("db", "a", "c has not reported its position, and may be")
 }
 
 func TestAHolderThatStartsAgainEmpty(t *testing.T) {
@@ -65,7 +65,7 @@ func TestAnOrderThatFailedAcceptsNothing(t *testing.T) {
 	w := database(t, "ab", api.ModeAlone)
 	r := w.order(accept("b"))
 	w.loses("db/a")
-	if w.stands("db", "a", "by itself"); w.State().Request(r.ID).Status != cluster.StatusFailed {
+	if w.stands("db", "a", "without a replica"); w.State().Request(r.ID).Status != cluster.StatusFailed {
 		t.Errorf("%+v", w.State().Request(r.ID))
 	}
 }
@@ -90,7 +90,7 @@ func TestAStandbyThatWasWronglyConfirmedOff(t *testing.T) {
 		t.Error("its renewal is no news")
 	}
 	w.Must(m)
-	w.Says("host-returned", "b is on again")
+	w.Says("host-returned", "b is running again")
 }
 
 func TestLossesHaveABudget(t *testing.T) {
@@ -117,9 +117,9 @@ func TestARestartedPrimaryThatHasAllWrites(t *testing.T) {
 		r.HasAllWrites = true
 		return r
 	}
-	w.asks("db/a", durable(12), "b had h:15") // Its files may have been restored from a recent backup.
+	w.asks("db/a", durable(12), "b had reached h:15") // Its files may have been restored from a recent backup.
 	w.asks("db/b", durable(13), "went back")
-	w.asks("db/a", durable(12), "b had h:15")
-	w.asks("db/a", at(13, 0, 1), "b had h:15")
+	w.asks("db/a", durable(12), "b had reached h:15")
+	w.asks("db/a", at(13, 0, 1), "b had reached h:15")
 	w.asks("db/a", durable(13), "holds")
 }

@@ -47,7 +47,7 @@ func (m SetMaintenance) Requester() (by string, what message.Message) {
 func (m SetMaintenance) check(c *cluster.Cluster) *entry.Error {
 	switch {
 	case c == nil:
-		return entry.Errorf(entry.CodeNotFound, "there is no cluster %q", m.Cluster)
+		return entry.Errorf(entry.CodeNotFound, "cluster %q does not exist", m.Cluster)
 	case c.Spec.Kind != Name:
 		return entry.Errorf(entry.CodeInvalid, "%s is not a lease cluster. Use `patronictl pause` for Patroni, "+
 			"or the maintenance-mode property for Pacemaker", c.Name)

@@ -12,17 +12,18 @@ const maxHistory = 128
 func ValidateReport(r *MemberReport) *entry.Error {
 	for _, warning := range r.Warnings {
 		if len(warning) > api.MaxText {
-			return entry.Errorf(entry.CodeInvalid, "a warning has %d bytes; the limit is %d", len(warning), api.MaxText)
+			return entry.Errorf(entry.CodeInvalid, "a warning has %d bytes, but the limit is %d", len(warning), api.MaxText)
 		}
 	}
 	for _, member := range r.Unreachable {
 		if len(member) > api.MaxText {
-			return entry.Errorf(entry.CodeInvalid, "a member's name has %d bytes; the limit is %d", len(member), api.MaxText)
+			return entry.Errorf(entry.CodeInvalid, "a member name has %d bytes, but the limit is %d", len(member), api.MaxText)
 		}
 	}
 	for history := range r.Position {
 		if len(history) > maxHistory {
-			return entry.Errorf(entry.CodeInvalid, "a history in the position has %d bytes; the limit is %d", len(history), maxHistory)
+			return entry.Errorf(entry.CodeInvalid,
+				"a key in the reported `position` has %d bytes, but the limit is %d", len(history), maxHistory)
 		}
 	}
 	return nil

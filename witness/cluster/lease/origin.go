@@ -164,8 +164,8 @@ func (m *Said) checkReleaseAfterReboot(s *cluster.Registry, c *cluster.Cluster, 
 	if m.holds(c) && m.hasHadTimeToStop(s, c, now) {
 		return nil
 	}
-	return entry.Refusedf(api.RuleDeferred, "the session of %s on %s is not released yet. It began in another boot, "+
-		"so it has to expire first. Repeat the release", m.Member, m.Lease)
+	return entry.Refusedf(api.RuleDeferred, "the session of %s in cluster %s is not released yet. "+
+		"A session from before the host's last reboot can be released only after it has expired. Try again shortly", m.Member, m.Lease)
 }
 
 // hasHadTimeToStop reports whether the holder's lease, the failsafe promises and the time of its

@@ -74,7 +74,7 @@ func TestACopyCanNeitherRenewNorRelease(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			w := heldFrom(t, c.original)
 			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.acquireFrom("job/a", c.copy, serving))
-			w.Says("member-conflict", "may be a copy")
+			w.Says("member-conflict", "may be a clone")
 			w.RefusedAs(entry.CodeForbidden, api.RuleEnded, w.releaseFrom("job/a", c.copy))
 
 			// The original may hang and keep writing, so the copy's release never replaces fencing.

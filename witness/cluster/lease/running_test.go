@@ -14,21 +14,21 @@ func TestRunningHostBlocksEveryLeaseOnIt(t *testing.T) {
 	for _, name := range []string{"cache", "orders"} {
 		w.asks(name+"/a", ready, "holds")
 		w.renews(name+"/a", serving, api.AdviceServe)
-		w.asks(name+"/b", ready, "a holds")
+		w.asks(name+"/b", ready, "a is the primary")
 	}
 	w.silent("orders/a")
 	w.loses("cache/a")
 	const blocked = "a was reported off but is running"
 
-	w.asks("cache/a", lease.MemberReport{MayBePrimary: true}, "nobody holds")
+	w.asks("cache/a", lease.MemberReport{MayBePrimary: true}, "has no primary")
 	w.asks("cache/b", ready, blocked)
 	w.asks("orders/b", ready, blocked)
 	w.stands("orders", "", blocked)
 
-	w.asks("cache/a", lease.MemberReport{}, "nobody holds")
+	w.asks("cache/a", lease.MemberReport{}, "has no primary")
 	w.asks("cache/b", ready, "holds")
 	w.asks("orders/b", ready, blocked)
 
-	w.asks("orders/a", lease.MemberReport{}, "nobody holds")
+	w.asks("orders/a", lease.MemberReport{}, "has no primary")
 	w.asks("orders/b", ready, "holds")
 }

@@ -25,7 +25,7 @@ var (
 	schedules = flag.Uint64("schedules", 60, "how many to play")
 )
 
-// server is a database with an agent that keeps the rules of docs/leases.md. Its position is its data: rows of each epoch.
+// server is a database with an agent that keeps the rules of docs/guides/custom-services.md. Its position is its data: rows of each epoch.
 type server struct {
 	who, host    string
 	rows         api.Position
@@ -119,7 +119,7 @@ func (s *schedule) failsAsForecast(seed uint64) (outcome string) {
 		s.down[f.Fails] = "off"
 		steps(100)
 		c := s.State().Cluster("one")
-		if (f.Outcome == forecast.Down) != c.Lost() && !strings.Contains(f.Sentence, "were split") || !c.Lost() && !slices.Contains(f.Candidates, c.Holder) {
+		if (f.Outcome == forecast.Down) != c.Lost() && !strings.Contains(f.Sentence, "one host that has the newest data") || !c.Lost() && !slices.Contains(f.Candidates, c.Holder) {
 			s.T.Errorf("seed %d: %s Then %s", seed, f.Sentence, s.View().Health("one").Why)
 		}
 	}

@@ -19,7 +19,7 @@ func shards(t *testing.T, edits ...func(*cluster.ClusterSpec)) *world {
 	for _, name := range []string{"one", "two"} {
 		w.asks(name+"/a", ready, "holds")
 		w.renews(name+"/a", serving, api.AdviceServe)
-		w.asks(name+"/b", ready, "a holds")
+		w.asks(name+"/b", ready, "a is the primary")
 	}
 	return w
 }
@@ -28,10 +28,10 @@ func TestOneProofForAllShards(t *testing.T) {
 	w := shards(t)
 	w.renews("one/b", lease.MemberReport{}, api.AdviceFollow)
 	w.loses("two/a")
-	w.stands("two", "a", "a also holds one, which is well")
+	w.stands("two", "a", "a is not fenced, because it also runs the healthy primary of one")
 	w.renews("one/b", ready, api.AdviceFollow)
 	w.decide(cluster.Confirmed)
-	w.stands("two", "a", "no device that said so was ever seen to follow a") // and one may go on, if it was that of another machine
+	w.stands("two", "a", "the fence device of a is untested and might control another machine. Host a may") // and one may go on, if it was that of another machine
 	w.wait(ttl)
 	w.decide("")
 	w.Must(cluster.Finished{
@@ -58,9 +58,9 @@ func TestOrdersAskEachShard(t *testing.T) {
 	w.Must(w.release("one/a", ready))
 	w.asks("one/b", ready, "holds")
 	for rule, r := range map[string]cluster.Request{
-		"fence.holder":       {Kind: cluster.RequestFenceOff, Host: "a"},
+		"fence.primary":      {Kind: cluster.RequestFenceOff, Host: "a"},
 		"confirm.live-lease": {Kind: cluster.RequestConfirmOff, Host: "a"},
-		"fence.vote":         {Kind: cluster.RequestFenceOff, Host: "a", Requester: "b", Override: []string{"fence.holder"}},
+		"fence.vote":         {Kind: cluster.RequestFenceOff, Host: "a", Requester: "b", Override: []string{"fence.primary"}},
 	} {
 		if got := w.order(r); got.Rule != rule {
 			t.Errorf("want %s, got %+v", rule, got)
@@ -94,19 +94,19 @@ func TestGroupedWhileTheyRun(t *testing.T) {
 func TestAGroupStaysTogether(t *testing.T) {
 	w := shards(t, func(c *cluster.ClusterSpec) { c.Group = "web" })
 	w.Must(w.release("one/a", lease.MemberReport{Why: "it has crashed"}))
-	w.asks("one/b", ready, "two, of the same group, is held on a")
+	w.asks("one/b", ready, "two is in the same colocation group and has its primary on a")
 	w.renews("two/a", serving, api.AdviceRelease)
 	w.Must(w.release("two/a", ready))
-	w.asks("two/a", ready, "it could not take one, of the same group: it has crashed")
+	w.asks("two/a", ready, "it cannot take over one, which is in the same colocation group: it has crashed")
 	w.asks("two/b", ready, "holds")
-	w.asks("one/a", ready, "is held on b")
+	w.asks("one/a", ready, "has its primary on b")
 	w.asks("one/b", ready, "holds")
 
 	w.order(cluster.Request{Kind: cluster.RequestSwitchover, Cluster: "two"})
 	w.wait(ttl / 3)
 	w.renews("one/b", serving, api.AdviceRelease)
 	w.Must(w.release("one/b", ready))
-	w.asks("one/b", ready, "a may ask first")
+	w.asks("one/b", ready, "a is preferred")
 	w.Must(w.release("two/b", ready))
 	w.asks("one/a", ready, "holds")
 	w.asks("two/a", ready, "holds")

@@ -17,6 +17,6 @@ func TestAPositionOfZeroIsNotFinal(t *testing.T) {
 	down := at(0, 0, 1)
 	down.Seq = 3
 	w.Must(w.release("db/a", down))
-	w.asks("db/b", at(0, 0, 1), "a has acknowledged writes by itself")
+	w.asks("db/b", at(0, 0, 1), "a acknowledged writes without a replica")
 	w.asks("db/a", down, "holds")
 }

@@ -26,13 +26,14 @@ func assumedEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
 	e := cluster.Evidence{Grade: host.GradeAssumed}
 	switch {
 	case c.Spec.OnUnproven != cluster.UnprovenLeaseExpiry:
-		e.Why = "lease expiry alone is not accepted (on_unproven: hold)"
-		e.Fix = []api.Remedy{{Text: "set `on_unproven: lease-expiry` only if you accept split-brain when Patroni hangs during a network partition"}}
+		e.Why = "lease expiry alone does not count as evidence that the primary has stopped (`on_unconfirmed_fencing: block`)"
+		e.Fix = []api.Remedy{{Text: "to rely on lease expiry alone, set `on_unconfirmed_fencing: lease-expiry`. " +
+			"This risks split-brain if Patroni hangs during a network partition"}}
 	case c.Settings.Pause:
-		e.Why = "a paused primary keeps running without its lease"
+		e.Why = "in maintenance mode, the primary keeps running without its lease"
 	default:
 		e.Holds = true
-		e.Why = fmt.Sprintf("%s is assumed to step down before its lease expires; this is not verified", c.Holder)
+		e.Why = fmt.Sprintf("%s is assumed to step down before its lease expires, which is not verified", c.Holder)
 		if c.PendingFence != nil {
 			e.ReadyAt = timedEvidenceAt(s, c, 0)
 		}
@@ -54,7 +55,7 @@ func (Kind) RulesOut(s *cluster.Registry, c *cluster.Cluster, g host.Grade) erro
 	case host.GradeSelf:
 		hasWatchdog := func(m cluster.Member) bool { return Of(c).Members[m.Name].WatchdogMargin != 0 }
 		if len(c.Members) > 0 && !slices.ContainsFunc(c.Members, hasWatchdog) {
-			return errors.New("no member reports a watchdog with mode: required. Set one up as described in docs/site-failures.md")
+			return errors.New("no member reports a watchdog with `mode: required`. Set one up as described in docs/concepts/site-failures.md")
 		}
 	}
 	return nil
@@ -113,7 +114,7 @@ func (Kind) SuccessorEvidence(s *cluster.Registry, c *cluster.Cluster, former *c
 	if len(refusals) > 0 {
 		return "", refusals[0]
 	}
-	return "", entry.Refuse("grant.evidence", message.New("promotion.settings-changed",
+	return "", entry.Refuse("promotion.evidence", message.New("promotion.settings-changed",
 		"cluster", c.Name, "member", former.Member, "host", former.Host))
 }
 

@@ -20,7 +20,7 @@ func (Kind) CheckSuccessor(v cluster.View, c *cluster.Cluster, f *cluster.Failur
 			return nil
 		}
 	}
-	return errors.New("no member outside that site could be promoted")
+	return errors.New("no member outside the failed site could be promoted")
 }
 
 // SynchronousStandbys returns the standbys that the /sync key names.

@@ -12,9 +12,9 @@ import (
 
 // rulePaused: is Patroni told to leave the cluster alone?
 func rulePaused(c *cluster.Cluster) (bool, health.Finding) {
-	text := "Patroni manages " + c.Name
+	text := c.Name + " is not in maintenance mode"
 	if c.Settings.Pause {
-		text = c.Name + " is in Patroni's maintenance mode (pause): no failover, so no power-off"
+		text = c.Name + " is in maintenance mode (Patroni is paused), which disables failover and fencing"
 	}
 	return !c.Settings.Pause, health.Finding{Rule: "patroni.managed", Verdict: health.YesOrNo(!c.Settings.Pause), Text: text}
 }
@@ -24,7 +24,7 @@ func ruleRenewal(c *cluster.Cluster) (bool, health.Finding) {
 	ok := c.Overdue != nil
 	text := "the lease of " + c.Holder + " was renewed in time"
 	if ok {
-		text = "the renewal of " + c.Holder + "'s lease is late: " + c.Overdue.Detail
+		text = "the lease renewal of " + c.Holder + " is overdue: " + c.Overdue.Detail
 	}
 	return ok, health.Finding{Rule: "signal.renewal", Verdict: health.YesOrNo(ok), Text: text}
 }
@@ -48,11 +48,11 @@ func ruleCandidate(s *cluster.Registry, c *cluster.Cluster) (bool, health.Findin
 	ok := len(good) > 0
 	text := fmt.Sprintf("%s can take over from %s", strings.Join(good, " and "), c.Holder)
 	if !ok {
-		text = fmt.Sprintf("no member of %s can take over from %s; powering it off would help nobody", c.Name, c.Holder)
+		text = fmt.Sprintf("no replica of %s can take over from %s, so fencing the primary would not help", c.Name, c.Holder)
 	}
 	return ok, health.Finding{
 		Rule: "candidate.exists", Verdict: health.YesOrNo(ok), Text: text,
-		Inputs: fmt.Sprintf("fit=%s unfit=%s", strings.Join(good, ","), strings.Join(bad, "; ")),
+		Inputs: fmt.Sprintf("eligible=%s ineligible=%s", strings.Join(good, ","), strings.Join(bad, "; ")),
 	}
 }
 
@@ -80,14 +80,15 @@ func ruleInTouch(v cluster.View, c *cluster.Cluster, leaseDead bool) (bool, heal
 		}
 	}
 	ok := len(seen) > 0
-	text := "the witnesses are in touch with " + strings.Join(seen, " and ") + ", so it is not their own network that failed"
+	text := "the witnesses can reach " + strings.Join(seen, " and ") + ", so their own network is working"
 	if !ok {
-		text = fmt.Sprintf("the witnesses are in touch with nobody who could take over %s: it may be their own network that failed", c.Name)
+		text = fmt.Sprintf("the witnesses cannot reach any eligible replica of %s either. Their own network may have failed",
+			c.Name)
 	}
-	return ok, health.Finding{Rule: "candidate.in-touch", Verdict: health.YesOrNo(ok), Inputs: "in_touch=" + strings.Join(seen, ","), Text: text}
+	return ok, health.Finding{Rule: "candidate.connected", Verdict: health.YesOrNo(ok), Inputs: "reachable=" + strings.Join(seen, ","), Text: text}
 }
 
-const grantableRule = "candidate.grantable"
+const grantableRule = "candidate.promotable"
 
 // ruleGrantable: would the witnesses themselves give the leader key to one of those whom Patroni lets take over?
 // Patroni's rules know nothing of ours: a successor that is refused the key would leave the cluster without any primary.
@@ -101,13 +102,17 @@ func ruleGrantable(v cluster.View, c *cluster.Cluster) (bool, health.Finding) {
 		}
 		why := ungrantable(v, c, m)
 		if why == "" {
-			return true, health.Finding{Rule: grantableRule, Verdict: health.Yes, Text: m.Name + " would be given the leader key"}
+			return true, health.Finding{
+				Rule: grantableRule, Verdict: health.Yes,
+				Text: m.Name + " would be allowed to acquire the leader key",
+			}
 		}
-		bad = append(bad, m.Name+": "+why)
+		bad = append(bad, cluster.Ineligible(m.Name, why))
 	}
 	return false, health.Finding{
 		Rule: grantableRule, Verdict: health.No,
-		Text: fmt.Sprintf("nobody could be given the leader key of %s, so powering %s off would help nobody (%s)", c.Name, c.HolderHost, strings.Join(bad, "; ")),
+		Text: fmt.Sprintf("no replica could acquire the leader key of %s, so fencing %s would not help. %s", c.Name,
+			c.HolderHost, cluster.IneligibleText(bad)),
 	}
 }
 
@@ -118,19 +123,20 @@ func ungrantable(v cluster.View, c *cluster.Cluster, m *cluster.Member) string {
 		return err.Msg
 	}
 	if !s.OwnRoom([]byte(c.Spec.Prefix()+"leader")) && s.KV.Size() > cluster.SharedRoom {
-		return "the store is full; delete keys, or upgrade all witnesses, which gives each cluster room of its own"
+		return "the witnesses' key-value store is full. Delete keys, or upgrade all witnesses so that each cluster gets its own quota"
 	}
 	lease, ok := s.KV.Lease(m.Lease)
 	if !ok {
 		return ""
 	}
 	if other := s.AlsoLeads(lease, c.Name); other != "" {
-		return "its lease carries the leader key of " + other + "; restart its Patroni"
+		return "its lease is also used for the leader key of " + other + ". Restart Patroni on that member"
 	}
 	// A lease that outlives that of the holder by its whole time is renewed by somebody, whoever asked for it.
 	renewed := c.PendingFence != nil && int64(v.Now.Sub(c.PendingFence.Since)/time.Second) > lease.TTL
 	if !renewed && s.People.ShutOut(lease.Owner, c.Name) {
-		return fmt.Sprintf("%s may not write its keys any more; see `witnessctl access list`", lease.Owner)
+		return fmt.Sprintf("%s no longer has permission to write the keys of the cluster. Check `witnessctl access list`",
+			lease.Owner)
 	}
 	return ""
 }

@@ -28,20 +28,27 @@ func (Kind) Health(v cluster.View, c *cluster.Cluster) health.Health {
 // vacantHealth is for a cluster that nobody holds.
 func vacantHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	if c.Last == "" && c.Epoch == 0 {
-		return health.Of(c.Name, health.CauseNeverHeld, "start Patroni with the witnesses as its `etcd3: hosts:`", "nobody has held %s yet; the first member to ask is granted", c.Name)
+		return health.Of(c.Name, health.CauseNeverHeld,
+			"list the witnesses in Patroni's `etcd3.hosts`, and start Patroni",
+			"%s is configured, but no member has tried to become primary yet", c.Name)
 	}
 	fit, unfit := racers(v, c)
-	since, how := c.Settle, "restored"
+	since, how := c.Settle, "the witnesses were restored"
 	if c.Release != nil {
-		since, how = c.Release.At, string(c.Release.Grade)
+		since, how = c.Release.At, c.Release.Describe().String()
 	}
 	switch {
 	case len(fit) == 0:
-		return health.Of(c.Name, health.CauseNoSuccessor, "", "nobody holds %s, and no member can take over: %s", c.Name, unfit)
+		return health.Of(c.Name, health.CauseNoSuccessor, "", "%s has no primary, and no member can be promoted. %s",
+			c.Name, unfit)
 	case v.Now.Sub(since) > electTime(c):
-		return health.Of(c.Name, health.CauseNoSuccessor, "look at the log of Patroni there", "nobody has taken %s over for %s, though %s could", c.Name, textutil.Span(v.Now.Sub(since)), strings.Join(fit, " and "))
+		return health.Of(c.Name, health.CauseNoSuccessor, "check the Patroni log on the eligible replicas",
+			"%s has had no primary for %s, although %s could be promoted", c.Name, textutil.Span(v.Now.Sub(since)),
+			strings.Join(fit, " and "))
 	}
-	return health.Of(c.Name, health.CauseElecting, "", "%s is released (%s); %s can take over, and asks for the leader key of %s", textutil.OrName(c.Last, "its last holder"), how, strings.Join(fit, " or "), c.Name)
+	return health.Of(c.Name, health.CauseElecting, "",
+		"%[4]s has no primary yet, and Patroni can now promote %[3]s. The old primary was %[1]s (%[2]s)",
+		textutil.OrName(c.Last, "unknown"), how, strings.Join(fit, " or "), c.Name)
 }
 
 // electTime is how long healthy members may take to take over: each looks once a
@@ -65,23 +72,26 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 	g, ver := c.PendingFence, v.Judge(c.Name)
 	why := ver.Sentence
 	switch ver.Decisive {
-	case "fence.pending", "guard.fence", "fence.unproven":
+	case "fence.pending", "failover.fence", "fence.unconfirmed":
 		if tries(v, c) {
 			if g.Attempts > 0 {
-				why = fmt.Sprintf("%s is not proven off after %s (%s); the next witness tries", g.Host, textutil.Count(g.Attempts, "attempt"), g.LastWhy)
+				why = fmt.Sprintf("fencing of %s is unconfirmed after %s, and another witness will try next. Last error: %s", g.Host,
+					textutil.Count(g.Attempts, "attempt"), g.LastWhy)
 			}
 			return health.Of(c.Name, health.CauseFencing, "", "%s", why)
 		}
-		return health.Of(c.Name, health.CauseUnproven, "", "%s, the host of %s, is not proven off after %s, so nobody else is granted %s: %s", g.Host, c.Holder, textutil.Count(g.Attempts, "attempt"), c.Name, g.LastWhy)
+		return health.Of(c.Name, health.CauseUnproven, "", "%s: %s", cluster.UnconfirmedText(c, g.Attempts), g.LastWhy)
 	case cluster.EvidenceRule(host.GradeSync), cluster.EvidenceRule(host.GradeSelf), cluster.EvidenceRule(host.GradeAssumed),
-		"fence.proven", cluster.SettleRule, cluster.RuleReturned:
+		"fence.confirmed", cluster.SettleRule, cluster.RuleReturned:
 		return health.Of(c.Name, health.CauseFencing, "", "%s", why)
 	case "fence.device":
 		return health.Of(c.Name, health.CauseUnproven, "", "%s", why)
 	case "patroni.managed":
 		if silent, _, _ := host.RuleReach(v.Hosts(), g.Host, 0); v.State.Leads(c) == c.Holder && !silent {
-			return health.Of(c.Name, health.CausePaused, "if its Patroni does not run, start it there: `systemctl restart patroni`",
-				"%s is in Patroni's maintenance mode (pause), and the lease of %s has ended: its PostgreSQL runs on there, as far as is known, and nobody else gets the key", c.Name, c.Holder)
+			return health.Of(c.Name, health.CausePaused,
+				"if Patroni is not running on the primary, start it with `systemctl restart patroni`",
+				"%s is in maintenance mode (Patroni is paused). The lease of primary %s has expired. "+
+					"Its PostgreSQL is probably still running, and no replica will be promoted", c.Name, c.Holder)
 		}
 		return health.Of(c.Name, health.CauseHeld, "", "%s", why)
 	case "candidate.exists", grantableRule, "fence.blast-radius":
@@ -95,17 +105,18 @@ func guardHealth(v cluster.View, c *cluster.Cluster) health.Health {
 func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 	name := c.HolderHost
 	if a := v.State.PoweringOff(name); a != nil && name != "" {
-		return health.Of(c.Name, health.CauseFencing, "", "%s, on which %s holds %s, is being powered off: %s", name, c.Holder, c.Name, a.Why), true
+		return health.Of(c.Name, health.CauseFencing, "",
+			"%s, the host of primary %s, is being powered off: %s", name, c.Holder, a.Why), true
 	}
 	var signs []string
 	if c.Overdue != nil {
-		signs = append(signs, fmt.Sprintf("it misses its renewal (%s)", c.Overdue.Detail))
+		signs = append(signs, fmt.Sprintf("its lease renewal is overdue (%s)", c.Overdue.Detail))
 	}
 	if silent, _, _ := host.RuleReach(v.Hosts(), name, c.HolderSince); silent && name != "" {
-		signs = append(signs, strings.Join(v.State.SilentTo(v.Now, name, c.HolderSince), " and ")+" cannot connect to "+name)
+		signs = append(signs, strings.Join(v.State.SilentTo(v.Now, name, c.HolderSince), " and ")+" cannot reach "+name)
 	}
 	if lost, _ := host.RuleSession(v.Hosts(), name); lost && name != "" {
-		signs = append(signs, name+" keeps no connection to the witnesses")
+		signs = append(signs, name+" has lost its connections to the witnesses")
 	}
 	m := c.MemberNamed(c.Holder)
 	run := c.Current()
@@ -115,11 +126,13 @@ func signsOfLoss(v cluster.View, c *cluster.Cluster) (health.Health, bool) {
 		if run != nil && run.To != "" {
 			to = run.To
 		}
-		return health.Of(c.Name, health.CauseSwitchover, "", "%s moves from %s to %s", c.Name, c.Holder, to), true
+		return health.Of(c.Name, health.CauseSwitchover, "", "%s is switching over from %s to %s", c.Name, c.Holder, to), true
 	case len(signs) > 0:
-		return health.Of(c.Name, health.CauseSilent, "", "%s holds %s with a live lease and may be gone: %s", c.Holder, c.Name, strings.Join(signs, "; ")), true
+		return health.Of(c.Name, health.CauseSilent, "",
+			"primary %s may be down. Its lease is still valid, but %s", c.Holder, strings.Join(signs, ", and ")), true
 	case m != nil && !m.Healthy():
-		return health.Of(c.Name, health.CauseUnwell, "look at the log of Patroni on "+textutil.OrName(m.Host, m.Name), "%s holds %s and says of its database: %s", c.Holder, c.Name, m.State), true
+		return health.Of(c.Name, health.CauseUnwell, "check the Patroni log on "+textutil.OrName(m.Host, m.Name),
+			"primary %s reports that PostgreSQL is in the state %q", c.Holder, m.State), true
 	}
 	return health.Health{}, false
 }
@@ -130,11 +143,15 @@ func nextFailure(v cluster.View, c *cluster.Cluster) health.Health {
 	candidate, _ := ruleCandidate(v.State, c)
 	switch {
 	case c.Settings.Pause:
-		return health.Of(c.Name, health.CausePaused, "", "%s is in Patroni's maintenance mode (pause): it does not fail over", c.Name)
+		return health.Of(c.Name, health.CausePaused, "",
+			"%s is in maintenance mode (Patroni is paused) and does not fail over", c.Name)
 	case !candidate:
-		return health.Of(c.Name, health.CauseNoCandidate, "", "no member could take over from %s: %s", c.Holder, whyUnfit(v, c))
+		return health.Of(c.Name, health.CauseNoCandidate, "", "no replica could take over if primary %s failed. %s",
+			c.Holder, whyUnfit(v, c))
 	case !c.Guarded():
-		return health.Of(c.Name, health.CauseUnfenced, "", "%s holds %s; fencing is none, so its lease ends as in etcd and nothing is powered off", c.Holder, c.Name)
+		return health.Of(c.Name, health.CauseUnfenced, "",
+			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
+			c.Holder, c.Name)
 	}
 	return v.NextFailure(c)
 }
@@ -147,13 +164,11 @@ func whyUnfit(v cluster.View, c *cluster.Cluster) string {
 		if m := c.MemberNamed(spec.Name); spec.Name == c.Holder {
 			continue
 		} else if m == nil {
-			out = append(out, spec.Name+": "+textutil.Either(v.State.Host(spec.Host).Fenced, "its host is fenced", "does not report"))
+			why := textutil.Either(v.State.Host(spec.Host).Fenced, "its host is fenced", "it is not connected to the witnesses")
+			out = append(out, cluster.Ineligible(spec.Name, why))
 		} else if why := race.unfit(m); why != "" {
-			out = append(out, m.Name+": "+why)
+			out = append(out, cluster.Ineligible(m.Name, why))
 		}
 	}
-	if len(out) == 0 {
-		return "it has no other member"
-	}
-	return textutil.Some(out, 5)
+	return cluster.IneligibleText(out)
 }

@@ -19,7 +19,9 @@ func (Kind) Judge(j *cluster.Judge) {
 		judgeVacant(j)
 	case !c.Guarded():
 		j.Find("policy.fencing", health.No, "", "")
-		j.Settle("policy.fencing", "%s holds %s; fencing is none, so its lease ends as in etcd and nothing is powered off", c.Holder, c.Name)
+		j.Settle("policy.fencing",
+			"%s is the primary of %s. Fencing is disabled (`fencing: none`), so failover relies on lease expiry alone",
+			c.Holder, c.Name)
 	case c.PendingFence != nil:
 		judgePendingFence(j)
 	default:
@@ -54,26 +56,30 @@ func watchesSignals(s *cluster.Registry, c *cluster.Cluster) bool {
 func judgeVacant(j *cluster.Judge) {
 	c := j.Cluster
 	if c.Last == "" || c.Release == nil {
-		text := "nobody has held " + c.Name + " yet; the first member to ask is granted"
-		j.Find("holder.present", health.No, fmt.Sprintf("epoch=%d", c.Epoch), text)
-		j.Settle("holder.present", "%s", text)
+		text := c.Name + " is configured, but no member has tried to become primary yet"
+		j.Find("primary.present", health.No, fmt.Sprintf("epoch=%d", c.Epoch), text)
+		j.Settle("primary.present", "%s", text)
 		return
 	}
 	fit, unfit := racers(j.View, c)
-	race := textutil.Either(len(fit) > 0, strings.Join(fit, " and ")+" may take the leader key, by Patroni's rules", "by Patroni's rules nobody may take the leader key: "+unfit)
-	text := fmt.Sprintf("%s is released from %s (%s); %s", c.Last, c.Name, c.Release.Grade, race)
-	j.Find("holder.present", health.No, fmt.Sprintf("epoch=%d", c.Epoch), text)
-	j.Settle("holder.present", "%s", text)
+	race := textutil.Either(len(fit) > 0, "Patroni can promote "+strings.Join(fit, " or "),
+		"Patroni cannot promote any member. "+unfit)
+	text := fmt.Sprintf("%s is no longer the primary of %s (%s). %s", c.Last, c.Name, c.Release.Describe(), race)
+	j.Find("primary.present", health.No, fmt.Sprintf("epoch=%d", c.Epoch), text)
+	j.Settle("primary.present", "%s", text)
 	if !unwon(j.View.State, c) || j.View.Now.Sub(c.Release.At) < electTime(c) {
 		return
 	}
-	j.Find("race.won", health.No, fmt.Sprintf("fit=%s since=%s", strings.Join(fit, ","), textutil.Span(j.View.Now.Sub(c.Release.At))), "nobody has taken the leader key in the time that a race takes")
-	j.Settle("race.won", "nobody has taken %s over since %s was released (%s): %s", c.Name, c.Last, c.Release.Grade, textutil.Either(len(fit) > 0,
-		strings.Join(fit, " and ")+" could, and the log of Patroni there says why not", unfit))
+	j.Find("race.won", health.No,
+		fmt.Sprintf("eligible=%s since=%s", strings.Join(fit, ","), textutil.Span(j.View.Now.Sub(c.Release.At))),
+		"no member has acquired the leader key within the expected time")
+	j.Settle("race.won", "%s has had no primary since %s lost that role (%s). %s", c.Name, c.Last, c.Release.Describe(),
+		textutil.Either(len(fit) > 0,
+			"Patroni could promote "+strings.Join(fit, " or ")+", so check the Patroni log there", unfit))
 	if c.DryRunEntry == 0 { // recorded once, not at each look
 		why := j.Verdict.Sentence
 		if do := health.Told(j.View.WayOut(c.Name).Do); do != "" {
-			why += "; " + do
+			why += ". Next steps: " + do
 		}
 		j.Propose("race.won", why)
 	}
@@ -82,7 +88,8 @@ func judgeVacant(j *cluster.Judge) {
 // judgeLiving judges a holder whose lease is alive: only fast fencing can act.
 func judgeLiving(j *cluster.Judge) {
 	c, name := j.Cluster, j.Cluster.HolderHost
-	j.Find("lease.alive", health.Yes, fmt.Sprintf("holder=%s epoch=%d", c.Holder, c.Epoch), c.Holder+" holds "+c.Name+" and its lease is alive")
+	j.Find("lease.alive", health.Yes, fmt.Sprintf("primary=%s epoch=%d", c.Holder, c.Epoch),
+		c.Holder+" is the primary of "+c.Name+", and its lease is valid")
 	// All three are evaluated before any decides, so that explain shows each.
 	reach, all, f := host.RuleReach(j.View.Hosts(), name, c.HolderSince)
 	j.Verdict.Findings = append(j.Verdict.Findings, f)
@@ -95,14 +102,22 @@ func judgeLiving(j *cluster.Judge) {
 	session = session && all
 	agree := reach && (session || renewal)
 	if !agree {
-		j.Find("fast.agree", health.No, "", "two independent kinds of signal must agree: unreachable from a majority and a late renewal, or unreachable from every living witness and lost sessions")
-		j.Settle("fast.agree", "%s holds %s with a live lease, and no two kinds of signal agree that it is gone: nothing to do", c.Holder, c.Name)
+		j.Find("fast.agree", health.No, "",
+			"fast failover requires two independent signals. First, a majority of the witnesses must be unable to reach "+
+				"the host. Second, its lease renewal must be overdue. If no witness can reach the host, "+
+				"lost connections also count as the second signal")
+		j.Settle("fast.agree",
+			"no failover is needed. Primary %s of %s has a valid lease, "+
+				"and fewer than two independent signals indicate a failure",
+			c.Holder, c.Name)
 		return
 	}
-	j.Find("fast.agree", health.Yes, "", "two independent kinds of signal agree that "+name+" is gone")
+	j.Find("fast.agree", health.Yes, "", "two independent signals show that "+name+" is down")
 	if !watchesSignals(j.View.State, c) {
-		j.Find("fast.policy", health.No, "fast=off", "fast fencing is off for "+c.Name)
-		j.Settle("fast.policy", "%s looks gone, but fast fencing is off for %s: its lease decides", name, c.Name)
+		j.Find("fast.policy", health.No, "fast_failover=off", "fast failover is off for "+c.Name)
+		j.Settle("fast.policy",
+			"%s appears to be down. Fast failover is off for %s, so the witnesses wait for its lease to expire", name,
+			c.Name)
 		return
 	}
 	// Observe mode passes the same rules, or it would promise more than "on" does.
@@ -120,36 +135,45 @@ func judgeLiving(j *cluster.Judge) {
 	}
 	powerOff = powerOff && proven
 	if c.Spec.Fast == cluster.FastObserve {
-		j.Find("fast.policy", health.Wait, "fast=observe", "observe mode only says what it would do")
+		j.Find("fast.policy", health.Wait, "fast_failover=observe",
+			"with `fast_failover: observe`, the witnesses only report what fast failover would do")
 		switch {
 		case powerOff:
-			j.Settle("fast.policy", "%s looks gone; with fast: on it would be powered off now and %s released", name, c.Name)
+			j.Settle("fast.policy",
+				"%s appears to be down. With `fast_failover: on`, it would be fenced now and %s would fail over", name,
+				c.Name)
 		case synchronous:
-			j.Settle("fast.policy", "%s appears to be down; with fast: on, %s would fail over to its synchronous standby now", name, c.Name)
+			j.Settle("fast.policy",
+				"%s appears to be down. With `fast_failover: on`, %s would fail over to its synchronous standby now",
+				name, c.Name)
 		default:
-			j.Settle(f.Rule, "%s looks gone; with fast: on its lease would decide all the same: %s", name, f.Text)
+			j.Settle(f.Rule,
+				"%s appears to be down. Even with `fast_failover: on`, the failover would wait for its lease to expire: %s",
+				name, f.Text)
 		}
 		if c.DryRunEntry == 0 {
 			j.Propose("fast.observe", j.Verdict.Sentence)
 		}
 		return
 	}
-	j.Find("fast.policy", health.Yes, "fast=on", "fast fencing is on for "+c.Name)
-	second := "its renewal is late"
+	j.Find("fast.policy", health.Yes, "fast_failover=on", "fast failover is on for "+c.Name)
+	second := "its lease renewal is overdue"
 	if session {
-		second = "it keeps no connection to any of them"
+		second = "it has lost its connections to the witnesses"
 	}
 	switch {
 	case powerOff:
-		j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; its lease is revoked and a power-off is requested",
+		j.Settle("fast.agree", "%s is being fenced for a fast failover. A majority of the witnesses cannot reach it, and %s",
 			name, second)
 		j.Propose("fast.agree", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionFenceOff, Host: name, Member: c.Holder, Condemn: true})
 	case synchronous:
-		j.Settle("fast.agree", "%s is unreachable from a majority of the witnesses and %s; its lease is revoked so that a synchronous standby can take over",
+		j.Settle("fast.agree",
+			"the primary's lease on %s is being revoked early. A synchronous standby can then take over. "+
+				"A majority of the witnesses cannot reach the host, and %s",
 			name, second)
 		j.Propose("fast.agree", j.Verdict.Sentence, cluster.PlanItem{Kind: cluster.ActionRevoke, Host: name, Member: c.Holder})
 	default:
-		j.Settle(f.Rule, "%s looks gone, and its lease decides: %s", name, f.Text)
+		j.Settle(f.Rule, "%s appears to be down, but the failover waits for its lease to expire: %s", name, f.Text)
 	}
 }
 
@@ -165,7 +189,8 @@ func failoverHelps(j *cluster.Judge, leaseDead bool) bool {
 func mayPowerOff(j *cluster.Judge, host string) bool {
 	s, c := j.View.State, j.Cluster
 	if !c.Kind().Fences(c.Spec) {
-		return j.Gate(false, health.Finding{Rule: "fence.device", Verdict: health.No, Text: c.Name + " has fencing: self and powers no host off"})
+		return j.Gate(false,
+			health.Finding{Rule: "fence.device", Verdict: health.No, Text: c.Name + " has `fencing: self`, so the witnesses do not power its hosts off"})
 	}
 	if !j.Veto(s.RuleHolderAddress(host)) {
 		return false
@@ -182,16 +207,18 @@ func mayPowerOff(j *cluster.Judge, host string) bool {
 // It pursues the power-off and all other evidence in parallel, and acts on whichever holds first.
 func judgePendingFence(j *cluster.Judge) {
 	c, pending := j.Cluster, j.Cluster.PendingFence
-	j.Find("lease.alive", health.No, fmt.Sprintf("holder=%s epoch=%d cause=%s", c.Holder, c.Epoch, pending.Cause),
-		fmt.Sprintf("the lease of %s is dead; the leader key stays until there is evidence that %[1]s cannot commit", c.Holder))
+	j.Find("lease.alive", health.No, fmt.Sprintf("primary=%s epoch=%d cause=%s", c.Holder, c.Epoch, pending.Cause),
+		fmt.Sprintf("primary %s has lost its lease. No replica is promoted until it is known that %[1]s can no longer commit writes",
+			c.Holder))
 	ready := j.ExplainEvidence()
 	if pending.Action != "" {
 		if ready != nil && failoverHelps(j, true) {
 			j.ProposeRelease(ready)
 			return
 		}
-		j.Find("fence.pending", health.Wait, "action="+pending.Action, "a power-off of "+pending.Host+" is under way")
-		j.Settle("fence.pending", "%s is being powered off; nobody is granted %s before that is proven", pending.Host, c.Name)
+		j.Find("fence.pending", health.Wait, "action="+pending.Action, "a power-off of "+pending.Host+" is in progress")
+		j.Settle("fence.pending", "%[2]s is failing over. A replica will be promoted when %[1]s is confirmed off",
+			pending.Host, c.Name)
 		return
 	}
 	// The first rule that fails is the one that operators see. When a block ends, the primary gets
@@ -225,7 +252,10 @@ func judgePowerOff(j *cluster.Judge) bool {
 	waitForEvidence := func() bool {
 		for _, e := range s.Evidence(c) {
 			if e.Holds {
-				j.Settle(cluster.EvidenceRule(e.Grade), "%s cannot be confirmed off; %s fails over when enough time has passed: %s", pending.Host, c.Name, e.Why)
+				j.Settle(cluster.EvidenceRule(e.Grade),
+					"%[2]s will fail over after a safety delay, although %[1]s is not confirmed off. "+
+						"The failover does not wait for fencing, because %[3]s",
+					pending.Host, c.Name, e.Why)
 				return true
 			}
 		}
@@ -242,16 +272,16 @@ func judgePowerOff(j *cluster.Judge) bool {
 	}
 	if left := pending.RetryAt.Sub(j.View.Now); pending.Attempts > 0 && left > 0 {
 		inputs := fmt.Sprintf("attempts=%d retry_in=%s", pending.Attempts, left.Round(100*time.Millisecond))
-		j.Find("fence.backoff", health.Wait, inputs, "the last power-off proved nothing: "+pending.LastWhy.String())
+		j.Find("fence.backoff", health.Wait, inputs, "the last power-off is unconfirmed: "+pending.LastWhy.String())
 		if !waitForEvidence() {
-			j.Settle("fence.unproven", "%s", unprovenSentence(j))
-			recordHold(j, "fence.unproven")
+			j.Settle("fence.unconfirmed", "%s", unprovenSentence(j))
+			recordHold(j, "fence.unconfirmed")
 		}
 		return false
 	}
-	j.Find("fence.backoff", health.Yes, fmt.Sprintf("attempts=%d", pending.Attempts), "it is time for the next attempt")
-	j.Settle("guard.fence", "the lease of %s is dead (%s), so a power-off of its host %s is requested", c.Holder, pending.Cause, pending.Host)
-	j.Propose("guard.fence", j.Verdict.Sentence, cluster.PlanItem{
+	j.Find("fence.backoff", health.Yes, fmt.Sprintf("attempts=%d", pending.Attempts), "the next fencing attempt is due")
+	j.Settle("failover.fence", "%s", cluster.FencingText(c))
+	j.Propose("failover.fence", j.Verdict.Sentence, cluster.PlanItem{
 		Kind:     cluster.ActionFenceOff,
 		Host:     pending.Host,
 		Member:   c.Holder,
@@ -269,8 +299,11 @@ func settling(j *cluster.Judge) bool {
 	if !begin && (g.Held != cluster.SettleRule || j.View.Now >= g.RetryAt) {
 		return false
 	}
-	j.Find(cluster.SettleRule, health.Wait, fmt.Sprintf("time=%s", cluster.SettleTime(c.Settings)), "what held the failover is over; the holder may come back first")
-	j.Settle(cluster.SettleRule, "what held the failover of %s is over; %s has %s to come back before its host %s is powered off", c.Name, c.Holder, cluster.SettleTime(c.Settings), g.Host)
+	j.Find(cluster.SettleRule, health.Wait, fmt.Sprintf("time=%s", cluster.SettleTime(c.Settings)),
+		"the failover is no longer blocked, but the primary gets time to reconnect before it is fenced")
+	j.Settle(cluster.SettleRule,
+		"the failover of %s is no longer blocked. Primary %s has %s to reconnect. Otherwise its host %s will be fenced", c.Name,
+		c.Holder, cluster.SettleTime(c.Settings), g.Host)
 	recordHold(j, cluster.SettleRule)
 	return true
 }
@@ -287,20 +320,19 @@ func leading(j *cluster.Judge) bool {
 	}
 	f.Verdict, f.Inputs = health.Wait, fmt.Sprintf("left=%s", left.Round(100*time.Millisecond))
 	j.Verdict.Findings = append(j.Verdict.Findings, f)
-	j.Settle(f.Rule, "%s is powered off when the time of its lease is over: %s", host, f.Text)
+	j.Settle(f.Rule, "%s will be fenced after the primary's lease TTL has run out. Reason for the delay: %s", host, f.Text)
 	return true
 }
 
 func unprovenSentence(j *cluster.Judge) string {
-	c, g := j.Cluster, j.Cluster.PendingFence
-	return fmt.Sprintf("%s, the host of %s, is not proven off after %s, so nobody else is granted %s", g.Host, c.Holder, textutil.Count(g.Attempts, "attempt"), c.Name)
+	return cluster.UnconfirmedText(j.Cluster, j.Cluster.PendingFence.Attempts)
 }
 
 // hold keeps the guard because a gate said no.
 // The holder may take its key back meanwhile, with the same epoch.
 func hold(j *cluster.Judge) {
 	rule, why := j.Verdict.Decisive, j.Verdict.Sentence
-	j.Settle(rule, "%s; %s keeps the leader key of %s, and nobody else is granted", why, j.Cluster.Holder, j.Cluster.Name)
+	j.Settle(rule, "%s", cluster.BlockedText(j.Cluster, why))
 	recordHold(j, rule)
 }
 
@@ -314,7 +346,7 @@ func recordHold(j *cluster.Judge, rule string) {
 	outOfHold(w, rule)
 	why := j.Verdict.Sentence
 	if do := health.Told(w.Do); do != "" {
-		why += "; " + do
+		why += ". Next steps: " + do
 	}
 	j.Propose(rule, why)
 }

@@ -214,7 +214,7 @@ func failoverKey(tx cluster.Tx, name string, ev *kv.Event) {
 	}
 	edit(c).FailoverKey = ""
 	if run := c.Current(); run != nil && run.Kind == cluster.RunSwitchover && run.From == c.Holder && run.Epoch == c.Epoch {
-		tx.Phase(c, "given-up", message.New("patroni.switchover-abandoned", "member", c.Holder))
+		tx.Phase(c, "abandoned", message.New("patroni.switchover-abandoned", "member", c.Holder))
 		tx.EndRun(c, cluster.RunFailed, "")
 	}
 	tx.Put(c, true)

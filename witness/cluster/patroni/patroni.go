@@ -50,11 +50,11 @@ func (Kind) Commands() []entry.Row[cluster.Tx] {
 func (k Kind) Validate(v *host.Validator, p string, c *cluster.ClusterSpec) {
 	cluster.RejectOtherKinds(v, p, c, c.PatroniSpec)
 	v.OneOf(p+".fencing", c.Fencing, "", cluster.FencingRequired, cluster.FencingSelf, cluster.FencingNone)
-	v.OneOf(p+".fast", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
-	v.OneOf(p+".no_holder", c.NoHolder, "", "nodata", "servfail", "last-good")
+	v.OneOf(p+".fast_failover", c.Fast, "", cluster.FastOff, cluster.FastObserve, cluster.FastOn)
+	v.OneOf(p+".dns_when_no_primary", c.NoHolder, "", "nodata", "servfail", "last-good")
 	cluster.ValidateTimedEvidence(v, p, c)
 	if !k.Guarded(c) && c.Fast == cluster.FastOn {
-		v.Add(p+".fast", "cluster %q wants fast fencing with fencing: none", c.Name)
+		v.Add(p+".fast_failover", "cluster %q cannot use `fast_failover: on` with `fencing: none`. Without fencing, the lease has to expire first", c.Name)
 	}
 	cluster.ValidateUnlock(v, p, c, k.Traits())
 	cluster.ValidateOrders(v, p, c)
@@ -108,13 +108,13 @@ func maySettle(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Er
 		for _, other := range c.Spec.Members {
 			m := c.MemberNamed(other.Name)
 			if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || claimsPrimary(m)) {
-				return entry.Refuse("grant.restored", message.New("promotion.restored",
+				return entry.Refuse("promotion.restored", message.New("promotion.restored",
 					"member", other.Name, "cluster", c.Name, "host", other.Host))
 			}
 		}
 		return nil
 	}
-	return entry.Refuse("grant.restored", message.New("promotion.restored-wait",
+	return entry.Refuse("promotion.restored", message.New("promotion.restored-wait",
 		"cluster", c.Name, "member", member, "wait_seconds", c.Settle.Sub(s.Now).Round(time.Second)))
 }
 
@@ -131,7 +131,7 @@ func mayArrive(s *cluster.Registry, c *cluster.Cluster, member string) *entry.Er
 	for _, other := range c.Spec.Members {
 		m := c.MemberNamed(other.Name)
 		if other.Name != member && !s.Host(other.Host).Fenced && (m == nil || claimsPrimary(m)) {
-			return entry.Refuse("grant.arriving", message.New("promotion.migrating",
+			return entry.Refuse("promotion.migrating", message.New("promotion.migrating",
 				"primary", other.Name, "cluster", c.Name, "member", member, "host", other.Host))
 		}
 	}

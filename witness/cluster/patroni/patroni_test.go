@@ -43,7 +43,7 @@ func TestPatroniSettingsAsPatroniReadsThem(t *testing.T) {
 func TestNameInPauseChangesWithTheSerialOnly(t *testing.T) {
 	sc := scenario.Play(t, "config pg=pg1@h1,pg2@h2\nsettings pg pause=true\nlease 1\nlease 2\nmember pg pg1 role=primary lease=1\n"+
 		"create /service/pg/leader pg1 lease=1\nmember pg pg2 lease=2\nexpire 1")
-	for _, step := range []string{"request fence-off h1 override=fence.holder,patroni.managed", "decide", "finished h1 unknown unknown"} {
+	for _, step := range []string{"request fence-off h1 override=fence.primary,patroni.managed", "decide", "finished h1 unknown unknown"} {
 		old := sc.State()
 		sc.Run(step)
 		if was, is := old.Leads(old.Cluster("pg")), sc.State().Leads(sc.State().Cluster("pg")); was != is && old.DNSIndex == sc.State().DNSIndex {
@@ -63,8 +63,8 @@ func TestUndeclaredCluster(t *testing.T) {
 	}
 	l.Must(cluster.LeaseGrant{ID: 1, TTL: 30})
 	l.Must(memlog.Create("/service/demo/leader", "pg1", 1))
-	l.Says("undeclared", "pg1 leads the Patroni cluster demo, which is not declared")
-	l.Says("undeclared", "`witnessctl cluster adopt`")
+	l.Says("unconfigured-cluster", "cluster demo is not configured in Quorate, so it has no fencing and no DNS names. Its primary is pg1")
+	l.Says("unconfigured-cluster", "`witnessctl cluster adopt`")
 	if got := l.State().Undeclared(); len(got) != 1 || got[0] != (cluster.Undeclared{Namespace: "service", Scope: "demo", Leader: "pg1"}) {
 		t.Errorf("undeclared: %+v", got)
 	}
@@ -110,10 +110,10 @@ func TestReplicaArrivesFirst(t *testing.T) {
 			l.Must(cluster.LeaseGrant{ID: 1, TTL: 30}, cluster.LeaseGrant{ID: 2, TTL: 30}, cluster.LeaseGrant{ID: 3, TTL: 30})
 			for _, before := range c.refused {
 				l.Must(before...)
-				l.RefusedAs(entry.CodeGuarded, "grant.arriving", second)
+				l.RefusedAs(entry.CodeGuarded, "promotion.migrating", second)
 			}
 			if l.Must(c.then...); c.holder != "" {
-				l.Says("granted", c.holder+" holds crm with epoch 1")
+				l.Says("promoted", c.holder+" became the primary of crm (epoch 1)")
 			}
 		})
 	}

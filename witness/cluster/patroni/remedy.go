@@ -16,8 +16,8 @@ func (Kind) WayOut(v cluster.View, w *cluster.Guide) {
 	switch c := w.Cluster; {
 	case c.PendingFence != nil:
 		rule := v.Judge(c.Name).Decisive
-		if (rule == "fence.pending" || rule == "guard.fence") && !tries(v, c) {
-			rule = "fence.unproven" // one more attempt like those before it
+		if (rule == "fence.pending" || rule == "failover.fence") && !tries(v, c) {
+			rule = "fence.unconfirmed" // one more attempt like those before it
 		}
 		outOfHold(w, rule)
 	case c.Holder != "" || c.Last != "": // before the first holder nothing is missing yet
@@ -32,29 +32,37 @@ func (Kind) WayOut(v cluster.View, w *cluster.Guide) {
 func outOfHold(w *cluster.Guide, rule string) {
 	c, name := w.Cluster, w.Cluster.PendingFence.Host
 	switch rule {
-	case "fence.unproven", "fence.device":
+	case "fence.unconfirmed", "fence.device":
 		w.Do = append(w.Do, host.RightDevice(name, w.State.Misled(name)...)...)
 		if c.Spec.Unlocks(host.GradePerson) {
 			w.ConfirmOff(name)
 			return
 		}
-		w.Add(fmt.Sprintf("the policy of %s takes no person's word; mend the fence device of %s, whose faults are named by", c.Name, name), "", "witnessctl fence test "+name)
+		w.Add(fmt.Sprintf("fix the fence device of %[2]s, because `accepted_evidence` of %[1]s does not allow a manual confirmation. "+
+			"To see the device's errors, run:", c.Name, name),
+			"", "witnessctl fence test "+name)
 	case "fence.rate":
-		w.Add(fmt.Sprintf("%s was powered off again and again; find out why, and power it off once more:", name), "",
-			"witnessctl fence off "+name+" --override fence.rate --reason 'it stays off now'")
+		w.Add(fmt.Sprintf("%s was fenced repeatedly. Find the cause, and then override the limit to power it off:", name), "",
+			"witnessctl fence off "+name+" --override fence.rate --reason 'keep it off after repeated failures'")
 	case host.HeardRule:
-		w.Add("it goes on by itself when "+name+" was not hindered for one turn of its loop: end what overloads the witnesses. Only if "+c.Holder+" surely serves nobody, power it off:", "",
-			"witnessctl fence off "+name+" --reason 'it serves nobody'")
+		w.Add("remove the cause of the overload on the witnesses. "+
+			"They are rejecting requests from "+name+", so a healthy primary could look down. "+
+			"The failover continues automatically after one Patroni loop without a rejected request. "+
+			"Only if you are sure that "+c.Holder+" serves no clients, power its host off:",
+			"",
+			"witnessctl fence off "+name+" --reason 'it serves no clients'")
 	case grantableRule:
-		w.Add(fmt.Sprintf("mend that, or let %s itself come back:", c.Holder), name, restartPatroni)
-	case "candidate.in-touch":
-		w.Add("mend the network between the witnesses and the hosts. Only if "+c.Holder+" surely serves nobody, power it off:", "",
-			"witnessctl fence off "+name+" --reason 'it serves nobody'")
+		w.Add(fmt.Sprintf("find out why no replica can acquire the leader key, and fix that. "+
+			"Or restart Patroni on the old primary %s:", c.Holder), name, restartPatroni)
+	case "candidate.connected":
+		w.Add("fix the network between the witnesses and the hosts. Only if you are sure that "+c.Holder+" serves no clients, power its host off:",
+			"",
+			"witnessctl fence off "+name+" --reason 'it serves no clients'")
 	case "patroni.managed":
 		resume(w)
 	case "candidate.exists", "fence.blast-radius":
 		missingMembers(w)
-		w.Add(fmt.Sprintf("or let %s itself come back:", c.Holder), name, restartPatroni)
+		w.Add(fmt.Sprintf("or bring the old primary %s back:", c.Holder), name, restartPatroni)
 	}
 }
 
@@ -69,7 +77,7 @@ func resume(w *cluster.Guide) {
 			break
 		}
 	}
-	w.Add("when the maintenance is over:", on, patronictl(w.Cluster, "resume"))
+	w.Add("when the maintenance is finished, resume the cluster:", on, patronictl(w.Cluster, "resume"))
 }
 
 // missingMembers has the way back of every declared member that could not take over.
@@ -84,12 +92,12 @@ func missingMembers(w *cluster.Guide) {
 		switch m := w.Cluster.MemberNamed(spec.Name); {
 		case m == nil && w.Cluster.FormerPrimaryOn(spec.Host) != nil:
 			// A restart of Patroni 3.0 would release the commits that wait for the promoted standby.
-			w.Miss(spec, "does not report")
-			w.Add(fmt.Sprintf("%s is a former primary and may still run. If it does not rejoin when %s is reachable again, "+
-				"stop its PostgreSQL first and then restart Patroni", spec.Name, spec.Host), "", "")
+			w.Miss(spec, "is not connected to the witnesses")
+			w.Add(fmt.Sprintf("%s is a former primary and may still be running. It should rejoin when its host %s is reachable again. "+
+				"If it does not, stop its PostgreSQL first and then restart Patroni", spec.Name, spec.Host), "", "")
 		case m == nil:
-			w.Miss(spec, "does not report")
-			w.Add(fmt.Sprintf("if %s does not come by itself, start it:", spec.Name), spec.Host, restartPatroni)
+			w.Miss(spec, "is not connected to the witnesses")
+			w.Add(fmt.Sprintf("if %s does not rejoin automatically, restart Patroni:", spec.Name), spec.Host, restartPatroni)
 		case m.Healthy() && someone:
 		case m.Healthy():
 			makeFit(w, race, spec, m)
@@ -98,7 +106,8 @@ func missingMembers(w *cluster.Guide) {
 			w.Add("", spec.Host, restartPatroni)
 		case m.State == "crashed" || strings.HasSuffix(m.State, " failed"):
 			w.Miss(spec, "cannot start ("+m.State+")")
-			w.Add(fmt.Sprintf("the log of PostgreSQL on %s says why. To copy its data anew from %s:", spec.Host, textutil.OrName(w.Cluster.Holder, "the primary")), spec.Host,
+			w.Add(fmt.Sprintf("check the PostgreSQL log on %s for the cause. To reinitialize the replica from %s, run:", spec.Host, textutil.OrName(w.Cluster.Holder, "the primary")),
+				spec.Host,
 				patronictl(w.Cluster, "reinit", spec.Name))
 		}
 	}
@@ -113,13 +122,15 @@ func makeFit(w *cluster.Guide, r *race, spec *cluster.MemberSpec, m *cluster.Mem
 	switch tag, no := p.Tags.NoFailover(p.Version); {
 	case no:
 		tag, _, _ = strings.Cut(tag, " ")
-		w.Add("take "+tag+" out of the tags in patroni.yml of "+spec.Name+", and then:", spec.Host, "systemctl reload patroni")
+		w.Add("remove "+tag+" from the tags in the patroni.yml of "+spec.Name+", and reload Patroni:", spec.Host,
+			"systemctl reload patroni")
 	case r.p.Forked(p) != "":
-		w.Miss(spec, "has a history of its own")
-		w.Add(fmt.Sprintf("what %s wrote by itself is in no other member: save it if it is needed. %s copy the data of the primary anew:", spec.Name, textutil.Either(r.p.Lost, "Once one leads,", "Then")), spec.Host,
+		w.Miss(spec, "has diverged from the primary")
+		w.Add(fmt.Sprintf("%s has writes that no other member has. Save them if you need them. %s reinitialize it from the primary:", spec.Name, textutil.Either(r.p.Lost, "When the cluster has a primary again,", "Then")),
+			spec.Host,
 			patronictl(w.Cluster, "reinit", spec.Name))
 	default:
-		w.Add("see whether it catches up:", spec.Host, patronictl(w.Cluster, "list"))
+		w.Add("check whether the replica is catching up:", spec.Host, patronictl(w.Cluster, "list"))
 	}
 }
 

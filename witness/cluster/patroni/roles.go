@@ -51,11 +51,11 @@ func (r *race) judge(m *cluster.Member, rule func(*eligibility.Member) string) s
 	p := r.p.Member(m.Name)
 	switch {
 	case m.Host == "":
-		return "not declared"
+		return "it is not a configured member"
 	case r.s.Host(m.Host).Fenced:
 		return "its host is fenced"
 	case p == nil: // a name that is no text
-		return "state unreadable"
+		return "its state cannot be read"
 	}
 	return rule(p)
 }

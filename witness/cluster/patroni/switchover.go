@@ -15,8 +15,9 @@ import (
 // Switchover lets a living holder hand over to a member that Patroni would accept.
 func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 	held := c.Holder != "" && c.PendingFence == nil
-	if !q.Gate(held, health.Finding{Rule: "switchover.holder", Verdict: health.YesOrNo(held), Text: textutil.Either(held, c.Holder+" holds "+c.Name+" with a live lease",
-		fmt.Sprintf("a switchover needs a living holder of %s; for a lost one the witnesses fail over by themselves (`witnessctl cluster explain %s`)", c.Name, c.Name))}) {
+	if !q.Gate(held, health.Finding{Rule: "switchover.primary", Verdict: health.YesOrNo(held), Text: textutil.Either(held, c.Holder+" is the primary of "+c.Name+", and its lease is valid",
+		fmt.Sprintf("cannot switch over %s, because it has no running primary. Run `witnessctl cluster explain %s` to see the state of the failover",
+			c.Name, c.Name))}) {
 		return
 	}
 	if err := q.State.CheckFencedHosts(c, c.Holder); err != nil {
@@ -24,8 +25,8 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 		return
 	}
 	idle := c.Current() == nil && Of(c).FailoverKey == ""
-	if !q.Gate(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: textutil.Either(idle, "no other change of the holder of "+c.Name+" is under way",
-		"another change of the holder of "+c.Name+" is under way: wait for its end, `witnessctl cluster history "+c.Name+"` shows it")}) ||
+	if !q.Gate(idle, health.Finding{Rule: "switchover.idle", Verdict: health.YesOrNo(idle), Text: textutil.Either(idle, "no other failover or switchover of "+c.Name+" is in progress",
+		"another failover or switchover of "+c.Name+" is in progress. Wait until it has finished, and follow it with `witnessctl cluster history "+c.Name+"`")}) ||
 		!q.Gate(rulePaused(c)) || !q.Gate(ruleHandover(q.State, c, q.Request.To)) {
 		return
 	}
@@ -33,7 +34,8 @@ func (Kind) Switchover(q *cluster.RequestJudge, c *cluster.Cluster) {
 	if to == "" {
 		to = bestCandidate(q.State, c)
 	}
-	q.Plan("switchover.request", fmt.Sprintf("%s asks to move %s from %s to %s: %s", q.Request.By, c.Name, c.Holder, to, q.Request.Reason),
+	q.Plan("switchover.request",
+		fmt.Sprintf("%s requested a switchover of %s from %s to %s: %s", q.Request.By, c.Name, c.Holder, to, q.Request.Reason),
 		cluster.PlanItem{Kind: cluster.ActionSwitchover, Member: c.Holder, To: to})
 }
 
@@ -53,21 +55,24 @@ func ruleHandover(s *cluster.Registry, c *cluster.Cluster, to string) (bool, hea
 		var bad []string
 		for i := range c.Members {
 			if m := &c.Members[i]; m.Name != c.Holder {
-				bad = append(bad, m.Name+": "+r.unfitNow(m))
+				bad = append(bad, cluster.Ineligible(m.Name, r.unfitNow(m)))
 			}
 		}
-		return false, health.Finding{Rule: "candidate.exists", Verdict: health.No, Text: fmt.Sprintf("%s can hand %s over to nobody in good order: %s", c.Holder, c.Name, textutil.Some(bad, 5))}
+		return false, health.Finding{
+			Rule: "candidate.exists", Verdict: health.No,
+			Text: fmt.Sprintf("cannot switch over %[2]s, because no replica can safely take over from %[1]s. %[3]s", c.Holder, c.Name, cluster.IneligibleText(bad)),
+		}
 	}
 	why := ""
 	switch m := c.MemberNamed(to); {
 	case to == c.Holder:
-		why = "it holds the cluster already"
+		why = "it is already the primary"
 	case m == nil:
-		why = "it is not a member that reports"
+		why = "it is not a member, or is not connected to the witnesses"
 	default:
 		why = raceOf(s, c).unfitNow(m)
 	}
-	text := to + " is fit to take over"
+	text := to + " can take over"
 	if why != "" {
 		text = fmt.Sprintf("%s cannot take over: %s", to, why)
 	}

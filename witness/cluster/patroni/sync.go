@@ -60,13 +60,14 @@ func syncEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence {
 	key := s.KV.Get(c.Spec.Prefix() + "sync")
 	switch {
 	case c.Settings.Pause:
-		e.Why = "the cluster is paused"
+		e.Why = "the cluster is in maintenance mode"
 	case keys.Sync.Leader != c.Holder || len(keys.Sync.Standbys) == 0:
 		e.Why = c.Holder + " has no synchronous standby at the moment"
 	case keys.Sync.Quorum < 0 || keys.Sync.Quorum >= len(keys.Sync.Standbys):
-		e.Why = "the quorum in the /sync key does not guarantee that a standby has every commit"
+		e.Why = "the quorum in Patroni's /sync key does not guarantee that a standby has every commit"
 	case key.ModRevision <= Of(c).StaleSyncRevision:
-		e.Why = c.Holder + " has not rewritten the /sync key since it restarted or the settings changed"
+		e.Why = c.Holder + " has not updated Patroni's /sync key since a restart or a settings change, " +
+			"so its list of synchronous standbys may be outdated"
 	case !canPromoteAny(s, c, keys.Sync.Standbys):
 		e.Why = "no synchronous standby can be promoted at the moment"
 	default:
@@ -103,7 +104,7 @@ func syncFix(c *cluster.Cluster, settings eligibility.Settings) []api.Remedy {
 		command += " -p synchronous_commit=on"
 	}
 	return []api.Remedy{{
-		Text: "enable synchronous replication; each commit then waits for one round trip to the standby:",
+		Text: "enable synchronous replication. Each commit then waits for one round trip to the standby:",
 		On:   c.HolderHost,
 		Run:  command,
 	}}
@@ -132,7 +133,7 @@ func isNamed(names []string, member string) bool {
 func checkSyncSuccessor(former *cluster.FormerPrimary, member string) *entry.Error {
 	frozen := former.Succession
 	if !isNamed(frozen.Standbys, member) {
-		return entry.Refuse("grant.not-synchronous", message.New("promotion.not-synchronous", "member", member, "primary", former.Member))
+		return entry.Refuse("promotion.not-synchronous", message.New("promotion.not-synchronous", "member", member, "primary", former.Member))
 	}
 	if frozen.Quorum == 0 {
 		return nil
@@ -158,13 +159,13 @@ func (Kind) GuardKey(c *cluster.Cluster, key string, value []byte) *entry.Error 
 		return nil
 	}
 	if former := c.AwaitsSuccessor(); former != nil {
-		return entry.Refuse("guard.sync-frozen", message.New("patroni.sync-frozen", "cluster", c.Name, "member", former.Member))
+		return entry.Refuse("leader-key.sync-frozen", message.New("patroni.sync-frozen", "cluster", c.Name, "member", former.Member))
 	}
 	var written eligibility.Cluster
 	written.Set("sync", value)
 	for _, former := range c.Unfenced {
 		if written.Sync.Leader == former.Member {
-			return entry.Refuse("guard.sync-frozen", message.New("patroni.sync-former-primary", "member", former.Member, "cluster", c.Name))
+			return entry.Refuse("leader-key.sync-frozen", message.New("patroni.sync-former-primary", "member", former.Member, "cluster", c.Name))
 		}
 	}
 	return nil

@@ -85,7 +85,7 @@ func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence 
 	keys := readKeys(s, c, "config", "failsafe", "members/"+c.Holder)
 	primary := keys.Member(c.Holder)
 	if primary == nil {
-		e.Why = c.Holder + " has not reported yet"
+		e.Why = c.Holder + " has not reported its state to the witnesses yet"
 		return e
 	}
 	if _, err := primary.Tags.WatchdogMargin(); err != nil {
@@ -99,15 +99,16 @@ func watchdogEvidence(s *cluster.Registry, c *cluster.Cluster) cluster.Evidence 
 	case c.Settings.Pause:
 		e.Why = "Patroni disarms its watchdog while the cluster is paused"
 	case Of(c).Watchdog == nil || !Of(c).Watchdog.Confirmed:
-		e.Why = fmt.Sprintf("%s has not renewed its lease since its role or its watchdog settings changed", c.Holder)
+		e.Why = fmt.Sprintf("the watchdog of %s is not known to be armed yet. "+
+			"The member's role or watchdog settings changed, and Patroni has not renewed its lease since then", c.Holder)
 	// A primary that is alone in /failsafe feeds its watchdog without asking any other member.
 	case Of(c).Failsafe && len(keys.Failsafe) < 2:
-		e.Why = "failsafe_mode is on, and no standby is listed in the /failsafe key yet"
+		e.Why = "the watchdog may not fire, because failsafe_mode is on and Patroni's /failsafe key lists no standby yet"
 	default:
 		ttl := leaseTTL(s, c.HolderLease)
 		timeout := watchdogTimeout(ttl, Of(c).Watchdog.Margin)
 		e.Holds = true
-		e.Why = fmt.Sprintf("the watchdog of %s resets its host after %s without contact", c.Holder, timeout)
+		e.Why = fmt.Sprintf("the watchdog of %s resets its host after %s without a lease renewal", c.Holder, timeout)
 		if c.PendingFence != nil {
 			// Patroni writes /status between the renewal and the feed, which can take retry_timeout.
 			feedDelay := time.Duration(min(cmp.Or(max(keys.Settings.RetryTimeout, 0), 10), 3600)) * time.Second
@@ -148,7 +149,7 @@ func failsafeEnd(c *cluster.Cluster, ttl time.Duration) entry.Time {
 // TTL, which is longer than the watchdog's timeout. The request itself therefore completes the
 // evidence, provided that the standby is in /failsafe and cannot have forgotten a call by restarting.
 func checkTimedSuccessor(s *cluster.Registry, c *cluster.Cluster, former *cluster.FormerPrimary, member string, readyAt entry.Time) *entry.Error {
-	const rule = "grant.too-early"
+	const rule = "promotion.too-early"
 	if s.Now < readyAt {
 		return entry.Refuse(rule, message.New("promotion.too-early", "primary", former.Member))
 	}

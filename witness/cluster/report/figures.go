@@ -13,11 +13,13 @@ func outageSentence(r *api.Run) string {
 	case !r.OutageObserved():
 		return ""
 	case r.Blackout:
-		return fmt.Sprintf("clients could not write for about %s: all witnesses were off meanwhile, and only their wall clocks tell for how long", seconds(r.Outage))
+		return fmt.Sprintf("clients could not write for about %s (estimated from wall clocks, because all witnesses were down)",
+			seconds(r.Outage))
 	case r.Within.Seconds() < 0.1:
 		return fmt.Sprintf("clients could not write for %s", seconds(r.Outage))
 	}
-	return fmt.Sprintf("clients could not write for %s, or up to %s less", seconds(r.Outage), seconds(r.Within))
+	return fmt.Sprintf("clients could not write for %s (the outage may have been up to %s shorter)", seconds(r.Outage),
+		seconds(r.Within))
 }
 
 // Outage formats the outage for a table. It returns "-" if the outage was not observed.

@@ -9,8 +9,8 @@ import (
 // Story is a run with why it was decided, and who did what meanwhile.
 type Story struct {
 	*api.Run
-	Rules  []api.Finding `json:"rules" doc:"those of its last decision; none where the witnesses decided nothing, and in all but the last 10 runs of a cluster"`
-	Events []*api.Event  `json:"events" doc:"of its cluster and its hosts meanwhile, oldest first, as far as the state still has them; index is that of a phase"`
+	Rules  []api.Finding `json:"rules" doc:"the rules that were evaluated for the last decision. Empty if the witnesses made no decision. Kept only for the last 10 failovers and switchovers of a cluster"`
+	Events []*api.Event  `json:"events" doc:"the retained events of the cluster and its hosts during this time, oldest first. An event has the same index as the phase that it belongs to"`
 }
 
 // NewStory joins a run of the named cluster with the events of its time.

@@ -14,13 +14,13 @@ const barWidth = 24
 
 // Timeline writes the story of one failover or switchover: a heading and one
 // line for each phase with its time since the first one, how long the step to
-// it took, and that step as a bar on a common scale. docs/durations.md says what
+// it took, and that step as a bar on a common scale. docs/reference/health.md says what
 // each phase means. The cluster is named in the heading, if given. It returns the error of w.
 func Timeline(w io.Writer, run *api.Run, cluster string) error {
 	var b strings.Builder
 	heading(&b, run, cluster)
 	if len(run.Phases) == 0 {
-		b.WriteString("  nothing is recorded of it yet\n")
+		b.WriteString("  no phases are recorded yet\n")
 	}
 	name := 0
 	for _, p := range run.Phases {
@@ -53,13 +53,13 @@ func heading(b *strings.Builder, run *api.Run, cluster string) {
 	}
 	b.WriteString("\n")
 	if len(run.Phases) > 0 {
-		fmt.Fprintf(b, "  run %d, began %s\n", run.ID, run.Phases[0].Time.UTC().Format("2006-01-02 15:04:05.000 MST"))
+		fmt.Fprintf(b, "  ID %d, started %s\n", run.ID, run.Phases[0].Time.UTC().Format("2006-01-02 15:04:05.000 MST"))
 	}
 	if text := outageSentence(run); text != "" {
 		fmt.Fprintf(b, "  %s\n", text)
 	}
 	if run.By != "" {
-		fmt.Fprintf(b, "  asked for by %s: %s\n", run.By, run.Reason)
+		fmt.Fprintf(b, "  requested by %s: %s\n", run.By, run.Reason)
 	} else if run.Reason != "" {
 		fmt.Fprintf(b, "  reason: %s\n", run.Reason)
 	}

@@ -23,21 +23,21 @@ func failover() *cluster.Run {
 	return &cluster.Run{
 		ID: 42, Kind: cluster.RunFailover, From: "pg1", To: "pg2", Epoch: 7, NewEpoch: 8, State: cluster.RunCompleted,
 		Phases: []cluster.Phase{
-			phase("lease-dead", 0, "the lease of pg1 died (fast); its leader key stays until db1 is proven off"),
-			phase("decided", 0, "db1 is unreachable from a majority of the witnesses and it lost its own connections to all of them; it is powered off before its lease ends, then demo is released"),
-			phase("proven-off", 2140*time.Millisecond, "db1 is off: observed-off; read back twice"),
-			phase("released", 2140*time.Millisecond, "pg1 is released from epoch 7 of demo: observed-off by w2"),
-			phase("granted", 3050*time.Millisecond, "pg2 holds demo with epoch 8; DNS names it from this entry on"),
+			phase("lease-lost", 0, "the lease of primary pg1 was revoked for a fast failover"),
+			phase("decided", 0, "db1 is being fenced for a fast failover"),
+			phase("fenced", 2140*time.Millisecond, "db1 is confirmed off (evidence: observed-off): read back twice"),
+			phase("released", 2140*time.Millisecond, "pg1 is no longer the primary of demo, and epoch 7 has ended"),
+			phase("promoted", 3050*time.Millisecond, "pg2 became the primary of demo (epoch 8), and DNS now points to it"),
 		},
 	}
 }
 
 func TestTimeline(t *testing.T) {
 	held := &cluster.Run{ID: 9, Kind: cluster.RunFailover, From: "pg1", Epoch: 1, State: cluster.RunHeld, Phases: []cluster.Phase{
-		{Name: "lease-dead", At: 0, Wall: 1_795_000_000_000, Text: message.Text("dead")}, {Name: "held", At: entry.Time(26 * time.Hour), Text: message.Text("held: nobody looked")},
+		{Name: "lease-lost", At: 0, Wall: 1_795_000_000_000, Text: message.Text("dead")}, {Name: "blocked", At: entry.Time(26 * time.Hour), Text: message.Text("held: nobody looked")},
 	}}
 	dark := &cluster.Run{ID: 10, Kind: cluster.RunInterruption, From: "pg1", To: "pg1", Epoch: 1, NewEpoch: 1, State: cluster.RunCompleted, Blackout: true, Phases: []cluster.Phase{
-		{Name: cluster.PhaseLastWrite, At: 0, Wall: 1_795_000_000_000, Text: message.Text("pg1 took writes until here")}, {Name: cluster.PhaseWritable, At: entry.Time(9 * time.Minute), Text: message.Text("pg1 takes writes")},
+		{Name: cluster.PhaseLastWrite, At: 0, Wall: 1_795_000_000_000, Text: message.Text("pg1 accepted writes until this time")}, {Name: cluster.PhaseWritable, At: entry.Time(9 * time.Minute), Text: message.Text("pg1 accepts writes")},
 	}}
 	asked := failover()
 	asked.Kind, asked.By, asked.Reason, asked.State, asked.NewEpoch, asked.Phases = cluster.RunSwitchover, "anna@ops", "new kernel", cluster.RunRunning, 0, nil

@@ -109,14 +109,14 @@ func unknownZones(cfg *witness.Config) (out []host.Fault) {
 		check("alerts.severities[%d].during", i, rule.During)
 	}
 	for i, window := range cfg.Alerts.Windows {
-		check("alerts.windows[%d].during", i, window.During)
+		check("alerts.maintenance_windows[%d].during", i, window.During)
 	}
 	for i, receiver := range cfg.Receivers {
 		check("receivers[%d].during", i, receiver.During)
 	}
 	for i, drill := range cfg.Drills {
 		check("drills[%d].windows", i, drill.Windows)
-		check("drills[%d].blocked", i, drill.Blocked)
+		check("drills[%d].blackout_windows", i, drill.Blocked)
 	}
 	for i, freeze := range cfg.Freezes {
 		check("freezes[%d].during", i, freeze.During)

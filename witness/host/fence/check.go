@@ -44,7 +44,10 @@ type DeviceCheck struct {
 func (f *Fencer) Check(ctx context.Context, s *witness.State, name string) (HostCheck, error) {
 	spec := s.Config.Host(name)
 	if spec == nil {
-		return HostCheck{}, &entry.Error{Code: entry.CodeNotFound, Msg: fmt.Sprintf("there is no host %q; `witnessctl fence status` lists them", name)}
+		return HostCheck{}, &entry.Error{
+			Code: entry.CodeNotFound,
+			Msg:  fmt.Sprintf("host %q does not exist. Run `witnessctl fence status` to list the hosts", name),
+		}
 	}
 	began := time.Now()
 	levels := f.host(s.Config, spec)
@@ -98,7 +101,8 @@ func judged(cfg *witness.Config, step host.FenceStep, d *fencing.DeviceState) De
 	case d.Error != "":
 		out.Faults = append(out.Faults, d.Error)
 	case d.Reading.State == fencing.PowerUnknown || d.Reading.State == "":
-		out.Faults = append(out.Faults, fmt.Sprintf("its power state %q cannot be understood, so off could not be proven", d.Reading.Raw))
+		out.Faults = append(out.Faults,
+			fmt.Sprintf("the device reports the unknown power state %q, so a power-off could not be confirmed", d.Reading.Raw))
 	}
 	out.Ready = len(out.Faults) == 0
 	return out

@@ -161,7 +161,7 @@ func (c *Checker) remember(res *HostCheck) {
 	c.mu.Unlock()
 	for _, text := range now {
 		if !slices.Contains(before, text) {
-			c.Log.Warn("a fence device deserves attention", "host", res.Host, "warning", text)
+			c.Log.Warn("fence device check returned a warning", "host", res.Host, "warning", text)
 		}
 	}
 }
@@ -218,7 +218,7 @@ func (c *Checker) report(ctx context.Context, items []host.Observation) bool {
 	defer cancel()
 	_, err := c.Node.Propose(pctx, host.Observe{Witness: c.Node.Name(), Items: items})
 	if err != nil {
-		c.Log.Debug("findings about fence devices not recorded", "host", items[0].Host, "err", err)
+		c.Log.Debug("cannot record the result of a fence device check", "host", items[0].Host, "err", err)
 	}
 	return err == nil
 }

@@ -29,9 +29,9 @@ func (f *Fencer) deferralFor(ctx context.Context, a *cluster.Action, begin func(
 	d.check = sync.OnceValue(func() error {
 		switch {
 		case a.DeferIf == cluster.DeferIfDeviceAnswers:
-			d.reason = "no command was sent: the fence device is reachable again, and " + a.Host + " gets time to rejoin"
+			d.reason = "the power-off was postponed. The fence device is reachable again, so " + a.Host + " is given time to rejoin"
 		case f.Life != nil && f.Life.Since(ctx, a.Host, time.Now(), lookAtLeisure) != "":
-			d.reason = "no command was sent: " + a.Host + " is reachable and gets time to step down or reclaim its lease"
+			d.reason = "the power-off was postponed. Host " + a.Host + " is reachable, so its primary is given time to step down or reclaim its lease"
 		case begin != nil:
 			return begin()
 		default:

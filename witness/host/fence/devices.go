@@ -28,7 +28,7 @@ func (f *Fencer) host(cfg *witness.Config, spec *host.Host) fencing.Host {
 func (f *Fencer) open(cfg *witness.Config, name string) fencing.Device {
 	spec := cfg.Device(name)
 	if spec == nil {
-		return fencing.Unusable(name, fmt.Errorf("device %s is declared no more", name))
+		return fencing.Unusable(name, fmt.Errorf("device %s is no longer configured", name))
 	}
 	driver := f.Drivers[spec.Driver]
 	if driver == nil {

@@ -116,7 +116,7 @@ func wrong(cfg *witness.Config, devices []string) string {
 		out = append(out, text)
 	}
 	if len(out) > 1 {
-		return strings.Join(out, " and ") + " say off, and do not feed it alone"
+		return strings.Join(out, " and ") + " report Off, so the host must have another power source"
 	}
-	return strings.Join(out, "") + " says off, and is not its device"
+	return strings.Join(out, "") + " reports Off, so it must control another machine"
 }

@@ -26,7 +26,7 @@ func (b *body) Since(_ context.Context, host string, _ time.Time, look time.Dura
 	alive := b.alive
 	b.mu.Unlock()
 	if alive() {
-		return host + " still answers w2: 10.0.0.1:5432 takes connections"
+		return host + " still responds to w2: 10.0.0.1:5432 accepts connections"
 	}
 	time.Sleep(look)
 	return ""
@@ -58,13 +58,13 @@ func TestWrongDeviceIsFoundAndProvesNothing(t *testing.T) {
 		f.Life = h
 		_, stop := check(t, c, f)
 		time.Sleep(time.Minute)
-		if got := c.State().Misled("h1"); len(got) != 1 || !strings.Contains(got[0].Wrong, "still answers w2") {
+		if got := c.State().Misled("h1"); len(got) != 1 || !strings.Contains(got[0].Wrong, "still responds to w2") {
 			t.Fatalf("while all is well: %+v", got)
 		}
 		if can := c.State().Fencers("h1"); len(can) != 0 {
 			t.Errorf("%v count as able to power it off", can)
 		}
-		if got := powerOff(t, f, c.State()); got.Outcome != cluster.Unknown || !strings.Contains(got.Reason, "h1 still answers w2") || !strings.Contains(got.Reason, "is not its device") {
+		if got := powerOff(t, f, c.State()); got.Outcome != cluster.Unknown || !strings.Contains(got.Reason, "h1 still responds to w2") || !strings.Contains(got.Reason, "must control another machine") {
 			t.Errorf("a power-off by it: %s, %s", got.Outcome, got.Reason)
 		}
 		h.set(b.runs)
@@ -203,7 +203,7 @@ type distantBody struct {
 func (d distantBody) Since(_ context.Context, host string, _ time.Time, look time.Duration) string {
 	if d.runs() && d.delay <= look {
 		time.Sleep(d.delay)
-		return host + " still answers w2"
+		return host + " still responds to w2"
 	}
 	time.Sleep(look)
 	return ""

@@ -13,7 +13,7 @@ import (
 )
 
 // anotherHost is the part of the fault of misnamed by which it is known in the reports of all witnesses.
-const anotherHost = "and that is another host"
+const anotherHost = "which is the name of another host"
 
 // misnamed is a fault where the machine behind a device goes by the name of another declared host: then an address or a
 // cable was exchanged, and that one would be powered off instead. A name that is outdated is confirmed in the settings.
@@ -35,7 +35,7 @@ func misnamed(cfg *witness.Config, device string, d *fencing.DeviceState) string
 	if other == "" {
 		return ""
 	}
-	return fmt.Sprintf("the machine behind it calls itself %q, "+anotherHost+", %s: correct the device's address, or which device the host names; if only the name is outdated, confirm it by the setting hostname: %s",
+	return fmt.Sprintf("the device controls a machine called %q, "+anotherHost+" (%s). Correct the device's address or the host's `fence` list. If the reported name is just outdated, set `hostname: %s` on the device",
 		d.Readiness.HostName, other, d.Readiness.HostName)
 }
 

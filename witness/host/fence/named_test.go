@@ -18,7 +18,7 @@ func TestAnotherHostsBMCGetsNoOrder(t *testing.T) {
 	s.cutOff.Store(true)
 	for _, kind := range []string{cluster.ActionFenceOff, cluster.ActionFenceOff, cluster.ActionFenceOn} {
 		got := do(kind)
-		if got.Outcome != cluster.Refused || !strings.Contains(got.Reason, "another host, h2") || !s.on(1) {
+		if got.Outcome != cluster.Refused || !strings.Contains(got.Reason, "another host (h2)") || !s.on(1) {
 			t.Fatalf("%s: %s, h2 is on: %t: %s", kind, got.Outcome, s.on(1), got.Reason)
 		}
 		s.c.Must(t, host.Observe{Witness: "w1", Items: got.Paths})

@@ -49,7 +49,10 @@ func (f *Fencer) reach(ctx context.Context) context.Context {
 func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Action, begin func() error) cluster.Finished {
 	spec := s.Config.Host(a.Host)
 	if spec == nil {
-		return cluster.Finished{Outcome: cluster.Refused, Grade: host.GradeUnknown, Reason: "host " + a.Host + " is declared no more"}
+		return cluster.Finished{
+			Outcome: cluster.Refused, Grade: host.GradeUnknown,
+			Reason: "host " + a.Host + " is no longer configured",
+		}
 	}
 	ctx = f.reach(ctx)
 	var life *alive
@@ -72,14 +75,20 @@ func (f *Fencer) Execute(ctx context.Context, s *witness.State, a *cluster.Actio
 	case cluster.ActionFenceOn:
 		res = fencing.On(ctx, h, f.Timing)
 	default:
-		return cluster.Finished{Outcome: cluster.Refused, Grade: host.GradeUnknown, Reason: "this witness cannot execute " + a.Kind}
+		return cluster.Finished{
+			Outcome: cluster.Refused, Grade: host.GradeUnknown,
+			Reason: "this witness does not support the action " + a.Kind,
+		}
 	}
 	if deferral != nil && deferral.reason != "" {
 		return cluster.Finished{Outcome: cluster.Refused, Grade: host.GradeUnknown, Reason: deferral.reason, Deferred: true}
 	}
 	evidence, err := json.Marshal(res.Evidence)
 	if err != nil {
-		return cluster.Finished{Outcome: cluster.Unknown, Grade: host.GradeUnknown, Reason: fmt.Sprintf("the evidence cannot be written: %v", err)}
+		return cluster.Finished{
+			Outcome: cluster.Unknown, Grade: host.GradeUnknown,
+			Reason: fmt.Sprintf("cannot encode the fencing evidence: %v", err),
+		}
 	}
 	out := cluster.Finished{Outcome: cluster.Outcome(res.Outcome), Reason: res.Reason, Evidence: evidence}
 	if grade := host.Grade(res.Evidence.Grade); slices.Contains(byDevices, grade) {
@@ -194,13 +203,15 @@ func (a *alive) judge(ctx context.Context, s *witness.State, spec *host.Host, re
 	}
 	if sign == "" && a.short != nil && a.short(began) != "" {
 		out.Outcome, out.Grade = cluster.Unknown, host.GradeUnknown
-		out.Reason = fmt.Sprintf("%s is said to be off, but this witness could not look for signs of life (%s). Treat it as running; nothing was released", spec.Name, a.short(began))
+		out.Reason = fmt.Sprintf("%s may still be running, although its fence device reports Off. "+
+			"This witness could not verify that the host has stopped responding (%s). Treat the host as running",
+			spec.Name, a.short(began))
 		return
 	}
 	follows := sign == "" && before.isAlive
 	if sign != "" {
 		out.Outcome, out.Grade = cluster.Unknown, host.GradeUnknown
-		out.Reason = fmt.Sprintf("%s; %s, so it says nothing about %s. Treat it as running; nothing was released", sign, wrong(s.Config, proved), spec.Name)
+		out.Reason = fmt.Sprintf("%s, although %s. Treat %s as running", sign, wrong(s.Config, proved), spec.Name)
 	}
 	if sign == "" && !follows {
 		return

@@ -55,7 +55,7 @@ func rackOfBMCs(t *testing.T, c bmcs) (r rack) {
 		serving.Go(func() { _ = b.Run(t.Context()) })
 	}
 	for i, j := range c.at {
-		settings := map[string]string{"url": all[j].URL(), "cert_sha256": all[j].Fingerprint(), "username": "admin", "password": "password"}
+		settings := map[string]string{"url": all[j].URL(), "cert_sha256": all[j].Fingerprint(), "user": "admin", "password": "password"}
 		if c.pinned {
 			settings["serial"] = fmt.Sprint("CZ470", i)
 		}
@@ -101,7 +101,7 @@ func rackOfOutlets(t *testing.T, rng *rand.Rand, slip string) (r rack) {
 	for i, outlet := range at {
 		r.declared[i] = host.Device{Driver: "pdu", Settings: map[string]string{
 			"address": l.LocalAddr().String(), "model": model, "outlets": outlet, "version": "2c", "community": "private",
-			"timeout": "10s", "call_timeout": "30s", "linger": "1s",
+			"timeout": "10s", "call_timeout": "30s", "confirm_off_time": "1s",
 		}}
 	}
 	r.on = func(host int) bool { return slices.Contains(p.On(), feeds[host]) }

@@ -89,7 +89,7 @@ func (s *slipped) Since(_ context.Context, host string, _ time.Time, _ time.Dura
 func (s *slipped) find() string {
 	s.c.Patroni(s.T, cluster.FastOn)
 	if _, err := s.c.Apply(s.declare(*s.c.State().Config)); err != nil {
-		if !strings.Contains(err.Error(), "and so is host") {
+		if !strings.Contains(err.Error(), "are both fenced through") {
 			s.Fatal(err)
 		}
 		return "refused by apply"
@@ -123,7 +123,7 @@ func (s *slipped) fail(cutOff bool) string {
 		s.c.Must(s.T, host.Observe{Witness: "w1", Items: []host.Observation{{Cluster: "demo", Kind: host.SignalRenewal, Down: true}}})
 		s.turn(true)
 		for range 2 { // the second order meets what the check has made of the first
-			s.c.Must(s.T, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h1", By: "anna", Reason: "gone", Override: []string{"fence.holder"}}})
+			s.c.Must(s.T, cluster.RequestCmd{Request: cluster.Request{Kind: cluster.RequestFenceOff, Host: "h1", By: "anna", Reason: "gone", Override: []string{"fence.primary"}}})
 			s.turn(true)
 		}
 	}

@@ -195,7 +195,7 @@ func (f *Failover) probeMember(ctx context.Context, name, member string, watch *
 	ctx, cancel := context.WithTimeout(ctx, reportMax)
 	defer cancel()
 	if _, err := f.Node.Propose(ctx, result); err != nil {
-		f.Log.Debug("probe result not recorded", "cluster", name, "member", member, "err", err)
+		f.Log.Debug("cannot record a probe result", "cluster", name, "member", member, "err", err)
 		return
 	}
 	watch.reportedAt = time.Now()

@@ -24,12 +24,12 @@ func TestSilenceWithAnotherCause(t *testing.T) {
 		dial     error
 		want     string // the signals that are down
 	}{
-		"the host":                    {from: "10.0.0.1:9", want: "[turned-away]"},
-		"its principal behind NAT":    {from: "192.0.2.1:9", as: "own", want: "[turned-away]"},
+		"the host":                    {from: "10.0.0.1:9", want: "[rejected]"},
+		"its principal behind NAT":    {from: "192.0.2.1:9", as: "own", want: "[rejected]"},
 		"a stranger":                  {from: "192.0.2.1:9", want: "[session]"},
 		"a neighbour at its address":  {from: "10.0.0.1:9", as: "wild", want: "[session]"},
 		"the address of a dead host":  {from: "10.0.0.1:9", dial: syscall.EHOSTUNREACH, want: "[reach session]"},
-		"no descriptor for the probe": {dial: os.NewSyscallError("socket", syscall.EMFILE), want: "[deaf]"},
+		"no descriptor for the probe": {dial: os.NewSyscallError("socket", syscall.EMFILE), want: "[overloaded]"},
 	} {
 		watch(t, func(l *log, w *world) {
 			l.Must(t, principal("anna", access.Person, "admin"), principal("own", access.Program, "cluster:demo"), principal("wild", access.Program, "viewer"),

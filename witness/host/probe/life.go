@@ -61,7 +61,7 @@ func (l *Life) Since(ctx context.Context, host string, after time.Time, look tim
 			return
 		}
 		if sign != "" {
-			sign = host + " still answers " + l.Node.Name() + ": " + sign
+			sign = host + " still responds to " + l.Node.Name() + ": " + sign
 		}
 		signs <- sign
 	})
@@ -73,7 +73,7 @@ func (l *Life) Since(ctx context.Context, host string, after time.Time, look tim
 			}
 			sign := ""
 			if err == nil && json.Unmarshal(raw, &sign) == nil && sign != "" {
-				sign = host + " still answers " + w + ": " + sign
+				sign = host + " still responds to " + w + ": " + sign
 			}
 			signs <- sign
 		})
@@ -100,7 +100,7 @@ const maxLook = 5 * time.Second
 func (l *Life) Answer(ctx context.Context, _ string, req []byte) ([]byte, error) {
 	var q lifeQuestion
 	if err := json.Unmarshal(req, &q); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "unreadable question about a host"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "cannot decode the liveness request"}
 	}
 	return json.Marshal(l.look(ctx, q.Host, time.Now().Add(-max(q.Ago, 0)), min(q.Look, maxLook)))
 }
@@ -127,7 +127,7 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 	for _, to := range places {
 		all.Go(func() {
 			if l.answers(ctx, to) {
-				say(to.addr + " takes connections")
+				say(to.addr + " accepts connections")
 			}
 		})
 	}
@@ -136,7 +136,7 @@ func (l *Life) look(ctx context.Context, host string, after time.Time, limit tim
 			for _, text := range spec.Addresses {
 				addr, err := netip.ParseAddr(text)
 				if err == nil && l.Sockets.Heard(addr.Unmap(), time.Time{}).After(after) {
-					say("its connection from " + text + " is alive")
+					say("its connection from " + text + " is active")
 				}
 			}
 			if l.Renewals.last(host).at.After(after) {

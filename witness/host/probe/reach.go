@@ -18,9 +18,9 @@ import (
 type Timing struct {
 	Interval time.Duration // between rounds; default 500 ms
 	Timeout  time.Duration // of one connection; default 1 s
-	Silence  time.Duration // until "down" on a perfect link; a worse link adds a margin; default 1.5 s
+	Silence  time.Duration `yaml:"down_after"` // until "down" on a perfect link; a worse link adds a margin; default 1.5 s
 	Fall     int           // rounds in which every port refuses until "down"; default 3
-	Rate     int           // untroubled clusters that are visited in a second, at most; default 32
+	Rate     int           `yaml:"clusters_per_second"` // untroubled clusters that are visited in a second, at most; default 32
 }
 
 func (t Timing) withDefaults() Timing {
@@ -215,10 +215,10 @@ func (r *Reporter) probe(ctx context.Context, p *reach) finding {
 	}
 	p.fails++
 	p.silent = !res.refused
-	detail := fmt.Sprintf("%d rounds failed: %v", r.Timing.Fall, res.err)
+	detail := fmt.Sprintf("%d probes failed: %v", r.Timing.Fall, res.err)
 	if p.silent {
 		p.fails = max(p.fails, r.Timing.Fall)
-		detail = fmt.Sprintf("no answer for %s: %v", now.Sub(p.since).Round(100*time.Millisecond), res.err)
+		detail = fmt.Sprintf("no response for %s: %v", now.Sub(p.since).Round(100*time.Millisecond), res.err)
 	}
 	if p.fails < r.Timing.Fall {
 		return finding{}

@@ -74,7 +74,7 @@ type renewalAnswer struct {
 func (l *Life) AnswerRenewal(_ context.Context, _ string, req []byte) ([]byte, error) {
 	var host string
 	if err := json.Unmarshal(req, &host); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "the name of the host is unreadable"}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "cannot decode the host name"}
 	}
 	last := l.Renewals.last(host)
 	if last.at.IsZero() {

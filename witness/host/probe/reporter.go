@@ -152,7 +152,7 @@ func (r *Reporter) report(ctx context.Context) {
 	pctx, cancel := context.WithTimeout(ctx, reportMax)
 	defer cancel()
 	if _, err := r.Node.Propose(pctx, host.Observe{Witness: r.Node.Name(), Items: items}); err != nil {
-		r.Log.Debug("observations not recorded", "items", len(items), "err", err)
+		r.Log.Debug("cannot record host observations", "items", len(items), "err", err)
 		return
 	}
 	for _, item := range items {

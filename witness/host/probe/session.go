@@ -79,7 +79,7 @@ func (r *Reporter) session(s *witness.State, h *host.Host, now time.Time) findin
 	}
 	// The loss is no news while the host is reachable and uses another witness.
 	moved := !reach.down && len(r.otherSessions(s, h.Name)) > 0
-	return finding{known: true, down: true, once: moved, since: l.at, detail: "all its connections to this witness ended"}
+	return finding{known: true, down: true, once: moved, since: l.at, detail: "all its connections to this witness were closed"}
 }
 
 // agentSession is session for the host of a lease member. An agent opens and closes connections
@@ -100,7 +100,7 @@ func (r *Reporter) agentSession(s *witness.State, h *host.Host, justFell bool, n
 	case !justFell || !heard.IsZero():
 		return finding{}
 	case said != nil:
-		return finding{known: true, down: true, since: reach.since, detail: "all its connections to this witness ended"}
+		return finding{known: true, down: true, since: reach.since, detail: "all its connections to this witness were closed"}
 	}
 	return r.strandedSession(s, h.Name)
 }
@@ -112,7 +112,7 @@ func fellSilent(heard, unanswered, now time.Time) bool {
 }
 
 func silentSession(reach finding) finding {
-	return finding{known: true, down: true, since: reach.since, detail: "its connections to this witness are silent"}
+	return finding{known: true, down: true, since: reach.since, detail: "its connections to this witness have stopped responding"}
 }
 
 // strandedSession reports the session of a host as down if the host was connected only to witnesses
@@ -129,7 +129,7 @@ func (r *Reporter) strandedSession(s *witness.State, name string) finding {
 			return finding{}
 		}
 	}
-	detail := "it was connected to " + witnesses[0] + ", which has stopped answering too"
+	detail := "it was connected to " + witnesses[0] + ", which is unreachable too"
 	return finding{known: true, down: true, since: r.reach[name].since, detail: detail}
 }
 

@@ -84,7 +84,7 @@ func (w *Writes) alignToSlot(due time.Time) time.Time {
 }
 
 // errMute is a Patroni that does not answer, as opposed to one that says no.
-var errMute = errors.New("no answer from Patroni")
+var errMute = errors.New("no response from Patroni")
 
 // ask returns the standbys of a PostgreSQL that Patroni reports as primary, or an error.
 // The position in
@@ -325,7 +325,7 @@ func (r *writer) promotion(c *cluster.Cluster) (after entry.Time, ok bool) {
 		return 0, false
 	}
 	run := c.Runs[len(c.Runs)-1]
-	granted := run.Phase("granted")
+	granted := run.Phase("promoted")
 	if run.NewEpoch != r.seen.epoch || granted == nil || run.Phase(cluster.PhaseWritable) != nil && r.seen.no.IsZero() {
 		return 0, false
 	}
@@ -363,7 +363,7 @@ func (w *Writes) report(ctx context.Context) {
 				if err == nil {
 					break
 				}
-				w.Log.Debug("what was seen of writes is not recorded yet", "err", err)
+				w.Log.Debug("cannot record whether the primary accepts writes; retrying", "err", err)
 				retry.Sleep(ctx, reportEvery)
 			}
 		}

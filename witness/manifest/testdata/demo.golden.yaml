@@ -37,9 +37,9 @@ clusters:
   - name: demo
     kind: patroni
     zone: db.example.org
-    fast: "on"
-    on_unproven: lease-expiry
-    release_after: 1m30s
+    fast_failover: "on"
+    on_unconfirmed_fencing: lease-expiry
+    self_fencing_margin: 1m30s
     members:
       - name: pg1
         host: db1

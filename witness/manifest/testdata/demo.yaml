@@ -27,9 +27,9 @@ clusters:
   - name: demo
     kind: patroni
     zone: db.example.org
-    fast: on
-    on_unproven: lease-expiry
-    release_after: 90s
+    fast_failover: on
+    on_unconfirmed_fencing: lease-expiry
+    self_fencing_margin: 90s
     members:
       - {name: pg1, host: db1}
       - {name: pg2, host: db2, port: 5433}

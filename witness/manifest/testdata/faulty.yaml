@@ -29,14 +29,14 @@ clusters:
     kind: patroni
     zone: db.example.com
     fencing: required
-    release_after: 90
+    self_fencing_margin: 90
     members:
       - {name: pg1, host: db1}
       - {name: pg2, host: db7}
       - {name: pg3, host: db3, port: 99999}
   - name: other
     kind: patroni
-    fast: true
+    fast_failover: true
     members:
       - {name: pg1, host: db1}
 gremlins: []

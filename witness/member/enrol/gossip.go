@@ -34,7 +34,7 @@ func (k *Keeper) RotateGossipKey(ctx context.Context, keyring GossipKeyring, der
 			continue // Another witness has yet to give this one the data key.
 		}
 		if err := k.changeGossipKey(ctx, keyring, next); err != nil {
-			k.Log.Warn("a removed witness may still take part in gossip, because its key was not changed", "err", err)
+			k.Log.Warn("cannot replace the gossip encryption key, so a removed witness may still use the gossip port", "err", err)
 		}
 		current = next
 	}

@@ -76,7 +76,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 				if err := step(ctx); err != nil && ctx.Err() == nil {
 					wait, changed = time.Second, nil
 					if c := entry.ErrorCode(err); c != entry.CodeConflict && c != entry.CodeNoQuorum && !isLevel(err) {
-						k.Log.Warn("the certificates need attention", "err", err)
+						k.Log.Warn("the routine check and renewal of this witness's certificates failed. It will be retried", "err", err)
 						wait = lookEvery
 					}
 					break
@@ -151,7 +151,7 @@ func (k *Keeper) importAuthority(ctx context.Context) error {
 		if err := k.recordFirst(ctx, raw, ca); err != nil {
 			return err
 		}
-		k.Log.Info("the key of the authority is in the replicated state; its file is removed", "file", path)
+		k.Log.Info("the witnesses now store the CA key in encrypted form, so the unencrypted key file is being deleted", "file", path)
 		return os.Remove(path)
 	}
 	if s.Authority() == nil && !k.Node.IsLeader() {
@@ -220,11 +220,12 @@ func (k *Keeper) secrets(a *member.Authority) (key, gossip string, err error) {
 func (k *Keeper) authority() (*pki.Authority, string, error) {
 	a := k.Node.State().Authority()
 	if a == nil {
-		return nil, "", &entry.Error{Code: entry.CodeNotFound, Msg: "the witnesses have no authority of their own, so they sign nothing: ask whoever signs your certificates; docs/identity.md says what must be in them"}
+		return nil, "", &entry.Error{Code: entry.CodeNotFound, Msg: "cannot issue a certificate, because the witness cluster has no built-in CA. " +
+			"Get the certificate from your own CA (see docs/guides/certificates.md)"}
 	}
 	key, gossip, err := k.secrets(a)
 	if err != nil {
-		return nil, "", &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot use the authority yet (" + err.Error() + "): ask another one, or this one in a minute"}
+		return nil, "", &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot use the CA key yet. Use another witness, or try again in a minute: " + err.Error()}
 	}
 	ca, err := pki.ParseAuthority([]byte(a.Cert), []byte(key))
 	return ca, gossip, err
@@ -257,9 +258,9 @@ func (k *Keeper) renew(context.Context) error {
 			return nil
 		}
 		k.refusedRenewal = now
-		return fmt.Errorf("the certificate of this witness cannot be renewed, and ends on %s: %w", m.Leaf.NotAfter.UTC().Format("2006-01-02 15:04:05 UTC"), err)
+		return fmt.Errorf("cannot renew the certificate of this witness, which expires on %s: %w", m.Leaf.NotAfter.UTC().Format("2006-01-02 15:04:05 UTC"), err)
 	}
-	k.Log.Info("the certificate of this witness is renewed", "until", cert.NotAfter)
+	k.Log.Info("renewed the certificate of this witness", "until", cert.NotAfter)
 	return nil
 }
 
@@ -317,7 +318,7 @@ func (k *Keeper) takeIn(ctx context.Context) {
 		}
 		for _, w := range k.Node.State().Awaited() {
 			if err := k.add(ctx, w); err != nil && ctx.Err() == nil {
-				k.Log.Debug("a new witness is not taken in yet", "witness", w.Name, "err", err)
+				k.Log.Debug("cannot add an invited witness to the witness cluster yet. This will be retried", "witness", w.Name, "err", err)
 			}
 		}
 	}

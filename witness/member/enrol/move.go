@@ -28,7 +28,8 @@ func (k *Keeper) follow(context.Context) error {
 		return err
 	}
 	if !strings.EqualFold(host, name) && s.WasWitness(host) {
-		return fmt.Errorf("the address %s is the name of another witness, and gets into no certificate: use an IP address", host)
+		return fmt.Errorf("cannot add %s to this witness's certificate, because it is the name of another witness. "+
+			"Use an IP address as the peer address", host)
 	}
 	addresses := slices.Clone(leaf.DNSNames)
 	for _, ip := range leaf.IPAddresses {
@@ -42,8 +43,8 @@ func (k *Keeper) follow(context.Context) error {
 		err = pki.Replace(k.Identity.Files().Cert, pki.EncodeCert(cert.Raw), 0o644)
 	}
 	if err != nil {
-		return fmt.Errorf("the certificate of this witness cannot get the address %s, so clients do not believe it there: %w", host, err)
+		return fmt.Errorf("clients cannot verify this witness at %s. Adding that address to its certificate failed: %w", host, err)
 	}
-	k.Log.Info("the certificate of this witness has its new address", "address", host)
+	k.Log.Info("added the new address to the certificate of this witness", "address", host)
 	return nil
 }

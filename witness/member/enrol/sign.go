@@ -19,19 +19,19 @@ import (
 
 // JoinOrder is what a new witness sends. Its private key stays with it.
 type JoinOrder struct {
-	Secret  string `json:"secret" minLength:"32" maxLength:"64" doc:"that of its invitation"`
-	Name    string `json:"name" minLength:"1" maxLength:"63" doc:"a name that no witness ever had"`
-	Address string `json:"address" minLength:"1" maxLength:"255" doc:"IP address or host name"`
-	Peer    string `json:"peer" minLength:"1" maxLength:"255" doc:"host:port of its peer port"`
-	Request string `json:"request" maxLength:"10000" doc:"PKCS#10, PEM"`
+	Secret  string `json:"secret" minLength:"32" maxLength:"64" doc:"secret from the invitation"`
+	Name    string `json:"name" minLength:"1" maxLength:"63" doc:"name of the new witness; it must never have been used before"`
+	Address string `json:"address" minLength:"1" maxLength:"255" doc:"IP address or host name of the new witness"`
+	Peer    string `json:"peer" minLength:"1" maxLength:"255" doc:"address of the peer port, as host:port"`
+	Request string `json:"request" maxLength:"10000" doc:"certificate signing request (PKCS#10) in PEM format"`
 }
 
 // JoinAnswer makes somebody a witness.
 type JoinAnswer struct {
 	Cluster string   `json:"cluster"`
-	Cert    string   `json:"cert" doc:"its certificate, PEM"`
-	CA      string   `json:"ca" doc:"that of the authority, PEM"`
-	Gossip  string   `json:"gossip,omitempty" doc:"key of the hints between witnesses"`
+	Cert    string   `json:"cert" doc:"certificate of the new witness in PEM format"`
+	CA      string   `json:"ca" doc:"CA certificate in PEM format"`
+	Gossip  string   `json:"gossip,omitempty" doc:"key that encrypts gossip between the witnesses"`
 	Servers []string `json:"servers" doc:"URLs of the witnesses"`
 }
 
@@ -92,10 +92,10 @@ func (k *Keeper) join(ctx context.Context, j JoinOrder, from string) (*JoinAnswe
 		return nil, err
 	}
 	if k.Members.Voter(j.Name) {
-		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "join.name-taken", Msg: "witness " + j.Name + " is a member"}
+		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "join.name-taken", Msg: "witness " + j.Name + " already belongs to the witness cluster"}
 	}
 	if !strings.EqualFold(j.Address, j.Name) && k.Node.State().WasWitness(j.Address) { // it will be in the certificate
-		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: "the address " + j.Address + " is the name of another witness, which this one could pass for: use an IP address"}
+		return nil, &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: "the address " + j.Address + " cannot be used, because it is the name of another witness. Use an IP address"}
 	}
 	if err := cmp.Or(k.free(j.Name, j.Address), k.free(j.Name, j.Peer)); err != nil {
 		return nil, err
@@ -129,7 +129,9 @@ func (k *Keeper) free(name, address string) error {
 	for memberName, peer := range k.Members.Peers() {
 		if memberName != name && address != "" && member.HostOf(peer) == member.HostOf(address) {
 			return &entry.Error{Code: entry.CodeRefused, Rule: "join.address", Msg: fmt.Sprintf(
-				"%s is the address of witness %s: give the new one another. If it is to stand in its place, first `witnessctl member remove %[2]s`; a token stays good", member.HostOf(peer), memberName)}
+				"%s is already the address of witness %s. "+
+					"Use another address, or first remove that witness with `witnessctl witness remove %[2]s`. "+
+					"If you already have an invitation, you can use it for the next attempt", member.HostOf(peer), memberName)}
 		}
 	}
 	return nil

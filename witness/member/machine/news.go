@@ -52,7 +52,7 @@ func (v *News) tell(ctx context.Context) bool {
 			err = yaml.Unmarshal(raw, &n)
 		}
 		if err != nil {
-			v.Log.Error("news about a version of this machine cannot be read", "file", file, "err", err)
+			v.Log.Error("cannot read the report of an upgrade or settings change, so it will be missing from the audit log", "file", file, "err", err)
 		} else {
 			pctx, cancel := context.WithTimeout(ctx, versionsTime)
 			var news entry.Command = member.MachineVersion{
@@ -68,7 +68,7 @@ func (v *News) tell(ctx context.Context) bool {
 			}
 		}
 		if err := errors.Join(os.Remove(file), atomicfile.SyncDir(v.Dir)); err != nil {
-			v.Log.Error("news about a version of this machine get into the log again and again", "err", err)
+			v.Log.Error("cannot delete the report of an upgrade or settings change, so its event may be logged twice", "err", err)
 			return false
 		}
 	}

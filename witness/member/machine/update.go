@@ -62,7 +62,7 @@ func (u Updates) Take(offset int64, piece []byte) error {
 	}
 	f, err := os.OpenFile(u.file, flags, 0o600)
 	if err != nil {
-		return entry.Errorf(entry.CodeConflict, "the update does not go on here: begin it anew: %v", err)
+		return entry.Errorf(entry.CodeConflict, "cannot continue the upload of the update. Start the upgrade again: %v", err)
 	}
 	defer f.Close()
 	info, err := f.Stat()
@@ -70,10 +70,11 @@ func (u Updates) Take(offset int64, piece []byte) error {
 		return err
 	}
 	if info.Size() != offset || offset+int64(len(piece)) > longest {
-		return entry.Errorf(entry.CodeConflict, "%d bytes of the update are here, and this piece begins at %d: begin it anew", info.Size(), offset)
+		return entry.Errorf(entry.CodeConflict, "cannot continue the upload of the update. "+
+			"The witness has received %d bytes, and this chunk starts at byte %d. Start the upgrade again", info.Size(), offset)
 	}
 	if free, _, ok := hw.Space(filepath.Dir(u.file)); ok && free < reserve+uint64(len(piece)) {
-		return errors.Join(entry.Errorf(entry.CodeConflict, "the disk has %d MB left, which the log may need: the update is not taken", free>>20), os.Remove(u.file))
+		return errors.Join(entry.Errorf(entry.CodeConflict, "cannot accept the update, because the disk has only %d MB free. That space is reserved for the Raft log", free>>20), os.Remove(u.file))
 	}
 	if _, err := f.WriteAt(piece, offset); err != nil {
 		return errors.Join(err, os.Remove(u.file)) // the log needs the room more

@@ -57,11 +57,11 @@ export function Dialog({ order }) {
     <h2 id="order">${order.title}</h2>
     <p>${order.text}</p>
     ${order.fields?.(form, set)}
-    ${order.preview && (preview ? order.show(preview) : !state.fault && html`<p>Asking what that would do…</p>`)}
-    ${known.session.open && field('Your name', { required: true, autocomplete: 'name', onInput: set('by') })}
+    ${order.preview && (preview ? order.show(preview) : !state.fault && html`<p>Loading the preview…</p>`)}
+    ${known.session.access_control_disabled && field('Your name', { required: true, autocomplete: 'name', onInput: set('by') })}
     ${field('Reason', { required: true, maxlength: 500, onInput: set('reason') })}
     ${field('Ticket (optional)', { maxlength: 100, onInput: set('ticket') })}
-    <small>The same on the command line:</small>
+    <small>Equivalent command:</small>
     <${Command}>${shell(order.command(form), form.by && ['--by', form.by], '--reason', form.reason || '…', form.ticket && ['--ticket', form.ticket])}<//>
     <p class="fault" role="alert">${state.fault}</p>
     <div class="row">

@@ -13,18 +13,18 @@ import { askWho, call, known, learn, may, signedIn } from './witness.js'
 
 // The screens by what stands after #. Those with a name are in the menu, for whoever may read all that it asks for.
 const screens = [
-  { path: /^\/?$/, show: Now, name: 'Now', to: '/' },
+  { path: /^\/?$/, show: Now, name: 'Overview', to: '/' },
   { path: /^\/timeline$/, show: Timelines, name: 'Timeline', to: '/timeline' },
-  { path: /^\/map$/, show: Drawing, name: 'Map', to: '/map' },
+  { path: /^\/topology$/, show: Drawing, name: 'Topology', to: '/topology' },
   { path: /^\/dns$/, show: DNS, name: 'DNS', to: '/dns', all: true },
   { path: /^\/drills$/, show: Drills, name: 'Drills', to: '/drills' },
-  { path: /^\/audit$/, show: Audit, name: 'Audit', to: '/audit' },
+  { path: /^\/audit$/, show: Audit, name: 'Audit log', to: '/audit' },
   { path: /^\/access$/, show: Access, name: 'Access', to: '/access', all: true },
   { path: /^\/clusters\/([\w.-]+)$/, show: Cluster },
   { path: /^\/clusters\/([\w.-]+)\/runs\/(\d+)$/, show: Run },
   { path: /^\/executions\/(\d+)$/, show: Execution },
   { path: /^\/alerts\/(\d+)$/, show: Alert },
-  { path: /^/, show: () => html`<${Title} text="There is no such screen" /><p>${link('#/', 'See how things are now')}</p>` },
+  { path: /^/, show: () => html`<${Title} text="Page not found" /><p>${link('#/', 'Go to the overview')}</p>` },
 ]
 
 // Banner says when what is shown may not be true any more. Its age stands outside the alert, which would be read out each second.
@@ -34,26 +34,26 @@ function Banner() {
   const age = from && from.age + (lost && heard ? (Date.now() - heard) / 1000 : 0)
   const others = members.filter(m => m.name != from.node && /^https?:\/\//.test(m.api))
   return html`<div class="banner bad">
-    <p role="alert"><${Mark} tone="bad">${lost ? 'No answer' : 'No quorum'}<//> ${lost
-      ? `Witness ${from?.node ?? location.host} does not answer. The page goes on trying.`
-      : `Witness ${from.node} has no contact with a majority. It decides nothing, and the others may have gone on without it.`}</p>
-    ${from && html`<p><b>${age < 3e8 ? `What you see is ${span(Math.round(age))} old.` : 'What you see is from before this witness started.'}</b>
-      ${others.length > 0 && html` Ask another witness: ${joined(others.map(m => link(m.api + '/' + location.hash, m.name)))}.`}</p>`}
+    <p role="alert"><${Mark} tone="bad">${lost ? 'Connection lost' : 'No quorum'}<//> ${lost
+      ? `Witness ${from?.node ?? location.host} is not responding. Reconnecting…`
+      : `Witness ${from.node} cannot reach a quorum and is read-only. The other witnesses may have newer data.`}</p>
+    ${from && html`<p><b>${age < 3e8 ? `This data is ${span(Math.round(age))} old.` : 'This data is from before this witness was started.'}</b>
+      ${others.length > 0 && html` Try another witness: ${joined(others.map(m => link(m.api + '/' + location.hash, m.name)))}.`}</p>`}
   </div>`
 }
 
 function Visitor() {
-  const { node, name, way, open } = known.session
+  const { node, name, auth_method: way, access_control_disabled: open } = known.session
   const leave = () => call('DELETE', '/v1/session').then(askWho, err => learn({ news: err.message }))
-  return html`<small>${node} · ${open ? 'nobody has to sign in' : `${name}, by ${way}`}<span class="paper"> · ${moment(known.pulse?.time)}</span></small>
+  return html`<small>${node} · ${open ? 'access control disabled' : `${name} (via ${way})`}<span class="paper"> · ${moment(known.pulse?.time)}</span></small>
     ${!open && way != 'certificate' && html`<button type="button" onClick=${leave}>Sign out</button>`}`
 }
 
 // Guarded takes a screen away that cannot be drawn, which would otherwise stand still and look like now.
 function Guarded({ children }) {
   const [fault] = useErrorBoundary(console.error)
-  return !fault ? children : html`<${Title} text="This screen has failed" />
-    <p role="alert">Reload the page: the witness may have another version by now. If that does not help, ask <code>witnessctl</code>, and report this as a fault of Quorate: ${String(fault)}</p>`
+  return !fault ? children : html`<${Title} text="This page cannot be displayed" />
+    <p role="alert">Reload the page, because the witness may have been upgraded. If that does not help, use <code>witnessctl</code> and report a Quorate bug with this error: ${String(fault)}</p>`
 }
 
 const toContent = () => document.querySelector('h1')?.focus()
@@ -71,7 +71,7 @@ function App() {
     <header>
       ${inside && html`<button type="button" class="skip" onClick=${toContent}>Skip to content</button>`}
       <b class="brand">Quorate</b>
-      ${inside && html`<nav aria-label="Screens">${screens.filter(s => s.name && (!s.all || may('read'))).map(s =>
+      ${inside && html`<nav aria-label="Main">${screens.filter(s => s.name && (!s.all || may('read'))).map(s =>
         html`<a href=${'#' + s.to} aria-current=${s == screen ? 'page' : null}>${s.name}</a>`)}</nav><${Visitor} />`}
     </header>
     <main class=${!inside ? 'narrow' : known.lost && 'stale'}>

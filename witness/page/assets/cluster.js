@@ -11,48 +11,49 @@ export function Cluster({ names: [name] }) {
   const { cluster: c, lease, forecast, paths, names } = got(overview) ?? {}
   const standbys = c?.members.filter(m => m.role != 'primary' && m.ready).map(m => m.name)
   return html`
-    <${Title} text=${name} word=${c?.health.word}>${link(query('#/map', { cluster: name }), 'On the map')}<//>
+    <${Title} text=${name} word=${c?.health.status}>${link(query('#/topology', { cluster: name }), 'Topology')}<//>
     <div class="pair">
-      <${Section} title="How it is" of=${overview} tone=${c && toneOf(c.health.word)} command=${shell('cluster', 'explain', name)}>${() => html`
-        <p class="lead">${c.health.why}</p>
-        ${c.run && html`<p>${mark(c.run.state)} ${link(url`#/clusters/${name}/runs/${c.run.id}`, `The timeline of this ${c.run.kind}`)}</p>`}
-        ${remedies(got(explain)?.do ?? c.health.do)}
+      <${Section} title="Status" of=${overview} tone=${c && toneOf(c.health.status)} command=${shell('cluster', 'explain', name)}>${() => html`
+        <p class="lead">${c.health.reason}</p>
+        ${c.run && html`<p>${mark(c.run.state)} ${link(url`#/clusters/${name}/runs/${c.run.id}`, `Timeline of this ${c.run.kind}`)}</p>`}
+        ${remedies(got(explain)?.next_steps ?? c.health.next_steps)}
         ${facts({
-          Primary: c.holder ? c.holder + (c.held_for ? `, for ${span(Math.round(c.held_for))}` : '') : 'nobody', Epoch: `${c.epoch}`, Kind: c.kind,
-          Lease: c.pending_fence ? 'dead' : lease && span(lease.ttl) + (lease.left ? `, ${span(Math.round(lease.left))} left` : ''),
-          Maintenance: c.maintenance && `started by ${c.maintenance.by}: ${c.maintenance.reason}`,
-          Failsafe: c.failsafe && `${c.failsafe.available ? 'available' : 'unavailable'}: ${c.failsafe.why}`,
+          Primary: c.primary ? c.primary + (c.primary_for ? ` (for ${span(Math.round(c.primary_for))})` : '') : 'none', Epoch: `${c.epoch}`, Kind: c.kind,
+          Lease: c.pending_fence ? 'expired or revoked' : lease && 'TTL ' + span(lease.ttl) + (lease.seconds_left ? `, ${span(Math.round(lease.seconds_left))} left` : ''),
+          'Maintenance mode': c.maintenance && `started by ${c.maintenance.by}: ${c.maintenance.reason}`,
+          'Failsafe mode': c.failsafe && `${c.failsafe.available ? 'available' : 'unavailable'}: ${c.failsafe.reason}`,
         })}
-        <details><summary>The rules behind it</summary><p>${got(explain)?.sentence}</p>${rules(got(explain)?.findings)}</details>`}<//>
-      <${Section} title="What would happen now" of=${overview} command=${shell('cluster', 'show', name)}>${() => html`
-        <p class="lead">${forecast.sentence}</p>
-        ${forecast.findings.length > 0 && html`<details><summary>The rules that would decide</summary>${rules(forecast.findings)}</details>`}
-        <div class="row">${startPlan(can('switchover', name) && c.holder && !c.run, 'Switch over', `Switch over ${name}`, url`/v1/plans/${name}/executions`, ['switchover', name], standbys)}</div>`}<//>
+        <details><summary>Evaluated rules</summary><p>${got(explain)?.summary}</p>${rules(got(explain)?.findings)}</details>`}<//>
+      <${Section} title="Failover forecast" of=${overview} command=${shell('cluster', 'show', name)}>${() => html`
+        <p class="lead">${forecast.summary}</p>
+        ${forecast.findings.length > 0 && html`<details><summary>Rules for this forecast</summary>${rules(forecast.findings)}</details>`}
+        <div class="row">${startPlan(can('switchover', name) && c.primary && !c.run, 'Switch over', `Switch over ${name}`, url`/v1/plans/${name}/executions`, ['switchover', name], standbys)}</div>`}<//>
     </div>
     ${c && html`
       <${Section} title="Failure scenarios" of=${overview} command=${shell('cluster', 'show', name)}>${() => html`
         <${Table} rows=${forecast.scenarios} id=${s => s.id} columns=${scenarioColumns} />
+        <p><small>Evidence is how the witnesses would know that the old primary has stopped.</small></p>
         ${forecast.warnings?.map(text => html`<p>${mark('warning')} ${text}</p>`)}
-        ${forecast.scenarios.filter(s => s.do.length || s.outcome != 'automatic').map(s => html`
-          <details key=${s.id}><summary>${failureName(s)}: cause and next steps</summary><p>${s.sentence}</p>${remedies(s.do)}</details>`)}`}<//>
+        ${forecast.scenarios.filter(s => s.next_steps.length || s.outcome != 'automatic').map(s => html`
+          <details key=${s.id}><summary>${failureName(s)}: cause and next steps</summary><p>${s.summary}</p>${remedies(s.next_steps)}</details>`)}`}<//>
       <div class="pair">
         <${Section} title="Members" of=${overview}>${() => html`<${Table} rows=${c.members} id=${m => m.name} columns=${{
           Member: m => html`${m.name} <small>${m.host && 'on ' + m.host}</small>`, Role: m => m.role,
-          State: m => html`${mark(m.fenced ? 'fenced' : m.ready ? 'ready' : 'unfit')} ${m.unfit || m.state}`,
+          State: m => html`${mark(m.fenced ? 'fenced' : m.ready ? 'ready' : 'ineligible')} ${m.ineligible_reason || m.state}`,
           Lag: m => m.role == 'replica' && m.lag != null && amount(m.lag, got(lag)?.unit ?? ''),
         }} />
           ${c.members.flatMap(m => (m.warnings ?? []).map(text => html`<p>${mark('warning')} ${m.name}: ${text}</p>`))}`}<//>
-        <${Section} title="Lag" of=${lag} command=${shell('cluster', 'lag', name)}>${charts}<//>
+        <${Section} title="Replication lag" of=${lag} command=${shell('cluster', 'lag', name)}>${charts}<//>
       </div>
       <div class="pair">
-        <${Section} title="Fence paths" of=${overview} command=${shell('fence', 'test', c.holder_host || 'HOST')}>${() => html`
-          <${Table} rows=${paths} empty="No host is declared." columns=${{
-            Host: p => p.host, Device: p => p.device && html`${p.device} <small>${p.driver}</small>`, State: p => html`${mark(p.word)} ${p.text}`,
+        <${Section} title="Fence devices" of=${overview} command=${shell('fence', 'test', c.primary_host || 'HOST')}>${() => html`
+          <${Table} rows=${paths} empty="No hosts are configured." columns=${{
+            Host: p => p.host, Device: p => p.device && html`${p.device} <small>${p.driver}</small>`, State: p => html`${mark(p.status)} ${p.text}`,
           }} />
-          ${paths.some(p => p.word == 'unproven') && html`<p><small>A device is proven by cutting the power of its host once, in a quiet hour: <code>witnessctl fence reboot HOST</code></small></p>`}`}<//>
-        <${Section} title="What DNS answers now" of=${overview} command=${names[0] && shell('dns', 'trace', names[0].name)}>${() => html`
-          <${Table} rows=${names} empty="It has no names in a zone of the witnesses." columns=${{
-            Name: n => html`<code>${n.name}</code>`, Answer: n => `${n.type} ${n.values.join(', ') || 'nothing'}`, TTL: n => span(n.ttl),
+          ${paths.some(p => p.status == 'untested') && html`<p><small>To test a fence device, power-cycle its host in a maintenance window: <code>witnessctl fence reboot HOST</code></small></p>`}`}<//>
+        <${Section} title="DNS records" of=${overview} command=${names[0] && shell('dns', 'trace', names[0].name)}>${() => html`
+          <${Table} rows=${names} empty="This cluster has no records in a zone that the witnesses serve." columns=${{
+            Name: n => html`<code>${n.name}</code>`, Value: n => `${n.type} ${n.values.join(', ') || '(empty)'}`, TTL: n => span(n.ttl),
           }} />`}<//>
       </div>`}
     <${Section} title="Failovers and switchovers" of=${history} command=${shell('cluster', 'history', name)}>${({ runs: all }) =>
@@ -75,12 +76,12 @@ function charts({ series: replicas, unit, step }) {
   const series = replicas.map(r => ({ ...r, points: r.points.map(p => [Date.parse(p.time), p.lag]) }))
   const points = series.flatMap(s => s.points), top = Math.max(1, ...points.map(p => p[1]))
   const from = Math.min(...points.map(p => p[0])), to = Math.max(...points.map(p => p[0]))
-  if (!points.length) return html`<p>No standby has told this witness its position yet.</p>`
+  if (!points.length) return html`<p>No replica has reported its replication position to this witness yet.</p>`
   const line = all => all.map(([ms, value], i) =>
     `${i && ms - all[i - 1][0] <= 1500 * step ? 'L' : 'M'}${(100 * (ms - from) / (to - from || 1)).toFixed(2)} ${(100 - 100 * value / top).toFixed(1)}h0`).join('')
   return html`
     ${series.filter(s => s.points.length).map(({ member, points }) => html`
-      <p class="spread"><b>${member}</b><small>last ${amount(points.at(-1)[1], unit)}, highest ${amount(Math.max(...points.map(p => p[1])), unit)}</small></p>
+      <p class="spread"><b>${member}</b><small>latest ${amount(points.at(-1)[1], unit)}, peak ${amount(Math.max(...points.map(p => p[1])), unit)}</small></p>
       <svg class="chart" viewBox="0 0 100 100" preserveAspectRatio="none" role="img" aria-label="Lag of ${member} over ${span((to - from) / 1000)}"><path d=${line(points)} /></svg>`)}
     <p class="spread"><small>${moment(from)}</small><small>${moment(to)}</small></p>`
 }
@@ -90,19 +91,19 @@ const shapes = new Set('svg g a rect circle path text title'.split(' '))
 const draw = ({ tag, attrs, text, children }) => shapes.has(tag) && (attrs?.href ?? '#')[0] == '#' && h(tag, attrs, text, children?.map(draw))
 
 export function Drawing({ params }) {
-  const cluster = params.get('cluster'), site = params.get('site'), { map } = useLive({ map: query('/v1/map', { cluster, site }) })
+  const cluster = params.get('cluster'), site = params.get('site'), { map } = useLive({ map: query('/v1/topology', { cluster, site }) })
   return html`
-    <${Title} text=${cluster || site ? `Map of ${cluster || site}` : 'Map'}>
-      ${(cluster || site) && link('#/map', 'Everything')}${got(map)?.sites.filter(s => s != site).map(s => link(query('#/map', { site: s }), s))}
+    <${Title} text=${cluster || site ? `Topology of ${cluster || site}` : 'Topology'}>
+      ${(cluster || site) && link('#/topology', 'Show all')}${got(map)?.sites.filter(s => s != site).map(s => link(query('#/topology', { site: s }), s))}
     <//>
-    <${Section} title="Sites, hosts, power and networks" of=${map} command=${shell('map', cluster && ['--cluster', cluster], site && ['--site', site])}>${({ text, drawing }) =>
-      html`<p class="phone"><small>The map goes on to the right.</small></p><div class="drawing" tabindex="0" role="group" aria-label=${text}>${draw(drawing)}</div>`}<//>
+    <${Section} title="Sites, hosts, power and networks" of=${map} command=${shell('topology', cluster && ['--cluster', cluster], site && ['--site', site])}>${({ text, drawing }) =>
+      html`<p class="phone"><small>Scroll right to see the whole diagram.</small></p><div class="drawing" tabindex="0" role="group" aria-label=${text}>${draw(drawing)}</div>`}<//>
     <${Section} title="Failure scenarios" of=${map}>${({ forecasts }) => html`
-      <${Table} rows=${forecasts.flatMap(f => f.scenarios.map(s => ({ ...s, cluster: f.cluster })))} empty="No cluster on this map is running."
+      <${Table} rows=${forecasts.flatMap(f => f.scenarios.map(s => ({ ...s, cluster: f.cluster })))} empty="There is no forecast, because no cluster shown here is running."
         columns=${{ Cluster: s => clusterLink(s.cluster), ...scenarioColumns }} />`}<//>
     <${Section} title="Single points of failure" of=${map}>${({ single_points, single_points_total: total }) => html`
-      ${total > single_points.length && html`<p>The gravest ${single_points.length} of ${total}. The map of a site or a cluster has its own.</p>`}
-      <${Table} rows=${single_points} empty="None, as far as sites, hosts and devices are declared." columns=${{
-        What: p => `${p.kind} ${p.name}`, 'If it fails': p => p.text, Clusters: p => p.clusters.length && joined(p.clusters.slice(0, 12).map(clusterLink).concat(p.clusters.length > 12 ? '…' : [])),
+      ${total > single_points.length && html`<p>Showing the ${single_points.length} most severe of ${total}. Select a site or a cluster to narrow the list.</p>`}
+      <${Table} rows=${single_points} empty="No single point of failure was found among the configured sites, hosts and devices." columns=${{
+        Component: p => `${p.kind} ${p.name}`, Impact: p => p.text, Clusters: p => p.clusters.length && joined(p.clusters.slice(0, 12).map(clusterLink).concat(p.clusters.length > 12 ? '…' : [])),
       }} />`}<//>`
 }

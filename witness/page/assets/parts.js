@@ -9,9 +9,9 @@ export const html = htm.bind(h)
 // Each tone has a shape of its own, and stands beside a word: no colour says anything alone.
 const ring = 'M8 1.5a6.5 6.5 0 1 0 .01 0'
 const tones = {
-  good: [ring + 'M5 8.2l2.2 2.2L11 6', 'protected automatic completed done passed proven met yes up ready alive resolved signed'],
-  warn: ['M8 1.8 15 14H1zM8 6.5v3M8 11.8v.01', 'partial manual assumed untested not-measured unprotected suspect warning warn unproven passive wait waiting paused overridden aborted rolled-back missed unfit disabled'],
-  bad: ['M2 2h12v12H2zM5.5 5.5l5 5m0-5-5 5', 'failover down critical alert failed stopped held refused wrong unreachable none fenced lost'],
+  good: [ring + 'M5 8.2l2.2 2.2L11 6', 'protected automatic completed done passed tested met yes up ready alive resolved signed'],
+  warn: ['M8 1.8 15 14H1zM8 6.5v3M8 11.8v.01', 'partial manual assumed untested not-measured unprotected suspect warning warn passive wait waiting paused overridden aborted rolled-back missed ineligible disabled'],
+  bad: ['M2 2h12v12H2zM5.5 5.5l5 5m0-5-5 5', 'failover down critical alert failed stopped blocked refused wrong unreachable none fenced lost'],
   busy: ['M3 2.5 13.5 8 3 13.5z', 'switchover running undoing'],
   idle: [ring, ''],
 }
@@ -34,7 +34,7 @@ export const Command = ({ on, children }) => html`<code class="command" data-on=
 // Title begins a screen, and names the tab.
 export function Title({ text, word, children }) {
   // A tab that nobody sees has no stream, and must not go on saying that all is well.
-  const title = [!document.hidden && (known.lost ? 'no answer' : word), text, 'Quorate'].filter(Boolean).join(' · ')
+  const title = [!document.hidden && (known.lost ? 'connection lost' : word), text, 'Quorate'].filter(Boolean).join(' · ')
   useLayoutEffect(() => { document.title = title }, [title])
   return html`<div class="row"><h1 tabindex="-1">${text}</h1><span class="lead" role="status">${word && mark(word)}</span>${children}</div>`
 }
@@ -43,7 +43,7 @@ export function Title({ text, word, children }) {
 export const Section = ({ title, of, command, tone, children }) => html`
   <section class=${tone && 'toned ' + tone}>
     <h2>${title}</h2>
-    ${!of ? html`<p><small>${known.lost ? 'This had not been loaded when the witness fell silent.' : 'Asking the witness…'}</small></p>` : got(of) === undefined ? html`<p>${of.body.message ?? of.body.detail}</p>` : children(of.body)}
+    ${!of ? html`<p><small>${known.lost ? 'Not loaded, because the connection to the witness was lost.' : 'Loading…'}</small></p>` : got(of) === undefined ? html`<p>${of.body.message ?? of.body.detail}</p>` : children(of.body)}
     ${command && html`<${Command}>${command}<//>`}
   </section>`
 
@@ -62,11 +62,11 @@ export const facts = all => html`<dl>${Object.entries(all).map(([name, value]) =
 
 // A rule's "no" is as often good news as bad, so it has no tone.
 export const rules = findings => html`<${Table} rows=${findings} columns=${{
-  Rule: f => html`<code class="rule">${f.rule}</code>`, Verdict: f => f.verdict,
-  'Why, and from which inputs': f => html`${f.text}<code class="inputs">${f.inputs}</code>`,
+  Rule: f => html`<code class="rule">${f.rule}</code>`, Result: f => f.verdict,
+  'Explanation and inputs': f => html`${f.text}<code class="inputs">${f.inputs}</code>`,
 }} />`
 
-export const remedies = steps => steps?.map(({ text, on, run }) => html`${text && html`<p>${text}</p>`}${run && html`<${Command} on=${on}>${run}<//>`}`)
+export const remedies = steps => steps?.map(({ text, host: on, command: run }) => html`${text && html`<p>${text}</p>`}${run && html`<${Command} on=${on}>${run}<//>`}`)
 
 // span formats a number of seconds.
 export function span(s) {

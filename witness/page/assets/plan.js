@@ -4,11 +4,11 @@ import { Section, Table, Title, amount, clusterLink, html, joined, link, mark, m
 import { can, got, known, may, url, useLive } from './witness.js'
 
 // Any approver may deny. Whether a gate takes their yes, the witness says: it may want another person, or certain ones.
-export function gateActions({ execution, request, step, text, clusters, may_agree }) {
+export function gateActions({ execution, request, step, text, clusters, can_approve }) {
   return ['Approve', 'Deny'].map(label => {
     const verb = label.toLowerCase()
-    return action(can('approve', ...clusters) && (may_agree || label == 'Deny'), label, !execution ? simple(`${label} request ${request}`, text, `/v1/requests/${request}/${verb}`, 'fence', verb, request) : {
-      title: `${label} gate ${step} of execution ${execution}`, text, command: () => ['execution', verb, execution, '--step', step],
+    return action(can('approve', ...clusters) && (can_approve || label == 'Deny'), label, !execution ? simple(`${label} request ${request}`, text, `/v1/requests/${request}/${verb}`, 'fence', verb, request) : {
+      title: `${label} step ${step} of execution ${execution}`, text, command: () => ['execution', verb, execution, '--step', step],
       async send(_, post) { await post(`/v1/executions/${execution}/${verb}`, { step }) },
     })
   })
@@ -18,35 +18,35 @@ export function executionActions(e, clusters) {
   const { id } = e, allowed = can('switchover', ...clusters), path = '/v1/executions/' + id, running = e.state == 'running'
   const order = (label, text) => simple(`${label} execution ${id}`, text, `${path}/${label.toLowerCase()}`, 'execution', label.toLowerCase(), id)
   return [
-    action(allowed && running && !e.paused, 'Pause', order('Pause', 'Steps that run go on to their end. If clients are held back already, the move still happens: only an abort stops that. After an hour of pauses it is aborted.')),
-    action(allowed && running && e.paused, 'Resume', order('Resume', 'The next steps begin.')),
+    action(allowed && running && !e.paused, 'Pause', order('Pause', 'Running steps finish, but no new steps start. If client connections are already paused at a proxy, the switchover continues unless you abort. The execution is aborted after it has been paused for one hour in total.')),
+    action(allowed && running && e.paused, 'Resume', order('Resume', 'The execution continues with its next steps.')),
     // A witness takes this one without a quorum, too: that is when it is needed most.
     action(may('switchover', ...clusters) && !known.lost && running, 'Abort', {
-      title: `Abort execution ${id}`, text: 'No further step begins, and clients are let through again.',
-      fields: (_, set) => html`<label><input type="checkbox" onChange=${set('rollback')} /> Move the clusters back to where they were</label>`,
+      title: `Abort execution ${id}`, text: 'No new steps start. Client connections that the execution has paused at a proxy are resumed.',
+      fields: (_, set) => html`<label><input type="checkbox" onChange=${set('rollback')} /> Roll back to the original primaries</label>`,
       command: ({ rollback }) => ['execution', 'abort', id, rollback && '--rollback'],
       async send({ rollback }, post) { await post(path + '/abort', { rollback }) },
     }),
-    startPlan(allowed && e.state == 'completed' && !e.drill && e.aims?.some(a => a.to), 'Go back', `Go back from execution ${id}`, path + '/back', ['execution', 'back', id]),
+    startPlan(allowed && e.state == 'completed' && !e.drill && e.targets?.some(a => a.to), 'Fail back', `Fail back execution ${id}`, path + '/failback', ['execution', 'failback', id]),
   ]
 }
 
 // startPlan shows a dry run, and starts that: if the plan or a holder has changed meanwhile, the witness refuses.
 // The key makes one execution of a request that is sent twice.
 export const startPlan = (allowed, label, title, path, command, targets) => action(allowed, label, {
-  title, text: 'Clients cannot write for a moment.',
-  fields: (_, set) => targets && html`<label class="field">To<select onChange=${set('to')}>
-    <option value="">the best standby</option>${targets.map(name => html`<option>${name}</option>`)}
+  title, text: 'Clients will briefly be unable to write while the primary changes.',
+  fields: (_, set) => targets && html`<label class="field">Target<select onChange=${set('to')}>
+    <option value="">Best replica</option>${targets.map(name => html`<option>${name}</option>`)}
   </select></label>`,
   command: ({ to }) => [...command, ...to ? ['--to', to] : []],
   preview: async ({ to }, post) => ({ ...await post(path, { to, dry_run: true }), key: crypto.getRandomValues(new Uint32Array(4)).join('-') }),
-  show: ({ execution: e, forecasts, before }) => html`
-    <${Table} rows=${e.aims} columns=${{
+  show: ({ execution: e, forecasts, previous_durations: before }) => html`
+    <${Table} rows=${e.targets} columns=${{
       Cluster: a => a.cluster, Primary: a => a.to && `${a.from || '?'} → ${a.to}`,
-      'Behind by': a => { const f = forecasts?.find(f => f.cluster == a.cluster)?.expected; return f && (f.unfit || (f.timed ? span(f.lag) : amount(f.lag_bytes, 'bytes'))) },
+      'Replication lag': a => { const f = forecasts?.find(f => f.cluster == a.cluster)?.expected; return f && (f.ineligible_reason || (f.measured ? span(f.lag) : amount(f.lag_bytes, 'bytes'))) },
     }} />
-    <p>Steps: ${e.steps.map(s => s.id).join(', ')}.${before?.length > 0 && ` Before, it took ${before.map(span).join(', ')}.`}</p>
-    ${[...e.gates ?? [], ...e.steps.flatMap(s => s.outcome?.findings ?? [])].filter(f => f.verdict == 'no').map(f => html`<p class="fault">${f.text} (${f.rule})</p>`)}`,
+    <p>Steps: ${e.steps.map(s => s.id).join(', ')}.${before?.length > 0 && ` Previous executions took ${before.map(span).join(', ')}.`}</p>
+    ${[...e.preconditions ?? [], ...e.steps.flatMap(s => s.outcome?.findings ?? [])].filter(f => f.verdict == 'no').map(f => html`<p class="fault">${f.text} (${f.rule})</p>`)}`,
   async send({ to }, post, { execution, key }) {
     return '#/executions/' + (await post(path, { to, hash: execution.hash }, { 'Idempotency-Key': key })).execution.id
   },
@@ -56,43 +56,43 @@ export const startPlan = (allowed, label, title, path, command, targets) => acti
 export const report = id => html`<a href="/v1/reports/${id}?format=html" download="report-${id}.html">Signed report</a>`
 
 const held = r => ['passed', 'not-measured', 'failed', 'aborted'].includes(r.verdict)
-const verdict = r => r && html`${held(r) ? link('#/executions/' + r.id, mark(r.verdict)) : mark(r.verdict)} ${r.why}`
+const verdict = r => r && html`${held(r) ? link('#/executions/' + r.id, mark(r.verdict)) : mark(r.verdict)} ${r.reason}`
 
 function drillActions({ name, kind, clusters, from, running }) {
   const path = url`/v1/drills/${name}`
   return !running && can('switchover', ...clusters) && html`<div class="row">
     ${action(kind != 'witness-loss' || may('witnesses'), 'Run', {
-      title: `Run drill ${name}`, text: `This ${kind} is real, and begins now.`, command: () => ['drill', 'run', name],
+      title: `Run drill ${name}`, text: `The ${kind} drill starts immediately and runs against the live system.`, command: () => ['drill', 'run', name],
       send: async (_, post) => '#/executions/' + (await post(path + '/run')).id,
     })}
     ${action(!!from, 'Skip', {
-      title: `Skip drill ${name}`, text: `Its date of ${moment(from)} is left out.`, command: () => ['drill', 'skip', name],
+      title: `Skip drill ${name}`, text: `The run that is scheduled for ${moment(from)} will be skipped.`, command: () => ['drill', 'skip', name],
       async send(_, post) { await post(path + '/skip', { from }) },
     })}
   </div>`
 }
 
 export function Drills() {
-  const { drills, history, plans } = useLive({ drills: '/v1/drills', history: may('read') && '/v1/drills/history', plans: '/v1/plans?declared=true' })
+  const { drills, history, plans } = useLive({ drills: '/v1/drills', history: may('read') && '/v1/drills/history', plans: '/v1/plans?configured=true' })
   const some = names => names.length > 0 && joined(names.slice(0, 8).map(clusterLink).concat(names.length > 8 ? `${names.length - 8} more` : []))
   return html`
     <${Title} text="Drills and reports" />
-    <${Section} title="Calendar" of=${drills} command="witnessctl drill list">${body => html`
-      <${Table} rows=${body.drills} id=${d => d.name} empty="No drill is declared, so nothing shows that a recovery works before it has to." columns=${{
+    <${Section} title="Schedule" of=${drills} command="witnessctl drill list">${body => html`
+      <${Table} rows=${body.drills} id=${d => d.name} empty="No drills are configured. Add a drill to test recovery before a real failure." columns=${{
         Drill: d => html`${d.name} <small>${d.kind}</small>`, Clusters: d => some(d.clusters),
-        Next: d => d.running ? link('#/executions/' + d.running, mark('running')) : [moment(d.from) || 'by hand', d.held].filter(Boolean).join(': '),
-        Last: d => verdict(d.last) || 'never', Actions: drillActions,
+        'Next run': d => d.running ? link('#/executions/' + d.running, mark('running')) : [moment(d.from) || 'not scheduled', d.blocked_by].filter(Boolean).join(': '),
+        'Last result': d => verdict(d.last) || 'never run', Actions: drillActions,
       }} />`}<//>
     ${may('read') && html`<${Section} title="Results" of=${history} command="witnessctl drill history">${({ results, not_tested, year }) => html`
-      <${Table} rows=${results?.toSorted((a, b) => b.id - a.id).slice(0, 50)} id=${r => r.id} empty="No drill has been held." columns=${{
-        When: r => moment(r.time), Drill: r => r.drill, Result: verdict, 'Recovery time': r => r.measured && span(r.recovery_time),
-        Loss: r => r.counted && `${r.lost ?? 0} transactions, ${span(r.lost_time)}`, Report: r => held(r) && report(r.id),
+      <${Table} rows=${results?.toSorted((a, b) => b.id - a.id).slice(0, 50)} id=${r => r.id} empty="No drills have run." columns=${{
+        Time: r => moment(r.time), Drill: r => r.drill, Result: verdict, 'Recovery time': r => r.measured && span(r.recovery_time),
+        'Data loss': r => r.loss_measured && `${r.lost_transactions ?? 0} transactions, ${span(r.lost_time)}`, Report: r => held(r) && report(r.id),
       }} />
       ${not_tested?.length > 0 && html`<p><b>Not tested in ${year}:</b> ${not_tested.slice(0, 20).join('; ')}${not_tested.length > 20 && `; and ${not_tested.length - 20} more`}</p>`}
-      <p><a href="/v1/annual-reports/${year}?format=html" download="drills-${year}.html">Signed report of ${year}</a>, as by <code>${shell('report', '--year', year)}</code></p>`}<//>`}
+      <p><a href="/v1/annual-reports/${year}?format=html" download="drills-${year}.html">Signed report for ${year}</a>, or run <code>${shell('report', '--year', year)}</code></p>`}<//>`}
     <${Section} title="Plans" of=${plans} command="witnessctl plan list">${body => html`
-      <${Table} rows=${body.plans} id=${p => p.name} empty="Each cluster has its own, which its switchover runs. No other is declared." columns=${{
-        Plan: p => p.name, Clusters: p => some(p.clusters), Last: p => p.last && link('#/executions/' + p.last, `execution ${p.last}`),
+      <${Table} rows=${body.plans} id=${p => p.name} empty="No custom plans are configured. Switchovers use the generated plan of each cluster." columns=${{
+        Plan: p => p.name, Clusters: p => some(p.clusters), 'Last execution': p => p.last && link('#/executions/' + p.last, `execution ${p.last}`),
         Actions: p => startPlan(can('switchover', ...p.clusters), 'Run', `Run plan ${p.name}`, url`/v1/plans/${p.name}/executions`, ['plan', 'run', p.name], [...new Set(known.members.map(m => m.site).filter(Boolean))]),
       }} />`}<//>`
 }

@@ -3,13 +3,13 @@ import { Mark, Section, Table, Title, clusterLink, count, facts, html, link, mar
 import { executionActions, gateActions, report } from './plan.js'
 import { got, known, may, url, useLive } from './witness.js'
 
-export const runs = rows => html`<${Table} rows=${rows} id=${r => r.cluster + r.id} empty="There has been none." columns=${{
-  Began: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, moment(r.time) || 'just now'), What: r => `${r.kind} of ${r.cluster}`,
-  Outcome: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, mark(r.outcome)), Primary: r => `${r.from || 'nobody'} → ${r.to || '?'}`, Outage: r => r.outage_seconds && span(r.outage_seconds),
+export const runs = rows => html`<${Table} rows=${rows} id=${r => r.cluster + r.id} empty="No failovers or switchovers have been recorded." columns=${{
+  Started: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, moment(r.time) || 'just now'), Operation: r => `${r.kind} of ${r.cluster}`,
+  Outcome: r => link(url`#/clusters/${r.cluster}/runs/${r.id}`, mark(r.outcome)), Primary: r => `${r.from || 'none'} → ${r.to || '?'}`, Downtime: r => r.outage_seconds && span(r.outage_seconds),
 }} />`
 
 const now = () => unix(known.pulse.time)
-const period = ({ began, ended }) => ({ from: unix(began), to: unix(ended) ?? Math.max(unix(began), now()) })
+const period = ({ started: began, ended }) => ({ from: unix(began), to: unix(ended) ?? Math.max(unix(began), now()) })
 const took = e => span(period(e).to - period(e).from)
 const stateOf = e => e.paused && !e.ended ? 'paused' : e.state
 const named = e => e.drill ? `drill ${e.drill}` : `plan ${e.plan}`
@@ -20,9 +20,9 @@ export function Timelines() {
     <${Title} text="Timeline" />
     <${Section} title="Failovers and switchovers" of=${all} command="witnessctl cluster history">${body => runs(body.runs)}<//>
     <${Section} title="Plans and drills" of=${executions} command="witnessctl execution list">${body => html`
-      <${Table} rows=${body.executions} id=${e => e.id} empty="There has been none." columns=${{
-        Began: e => link('#/executions/' + e.id, moment(e.began)), What: named, Outcome: e => link('#/executions/' + e.id, mark(stateOf(e))),
-        By: e => person(e.who), Took: e => e.ended && took(e),
+      <${Table} rows=${body.executions} id=${e => e.id} empty="No plans or drills have run." columns=${{
+        Started: e => link('#/executions/' + e.id, moment(e.started)), Execution: named, Outcome: e => link('#/executions/' + e.id, mark(stateOf(e))),
+        'Started by': e => person(e.who), Duration: e => e.ended && took(e),
       }} />`}<//>`
 }
 
@@ -42,33 +42,33 @@ function bars(rows) {
 }
 
 export const events = rows => html`<${Table} rows=${rows} id=${e => e.seq} columns=${{
-  When: e => html`<time>${moment(e.time)}</time>`, Level: e => e.level != 'info' && mark(e.level),
-  What: e => html`${e.text} ${e.execution && link('#/executions/' + e.execution, 'timeline')}`,
-  Who: e => person(e.who) || e.by, Rule: e => e.rule && html`<code class="rule">${e.rule}</code>`,
+  Time: e => html`<time>${moment(e.time)}</time>`, Level: e => e.level != 'info' && mark(e.level),
+  Event: e => html`${e.text} ${e.execution && link('#/executions/' + e.execution, 'timeline')}`,
+  User: e => person(e.who) || e.by, Rule: e => e.rule && html`<code class="rule">${e.rule}</code>`,
 }} />`
 
-const phaseTones = { 'last-write': 'idle', suspected: 'warn', 'lease-dead': 'bad', held: 'bad', unproven: 'bad', evidence: 'warn' }
+const phaseTones = { 'last-write': 'idle', suspected: 'warn', 'lease-lost': 'bad', blocked: 'bad', 'fencing-unconfirmed': 'bad', evidence: 'warn' }
 
 export function Run({ names: [name, id] }) {
   const { one } = useLive({ one: url`/v1/clusters/${name}/runs/${id}` }), run = got(one)?.run, phases = run?.phases ?? []
   // A bar is the time that led up to its phase, as witnessctl draws it.
   const rows = phases.map((p, i) => ({
     name: p.name, tone: phaseTones[p.name] ?? 'good', text: p.text, from: phases[Math.max(0, i - 1)].offset, to: p.offset,
-    reason: html`<p><small>${moment(p.time)}, log entry ${p.index}</small></p>
+    reason: html`<p><small>${moment(p.time)}, Raft log entry ${p.index}</small></p>
       ${p.name != 'last-write' && events(run.events.filter(e => e.index == p.index))}
-      ${p.rules ? rules(p.rules) : phaseTones[p.name] == 'bad' && run.rules?.length > 0 && html`<p>The rules, as they were judged last:</p>${rules(run.rules)}`}`,
+      ${p.rules ? rules(p.rules) : phaseTones[p.name] == 'bad' && run.rules?.length > 0 && html`<p>Latest evaluation of the rules:</p>${rules(run.rules)}`}`,
   }))
-  if (rows.length && ['running', 'held'].includes(run.state)) {
+  if (rows.length && ['running', 'blocked'].includes(run.state)) {
     const from = phases.at(-1).offset
-    rows.push({ name: 'now', tone: toneOf(run.state), text: `it is ${run.state}`, from, to: Math.max(from, now() - unix(phases[0].time)), reason: link(url`#/clusters/${name}`, 'What it waits for') })
+    rows.push({ name: 'now', tone: toneOf(run.state), text: `the ${run.kind} is ${run.state}`, from, to: Math.max(from, now() - unix(phases[0].time)), reason: link(url`#/clusters/${name}`, 'Cluster status and next steps') })
   }
   return html`
     <${Title} text="${run ? run.kind[0].toUpperCase() + run.kind.slice(1) : 'Timeline'} of ${name}" word=${run?.state} />
-    <${Section} title="Phases" of=${one} command=${shell('cluster', 'history', name, '--run', id)}>${() => html`
+    <${Section} title="Phases" of=${one} command=${shell('cluster', 'history', name, '--id', id)}>${() => html`
       ${facts({
-        Cluster: clusterLink(name), Primary: `${run.from || 'nobody'} → ${run.to || '?'}`, Epoch: run.epoch + (run.new_epoch ? ` → ${run.new_epoch}` : ''), Began: moment(phases[0]?.time),
-        'Clients could not write for': run.outage_seconds && span(run.outage_seconds) + (run.outage_within_seconds >= 0.1 ? `, or up to ${span(run.outage_within_seconds)} less` : ''),
-        'Asked for by': run.by ? person(run) : 'nobody: the witnesses decided',
+        Cluster: clusterLink(name), Primary: `${run.from || 'none'} → ${run.to || '?'}`, Epoch: run.epoch + (run.new_epoch ? ` → ${run.new_epoch}` : ''), Started: moment(phases[0]?.time),
+        'Write downtime': run.outage_seconds && span(run.outage_seconds) + (run.outage_within_seconds >= 0.1 ? ` (the actual downtime may be up to ${span(run.outage_within_seconds)} shorter)` : ''),
+        'Started by': run.by ? person(run) : 'the witnesses (automatic)',
       })}
       ${bars(rows)}`}<//>`
 }
@@ -77,26 +77,26 @@ export function Run({ names: [name, id] }) {
 function step(s, waiting) {
   const { text, rule, findings, measured: m } = s.outcome ?? {}, waits = s.kind == 'approve' && s.state == 'running'
   return {
-    name: s.id, tone: toneOf(waits ? 'waiting' : s.state), text: [s.state, text || waiting?.[s.id] || s.text].filter(Boolean).join(': '),
+    name: s.id, tone: toneOf(waits ? 'waiting' : s.state), text: [s.state, text || waiting?.[s.id] || s.message].filter(Boolean).join(': '),
     ...period(s),
     reason: html`
       ${facts({
-        Kind: [s.kind, s.action, s.until].filter(Boolean).join(' '), Cluster: s.cluster && clusterLink(s.cluster), Target: s.target || s.host || s.endpoint, After: s.needs?.join(', '),
-        'Time-out': s.timeout && span(s.timeout), 'If it fails': s.on_failure, Undoes: s.undoes, 'Refused by': rule && html`<code>${rule}</code>`, ...measures(m),
+        Kind: [s.kind, s.action, s.until].filter(Boolean).join(' '), Cluster: s.cluster && clusterLink(s.cluster), Target: s.target || s.host || s.endpoint, 'Depends on': s.needs?.join(', '),
+        Timeout: s.timeout && span(s.timeout), 'On failure': s.on_failure, 'Rolls back step': s.undoes, 'Refused by rule': rule && html`<code>${rule}</code>`, ...measures(m),
       })}
-      ${s.approvals?.map(a => html`<p>${a.deny ? 'Denied' : 'Approved'} after ${span(unix(a.time) - unix(s.began))} by ${person(a.who)}</p>`)}
-      ${rules([...s.gates ?? [], ...findings ?? []])}`,
+      ${s.approvals?.map(a => html`<p>${a.deny ? 'Denied' : 'Approved'} after ${span(unix(a.time) - unix(s.started))} by ${person(a.who)}</p>`)}
+      ${rules([...s.preconditions ?? [], ...findings ?? []])}`,
   }
 }
 
 const pause = p => ({
   name: 'pause', tone: 'warn', text: `by ${person(p)}`, ...period(p),
-  reason: facts({ Began: moment(p.began), 'Resumed by': p.resumed_by, 'Aborted in': !p.ended && span(Math.max(0, unix(p.until) - now())) }),
+  reason: facts({ Started: moment(p.started), 'Resumed by': p.resumed_by, 'Automatic abort in': !p.ended && span(Math.max(0, unix(p.until) - now())) }),
 })
 
 const measures = m => m && {
   'Recovery time': m.recovery_time && `${span(m.recovery_time)} ± ${span(m.resolution)}`,
-  Loss: m.loss && `${m.loss.at_least ? 'at least ' : ''}${count(m.loss.transactions ?? 0, 'transaction')}, ${span(m.loss.time)}`,
+  'Data loss': m.loss && `${m.loss.at_least ? 'at least ' : ''}${count(m.loss.transactions ?? 0, 'transaction')}, ${span(m.loss.time)}`,
 }
 
 // worst is what the objectives are held against: a drill moves a cluster there and back.
@@ -107,26 +107,26 @@ function worst(steps, cluster) {
 }
 
 export function Execution({ names: [id] }) {
-  const { one } = useLive({ one: '/v1/executions/' + id }), { execution: e, waiting, may_agree } = got(one) ?? {}
-  const clusters = e?.aims?.map(a => a.cluster) ?? [], measured = aim => worst(e.steps, aim.cluster)
+  const { one } = useLive({ one: '/v1/executions/' + id }), { execution: e, waiting, can_approve } = got(one) ?? {}
+  const clusters = e?.targets?.map(a => a.cluster) ?? [], measured = aim => worst(e.steps, aim.cluster)
   return html`
     <${Title} text=${e ? `Execution ${id} of ${named(e)}` : `Execution ${id}`} word=${e && stateOf(e)} />
     ${e?.steps.filter(s => s.kind == 'approve' && s.state == 'running').map(s => html`<section key=${s.id} class="toned warn">
-      <h2>Gate ${s.id} waits for an approval</h2><p class="lead">${s.text}</p><p>${waiting?.[s.id]}</p>
-      <div class="row">${gateActions({ execution: id, step: s.id, text: s.text, clusters, may_agree: may_agree?.includes(s.id) })}</div>
+      <h2>Approval required for step ${s.id}</h2><p class="lead">${s.message}</p><p>${waiting?.[s.id]}</p>
+      <div class="row">${gateActions({ execution: id, step: s.id, text: s.message, clusters, can_approve: can_approve?.includes(s.id) })}</div>
     </section>`)}
-    ${e?.why && html`<section class="toned ${toneOf(e.state)}"><h2>Why it did not complete</h2><p class="lead">${e.why}</p><p>${e.way_out}</p></section>`}
+    ${e?.reason && html`<section class="toned ${toneOf(e.state)}"><h2>Problem and next step</h2><p class="lead">${e.reason}</p><p>${e.next_step}</p></section>`}
     <${Section} title="Steps" of=${one} command=${shell('execution', 'show', id, '--follow')}>${() => html`
       ${facts({
-        Began: moment(e.began), Took: took(e), 'Started by': person(e.who), Mode: e.mode, Overridden: e.override?.join(', '),
-        'Paused by': stateOf(e) == 'paused' && person(e.paused), 'Way back of': e.back_of && link('#/executions/' + e.back_of, `execution ${e.back_of}`),
+        Started: moment(e.started), Duration: took(e), 'Started by': person(e.who), Mode: e.mode, 'Overridden rules': e.override?.join(', '),
+        'Paused by': stateOf(e) == 'paused' && person(e.paused), 'Failback of': e.failback_of && link('#/executions/' + e.failback_of, `execution ${e.failback_of}`),
       })}
       <div class="row">${executionActions(e, clusters)}${e.ended && may('read') && report(id)}</div>
       ${bars([...e.steps.map(s => step(s, waiting)), ...[...e.pauses ?? [], e.paused].filter(Boolean).map(pause)])}
-      ${e.gates?.length > 0 && html`<details><summary>The rules by which it could start</summary>${rules(e.gates)}</details>`}`}<//>
-    ${clusters.length > 0 && html`<section><h2>Objectives, and what was measured</h2><${Table} rows=${e.aims} columns=${{
+      ${e.preconditions?.length > 0 && html`<details><summary>Preconditions</summary>${rules(e.preconditions)}</details>`}`}<//>
+    ${clusters.length > 0 && html`<section><h2>Objectives and measurements</h2><${Table} rows=${e.targets} columns=${{
       Cluster: a => clusterLink(a.cluster), Primary: a => a.to && `${a.from || '?'} → ${a.to}`,
-      'Objective: back in': a => a.rto && span(a.rto), 'Recovery time': a => measured(a)?.['Recovery time'], 'Objective: loss': a => a.rpo != null && span(a.rpo), Loss: a => measured(a)?.Loss,
+      RTO: a => a.rto && span(a.rto), 'Recovery time': a => measured(a)?.['Recovery time'], RPO: a => a.rpo != null && span(a.rpo), 'Data loss': a => measured(a)?.['Data loss'],
     }} />
-    ${e.ended && !e.steps.some(s => s.outcome?.measured) && html`<p>Nothing was measured: that takes a move, and an endpoint through which the witnesses write as a client does.</p>`}</section>`}`
+    ${e.ended && !e.steps.some(s => s.outcome?.measured) && html`<p>RTO and RPO were not measured. Measuring them requires a switchover or failover, and a database connection for test writes. Configure that connection under <code>endpoints</code>.</p>`}</section>`}`
 }

@@ -31,11 +31,11 @@ export async function call(method, path, body, headers) {
     })
     answer = parse(await res.text() || '{}')
   } catch {
-    throw new Error(`The witness does not answer.${method == 'GET' ? '' : ' It may have done this all the same: look before you repeat it.'}`)
+    throw new Error(`The witness is not responding.${method == 'GET' ? '' : ' The request may still have succeeded. Check the result before you retry.'}`)
   }
   if (res.ok) return answer
   if (res.status == 401 || res.status == 403) askWho()
-  throw new Error(answer.message || answer.detail || `The witness answers ${res.status}.`)
+  throw new Error(answer.message || answer.detail || `The witness returned HTTP status ${res.status}.`)
 }
 
 export async function askWho() {
@@ -46,11 +46,11 @@ export async function askWho() {
   if (text && !(streamed && signedIn())) learn({ lost: false, pulse: null }) // only a stream that goes on says itself when it is back
 }
 
-export const signedIn = () => known.session?.open || !!known.session?.name
+export const signedIn = () => known.session?.access_control_disabled || !!known.session?.name
 
 // may says whether the visitor has a permission for all of some clusters; without any, for everything.
 export function may(permission, ...clusters) {
-  const given = known.session?.may[permission] ?? []
+  const given = known.session?.permissions[permission] ?? []
   return given.includes('*') || clusters.length > 0 && clusters.every(name => given.includes(name))
 }
 
@@ -63,7 +63,7 @@ const silence = 6000 // ms without a word, after which the witness counts as los
 // A screen calls it once, for a browser opens only six connections to a host; so a tab that nobody sees gives its own back.
 export function useLive(reads) {
   const [answers, setAnswers] = useState({})
-  const all = Object.entries({ ...reads, witnesses: '/v1/members' }).filter(([, path]) => path)
+  const all = Object.entries({ ...reads, witnesses: '/v1/witnesses' }).filter(([, path]) => path)
   const stream = '/v1/live?' + new URLSearchParams(all.map(([, path]) => ['read', path]))
   useLayoutEffect(() => {
     let source, timer, over
@@ -85,7 +85,7 @@ export function useLive(reads) {
         const { read, status, body, ...pulse } = parse(data), name = all.find(([, path]) => path == read)?.[0]
         clearTimeout(timer)
         timer = setTimeout(again, silence)
-        if (name == 'witnesses') known.members = body.members ?? []
+        if (name == 'witnesses') known.members = body.witnesses ?? []
         else if (name) setAnswers(old => ({ ...old, [name]: { status, body } }))
         learn({ pulse, heard: Date.now(), lost: false })
       }

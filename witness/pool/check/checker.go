@@ -208,7 +208,7 @@ func (c *Checker) report(ctx context.Context, s *witness.State) {
 	pctx, cancel := context.WithTimeout(ctx, reportMax)
 	defer cancel()
 	if _, err := c.Node.Propose(pctx, host.Observe{Witness: c.Node.Name(), Items: items}); err != nil {
-		c.Log.Debug("checks not recorded", "items", len(items), "err", err)
+		c.Log.Debug("cannot record health check results", "items", len(items), "err", err)
 	}
 }
 

@@ -121,7 +121,7 @@ func TestWebChecks(t *testing.T) {
 		{"/", "", 0, ""},
 		{"/", "host www.a.test is fine", 0, ""},
 		{"/", "host www.a.test is fine", 200, ""},
-		{"/", "something else", 0, "does not have"},
+		{"/", "something else", 0, "does not contain"},
 		{"/moved", "", 0, ""},
 		{"/moved", "", 200, "status 302"},
 		{"/bad", "", 0, "status 503"},

@@ -58,7 +58,7 @@ func (j *job) once(ctx context.Context, dial dialer) error {
 			})
 		})
 	}
-	err := errors.New("it has no address")
+	err := errors.New("the target has no address")
 	for range j.addresses {
 		if err = <-results; err == nil {
 			return nil // the others end with ctx
@@ -104,7 +104,7 @@ func Fetch(dial dialer, trust *tls.Config, req *http.Request, want int, text str
 	}
 	defer res.Body.Close()
 	if status = res.StatusCode; status != want && (want != 0 || status < 200 || status > 399) {
-		return status, fmt.Errorf("status %d", status)
+		return status, fmt.Errorf("unexpected HTTP status %d", status)
 	}
 	if text == "" {
 		return status, nil
@@ -116,5 +116,5 @@ func Fetch(dial dialer, trust *tls.Config, req *http.Request, want int, text str
 	case err != nil:
 		return status, err
 	}
-	return status, fmt.Errorf("the answer does not have %q", text)
+	return status, fmt.Errorf("the response body does not contain %q", text)
 }

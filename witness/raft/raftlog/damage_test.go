@@ -76,7 +76,7 @@ func TestNoDamageGoesUnnoticed(t *testing.T) {
 				s, err := Open(bad, hclog.NewNullLogger())
 				if err != nil {
 					refused++
-					if !strings.Contains(err.Error(), "is damaged and cannot be used: remove this witness") {
+					if !strings.Contains(err.Error(), "is damaged. Remove this witness") {
 						t.Errorf("%s at %d of %s: %v", kind, at, filepath.Base(file), err)
 					}
 					continue
@@ -162,7 +162,7 @@ func TestMissingFiles(t *testing.T) {
 	for _, name := range []string{stableFile, metadb.FileName, filepath.Base(files[0]), filepath.Base(files[len(files)-1])} {
 		bad := copyLog(t, dir)
 		must.NoError(t, os.Remove(filepath.Join(bad, folder, name)))
-		if why := refusal(t, bad, "without "+name); !strings.Contains(why, "is damaged and cannot be used") {
+		if why := refusal(t, bad, "without "+name); !strings.Contains(why, "is damaged. Remove this witness") {
 			t.Errorf("without %s: %s", name, why)
 		}
 		if left := len(segments(t, bad)); left < len(files)-1 {

@@ -118,7 +118,7 @@ func lockDir(dir string) (*os.File, error) {
 }
 
 func inUse(path string) error {
-	return fmt.Errorf("the log %s is in use by another process: stop that witness first", path)
+	return fmt.Errorf("the Raft log in %s is in use by another process. Stop that witness first", path)
 }
 
 // damaged tells the operator to wipe the witness, which cannot be undone: so not for a
@@ -127,14 +127,15 @@ func damaged(path string, err error) error {
 	if full(err) {
 		return unwritable(filepath.Dir(path), err)
 	}
-	return fmt.Errorf("the log %s is damaged and cannot be used: remove this witness from the cluster, wipe its data directory and let it join under a new name (%w)", path, err)
+	return fmt.Errorf("the Raft log in %s is damaged. "+
+		"Remove this witness from the witness cluster, empty its data directory, and join it under a new name. Cause: %w", path, err)
 }
 
 func unwritable(dir string, err error) error {
 	if !full(err) {
 		return err
 	}
-	return fmt.Errorf("data directory %s has no room for the log; free space, at least %d MiB, then start again: %w", dir, 2*segmentSize>>20, err)
+	return fmt.Errorf("cannot write the Raft log in %s. Free at least %d MiB of disk space and start the witness again. Cause: %w", dir, 2*segmentSize>>20, err)
 }
 
 // full is whatever takes no writes and has lost nothing by it.

@@ -411,7 +411,7 @@ func TestFullDiskLosesNothing(t *testing.T) {
 	if s, err := Open(dir, hclog.NewNullLogger()); err == nil {
 		holds(t, s, 1, last, c) // the empty next segment may exist, only not with its full size
 		mustClose(t, s)
-	} else if !strings.Contains(err.Error(), "has no room for the log; free space") {
+	} else if !strings.Contains(err.Error(), "MiB of disk space and start the witness again") {
 		t.Errorf("opening with a full disk: %v", err)
 	}
 	must.NoError(t, os.Remove(ballast))

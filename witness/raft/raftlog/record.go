@@ -30,7 +30,7 @@ const (
 var (
 	castagnoli = crc32.MakeTable(crc32.Castagnoli)
 	binaryV1   wal.BinaryCodec
-	errRecord  = errors.New("its checksum is wrong")
+	errRecord  = errors.New("the Raft log record has a wrong checksum")
 )
 
 // seal makes l a record.

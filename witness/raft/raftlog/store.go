@@ -43,7 +43,7 @@ const NeedFree = 32 << 20
 // ErrStuck is returned by every write after raft-wal could not begin the next
 // segment, as on a full disk. Nothing acknowledged is lost, but only opening
 // the log again, once there is room, helps.
-var ErrStuck = errors.New("the log could not begin its next segment: free space on its disk and start this witness again")
+var ErrStuck = errors.New("cannot create the next Raft log segment. Free up disk space and restart this witness")
 
 // Store is an open log. It implements raft.LogStore and raft.MonotonicLogStore.
 type Store struct {
@@ -146,7 +146,7 @@ func (s *Store) check() error {
 	// A log that was cut at the end of an entry looks sound in itself; only the floor
 	// tells.
 	if last < floor {
-		return fmt.Errorf("it ends with entry %d, but entries up to %d were written", last, floor)
+		return fmt.Errorf("the log ends at entry %d, but entries up to %d were written", last, floor)
 	}
 	s.floor = floor
 	// Whatever was read has been synced by syncAll, and may be promised from now on.
@@ -182,10 +182,10 @@ func scan(store raft.LogStore) error {
 	for i := first; i <= last && i > 0; i++ {
 		var l raft.Log
 		if err := store.GetLog(i, &l); err != nil {
-			return fmt.Errorf("entry %d of %d..%d: %w", i, first, last, err)
+			return fmt.Errorf("cannot read entry %d (the log has entries %d to %d): %w", i, first, last, err)
 		}
 		if l.Index != i {
-			return fmt.Errorf("entry %d says that it is entry %d", i, l.Index)
+			return fmt.Errorf("entry %d has the wrong index %d", i, l.Index)
 		}
 	}
 	return nil

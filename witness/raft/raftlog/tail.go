@@ -52,7 +52,7 @@ func checkTail(dir string) (err error) {
 	if p, err := promisedBy(path); err != nil {
 		return err
 	} else if p > last {
-		return fmt.Errorf("it ends with entry %d, but entries up to %d were written", last, p)
+		return fmt.Errorf("the log ends at entry %d, but entries up to %d were written", last, p)
 	}
 	sealed, _, err := w.Sealed()
 	if err != nil || !sealed {
@@ -63,7 +63,7 @@ func checkTail(dir string) (err error) {
 	}
 	writer, ok := w.(*segment.Writer)
 	if !ok {
-		return fmt.Errorf("segment writer of an unknown kind %T", w)
+		return fmt.Errorf("unexpected segment writer type %T", w)
 	}
 	if tail.IndexStart, err = writeIndex(path, *tail, writer); err != nil {
 		return err

@@ -70,14 +70,14 @@ func parseSyntax(text string) (Window, error) {
 			part, read = "days", w.readDays
 		}
 		if seen[part] {
-			faults = append(faults, fmt.Sprintf("%q gives the %s a second time: write two windows", word, part))
+			faults = append(faults, fmt.Sprintf("this time window already specifies its %[2]s, so %[1]q cannot be added. Use two separate time windows", word, part))
 		} else if want := read(word); want != "" {
 			faults = append(faults, fmt.Sprintf("%q is not %s", word, want))
 		}
 		seen[part] = true
 	}
 	if !seen["hours"] && !seen["dates"] && !seen["days"] {
-		faults = append(faults, "it needs dates, days or hours, as in Mon-Fri 09:00-16:00 Europe/Dublin")
+		faults = append(faults, "a time window requires dates, days or hours, such as Mon-Fri 09:00-16:00 Europe/Dublin")
 	}
 	if faults != nil {
 		return Window{}, errors.New(strings.Join(faults, "; "))
@@ -88,7 +88,7 @@ func parseSyntax(text string) (Window, error) {
 // CheckZone returns an error if a valid window names a zone that this process does not know.
 func CheckZone(text string) error {
 	if w, err := Parse(text); err == nil && !w.Known() {
-		return fmt.Errorf("the time zone %s is not in tzdata %s: use a name such as Europe/Dublin, or an offset such as +01:00",
+		return fmt.Errorf("unknown time zone %s (tzdata %s). Use a name such as Europe/Dublin, or an offset such as +01:00",
 			w.zoneName, zones().version)
 	}
 	return nil
@@ -102,14 +102,14 @@ func (w *Window) readZone(word string) (want string) {
 	case word[0] == '+' || word[0] == '-':
 		offset := clock(word[1:])
 		if offset < 0 || offset > 14*time.Hour {
-			return "an offset as in +01:00"
+			return "a UTC offset such as +01:00"
 		}
 		if word[0] == '-' {
 			offset = -offset
 		}
 		w.zone = time.FixedZone(word, int(offset/time.Second))
 	case len(word) > 64 || !zoneNameForm.MatchString(word):
-		return "a zone as in Europe/Dublin"
+		return "a time zone such as Europe/Dublin"
 	default:
 		w.zoneName = word
 	}
@@ -126,7 +126,7 @@ func (w *Window) readDates(word string) (want string) {
 	first, err1 := time.Parse(time.DateOnly, a)
 	last, err2 := time.Parse(time.DateOnly, b)
 	if err1 != nil || err2 != nil || last.Before(first) || first.Year() < 2000 {
-		return "a date as in 2026-12-24, or two that rise as in 2026-12-20..2027-01-05"
+		return "a date such as 2026-12-24, or an ascending date range such as 2026-12-20..2027-01-05"
 	}
 	w.first, w.last = first.Unix()/86400, last.Unix()/86400
 	return ""
@@ -141,7 +141,7 @@ func (w *Window) readDays(word string) (want string) {
 		}
 		first, last := slices.Index(names, a), slices.Index(names, b)
 		if first < 0 || last < 0 {
-			return "days as in Mon-Fri or Sat,Sun, nor a zone as in Europe/Dublin"
+			return "a list of days such as Mon-Fri or Sat,Sun, or a time zone such as Europe/Dublin"
 		}
 		for i := range (last-first+7)%7 + 1 {
 			w.weekdays |= 1 << ((first + i) % 7)
@@ -154,7 +154,7 @@ func (w *Window) readHours(word string) (want string) {
 	a, b, _ := strings.Cut(word, "-")
 	w.from, w.to = clock(a), clock(b)
 	if w.from < 0 || w.to < 0 || w.from == w.to || w.from == day {
-		return "two different times as in 09:00-16:00"
+		return "a range of two different times, such as 09:00-16:00"
 	}
 	return ""
 }

@@ -1,5 +1,5 @@
 // Package drain has the code that the drivers for poolers and load balancers share. It runs a step on
-// several instances in parallel, and maps addresses to members. See docs/draining.md.
+// several instances in parallel, and maps addresses to members. See docs/guides/connection-draining.md.
 package drain
 
 import (
@@ -38,12 +38,12 @@ const (
 func Addresses(faults *options.Errors, setting string) []string {
 	list := options.List(setting)
 	if len(list) == 0 {
-		faults.Add("address: is required, as HOST:PORT. Separate several with commas")
+		faults.Add("address: is required, in the form HOST:PORT. Separate multiple addresses with commas")
 	}
 	for _, a := range list {
 		host, port, _ := net.SplitHostPort(a)
 		if n, err := strconv.ParseUint(port, 10, 16); host == "" || n == 0 || err != nil {
-			faults.Add("address: %q is not HOST:PORT", a)
+			faults.Add("address: %q is not in the form HOST:PORT", a)
 		}
 	}
 	return list
@@ -53,7 +53,7 @@ func Addresses(faults *options.Errors, setting string) []string {
 func Names(faults *options.Errors, key, setting string) []string {
 	list := options.List(setting)
 	if len(list) == 0 {
-		faults.Add("%s: is required. Separate several with commas", key)
+		faults.Add("%s: is required. Separate multiple names with commas", key)
 	}
 	for _, name := range list {
 		if !IsPlain(name) {
@@ -142,7 +142,7 @@ func (s *Step) runAt(
 	text, err := repeat(ctx, address, do)
 	if err != nil && !errors.As(err, new(Refusal)) {
 		s.MarkUnconfirmed()
-		return "was skipped, because it is on the host of the failed primary and has not confirmed the change", nil
+		return "was skipped, because it has not confirmed the change. It runs on the host of the failed primary, so it may be down", nil
 	}
 	return text, err
 }

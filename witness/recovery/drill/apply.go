@@ -33,7 +33,7 @@ var Commands = []entry.Row[Tx]{
 const (
 	EventPlanned = "drill-planned"
 	EventWarning = "drill-warning"
-	EventHeld    = "drill-held"
+	EventHeld    = "drill-blocked"
 	EventClock   = "drill-clock"
 )
 
@@ -41,7 +41,7 @@ const (
 func (tx Tx) date(drill string, version uint64) (*Spec, *Date) {
 	spec, t := tx.State.config.Drill(drill), *cmp.Or(tx.State.Date(drill), &Date{Drill: drill})
 	if spec == nil || spec.Every == "" || t.Version != version {
-		tx.Err = entry.Errorf(entry.CodeConflict, "that was decided for another date of drill %q", textutil.Short(drill))
+		tx.Err = entry.Errorf(entry.CodeConflict, "a scheduled action for drill %q was skipped, because the drill's schedule has changed", textutil.Short(drill))
 		return nil, nil
 	}
 	return spec, &t
@@ -69,7 +69,7 @@ func (tx Tx) schedule(c Schedule) {
 		return
 	}
 	if !slices.Contains([]string{"", Missed, Refused, Failed}, c.Verdict) {
-		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that was not begun has not %s", textutil.Short(c.Verdict))
+		tx.Err = entry.Errorf(entry.CodeInvalid, "a drill that did not start cannot have the result %s", textutil.Short(c.Verdict))
 		return
 	}
 	if c.Jump != 0 {
@@ -120,7 +120,7 @@ func (tx Tx) begin(c Begin) {
 	}
 	switch busy := d.busy(); {
 	case spec == nil || e.Mode != recovery.ModeDrill || e.Key != "" || c.Start.Within <= 0:
-		tx.Err = entry.Errorf(entry.CodeInvalid, "that is no declared drill with a dead-man timer")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "cannot start the drill. The request must name a configured drill and have a timeout")
 	case busy != "":
 		tx.Err = entry.Refusedf(RuleBusy, "%s", busy)
 	}
@@ -153,18 +153,18 @@ func (tx Tx) pass(spec *Spec, t *Date, at int64) {
 // busy says what is under way, or "".
 func (d *Diary) busy() string {
 	if r := d.Running; r != nil {
-		return fmt.Sprintf("drill %s runs as execution %d", r.Drill, r.Execution)
+		return fmt.Sprintf("drill %s is still running as execution %d", r.Drill, r.Execution)
 	}
 	if open := d.book.OpenExecutions(); len(open) > 0 {
-		return fmt.Sprintf("execution %d of plan %s is not over", open[0].ID, open[0].Plan)
+		return fmt.Sprintf("execution %d of plan %s is still running", open[0].ID, open[0].Plan)
 	}
 	for id, r := range d.clusters.Requests() {
 		if r.Open() {
-			return fmt.Sprintf("order %d (%s) is not over", id, r.Kind)
+			return fmt.Sprintf("request %d (%s) is still in progress", id, r.Kind)
 		}
 	}
 	if pending := d.clusters.PendingActions(); len(pending) > 0 {
-		return fmt.Sprintf("action %s (%s) is not over", pending[0].ID, pending[0].Kind)
+		return fmt.Sprintf("action %s (%s) is still in progress", pending[0].ID, pending[0].Kind)
 	}
 	return ""
 }
@@ -172,7 +172,7 @@ func (d *Diary) busy() string {
 func (tx Tx) close(c Close) {
 	run, e := tx.State.Running, tx.State.book.Execution(c.Execution)
 	if run == nil || run.Execution != c.Execution || e != nil && e.Open() {
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is no drill that has just ended", c.Execution)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot record a drill result for execution %d. The execution is still running, or is not the current drill", c.Execution)
 		return
 	}
 	e = cmp.Or(e, &recovery.Execution{Why: message.New("drill.execution-gone"), Wall: tx.State.clusters.Wall})
@@ -216,13 +216,13 @@ func (tx Tx) skip(c Skip) {
 	spec, t := tx.State.config.Drill(c.Drill), tx.State.Date(c.Drill)
 	switch {
 	case strings.TrimSpace(c.By) == "" || strings.TrimSpace(c.Reason) == "":
-		tx.Err = entry.Errorf(entry.CodeInvalid, "say who skips it (--by), and why (--reason)")
+		tx.Err = entry.Errorf(entry.CodeInvalid, "your name (--by) and a reason (--reason) are required to skip a drill")
 	case spec == nil || t == nil || t.From == 0:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "no drill %q is planned; `witnessctl drill list` shows those that are", textutil.Short(c.Drill))
+		tx.Err = entry.Errorf(entry.CodeNotFound, "drill %q is not scheduled. Run `witnessctl drill list` to see the scheduled drills", textutil.Short(c.Drill))
 	case c.From != 0 && c.From != t.From:
-		tx.Err = entry.Errorf(entry.CodeConflict, "drill %s is planned for %s by now, and nothing is skipped: look again", c.Drill, stamp(t.From))
+		tx.Err = entry.Errorf(entry.CodeConflict, "drill %s was not skipped, because it has been rescheduled to %s. Check the new time and try again", c.Drill, stamp(t.From))
 	case slices.ContainsFunc(tx.State.Results(c.Drill), func(r *Result) bool { return r.Verdict == Skipped && r.Planned > tx.State.clusters.Wall }):
-		tx.Err = entry.Errorf(entry.CodeConflict, "a date of drill %s that is still to come is skipped already: for a longer pause, declare blocked dates", c.Drill)
+		tx.Err = entry.Errorf(entry.CodeConflict, "an upcoming run of drill %s has already been skipped. To suspend the drill for longer, set its `blackout_windows`", c.Drill)
 	default:
 		tx.record(tx.unheld(spec, t, Skipped, message.New("log.requester", "by", textutil.Short(c.By), "reason", tx.Because(c.Reason))))
 		tx.pass(spec, t, t.From)

@@ -14,18 +14,18 @@ import (
 
 // The rules that refuse a drill. None can be overridden: a drill can wait.
 const (
-	RuleBusy    = "drill.busy"    // something else is under way
-	RuleWrong   = "drill.wrong"   // a cluster, a host or a witness is not well
-	RuleBlocked = "drill.blocked" // by its blocked dates or a freeze
-	RuleSubject = "drill.subject" // there is no spare, or no witness that the others can do without, or nothing to move
-	rulePlan    = "drill.plan"    // a dry run has found that its plan would be refused
+	RuleBusy    = "drill.busy"      // something else is under way
+	RuleWrong   = "drill.unhealthy" // a cluster, a host or a witness is not well
+	RuleBlocked = "drill.blocked"   // by its blocked dates or a freeze
+	RuleSubject = "drill.subject"   // there is no spare, or no witness that the others can do without, or nothing to move
+	rulePlan    = "drill.plan"      // a dry run has found that its plan would be refused
 )
 
 // Compose returns the beginning of a declared drill, or why it cannot begin now. It does not look at its windows: those are for the calendar.
 func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) {
 	spec := v.Diary.config.Drill(name)
 	if spec == nil {
-		return Begin{}, entry.Errorf(entry.CodeNotFound, "there is no drill %q; `witnessctl drill list` shows them", textutil.Short(name))
+		return Begin{}, entry.Errorf(entry.CodeNotFound, "drill %q is not configured. Run `witnessctl drill list` to see the configured drills", textutil.Short(name))
 	}
 	if err := v.hindrance(spec); err != nil {
 		return Begin{}, err
@@ -37,7 +37,7 @@ func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) 
 	cfg := v.Diary.config
 	if spec.Kind == DryRun {
 		if _, err := v.View.Compose(recovery.Wish{Plan: cmp.Or(spec.Plan, spec.Cluster), To: spec.To, Who: who}); err != nil {
-			return Begin{}, entry.Refusedf(rulePlan, "its plan would be refused now: %s", err.Msg)
+			return Begin{}, entry.Refusedf(rulePlan, "the dry run found that the plan would be refused: %s", err.Msg)
 		}
 	}
 	plan := &recovery.PlanSpec{Name: spec.Name, Clusters: spec.Clusters(cfg.Recovery()), Steps: spec.steps(cfg, subject)}
@@ -46,37 +46,39 @@ func (v View) Compose(name string, who entry.Attribution) (Begin, *entry.Error) 
 		return Begin{}, err
 	}
 	if i := slices.IndexFunc(e.Aims, func(a recovery.Aim) bool { return a.To != "" && a.To == a.From }); i >= 0 && spec.Kind == Switchover {
-		return Begin{}, entry.Refusedf(RuleSubject, "%s holds %s already, so nothing would be practised: move it back, or leave `to` out", e.Aims[i].To, e.Aims[i].Cluster)
+		return Begin{}, entry.Refusedf(RuleSubject, "the drill would test nothing, because %s is already the primary of %s. Switch back first, or remove `to` from the drill", e.Aims[i].To, e.Aims[i].Cluster)
 	}
 	has := func(kind string) bool {
 		return slices.ContainsFunc(e.Steps, func(s *recovery.Step) bool { return s.Kind == kind })
 	}
 	if spec.Kind == Switchover && (has(recovery.StepFailover) || !has(recovery.StepSwitchover)) {
-		return Begin{}, entry.Refusedf(RuleSubject, "a drill takes a plan with a switchover step, and with no failover step but for `when: [failover]`")
+		return Begin{}, entry.Refusedf(RuleSubject, "a switchover drill requires a plan with a switchover step. "+
+			"Any failover step must have `when: [failover]`, so that the drill skips it")
 	}
 	return Begin{Start: recovery.StartCmd{Execution: *e, Within: spec.Limit(), Arrived: v.Elapsed}, Subject: subject}, nil
 }
 
 func (v View) hindrance(spec *Spec) *entry.Error {
 	if v.Wall.Year() < 2026 { // a board without a battery, before it has asked for the time
-		return entry.Refusedf(RuleBlocked, "the clock says %s, so nobody knows whether the date is blocked", stamp(v.Wall.UnixMilli()))
+		return entry.Refusedf(RuleBlocked, "cannot start the drill, because the witness's clock is not set. It shows %s. "+
+			"The drill's blackout windows cannot be checked without the correct time", stamp(v.Wall.UnixMilli()))
 	}
 	if what := v.times(spec).blocks(v.Wall); what != "" {
-		return entry.Refusedf(RuleBlocked, "it may take %s, and would run into %s", spec.reserved(), what)
+		return entry.Refusedf(RuleBlocked, "the drill can take up to %s and would overlap %s", spec.reserved(), what)
 	}
 	if busy := v.Diary.busy(); busy != "" {
 		return entry.Refusedf(RuleBusy, "%s", busy)
 	}
 	if h := v.Witnesses(); !h.Word.OK() || len(v.Able()) < len(v.Voters) {
-		return entry.Refusedf(RuleWrong, "not all is well with the witnesses: %s", h.Why)
+		return entry.Refusedf(RuleWrong, "a drill requires all witnesses to be healthy: %s", h.Why)
 	}
 	for name, c := range v.Diary.clusters.Clusters() {
 		if h := v.Health(name); !h.Word.OK() {
-			return entry.Refusedf(RuleWrong, "%s is %s: %s", name, h.Word, h.Why)
+			return entry.Refusedf(RuleWrong, "a drill requires all clusters to be healthy, but %s is %s: %s", name, h.Word, h.Why)
 		}
 		for _, m := range c.Spec.Members {
 			if v.Diary.clusters.Host(m.Host).Fenced {
-				return entry.Refusedf(RuleWrong, "%s of %s is off: `witnessctl fence on %[1]s`", m.Host, name)
+				return entry.Refusedf(RuleWrong, "a drill requires all hosts to be on, but %s of cluster %s is off. Run `witnessctl fence on %[1]s`", m.Host, name)
 			}
 		}
 	}
@@ -88,20 +90,22 @@ func (v View) subject(spec *Spec) (string, *entry.Error) {
 	s, fit, why := v.Diary.clusters, []string{}, ""
 	switch spec.Kind {
 	case FenceTest:
-		why = fmt.Sprintf("%s is no spare now, or the only one could not be powered off: a holder is never tried", textutil.OrName(spec.Host, "each host of "+spec.Cluster))
+		why = fmt.Sprintf("cannot test fencing on %s now. The drill requires a replica host that the cluster can spare "+
+			"and that can be powered off. The primary's host is never tested",
+			textutil.OrName(spec.Host, "any host of "+spec.Cluster))
 		for _, m := range s.Cluster(spec.Cluster).Spec.Members {
 			if (spec.Host == "" || spec.Host == m.Host) && s.NoSpare(m.Host) == message.None && len(s.Fencers(m.Host)) > 0 {
 				fit = append(fit, m.Host)
 			}
 		}
 	case WitnessLoss:
-		why = fmt.Sprintf("%s is no witness with a vote", spec.Witness)
+		why = fmt.Sprintf("%s is not a voting witness", spec.Witness)
 		for _, name := range slices.Sorted(slices.Values(v.Voters)) {
 			if spec.Witness != "" && spec.Witness != name {
 				continue
 			}
 			if host := v.onlyFencer(name); host != "" {
-				why = fmt.Sprintf("only %s could power %s off, so the others could not carry its loss", name, host)
+				why = fmt.Sprintf("cannot take witness %s offline, because no other witness can fence %s", name, host)
 			} else {
 				fit = append(fit, name)
 			}
@@ -157,19 +161,19 @@ func (s *Spec) steps(cfg Config, subject string) []recovery.StepSpec {
 		}
 		return append(steps,
 			recovery.StepSpec{ID: "on", Kind: recovery.StepFence, Host: subject, Action: recovery.FenceOn},
-			recovery.StepSpec{ID: stepReturn, Kind: recovery.StepDrill, Text: "wait until " + subject + " is a standby again", Timeout: long},
+			recovery.StepSpec{ID: stepReturn, Kind: recovery.StepDrill, Text: "wait until " + subject + " has rejoined as a replica", Timeout: long},
 			recovery.StepSpec{ID: "protected", Kind: recovery.StepWait, Cluster: s.Cluster, Until: recovery.UntilProtected, Timeout: long})
 	case WitnessLoss:
 		return []recovery.StepSpec{
-			{ID: StepLeave, Kind: recovery.StepDrill, Text: "witness " + subject + " stops taking part", Timeout: entry.Duration(30 * time.Second)},
-			{ID: StepServe, Kind: recovery.StepDrill, Text: "the others decide and serve without " + subject, Timeout: long},
-			{ID: stepReturn, Kind: recovery.StepDrill, Text: "witness " + subject + " comes back by its own timer", Timeout: long},
+			{ID: StepLeave, Kind: recovery.StepDrill, Text: "witness " + subject + " goes offline", Timeout: entry.Duration(30 * time.Second)},
+			{ID: StepServe, Kind: recovery.StepDrill, Text: "the other witnesses keep working without " + subject, Timeout: long},
+			{ID: stepReturn, Kind: recovery.StepDrill, Text: "witness " + subject + " comes back online automatically", Timeout: long},
 		}
 	case Restore:
 		return []recovery.StepSpec{{ID: "restore", Kind: recovery.StepHook, Cluster: s.Cluster, Host: subject, Command: recovery.CommandRestore, Timeout: limit}}
 	}
 	// The gate closes before the dead-man timer does, since it says better why.
-	return []recovery.StepSpec{{ID: recovery.AlarmGate, Kind: recovery.StepApprove, Text: "somebody acknowledges the test alert", Timeout: limit - limit/10}}
+	return []recovery.StepSpec{{ID: recovery.AlarmGate, Kind: recovery.StepApprove, Text: "an operator acknowledges the test alert", Timeout: limit - limit/10}}
 }
 
 // thereAndBack returns the plan, the generated way back unless the plan has its own, and the wait until all is protected.

@@ -60,16 +60,16 @@ type Run struct {
 
 // Result is what is kept of a drill for years.
 type Result struct {
-	ID       uint64          `json:"id" doc:"of its execution; of one that was not held, the index of the entry that says so"`
+	ID       uint64          `json:"id" doc:"ID of the drill's execution; if the drill did not run, the Raft log index at which this result was recorded"`
 	Drill    string          `json:"drill"`
 	Kind     string          `json:"kind"`
 	Clusters []string        `json:"clusters,omitempty"`
-	Subject  string          `json:"subject,omitempty" doc:"the spare, the witness or the scratch host"`
+	Subject  string          `json:"subject,omitempty" doc:"replica host, witness or scratch host that the drill used"`
 	Verdict  string          `json:"verdict" enum:"passed,not-measured,failed,aborted,missed,refused,skipped"`
-	Why      message.Message `json:"why,omitzero"`
-	Planned  int64           `json:"planned,omitempty" doc:"Unix milliseconds; absent if somebody ran it by hand"`
-	Wall     int64           `json:"wall" doc:"Unix milliseconds at which it began, or was given up"`
-	Again    int             `json:"repeats,omitempty" doc:"dry runs before it in the same month that ended alike, and are not kept by themselves"`
+	Why      message.Message `json:"reason,omitzero"`
+	Planned  int64           `json:"planned,omitempty" doc:"scheduled time in Unix milliseconds; absent for a manual run"`
+	Wall     int64           `json:"wall" doc:"time at which the drill started or was abandoned, in Unix milliseconds"`
+	Again    int             `json:"repeats,omitempty" doc:"number of earlier dry runs in the same month that had the same result and are not stored separately"`
 	recovery.Figures
 }
 
@@ -93,15 +93,15 @@ func (r *Result) Held() bool {
 
 // Note is a remark about an execution or a result. Notes from users are plain text.
 type Note struct {
-	Of    uint64          `json:"of" doc:"the execution or result"`
+	Of    uint64          `json:"of" doc:"ID of the execution or drill result"`
 	Kind  string          `json:"kind" enum:"scenario,aim,assumption,third-party,observation,action,done,accepted"`
 	Text  message.Message `json:"text"`
-	Owner string          `json:"owner,omitempty" doc:"of an action"`
-	Due   string          `json:"due,omitempty" doc:"of an action: 2027-03-31"`
+	Owner string          `json:"owner,omitempty" doc:"owner of an action item"`
+	Due   string          `json:"due,omitempty" doc:"due date of an action item, such as 2027-03-31"`
 
 	Who   entry.Attribution `json:"who,omitzero"`
 	Wall  int64             `json:"wall" doc:"Unix milliseconds"`
-	Fixed bool              `json:"fixed,omitempty" doc:"it was declared before the start"`
+	Fixed bool              `json:"fixed,omitempty" doc:"true if the note was configured before the drill started"`
 }
 
 // The kinds of note.
@@ -164,17 +164,17 @@ func (d *Diary) isBad(r *Result) bool {
 
 // Trend sums some results up. Few drills give no percentile, so it has the median, the worst and the count.
 type Trend struct {
-	Verdicts map[string]int `json:"verdicts" doc:"how many ended in each way"`
-	Figure   string         `json:"figure" doc:"what the rest is about"`
-	Count    int            `json:"count" doc:"of those that have the figure"`
+	Verdicts map[string]int `json:"verdicts" doc:"number of drills with each result"`
+	Figure   string         `json:"metric" doc:"what median, worst and sparkline measure: recovery time, automated time or time to acknowledge"`
+	Count    int            `json:"count" doc:"number of results that include the metric"`
 	Median   time.Duration  `json:"median" doc:"nanoseconds"`
 	Worst    time.Duration  `json:"worst" doc:"nanoseconds"`
-	Line     string         `json:"line" doc:"the last 24 as a sparkline from 0 to their worst; x did not pass, ? was not measured, and . was not held"`
+	Line     string         `json:"sparkline" doc:"last 24 results as a sparkline scaled from 0 to the worst value; 'x' marks a drill that did not pass, '?' a drill that was not measured, and '.' a drill that did not run"`
 }
 
 // TrendOf sums up results of one drill, the oldest first. Its figure is the recovery time where that was measured.
 func TrendOf(results []*Result) Trend {
-	t, of := Trend{Verdicts: map[string]int{}, Figure: "machine's time"}, func(r *Result) (time.Duration, bool) { return r.Machine, r.Verdict == Passed }
+	t, of := Trend{Verdicts: map[string]int{}, Figure: "automated time"}, func(r *Result) (time.Duration, bool) { return r.Machine, r.Verdict == Passed }
 	switch {
 	case slices.ContainsFunc(results, func(r *Result) bool { return r.Measured }):
 		t.Figure, of = "recovery time", func(r *Result) (time.Duration, bool) { return r.RecoveryTime, r.Measured }
@@ -231,7 +231,7 @@ func (d *Diary) Load(s *Stored) error {
 	s = cmp.Or(s, &Stored{})
 	d.Running, d.notes = s.Running, s.Notes
 	return cmp.Or(
-		entry.Fill(&d.dates, "date of a drill", s.Dates, func(t *Date) string { return t.Drill }),
-		entry.Fill(&d.results, "result of a drill", s.Results, func(r *Result) uint64 { return r.ID }),
+		entry.Fill(&d.dates, "drill schedule", s.Dates, func(t *Date) string { return t.Drill }),
+		entry.Fill(&d.results, "drill result", s.Results, func(r *Result) uint64 { return r.ID }),
 	)
 }

@@ -22,7 +22,7 @@ plans: [{name: p, clusters: [db], steps: [{id: move, kind: switchover, cluster: 
 drills:
   - {name: move, kind: switchover, cluster: db, scenario: the north is flooded}
   - {name: own, kind: switchover, plan: p}
-  - {name: spare, kind: fence-test, cluster: db, for: 1m}
+  - {name: spare, kind: fence-test, cluster: db, duration: 1m}
   - {name: lose, kind: witness-loss}
   - {name: backup, kind: restore, cluster: db, host: scratch}
   - {name: page, kind: alert, cluster: db}
@@ -67,7 +67,7 @@ func TestSpareComesBack(t *testing.T) {
 	w = started(t, "spare")
 	w.play(w.at("stay-off"))
 	w.leaderless(time.Hour)
-	r := w.ends(drill.Failed, "dead-man timer")
+	r := w.ends(drill.Failed, "execution timer")
 	must.Equal(t, w.s.Diary.Troubles()[0].ID, r.ID)
 	w.must(drill.AddNote{Note: drill.Note{Of: r.ID, Kind: drill.NoteAccepted, Text: message.Text("known"), Who: anna}})
 	must.Equal(t, len(w.s.Diary.Troubles()), 0)
@@ -82,12 +82,12 @@ func TestPause(t *testing.T) {
 	w.play(w.at("off"))
 	w.must(pause(w))
 	w.play(w.at("return"))
-	w.ends(drill.Failed, "dead-man timer")
+	w.ends(drill.Failed, "execution timer")
 
 	w = started(t, "own")
 	w.play(w.at("move"))
 	w.must(pause(w))
-	w.ends(drill.Failed, "dead-man timer")
+	w.ends(drill.Failed, "execution timer")
 	must.Equal(t, fmt.Sprint(w.s.Cluster("db").Holder, w.s.Cluster("db").Epoch), "n4", "there and back")
 
 	w = started(t, "lose")
@@ -116,25 +116,25 @@ func TestNeverTheHolder(t *testing.T) {
 func TestFailures(t *testing.T) {
 	w := started(t, "move")
 	w.outage = 6 * time.Second
-	w.ends(drill.Failed, "away for 6s, and its RTO is 5s")
+	w.ends(drill.Failed, "unavailable for 6s, which exceeds its RTO of 5s")
 	w.deaf = true
 	must.Equal(t, w.begin("page"), nil)
-	w.ends(drill.Failed, "nobody has acknowledged")
+	w.ends(drill.Failed, "has not been acknowledged")
 
 	w = started(t, "lose")
 	w.play(w.at("serve"))
 	w.away = w.now
-	w.ends(drill.Failed, "w1 is back, and")
+	w.ends(drill.Failed, "w1 came back before")
 
 	w = started(t, "backup")
 	w.deaf = true
 	w.turn(time.Second)
 	w.handOver("s")
-	w.ends(drill.Aborted, "beside a real failure")
+	w.ends(drill.Aborted, "during a real failure")
 }
 
 func TestRefusals(t *testing.T) {
-	w := newWorld(t, `drills: [{name: d, kind: witness-loss, witness: w1, blocked: ["Fri 01:00-02:00"]}]`)
+	w := newWorld(t, `drills: [{name: d, kind: witness-loss, witness: w1, blackout_windows: ["Fri 01:00-02:00"]}]`)
 	refused := func(rule, why string) {
 		t.Helper()
 		err := w.begin("d")
@@ -147,16 +147,16 @@ func TestRefusals(t *testing.T) {
 	for _, name := range voters[1:] {
 		w.must(host.Observe{Witness: name, Items: []host.Observation{{Kind: host.SignalFence, Host: "n", Device: "bmc", Down: true}}})
 	}
-	refused(drill.RuleSubject, "only w1 could power n off")
+	refused(drill.RuleSubject, "w1 offline, because no other witness can fence n")
 	w.turn(58 * time.Minute)
-	refused(drill.RuleBlocked, "would run into its blocked time (Fri 01:00-02:00)")
+	refused(drill.RuleBlocked, "would overlap a blackout window (Fri 01:00-02:00)")
 	w.skew = -50 * 365 * 24 * time.Hour
-	refused(drill.RuleBlocked, "the clock says 1977")
+	refused(drill.RuleBlocked, "It shows 1977")
 }
 
 func TestNoWindowIsAnAlert(t *testing.T) {
-	for _, times := range []string{`windows: ["09:00-09:10"]`, `windows: ["Mon Europe/Atlantis"]`, `blocked: ["2027-01-01 Europe/Atlantis"]`} {
-		w := newWorld(t, `drills: [{name: d, kind: switchover, cluster: db, every: 7d, `+times+`}]`)
+	for _, times := range []string{`windows: ["09:00-09:10"]`, `windows: ["Mon Europe/Atlantis"]`, `blackout_windows: ["2027-01-01 Europe/Atlantis"]`} {
+		w := newWorld(t, `drills: [{name: d, kind: switchover, cluster: db, interval: 7d, `+times+`}]`)
 		for range 10 {
 			w.turn(24 * time.Hour)
 		}
@@ -175,30 +175,30 @@ func TestTrend(t *testing.T) {
 
 func TestAllFaultsAtOnce(t *testing.T) {
 	memlog.Faults(t, config(t, `drills:
-  - {name: a, kind: fire, every: monthly, windows: [Monday]}
-  - {name: a, kind: fence-test, cluster: db, host: scratch, to: s, for: 1h, within: 1m, warn: 1h}
-  - {name: b, kind: switchover, cluster: nope, plan: nope, every: 1h, warn: 2h}
-  - {name: c, kind: witness-loss, for: 1s}
+  - {name: a, kind: fire, interval: monthly, windows: [Monday]}
+  - {name: a, kind: fence-test, cluster: db, host: scratch, to: s, duration: 1h, timeout: 1m, announce_before: 1h}
+  - {name: b, kind: switchover, cluster: nope, plan: nope, interval: 1h, announce_before: 2h}
+  - {name: c, kind: witness-loss, duration: 1s}
   - {name: d, kind: restore, cluster: db}
   - {name: e, kind: alert, cluster: db, host: scratch}`),
-		"drills[0].kind", "drills[0].every", "drills[0].windows[0]", "drills[1].name", "drills[1].to", "drills[1].within", "never be due", "that of one of them",
-		"drills[2].cluster", "drills[2].plan", "either a cluster or a plan", "drills[2].warn", "a `for` of 10s", "scratch place", "drills[5].host")
+		"drills[0].kind", "drills[0].interval", "drills[0].windows[0]", "drills[1].name", "drills[1].to", "drills[1].timeout", "is never scheduled", "host of one of these members",
+		"drills[2].cluster", "drills[2].plan", "either a cluster or a plan", "drills[2].announce_before", "a `duration` between 10s", "scratch directory", "drills[5].host")
 	must.Equal(t, newWorld(t, "").do(drill.AddNote{Note: drill.Note{Kind: drill.NoteAim}}).Code, entry.CodeInvalid)
 }
 
 func TestAMoveHasToBeOne(t *testing.T) {
 	const of = "drills: [{name: d, kind: switchover, plan: p}]\nplans: [{name: p, clusters: [db], steps: [{id: a, cluster: db, "
-	memlog.Faults(t, config(t, of+"kind: failover}]}]"), "powers no holder off")
+	memlog.Faults(t, config(t, of+"kind: failover}]}]"), "does not power off a primary")
 	must.Equal(t, newWorld(t, of+"kind: check}]}]").begin("d").Rule, drill.RuleSubject)
 	w := newWorld(t, of+"kind: switchover, to: n}]}]")
 	must.Equal(t, w.begin("d"), nil)
-	w.ends(drill.Failed, "no cluster has moved")
+	w.ends(drill.Failed, "did not change the primary of any cluster")
 }
 
 func TestNoWayBackTooLate(t *testing.T) {
 	for why, mishap := range map[string]func(*world){
-		"dead-man timer": func(w *world) { w.leaderless(time.Hour) },
-		"has a failover": func(w *world) { w.stop("s") },
+		"execution timer":    func(w *world) { w.leaderless(time.Hour) },
+		"has had a failover": func(w *world) { w.stop("s") },
 	} {
 		w := started(t, "move")
 		id := w.s.Diary.Running.Execution
@@ -211,13 +211,13 @@ func TestNoWayBackTooLate(t *testing.T) {
 }
 
 func TestPeopleCrowdNothingOut(t *testing.T) {
-	w := newWorld(t, `drills: [{name: d, kind: switchover, cluster: db, every: 7d}]`)
+	w := newWorld(t, `drills: [{name: d, kind: switchover, cluster: db, interval: 7d}]`)
 	w.turn(time.Second)
 	skip := drill.Skip{Drill: "d", By: "anna", Reason: "busy"}
 	w.must(skip)
 	note := drill.AddNote{Note: drill.Note{Of: w.s.Index, Kind: drill.NoteObservation, Text: message.Text("so"), Who: anna}}
 	w.turn(time.Second)
-	must.Contain(t, w.do(skip).Msg, "skipped already")
+	must.Contain(t, w.do(skip).Msg, "already been skipped")
 	for range 100 {
 		w.must(note)
 	}

@@ -96,28 +96,29 @@ func (tx Tx) note(c AddNote) {
 	}
 	_, err := time.Parse(time.DateOnly, n.Due)
 	kinds := []string{NoteScenario, NoteAssumption, NoteThirdParty, NoteObservation, NoteAction, NoteDone, NoteAccepted}
-	fault(!slices.Contains(kinds, n.Kind), "a note is one of "+strings.Join(kinds, ", ")+"; aims are declared before the start")
-	fault(strings.TrimSpace(n.Who.By) == "", "say who writes it (--by)")
-	fault(strings.TrimSpace(text) == "" || len(text) > textutil.MaxNote || len(n.Owner) > textutil.MaxNamed, fmt.Sprintf("its text has 1 to %d characters, an owner at most %d", textutil.MaxNote, textutil.MaxNamed))
-	fault(n.Kind == NoteAction && (strings.TrimSpace(n.Owner) == "" || err != nil), "an action has an owner (--owner) and a date (--due 2027-03-31)")
-	fault(n.Kind != NoteAction && n.Owner+n.Due != "", "only an action has an owner and a date")
+	fault(!slices.Contains(kinds, n.Kind), "the kind of a note must be one of "+strings.Join(kinds, ", ")+" (objectives can be set only in the drill's configuration)")
+	fault(strings.TrimSpace(n.Who.By) == "", "the author's name (--by) is required")
+	fault(strings.TrimSpace(text) == "" || len(text) > textutil.MaxNote || len(n.Owner) > textutil.MaxNamed, fmt.Sprintf("the text must have 1 to %d characters, and the owner at most %d characters", textutil.MaxNote, textutil.MaxNamed))
+	fault(n.Kind == NoteAction && (strings.TrimSpace(n.Owner) == "" || err != nil), "an action item requires an owner (--owner) and a due date (such as --due 2027-03-31)")
+	fault(n.Kind != NoteAction && n.Owner+n.Due != "", "only an action item can have an owner or a due date")
 	switch e, gone := d.book.Execution(n.Of), d.clusters.People.StillThere(n.Who.Principal); {
 	case len(faults) > 0:
 		tx.Err = entry.Errorf(entry.CodeInvalid, "%s", strings.Join(faults, "; "))
 	case gone != nil:
 		tx.Err = gone
 	case e == nil && d.Result(n.Of) == nil:
-		tx.Err = entry.Errorf(entry.CodeNotFound, "there is no execution or result %d, or not any more", n.Of)
+		tx.Err = entry.Errorf(entry.CodeNotFound, "execution or drill result %d does not exist or is no longer stored", n.Of)
 	case n.Kind == NoteAccepted && e != nil && e.Open():
-		tx.Err = entry.Errorf(entry.CodeConflict, "execution %d is not over, so there is nothing to accept yet", n.Of)
+		tx.Err = entry.Errorf(entry.CodeConflict, "cannot accept the result of execution %d, because it is still running", n.Of)
 	case n.Kind == NoteAccepted && !slices.ContainsFunc(d.Notes(n.Of), func(o Note) bool { return o.Kind == NoteAccepted }): // there is always room for the first
 	case len(slices.DeleteFunc(slices.Clone(d.notes), func(o Note) bool { return o.Fixed || d.stale(o) })) >= keepNotes:
-		tx.Err = entry.Errorf(entry.CodeExhausted, "the reports have %d notes, which is the limit: there is room again when old results are forgotten", keepNotes)
+		tx.Err = entry.Errorf(entry.CodeExhausted, "the note was not added, because the limit of %d notes for all reports has been reached. "+
+			"You can add notes again when older reports expire", keepNotes)
 	case n.Who.Principal != "" && d.notesBy(n.Who.Principal) >= maxNotesOfPrincipal:
 		tx.Err = entry.Errorf(entry.CodeExhausted, "the note was not added, because %s already has %d notes in reports. "+
-			"Notes are freed when their reports expire", n.Who.Principal, maxNotesOfPrincipal)
+			"Notes no longer count toward the limit after their reports expire", n.Who.Principal, maxNotesOfPrincipal)
 	case len(d.Notes(n.Of)) >= maxNotes:
-		tx.Err = entry.Errorf(entry.CodeExhausted, "report %d has %d notes, which is the limit", n.Of, maxNotes)
+		tx.Err = entry.Errorf(entry.CodeExhausted, "the note was not added, because report %d has reached the limit of %d notes", n.Of, maxNotes)
 	}
 	if tx.Err != nil {
 		return

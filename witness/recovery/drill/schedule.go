@@ -22,7 +22,7 @@ type View struct {
 }
 
 // Calendar is in whose name drills begin that nobody has asked for.
-const Calendar = "the calendar"
+const Calendar = "the drill scheduler"
 
 // Due returns what the leader proposes next. A command that comes too late is refused by the log.
 func (v View) Due() (out []entry.Command) {
@@ -45,7 +45,7 @@ func (v View) Due() (out []entry.Command) {
 	slices.SortStableFunc(ready, func(a, b *Spec) int { return cmp.Compare(v.Diary.Date(a.Name).Until, v.Diary.Date(b.Name).Until) })
 	for _, spec := range ready {
 		t := v.Diary.Date(spec.Name)
-		begin, err := v.Compose(spec.Name, entry.Attribution{By: Calendar, Reason: fmt.Sprintf("drill %s is due every %s", spec.Name, spec.Every)})
+		begin, err := v.Compose(spec.Name, entry.Attribution{By: Calendar, Reason: fmt.Sprintf("drill %s is scheduled every %s", spec.Name, spec.Every)})
 		switch {
 		case err == nil:
 			begin.Version, begin.Wall = t.Version, v.Wall.UnixMilli()
@@ -70,7 +70,7 @@ func (v View) look(spec *Spec) (cmd entry.Command, ready bool) {
 	if jump := v.Wall.Sub(time.UnixMilli(t.Wall).Add(passed)); jump.Abs() > 10*time.Minute+passed/2000 {
 		next := v.plan(spec, t, t.Due+jump.Milliseconds(), "", "")
 		if next.Jump = jump; t.From != 0 && now > t.Until {
-			next.Verdict, next.Why = Missed, "the leader's clock has jumped over its time"
+			next.Verdict, next.Why = Missed, "the Raft leader's clock jumped past the scheduled time"
 		}
 		return next, false
 	}
@@ -82,7 +82,7 @@ func (v View) look(spec *Spec) (cmd entry.Command, ready bool) {
 	case now > t.Until && t.Held != "":
 		return v.plan(spec, t, t.Due, Refused, t.Held), false
 	case now > t.Until:
-		return v.plan(spec, t, t.Due, Missed, "no witness led when it had to be announced or begun, until "+stamp(t.Until)), false
+		return v.plan(spec, t, t.Due, Missed, "the witnesses had no Raft leader, so the drill could not be announced or started before "+stamp(t.Until)), false
 	case changed && now < t.From && !(t.Warned != 0 && v.times(spec).fits(time.UnixMilli(t.From))):
 		return v.plan(spec, t, min(t.Due, now+2*period), "", ""), false
 	case notice > 0 && t.Warned == 0 && now >= t.From-notice.Milliseconds():
@@ -92,7 +92,8 @@ func (v View) look(spec *Spec) (cmd entry.Command, ready bool) {
 			return nil, true
 		}
 		if t.Held == "" {
-			return Announce{Drill: spec.Name, Version: t.Version, Held: "the configuration has changed, and its time is blocked, frozen or outside its windows"}, false
+			return Announce{Drill: spec.Name, Version: t.Version, Held: "a configuration change has put the scheduled time outside the drill's allowed windows. " +
+				"Check the drill's `windows` and `blackout_windows`, and the change freezes"}, false
 		}
 	}
 	return nil, false
@@ -108,7 +109,8 @@ func (v View) plan(spec *Spec, old *Date, due int64, verdict, why string) Schedu
 		t.From, t.Until = from.UnixMilli(), min(until.UnixMilli(), from.Add(min(max(spec.Period(), time.Minute), day)).UnixMilli())
 	case now >= due:
 		t.Due = now + max(spec.Period(), day).Milliseconds()
-		verdict, why = cmp.Or(verdict, Missed), cmp.Or(why, fmt.Sprintf("within a year no window is free for the %s that it may take: change its windows, its blocked dates or the freezes", spec.reserved()))
+		verdict, why = cmp.Or(verdict, Missed), cmp.Or(why, fmt.Sprintf("no window in the next year has %s free for the drill. "+
+			"Change the drill's `windows` or `blackout_windows`, or shorten the change freezes", spec.reserved()))
 	}
 	return Schedule{Date: t, Verdict: verdict, Why: why}
 }
@@ -133,7 +135,7 @@ func (v View) times(spec *Spec) times {
 			c.closed, c.names = append(c.closed, w), append(c.names, name+" ("+text+")")
 		}
 	}
-	block("its blocked time", spec.Blocked)
+	block("a blackout window", spec.Blocked)
 	own := spec.Clusters(d)
 	if cl := v.Diary.config.Cluster(spec.Cluster); cl != nil && spec.Kind == FenceTest { // any of its hosts may be the spare by then
 		for _, m := range cl.Members {
@@ -144,7 +146,7 @@ func (v View) times(spec *Spec) times {
 	}
 	for _, f := range d.Freezes { // the loss of a witness is about all clusters
 		if len(f.Clusters) == 0 || len(own) == 0 || slices.ContainsFunc(own, func(name string) bool { return slices.Contains(f.Clusters, name) }) {
-			block("freeze "+f.Name, f.During)
+			block("change freeze "+f.Name, f.During)
 		}
 	}
 	return c

@@ -2,7 +2,7 @@
 // one is due, that one was missed, and keeps what came of each for years.
 //
 // Only the leader decides by a wall clock, in [View.Due]; what it concludes is an entry. Start at [Spec] and [Diary]. Package away is
-// the shell of a witness that leaves; docs/drills.md is the page.
+// the shell of a witness that leaves; docs/guides/drills.md is the page.
 package drill
 
 import (
@@ -22,21 +22,21 @@ type Spec struct {
 	Kind string `json:"kind" yaml:"kind"`
 
 	Cluster string         `json:"cluster,omitempty" yaml:"cluster,omitempty"`
-	Plan    string         `json:"plan,omitempty" yaml:"plan,omitempty"`       // instead of a cluster
-	To      string         `json:"to,omitempty" yaml:"to,omitempty"`           // a site or a member; default the best standby
-	Host    string         `json:"host,omitempty" yaml:"host,omitempty"`       // the spare (default: each in turn), or where a backup is restored
-	Witness string         `json:"witness,omitempty" yaml:"witness,omitempty"` // that leaves; default each in turn
-	For     entry.Duration `json:"for,omitempty" yaml:"for,omitempty"`         // how long the spare is off, or the witness away
+	Plan    string         `json:"plan,omitempty" yaml:"plan,omitempty"`         // instead of a cluster
+	To      string         `json:"to,omitempty" yaml:"to,omitempty"`             // a site or a member; default the best standby
+	Host    string         `json:"host,omitempty" yaml:"host,omitempty"`         // the spare (default: each in turn), or where a backup is restored
+	Witness string         `json:"witness,omitempty" yaml:"witness,omitempty"`   // that leaves; default each in turn
+	For     entry.Duration `json:"duration,omitempty" yaml:"duration,omitempty"` // how long the spare is off, or the witness away
 
-	Every   string         `json:"every,omitempty" yaml:"every,omitempty"`     // 30d, 12h; none = only by hand
-	Windows []string       `json:"windows,omitempty" yaml:"windows,omitempty"` // in which the whole drill lies, see calendar.Parse; none = any time
-	Blocked []string       `json:"blocked,omitempty" yaml:"blocked,omitempty"` // which it never touches
-	Warn    entry.Duration `json:"warn,omitempty" yaml:"warn,omitempty"`       // so long before, an event announces it
-	Within  entry.Duration `json:"within,omitempty" yaml:"within,omitempty"`   // the dead-man timer
+	Every   string         `json:"interval,omitempty" yaml:"interval,omitempty"`                 // 30d, 12h; none = only by hand
+	Windows []string       `json:"windows,omitempty" yaml:"windows,omitempty"`                   // in which the whole drill lies, see calendar.Parse; none = any time
+	Blocked []string       `json:"blackout_windows,omitempty" yaml:"blackout_windows,omitempty"` // which it never touches
+	Warn    entry.Duration `json:"announce_before,omitempty" yaml:"announce_before,omitempty"`   // so long before, an event announces it
+	Within  entry.Duration `json:"timeout,omitempty" yaml:"timeout,omitempty"`                   // the dead-man timer
 
 	// What only people know, for the report. It is fixed when the drill begins.
 	Scenario     string   `json:"scenario,omitempty" yaml:"scenario,omitempty"`
-	Aims         []string `json:"aims,omitempty" yaml:"aims,omitempty"`
+	Aims         []string `json:"objectives,omitempty" yaml:"objectives,omitempty"`
 	Assumptions  []string `json:"assumptions,omitempty" yaml:"assumptions,omitempty"`
 	ThirdParties []string `json:"third_parties,omitempty" yaml:"third_parties,omitempty"`
 }
@@ -62,12 +62,13 @@ type Kind struct {
 
 // Kinds are all of them.
 var Kinds = []Kind{
-	{DryRun, "the gates of the plan pass, and so do the generated checks of its clusters and endpoints; nothing is changed", 5 * time.Minute, false, []string{"cluster", "plan", "to"}},
-	{Switchover, "a cluster moves; each that does comes back within its objectives, and all are protected afterwards", 30 * time.Minute, true, []string{"cluster", "plan", "to"}},
-	{FenceTest, "a spare is proven off and comes back; its cluster keeps its holder, and is protected afterwards", 15 * time.Minute, true, []string{"cluster", "host", "for"}},
-	{WitnessLoss, "the other witnesses decide while one is away, each cluster keeps its holder, and the witness comes back by itself", 3 * time.Minute, true, []string{"witness", "for"}},
-	{Restore, "the newest backup is restored in a scratch place, and can be read", 2 * time.Hour, false, []string{"cluster", "host"}},
-	{Alert, "a person acknowledges the test alert in time", 30 * time.Minute, false, []string{"cluster"}},
+	{DryRun, "the plan's preconditions are met, and its clusters and endpoints pass their readiness checks (nothing is changed)", 5 * time.Minute, false, []string{"cluster", "plan", "to"}},
+	{Switchover, "at least one cluster switches over, each switchover meets the RTO and RPO, and all clusters end with the health status protected", 30 * time.Minute, true, []string{"cluster", "plan", "to"}},
+	{FenceTest, "a replica host is fenced and then rejoins, the primary does not change, and the cluster ends with the health status protected", 15 * time.Minute, true, []string{"cluster", "host", "duration"}},
+	{WitnessLoss, "the other witnesses keep their quorum while one witness is offline, no primary changes, " +
+		"and the witness rejoins automatically", 3 * time.Minute, true, []string{"witness", "duration"}},
+	{Restore, "the newest backup can be restored to a scratch directory and read", 2 * time.Hour, false, []string{"cluster", "host"}},
+	{Alert, "an operator acknowledges the test alert in time", 30 * time.Minute, false, []string{"cluster"}},
 }
 
 // KindOf returns a kind; the zero Kind if there is none of that name.

@@ -24,23 +24,25 @@ const (
 // Validate adds every fault of the drills. leased says whether the witnesses know who holds a cluster.
 func Validate(v *host.Validator, cfg Config, all []Spec, leased func(cluster string) bool) {
 	if len(all) > maxDrills {
-		v.Add("drills", "%d are declared, the limit is %d", len(all), maxDrills)
+		v.Add("drills", "%d drills are configured, but the limit is %d", len(all), maxDrills)
 	}
 	for i := range all {
 		s, at := &all[i], fmt.Sprintf("drills[%d]", i)
 		v.Name(v.Declared("drill"), at+".name", s.Name, "drill")
 		s.validateTimes(v, at)
 		if k := KindOf(s.Kind); k.Name == "" {
-			v.Add(at+".kind", "%q: choose %s, %s, %s, %s, %s or %s", s.Kind, DryRun, Switchover, FenceTest, WitnessLoss, Restore, Alert)
+			v.Add(at+".kind", "unknown drill kind %q. Use %s, %s, %s, %s, %s or %s", s.Kind, DryRun, Switchover, FenceTest, WitnessLoss, Restore, Alert)
 		} else {
 			s.validateSettings(v, at, k, cfg)
 		}
 		if s.Kind == FenceTest && cfg.Cluster(s.Cluster) != nil && !leased(s.Cluster) {
-			v.Add(at+".cluster", "the witnesses do not know which node of %q runs its resources, so none is surely a spare", s.Cluster)
+			v.Add(at+".cluster", "cannot run a fence test on cluster %q. The witnesses do not know which node runs its resources, "+
+				"so the test might power off the active node", s.Cluster)
 		}
 		texts := slices.Concat([]string{s.Scenario}, s.Aims, s.Assumptions, s.ThirdParties)
 		if max(len(s.Aims), len(s.Assumptions), len(s.ThirdParties)) > maxTexts || slices.ContainsFunc(texts, func(t string) bool { return len(t) > textutil.MaxNote }) {
-			v.Add(at, "drill %q has a list of more than %d texts, or a text of more than %d characters", s.Name, maxTexts, textutil.MaxNote)
+			v.Add(at, "drill %q exceeds a limit. `objectives`, `assumptions` and `third_parties` can each have at most %d entries, "+
+				"and each text can have at most %d characters", s.Name, maxTexts, textutil.MaxNote)
 		}
 	}
 }
@@ -48,17 +50,17 @@ func Validate(v *host.Validator, cfg Config, all []Spec, leased func(cluster str
 func (s *Spec) validateTimes(v *host.Validator, at string) {
 	switch p := s.Period(); {
 	case s.Every == "" && (len(s.Windows) > 0 || s.Warn != 0):
-		v.Add(at+".every", "drill %q has windows or a warning, and would never be due: say how often, as in 30d", s.Name)
+		v.Add(at+".interval", "drill %q sets `windows` or `announce_before`, but is never scheduled. Set `interval`, for example to 30d", s.Name)
 	case s.Every != "" && (p < time.Second || p > year):
-		v.Add(at+".every", "%q is no time up to 366d: write days as in 30d, or as in 12h", s.Every)
+		v.Add(at+".interval", "%q is not a valid interval. Use a duration from 1s to 366d, such as 30d or 12h", s.Every)
 	case s.Warn < 0 || p > 0 && time.Duration(s.Warn) >= p:
-		v.Add(at+".warn", "the warning has to come between one drill and the next")
+		v.Add(at+".announce_before", "`announce_before` must be shorter than `interval`, and must not be negative")
 	}
 	if s.Within < 0 || s.For < 0 || s.Limit() > day || s.Limit() <= s.lasts() {
-		v.Add(at+".within", "the dead-man timer has to be longer than `for`, and at most 24h; no time is negative")
+		v.Add(at+".timeout", "the timeout must be longer than `duration` and at most 24h. Neither value can be negative")
 	}
 	if max(len(s.Windows), len(s.Blocked)) > maxWindows {
-		v.Add(at, "drill %q has more than %d windows, or blocked ones", s.Name, maxWindows)
+		v.Add(at, "drill %q has more than %d windows or blackout windows", s.Name, maxWindows)
 	}
 	s.eachWindow(at, func(at, text string) {
 		if err := calendar.Validate(text); err != nil {
@@ -72,27 +74,27 @@ func (s *Spec) eachWindow(at string, f func(at, text string)) {
 		f(fmt.Sprintf("%s.windows[%d]", at, i), text)
 	}
 	for i, text := range s.Blocked {
-		f(fmt.Sprintf("%s.blocked[%d]", at, i), text)
+		f(fmt.Sprintf("%s.blackout_windows[%d]", at, i), text)
 	}
 }
 
 func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config) {
 	set := map[string]bool{
-		"cluster": s.Cluster != "", "plan": s.Plan != "", "to": s.To != "", "host": s.Host != "", "witness": s.Witness != "", "for": s.For != 0,
+		"cluster": s.Cluster != "", "plan": s.Plan != "", "to": s.To != "", "host": s.Host != "", "witness": s.Witness != "", "duration": s.For != 0,
 	}
 	for _, key := range textutil.SortedKeys(set) {
 		if set[key] && !slices.Contains(k.settings, key) {
-			v.Add(at+"."+key, "%s means nothing for a drill of kind %s", key, s.Kind)
+			v.Add(at+"."+key, "%s cannot be used in a drill of kind %s", key, s.Kind)
 		}
 	}
 	lacks := func(missing bool, what string) {
 		if missing {
-			v.Add(at, "drill %q needs %s", s.Name, what)
+			v.Add(at, "drill %q requires %s", s.Name, what)
 		}
 	}
 	declared := func(kind, name string, is bool) {
 		if name != "" && !is {
-			v.Missing(kind, name, at+"."+kind, "%s %q is not declared", kind, name)
+			v.Missing(kind, name, at+"."+kind, "%s %q is not configured", kind, name)
 		}
 	}
 	d, spec := cfg.Recovery(), cfg.Cluster(s.Cluster)
@@ -102,7 +104,7 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 	lacks(s.Kind != WitnessLoss && s.Kind != Alert && set["cluster"] == set["plan"], textutil.Either(slices.Contains(k.settings, "plan"), "either a cluster or a plan", "a cluster"))
 	for _, name := range s.Clusters(d) {
 		if c := cfg.Cluster(name); c != nil && s.To != "" && len(recovery.MembersAt(cfg, c, s.To)) == 0 {
-			v.Add(at+".to", "%q is neither a member of cluster %q, nor the site of one", s.To, name)
+			v.Add(at+".to", "target %q must be a member of cluster %q, or a site with such a member", s.To, name)
 		}
 	}
 	switch s.Kind {
@@ -110,16 +112,16 @@ func (s *Spec) validateSettings(v *host.Validator, at string, k Kind, cfg Config
 		if p := d.Plan(s.Plan); p != nil {
 			lacks(slices.ContainsFunc(p.Steps, func(step recovery.StepSpec) bool {
 				return step.Kind == recovery.StepFailover && step.TakenIn(recovery.ModeDrill)
-			}), "a plan that powers no holder off: give its failover steps `when: [failover]`")
+			}), "a plan that does not power off a primary. Add `when: [failover]` to the plan's failover steps")
 		}
 	case FenceTest:
-		lacks(spec != nil && (len(spec.Members) < 2 || s.Host != "" && spec.MemberOn(s.Host) == nil), "a cluster of two members or more, and as its host that of one of them")
+		lacks(spec != nil && (len(spec.Members) < 2 || s.Host != "" && spec.MemberOn(s.Host) == nil), "a cluster with at least two members. If `host` is set, it must be the host of one of these members")
 	case WitnessLoss:
-		lacks(s.lasts() < minAway || s.lasts() > time.Hour, fmt.Sprintf("a `for` of %s to 1h", minAway))
-		lacks(s.Witness != "" && !textutil.GoodName(s.Witness), "the name of a witness")
+		lacks(s.lasts() < minAway || s.lasts() > time.Hour, fmt.Sprintf("a `duration` between %s and 1h", minAway))
+		lacks(s.Witness != "" && !textutil.GoodName(s.Witness), "a valid witness name")
 	case Restore:
-		lacks(s.Host == "", "a host whose agent restores the backup in its scratch place")
+		lacks(s.Host == "", "a host whose agent restores the backup to its scratch directory")
 	case Alert:
-		lacks(!cfg.HasReceivers(), "a receiver to page: see docs/alerts.md")
+		lacks(!cfg.HasReceivers(), "at least one alert receiver. See docs/guides/alerts.md")
 	}
 }

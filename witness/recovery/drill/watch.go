@@ -31,14 +31,14 @@ func (v View) watch() entry.Command {
 	for _, a := range e.Aims { // the way back would lead to the member that has failed
 		if c := v.Diary.clusters.Cluster(a.Cluster); run.Kind == Switchover && c != nil && c.Traits().SinglePrimary &&
 			slices.ContainsFunc(c.Runs, func(r *cluster.Run) bool { return r.ID > e.ID && r.Kind == cluster.RunFailover }) {
-			return recovery.Abort{Execution: e.ID, By: Calendar, Reason: "no drill goes on beside a real failure: " + c.Name + " has a failover"}
+			return recovery.Abort{Execution: e.ID, By: Calendar, Reason: "a drill cannot continue during a real failure, and " + c.Name + " has had a failover"}
 		}
 	}
 	i := slices.IndexFunc(e.Steps, func(s *recovery.Step) bool { return s.Kind == recovery.StepDrill && s.State == recovery.Running })
 	if why := v.failure(run, e); why != "" && i >= 0 && run.Kind == WitnessLoss {
-		return end(e.Steps[i], false, "without %s: %s", run.Subject, why)
+		return end(e.Steps[i], false, "while witness %s was offline, %s", run.Subject, why)
 	} else if why != "" {
-		return recovery.Abort{Execution: e.ID, Rollback: true, By: Calendar, Reason: "no drill goes on beside a real failure or another move: " + why}
+		return recovery.Abort{Execution: e.ID, Rollback: true, By: Calendar, Reason: "a drill cannot continue during a real failure or an unrelated switchover: " + why}
 	}
 	if i < 0 {
 		return nil
@@ -50,20 +50,20 @@ func (v View) watch() entry.Command {
 			// Its key may outlive the power-off: only a report of a later life counts.
 			member := c.Spec.MemberOn(run.Subject).Name
 			if standby := v.Standby(c, member); standby.Unfit == "" && c.Kind().Standing(v.Diary.clusters, c, member).Since > e.Step("on").Request {
-				return end(s, true, "%s is a standby again", member)
+				return end(s, true, "%s has rejoined as a replica", member)
 			}
 		}
 	case s.ID == StepLeave && !heard:
-		return end(s, true, "%s is not heard any more; %s leads", run.Subject, v.Self())
+		return end(s, true, "witness %s is offline, and %s is the Raft leader", run.Subject, v.Self())
 	case s.ID == StepServe && v.Elapsed.Sub(s.Began) > settles && v.unwell() != "":
-		return end(s, false, "without %s, %s", run.Subject, v.unwell())
+		return end(s, false, "while witness %s was offline, %s", run.Subject, v.unwell())
 	case s.ID == StepServe && v.Elapsed.Sub(e.Step(StepLeave).Began) < run.For: // a witness that is back early says why, by an abort
 	case s.ID == StepServe && heard:
-		return end(s, false, "%s is back, and the others were not seen to serve without it to the end", run.Subject)
+		return end(s, false, "witness %s came back before the drill could confirm that the other witnesses work without it", run.Subject)
 	case s.ID == StepServe:
 		return v.served(e, s, end)
 	case s.ID == stepReturn && slices.Contains(v.Able(), run.Subject):
-		return end(s, true, "%s takes part again: %s", run.Subject, v.Witnesses().Why)
+		return end(s, true, "witness %s is back online: %s", run.Subject, v.Witnesses().Why)
 	}
 	return nil
 }
@@ -75,7 +75,7 @@ const settles = 30 * time.Second
 func (v View) unwell() string {
 	for name := range v.Diary.clusters.Clusters() {
 		if h := v.Health(name); !h.Word.OK() && h.Cause != health.CauseNoSpare {
-			return fmt.Sprintf("%s is %s: %s", name, h.Word, h.Why)
+			return fmt.Sprintf("the health status of %s became %s: %s", name, h.Word, h.Why)
 		}
 	}
 	return ""
@@ -84,13 +84,13 @@ func (v View) unwell() string {
 // served ends the time without a witness. That this entry is committed shows that the others decide.
 func (v View) served(e *recovery.Execution, s *recovery.Step, end func(*recovery.Step, bool, string, ...any) entry.Command) entry.Command {
 	if why := v.unwell(); why != "" {
-		return end(s, false, "without %s, %s", v.Diary.Running.Subject, why)
+		return end(s, false, "while witness %s was offline, %s", v.Diary.Running.Subject, why)
 	}
 	count := 0
 	for range v.Diary.clusters.Clusters() {
 		count++
 	}
-	return end(s, true, "for %s the others have decided (entries %d to %d), and no holder of %s has changed", v.Diary.Running.For, e.ID, v.Diary.clusters.Index, textutil.Count(count, "cluster"))
+	return end(s, true, "the other witnesses kept their quorum for %s (Raft log entries %d to %d), and no primary changed (%s checked)", v.Diary.Running.For, e.ID, v.Diary.clusters.Index, textutil.Count(count, "cluster"))
 }
 
 // failure says which cluster has got into trouble that is not of the drill's making, or "".
@@ -100,10 +100,10 @@ func (v View) failure(run *Run, e *recovery.Execution) string {
 			continue
 		}
 		if h := v.Health(name); h.Word.Rank() >= health.Failover.Rank() && h.Cause != health.CauseNoQuorum {
-			return fmt.Sprintf("%s is %s: %s", name, h.Word, h.Why)
+			return fmt.Sprintf("the health status of %s became %s: %s", name, h.Word, h.Why)
 		}
 		if c.Traits().SinglePrimary && c.HolderSince > run.Since {
-			return fmt.Sprintf("%s has got another holder, %s", name, c.Holder)
+			return fmt.Sprintf("the primary of %s changed to %s", name, c.Holder)
 		}
 	}
 	return ""

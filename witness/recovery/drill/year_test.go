@@ -22,12 +22,12 @@ var years, seed = flag.Uint64("years", 1, "how many to play"), flag.Uint64("seed
 const programme = `
 freezes: [{name: sale, during: ["2027-11-22..2027-11-30 Europe/Dublin", "Wed 12:00-13:00 Europe/Dublin"], clusters: [db]}]
 drills:
-  - {name: move, kind: switchover, cluster: db, every: 14d, windows: [&office "Tue-Thu 09:00-16:00 Europe/Dublin"], blocked: &holidays ["2027-12-18..2028-01-05", "2027-07-01..2027-07-31"]}
-  - {name: spare, kind: fence-test, cluster: db, for: 1m, every: 7d, windows: [*office], blocked: *holidays}
-  - {name: lose, kind: witness-loss, every: 7d, warn: 1h, windows: ["Sun 00:30-03:00 Europe/Dublin"], blocked: *holidays}
-  - {name: backup, kind: restore, cluster: db, host: scratch, every: 7d, windows: ["Sat 22:00-04:00 Europe/Dublin"], blocked: *holidays}
-  - {name: page, kind: alert, cluster: db, every: 30d, windows: [*office], blocked: *holidays}
-  - {name: check, kind: dry-run, cluster: db, every: 1d, blocked: *holidays}
+  - {name: move, kind: switchover, cluster: db, interval: 14d, windows: [&office "Tue-Thu 09:00-16:00 Europe/Dublin"], blackout_windows: &holidays ["2027-12-18..2028-01-05", "2027-07-01..2027-07-31"]}
+  - {name: spare, kind: fence-test, cluster: db, duration: 1m, interval: 7d, windows: [*office], blackout_windows: *holidays}
+  - {name: lose, kind: witness-loss, interval: 7d, announce_before: 1h, windows: ["Sun 00:30-03:00 Europe/Dublin"], blackout_windows: *holidays}
+  - {name: backup, kind: restore, cluster: db, host: scratch, interval: 7d, windows: ["Sat 22:00-04:00 Europe/Dublin"], blackout_windows: *holidays}
+  - {name: page, kind: alert, cluster: db, interval: 30d, windows: [*office], blackout_windows: *holidays}
+  - {name: check, kind: dry-run, cluster: db, interval: 1d, blackout_windows: *holidays}
 `
 
 var dublin, _ = time.LoadLocation("Europe/Dublin")
@@ -109,7 +109,7 @@ func (j *judge) see(cmd entry.Command, events []entry.Event) {
 		switch what {
 		case "warning":
 			j.warned[spec.Name] = j.now
-		case "planned", "held":
+		case "planned", "blocked":
 		case drill.Skipped:
 			j.skipped[spec.Name] = time.UnixMilli(j.s.Diary.Result(ev.Index).Planned).Add(-j.skew)
 			fallthrough

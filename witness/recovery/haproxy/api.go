@@ -43,7 +43,8 @@ func (a api) scan(ctx context.Context, command string, limit int64, visit func(l
 	defer cancel()
 	conn, err := drain.Connect(ctx, a.dial, a.address)
 	if err != nil {
-		return fmt.Errorf("%w. It needs `stats socket ipv4@%s level admin`, reachable from the witnesses", err, a.address)
+		return fmt.Errorf("cannot connect to the runtime API. "+
+			"HAProxy needs `stats socket ipv4@%s level admin`, and the witnesses must reach that address. Cause: %w", a.address, err)
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
@@ -77,7 +78,7 @@ func (a api) exec(ctx context.Context, commands ...string) error {
 			return err
 		}
 		if response != "" {
-			return drain.Refusal(fmt.Sprintf("%q has failed. The socket needs `level admin` (%.100q)", command, response))
+			return drain.Refusal(fmt.Sprintf("the command %q failed. Check that the stats socket has `level admin`. Response: %.100q", command, response))
 		}
 	}
 	return nil
@@ -106,7 +107,7 @@ func (a api) workers(ctx context.Context) (current api, old []api, err error) {
 		}
 	}
 	if current.prefix == "" {
-		return a, nil, fmt.Errorf("its master process has no worker: %.200q", response)
+		return a, nil, fmt.Errorf("the HAProxy master process has no running worker. Check the HAProxy log. Output of `show proc`: %.200q", response)
 	}
 	return current, old, nil
 }
@@ -119,7 +120,7 @@ func (a api) servers(ctx context.Context, backends []string) (all []server, err 
 		}
 		rows := table(strings.TrimPrefix(response, "1\n"), " ")
 		if len(rows) == 0 {
-			return nil, drain.Refusal(fmt.Sprintf("it lists no server in the backend %s. Correct the setting backend (%.60q)",
+			return nil, drain.Refusal(fmt.Sprintf("no servers were found in backend %s. Correct the endpoint's `backend` setting. HAProxy's response: %.60q",
 				backend, response))
 		}
 		for _, row := range rows {

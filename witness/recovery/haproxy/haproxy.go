@@ -1,5 +1,5 @@
 // Package haproxy drains the primary in HAProxy before a switchover, and routes clients to the new
-// primary as soon as it is writable. It uses the runtime API. See docs/draining.md.
+// primary as soon as it is writable. It uses the runtime API. See docs/guides/connection-draining.md.
 //
 // The driver only anticipates what HAProxy's own checks would find a little later. It leaves no server
 // in a state that those checks would not end, so HAProxy still follows a failover without a plan.
@@ -33,7 +33,7 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	d := &Driver{dial: dial, wait: time.Second}
 	var address, backend string
 	faults := &options.Errors{Driver: recovery.DriverHAProxy}
-	faults.Read(settings, options.Fields{"address": &address, "backend": &backend, "wait": &d.wait})
+	faults.Read(settings, options.Fields{"address": &address, "backend": &backend, "drain_timeout": &d.wait})
 	d.addresses = drain.Addresses(faults, address)
 	d.backends = drain.Names(faults, "backend", backend)
 	return d, faults.Err()
@@ -46,7 +46,7 @@ func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	case w.Step.Kind == recovery.StepCheck:
 		run = (*job).check
 	case w.Step.Kind != recovery.StepDrain:
-		return recovery.Outcome{Text: "HAProxy does not support steps of the kind " + w.Step.Kind}
+		return recovery.Outcome{Text: "an HAProxy endpoint does not support steps of kind " + w.Step.Kind}
 	case w.Step.Action == recovery.DrainBegin:
 		run = (*job).begin
 	}
@@ -115,7 +115,7 @@ func (j *job) check(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if level != "admin" {
-		return "", drain.Refusal(fmt.Sprintf("its socket has the level %.20q and accepts no changes. Set `level admin`", level))
+		return "", drain.Refusal(fmt.Sprintf("the stats socket has level %.20q and does not accept changes. Set `level admin` on the socket in haproxy.cfg", level))
 	}
 	servers, err := j.servers(ctx, j.api)
 	if err != nil {
@@ -134,11 +134,13 @@ func (j *job) check(ctx context.Context) (string, error) {
 	if j.mayMissOldSessions(servers, j.step.Holder.Member) && !j.step.IsUnplanned() {
 		return "", drain.Refusal(oldSessionsWarning)
 	}
-	return "can follow the primary", j.checkReachable(ctx, servers, j.step.Target.Member)
+	return "is ready to redirect clients to a new primary", j.checkReachable(ctx, servers, j.step.Target.Member)
 }
 
-const oldSessionsWarning = "sessions from before a reload can stay on the former primary, because the servers lead to " +
-	"a pooler. Add the members' poolers as a pgbouncer endpoint, or set address to the master CLI (docs/draining.md)"
+const oldSessionsWarning = "sessions from before an HAProxy reload can stay on the former primary. HAProxy connects to " +
+	"connection poolers, which keep these sessions open. Configure a pgbouncer endpoint for the poolers, " +
+	"or set this endpoint's `address` to HAProxy's master CLI. " +
+	"See docs/guides/connection-draining.md"
 
 // mayMissOldSessions reports whether nothing would end the sessions of a replaced HAProxy process on
 // a member. PostgreSQL ends its own sessions when it is demoted, but a pooler keeps its clients.
@@ -181,17 +183,17 @@ func (j *job) checkServer(s server) error {
 	switch {
 	case member == "" || s.agent || s.floating:
 	case !s.checked && s.fqdn != "" && j.step.MemberAt(s.fqdn, s.port).Member == "":
-		return drain.Refusal(fmt.Sprintf("%s would stay on %s, because HAProxy resolves %s only when it starts. "+
-			"Add `resolvers` to the server (docs/followers.md)", s, member, s.fqdn))
+		return drain.Refusal(fmt.Sprintf("server %s would keep pointing to %s, because HAProxy resolves %s only at startup. "+
+			"Add `resolvers` to that server line in haproxy.cfg. See docs/guides/client-routing.md", s, member, s.fqdn))
 	case !s.checked:
-		return drain.Refusal(fmt.Sprintf("it cannot tell whether %s is the primary. "+
-			"Add a check of the role (docs/followers.md)", s))
+		return drain.Refusal(fmt.Sprintf("HAProxy cannot tell whether server %s is the primary. "+
+			"Add a health check that passes only on the primary. See docs/guides/client-routing.md", s))
 	case s.maintained && member == j.step.Target.Member:
-		return drain.Refusal(fmt.Sprintf("%s is in maintenance and would get no clients. Run `set server %[1]s state ready`", s))
+		return drain.Refusal(fmt.Sprintf("server %s is in maintenance mode and would receive no clients. Run `set server %[1]s state ready` on HAProxy's stats socket", s))
 	case s.usable && j.isOther(s) && !j.step.IsUnplanned():
 		// This is retried, because all servers count as up between a reload and their first check.
-		return fmt.Errorf("%s is up although %s is not the primary. Its check must test the role, "+
-			"such as `option httpchk GET /primary`", s, member)
+		return fmt.Errorf("server %s is up although %s is not the primary. Its health check must pass only on the primary, "+
+			"for example with `option httpchk GET /primary`", s, member)
 	}
 	return nil
 }
@@ -203,8 +205,9 @@ func (j *job) checkBackend(backend string, servers []server) error {
 	// Without a server for the primary, the driver could not end the sessions on it.
 	for _, m := range []recovery.Place{j.step.Target, j.step.Holder} {
 		if m.Member != "" && !slices.ContainsFunc(servers, func(s server) bool { return j.memberOf(s) == m.Member }) {
-			return drain.Refusal(fmt.Sprintf("no server in %s has the address %s or the name %s. A drain requires one "+
-				"backend with a server for each member (docs/draining.md). If the server exists, add its address to the host %s",
+			return drain.Refusal(fmt.Sprintf("no server in backend %s has the address %s or the name %s. A drain requires one backend with a server for "+
+				"each member (see docs/guides/connection-draining.md). "+
+				"If the server exists under another address, add that address to host %s in the Quorate configuration",
 				backend, m.Address, m.Member, m.Host))
 		}
 	}
@@ -230,7 +233,7 @@ func (j *job) begin(ctx context.Context) (string, error) {
 	}
 	// An agent ends a drain with its next response.
 	if open := filter(after, func(s server) bool { return j.isHolder(s) && s.usable && !s.agent }); len(open) > 0 {
-		return "", fmt.Errorf("%s still gets new sessions after `set server %[1]s state drain`", open[0])
+		return "", fmt.Errorf("server %s still receives new sessions after `set server %[1]s state drain`", open[0])
 	}
 	return j.waitForSessions(ctx, servers)
 }
@@ -252,7 +255,7 @@ func (j *job) waitForSessions(ctx context.Context, servers []server) (string, er
 		}
 		isOver := open == 0 || time.Since(changed) > idle || time.Now().After(deadline)
 		if isOver || !retry.Sleep(ctx, drain.PollInterval) {
-			return fmt.Sprintf("gives %s no new sessions, and has %s to it",
+			return fmt.Sprintf("sends no new sessions to %s, which still has %s",
 				j.step.Holder.Member, textutil.Count(open, "open session")), nil
 		}
 	}
@@ -271,19 +274,19 @@ func (j *job) end(ctx context.Context) (string, error) {
 		return "", err
 	}
 	if drained := filter(servers, j.isDrainedMember); len(drained) > 0 {
-		return "", fmt.Errorf("%s is still drained after `set server %[1]s state ready`", drained[0])
+		return "", fmt.Errorf("server %s is still draining after `set server %[1]s state ready`", drained[0])
 	}
 	holder := j.step.Holder.Member
 	if holder == "" {
-		return "drains no server", nil
+		return "is no longer draining any server", nil
 	}
 	if wrong := filter(servers, func(s server) bool { return s.usable && j.isOther(s) }); len(wrong) > 0 {
-		return "", fmt.Errorf("%s still gets clients although the primary is %s. Check its health check or resolver",
+		return "", fmt.Errorf("server %s still receives clients although the primary is %s. Check the server's health check or resolver",
 			wrong[0], holder)
 	}
 	for _, backend := range j.backends {
 		if !slices.ContainsFunc(servers, func(s server) bool { return s.backend == backend && s.usable && j.isHolder(s) }) {
-			return "", fmt.Errorf("no server in %s sends clients to %s. Check `show servers state`", backend, holder)
+			return "", fmt.Errorf("no server in backend %s sends clients to %s. Run `show servers state` on HAProxy's stats socket to see why", backend, holder)
 		}
 	}
 	j.step.RecordEffect()
@@ -342,7 +345,7 @@ func (j *job) endOtherSessions(ctx context.Context, servers []server) error {
 		open += n
 	}
 	if open > 0 {
-		return fmt.Errorf("it still has %s on another member than the primary. Check `show sess`", textutil.Count(open, "session"))
+		return fmt.Errorf("members other than the primary still have %s. Run `show sess` on HAProxy's stats socket to list the sessions", textutil.Count(open, "session"))
 	}
 	return nil
 }

@@ -1,5 +1,5 @@
 // Package mariadb is the endpoint driver mariadb. It measures the RTO and RPO of a MariaDB cluster
-// by committing real writes. docs/measuring.md has the SQL that creates its account and table.
+// by committing real writes. docs/guides/measuring.md has the SQL that creates its account and table.
 package mariadb
 
 import (
@@ -35,7 +35,7 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 	// a short timeout, later attempts would queue behind it until no connection is left.
 	config.Params = map[string]string{"autocommit": "1", "innodb_lock_wait_timeout": "1", "lock_wait_timeout": "1"}
 
-	db := synthetic.Database{Port: 3306, Does: "updates its row"}
+	db := synthetic.Database{Port: 3306, Does: "updates a marker row"}
 	db.Open = func(ctx context.Context, raw net.Conn) (synthetic.Session, error) {
 		session, err := login(ctx, config, raw)
 		if err != nil {
@@ -97,7 +97,7 @@ func (s *session) checkGrants(ctx context.Context) error {
 		}
 		// Only the privilege is quoted, because the grant also contains the password hash.
 		if match := ignoresReadOnly.FindStringSubmatch(grant); match != nil {
-			return fmt.Errorf("the account has %s, so it could write on a replica; %w", match[1], synthetic.ErrUnprepared)
+			return fmt.Errorf("the account has the privilege %s, so it could write to a replica despite read_only; %w", match[1], synthetic.ErrUnprepared)
 		}
 	}
 	return rows.Err()
@@ -185,7 +185,7 @@ type limitedConn struct {
 
 func (c *limitedConn) Read(p []byte) (int, error) {
 	if c.left <= 0 {
-		return 0, errors.New("the response of the server is too long")
+		return 0, errors.New("the server's response is too long")
 	}
 	n, err := c.Conn.Read(p)
 	c.left -= n

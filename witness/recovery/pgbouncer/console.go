@@ -45,7 +45,7 @@ func (a *account) connect(ctx context.Context, address, database string) (*conso
 	defer cancel()
 	raw, err := drain.Connect(ctx, a.dial, address)
 	if err != nil {
-		return nil, fmt.Errorf("%w. The witnesses must be able to reach its listen_addr", err)
+		return nil, fmt.Errorf("cannot connect to PgBouncer. The witnesses must be able to reach its listen_addr. Cause: %w", err)
 	}
 	c := &console{application: "quorate-" + rand.Text()[:10]}
 	_, c.localPort, _ = net.SplitHostPort(raw.LocalAddr().String())
@@ -67,7 +67,7 @@ func (a *account) connect(ctx context.Context, address, database string) (*conso
 func (a *account) connectConsole(ctx context.Context, address string) (*console, error) {
 	c, err := a.connect(ctx, address, "pgbouncer")
 	if rejection, ok := errors.AsType[*pgclient.Error](err); ok && isLoginRejected(rejection) {
-		return nil, drain.Refusal(fmt.Sprintf("%s cannot log in. Check admin_users and auth_file (%s)",
+		return nil, drain.Refusal(fmt.Sprintf("user %s cannot log in to the PgBouncer console. Check admin_users and auth_file in pgbouncer.ini. Cause: %s",
 			a.config.User, rejection.Message))
 	}
 	return c, err

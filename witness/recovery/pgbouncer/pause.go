@@ -52,9 +52,9 @@ func (j *job) begin(ctx context.Context) (string, error) {
 		return "", errors.Join(err, j.resumeAll(ctx))
 	}
 	if n := int(busy.Load()); n > 0 {
-		return fmt.Sprintf("holds clients back, but the switchover will end %s", textutil.Count(n, "busy connection")), nil
+		return fmt.Sprintf("has paused its clients, but the switchover will terminate %s", textutil.Count(n, "busy connection")), nil
 	}
-	return "holds clients back", nil
+	return "has paused its clients", nil
 }
 
 func isPaused(db row) bool { return db["paused"] == "1" }
@@ -79,7 +79,7 @@ func (j *job) pause(ctx context.Context, p *process) (busy int, err error) {
 	defer cancel(nil)
 	for i, db := range slices.DeleteFunc(databases, isPaused) {
 		if i >= len(p.spares) {
-			return 0, errors.New("somebody else has resumed " + db["name"])
+			return 0, errors.New("the pause failed, because another PgBouncer console session has resumed database " + db["name"])
 		}
 		commands.Go(func() {
 			if _, err := p.spares[i].Query(ctx, fmt.Sprintf("PAUSE %q", db["name"])); err != nil {
@@ -96,13 +96,14 @@ func (j *job) pause(ctx context.Context, p *process) (busy int, err error) {
 		case err != nil:
 			return 0, err
 		case !allPaused && time.Since(deadline) > responseTimeout:
-			return 0, errors.New("it does not list its databases as paused, so somebody else may have resumed them")
+			return 0, errors.New("the databases are not listed as paused after PAUSE. Another PgBouncer console session may have resumed them")
 		case !allPaused, transactions > 0 && !isLate:
 		case transactions == 0 || j.cut || patience == 0:
 			return transactions + sessions, nil
 		default:
-			return 0, drain.Refusal(fmt.Sprintf("the pause was cancelled, because %s did not end within %s. "+
-				"Check SHOW SERVERS and try again, raise wait, or set busy to cut",
+			return 0, drain.Refusal(fmt.Sprintf("the pause was canceled, because %s did not finish within %s. "+
+				"Find them with SHOW SERVERS and try again. Alternatively, raise the endpoint's `drain_timeout`, "+
+				"or set `on_drain_timeout: terminate`",
 				textutil.Count(transactions, "transaction"), patience))
 		}
 	}

@@ -1,5 +1,5 @@
 // Package pgbouncer makes the clients of PgBouncer wait during a switchover instead of seeing errors.
-// It uses PAUSE and RESUME on the admin console. See docs/draining.md.
+// It uses PAUSE and RESUME on the admin console. See docs/guides/connection-draining.md.
 package pgbouncer
 
 import (
@@ -35,10 +35,10 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	a := &account{dial: dial}
 	a.config.User = "quorate"
 	var address, database string
-	busy := "refuse"
+	busy := "abort"
 	fields := options.Fields{
 		"address": &address, "database": &database, "user": &a.config.User, "password": &a.config.Password,
-		"wait": &d.wait, "dns_wait": &d.dnsWait, "busy": &busy, "reload": &d.reload,
+		"drain_timeout": &d.wait, "dns_wait": &d.dnsWait, "on_drain_timeout": &busy, "reload": &d.reload,
 	}
 	for _, key := range clienttls.Keys {
 		fields[key] = new(string)
@@ -47,8 +47,8 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	faults.Read(settings, fields)
 	d.addresses = drain.Addresses(faults, address)
 	d.databases = drain.Names(faults, "database", database)
-	if d.cut = busy == "cut"; !d.cut && busy != "refuse" {
-		faults.Add("busy: must be refuse or cut")
+	if d.cut = busy == "terminate"; !d.cut && busy != "abort" {
+		faults.Add("on_drain_timeout: must be abort or terminate")
 	}
 	if strings.Contains(a.config.User+a.config.Password, "\x00") {
 		faults.Add("user and password must not contain a zero byte")
@@ -90,7 +90,7 @@ func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	case w.Step.Kind == recovery.StepCheck:
 		run = (*job).check
 	case w.Step.Kind != recovery.StepDrain:
-		return recovery.Outcome{Text: "PgBouncer does not support steps of the kind " + w.Step.Kind}
+		return recovery.Outcome{Text: "a PgBouncer endpoint does not support steps of kind " + w.Step.Kind}
 	case w.Step.Action == recovery.DrainBegin:
 		run = (*job).begin
 	}

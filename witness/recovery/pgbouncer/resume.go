@@ -38,7 +38,7 @@ func (j *job) end(ctx context.Context) (string, error) {
 		return repaired, nil
 	}
 	if j.step.Holder.Member == "" {
-		return "lets clients through", nil
+		return "has resumed its clients", nil
 	}
 	databases, err := j.requireDatabases(ctx, j.processes[0])
 	if err != nil {
@@ -102,7 +102,7 @@ func (j *job) resume(ctx context.Context, p *process) error {
 			return nil
 		}
 		if attempt > 0 {
-			err = cmp.Or(err, errors.New("it is still paused after RESUME"))
+			err = cmp.Or(err, errors.New("a database is still paused after RESUME"))
 		}
 		for _, db := range paused {
 			if err == nil {
@@ -110,7 +110,7 @@ func (j *job) resume(ctx context.Context, p *process) error {
 			}
 		}
 		if err != nil {
-			return fmt.Errorf("clients may still be waiting. Run RESUME %s in each of its processes (%w)", j.databases[0], err)
+			return fmt.Errorf("clients may still be paused. Run `RESUME %s` in each PgBouncer process. Cause: %w", j.databases[0], err)
 		}
 	}
 }
@@ -176,7 +176,7 @@ func (j *job) cacheExpiry(ctx context.Context, p *process, db row) (wait time.Du
 	hosts := hostsOf(db)
 	for _, host := range hosts {
 		if member := j.otherServerAt(host, db["port"]); member != "" {
-			return 0, drain.Refusal(fmt.Sprintf("%s connects to %s, but the primary is %s. Correct its file and run RELOAD",
+			return 0, drain.Refusal(fmt.Sprintf("database %s connects to %s, but the primary is %s. Correct pgbouncer.ini and run RELOAD",
 				db["name"], member, j.step.Holder.Member))
 		}
 	}
@@ -212,12 +212,12 @@ func (j *job) confirm(ctx context.Context, databases []row) (string, error) {
 		defer restore()
 	}
 	j.step.RecordEffect() // Without a test client, this is a lower bound for the end of the outage.
-	text := "lets clients through to " + j.step.Holder.Member
+	text := "sends clients to " + j.step.Holder.Member
 	for _, db := range databases {
 		err := j.confirmDatabase(ctx, db)
 		if errors.Is(err, errCannotProbe) {
 			j.step.MarkUnconfirmed()
-			text = fmt.Sprintf("lets clients through, and lists no connection to any member but %s; %v",
+			text = fmt.Sprintf("has resumed its clients, and lists no connection to a member other than %s. However, %v",
 				j.step.Holder.Member, err)
 			continue
 		}
@@ -301,7 +301,7 @@ func (j *job) waitForPrimary(ctx context.Context, name string) error {
 	}
 }
 
-var errWrongServer = errors.New("check its host, SHOW DNS_HOSTS and any load balancer behind it")
+var errWrongServer = errors.New("check the database's host in pgbouncer.ini, SHOW DNS_HOSTS, and any load balancer behind PgBouncer")
 
 // checkServers returns an error if a process uses another server than the primary, or has clients
 // that are waiting for their pool's first connection.
@@ -313,13 +313,13 @@ func (j *job) checkServers(ctx context.Context, p *process, name string) error {
 	for _, s := range servers {
 		isReused := s["database"] == name && s["close_needed"] != "1"
 		if member := j.otherServerAt(s["addr"], s["port"]); isReused && member != "" {
-			return fmt.Errorf("%s still connects to %s: %w", name, member, errWrongServer)
+			return fmt.Errorf("database %s still connects to %s: %w", name, member, errWrongServer)
 		}
 	}
 	pools, err := j.show(ctx, p, "POOLS", "database")
 	for _, pool := range pools {
 		if pool["database"] == name && isBlocked(pool, servers) && !j.isFull(ctx, name) {
-			return fmt.Errorf("the clients of %s are waiting, because it has no server connection. Check its log", name)
+			return fmt.Errorf("clients of database %s are waiting, because PgBouncer has no server connection. Check the PgBouncer log", name)
 		}
 	}
 	return err
@@ -339,7 +339,7 @@ func isBlocked(pool row, servers []row) bool {
 	})
 }
 
-var errCannotProbe = errors.New("no test client has confirmed that")
+var errCannotProbe = errors.New("a test connection could not confirm the route to the primary")
 
 // server is what a test client has learned about the PostgreSQL behind a database.
 type server struct {
@@ -363,7 +363,7 @@ func (j *job) probe(ctx context.Context, database string) (server, error) {
 			errCannotProbe, j.config.User, database, rejection.Message)
 	}
 	if err != nil || len(rows) != 1 || len(rows[0]) != 2 {
-		return server{}, fmt.Errorf("a test client of %s gets no result: %w", database, cmp.Or(err, errors.New("no row")))
+		return server{}, fmt.Errorf("a test query on database %s failed: %w", database, cmp.Or(err, errors.New("no row was returned")))
 	}
 	return server{isReplica: rows[0][0] != "f", address: rows[0][1]}, nil
 }
@@ -379,7 +379,7 @@ func (j *job) probePrimary(ctx context.Context, database string) error {
 	holder := j.step.Holder
 	member := j.step.MemberAt(found.address, portOf(holder)).Member
 	if found.isReplica || member != "" && member != holder.Member {
-		return fmt.Errorf("a test client of %s reaches %s, and not the primary: %w",
+		return fmt.Errorf("a test connection to database %s reached %s instead of the primary: %w",
 			database, cmp.Or(member, "a replica"), errWrongServer)
 	}
 	return nil

@@ -68,8 +68,9 @@ func (c *Conn) login(ctx context.Context, config Config) error {
 	}
 	c.pg, err = pgconn.ConnectConfig(ctx, pg)
 	if err != nil && strings.Contains(err.Error(), "require_auth check failed") {
-		return errors.New("the login was stopped, because the server does not ask for SCRAM and could be an impostor. " +
-			"Use scram-sha-256 on the server, or set ca so that its certificate is verified")
+		return errors.New("the login was aborted to protect the password. The server's identity is unverified, " +
+			"and the server did not request SCRAM authentication. " +
+			"Use scram-sha-256 on the server, or set `ca` so that its certificate can be verified")
 	}
 	if connectErr, ok := errors.AsType[*pgconn.ConnectError](err); ok { // Its text names the unused address.
 		return fmt.Errorf("the login failed: %w", innermost(connectErr))
@@ -119,7 +120,7 @@ func startTLS(ctx context.Context, raw net.Conn, config Config) (stream net.Conn
 	}
 	switch {
 	case reply[0] == 'N' && config.TLS.Required:
-		return nil, false, errors.New("the server offers no TLS, which the endpoint requires. Set ssl = on")
+		return nil, false, errors.New("the server does not offer TLS, which the endpoint requires. Set `ssl = on` on the server")
 	case reply[0] == 'N':
 		return raw, false, nil
 	case reply[0] != 'S':

@@ -138,7 +138,7 @@ func explain(ctx context.Context, err error, raw net.Conn) error {
 		return newError(e)
 	}
 	if err != nil && ctx.Err() != nil {
-		return fmt.Errorf("%s does not answer in time", raw.RemoteAddr())
+		return fmt.Errorf("%s did not respond in time", raw.RemoteAddr())
 	}
 	return err
 }

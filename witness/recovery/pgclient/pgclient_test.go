@@ -28,7 +28,7 @@ func TestPasswordIsNotRevealedToAnImpostor(t *testing.T) {
 			received <- all
 		}()
 		_, err := Open(t.Context(), near, Config{User: "u", Password: "sesame"})
-		if err == nil || !strings.Contains(err.Error(), "impostor") {
+		if err == nil || !strings.Contains(err.Error(), "did not request SCRAM") {
 			t.Fatalf("%T: %v", request, err)
 		}
 		if all := <-received; bytes.Contains(all, []byte("sesame")) || bytes.Contains(all, []byte("md5")) {

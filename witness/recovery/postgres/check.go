@@ -13,10 +13,10 @@ import (
 	"github.com/quorate/quorate/witness/recovery/synthetic"
 )
 
-// The rules of a check; docs/measuring.md has a row for each.
+// The rules of a check; docs/guides/measuring.md lists the most important ones.
 const (
 	rulePrimary   = "primary.answers"
-	ruleFit       = "standby.fit"
+	ruleFit       = "standby.eligible"
 	ruleReceiving = "standby.receiving"
 	ruleDelayed   = "standby.delayed"
 	ruleReadOnly  = "standby.read-only"
@@ -43,26 +43,27 @@ func (j *job) check(ctx context.Context) {
 	})
 	switch {
 	case v.primary == nil:
-		j.say(rulePrimary, textutil.Either(planned || j.move.Aim.RPO != nil, health.No, health.Wait), "the loss cannot be foreseen: %s has not seen the primary of this epoch (%v); `witnessctl cluster show %s` has the positions that the members reported",
+		j.say(rulePrimary, textutil.Either(planned || j.move.Aim.RPO != nil, health.No, health.Wait), "cannot estimate the data loss, because witness %s has not reached the current primary (%v). "+
+			"Run `witnessctl cluster show %s` to see the WAL positions that the members reported",
 			j.client.Node.Name(), cmp.Or(v.trouble, errNoPrimary), j.client.Cluster)
 		return
 	case !v.alive:
-		j.find(rulePrimary, no, "%s does not answer as primary (%v); it was last seen %s ago, and what it wrote since is not known", v.primary.Member, cmp.Or(v.trouble, errNoPrimary), synthetic.Seconds(v.at-v.primary.At))
+		j.find(rulePrimary, no, "%s is not responding as primary (%v). It was last seen %s ago, and any later writes are unknown", v.primary.Member, cmp.Or(v.trouble, errNoPrimary), synthetic.Seconds(v.at-v.primary.At))
 	}
 	s := v.member(cmp.Or(j.Target.Member, v.best()))
 	if s == nil {
-		j.said = append(j.said, "no standby is to take over")
+		j.said = append(j.said, "there is no replica to promote")
 		return
 	}
 	b := v.standby(s)
 	if b.Unfit == "" && s.Err != nil {
-		b.Unfit = textutil.Clip("its PostgreSQL does not answer: " + s.Err.Error())
+		b.Unfit = textutil.Clip("its PostgreSQL server is not responding: " + s.Err.Error())
 	}
 	if j.expected = &b; b.Unfit != "" {
-		j.say(ruleFit, health.No, "%s must not take over: %s; choose another member, or mend this one", s.Member, b.Unfit)
+		j.say(ruleFit, health.No, "cannot promote %s: %s. Fix this member, or choose another member", s.Member, b.Unfit)
 		return
 	}
-	j.find(ruleFit, health.Yes, "%s has the history of %s", s.Member, v.primary.Member)
+	j.find(ruleFit, health.Yes, "%s has the same timeline history as %s", s.Member, v.primary.Member)
 	if v.alive {
 		later := j.receiving(ctx, v, s, no)
 		if now := later.member(s.Member); now != nil && later.primary != nil && later.standby(now).Unfit == "" {
@@ -71,15 +72,16 @@ func (j *job) check(ctx context.Context) {
 	}
 	j.expect(b, planned)
 	if s.Paused || s.Delay > 0 {
-		j.find(ruleDelayed, no, "%s %s: its promotion first replays %d bytes, mistakes too; to stop before one, start it with recovery_target_time and recovery_target_action = promote", s.Member,
-			textutil.Either(s.Paused, "has paused its replay", "replays "+textutil.Span(time.Duration(s.Delay)*time.Millisecond)+" late on purpose"), s.Position-min(s.Replayed, s.Position))
+		j.find(ruleDelayed, no, "%s %s. A promotion would first replay the remaining %d bytes of WAL, including any unwanted changes. "+
+			"To stop at an earlier point, start the replica with `recovery_target_time` and `recovery_target_action = promote`", s.Member,
+			textutil.Either(s.Paused, "has paused WAL replay", "delays WAL replay by "+textutil.Span(time.Duration(s.Delay)*time.Millisecond)+" (recovery_min_apply_delay)"), s.Position-min(s.Replayed, s.Position))
 	}
 	if s.ReadOnly {
 		j.find(ruleReadOnly, no, "%s would reject writes after its promotion, because default_transaction_read_only "+
 			"is on. Turn it off on that member", s.Member)
 	}
 	if risks := slotsAtRisk(v.primary, s); len(risks) > 0 {
-		j.find(ruleSlots, no, "failover slots are not ready on %s: %s", s.Member, textutil.Some(risks, 5))
+		j.find(ruleSlots, no, "logical replication failover slots are not ready on %s: %s", s.Member, textutil.Some(risks, 5))
 	}
 	if s.Restores {
 		j.archive(ctx, s.Member, no)
@@ -89,7 +91,7 @@ func (j *job) check(ctx context.Context) {
 	}
 }
 
-var errNoPrimary = errors.New("no member holds the cluster and takes writes")
+var errNoPrimary = errors.New("the cluster has no primary that accepts writes")
 
 // await surveys until that is as wanted, or a time has passed.
 func (j *job) await(ctx context.Context, within time.Duration, good func(*survey) bool) *survey {
@@ -113,11 +115,11 @@ func (j *job) receiving(ctx context.Context, v *survey, s *server, no string) *s
 	later := j.await(ctx, within, moved)
 	switch {
 	case moved(later), s.Position >= want && v.primary.sender(s.Member) != nil && !j.writes():
-		j.find(ruleReceiving, health.Yes, "%s receives WAL", s.Member)
+		j.find(ruleReceiving, health.Yes, "%s is receiving WAL", s.Member)
 	case v.primary.sender(s.Member) == nil:
-		j.find(ruleReceiving, no, "%s has no connection to %s, and stands still at %s: see its log, and the network between them", s.Member, v.primary.Member, lsn(s.Position))
+		j.find(ruleReceiving, no, "%s is not connected to %s, and its WAL position is stuck at %s. Check its log and the network between the two members", s.Member, v.primary.Member, lsn(s.Position))
 	default:
-		j.find(ruleReceiving, no, "%s has stood still at %s for %s, though %s calls it %s: it is frozen or cut off", s.Member, lsn(s.Position), textutil.Span(within), v.primary.Member, v.primary.sender(s.Member).State)
+		j.find(ruleReceiving, no, "%s has been stuck at WAL position %s for %s, although %s reports it as %s. The replica may be frozen or disconnected", s.Member, lsn(s.Position), textutil.Span(within), v.primary.Member, v.primary.sender(s.Member).State)
 	}
 	return later
 }
@@ -132,19 +134,19 @@ func (j *job) writes() bool {
 func (j *job) expect(b recovery.Standby, planned bool) {
 	text, rpo := []string{b.Member + " is " + textutil.Count(b.LagBytes, "byte") + " behind"}, j.move.Aim.RPO
 	if b.Timed {
-		text = append(text, "at most "+synthetic.Seconds(b.Lag)+" of writes")
+		text[0] += " (at most " + synthetic.Seconds(b.Lag) + " of writes)"
 	}
-	text = append(text, textutil.Either(b.Sync, "synchronous: nothing confirmed would be lost",
-		textutil.Either(planned, "asynchronous: lost only if the primary dies in the middle", "not known to be synchronous: that would be lost")))
-	summary := strings.Join(text, ", ")
+	text = append(text, textutil.Either(b.Sync, "It is synchronous, so no acknowledged commit would be lost",
+		textutil.Either(planned, "It is asynchronous, but a switchover loses data only if the primary fails before the switchover completes", "It is not known to be synchronous, so any missing writes would be lost")))
+	summary := strings.Join(text, ". ")
 	switch {
 	case rpo == nil || b.Sync:
 		j.say(ruleExpected, health.Yes, "%s", summary)
 	case *rpo == 0 && planned: // The switchover itself loses nothing.
-		j.say(ruleExpected, health.Wait, "%s; the objective is 0s, which requires synchronous replication", summary)
+		j.say(ruleExpected, health.Wait, "%s. The RPO is 0s, which requires synchronous replication", summary)
 	case *rpo == 0, b.Lag > *rpo, !b.Timed && b.LagBytes > 0:
-		j.say(ruleExpected, health.No, "%s; the objective is %s: wait for it, choose another member, "+
-			"or accept the loss with --override %s", summary, *rpo, ruleExpected)
+		j.say(ruleExpected, health.No, "%s. The RPO is %s, and a promotion now could exceed it. Wait for the replica to catch up, choose another member, "+
+			"or accept the loss with `--override %s`", summary, *rpo, ruleExpected)
 	default:
 		j.say(ruleExpected, health.Yes, "%s", summary)
 	}
@@ -158,15 +160,16 @@ func (j *job) archive(ctx context.Context, member, no string) {
 	text, err := j.sessions.ask(limit, member, "SELECT quorate.archive_wait()")
 	took := time.Duration(number(text)) * time.Millisecond
 	if err != nil && limit.Err() == nil {
-		j.find(ruleArchive, health.Wait, "%s has a restore_command, which was not tried: %v", member, err)
+		j.find(ruleArchive, health.Wait, "cannot test the restore_command of %s: %v", member, err)
 		return
 	} else if err != nil {
 		took = j.client.Now() - began
 	}
 	if took < archiveSlow {
-		j.find(ruleArchive, health.Yes, "the archive of %s answers in %s", member, synthetic.Seconds(took))
+		j.find(ruleArchive, health.Yes, "the WAL archive of %s responded in %s", member, synthetic.Seconds(took))
 		return
 	}
-	j.find(ruleArchive, no, "the restore_command of %s takes %s%s, so its promotion would wait about %s: the archive is out of reach; mend that, or take the command out",
+	j.find(ruleArchive, no, "the restore_command of %s takes %s%s, which would delay its promotion by about %s. "+
+		"The WAL archive may be unreachable. Fix the archive, or remove restore_command",
 		member, textutil.Either(err != nil, "over ", ""), synthetic.Seconds(took), textutil.Span(archiveAsks*took))
 }

@@ -36,20 +36,20 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 	d := &Driver{primaries: map[uint64]*server{}, tables: strings.Fields(strings.ReplaceAll(settings["tables"], ",", " "))}
 	d.login = pgclient.Config{User: cmp.Or(settings["user"], "quorate"), Password: settings["password"], Database: settings["database"]}
 	if d.login.Database == "" {
-		faults = append(faults, errors.New("database is missing: the one that has the schema quorate (docs/measuring.md)"))
+		faults = append(faults, errors.New("database: is required. Set it to the database that contains the quorate schema (see docs/guides/measuring.md)"))
 	}
 	if settings["client_database"] != "" && s.Address == "" {
-		faults = append(faults, errors.New("client_database is the database's name at a pooler, and requires address"))
+		faults = append(faults, errors.New("client_database: requires `address`. It is the database name to use at that address, for example in a pooler"))
 	}
 	if strings.Contains(d.login.User+d.login.Password+d.login.Database+settings["client_database"], "\x00") {
 		faults = append(faults, errors.New("user, password and database must not contain a zero byte"))
 	}
 	if len(d.tables) > maxTables {
-		faults = append(faults, fmt.Errorf("tables has %d names; each is read in full at each move, so name %d at most", len(d.tables), maxTables))
+		faults = append(faults, fmt.Errorf("tables: lists %d tables, but the limit is %d. Each table is read in full at every switchover or failover", len(d.tables), maxTables))
 	}
 	for _, name := range d.tables {
 		if !strings.Contains(name, ".") {
-			faults = append(faults, fmt.Errorf("tables: %q needs its schema, such as public.%[1]s", name))
+			faults = append(faults, fmt.Errorf("tables: %q must include the schema, such as public.%[1]s", name))
 		}
 	}
 	d.login.TLS, err = clienttls.Parse(settings)
@@ -60,7 +60,7 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 	if host, _, err := net.SplitHostPort(s.Address); err == nil {
 		d.clientLogin.HostNames = func(address string) []string { return append(d.hostNames(address), host) }
 	}
-	d.client = synthetic.New(env, spec.Cluster, s, &marker{driver: d, known: unknown}, "updates its row")
+	d.client = synthetic.New(env, spec.Cluster, s, &marker{driver: d, known: unknown}, "updates a marker row")
 	return d, errors.Join(faults...)
 }
 

@@ -51,7 +51,7 @@ func parted(s, primary *server) (at end, ok bool) {
 // primary has sent last lies behind the fork on every standby.
 func fork(s, primary *server) string {
 	if s.System != primary.System {
-		return fmt.Sprintf("another database (system %s, %s has %s)", s.System, primary.Member, primary.System)
+		return fmt.Sprintf("it belongs to a different PostgreSQL cluster (its system identifier is %s, but %s has %s)", s.System, primary.Member, primary.System)
 	}
 	replayed := *s
 	if s.Standby {
@@ -62,7 +62,8 @@ func fork(s, primary *server) string {
 	if row := primary.sender(s.Member); !ok || s.Standby && s.Timeline == at.Timeline && row != nil && row.State != "startup" && row.Flushed > at.Position {
 		return ""
 	}
-	return fmt.Sprintf("a fork: it left the history of %s at %s on timeline %d, and has %d bytes of WAL of its own, up to %s on its timeline %d",
+	return fmt.Sprintf("it diverged from %s at %s on timeline %d. It has %d bytes of WAL that %[1]s lacks. "+
+		"Its WAL ends at %[5]s on its current timeline %[6]d",
 		primary.Member, lsn(at.Position), at.Timeline, max(replayed.Position, at.Position)-at.Position, lsn(replayed.Position), s.Timeline)
 }
 

@@ -23,12 +23,12 @@ func TestFork(t *testing.T) {
 		{server{Timeline: 1, Replayed: 0x100, Position: 0x120}, ""},  // with a torn record
 		{server{Timeline: 2, History: second, Replayed: 0x200}, ""},
 		{server{Member: "pg2", Timeline: 2, History: second, Replayed: 1<<32 + 8}, ""}, // it has only just followed
-		{server{Timeline: 1, Replayed: 0x110}, "at 0/100 on timeline 1, and has 16 bytes"},
-		{server{Timeline: 2, History: second, Replayed: 1<<32 + 8}, "at 1/0 on timeline 2, and has 8 bytes"},
-		{server{Timeline: 2, History: "1\t0/F0\tx\n", Replayed: 0xF8}, "at 0/F0 on timeline 1, and has 8 bytes"},
-		{server{Timeline: 3, History: second, Replayed: 0x101}, "at 0/100 on timeline 1, and has 1 bytes"},
-		{server{Timeline: 4, History: third + "3\t1/10\tx\n", Replayed: 1<<32 + 0x20}, "at 1/10 on timeline 3, and has 16 bytes"},
-		{server{System: "7", Timeline: 3, History: third}, "another database"},
+		{server{Timeline: 1, Replayed: 0x110}, "at 0/100 on timeline 1. It has 16 bytes"},
+		{server{Timeline: 2, History: second, Replayed: 1<<32 + 8}, "at 1/0 on timeline 2. It has 8 bytes"},
+		{server{Timeline: 2, History: "1\t0/F0\tx\n", Replayed: 0xF8}, "at 0/F0 on timeline 1. It has 8 bytes"},
+		{server{Timeline: 3, History: second, Replayed: 0x101}, "at 0/100 on timeline 1. It has 1 bytes"},
+		{server{Timeline: 4, History: third + "3\t1/10\tx\n", Replayed: 1<<32 + 0x20}, "at 1/10 on timeline 3. It has 16 bytes"},
+		{server{System: "7", Timeline: 3, History: third}, "a different PostgreSQL cluster"},
 	} {
 		c.standby.Standby = true
 		if got := fork(&c.standby, primary); !strings.Contains(got, c.want) || c.want == "" && got != "" {

@@ -88,7 +88,7 @@ func (s *sessions) ask(ctx context.Context, member, sql string) (string, error) 
 	state := s.client.Node.State()
 	c := state.Cluster(s.client.Cluster)
 	if c == nil || c.Spec.Member(member) == nil {
-		return "", fmt.Errorf("%q is no declared member", member)
+		return "", fmt.Errorf("%q is not a configured member", member)
 	}
 	address := s.client.AddressOf(state, c, c.Spec.Member(member))
 	kept, _ := s.conns.Load([2]string{member, address})
@@ -107,7 +107,7 @@ func (s *sessions) ask(ctx context.Context, member, sql string) (string, error) 
 	}
 	answer, err := conn.Query(ctx, sql)
 	if err == nil && (len(answer.Rows) != 1 || len(answer.Rows[0]) != 1) {
-		err = errors.New("the answer is not that of PostgreSQL")
+		err = errors.New("the server returned an unexpected query result")
 	}
 	if err != nil {
 		return "", explained(err)

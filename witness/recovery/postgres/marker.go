@@ -59,7 +59,7 @@ func (m *marker) Write(ctx context.Context, connect func(context.Context) (net.C
 			return explained(err)
 		}
 		if len(answer.Rows) != 1 || len(answer.Rows[0]) != 6 {
-			return errors.New("the answer is not that of PostgreSQL")
+			return errors.New("the server returned an unexpected query result")
 		}
 		row := answer.Rows[0]
 		if m.known = int64(number(row[0])); a.Timeline == 0 {
@@ -78,7 +78,8 @@ func (m *marker) Write(ctx context.Context, connect func(context.Context) (net.C
 		}
 		return nil
 	}
-	return errors.New("somebody else writes the row of this witness: give each endpoint a database of its own")
+	return errors.New("another client is updating this witness's row in the test table quorate.marker. " +
+		"Two endpoints may be sharing this database. Use a separate database for each endpoint")
 }
 
 // number reads a column; NULL is 0.
@@ -90,7 +91,7 @@ func number(text string) uint64 {
 // explained adds what to do to the refusals that come from a database which was not prepared.
 func explained(err error) error {
 	if missing(err) {
-		return fmt.Errorf("%w: docs/measuring.md has the SQL that prepares the database", err)
+		return fmt.Errorf("the database is not prepared for Quorate. Run the setup SQL in docs/guides/measuring.md. Cause: %w", err)
 	}
 	return err
 }

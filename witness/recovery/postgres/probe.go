@@ -30,11 +30,11 @@ func (d *Driver) WriteAndRead(ctx context.Context, row string) (through string, 
 	defer conn.Close()
 	n := strconv.FormatInt(rand.Int64(), 10)
 	if _, err := conn.Query(ctx, fmt.Sprintf(probeSQL, pgclient.Quote(row), n)); err != nil {
-		return through, fmt.Errorf("the write: %w", explained(err))
+		return through, fmt.Errorf("the test write failed: %w", explained(err))
 	}
 	answer, err := conn.Query(ctx, "SELECT n FROM quorate.marker WHERE witness = "+pgclient.Quote(row))
 	if err == nil && (len(answer.Rows) != 1 || !slices.Equal(answer.Rows[0], []string{n})) {
-		err = errors.New("what was committed is not read back: does a proxy send reads to a standby?")
+		err = errors.New("the committed test value could not be read back. Check whether a proxy sends reads to a replica")
 	}
 	return through, err
 }

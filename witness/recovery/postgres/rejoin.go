@@ -26,7 +26,7 @@ func (j *job) rejoin(ctx context.Context, v *survey) {
 				forks[s.Member] = fork(s, v.primary)
 			}
 			if was := first[s.Member]; why == "" && (was == nil || s.Replayed == was.Replayed && (s.Delay == 0 || s.Position == was.Position)) {
-				first[s.Member], why = s, "stands still at "+lsn(s.Replayed)
+				first[s.Member], why = s, "its WAL replay is stuck at "+lsn(s.Replayed)
 			}
 			if why != "" {
 				open[s.Member] = why
@@ -41,15 +41,15 @@ func (j *job) rejoin(ctx context.Context, v *survey) {
 	}
 	for _, name := range textutil.SortedKeys(forks) {
 		if open[name] == "" {
-			j.say(ruleDiverged, health.Wait, "%s was %s; that is thrown away", name, forks[name])
+			j.say(ruleDiverged, health.Wait, "%s has rejoined, and its diverged data was discarded. Earlier, %s", name, forks[name])
 		}
 	}
 	for _, name := range textutil.SortedKeys(open) {
-		j.say(ruleRejoin, health.No, "%s has not rejoined: it %s; %s", name, open[name], textutil.Either(forks[name] != "",
-			fmt.Sprintf("save what only it has, then `patronictl reinit %s %s`", j.client.Cluster, name), "start it, or see the log of its Patroni"))
+		j.say(ruleRejoin, health.No, "%s has not rejoined: %s. %s", name, open[name], textutil.Either(forks[name] != "",
+			fmt.Sprintf("Save any data that exists only on this member, then run `patronictl reinit %s %s`", j.client.Cluster, name), "Start the member, or check its Patroni log"))
 	}
 	if len(open) == 0 {
-		j.say(ruleRejoin, health.Yes, "each standby has the history of %s, and has replayed its writes beyond %s", primary.Member, lsn(primary.Position))
+		j.say(ruleRejoin, health.Yes, "every replica has the same timeline history as %s, and has replayed its WAL beyond %s", primary.Member, lsn(primary.Position))
 	}
 }
 
@@ -57,14 +57,14 @@ func (j *job) rejoin(ctx context.Context, v *survey) {
 func unjoined(s, primary *server) string {
 	switch {
 	case s.Err != nil:
-		return "does not answer: " + s.Err.Error()
+		return "it is not responding: " + s.Err.Error()
 	case fork(s, primary) != "":
-		return "is " + fork(s, primary)
+		return fork(s, primary)
 	case !s.Standby:
-		return "is a primary itself"
+		return "it is running as a primary"
 	case s.Delay > 0 && s.Position > primary.Position: // its replay is late on purpose
 	case s.Replayed < primary.Position || s.Timeline != primary.Timeline || s.Marker <= primary.Marker:
-		return fmt.Sprintf("has replayed up to %s on timeline %d, and not what %s wrote after %s", lsn(s.Replayed), s.Timeline, primary.Member, lsn(primary.Position))
+		return fmt.Sprintf("it has replayed WAL up to %s on timeline %d. It has not replayed the changes that %s wrote after %s", lsn(s.Replayed), s.Timeline, primary.Member, lsn(primary.Position))
 	}
 	return ""
 }

@@ -48,9 +48,9 @@ func (v *survey) standby(s *server) recovery.Standby {
 	case s.Err != nil && row != nil && v.alive: // only this witness does not get there
 		has = row.Flushed
 	case s.Err != nil:
-		out.Unfit = "its PostgreSQL does not answer: " + s.Err.Error()
+		out.Unfit = "its PostgreSQL server is not responding: " + s.Err.Error()
 	case !s.Standby:
-		out.Unfit = "it is a primary itself"
+		out.Unfit = "it is running as a primary"
 	default:
 		out.Unfit = fork(s, v.primary)
 	}
@@ -100,13 +100,14 @@ func slotsAtRisk(primary, s *server) (out []string) {
 		switch {
 		case !want.Failover || want.Invalidated != "":
 		case i < 0:
-			out = append(out, want.Name+" is not there: see to sync_replication_slots")
+			out = append(out, want.Name+" is missing (check sync_replication_slots)")
 		case !s.Slots[i].Synced:
-			out = append(out, want.Name+" is left from when it was primary, and keeps the real one out, so changes would come twice: drop it there")
+			out = append(out, want.Name+" is left over from when this member was primary. The slot cannot be synchronized, "+
+				"and would deliver changes twice after a promotion (drop the slot on this member)")
 		case s.Slots[i].Invalidated != "":
-			out = append(out, want.Name+" is invalid: "+s.Slots[i].Invalidated)
+			out = append(out, want.Name+" is invalidated: "+s.Slots[i].Invalidated)
 		case s.Slots[i].Temporary:
-			out = append(out, want.Name+" is still temporary, and would be gone: let its consumer read on")
+			out = append(out, want.Name+" is still temporary and would be lost in a promotion (wait until its consumer advances the slot on the primary)")
 		}
 	}
 	return out

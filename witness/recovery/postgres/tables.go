@@ -28,7 +28,7 @@ func (j *job) digest(ctx context.Context, member, table string) (recovery.Table,
 func (j *job) digestAll(ctx context.Context, member, no string) (out []recovery.Table) {
 	for _, name := range j.tables {
 		if t, err := j.digest(ctx, member, name); err != nil {
-			j.find(ruleTables, no, "%s cannot be read on %s: %v", name, member, err)
+			j.find(ruleTables, no, "cannot read table %s on %s: %v", name, member, err)
 		} else {
 			out = append(out, t)
 		}
@@ -72,16 +72,16 @@ func (j *job) compare(ctx context.Context, v *survey, checksums bool) {
 		i := slices.IndexFunc(before, func(t recovery.Table) bool { return t.Name == now.Name })
 		switch {
 		case i >= 0 && same(before[i], now):
-			j.find(ruleTables, health.Yes, "%s is as before the move: %s", now.Name, show(now))
+			j.find(ruleTables, health.Yes, "table %s is unchanged after the change of primary: %s", now.Name, show(now))
 			proven++
 		case i >= 0 && held:
-			j.find(ruleTables, health.No, "%s had %s before the move and has %s, though clients were held back: data is lost, or somebody writes past the drain", now.Name, show(before[i]), show(now))
+			j.find(ruleTables, health.No, "table %s changed from %s to %s although clients were drained. Data was lost, or a client bypassed the drain", now.Name, show(before[i]), show(now))
 		default:
 			j.againstStandby(ctx, now, same)
 		}
 	}
 	if len(j.tables) > 0 {
-		j.said = append(j.said, fmt.Sprintf("%d of %s as before the move", proven, textutil.Count(len(j.tables), "table")))
+		j.said = append(j.said, fmt.Sprintf("%d of %s verified as unchanged", proven, textutil.Count(len(j.tables), "table")))
 	}
 }
 
@@ -99,20 +99,22 @@ func (j *job) againstStandby(ctx context.Context, first recovery.Table, same fun
 		return s != nil
 	})
 	if s == nil {
-		j.find(ruleTables, health.Wait, "%s has %s, and is not compared: clients may have written, and no standby is in step", first.Name, show(first))
+		j.find(ruleTables, health.Wait, "table %s was not verified. It has %s. Clients may have changed the table, "+
+			"so it can be compared only with a replica, and no replica has caught up", first.Name, show(first))
 		return
 	}
 	copied, err := j.digest(ctx, s.Member, first.Name)
 	if err == nil && same(first, copied) {
-		j.find(ruleTables, health.Yes, "%s has %s, the same on %s and %s; clients may have written since the move began", first.Name, show(first), primary.Member, s.Member)
+		j.find(ruleTables, health.Yes, "table %s has %s on both %s and %s. The table was not compared with its earlier contents, because clients may have changed it", first.Name, show(first), primary.Member, s.Member)
 		return
 	}
 	again, err2 := j.digest(ctx, primary.Member, first.Name)
 	if err != nil || err2 != nil || again != first {
-		j.find(ruleTables, health.Wait, "%s has %s, and is not compared: it changes while it is read; a plan can read it inside a drain", first.Name, show(first))
+		j.find(ruleTables, health.Wait, "table %s was not verified. It had %s, but a further read failed or found that the table had changed. "+
+			"Run the verify step while clients are drained", first.Name, show(first))
 		return
 	}
-	j.find(ruleTables, health.No, "%s has %s on %s, but %s on %s at the same position: one of the two is damaged", first.Name, show(first), primary.Member, show(copied), s.Member)
+	j.find(ruleTables, health.No, "table %s has %s on %s, but %s on %s at the same WAL position. One of the two copies is corrupt", first.Name, show(first), primary.Member, show(copied), s.Member)
 }
 
 func show(t recovery.Table) string {

@@ -16,7 +16,7 @@ import (
 const (
 	ruleTimeline = "timeline.continues"
 	ruleDiverged = "timeline.diverged"
-	ruleRejoin   = "rejoin.proven"
+	ruleRejoin   = "rejoin.verified"
 )
 
 func (j *job) verify(ctx context.Context) {
@@ -30,7 +30,7 @@ func (j *job) verify(ctx context.Context) {
 	}
 	v := j.await(ctx, j.Left, func(v *survey) bool { return v.alive })
 	if !v.alive {
-		j.say(rulePrimary, health.No, "nothing is verified: the primary does not answer (%v); `witnessctl status` says who it should be", cmp.Or(v.trouble, errNoPrimary))
+		j.say(rulePrimary, health.No, "cannot verify the data, because the primary is not responding (%v). Run `witnessctl status` to check the cluster", cmp.Or(v.trouble, errNoPrimary))
 		return
 	}
 	if wants(recovery.CheckTimeline) {
@@ -60,24 +60,29 @@ func (j *job) loss(ctx context.Context) synthetic.Outage {
 func (j *job) timeline(v *survey, last synthetic.Attempt) {
 	now, old := v.primary, j.primary(j.move.Epoch)
 	if v.epoch == j.move.Epoch {
-		j.find(ruleTimeline, health.Yes, "%s has not moved: %s is on timeline %d", j.client.Cluster, now.Member, now.Timeline)
+		j.find(ruleTimeline, health.Yes, "the primary of %s has not changed, and %s is on timeline %d", j.client.Cluster, now.Member, now.Timeline)
 		return
 	} else if old == nil {
-		j.say(ruleTimeline, health.Wait, "timeline %d is not compared: %s has not seen the primary before", now.Timeline, j.client.Node.Name())
+		j.say(ruleTimeline, health.Wait, "timeline %d was not verified against the previous primary's timeline. "+
+			"Witness %s never reached the previous primary", now.Timeline, j.client.Node.Name())
 		return
 	}
 	at, ok := continues(now, old)
 	if !ok {
-		j.say(ruleTimeline, health.No, "%s (timeline %d) does not go on from timeline %d of %s, but has another past: all that was written on that timeline is missing; stop the clients, and keep the data of %[4]s", now.Member, now.Timeline, old.Timeline, old.Member)
+		j.say(ruleTimeline, health.No, "the new primary %s lacks all writes that %s made on timeline %d. "+
+			"The new primary's timeline %d does not continue timeline %[3]d. Stop the clients, and preserve the data of %[2]s",
+			now.Member, old.Member, old.Timeline, now.Timeline)
 		return
 	}
-	j.say(ruleTimeline, health.Yes, "timeline %d goes on from %d at %s", now.Timeline, old.Timeline, lsn(at))
+	j.say(ruleTimeline, health.Yes, "timeline %d continues timeline %d at %s", now.Timeline, old.Timeline, lsn(at))
 	had := max(old.Position, textutil.Either(last.Timeline == old.Timeline, last.Position, 0))
-	list := fmt.Sprintf("before its Patroni starts and rewinds it, copy its data, or list that with `pg_waldump --path DATA/pg_wal --timeline %d --start %s`", old.Timeline, lsn(at))
+	list := fmt.Sprintf("Patroni will discard those changes when it rewinds the old primary. "+
+		"Before you start Patroni there, copy the data directory, or list the changes with "+
+		"`pg_waldump --path DATA/pg_wal --timeline %d --start %s`", old.Timeline, lsn(at))
 	switch {
 	case had > at:
-		j.say(ruleDiverged, health.Wait, "only %s has the WAL from %s to at least %s (%d bytes): %s", old.Member, lsn(at), lsn(had), had-at, list)
+		j.say(ruleDiverged, health.Wait, "only %s has the WAL from %s to at least %s (%d bytes). %s", old.Member, lsn(at), lsn(had), had-at, list)
 	case j.move.Step == nil || j.move.Step.Kind == recovery.StepFailover:
-		j.find(ruleDiverged, health.Wait, "%s may have written on after it was last seen: %s", old.Member, list)
+		j.find(ruleDiverged, health.Wait, "%s may have accepted more writes after it was last seen. %s", old.Member, list)
 	}
 }

@@ -10,7 +10,7 @@ const (
 	maxLine       = 100_000
 )
 
-var errUnexpectedResponse = errors.New("the response of the server is too long, or has an unexpected type")
+var errUnexpectedResponse = errors.New("the server's response is too long or has an unexpected type")
 
 // limitedConn keeps a faulty server from filling the memory of a witness. It rejects long lines,
 // strings of 100,000 bytes or more, and arrays, which none of the driver's commands return.

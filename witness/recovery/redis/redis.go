@@ -1,5 +1,5 @@
 // Package redis is the endpoint driver redis. It measures the RTO and RPO of a Redis or Valkey
-// cluster by making real writes. docs/measuring.md has the ACL rule for its user.
+// cluster by making real writes. docs/guides/measuring.md has the ACL rule for its user.
 package redis
 
 import (
@@ -22,7 +22,8 @@ import (
 
 const (
 	keyPrefix = "quorate:marker:"
-	// waitMilliseconds is how long a synchronous write waits for a replica, as in docs/valkey.md.
+	// waitMilliseconds is how long a synchronous write waits for a replica, as in
+	// docs/guides/database-pairs.md.
 	waitMilliseconds = 1000
 )
 
@@ -41,13 +42,13 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 		errs = append(errs, fmt.Errorf("database: %q is not a database number", a.database))
 	}
 	if settings["user"] != "" && a.password == "" {
-		errs = append(errs, errors.New("password is missing, so the user cannot log in"))
+		errs = append(errs, errors.New("password: is required when user is set"))
 	}
 	a.tls, err = parseTLS(settings)
 	db := synthetic.Database{
 		Open: a.login,
 		Port: 6379,
-		Does: "increments its key (followed by WAIT while the primary is synchronous)",
+		Does: "increments a marker key (followed by WAIT if replication is synchronous)",
 	}
 	return synthetic.NewCounter(env, spec.Cluster, s, db), errors.Join(append(errs, err)...)
 }
@@ -56,11 +57,11 @@ func Open(env synthetic.Env, spec *recovery.EndpointSpec, settings map[string]st
 func parseTLS(settings map[string]string) (*tls.Config, error) {
 	mode := settings["tls"]
 	if mode == "prefer" {
-		return nil, errors.New("tls: a Redis port either uses TLS or does not, so set require or off")
+		return nil, errors.New("tls: must be `require` or `off`. Redis cannot negotiate TLS on a connection, so `prefer` is not supported")
 	}
 	if mode+settings["ca"]+settings["client_cert"] == "" {
 		if settings["password"] != "" {
-			return nil, errors.New("the password would be sent unencrypted: set ca to use TLS, or accept that with tls: off")
+			return nil, errors.New("the password would be sent unencrypted. Set `ca` to use TLS, or set `tls: off` to allow this")
 		}
 		plaintext := map[string]string{}
 		maps.Copy(plaintext, settings)

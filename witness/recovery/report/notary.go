@@ -42,7 +42,7 @@ func (n *Notary) make(s *witness.State, w Wish) (report []byte, digest string, e
 func (n *Notary) Answer(ctx context.Context, _ string, req []byte) ([]byte, error) {
 	var a ask
 	if json.Unmarshal(req, &a) != nil {
-		return nil, entry.Errorf(entry.CodeInvalid, "that names no report")
+		return nil, entry.Errorf(entry.CodeInvalid, "another witness sent a malformed request to sign a report")
 	}
 	if err := n.Node.Barrier(ctx); err != nil {
 		return nil, err
@@ -53,11 +53,12 @@ func (n *Notary) Answer(ctx context.Context, _ string, req []byte) ([]byte, erro
 		return nil, err
 	}
 	if digest != a.SHA256 {
-		return nil, entry.Errorf(entry.CodeConflict, "it makes another report of its state")
+		return nil, entry.Errorf(entry.CodeConflict, "this witness cannot sign the report, because its own version of the report differs. "+
+			"The witnesses may run different Quorate versions")
 	}
 	for _, ev := range s.Events(a.Wish.Head + 1) { // the state is today's, so the head has to be
 		if ev.Kind == "report-note" || strings.HasPrefix(ev.Kind, "drill-") || s.Now.Sub(ev.At) > time.Minute {
-			return nil, entry.Errorf(entry.CodeConflict, "event %d is not the head of the chain any more", a.Wish.Head)
+			return nil, entry.Errorf(entry.CodeConflict, "cannot sign the report, because it is out of date. The audit log has newer entries than event %d. Try again", a.Wish.Head)
 		}
 	}
 	g := Signature{Version: plain(n.Version)}
@@ -84,7 +85,7 @@ func (n *Notary) Issue(ctx context.Context, w Wish) (out *Signed, err error) {
 			return out, nil
 		}
 	}
-	return nil, entry.Errorf(entry.CodeNoQuorum, "fewer than two witnesses sign the report, so there is none: %v. See `witnessctl status`, and ask again", err)
+	return nil, entry.Errorf(entry.CodeNoQuorum, "cannot issue the report, because fewer than two witnesses signed it. Check `witnessctl status` and try again. Cause: %v", err)
 }
 
 func (n *Notary) collect(ctx context.Context, v witness.View, a ask, report []byte) ([]Signature, error) {
@@ -102,7 +103,7 @@ func (n *Notary) collect(ctx context.Context, v witness.View, a ask, report []by
 				g.Witness, g.Public = name, used.Public
 			}
 			if err == nil && !g.covers(report) {
-				err = errors.New("it does not sign with a key that it has published")
+				err = errors.New("the signature does not match this witness's published audit key")
 			}
 			if err == nil {
 				all[i] = g

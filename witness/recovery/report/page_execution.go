@@ -15,32 +15,38 @@ import (
 	"github.com/quorate/quorate/witness/recovery/drill"
 )
 
-// execution has the fields that DORA, ISO 22301 and SOC 2 ask for; docs/reports.md says which is whose.
+// execution has the fields that DORA, ISO 22301 and SOC 2 ask for; docs/dev/recovery.md lists them.
 func (p *page) execution(r *Report) {
 	e, res := r.Execution, r.Result
-	summary := fmt.Sprintf("The machine took %s, people %s.", took(res.Machine), took(res.People))
+	summary := fmt.Sprintf("Ran for %s with no manual steps.", took(res.Machine))
+	if res.People > 0 {
+		summary = fmt.Sprintf("Automated steps took %s, and waiting for operators took %s.",
+			took(res.Machine), took(res.People))
+	}
 	if res.Measured {
-		summary = fmt.Sprintf("Recovery time %s; %s. %s", took(res.RecoveryTime), lost(res), summary)
+		summary = fmt.Sprintf("Recovery time %s, %s. %s", took(res.RecoveryTime), lost(res), summary)
+	} else {
+		summary += " RTO and RPO were not measured."
 	}
 	if res.Why != message.None {
 		summary = res.Why.String() + ". " + summary
 	}
 	result := strings.ToUpper(strings.ReplaceAll(res.Verdict, "-", " "))
 	p.add(block{Verdict: &verdict{Passed: res.Verdict == drill.Passed, Result: result, Detail: summary}})
-	nature := map[string]string{recovery.ModeDrill: "a drill on the real systems", recovery.ModePlanned: "real, and planned", recovery.ModeFailover: "real: a failover that a person ordered"}[e.Mode]
+	nature := map[string]string{recovery.ModeDrill: "drill on the real systems", recovery.ModePlanned: "real, planned operation", recovery.ModeFailover: "real failover, requested by an operator"}[e.Mode]
 	gap := "no"
 	judged := slices.DeleteFunc(slices.Clone(r.Earlier), func(o *drill.Result) bool { return o.Verdict != drill.Passed && o.Verdict != drill.Failed })
 	if n := len(judged); n > 0 && res.Verdict == drill.Failed && judged[n-1].Verdict == drill.Failed {
-		gap = fmt.Sprintf("number %d has failed too: %s", judged[n-1].ID, judged[n-1].Why)
+		gap = fmt.Sprintf("yes, report %d also failed: %s", judged[n-1].ID, judged[n-1].Why)
 	}
 	p.facts(
 		"Kind", strings.TrimSpace(res.Kind+textutil.Either(res.Subject == "", "", " ("+res.Subject+")")),
-		"Real or simulated", textutil.Either(res.Kind == drill.DryRun, "simulated: nothing was changed", cmp.Or(nature, "real: it follows a move that no plan has made")),
-		"Planned", textutil.Either(res.Planned == 0, "not on the calendar", when(res.Planned))+textutil.Either(e.Deadline == 0, "", ", to end within "+took(e.Deadline.Sub(e.Began))),
-		"Held", when(e.Wall)+" to "+when(e.Wall+e.Ended.Sub(e.Began).Milliseconds()),
+		"Real or simulated", textutil.Either(res.Kind == drill.DryRun, "simulated (nothing was changed)", cmp.Or(nature, "real, follow-up steps after a failover or switchover that no plan had started")),
+		"Scheduled", textutil.Either(res.Planned == 0, "not scheduled", when(res.Planned))+textutil.Either(e.Deadline == 0, "", ", with a timeout of "+took(e.Deadline.Sub(e.Began))),
+		"Ran from", when(e.Wall)+" to "+when(e.Wall+e.Ended.Sub(e.Began).Milliseconds()),
 		"Reason", e.Who.Reason+textutil.Either(e.Who.Ticket == "", "", " ["+e.Who.Ticket+"]"),
 		"Scenario", notes(r, drill.NoteScenario), "Assumptions", notes(r, drill.NoteAssumption), "Third parties", notes(r, drill.NoteThirdParty),
-		"Repeats an earlier gap", gap,
+		"Repeated failure", gap,
 	)
 	p.aims(r)
 	p.measured(e)
@@ -49,11 +55,11 @@ func (p *page) execution(r *Report) {
 	p.steps(e)
 	p.people(e)
 	p.findings(e)
-	p.heading("The last ones before it")
+	p.heading("Previous results")
 	if r.Trend != nil && r.Trend.Count > 0 {
 		p.paragraph("%s %s", r.Trend.Line, figure(r.Trend))
 	}
-	p.results(r.Earlier, "None is kept.")
+	p.results(r.Earlier, "No previous results are stored.")
 	p.followUp(r)
 }
 
@@ -82,24 +88,24 @@ func rtoOf(aim *recovery.Aim) *time.Duration {
 }
 
 func (p *page) aims(r *Report) {
-	p.heading("Aims, fixed before the start")
-	p.facts("It passes if", r.Aim, "Further aims, for people to judge", notes(r, drill.NoteAim), "Policy", fmt.Sprint("configuration version ", r.Execution.Config))
+	p.heading("Objectives (set before the start)")
+	p.facts("Pass criteria", r.Aim, "Additional objectives (assessed manually)", notes(r, drill.NoteAim), "Policy", fmt.Sprint("configuration version ", r.Execution.Config))
 	var rows [][]string
 	for _, a := range r.Execution.Aims {
 		rows = append(rows, []string{a.Cluster, a.Tier, objective(rtoOf(&a)), objective(a.RPO), a.From + textutil.Either(a.To == "", "", " to "+a.To), strings.Join(r.Sites[a.Cluster], ", ")})
 	}
-	p.table("Cluster|Tier|RTO|RPO|Holder|Sites", rows, "")
+	p.table("Cluster|Tier|RTO|RPO|Primary|Sites", rows, "")
 }
 
 // against describes a measured value and how it compares with an objective.
 func against(measured, objective time.Duration, isMissed, isMet bool) string {
 	switch {
 	case isMissed:
-		return took(measured) + ", MISSES " + took(objective)
+		return took(measured) + ", EXCEEDS the objective of " + took(objective)
 	case isMet:
-		return took(measured) + ", within " + took(objective)
+		return took(measured) + ", within the objective of " + took(objective)
 	}
-	return took(measured) + ", NOT PROVEN within " + took(objective)
+	return took(measured) + ", NOT CONFIRMED to be within the objective of " + took(objective)
 }
 
 func describeRecoveryTime(m *recovery.Measurement, rto time.Duration) string {
@@ -114,7 +120,7 @@ func describeRecoveryTime(m *recovery.Measurement, rto time.Duration) string {
 }
 
 func (p *page) measured(e *recovery.Execution) {
-	p.heading("Measured")
+	p.heading("Measured recovery time and data loss")
 	var rows, how [][]string
 	for _, s := range e.Steps {
 		m, aim := s.Outcome.Measured, e.Aim(s.Cluster)
@@ -130,7 +136,7 @@ func (p *page) measured(e *recovery.Execution) {
 			if l.AtLeast {
 				loss = "at least " + loss + textutil.Either(l.AtMost > 0, ", at most "+took(l.AtMost), "")
 			}
-			loss = fmt.Sprintf("%s; %s lost, %d in doubt", loss, textutil.Count(int(l.Transactions), "transaction"), l.InDoubt)
+			loss = fmt.Sprintf("%s; %s lost, %d with unknown outcome", loss, textutil.Count(int(l.Transactions), "transaction"), l.InDoubt)
 		}
 		for _, phase := range m.Phases {
 			phases = append(phases, phase.Name+" "+took(phase.At))
@@ -140,8 +146,8 @@ func (p *page) measured(e *recovery.Execution) {
 			how = append(how, line)
 		}
 	}
-	p.table("Step|Recovery time|Recovery point|Phases", rows, "No client has measured a move: recovery time and recovery point are not known from this execution.")
-	p.table("From witness|Resolution|Method", how, "")
+	p.table("Step|Recovery time (RTO)|Data loss (RPO)|Phases", rows, "RTO and RPO were not measured, because no synthetic client observed a switchover or failover in this execution.")
+	p.table("Measured from witness|Resolution|Method", how, "")
 }
 
 // chart is a timeline with one bar for each step. All coordinates are in SVG units.
@@ -194,7 +200,7 @@ func (p *page) timeline(e *recovery.Execution) {
 		}
 		p.add(block{Timeline: c})
 	}
-	p.note("Blue is the machine's time, yellow that of people, red a step that failed.")
+	p.note("Blue bars are automated steps, yellow bars are approval steps, and red bars are failed steps.")
 }
 
 func (p *page) steps(e *recovery.Execution) {
@@ -203,27 +209,29 @@ func (p *page) steps(e *recovery.Execution) {
 		at := textutil.Either(!s.Begun, "", took(s.Began.Sub(e.Began)))
 		rows = append(rows, []string{at, s.ID, s.Kind + textutil.Either(s.Undoes == "", "", ", undoes "+s.Undoes), s.State, s.Outcome.Summary().String()})
 	}
-	p.table("After|Step|Kind|State|Outcome", rows, "")
+	p.table("Started after|Step|Kind|State|Outcome", rows, "")
 }
 
 func (p *page) people(e *recovery.Execution) {
-	p.heading("People")
-	who := func(name, person string) string { return name + textutil.Either(person == "", "", " for "+person) }
-	rows := [][]string{{who(e.Who.String(), e.For), "asked for it", "", e.Who.Reason}}
+	p.heading("Operator actions")
+	who := func(name, person string) string {
+		return name + textutil.Either(person == "", "", " on behalf of "+person)
+	}
+	rows := [][]string{{who(e.Who.String(), e.For), "requested the execution", "", e.Who.Reason}}
 	for _, s := range e.Steps {
-		line := textutil.Either(len(s.Approvers) == 0, "", "; asked were "+strings.Join(s.Approvers[:max(0, min(s.Asked, len(s.Approvers)))], ", then "))
+		line := textutil.Either(len(s.Approvers) == 0, "", "; approvers notified: "+strings.Join(s.Approvers[:max(0, min(s.Asked, len(s.Approvers)))], ", then "))
 		for _, a := range s.Approvals {
-			rows = append(rows, []string{who(a.Who.String(), a.For), textutil.Either(a.Deny, "denied at ", "agreed at ") + s.ID + line, took(a.At.Sub(s.Began)), a.Who.Reason + textutil.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]")})
+			rows = append(rows, []string{who(a.Who.String(), a.For), textutil.Either(a.Deny, "denied step ", "approved step ") + s.ID + line, took(a.At.Sub(s.Began)), a.Who.Reason + textutil.Either(a.Who.Ticket == "", "", " ["+a.Who.Ticket+"]")})
 		}
 		if s.Kind == recovery.StepApprove && s.Begun && len(s.Approvals) == 0 {
-			rows = append(rows, []string{"nobody", "answered at " + s.ID + line, took(s.Ended.Sub(s.Began)), ""})
+			rows = append(rows, []string{"no approver", "responded to step " + s.ID + line, took(s.Ended.Sub(s.Began)), ""})
 		}
 	}
 	for _, pause := range e.Pauses {
-		role := "paused it for " + took(pause.Ended.Sub(pause.Began)) + textutil.Either(pause.ResumedBy == "", ", to its end", "; "+pause.ResumedBy+" resumed it")
+		role := "paused the execution for " + took(pause.Ended.Sub(pause.Began)) + textutil.Either(pause.ResumedBy == "", ", until it ended", "; "+pause.ResumedBy+" resumed it")
 		rows = append(rows, []string{pause.By, role, took(pause.Began.Sub(e.Began)), pause.Reason})
 	}
-	p.table("Who|Role|After|Comment", rows, "")
+	p.table("User|Action|Elapsed|Comment", rows, "")
 }
 
 func (p *page) findings(e *recovery.Execution) {
@@ -231,11 +239,11 @@ func (p *page) findings(e *recovery.Execution) {
 	deviate := func(where string, all []health.Finding) {
 		for _, f := range all {
 			if f.Verdict == health.Overridden || f.Verdict == health.No {
-				deviations = append(deviations, []string{where, textutil.Either(f.Verdict == health.No, "refused by ", "overrides ") + f.Rule, f.Text})
+				deviations = append(deviations, []string{where, textutil.Either(f.Verdict == health.No, "blocked by rule ", "overrode rule ") + f.Rule, f.Text})
 			}
 		}
 	}
-	deviate("the start", e.Gates)
+	deviate("start of execution", e.Gates)
 	for _, s := range e.Steps {
 		deviate(s.ID, s.Gates)
 		if s.State == recovery.Failed {
@@ -249,10 +257,10 @@ func (p *page) findings(e *recovery.Execution) {
 		}
 	}
 	if e.State != recovery.Completed {
-		deviations = append(deviations, []string{"the end", e.State, strings.TrimSuffix(fmt.Sprintf("%s; %s", e.Why, e.WayOut), "; ")})
+		deviations = append(deviations, []string{"end of execution", e.State, strings.TrimSuffix(fmt.Sprintf("%s; %s", e.Why, e.WayOut), "; ")})
 	}
-	p.heading("Checks of the data")
-	p.table("Step|Check|Holds|Finding", data, "None was made.")
-	p.heading("Deviations, overrides and what failed")
-	p.table("At|What|Why", deviations, "None.")
+	p.heading("Data checks")
+	p.table("Step|Check|Passed|Finding", data, "No data checks were run.")
+	p.heading("Deviations, overrides and failures")
+	p.table("Step|Deviation|Details", deviations, "None.")
 }

@@ -1,7 +1,7 @@
 // Package report makes the report of an execution, and that of a year of drills: JSON that witnesses sign, and one HTML file that
 // has this JSON in it and follows from it byte for byte.
 //
-// Start at [Make]. [Notary] collects the signatures, [Verify] checks a file without any witness. docs/reports.md is the page.
+// Start at [Make]. [Notary] collects the signatures, [Verify] checks a file without any witness. docs/guides/drills.md is the page.
 package report
 
 import (
@@ -36,10 +36,10 @@ type Report struct {
 
 	Result    *drill.Result       `json:"result,omitempty"` // of an execution that is no drill too
 	Execution *recovery.Execution `json:"execution,omitempty"`
-	Aim       string              `json:"aim,omitempty"`     // that of its kind
-	Sites     map[string][]string `json:"sites,omitempty"`   // by cluster, as declared when the report was made
-	Earlier   []*drill.Result     `json:"earlier,omitempty"` // the last of the same drill, or of the same plan and mode
-	Trend     *drill.Trend        `json:"trend,omitempty"`   // of those
+	Aim       string              `json:"objective,omitempty"` // that of its kind
+	Sites     map[string][]string `json:"sites,omitempty"`     // by cluster, as declared when the report was made
+	Earlier   []*drill.Result     `json:"earlier,omitempty"`   // the last of the same drill, or of the same plan and mode
+	Trend     *drill.Trend        `json:"trend,omitempty"`     // of those
 
 	Year      int             `json:"year,omitempty"`
 	Drills    []Summary       `json:"drills,omitempty"`
@@ -49,7 +49,7 @@ type Report struct {
 	Notes []drill.Note `json:"notes,omitempty"`
 
 	// Map is of the moment at which the report is made.
-	Map *topology.Map `json:"map,omitempty"`
+	Map *topology.Map `json:"topology,omitempty"`
 }
 
 // Head is the newest event when the report was asked for. Its hash covers all before it, so a report cannot be dated back.
@@ -113,7 +113,7 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 		break
 	}
 	if r.Head.Seq != w.Head || r.Head.Hash == "" {
-		return nil, entry.Errorf(entry.CodeConflict, "event %d is not in this witness's chain: ask again", w.Head)
+		return nil, entry.Errorf(entry.CodeConflict, "cannot generate the report, because event %d is not in this witness's audit log. Try again", w.Head)
 	}
 	if w.Year != 0 {
 		r.Results = InYear(s.Diary.Results(""), w.Year)
@@ -126,16 +126,16 @@ func facts(s *witness.State, w Wish) (*Report, error) {
 	e := s.Book.Execution(w.Execution)
 	switch run := s.Diary.Running; {
 	case e == nil:
-		return nil, entry.Errorf(entry.CodeNotFound, "there is no execution %d, or not any more; of drills, `witnessctl report --year` has the results", w.Execution)
+		return nil, entry.Errorf(entry.CodeNotFound, "execution %d does not exist or is no longer stored. For older drill results, use `witnessctl report --year YEAR`", w.Execution)
 	case e.Open() || run != nil && run.Execution == e.ID || e.LastEvent > w.Head:
-		return nil, entry.Errorf(entry.CodeConflict, "execution %d is not over, so it has no report yet: `witnessctl execution show %[1]d`", e.ID)
+		return nil, entry.Errorf(entry.CodeConflict, "execution %d has no report yet, because it has not finished. Run `witnessctl execution show %[1]d` to see its progress", e.ID)
 	}
 	r.Execution, r.Result, r.Notes, r.Sites = e, resultOf(s, e), s.Diary.Notes(e.ID), map[string][]string{}
-	r.Aim = textutil.OrName(drill.KindOf(r.Result.Kind).Aim, "each step ends well, and each cluster is within its objectives")
+	r.Aim = textutil.OrName(drill.KindOf(r.Result.Kind).Aim, "every step succeeds, and every cluster meets its RTO and RPO")
 	for _, name := range e.Clusters() {
 		if spec := s.Config.Cluster(name); spec != nil {
 			for _, m := range spec.Members {
-				r.Sites[name] = append(r.Sites[name], m.Name+" at "+textutil.OrName(s.Book.Locate(spec, m.Name).Site, "no declared site"))
+				r.Sites[name] = append(r.Sites[name], m.Name+" at "+textutil.OrName(s.Book.Locate(spec, m.Name).Site, "an unspecified site"))
 			}
 		}
 	}
@@ -199,7 +199,7 @@ func NotTested(s *witness.State, results []*drill.Result) (out []string) {
 		var lacks []string
 		for _, kind := range kinds {
 			if key := [2]string{cluster, kind}; !passed[key] {
-				lacks = append(lacks, kind+textutil.Either(held[key], " (held, never passed)", ""))
+				lacks = append(lacks, kind+textutil.Either(held[key], " (ran, but never passed)", ""))
 			}
 		}
 		if len(lacks) > 0 {
@@ -209,8 +209,8 @@ func NotTested(s *witness.State, results []*drill.Result) (out []string) {
 	for name, c := range s.Clusters() {
 		look("cluster "+name, name, textutil.Either(c.Traits().SinglePrimary, []string{drill.Switchover, drill.FenceTest, drill.Restore}, []string{drill.Switchover, drill.Restore})...)
 	}
-	look("the witnesses", "", drill.WitnessLoss)
-	look("the people on call", "", drill.Alert)
+	look("witness cluster", "", drill.WitnessLoss)
+	look("on-call alerting", "", drill.Alert)
 	return out
 }
 

@@ -84,14 +84,14 @@ func (r *rig) issue(t *testing.T, w report.Wish) (*report.Signed, []byte) {
 func TestPage(t *testing.T) {
 	r := newRig(t)
 	signed, page := r.issue(t, report.Wish{Execution: r.id})
-	must.Contain(t, string(page), "<b>FAILED.</b> demo was away for 1.5s, and its RTO is 1s", "The machine took 2.00 s, people 41.00 s", "paused it for 1.00 s", "bmc is a fence device of h2 too", ">holder</text>", "2 transactions lost", "Nobody has accepted")
+	must.Contain(t, string(page), "<b>FAILED.</b> demo was unavailable for 1.5s, which exceeds its RTO of 1s", "Automated steps took 2.00 s, and waiting for operators took 41.00 s", "paused the execution for 1.00 s", "bmc is also a fence device of h2", ">primary</text>", "2 transactions lost", "has not been accepted yet")
 	must.Equal(t, bytes.Count(page, []byte("</script>"))+bytes.Count(page, []byte("<img")), 1, "foreign text is markup")
 	for name, file := range map[string][]byte{"r.html": page, "r.json": signed.JSON()} {
 		must.Equal(t, report.Is(file[:report.Sniff]) && len(must.Get(report.Verify(file, r.trusted))(t).Signed) == 3, true, name)
 		must.Equal(t, must.Get(report.Verify(file, nil))(t).Proven(), false, "without keys")
 		// The line as a reader of the page sees it.
 		line := html.UnescapeString(regexp.MustCompile(`(?s)<pre>(.*?)</pre>`).FindStringSubmatch(string(page))[1])
-		for text, want := range map[string]string{string(file): "Verified Successfully", strings.ReplaceAll(string(file), `"lost":2`, `"lost":0`): "Failure"} {
+		for text, want := range map[string]string{string(file): "Verified Successfully", strings.ReplaceAll(string(file), `"lost_transactions":2`, `"lost_transactions":0`): "Failure"} {
 			sh := exec.Command("sh", "-c", "F="+name+"; "+line)
 			sh.Dir = filepath.Dir(must.Write(t, filepath.Join(t.TempDir(), name), text))
 			out, _ := sh.CombinedOutput()
@@ -129,7 +129,7 @@ func TestEveryChangeIsFound(t *testing.T) {
 	signed.Signatures = []report.Signature{signed.Signatures[0], signed.Signatures[0]}
 	must.Equal(t, must.Get(report.Verify(signed.JSON(), r.trusted))(t).Proven(), false, "one witness counts twice")
 	signed.Signatures[0].Sig += "\n"
-	must.Contain(t, must.Get(report.Verify(signed.JSON(), r.trusted))(t).Bad, "does not cover")
+	must.Contain(t, must.Get(report.Verify(signed.JSON(), r.trusted))(t).Bad, "does not match the report")
 }
 
 func TestWitnessesSignOnlyTheirOwn(t *testing.T) {
@@ -143,7 +143,7 @@ func TestWitnessesSignOnlyTheirOwn(t *testing.T) {
 	r.notaries[1].Node = other.Witness("w2")
 	_, err := r.notaries[0].Issue(t.Context(), report.Wish{Execution: r.id})
 	must.Equal(t, entry.ErrorCode(err), entry.CodeNoQuorum, err)
-	must.Contain(t, err.Error(), "w2: it makes another report")
+	must.Contain(t, err.Error(), "w2: this witness cannot sign the report, because its own version of the report differs")
 }
 
 func TestNotTested(t *testing.T) {
@@ -154,7 +154,7 @@ func TestNotTested(t *testing.T) {
 		{Kind: drill.Restore, Clusters: []string{"other"}, Verdict: drill.Passed},
 		{Kind: drill.WitnessLoss, Verdict: drill.Missed},
 		{Kind: drill.Alert, Clusters: demo, Verdict: drill.Passed},
-	}), "; "), "cluster demo: switchover (held, never passed), restore; the witnesses: witness-loss")
+	}), "; "), "cluster demo: switchover (ran, but never passed), restore; witness cluster: witness-loss")
 }
 
 func TestStrangersAndRetiredKeys(t *testing.T) {
@@ -166,7 +166,7 @@ func TestStrangersAndRetiredKeys(t *testing.T) {
 	delete(r.trusted, third)
 	must.Equal(t, must.Get(report.Verify(page, r.trusted))(t).Proven(), false, "a stranger")
 	signed.Signatures[2].Witness = "The board has approved"
-	must.Contain(t, must.Get(report.Verify(signed.JSON(), r.trusted))(t).Bad, "no name of a witness")
+	must.Contain(t, must.Get(report.Verify(signed.JSON(), r.trusted))(t).Bad, "not a valid witness name")
 }
 
 func TestNoReportIsDatedBack(t *testing.T) {
@@ -174,7 +174,7 @@ func TestNoReportIsDatedBack(t *testing.T) {
 	w := report.Wish{Year: 2027, Head: r.State().LastEvent() - 1}
 	digest := sha256.Sum256(must.Get(json.Marshal(must.Get(report.Make(r.State(), w))(t)))(t))
 	_, err := r.notaries[0].Answer(t.Context(), "", must.Get(json.Marshal(map[string]any{"wish": w, "sha256": fmt.Sprintf("%x", digest)}))(t))
-	must.Contain(t, fmt.Sprint(err), "not the head")
+	must.Contain(t, fmt.Sprint(err), "audit log has newer entries than event")
 }
 
 // A report from a version with other wording must verify, so verification must not render the page again.

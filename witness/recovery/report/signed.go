@@ -103,9 +103,9 @@ type Proof struct {
 	Title     string   `json:"title,omitempty"`
 	Witnesses string   `json:"witness_cluster,omitempty"`
 	Head      Head     `json:"head,omitzero"`
-	Bad       string   `json:"bad,omitempty"` // what was changed
-	Signed    []string `json:"signed"`        // witnesses whose signature holds, by a trusted key
-	Unknown   []string `json:"unknown"`       // ids of other keys whose signature holds, retired ones too
+	Bad       string   `json:"error,omitempty"` // what was changed
+	Signed    []string `json:"signed"`          // witnesses whose signature holds, by a trusted key
+	Unknown   []string `json:"unknown"`         // ids of other keys whose signature holds, retired ones too
 }
 
 // Proven says whether nothing was changed, two witnesses vouch for it, and no stranger: anybody can add his signature.
@@ -123,25 +123,25 @@ func Verify(file []byte, trusted map[string]Key) (*Proof, error) {
 	var s Signed
 	var r Report
 	if json.Unmarshal(data, &s) != nil || json.Unmarshal(s.Report, &r) != nil || r.Format < 1 {
-		return bad("it has no report in it that can be read")
+		return bad("the file does not contain a readable report")
 	}
 	if !bytes.Equal(data, s.JSON()) || bytes.ContainsAny(s.Report, "\n<") {
-		return bad("its JSON is not as a witness writes it: keep the file as it is, without formatting it")
+		return bad("the report's JSON has been modified or reformatted. Use the original file")
 	}
 	if r.Format > Format {
-		return nil, fmt.Errorf("the report has format %d, and this version reads %d: use the witnessctl of the version that signed it", r.Format, Format)
+		return nil, fmt.Errorf("the report has format %d, but this version supports only format %d. Use the witnessctl version that matches the report", r.Format, Format)
 	}
 	for _, g := range s.Signatures {
 		key, known := trusted[g.Public]
 		switch name := key.Witness; {
 		case !textutil.GoodName(g.Witness):
-			return bad("%.64q is no name of a witness", g.Witness)
+			return bad("a signature in the report names %.64q, which is not a valid witness name", g.Witness)
 		case !g.covers(s.Report):
-			return bad("the signature of %.64q does not cover it", g.Witness)
+			return bad("the signature of witness %.64q does not match the report", g.Witness)
 		case !known || key.Until != 0 && r.Head.Index > key.Until:
 			p.Unknown = append(p.Unknown, g.Key)
 		case name != g.Witness:
-			return bad("key %s is that of %s, not of %.64q", g.Key, name, g.Witness)
+			return bad("key %s belongs to witness %s, not to %.64q", g.Key, name, g.Witness)
 		case !slices.Contains(p.Signed, name):
 			p.Signed = append(p.Signed, name)
 		}
@@ -149,7 +149,7 @@ func Verify(file []byte, trusted map[string]Key) (*Proof, error) {
 	if page {
 		body, ok := bytes.CutSuffix(file, s.trailer())
 		if !ok || hexDigest(body) != r.HTMLHash {
-			return bad("the page does not show what is signed")
+			return bad("the HTML page does not match the signed data, so the file was modified after it was signed")
 		}
 	}
 	p.Title, p.Witnesses, p.Head = r.Title(), r.Witnesses, r.Head

@@ -52,7 +52,7 @@ var Drivers = map[string]Opener{
 	recovery.DriverBackup: func(_ Env, _ *recovery.EndpointSpec, settings map[string]string) (_ recovery.Driver, faults error) { // agents do its steps
 		for _, name := range textutil.SortedKeys(settings) {
 			if name != "host" {
-				faults = errors.Join(faults, fmt.Errorf("there is no setting %q; there is host", name))
+				faults = errors.Join(faults, fmt.Errorf("unknown setting %q. The only valid setting is host", name))
 			}
 		}
 		return nil, faults
@@ -157,9 +157,9 @@ func (r *Runner) do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	e := r.endpoint(w.Step.Endpoint)
 	switch {
 	case e == nil || e.err == nil && e.driver == nil:
-		return recovery.Outcome{Text: "endpoint " + w.Step.Endpoint + " is declared no more"}
+		return recovery.Outcome{Text: "endpoint " + w.Step.Endpoint + " is no longer configured"}
 	case e.err != nil:
-		return recovery.Outcome{Text: fmt.Sprintf("%s cannot use endpoint %s: %v", r.Node.Name(), w.Step.Endpoint, e.err)}
+		return recovery.Outcome{Text: fmt.Sprintf("witness %s cannot use endpoint %s: %v", r.Node.Name(), w.Step.Endpoint, e.err)}
 	case w.Step.Kind == recovery.StepDrain:
 		select {
 		case e.turn <- struct{}{}:
@@ -168,7 +168,7 @@ func (r *Runner) do(ctx context.Context, w recovery.Work) recovery.Outcome {
 		}
 	}
 	if ctx.Err() != nil {
-		return recovery.Outcome{Text: "its time was over before endpoint " + w.Step.Endpoint + " could be asked"}
+		return recovery.Outcome{Text: "the step timed out before endpoint " + w.Step.Endpoint + " could be contacted"}
 	}
 	var outcome recovery.Outcome
 	if err := panics.Catch(func() { outcome = e.driver.Do(ctx, w) }); err != nil {

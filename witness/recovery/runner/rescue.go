@@ -88,7 +88,9 @@ func (r *Runner) rescue(ctx context.Context, v witness.View) {
 			}
 			r.rescued[at] = true
 			w := v.State.Work(e, s, s.Began)
-			r.wg.Loop(ctx, func() { r.letThrough(ctx, w, "no witness leads, so this one ends a drain") })
+			r.wg.Loop(ctx, func() {
+				r.letThrough(ctx, w, "the witnesses have no Raft leader, so this witness is ending a connection drain to unblock clients")
+			})
 		}
 	}
 }
@@ -102,7 +104,7 @@ func (r *Runner) takeBack(ctx context.Context, w recovery.Work) {
 	asking, cancel := context.WithTimeout(ctx, leaderless)
 	defer cancel()
 	if wanted := retry(asking, r.Node.Barrier) && draining(r.Node.State(), w.Step.Endpoint); !wanted && ctx.Err() == nil {
-		r.letThrough(ctx, w, "this witness may have begun a drain too late, and ends it")
+		r.letThrough(ctx, w, "ending a connection drain to unblock clients. This witness may have started the drain too late, after the plan had moved on")
 	}
 }
 

@@ -53,12 +53,14 @@ func (c Check) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	}
 	text := strings.Join(texts, "; ")
 	if slices.ContainsFunc(results, func(r result) bool { return r.isStale }) {
-		return recovery.Outcome{Text: "clients would follow the primary late: " + text}
+		return recovery.Outcome{Text: "not all DNS secondaries serve the lowered TTL. " +
+			"Clients would keep using the old primary's cached address for longer. " + text}
 	}
 	if !retry.Sleep(ctx, time.Until(lastOldAnswer.Add(time.Duration(w.Step.For)))) {
-		return recovery.Outcome{Text: "old answers have not expired, because a secondary was late. Raise the step's timeout"}
+		return recovery.Outcome{Text: "the step timed out while waiting for cached DNS responses to expire. " +
+			"A DNS secondary received the lowered TTL late. Raise the step's timeout"}
 	}
-	return recovery.Outcome{OK: true, Text: "the TTL is low, and old answers have expired; " + text}
+	return recovery.Outcome{OK: true, Text: "the DNS TTL is lowered, and cached responses have expired; " + text}
 }
 
 // result is what the queries to one secondary have shown.
@@ -74,14 +76,14 @@ func (c Check) waitForLowTTL(ctx context.Context, address string) (r result) {
 		switch {
 		case err == nil && ttl <= c.LowTTL:
 			r.isStale = false
-			r.text = "the secondary " + address + " serves the low TTL"
+			r.text = "DNS secondary " + address + " serves the lowered TTL"
 			return r
 		case err == nil:
 			r.isStale = true
 			r.lastOldAnswer = time.Now().Add(pollInterval)
-			r.text = fmt.Sprintf("the secondary %s still serves the TTL %d. Check its zone transfers", address, ttl)
+			r.text = fmt.Sprintf("DNS secondary %s still serves a TTL of %d seconds. Check its zone transfers", address, ttl)
 		case !r.isStale:
-			r.text = fmt.Sprintf("the secondary %s was not checked (%v)", address, err)
+			r.text = fmt.Sprintf("DNS secondary %s could not be checked (%v)", address, err)
 			if attempt == maxAttempts {
 				return r
 			}
@@ -106,5 +108,5 @@ func (c Check) queryTTL(ctx context.Context, address string) (uint32, error) {
 			return response.Answer[0].Header().Ttl, nil
 		}
 	}
-	return 0, errors.New("it has no authoritative answer for " + c.Name)
+	return 0, errors.New("no authoritative response for " + c.Name)
 }

@@ -167,7 +167,7 @@ func (c *Client) connect(ctx context.Context) (net.Conn, string, error) {
 				return a.conn, a.at, a.err
 			}
 		case <-ctx.Done():
-			return nil, "", fmt.Errorf("%s does not answer", all[0])
+			return nil, "", fmt.Errorf("%s is not responding", all[0])
 		case <-time.After(Fast):
 		}
 	}
@@ -184,7 +184,7 @@ func (c *Client) record(a Attempt, err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err != nil && was == nil && c.Log != nil {
-		c.Log.Info("the synthetic client fails", "cluster", c.Cluster, "err", err)
+		c.Log.Info("the synthetic client, which measures RTO and RPO, cannot use the service", "cluster", c.Cluster, "err", err)
 	}
 	// Of a row of failures the first says it all, so an outage of any length pushes nothing out of the record.
 	if n := len(c.attempts); a.Result == Failed && a.Timeline == 0 && n > 0 && c.attempts[n-1].Result != Confirmed {
@@ -205,7 +205,7 @@ func (c *Client) name() string {
 }
 
 // Through says where attempts go.
-func (c *Client) Through() string { return cmp.Or(c.Address, c.name(), "the holder of "+c.Cluster) }
+func (c *Client) Through() string { return cmp.Or(c.Address, c.name(), "the primary of "+c.Cluster) }
 
 // Addresses are where attempts go now, with ports.
 func (c *Client) Addresses() (out []string) {
@@ -231,7 +231,7 @@ func (c *Client) Addresses() (out []string) {
 
 // DialPrimary connects to the first of [Client.Addresses] that accepts a connection.
 func (c *Client) DialPrimary(ctx context.Context) (conn net.Conn, err error) {
-	err = errors.New("it has no address")
+	err = errors.New("no address is known for the primary")
 	for _, address := range c.Addresses() {
 		if conn, err = c.Dial(ctx, "tcp", address); err == nil {
 			break

@@ -41,7 +41,7 @@ type Database struct {
 
 // ErrUnprepared is wrapped by the errors of a server that rejects the account, or lacks the table
 // or a privilege.
-var ErrUnprepared = errors.New("see docs/measuring.md for how to prepare the server")
+var ErrUnprepared = errors.New("see docs/guides/measuring.md for how to prepare the server")
 
 // Counter is the endpoint driver for a database in which each witness increments its own counter.
 // It measures RTO and RPO. It connects only to the address that clients use, never to a replica.
@@ -65,11 +65,11 @@ func (c *Counter) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 		return c.check(ctx, w, m)
 	}
 	if !slices.Contains(w.Step.Checks, recovery.CheckLoss) {
-		return recovery.Outcome{Text: "not verified: this endpoint supports only the check " + recovery.CheckLoss}
+		return recovery.Outcome{Text: "nothing was verified, because the only verify check that this endpoint supports is " + recovery.CheckLoss}
 	}
 	o, err := c.Measure(ctx, m)
 	if err != nil {
-		return Judge(m.Execution, "not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
+		return Judge(m.Execution, "RTO and RPO were not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
 	}
 	if !o.Last.Sync {
 		// The primary had stopped waiting for its replica, which also releases the commit that is
@@ -105,7 +105,7 @@ func (c *Counter) WriteAndRead(ctx context.Context, name string) (through string
 	}
 	after, err := session.Read(ctx, name)
 	if err == nil && after.Value < written {
-		err = fmt.Errorf("%d was committed, but %d was read back. Check whether a proxy sends reads to a replica",
+		err = fmt.Errorf("the test value %d was committed, but %d was read back. Check whether a proxy sends reads to a replica",
 			written, after.Value)
 	}
 	return through, err

@@ -3,5 +3,5 @@
 //
 // [Measure] is the pure core: attempts in, recovery time and recovery point out. [Client] makes the attempts with a [Writer];
 // [OpenTCP] is the driver whose writer only connects. [Counter] is the driver that packages mariadb and redis share, and
-// package postgres has its own writer. See docs/measuring.md.
+// package postgres has its own writer. See docs/guides/measuring.md.
 package synthetic

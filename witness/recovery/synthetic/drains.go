@@ -40,11 +40,11 @@ func (c *Client) includeDrains(m Move, o *Outage) {
 	}
 	o.RecoveryTime = until - from
 	if len(bypassed) > 0 {
-		o.Caveat = "the client did not go through the endpoint " + strings.Join(bypassed, " and ")
+		o.Caveat = "the synthetic client did not connect through endpoint " + strings.Join(bypassed, " and ")
 	}
 	if len(included) > 0 {
-		o.Method += fmt.Sprintf("; extended to the time in which %s did not let clients through", strings.Join(included, " or "))
-		o.Phases = append(o.Phases, recovery.Phase{Name: "clients let through", At: (until - o.Last.Ended).Round(time.Millisecond)})
+		o.Method += fmt.Sprintf(". The time includes the period in which %s blocked clients", strings.Join(included, " or "))
+		o.Phases = append(o.Phases, recovery.Phase{Name: "clients resumed", At: (until - o.Last.Ended).Round(time.Millisecond)})
 		slices.SortStableFunc(o.Phases, func(a, b recovery.Phase) int { return cmp.Compare(a.At, b.At) })
 	}
 }

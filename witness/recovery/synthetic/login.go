@@ -14,7 +14,7 @@ import (
 const silence = 250 * time.Millisecond
 
 // ErrSilent means that no login finished before the context ended.
-var ErrSilent = errors.New("the server does not answer in time")
+var ErrSilent = errors.New("the server did not respond in time")
 
 // Login connects to a server, and calls open to log in. If open fails, it must close the connection.
 //

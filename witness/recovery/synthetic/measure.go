@@ -40,8 +40,8 @@ const (
 
 // Why attempts give no measurement.
 var (
-	ErrNotYet   = errors.New("writes have not come back for good")
-	ErrNoBefore = errors.New("this witness had no write confirmed before the move")
+	ErrNotYet   = errors.New("writes are not yet succeeding consistently")
+	ErrNoBefore = errors.New("this witness had no successful test write before the primary changed")
 )
 
 // Outage is a move as a client saw it.

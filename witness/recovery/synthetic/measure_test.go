@@ -98,16 +98,16 @@ func TestBehind(t *testing.T) {
 // A site that is cut off from the witnesses goes on serving its own clients until it is off, here at 5 s.
 func TestRecoveryPointOfAFailover(t *testing.T) {
 	for text, want := range map[string]string{
-		"++++++|xx0+++++": "wait recovery point at least 0.00 s, at most 4.40 s,",
-		"++++++|xx2+++++": "wait recovery point at least 0.20 s, at most 4.60 s,",
-		"++|xx9+++++":     "wait recovery point at least 0.10 s, the",
-		"ssssss|xx0+++++": "yes recovery point 0.00 s,",
+		"++++++|xx0+++++": "wait data loss at least 0.00 s, at most 4.40 s (",
+		"++++++|xx2+++++": "wait data loss at least 0.20 s, at most 4.60 s (",
+		"++|xx9+++++":     "wait data loss at least 0.10 s (the",
+		"ssssss|xx0+++++": "yes data loss 0.00 s (",
 	} {
 		all, from := story(text, true)
 		o, _ := Measure(all, from, from)
 		o.bound(5 * time.Second)
 		f := o.Against(recovery.Objectives{RPO: new(time.Second)})[0]
-		if !strings.HasPrefix(f.Verdict+" "+f.Text, want) || strings.Contains(o.Sentence(), "nothing confirmed") != (f.Verdict == "yes") {
+		if !strings.HasPrefix(f.Verdict+" "+f.Text, want) || strings.Contains(o.Sentence(), "No acknowledged write was lost") != (f.Verdict == "yes") {
 			t.Errorf("%s: %v; %s", text, f, o.Sentence())
 		}
 	}

@@ -56,7 +56,7 @@ func MoveOf(s *witness.State, w recovery.Work, name string) Move {
 		return m
 	}
 	for _, r := range c.Runs {
-		if granted := r.Phase("granted"); r.Epoch == m.Epoch && r.NewEpoch > r.Epoch && granted != nil {
+		if granted := r.Phase("promoted"); r.Epoch == m.Epoch && r.NewEpoch > r.Epoch && granted != nil {
 			m.Run, m.begun, m.over = r, min(m.begun, granted.At.Add(-clockError)), max(m.over, granted.At)
 		}
 	}
@@ -87,10 +87,11 @@ func (c *Client) Ready(ctx context.Context, w recovery.Work) health.Finding {
 	for began := c.Now(); ; {
 		all, err := c.Attempts()
 		if n := len(all) - 2; n >= 0 && (all[n].Began > began || w.DryRun != nil) && all[n].Result == Confirmed && all[n+1].Result == Confirmed {
-			return health.Finding{Rule: RuleClient, Verdict: health.Yes, Text: fmt.Sprintf("the synthetic client of %s gets through %s", c.Node.Name(), c.Through())}
+			return health.Finding{Rule: RuleClient, Verdict: health.Yes, Text: fmt.Sprintf("the synthetic client on %s can use %s", c.Node.Name(), c.Through())}
 		}
 		if !Pause(ctx) {
-			return health.Finding{Rule: RuleClient, Verdict: health.No, Text: fmt.Sprintf("the synthetic client of %s does not get through %s, so the move could not be measured: %v; mend that, or the settings of the endpoint",
+			return health.Finding{Rule: RuleClient, Verdict: health.No, Text: fmt.Sprintf("RTO and RPO cannot be measured. The synthetic client on %s cannot use %s. "+
+				"Fix the service or the endpoint's settings. Cause: %v",
 				c.Node.Name(), c.Through(), cmp.Or(err, ErrNotYet))}
 		}
 	}
@@ -99,7 +100,7 @@ func (c *Client) Ready(ctx context.Context, w recovery.Work) health.Finding {
 // check runs a step of kind check for a driver that does not query the members.
 func (c *Client) check(ctx context.Context, w recovery.Work, m Move) recovery.Outcome {
 	if w.Mode == recovery.ModeFailover {
-		return recovery.Outcome{OK: true, Text: "the service need not answer before a failover"}
+		return recovery.Outcome{OK: true, Text: "the service was not tested, because it may already be down when a failover starts"}
 	}
 	f := c.Ready(ctx, w)
 	return Judge(m.Execution, f.Text, []health.Finding{f})
@@ -114,21 +115,23 @@ func (c *Client) Measure(ctx context.Context, m Move) (Outage, error) {
 		switch {
 		case err == nil:
 			o.Witness = c.Node.Name()
-			o.Method = fmt.Sprintf("a client on %s %s through %s, every %s around the move; from its last success to the first of %d in a row, by one monotonic clock", o.Witness, c.Does, c.Through(), Fast, steady)
+			o.Method = fmt.Sprintf("A synthetic client on %s %s through %s every %s while the primary changes. "+
+				"The recovery time starts at the client's last successful attempt before the outage. "+
+				"It ends at the first of %d consecutive successful attempts", o.Witness, c.Does, c.Through(), Fast, steady)
 			now := MoveOf(c.Node.State(), recovery.Work{Execution: m.Execution.ID}, c.Cluster)
 			if o.Phases = c.phases(now, &o); m.Step == nil || m.Step.Kind != recovery.StepSwitchover {
 				off := o.First.Ended // without a proof: by then clients go to the new one
-				if now.Run != nil && now.Run.Phase("proven-off") != nil {
-					off = c.local(now.Run.Phase("proven-off").At) + clockError
+				if now.Run != nil && now.Run.Phase("fenced") != nil {
+					off = c.local(now.Run.Phase("fenced").At) + clockError
 				}
 				o.bound(off)
 			}
 			c.includeDrains(now, &o)
 			return o, nil
 		case errors.Is(err, ErrNoBefore):
-			return o, fmt.Errorf("%w, so it cannot be measured here: `witnessctl cluster history %s` has the times of the log", err, c.Cluster)
+			return o, fmt.Errorf("cannot measure the outage, because %w. Run `witnessctl cluster history %s` to see the times that the witnesses recorded", err, c.Cluster)
 		case !Pause(ctx):
-			return o, fmt.Errorf("%w through %s: %v; `witnessctl status` says who should take them", err, c.Through(), cmp.Or(trouble, ctx.Err()))
+			return o, fmt.Errorf("%w through %s (%v). Run `witnessctl status` to check the primary", err, c.Through(), cmp.Or(trouble, ctx.Err()))
 		}
 	}
 }
@@ -140,7 +143,7 @@ func (c *Client) phases(m Move, o *Outage) (out []recovery.Phase) {
 		out = append(out, recovery.Phase{Name: name, At: (at - o.Last.Ended).Round(time.Millisecond)})
 	}
 	if run != nil {
-		for _, names := range [][2]string{{"suspected", "first sign"}, {"decided", "decided"}, {"proven-off", "off"}, {"granted", "granted"}} {
+		for _, names := range [][2]string{{"suspected", "failure suspected"}, {"decided", "decided"}, {"fenced", "fenced"}, {"promoted", "promoted"}} {
 			if p := run.Phase(names[0]); p != nil {
 				add(names[1], c.local(p.At))
 			}
@@ -163,8 +166,8 @@ func (c *Client) phases(m Move, o *Outage) (out []recovery.Phase) {
 			}
 		})
 		if followed > 0 {
-			add("names followed", followed)
-			add("last straggler", max(cached, first+c.unlowered(m), o.First.Ended))
+			add("DNS updated", followed)
+			add("DNS caches expired", max(cached, first+c.unlowered(m), o.First.Ended))
 		}
 	}
 	slices.SortStableFunc(out, func(a, b recovery.Phase) int { return cmp.Compare(a.At, b.At) })

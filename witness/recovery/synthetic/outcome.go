@@ -33,24 +33,24 @@ func (o *Outage) Sentence() string {
 	case l == nil:
 		return text
 	case l.Transactions == 0 && l.AtLeast:
-		text += fmt.Sprintf("; the last transaction of %s, %d, survived", o.Witness, l.Survived)
+		text += fmt.Sprintf(". The last test transaction from %s (number %d) survived", o.Witness, l.Survived)
 	case l.Transactions == 0:
-		text += fmt.Sprintf("; nothing confirmed is lost: transaction %d of %s survived", l.Survived, o.Witness)
+		text += fmt.Sprintf(". No acknowledged write was lost (test transaction %d from %s survived)", l.Survived, o.Witness)
 	default:
-		text += fmt.Sprintf("; lost: %s of %s (%d was confirmed, %d survived), the writes of %s",
-			textutil.Count(int(l.Transactions), "transaction"), o.Witness, l.Confirmed, l.Survived, Seconds(l.Time))
+		text += fmt.Sprintf(". Lost %s from %s (last acknowledged: %d, last surviving: %d), covering %s of writes",
+			textutil.Count(int(l.Transactions), "test transaction"), o.Witness, l.Confirmed, l.Survived, Seconds(l.Time))
 		if l.Bytes > 0 || l.XIDs > 0 { // Only PostgreSQL reports these.
-			text += fmt.Sprintf("; of all clients at least %d bytes of WAL and %d transaction ids", l.Bytes, l.XIDs)
+			text += fmt.Sprintf(". Across all clients, at least %d bytes of WAL and %d transaction IDs were lost", l.Bytes, l.XIDs)
 		}
 	}
 	if o.Unsaved > 0 {
-		text += fmt.Sprintf("; %d of the lost had come with the warning that no standby has them", o.Unsaved)
+		text += fmt.Sprintf(". Of the lost transactions, %d had been committed with a warning that no replica had received them", o.Unsaved)
 	}
 	if o.Loss.InDoubt > 0 {
-		text += fmt.Sprintf("; %d in doubt, without an answer", o.Loss.InDoubt)
+		text += fmt.Sprintf(". Transactions with an unknown outcome: %d", o.Loss.InDoubt)
 	}
 	if o.Loss.AtLeast {
-		text += "; others may have written on, so the recovery point is " + o.point()
+		text += ". Other clients may have continued to write, so the data loss is " + o.point()
 	}
 	return text
 }
@@ -65,7 +65,7 @@ func (o *Outage) point() string {
 // An objective that lies between the bounds of the measurement gets the verdict "wait".
 func (o *Outage) Against(aim recovery.Objectives) (out []health.Finding) {
 	add := func(rule, measured string, objective time.Duration, isMissed, isMet bool) {
-		f := health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf("%s, the objective is %s", measured, objective)}
+		f := health.Finding{Rule: rule, Verdict: health.Wait, Text: fmt.Sprintf("%s (the objective is %s)", measured, objective)}
 		if isMissed || isMet {
 			f.Verdict = health.YesOrNo(!isMissed)
 		}
@@ -75,7 +75,7 @@ func (o *Outage) Against(aim recovery.Objectives) (out []health.Finding) {
 		add(RuleRTO, o.recoveryTime(), aim.RTO, o.RecoveryTime > aim.RTO, o.Caveat == "")
 	}
 	if l := o.Loss; l != nil && aim.RPO != nil {
-		add(RuleRPO, "recovery point "+o.point(), *aim.RPO, l.Exceeds(*aim.RPO), l.Within(*aim.RPO))
+		add(RuleRPO, "data loss "+o.point(), *aim.RPO, l.Exceeds(*aim.RPO), l.Within(*aim.RPO))
 	}
 	return out
 }
@@ -94,14 +94,15 @@ func (o *Outage) Violations(m Move) []health.Finding {
 	switch {
 	case o.Synchronous > 0:
 		rule = RuleSynchronous
-		why = fmt.Sprintf("%d of them had waited for a synchronous standby, so the wrong one was promoted", o.Synchronous)
+		why = fmt.Sprintf("Of the lost transactions, %d had been acknowledged by a synchronous standby, so the wrong replica was promoted", o.Synchronous)
 	case switchover && o.Loss.Transactions > 0:
 		rule = RulePlanned
-		why = "a switchover must lose nothing"
+		why = "A switchover must not lose data"
 	default:
 		return nil
 	}
-	text := fmt.Sprintf("%s; %s: keep the data of %s, which may be the only copy", o.Sentence(), why, m.From)
+	text := fmt.Sprintf("committed data was lost. Preserve the data of %s, which may be the only copy. %s. Measured: %s",
+		m.From, why, o.Sentence())
 	return []health.Finding{{Rule: rule, Verdict: health.No, Text: text}}
 }
 

@@ -52,23 +52,23 @@ func ReadSettings(settings map[string]string, own ...string) (Settings, error) {
 		switch name {
 		case "address":
 			if host, port, err := net.SplitHostPort(text); err != nil || host == "" || portOf(port) == 0 {
-				fault = "is no host:port, such as 10.0.1.5:6432"
+				fault = "is not in the form HOST:PORT, such as 10.0.1.5:6432"
 			}
 		case "port":
 			if s.Port = portOf(text); s.Port == 0 {
-				fault = "is no number from 1 to 65535"
+				fault = "is not a number from 1 to 65535"
 			} else if s.Address != "" {
-				fault = "counts for nothing beside address, which has its own: leave it out"
+				fault = "cannot be combined with `address`, which already includes a port. Remove the `port` setting"
 			}
 		case "interval", "timeout":
 			d, err := time.ParseDuration(text)
 			if err != nil || d < Fast || d > time.Hour {
-				fault = "is no time from 100ms to 1h"
+				fault = "is not a duration between 100ms and 1h"
 			}
 			*textutil.Either(name == "interval", &s.Interval, &s.Timeout) = d
 		default:
 			if !slices.Contains(own, name) {
-				faults = append(faults, fmt.Errorf("there is no setting %q; there are %s", name, strings.Join(known, ", ")))
+				faults = append(faults, fmt.Errorf("unknown setting %q. The valid settings are %s", name, strings.Join(known, ", ")))
 			}
 		}
 		if fault != "" {

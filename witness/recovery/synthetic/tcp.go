@@ -18,7 +18,7 @@ type TCP struct{ *Client }
 func OpenTCP(env Env, spec *recovery.EndpointSpec, settings map[string]string) (*TCP, error) {
 	s, err := ReadSettings(settings)
 	if settings["address"] == "" && settings["port"] == "" {
-		err = errors.Join(err, errors.New("it needs an address (host:port), or the port at which the cluster's name serves"))
+		err = errors.Join(err, errors.New("set either `address` for a fixed HOST:PORT, or `port` to connect to the cluster's current primary"))
 	}
 	return &TCP{New(env, spec.Cluster, s, connector{}, "connects")}, err
 }
@@ -42,15 +42,17 @@ func (t *TCP) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	case w.Step.Kind == recovery.StepCheck:
 		return t.check(ctx, w, m)
 	case !slices.Contains(w.Step.Checks, recovery.CheckLoss):
-		return recovery.Outcome{OK: true, Text: "not checked: a client that only connects sees no data"}
+		return recovery.Outcome{OK: true, Text: "the data was not checked, because a tcp endpoint only opens connections"}
 	}
 	o, err := t.Measure(ctx, m)
 	if err != nil {
-		return Judge(m.Execution, "not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
+		return Judge(m.Execution, "RTO was not measured", []health.Finding{{Rule: RuleClient, Verdict: health.No, Text: err.Error()}})
 	}
 	if o.Unseen {
-		return recovery.Outcome{OK: true, Text: "no outage seen in gaps of up to " + Seconds(o.RecoveryTime) + ", so nothing is measured: if " + t.Through() + " is a proxy, it answers without the service; name the service itself"}
+		return recovery.Outcome{OK: true, Text: "RTO was not measured, because no outage was seen (longest gap between connections: " + Seconds(o.RecoveryTime) + "). " +
+			"A proxy can hide an outage by accepting connections while the service is down. " +
+			"If " + t.Through() + " is a proxy, point the endpoint at the service itself"}
 	}
-	o.Caveat = "the client only connects and writes nothing"
+	o.Caveat = "a tcp endpoint only opens connections and does not test writes"
 	return recovery.Outcome{OK: true, Text: o.Sentence(), Findings: o.Against(m.Aim.Objectives), Measured: &o.Measurement}
 }

@@ -35,7 +35,7 @@ type Client struct {
 	signer *standardwebhooks.Webhook // It is nil without a secret.
 }
 
-var errPin = errors.New("its certificate is not the pinned one")
+var errPin = errors.New("the server's certificate does not match the pinned fingerprint in `cert_sha256` or `spki_sha256`")
 
 // Read reads the settings ca_file, cert_sha256 and spki_sha256, and the fields, which may point into c. It connects to nothing.
 func (c *Client) Read(faults *options.Errors, dial drain.Dial, settings map[string]string, fields options.Fields) {
@@ -43,7 +43,7 @@ func (c *Client) Read(faults *options.Errors, dial drain.Dial, settings map[stri
 	fields["ca_file"], fields["cert_sha256"], fields["spki_sha256"] = &trust.CAFile, &trust.CertSHA256, &trust.SPKISHA256
 	faults.Read(settings, fields)
 	if strings.ContainsFunc(c.Token, func(r rune) bool { return r < ' ' || r > '~' }) {
-		faults.Add("token: has a line break or another character that no header can carry")
+		faults.Add("token: contains a line break or another character that is not allowed in an HTTP header")
 	}
 	if c.Secret != "" && !entry.Sealed(c.Secret) {
 		var err error
@@ -67,9 +67,9 @@ func (c *Client) Probe(ctx context.Context, target *url.URL) error {
 func Address(faults *options.Errors, setting, text string) *url.URL {
 	switch u, err := url.Parse(text); {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
-		faults.Add("%s: is needed, as https://HOST/PATH or http://HOST/PATH", setting)
+		faults.Add("%s: is required, in the form https://HOST/PATH or http://HOST/PATH", setting)
 	case u.User != nil:
-		faults.Add("%s: has a user, whose password would not be sealed; give it in a setting of its own", setting)
+		faults.Add("%s: must not contain a user name or password. Put credentials in their own settings, which are stored encrypted", setting)
 	default:
 		return u
 	}
@@ -89,10 +89,10 @@ func (f *Failure) Error() string { return f.Text }
 // Unreached is the failure of a connection to a host.
 func Unreached(host string, err error) *Failure {
 	if errors.Is(err, errPin) || errors.As(err, new(*tls.CertificateVerificationError)) {
-		return &Failure{Text: fmt.Sprintf("%s is not trusted: %v; correct ca_file, cert_sha256 or spki_sha256", host, err), Final: true}
+		return &Failure{Text: fmt.Sprintf("the certificate of %s is not trusted. Correct the setting `ca_file`, `cert_sha256` or `spki_sha256`. Cause: %v", host, err), Final: true}
 	}
 	why, _, _ := strings.Cut(err.Error(), ` "`) // what is quoted came from there, and may be an echo
-	return &Failure{Text: host + " did not answer: " + why}
+	return &Failure{Text: host + " did not respond: " + why}
 }
 
 // Request is one call.
@@ -123,7 +123,7 @@ const maxAnswer = 16 << 20
 func (c *Client) Do(ctx context.Context, r Request) (string, error) {
 	request, err := http.NewRequestWithContext(ctx, r.Method, r.URL.String(), bytes.NewReader(r.Body))
 	if err != nil {
-		return "", &Failure{Text: "its URL cannot be asked", Final: true}
+		return "", &Failure{Text: "cannot create an HTTP request for the configured URL", Final: true}
 	}
 	c.label(request, r)
 	answer, err := c.http.Do(request)
@@ -132,17 +132,17 @@ func (c *Client) Do(ctx context.Context, r Request) (string, error) {
 	}
 	defer func() { _ = answer.Body.Close() }()
 	status := answer.StatusCode
-	f := &Failure{Text: fmt.Sprintf("%s answered %d %s", r.URL.Host, status, http.StatusText(status)), Status: status}
+	f := &Failure{Text: fmt.Sprintf("%s returned %d %s", r.URL.Host, status, http.StatusText(status)), Status: status}
 	switch {
 	case slices.Contains(r.Pending, status):
 	case status/100 == 2 && r.Answer != nil && json.NewDecoder(io.LimitReader(answer.Body, maxAnswer)).Decode(r.Answer) != nil:
-		f.Text, f.Final = f.Text+", but not with the JSON of its API: is the URL right?", true
+		f.Text, f.Final = f.Text+", but the response is not the expected JSON. Check the URL", true
 	case status/100 == 2:
 		return f.Text, nil
 	case status/100 == 3:
-		f.Text, f.Final = f.Text+"; redirects are not followed: declare the URL that it leads to", true
+		f.Text, f.Final = f.Text+". Redirects are not followed, so configure the final URL", true
 	case status < 500 && status != http.StatusTooManyRequests && status != http.StatusRequestTimeout:
-		f.Text, f.Final = f.Text+"; its log may say why", true
+		f.Text, f.Final = f.Text+". Check that server's log for the cause", true
 	}
 	if seconds, err := strconv.ParseUint(answer.Header.Get("Retry-After"), 10, 16); err == nil {
 		f.Wait = time.Duration(seconds) * time.Second

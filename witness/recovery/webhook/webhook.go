@@ -1,5 +1,5 @@
 // Package webhook runs the steps hook and notify with a POST in the structured mode of CloudEvents
-// 1.0. Alert receivers use its [Client] too. See docs/draining.md.
+// 1.0. Alert receivers use its [Client] too. See docs/guides/connection-draining.md.
 package webhook
 
 import (
@@ -38,7 +38,7 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 	if confirmAddress != "" {
 		d.confirmURL = Address(faults, "confirm_url", confirmAddress)
 		if d.confirmURL.Scheme != d.url.Scheme || d.confirmURL.Host != d.url.Host {
-			faults.Add("confirm_url: must have the scheme, host and port of url, because it receives the same token")
+			faults.Add("confirm_url: must have the scheme, host and port of url, because the same token is sent to both URLs")
 		}
 	}
 	return d, faults.Err()
@@ -47,13 +47,13 @@ func Open(dial drain.Dial, settings map[string]string) (*Driver, error) {
 // stepData is the data of the event that a webhook receives.
 type stepData struct {
 	recovery.Work
-	Left api.Duration `json:"left"` // The remaining time of the step, in seconds.
+	Left api.Duration `json:"seconds_left"` // The remaining time of the step, in seconds.
 }
 
 // Do implements [recovery.Driver].
 func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	if w.Step.Kind != recovery.StepHook && w.Step.Kind != recovery.StepNotify {
-		return recovery.Outcome{Text: "a webhook does not support steps of the kind " + w.Step.Kind}
+		return recovery.Outcome{Text: "a webhook endpoint does not support steps of kind " + w.Step.Kind}
 	}
 	data := stepData{Work: w, Left: api.Duration(w.Left)}
 	event := Event(d.url, w.Key, "/quorate/plans/"+url.PathEscape(w.Plan), "quorate.step."+w.Step.Kind, w.Step.ID, data)
@@ -62,7 +62,7 @@ func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 		return recovery.Outcome{Text: err.Error()}
 	}
 	if d.confirmURL == nil {
-		return recovery.Outcome{OK: true, Text: response + "; the effect was not checked, because confirm_url is not set"}
+		return recovery.Outcome{OK: true, Text: response + ". The effect of the webhook call was not checked, because confirm_url is not set"}
 	}
 	status := *d.confirmURL
 	query := status.Query()
@@ -70,7 +70,7 @@ func (d *Driver) Do(ctx context.Context, w recovery.Work) recovery.Outcome {
 	status.RawQuery = query.Encode()
 	pending := []int{http.StatusAccepted, http.StatusNotFound}
 	if _, err := d.retry(ctx, Request{Method: http.MethodGet, URL: &status, Key: w.Key, Pending: pending}); err != nil {
-		return recovery.Outcome{Text: "the request was accepted, but confirm_url has not confirmed its effect: " + err.Error()}
+		return recovery.Outcome{Text: "the webhook accepted the request, but confirm_url has not confirmed its effect: " + err.Error()}
 	}
 	return recovery.Outcome{OK: true, Text: response + ", and confirm_url has confirmed the effect"}
 }
@@ -89,7 +89,7 @@ func (d *Driver) retry(ctx context.Context, request Request) (string, error) {
 			cause = f
 		}
 		if !retry.Sleep(ctx, max(pause, f.Wait)) {
-			return "", fmt.Errorf("%w; the time is up. Check whether the receiver has processed %s", cause, request.Key)
+			return "", fmt.Errorf("%w. The step timed out. Check whether the webhook's server has processed request %s", cause, request.Key)
 		}
 	}
 }

@@ -43,9 +43,9 @@ func TestAnswers(t *testing.T) {
 		{[]int{204}, true, "204"},
 		{[]int{503, 429, 200}, true, "200"},
 		{[]int{403}, false, "403 Forbidden"},
-		{[]int{307}, false, "redirects are not followed"},
-		{[]int{500, 0}, false, "500 Internal Server Error; the time is up"},
-		{[]int{0}, false, "did not answer"},
+		{[]int{307}, false, "Redirects are not followed"},
+		{[]int{500, 0}, false, "500 Internal Server Error. The step timed out"},
+		{[]int{0}, false, "did not respond"},
 	} {
 		ctx, cancel := context.WithCancel(t.Context())
 		var calls atomic.Int32
@@ -61,7 +61,7 @@ func TestAnswers(t *testing.T) {
 			if err := json.Unmarshal(body, &event); err != nil {
 				t.Error(err)
 			}
-			got := fmt.Sprintln(event.ID, event.Type, event.Data["epoch"], event.Data["plan"], event.Data["left"],
+			got := fmt.Sprintln(event.ID, event.Type, event.Data["epoch"], event.Data["plan"], event.Data["seconds_left"],
 				r.Header.Get("Idempotency-Key"), r.Header.Get("Authorization"))
 			if got != "1-2-call quorate.step.hook 7 site 90.5 1-2-call Bearer hush1\n" {
 				t.Errorf("%v %s", r.Header, body)

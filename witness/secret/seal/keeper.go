@@ -64,7 +64,7 @@ func (k *Keeper) Run(ctx context.Context) error {
 			cancel()
 		}
 		if err != nil && ctx.Err() == nil && entry.ErrorCode(err) != entry.CodeConflict && !errors.Is(err, entry.ErrNoQuorum) {
-			k.log.Warn("the secrets of devices need attention", "err", err)
+			k.log.Warn("cannot share or rotate the key that encrypts the stored secrets. This will be retried", "err", err)
 		}
 		if err == nil && cmd == nil {
 			retry.Sleep(ctx, idlePause)
@@ -89,14 +89,15 @@ func (k *Keeper) next(s *witness.State) (entry.Command, error) {
 	case own == "":
 		return member.NodeKey{Node: k.node.Name(), Public: k.pair.text()}, nil
 	case own != k.pair.text():
-		return nil, fmt.Errorf("witness %s has published another key before: its secret.key was replaced. Restore it, or give the witness a new name and an empty data directory", k.node.Name())
+		return nil, fmt.Errorf("witness %s cannot decrypt secrets. Its file secret.key does not match its published key. "+
+			"Restore the file, or join the witness under a new name with an empty data directory", k.node.Name())
 	}
 	version := s.KeyVersion()
 	if version == 0 {
 		if !k.node.IsLeader() {
 			return nil, nil
 		}
-		return k.newKey(s, "the first leader")
+		return k.newKey(s, "the first Raft leader")
 	}
 	if _, err := k.dataKey(s, version); err != nil {
 		return nil, nil // another witness will give it to us
@@ -122,7 +123,7 @@ func (k *Keeper) next(s *witness.State) (entry.Command, error) {
 		return nil, nil
 	}
 	if name, found := removedHolder(s); found {
-		return k.newKey(s, "the leader, because witness "+name+" was removed")
+		return k.newKey(s, "the Raft leader, because witness "+name+" was removed")
 	}
 	return k.resealed(s)
 }
@@ -190,7 +191,7 @@ func (k *Keeper) resealed(s *witness.State) (entry.Command, error) {
 			}
 			plain, err := k.reveal(s, place, name, value)
 			if err != nil {
-				k.log.Error("a secret cannot be opened any more", "device", place, "setting", name, "err", err)
+				k.log.Error("cannot decrypt a stored secret. Apply the configuration with this secret again", "device", place, "setting", name, "err", err)
 				continue // it stays as it is, and the others go on
 			}
 			text, err := sealValue(data, version, content{place, name, plain})
@@ -217,7 +218,8 @@ func (k *Keeper) dataKey(s *witness.State, version uint64) (*key, error) {
 	}
 	text := s.WrappedKey(version, k.node.Name())
 	if text == "" {
-		return nil, fmt.Errorf("witness %s has not been given data key %d yet; another witness does that within seconds of being in touch", k.node.Name(), version)
+		return nil, fmt.Errorf("witness %s has not received the key that decrypts the secrets yet (data key %d). "+
+			"Another witness sends the key within seconds of connecting", k.node.Name(), version)
 	}
 	data, err := k.pair.unwrap(text)
 	if err != nil {

@@ -42,17 +42,18 @@ func loadPair(dir string) (*pair, error) {
 		return makePair(path)
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read the witness's own key: %w", err)
+		return nil, fmt.Errorf("cannot read the private key of this witness: %w", err)
 	}
 	var p pair
 	decoded, err := base64.StdEncoding.DecodeString(strings.TrimSpace(string(raw)))
 	if err != nil || len(decoded) != keySize {
-		return nil, fmt.Errorf("%s holds no key: restore it from a backup of this witness, or give the witness a new name and an empty data directory", path)
+		return nil, fmt.Errorf("%s contains no valid key. "+
+			"Restore the file from a backup of this machine, or join the witness under a new name with an empty data directory", path)
 	}
 	copy(p.private[:], decoded)
 	public, err := curve25519.X25519(p.private[:], curve25519.Basepoint)
 	if err != nil {
-		return nil, fmt.Errorf("%s holds no usable key: %w", path, err)
+		return nil, fmt.Errorf("%s contains no usable key: %w", path, err)
 	}
 	copy(p.public[:], public)
 	return &p, nil
@@ -61,12 +62,12 @@ func loadPair(dir string) (*pair, error) {
 func makePair(path string) (*pair, error) {
 	public, private, err := box.GenerateKey(rand.Reader)
 	if err != nil {
-		return nil, fmt.Errorf("make the witness's own key: %w", err)
+		return nil, fmt.Errorf("cannot generate the private key of this witness: %w", err)
 	}
 	p := &pair{*private, *public}
 	text := base64.StdEncoding.EncodeToString(p.private[:]) + "\n"
 	if err := atomicfile.Write(path, []byte(text), 0o600); err != nil { // whole or not at all: half a key would lock the witness out
-		return nil, fmt.Errorf("write the witness's own key: %w", err)
+		return nil, fmt.Errorf("cannot write the private key of this witness: %w", err)
 	}
 	return p, nil
 }
@@ -75,7 +76,7 @@ func makePair(path string) (*pair, error) {
 func wrap(data *key, public string) (string, error) {
 	raw, err := base64.StdEncoding.DecodeString(public)
 	if err != nil || len(raw) != keySize {
-		return "", fmt.Errorf("%.60q is no public key of a witness", public)
+		return "", fmt.Errorf("%.60q is not a valid public key of a witness", public)
 	}
 	sealed, err := box.SealAnonymous(nil, data[:], (*key)(raw), rand.Reader)
 	if err != nil {
@@ -88,11 +89,12 @@ func wrap(data *key, public string) (string, error) {
 func (p *pair) unwrap(text string) (*key, error) {
 	raw, err := base64.StdEncoding.DecodeString(text)
 	if err != nil {
-		return nil, errors.New("the data key is not readable")
+		return nil, errors.New("the stored key for encrypting secrets is damaged (invalid base64)")
 	}
 	opened, ok := box.OpenAnonymous(nil, raw, &p.public, &p.private)
 	if !ok || len(opened) != keySize {
-		return nil, errors.New("the data key was sealed to another key than this witness has: was its secret.key replaced?")
+		return nil, errors.New("this witness cannot decrypt the key that protects the stored secrets. " +
+			"Check whether secret.key in its data directory was replaced")
 	}
 	return (*key)(opened), nil
 }
@@ -120,15 +122,15 @@ func openValue(data *key, device, setting, text string) (string, error) {
 	_, encoded, _ := strings.Cut(strings.TrimPrefix(text, entry.SealedPrefix), ":")
 	raw, err := base64.StdEncoding.DecodeString(encoded)
 	if err != nil || len(raw) < nonceSize {
-		return "", fmt.Errorf("%s is not readable: apply it again", setting)
+		return "", fmt.Errorf("the stored value of %s is damaged. Apply the configuration with this secret again", setting)
 	}
 	plain, ok := secretbox.Open(nil, raw[nonceSize:], (*[nonceSize]byte)(raw), data)
 	if !ok {
-		return "", fmt.Errorf("%s cannot be opened with its data key: apply it again", setting)
+		return "", fmt.Errorf("cannot decrypt the stored value of %s. Apply the configuration with this secret again", setting)
 	}
 	var c content
 	if err := json.Unmarshal(plain, &c); err != nil || c.Device != device || c.Setting != setting {
-		return "", fmt.Errorf("%s was sealed for another place: apply it again", setting)
+		return "", fmt.Errorf("the stored value of %s was encrypted for a different setting. Apply the configuration with this secret again", setting)
 	}
 	return c.Value, nil
 }

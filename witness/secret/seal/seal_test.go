@@ -53,7 +53,7 @@ const plainText = "hunter2-is-secret"
 
 func config() *witness.Config {
 	return &witness.Config{Devices: []host.Device{
-		{Name: "bmc1", Driver: "redfish", Settings: map[string]string{"url": "https://10.0.0.1", "username": "op", "password": plainText}},
+		{Name: "bmc1", Driver: "redfish", Settings: map[string]string{"url": "https://10.0.0.1", "user": "op", "password": plainText}},
 		{Name: "pdu", Driver: "pdu", Settings: map[string]string{"community": plainText + "-too", "host": "10.0.0.9"}},
 		{Name: "open", Driver: "x"},
 	}, Providers: []zone.Provider{{Name: "pdu", Driver: "cloudflare", Settings: map[string]string{"token": plainText + "-dns"}}}}
@@ -91,7 +91,7 @@ func TestSecretsAreNeverStoredInClear(t *testing.T) {
 			t.Error("a secret is in the log or in the snapshot")
 		}
 		dev := ks[0].node.State().Config.Device("bmc1")
-		if dev.Settings["url"] != "https://10.0.0.1" || dev.Settings["username"] != "op" {
+		if dev.Settings["url"] != "https://10.0.0.1" || dev.Settings["user"] != "op" {
 			t.Errorf("what is no secret was changed: %v", dev.Settings)
 		}
 
@@ -108,7 +108,7 @@ func TestSecretsAreNeverStoredInClear(t *testing.T) {
 
 		// A secret cannot be put elsewhere.
 		moved := map[string]string{"password": dev.Settings["password"]}
-		if _, err := ks[0].Reveal("bmc2", moved); err == nil || !strings.Contains(err.Error(), "another place") {
+		if _, err := ks[0].Reveal("bmc2", moved); err == nil || !strings.Contains(err.Error(), "a different setting") {
 			t.Errorf("a secret of another device: %v", err)
 		}
 		if _, err := ks[0].Reveal("bmc1", map[string]string{"password": dev.Settings["password"] + "AAAA"}); err == nil || strings.Contains(err.Error(), plainText) {
@@ -199,7 +199,7 @@ func TestUnreadableSecretIsToldOnce(t *testing.T) {
 		}
 		stop()
 		// Once for the configuration as it was applied, once for that in which the other secret is sealed.
-		if n := strings.Count(told.String(), "cannot be opened"); n < 1 || n > 4 || !reads(k, "pdu", "community", plainText+"-too") {
+		if n := strings.Count(told.String(), "cannot decrypt a stored secret"); n < 1 || n > 4 || !reads(k, "pdu", "community", plainText+"-too") {
 			t.Errorf("told %d times:\n%s", n, told.String())
 		}
 	})
@@ -250,7 +250,7 @@ func TestKeyFile(t *testing.T) {
 	c := newCluster("w1")
 	k := c.keeper(t, "w1")
 	c.Must(t, member.NodeKey{Node: "w1", Public: first.text()})
-	if _, err := k.next(c.State()); err == nil || !strings.Contains(err.Error(), "secret.key was replaced") {
+	if _, err := k.next(c.State()); err == nil || !strings.Contains(err.Error(), "does not match its published key") {
 		t.Errorf("a replaced key: %v", err)
 	}
 }

@@ -14,7 +14,7 @@ func (k *Keeper) SealText(place, plain string) (string, error) {
 	s := k.node.State()
 	data, err := k.dataKey(s, s.KeyVersion())
 	if s.KeyVersion() == 0 || err != nil {
-		return "", &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot seal anything yet: " + errNoKey.Error()}
+		return "", &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot encrypt secrets yet: " + errNoKey.Error()}
 	}
 	return sealValue(data, s.KeyVersion(), content{Setting: place, Value: plain})
 }

@@ -67,12 +67,12 @@ func (k *Keeper) Seal(ctx context.Context, cfg *witness.Config) (*witness.Config
 		case <-changed:
 		case <-time.After(time.Second):
 		case <-ctx.Done():
-			return nil, &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot seal the secrets of devices yet: " + err.Error() + "; ask another witness, or this one in a minute"}
+			return nil, &entry.Error{Code: entry.CodeNoQuorum, Msg: "this witness cannot encrypt secrets yet: " + err.Error() + ". Use another witness, or try again in a minute"}
 		}
 	}
 }
 
-var errNoKey = errors.New("it has no data key")
+var errNoKey = errors.New("it has not received the encryption key from another witness")
 
 func (k *Keeper) seal(s *witness.State, cfg *witness.Config) (*witness.Config, error) {
 	var fault error
@@ -125,11 +125,12 @@ func (k *Keeper) Rotate(ctx context.Context, by string) (version uint64, err err
 	case err != nil:
 		return 0, err
 	case cmd == nil:
-		return 0, &entry.Error{Code: entry.CodeConflict, Msg: "no voting witness has published its key yet; try again in a minute"}
+		return 0, &entry.Error{Code: entry.CodeConflict, Msg: "cannot rotate the key for encrypting secrets yet. " +
+			"No voting witness has published its public key. Try again in a minute"}
 	}
 	res, err := k.node.Propose(ctx, cmd)
 	if err != nil {
-		return 0, fmt.Errorf("the data key is not changed: %w", err)
+		return 0, fmt.Errorf("cannot rotate the key for encrypting secrets: %w", err)
 	}
 	return res.ID, nil
 }

@@ -81,7 +81,7 @@ func (z *Keys) Open(s *witness.State, name string) (keys []dnsfailover.SigningKe
 		}
 		private, fault := z.Sealer.OpenText(keyPlace(name), k.Private)
 		if fault != nil {
-			err = errors.Join(err, fmt.Errorf("key %s of zone %s: %w", k.ID, name, fault))
+			err = errors.Join(err, fmt.Errorf("cannot decrypt DNSSEC key %s of zone %s: %w", k.ID, name, fault))
 		}
 		key := dnsfailover.SigningKey{Private: private, SEP: !k.ZSK}
 		if moving := k.Stage == zone.KeyIncoming || k.Stage == zone.KeyLeaving; k.ZSK {
@@ -105,9 +105,9 @@ func (z *Keys) Reseal(_ context.Context, v witness.View, propose func(entry.Comm
 			k.Private, err = z.Sealer.SealText(keyPlace(k.Zone), private)
 		}
 		if err != nil {
-			z.Log.Warn("the keys of DNS zones need attention", "err", err)
+			z.Log.Warn("cannot re-encrypt a DNSSEC key after the encryption key for secrets was rotated", "err", err)
 			return
 		}
-		propose(zone.AddZoneKey{Key: k, By: "the leader"})
+		propose(zone.AddZoneKey{Key: k, By: "the Raft leader"})
 	}
 }

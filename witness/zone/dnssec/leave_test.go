@@ -44,7 +44,7 @@ func TestZoneLeavesDNSSEC(t *testing.T) {
 	z.ask(none, one)
 	z.Advance(100 * time.Hour)
 	shows("one server has a DS record", "0")
-	if !strings.Contains(z.told.String(), "it still has DS records: "+first.ID) {
+	if !strings.Contains(z.told.String(), "the server still has DS records: "+first.ID) {
 		t.Errorf("nobody is told why: %s", z.told.String())
 	}
 	z.ask(none, none)

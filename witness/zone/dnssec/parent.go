@@ -43,7 +43,7 @@ func (z *Keys) AskParents(ctx context.Context, v witness.View, propose func(entr
 		z.asked[k.Zone] = time.Now()
 		ended[k.Zone] = ends // all keys of a zone end together
 		if err := z.askParent(ctx, v.State, k, propose); err != nil && ctx.Err() == nil {
-			z.Log.Info("a DNS key waits for the parent zone", "zone", k.Zone, "key", k.ID, "stage", k.Stage, "why", err)
+			z.Log.Info("a DNSSEC key is waiting for a DS record change in the parent zone", "zone", k.Zone, "key", k.ID, "stage", k.Stage, "reason", err)
 		}
 	}
 }
@@ -77,7 +77,7 @@ func (z *Keys) askParent(ctx context.Context, s *witness.State, k zone.ZoneKey, 
 	}
 	propose(zone.MoveZoneKey{
 		Zone: k.Zone, ID: k.ID, Stage: next, DSTime: max(leastDSTime, z.ttl[k.Zone], longest),
-		By: fmt.Sprintf("%s, which has asked %s", z.Node.Name(), strings.Join(answer.Servers, ", ")),
+		By: fmt.Sprintf("%s (queried %s)", z.Node.Name(), strings.Join(answer.Servers, ", ")),
 	})
 	return nil
 }

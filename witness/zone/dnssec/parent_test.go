@@ -41,7 +41,7 @@ func TestParentIsAsked(t *testing.T) {
 	none, one := parentWith(t, 3600), parentWith(t, 3600, first.DS)
 	z.ask(none, one)
 	stages("ready")
-	if !strings.Contains(z.told.String(), "it has no DS record") {
+	if !strings.Contains(z.told.String(), "the server has no DS record") {
 		t.Errorf("nobody is told why: %s", z.told.String())
 	}
 	z.ask(one, "127.0.0.1:1")
@@ -71,7 +71,7 @@ func TestParentIsAsked(t *testing.T) {
 	for _, e := range z.State().Events(z.State().LastEvent()) {
 		text = e.Text()
 	}
-	if !strings.Contains(text, "says w1, which has asked "+both) {
+	if !strings.Contains(text, "w1 (queried "+both+", ") {
 		t.Errorf("the event is %q", text)
 	}
 }

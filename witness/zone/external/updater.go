@@ -130,7 +130,7 @@ func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.P
 		var changed bool
 		changed, err = u.write(ctx, item, at)
 		if item.Done && changed {
-			u.Log.Warn("an external record was not as it was written, and is written anew", "name", item.Name, "provider", at.Name)
+			u.Log.Warn("an external DNS record had unexpected values at the provider and was written again", "name", item.Name, "provider", at.Name)
 		}
 		if errors.Is(err, errReplaced) {
 			return out
@@ -149,7 +149,7 @@ func (u *Updater) try(ctx context.Context, item *zone.ExternalRecord, at *zone.P
 	}
 	if err != nil && entry.ErrorCode(err) != entry.CodeConflict {
 		out.pause = failurePause
-		u.Log.Warn("external record not written", "name", item.Name, "err", err)
+		u.Log.Warn("cannot update an external DNS record", "name", item.Name, "err", err)
 	}
 	return out
 }
@@ -173,7 +173,7 @@ func (u *Updater) write(ctx context.Context, item *zone.ExternalRecord, at *zone
 	return target.Write(ctx, item.Index, item.Values)
 }
 
-var errReplaced = errors.New("there is another plan for the name by now")
+var errReplaced = errors.New("the update was superseded by a newer update of the record")
 
 // mayWrite proves that this witness leads, and that a plan still holds: an address in it may be that of
 // a host which has been powered off since.

@@ -72,7 +72,7 @@ func checkMembers(cfg *witness.Config) []host.Fault {
 		}
 		path := fmt.Sprintf("clusters[%d]", i)
 		if c.Zone == "" {
-			faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("members of cluster %q have data, and it has no zone to show it in", c.Name)})
+			faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("members of cluster %q have `dns_records`, but the cluster has no DNS zone. Set `zone` for the cluster", c.Name)})
 			continue
 		}
 		for _, err := range dnsfailover.CheckCluster(view) {
@@ -92,9 +92,9 @@ func taken(cfg *witness.Config, z *zone.ZoneSpec, records []dnsfailover.RRset) [
 			origin := strings.ToLower(c.Name) + "." + absolute(z.Name)
 			switch {
 			case strings.HasSuffix(rs.Name, "."+origin):
-				out = append(out, fmt.Sprintf("%s: the names below %s belong to cluster %s", rs.Name, origin, c.Name))
+				out = append(out, fmt.Sprintf("%s: the names below %s belong to cluster %s. Use a different name for the record", rs.Name, origin, c.Name))
 			case rs.GivesAway(origin):
-				out = append(out, fmt.Sprintf("%s: the names of cluster %s would lie elsewhere: give the delegation or the DNAME another name", rs.Name, c.Name))
+				out = append(out, fmt.Sprintf("%s: this delegation or DNAME would hide the DNS names of cluster %s. Use a different name for the record", rs.Name, c.Name))
 			}
 		}
 	}

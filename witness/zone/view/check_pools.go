@@ -32,12 +32,12 @@ func checkPools(cfg *witness.Config) []host.Fault {
 		path := fmt.Sprintf("pools[%d].record", i)
 		for _, name := range view.Names() {
 			if other, taken := owners[name]; taken {
-				faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("pools %s and %s have the same name %s", other, p.Name, name)})
+				faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("pools %s and %s use the same DNS name %s", other, p.Name, name)})
 			}
 			owners[name] = p.Name
 			for _, above, ok := strings.Cut(name, "."); ok; _, above, ok = strings.Cut(above, ".") {
 				if c, taken := clusters[above]; taken {
-					faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("%s: the names below %s belong to cluster %s", name, above, c)})
+					faults = append(faults, host.Fault{Path: path, Msg: fmt.Sprintf("%s: the names below %s belong to cluster %s. Use a different name for the pool", name, above, c)})
 				}
 			}
 			path = fmt.Sprintf("pools[%d]", i) // the others are in the data of targets

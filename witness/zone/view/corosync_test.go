@@ -52,7 +52,7 @@ func TestNamesFollowTheVote(t *testing.T) {
 	names("the loser has been told")
 	say(2, corosync.QnetdOp{Kind: corosync.QnetdAnswered, Op: 4, Seq: corosync.Of(st.State().Cluster("demo")).Node(2).Session.VoteSeq})
 	names("decided", "10.0.1.1")
-	if zone := zoneText(t, new(Builder), st.State(), "db.test."); !strings.Contains(zone, `"epoch=2 holder=pg1"`) {
+	if zone := zoneText(t, new(Builder), st.State(), "db.test."); !strings.Contains(zone, `"epoch=2 primary=pg1"`) {
 		t.Errorf("the zone does not tell the holder:\n%s", zone)
 	}
 }

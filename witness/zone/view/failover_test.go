@@ -44,7 +44,7 @@ func TestNamesFollowTheState(t *testing.T) {
 		}
 	}
 	primary := func(ip string) string { return "\nprimary.demo.db.test.\t5\tIN\tA\t" + ip }
-	has("granted", primary("10.0.1.1"), "\nreplica.demo.db.test.\t5\tIN\tA\t10.0.1.2", "epoch=1 holder=pg1", "0 1 5433 pg2.demo.db.test.")
+	has("granted", primary("10.0.1.1"), "\nreplica.demo.db.test.\t5\tIN\tA\t10.0.1.2", "epoch=1 primary=pg1", "0 1 5433 pg2.demo.db.test.")
 
 	st.Must(t, memlog.DevicesTested(st.State()), cluster.LeaseExpire{IDs: []int64{1}, Term: 1})
 	has("lease expired", primary("10.0.1.1"), "no "+primary("10.0.1.2"))
@@ -60,5 +60,5 @@ func TestNamesFollowTheState(t *testing.T) {
 	has("fenced", "no \t10.0.1.1\n", "no "+primary("10.0.1.2"))
 
 	st.Must(t, memlog.Put("leader", "pg2", 2))
-	has("next", primary("10.0.1.2"), "epoch=2 holder=pg2", "no \t10.0.1.1\n")
+	has("next", primary("10.0.1.2"), "epoch=2 primary=pg2", "no \t10.0.1.1\n")
 }

@@ -46,7 +46,7 @@ func (c *UpdateConfig) Updates(node witness.Node, refused func(key, zone, client
 	writer := &Writer{Node: node}
 	out.Write = func(ctx context.Context, c dnsfailover.Change) (uint64, error) {
 		if list := may[absolute(c.By)]; len(list) > 0 && !slices.Contains(list, absolute(c.Zone)) {
-			return 0, fmt.Errorf("%w: key %s may not write to zone %s", dnsfailover.ErrRefused, c.By, c.Zone)
+			return 0, fmt.Errorf("%w: TSIG key %s is not allowed to update zone %s (see the key's `zones` in witnessd.yaml)", dnsfailover.ErrRefused, c.By, c.Zone)
 		}
 		return writer.Write(ctx, c)
 	}

@@ -31,7 +31,7 @@ type Builder struct {
 }
 
 // ErrKey says that a key cannot be opened: the view is worth another try with other data keys.
-var ErrKey = errors.New("its keys cannot be opened yet")
+var ErrKey = errors.New("its DNSSEC keys cannot be decrypted yet")
 
 // View translates a state into what is answered for it. The error joins what is not
 // served as declared; the view is never nil.
@@ -125,7 +125,7 @@ func clusterView(s *witness.State, c *cluster.Cluster) dnsfailover.ClusterView {
 	}
 	writes, reads := s.Writes(c), s.Reads(c)
 	if view.PrimaryPolicy.WhenEmpty == "" {
-		view.PrimaryPolicy.WhenEmpty = dnsfailover.PolicyLastGood // docs/followers.md has what each answer costs
+		view.PrimaryPolicy.WhenEmpty = dnsfailover.PolicyLastGood // docs/dev/dns.md compares the policies.
 	}
 	for _, m := range c.Spec.Members {
 		t := target(s, c, m)

@@ -27,7 +27,8 @@ func Warnings(cfg *witness.Config) []host.Fault {
 			if misses(lead.Target) {
 				out = append(out, host.Fault{
 					Path: fmt.Sprintf("zones[%d].records", i), Line: lead.Line,
-					Msg: fmt.Sprintf("%s %s leads to %s, which does not exist: is it misspelt, or its cluster or pool not declared?", lead.Name, lead.Type, lead.Target),
+					Msg: fmt.Sprintf("%s %s points to %s, which does not exist. Check the spelling. "+
+						"If the name belongs to a cluster or a pool, check that it is configured", lead.Name, lead.Type, lead.Target),
 				})
 			}
 		}

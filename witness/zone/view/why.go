@@ -17,7 +17,7 @@ func Why(s *witness.State, name, role string) (why string, entry uint64) {
 		}
 		return "", 0
 	}
-	turns := []string{"granted", "reinstated", "released", "lease-dead"}
+	turns := []string{"promoted", "reinstated", "released", "lease-lost"}
 	for _, ev := range s.Events(0) {
 		if ev.Cluster == name && slices.Contains(turns, ev.Kind) {
 			why, entry = ev.Text(), ev.Index
@@ -40,7 +40,7 @@ func How(s *witness.State, st *dnsfailover.TraceStep) string {
 	case i < 0:
 		return st.How
 	case len(written[i].Values) < len(st.Static.Values):
-		return st.How + ", and what a program has added by an update: `witnessctl events` has its key"
+		return st.How + ", plus values added by a dynamic update (`witnessctl events` shows the TSIG key)"
 	}
-	return strings.Replace(st.How, "a static record of the configuration", "written by a program, by an update: `witnessctl events` has its key", 1)
+	return strings.Replace(st.How, "a static record from the configuration", "added by a dynamic update (`witnessctl events` shows the TSIG key)", 1)
 }

@@ -74,8 +74,8 @@ func TestTraceTellsWhoWroteARecord(t *testing.T) {
 		"mail.db.test. 60 A 10.0.0.1", "ftp.db.test. 60 A 10.0.0.2")) // declared ones stay
 	v := must.Get(new(Builder).View(l.State()))(t)
 	for name, want := range map[string]string{
-		"mail.db.test": "a static record of the configuration, and what a program has added", "ftp.db.test": "a static record of the configuration",
-		"_acme-challenge.db.test": "written by a program",
+		"mail.db.test": "a static record from the configuration, plus values added by a dynamic update", "ftp.db.test": "a static record from the configuration",
+		"_acme-challenge.db.test": "added by a dynamic update",
 	} {
 		tr := must.Get(v.Trace(name, "A", 0, netip.Addr{}))(t)
 		if got := How(l.State(), &tr.Steps[0]); !strings.HasPrefix(got, want) || name == "ftp.db.test" && got != want {
@@ -101,7 +101,7 @@ func TestEachKeyHasItsOwnRoom(t *testing.T) {
 	}
 	warned := false
 	for _, e := range l.State().Events(0) {
-		warned = warned || e.Kind == "records-room"
+		warned = warned || e.Kind == "records-quota"
 	}
 	if !warned {
 		t.Error("no warning before")

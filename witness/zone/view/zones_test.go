@@ -22,10 +22,10 @@ func TestCheck(t *testing.T) {
 	}{
 		{"", nil},
 		{"www A 192.0.2.1\ndemo TXT x\nother.demo2 A 192.0.2.1", nil},
-		{"\nwww A x\n  MX y", []host.Fault{{Line: 2, Msg: `"x" is no IPv4 address`}, {Line: 3, Msg: `MX: "y" stands where Pref`}}},
+		{"\nwww A x\n  MX y", []host.Fault{{Line: 2, Msg: `"x" is not an IPv4 address`}, {Line: 3, Msg: `MX: "y" is not valid for the field Pref`}}},
 		{"x.demo A 192.0.2.1", []host.Fault{{Msg: "belong to cluster demo"}}},
-		{"demo DNAME x", []host.Fault{{Msg: "would lie elsewhere"}}},
-		{"@ DNAME x.test.", []host.Fault{{Msg: "would lie elsewhere"}}},
+		{"demo DNAME x", []host.Fault{{Msg: "would hide the DNS names of cluster"}}},
+		{"@ DNAME x.test.", []host.Fault{{Msg: "would hide the DNS names of cluster"}}},
 	} {
 		cfg := config(tt.records)
 		got := Check(&cfg)
@@ -51,7 +51,7 @@ func TestCheckOfTheZoneItself(t *testing.T) {
 	for _, f := range Check(&cfg) {
 		fmt.Fprintln(&all, f.Path, f.Msg)
 	}
-	wantAll(t, all.String(), "zones[1] zone \"no zone.test\" is not served", "zones[2] zone a.test.: admin", "zones[2] zone a.test.: name server left out", "has the address 0.0.0.0")
+	wantAll(t, all.String(), "zones[1] zone \"no zone.test\" is not served", "zones[2] zone a.test.: admin", "zones[2] zone a.test.: ignoring an invalid name server", "has the wildcard address 0.0.0.0")
 	if n := strings.Count(all.String(), "\n"); n != 4 {
 		t.Errorf("%d faults:\n%s", n, &all)
 	}
@@ -146,11 +146,11 @@ func TestNamesOfPoolsApart(t *testing.T) {
 		want  string
 	}{
 		{[]pool.PoolSpec{p("web", "", "api TXT"), p("api", "", "web TXT"), p("demo", "", "TXT")}, ""},
-		{[]pool.PoolSpec{p("web", "", "api CNAME"), p("api", "api.web", "TXT")}, "pools[1].record pools web and api have the same name api.web.db.test."},
-		{[]pool.PoolSpec{p("demo", "", "primary TXT")}, "pools[0] primary.demo.db.test.: the names below demo.db.test. belong to cluster demo"},
+		{[]pool.PoolSpec{p("web", "", "api CNAME"), p("api", "api.web", "TXT")}, "pools[1].record pools web and api use the same DNS name api.web.db.test."},
+		{[]pool.PoolSpec{p("demo", "", "primary TXT")}, "pools[0] primary.demo.db.test.: the names below demo.db.test. belong to cluster demo. Use a different name for the pool"},
 		{[]pool.PoolSpec{p("root", "@", "TXT")}, ""},
-		{[]pool.PoolSpec{alias}, "pools[0] pool root: db.test. CNAME: a CNAME cannot stand at the apex, beside SOA and NS"},
-		{[]pool.PoolSpec{p("ns1", "", "TXT")}, "pools[0] pool ns1: ns1.db.test. A: the addresses of a name server are set with the name server\npools[0] pool ns1: ns1.db.test. AAAA: the addresses of a name server are set with the name server"},
+		{[]pool.PoolSpec{alias}, "pools[0] pool root: db.test. CNAME: a CNAME is not allowed at the zone apex"},
+		{[]pool.PoolSpec{p("ns1", "", "TXT")}, "pools[0] pool ns1: ns1.db.test. A: the address of a name server must be set in the `ns` list of the zone, not as a separate record\npools[0] pool ns1: ns1.db.test. AAAA: the address of a name server must be set in the `ns` list of the zone, not as a separate record"},
 	} {
 		cfg := config("")
 		cfg.Pools = tt.pools
@@ -178,7 +178,7 @@ func TestFencedHostOutsideOfTheZones(t *testing.T) {
 	}
 }
 
-// A record that leads to a name which our zones would have, and have not, is most often misspelt.
+// A record that points to a name which our zones would have, and have not, is most often misspelt.
 func TestWarnings(t *testing.T) {
 	for records, want := range map[string]string{
 		"":                         "",
@@ -188,12 +188,12 @@ func TestWarnings(t *testing.T) {
 		"app CNAME www":            "", // a pool
 		"app CNAME ns1":            "",
 		"app CNAME @":              "",
-		"app CNAME primary.pg":     "1 app.db.test. CNAME leads to primary.pg.db.test.",
-		"\n\napp CNAME pg2.demo":   "3 app.db.test. CNAME leads to pg2.demo.db.test.",
+		"app CNAME primary.pg":     "1 app.db.test. CNAME points to primary.pg.db.test.",
+		"\n\napp CNAME pg2.demo":   "3 app.db.test. CNAME points to pg2.demo.db.test.",
 		"app CNAME x.example.org.": "", // nobody here knows
-		"@ MX 10 mail\n  MX 20 mail2\nmail A 192.0.2.1": "1 db.test. MX leads to mail2.db.test.",
+		"@ MX 10 mail\n  MX 20 mail2\nmail A 192.0.2.1": "1 db.test. MX points to mail2.db.test.",
 		"@ MX 0 .\n_x._tcp SRV 0 0 0 .":                 "",
-		"_x._tcp SRV 0 0 80 host":                       "1 _x._tcp.db.test. SRV leads to host.db.test.",
+		"_x._tcp SRV 0 0 80 host":                       "1 _x._tcp.db.test. SRV points to host.db.test.",
 		"app CNAME x.any\n*.any A 192.0.2.1":            "",
 		"app CNAME x.sub\nsub NS ns.example.org.":       "",
 		"app CNAME x.old\nold DNAME example.org.":       "",

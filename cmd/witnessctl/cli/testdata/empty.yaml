@@ -2,9 +2,9 @@ sites:
   - {name: north}
   - {name: south}
 devices:
-  - {name: bmc1, driver: redfish, settings: {url: "https://10.0.9.1", username: quorate, password: hunter2}}
-  - {name: bmc2, driver: redfish, settings: {url: "https://10.0.9.2", username: quorate, password: hunter2}}
-  - {name: bmc3, driver: redfish, settings: {url: "https://10.0.9.3", username: quorate, password: hunter2}}
+  - {name: bmc1, driver: redfish, settings: {url: "https://10.0.9.1", user: quorate, password: hunter2}}
+  - {name: bmc2, driver: redfish, settings: {url: "https://10.0.9.2", user: quorate, password: hunter2}}
+  - {name: bmc3, driver: redfish, settings: {url: "https://10.0.9.3", user: quorate, password: hunter2}}
 hosts:
   - {name: db1, site: north, addresses: [10.0.0.1], fence: [{level: 1, device: bmc1}]}
   - {name: db2, site: south, addresses: [10.0.0.2], fence: [{level: 1, device: bmc2}]}
@@ -27,7 +27,7 @@ pools:
     zone: db.example.org
     record: www
     check: {port: 443}
-    answers: {when_empty: last-good}
+    dns_policy: {when_empty: last-good}
     targets:
-      - {name: north, addresses: [192.0.2.1], level: 1}
-      - {name: south, addresses: [192.0.2.2], level: 2}
+      - {name: north, addresses: [192.0.2.1], priority: 1}
+      - {name: south, addresses: [192.0.2.2], priority: 2}

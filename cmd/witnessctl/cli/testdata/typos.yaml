@@ -15,5 +15,5 @@ zones:
 pools:
 - name: web
   zone: db.example.com
-  choice: orderd
+  routing_policy: orderd
   targets: [{name: north, addresses: [192.0.2.1000]}]

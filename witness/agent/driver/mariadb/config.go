@@ -1,5 +1,5 @@
 // Package mariadb is the witness-agent driver for MariaDB 10.11 and later with GTID replication.
-// docs/mariadb.md describes how to set up a pair.
+// docs/guides/mariadb.md describes how to set up a pair.
 package mariadb
 
 import (
@@ -26,9 +26,9 @@ type Config struct {
 	// Synchronous has the primary wait for a replica before it acknowledges a commit.
 	Synchronous bool `yaml:"synchronous"`
 	// Patience is how long commits wait for a silent replica before the primary asks to go on alone; 3s.
-	Patience time.Duration `yaml:"patience"`
+	Patience time.Duration `yaml:"synchronous_timeout"`
 	// Events runs the event scheduler on the primary.
-	Events bool `yaml:"events"`
+	Events bool `yaml:"event_scheduler"`
 	// ReplicaClients lists the addresses and networks that may connect while the server is not the
 	// primary. All other clients are rejected during that time.
 	ReplicaClients []string `yaml:"replica_clients"`
@@ -58,10 +58,10 @@ func New(c Config) (driver.Driver, error) {
 		}
 	}
 	r := c.Replication
-	need(r.User != "" && r.PasswordFile != "", "replication needs user and password_file")
-	need((r.Cert == "") == (r.Key == ""), "replication has only one of cert and key: give both, or none")
-	need(r.Cert == "" || r.CA != "", "replication has a cert but no ca, and so no TLS: add ca")
-	need(c.Patience >= 100*time.Millisecond, "patience is %s, but must be at least 100ms", c.Patience)
+	need(r.User != "" && r.PasswordFile != "", "replication.user and replication.password_file are required")
+	need((r.Cert == "") == (r.Key == ""), "replication.cert and replication.key must be set together")
+	need(r.Cert == "" || r.CA != "", "replication.cert requires replication.ca, which turns on TLS")
+	need(c.Patience >= 100*time.Millisecond, "synchronous_timeout is %s, but must be at least 100ms", c.Patience)
 	paths := []string{c.Socket, c.PasswordFile, c.DataDir, c.DefaultsFile, r.PasswordFile, r.CA, r.Cert, r.Key}
 	for _, path := range paths {
 		need(path == "" || filepath.IsAbs(path), "%s must be an absolute path", path)

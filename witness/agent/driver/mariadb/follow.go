@@ -50,7 +50,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 
 	source, err := s.connectPeer(ctx, net.JoinHostPort(h.Address, strconv.Itoa(int(h.Port))), st, n)
 	if err != nil {
-		return "", fmt.Errorf("cannot log in to %s as %s, so nothing was changed: %s",
+		return "", fmt.Errorf("cannot configure replication, because the agent cannot log in to the primary %s as %s: %s",
 			h.Member, s.Replication.User, stable(err))
 	}
 	defer source.Close()
@@ -92,7 +92,7 @@ func (s *server) checkCanFollow(ctx context.Context, st state, n note) error {
 	}
 	reason, err := s.findBreak(ctx, st, n)
 	if reason != "" && s.binlogFilter(ctx, st) == "" {
-		return s.markBroken("Its data cannot be compared with the primary's because " + reason + rebuild)
+		return s.markBroken("This member's data cannot be compared with the primary's because " + reason + rebuild)
 	}
 	return err
 }
@@ -110,7 +110,7 @@ func (s *server) join(
 	}
 	sameOrigin := heads(h.Base) == "" && h.Base[unlogged] == n.Inherited[unlogged]
 	if heads(has) == "" && !sameOrigin {
-		return "", s.markBroken("It has no GTID, and may lack the data that " + h.Member + " started with" + rebuild)
+		return "", s.markBroken("This member has no GTID position, and may lack the data that " + h.Member + " had before its first GTID" + rebuild)
 	}
 	mine, theirs := merge(has, n.Inherited), merge(primary.applied(), h.Base)
 	if beyond(mine, theirs) != "" {
@@ -145,7 +145,7 @@ func (s *server) join(
 	case strings.Contains(refusal, "is missing the GTID") && beyond(mine, h.Base) != "": // See skipNumbers.
 		return s.forked(st, mine, h.Base, h)
 	case now.link["Last_IO_Errno"] == notInBinlog:
-		return "", s.markBroken("The primary refuses to replicate to it" + rebuild + ": " + refusal)
+		return "", s.markBroken("The primary refuses to replicate to this member" + rebuild + ": " + refusal)
 	case refusal != "":
 		return "", fmt.Errorf("replication from %s failed: %s", h.Member, refusal)
 	}
@@ -160,10 +160,10 @@ func lookAtPrimary(ctx context.Context, source peerConn, h driver.Holder) (state
 	defer cancel()
 	st, err := look(ctx, source.DB)
 	if err != nil {
-		return st, fmt.Errorf("%s cannot be queried, so nothing was changed: %s", h.Member, stable(err))
+		return st, fmt.Errorf("cannot configure replication, because the primary %s cannot be queried: %s", h.Member, stable(err))
 	}
 	if !st.primary() {
-		return st, fmt.Errorf("%s does not accept writes yet, so nothing was changed", h.Member)
+		return st, fmt.Errorf("cannot configure replication, because the new primary %s does not accept writes yet", h.Member)
 	}
 	return st, nil
 }
@@ -217,7 +217,7 @@ func (s *server) forked(st state, mine, theirs api.Position, h driver.Holder) (l
 		read += "--start-position=" + from + " "
 	}
 	read += st.vars["log_bin_basename"] + ".*[0-9]"
-	problem := fmt.Sprintf("It has %s that %s lacks. Save them with `%s`%s", lost, h.Member, read, rebuild)
+	problem := fmt.Sprintf("This member has %s that %s lacks. Save them with `%s`%s", lost, h.Member, read, rebuild)
 	return clip(fmt.Sprintf("%s (`%s`)", lost, read)), s.markBroken(problem)
 }
 
@@ -259,7 +259,7 @@ func (s *server) startReplication(ctx context.Context, st state, h driver.Holder
 		master_ssl_ca = ?, master_ssl_capath = ?, master_ssl_cert = ?, master_ssl_key = ?`,
 		host, h.Port, s.Replication.User, secret, secure != nil, t.Verify, t.CA, t.CAPath, t.Cert, t.Key)
 	if err != nil {
-		return fmt.Errorf("CHANGE MASTER: %w", err)
+		return fmt.Errorf("CHANGE MASTER failed: %w", err)
 	}
 	return s.run(ctx, "START SLAVE")
 }

@@ -182,7 +182,7 @@ func (s *server) forgetPromotion() {
 
 func (s *server) openGate(st state) error {
 	if err := s.firewall().open(parseListener(st.vars)); err != nil {
-		return fmt.Errorf("clients cannot connect because the firewall table was not removed: %w", err)
+		return fmt.Errorf("clients cannot connect because the agent could not remove its nftables table: %w", err)
 	}
 	// An agent that may not change the mode has not restricted it either.
 	if err := setSocketMode(s.Socket, 0o777); !errors.Is(err, fs.ErrPermission) && !errors.Is(err, fs.ErrNotExist) {
@@ -228,7 +228,7 @@ func setSocketMode(path string, mode fs.FileMode) error {
 		return err
 	}
 	if info.Mode().Type() != fs.ModeSocket {
-		return fmt.Errorf("%s is not the socket itself: %w", path, fs.ErrPermission)
+		return fmt.Errorf("%s must be a socket, not a symbolic link or another kind of file: %w", path, fs.ErrPermission)
 	}
 	return os.Chmod(fmt.Sprint("/proc/self/fd/", f.Fd()), mode)
 }

@@ -161,7 +161,7 @@ func (s *server) unreplicated(ctx context.Context, st state, n note) string {
 	if s.binlogFilter(ctx, st) != "" {
 		advice = "Remove the option, restart the server and then rebuild every replica"
 	}
-	return "The replicas may lack writes because " + reason + ". " + advice + " (docs/mariadb.md, Rebuild a replica)"
+	return "The replicas may lack writes because " + reason + ". " + advice + " (see docs/guides/mariadb.md)"
 }
 
 // tendHistory records a break, creates its marker, and clears it once every replica has the marker.
@@ -248,7 +248,7 @@ func (s *server) startHistory(ctx context.Context, st state, before api.Position
 	name := markerPrefix + strings.ToLower(rand.Text()[:10])
 	return s.run(ctx, `INSERT INTO mysql.event (db, name, definer, status, body, body_utf8, comment, originator,
 			interval_value, interval_field, starts, modified, character_set_client, collation_connection, db_collation)
-		VALUES ('mysql', '`+name+`', CURRENT_USER(), 'DISABLED', 'DO 0', 'DO 0', 'See docs/mariadb.md of Quorate', 0,
+		VALUES ('mysql', '`+name+`', CURRENT_USER(), 'DISABLED', 'DO 0', 'DO 0', 'See docs/guides/mariadb.md of Quorate', 0,
 			1, 'YEAR', UTC_TIMESTAMP(), NOW(), 'latin1', 'latin1_swedish_ci', 'latin1_swedish_ci')`,
 		"DELETE FROM mysql.event WHERE db = 'mysql' AND name LIKE '"+markerPrefix+"%' AND name <> '"+name+"'")
 }
@@ -268,13 +268,14 @@ func (s *server) compareMarkers(ctx context.Context, source *sql.DB) (string, er
 	if is(err, tableDenied, columnDenied) {
 		return "", nil // After a break, the primary cannot read this member's marker either, and blocks failover.
 	} else if err != nil {
-		return "", fmt.Errorf("the primary's history marker cannot be read: %s", stable(err))
+		return "", fmt.Errorf("cannot check whether the primary's binary log was reset. "+
+			"Resets are recorded in the primary's mysql.event table. Reading that table failed: %s", stable(err))
 	}
 	mine, err := readMarkers(ctx, s.db)
 	if err != nil || mine == theirs {
 		return "", err
 	}
-	return "Its data may differ from the primary's, because a binary log was reset or filtered" + rebuild, nil
+	return "This member's data may differ from the primary's, because a binary log was reset or filtered" + rebuild, nil
 }
 
 func (s *server) replicasHaveMarker(ctx context.Context, st state, n note) (bool, error) {

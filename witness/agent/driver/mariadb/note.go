@@ -67,7 +67,8 @@ func (s *server) readNote() (n note, err error) {
 		err = json.Unmarshal(raw, &n)
 	}
 	if err != nil {
-		return n, fmt.Errorf("%s cannot be read (%w). Remove it to have the data checked again", path, err)
+		return n, fmt.Errorf("cannot read the agent's state file %s. You can remove the file. The agent then compares "+
+			"this member's data with the primary's again. Cause: %w", path, err)
 	}
 	return n, nil
 }

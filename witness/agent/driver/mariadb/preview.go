@@ -31,7 +31,7 @@ func Preview(
 
 	problems = slices.Concat(unfitSettings(st), []string{s.checkDisks(st), skipProblem(st, note{})})
 	if filter := s.binlogFilter(ctx, st); filter != "" {
-		problems = append(problems, "It would not replicate all writes. Remove "+filter+" and restart the server")
+		problems = append(problems, "The server would not replicate all writes, because it filters its binary log. Remove "+filter+" and restart the server")
 	}
 	if st.link != nil {
 		problems = append(problems, errantTransaction(st))

@@ -35,7 +35,7 @@ func (s *server) pid() (int, error) {
 		return 0, err
 	}
 	if lock.Pid <= 0 {
-		return 0, errors.New("the agent cannot see the server's process. Run both in the same PID namespace")
+		return 0, errors.New("the agent cannot see the server's process. Run the agent and the server in the same PID namespace")
 	}
 	return int(lock.Pid), nil
 }
@@ -104,8 +104,9 @@ func (s *server) deaf(ctx context.Context) error {
 		return checkSupported(row{"version": version})
 	}
 	if listens {
-		return fmt.Errorf("the server at %s cannot be managed because it holds no lock in %s. "+
-			"Set datadir to its data directory, and do not change aria_log_dir_path", s.Socket, s.DataDir)
+		return fmt.Errorf("cannot manage the server at %s. The agent cannot find its process, "+
+			"because the server holds no lock on aria_log_control in %s. "+
+			"Set `datadir` in agent.yaml to the server's data directory, and leave aria_log_dir_path at its default", s.Socket, s.DataDir)
 	}
 	return nil
 }
@@ -164,7 +165,7 @@ func (s *server) Start(ctx context.Context) error {
 		if pid, _ := s.pid(); pid != 0 { // it was readable above
 			seen = time.Now()
 		} else if time.Since(seen) > 10*time.Second {
-			return false, errors.New("it has ended")
+			return false, errors.New("the process exited")
 		}
 		said = s.db.PingContext(ctx)
 		return said == nil || isRefusal(said), nil

@@ -135,7 +135,7 @@ func (s *server) drain(ctx context.Context) error {
 		})
 	}
 	if err != nil {
-		return fmt.Errorf("the replica has received %s but applied only %s: %w",
+		return fmt.Errorf("the replica has not applied its whole relay log. It has received %s but applied only %s: %w",
 			heads(st.received()), heads(st.applied()), err)
 	}
 	return nil

@@ -88,7 +88,7 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 	}
 	failure := s.gateFailure()
 	if failure != "" {
-		warnings = append(warnings, "The agent cannot close a replica to clients, so only read_only prevents "+
+		warnings = append(warnings, "The agent cannot block client connections to a replica, so only read_only prevents "+
 			"writes. Run the agent as root on a kernel with nftables. Cause: "+failure)
 	}
 	if failure == "" && len(s.replicaClients) == 0 {
@@ -100,9 +100,9 @@ func (s *server) findSchemaWarnings(ctx context.Context) (warnings []string, err
 		names = append(names, bypass["name"])
 	}
 	if len(names) > 0 {
-		warnings = append(warnings, "Clients that reach a replica can write to it through these privileged "+
+		warnings = append(warnings, "Clients that reach a replica can write to it despite read_only. They can use these privileged "+
 			"accounts, routines and views: "+textutil.Some(names, 8)+". On the primary only, revoke READ_ONLY ADMIN "+
-			"or change the definer")
+			"from those accounts, or change the definer of those routines and views")
 	}
 	return warnings, err
 }

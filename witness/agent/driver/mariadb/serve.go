@@ -148,7 +148,7 @@ func (s *server) checkGlobalLock(st state) string {
 		return ""
 	}
 	return fmt.Sprintf("A global lock such as FLUSH TABLES WITH READ LOCK has blocked all commits for more than %s. "+
-		"Find its session with SHOW PROCESSLIST, and end it", commitTimeout)
+		"Find the session that holds the lock with SHOW PROCESSLIST, and end that session", commitTimeout)
 }
 
 // listenCheck is the result of the last attempt to log in at the member's configured addresses.
@@ -178,8 +178,8 @@ func (s *server) checkListening(ctx context.Context, st state, n note) (unfit st
 		if cause == "" {
 			continue
 		}
-		problem := fmt.Sprintf("Clients cannot reach the server at %s (%s). It has bind_address=%s and port=%s. "+
-			"Correct its option file, the firewall or the member's configuration",
+		problem := fmt.Sprintf("Clients cannot reach the server at %s (%s). The server has bind_address=%s and port=%s. "+
+			"Correct the server's option file, the firewall, or the member's address and port in the Quorate configuration",
 			address, cause, cmp.Or(st.vars["bind_address"], "*"), st.vars["port"])
 		if i == 0 {
 			return problem, nil
@@ -206,7 +206,7 @@ func (s *server) tryAddress(ctx context.Context, address string, st state, n not
 	defer conn.Close()
 	answer, err := first(ctx, conn.DB, "SELECT @@server_id AS id")
 	if err == nil && answer["id"] != st.vars["server_id"] {
-		return "another server answers there, with server_id " + answer["id"]
+		return "a different server responds at that address, with server_id " + answer["id"]
 	}
 	return ""
 }

@@ -83,11 +83,11 @@ func older(version string, than ...int) bool {
 // unsafeAtStart lists the options that would let the server write before the agent has promoted it.
 func unsafeAtStart(file row) (problems []string) {
 	if cmp.Or(file["read_only"], "OFF") == "OFF" {
-		problems = append(problems, "The server would start as a second primary. Add read_only=ON to its option file")
+		problems = append(problems, "The server would start as a second primary, because it is writable at startup. Add read_only=ON to its option file")
 	}
 	if scheduler := cmp.Or(file["event_scheduler"], "OFF"); scheduler != "OFF" && scheduler != "DISABLED" {
-		problems = append(problems, "Events would run on a replica. Remove event_scheduler from the option file, "+
-			"and set `events: true` in agent.yaml")
+		problems = append(problems, "Scheduled events would run on a replica. Remove event_scheduler from the option file, "+
+			"and set `event_scheduler: true` in agent.yaml to run them only on the primary")
 	}
 	return problems
 }
@@ -112,7 +112,7 @@ func unfitSettings(st state) (problems []string) {
 }
 
 func errSeveralSources(st state) error {
-	return fmt.Errorf("multi-source replication is not supported, and the server has the connections '%s'. "+
+	return fmt.Errorf("multi-source replication is not supported. The server has the connections '%s'. "+
 		"Remove all but one with STOP SLAVE 'name'; RESET SLAVE 'name' ALL", strings.Join(st.sources, "', '"))
 }
 
@@ -121,7 +121,7 @@ func (c Config) settingWarnings(st state, file row) (warnings []string) {
 	if file != nil {
 		warnings = unsafeAtStart(file)
 		if file["skip_slave_start"] != "ON" {
-			warnings = append(warnings, "After a restart the server would replicate before its data is checked. "+
+			warnings = append(warnings, "After a restart the server would replicate before the agent has checked its data for divergence. "+
 				"Add skip_slave_start=ON to its option file")
 		}
 	}
@@ -137,14 +137,14 @@ func (c Config) settingWarnings(st state, file row) (warnings []string) {
 	}
 	if st.vars["event_scheduler"] == "ON" && !c.Events {
 		warnings = append(warnings, "The event scheduler is on, but would be off after a failover. "+
-			"Set `events: true` in agent.yaml")
+			"Set `event_scheduler: true` in agent.yaml")
 	}
 	if st.vars["event_scheduler"] == "DISABLED" && c.Events {
-		warnings = append(warnings, "Events cannot run on this server. Remove event_scheduler=DISABLED and restart it")
+		warnings = append(warnings, "Scheduled events cannot run on this server. Remove event_scheduler=DISABLED and restart the server")
 	}
 	doesNotAcknowledge := st.fetching() && st.vars["rpl_semi_sync_slave_enabled"] == "OFF"
 	if c.Synchronous && doesNotAcknowledge {
-		warnings = append(warnings, "This replica does not acknowledge commits. "+
+		warnings = append(warnings, "This replica does not acknowledge commits, which synchronous replication requires. "+
 			"Set rpl_semi_sync_slave_enabled=ON and restart the replication I/O thread")
 	}
 	return warnings

@@ -59,7 +59,7 @@ func skipProblem(st state, n note) string {
 	case skipped != "":
 		return skipped + rebuild
 	case filter != "":
-		return "It would skip changes because " + filter + " is set. Remove that setting"
+		return "The replica would skip changes because " + filter + " is set. Remove that setting"
 	}
 	return ""
 }
@@ -68,7 +68,7 @@ func skippedUnderFilter(st state, n note) string {
 	if n.Filter == "" || n.FilteredAt.Covers(st.applied()) {
 		return ""
 	}
-	return "It may lack changes because it replicated while " + n.Filter + " was set"
+	return "The replica may lack changes because it replicated while " + n.Filter + " was set"
 }
 
 // trackSkips records that a replica has skipped changes, so that it stays unfit afterwards.
@@ -156,7 +156,7 @@ func (s *server) auditRestart(ctx context.Context, st state, n note) (string, *a
 			return "", n.Audit, err
 		}
 		if missing != "" {
-			return "It skipped transaction " + missing + " when replication was restarted", nil, nil
+			return "The replica skipped transaction " + missing + " when replication was restarted", nil, nil
 		}
 	}
 	if last != nil && !restarted {

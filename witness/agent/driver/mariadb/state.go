@@ -83,10 +83,10 @@ func (s *server) lookLocal(ctx context.Context) (state, error) {
 	if errors.As(err, new(unsupportedError)) {
 		return state{}, err
 	} else if err != nil {
-		return state{}, fmt.Errorf("query at %s: %w", s.Socket, err)
+		return state{}, fmt.Errorf("cannot query the server at %s: %w", s.Socket, err)
 	}
 	if id == "" {
-		return state{}, errors.New("the server process has just ended")
+		return state{}, errors.New("the server process has just exited")
 	}
 	st.instance = id
 	s.wasReadOnly.Store(!st.primary())

@@ -77,7 +77,7 @@ func (s *server) Status(ctx context.Context) (driver.Status, error) {
 	case isRefusal(err):
 		return out, fmt.Errorf("%w: %w", driver.ErrRefused, err)
 	case attempt.Err() != nil && s.db.PingContext(ctx) == nil:
-		return out, fmt.Errorf("%w: it responds, but its status queries are blocked. Check SHOW PROCESSLIST",
+		return out, fmt.Errorf("%w. It responds to pings, but the agent's status queries are blocked. Check SHOW PROCESSLIST",
 			driver.ErrBusy)
 	}
 	return out, err
@@ -122,7 +122,7 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 		out.Unreachable = s.reachability.Unreachable()
 		out.WritesBlocked = s.checkGlobalLock(st)
 		if filter := st.replicationFilter(); filter != "" {
-			out.Warnings = append(out.Warnings, "This server would skip changes as a replica. Remove "+filter)
+			out.Warnings = append(out.Warnings, "This server would skip changes as a replica, because it has a replication filter or skip setting. Remove "+filter)
 		}
 	} else {
 		unfit = slices.Insert(unfit, 0, s.judgeReplica(ctx, st, n, &out))
@@ -148,8 +148,8 @@ func (s *server) status(ctx context.Context) (driver.Status, error) {
 
 // Advice that several messages end with.
 const (
-	rebuild = ". To repair this member, rebuild it from the primary (docs/mariadb.md, Rebuild a replica)"
-	behind  = ". Wait until it replicates from the primary, or accept the loss with STOP SLAVE; RESET SLAVE ALL"
+	rebuild = ". To repair this member, rebuild it from the primary (see docs/guides/mariadb.md)"
+	behind  = ". Wait until the replica has caught up with the primary, or accept the data loss with STOP SLAVE; RESET SLAVE ALL"
 )
 
 // judgeReplica fills in the fields that describe replication, and returns why the replica is unfit.
@@ -161,7 +161,7 @@ func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver
 			out.LinkError = clip(cmp.Or(st.link["Last_IO_Error"], out.NoFailover))
 		}
 		if out.NoFailover == "" && st.delayed() {
-			out.NoFailover = "It is a delayed replica (MASTER_DELAY is " + st.link["SQL_Delay"] + " s). " +
+			out.NoFailover = "This member is a delayed replica (MASTER_DELAY is " + st.link["SQL_Delay"] + " s). " +
 				"To allow failover, run STOP SLAVE; CHANGE MASTER TO master_delay = 0; START SLAVE"
 		}
 	}
@@ -174,7 +174,7 @@ func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver
 		return problem
 	}
 	if filter := s.binlogFilter(ctx, st); filter != "" {
-		return "As the primary it would not replicate all writes. Remove " + filter + " and restart the server"
+		return "As the primary, this server would not replicate all writes, because it filters its binary log. Remove " + filter + " and restart the server"
 	}
 	if !linked {
 		return ""
@@ -186,14 +186,14 @@ func (s *server) judgeReplica(ctx context.Context, st state, n note, out *driver
 	restarted := !st.hasReplicated(n) || n.StartedIn != "" && n.StartedIn != st.instance
 	switch {
 	case !st.applying() && st.link["Last_SQL_Error"] != "":
-		return "It cannot apply what it received: " + st.link["Last_SQL_Error"]
+		return "The replica cannot apply the changes that it received: " + st.link["Last_SQL_Error"]
 	case !st.usesGTID():
-		return "What it has received is unknown, because it replicates without GTIDs. The agent corrects that " +
-			"while the primary is running"
+		return "The replica's position is unknown, because it replicates without GTIDs. The agent switches it to GTIDs " +
+			"as soon as the primary is reachable"
 	case st.halted() && !st.applied().Covers(st.received()):
-		return "Replication was stopped before all changes were applied, and MariaDB discards the rest" + behind
+		return "Replication was stopped before all changes were applied. MariaDB discards the rest of the relay log" + behind
 	case s.Synchronous && (restarted || !caughtUp):
-		return "It has not caught up since it was started, and may lack commits that it acknowledged" + behind
+		return "The replica has not caught up since it was started, and may lack commits that it acknowledged" + behind
 	}
 	if checked := n.Epoch != 0 && !restarted; checked && caughtUp && st.fetching() {
 		out.Source = st.sourceAddress(n)
@@ -219,7 +219,7 @@ func stoppedByAdministrator(st state, n note) string {
 	}
 	for _, thread := range []string{"SQL", "IO"} {
 		if st.link["Slave_"+thread+"_Running"] == "No" && st.link["Last_"+thread+"_Errno"] == "0" {
-			return strings.TrimSpace("An administrator stopped replication (" + thread + " thread). " +
+			return strings.TrimSpace("An operator stopped replication (" + thread + " thread). " +
 				"To resume it, run START SLAVE " + st.connection())
 		}
 	}

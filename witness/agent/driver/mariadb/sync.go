@@ -110,7 +110,7 @@ func (s *server) checkSync(ctx context.Context, st state, n note, counters row, 
 		return driver.Lonely, warnings
 	case !st.waitsStrictly() && cluster.Maintenance:
 		return driver.Catching, append(warnings, "Replication is not synchronous because an "+
-			"rpl_semi_sync_master_* setting was changed. The agent restores it when maintenance mode ends")
+			"rpl_semi_sync_master_* setting was changed. The agent restores the setting when maintenance mode ends")
 	case !st.waitsStrictly():
 		return driver.Joined, warnings // SetAlone restores the settings.
 	case found.caughtUp && found.acknowledging >= clients && complete:

@@ -153,7 +153,8 @@ func (s *server) copyEventStates(ctx context.Context, st state, source *sql.DB) 
 	}
 	theirs, err := query(ctx, source, allEvents)
 	if err != nil {
-		return fmt.Errorf("the primary's events cannot be read, so a promotion may enable too many: %w", err)
+		return fmt.Errorf("promoting this member may enable scheduled events that are disabled on the primary. "+
+			"The agent cannot read the primary's events: %w", err)
 	}
 	for _, e := range theirs {
 		want := "SLAVESIDE_DISABLED"

@@ -104,7 +104,7 @@ func (s *server) recordUnlogged(ctx context.Context, st state, table string) err
 		if n.Led {
 			n.Break, n.Marked = reason, false
 		} else if n.Skipped == "" && st.link != nil {
-			n.Skipped = "Its data may differ from the primary's because " + reason
+			n.Skipped = "This member's data may differ from the primary's because " + reason
 		}
 	})
 }

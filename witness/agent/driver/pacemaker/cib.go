@@ -85,7 +85,7 @@ func (p *pacemaker) look(ctx context.Context) (*cib, error) {
 	if err == nil {
 		p.cib, p.seen = c, time.Now()
 	} else if ctx.Err() == nil || time.Since(p.seen) > patience {
-		return nil, fmt.Errorf("its Pacemaker does not answer: %w", err)
+		return nil, fmt.Errorf("cannot query Pacemaker: %w", err)
 	}
 	return p.cib, nil
 }
@@ -119,27 +119,31 @@ func (c *cib) unfit(name, lease, ticket string) string {
 	g, at := c.resource(lease)
 	switch {
 	case state.Join != "member":
-		return "its node has not joined Pacemaker's cluster"
+		return "the node has not joined the Pacemaker cluster"
 	case !on(c.Quorum) && c.Options.get("no-quorum-policy") != "ignore":
-		return "its Pacemaker has no quorum"
+		return "the Pacemaker cluster has no quorum"
 	case on(lasting.get("standby")) || on(state.Transient.get("standby")):
-		return "its node is in standby"
+		return "the Pacemaker node is in standby"
 	case on(lasting.get("maintenance")) || on(c.Options.get("maintenance-mode")):
-		return "its Pacemaker is in maintenance"
+		return "the Pacemaker node or cluster is in maintenance mode"
 	case at < 0:
-		return "its Pacemaker has no resource ocf:quorate:lease with lease=" + lease + ", alone or in a group"
+		return "Pacemaker has no ocf:quorate:lease resource with lease=" + lease + ", either standalone or in a group"
 	case at > 0:
-		return fmt.Sprintf("%s would run without the lease: make %s the first of the group %s", g.Members[0].ID, g.Members[at].ID, g.ID)
+		return fmt.Sprintf("%s would run without the lease, because it starts before the lease resource. "+
+			"Make %s the first resource in the group %s", g.Members[0].ID, g.Members[at].ID, g.ID)
 	}
 	for _, p := range c.Primitives {
 		// Pacemaker starts nothing before it has fenced a lost node, and only a holder may have one fenced.
 		if ticket == "" && p.Type == "fence_witness" && p.Parameters.get("cluster") == lease {
-			return fmt.Sprintf("with %s no survivor could take over, since it needs the lease first: give the agents a ticket", p.ID)
+			return fmt.Sprintf("failover would deadlock. The surviving node needs the lease to use the fence device %s, "+
+				"but Pacemaker starts the lease resource only after fencing. "+
+				"Set `pacemaker.ticket` in agent.yaml on every node, so that the lease is acquired first", p.ID)
 		}
 	}
 	for _, k := range c.Constraints {
 		if k.Ticket == ticket && k.Resource != g.ID && k.Resource != g.Members[0].ID {
-			return fmt.Sprintf("what the constraint %s ties to the ticket could outlast the lease: order and colocate it after %s instead", k.ID, g.ID)
+			return fmt.Sprintf("the resource in the ticket constraint %s could keep running after the lease expires. "+
+				"Replace the constraint with order and colocation constraints on %s", k.ID, g.ID)
 		}
 	}
 	return c.failed(name, lease)
@@ -151,7 +155,7 @@ func (c *cib) failed(name, lease string) string {
 	for _, p := range g.Members {
 		for _, a := range named(c.States, name).Transient {
 			if strings.HasPrefix(a.Name, "fail-count-"+p.ID+"#") && a.Value == "INFINITY" {
-				return fmt.Sprintf("%s has failed on its node; after the repair: crm_resource --cleanup --resource %[1]s", p.ID)
+				return fmt.Sprintf("the resource %s has failed on this node. Fix the cause, then run `crm_resource --cleanup --resource %[1]s`", p.ID)
 			}
 		}
 	}

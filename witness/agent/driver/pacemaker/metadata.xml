@@ -3,22 +3,23 @@
 <resource-agent name="lease" version="1.0">
   <version>1.1</version>
   <longdesc lang="en">
-Runs on the node that holds a lease of the witnesses of Quorate, and so on one node of all. Make it the first of the group
-that may run only once. It needs witness-agent on each node, with the driver pacemaker for this lease.
+This resource runs only on the node that holds a Quorate lease. Make it the first resource in a group that must never
+run on two nodes at once. Every node must run witness-agent with the pacemaker driver for this lease.
 
-start waits for the lease: give it the time that a failover takes. monitor fails when the lease is about to end: its
-interval is part of the time in which everything has to stop. stop tells witness-agent that everything has stopped.
+The start action waits for the lease, so its timeout must be longer than a failover. The monitor action fails when the
+lease is about to expire. Keep the monitor interval short, because it reduces the time that the group has to stop.
+The stop action tells witness-agent that all resources in the group have stopped.
   </longdesc>
-  <shortdesc lang="en">Holds a lease of the witnesses of Quorate</shortdesc>
+  <shortdesc lang="en">Runs only on the node that holds a Quorate lease</shortdesc>
   <parameters>
     <parameter name="lease" required="1" unique="1">
-      <longdesc lang="en">The name of the lease, as the witnesses and witness-agent have it.</longdesc>
+      <longdesc lang="en">The name of the lease in the configuration of the witnesses and of witness-agent.</longdesc>
       <shortdesc lang="en">Name of the lease</shortdesc>
       <content type="string"/>
     </parameter>
     <parameter name="state_dir">
-      <longdesc lang="en">The folder in which witness-agent writes down what it holds: state_dir of its configuration.</longdesc>
-      <shortdesc lang="en">State of witness-agent</shortdesc>
+      <longdesc lang="en">The directory in which witness-agent stores its lease state. It must match state_dir in agent.yaml.</longdesc>
+      <shortdesc lang="en">State directory of witness-agent</shortdesc>
       <content type="string" default="/var/lib/witness-agent"/>
     </parameter>
   </parameters>

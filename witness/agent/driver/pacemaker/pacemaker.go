@@ -1,4 +1,4 @@
-// Package pacemaker lets Pacemaker run things only on the node that holds a lease (docs/tickets.md). It has two halves: the
+// Package pacemaker lets Pacemaker run things only on the node that holds a lease (docs/guides/pacemaker-tickets.md). It has two halves: the
 // [Resource] ocf:quorate:lease, after which the others are ordered, and the driver of the agent.
 //
 // The proof that nothing runs is that Pacemaker has called the resource's stop, which it does after all that is ordered after it
@@ -40,7 +40,7 @@ type pacemaker struct {
 // New checks the configuration, and touches nothing.
 func New(c Config) (driver.Driver, error) {
 	if c.Ticket != "" && !plainName.MatchString(c.Ticket) {
-		return nil, fmt.Errorf("ticket: %q is no name of a ticket: take letters, digits, dots and dashes", c.Ticket)
+		return nil, fmt.Errorf("ticket: %q is not a valid ticket name. Use letters, digits, dots and dashes", c.Ticket)
 	}
 	return &pacemaker{Config: c}, nil
 }
@@ -101,7 +101,8 @@ func (p *pacemaker) Promote(ctx context.Context, _ driver.Holder) error {
 		return err
 	}
 	if !until(ctx, func() bool { return p.has(active) }) {
-		return fmt.Errorf("the ticket %s is granted, but Pacemaker has not started the resource of the lease here; `crm_mon -1 --include=all` may show why", p.Ticket)
+		return fmt.Errorf("the ticket %s is granted, but Pacemaker did not start the lease resource on this node. "+
+			"Check `crm_mon -1 --include=all`", p.Ticket)
 	}
 	return nil
 }
@@ -134,7 +135,8 @@ func (p *pacemaker) Demote(ctx context.Context) error {
 		told = errors.Join(revoked, deleted)
 	}
 	if !until(ctx, func() bool { return p.lacks(active) }) {
-		return errors.Join(errors.New("what Pacemaker runs under the lease has not stopped in time: a stop is slow or has failed, or Pacemaker is in maintenance or gone"), told)
+		return errors.Join(errors.New("the Pacemaker resources that depend on the lease did not stop in time. "+
+			"A stop operation is slow or has failed, or Pacemaker is in maintenance mode or not running"), told)
 	}
 	return nil
 }

@@ -111,9 +111,9 @@ func TestUnfit(t *testing.T) {
 		{`quorum="1"`, `quorum="0"`, "no quorum"},
 		{"lasting", "standby", "standby"},
 		{"option", "maintenance-mode", "maintenance"},
-		{`value="shop"`, `value="mail"`, "no resource"},
+		{`value="shop"`, `value="mail"`, "no ocf:quorate:lease resource"},
 		{"<!--first-->", `<primitive id="fs"/>`, "fs would run without the lease"},
-		{`"U"`, `"T"`, "the constraint other"},
+		{`"U"`, `"T"`, "the ticket constraint other"},
 	} {
 		if got := parsed(t, tt[0], tt[1]).unfit("n1", "shop", "T"); !strings.Contains(got, tt[2]) || (got == "") != (tt[2] == "") {
 			t.Errorf("with %s: %q, want %q", tt[1], got, tt[2])

@@ -38,10 +38,10 @@ func (r Resource) do(ctx context.Context, m marks, action string, out io.Writer)
 	case action == "meta-data":
 		_, err = io.WriteString(out, metadata)
 	case action != "start" && action != "stop" && action != "monitor" && action != "validate-all":
-		return Unimplemented, fmt.Errorf("there is no action %q: there are start, stop, monitor, validate-all and meta-data", action)
+		return Unimplemented, fmt.Errorf("unknown action %q. Use start, stop, monitor, validate-all or meta-data", action)
 	case !valid && action == "stop": // it has never started; a stop that fails would have the node fenced
 	case !valid:
-		return NotConfigured, fmt.Errorf("lease=%q: name the lease as the witnesses and the agent have it", r.Lease)
+		return NotConfigured, fmt.Errorf("the parameter lease=%q is not valid. Set it to the name of the lease in agent.yaml", r.Lease)
 	case action == "start":
 		err = r.start(ctx, m)
 	case action == "stop":
@@ -66,7 +66,8 @@ func (r Resource) may(m marks) error {
 		return err
 	}
 	if !m.has(held) {
-		return errors.New("witness-agent gives up the lease " + r.Lease + ", or has another driver for it than pacemaker")
+		return errors.New("the lease resource is not allowed to run on this node. " +
+			"Either witness-agent is releasing the lease " + r.Lease + ", or agent.yaml does not use the pacemaker driver for that lease")
 	}
 	return nil
 }
@@ -87,7 +88,7 @@ func (r Resource) start(ctx context.Context, m marks) (err error) {
 		return true
 	})
 	if err != nil {
-		return fmt.Errorf("%w; `witnessctl cluster explain %s` says why", err, r.Lease)
+		return fmt.Errorf("%w. Run `witnessctl cluster explain %s` for details", err, r.Lease)
 	}
 	return nil
 }

@@ -1,5 +1,5 @@
 // Package script is the driver for any service: one program of the operator, with a verb as its last argument and the exit codes
-// of an OCF resource agent. docs/agent.md has the verbs.
+// of an OCF resource agent. docs/guides/custom-services.md has the verbs.
 package script
 
 import (
@@ -33,7 +33,7 @@ type script []string
 // New checks the configuration, and touches nothing. The driver is a [driver.Synchronous].
 func New(c Config) (driver.Driver, error) {
 	if len(c.Command) == 0 || !filepath.IsAbs(c.Command[0]) {
-		return nil, errors.New("command: needs a program by its whole path, such as [/usr/local/bin/billing-ha]")
+		return nil, errors.New("command: must start with the absolute path of a program, such as [/usr/local/bin/billing-ha]")
 	}
 	return script(c.Command), nil
 }
@@ -85,7 +85,8 @@ func (s script) Status(ctx context.Context) (driver.Status, error) {
 		return driver.Status{}, err
 	}
 	if !slices.Contains([]driver.Sync{"", driver.InSync, driver.Catching, driver.Stuck, driver.Lonely, driver.Joined}, status.Sync) {
-		return driver.Status{}, fmt.Errorf("%s monitor prints sync=%q: it can be in-sync, catching, stuck, lonely or joined", s[0], status.Sync)
+		return driver.Status{}, fmt.Errorf("`%s monitor` printed the invalid value sync=%q. "+
+			"The value must be in-sync, catching, stuck, lonely or joined (see docs/guides/custom-services.md)", s[0], status.Sync)
 	}
 	if out, err = s.run(ctx, "position"); hook.Code(err) == unimplemented {
 		return status, nil
@@ -112,12 +113,14 @@ func position(out string) (api.Position, error) {
 		i := strings.LastIndexByte(word, ':')
 		n, err := strconv.ParseUint(word[i+1:], 10, 64)
 		if i < 1 || err != nil {
-			return nil, fmt.Errorf("position prints %q, which is not HISTORY:NUMBER", word)
+			return nil, fmt.Errorf("the script's position action printed %q, but the format must be HISTORY:NUMBER. "+
+				"HISTORY names a replication timeline, and NUMBER is the offset in it", word)
 		}
 		p[word[:i]] = n
 	}
 	if len(p) == 0 || len(p) > 32 {
-		return nil, fmt.Errorf("position prints %d histories: it has to be 1 to 32, or exit code 3 for a service without data", len(p))
+		return nil, fmt.Errorf("the script's position action printed %d HISTORY:NUMBER values. "+
+			"It must print 1 to 32, or exit with code 3 if the service has no data", len(p))
 	}
 	return p, nil
 }

@@ -25,11 +25,11 @@ func TestStatus(t *testing.T) {
 		"monitor) echo source=10.0.0.1; echo unfit=its disk;; position) echo a:b:1; echo c:2": "{replica a:b:1,c:2 its disk 10.0.0.1 }",
 		"monitor) echo sync=stuck; exit 8":                "{primary nothing   stuck}",
 		"monitor) tail --pid $PPID -f /dev/null & exit 0": "{replica nothing   }",
-		"monitor) echo sync=yes; exit 8":                  `prints sync="yes"`,
+		"monitor) echo sync=yes; exit 8":                  `printed the invalid value sync="yes"`,
 		"monitor) echo no socket >&2; exit 1":             "monitor: exit code 1: no socket",
 		"monitor) kill -9 $$":                             "signal: killed",
-		"monitor | position) ":                            "prints 0 histories",
-		"monitor) ;; position) echo 17":                   `prints "17"`,
+		"monitor | position) ":                            "printed 0 HISTORY:NUMBER values",
+		"monitor) ;; position) echo 17":                   `printed "17"`,
 		"monitor) ;; position) echo h:1; false":           "position: exit code 1",
 	} {
 		status, err := open(t, cases).Status(t.Context())
@@ -51,7 +51,7 @@ func TestOnlyTheScriptKnowsHowItsServiceStarts(t *testing.T) {
 
 func TestFollow(t *testing.T) {
 	h := driver.Holder{Lease: "l", Member: "b", Epoch: 7, Address: "10.0.0.2", Port: 99}
-	d := open(t, `follow) echo "lost=$QUORATE_LEASE $QUORATE_MEMBER $QUORATE_EPOCH $QUORATE_HOLDER $QUORATE_HOLDER_ADDRESS:$QUORATE_HOLDER_PORT"; exit 1`)
+	d := open(t, `follow) echo "lost=$QUORATE_LEASE $QUORATE_MEMBER $QUORATE_EPOCH $QUORATE_PRIMARY $QUORATE_PRIMARY_ADDRESS:$QUORATE_PRIMARY_PORT"; exit 1`)
 	if lost, err := d.Follow(hook.With(t.Context(), hook.Scope{Member: "a", Holder: h}), h); lost != "l a 7 b 10.0.0.2:99" || err == nil {
 		t.Errorf("%q, %v", lost, err)
 	}

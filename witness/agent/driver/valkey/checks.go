@@ -20,9 +20,9 @@ var requirements = []struct {
 	{command{"CONFIG", "SET", "quorate-probe", ""}, true, "the agent cannot promote or demote the server"},
 	{command{"REPLICAOF", "127.0.0.1", "quorate-probe"}, true, "the agent cannot promote or demote the server"},
 	{command{"CLIENT", "KILL", "ADDR", "0.0.0.0:0"}, true, "the agent cannot disconnect clients after a demotion"},
-	{listSource, false, "the agent has to trust the addresses that replicas announce"},
-	{getMark, false, "the server's position is unknown after a restart"},
-	{command{"BGSAVE", "quorate-probe"}, false, "a former primary cannot save writes that its successor lacks"},
+	{listSource, false, "the agent cannot verify the addresses that replicas announce"},
+	{getMark, false, "the server's replication position is unknown after a restart"},
+	{command{"BGSAVE", "quorate-probe"}, false, "the agent cannot save unreplicated writes in a snapshot after a failover"},
 	{command{"SHUTDOWN", "quorate-probe"}, false, "the agent can stop the server only with SIGKILL"},
 }
 
@@ -128,19 +128,20 @@ func (st state) cannotAppend() bool {
 // checkSettings warns of settings and limits that may cause trouble later.
 func (s *server) checkSettings(st state, r *report) {
 	if st.settings["replica-read-only"] == "no" {
-		r.warn("replica-read-only is no, so the server accepts writes as a replica until the agent corrects that. " +
-			"Set replica-read-only yes, also in the configuration file")
+		r.warn("replica-read-only is no, so the server can accept writes while it is a replica. " +
+			"Set replica-read-only yes, both at run time and in the configuration file. " +
+			"The agent corrects only the run-time value, and only on a replica")
 	}
 	if st.settings["requirepass"] != "" && st.settings["masterauth"] == "" {
 		r.warn("requirepass is set but masterauth is not, so the server probably cannot replicate. Set masterauth")
 	}
 	if !s.Synchronous && st.settings.number("min-replicas-to-write") > 0 {
-		r.warn("min-replicas-to-write is set, so the server rejects writes after a failover until a replica is back. " +
-			"Set it to 0, or set synchronous: true in the agent's configuration")
+		r.warn("min-replicas-to-write is set, so a new primary rejects writes until a replica connects. " +
+			"Set it to 0, or set `synchronous: true` in agent.yaml so that the agent manages the setting")
 	}
 	if s.Synchronous && st.settings.number("min-replicas-max-lag") > maxReplicaSilence {
-		r.warn("min-replicas-max-lag is above %d, so the primary accepts writes long after it has lost its replica. "+
-			"Set it to %d", maxReplicaSilence, defaultMaxLag)
+		r.warn("min-replicas-max-lag is above %d, so the primary accepts writes long after losing its replica. "+
+			"Set min-replicas-max-lag to %d", maxReplicaSilence, defaultMaxLag)
 	}
 	if st.isAtMaxClients() {
 		r.warn("the server rejects new connections, because it has reached maxclients (%d). "+
@@ -160,7 +161,7 @@ func (s *server) checkSettings(st state, r *report) {
 
 // SentinelWarning is the warning about a server that a Sentinel monitors.
 const SentinelWarning = "a Sentinel monitors the server, and may promote a replica without the lease. " +
-	"Stop all Sentinels"
+	"Stop all Sentinels that monitor this server"
 
 // checkSentinels warns of Sentinels, which subscribe to a channel on every server that they monitor.
 // The check is skipped if the agent may not run PUBSUB.

@@ -21,7 +21,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 		return "", err
 	}
 	if st.isPrimary() {
-		return "", cmp.Or(s.Demote(ctx), errors.New("the server has just been demoted, and replicates at the next attempt"))
+		return "", cmp.Or(s.Demote(ctx), errors.New("the server has just been demoted, and will start replicating at the agent's next attempt"))
 	}
 	holder := s.endpointOf(h)
 	maintenance := s.members().Maintenance
@@ -51,7 +51,7 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	case st.isLoading():
 		return "", errors.New("the server is loading its data")
 	case !primary.state.isPrimary():
-		return "", fmt.Errorf("%s is not a primary yet", h.Member)
+		return "", fmt.Errorf("cannot replicate from %s, because its server is not a primary yet", h.Member)
 	}
 	if err := releaseOf(st.info).checkCanReplicate(releaseOf(primary.state.info)); err != nil {
 		s.recordParking()
@@ -68,19 +68,20 @@ func (s *server) Follow(ctx context.Context, h driver.Holder) (lost string, err 
 	}
 	// A replica exits when it cannot write a command, before the agent can repair its file.
 	if st.cannotAppend() {
-		return "", errors.New("replication starts only when the server can write to its disk. Check the free space")
+		return "", errors.New("cannot start replication until the server can write to its disk. Check the free space")
 	}
 
 	if lost = st.describeLoss(primary.state, h); diverged.ownWrites && !diverged.resyncing {
-		lost = "any writes that it did not receive from the primary, because " + diverged.reason
+		lost = "any writes that did not come from the primary, because " + diverged.reason
 	}
 	if lost != "" && !s.Discard {
 		file, err := s.saveSnapshot(ctx, st, h.Epoch)
 		if err != nil {
-			return "", fmt.Errorf("it may have writes that %s lacks, and replicates only after saving them. "+
-				"Set `discard: true` to skip that: %w", h.Member, err)
+			return "", fmt.Errorf("cannot start replication, because saving a snapshot failed. "+
+				"The snapshot preserves writes that the primary %s may lack. "+
+				"To discard those writes instead, set `discard_diverged_data: true` in agent.yaml. Cause: %w", h.Member, err)
 		}
-		lost += ". Its data is kept in " + file
+		lost += ". The member's previous data is saved in " + file
 	}
 	s.disconnectPeers()
 	if needsFullCopy {
@@ -174,7 +175,7 @@ func (s *server) saveSnapshot(ctx context.Context, st state, epoch uint64) (file
 		return save.file, nil
 	}
 	var now state
-	err = waitUntil(ctx, "the save is still running", func() (done bool, err error) {
+	err = waitUntil(ctx, "BGSAVE is still running", func() (done bool, err error) {
 		now, err = s.readState(ctx)
 		return now.info["rdb_bgsave_in_progress"] == "0", err
 	})
@@ -232,16 +233,16 @@ func (st state) describeLoss(primary state, h driver.Holder) string {
 	hadNothingElse := st.mark.By == h.Member || st.hasExactOffset() || st.restored != nil
 	now := st.live()
 	continuesCommon := now.history == common.history || st.previous().history == common.history
-	split := fmt.Sprintf("all writes after byte %d of history %s", common.offset, common.history)
+	split := fmt.Sprintf("all writes after offset %d of replication ID %s", common.offset, common.history)
 	switch {
 	case has.Covers(own) && hadNothingElse:
 		return ""
 	case common.history == "":
-		return fmt.Sprintf("possibly all of its keys: it is at %s, and %s has none of that history", own, h.Member)
+		return fmt.Sprintf("possibly all keys. This server (position %s) has no replication history in common with %s", own, h.Member)
 	case st.hasExactOffset() && continuesCommon: // The offset continues across a promotion.
 		return fmt.Sprintf("%s: exactly %d bytes", split, now.offset-min(now.offset, common.offset))
 	}
-	return fmt.Sprintf("%s, if it took any: at least %d bytes. The exact amount is unknown after its restart",
+	return fmt.Sprintf("possibly %s: at least %d bytes. The exact amount is unknown, because the server has restarted",
 		split, own[common.history]-min(own[common.history], common.offset))
 }
 

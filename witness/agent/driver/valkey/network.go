@@ -32,7 +32,7 @@ const (
 
 var (
 	errUnreachable = errors.New("the connection failed")
-	errTLS         = errors.New("TLS failed")
+	errTLS         = errors.New("the TLS handshake failed")
 )
 
 // route is one way to connect to a server over the network.
@@ -176,7 +176,7 @@ func (s *server) probeAddresses(ctx context.Context, st state, self api.Endpoint
 	check := addressCheck{at: time.Now()}
 	port := cmp.Or(self.Port, st.plainPort(), st.tlsPort())
 	if port == 0 {
-		check.unfit = "clients cannot reach the server, because it has port 0 and no tls-port. Set a port"
+		check.unfit = "clients cannot reach the server, because it has port 0 and no tls-port. Set `port` or `tls-port`"
 		return check
 	}
 	var closed []string
@@ -196,8 +196,8 @@ func (s *server) probeAddresses(ctx context.Context, st state, self api.Endpoint
 		case errors.Is(err, driver.ErrRefused), errors.Is(err, errTLS):
 			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot open a new connection to %s: %v", to, err))
 		case timedOut && !isLocal(host): // Many NAT gateways do not forward connections from the inside.
-			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot verify that clients reach %s, "+
-				"because the address is not on this host and does not answer", to))
+			check.warnings = append(check.warnings, fmt.Sprintf("the agent cannot verify that clients reach %s. "+
+				"The address does not respond from this host, but it is not a local address and may be behind NAT", to))
 		default:
 			if timedOut {
 				err = errors.New("the connection timed out")
@@ -224,7 +224,7 @@ func (s *server) probeAddress(ctx context.Context, st state, to route, timeout t
 	_, err := c.query(ctx, st.run(), command{"PING"})
 	switch {
 	case errors.Is(err, errRestarted):
-		return errors.New("another server answers there")
+		return errors.New("a different server responds at that address")
 	case errors.Is(err, errClosed) && to.tls: // TLS 1.3 rejects a client certificate after the handshake.
 		return fmt.Errorf("%w: %w", errTLS, err)
 	case errors.Is(err, errClosed) && st.isAtMaxClients():

@@ -47,7 +47,7 @@ func (s *server) observe(st state) (restartedAsPrimary bool) {
 		s.observeReplica(before, st)
 	}
 	if now := st.live(); now.history == s.strayHistory && now.offset > max(st.previous().offset, 1) {
-		s.divergence = divergence{reason: "it accepted writes after a manual REPLICAOF NO ONE", ownWrites: true}
+		s.divergence = divergence{reason: "the server accepted writes after a manual REPLICAOF NO ONE", ownWrites: true}
 	}
 	if !st.isApplyBlocked() {
 		s.blockedSince = time.Time{}
@@ -82,11 +82,11 @@ func (s *server) observeReplica(before, st state) {
 	switch {
 	case st.isLoading():
 	case mayHaveAcceptedWrites(before, st):
-		s.divergence = divergence{reason: "it may have accepted writes with replica-read-only no", ownWrites: true}
+		s.divergence = divergence{reason: "the server may have accepted writes while replica-read-only was no", ownWrites: true}
 	case before.info != nil && st.info.number(failures) > before.info.number(failures):
-		s.divergence = divergence{reason: "it failed to execute a command of the primary, and its log has the error"}
+		s.divergence = divergence{reason: "the server failed to execute a replicated command (see the server's log)"}
 	case s.hasForeignSource(st) && s.upstream.history != "" && s.upstream.history != st.live().history:
-		s.divergence = divergence{reason: fmt.Sprintf("it has replicated from %s", st.target()), ownWrites: true}
+		s.divergence = divergence{reason: fmt.Sprintf("the server has replicated from %s, which is not a member of the cluster", st.target()), ownWrites: true}
 	}
 }
 

@@ -61,7 +61,7 @@ func (s *server) queryPeer(ctx context.Context, local state, e api.Endpoint) (pe
 			candidates = append(candidates, peer{client: newClient(&s.Config, r.dialer(local)), route: r})
 		}
 	}
-	failure := errors.New("the member has no address and port")
+	failure := errors.New("the member has no address and port in the cluster's configuration")
 	for i, p := range candidates {
 		err := p.refresh(ctx, e)
 		if err == nil {
@@ -93,7 +93,7 @@ func (p *peer) refresh(ctx context.Context, e api.Endpoint) error {
 		p.state.source = sources[0]
 	}
 	if e.Port != 0 && e.Port != p.route.port && !p.state.listensOn(e.Port) {
-		return errors.New("another server answers there")
+		return errors.New("a different server responds at that address")
 	}
 	return nil
 }
@@ -159,7 +159,8 @@ func (p peer) replicationRoute(local state) (route, error) {
 	to.tls = local.replicatesWithTLS()
 	if to.tls {
 		if to.port = p.state.tlsPort(); to.port == 0 {
-			return to, errors.New("this server has tls-replication yes, but the primary has no tls-port")
+			return to, errors.New("this server has tls-replication yes, but the primary has no tls-port. " +
+				"Set `tls-port` on the primary, or turn off `tls-replication` on this server")
 		}
 	} else if to.port = p.state.plainPort(); to.port == 0 {
 		return to, errors.New("the primary accepts only TLS connections. Set tls-replication yes on this server")
@@ -201,7 +202,7 @@ func (s *server) refreshLinkCheck(ctx context.Context, st state) {
 		}
 		check = linkCheck{target: st.target(), at: time.Now()}
 		if err := s.diagnoseLink(ctx, st); err != nil {
-			check.problem = fmt.Sprintf("it cannot replicate from %s: %v", st.target(), err)
+			check.problem = fmt.Sprintf("the replica cannot replicate from %s: %v", st.target(), err)
 			if isMaxClients(err) {
 				s.disconnectPeers()
 			}
@@ -264,9 +265,9 @@ func explainHandshake(c command, reply any) error {
 	case isUnknownCommand(reply):
 		return fmt.Errorf("the command %s is renamed or disabled on the primary, but replication needs it", c)
 	case c[0] == "AUTH", hasCode(reply, "NOAUTH"):
-		return fmt.Errorf("the primary rejects its login. Check masteruser and masterauth (%s)", errorText(reply))
+		return fmt.Errorf("the primary rejects the replica's login. Check masteruser and masterauth (%s)", errorText(reply))
 	case hasCode(reply, "NOPERM"):
-		return fmt.Errorf("masteruser needs +psync and +replconf on the primary (%s)", errorText(reply))
+		return fmt.Errorf("the replication user lacks permissions. In the primary's ACL, masteruser needs +psync and +replconf (%s)", errorText(reply))
 	}
 	return fmt.Errorf("the primary rejects %s (%s)", c, errorText(reply))
 }

@@ -186,10 +186,11 @@ func (s *server) testWrite(ctx context.Context, st *state, r *report) error {
 	case hasCode(reply, "READONLY"): // The server was demoted in the meantime.
 	case hasCode(reply, "NOREPLICAS"):
 		if !s.Synchronous {
-			r.blockWrites("the primary rejects writes because of min-replicas-to-write. Set it to 0 (%v)", reply)
+			r.blockWrites("the primary rejects writes because of min-replicas-to-write. Too few replicas are connected. "+
+				"Reconnect a replica, or set min-replicas-to-write to 0 (%v)", reply)
 		}
 	case hasCode(reply, "OOM"):
-		r.blockWrites("the primary rejects writes at its memory limit, and a replica would be as full. "+
+		r.blockWrites("the primary rejects writes at its memory limit. A failover would not help, because replicas hold the same data. "+
 			"Raise maxmemory or delete keys (%v)", reply)
 	case isUnavailable(reply):
 		r.warn("the agent cannot test whether the primary accepts writes: %v", explain(write, reply))
@@ -218,8 +219,8 @@ func (s *server) sendWrite(ctx context.Context, run string, write command) (repl
 			return nil, err
 		}
 	}
-	return nil, fmt.Errorf("%w: writes are paused by CLIENT PAUSE, FAILOVER or SHUTDOWN. "+
-		"CLIENT UNPAUSE ends a pause", driver.ErrBusy)
+	return nil, fmt.Errorf("%w. Writes are paused by CLIENT PAUSE, FAILOVER or SHUTDOWN. "+
+		"To end a pause, run CLIENT UNPAUSE", driver.ErrBusy)
 }
 
 // keepWriterOpen keeps the second connection of a replica open, so that it is available after a

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	startAdvice = "Start it with `--replicaof 127.0.0.1 0` (docs/valkey.md)"
+	startAdvice = "Start the server with `--replicaof 127.0.0.1 0` (docs/guides/redis.md)"
 
 	pollInterval = 10 * time.Millisecond
 	// shutdownTimeout is the time that SHUTDOWN gets to flush the append-only file.
@@ -29,8 +29,8 @@ const (
 	listenTimeout = 15 * time.Second
 )
 
-var errStartsAsPrimary = errors.New("the server starts as a primary, so it would accept writes without the lease " +
-	"and could empty its replica. " + startAdvice + ", then restart the agent")
+var errStartsAsPrimary = errors.New("the server is configured to start as a primary. It would accept writes without the lease, " +
+	"and its replica could lose data by resyncing from it. " + startAdvice + ", then restart the agent")
 
 func (s *server) dialLocal(ctx context.Context) (net.Conn, error) {
 	if s.Socket == "" {
@@ -111,14 +111,14 @@ func (s *server) waitForRepeatedLoad(ctx context.Context, st state) error {
 	if failure == "" {
 		return nil
 	}
-	return fmt.Errorf("the server cannot load its data. Repair the file, or remove it if another member is "+
+	return fmt.Errorf("the server cannot load its data. Repair the data file, or remove it if another member is "+
 		"the primary (%s)", failure)
 }
 
 // waitForStart returns the first state of a started server, or the reason why it rejects the agent.
 func (s *server) waitForStart(ctx context.Context) (st state, err error) {
 	started := time.Now()
-	problem := "the server was started, but does not answer at " + cmp.Or(s.Socket, s.Address) + ". Check its log"
+	problem := "the server was started, but does not respond at " + cmp.Or(s.Socket, s.Address) + ". Check its log"
 	err = waitUntil(ctx, problem, func() (bool, error) {
 		st, err = s.readState(ctx)
 		if err == nil || errors.Is(err, driver.ErrRefused) {
@@ -174,7 +174,7 @@ func (s *server) pid(ctx context.Context) (int, error) {
 	defer conn.Close()
 	pid, err := peerPID(conn)
 	if err != nil || pid == 0 {
-		hidden := fmt.Errorf("the process at %s is not visible to the agent. Run both outside of containers", s.Socket)
+		hidden := fmt.Errorf("the process at %s is not visible to the agent. Run the server and the agent outside of containers", s.Socket)
 		return 0, errors.Join(hidden, err)
 	}
 	return pid, nil
@@ -216,7 +216,8 @@ func (s *server) findListener(dialErr error) (int, error) {
 					return strconv.Atoi(strings.Split(file, "/")[2])
 				}
 			}
-			return 0, fmt.Errorf("a process listens on %s, but the agent cannot find it: %w", s.Socket, dialErr)
+			return 0, fmt.Errorf("the agent cannot identify the process that listens on %s. "+
+				"Run the agent as root, and run the server and the agent outside of containers: %w", s.Socket, dialErr)
 		}
 	}
 	if errors.Is(dialErr, unix.ENOENT) || errors.Is(dialErr, unix.ECONNREFUSED) {

@@ -34,8 +34,8 @@ func (s *server) rewriteAfterFullDisk(ctx context.Context, st state, r *report) 
 	rewrite := command{"BGREWRITEAOF"}
 	reply, err := s.queryStale(ctx, st, rewrite)
 	if err := cmp.Or(err, rejection(rewrite, reply)); err != nil {
-		r.warn("the server may fail to restart, because a full disk can corrupt its append-only file. "+
-			"Run BGREWRITEAOF (%v)", err)
+		r.warn("the server may fail to restart, because a full disk may have corrupted its append-only file. "+
+			"Run BGREWRITEAOF to repair the file. The agent's own attempt failed: %v", err)
 		return
 	}
 	s.mu.Lock()

@@ -101,7 +101,7 @@ func (s *server) prepareReplica(ctx context.Context, st state, h driver.Holder) 
 		return st, errRestarted
 	}
 	if at, _ := s.replicaPosition(st); st.isLoading() || !at.Covers(h.Base) {
-		return st, fmt.Errorf("the server no longer has the data for which it was chosen: it is at %s, and was at %s",
+		return st, fmt.Errorf("the server has lost data since it was chosen for promotion. Its replication position is now %s, but was %s",
 			at, h.Base)
 	}
 	return st, nil

@@ -157,8 +157,8 @@ func (s *server) queryLocal(ctx context.Context, commands ...command) ([]any, er
 	defer timer.Stop()
 	replies, err := s.control.query(ctx, anyRun, commands...)
 	if errors.Is(err, context.DeadlineExceeded) && s.control.activity().progressedSince(before.Load()) {
-		return nil, fmt.Errorf("%w: its process is running but does not answer, "+
-			"as during a slow command or CLIENT PAUSE. Check SLOWLOG GET afterwards", driver.ErrBusy)
+		return nil, fmt.Errorf("%w. Its process is running but does not respond, "+
+			"which happens during a slow command or CLIENT PAUSE. Check SLOWLOG GET afterward", driver.ErrBusy)
 	}
 	return replies, err
 }
@@ -273,8 +273,8 @@ func (r release) checkCanReplicate(primary release) error {
 	if r.product == "Valkey" && primary.product == "Redis" && fork.isAtLeast(primary) {
 		return nil
 	}
-	return fmt.Errorf("%s cannot replicate from %s, and would lose its data if it tried. "+
-		"Install the primary's release on this host", r, primary)
+	return fmt.Errorf("this server (%s) cannot replicate from the primary (%s). An attempt could erase this server's data. "+
+		"Install the primary's version on this host", r, primary)
 }
 
 // checkSupported returns an error for a server that the driver must not change.
@@ -287,7 +287,7 @@ func checkSupported(info fields) error {
 	case strings.Contains(filepath.Base(info["executable"]), "keydb"):
 		return errors.New("this server is KeyDB, which is not supported. " + supported)
 	case mode == "sentinel":
-		return errors.New("the socket belongs to a Sentinel. Set socket to the unixsocket of the data server")
+		return errors.New("the socket belongs to a Sentinel. Set `socket` in agent.yaml to the unixsocket of the data server")
 	case mode == "cluster":
 		return errors.New("cluster mode (cluster-enabled yes) is not supported, because it has its own failover")
 	case r.major < 7:

@@ -100,14 +100,14 @@ func (s *server) closeRestartedPrimary(ctx context.Context, st state) (driver.St
 	const problem = "the server was restarted as a primary, possibly without its data. " + startAdvice
 	if err := s.Demote(ctx); err != nil {
 		// The cause is not wrapped: the agent must stop this server even if it is only busy.
-		return driver.Status{}, fmt.Errorf("%s. It could not be demoted: %s", problem, err.Error())
+		return driver.Status{}, fmt.Errorf("%s. The server could not be demoted: %s", problem, err.Error())
 	}
 	return driver.Status{Role: driver.Primary, Position: st.position(), Instance: st.run(), Unfit: problem}, nil
 }
 
 func (s *server) checkPrimary(ctx context.Context, st *state, r *report) error {
 	if st.isLoading() {
-		return fmt.Errorf("%w: it is loading its data", driver.ErrBusy)
+		return fmt.Errorf("%w loading its data", driver.ErrBusy)
 	}
 	// A missing command is only a warning on a running primary. Replacing that primary would require
 	// killing it, which can lose writes.
@@ -131,7 +131,7 @@ func (s *server) checkReplica(ctx context.Context, st state, r *report) error {
 		}
 	}
 	if err := writeCheckpoint(st); err != nil {
-		r.warn("after a restart, the server may appear to have lost writes, because the agent cannot write %s",
+		r.warn("the agent cannot write %s. Without that file, the server may appear to have lost writes after a restart",
 			st.path(CheckpointFile))
 	}
 	s.keepWriterOpen(ctx)
@@ -152,7 +152,7 @@ func (s *server) describe(ctx context.Context, st state, r *report) {
 		s.describeReplica(st, r)
 	}
 	if cmp.Or(st.info["slave_priority"], st.settings["replica-priority"]) == "0" {
-		r.NoFailover = "it has replica-priority 0"
+		r.NoFailover = "the server has replica-priority 0, which excludes it from failover"
 	}
 	checkPersistence(st, r)
 	s.checkAddress(ctx, st, r)
@@ -172,26 +172,26 @@ func (s *server) describeReplica(st state, r *report) {
 	}
 	if st.settings["replica-ignore-maxmemory"] == "no" && st.info.number("evicted_keys") > 0 {
 		r.NoFailover = "the replica has evicted keys that the primary may still have. " +
-			"Set replica-ignore-maxmemory yes and restart it"
+			"Set replica-ignore-maxmemory yes and restart the replica"
 	}
 
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.blockedSince.IsZero() {
 		r.ApplyLag = time.Since(s.blockedSince)
-		r.warn("the replica is paused and does not apply changes. CLIENT UNPAUSE ends the pause")
+		r.warn("the replica is paused and does not apply changes. To end the pause, run CLIENT UNPAUSE")
 	}
 	switch {
 	case s.hasForeignSource(st):
-		r.LinkError = fmt.Sprintf("it replicates from %s, which is not a member of the cluster", st.target())
+		r.LinkError = fmt.Sprintf("the server replicates from %s, which is not a member of the cluster", st.target())
 		r.reject("%s", r.LinkError)
 	case s.divergence.reason != "":
-		r.LinkError = "its data may differ from the primary's until it has received a full copy: " + s.divergence.reason
+		r.LinkError = "the replica's data may differ from the primary's until a full resync has finished: " + s.divergence.reason
 		r.NoFailover = r.LinkError
 	case st.isLinkUp():
 		r.Source = st.sourceAddress()
 	case s.wasStoppedByAdministrator(st):
-		r.LinkError = "An administrator stopped replication. To resume it, run REPLICAOF with the primary's address and port"
+		r.LinkError = "An operator stopped replication. To resume it, run REPLICAOF with the primary's address and port"
 	case st.isParked() && s.wasRedirected(st):
 		r.LinkError = "replication was stopped with REPLICAOF"
 	case s.linkCheck.target == st.target():

@@ -108,8 +108,8 @@ func (s *server) warnOfOtherReplicas(st state, r *report) {
 	}
 	_, others := s.splitReplicas(st)
 	for _, other := range others {
-		r.warn("replication is not synchronous, because the replica at %s is not a member and can acknowledge writes. "+
-			"Add it to the cluster or disconnect it", net.JoinHostPort(other.host, fmt.Sprint(other.port)))
+		r.warn("replication is not synchronous, because the replica at %s is not a member of the cluster. "+
+			"That replica can acknowledge writes but cannot be promoted. Add it to the cluster or disconnect it", net.JoinHostPort(other.host, fmt.Sprint(other.port)))
 	}
 }
 

@@ -54,5 +54,5 @@ func findSocketOwner(inode, address string) (int, error) {
 			return strconv.Atoi(strings.Split(file, "/")[2])
 		}
 	}
-	return 0, fmt.Errorf("the process that listens at %s is not visible. Run the agent outside of containers", address)
+	return 0, fmt.Errorf("the agent cannot identify the process that listens at %s. Run the agent as root and outside of containers", address)
 }

@@ -1,5 +1,5 @@
 // Package valkey is the driver for Valkey and Redis 7.0 or later, without cluster mode.
-// docs/valkey.md describes how to set up the servers.
+// docs/guides/redis.md describes how to set up the servers.
 //
 // A server that is neither the primary nor replicates from it is parked: it is a replica of an
 // address at which nothing can listen. A parked server accepts no writes and serves no full
@@ -37,7 +37,7 @@ type Config struct {
 	// recorded that it is alone.
 	Synchronous bool `yaml:"synchronous"`
 	// Discard lets a former primary replicate without first saving the data that its successor lacks.
-	Discard bool `yaml:"discard"`
+	Discard bool `yaml:"discard_diverged_data"`
 }
 
 // commandName returns the name under which the server knows a command.
@@ -53,20 +53,20 @@ func (c *Config) commandName(original string) string {
 func (c *Config) validate() error {
 	var errs []error
 	if c.Address == "" && !filepath.IsAbs(c.Socket) {
-		errs = append(errs, fmt.Errorf("socket: %q is not an absolute path: "+
-			"use the server's unixsocket, such as /run/valkey/valkey-server.sock", c.Socket))
+		errs = append(errs, fmt.Errorf("socket: %q is not an absolute path. "+
+			"Use the server's unixsocket, such as /run/valkey/valkey-server.sock", c.Socket))
 	}
 	if len(c.Start) == 0 {
-		errs = append(errs, errors.New("start: is missing: "+
-			"set the command that starts the server, such as [systemctl, start, valkey-server]"))
+		errs = append(errs, errors.New("start: is missing. "+
+			"Set it to the command that starts the server, such as [systemctl, start, valkey-server]"))
 	}
 	if c.User != "" && c.PasswordFile == "" {
 		errs = append(errs, fmt.Errorf("password_file: is missing, so the user %s cannot log in", c.User))
 	}
 	for name, renamed := range c.RenameCommands {
 		if renamed == "" {
-			errs = append(errs, fmt.Errorf("rename_commands: %s has no new name: "+
-				"the agent cannot use a disabled command, so give it a name or remove the entry", name))
+			errs = append(errs, fmt.Errorf("rename_commands: %s has no new name. "+
+				"The agent cannot use a disabled command, so give the command a name or remove the entry", name))
 		}
 	}
 	return errors.Join(errs...)

@@ -1,8 +1,10 @@
 <?xml version="1.0" ?>
-<resource-agent name="fence_witness" shortdesc="Fence agent for the witnesses of Quorate">
-<longdesc>fence_witness asks the witnesses to power a node off, and succeeds when they have proven it off. The witnesses know the node's
-power devices and the quorum device's vote: a request by the side that lost the vote is refused. It tries every witness, waits for them to elect a
-leader within its own time limit, and repeating a request does not fence twice. What may pass, such as a busy device, it tries again until then.</longdesc>
+<resource-agent name="fence_witness" shortdesc="Fence agent that powers off nodes through the Quorate witnesses">
+<longdesc>fence_witness asks the Quorate witnesses to power off a node, and succeeds when the node is confirmed off.
+The witnesses control the node's fence devices and also act as the quorum device. They refuse requests from
+a partition that has lost the quorum vote. The agent tries every witness. Until its time limit, it waits for
+a Raft leader election and retries after temporary errors, such as a busy device. Repeating a request does
+not fence the node twice.</longdesc>
 <vendor-url></vendor-url>
 <parameters>
 	<parameter name="action" unique="0" required="1">
@@ -13,47 +15,47 @@ leader within its own time limit, and repeating a request does not fence twice. 
 	<parameter name="url" unique="0" required="1">
 		<getopt mixed="-u, --url=[url,url,url]" />
 		<content type="string" />
-		<shortdesc lang="en">HTTP API of the witnesses, separated by commas; all of them are tried</shortdesc>
+		<shortdesc lang="en">Comma-separated URLs of the HTTP API of the witnesses. The agent tries all of them</shortdesc>
 	</parameter>
 	<parameter name="port" unique="0" required="0" deprecated="1">
 		<getopt mixed="--port=[node]" />
 		<content type="string" />
-		<shortdesc lang="en">The node to fence</shortdesc>
+		<shortdesc lang="en">Node to fence (deprecated, use plug)</shortdesc>
 	</parameter>
 	<parameter name="plug" unique="0" required="0" obsoletes="port">
 		<getopt mixed="-n, --plug=[node]" />
 		<content type="string" />
-		<shortdesc lang="en">The node to fence: the name of the host, or of the cluster's member, at the witnesses</shortdesc>
+		<shortdesc lang="en">Node to fence, by its host name or member name in the Quorate configuration</shortdesc>
 	</parameter>
 	<parameter name="cluster" unique="0" required="0">
 		<getopt mixed="-c, --cluster=[name]" />
 		<content type="string" />
-		<shortdesc lang="en">Name of the cluster at the witnesses: only its own nodes are known then</shortdesc>
+		<shortdesc lang="en">Name of the cluster in the Quorate configuration. Limits fencing to the nodes of that cluster</shortdesc>
 	</parameter>
 	<parameter name="ca_file" unique="0" required="0">
 		<getopt mixed="--ca-file=[file]" />
 		<content type="string" />
-		<shortdesc lang="en">Certificates (PEM) that the witnesses' certificates must be signed by; default: the machine's</shortdesc>
+		<shortdesc lang="en">PEM file with the CA certificate of the witnesses. Default: the system's CAs</shortdesc>
 	</parameter>
 	<parameter name="cert_file" unique="0" required="0">
 		<getopt mixed="--cert-file=[file]" />
 		<content type="string" />
-		<shortdesc lang="en">Certificate (PEM) to identify this cluster by</shortdesc>
+		<shortdesc lang="en">PEM file with the client certificate of this cluster</shortdesc>
 	</parameter>
 	<parameter name="key_file" unique="0" required="0">
 		<getopt mixed="--key-file=[file]" />
 		<content type="string" />
-		<shortdesc lang="en">Private key (PEM) of that certificate</shortdesc>
+		<shortdesc lang="en">PEM file with the private key for cert_file</shortdesc>
 	</parameter>
 	<parameter name="token_file" unique="0" required="0">
 		<getopt mixed="--token-file=[file]" />
 		<content type="string" />
-		<shortdesc lang="en">File that holds the token of this cluster's principal, instead of a certificate</shortdesc>
+		<shortdesc lang="en">File with the access token of this cluster's service account, instead of a client certificate</shortdesc>
 	</parameter>
 	<parameter name="timeout" unique="0" required="0">
 		<getopt mixed="-t, --timeout=[seconds]" />
 		<content type="second" default="50" />
-		<shortdesc lang="en">Give up after this time; keep it a few seconds below Pacemaker's stonith-timeout</shortdesc>
+		<shortdesc lang="en">Time limit in seconds. Keep it a few seconds below Pacemaker's stonith-timeout</shortdesc>
 	</parameter>
 	<parameter name="help" unique="0" required="0">
 		<getopt mixed="-h, --help" />

@@ -122,9 +122,9 @@ func TestHandshake(t *testing.T) {
 		{"TLS does not come", &tls.Config{ServerName: "x"}, []wire.Message{wire.PreinitReply{Seq: 1, TLS: wire.TLSSupported}}, "deadline"},
 		{"INIT refused", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.Code = wire.DuplicateNodeID })}, "DUPLICATE_NODE_ID"},
 		{"INIT number", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.Seq = 3 })}, "sequence number 3"},
-		{"small requests", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.MaxRequest = 32767 })}, "sizes"},
-		{"huge replies", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.MaxReply = wire.MaxClientMessage + 1 })}, "sizes"},
-		{"no such algorithm", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.Algorithms = nil })}, "does not offer the algorithm"},
+		{"small requests", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.MaxRequest = 32767 })}, "size limits"},
+		{"huge replies", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.MaxReply = wire.MaxClientMessage + 1 })}, "size limits"},
+		{"no such algorithm", nil, []wire.Message{plain, with(func(r *wire.InitReply) { r.Algorithms = nil })}, "does not support the quorum device algorithm"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

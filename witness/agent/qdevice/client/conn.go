@@ -24,7 +24,7 @@ type RefusedError struct {
 }
 
 func (e *RefusedError) Error() string {
-	return fmt.Sprintf("the server refuses %v: %v", e.During, e.Code)
+	return fmt.Sprintf("the witness rejected the qnetd message %v with the error %v", e.During, e.Code)
 }
 
 // Conn is a connection after its handshake. One goroutine receives; any may send.
@@ -76,11 +76,11 @@ func (c *Conn) preinit(cluster string, withTLS bool) error {
 	case err != nil:
 		return err
 	case reply.Seq != seq:
-		return fmt.Errorf("the server answers PREINIT %d with sequence number %d", seq, reply.Seq)
+		return fmt.Errorf("the witness replied to PREINIT %d with the wrong sequence number %d", seq, reply.Seq)
 	case withTLS && reply.TLS == wire.TLSUnsupported:
-		return errors.New("the server does not offer TLS, which this client requires")
+		return errors.New("the witness does not offer TLS on its quorum device port, but this client requires TLS")
 	case !withTLS && reply.TLS == wire.TLSRequired:
-		return errors.New("the server requires TLS, for which this client has no certificate")
+		return errors.New("the witness requires TLS on its quorum device port, but this client has no certificate")
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func (c *Conn) startTLS(ctx context.Context, config *tls.Config) error {
 	}
 	secure := tls.Client(c.net, config)
 	if err := secure.HandshakeContext(ctx); err != nil {
-		return fmt.Errorf("TLS with the server: %w", err)
+		return fmt.Errorf("the TLS handshake with the witness failed: %w", err)
 	}
 	// The old reader holds no bytes: a Reader never reads ahead.
 	c.net, c.reader = secure, wire.NewReader(secure, wire.MaxMessage)
@@ -113,14 +113,14 @@ func (c *Conn) Init(ctx context.Context, m wire.Init) (wire.InitReply, error) {
 	switch {
 	case err != nil:
 	case reply.Seq != m.Seq:
-		err = fmt.Errorf("the server answers INIT %d with sequence number %d", m.Seq, reply.Seq)
+		err = fmt.Errorf("the witness replied to INIT %d with the wrong sequence number %d", m.Seq, reply.Seq)
 	case reply.Code != wire.NoError:
 		err = &RefusedError{Code: reply.Code, During: wire.TypeInit}
 	// corosync-qdevice gives up here as well, so a server that passes this passes with it.
 	case reply.MaxRequest < wire.MaxMessage || reply.MaxReply > wire.MaxClientMessage:
-		err = fmt.Errorf("the server's message sizes do not fit: requests up to %d, replies up to %d bytes", reply.MaxRequest, reply.MaxReply)
+		err = fmt.Errorf("the witness has incompatible message size limits. It allows %d bytes for requests and %d bytes for replies", reply.MaxRequest, reply.MaxReply)
 	case !slices.Contains(reply.Algorithms, m.Algorithm):
-		err = fmt.Errorf("the server does not offer the algorithm %v", m.Algorithm)
+		err = fmt.Errorf("the witness does not support the quorum device algorithm %v. Check `algorithm` in corosync.conf", m.Algorithm)
 	}
 	return reply, err
 }
@@ -132,7 +132,7 @@ func receive[T wire.Message](c *Conn, request wire.Type) (T, error) {
 	var none T
 	m, err := c.Receive()
 	if err != nil {
-		return none, fmt.Errorf("no answer to %v: %w", request, err)
+		return none, fmt.Errorf("the witness did not reply to the qnetd message %v: %w", request, err)
 	}
 	switch m := m.(type) {
 	case T:
@@ -140,7 +140,7 @@ func receive[T wire.Message](c *Conn, request wire.Type) (T, error) {
 	case wire.ServerError:
 		return none, &RefusedError{Code: m.Code, During: request}
 	}
-	return none, fmt.Errorf("the server answers %v with %v", request, m.Type())
+	return none, fmt.Errorf("the witness replied to %v with the unexpected message %v", request, m.Type())
 }
 
 // NextSeq takes the next sequence number.
@@ -162,7 +162,7 @@ func (c *Conn) Send(m wire.Message) error {
 	c.buf = raw
 	_ = c.net.SetWriteDeadline(time.Now().Add(writeTime))
 	if _, err := c.net.Write(raw); err != nil {
-		return fmt.Errorf("send %v: %w", m.Type(), err)
+		return fmt.Errorf("cannot send %v: %w", m.Type(), err)
 	}
 	_ = c.net.SetWriteDeadline(time.Time{}) // TLS writes of its own accord, too
 	return nil
@@ -176,7 +176,7 @@ func (c *Conn) Receive() (wire.Message, error) {
 		return nil, err
 	}
 	if !m.Type().FromServer() {
-		return nil, fmt.Errorf("the server sent %v, which only a client does", m.Type())
+		return nil, fmt.Errorf("protocol error: the witness sent %v, which only a client may send", m.Type())
 	}
 	return m, nil
 }

@@ -31,11 +31,12 @@ func TLSConfig(authorities *x509.CertPool, cert tls.Certificate, warn func(strin
 
 func verify(chain []*x509.Certificate, authorities *x509.CertPool, now time.Time, warn func(string)) error {
 	if len(chain) == 0 {
-		return errors.New("the server has no certificate")
+		return errors.New("the witness presented no certificate")
 	}
 	leaf := chain[0]
 	if leaf.Subject.CommonName != wire.ServerName && !slices.Contains(leaf.DNSNames, wire.ServerName) {
-		return fmt.Errorf("the server's certificate is made out to %q, not to %q", leaf.Subject.CommonName, wire.ServerName)
+		return fmt.Errorf("the certificate of the witness is issued to %q. The certificate of a quorum device server "+
+			"must be issued to %q", leaf.Subject.CommonName, wire.ServerName)
 	}
 	options := x509.VerifyOptions{
 		// Any usage: stock certificates name none.
@@ -45,13 +46,14 @@ func verify(chain []*x509.Certificate, authorities *x509.CertPool, now time.Time
 		options.Intermediates.AddCert(c)
 	}
 	if now.After(leaf.NotAfter) || now.Before(leaf.NotBefore) {
-		warn(fmt.Sprintf("the certificate of the server is valid from %s to %s only: replace it",
+		warn(fmt.Sprintf("the certificate of the witness has expired or is not valid yet (valid from %s to %s). "+
+			"This does not prevent the connection. Check the clock, or replace the certificate",
 			leaf.NotBefore.Format(time.DateOnly), leaf.NotAfter.Format(time.DateOnly)))
 		// The chain is still checked, for the middle of the certificate's life.
 		options.CurrentTime = leaf.NotBefore.Add(leaf.NotAfter.Sub(leaf.NotBefore) / 2)
 	}
 	if _, err := leaf.Verify(options); err != nil {
-		return fmt.Errorf("the server's certificate is not signed by the authority of the witnesses: %w", err)
+		return fmt.Errorf("the certificate of the witness cannot be verified with the configured CA: %w", err)
 	}
 	return nil
 }

@@ -195,9 +195,10 @@ func (c *Core) take(e Event) {
 func (c *Core) expire() {
 	switch {
 	case c.established && c.now-c.confirmed > c.config.Lease:
-		c.end(fmt.Sprintf("no witness has confirmed the session for %v", c.config.Lease))
+		c.end(fmt.Sprintf("the quorum device session has expired. For %v (--grace-period), no witness has confirmed "+
+			"that the session is still alive", c.config.Lease))
 	case c.now-c.local.heard > c.silence():
-		c.end("corosync-qdevice has been silent for longer than a witness would wait")
+		c.end("corosync-qdevice sent no message within the heartbeat timeout")
 	}
 }
 

@@ -203,7 +203,7 @@ func TestWithoutThePromise(t *testing.T) {
 		t.Errorf("others are tried: %v", r.dialled())
 	}
 	r.step(UpClosed{id, "reset"})
-	if !r.c.Done() || !strings.Contains(r.closed(), "promised") {
+	if !r.c.Done() || !strings.Contains(r.closed(), "does not keep the quorum device's vote") {
 		t.Errorf("%+v", r.out)
 	}
 }

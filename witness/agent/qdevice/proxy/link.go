@@ -73,7 +73,7 @@ func (c *Core) wanted(w int, suspected *link) bool {
 // session. The one that is suspected stays until it is replaced.
 func (c *Core) race(suspected *link) {
 	if l := c.initing(); l != nil && c.now-l.asked >= c.initPatience() {
-		c.lost(l, "it does not answer INIT")
+		c.lost(l, "the witness did not reply to the request for a quorum device session (INIT)")
 	}
 	for w := range c.peers {
 		if c.now >= c.peers[w].again && c.wanted(w, suspected) {
@@ -135,19 +135,21 @@ func (c *Core) lost(l *link, why string) {
 	// Such a witness takes a closed connection for a vote given up, and may pass it on at
 	// once.
 	if l.state == live && c.established && !c.promised {
-		c.end(fmt.Sprintf("witness %d is lost (%s), and it has not promised to reckon with a vote that is held", l.witness, why))
+		c.end(fmt.Sprintf("lost the connection to the witness at index %d (%s). The proxy cannot switch to another "+
+			"witness, because the lost witness does not keep the quorum device's vote reserved for a "+
+			"disconnected node", l.witness, why))
 		return
 	}
 	if l.state != draining && peer.why != why { // an attempt every half second fails for the same reason
 		peer.why = why
-		c.warn("witness %d is lost: %s", l.witness, why)
+		c.warn("no connection to the witness at index %d of --witness: %s", l.witness, why)
 	}
 }
 
 func (c *Core) fromWitness(l *link, m wire.Message) {
 	// Never passed on: qdevice would exit, while another witness may do.
 	if e, is := m.(wire.ServerError); is {
-		c.lost(l, "it answers SERVER_ERROR "+e.Code.String())
+		c.lost(l, "the witness returned SERVER_ERROR "+e.Code.String())
 		return
 	}
 	switch l.state {
@@ -155,7 +157,7 @@ func (c *Core) fromWitness(l *link, m wire.Message) {
 		if reply, is := m.(wire.InitReply); is {
 			c.initReply(l, reply)
 		} else {
-			c.lost(l, "it answers INIT with "+m.Type().String())
+			c.lost(l, "protocol error: the witness replied to INIT with "+m.Type().String())
 		}
 	case draining:
 		if v, is := m.(wire.VoteInfo); is && v.Vote == wire.NACK {
@@ -164,25 +166,25 @@ func (c *Core) fromWitness(l *link, m wire.Message) {
 	case live:
 		c.fromLive(l, m)
 	default:
-		c.lost(l, "it sends "+m.Type().String()+" unasked")
+		c.lost(l, "protocol error: the witness sent an unexpected "+m.Type().String()+" before INIT")
 	}
 }
 
 func (c *Core) initReply(l *link, m wire.InitReply) {
 	switch {
 	case m.Seq != l.seq:
-		c.lost(l, "its INIT_REPLY is of another request")
+		c.lost(l, "protocol error: the witness sent an INIT_REPLY for a different request")
 		return
 	case c.now-l.asked >= c.initPatience(): // the process stood still
-		c.lost(l, "its INIT_REPLY came too late")
+		c.lost(l, "the witness replied too late to the request for a quorum device session (INIT)")
 		return
 	// qdevice has its session and cannot be told. The lease ends it if all refuse.
 	case m.Code != wire.NoError && c.established:
-		c.lost(l, "it refuses the session: "+m.Code.String())
+		c.lost(l, "the witness refused the quorum device session: "+m.Code.String())
 		return
 	case m.Code != wire.NoError:
 		c.sendLocal(c.asLocal(m))
-		c.end(fmt.Sprintf("witness %d refuses the session: %v", l.witness, m.Code))
+		c.end(fmt.Sprintf("the witness at index %d of --witness refused the quorum device session: %v", l.witness, m.Code))
 		return
 	}
 	// Backdated, so that the first echo request leaves in this step.
@@ -194,9 +196,11 @@ func (c *Core) initReply(l *link, m wire.InitReply) {
 	// Asked of each witness anew: during an upgrade they differ.
 	c.promised = slices.Contains(m.Options, wire.OptHold)
 	if !c.promised {
-		c.warn("witness %d does not know held votes: the loss of a witness will end qdevice's connection, as it does without this proxy", l.witness)
+		c.warn("the proxy cannot switch to another witness if the witness at index %d of --witness fails. "+
+			"That witness does not keep the quorum device's vote reserved for a disconnected node, so "+
+			"corosync-qdevice would be disconnected", l.witness)
 	}
-	c.note("session with witness %d", l.witness)
+	c.note("established a quorum device session with the witness at index %d of --witness", l.witness)
 	if c.established {
 		c.replay(l)
 		return
@@ -217,7 +221,7 @@ func (c *Core) fromLive(l *link, m wire.Message) {
 		seq, _ := m.Seq()
 		// A reply that matches no request has no time that it could confirm.
 		if len(l.echoes) == 0 || l.echoes[0].seq != seq {
-			c.lost(l, fmt.Sprintf("it answers echo request %d out of turn", seq))
+			c.lost(l, fmt.Sprintf("the witness replied to echo request %d out of order", seq))
 			return
 		}
 		at := l.echoes[0].at
@@ -251,7 +255,7 @@ func (c *Core) fromLive(l *link, m wire.Message) {
 			return wire.SetOptionReply{Seq: w.seq, KeepActive: m.KeepActive}
 		})
 	default:
-		c.lost(l, "it sends "+m.Type().String()+" within a session")
+		c.lost(l, "protocol error: the witness sent an unexpected "+m.Type().String()+" during a session")
 	}
 }
 
@@ -263,7 +267,7 @@ func (c *Core) reply(l *link, seq uint32, kind wire.Type, v wire.Vote, ring wire
 	delete(l.replies, seq)
 	switch {
 	case !known || w != nil && w.kind != kind:
-		c.lost(l, fmt.Sprintf("it answers a %v %d that it was not asked", kind, seq))
+		c.lost(l, fmt.Sprintf("protocol error: the witness replied to the request %v %d, which the proxy did not send", kind, seq))
 	case w != nil && c.answered(*w):
 		c.sendLocal(as(*w))
 	case v == wire.ACK || v == wire.NACK:

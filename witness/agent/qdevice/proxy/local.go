@@ -67,7 +67,7 @@ const (
 // SERVER_ERROR: after that qdevice would exit, after a close it comes back.
 func (c *Core) fromLocal(m wire.Message) {
 	if m.Type().FromServer() {
-		c.end("the client sent what only a server sends: " + m.Type().String())
+		c.end("corosync-qdevice sent a message that only a server may send: " + m.Type().String())
 		return
 	}
 	switch m := m.(type) {
@@ -75,7 +75,7 @@ func (c *Core) fromLocal(m wire.Message) {
 		c.preinit(m)
 		return
 	case wire.StartTLS:
-		c.end("the client wants TLS on loopback; set tls: off in corosync.conf, the proxy encrypts what leaves the node")
+		c.end("corosync-qdevice requested TLS. Set tls: off in corosync.conf, because the proxy handles TLS to the witnesses")
 		return
 	case wire.Init:
 		c.localInit(m)
@@ -83,13 +83,13 @@ func (c *Core) fromLocal(m wire.Message) {
 	}
 	// qdevice says nothing between INIT and its reply.
 	if !c.established {
-		c.end("the client sent " + m.Type().String() + " before it had a session")
+		c.end("corosync-qdevice sent " + m.Type().String() + " before its quorum device session was established")
 		return
 	}
 	switch m := m.(type) {
 	case wire.EchoRequest:
 		if len(c.local.echoes) == maxEchoes {
-			c.end("the client sends echo requests without waiting for answers")
+			c.end("corosync-qdevice sent too many echo requests without waiting for replies")
 			return
 		}
 		// Answered here and not sent on: the proxy asks the witness at its own, quicker
@@ -105,10 +105,10 @@ func (c *Core) fromLocal(m wire.Message) {
 func (c *Core) preinit(m wire.Preinit) {
 	switch {
 	case c.local.init != nil:
-		c.end("the client sent PREINIT within a session")
+		c.end("corosync-qdevice sent the handshake message PREINIT although it already has a session")
 	// The witnesses would see the certificate's cluster, and count this node into it.
 	case m.Cluster != c.config.Cluster:
-		c.end("the client is of cluster \"" + m.Cluster + "\", but the certificate of this proxy is for \"" + c.config.Cluster + "\"")
+		c.end("corosync-qdevice belongs to cluster \"" + m.Cluster + "\", but this proxy is configured for cluster \"" + c.config.Cluster + "\"")
 	default:
 		// From here on witnesses are dialled, so that TLS is done when INIT comes.
 		c.local.cluster = true
@@ -122,7 +122,7 @@ func (c *Core) localInit(m wire.Init) {
 	case !c.local.cluster:
 		c.refuse(m, wire.PreinitRequired)
 	case c.local.init != nil:
-		c.end("the client sent INIT twice")
+		c.end("corosync-qdevice sent the handshake message INIT twice")
 	// The upper limit is for what the witnesses will be told, which is longer.
 	case heartbeat < minHeartbeat || Heartbeat(heartbeat, c.config.Lease) > maxHeartbeat:
 		c.refuse(m, wire.InvalidHeartbeatInterval)
@@ -134,13 +134,13 @@ func (c *Core) localInit(m wire.Init) {
 // refuse answers INIT as a server would, and ends.
 func (c *Core) refuse(m wire.Init, code wire.ErrorCode) {
 	c.sendLocal(wire.NewInitReply(m.Seq, code))
-	c.end("the client's INIT is refused: " + code.String())
+	c.end("the proxy refused the INIT message of corosync-qdevice: " + code.String())
 }
 
 // request remembers what a new witness must be told, and tells the present one.
 func (c *Core) request(m wire.Message) {
 	if len(c.local.waiting) == maxWaiting {
-		c.end("the client sends requests without waiting for answers")
+		c.end("corosync-qdevice sent too many requests without waiting for replies")
 		return
 	}
 	w := waiting{kind: m.Type()}
@@ -149,7 +149,7 @@ func (c *Core) request(m wire.Message) {
 		w.seq = m.Seq
 		// The witnesses have been told a bound that was computed from the old one.
 		if m.HeartbeatMS != nil {
-			c.end("the client changes its heartbeat interval, which no known version does")
+			c.end("corosync-qdevice tried to change its heartbeat interval, which the proxy does not support")
 			return
 		}
 		if m.KeepActive != nil {

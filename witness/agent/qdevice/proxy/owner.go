@@ -32,17 +32,17 @@ func OwnerIsRoot(nc net.Conn) error {
 	}
 	f, err := os.Open(table)
 	if err != nil {
-		return fmt.Errorf("cannot tell whose connection it is: %w", err)
+		return fmt.Errorf("cannot determine which user opened the connection: %w", err)
 	}
 	defer f.Close()
 	// TCP has no SO_PEERCRED. But on loopback the other end is in this machine's table,
 	// with the two addresses the other way round.
 	uid, err := owner(f, remote, local)
 	if err != nil {
-		return fmt.Errorf("cannot tell whose connection it is: %w", err)
+		return fmt.Errorf("cannot determine which user opened the connection: %w", err)
 	}
 	if uid != 0 && uid != os.Getuid() {
-		return fmt.Errorf("it is of user %d; corosync-qdevice runs as root", uid)
+		return fmt.Errorf("the connection comes from user ID %d, but corosync-qdevice must run as root", uid)
 	}
 	return nil
 }
@@ -69,7 +69,7 @@ func owner(table io.Reader, local, remote netip.AddrPort) (int, error) {
 	if err := lines.Err(); err != nil {
 		return 0, err
 	}
-	return 0, fmt.Errorf("no socket from %v to %v", local, remote)
+	return 0, fmt.Errorf("found no socket from %v to %v", local, remote)
 }
 
 func unmap(a netip.AddrPort) netip.AddrPort { return netip.AddrPortFrom(a.Addr().Unmap(), a.Port()) }
@@ -80,7 +80,7 @@ func procAddr(s string) (netip.AddrPort, error) {
 	addr, port, ok := strings.Cut(s, ":")
 	raw, err := hex.DecodeString(addr)
 	if !ok || err != nil || len(raw) != 4 && len(raw) != 16 {
-		return netip.AddrPort{}, fmt.Errorf("%q is no address", s)
+		return netip.AddrPort{}, fmt.Errorf("%q is not a valid socket address", s)
 	}
 	for word := range slices.Chunk(raw, 4) {
 		slices.Reverse(word)

@@ -34,23 +34,24 @@ type Proxy struct {
 func (p *Proxy) Open() error {
 	var faults []error
 	if len(p.Witnesses) == 0 {
-		faults = append(faults, errors.New("no witness is named"))
+		faults = append(faults, errors.New("no witness is specified. Use --witness"))
 	}
 	for _, w := range p.Witnesses {
 		if _, _, err := net.SplitHostPort(w); err != nil {
-			faults = append(faults, fmt.Errorf("witness %q is not host:port: %w", w, err))
+			faults = append(faults, fmt.Errorf("--witness %q must have the form host:port: %w", w, err))
 		}
 	}
 	if p.Cluster == "" {
-		faults = append(faults, errors.New("the cluster has no name"))
+		faults = append(faults, errors.New("the cluster name is missing. Use a certificate whose common name is the cluster name, "+
+			"or specify --cluster if you use --plaintext"))
 	}
 	if p.Lease < MinLease || p.Lease > MaxLease {
-		faults = append(faults, fmt.Errorf("a lease of %v is not between %v and %v", p.Lease, MinLease, MaxLease))
+		faults = append(faults, fmt.Errorf("--grace-period is %v, but must be between %v and %v", p.Lease, MinLease, MaxLease))
 	}
 	// A name is refused, also localhost: what it resolves to is not ours to know.
 	host, _, err := net.SplitHostPort(p.Listen)
 	if ip := net.ParseIP(host); err != nil || ip == nil || !ip.IsLoopback() {
-		faults = append(faults, fmt.Errorf("%q is not a loopback address and port: the proxy votes for whoever reaches it, and is for this machine alone", p.Listen))
+		faults = append(faults, fmt.Errorf("--listen %q must be a loopback IP address and port. Otherwise other hosts could obtain this node's quorum vote", p.Listen))
 	}
 	if len(faults) > 0 {
 		return errors.Join(faults...)
@@ -95,7 +96,7 @@ func (p *Proxy) Run(ctx context.Context) error {
 		// Before the old session is touched, or any user of the machine could end it by
 		// connecting.
 		if err := p.Trusted(nc); err != nil {
-			p.Log.Warn("a connection is refused", "remote", nc.RemoteAddr(), "err", err)
+			p.Log.Warn("refused a local connection that could not be verified as coming from corosync-qdevice", "remote", nc.RemoteAddr(), "err", err)
 			_ = nc.Close()
 			continue
 		}

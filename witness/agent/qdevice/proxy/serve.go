@@ -121,17 +121,17 @@ func (s *serving) do(a Action) {
 	case SendLocal:
 		// The core is within its step, and cannot be told now.
 		if !queue(s.out, a.Message) {
-			s.late = append(s.late, LocalClosed{"corosync-qdevice does not read what it is sent"})
+			s.late = append(s.late, LocalClosed{"corosync-qdevice is not reading the proxy's messages"})
 		}
 	case CloseLocal:
-		s.p.Log.Info("corosync-qdevice's connection ends", "why", a.Why)
+		s.p.Log.Info("closing the connection to corosync-qdevice", "reason", a.Why)
 	case Dial:
 		ctx, cancel := context.WithCancel(s.ctx)
 		s.ups[a.ID] = &up{cancel: cancel, ctx: ctx, out: make(chan wire.Message, maxQueue)}
 		go s.dial(ctx, a)
 	case SendUp:
 		if u := s.ups[a.ID]; u != nil && !queue(u.out, a.Message) {
-			s.late = append(s.late, UpClosed{a.ID, "it does not read what it is sent"})
+			s.late = append(s.late, UpClosed{a.ID, "the witness is not reading the proxy's messages"})
 		}
 	case CloseUp:
 		if u := s.ups[a.ID]; u != nil {
@@ -216,10 +216,10 @@ func (s *serving) readLocal() {
 		m, err := r.Message()
 		switch {
 		case errors.Is(err, io.EOF):
-			s.post(LocalClosed{"corosync-qdevice has closed it"})
+			s.post(LocalClosed{"corosync-qdevice closed the connection"})
 			return
 		case err != nil:
-			s.post(LocalClosed{"corosync-qdevice: " + err.Error()})
+			s.post(LocalClosed{"cannot read from corosync-qdevice: " + err.Error()})
 			return
 		}
 		if !s.post(LocalMessage{m}) {

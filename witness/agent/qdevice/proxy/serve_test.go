@@ -293,7 +293,7 @@ func TestOpenNamesAllFaults(t *testing.T) {
 	if err == nil {
 		t.Fatal("opened")
 	}
-	for _, want := range []string{"loopback", "host:port", "no name", "lease"} {
+	for _, want := range []string{"loopback", "host:port", "cluster name is missing", "--grace-period"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("%q is not in %v", want, err)
 		}

@@ -37,7 +37,8 @@ func Simulate(ctx context.Context) (self string, stranded []string, err error) {
 		cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 		cmd.Stdin, cmd.Stderr = bytes.NewReader(input), &said
 		if out, err = cmd.Output(); err != nil {
-			err = fmt.Errorf("%s failed, so nothing is known; run this as root on a node where Pacemaker runs: %w %s", argv[0], err, escape.Line(strings.TrimSpace(said.String())))
+			err = fmt.Errorf("cannot simulate a takeover, because %s failed. The simulation must run as root on a running "+
+				"Pacemaker node. Cause: %w %s", argv[0], err, escape.Line(strings.TrimSpace(said.String())))
 		}
 		return out
 	}
@@ -128,7 +129,7 @@ func strandedBy(before, after []byte, lost []string) ([]string, error) {
 	}
 	// An output without a state must not read as "nothing runs, so nothing is lost".
 	if err := errors.Join(xml.Unmarshal(before, &now), xml.Unmarshal(after, &then)); err != nil || now.Status == nil || then.Status == nil {
-		return nil, errors.Join(errors.New("crm_simulate tells no state of the cluster: it takes Pacemaker 2.1 or later"), err)
+		return nil, errors.Join(errors.New("crm_simulate returned no cluster status. Pacemaker 2.1 or later is required"), err)
 	}
 	stranded, left := []string{}, then.Status.running(lost)
 	for _, id := range now.Status.running(nil) {

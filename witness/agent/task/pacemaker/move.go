@@ -31,11 +31,11 @@ var resourceID = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9._-]*$`)
 // Faults returns what is wrong with it.
 func (c *Config) Faults() (faults []string) {
 	if len(c.Resources) == 0 {
-		faults = append(faults, "pacemaker: resources: name the primitives, groups or promotable clones that move")
+		faults = append(faults, "pacemaker.resources: must list the primitives, groups or promotable clones to move")
 	}
 	for i, id := range c.Resources {
 		if !resourceID.MatchString(id) || slices.Contains(c.Resources[:i], id) {
-			faults = append(faults, fmt.Sprintf("pacemaker: resources: %q needs to be the id of a resource, once", id))
+			faults = append(faults, fmt.Sprintf("pacemaker.resources: %q must be a valid resource ID, and must be listed only once", id))
 		}
 	}
 	return faults
@@ -56,7 +56,7 @@ func (c *Config) Move(ctx context.Context, w api.Task) (out api.TaskOutcome, err
 	case err != nil:
 		return api.TaskOutcome{}, fmt.Errorf("nothing was moved: %w", err)
 	case m.constraints == "":
-		out.Text = "Pacemaker runs " + all + " on " + m.self + " already"
+		out.Text = "Pacemaker already runs " + all + " on " + m.self
 		return out, nil
 	case w.Step.Kind == api.StepCheck:
 		out.Text = "Pacemaker would move " + all + " to " + m.self
@@ -69,7 +69,7 @@ func (c *Config) Move(ctx context.Context, w api.Task) (out api.TaskOutcome, err
 	if err != nil {
 		return out, err
 	}
-	out.Text = fmt.Sprintf("Pacemaker has moved %s to %s", all, m.self)
+	out.Text = fmt.Sprintf("Pacemaker moved %s to %s", all, m.self)
 	return out, c.stays(ctx, cib, m.self)
 }
 
@@ -89,7 +89,8 @@ func (c *Config) prepare(ctx context.Context, w api.Task, until time.Time) (m mo
 		return m, err
 	}
 	if s.now.member(m.self, w.Members) != w.Target.Member {
-		return m, fmt.Errorf("node %s of Pacemaker is not the member %s: mend `host` in agent.yaml, or `node` of the members", m.self, w.Target.Member)
+		return m, fmt.Errorf("this host is the Pacemaker node %s, but the step must run on the member %s. Correct `host` "+
+			"in agent.yaml, or the member's `node_id` in the Quorate configuration", m.self, w.Target.Member)
 	}
 	if err := c.known(s.now); err != nil {
 		return m, err
@@ -111,7 +112,8 @@ func (c *Config) Clear(ctx context.Context) error {
 		_, err = tool(ctx, "cibadmin", "--delete-all", "--force", fmt.Sprintf("--xpath=//rsc_location[starts-with(@id,'%s')][rule/expression/@value='%s']", prefix, self))
 	}
 	if err != nil && hook.Code(err) != 105 { // CRM_EX_NOSUCH
-		return fmt.Errorf("constraints named %s* may be left, which count until the step's time limit: %w", prefix, err)
+		return fmt.Errorf("cannot remove the temporary Pacemaker constraints %s*. They expire when the timeout of the "+
+			"recovery plan step has passed. Cause: %w", prefix, err)
 	}
 	return nil
 }
@@ -119,9 +121,9 @@ func (c *Config) Clear(ctx context.Context) error {
 func (c *Config) known(now *element) (faults error) {
 	for _, id := range c.Resources {
 		if r := now.find(id); r == nil {
-			faults = errors.Join(faults, fmt.Errorf("there is no resource %s in Pacemaker: mend `resources` in agent.yaml", id))
+			faults = errors.Join(faults, fmt.Errorf("there is no resource %s in Pacemaker. Fix `resources` in agent.yaml", id))
 		} else if r.XMLName.Local == "clone" && !r.promotable() {
-			faults = errors.Join(faults, fmt.Errorf("%s is a clone that is not promotable, so it does not move: take it out of `resources` in agent.yaml", id))
+			faults = errors.Join(faults, fmt.Errorf("%s cannot be moved, because it is a clone that is not promotable. Remove it from `resources` in agent.yaml", id))
 		}
 	}
 	return faults
@@ -141,7 +143,9 @@ func (c *Config) foresee(ctx context.Context, cib string, now *element, self str
 			return err
 		}
 		if left := c.elsewhere(s.then, self); len(left) > 0 {
-			return fmt.Errorf("the cluster would not run %s on %s. `crm_mon -1A --include=bans` shows standby, maintenance, bans, failures and promotion scores; `cibadmin -Q -o constraints` what holds it elsewhere",
+			return fmt.Errorf("a simulation shows that Pacemaker would not run %s on %s. Run `crm_mon -1A "+
+				"--include=bans`, and look for standby or maintenance mode, bans, failures and missing "+
+				"promotion scores. Run `cibadmin -Q -o constraints` to check the constraints",
 				strings.Join(left, ", "), self)
 		}
 		// Promotion scores are set by resource agents as they promote, so for those only the real move tells.
@@ -159,7 +163,8 @@ func (c *Config) stays(ctx context.Context, cib, self string) error {
 		return err
 	}
 	if left := c.elsewhere(s.then, self); len(left) > 0 {
-		return fmt.Errorf("without a constraint %s would jump back from %s: set resource-stickiness above the score of each location preference (`crm_simulate -Ls` shows them)", strings.Join(left, ", "), self)
+		return fmt.Errorf("after the move, Pacemaker would not keep %s on %s once the agent removes its constraint. Set "+
+			"resource-stickiness higher than every location score (`crm_simulate -Ls` shows the scores)", strings.Join(left, ", "), self)
 	}
 	return nil
 }
@@ -186,7 +191,7 @@ func (c *Config) arrive(ctx context.Context, self string) (string, error) {
 			return cib, nil
 		}
 		if len(never) > 0 && !slices.ContainsFunc(c.Resources, func(id string) bool { return !slices.Equal(s.now.find(id).nodes(), s.then.find(id).nodes()) }) {
-			return "", fmt.Errorf("%s does not run on %s, though Pacemaker has tried: `crm_mon -1` shows what has failed, and where it runs now", strings.Join(never, ", "), self)
+			return "", fmt.Errorf("the move is incomplete, because Pacemaker failed to start %s on %s. Run `crm_mon -1` to see the failures and where the resources run now", strings.Join(never, ", "), self)
 		}
 	}
 }

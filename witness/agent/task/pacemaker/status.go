@@ -18,7 +18,7 @@ import (
 func tool(ctx context.Context, argv ...string) (string, error) {
 	out, err := hook.Output(ctx, argv...)
 	if err != nil {
-		return "", fmt.Errorf("%s has failed; the agent has to run as root, where Pacemaker runs: %w", argv[0], err)
+		return "", fmt.Errorf("%s failed. The agent must run as root on a running Pacemaker node. Cause: %w", argv[0], err)
 	}
 	return strings.TrimSpace(out), nil
 }
@@ -73,7 +73,7 @@ func simulate(ctx context.Context, cib string) (f forecast, err error) {
 		}
 	}
 	if f.now == nil || f.then == nil {
-		return f, errors.Join(errors.New("crm_simulate tells no state of the cluster: it takes Pacemaker 2.1 or later"), err)
+		return f, errors.Join(errors.New("crm_simulate returned no cluster status. Pacemaker 2.1 or later is required"), err)
 	}
 	raw, err := os.ReadFile(after)
 	f.after = string(raw)

@@ -28,30 +28,32 @@ type Config struct {
 	Repo   int    `yaml:"repo"`   // default 1
 	User   string `yaml:"user"`   // of this machine, and PostgreSQL's superuser; default postgres
 
-	Scratch  string            `yaml:"scratch"`  // a folder with room for a copy of the database; without it there is no restore
-	BinDir   string            `yaml:"bin_dir"`  // of PostgreSQL; default: where Debian or the PGDG's RPMs have the backup's version
-	Database string            `yaml:"database"` // that Check is asked in; default postgres
-	Check    string            `yaml:"check"`    // SQL that has to give true in the copy
-	Settings map[string]string `yaml:"settings"` // of the copy's PostgreSQL, which has none of production's
+	Scratch  string            `yaml:"scratch_dir"` // a folder with room for a copy of the database; without it there is no restore
+	BinDir   string            `yaml:"bin_dir"`     // of PostgreSQL; default: where Debian or the PGDG's RPMs have the backup's version
+	Database string            `yaml:"database"`    // that Check is asked in; default postgres
+	Check    string            `yaml:"check_query"` // SQL that has to give true in the copy
+	Settings map[string]string `yaml:"settings"`    // of the copy's PostgreSQL, which has none of production's
 }
 
 // Faults fills in the defaults, and returns what is wrong with it.
 func (c *Config) Faults() (faults []string) {
 	c.Repo, c.User, c.Database = cmp.Or(c.Repo, 1), cmp.Or(c.User, "postgres"), cmp.Or(c.Database, "postgres")
 	if !textutil.GoodName(c.Stanza) {
-		faults = append(faults, "pgbackrest: stanza: needs its name")
+		faults = append(faults, "pgbackrest.stanza: must be the name of a stanza")
 	}
 	if c.Repo < 1 {
-		faults = append(faults, "pgbackrest: repo: needs the number of a repository")
+		faults = append(faults, "pgbackrest.repo: must be a repository number of 1 or higher")
 	}
-	for _, p := range [][2]string{{"config", c.File}, {"scratch", c.Scratch}, {"bin_dir", c.BinDir}} {
+	for _, p := range [][2]string{{"config", c.File}, {"scratch_dir", c.Scratch}, {"bin_dir", c.BinDir}} {
 		if p[1] != "" && !plainPath.MatchString(p[1]) {
-			faults = append(faults, "pgbackrest: "+p[0]+": needs a whole path, without spaces, quotes and their like")
+			faults = append(faults, "pgbackrest."+p[0]+": must be an absolute path that contains only letters, digits and the characters / . _ + -")
 		}
 	}
 	for _, name := range textutil.SortedKeys(c.Settings) {
 		if _, fixed := sealed[name]; fixed || strings.HasPrefix(name, "include") || !settingName.MatchString(name) {
-			faults = append(faults, fmt.Sprintf("pgbackrest: settings: %q is no setting in lower case, or one that could let the copy reach production", name))
+			faults = append(faults, fmt.Sprintf("pgbackrest.settings: %q is not allowed. Setting names must be lowercase and must not start "+
+				"with `include`. You also cannot override the settings that isolate the restore test from "+
+				"production", name))
 		}
 	}
 	return faults
@@ -69,10 +71,10 @@ func (c *Config) Backup(ctx context.Context, _ api.Task) (out api.TaskOutcome, e
 		// Before the backup, which may expire the old one. Whatever is wrong with that must not stand in the way of a new one.
 		chain, _, err := c.chain(ctx, old)
 		if err != nil {
-			chain = api.TaskFinding{Rule: ruleChain, Verdict: api.VerdictNo, Text: "the archive could not be counted: " + err.Error()}
+			chain = api.TaskFinding{Rule: ruleChain, Verdict: api.VerdictNo, Text: "the WAL archive could not be checked for gaps: " + err.Error()}
 		}
 		if out.Findings = append(out.Findings, chain); chain.Verdict == api.VerdictNo {
-			note = ". Before it " + chain.Text
+			note = ". Before this backup, " + chain.Text
 		}
 	}
 	began := time.Now()
@@ -84,14 +86,15 @@ func (c *Config) Backup(ctx context.Context, _ api.Task) (out api.TaskOutcome, e
 		return out, err
 	}
 	if b.Label == oldLabel {
-		return out, fmt.Errorf("no backup was taken: pgbackrest exited with 0, but the newest backup is still %s. "+
-			"Check its log, and any wrapper script", b.Label)
+		return out, fmt.Errorf("no backup was taken. pgbackrest exited with 0, but the newest backup is still %s. "+
+			"Check the log of pgBackRest, and any wrapper script around it", b.Label)
 	}
 	if b.Error {
-		return out, fmt.Errorf("the full backup %s was taken, but the database has damaged pages: `pgbackrest info --stanza=%s --set=%[1]s` names the files", b.Label, c.Stanza)
+		return out, fmt.Errorf("the full backup %s was taken, but the database has corrupt pages. "+
+			"To list the files, run `pgbackrest info --stanza=%s --set=%[1]s`", b.Label, c.Stanza)
 	}
 	took := time.Since(began)
-	out.Text = fmt.Sprintf("full backup %s of %s in %s%s", b.Label, size(b.Info.Size), textutil.Span(took), note)
+	out.Text = fmt.Sprintf("took the full backup %s (%s) in %s%s", b.Label, size(b.Info.Size), textutil.Span(took), note)
 	out.Findings = append(out.Findings, api.TaskFinding{
 		Rule: "backup.taken", Verdict: api.VerdictYes, Text: b.Label + " is a full backup",
 		Inputs: fmt.Sprintf("bytes=%d stored=%d seconds=%.1f", b.Info.Size, b.Info.Repository.Delta, took.Seconds()),
@@ -129,11 +132,11 @@ func (c *Config) latest(ctx context.Context) (*backup, error) {
 		Status struct{ Message string }
 	}
 	if err := json.Unmarshal([]byte(raw), &stanzas); err != nil || len(stanzas) != 1 {
-		return nil, errors.Join(errors.New("`pgbackrest info` does not tell of the stanza "+c.Stanza), err)
+		return nil, errors.Join(errors.New("`pgbackrest info` returned no data for the stanza "+c.Stanza), err)
 	}
 	s := stanzas[0]
 	if len(s.Backup) == 0 {
-		return nil, fmt.Errorf("the stanza %s has no backup (%s): take one", c.Stanza, textutil.Clip(s.Status.Message))
+		return nil, fmt.Errorf("the stanza %s has no backup (%s). Take a backup first", c.Stanza, textutil.Clip(s.Status.Message))
 	}
 	b := s.Backup[len(s.Backup)-1]
 	for _, db := range s.DB {
@@ -195,7 +198,7 @@ func (c *Config) runIn(ctx context.Context, outer []string, argv ...string) (str
 	}
 	out, err := hook.Output(ctx, slices.Concat(outer, argv)...)
 	if err != nil {
-		err = fmt.Errorf("%s has failed with %w", name, err)
+		err = fmt.Errorf("%s failed with %w", name, err)
 	}
 	return out, err
 }

@@ -59,11 +59,12 @@ func (c *Config) chain(ctx context.Context, b *backup) (f api.TaskFinding, last 
 	missing := slices.DeleteFunc(needed, func(name string) bool { _, has := slices.BinarySearch(a.segments, name); return has })
 	f = api.TaskFinding{
 		Rule: ruleChain, Inputs: fmt.Sprintf("backup=%s segments=%d missing=%d", b.Label, all, len(missing)), Verdict: api.VerdictYes,
-		Text: fmt.Sprintf("the archive has all %s from %s on", textutil.Count(all, "segment"), b.Label),
+		Text: fmt.Sprintf("the WAL archive has all %s since the backup %s", textutil.Count(all, "segment"), b.Label),
 	}
 	if len(missing) > 0 {
 		f.Verdict = api.VerdictNo
-		f.Text = fmt.Sprintf("the archive has a hole: %s of WAL after %s %s missing (%s), and a restore of that backup ends there without an error",
+		f.Text = fmt.Sprintf("the WAL archive has a gap. %s after the backup %s %s missing (%s). "+
+			"A restore of that backup stops at the gap without an error",
 			textutil.Count(len(missing), "segment"), b.Label, textutil.Is(len(missing)), textutil.Some(missing, 3))
 	}
 	return f, last, nil
@@ -73,7 +74,7 @@ func (c *Config) chain(ctx context.Context, b *backup) (f api.TaskFinding, last 
 func (a archive) needed(b *backup, history string) (names []string, err error) {
 	bytes := b.segmentBytes()
 	if bytes == 0 {
-		return nil, errors.New("`pgbackrest info` does not tell where the backup begins: it takes pgBackRest 2.38 or later")
+		return nil, errors.New("`pgbackrest info` does not report where the backup starts. pgBackRest 2.38 or later is required")
 	}
 	number := func(name string) (timeline, n uint64) {
 		var high, low uint64
@@ -99,7 +100,9 @@ func (a archive) needed(b *backup, history string) (names []string, err error) {
 		}
 	}
 	if !descends && newest > first {
-		return nil, fmt.Errorf("timeline %d does not descend from the backup %s, which is of a history that was given up: take a new one", newest, b.Label)
+		return nil, fmt.Errorf("the latest backup is on an abandoned timeline. PostgreSQL has moved on to timeline %d, which "+
+			"does not descend from the backup %s. A restore of that backup cannot reach the current data. "+
+			"Take a new backup", newest, b.Label)
 	}
 	newest = max(newest, first)
 	_, last := number(b.Archive.Stop)

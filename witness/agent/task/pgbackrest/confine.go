@@ -59,14 +59,16 @@ func (c *Config) runs(ctx context.Context) (bool, error) {
 func (c *Config) replayed(ctx context.Context, b *backup, last string) error {
 	files, _ := filepath.Glob(c.in("data/pg_wal/*.history"))
 	if len(files) == 0 {
-		return fmt.Errorf("the copy of %s has no timeline of its own, so nothing tells how far it has recovered", b.Label)
+		return fmt.Errorf("cannot verify that the restored copy of %s replayed all WAL. The copy has no timeline "+
+			"history file, which would show where the recovery ended", b.Label)
 	}
 	history, err := c.run(ctx, "cat", files[len(files)-1])
 	if err != nil {
 		return err
 	}
 	if end := b.fork(history); end[:8] < last[:8] || end[8:] < last[8:] {
-		return fmt.Errorf("the recovery of %s has ended early, in segment %s, while the archive goes on to %s: run `pgbackrest verify`, and take a new full backup", b.Label, end, last)
+		return fmt.Errorf("the recovery of %s stopped early. It ended in WAL segment %s, but the archive continues to %s. "+
+			"Run `pgbackrest verify`, and take a new full backup", b.Label, end, last)
 	}
 	return nil
 }
@@ -83,7 +85,7 @@ func (d discreet) Error() string {
 	if e, ok := errors.AsType[*hook.Error](d.cause); ok && damage.MatchString(e.Said) {
 		return d.what + ": " + damage.FindString(e.Said)
 	}
-	return fmt.Sprintf("%s: exit code %d; the log of witness-agent has what PostgreSQL said", d.what, hook.Code(d.cause))
+	return fmt.Sprintf("%s (exit code %d). PostgreSQL's error is in the log of witness-agent", d.what, hook.Code(d.cause))
 }
 
 // Private is for the log of this machine alone.

@@ -51,7 +51,7 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 		return out, err
 	}
 	if out.Findings = append(out.Findings, chain); chain.Verdict == api.VerdictNo {
-		return out, errors.New(chain.Text + ": take a new full backup")
+		return out, errors.New(chain.Text + ". Take a new full backup")
 	}
 	if err := errors.Join(c.Tidy(ctx), c.prepare()); err != nil {
 		return out, err
@@ -80,16 +80,18 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 	}
 	age := time.Since(time.Unix(b.Timestamp.Stop, 0))
 	out.Findings = append(out.Findings, api.TaskFinding{
-		Rule: "restore.readable", Verdict: api.VerdictYes, Text: "the copy has started, and each of its tables was read",
+		Rule: "restore.readable", Verdict: api.VerdictYes, Text: "the restored copy started, and all of its tables were read",
 		Inputs: fmt.Sprintf("backup=%s bytes=%d age=%.0f restore=%.1f recovery=%.1f check=%.1f", b.Label, b.Info.Size, age.Seconds(), took[0].Seconds(), took[1].Seconds(), took[2].Seconds()),
 	})
 	if fresh := slices.DeleteFunc(after.histories, func(name string) bool { return slices.Contains(before.histories, name) }); len(fresh) > 0 {
-		text := fmt.Sprintf("%s came into the archive during the restore: unless production has moved meanwhile, take that out of %s before a standby restarts", strings.Join(fresh, ", "), after.dir)
+		text := fmt.Sprintf("%s appeared in the WAL archive during the restore test. Production standbys could switch to "+
+			"that timeline. If production failed over or switched over during the test, keep the file. "+
+			"Otherwise, remove it from %s before a standby restarts", strings.Join(fresh, ", "), after.dir)
 		out.Findings = append(out.Findings, api.TaskFinding{Rule: "restore.archive", Verdict: api.VerdictNo, Text: text})
 		return out, errors.New(text)
 	}
-	out.Findings = append(out.Findings, api.TaskFinding{Rule: "restore.archive", Verdict: api.VerdictYes, Text: "no new timeline has come into the archive"})
-	out.Text = fmt.Sprintf("backup %s of %s, %s old, was restored in %s, recovered in %s and read in %s",
+	out.Findings = append(out.Findings, api.TaskFinding{Rule: "restore.archive", Verdict: api.VerdictYes, Text: "no new timeline appeared in the WAL archive during the restore test"})
+	out.Text = fmt.Sprintf("backup %s (%s, %s old) was restored in %s, recovered in %s and read in %s",
 		b.Label, size(b.Info.Size), textutil.Span(age), textutil.Span(took[0]), textutil.Span(took[1]), textutil.Span(took[2]))
 	return out, nil
 }
@@ -97,17 +99,17 @@ func (c *Config) Restore(ctx context.Context, _ api.Task) (out api.TaskOutcome, 
 // Tidy stops the copy if it runs, and removes it.
 func (c *Config) Tidy(ctx context.Context) error {
 	if runs, err := c.runs(ctx); err != nil {
-		return fmt.Errorf("the copy is left: %w", err)
+		return fmt.Errorf("the restored copy was not removed after the restore test: %w", err)
 	} else if runs {
 		version, _ := os.ReadFile(c.in("data/PG_VERSION"))
 		ctl := c.program(strings.TrimSpace(string(version)), "pg_ctl")
 		_, _ = c.run(ctx, ctl, "stop", "--pgdata="+c.in("data"), "--mode=immediate")
 		if runs, err := c.runs(ctx); runs || err != nil {
-			return fmt.Errorf("the copy in %s does not stop: end it, and remove that folder", c.in(""))
+			return fmt.Errorf("cannot stop the restored copy in %s. Stop it manually, and remove that directory", c.in(""))
 		}
 	}
 	if err := os.RemoveAll(c.in("")); err != nil {
-		return fmt.Errorf("the copy is left: %w", err)
+		return fmt.Errorf("the restored copy was not removed after the restore test: %w", err)
 	}
 	return nil
 }
@@ -119,7 +121,7 @@ func (c *Config) in(name string) string {
 func (c *Config) account() (*user.User, error) {
 	u, err := user.Lookup(c.User)
 	if err != nil {
-		return nil, fmt.Errorf("pgbackrest: user: %w", err)
+		return nil, fmt.Errorf("pgbackrest.user: %w", err)
 	}
 	return u, nil
 }
@@ -139,7 +141,7 @@ func (c *Config) prepare() error {
 		conf += fmt.Sprintf("%s = '%s'\n", name, strings.NewReplacer("'", "''", `\`, `\\`, "\n", " ").Replace(settings[name]))
 	}
 	if err := os.Mkdir(c.in(""), 0o700); err != nil {
-		return fmt.Errorf("pgbackrest: scratch: %w", err)
+		return fmt.Errorf("pgbackrest.scratch_dir: %w", err)
 	}
 	var err error
 	for name, text := range map[string]string{"postgresql.conf": conf, "hba.conf": "local all all trust\n", "ident.conf": ""} {
@@ -192,25 +194,25 @@ func (c *Config) start(ctx context.Context, b *backup) error {
 			err = errors.New(textutil.Clip(why))
 		}
 	}
-	return fmt.Errorf("the copy of %s does not start: %w", b.Label, err)
+	return fmt.Errorf("the restored copy of %s failed to start: %w", b.Label, err)
 }
 
 // read reads each table, which checks the checksum of each page, and asks the operator's question.
 func (c *Config) read(ctx context.Context, b *backup) error {
 	login := []string{"--host=" + c.in(""), "--port=5432", "--username=" + c.User, "--no-password"}
 	if _, err := c.run(ctx, append([]string{c.program(b.version, "pg_dumpall"), "--file=/dev/null", "--no-sync"}, login...)...); err != nil {
-		return discreet{"the copy of " + b.Label + " cannot be read", err}
+		return discreet{"the restored copy of " + b.Label + " cannot be read", err}
 	}
 	if c.Check == "" {
 		return nil
 	}
 	got, err := c.run(ctx, append([]string{c.program(b.version, "psql"), "-XAtq", "--dbname=" + c.Database, "--command=" + c.Check}, login...)...)
-	fails := "the copy of " + b.Label + " fails the check of agent.yaml"
+	fails := "the restored copy of " + b.Label + " failed the check_query in agent.yaml"
 	if err != nil {
 		return discreet{fails, err}
 	}
 	if strings.TrimSpace(got) != "t" {
-		return errors.New(fails + ": it does not give true")
+		return errors.New(fails + ". The query did not return true")
 	}
 	return nil
 }

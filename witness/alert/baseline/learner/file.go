@@ -34,7 +34,7 @@ func (l *Learner) load() {
 	l.clear()
 	if err := l.read(); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		l.clear()
-		l.Log.Warn("the baselines cannot be read, and are learned anew", "file", l.File, "err", err)
+		l.Log.Warn("cannot read the file of latency baselines; anomaly detection will learn the usual values again", "file", l.File, "err", err)
 	}
 }
 
@@ -50,7 +50,7 @@ func (l *Learner) read() error {
 	}
 	first := make([]byte, len(firstLine))
 	if _, err := io.ReadFull(r, first); err != nil || string(first) != firstLine {
-		return errors.New("it is of another version")
+		return errors.New("the file has an unsupported format version")
 	}
 	for {
 		var head [2]byte
@@ -71,7 +71,7 @@ func (l *Learner) read() error {
 			s := new(baseline.Series)
 			l.series[of][string(name)], err = s, binary.Read(r, binary.LittleEndian, s)
 		default:
-			err = errors.New("it is damaged")
+			err = errors.New("the file is corrupt")
 		}
 		if err != nil {
 			return err
@@ -98,6 +98,6 @@ func (l *Learner) save() {
 	}
 	l.mu.Unlock()
 	if err := errors.Join(w.Close(), pki.Replace(l.File, packed.Bytes(), 0o600)); err != nil {
-		l.Log.Warn("the baselines are not saved: a restart would lose what was learned since", "err", err)
+		l.Log.Warn("cannot save the latency baselines for anomaly detection; a restart would lose recent measurements", "err", err)
 	}
 }

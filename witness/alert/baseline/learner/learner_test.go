@@ -45,7 +45,7 @@ func TestAnotherWitnessFindsItAfterARestart(t *testing.T) {
 
 		trip.Store(int64(40 * time.Millisecond))
 		time.Sleep(18 * time.Minute)
-		must.Contain(t, fmt.Sprint(leader.Conditions(log.View())), "abnormal/round-trip/w3", "the round trip to witness w3 is at 41 ms from w2; 7.9 ms is usual")
+		must.Contain(t, fmt.Sprint(leader.Conditions(log.View())), "baseline-anomaly/round-trip/w3", "the round-trip time to witness w3 is 41 ms, measured from w2. The usual value at this hour is 7.9 ms")
 		stop()
 		start(t, log.Witness("w2"), dir, &trip)
 		time.Sleep(time.Second)

@@ -59,7 +59,7 @@ func (l *Learner) abnormal(now time.Time) (out []finding) {
 	for i, f := range out {
 		m := &baseline.Measures[f.Measure]
 		p := l.series[f.Measure][f.Name].Picture(m, now)
-		out[i].Text = fmt.Sprintf("%s %s is at %s from %s; %s is usual at this hour", m.Text, f.Name, baseline.Show(m.Unit, p.Latest), l.Node.Name(), baseline.Show(m.Unit, p.Median))
+		out[i].Text = fmt.Sprintf("%s %s is %s, measured from %s. The usual value at this hour is %s", m.Text, f.Name, baseline.Show(m.Unit, p.Latest), l.Node.Name(), baseline.Show(m.Unit, p.Median))
 	}
 	return out
 }
@@ -137,7 +137,7 @@ func (l *Learner) Conditions(v witness.View) (out []alert.Condition) {
 			if !declared || said[c.Subject] {
 				continue
 			}
-			said[c.Subject], c.Witness, c.Do = true, from, []api.Remedy{{Text: "ask " + from, Run: "witnessctl baseline " + f.Name}}
+			said[c.Subject], c.Witness, c.Do = true, from, []api.Remedy{{Text: "compare the value with its baseline on witness " + from + ":", Run: "witnessctl check baselines " + f.Name}}
 			switch c = check.About(v.State, cluster, c); f.Measure {
 			case baseline.Connect:
 				c.Host = f.Name

@@ -5,13 +5,13 @@ tests:
   - name: the leader's word counts
     interval: 1m
     input_series:
-      - {series: 'quorate_node_leader{job="quorate", instance="w1"}', values: 1}
-      - {series: 'quorate_node_leader{job="quorate", instance="w2"}', values: 0}
-      - {series: 'quorate_condition{job="quorate", instance="w1", kind="failover", severity="warning", cluster="shop", held="false"}', values: 1}
-      - {series: 'quorate_condition{job="quorate", instance="w2", kind="no-quorum", severity="critical", held="false"}', values: 1}
-      - {series: 'quorate_condition{job="quorate", instance="w1", kind="degraded", severity="warning", held="true"}', values: 1}
-      - {series: 'quorate_cluster_health{job="quorate", instance="w1", cluster="shop", word="unprotected"}', values: 3}
-      - {series: 'quorate_cluster_health{job="quorate", instance="w2", cluster="shop", word="suspect"}', values: 5}
+      - {series: 'quorate_raft_is_leader{job="quorate", instance="w1"}', values: 1}
+      - {series: 'quorate_raft_is_leader{job="quorate", instance="w2"}', values: 0}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="failover", severity="warning", cluster="shop", suppressed="false"}', values: 1}
+      - {series: 'quorate_condition{job="quorate", instance="w2", kind="no-quorum", severity="critical", suppressed="false"}', values: 1}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="degraded", severity="warning", suppressed="true"}', values: 1}
+      - {series: 'quorate_cluster_health{job="quorate", instance="w1", cluster="shop", status="unprotected"}', values: 3}
+      - {series: 'quorate_cluster_health{job="quorate", instance="w2", cluster="shop", status="suspect"}', values: 5}
       - {series: 'quorate_check_success{job="quorate", instance="w1", check="sql"}', values: 1}
       - {series: 'quorate_check_success{job="quorate", instance="w2", check="sql"}', values: 0}
     promql_expr_test:
@@ -26,7 +26,7 @@ tests:
     input_series:
       - {series: 'up{job="quorate", instance="w1"}', values: 1x4 0x20}
       - {series: 'up{job="quorate", instance="w2"}', values: 0x25}
-      - {series: 'quorate_witness_able{job="quorate", instance="w1", witness="w2"}', values: 0x4 stale}
+      - {series: 'quorate_witness_healthy{job="quorate", instance="w1", witness="w2"}', values: 0x4 stale}
     alert_rule_test:
       - {eval_time: 4m, alertname: QuorateAbsent}
       - {eval_time: 6m, alertname: QuorateAbsent}
@@ -35,8 +35,8 @@ tests:
         exp_alerts:
           - exp_labels: {severity: critical}
             exp_annotations:
-              summary: "No witness answers Prometheus."
-              description: "If they are all gone, nothing fails over and nobody else says so. If `witnessctl status` answers, look at the target in Prometheus."
+              summary: "Prometheus cannot scrape any Quorate witness."
+              description: "If all witnesses are down, automatic failover is unavailable and Quorate cannot send alerts. If `witnessctl status` works, check the scrape targets in Prometheus."
               runbook_url: "https://witness.example.com:8443/v1/runbooks/no-quorum"
       - {eval_time: 20m, alertname: QuorateNotScraped}
   - name: a witness is not scraped; later the others miss it too
@@ -44,7 +44,7 @@ tests:
     input_series:
       - {series: 'up{job="quorate", instance="w1"}', values: 1x30}
       - {series: 'up{job="quorate", instance="w2"}', values: 0x30}
-      - {series: 'quorate_witness_able{job="quorate", instance="w1", witness="w2"}', values: 1x15 0x15}
+      - {series: 'quorate_witness_healthy{job="quorate", instance="w1", witness="w2"}', values: 1x15 0x15}
     alert_rule_test:
       - {eval_time: 9m, alertname: QuorateNotScraped}
       - eval_time: 11m
@@ -52,9 +52,9 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, instance: w2, severity: warning}
             exp_annotations:
-              summary: "Prometheus does not reach a witness that is well."
-              description: "w2 is not scraped, so conditions that only this witness detects are missing. Check the network and the certificate of Prometheus."
-              runbook_url: "https://witness.example.com:8443/v1/runbooks/reach"
+              summary: "Prometheus cannot scrape a healthy Quorate witness."
+              description: "w2 is not scraped, so problems that only this witness detects are not reported. Check the network and the client certificate of Prometheus."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/witness-reachability"
       - {eval_time: 30m, alertname: QuorateNotScraped}
   - name: one receiver fails once, another all the time
     interval: 1m
@@ -68,16 +68,16 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, receiver: pager, severity: warning}
             exp_annotations:
-              summary: "The witnesses cannot deliver alerts."
-              description: "No witness gets through to receiver pager. `witnessctl alert list` has what it misses."
-              runbook_url: "https://witness.example.com:8443/v1/runbooks/undeliverable"
+              summary: "Quorate cannot deliver alert notifications."
+              description: "No witness can deliver notifications to receiver pager. Run `witnessctl alert test` to see the delivery error, and `witnessctl alert list` to see the alerts that it missed."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/receiver-failing"
   - name: a witness is behind, then level, then differs
     interval: 1m
     input_series:
-      - {series: 'quorate_node_applied_index{job="quorate", instance="w1"}', values: 7 7 8 9+1x9}
-      - {series: 'quorate_node_applied_index{job="quorate", instance="w2"}', values: 6 7 8 8+1x9}
-      - {series: 'quorate_node_state_digest{job="quorate", instance="w1"}', values: 70 70 80 90x9}
-      - {series: 'quorate_node_state_digest{job="quorate", instance="w2"}', values: 60 70 81 81x9}
+      - {series: 'quorate_raft_applied_index{job="quorate", instance="w1"}', values: 7 7 8 9+1x9}
+      - {series: 'quorate_raft_applied_index{job="quorate", instance="w2"}', values: 6 7 8 8+1x9}
+      - {series: 'quorate_raft_state_digest{job="quorate", instance="w1"}', values: 70 70 80 90x9}
+      - {series: 'quorate_raft_state_digest{job="quorate", instance="w2"}', values: 60 70 81 81x9}
     alert_rule_test:
       - {eval_time: 1m, alertname: QuorateStateDiffers}
       - eval_time: 10m
@@ -85,14 +85,14 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
             exp_annotations:
-              summary: "The witnesses have different states after the same log."
-              description: "Their decisions depend on which of them leads. `witnessctl doctor` names the one that differs."
-              runbook_url: "https://witness.example.com:8443/v1/runbooks/state"
+              summary: "Quorate witnesses have different states at the same Raft log index."
+              description: "Failover decisions may depend on which witness is the Raft leader. Run `witnessctl doctor` to find the witness that differs."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/state-consistency"
   - name: one witness is cut off, then all are
     interval: 1m
     input_series:
-      - {series: 'quorate_health{job="quorate", instance="w1"}', values: 3 3 7x5}
-      - {series: 'quorate_health{job="quorate", instance="w2"}', values: 7x7}
+      - {series: 'quorate_witness_cluster_health{job="quorate", instance="w1"}', values: 3 3 7x5}
+      - {series: 'quorate_witness_cluster_health{job="quorate", instance="w2"}', values: 7x7}
     alert_rule_test:
       - {eval_time: 2m, alertname: QuorateNoQuorum}
       - eval_time: 3m
@@ -100,16 +100,16 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, severity: critical}
             exp_annotations:
-              summary: "The witnesses have no majority."
-              description: "Nothing is decided, so nothing fails over. `witnessctl status` names the witnesses that are missing."
+              summary: "The Quorate witnesses have lost quorum."
+              description: "Automatic failover and fencing are unavailable. Run `witnessctl status` to see which witnesses are unreachable."
               runbook_url: "https://witness.example.com:8443/v1/runbooks/no-quorum"
   - name: a cluster is down through an election
     interval: 1m
     input_series:
-      - {series: 'quorate_node_leader{job="quorate", instance="w1"}', values: 1 1 0x9}
-      - {series: 'quorate_node_leader{job="quorate", instance="w2"}', values: 0 0 0 1x8}
-      - {series: 'quorate_condition{job="quorate", instance="w1", kind="cluster-down", severity="critical", cluster="shop", held="false"}', values: 1x5 stale}
-      - {series: 'quorate_condition{job="quorate", instance="w2", kind="cluster-down", severity="critical", cluster="shop", held="false"}', values: 1x5 stale}
+      - {series: 'quorate_raft_is_leader{job="quorate", instance="w1"}', values: 1 1 0x9}
+      - {series: 'quorate_raft_is_leader{job="quorate", instance="w2"}', values: 0 0 0 1x8}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="cluster-down", severity="critical", cluster="shop", suppressed="false"}', values: 1x5 stale}
+      - {series: 'quorate_condition{job="quorate", instance="w2", kind="cluster-down", severity="critical", cluster="shop", suppressed="false"}', values: 1x5 stale}
     alert_rule_test:
       - {eval_time: 0s, alertname: QuorateCritical}
       - eval_time: 2m30s
@@ -117,54 +117,54 @@ tests:
         exp_alerts:
           - exp_labels: {job: quorate, kind: cluster-down, cluster: shop, severity: critical}
             exp_annotations:
-              summary: "Quorate needs a person now: cluster-down."
-              description: "The condition cluster-down holds for cluster shop. `witnessctl status` says what to do."
+              summary: "Quorate reports a critical problem: cluster-down."
+              description: "The condition cluster-down is active for cluster shop. Run `witnessctl status` for the next steps."
               runbook_url: "https://witness.example.com:8443/v1/runbooks/cluster-down"
       - {eval_time: 5m, alertname: QuorateWarning}
       - {eval_time: 8m, alertname: QuorateCritical}
   - name: a witness is lost, later its site
     interval: 1m
     input_series:
-      - {series: 'quorate_node_leader{job="quorate", instance="w1"}', values: 1x10}
-      - {series: 'quorate_condition{job="quorate", instance="w1", kind="witness-lost", severity="warning", held="false"}', values: 1x10}
-      - {series: 'quorate_condition{job="quorate", instance="w1", kind="site-lost", severity="critical", held="false"}', values: _x5 1x5}
+      - {series: 'quorate_raft_is_leader{job="quorate", instance="w1"}', values: 1x10}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="witness-down", severity="warning", suppressed="false"}', values: 1x10}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="site-down", severity="critical", suppressed="false"}', values: _x5 1x5}
     alert_rule_test:
       - {eval_time: 1m, alertname: QuorateWarning}
       - eval_time: 3m
         alertname: QuorateWarning
         exp_alerts:
-          - exp_labels: {job: quorate, kind: witness-lost, severity: warning}
+          - exp_labels: {job: quorate, kind: witness-down, severity: warning}
             exp_annotations:
-              summary: "Quorate needs a look: witness-lost."
-              description: "The condition witness-lost holds. `witnessctl status` says what to do."
-              runbook_url: "https://witness.example.com:8443/v1/runbooks/witness-lost"
+              summary: "Quorate reports a warning: witness-down."
+              description: "The condition witness-down is active. Run `witnessctl status` for the next steps."
+              runbook_url: "https://witness.example.com:8443/v1/runbooks/witness-down"
       - {eval_time: 8m, alertname: QuorateWarning}
   - name: the leader is not scraped, and then the quorum is lost
     interval: 1m
     input_series:
-      - {series: 'quorate_node_leader{job="quorate", instance="w1"}', values: 0x10}
-      - {series: 'quorate_node_leader{job="quorate", instance="w2"}', values: 0x10}
-      - {series: 'quorate_health{job="quorate", instance="w1"}', values: 3 3 7x8}
-      - {series: 'quorate_health{job="quorate", instance="w2"}', values: 7x10}
-      - {series: 'quorate_node_applied_index{job="quorate", instance="w1"}', values: 8 8 9x8}
-      - {series: 'quorate_node_applied_index{job="quorate", instance="w2"}', values: 8x10}
+      - {series: 'quorate_raft_is_leader{job="quorate", instance="w1"}', values: 0x10}
+      - {series: 'quorate_raft_is_leader{job="quorate", instance="w2"}', values: 0x10}
+      - {series: 'quorate_witness_cluster_health{job="quorate", instance="w1"}', values: 3 3 7x8}
+      - {series: 'quorate_witness_cluster_health{job="quorate", instance="w2"}', values: 7x10}
+      - {series: 'quorate_raft_applied_index{job="quorate", instance="w1"}', values: 8 8 9x8}
+      - {series: 'quorate_raft_applied_index{job="quorate", instance="w2"}', values: 8x10}
       - {series: 'quorate_cluster_health{job="quorate", instance="w1", cluster="shop"}', values: 0x10}
-      - {series: 'quorate_condition{job="quorate", instance="w1", kind="no-quorum", severity="critical", held="false"}', values: _ _ 1x8}
-      - {series: 'quorate_condition{job="quorate", instance="w2", kind="no-quorum", severity="critical", held="false"}', values: 1x10}
+      - {series: 'quorate_condition{job="quorate", instance="w1", kind="no-quorum", severity="critical", suppressed="false"}', values: _ _ 1x8}
+      - {series: 'quorate_condition{job="quorate", instance="w2", kind="no-quorum", severity="critical", suppressed="false"}', values: 1x10}
     promql_expr_test:
       - eval_time: 1m
-        expr: instance:quorate_node_leader:source
-        exp_samples: [{labels: 'instance:quorate_node_leader:source{job="quorate", instance="w1"}', value: 1}]
+        expr: instance:quorate_raft_is_leader:source
+        exp_samples: [{labels: 'instance:quorate_raft_is_leader:source{job="quorate", instance="w1"}', value: 1}]
       - {eval_time: 1m, expr: "kind:quorate_condition:current"}
       - eval_time: 1m
         expr: cluster:quorate_cluster_health:current
         exp_samples: [{labels: 'cluster:quorate_cluster_health:current{job="quorate", cluster="shop"}', value: 0}]
       - eval_time: 5m
-        expr: job:quorate_health:quorum
-        exp_samples: [{labels: 'job:quorate_health:quorum{job="quorate"}', value: 0}]
+        expr: job:quorate_witness_cluster_health:quorum
+        exp_samples: [{labels: 'job:quorate_witness_cluster_health:quorum{job="quorate"}', value: 0}]
       - eval_time: 5m
-        expr: instance:quorate_node_leader:source
-        exp_samples: [{labels: 'instance:quorate_node_leader:source{job="quorate", instance="w1"}', value: 1}]
+        expr: instance:quorate_raft_is_leader:source
+        exp_samples: [{labels: 'instance:quorate_raft_is_leader:source{job="quorate", instance="w1"}', value: 1}]
       - eval_time: 5m
         expr: kind:quorate_condition:current
         exp_samples: [{labels: 'kind:quorate_condition:current{job="quorate", kind="no-quorum", severity="critical"}', value: 1}]

@@ -99,7 +99,7 @@ func (s *Server) whileLeads(ctx context.Context, leader string, giveUp context.C
 func (s *Server) Alive(ctx context.Context, from string, req []byte) ([]byte, error) {
 	var r aliveReport
 	if err := json.Unmarshal(req, &r); err != nil {
-		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "unreadable report of a witness: " + err.Error()}
+		return nil, &entry.Error{Code: entry.CodeInvalid, Msg: "cannot decode the liveness report of a witness: " + err.Error()}
 	}
 	if !s.Node.IsLeader() {
 		return nil, entry.ErrNoQuorum

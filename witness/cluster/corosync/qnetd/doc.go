@@ -7,7 +7,7 @@
 // them while it is in confirmed contact with the leader, and tells the leader
 // once a second that it lives. How long each side waits before it takes the
 // other for gone is chosen so that no client holds a vote that was given away:
-// see docs/qnetd.md and docs/dev/design.md.
+// see docs/dev/corosync.md and docs/dev/design.md.
 //
 // No vote is decided here: that is the state machine, with package vote. To follow a
 // message, read session.go, handle.go, pipeline.go and watch.go, in this order; contact.go

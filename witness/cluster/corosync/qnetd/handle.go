@@ -50,7 +50,7 @@ func (c *session) handle(f wire.Frame) *ending {
 	}
 	// The queue to the log is shared: one client must not fill it for all.
 	if c.waiting.Load() > inMax {
-		return dropped("more than %d messages wait for an answer", inMax)
+		return dropped("more than %d messages are waiting for a reply", inMax)
 	}
 	// Echoes cost no entry, and holding one back would cost the client its vote.
 	if f.Type != wire.TypeEchoRequest {
@@ -64,7 +64,7 @@ func (c *session) handle(f wire.Frame) *ending {
 		// An echo renews the client's lease on its vote. A witness that is cut off must
 		// not give it, while the others pass the vote on.
 		if !c.s.contact.fresh() {
-			return dropped("no contact with the leader")
+			return dropped("no contact with the Raft leader")
 		}
 		c.send(m.Reply())
 		return nil
@@ -138,13 +138,13 @@ func (c *session) undecoded(f wire.Frame, err error) *ending {
 func (c *session) onPreinit(m wire.Preinit) *ending {
 	// The name is what the certificate was checked against, so it cannot change any more.
 	if c.init {
-		return dropped("PREINIT in a session")
+		return dropped("unexpected PREINIT message in an established session")
 	}
 	c.asked = m.Cluster
 	// corosync-qnetd serves any name. Here the client is closed, and keeps trying until
 	// somebody declares its cluster.
 	if c.s.Node.State().QnetdCluster(m.Cluster) == nil {
-		return dropped("the cluster %.64q is not declared here: declare it with kind: corosync", m.Cluster)
+		return dropped("cluster %.64q is not configured. Add it to the configuration with `kind: corosync`", m.Cluster)
 	}
 	c.preinit, c.name = true, m.Cluster
 	c.send(wire.PreinitReply{Seq: m.Seq, TLS: c.s.TLS.supported(), CertRequired: c.s.TLS.CertRequired})
@@ -162,7 +162,7 @@ func (c *session) onStartTLS(m wire.StartTLS) *ending {
 	// STARTTLS has no reply, and after a failed handshake there is no stream to send an
 	// error on.
 	if err := c.startTLS(); err != nil {
-		return dropped("TLS: %v", err)
+		return dropped("TLS handshake failed: %v", err)
 	}
 	return nil
 }
@@ -174,7 +174,7 @@ func (c *session) onStartTLS(m wire.StartTLS) *ending {
 // and the connection stays.
 func (c *session) mayInit(seq *uint32) (*ending, bool) {
 	if c.init {
-		return dropped("a second INIT"), false
+		return dropped("unexpected second INIT message"), false
 	}
 	if c.tls == nil && c.s.TLS.Mode == TLSRequired {
 		c.deny("no TLS")
@@ -184,7 +184,7 @@ func (c *session) mayInit(seq *uint32) (*ending, bool) {
 	// other.
 	if c.tls != nil && c.s.TLS.CertRequired {
 		if err := certificate(c.tls, c.name); err != nil {
-			return dropped("%v, not of %q", err, c.name), false
+			return dropped("%v, but a certificate for %q is required", err, c.name), false
 		}
 	}
 	return nil, true
@@ -216,13 +216,13 @@ func (c *session) onInit(m wire.Init) *ending {
 	}
 	cl := c.s.Node.State().QnetdCluster(c.name)
 	if cl == nil {
-		return dropped("the cluster %q is not declared any more", c.name)
+		return dropped("cluster %q is no longer configured", c.name)
 	}
 	if end := c.pace(cl.Name); end != nil {
 		return end
 	}
 	if !c.s.contact.fresh() {
-		return dropped("no contact with the leader")
+		return dropped("no contact with the Raft leader")
 	}
 	// Before the answer of the log: the entry may be committed whatever becomes of this
 	// connection, and then its end has to follow it there.
@@ -246,7 +246,8 @@ func (c *session) onInit(m wire.Init) *ending {
 			_ = c.raw.SetReadDeadline(time.Now().Add(refusedMax))
 		} else {
 			c.known.Store(true)
-			c.s.Log.Info("qdevice client is connected", "cluster", c.cluster, "node", c.node, "remote", c.addr, "tls", op.TLS, "algorithm", alg.String())
+			c.s.Log.Info("qdevice client connected", "cluster", c.cluster, "node", c.node, "remote", c.addr, "tls",
+				op.TLS, "algorithm", alg.String())
 		}
 	})
 	return nil
@@ -286,7 +287,7 @@ func (c *session) onSetOption(m wire.SetOption) *ending {
 
 func (c *session) onNodeList(m wire.NodeList) *ending {
 	if len(m.Nodes) > corosync.MaxQuorumNodes { // it would not be taken, and is too much for the log
-		return dropped("a list of %d nodes: a cluster has at most %d", len(m.Nodes), corosync.MaxQuorumNodes)
+		return dropped("the node list has %d nodes, but the limit is %d", len(m.Nodes), corosync.MaxQuorumNodes)
 	}
 	op := corosync.QnetdOp{Ring: ringIn(m.Ring), Heuristics: vote.Heuristics(m.Heuristics), Quorate: m.Quorate}
 	for _, n := range m.Nodes {

@@ -152,7 +152,7 @@ func TestMissingVoteIsAnAlert(t *testing.T) {
 			t.Errorf("alert after 29 s: %s", why)
 		}
 		time.Sleep(5 * time.Second)
-		if why := v.n.quorum().NotVoting; why != "n1 not connected" {
+		if why := v.n.quorum().NotVoting; why != "n1 is not connected" {
 			t.Errorf("the alert says %q", why)
 		}
 		v.propose(corosync.QnetdCmd{Owner: "w1", Boot: 1, Ops: []corosync.QnetdOp{{

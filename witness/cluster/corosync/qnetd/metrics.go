@@ -25,18 +25,20 @@ func newMetrics(s *Server) metrics {
 	}
 	waiting := func() float64 { n, _, _ := s.lobby.Count(); return float64(n) }
 	return metrics{
-		accepted: counter("connections_total", "Connections that were accepted."),
-		received: counter("messages_received_total", "Messages of clients."),
-		sent:     counter("messages_sent_total", "Messages to clients."),
+		accepted: counter("connections_total", "Number of accepted qnetd connections."),
+		received: counter("messages_received_total", "Number of messages received from corosync-qdevice clients."),
+		sent:     counter("messages_sent_total", "Number of messages sent to corosync-qdevice clients."),
 		batch: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "quorate_qnetd_batch_messages", Help: "Messages of clients in one log entry.", Buckets: prometheus.ExponentialBuckets(1, 2, 9), // 1 to batchMax
+			Name: "quorate_qnetd_batch_messages", Help: "Number of client messages in each Raft log entry.", Buckets: prometheus.ExponentialBuckets(1,
+				2, 9), // 1 to batchMax
 		}),
 		commit: prometheus.NewHistogram(prometheus.HistogramOpts{
-			Name: "quorate_qnetd_commit_seconds", Help: "Time from proposing messages to the answer.", Buckets: prometheus.ExponentialBuckets(0.001, 2, 13), // 1 ms to proposeMax
+			Name: "quorate_qnetd_commit_duration_seconds", Help: "Time from proposing a batch of client messages to the Raft leader until the result arrives.", Buckets: prometheus.ExponentialBuckets(0.001,
+				2, 13), // 1 ms to proposeMax
 		}),
-		clients:         gauge("clients", "Clients with a session on this witness.", func() float64 { return float64(s.Clients()) }),
-		unauthenticated: gauge("unauthenticated_connections", "Connections without a session.", waiting),
-		contact: gauge("contact_age_seconds", "Age of the last confirmed contact with the leader; -1 = never.", func() float64 {
+		clients:         gauge("clients", "Number of corosync-qdevice clients with a session on this witness.", func() float64 { return float64(s.Clients()) }),
+		unauthenticated: gauge("unauthenticated_connections", "Number of qnetd connections that have no session yet.", waiting),
+		contact: gauge("contact_age_seconds", "Time since the last confirmed contact with the Raft leader. -1 if there has been no contact.", func() float64 {
 			age, ok := s.contact.age()
 			if !ok {
 				return -1

@@ -37,7 +37,7 @@ type pipeline struct {
 	in chan *pending
 }
 
-var errBusy = errors.New("too many messages wait for the log")
+var errBusy = errors.New("too many messages are waiting for the Raft log")
 
 // put queues a message. Messages of one session keep their order.
 //
@@ -90,12 +90,13 @@ func (p *pipeline) commit(ctx context.Context, batch []*pending) {
 			return
 		}
 		if err == nil {
-			err = errors.New("the log answered something else")
+			err = errors.New("the Raft log returned the wrong number of replies")
 		}
 		// Only the lack of a leader passes by itself. The entry may be committed after
 		// all; the sessions end either way, and reconcile clears what is left of them.
 		if ctx.Err() != nil || time.Since(batch[0].since) > answerMax || !errors.Is(err, entry.ErrNoQuorum) {
-			p.s.Log.Warn("messages of qdevice clients did not get into the log; their connections end", "messages", len(batch), "err", err)
+			p.s.Log.Warn("cannot commit qdevice messages to the Raft log; closing their connections", "messages",
+				len(batch), "err", err)
 			for _, m := range batch {
 				m.done(corosync.QnetdReply{}, 0, err)
 			}

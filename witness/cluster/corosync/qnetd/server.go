@@ -84,7 +84,8 @@ func (s *Server) Open() error {
 	// Only a trial, so that a wrong address stops the start and is not just logged later.
 	l, err := net.Listen("tcp", s.Listen)
 	if err != nil {
-		return fmt.Errorf("qnetd cannot listen on %s: is the address on this machine, and is another program there? %w", s.Listen, err)
+		return fmt.Errorf("qnetd cannot listen on %s. Check that this machine has that address and that no other program uses the port: %w",
+			s.Listen, err)
 	}
 	s.addr = l.Addr().String()
 	if err := l.Close(); err != nil {
@@ -127,7 +128,7 @@ func (s *Server) Run(ctx context.Context) error {
 	s.sessions.Unlock()
 	// The pipeline has ended, so these ends do not reach the log: the sessions are taken
 	// over when their nodes connect elsewhere, or ended by the leader in time.
-	s.dropAll("this witness stops")
+	s.dropAll("this witness is shutting down")
 	s.work.Wait()
 	return err
 }
@@ -157,17 +158,18 @@ func (s *Server) gate(ctx context.Context) error {
 		case fresh && l == nil:
 			opened, err := net.Listen("tcp", s.addr)
 			if err != nil {
-				s.quiet.warn(s.Log, "listen", "qnetd cannot listen; it tries again", "addr", s.addr, "err", err)
+				s.quiet.warn(s.Log, "listen", "qnetd cannot listen; retrying", "addr", s.addr, "err", err)
 				break
 			}
 			l = opened
-			s.Log.Info("qnetd is served", "addr", s.addr, "tls", s.TLS.Mode)
+			s.Log.Info("qnetd is listening", "addr", s.addr, "tls", s.TLS.Mode)
 			s.work.Loop(ctx, func() { s.accept(opened) })
 		case !fresh && l != nil:
 			stop()
-			s.Log.Warn("no confirmed contact with the leader: qnetd refuses connections and ends its sessions", "limit", s.Contact)
+			s.Log.Warn("qnetd has no contact with the Raft leader; closing its sessions and refusing connections",
+				"limit", s.Contact)
 			// An ffsplit client casts a NACK at once then, rather than after up to 2 HB.
-			s.dropAll("no contact with the leader")
+			s.dropAll("no contact with the Raft leader")
 		}
 		select {
 		case <-ctx.Done():
@@ -214,8 +216,9 @@ func (s *Server) admit(conn net.Conn) (*session, bool) {
 		return nil, false
 	}
 	if len(s.sessions.all) >= s.Limits.Clients {
-		s.quiet.warn(s.Log, "clients", "qnetd refuses connections: too many are open", "limit", s.Limits.Clients)
-		s.turnAway(conn.RemoteAddr().String(), "no place for its connection")
+		s.quiet.warn(s.Log, "clients", "qnetd is refusing connections, because the connection limit is reached",
+			"limit", s.Limits.Clients)
+		s.turnAway(conn.RemoteAddr().String(), "connection limit reached")
 		return nil, false
 	}
 	s.sessions.next++

@@ -77,7 +77,7 @@ func TestCutOff(t *testing.T) {
 		t.Run(name, func(t *testing.T) { dial(t, s).say(say...).cutOff() })
 	}
 	// Its owner looks at the status, not into the log of one witness. The others had a session.
-	if got := <-told; !strings.HasPrefix(got, "nosuch: the cluster") || len(told) > 0 {
+	if got := <-told; !strings.HasPrefix(got, `nosuch: cluster "nosuch" is not configured`) || len(told) > 0 {
 		t.Errorf("told %q, and %d more", got, len(told))
 	}
 }
@@ -237,7 +237,7 @@ func TestDeadPeer(t *testing.T) {
 	for _, ev := range n.State().Events(0) {
 		told += ev.Text() + "\n"
 	}
-	if !strings.Contains(told, "silent for longer than its client waits") {
+	if !strings.Contains(told, "its heartbeats timed out") {
 		t.Errorf("the log does not say why:\n%s", told)
 	}
 }

@@ -123,7 +123,8 @@ func (c *session) serve() {
 	writer.Wait()
 	end := c.ended.Load()
 	if c.init { // it stays known here until the log knows of its end
-		c.s.Log.Info("qdevice client is gone", "cluster", c.cluster, "node", c.node, "remote", c.addr, "cause", end.cause, "why", end.why)
+		c.s.Log.Info("qdevice client disconnected", "cluster", c.cluster, "node", c.node, "remote", c.addr, "cause",
+			end.cause, "reason", end.why)
 		c.submit(corosync.QnetdOp{Kind: corosync.QnetdDown, Cause: end.cause}, nil)
 		return
 	}
@@ -136,7 +137,9 @@ func (c *session) serve() {
 		c.s.Refused(c.asked, c.addr, end.why)
 	}
 	if end.why != "" {
-		c.s.quiet.warn(c.s.Log, "stranger "+c.remote.String()+end.why, "qdevice client without a session is gone", "remote", c.addr, "cluster", c.name, "why", end.why)
+		c.s.quiet.warn(c.s.Log, "stranger "+c.remote.String()+end.why,
+			"qdevice client disconnected before it had a session", "remote", c.addr, "cluster", c.name, "reason",
+			end.why)
 	}
 }
 
@@ -166,7 +169,7 @@ func (c *session) read() (cause, why string) {
 			// last vote of that for another 1.25 HB. Only close_notify is the client's own
 			// word.
 			if c.under != nil && c.under.fin.Load() {
-				return corosync.GoneBroken, "its connection ended, and it did not say so: it was killed"
+				return corosync.GoneBroken, "the connection closed without a TLS shutdown, so the client was probably killed"
 			}
 			return endOf(err)
 		}
@@ -192,7 +195,7 @@ func endOf(err error) (cause, why string) {
 	case err == io.EOF: //nolint:errorlint // Only a bare EOF is a clean shutdown; under TLS it follows close_notify.
 		return corosync.GoneClosed, ""
 	case errors.Is(err, os.ErrDeadlineExceeded):
-		return corosync.GoneExpired, "silent for too long"
+		return corosync.GoneExpired, "the client timed out"
 	// Closed within a message, as no client in good order does.
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return corosync.GoneBroken, err.Error()
@@ -226,7 +229,7 @@ func (c *session) write(done <-chan struct{}) {
 			// Asked a second time: the reply may have waited here, or the process been
 			// paused, since handle has asked.
 			if o.echo && !c.s.contact.fresh() {
-				c.drop(corosync.GoneDropped, "no contact with the leader")
+				c.drop(corosync.GoneDropped, "no contact with the Raft leader")
 				return
 			}
 			c.mu.Lock()
@@ -250,7 +253,7 @@ func (c *session) write(done <-chan struct{}) {
 func (c *session) send(m wire.Message) {
 	raw, err := wire.Append(nil, m)
 	if err != nil {
-		c.drop(corosync.GoneDropped, "a message cannot be encoded: "+err.Error())
+		c.drop(corosync.GoneDropped, "cannot encode a message: "+err.Error())
 		return
 	}
 	_, echo := m.(wire.EchoReply)
@@ -258,7 +261,7 @@ func (c *session) send(m wire.Message) {
 	case c.out <- outgoing{raw, echo}:
 		c.s.metrics.sent.Inc()
 	default:
-		c.drop(corosync.GoneDropped, "the client does not read its messages")
+		c.drop(corosync.GoneDropped, "the client is not reading its messages")
 	}
 }
 
@@ -308,13 +311,13 @@ func (c *session) submit(op corosync.QnetdOp, done func(corosync.QnetdReply)) {
 		}
 		switch {
 		case err != nil:
-			c.s.turnAway(c.addr, "the log does not answer")
-			c.drop(corosync.GoneDropped, "the log does not answer: "+err.Error())
+			c.s.turnAway(c.addr, "cannot commit to the Raft log")
+			c.drop(corosync.GoneDropped, "cannot commit to the Raft log: "+err.Error())
 		case done == nil:
 		// Another connection of the node has taken over, or the leader has given this one
 		// up.
 		case r.Gone:
-			c.drop(corosync.GoneDropped, "the session is void: "+r.Why)
+			c.drop(corosync.GoneDropped, "the session is no longer valid: "+r.Why)
 		default:
 			done(r)
 			c.replied(op.Op)

@@ -63,10 +63,10 @@ func certificate(conn *tls.Conn, cluster string) error {
 	// The verified chains, not the certificates: anybody can present one with the right
 	// name.
 	if len(state.VerifiedChains) == 0 {
-		return errors.New("the client shows no certificate")
+		return errors.New("the client presented no certificate")
 	}
 	if name := state.PeerCertificates[0].Subject.CommonName; name != cluster {
-		return errors.New("the client's certificate is of cluster " + name)
+		return errors.New("the client's certificate is for cluster " + name)
 	}
 	return nil
 }

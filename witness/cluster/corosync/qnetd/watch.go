@@ -60,7 +60,7 @@ func (c *session) look(state *witness.State) {
 	}
 	if own == nil {
 		panics.Go(func() {
-			c.drop(corosync.GoneDropped, "another connection of the node took over, or the session is over")
+			c.drop(corosync.GoneDropped, "the session has ended, or a newer connection of the node has replaced it")
 		})
 		return
 	}
@@ -153,7 +153,7 @@ func (s *Server) reconcile(ctx context.Context) error {
 			_, err := s.Node.Propose(pctx, corosync.QnetdCmd{Owner: s.Node.Name(), Boot: boot, Ops: ops[:min(len(ops), batchMax)]})
 			cancel()
 			if err != nil {
-				s.Log.Debug("sessions of a former life are not ended yet", "sessions", len(ops), "err", err)
+				s.Log.Debug("cannot end stale qdevice sessions yet", "sessions", len(ops), "err", err)
 			}
 		}
 	}

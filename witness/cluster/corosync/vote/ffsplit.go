@@ -18,7 +18,7 @@ func (b *Ballot) ffsplit(r *Result) {
 		return
 	}
 	r.Stable = true
-	r.step("vote.stable", true, "all connected nodes agree on the configuration, and on the membership that they share")
+	r.step("vote.stable", true, "all connected nodes agree on the configuration and on their membership")
 	// In the order of connection, as the stock server walks them: better is no total
 	// order.
 	best := -1
@@ -33,7 +33,7 @@ func (b *Ballot) ffsplit(r *Result) {
 		}
 	}
 	if best < 0 {
-		r.step("vote.selected", false, "no partition may have the vote")
+		r.step("vote.selected", false, "no partition is eligible for the vote")
 	} else {
 		r.Selected = sorted(b.Clients[best].Members)
 		r.step("vote.selected", true, "the partition of nodes %s is selected", list(r.Selected))
@@ -57,18 +57,19 @@ func (b *Ballot) unstable() string {
 	for i := range b.Clients {
 		x := &b.Clients[i]
 		if len(x.Config) == 0 || len(x.Members) == 0 {
-			return fmt.Sprintf("node %d has not told its configuration and its membership yet", x.ID)
+			return fmt.Sprintf("node %d has not reported its configuration and membership yet", x.ID)
 		}
 		for j := range b.Clients {
 			y := &b.Clients[j]
 			// Asked for both orders of each pair, so subset comes to equality.
 			if i != j && !subset(x.Config, y.Config) {
-				return fmt.Sprintf("node %d is configured with nodes %s, node %d with %s: they must be the same", x.ID, list(x.Config), y.ID, list(y.Config))
+				return fmt.Sprintf("the node lists in corosync.conf differ. Node %d has nodes %s, and node %d has nodes %s",
+					x.ID, list(x.Config), y.ID, list(y.Config))
 			}
 			// Nodes report a new ring one after the other. Deciding between the reports
 			// would set a partition against its own past.
 			if i != j && slices.Contains(x.Members, y.ID) && (x.Ring != y.Ring || !subset(x.Members, y.Members)) {
-				return fmt.Sprintf("node %d sees node %d in its membership %s (nodes %s), but that one is in %s (nodes %s): one of them will see the change",
+				return fmt.Sprintf("the membership is still changing. Node %d sees node %d in ring %s (nodes %s), but that node reports ring %s (nodes %s)",
 					x.ID, y.ID, x.Ring, list(x.Members), y.Ring, list(y.Members))
 			}
 		}
@@ -113,22 +114,27 @@ func (b *Ballot) better(i, best int) (bool, string, string) {
 	bestScore, bestActive := b.score(best)
 	switch {
 	case score != bestScore:
-		return score > bestScore, "vote.score", fmt.Sprintf("%s is one half and scores %d (connected nodes and heuristics), the other %d", part, score, bestScore)
+		return score > bestScore, "vote.score", fmt.Sprintf("%s has half of the nodes and a score of %d, against %d for the other half. "+
+			"The score counts connected nodes and their heuristics",
+			part, score, bestScore)
 	case active != bestActive:
-		return active > bestActive, "vote.active", fmt.Sprintf("%s is one half and has %d connected nodes, the other %d", part, active, bestActive)
+		return active > bestActive, "vote.active", fmt.Sprintf("%s has half of the nodes. "+
+			"It has %d connected to the quorum device, and the other half has %d",
+			part, active, bestActive)
 	}
 	// keep_active_partition: services stay where they run, instead of following the tie
 	// breaker when its node is back. It counts only if all nodes ask for it.
 	if best >= 0 && !slices.ContainsFunc(b.Clients, func(c Client) bool { return !c.KeepActive }) {
 		mine, other := slices.Contains(b.Selected, c.ID), slices.Contains(b.Selected, b.Clients[best].ID)
 		if mine != other {
-			return mine, "vote.keep-active", fmt.Sprintf("%s is one half as good as the other; the vote was with nodes %s and stays there", part, list(b.Selected))
+			return mine, "vote.keep-active", fmt.Sprintf("%s is tied with the other half, so the vote stays with nodes %s",
+				part, list(b.Selected))
 		}
 	}
 	// Of the configured nodes, where lms takes the connected ones.
 	preferred := b.TieBreaker.among(c.Config)
 	ok := slices.Contains(c.Members, preferred)
-	return ok, "vote.tie-breaker", fmt.Sprintf("%s is one half as good as the other; the tie breaker is node %d", part, preferred)
+	return ok, "vote.tie-breaker", fmt.Sprintf("%s is tied with the other half, and the tie breaker is node %d", part, preferred)
 }
 
 // list writes node ids as corosync-qnetd-tool does.

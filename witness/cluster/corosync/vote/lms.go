@@ -18,7 +18,8 @@ func (b *Ballot) lms(r *Result) {
 		case b.waits(i, c.Ring):
 			r.Stable = false
 			r.Votes[i] = WaitForReply
-			r.step("vote.stable", false, "node %d shares its membership with a node that is in another ring: one of them will see the change", c.ID)
+			r.step("vote.stable", false,
+				"the corosync membership is still changing. Node %d and another node in its membership report different ring IDs", c.ID)
 		// A partition is known by its ring here, where ffsplit goes by lists of nodes. Its
 		// size does not matter: one node and the device are a quorum.
 		case parts > 0 && c.Ring == winner:
@@ -27,7 +28,7 @@ func (b *Ballot) lms(r *Result) {
 		// It stays a newcomer, or its next message would win the tie break.
 		case parts > 1 && b.newcomer(i, c.Ring):
 			r.Votes[i], r.Fleeting[i] = NACK, true
-			r.step("vote.newcomer", false, "node %d is new, and another partition has the vote", c.ID)
+			r.step("vote.newcomer", false, "node %d has just joined, and another partition already has the vote", c.ID)
 		case parts > 0:
 			r.Votes[i] = NACK
 		}
@@ -45,7 +46,7 @@ func (b *Ballot) silent(r *Result) bool {
 	for j := range r.Votes {
 		r.Votes[j] = WaitForReply
 	}
-	r.step("vote.stable", false, "node %d has not told its membership yet", b.Clients[i].ID)
+	r.step("vote.stable", false, "node %d has not reported its membership yet", b.Clients[i].ID)
 	return true
 }
 
@@ -59,7 +60,7 @@ func (b *Ballot) collect(r *Result) {
 	r.Selected = sorted(r.Selected)
 	if len(r.Selected) == 0 {
 		r.Selected = nil
-		r.step("vote.selected", false, "no partition may have the vote now")
+		r.step("vote.selected", false, "no partition is eligible for the vote now")
 		return
 	}
 	r.step("vote.selected", true, "the partition of nodes %s is selected", list(r.Selected))
@@ -136,14 +137,15 @@ func (b *Ballot) winner(r *Result) (Ring, int) {
 	parts := b.partitions()
 	switch len(parts) {
 	case 0:
-		r.step("vote.partitions", false, "no node has told a membership yet")
+		r.step("vote.partitions", false, "no node has reported its membership yet")
 		return Ring{}, 0
 	case 1:
 		r.step("vote.partitions", true, "all %d connected nodes are in ring %s", parts[0].num, parts[0].ring)
 		return parts[0].ring, 1
 	}
 	for _, p := range parts {
-		r.step("vote.partitions", true, "ring %s has %d connected nodes and scores %d with their heuristics", p.ring, p.num, p.score)
+		r.step("vote.partitions", true, "ring %s has %d connected nodes and a score of %d, including heuristics",
+			p.ring, p.num, p.score)
 	}
 	count := len(parts)
 	// Newcomers by themselves take nothing away: they get a NACK, and the stock
@@ -176,7 +178,7 @@ func (b *Ballot) winner(r *Result) (Ring, int) {
 		preferred = slices.Min(ids)
 	}
 	ring := b.Clients[b.find(preferred)].Ring
-	r.step("vote.tie-breaker", true, "the partitions are equal; the tie breaker is node %d in ring %s", preferred, ring)
+	r.step("vote.tie-breaker", true, "the partitions are tied, and the tie breaker is node %d in ring %s", preferred, ring)
 	return ring, count
 }
 
@@ -242,10 +244,10 @@ func (b *Ballot) twoNodes(r *Result) {
 		case b.waits(i, c.Ring):
 			r.Stable = false
 			r.Votes[i] = WaitForReply
-			r.step("vote.stable", false, "node %d and the other do not see the same membership yet", c.ID)
+			r.step("vote.stable", false, "node %d and the other node do not see the same membership yet", c.ID)
 		case k >= 0 && b.newcomer(i, c.Ring):
 			r.Votes[i], r.Fleeting[i] = NACK, true
-			r.step("vote.newcomer", false, "node %d is new, and the other one has the vote", c.ID)
+			r.step("vote.newcomer", false, "node %d has just joined, and the other node already has the vote", c.ID)
 		// Heuristics only choose between two that are apart; a pair or a lone node gets
 		// the vote though they fail.
 		case len(c.Members) == 2:
@@ -253,7 +255,7 @@ func (b *Ballot) twoNodes(r *Result) {
 			r.step("vote.majority", true, "node %d sees both nodes", c.ID)
 		case k < 0:
 			r.Votes[i] = ACK
-			r.step("vote.active", true, "node %d is the only one connected", c.ID)
+			r.step("vote.active", true, "node %d is the only connected node", c.ID)
 		case b.newcomer(k, b.Clients[k].Ring): // it is refused, and takes nothing away
 			r.Votes[i] = ACK
 		default:
@@ -272,9 +274,11 @@ func (b *Ballot) duel(r *Result, c, other *Client) Vote {
 	if c.Heuristics.rank() == other.Heuristics.rank() {
 		preferred := b.TieBreaker.among([]uint32{c.ID, other.ID})
 		ok = preferred == c.ID
-		r.step("vote.tie-breaker", ok, "the nodes are apart and equal; the tie breaker is node %d", preferred)
+		r.step("vote.tie-breaker", ok, "the nodes are partitioned and tied, and the tie breaker is node %d", preferred)
 	} else {
-		r.step("vote.score", ok, "the nodes are apart; the heuristics of node %d are %s, of node %d %s", c.ID, c.Heuristics, other.ID, other.Heuristics)
+		r.step("vote.score", ok,
+			"the nodes are partitioned. The heuristics result is %[2]s on node %[1]d and %[4]s on node %[3]d", c.ID,
+			c.Heuristics, other.ID, other.Heuristics)
 	}
 	if ok {
 		return ACK

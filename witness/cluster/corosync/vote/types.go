@@ -194,7 +194,7 @@ func Run(b *Ballot) Result {
 	case TwoNodeLMS:
 		b.twoNodes(&r)
 	default:
-		r.step("vote.algorithm", false, "the algorithm %s is not offered", b.Algorithm)
+		r.step("vote.algorithm", false, "the algorithm %s is not supported", b.Algorithm)
 	}
 	return r
 }

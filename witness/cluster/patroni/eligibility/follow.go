@@ -15,11 +15,11 @@ func (c *Cluster) Unfit(m *Member) string {
 	tag, no := m.Tags.NoFailover(m.Version)
 	switch {
 	case no:
-		return "tagged " + tag
+		return "it is tagged " + tag
 	case !m.Running():
-		return "state " + m.State
+		return "its state is " + m.State
 	case c.Settings.Failsafe && len(c.Failsafe) > 0 && !c.Failsafe[m.Name]:
-		return "not listed for failsafe_mode yet"
+		return "it is not listed in Patroni's /failsafe key yet"
 	}
 	for _, why := range []string{c.Forked(m), c.async(m), c.late(m), c.outvoted(m), c.behindFork(m)} {
 		if why != "" {
@@ -37,12 +37,12 @@ func (c *Cluster) UnfitNow(m *Member) string {
 	}
 	switch {
 	case c.syncs(m) && c.Settings.Quorum && !c.Sync.has(m.Name, false): // Patroni goes by this for a switchover, if not for a failover
-		return "not a synchronous standby"
+		return "it is not a synchronous standby"
 	case c.Settings.Sync && !c.Settings.Standby && !m.Version.since(4, 0, 0) && !c.Sync.has(m.Name, false):
 		// Patroni 3.0.2 refuses the switchover even while the /sync key does not exist yet.
-		return "not a synchronous standby yet"
+		return "it is not a synchronous standby yet"
 	case m.Version != (Version{}) && m.Version.since(3, 0, 4) && m.Replication == "" && m.State == "running":
-		return fmt.Sprintf("it receives nothing from %s", c.Leader)
+		return fmt.Sprintf("it is not replicating from %s", c.Leader)
 	}
 	return ""
 }
@@ -57,13 +57,13 @@ func (c *Cluster) Forked(m *Member) string {
 	}
 	for _, f := range c.Forks {
 		if f.Timeline == m.Timeline && m.Position > f.End {
-			return fmt.Sprintf("a fork, which went on by itself for %d bytes past the end of timeline %d", m.Position-f.End, m.Timeline)
+			return fmt.Sprintf("it has diverged, with %d bytes of WAL past the end of timeline %d", m.Position-f.End, m.Timeline)
 		}
 	}
 	if c.Lost {
 		return "" // it may just not have followed yet, and Patroni says how much may be lost
 	}
-	return fmt.Sprintf("still on timeline %d, %s is on %d", m.Timeline, orName(c.Leader, "the cluster"), now)
+	return fmt.Sprintf("it is still on timeline %d, and %s is on timeline %d", m.Timeline, orName(c.Leader, "the cluster"), now)
 }
 
 // timeline is that of the cluster; 0 = not known.
@@ -93,16 +93,16 @@ func (c *Cluster) async(m *Member) string {
 	if len(c.Sync.Standbys) == 0 {
 		return "synchronous_mode is on, and no standby is synchronous"
 	}
-	return "not a synchronous standby: " + strings.Join(c.Sync.Standbys, " and ") + " may have more"
+	return "it is not a synchronous standby, and " + strings.Join(c.Sync.Standbys, " and ") + " may have newer data"
 }
 
 // late: too much of what the leader had written would be lost.
 func (c *Cluster) late(m *Member) string {
 	if lag := c.Optime - m.Position; lag > c.Settings.MaxLag {
-		return fmt.Sprintf("%d bytes behind, %d allowed", lag, c.Settings.MaxLag)
+		return fmt.Sprintf("it is %d bytes behind, and maximum_lag_on_failover is %d", lag, c.Settings.MaxLag)
 	}
 	if now := c.timeline(); c.Settings.CheckTimeline && !c.Settings.Standby && m.Timeline < now && m.Timeline > 0 {
-		return fmt.Sprintf("still on timeline %d, check_timeline asks for %d", m.Timeline, now)
+		return fmt.Sprintf("it is still on timeline %d, and check_timeline requires timeline %d", m.Timeline, now)
 	}
 	return ""
 }
@@ -127,7 +127,8 @@ func (c *Cluster) outvoted(m *Member) string {
 	if seen >= c.Sync.Quorum {
 		return ""
 	}
-	return fmt.Sprintf("too few synchronous standbys are there to know who has everything: %s must be", strings.Join(c.Sync.Standbys, " and "))
+	return fmt.Sprintf("it might be missing commits. Too few of the synchronous standbys (%s) are running to rule that out",
+		strings.Join(c.Sync.Standbys, " and "))
 }
 
 // behindFork: Patroni's members give way to whoever has more, a fork too. Then the fork
@@ -143,8 +144,8 @@ func (c *Cluster) behindFork(m *Member) string {
 		if o.Name == m.Name || no || !o.Running() || o.Position <= has || c.syncs(m) && !c.Sync.has(o.Name, true) {
 			continue
 		}
-		if why := c.Forked(o); strings.HasPrefix(why, "a fork") {
-			return fmt.Sprintf("it would give way to %s, which is a fork and has more", o.Name)
+		if why := c.Forked(o); strings.HasPrefix(why, "it has diverged") {
+			return fmt.Sprintf("Patroni would prefer %s, which has more WAL but is on a diverged timeline", o.Name)
 		}
 	}
 	return ""

@@ -45,7 +45,7 @@ func TestSwitchoverWaitsForSynchronousStandby(t *testing.T) {
 	c.Set("config", []byte(`{"synchronous_mode":true}`))
 	c.Set("leader", []byte("pg1"))
 	c.Set("members/pg2", []byte(`{"role":"replica","state":"running","version":"3.0.2"}`))
-	if why := c.UnfitNow(c.Member("pg2")); why != "not a synchronous standby yet" {
+	if why := c.UnfitNow(c.Member("pg2")); why != "it is not a synchronous standby yet" {
 		t.Errorf("without a /sync key, the obstacle is %q", why)
 	}
 	c.Set("sync", []byte(`{"leader":"pg1","sync_standby":"pg2"}`))

@@ -20,11 +20,12 @@ const minSafetyMargin = 5
 func (t Tags) WatchdogMargin() (int64, error) {
 	section, ok := t[WatchdogTag].(map[string]any)
 	if !ok {
-		return 0, errors.New("the member does not publish its watchdog section as the tag " + WatchdogTag)
+		return 0, errors.New("the witnesses cannot see its watchdog settings. " +
+			"Its patroni.yml needs a copy of the `watchdog` section in the tag " + WatchdogTag)
 	}
 	// Patroni accepts both spellings (watchdog/base.py, parse_mode).
 	if mode := strings.ToLower(loose{section["mode"]}.text()); mode != "required" && mode != "require" {
-		return 0, errors.New("watchdog.mode is not required, so Patroni also leads without a watchdog")
+		return 0, errors.New("watchdog.mode is not set to required, so Patroni can become primary without a watchdog")
 	}
 	value, set := section["safety_margin"]
 	if !set {

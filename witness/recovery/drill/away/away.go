@@ -75,7 +75,7 @@ func (l *Leaver) Run(ctx context.Context) error {
 			case !current || now != run || is != step:
 			case step == drill.StepServe:
 				done = run.Execution
-				l.giveUp(run, "it was started again")
+				l.giveUp(run, "the witness was restarted")
 			case l.Node.View().Witnesses().Word.OK(): // it too finds that it can be spared
 				done = run.Execution
 				l.leave(ctx, run)
@@ -115,7 +115,7 @@ func (l *Leaver) current(ctx context.Context) bool {
 
 // giveUp ends the drill, as soon as there is a leader to hear of it.
 func (l *Leaver) giveUp(run *drill.Run, why string) {
-	who := entry.Attribution{By: "witness " + l.Node.Name(), Reason: "it is back before its time, since " + why}
+	who := entry.Attribution{By: "witness " + l.Node.Name(), Reason: "the witness came back online early, because " + why}
 	l.Aborts.Abort(recovery.Abort{Execution: run.Execution, By: who.By, Reason: who.Reason}, who)
 }
 
@@ -124,7 +124,7 @@ func (l *Leaver) leave(ctx context.Context, run *drill.Run) {
 	others := slices.DeleteFunc(slices.Clone(voters), func(name string) bool { return name == l.Node.Name() })
 	ctx, cancel := context.WithTimeout(ctx, run.For+grace)
 	defer cancel()
-	l.Log.Warn("this witness stops taking part for a drill", "drill", run.Drill, "for", run.For)
+	l.Log.Warn("this witness is going offline for a drill", "drill", run.Drill, "for", run.For)
 	defer l.Away(Method)()
 	why, led, few := "", time.Now(), 0
 	for why == "" {
@@ -138,18 +138,18 @@ func (l *Leaver) leave(ctx context.Context, run *drill.Run) {
 		}
 		switch {
 		case ctx.Err() != nil:
-			why = "its time is over"
+			why = "the drill's duration has elapsed"
 		case l.Aborts.Aborted(run.Execution) || slices.Contains(answers, unwanted):
-			why = "the drill has ended early"
+			why = "the drill ended early"
 		case few >= 2:
-			why = "too few of the others answer"
+			why = "too few other witnesses responded"
 			l.giveUp(run, why)
 		case time.Since(led) > patience:
-			why = "the others have no leader"
+			why = "the other witnesses had no Raft leader"
 			l.giveUp(run, why)
 		}
 	}
-	l.Log.Warn("this witness takes part again: "+why, "drill", run.Drill)
+	l.Log.Warn("this witness is back online, because "+why, "drill", run.Drill)
 }
 
 // ask returns the answers of those that give one.

@@ -113,7 +113,7 @@ func fits(s *openapi3.Schema, text string) bool {
 	switch {
 	case s.Type.Is("array"):
 		return !slices.ContainsFunc(strings.Split(text, ","), func(item string) bool { return !fits(s.Items.Value, item) })
-	case s.Type.Is("boolean") && (text == "0" || text == "1"): // as http-api.md has them
+	case s.Type.Is("boolean") && (text == "0" || text == "1"): // as in docs/reference/http-api.md
 		return true
 	case !s.Type.Is("string") && json.Unmarshal([]byte(text), &v) != nil:
 		return false

@@ -97,9 +97,9 @@ func (m *maker) spare(r *request, body any) {
 	}
 	if fields, ok := body.(map[string]any); m.op.OperationID == "move-leader" {
 		fields["to"] = "nobody"
-	} else if strings.HasPrefix(m.op.path, "/v1/members") && ok {
+	} else if strings.HasPrefix(m.op.path, "/v1/witnesses") && ok {
 		fields["dry_run"] = true
-	} else if m.op.OperationID == "remove-member" {
+	} else if m.op.OperationID == "remove-witness" {
 		r.query.Set("dry_run", "true")
 	}
 }

@@ -1,0 +1,461 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate/quorate/internal/retry"
+	"github.com/quorate/quorate/internal/textutil"
+	"github.com/quorate/quorate/witness"
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
+	"github.com/quorate/quorate/witness/cluster"
+	"github.com/quorate/quorate/witness/cluster/forecast"
+	"github.com/quorate/quorate/witness/doctor"
+	"github.com/quorate/quorate/witness/health"
+)
+
+func (a *app) failoverCommand() command {
+	return command{
+		use: "failover CLUSTER", args: cobra.ExactArgs(1), complete: a.clusterNames, changes: asksReason,
+		flags: a.failover, short: "Fence the primary of a cluster and wait until a replica is promoted",
+		long: `Power off the host of the primary, and wait until a replica is promoted. Writes that no
+replica has received are lost. The command shows the host and the expected data loss,
+and asks for confirmation. For a planned change, use "witnessctl switchover" instead.
+
+What happens depends on the state of the cluster:
+  healthy primary       refused, unless you pass --force
+  suspect primary       the primary is unresponsive or unhealthy, and the command fences its host
+  failover in progress  the command only waits for the new primary
+  failover blocked      the command prints the cause and the next step
+
+The command is also refused in these cases:
+  - No replica is eligible for promotion.
+  - The cluster is in maintenance mode.
+  - The primary's host has no working fence device.
+  - The primary's host also runs the primary of another cluster.
+
+The command overrides one safety rule, fence.primary, which forbids powering off a running
+primary. The audit log records the override. The command never declares a host off without
+evidence from a fence device. To do that yourself, use "witnessctl fence confirm-off".
+
+A power-off can remain unconfirmed, which is normal if the fence device has not been tested.
+The command then keeps waiting, because the failover may continue once the primary's lease
+has expired. The command fails if the primary still renews its lease, or if the failover
+is blocked.
+
+To choose the new primary, or to fail over a corosync cluster, use
+"witnessctl plan run CLUSTER --failover --to TARGET".
+
+Exit codes:
+  0  a new primary was promoted, or --dry-run found no obstacle
+  1  error, not confirmed, timeout, or the old primary recovered
+  2  refused, or blocked by a safety rule
+  3  the power-off needs approval from a second user
+  4  the witnesses have no quorum
+  5  the power-off of the old primary is unconfirmed`,
+		example: `  witnessctl failover demo --dry-run
+  witnessctl failover demo --reason 'PostgreSQL on db1 hangs'
+  witnessctl failover demo --force --yes --reason 'failover test' -o json`,
+	}
+}
+
+const (
+	// primaryRule refuses to power off a primary whose lease is valid.
+	primaryRule  = "fence.primary"
+	failoverPoll = 250 * time.Millisecond
+)
+
+// failoverResults names the result of a failover for each exit code. Scripts depend on the names.
+var failoverResults = map[int]string{
+	ExitOK: "promoted", ExitError: "failed", ExitRefused: "refused", ExitApproval: "approval-required",
+	ExitNoQuorum: "no-quorum", ExitUnproven: "unconfirmed",
+}
+
+// failoverReport is the output of `witnessctl failover`.
+type failoverReport struct {
+	Cluster         string       `json:"cluster"`
+	Result          string       `json:"result"` // It is one of failoverResults, "blocked" or "dry-run".
+	Error           string       `json:"error,omitempty"`
+	PreviousPrimary string       `json:"previous_primary,omitempty"`
+	Host            string       `json:"host,omitempty"` // The command fences this host, if any.
+	Candidates      []string     `json:"candidates,omitempty"`
+	DataLoss        string       `json:"expected_data_loss,omitempty"`
+	Request         uint64       `json:"request,omitempty"`
+	Primary         string       `json:"primary,omitempty"` // It is set only after an observed promotion.
+	Epoch           uint64       `json:"epoch"`
+	NextSteps       []api.Remedy `json:"next_steps,omitempty"`
+}
+
+// failoverRun is one run of `witnessctl failover`.
+type failoverRun struct {
+	app                *app
+	order              ordering
+	force, yes, dryRun bool
+	report             failoverReport
+	// leaseDeadline is set while the power-off is unconfirmed. A primary that still has its lease at that
+	// time is considered to be running.
+	leaseDeadline time.Time
+}
+
+func (a *app) failover(c *cobra.Command) action {
+	f := &failoverRun{app: a}
+	c.Flags().BoolVar(&f.force, "force", false, "fail over even if the primary is healthy")
+	c.Flags().BoolVar(&f.yes, "yes", false, "do not ask for confirmation")
+	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show what would happen, and change nothing")
+	c.Flags().DurationVar(&f.order.timeout, "timeout", 5*time.Minute,
+		"how long to wait for the power-off, and then for the promotion")
+	f.order.keyFlag(c)
+	return func(ctx context.Context, args []string) error {
+		a.consistent = true // A witness without a quorum may name a former primary.
+		f.report.Cluster = args[0]
+		view, err := f.overview(ctx)
+		if err != nil {
+			return err
+		}
+		return f.finish(f.run(ctx, view))
+	}
+}
+
+func (f *failoverRun) overview(ctx context.Context) (*adminapi.ClusterOverview, error) {
+	return fetch[adminapi.ClusterOverview](ctx, f.app, path("clusters", f.report.Cluster, "overview"))
+}
+
+// progress writes a part of the dialog. With -o json it goes to the error output, so that the report
+// is the only document on standard output.
+func (f *failoverRun) progress(write func(io.Writer)) {
+	dialog := app{format: formatTable, out: textutil.Either(f.app.format == formatTable, f.app.out, f.app.err)}
+	_ = dialog.print(nil, write) // A closed output must not interrupt a failover.
+}
+
+func (f *failoverRun) run(ctx context.Context, view *adminapi.ClusterOverview) error {
+	c := &view.Cluster
+	f.report.PreviousPrimary, f.report.Epoch = cmp.Or(c.Holder, c.Last), c.Epoch
+	hasOnePrimary := witness.Traits(&c.Policy).SinglePrimary
+	if hasOnePrimary && !hasActivePrimary(c) && c.Health.Word != health.Failover {
+		return f.blocked(c)
+	}
+	f.progress(func(w io.Writer) { writeMessage(w, healthLabel(&c.Health), c.Health.Why) })
+	switch {
+	case !hasOnePrimary:
+		f.report.NextSteps = append(slices.Clone(c.Health.Do), api.Remedy{
+			Text: "to preview a failover that powers off the active node and moves its resources to TARGET (a member or a site):",
+			Run:  "witnessctl plan run " + c.Name + " --failover --to TARGET --dry-run",
+		})
+		return failoverRefusal("cannot fail over %s. It is a corosync cluster, so Pacemaker decides where its resources run", c.Name)
+	case hasActivePrimary(c):
+		if err := f.fence(ctx, view); err != nil || f.dryRun {
+			return err
+		}
+	case f.dryRun:
+		return nil
+	}
+	return f.awaitPromotion(ctx)
+}
+
+// hasActivePrimary reports whether a primary has a valid lease and is not being fenced already.
+func hasActivePrimary(c *adminapi.ClusterView) bool {
+	return c.Holder != "" && c.PendingFence == nil && c.Health.Word != health.Failover
+}
+
+func failoverRefusal(format string, args ...any) error {
+	return &exitError{ExitRefused, fmt.Errorf(format, args...)}
+}
+
+// blocked returns the error for a failover that cannot continue without an operator.
+func (f *failoverRun) blocked(c *adminapi.ClusterView) error {
+	f.report.NextSteps = append(slices.Clone(c.Health.Do), explainStep(c.Name))
+	f.report.Result = "blocked"
+	code := textutil.Either(c.Health.Cause == health.CauseUnproven, ExitUnproven, ExitRefused)
+	return &exitError{code, fmt.Errorf("cannot fail over %s without an operator's action. Current state: %s", c.Name, c.Health.Why)}
+}
+
+func explainStep(name string) api.Remedy {
+	return api.Remedy{Text: "to see the state and the safety rules:", Run: "witnessctl cluster explain " + name}
+}
+
+// failoverObstacle returns why an active primary must not be fenced, or nil, and the steps to take instead.
+// The witnesses apply their own rules to the power-off, but do not check that it leads to a promotion.
+func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy, error) {
+	c := &view.Cluster
+	switchover := []api.Remedy{{
+		Text: "to move the primary gracefully, without a power-off:",
+		Run:  "witnessctl switchover " + c.Name + " --reason 'planned switchover'",
+	}}
+	// A user who may not see the host gets no paths. The witnesses then judge the fence devices alone.
+	paths := slices.DeleteFunc(slices.Clone(view.Paths), func(p api.PathView) bool { return p.Host != c.HolderHost })
+	isUsable := func(p api.PathView) bool { return p.Word == "tested" || p.Word == "untested" }
+	canFence := len(paths) == 0 || slices.ContainsFunc(paths, isUsable)
+	switch {
+	case c.Maintenance != nil || c.Health.Cause == health.CausePaused:
+		return c.Health.Do, failoverRefusal("cannot fail over %s in maintenance mode. No replica would be promoted", c.Name)
+	case c.Health.Word == health.Switchover:
+		return nil, failoverRefusal("cannot fail over %s during a switchover. Wait until the switchover has ended", c.Name)
+	case !witness.AllKinds.Of(&c.Policy).Fences(&c.Policy):
+		return switchover, failoverRefusal("cannot fail over %s with this command, which powers off the primary's host. "+
+			"The cluster has `fencing: %s`, so the witnesses do not power off its hosts. "+
+			"If the primary fails, a failover can start only after the primary has lost its lease",
+			c.Name, c.Policy.Fencing)
+	case !canFence:
+		check := api.Remedy{Text: "to see the fence devices and their errors:", Run: "witnessctl fence status " + c.HolderHost}
+		return append(switchover, check),
+			failoverRefusal("cannot fail over %s. The primary's host %s has no working fence device", c.Name, c.HolderHost)
+	case view.Forecast.Outcome != forecast.Failover:
+		return append(slices.Clone(c.Health.Do), explainStep(c.Name)),
+			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s",
+				c.Name, strings.TrimSuffix(view.Forecast.Sentence, "."))
+	case c.Health.Word != health.Suspect && !force:
+		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+
+			"Use a switchover, or pass --force to power off %s anyway", c.Holder, c.Name, c.HolderHost)
+	}
+	return nil, nil
+}
+
+// fence shows the consequences, asks for confirmation, and powers off the host of the primary.
+func (f *failoverRun) fence(ctx context.Context, view *adminapi.ClusterOverview) error {
+	a, c := f.app, &view.Cluster
+	request := api.FenceRequest{Op: "off", Host: c.HolderHost, By: a.by, Reason: a.reason, Override: []string{primaryRule}}
+	if err := f.check(ctx, view, request); err != nil {
+		return err
+	}
+	f.report.Host, f.report.Candidates = c.HolderHost, view.Forecast.Candidates
+	if scenarios := view.Forecast.Scenarios; len(scenarios) > 0 {
+		f.report.DataLoss = scenarios[0].LossText
+	}
+	f.progress(func(w io.Writer) { f.writePlan(w, view) })
+	switch {
+	case f.dryRun:
+		return nil
+	case strings.TrimSpace(a.reason) == "":
+		return errNoReason
+	case !f.yes:
+		if err := f.confirm(ctx, c, request); err != nil {
+			return err
+		}
+	}
+
+	f.progress(func(w io.Writer) { fmt.Fprintf(w, "Fencing %s.\n", request.Host) })
+	request.Key = f.order.idempotencyKey()
+	var body adminapi.RequestBody
+	if err := a.send(ctx, post("/v1/fences", request).repeatable(), &body); err != nil {
+		return err
+	}
+	f.report.Request = body.Request.ID
+	if err := a.follow(ctx, f.order.timeout, &body); err != nil {
+		return err
+	}
+	if mayHavePoweredOff(&body) && view.Lease != nil {
+		f.expectLeaseExpiry(body.Request, time.Duration(view.Lease.TTL)*time.Second)
+		return nil
+	}
+	if err := verdict(&body, f.order.timeout); err != nil {
+		f.report.NextSteps = []api.Remedy{explainStep(c.Name)}
+		return err
+	}
+	f.progress(func(w io.Writer) { fmt.Fprintf(w, "%s is confirmed off.\n", request.Host) })
+	return nil
+}
+
+// mayHavePoweredOff reports whether a request has failed although the host may be off.
+func mayHavePoweredOff(body *adminapi.RequestBody) bool {
+	isUnknown := body.Action != nil && body.Action.Outcome == string(cluster.Unknown)
+	return isUnknown && body.Request.Status == cluster.StatusFailed
+}
+
+// expectLeaseExpiry continues after an unconfirmed power-off. If the host is off, its lease expires, and
+// the witnesses then fence it again and fail over without a further request.
+func (f *failoverRun) expectLeaseExpiry(request *api.Request, ttl time.Duration) {
+	f.leaseDeadline = time.Now().Add(2 * ttl) // A new Raft leader restarts the TTL, so allow for one election.
+	f.progress(func(w io.Writer) {
+		writeMessage(w, "", fmt.Sprintf("The power-off of %s is not confirmed yet: %s", request.Host, request.Msg))
+		fmt.Fprintf(w, "If %s is off, the failover continues when the lease of %s expires (TTL %s).\n",
+			request.Host, f.report.PreviousPrimary, textutil.Span(ttl))
+	})
+}
+
+// unconfirmed returns the error for a power-off that was never confirmed.
+func (f *failoverRun) unconfirmed(detail string) error {
+	r := &f.report
+	check := api.Remedy{Text: "to see the fence devices and their errors:", Run: "witnessctl fence status " + r.Host}
+	r.NextSteps = append(r.NextSteps, check)
+	return &exitError{ExitUnproven, fmt.Errorf("the power-off of %s is unconfirmed, and %s has not failed over. %s",
+		r.Host, r.Cluster, detail)}
+}
+
+// check returns an error if the command or the witnesses would refuse the power-off.
+func (f *failoverRun) check(ctx context.Context, view *adminapi.ClusterOverview, request api.FenceRequest) error {
+	var err error
+	if f.report.NextSteps, err = failoverObstacle(view, f.force); err != nil {
+		return err
+	}
+	request.DryRun, request.Reason = true, cmp.Or(strings.TrimSpace(request.Reason), "dry run")
+	var body adminapi.RequestBody
+	if err := f.app.send(ctx, post("/v1/fences", request).repeatable(), &body); err != nil {
+		return err
+	}
+	if body.Preview == nil {
+		return errors.New("no failover was started, because the power-off could not be checked in advance. " +
+			"The witness returned no result for the dry run")
+	}
+	if plan := body.Preview.Plan; plan != nil && plan.Refuse {
+		return &api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: plan.Rule, Message: plan.Why}
+	}
+	// The override applies to every primary on the host, including those that the user cannot see.
+	primaries := 0
+	for _, finding := range body.Preview.Findings {
+		if finding.Rule == primaryRule && finding.Verdict == health.Overridden {
+			primaries++
+		}
+	}
+	if primaries > 1 {
+		f.report.NextSteps = []api.Remedy{{
+			Text: "to check the other clusters on that host, and preview a failover of all its primaries:",
+			Run:  "witnessctl plan run " + f.report.Cluster + " --failover --dry-run",
+		}}
+		return failoverRefusal("cannot fail over only %s. Its host %s also runs %s",
+			f.report.Cluster, request.Host, textutil.Either(primaries == 2, "another primary", "other primaries"))
+	}
+	return nil
+}
+
+func (f *failoverRun) writePlan(w io.Writer, view *adminapi.ClusterOverview) {
+	r := &f.report
+	fmt.Fprintf(w, "Power off:           %s, which runs the primary %s, without a shutdown\n", r.Host, r.PreviousPrimary)
+	fmt.Fprintf(w, "New primary:         %s\n", strings.Join(r.Candidates, " or "))
+	fmt.Fprintf(w, "Expected data loss:  %s\n", cmp.Or(r.DataLoss, "unknown"))
+	if devices, isTested := firstLevel(view.Paths, r.Host); len(devices) > 0 && !isTested {
+		ttl := ""
+		if view.Lease != nil {
+			ttl = " (TTL " + textutil.Span(time.Duration(view.Lease.TTL)*time.Second) + ")"
+		}
+		fmt.Fprintf(w, "warning: the fence device of %s is untested, so it may control another machine\n", r.Host)
+		fmt.Fprintf(w, "warning: because the device is untested, the failover may wait until the lease of %s has expired%s\n", r.PreviousPrimary, ttl)
+	}
+}
+
+// confirm asks for the name of the cluster. It then repeats the checks, because the prompt may have
+// been open for a long time.
+func (f *failoverRun) confirm(ctx context.Context, before *adminapi.ClusterView, request api.FenceRequest) error {
+	if !isTerminal(f.app.stdin) {
+		return fmt.Errorf("a failover powers off %s and needs confirmation. There is no terminal, so pass --yes", request.Host)
+	}
+	answer, err := f.app.line("Type the name of the cluster to continue: ", false)
+	if err != nil || strings.TrimSpace(answer) != before.Name {
+		return errors.New("the failover was not confirmed, so nothing was changed")
+	}
+	view, err := f.overview(ctx)
+	if err != nil {
+		return err
+	}
+	if now := &view.Cluster; now.Epoch != before.Epoch || !hasActivePrimary(now) {
+		return failoverRefusal("%s was not fenced, because the state of %s changed before you confirmed. Run the command again",
+			request.Host, before.Name)
+	}
+	return f.check(ctx, view, request)
+}
+
+// awaitPromotion returns nil only after it has seen a working primary other than the previous one.
+func (f *failoverRun) awaitPromotion(ctx context.Context) error {
+	r := &f.report
+	f.progress(func(w io.Writer) { fmt.Fprintln(w, "Waiting for a replica to be promoted.") })
+	deadline := time.Now().Add(f.order.timeout)
+	var last health.Health
+	for {
+		view, err := f.overview(ctx)
+		if err == nil { // An error may be caused by a Raft election, so the loop continues.
+			c := &view.Cluster
+			if isOver, err := f.outcome(c); isOver {
+				return err
+			}
+			if last.Cause != "" && last.Cause != c.Health.Cause {
+				f.progress(func(w io.Writer) { writeMessage(w, healthLabel(&c.Health), c.Health.Why) })
+			}
+			last = c.Health
+		}
+		if time.Now().Before(deadline) && retry.Sleep(ctx, failoverPoll) {
+			continue
+		}
+		r.NextSteps = append(slices.Clone(last.Do), explainStep(r.Cluster))
+		if err != nil && ctx.Err() == nil {
+			return err
+		}
+		if !f.leaseDeadline.IsZero() {
+			return f.unconfirmed("The command stopped waiting, but the failover can still complete. Last state: " +
+				cmp.Or(last.Why, "unknown"))
+		}
+		return fmt.Errorf("the command stopped waiting before %s had a new primary. The failover was not canceled. Last state: %s",
+			r.Cluster, cmp.Or(last.Why, "unknown"))
+	}
+}
+
+// outcome reports whether the failover has ended, and returns an error unless it has succeeded.
+func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) {
+	r := &f.report
+	isReady := slices.ContainsFunc(c.Members, func(m api.MemberView) bool { return m.Name == c.Holder && m.Ready })
+	if c.Holder != r.PreviousPrimary || c.Epoch != r.Epoch {
+		f.leaseDeadline = time.Time{} // The old epoch has ended, so the power-off is no longer in question.
+	}
+	switch {
+	case c.PendingFence != nil && c.Health.Word != health.Failover:
+		return true, f.blocked(c)
+	case hasActivePrimary(c) && !f.leaseDeadline.IsZero():
+		if time.Now().Before(f.leaseDeadline) {
+			return false, nil
+		}
+		return true, f.unconfirmed(fmt.Sprintf("The primary %s still has its lease, so %s is probably running. "+
+			"Check that the fence device works and controls this host", c.Holder, r.Host))
+	case !hasActivePrimary(c) || !isReady:
+		return false, nil
+	case c.Holder == r.PreviousPrimary:
+		return true, fmt.Errorf("%s did not fail over. %s is still the primary, or has become the primary again", c.Name, c.Holder)
+	}
+	r.Primary, r.Epoch = c.Holder, c.Epoch
+	if r.Host != "" {
+		r.NextSteps = []api.Remedy{{
+			Text: "to power on the host of the old primary again:",
+			Run:  "witnessctl fence on " + r.Host + " --reason 'back in service'",
+		}}
+	}
+	return true, nil
+}
+
+// finish prints the report and returns the error with which the program exits.
+func (f *failoverRun) finish(err error) error {
+	r := &f.report
+	switch {
+	case err != nil:
+		r.Error = err.Error()
+	case f.dryRun:
+		r.Result = "dry-run"
+	}
+	r.Result = cmp.Or(r.Result, failoverResults[exitCode(err)])
+	if apiErr, ok := errors.AsType[*api.Error](err); ok {
+		err = &reported{apiErr} // The report is the only document on standard output.
+	}
+	printErr := f.app.print(r, func(w io.Writer) {
+		switch {
+		case err != nil:
+		case f.dryRun && r.Host == "":
+			fmt.Fprintln(w, "Dry run: the failover is already in progress, so the command would only wait for it.")
+		case f.dryRun:
+			fmt.Fprintln(w, "Dry run: nothing was changed.")
+		default:
+			fmt.Fprintf(w, "Failover completed: %s is the primary of %s (epoch %d).\n", r.Primary, r.Cluster, r.Epoch)
+			doctor.WriteSteps(w, r.NextSteps)
+		}
+	})
+	if err == nil {
+		return printErr
+	}
+	code := f.app.exit(err) // The next steps belong below the error.
+	doctor.WriteSteps(f.app.err, r.NextSteps)
+	return &exitError{code: code}
+}

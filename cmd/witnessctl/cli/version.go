@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/quorate/quorate/witness/adminapi"
+	"github.com/quorate/quorate/witness/api"
+)
+
+func (a *app) versionCommand() command {
+	return command{
+		use: "version", flags: a.showVersions, short: "Show the versions of witnessctl and of the witnesses",
+		long: `Show the version of witnessctl and of each witness. The first witness that responds
+reports the versions of the others, and whether it can reach them.
+
+If no witness responds, only the client version is printed and the exit code is 1.`,
+		example: "  witnessctl version\n  witnessctl version --client\n  witnessctl version -o json",
+	}
+}
+
+// versionReport is the output of `witnessctl version`.
+type versionReport struct {
+	Client    string           `json:"client"`
+	Witnesses []witnessVersion `json:"witnesses,omitempty"`
+}
+
+type witnessVersion struct {
+	Name      string `json:"name"`
+	Reachable bool   `json:"reachable"`
+	Version   string `json:"version,omitempty"`
+}
+
+func (a *app) showVersions(c *cobra.Command) action {
+	clientOnly := c.Flags().Bool("client", false, "show only the version of witnessctl, without contacting a witness")
+	return func(ctx context.Context, _ []string) error {
+		report := &versionReport{Client: version}
+		var err error
+		if !*clientOnly {
+			report.Witnesses, err = a.witnessVersions(ctx)
+		}
+		if apiErr, ok := errors.AsType[*api.Error](err); ok {
+			err = &reported{apiErr} // The report is the only document on standard output.
+		}
+		if printErr := a.print(report, report.write); printErr != nil {
+			return printErr
+		}
+		return err
+	}
+}
+
+func (a *app) witnessVersions(ctx context.Context) ([]witnessVersion, error) {
+	var status adminapi.StatusBody
+	request := get("/v1/status", nil)
+	request.brief = true
+	if err := a.send(ctx, request, &status); err != nil {
+		return nil, err
+	}
+	return each(status.Members, func(m adminapi.NodeMember) witnessVersion {
+		switch {
+		case m.Name == status.Node:
+			return witnessVersion{Name: m.Name, Reachable: true, Version: status.Version}
+		case m.Alive:
+			return witnessVersion{Name: m.Name, Reachable: true, Version: m.Version}
+		}
+		return witnessVersion{Name: m.Name} // It may have been upgraded since its last report.
+	}), nil
+}
+
+func (r *versionReport) write(w io.Writer) {
+	fmt.Fprintln(w, Name, r.Client)
+	if len(r.Witnesses) == 0 {
+		return
+	}
+	t := &table{head: []string{"Witness", "Reachable", "Version"}}
+	for _, v := range r.Witnesses {
+		t.add(v.Name, yesNo(v.Reachable), dash(v.Version))
+	}
+	t.write(w)
+}

@@ -1,0 +1,4 @@
+tiers:
+  - name: gold
+    approval: two-person
+    approval_timeout: 15m

@@ -1,0 +1,11 @@
+witnesses: [https://10.0.1.11:8080, https://10.0.2.11:8080, https://10.0.3.11:8080]
+ca: /etc/quorate/ca.pem
+cert: /etc/quorate/tasks-db1.pem
+key: /etc/quorate/tasks-db1.key
+tasks:
+  - cluster: demo
+    host: db1
+    commands:
+      warm: [/usr/local/bin/warm-cache, --all]
+    confirm:                # optional: checks the effect after the command has succeeded
+      warm: [/usr/local/bin/cache-is-warm]

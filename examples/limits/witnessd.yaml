@@ -1,0 +1,14 @@
+name: w1
+cluster: quorate
+site: north
+data_dir: /var/lib/quorate
+peers: {w1: "10.0.1.11:7400"}
+peer: {listen: "10.0.1.11:7400", advertise: "10.0.1.11:7400", gossip: "10.0.1.11:7401"}
+http: {listen: "10.0.1.11:8080", advertise: "https://10.0.1.11:8080"}
+dns: {listen: "10.0.1.11:53"}
+qnetd: {listen: "10.0.1.11:5403"}
+etcd:
+  listen: "10.0.1.11:2379"
+  max_connections: 30000
+probe:
+  clusters_per_second: 200

@@ -1,0 +1,3 @@
+witness: w1
+index: 18234
+term: 7

@@ -1,0 +1,131 @@
+// Package usererror prints the error with which a program exits. The first line is a short summary,
+// and the details follow on indented lines. A line is broken only after a sentence or a colon, so that
+// every phrase can still be found with a search.
+package usererror
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"reflect"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/quorate/quorate/internal/escape"
+)
+
+// Width is the number of characters that a summary line should not exceed. A line is longer only if it
+// has no place at which it may be broken.
+const Width = 100
+
+const indent = "  "
+
+// Print writes the name of a program and an error, with terminal control characters replaced.
+func Print(w io.Writer, program string, err error) {
+	prefix := program + ": "
+	lines := errorLines(err, utf8.RuneCountInString(prefix))
+	text := prefix + lines[0] + "\n"
+	for _, line := range lines[1:] {
+		if line != "" && !strings.HasPrefix(line, indent) {
+			line = indent + line
+		}
+		text += line + "\n"
+	}
+	fmt.Fprint(w, escape.Lines(text))
+}
+
+func errorLines(err error, used int) []string {
+	text := strings.TrimRight(err.Error(), "\n")
+	if first, rest, isList := strings.Cut(text, "\n"); isList {
+		lines := []string{first}
+		if !fits(first, used) {
+			lines = Split(first, used)
+		}
+		return append(lines, strings.Split(rest, "\n")...)
+	}
+	if raw := rawError(err); raw != nil {
+		// A single word, such as a file name, is too little for a summary.
+		if own, ok := strings.CutSuffix(text, ": "+raw.Error()); ok && strings.Contains(own, " ") {
+			return append(Split(own+":", used), raw.Error())
+		}
+	}
+	return Split(text, used)
+}
+
+// rawError returns the outermost error in a chain that comes from the operating system or from a
+// library, or nil if there is none.
+func rawError(err error) error {
+	for ; err != nil; err = errors.Unwrap(err) {
+		t := reflect.TypeOf(err)
+		if t.Kind() == reflect.Pointer {
+			t = t.Elem()
+		}
+		isPlain := t.PkgPath() == "fmt" || t.PkgPath() == "errors"
+		if !isPlain && !strings.HasPrefix(t.PkgPath(), "github.com/quorate/quorate/") && t.PkgPath() != "main" {
+			return err
+		}
+	}
+	return nil
+}
+
+// Split puts each sentence of a one-line message on its own line. It breaks a sentence that is longer
+// than [Width] once more, after a colon. The caller prints used characters before the first line.
+// The result has at least one line, and joining the lines with spaces restores the message.
+func Split(text string, used int) []string {
+	var lines []string
+	for more := true; more; used = len(indent) {
+		var sentence string
+		sentence, text, more = cutAfter(text, ". ", endsSentence)
+		summary, detail, hasColon := cutAfter(sentence, ": ", isPhrase)
+		if hasColon && !fits(sentence, used) {
+			lines = append(lines, summary, detail)
+		} else {
+			lines = append(lines, sentence)
+		}
+	}
+	return lines
+}
+
+// Unfold joins the indented lines that [Print] wrote, for places that show an error as one paragraph.
+func Unfold(printed string) string { return strings.ReplaceAll(printed, "\n"+indent, " ") }
+
+func fits(line string, used int) bool { return used+utf8.RuneCountInString(line) <= Width }
+
+// cutAfter cuts text at the first separator that is outside of quotes and parentheses and that accept
+// agrees to. The separator is a punctuation mark, which is kept, and a space, which is dropped.
+func cutAfter(text, separator string, accept func(before, after string) bool) (before, after string, found bool) {
+	var quote byte
+	depth := 0
+	for i := 0; i < len(text); i++ {
+		switch c := text[i]; {
+		case quote == '"' && c == '\\':
+			i++
+		case quote != 0:
+			if c == quote {
+				quote = 0
+			}
+		case c == '"' || c == '`':
+			quote = c
+		case c == '(':
+			depth++
+		case c == ')':
+			depth = max(depth-1, 0)
+		case depth == 0 && strings.HasPrefix(text[i:], separator):
+			before, after = text[:i+1], text[i+len(separator):]
+			if after != "" && accept(before, after) {
+				return before, after, true
+			}
+		}
+	}
+	return text, "", false
+}
+
+// endsSentence rejects the final period of a DNS name or an abbreviation in the middle of a sentence.
+func endsSentence(before, after string) bool {
+	word := before[strings.LastIndexByte(before, ' ')+1:]
+	next, _ := utf8.DecodeRuneInString(after)
+	return strings.Count(word, ".") == 1 || unicode.IsUpper(next)
+}
+
+func isPhrase(before, _ string) bool { return strings.Contains(before, " ") }

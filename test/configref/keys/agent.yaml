@@ -1,0 +1,267 @@
+# Descriptions for the configuration reference. The type description in keys_test.go explains the fields.
+# After a change, run: go test ./test/configref -update
+- key: witnesses
+  text: The HTTP API URLs of all witnesses.
+  required: true
+  example: ["https://10.0.1.11:8080", "https://10.0.2.11:8080", "https://10.0.3.11:8080"]
+- key: ca
+  text: A PEM file with the CA of the witnesses.
+  default_text: the system's CAs
+  example: /etc/quorate/ca.pem
+- key: cert
+  text: A PEM file with the agent's client certificate. It can be renewed without a restart.
+  example: /etc/quorate/agent.pem
+- key: key
+  text: A PEM file with the private key of `cert`.
+  example: /etc/quorate/agent.key
+- key: token_file
+  text: A file with an access token, as an alternative to `cert` and `key`.
+  example: /etc/quorate/agent.token
+- key: state_dir
+  text: The directory for the agent's state, which must be on persistent storage. The state identifies this machine to the witnesses, so do not copy the directory, and move it only while the agent is stopped.
+  default: /var/lib/witness-agent
+  example: /srv/witness-agent
+- key: watchdog
+  text: The watchdog device for self-fencing. No other process may use this device. A hardware watchdog allows a safe failover when no fence device is reachable.
+  example: /dev/watchdog0
+- key: watchdog_timeout
+  text: The requested watchdog timeout, from 1s to 10m. It cannot be shorter than `stop_timeout`. If a failover relies on the watchdog to stop the old primary, the failover waits for twice this timeout.
+  default_text: "`stop_timeout` plus 1s, but at least `4s`"
+  example: 10s
+- key: stop_timeout
+  text: How long the service can take to stop after the lease is lost, from 1s to 10m.
+  default: 3s
+  example: 5s
+- key: reset
+  text: What happens if the service has not stopped after `stop_timeout`. With `sysrq`, the agent **resets the machine** immediately. With `none`, it keeps trying to stop the service. Containers require `none`.
+  values: [sysrq, none]
+  default: sysrq
+  example: none
+- key: failsafe
+  text: Whether the primary keeps running while the witnesses are unreachable. With `on`, it keeps running as long as the agents of all replicas confirm that they will not take over. With `off`, the primary stops when its lease expires.
+  values: ["on", "off"]
+  default: "on"
+  example: "off"
+- key: failsafe_port
+  text: The UDP port for failsafe mode. Allow this port between the members in your firewall. If the port is in use, the agent picks a random port, which your firewall may block.
+  default: 7402
+  example: 7412
+
+- key: leases
+  text: "The services that this agent manages. Each entry needs exactly one driver: `mariadb`, `valkey`, `redis`, `pacemaker` or `script`. The file needs at least one entry in `leases` or `tasks`."
+- key: leases[].name
+  text: The name of a cluster of the kind `lease`.
+  required: true
+  example: shop
+- key: leases[].member
+  text: The name of this host's member in that cluster.
+  required: true
+  example: db1
+- key: leases[].timeout
+  text: The timeout for starting the service, promoting it, or making it a replica. The minimum is 1s.
+  default: 10m
+  example: 30m
+- key: leases[].busy_timeout
+  text: How long a primary can be too busy to respond, for example during a long Redis script, before another member can take over. The minimum is 1s.
+  default: 1m
+  example: 5m
+- key: leases[].hooks
+  text: Shell commands that run after a role change, for example to move a VIP.
+- key: leases[].hooks.promoted
+  text: Runs after a promotion. If the command fails, the primary steps down.
+  typical: true
+  example: ip address replace 10.0.1.100/24 dev eth0
+- key: leases[].hooks.demoted
+  text: Runs after each demotion or stop, and can run twice for the same demotion. If the command fails, the failover still proceeds, so do not rely on this hook to prevent split-brain.
+  typical: true
+  example: ip address flush dev eth0 to 10.0.1.100/32
+- key: leases[].mariadb
+  text: The driver for MariaDB 10.11 and later with GTID replication. All paths must be absolute.
+  typical: true
+- key: leases[].mariadb.socket
+  text: The Unix socket of the local server.
+  default: /run/mysqld/mysqld.sock
+  example: /run/mariadb/mariadb.sock
+- key: leases[].mariadb.user
+  text: The account that the agent uses on the local server. It needs all privileges.
+  default: root
+  example: quorate
+- key: leases[].mariadb.password_file
+  text: A file with the password of `user`.
+  default_text: socket authentication
+  example: /etc/quorate/mariadb.password
+- key: leases[].mariadb.datadir
+  text: The data directory of the server.
+  default: /var/lib/mysql
+  example: /srv/mysql
+- key: leases[].mariadb.defaults_file
+  text: The option file, if the server is started with `--defaults-file`.
+  example: /etc/mysql/shop.cnf
+- key: leases[].mariadb.start
+  text: A command, with its arguments, that starts the server and then exits.
+  default: [systemctl, start, mariadb]
+  example: [systemctl, start, mariadb@shop]
+- key: leases[].mariadb.synchronous
+  text: Makes each commit wait for a replica. Without it, a failover can lose acknowledged commits. Use the same value on all members.
+  example: true
+- key: leases[].mariadb.synchronous_timeout
+  text: How long commits wait for an unresponsive replica before the primary asks the witnesses for permission to commit without a replica. The minimum is 100ms.
+  default: 3s
+  example: 10s
+- key: leases[].mariadb.event_scheduler
+  text: Runs the event scheduler on the primary.
+  example: true
+- key: leases[].mariadb.replica_clients
+  text: The addresses and networks that can connect while the server is a replica. Other clients are rejected.
+  example: [10.0.5.0/24]
+- key: leases[].mariadb.replication
+  text: The account that replicas and agents use to connect to other members.
+  required: true
+- key: leases[].mariadb.replication.user
+  text: The name of the replication account.
+  required: true
+  example: replica
+- key: leases[].mariadb.replication.password_file
+  text: A file with the password of the replication account.
+  required: true
+  example: /etc/quorate/replication.password
+- key: leases[].mariadb.replication.ca
+  text: A PEM file with the CA that verifies the other members. Setting this key turns on TLS. Each member's certificate must then contain that member's address. The user `mysql` must be able to read the TLS files.
+  example: /etc/mysql/ca.pem
+- key: leases[].mariadb.replication.cert
+  text: A PEM file with a client certificate, for an account with `REQUIRE X509`. It requires `ca` and `key`.
+  example: /etc/mysql/client.pem
+- key: leases[].mariadb.replication.key
+  text: A PEM file with the private key of `cert`.
+  example: /etc/mysql/client.key
+- key: leases[].valkey
+  text: The driver for Valkey. Set `socket` or `address`, so that the agent can connect to the local server.
+- key: leases[].valkey.socket
+  text: The server's `unixsocket`, spelled exactly as in its configuration.
+  typical: true
+  example: /run/valkey/valkey-server.sock
+- key: leases[].valkey.address
+  text: The local IP address and port of a server that has no Unix socket.
+  example: "127.0.0.1:6379"
+- key: leases[].valkey.start
+  text: A command, with its arguments, that starts the server and then exits. The server must start with `--replicaof 127.0.0.1 0`, so that it never starts as a primary.
+  required: true
+  example: [systemctl, start, valkey-server]
+- key: leases[].valkey.user
+  text: The ACL user of the agent, which must be valid on all members. It requires `password_file`.
+  default_text: the user `default`
+  example: quorate
+- key: leases[].valkey.password_file
+  text: A file with the password of `user`.
+  default_text: no login
+  example: /etc/quorate/cache.password
+- key: leases[].valkey.rename_commands
+  text: The new names of commands that `rename-command` has changed. Use the same names on all members.
+  example: {CONFIG: ADMINCONFIG}
+- key: leases[].valkey.synchronous
+  text: Makes the primary refuse writes while it has no replica. Writes resume after the witnesses have recorded that the primary runs without a replica.
+  example: true
+- key: leases[].valkey.discard_diverged_data
+  text: Lets a former primary become a replica without first saving the writes that the new primary lacks. Those writes are then lost, so use this setting only for caches.
+  example: true
+- key: leases[].redis
+  text: The driver for Redis. It has the same keys as `valkey`.
+- key: leases[].redis.socket
+  like: leases[].valkey.socket
+  example: /run/redis/redis-server.sock
+- key: leases[].redis.address
+  like: leases[].valkey.address
+- key: leases[].redis.start
+  like: leases[].valkey.start
+  example: [systemctl, start, redis-server]
+- key: leases[].redis.user
+  like: leases[].valkey.user
+- key: leases[].redis.password_file
+  like: leases[].valkey.password_file
+- key: leases[].redis.rename_commands
+  like: leases[].valkey.rename_commands
+- key: leases[].redis.synchronous
+  like: leases[].valkey.synchronous
+- key: leases[].redis.discard_diverged_data
+  like: leases[].valkey.discard_diverged_data
+- key: leases[].pacemaker
+  text: The driver for Pacemaker resources that may run only where the lease is held.
+- key: leases[].pacemaker.ticket
+  text: The Pacemaker ticket that the agent grants while this node holds the lease. With a ticket, the witnesses choose the site that runs the resources. Without a ticket, Pacemaker chooses the node, and the agent requests the lease when Pacemaker starts the resource.
+  typical: true
+  example: shop
+- key: leases[].script
+  text: The driver for a custom service that your own program controls.
+- key: leases[].script.command
+  text: The absolute path of the program, and its first arguments. The agent appends an action such as `monitor`, `promote` or `stop`. The action `stop` must succeed only if the service can no longer write.
+  required: true
+  example: [/usr/local/bin/shop-service]
+
+- key: tasks
+  text: The commands and other actions that a recovery plan may ask this agent to run on its host. The witnesses send only the name of a command, never a command line. Each entry needs `commands`, `pacemaker`, `pgbackrest` or `barman`.
+- key: tasks[].cluster
+  text: The name of the cluster. Each cluster can have only one entry.
+  required: true
+  example: shop
+- key: tasks[].host
+  text: The name of this host in the cluster configuration.
+  default_text: the host name up to the first dot
+  example: db1
+- key: tasks[].commands
+  text: The commands that `hook` steps can run, by name. Each command is an absolute path followed by arguments. Commands named `backup` and `restore` replace the built-in pgBackRest backup and restore test.
+  typical: true
+  example: {flush-cache: [/usr/local/bin/flush-cache, --all]}
+- key: tasks[].confirm
+  text: Programs that verify the result of a command. Give each program the same name as its entry in `commands`. The program runs after the command has succeeded, and the step fails if the program fails.
+  example: {flush-cache: [/usr/local/bin/cache-is-empty]}
+- key: tasks[].pacemaker
+  text: Lets switchover steps move Pacemaker resources.
+- key: tasks[].pacemaker.resources
+  text: The IDs of the primitives, groups or promotable clones to move. Colocated resources follow them.
+  required: true
+  example: [shop-group]
+- key: tasks[].pgbackrest
+  text: Takes backups, tests restores and reports the age of backups with pgBackRest. It cannot be combined with `barman`.
+- key: tasks[].pgbackrest.stanza
+  text: The name of the stanza.
+  required: true
+  example: shop
+- key: tasks[].pgbackrest.config
+  text: The configuration file of pgBackRest.
+  default_text: pgBackRest's default
+  example: /etc/pgbackrest/shop.conf
+- key: tasks[].pgbackrest.repo
+  text: The number of the repository.
+  default: 1
+  example: 2
+- key: tasks[].pgbackrest.user
+  text: The operating system user that runs pgBackRest. It must also be a PostgreSQL superuser.
+  default: postgres
+  example: pgsql
+- key: tasks[].pgbackrest.scratch_dir
+  text: A directory with enough space for a copy of the database. Restore tests require it.
+  example: /srv/restore-test
+- key: tasks[].pgbackrest.bin_dir
+  text: The directory with the PostgreSQL programs.
+  default_text: the Debian or PGDG directory for the backup's version
+  example: /usr/lib/postgresql/17/bin
+- key: tasks[].pgbackrest.database
+  text: The database in which `check_query` runs.
+  default: postgres
+  example: shop
+- key: tasks[].pgbackrest.check_query
+  text: An SQL query that must return true in the restored copy.
+  example: select count(*) > 0 from orders
+- key: tasks[].pgbackrest.settings
+  text: PostgreSQL settings for the restored copy. The copy does not inherit the settings of the production server. Settings that could connect the copy to production are rejected.
+  example: {shared_buffers: 1GB}
+- key: tasks[].barman
+  text: Reports the age of Barman's backups. The agent does not take or restore backups with Barman.
+- key: tasks[].barman.server
+  text: The name of the server in Barman.
+  required: true
+  example: shop
+- key: tasks[].barman.config
+  text: The configuration file of Barman.
+  default_text: Barman's default
+  example: /etc/barman/shop.conf

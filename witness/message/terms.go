@@ -1,0 +1,38 @@
+package message
+
+import "fmt"
+
+// ActionName returns the noun that messages use for a kind of request or action, such as "fence-off".
+func ActionName(kind string) string {
+	switch kind {
+	case "fence-off":
+		return "power-off"
+	case "fence-on":
+		return "power-on"
+	case "confirm-off":
+		return "power-off confirmation"
+	}
+	return kind
+}
+
+// signalClauses has, for each kind of signal, a clause for its failure and one for its recovery.
+var signalClauses = map[string]struct{ down, up string }{
+	"reach":      {"%s is unreachable", "%s is reachable"},
+	"session":    {"%s is disconnected", "%s is connected"},
+	"renewal":    {"the lease renewal for %s is overdue", "the lease renewal for %s is on time"},
+	"overloaded": {"it is overloaded and may be missing requests from %s", "it can receive requests from %s again"},
+}
+
+// describeSignal returns a clause that says what a witness observed of a host or a cluster.
+func describeSignal(kind, subject string, down bool) string {
+	clauses, known := signalClauses[kind]
+	switch {
+	case known && down:
+		return fmt.Sprintf(clauses.down, subject)
+	case known:
+		return fmt.Sprintf(clauses.up, subject)
+	case down:
+		return fmt.Sprintf("the %s signal of %s is down", kind, subject)
+	}
+	return fmt.Sprintf("the %s signal of %s is up", kind, subject)
+}
