@@ -24,14 +24,35 @@ const trialTime = 10 * time.Minute
 // started, if it counts its tries: https://systemd.io/AUTOMATIC_BOOT_ASSESSMENT
 const countedFile = "/sys/firmware/efi/efivars/LoaderBootCountPath-4a67b082-0a4c-41cf-b6c7-440b29bb8c4f"
 
-// onTrial returns the file of this version on the boot partition if it has yet to
-// prove itself.
+// onTrial returns the file of the running version on the boot partition if that version is on trial,
+// and otherwise "".
 func onTrial() string {
 	raw, err := os.ReadFile(countedFile)
 	if err != nil {
 		return ""
 	}
-	return variablePath(raw)
+	return trialFile(raw, update.Number(version))
+}
+
+// trialFile returns the file that the variable [countedFile] names, if that file is the running version.
+//
+// systemd-boot 252 sets the variable before it loads the file. If loading fails, the firmware tries its
+// next boot entry without a reset, and the previous version starts with the variable still set. That
+// version must not make the file permanent, or the appliance could never boot again.
+func trialFile(variable []byte, running string) string {
+	file := variablePath(variable)
+	if !isFileOfVersion(path.Base(file), running) {
+		return ""
+	}
+	return file
+}
+
+// isFileOfVersion reports whether a file name on the boot partition, with or without a boot counter,
+// belongs to a version. An operator may have named the file after the tag, such as v1.0.0.
+func isFileOfVersion(name, number string) bool {
+	stem, _, _ := strings.Cut(strings.TrimSuffix(name, ".efi"), "+")
+	named, isOurs := strings.CutPrefix(stem, "quorate-")
+	return isOurs && update.Number(named) == number
 }
 
 // variablePath reads a path out of a variable: four bytes of attributes, then UTF-16.

@@ -12,7 +12,6 @@ import (
 	"path/filepath"
 	"runtime"
 	"slices"
-	"strings"
 	"time"
 
 	"golang.org/x/sys/unix"
@@ -107,11 +106,7 @@ func stage(dir, running, version string, efi source) error {
 	if err != nil {
 		return err
 	}
-	runs := func(f os.DirEntry) bool {
-		stem, _, _ := strings.Cut(strings.TrimSuffix(f.Name(), ".efi"), "+")
-		name, ours := strings.CutPrefix(stem, "quorate-")
-		return ours && update.Number(name) == running // a person may have named it after the tag
-	}
+	runs := func(f os.DirEntry) bool { return isFileOfVersion(f.Name(), running) }
 	if !slices.ContainsFunc(files, runs) {
 		return fmt.Errorf("cannot upgrade, because a rollback would be impossible. The boot partition has no file quorate-%s.efi. "+
 			"Find the .efi file of the running version, and give it that name", running)

@@ -84,9 +84,9 @@ func TestCountedPath(t *testing.T) {
 	for _, c := range `\EFI\Linux\quorate-0.2.1+2-1.efi` + "\x00" {
 		raw = append(raw, byte(c), 0)
 	}
-	if got := variablePath(raw); got != "/EFI/Linux/quorate-0.2.1+2-1.efi" {
-		t.Errorf("path = %q", got)
-	}
+	must.Equal(t, trialFile(raw, "0.2.1"), "/EFI/Linux/quorate-0.2.1+2-1.efi")
+	// The previous version sees the same variable if the firmware could not load the new one.
+	must.Equal(t, trialFile(raw, "0.2.0"), "")
 }
 
 // TestKept tells the witness when it may use what the version before does not know.

@@ -4,6 +4,7 @@ package image
 
 import (
 	"context"
+	"encoding/binary"
 	"fmt"
 	"io"
 	"net"
@@ -12,6 +13,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -69,9 +71,10 @@ func TestUpdate(t *testing.T) {
 	next := pub.update(pub.version("v0.2.0-rc1+20261225101440"))
 	foreign := newPublisher(t).update(pub.version("v0.2.0-rc1+20261225101440"))
 	old := pub.update(first)
-	// Its first process ends at once, so that the kernel panics.
+	// Its init cannot be executed, so the kernel panics. A second copy of witnessd in its place would
+	// make the image too large for the arm64 firmware to load.
 	broken := pub.version("0abcdef+20261225101441")
-	broken.Programs[0].Data = broken.Programs[1].Data
+	broken.Programs[0].Data = []byte("not a program")
 	crash := pub.update(broken)
 
 	m := start(t, disk, slirp)
@@ -107,6 +110,38 @@ func TestUpdate(t *testing.T) {
 	expectEvents(t, ctl,
 		"rejected an upgrade: the signature of the update", "installed version 20261225101440-0.2.0~rc1", "to 20261225101440-0.2.0~rc1. It keeps the new version",
 		"rejected an upgrade: the update (version 9.1.0)", "installed version 20261225101441", "automatically rolled back to version 20261225101440-0.2.0~rc1")
+}
+
+// TestUpdateThatDoesNotLoad installs a version that the firmware rejects. The previous version then
+// starts without a reset, and must not mistake the rejected version's trial for its own.
+func TestUpdateThatDoesNotLoad(t *testing.T) {
+	needFull(t, true, "`make image-test` runs this test, because it boots the machine three times")
+	pub := newPublisher(t)
+	disk, client := flashWitness(t, pub.version("v9.1.0"))
+	// The firmware loads only EFI applications. See "Optional Header" in Microsoft's PE format.
+	const headerPointer, subsystemOffset, windowsConsole = 0x3c, 24 + 68, 3
+	system := slices.Clone(ukiOf(t, pub.version("v9.2.0")))
+	header := binary.LittleEndian.Uint32(system[headerPointer:])
+	binary.LittleEndian.PutUint16(system[header+subsystemOffset:], windowsConsole)
+
+	m := start(t, disk, slirp)
+	m.says("this witness is now the Raft leader")
+	ctl := m.operator(t, client)
+	until(t, time.Minute, "the API", func(context.Context) error { _, err := ctl("status"); return err })
+	out, err := ctl("appliance", "upgrade", "--image", pub.sign(system), "--timeout", "1s")
+	if err == nil || !strings.Contains(out, "is starting it") {
+		t.Fatalf("the upgrade did not start: %s, %v", out, err)
+	}
+	m.says("Error loading")
+	m.says("quorate v9.1.0 is starting")
+	m.says("this witness is now the Raft leader")
+	if strings.Contains(strings.Join(m.console(), "\n"), "this version is on trial") {
+		t.Error("the previous version believes that it is on trial")
+	}
+	expectEvents(t, ctl, "automatically rolled back to version 9.1.0")
+
+	m.cut()
+	start(t, disk, slirp).says("quorate v9.1.0 is starting")
 }
 
 // TestUpdateThatHangs brings versions to a machine that neither crash nor work: the watchdog ends each
