@@ -215,6 +215,7 @@ type MemberView struct {
 	Fenced   bool     `json:"fenced,omitempty" doc:"the member's host is confirmed off"`
 	Ready    bool     `json:"ready" doc:"the member is a working primary, or a replica that can be promoted"`
 	Unfit    string   `json:"ineligible_reason,omitempty" doc:"why the member cannot be promoted"`
+	Promoted bool     `json:"promoted,omitempty" doc:"the member is the primary, and reports that its promotion is complete"`
 
 	Warnings    []string `json:"warnings,omitempty" doc:"for a lease cluster: questionable settings and conditions that do not block a failover"`
 	Maintenance bool     `json:"maintenance,omitempty" doc:"the member's agent has confirmed maintenance mode"`

@@ -14,6 +14,14 @@ type FenceRequest struct {
 	Wait      string   `json:"wait,omitempty" doc:"wait for the result for up to this time, such as 90s; the maximum is 5m"`
 	Timeout   string   `json:"timeout,omitempty" doc:"cancel the request if it has not started within this time; the default is 30s and the maximum is 24h"`
 	DryRun    bool     `json:"dry_run,omitempty" doc:"show the result of each rule without changing anything"`
+
+	Failover *FailoverTarget `json:"failover,omitempty" doc:"for op off: refuse the request unless the host runs this primary, runs no other primary, and a replica can be promoted"`
+}
+
+// FailoverTarget is the primary that a power-off is meant to replace.
+type FailoverTarget struct {
+	Cluster string `json:"cluster" maxLength:"63"`
+	Epoch   uint64 `json:"epoch" doc:"the epoch of the cluster when the client decided on the failover"`
 }
 
 // The values of FenceRequest.Op.

@@ -85,6 +85,12 @@ func (m *Member) Healthy() bool {
 	return false
 }
 
+// ReportsPrimary reports whether a member says that it has been promoted. It can have the leader key
+// for some time before that.
+func (m *Member) ReportsPrimary() bool {
+	return m.Role == "primary" || m.Role == "master" || m.Role == "standby_leader"
+}
+
 // Settings are the settings with which the members of a cluster run. A value of 0 means the default.
 type Settings struct {
 	TTL           int64 `json:"ttl,omitempty"`            // The lifetime of a lease, in seconds.

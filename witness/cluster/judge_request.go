@@ -123,7 +123,10 @@ func (q *RequestJudge) join(kind string) bool {
 // for what it has asked itself.
 func (q *RequestJudge) fenceOff() {
 	name := q.Request.Host
-	if !q.mayAsk() || q.join(ActionFenceOff) || !q.mayOff(name) {
+	if !q.mayAsk() || q.join(ActionFenceOff) {
+		return
+	}
+	if !q.leadsToFailover() || !q.mayOff(name) {
 		return
 	}
 	q.Plan("fence.request", fmt.Sprintf("%s requested a power-off of %s: %s", q.Request.By, name, q.Request.Reason),

@@ -142,7 +142,7 @@ func hasPromotedPrimary(c *Cluster, fenced string) bool {
 		return false
 	}
 	m := c.MemberNamed(c.Holder)
-	return m != nil && m.Healthy() && slices.Contains([]string{"primary", "master", "standby_leader"}, m.Role)
+	return m != nil && m.Healthy() && m.ReportsPrimary()
 }
 
 // checkPowerOnDue returns a blocker unless the host should be powered on at the given time.

@@ -57,6 +57,9 @@ type Request struct {
 	OwnKey   bool       `json:"own_key,omitempty"`  // Key is one of Principal, and not of the cluster
 
 	Execution uint64 `json:"execution,omitempty"` // of the plan whose step it is; its gates were judged there
+
+	// Failover is set if the purpose of a power-off is to replace a primary. See [RuleFailoverTarget].
+	Failover *FailoverTarget `json:"failover,omitempty"`
 }
 
 // The kinds of request, and their states.

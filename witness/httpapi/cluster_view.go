@@ -62,6 +62,7 @@ func members(s *witness.State, c *cluster.Cluster) []api.MemberView {
 		}
 		if m.Name == c.Holder {
 			mv.Role = api.RolePrimary
+			mv.Promoted = m.ReportsPrimary()
 		}
 		if c.Position > 0 && m.Position > 0 {
 			lag := c.Behind(m, s.Now)

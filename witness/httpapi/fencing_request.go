@@ -130,6 +130,12 @@ func toStoredRequest(o *api.FenceRequest) (r cluster.Request, err error) {
 	if o.Op == "reboot" {
 		r.Kind = cluster.RequestReboot
 	}
+	if o.Failover != nil {
+		if o.Op != api.OpOff {
+			return r, errorf(entry.CodeInvalid, "`failover` is allowed only if `op` is off")
+		}
+		r.Failover = &cluster.FailoverTarget{Cluster: o.Failover.Cluster, Epoch: o.Failover.Epoch}
+	}
 	r.Timeout, err = parseTimeout(o.Timeout)
 	return r, err
 }

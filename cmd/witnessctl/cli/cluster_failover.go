@@ -166,6 +166,16 @@ func hasActivePrimary(c *adminapi.ClusterView) bool {
 	return c.Holder != "" && c.PendingFence == nil && c.Health.Word != health.Failover
 }
 
+// isPrimaryFailing reports whether the primary itself is unresponsive or unhealthy. A cluster can also
+// be suspect for other reasons, such as an unreachable replica.
+func isPrimaryFailing(c *adminapi.ClusterView) bool {
+	isUnhealthy := func(m api.MemberView) bool { return m.Name == c.Holder && !m.Ready }
+	if c.Health.Word != health.Suspect {
+		return false
+	}
+	return c.Health.Cause == health.CauseSilent || slices.ContainsFunc(c.Members, isUnhealthy)
+}
+
 func failoverRefusal(format string, args ...any) error {
 	return &exitError{ExitRefused, fmt.Errorf(format, args...)}
 }
@@ -212,7 +222,7 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 		return append(slices.Clone(c.Health.Do), explainStep(c.Name)),
 			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s",
 				c.Name, strings.TrimSuffix(view.Forecast.Sentence, "."))
-	case c.Health.Word != health.Suspect && !force:
+	case !isPrimaryFailing(c) && !force:
 		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+
 			"Use a switchover, or pass --force to power off %s anyway", c.Holder, c.Name, c.HolderHost)
 	}
@@ -223,6 +233,7 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 func (f *failoverRun) fence(ctx context.Context, view *adminapi.ClusterOverview) error {
 	a, c := f.app, &view.Cluster
 	request := api.FenceRequest{Op: "off", Host: c.HolderHost, By: a.by, Reason: a.reason, Override: []string{primaryRule}}
+	request.Failover = &api.FailoverTarget{Cluster: c.Name, Epoch: c.Epoch}
 	if err := f.check(ctx, view, request); err != nil {
 		return err
 	}
@@ -308,21 +319,6 @@ func (f *failoverRun) check(ctx context.Context, view *adminapi.ClusterOverview,
 	if plan := body.Preview.Plan; plan != nil && plan.Refuse {
 		return &api.Error{Meta: body.Meta, Code: api.CodeRefused, Rule: plan.Rule, Message: plan.Why}
 	}
-	// The override applies to every primary on the host, including those that the user cannot see.
-	primaries := 0
-	for _, finding := range body.Preview.Findings {
-		if finding.Rule == primaryRule && finding.Verdict == health.Overridden {
-			primaries++
-		}
-	}
-	if primaries > 1 {
-		f.report.NextSteps = []api.Remedy{{
-			Text: "to check the other clusters on that host, and preview a failover of all its primaries:",
-			Run:  "witnessctl plan run " + f.report.Cluster + " --failover --dry-run",
-		}}
-		return failoverRefusal("cannot fail over only %s. Its host %s also runs %s",
-			f.report.Cluster, request.Host, textutil.Either(primaries == 2, "another primary", "other primaries"))
-	}
 	return nil
 }
 
@@ -399,7 +395,7 @@ func (f *failoverRun) awaitPromotion(ctx context.Context) error {
 // outcome reports whether the failover has ended, and returns an error unless it has succeeded.
 func (f *failoverRun) outcome(c *adminapi.ClusterView) (isOver bool, err error) {
 	r := &f.report
-	isReady := slices.ContainsFunc(c.Members, func(m api.MemberView) bool { return m.Name == c.Holder && m.Ready })
+	isReady := slices.ContainsFunc(c.Members, func(m api.MemberView) bool { return m.Promoted && m.Ready })
 	if c.Holder != r.PreviousPrimary || c.Epoch != r.Epoch {
 		f.leaseDeadline = time.Time{} // The old epoch has ended, so the power-off is no longer in question.
 	}

@@ -21,6 +21,7 @@ func (tr *trio) promoteWhenReleased() {
 	tr.t.Cleanup(tr.mem.Beside(func() {
 		if tr.mem.State().Cluster("demo").Holder == "" {
 			tr.event("pg2 takes over")
+			tr.mem.Put(tr.t, "members/pg2", `{"role":"master","state":"running","xlog_location":5000000}`, 2)
 		}
 	}))
 }
@@ -202,6 +203,19 @@ func TestFailoverOfASuspectPrimaryNeedsNoForce(t *testing.T) {
 	w.promoteWhenReleased()
 	wantParts(t, w.command("failover demo --yes --reason test"),
 		"suspect: demo:", "db1 is confirmed off.", "Failover completed: pg2 is the primary of demo (epoch 2).")
+}
+
+// Patroni takes the leader key first, and promotes PostgreSQL afterwards. That promotion can fail.
+func TestTheLeaderKeyAloneIsNoSuccess(t *testing.T) {
+	tr := newTrio(t)
+	tr.markDeviceTested()
+	t.Cleanup(tr.mem.Beside(func() {
+		if tr.mem.State().Cluster("demo").Holder == "" {
+			tr.event("pg2 takes over")
+		}
+	}))
+	wantParts(t, tr.command(forcedFailover+" --timeout 2s"), "stopped waiting before demo had a new primary", "[exit 1]")
+	must.Equal(t, tr.mem.State().Cluster("demo").Holder, "pg2")
 }
 
 func TestFailoverWithoutAPromotionIsNoSuccess(t *testing.T) {
