@@ -41,7 +41,13 @@ func TestBehindAtEveryDoor(t *testing.T) {
 	token := access.Token{By: "test"}
 	token.ID, token.Hash, _ = access.ParseSecret(access.TokenPrefix, known)
 	for _, cmd := range []entry.Command{person("ann", access.RoleAdmin), person("bob", access.RoleOperator), access.AddToken{Principal: "bob", Token: token}} {
-		c.eventually("principals", func() error { _, err := c.nodes[0].node.Propose(c.ctx, cmd); return err })
+		c.eventually("principals", func() error {
+			_, err := c.nodes[0].node.Propose(c.ctx, cmd)
+			if entry.ErrorCode(err) == entry.CodeConflict {
+				return nil // An earlier attempt was committed, although its result did not arrive.
+			}
+			return err
+		})
 	}
 	api := c.nodes[0].HTTP
 	conn := must.Get(grpc.NewClient(c.nodes[0].Etcd, grpc.WithTransportCredentials(insecure.NewCredentials())))(t)
