@@ -256,7 +256,11 @@ func (f *failoverRun) fence(ctx context.Context, view *adminapi.ClusterOverview)
 	f.progress(func(w io.Writer) { fmt.Fprintf(w, "Fencing %s.\n", request.Host) })
 	request.Key = f.order.idempotencyKey()
 	var body adminapi.RequestBody
-	if err := a.send(ctx, post("/v1/fences", request).repeatable(), &body); err != nil {
+	err := a.send(ctx, post("/v1/fences", request).repeatable(), &body)
+	if ended, ok := errors.AsType[*api.Error](err); ok && ended.Code == api.CodeUnproven {
+		// The power-off failed before the witness responded. The error lacks the outcome, so follow fetches it.
+		body.Request = &api.Request{ID: ended.Request, Status: api.StatusPending}
+	} else if err != nil {
 		return err
 	}
 	f.report.Request = body.Request.ID
