@@ -28,10 +28,10 @@ type Kind struct {
 	ID       string        `json:"id"`                     // stable: it is in labels, in rules of the configuration and in the log
 	Topic    string        `json:"topic,omitempty"`        // kinds of one topic are states of one thing, and follow each other within one alert; default ID
 	Severity string        `json:"severity"`               // unless a [SeverityRule] says otherwise
-	Weight   int           `json:"weight,omitempty"`       // 0, [Notable] or [Outage]: a heavier condition is told even where one as severe was told before
+	Weight   int           `json:"weight,omitempty"`       // 0, [Notable] or [Outage]. A higher weight is notified again.
 	For      time.Duration `json:"notify_after,omitempty"` // that it has to last before anybody is told
 	Louder   bool          `json:"escalates,omitempty"`    // something is unprotected: it gets more severe while nobody acknowledges it
-	Once     bool          `json:"once,omitempty"`         // it is news rather than a fault: its end is told to no person
+	Once     bool          `json:"once,omitempty"`         // Operators are not notified when this condition resolves.
 	Title    string        `json:"title"`                  // what is wrong, in a few words without names
 	Next     string        `json:"if_ignored"`             // what will happen if nobody does anything
 

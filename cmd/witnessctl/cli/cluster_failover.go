@@ -170,9 +170,6 @@ func hasActivePrimary(c *adminapi.ClusterView) bool {
 // be suspect for other reasons, such as an unreachable replica.
 func isPrimaryFailing(c *adminapi.ClusterView) bool {
 	isUnhealthy := func(m api.MemberView) bool { return m.Name == c.Holder && !m.Ready }
-	if c.Health.Word != health.Suspect {
-		return false
-	}
 	return c.Health.Cause == health.CauseSilent || slices.ContainsFunc(c.Members, isUnhealthy)
 }
 
@@ -193,7 +190,7 @@ func explainStep(name string) api.Remedy {
 }
 
 // failoverObstacle returns why an active primary must not be fenced, or nil, and the steps to take instead.
-// The witnesses apply their own rules to the power-off, but do not check that it leads to a promotion.
+// The witnesses check the primary and its replicas again, under [cluster.RuleFailoverTarget].
 func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy, error) {
 	c := &view.Cluster
 	switchover := []api.Remedy{{
@@ -222,7 +219,11 @@ func failoverObstacle(view *adminapi.ClusterOverview, force bool) ([]api.Remedy,
 		return append(slices.Clone(c.Health.Do), explainStep(c.Name)),
 			failoverRefusal("cannot fail over %s, because no replica would be promoted. %s",
 				c.Name, strings.TrimSuffix(view.Forecast.Sentence, "."))
-	case !isPrimaryFailing(c) && !force:
+	case c.Health.Word == health.Suspect && !isPrimaryFailing(c) && !force:
+		return switchover, failoverRefusal("the primary %s has not failed, so no failover was started. "+
+			"The cluster is suspect for this reason: %s. Pass --force to power off %s anyway",
+			c.Holder, c.Health.Why, c.HolderHost)
+	case c.Health.Word != health.Suspect && !force:
 		return switchover, failoverRefusal("the primary %s of %s is healthy, so no failover was started. "+
 			"Use a switchover, or pass --force to power off %s anyway", c.Holder, c.Name, c.HolderHost)
 	}

@@ -131,6 +131,21 @@ func TestFailoverRespectsTheFencingPolicy(t *testing.T) {
 	}
 }
 
+func TestFailoverNeedsForceIfOnlyAReplicaIsSuspect(t *testing.T) {
+	tr := newTrio(t)
+	view := must.Get((&failoverRun{
+		app: &app{servers: []string{tr.urls["UP"]}}, report: failoverReport{Cluster: "demo"},
+	}).overview(t.Context()))(t)
+	view.Cluster.Health.Word = "suspect"
+	view.Cluster.Health.Why = "pg2 is unreachable"
+	_, err := failoverObstacle(view, false)
+	if err == nil {
+		t.Fatal("a working primary would be powered off without --force")
+	}
+	must.Contain(t, err.Error(), "has not failed", "pg2 is unreachable")
+	must.Get(failoverObstacle(view, true))(t)
+}
+
 func TestFailoverOfAHealthyPrimary(t *testing.T) {
 	tr := newTrio(t)
 	tr.markDeviceTested()
